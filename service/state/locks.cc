@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "raft/base/limits.h"
-#include "service/state/encoding.h"
 #include "service/state/printable.h"
 #include "service/state/put_check.h"
 #include "service/state/reserved.h"
@@ -54,33 +53,6 @@ void Locks::load() {
   }
 }
 
-// Level 1 had one record for a lock with all who wait for it, and no more about a lease's place
-// than that there is one: its digest is made of that. There a change costs as much as there are
-// waiters.
-void Locks::mix_level_1(const LockName& name) {
-  if (keys_.level() >= 2) return;
-  const std::string key = lock_key(name);
-  const auto lock = find(name);
-  if (!lock) return writer_.mix_erased(Table::kLocks, key);
-  std::string record;
-  Encoder out(record);
-  const auto place = [&](LeaseId lease, LockToken token, std::uint64_t since_ms, LockMode mode,
-                         std::string_view value) {
-    out.u64(lease.value()).u64(token.value()).u64(since_ms);
-    out.u8(static_cast<std::uint8_t>(mode)).bytes(value);
-  };
-  out.u8(1).u8(static_cast<std::uint8_t>(lock->mode)).u64(lock->revision.value());
-  out.bytes(lock->value).u32(static_cast<std::uint32_t>(lock->holders.size()));
-  for (const LockHolder& holder : lock->holders) {
-    place(holder.lease, holder.token, holder.since_ms, lock->mode, {});
-  }
-  out.u32(static_cast<std::uint32_t>(waiters(name)));
-  for_each_waiter(name, [&](const LockWaiter& waiter) {
-    place(waiter.lease, LockToken(), waiter.since_ms, waiter.mode, waiter.value);
-  });
-  writer_.mix_record(Table::kLocks, key, record);
-}
-
 std::size_t Locks::waiters(const LockName& name) const {
   const auto queue = queues_.find(name);
   return queue == queues_.end() ? 0 : queue->second.size();
@@ -124,7 +96,6 @@ LockWaiter Locks::read_waiter(const LockName& name, std::uint64_t number) const 
 }
 
 void Locks::enqueue(const LockName& name, const LockWaiter& waiter) {
-  const TableWriter::Unmixed unmixed(writer_, keys_.level() < 2);
   Queue& queue = queues_[name];
   const PlaceId id{.holds = false, .number = queue.empty() ? 1 : *queue.rbegin() + 1};
   queue.insert(id.number);
@@ -134,7 +105,6 @@ void Locks::enqueue(const LockName& name, const LockWaiter& waiter) {
 }
 
 void Locks::dequeue(const LockName& name, std::uint64_t number, LeaseId lease) {
-  const TableWriter::Unmixed unmixed(writer_, keys_.level() < 2);
   writer_.erase(Table::kLocks, place_key(name, {.holds = false, .number = number}));
   leases_.remove_place(lease, name);
   const auto queue = queues_.find(name);
@@ -170,16 +140,12 @@ Result<LockStanding> Locks::acquire(const LockRequest& request, std::uint64_t no
                          .since_ms = now_ms,
                          .mode = request.mode,
                          .value = std::string(name.election ? request.value : std::string_view())};
-  if (keys_.level() < 2) {
-    writer_.mix_record(Table::kLeaseKeys, LeaseTable::place_key(request.lease, name), {});
-  }
   if (enters) {
     grant(name, lock, place, now_ms);
     save(name, lock);
   } else {
     enqueue(name, place);
   }
-  mix_level_1(name);
   return standing(name, request.lease);
 }
 
@@ -222,7 +188,6 @@ Status Locks::proclaim(const std::string& election, LeaseId lease, LockToken tok
   keys_.put(key, lock.value, lease);
   keys_.finish();
   save(name, lock);
-  mix_level_1(name);
   return Status::success();
 }
 
@@ -244,10 +209,7 @@ void Locks::grant(const LockName& name, StoredLock& lock, const LockWaiter& next
   lock.revision = keys_.next_revision();
   lock.value = next.value;
   lock.holders.push_back({next.lease, token, now_ms});
-  {
-    const TableWriter::Unmixed unmixed(writer_, keys_.level() < 2);
-    leases_.add_place(next.lease, name, held_with(token));
-  }
+  leases_.add_place(next.lease, name, held_with(token));
   const std::string key = mirror_key(name);
   const std::string value = mirror_value(name, lock);
   if (lock.holders.size() > 1) {
@@ -273,9 +235,6 @@ void Locks::grant_next(const LockName& name, StoredLock& lock, std::uint64_t now
 void Locks::remove(const LockName& name, LeaseId lease, PlaceId place, std::uint64_t now_ms) {
   observer_.on_lock_changed(name, lease);
   StoredLock lock = existing(name);
-  if (keys_.level() < 2) {
-    writer_.mix_erased(Table::kLeaseKeys, LeaseTable::place_key(lease, name));
-  }
   if (place.holds) {
     remove_holder(name, lock, lease);
   } else {
@@ -284,14 +243,10 @@ void Locks::remove(const LockName& name, LeaseId lease, PlaceId place, std::uint
   const Revision before = keys_.revision();
   grant_next(name, lock, now_ms);
   if (place.holds || keys_.revision() != before) save(name, lock);
-  mix_level_1(name);
 }
 
 void Locks::remove_holder(const LockName& name, StoredLock& lock, LeaseId lease) {
-  {
-    const TableWriter::Unmixed unmixed(writer_, keys_.level() < 2);
-    leases_.remove_place(lease, name);
-  }
+  leases_.remove_place(lease, name);
   std::erase_if(lock.holders, [&](const LockHolder& holder) { return holder.lease == lease; });
   lock.value.clear();
   // A lock that passes on tells so in one change: that of the next grant.
@@ -308,7 +263,6 @@ void Locks::remove_holder(const LockName& name, StoredLock& lock, LeaseId lease)
 }
 
 void Locks::save(const LockName& name, const StoredLock& lock) {
-  const TableWriter::Unmixed unmixed(writer_, keys_.level() < 2);
   const std::string key = lock_key(name);
   if (lock.holders.empty()) {
     writer_.erase(Table::kLocks, key);

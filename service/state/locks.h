@@ -101,7 +101,6 @@ class Locks {
   void remove(const LockName& name, LeaseId lease, PlaceId place, std::uint64_t now_ms);
   void remove_holder(const LockName& name, StoredLock& lock, LeaseId lease);
   void save(const LockName& name, const StoredLock& lock);
-  void mix_level_1(const LockName& name);
   std::string mirror_value(const LockName& name, const StoredLock& lock) const;
   LockRecord to_record(const LockName& name, StoredLock lock) const;
 

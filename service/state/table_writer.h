@@ -32,27 +32,6 @@ class TableWriter {
     tables_.erase_before(queue, key);
   }
 
-  // For records that the digest knows in another form than they have in the tables. While this
-  // lives, if `wanted`, writes do not go into it; what stands for them is mixed in by itself.
-  class Unmixed {
-   public:
-    Unmixed(TableWriter& writer, bool wanted) : writer_(writer) { writer.mixes_ = !wanted; }
-    ~Unmixed() { writer_.mixes_ = true; }
-    Unmixed(const Unmixed&) = delete;
-    Unmixed& operator=(const Unmixed&) = delete;
-
-   private:
-    TableWriter& writer_;
-  };
-  void mix_record(Table table, std::string_view key, std::string_view value) {
-    mix(table, key);
-    digest_.mix(value);
-  }
-  void mix_erased(Table table, std::string_view key) {
-    mix(table, key);
-    digest_.mix(kErased);
-  }
-
  private:
   static constexpr std::uint64_t kErased = 0x65726173ed;
 
@@ -61,15 +40,16 @@ class TableWriter {
   }
 
   void mix_put(Table table, std::string_view key, std::string_view value) {
-    if (mixes_) mix_record(table, key, value);
+    mix(table, key);
+    digest_.mix(value);
   }
   void mix_erase(Table table, std::string_view key) {
-    if (mixes_) mix_erased(table, key);
+    mix(table, key);
+    digest_.mix(kErased);
   }
 
   Tables& tables_;
   Digest& digest_;
-  bool mixes_ = true;
 };
 
 }  // namespace coord::service

@@ -78,7 +78,7 @@ rpc::Task<Status> become_consistent(Context& api, schema::Consistency::Reader wa
 
 std::size_t bytes_of(const RangeResult& range) {
   constexpr std::size_t kRecordOverhead = 64;
-  std::size_t bytes = range.cursor.size() + kRecordOverhead;
+  std::size_t bytes = 0;
   for (const KeyValue& item : range.items) {
     bytes += item.key.size() + item.value.size() + kRecordOverhead;
   }
@@ -94,6 +94,7 @@ void join(RangeResult& whole, RangeResult next) {
   whole.revision = next.revision;
   whole.more = next.more;
   whole.cursor = std::move(next.cursor);
+  whole.resume = next.resume;
 }
 
 // The reads of one call. All of them see the state as of one revision: the one at which the first
@@ -153,6 +154,7 @@ class Reading {
     if (query.revision.is_zero() && cursor_.empty()) query.revision = revision_;
     query.limit = read.getLimit() == 0 ? 0 : read.getLimit() - whole.items.size();
     query.cursor = cursor_;
+    query.resume = whole.resume;
     query.keys_only = read.getKeysOnly();
     query.count_only = read.getCountOnly();
     query.bytes_max = bytes_left_;
@@ -166,11 +168,11 @@ class Reading {
     slice_left_ -= std::min(slice_left_, std::max(slice->scanned, std::size_t{1}));
     const std::size_t bytes = bytes_of(*slice);
     bytes_left_ -= std::min(bytes_left_, bytes);
-    const bool progress = slice->cursor != cursor_;
     join(whole, std::move(*slice));
     cursor_ = whole.cursor;
     const bool full = read.getLimit() != 0 && whole.items.size() >= read.getLimit();
-    unfinished_ = whole.more && progress && !full && bytes_left_ > 0;
+    unfinished_ = whole.more && !full && bytes_left_ > 0;
+    if (!unfinished_) bytes_left_ -= std::min(bytes_left_, cursor_.size());
   }
 
   Context& api_;

@@ -1,11 +1,15 @@
 #include "service/state/history.h"
 
 #include <algorithm>
+#include <utility>
 #include <vector>
 
 namespace coord::service {
 
 namespace {
+
+// Far more than the distance between two landmarks.
+constexpr std::size_t kChainStepsMax = 1024;
 
 ChangeRecord change_at(const Keyspace& keys, ChangeId id) {
   const ChangeKey key(id);
@@ -45,7 +49,9 @@ Change to_change(ChangeId id, const ChangeRecord& record) {
 }  // namespace
 
 std::optional<KeyRecord> record_as_of(const Keyspace& keys, const KeyRecord& newest,
-                                      Revision revision, std::size_t& steps) {
+                                      PastSearch& search) {
+  const Revision revision = search.revision;
+  const ChangeId resume = std::exchange(search.resume, {});
   if (newest.modified.revision <= revision) {
     return newest.deleted ? std::nullopt : std::optional(newest);
   }
@@ -57,21 +63,18 @@ std::optional<KeyRecord> record_as_of(const Keyspace& keys, const KeyRecord& new
     while (landmarks.levels[level].revision > revision) {
       id = landmarks.levels[level];
       landmarks = change_at(keys, id).landmarks;
-      ++steps;
+      ++search.steps;
     }
   }
-  while (true) {
+  if (!resume.revision.is_zero()) id = std::min(id, resume);
+  for (std::size_t step = 0; step < kChainStepsMax || !search.may_suspend; ++step) {
     const ChangeRecord change = change_at(keys, id);
-    ++steps;
+    ++search.steps;
     if (change.previous.revision <= revision) return replaced_by(change);
     id = change.previous;
   }
-}
-
-std::optional<KeyRecord> find_as_of(const Keyspace& keys, std::string_view key, Revision revision) {
-  const auto newest = keys.newest(key);
-  std::size_t steps = 0;
-  return newest ? record_as_of(keys, *newest, revision, steps) : std::nullopt;
+  search.resume = id;
+  return std::nullopt;
 }
 
 std::optional<ChangeRecord> change_from(const Keyspace& keys, Revision revision) {

@@ -11,15 +11,20 @@
 
 namespace coord::service {
 
-// What a key, whose newest record is `newest`, was at `revision`; nothing if it did not exist. From
-// the newest record the changes lead down to what was in force: some hundred steps at most, which
-// are added to `steps`; but through all changes that were made at level 1. Not for revisions before
-// the last one ahead of the compaction line.
-std::optional<KeyRecord> record_as_of(const Keyspace& keys, const KeyRecord& newest,
-                                      Revision revision, std::size_t& steps);
+// Searches the changes of a key, from its newest record backwards, for the record that it had at a
+// revision. Landmarks bound that to some hundred steps. Changes made at level 1 have none, so a
+// search through them can be suspended and resumed.
+struct PastSearch {
+  Revision revision;  // not before the compaction line
+  bool may_suspend = false;
+  ChangeId resume{};      // zero: start at the newest record. Set when the search is suspended.
+  std::size_t steps = 0;  // records read, summed over all calls
 
-// As above, whatever the newest record is.
-std::optional<KeyRecord> find_as_of(const Keyspace& keys, std::string_view key, Revision revision);
+  bool suspended() const { return !resume.revision.is_zero(); }
+};
+// Returns nothing if the key did not exist then, or if the search was suspended.
+std::optional<KeyRecord> record_as_of(const Keyspace& keys, const KeyRecord& newest,
+                                      PastSearch& search);
 
 // The first change of that revision, or of the next one that has any.
 std::optional<ChangeRecord> change_from(const Keyspace& keys, Revision revision);

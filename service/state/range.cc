@@ -36,6 +36,15 @@ Status check_revision(const Keyspace& keys, Revision revision) {
   return Status::success();
 }
 
+// Returns false if the page ends before this key.
+bool add_key(const Keyspace& keys, std::string_view key, const KeyRecord& newest,
+             PastSearch& search, Page& page) {
+  const auto record = record_as_of(keys, newest, search);
+  if (!search.suspended()) return !record || page.offer(key, *record);
+  page.stop_before(key);
+  return false;
+}
+
 }  // namespace
 
 Result<RangeResult> read_range(const Keyspace& keys, const RangeQuery& query) {
@@ -49,29 +58,28 @@ Result<RangeResult> read_range(const Keyspace& keys, const RangeQuery& query) {
       .limit = query.limit, .keys_only = query.keys_only, .count_only = query.count_only};
   if (query.bytes_max != 0) options.bytes_max = query.bytes_max;
   Page page(options, start->counted);
+  PastSearch search{
+      .revision = revision, .may_suspend = query.scan_max != 0, .resume = query.resume};
   if (query.range.kind == KeyRange::Kind::kSingle) {
     // By far the most frequent read: without a cursor.
-    if (const auto record = find_as_of(keys, query.range.begin, revision)) {
-      page.offer(query.range.begin, *record);
+    ++search.steps;
+    const auto newest = keys.newest(query.range.begin);
+    if (newest) add_key(keys, query.range.begin, *newest, search, page);
+  } else {
+    const auto cursor = keys.tables().seek(Table::kKeys, start->key);
+    for (; cursor->valid() && !is_past(query.range, cursor->key()); cursor->next()) {
+      if (query.scan_max != 0 && search.steps >= query.scan_max) {
+        page.stop_before(cursor->key());
+        break;
+      }
+      ++search.steps;
+      const auto newest = read_record<KeyRecord>(Table::kKeys, cursor->key(), cursor->value());
+      if (!add_key(keys, cursor->key(), newest, search, page)) break;
     }
-    RangeResult result = std::move(page).finish(revision);
-    result.scanned = 1;
-    return result;
-  }
-  std::size_t scanned = 0;
-  const auto cursor = keys.tables().seek(Table::kKeys, start->key);
-  for (; cursor->valid() && !is_past(query.range, cursor->key()); cursor->next()) {
-    if (query.scan_max != 0 && scanned >= query.scan_max) {
-      page.stop_before(cursor->key());
-      break;
-    }
-    ++scanned;
-    const auto newest = read_record<KeyRecord>(Table::kKeys, cursor->key(), cursor->value());
-    const auto record = record_as_of(keys, newest, revision, scanned);
-    if (record && !page.offer(cursor->key(), *record)) break;
   }
   RangeResult result = std::move(page).finish(revision);
-  result.scanned = scanned;
+  result.scanned = search.steps;
+  result.resume = search.resume;
   return result;
 }
 

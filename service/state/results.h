@@ -62,6 +62,9 @@ struct RangeResult {
   std::string cursor;
   Revision revision;
   std::size_t scanned = 0;  // records that were looked at, deleted and old ones too: its cost
+  // Not zero if the scan stopped within the history of the key at the cursor. Pass it on as
+  // RangeQuery::resume. Unlike the cursor it is not validated, so it must not reach clients.
+  ChangeId resume{};
 };
 
 // What a key was from `revision` on.

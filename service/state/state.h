@@ -108,6 +108,7 @@ struct RangeQuery {
   // The scan stops after that many records were looked at, with `more` and a cursor; zero: no
   // bound.
   std::size_t scan_max = 0;
+  ChangeId resume{};  // from the same result as `cursor`
 };
 
 struct HistoryQuery {

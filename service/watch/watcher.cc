@@ -105,8 +105,10 @@ std::optional<WatchBatch> Watcher::list(WatchBudget& budget) {
                                        .revision = as_of,
                                        .cursor = list_cursor_,
                                        .bytes_max = shared_.batch_bytes_max,
-                                       .scan_max = kListSliceKeys});
+                                       .scan_max = kListSliceKeys,
+                                       .resume = list_resume_});
     if (!found.ok()) return found.error();
+    list_resume_ = found->resume;
     if (found->more) {
       list_cursor_ = std::move(found->cursor);
     } else {

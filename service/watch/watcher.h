@@ -118,6 +118,7 @@ class Watcher {
   // Listing: which interval, and where in it.
   std::size_t list_interval_ = 0;
   std::string list_cursor_;
+  ChangeId list_resume_;
 };
 
 }  // namespace coord::service

@@ -135,6 +135,31 @@ TEST(History, OldRevisionOfABusyKey_IsFoundInFewSteps) {
   }
 }
 
+TEST(History, OldRevisionOfABusyKeyAtLevel1_IsFoundInBoundedSlices) {
+  Machine m;
+  const Revision old = m.write_all({put("hot", "old"), put("hotter", "older")}).back().revision;
+  for (int i = 0; i < 20'000; ++i) m.write_all({put("hot", "new"), put("hotter", "newer")});
+  const auto values = [&](const KeyRange& range) {
+    Lines found;
+    RangeResult slice;
+    do {
+      m.tables().take_steps();
+      slice = m.state()
+                  .range({.range = range,
+                          .revision = old,
+                          .cursor = slice.cursor,
+                          .scan_max = 100,
+                          .resume = slice.resume})
+                  .value();
+      EXPECT_LE(m.tables().take_steps().reads, 1200u);
+      for (const KeyValue& item : slice.items) found.push_back(item.value);
+    } while (slice.more);
+    return found;
+  };
+  EXPECT_EQ(values(key("hot")), Lines{"old"});
+  EXPECT_EQ(values(with_prefix("hot")), (Lines{"old", "older"}));
+}
+
 TEST(History, PageOfOldRecords_EndsAfterSoManySteps) {
   Machine m;
   m.apply(raise_level());

@@ -36,12 +36,6 @@ std::uint64_t random_number() {
   return (*own.generator)();
 }
 
-Instant boot_time() {
-  timespec time{};
-  clock_gettime(CLOCK_BOOTTIME, &time);
-  return Instant(seconds(time.tv_sec) + nanoseconds(time.tv_nsec));
-}
-
 std::string host_name() {
   char name[256] = {};
   return ::gethostname(name, sizeof(name) - 1) == 0 ? name : "";
@@ -75,7 +69,7 @@ EnginePtr Engine::start(ClientOptions options) {
   if (options.name.empty()) options.name = program_name();
   auto engine = std::make_shared<Engine>();
   engine->generation_ = current_generation();
-  engine->clock_ = boot_time;
+  engine->clock_ = rpc::Loop::boot_clock;
   engine->random_ = random_number;
   SignalsBlocked blocked;
   // The thread keeps the engine alive for as long as it needs it.

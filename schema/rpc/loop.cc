@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <chrono>
+#include <ctime>
 #include <utility>
 
 #include "schema/rpc/loop_impl.h"
@@ -237,6 +238,12 @@ Instant Loop::now() const {
 Instant Loop::clock() {
   return Instant(
       std::chrono::duration_cast<nanoseconds>(std::chrono::steady_clock::now().time_since_epoch()));
+}
+
+Instant Loop::boot_clock() {
+  timespec time{};
+  ::clock_gettime(CLOCK_BOOTTIME, &time);
+  return Instant(seconds(time.tv_sec) + nanoseconds(time.tv_nsec));
 }
 
 void Loop::post(std::function<void()> work) {

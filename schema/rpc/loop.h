@@ -40,6 +40,8 @@ class Loop {
   Instant now() const;
   // The monotonic clock itself.
   static Instant clock();
+  // A monotonic clock that also counts the time in which the machine was suspended.
+  static Instant boot_clock();
 
   // Runs `work` on the loop's thread in some later turn. Any thread; order is kept per thread. Work
   // that is still queued when the Loop is destroyed is dropped.

@@ -34,14 +34,6 @@ void encode_got(const Got& got, schema::Consistency::Builder out) {
   }
 }
 
-// How old the state here may be. To have heard from a leader says nothing of it: a member that
-// catches up hears one all the time, and a leader that was replaced does not know it yet.
-std::optional<milliseconds> staleness(const Context& api) {
-  const std::optional<Instant> fresh = api.gate.fresh_as_of();
-  if (!fresh) return std::nullopt;
-  return std::chrono::ceil<milliseconds>(api.deps.clock.now() - *fresh);
-}
-
 rpc::Task<Status> reach(Context& api, Revision revision, Instant deadline, Got& got) {
   auto reached = api.deps.applier.reached(revision, deadline);
   Status status = co_await kj::mv(reached);
@@ -63,7 +55,7 @@ rpc::Task<Status> become_consistent(Context& api, schema::Consistency::Reader wa
   }
   if (wanted.isAtLeast()) return reach(api, Revision(wanted.getAtLeast()), deadline, got);
   if (wanted.isMaxStalenessMs()) {
-    const auto age = staleness(api);
+    const auto age = api.gate.staleness();
     if (age && age->count() <= wanted.getMaxStalenessMs()) {
       got = {schema::Consistency::MAX_STALENESS_MS, static_cast<std::uint64_t>(age->count())};
       return at_once();

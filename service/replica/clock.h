@@ -20,6 +20,8 @@ struct Clock {
   std::function<Instant()> now;
   // The wall clock, in ms since 1970. For people only: nothing is decided by it.
   std::function<std::uint64_t()> wall_ms;
+  // Monotonic, and counts the time in which the machine was suspended: for the age of data.
+  std::function<Instant()> boot_clock = now;
 };
 
 }  // namespace coord::service

@@ -64,7 +64,7 @@ rpc::Task<Status> ReadGate::pass(Instant deadline, Index* index) {
       const Status known = co_await kj::mv(waiting);
       if (!known.ok()) co_return known;
     }
-    const Instant asked = clock_.now();
+    const Instant asked = clock_.boot_clock();
     const Result<Index> answer = co_await ask(deadline);
     if (answer.ok()) {
       fresh_as_of_ = std::max(fresh_as_of_.value_or(asked), asked);
@@ -74,6 +74,11 @@ rpc::Task<Status> ReadGate::pass(Instant deadline, Index* index) {
     if (!passing(answer.error().code) || clock_.now() >= deadline) co_return answer.error();
     co_await clock_.timer.afterDelay(kAskAgain.count() * kj::MILLISECONDS);
   }
+}
+
+std::optional<milliseconds> ReadGate::staleness() const {
+  if (!fresh_as_of_) return std::nullopt;
+  return std::chrono::ceil<milliseconds>(clock_.boot_clock() - *fresh_as_of_);
 }
 
 bool ReadGate::sweep() {

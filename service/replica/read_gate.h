@@ -30,9 +30,10 @@ class ReadGate {
   // is not null, is set to the newest entry that the read has to see; it must outlive the task.
   rpc::Task<Status> pass(Instant deadline, Index* index = nullptr);
 
-  // The state here has all that had been acknowledged by then: when the newest read that has passed
-  // asked. Nothing: none has.
-  std::optional<Instant> fresh_as_of() const { return fresh_as_of_; }
+  // An upper bound on the age of the local state: the time since the newest read that passed was
+  // started. Nothing if none has passed. Heartbeats prove nothing about it: a member that catches
+  // up receives them all the time.
+  std::optional<milliseconds> staleness() const;
 
   void shut_down();
 
@@ -56,7 +57,7 @@ class ReadGate {
   Clock clock_;
   std::size_t waiting_max_;
   bool shut_down_ = false;
-  std::optional<Instant> fresh_as_of_;
+  std::optional<Instant> fresh_as_of_;  // by the boot clock
   std::shared_ptr<Table> table_;
   Sweeper sweeper_;
 };

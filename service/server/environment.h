@@ -21,6 +21,7 @@ struct MemberEnvironment {
   // Monotonic: as of this turn of the loop, and at this very moment.
   std::function<Instant()> now;
   std::function<Instant()> clock;
+  std::function<Instant()> boot_clock = clock;  // see Clock
   // In ms since 1970, for people only.
   std::function<std::uint64_t()> wall_ms;
   std::function<std::uint64_t()> random;

@@ -50,6 +50,7 @@ MemberEnvironment real_environment(rpc::Loop& loop) {
           .timer = loop.timer(),
           .now = [&loop] { return loop.now(); },
           .clock = [] { return rpc::Loop::clock(); },
+          .boot_clock = rpc::Loop::boot_clock,
           .wall_ms =
               [] {
                 const auto since = std::chrono::system_clock::now().time_since_epoch();
@@ -208,7 +209,7 @@ void Member::shut_down() {
 }
 
 Clock Member::clock() const {
-  return {environment_.timer, environment_.now, environment_.wall_ms};
+  return {environment_.timer, environment_.now, environment_.wall_ms, environment_.boot_clock};
 }
 
 raft::CoreOptions Member::core_options() const {

@@ -70,7 +70,8 @@ TestCluster::TestCluster(std::size_t members, RequestLimits limits, CompactorOpt
 TestCluster::~TestCluster() noexcept = default;
 
 Clock TestCluster::clock() {
-  return {timer_, [this] { return now_; }, [this] { return wall_ms_of(now_); }};
+  return {timer_, [this] { return now_; }, [this] { return wall_ms_of(now_); },
+          [this] { return now_ + suspended; }};
 }
 
 TestMember& TestCluster::add_waiting() {

@@ -142,6 +142,8 @@ class TestCluster {
 
   // Whoever is asked who it is does not answer.
   bool nobody_answers = false;
+  // Time that the machines spent suspended: only their boot clocks count it.
+  Duration suspended{0};
 
   // No message and no call gets from or to that member any more; calls under way break.
   void isolate(MemberId member);

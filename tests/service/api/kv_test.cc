@@ -415,6 +415,15 @@ TEST(Read, OfBoundedStaleness_IsServedByWhoKnowsHowOldItsStateIs) {
   EXPECT_GE(old.getGot().getMaxStalenessMs(), 1700u);
 }
 
+TEST(Read, OfBoundedStaleness_CountsTheTimeInSuspend) {
+  TestCluster cluster(3);
+  TestMember& follower = cluster.follower();
+  read_with_staleness(cluster, follower, 1000);
+  ASSERT_TRUE(read_with_staleness(cluster, follower, 1000).getGot().isMaxStalenessMs());
+  cluster.suspended = seconds(3600);
+  EXPECT_TRUE(read_with_staleness(cluster, follower, 1000).getGot().isLinearizable());
+}
+
 TEST(Read, OfBoundedStaleness_IsNotServedByWhoHearsTheLeaderAndLagsBehind) {
   TestCluster cluster(3);
   TestMember& follower = cluster.follower();

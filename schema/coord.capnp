@@ -460,10 +460,11 @@ struct LockInfo {
 }
 
 interface Lock {
-  await @0 (lock :LockName, lease :UInt64, deadlineMs :UInt32)
+  await @0 (lock :LockName, lease :UInt64, deadlineMs :UInt32, heldToken :UInt64)
         -> (header :Header, result :LockAcquireResult, failure :Failure);
   # Waits until that lease holds the lock, or has no place in its queue any more (absent), or the
-  # deadline has passed (queued).
+  # deadline has passed (queued). With `heldToken` it also waits while the lease holds the lock with
+  # that token, so that a holder notices a break at once. A member may ignore `heldToken`.
   show @1 (lock :LockName) -> (header :Header, info :LockInfo, failure :Failure);
   list @2 (elections :Bool, prefix :Data, cursor :Data)
        -> (header :Header, locks :List(LockInfo), more :Bool, cursor :Data, failure :Failure);

@@ -1,6 +1,7 @@
 #include "client/lib/holds.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "client/lib/convert.h"
 #include "client/lib/typed_request.h"
@@ -11,9 +12,11 @@ namespace {
 // One long poll for a place in a queue; short enough that a member which has stopped is noticed.
 constexpr milliseconds kPoll{2'000};
 constexpr Duration kPollPatience = milliseconds(2'500);
-// A hold that stands is confirmed at once.
-constexpr milliseconds kVerifyWait{400};
-constexpr Duration kVerifyPatience = milliseconds(500);
+// Most holds end sooner than this, and are not worth a request.
+constexpr Duration kMonitorDelay = milliseconds(100);
+// A holder's long poll lasts a quarter of the TTL, within these bounds.
+constexpr milliseconds kMonitorPollMin{250};
+constexpr milliseconds kMonitorPollMax{30'000};
 // Between two attempts to give a place back; they may fail at once.
 constexpr Duration kLeavePause = milliseconds(100);
 
@@ -23,15 +26,23 @@ struct Standing {
 };
 
 kj::Promise<Result<Standing>> ask_standing(Connection& connection, const LockName& lock,
-                                           LeaseId lease, milliseconds wait) {
+                                           LeaseId lease, milliseconds wait, LockToken held = {}) {
   auto request = connection.lock().awaitRequest();
   encode(request.initLock(), lock);
   request.setLease(lease.value());
+  request.setHeldToken(held.value());
   request.setDeadlineMs(static_cast<std::uint32_t>(std::max<std::int64_t>(1, wait.count())));
   return request.send().then([](auto&& answer) -> Result<Standing> {
     if (answer.hasFailure()) return to_error(answer.getFailure());
     return Standing{to_standing(answer.getResult()), Revision(answer.getHeader().getRevision())};
   });
+}
+
+bool proves_lost(const Standing& answer, LockToken token) {
+  // A member that has not applied the grant (the token is its revision) knows nothing of it.
+  if (answer.revision.value() < token.value()) return false;
+  const auto* granted = std::get_if<Granted>(&answer.standing);
+  return granted == nullptr || granted->token != token;
 }
 
 Error expired() {
@@ -45,16 +56,7 @@ Holds::Holds(Environment& environment, Calls& calls, Sessions& sessions, Writes&
       calls_(calls),
       sessions_(sessions),
       writes_(writes),
-      tasks_(*this) {
-  // A lock can be broken while its session lives: looked after as often as the session is renewed.
-  sessions_.on_renewed([this](std::shared_ptr<LiveSession> session) {
-    std::erase_if(session->holds, [](const auto& each) { return each.second.expired(); });
-    for (const auto& [token, weak] : session->holds) {
-      auto hold = weak.lock();
-      if (hold != nullptr && !hold->gone.load()) tasks_.add(verify(std::move(hold)));
-    }
-  });
-}
+      tasks_(*this) {}
 
 rpc::Task<Result<std::shared_ptr<LiveHold>>> Holds::acquire(Acquire wanted) {
   const Name name(wanted.lock.election, wanted.lock.name);
@@ -73,12 +75,15 @@ rpc::Task<Result<std::shared_ptr<LiveHold>>> Holds::acquire(Acquire wanted) {
                          wanted.lock.name);
   }
 
-  auto standing = co_await enter(wanted, session);
+  bool queued = false;
+  auto standing = co_await enter(wanted, session, queued);
   if (standing.ok()) {
     if (const auto* granted = std::get_if<Granted>(&*standing)) {
       auto hold = std::make_shared<LiveHold>(session, wanted.lock, granted->token);
       if (!session->alive(environment_.clock())) co_return expired();
       session->holds.emplace(hold->token, hold);
+      new_holds_.push_back(hold);
+      if (new_holds_.size() == 1) tasks_.add(monitor_new_holds());
       co_return hold;
     }
     session->names.erase(name);
@@ -94,11 +99,18 @@ rpc::Task<Result<std::shared_ptr<LiveHold>>> Holds::acquire(Acquire wanted) {
   } else if (session->alive(environment_.clock())) {
     tasks_.add(leave_for_good(wanted.lock, session));
   }
-  co_return error;
+  // A holder notices a revoked session before the session does, and may be back here at once.
+  const bool revoked =
+      error.code == ErrorCode::kSessionExpired && wanted.session == nullptr && !queued;
+  if (!revoked || std::exchange(wanted.retried, true)) co_return error;
+  auto again = acquire(std::move(wanted));
+  co_return co_await std::move(again);
 }
 
 // Granted, or not queued (any more), or an error after which the place may or may not be taken.
-rpc::Task<Result<LockStanding>> Holds::enter(Acquire wanted, std::shared_ptr<LiveSession> session) {
+// Sets `queued` when it starts to wait.
+rpc::Task<Result<LockStanding>> Holds::enter(Acquire wanted, std::shared_ptr<LiveSession> session,
+                                             bool& queued) {
   const bool waits = !wanted.wait.has_value() || wanted.wait->count() > 0;
   const Instant until =
       wanted.wait.has_value() ? environment_.clock() + *wanted.wait : Instant::max();
@@ -110,6 +122,7 @@ rpc::Task<Result<LockStanding>> Holds::enter(Acquire wanted, std::shared_ptr<Liv
                        .value = wanted.value};
     auto standing = co_await writes_.write(std::move(write), session, wanted.timeout);
     if (!standing.ok() || !std::holds_alternative<Queued>(*standing)) co_return standing;
+    queued = true;
     standing = co_await await(wanted.lock, session, until, wanted.stop);
     if (!standing.ok() && !is_verdict(standing.error().code)) {
       // The place in the queue is still there, whatever was wrong with the question.
@@ -202,20 +215,33 @@ rpc::Task<Status> Holds::proclaim(std::shared_ptr<LiveHold> hold, std::string va
   co_return status;
 }
 
-rpc::Task<void> Holds::verify(std::shared_ptr<LiveHold> hold) {
-  const auto attempt = [hold](Connection& connection) {
-    return ask_standing(connection, hold->lock, hold->session->id, kVerifyWait);
+rpc::Task<void> Holds::monitor_new_holds() {
+  co_await environment_.timer.afterDelay(to_kj(kMonitorDelay));
+  for (const auto& weak : std::exchange(new_holds_, {})) {
+    if (auto hold = weak.lock()) tasks_.add(monitor(std::move(hold)));
+  }
+}
+
+rpc::Task<void> Holds::monitor(std::shared_ptr<LiveHold> hold) {
+  const milliseconds poll = std::clamp(hold->session->ttl / 4, kMonitorPollMin, kMonitorPollMax);
+  const Duration patience = poll + kCallPatience;
+  const auto attempt = [hold, poll](Connection& connection) {
+    return ask_standing(connection, hold->lock, hold->session->id, poll, hold->token);
   };
-  auto answer = co_await calls_.repeat<Standing>(
-      {.deadline = environment_.clock() + kVerifyPatience, .patience = kVerifyPatience}, attempt);
-  // A member that has not applied the grant (the token is its revision) knows nothing of it.
-  if (!answer.ok() || answer->revision.value() < hold->token.value()) co_return;
-  const auto* granted = std::get_if<Granted>(&answer->standing);
-  if (granted == nullptr || granted->token != hold->token) {
-    if (!hold->gone.load()) {
+  while (!hold->gone.load()) {
+    const Instant sent = environment_.clock();
+    auto polling =
+        calls_.repeat<Standing>({.deadline = sent + patience, .patience = patience}, attempt);
+    const auto answer = co_await std::move(polling);
+    if (hold->gone.load()) break;
+    if (answer.ok() && proves_lost(*answer, hold->token)) {
       hold->lose();
       forget(*hold);
+      break;
     }
+    // An older or very busy member answers at once.
+    const Duration rest = sent + poll - environment_.clock();
+    if (rest > Duration(0)) co_await environment_.timer.afterDelay(to_kj(rest));
   }
 }
 

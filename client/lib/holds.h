@@ -14,6 +14,7 @@
 #include <optional>
 #include <stop_token>
 #include <string>
+#include <vector>
 
 #include "client/lib/sessions.h"
 #include "client/lib/writes.h"
@@ -75,6 +76,7 @@ class Holds final : private kj::TaskSet::ErrorHandler {
     std::shared_ptr<LiveSession> session;  // null: one of the client's
     milliseconds timeout{0};               // not zero
     std::shared_ptr<StopSignal> stop;      // not null
+    bool retried = false;                  // with another session
   };
   rpc::Task<Result<std::shared_ptr<LiveHold>>> acquire(Acquire wanted);
   rpc::Task<Status> release(std::shared_ptr<LiveHold> hold, milliseconds timeout);
@@ -83,12 +85,15 @@ class Holds final : private kj::TaskSet::ErrorHandler {
  private:
   using Name = std::pair<bool, std::string>;
 
-  rpc::Task<Result<LockStanding>> enter(Acquire wanted, std::shared_ptr<LiveSession> session);
+  rpc::Task<Result<LockStanding>> enter(Acquire wanted, std::shared_ptr<LiveSession> session,
+                                        bool& queued);
   rpc::Task<Result<LockStanding>> await(LockName lock, std::shared_ptr<LiveSession> session,
                                         Instant until, std::shared_ptr<StopSignal> stop);
   rpc::Task<Result<LockStanding>> leave(LockName lock, std::shared_ptr<LiveSession> session);
   rpc::Task<void> leave_for_good(LockName lock, std::shared_ptr<LiveSession> session);
-  rpc::Task<void> verify(std::shared_ptr<LiveHold> hold);
+  rpc::Task<void> monitor_new_holds();
+  // Long-polls until the hold ends: an operator can break a lock or revoke its session.
+  rpc::Task<void> monitor(std::shared_ptr<LiveHold> hold);
   // Its place in the lock is free again.
   static void forget(const LiveHold& hold);
   void taskFailed(kj::Exception&& exception) override;
@@ -97,6 +102,7 @@ class Holds final : private kj::TaskSet::ErrorHandler {
   Calls& calls_;
   Sessions& sessions_;
   Writes& writes_;
+  std::vector<std::weak_ptr<LiveHold>> new_holds_;  // not monitored yet
   kj::TaskSet tasks_;
 };
 

@@ -303,7 +303,7 @@ rpc::Task<void> Sessions::renew(std::shared_ptr<LiveSession> session) {
       if (session->kept_bytes > kKeptBytesMax && !session->has_outstanding()) {
         tasks_.add(acknowledge(session));
       }
-      if (on_renewed_ && !session->ended.load()) on_renewed_(session);
+      std::erase_if(session->holds, [](const auto& each) { return each.second.expired(); });
     } else if (sent.error().code == ErrorCode::kLeaseNotFound ||
                sent.error().code == ErrorCode::kSessionExpired) {
       lose(*session, Loss::kByServer);

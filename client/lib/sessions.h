@@ -102,10 +102,6 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   // It is over: by the clock, or a server said so.
   enum class Loss : std::uint8_t { kByClock, kByServer };
   void lose(LiveSession& session, Loss loss);
-  // Called after each renewal of a session.
-  void on_renewed(std::function<void(std::shared_ptr<LiveSession>)> renewed) {
-    on_renewed_ = std::move(renewed);
-  }
   // Why the client's own session is not open yet, if something is wrong.
   const std::optional<Error>& trouble() const { return trouble_; }
   // Revokes all that are open; when the client closes.
@@ -136,7 +132,6 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   Error failure_;
   std::optional<Error> trouble_;
   std::vector<kj::Own<kj::PromiseFulfiller<void>>> waiters_;
-  std::function<void(std::shared_ptr<LiveSession>)> on_renewed_;
   std::vector<std::shared_ptr<LiveSession>> open_;
   // Opened by the client itself, beside its own, for locks that one session cannot hold twice.
   std::vector<std::shared_ptr<LiveSession>> further_;

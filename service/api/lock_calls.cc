@@ -40,7 +40,7 @@ rpc::Task<void> serve_lock_await(Context& api, LockAwaitCall call) {
   auto gate = api.gate.pass(deadline);
   status = co_await std::move(gate);
   if (!status.ok()) co_return refuse(api, call, status.error());
-  auto waiting = api.locks.wait(name, lease, deadline);
+  auto waiting = api.locks.wait(name, lease, LockToken(params.getHeldToken()), deadline);
   const auto standing = co_await kj::mv(waiting);
   if (!standing) co_return refuse(api, call, standing.error());
   auto out = call.getResults();

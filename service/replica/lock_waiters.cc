@@ -6,7 +6,8 @@ namespace coord::service {
 
 namespace {
 
-bool settled(const LockStanding& standing) {
+bool settled(const LockStanding& standing, LockToken held) {
+  if (const auto* granted = std::get_if<Granted>(&standing)) return granted->token != held;
   return !std::holds_alternative<Queued>(standing);
 }
 
@@ -15,8 +16,9 @@ bool settled(const LockStanding& standing) {
 class LockWaiters::Waiting {
  public:
   Waiting(kj::PromiseFulfiller<Result<LockStanding>>& answer, LockWaiters& all, Place place,
-          Instant deadline)
+          LockToken held, Instant deadline)
       : answer_(answer),
+        held_(held),
         all_(&all),
         place_(all.waiting_.emplace(std::move(place), this)),
         deadline_(all.deadlines_.emplace(deadline, this)) {}
@@ -29,6 +31,7 @@ class LockWaiters::Waiting {
   friend LockWaiters;
 
   kj::PromiseFulfiller<Result<LockStanding>>& answer_;
+  const LockToken held_;
   LockWaiters* all_;  // null: it has been answered
   std::multimap<Place, Waiting*>::iterator place_;
   std::multimap<Instant, Waiting*>::iterator deadline_;
@@ -45,16 +48,19 @@ LockWaiters::~LockWaiters() {
 }
 
 kj::Promise<Result<LockStanding>> LockWaiters::wait(const LockName& name, LeaseId lease,
-                                                    Instant deadline) {
+                                                    LockToken held, Instant deadline) {
   if (shut_down_) return Result<LockStanding>(shutting_down());
   const LockStanding standing = state_.lock_standing(name, lease);
-  if (settled(standing) || deadline <= clock_.now()) return Result<LockStanding>(standing);
+  if (settled(standing, held) || deadline <= clock_.now()) return Result<LockStanding>(standing);
+  // Holders fall back to polling; they must not crowd out the waiters.
+  if (!held.is_zero() && waiting_.size() >= waiting_max_ / 2) return Result<LockStanding>(standing);
   if (waiting_.size() >= waiting_max_) {
     return Result<LockStanding>(
         make_error(ErrorCode::kOverloaded, "{} requests are waiting for locks", waiting_.size()));
   }
   sweeper_.wake();
-  return kj::newAdaptedPromise<Result<LockStanding>, Waiting>(*this, Place(name, lease), deadline);
+  return kj::newAdaptedPromise<Result<LockStanding>, Waiting>(*this, Place(name, lease), held,
+                                                              deadline);
 }
 
 void LockWaiters::answer(Waiting& waiting, Result<LockStanding> answer) {
@@ -76,9 +82,9 @@ void LockWaiters::on_lock_changed(const LockName& name, LeaseId lease) {
 void LockWaiters::after_apply() {
   for (const Place& place : std::exchange(changed_, {})) {
     const LockStanding standing = state_.lock_standing(place.first, place.second);
-    if (!settled(standing)) continue;
-    for (auto at = waiting_.find(place); at != waiting_.end(); at = waiting_.find(place)) {
-      answer(*at->second, Result<LockStanding>(standing));
+    for (auto [at, end] = waiting_.equal_range(place); at != end;) {
+      Waiting& waiting = *(at++)->second;
+      if (settled(standing, waiting.held_)) answer(waiting, Result<LockStanding>(standing));
     }
   }
 }

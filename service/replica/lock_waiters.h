@@ -1,5 +1,5 @@
 // Requests that wait for a lock: each is answered when its lease holds the lock, or has no place in
-// the queue any more, or when its deadline has passed.
+// the queue any more, or when its deadline has passed. A holder can wait for the end of its hold.
 //
 // Loop thread.
 #pragma once
@@ -24,8 +24,10 @@ class LockWaiters {
   LockWaiters& operator=(const LockWaiters&) = delete;
 
   // What the lease's standing is: granted or absent, or queued if it still is at the deadline.
+  // A hold with the token `held` is waited out like a place in the queue, if there is room.
   // Errors: kOverloaded, kShuttingDown. Whoever drops the promise waits no more.
-  kj::Promise<Result<LockStanding>> wait(const LockName& name, LeaseId lease, Instant deadline);
+  kj::Promise<Result<LockStanding>> wait(const LockName& name, LeaseId lease, LockToken held,
+                                         Instant deadline);
 
   // Within apply(), see StateObserver.
   void on_lock_changed(const LockName& name, LeaseId lease);

@@ -484,6 +484,7 @@ class LockService final : public schema::Lock::Server {
 
   kj::Promise<void> await(AwaitContext context) override {
     if (member_.stopped) return member_.silence();
+    ++member_.cluster().state.lock_polls;
     return stand(context, member_.cluster().timer().now() +
                               context.getParams().getDeadlineMs() * kj::MILLISECONDS);
   }
@@ -516,7 +517,9 @@ class LockService final : public schema::Lock::Server {
     const auto lease = context.getParams().getLease();
     const auto place = std::find(lock.queue.begin(), lock.queue.end(), lease);
     const bool late = member_.cluster().timer().now() >= until;
-    if (place != lock.queue.end() && place != lock.queue.begin() && !late) {
+    const bool holder_waits =
+        state.holders_may_wait && context.getParams().getHeldToken() == lock.token;
+    if (place != lock.queue.end() && (place != lock.queue.begin() || holder_waits) && !late) {
       return state.changed()
           .exclusiveJoin(member_.cluster().timer().atTime(until))
           .then([this, context, until]() mutable { return stand(context, until); });

@@ -80,6 +80,8 @@ class State {
   std::vector<Change> history;
   std::vector<std::string> applied;  // "put KEY=VALUE" and the like, in order
   std::uint64_t renewals = 0;
+  std::uint64_t lock_polls = 0;
+  bool holders_may_wait = true;  // false: as the first release, which ignores heldToken
 
   kj::Promise<void> changed();
 

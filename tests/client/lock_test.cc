@@ -186,9 +186,33 @@ TEST_F(LockTest, ExpiryToldByAServer_LosesTheLock) {
   EXPECT_TRUE(again->held());
 }
 
-TEST_F(LockTest, BrokenLock_IsNoticed_WithTheNextRenewal) {
+TEST_F(LockTest, BrokenLock_IsNoticedAtOnce) {
+  for (const milliseconds age : {milliseconds(0), milliseconds(300), milliseconds(5300)}) {
+    auto held = lock("l");
+    ASSERT_TRUE(held.ok());
+    pass(age);
+    cluster.state.break_lock("l");
+    ASSERT_TRUE(pass_until([&] { return held->stop_token().stop_requested(); }, milliseconds(110)));
+  }
+}
+
+TEST_F(LockTest, RevokedSession_LosesItsLockAtOnce_AndTheNextLockTakesANewOne) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
+  pass(milliseconds(300));
+  cluster.state.end_session(held->session().id().value());
+  ASSERT_TRUE(pass_until([&] { return !held->held(); }, milliseconds(10)));
+  auto again = lock("l");
+  ASSERT_TRUE(again.ok()) << again.error().message;
+  EXPECT_NE(again->session().id(), held->session().id());
+}
+
+TEST_F(LockTest, BrokenLock_AtAnOlderServer_IsNoticedByPolling) {
+  cluster.state.holders_may_wait = false;
+  auto held = lock("l");
+  ASSERT_TRUE(held.ok());
+  pass(seconds(3));
+  EXPECT_LE(cluster.state.lock_polls, 5u);
   cluster.state.break_lock("l");
   ASSERT_TRUE(pass_until([&] { return held->stop_token().stop_requested(); }, milliseconds(1001)));
   EXPECT_FALSE(held->held());

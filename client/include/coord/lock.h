@@ -5,10 +5,11 @@
 //   if (!lock) return lock.error();
 //   client.put("report/latest", text, {.guard = lock->guard()});
 //
-// The hold can be lost at any time (the session expired, an operator broke the lock). held() and
-// stop_token() say so before anyone else can get it: see Session::alive(). They cannot know of a
-// virtual machine that its host had stopped; a write with guard() is refused by the servers then
-// too.
+// The hold can be lost at any time. When its session expires, held() and stop_token() say so before
+// anyone else can get it: see Session::alive(). When an operator breaks the lock or revokes the
+// session, the next holder starts at once and this one is notified at about the same time, possibly
+// later. A virtual machine that its host had stopped is late too. In every case the servers refuse
+// a late write with guard().
 #pragma once
 
 #include <memory>

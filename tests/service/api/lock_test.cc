@@ -61,6 +61,22 @@ TEST_F(Locks, WaitedForUntilTheDeadline_AreStillQueued) {
   EXPECT_TRUE(response.getResult().isQueued());
 }
 
+TEST_F(Locks, AwaitedByTheirHolder_AreAnsweredWhenTheHoldEnds) {
+  grant(1);
+  acquire(1);
+  auto request = cluster_.follower().lock().awaitRequest();
+  request.initLock().setName(bytes("l"));
+  request.setLease(1);
+  request.setHeldToken(cluster_.wait(await(cluster_.leader(), 1)).getResult().getGranted());
+  auto holding = request.send();
+  cluster_.run(seconds(1));
+  EXPECT_FALSE(holding.poll(cluster_.scope()));
+  release(1);
+  cluster_.run(milliseconds(200));
+  ASSERT_TRUE(holding.poll(cluster_.scope()));
+  EXPECT_TRUE(cluster_.wait(kj::mv(holding)).getResult().isAbsent());
+}
+
 TEST_F(Locks, WhoseWaiterIsGone_SaySo) {
   for (const std::uint64_t lease : {1u, 2u}) grant(lease);
   for (const std::uint64_t lease : {1u, 2u}) acquire(lease);

@@ -20,6 +20,7 @@
 #include "service/replica/clock.h"
 #include "service/replica/feature_levels.h"
 #include "service/replica/finisher.h"
+#include "service/replica/forwarder.h"
 #include "service/replica/leader_door.h"
 #include "service/replica/lock_waiters.h"
 #include "service/replica/read_gate.h"
@@ -124,6 +125,7 @@ struct Context {
   ApiDependencies deps;
   Door door;
   LeaderDoor leader;
+  Forwarder forwarder;
   ReadGate gate;
   LockWaiters locks;
   FeatureLevels levels;

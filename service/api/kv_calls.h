@@ -17,7 +17,7 @@ using HistoryCall = capnp::CallContext<schema::Kv::HistoryParams, schema::Kv::Hi
 using RevisionAtCall =
     capnp::CallContext<schema::Kv::RevisionAtParams, schema::Kv::RevisionAtResults>;
 
-rpc::Task<void> serve_write(Context& api, WriteCall call, Passing passing);
+rpc::Task<void> serve_write(Context& api, WriteCall call, Forwarding forwarding);
 rpc::Task<void> serve_read(Context& api, ReadCall call);
 // history_calls.cc
 rpc::Task<void> serve_history(Context& api, HistoryCall call);

@@ -88,7 +88,7 @@ rpc::Task<Status> list_here(Context& api, LeaseListCall call, Instant deadline) 
 
 }  // namespace
 
-rpc::Task<void> serve_renew(Context& api, RenewCall call, Passing passing) {
+rpc::Task<void> serve_renew(Context& api, RenewCall call, Forwarding forwarding) {
   call.allowCancellation();
   const Instant deadline = api.deadline(0);
   Status status = api.door.call_size(call.getParams().getIds().size(), 0);
@@ -99,13 +99,13 @@ rpc::Task<void> serve_renew(Context& api, RenewCall call, Passing passing) {
       request.setIds(call.getParams().getIds());
       return pass_on(api, call, deadline, kj::mv(request));
     };
-    auto done = at_the_leader(api, deadline, passing, here, there);
+    auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
     status = co_await std::move(done);
   }
   if (!status.ok()) refuse(api, call, status.error());
 }
 
-rpc::Task<void> serve_lease_get(Context& api, LeaseGetCall call, Passing passing) {
+rpc::Task<void> serve_lease_get(Context& api, LeaseGetCall call, Forwarding forwarding) {
   call.allowCancellation();
   const Instant deadline = api.deadline(0);
   auto here = [&] { return get_here(api, call, deadline); };
@@ -114,12 +114,12 @@ rpc::Task<void> serve_lease_get(Context& api, LeaseGetCall call, Passing passing
     request.setId(call.getParams().getId());
     return pass_on(api, call, deadline, kj::mv(request));
   };
-  auto done = at_the_leader(api, deadline, passing, here, there);
+  auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
   const Status status = co_await std::move(done);
   if (!status.ok()) refuse(api, call, status.error());
 }
 
-rpc::Task<void> serve_lease_list(Context& api, LeaseListCall call, Passing passing) {
+rpc::Task<void> serve_lease_list(Context& api, LeaseListCall call, Forwarding forwarding) {
   call.allowCancellation();
   const Instant deadline = api.deadline(0);
   auto here = [&] { return list_here(api, call, deadline); };
@@ -129,7 +129,7 @@ rpc::Task<void> serve_lease_list(Context& api, LeaseListCall call, Passing passi
     request.setAfter(call.getParams().getAfter());
     return pass_on(api, call, deadline, kj::mv(request));
   };
-  auto done = at_the_leader(api, deadline, passing, here, there);
+  auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
   const Status status = co_await std::move(done);
   if (!status.ok()) refuse(api, call, status.error());
 }

@@ -15,8 +15,8 @@ using RenewCall = capnp::CallContext<schema::Lease::RenewParams, schema::Lease::
 using LeaseGetCall = capnp::CallContext<schema::Lease::GetParams, schema::Lease::GetResults>;
 using LeaseListCall = capnp::CallContext<schema::Lease::ListParams, schema::Lease::ListResults>;
 
-rpc::Task<void> serve_renew(Context& api, RenewCall call, Passing passing);
-rpc::Task<void> serve_lease_get(Context& api, LeaseGetCall call, Passing passing);
-rpc::Task<void> serve_lease_list(Context& api, LeaseListCall call, Passing passing);
+rpc::Task<void> serve_renew(Context& api, RenewCall call, Forwarding forwarding);
+rpc::Task<void> serve_lease_get(Context& api, LeaseGetCall call, Forwarding forwarding);
+rpc::Task<void> serve_lease_list(Context& api, LeaseListCall call, Forwarding forwarding);
 
 }  // namespace coord::service

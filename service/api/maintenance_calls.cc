@@ -40,7 +40,7 @@ rpc::Task<Status> compact_there(Context& api, CompactCall call, schema::Forward:
 
 }  // namespace
 
-rpc::Task<void> serve_compact(Context& api, CompactCall call, Passing passing) {
+rpc::Task<void> serve_compact(Context& api, CompactCall call, Forwarding forwarding) {
   call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   Status status;
@@ -51,7 +51,7 @@ rpc::Task<void> serve_compact(Context& api, CompactCall call, Passing passing) {
     auto there = [&](schema::Forward::Client leader) {
       return compact_there(api, call, kj::mv(leader), deadline);
     };
-    auto done = at_the_leader(api, deadline, passing, here, there);
+    auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
     status = co_await std::move(done);
   }
   if (!status.ok()) refuse(api, call, status.error());

@@ -13,6 +13,6 @@ namespace coord::service {
 using CompactCall =
     capnp::CallContext<schema::Maintenance::CompactParams, schema::Maintenance::CompactResults>;
 
-rpc::Task<void> serve_compact(Context& api, CompactCall call, Passing passing);
+rpc::Task<void> serve_compact(Context& api, CompactCall call, Forwarding forwarding);
 
 }  // namespace coord::service

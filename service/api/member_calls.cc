@@ -83,7 +83,7 @@ rpc::Task<Status> publish_self(Context& api, MemberRecord record, Instant deadli
   auto there = [&](schema::Forward::Client leader) {
     return publish_there(api, member.asReader(), kj::mv(leader), deadline);
   };
-  auto done = at_the_leader(api, deadline, Passing::kAllowed, here, there);
+  auto done = api.forwarder.run_on_leader(deadline, Forwarding::kAllowed, here, there);
   co_return co_await std::move(done);
 }
 

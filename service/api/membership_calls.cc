@@ -92,7 +92,7 @@ rpc::Task<Status> transfer_here(Context& api, TransferCall call, Instant deadlin
 
 }  // namespace
 
-rpc::Task<void> serve_probe(Context& api, ProbeCall call, Passing passing) {
+rpc::Task<void> serve_probe(Context& api, ProbeCall call, Forwarding forwarding) {
   call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   auto here = [&] { return probe_here(api, call); };
@@ -102,12 +102,12 @@ rpc::Task<void> serve_probe(Context& api, ProbeCall call, Passing passing) {
     request.setDeadlineMs(api.remaining_ms(deadline));
     return pass_on(api, call, deadline, kj::mv(request));
   };
-  auto done = at_the_leader(api, deadline, passing, here, there);
+  auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
   const Status status = co_await std::move(done);
   if (!status.ok()) refuse(api, call, status.error());
 }
 
-rpc::Task<void> serve_change(Context& api, ChangeCall call, Passing passing) {
+rpc::Task<void> serve_change(Context& api, ChangeCall call, Forwarding forwarding) {
   call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   auto here = [&] { return change_here(api, call, deadline); };
@@ -117,12 +117,12 @@ rpc::Task<void> serve_change(Context& api, ChangeCall call, Passing passing) {
     request.setDeadlineMs(api.remaining_ms(deadline));
     return pass_on(api, call, deadline, kj::mv(request));
   };
-  auto done = at_the_leader(api, deadline, passing, here, there);
+  auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
   const Status status = co_await std::move(done);
   if (!status.ok()) refuse(api, call, status.error());
 }
 
-rpc::Task<void> serve_progress(Context& api, ProgressCall call, Passing passing) {
+rpc::Task<void> serve_progress(Context& api, ProgressCall call, Forwarding forwarding) {
   call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   auto here = [&] { return progress_here(api, call, deadline); };
@@ -131,12 +131,12 @@ rpc::Task<void> serve_progress(Context& api, ProgressCall call, Passing passing)
     request.setDeadlineMs(api.remaining_ms(deadline));
     return pass_on(api, call, deadline, kj::mv(request));
   };
-  auto done = at_the_leader(api, deadline, passing, here, there);
+  auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
   const Status status = co_await std::move(done);
   if (!status.ok()) refuse(api, call, status.error());
 }
 
-rpc::Task<void> serve_transfer(Context& api, TransferCall call, Passing passing) {
+rpc::Task<void> serve_transfer(Context& api, TransferCall call, Forwarding forwarding) {
   call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   auto here = [&] { return transfer_here(api, call, deadline); };
@@ -147,7 +147,7 @@ rpc::Task<void> serve_transfer(Context& api, TransferCall call, Passing passing)
     request.setDeadlineMs(api.remaining_ms(deadline));
     return pass_on(api, call, deadline, kj::mv(request));
   };
-  auto done = at_the_leader(api, deadline, passing, here, there);
+  auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
   const Status status = co_await std::move(done);
   if (!status.ok()) refuse(api, call, status.error());
 }

@@ -19,9 +19,9 @@ using ProgressCall =
 using TransferCall =
     capnp::CallContext<schema::Membership::TransferParams, schema::Membership::TransferResults>;
 
-rpc::Task<void> serve_probe(Context& api, ProbeCall call, Passing passing);
-rpc::Task<void> serve_change(Context& api, ChangeCall call, Passing passing);
-rpc::Task<void> serve_progress(Context& api, ProgressCall call, Passing passing);
-rpc::Task<void> serve_transfer(Context& api, TransferCall call, Passing passing);
+rpc::Task<void> serve_probe(Context& api, ProbeCall call, Forwarding forwarding);
+rpc::Task<void> serve_change(Context& api, ChangeCall call, Forwarding forwarding);
+rpc::Task<void> serve_progress(Context& api, ProgressCall call, Forwarding forwarding);
+rpc::Task<void> serve_transfer(Context& api, TransferCall call, Forwarding forwarding);
 
 }  // namespace coord::service

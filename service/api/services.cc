@@ -20,7 +20,7 @@ class KvService final : public schema::Kv::Server {
  public:
   explicit KvService(Context& api) : api_(api) {}
   kj::Promise<void> write(WriteContext call) override {
-    return serve_write(api_, call, Passing::kAllowed);
+    return serve_write(api_, call, Forwarding::kAllowed);
   }
   kj::Promise<void> read(ReadContext call) override { return serve_read(api_, call); }
   kj::Promise<void> history(HistoryContext call) override { return serve_history(api_, call); }
@@ -36,13 +36,13 @@ class LeaseService final : public schema::Lease::Server {
  public:
   explicit LeaseService(Context& api) : api_(api) {}
   kj::Promise<void> renew(RenewContext call) override {
-    return serve_renew(api_, call, Passing::kAllowed);
+    return serve_renew(api_, call, Forwarding::kAllowed);
   }
   kj::Promise<void> get(GetContext call) override {
-    return serve_lease_get(api_, call, Passing::kAllowed);
+    return serve_lease_get(api_, call, Forwarding::kAllowed);
   }
   kj::Promise<void> list(ListContext call) override {
-    return serve_lease_list(api_, call, Passing::kAllowed);
+    return serve_lease_list(api_, call, Forwarding::kAllowed);
   }
 
  private:
@@ -81,7 +81,7 @@ class MaintenanceService final : public schema::Maintenance::Server {
  public:
   explicit MaintenanceService(Context& api) : api_(api) {}
   kj::Promise<void> compact(CompactContext call) override {
-    return serve_compact(api_, call, Passing::kAllowed);
+    return serve_compact(api_, call, Forwarding::kAllowed);
   }
   kj::Promise<void> snapshot(SnapshotContext call) override { return serve_snapshot(api_, call); }
 
@@ -93,16 +93,16 @@ class MembershipService final : public schema::Membership::Server {
  public:
   explicit MembershipService(Context& api) : api_(api) {}
   kj::Promise<void> probe(ProbeContext call) override {
-    return serve_probe(api_, call, Passing::kAllowed);
+    return serve_probe(api_, call, Forwarding::kAllowed);
   }
   kj::Promise<void> change(ChangeContext call) override {
-    return serve_change(api_, call, Passing::kAllowed);
+    return serve_change(api_, call, Forwarding::kAllowed);
   }
   kj::Promise<void> progress(ProgressContext call) override {
-    return serve_progress(api_, call, Passing::kAllowed);
+    return serve_progress(api_, call, Forwarding::kAllowed);
   }
   kj::Promise<void> transfer(TransferContext call) override {
-    return serve_transfer(api_, call, Passing::kAllowed);
+    return serve_transfer(api_, call, Forwarding::kAllowed);
   }
 
  private:
@@ -114,32 +114,32 @@ class ForwardService final : public schema::Forward::Server {
  public:
   explicit ForwardService(Context& api) : api_(api) {}
   kj::Promise<void> write(WriteContext call) override {
-    return serve_write(api_, call, Passing::kRefused);
+    return serve_write(api_, call, Forwarding::kRefused);
   }
   kj::Promise<void> read(ReadContext call) override { return serve_read(api_, call); }
   kj::Promise<void> renew(RenewContext call) override {
-    return serve_renew(api_, call, Passing::kRefused);
+    return serve_renew(api_, call, Forwarding::kRefused);
   }
   kj::Promise<void> get(GetContext call) override {
-    return serve_lease_get(api_, call, Passing::kRefused);
+    return serve_lease_get(api_, call, Forwarding::kRefused);
   }
   kj::Promise<void> list(ListContext call) override {
-    return serve_lease_list(api_, call, Passing::kRefused);
+    return serve_lease_list(api_, call, Forwarding::kRefused);
   }
   kj::Promise<void> compact(CompactContext call) override {
-    return serve_compact(api_, call, Passing::kRefused);
+    return serve_compact(api_, call, Forwarding::kRefused);
   }
   kj::Promise<void> probe(ProbeContext call) override {
-    return serve_probe(api_, call, Passing::kRefused);
+    return serve_probe(api_, call, Forwarding::kRefused);
   }
   kj::Promise<void> change(ChangeContext call) override {
-    return serve_change(api_, call, Passing::kRefused);
+    return serve_change(api_, call, Forwarding::kRefused);
   }
   kj::Promise<void> progress(ProgressContext call) override {
-    return serve_progress(api_, call, Passing::kRefused);
+    return serve_progress(api_, call, Forwarding::kRefused);
   }
   kj::Promise<void> transfer(TransferContext call) override {
-    return serve_transfer(api_, call, Passing::kRefused);
+    return serve_transfer(api_, call, Forwarding::kRefused);
   }
   kj::Promise<void> publishMember(PublishMemberContext call) override {
     return serve_publish(api_, call);

@@ -361,7 +361,7 @@ rpc::Task<Status> write_there(Context& api, Request& request, schema::Forward::C
 
 }  // namespace
 
-rpc::Task<void> serve_write(Context& api, WriteCall call, Passing passing) {
+rpc::Task<void> serve_write(Context& api, WriteCall call, Forwarding forwarding) {
   call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   Request request(call);
@@ -369,7 +369,7 @@ rpc::Task<void> serve_write(Context& api, WriteCall call, Passing passing) {
   auto there = [&](schema::Forward::Client leader) {
     return write_there(api, request, kj::mv(leader), deadline);
   };
-  auto done = at_the_leader(api, deadline, passing, here, there);
+  auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
   const Status status = co_await std::move(done);
   if (!status.ok()) refuse(api, call, status.error());
 }

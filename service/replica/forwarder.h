@@ -1,0 +1,83 @@
+// Runs what only the leader can do: on this member, or forwarded to the leader, and again if
+// leadership moves meanwhile.
+//
+// Loop thread.
+#pragma once
+
+#include <algorithm>
+#include <functional>
+#include <utility>
+#include <variant>
+
+#include "schema/rpc/task.h"
+#include "service/replica/clock.h"
+#include "service/replica/leader_door.h"
+
+namespace coord::service {
+
+// A request that was forwarded once is not forwarded again: it would loop while members disagree
+// about the leader.
+enum class Forwarding { kAllowed, kRefused };
+
+class Forwarder final {
+ public:
+  // `not_leader` builds the error for a request that must not be forwarded.
+  Forwarder(LeaderDoor& leader, Clock clock, std::function<Error()> not_leader)
+      : leader_(leader), clock_(std::move(clock)), not_leader_(std::move(not_leader)) {}
+
+  // `here()` and `there(service)` return Task<Status>, and live in the caller's frame. An attempt
+  // that fails with kNotLeader and had no effect is retried until the deadline.
+  template <class Here, class There>
+  rpc::Task<Status> run_on_leader(Instant deadline, Forwarding forwarding, Here& here,
+                                  There& there) {
+    milliseconds backoff = kBackoffMin;
+    for (;;) {
+      Status status;
+      if (leader_.here()) {
+        status = co_await here();
+      } else if (forwarding == Forwarding::kRefused) {
+        co_return not_leader_();
+      } else {
+        auto found = leader_.find(deadline);
+        auto place = co_await kj::mv(found);
+        if (!place) {
+          status = place.error();
+        } else if (std::holds_alternative<LeaderDoor::Here>(*place)) {
+          status = co_await here();
+        } else {
+          auto forwarded = there(std::get<LeaderDoor::There>(*place).service);
+          status = co_await std::move(forwarded);
+        }
+      }
+      if (!may_retry(status) || forwarding == Forwarding::kRefused) co_return status;
+      if (clock_.now() >= deadline) co_return status;
+      auto pausing = pause(backoff, deadline);
+      co_await kj::mv(pausing);
+    }
+  }
+
+ private:
+  // Short enough for a leadership transfer; longer during an election, when many requests wait.
+  static constexpr milliseconds kBackoffMin{2};
+  static constexpr milliseconds kBackoffMax{50};
+
+  static bool may_retry(const Status& status) {
+    return !status.ok() && status.error().code == ErrorCode::kNotLeader &&
+           status.error().outcome == Outcome::kNotApplied;
+  }
+
+  // Ends early, and resets the backoff, when leadership changes.
+  kj::Promise<void> pause(milliseconds& backoff, Instant deadline) {
+    const Duration length = std::min<Duration>(backoff, deadline - clock_.now());
+    backoff = std::min(2 * backoff, kBackoffMax);
+    return clock_.timer.afterDelay(to_kj(length)).exclusiveJoin(leader_.moved().then([&backoff] {
+      backoff = kBackoffMin;
+    }));
+  }
+
+  LeaderDoor& leader_;
+  const Clock clock_;
+  const std::function<Error()> not_leader_;
+};
+
+}  // namespace coord::service

@@ -1,6 +1,7 @@
 coord_library(
   service_api
   SOURCES
+    accesses.cc
     api.cc
     cluster_calls.cc
     context.cc

@@ -22,20 +22,18 @@ bool same(const MemberRecord& a, const MemberRecord& b) {
 }  // namespace
 
 Api::Api(ApiOptions options, ApiDependencies dependencies)
-    : context_(std::make_unique<Context>(std::move(options), std::move(dependencies))),
-      services_(make_services(*context_)),
-      member_door_(make_member_door(*context_)) {
+    : context_(std::make_unique<Context>(std::move(options), std::move(dependencies))) {
   context_->deps.applier.after_apply([context = context_.get()] { context->locks.after_apply(); });
 }
 
 Api::~Api() = default;
 
-schema::Coord::Client Api::client_door(std::function<void()> logged_in) {
-  return make_client_door(*context_, services_, std::move(logged_in));
+schema::Coord::Client Api::client_door(ClientPeer peer) {
+  return make_client_door(*context_, std::move(peer));
 }
 
 capnp::Capability::Client Api::member_door() {
-  return member_door_;
+  return make_member_door(*context_);
 }
 
 std::string Api::name_of(MemberId member) const {

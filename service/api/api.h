@@ -22,9 +22,8 @@ class Api {
   Api(const Api&) = delete;
   Api& operator=(const Api&) = delete;
 
-  // The bootstrap capability of a client's connection; `logged_in` is called when it has made
-  // itself known.
-  schema::Coord::Client client_door(std::function<void()> logged_in);
+  // The bootstrap capability of a client's connection.
+  schema::Coord::Client client_door(ClientPeer peer);
   // What other members forward to: a Forward.
   capnp::Capability::Client member_door();
 
@@ -56,8 +55,6 @@ class Api {
 
  private:
   std::unique_ptr<Context> context_;
-  Services services_;
-  capnp::Capability::Client member_door_;
 };
 
 }  // namespace coord::service

@@ -16,6 +16,7 @@
 #include "service/api/encode.h"
 #include "service/api/request_limits.h"
 #include "service/api/validate.h"
+#include "service/replica/admission.h"
 #include "service/replica/applier.h"
 #include "service/replica/clock.h"
 #include "service/replica/feature_levels.h"
@@ -96,6 +97,7 @@ struct ApiDependencies {
   std::function<const Room&()> room = {};
   // A file with the state as it is now, or a little later.
   std::function<kj::Promise<Result<std::shared_ptr<raft::Snapshot>>>()> take_snapshot = {};
+  Admit admit = admit_all;
 };
 
 // Loop thread. Outlives every capability that it was given to.

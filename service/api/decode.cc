@@ -64,4 +64,9 @@ Error decode(schema::Failure::Reader failure) {
   return error;
 }
 
+Error malformed(const kj::Exception& exception) {
+  return make_error(ErrorCode::kInvalidArgument, "the request is malformed: {}",
+                    exception.getDescription().cStr());
+}
+
 }  // namespace coord::service

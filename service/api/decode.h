@@ -28,4 +28,7 @@ MemberRecord decode(schema::MemberInfo::Reader member);
 // kInternal; the outcome is kept.
 Error decode(schema::Failure::Reader failure);
 
+// The error for a request whose pointers Cap'n Proto refuses to follow.
+Error malformed(const kj::Exception& exception);
+
 }  // namespace coord::service

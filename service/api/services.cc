@@ -1,7 +1,11 @@
 #include "service/api/services.h"
 
+#include <kj/debug.h>
+
+#include <memory>
 #include <utility>
 
+#include "service/api/accesses.h"
 #include "service/api/cluster_calls.h"
 #include "service/api/kv_calls.h"
 #include "service/api/lease_calls.h"
@@ -16,144 +20,188 @@ namespace coord::service {
 
 namespace {
 
-class KvService final : public schema::Kv::Server {
- public:
-  explicit KvService(Context& api) : api_(api) {}
-  kj::Promise<void> write(WriteContext call) override {
-    return serve_write(api_, call, Forwarding::kAllowed);
-  }
-  kj::Promise<void> read(ReadContext call) override { return serve_read(api_, call); }
-  kj::Promise<void> history(HistoryContext call) override { return serve_history(api_, call); }
-  kj::Promise<void> revisionAt(RevisionAtContext call) override {
-    return serve_revision_at(api_, call);
-  }
+// Shared by all services of one connection.
+struct ApiConnection {
+  Context& api;
+  const Caller caller;
 
- private:
-  Context& api_;
+  template <class Request>
+  Status admit(const Request& request) const {
+    return api.deps.admit(caller, [&request] { return AccessList::of(request); });
+  }
 };
 
-class LeaseService final : public schema::Lease::Server {
+template <class Interface>
+class Service : public Interface::Server {
  public:
-  explicit LeaseService(Context& api) : api_(api) {}
+  explicit Service(std::shared_ptr<ApiConnection> connection)
+      : connection_(std::move(connection)) {}
+
+ protected:
+  using Action = Access::Action;
+
+  // Returns false if the call was refused, and has been answered.
+  template <class Call, class Request>
+  bool admit(Call& call, const Request& request) {
+    const Status status = connection_->admit(request);
+    if (status.ok()) return true;
+    auto results = call.getResults();
+    if constexpr (requires { results.initHeader(); }) api().fill(results.initHeader());
+    if constexpr (requires { results.initFailure(); }) {
+      api().fail(status.error(), results.initFailure());
+    } else {
+      kj::throwFatalException(KJ_EXCEPTION(FAILED, "refused", status.error().message.c_str()));
+    }
+    return false;
+  }
+
+  Context& api() const { return connection_->api; }
+  Forwarding forwarding() const {
+    return connection_->caller.kind == Caller::Kind::kClient ? Forwarding::kAllowed
+                                                             : Forwarding::kRefused;
+  }
+
+  const std::shared_ptr<ApiConnection> connection_;
+};
+
+class KvService final : public Service<schema::Kv> {
+ public:
+  using Service::Service;
+  kj::Promise<void> write(WriteContext call) override {
+    if (!admit(call, call.getParams())) return kj::READY_NOW;
+    return serve_write(api(), call, forwarding());
+  }
+  kj::Promise<void> read(ReadContext call) override {
+    if (!admit(call, call.getParams())) return kj::READY_NOW;
+    return serve_read(api(), call);
+  }
+  kj::Promise<void> history(HistoryContext call) override {
+    if (!admit(call, call.getParams())) return kj::READY_NOW;
+    return serve_history(api(), call);
+  }
+  kj::Promise<void> revisionAt(RevisionAtContext call) override {
+    if (!admit(call, Action::kInspect)) return kj::READY_NOW;
+    return serve_revision_at(api(), call);
+  }
+};
+
+class LeaseService final : public Service<schema::Lease> {
+ public:
+  using Service::Service;
   kj::Promise<void> renew(RenewContext call) override {
-    return serve_renew(api_, call, Forwarding::kAllowed);
+    if (!admit(call, call.getParams())) return kj::READY_NOW;
+    return serve_renew(api(), call, forwarding());
   }
   kj::Promise<void> get(GetContext call) override {
-    return serve_lease_get(api_, call, Forwarding::kAllowed);
+    if (!admit(call, call.getParams())) return kj::READY_NOW;
+    return serve_lease_get(api(), call, forwarding());
   }
   kj::Promise<void> list(ListContext call) override {
-    return serve_lease_list(api_, call, Forwarding::kAllowed);
+    if (!admit(call, Action::kReadLeases)) return kj::READY_NOW;
+    return serve_lease_list(api(), call, forwarding());
   }
-
- private:
-  Context& api_;
 };
 
-class LockService final : public schema::Lock::Server {
+class LockService final : public Service<schema::Lock> {
  public:
-  explicit LockService(Context& api) : api_(api) {}
-  kj::Promise<void> await(AwaitContext call) override { return serve_lock_await(api_, call); }
-  kj::Promise<void> show(ShowContext call) override { return serve_lock_show(api_, call); }
-  kj::Promise<void> list(ListContext call) override { return serve_lock_list(api_, call); }
-
- private:
-  Context& api_;
+  using Service::Service;
+  kj::Promise<void> await(AwaitContext call) override {
+    if (!admit(call, call.getParams())) return kj::READY_NOW;
+    return serve_lock_await(api(), call);
+  }
+  kj::Promise<void> show(ShowContext call) override {
+    if (!admit(call, call.getParams())) return kj::READY_NOW;
+    return serve_lock_show(api(), call);
+  }
+  kj::Promise<void> list(ListContext call) override {
+    if (!admit(call, call.getParams())) return kj::READY_NOW;
+    return serve_lock_list(api(), call);
+  }
 };
 
-class ClusterService final : public schema::Cluster::Server {
+class ClusterService final : public Service<schema::Cluster> {
  public:
-  explicit ClusterService(Context& api) : api_(api) {}
+  using Service::Service;
   kj::Promise<void> members(MembersContext call) override {
-    serve_members(api_, call);
+    if (!admit(call, Action::kInspect)) return kj::READY_NOW;
+    serve_members(api(), call);
     return kj::READY_NOW;
   }
   kj::Promise<void> status(StatusContext call) override {
-    serve_status(api_, call);
+    if (!admit(call, Action::kInspect)) return kj::READY_NOW;
+    serve_status(api(), call);
     return kj::READY_NOW;
   }
-  kj::Promise<void> health(HealthContext call) override { return serve_health(api_, call); }
-
- private:
-  Context& api_;
-};
-
-class MaintenanceService final : public schema::Maintenance::Server {
- public:
-  explicit MaintenanceService(Context& api) : api_(api) {}
-  kj::Promise<void> compact(CompactContext call) override {
-    return serve_compact(api_, call, Forwarding::kAllowed);
+  kj::Promise<void> health(HealthContext call) override {
+    if (!admit(call, Action::kInspect)) return kj::READY_NOW;
+    return serve_health(api(), call);
   }
-  kj::Promise<void> snapshot(SnapshotContext call) override { return serve_snapshot(api_, call); }
-
- private:
-  Context& api_;
 };
 
-class MembershipService final : public schema::Membership::Server {
+class MaintenanceService final : public Service<schema::Maintenance> {
  public:
-  explicit MembershipService(Context& api) : api_(api) {}
+  using Service::Service;
+  kj::Promise<void> compact(CompactContext call) override {
+    if (!admit(call, Action::kAdminister)) return kj::READY_NOW;
+    return serve_compact(api(), call, forwarding());
+  }
+  kj::Promise<void> snapshot(SnapshotContext call) override {
+    if (!admit(call, Action::kAdminister)) return kj::READY_NOW;
+    return serve_snapshot(api(), call);
+  }
+};
+
+class MembershipService final : public Service<schema::Membership> {
+ public:
+  using Service::Service;
   kj::Promise<void> probe(ProbeContext call) override {
-    return serve_probe(api_, call, Forwarding::kAllowed);
+    if (!admit(call, Action::kAdminister)) return kj::READY_NOW;
+    return serve_probe(api(), call, forwarding());
   }
   kj::Promise<void> change(ChangeContext call) override {
-    return serve_change(api_, call, Forwarding::kAllowed);
+    if (!admit(call, Action::kAdminister)) return kj::READY_NOW;
+    return serve_change(api(), call, forwarding());
   }
   kj::Promise<void> progress(ProgressContext call) override {
-    return serve_progress(api_, call, Forwarding::kAllowed);
+    if (!admit(call, Action::kInspect)) return kj::READY_NOW;
+    return serve_progress(api(), call, forwarding());
   }
   kj::Promise<void> transfer(TransferContext call) override {
-    return serve_transfer(api_, call, Forwarding::kAllowed);
+    if (!admit(call, Action::kAdminister)) return kj::READY_NOW;
+    return serve_transfer(api(), call, forwarding());
   }
-
- private:
-  Context& api_;
 };
 
-// What another member asks for on behalf of its client: nothing of it is passed on.
-class ForwardService final : public schema::Forward::Server {
+// What other members call. The requests that they forward go to the services above.
+class ForwardService final : public Service<schema::Forward> {
  public:
-  explicit ForwardService(Context& api) : api_(api) {}
-  kj::Promise<void> write(WriteContext call) override {
-    return serve_write(api_, call, Forwarding::kRefused);
-  }
-  kj::Promise<void> read(ReadContext call) override { return serve_read(api_, call); }
-  kj::Promise<void> renew(RenewContext call) override {
-    return serve_renew(api_, call, Forwarding::kRefused);
-  }
-  kj::Promise<void> get(GetContext call) override {
-    return serve_lease_get(api_, call, Forwarding::kRefused);
-  }
-  kj::Promise<void> list(ListContext call) override {
-    return serve_lease_list(api_, call, Forwarding::kRefused);
-  }
-  kj::Promise<void> compact(CompactContext call) override {
-    return serve_compact(api_, call, Forwarding::kRefused);
-  }
-  kj::Promise<void> probe(ProbeContext call) override {
-    return serve_probe(api_, call, Forwarding::kRefused);
-  }
-  kj::Promise<void> change(ChangeContext call) override {
-    return serve_change(api_, call, Forwarding::kRefused);
-  }
-  kj::Promise<void> progress(ProgressContext call) override {
-    return serve_progress(api_, call, Forwarding::kRefused);
-  }
-  kj::Promise<void> transfer(TransferContext call) override {
-    return serve_transfer(api_, call, Forwarding::kRefused);
-  }
+  using Service::Service;
+  kj::Promise<void> write(WriteContext call) override { return kv_.write(call); }
+  kj::Promise<void> read(ReadContext call) override { return kv_.read(call); }
+  kj::Promise<void> renew(RenewContext call) override { return lease_.renew(call); }
+  kj::Promise<void> get(GetContext call) override { return lease_.get(call); }
+  kj::Promise<void> list(ListContext call) override { return lease_.list(call); }
+  kj::Promise<void> compact(CompactContext call) override { return maintenance_.compact(call); }
+  kj::Promise<void> probe(ProbeContext call) override { return membership_.probe(call); }
+  kj::Promise<void> change(ChangeContext call) override { return membership_.change(call); }
+  kj::Promise<void> progress(ProgressContext call) override { return membership_.progress(call); }
+  kj::Promise<void> transfer(TransferContext call) override { return membership_.transfer(call); }
   kj::Promise<void> publishMember(PublishMemberContext call) override {
-    return serve_publish(api_, call);
+    if (!admit(call, Action::kAdminister)) return kj::READY_NOW;
+    return serve_publish(api(), call);
   }
   kj::Promise<void> digests(DigestsContext call) override {
-    serve_digests(api_, call);
+    if (!admit(call, Action::kInspect)) return kj::READY_NOW;
+    serve_digests(api(), call);
     return kj::READY_NOW;
   }
   kj::Promise<void> condition(ConditionContext call) override {
+    if (!admit(call, Action::kInspect)) return kj::READY_NOW;
     using Wire = schema::MemberCondition::Room;
     auto condition = call.getResults().initCondition();
     condition.setLevel(kFeatureLevel);
-    if (!api_.deps.room) return kj::READY_NOW;
-    const Room& room = api_.deps.room();
+    if (!api().deps.room) return kj::READY_NOW;
+    const Room& room = api().deps.room();
     condition.setRoom(room.amount == Room::Amount::kEnough  ? Wire::ENOUGH
                       : room.amount == Room::Amount::kShort ? Wire::SHORT
                                                             : Wire::NONE);
@@ -161,59 +209,67 @@ class ForwardService final : public schema::Forward::Server {
     return kj::READY_NOW;
   }
   kj::Promise<void> waitsFor(WaitsForContext call) override {
+    if (!admit(call, Action::kInspect)) return kj::READY_NOW;
     const auto reason =
-        api_.deps.why_it_does_not_serve ? api_.deps.why_it_does_not_serve() : std::nullopt;
+        api().deps.why_it_does_not_serve ? api().deps.why_it_does_not_serve() : std::nullopt;
     if (reason) call.getResults().setReason(to_text(*reason));
     return kj::READY_NOW;
   }
 
  private:
-  Context& api_;
+  KvService kv_{connection_};
+  LeaseService lease_{connection_};
+  MaintenanceService maintenance_{connection_};
+  MembershipService membership_{connection_};
 };
 
-class Reception final : public schema::Coord::Server {
+class LoginService final : public Service<schema::Coord> {
  public:
-  Reception(Context& api, Services& services, std::function<void()> logged_in)
-      : api_(api), services_(services), logged_in_(std::move(logged_in)) {}
+  LoginService(std::shared_ptr<ApiConnection> connection, std::function<void()> logged_in)
+      : Service(std::move(connection)), logged_in_(std::move(logged_in)) {}
 
   kj::Promise<void> login(LoginContext call) override {
+    if (!admit(call, Action::kInspect)) return kj::READY_NOW;
     auto out = call.getResults();
-    api_.fill(out.initHeader());
+    api().fill(out.initHeader());
     auto services = out.initServices();
-    services.setKv(services_.kv);
-    services.setWatch(services_.watch);
-    services.setLease(services_.lease);
-    services.setLock(services_.lock);
-    services.setCluster(services_.cluster);
-    services.setMaintenance(services_.maintenance);
-    services.setMembership(services_.membership);
+    services.setKv(kv_);
+    services.setWatch(watch_);
+    services.setLease(lease_);
+    services.setLock(lock_);
+    services.setCluster(cluster_);
+    services.setMaintenance(maintenance_);
+    services.setMembership(membership_);
     services.setWatchesAreShared(true);
     logged_in_();
     return kj::READY_NOW;
   }
 
  private:
-  Context& api_;
-  Services& services_;
-  std::function<void()> logged_in_;
+  const std::function<void()> logged_in_;
+  schema::Watch::Client watch_ =
+      api().deps.watches.service([connection = connection_](schema::WatchRequest::Reader request) {
+        return connection->admit(request);
+      });
+  schema::Kv::Client kv_ = kj::heap<KvService>(connection_);
+  schema::Lease::Client lease_ = kj::heap<LeaseService>(connection_);
+  schema::Lock::Client lock_ = kj::heap<LockService>(connection_);
+  schema::Cluster::Client cluster_ = kj::heap<ClusterService>(connection_);
+  schema::Maintenance::Client maintenance_ = kj::heap<MaintenanceService>(connection_);
+  schema::Membership::Client membership_ = kj::heap<MembershipService>(connection_);
 };
 
 }  // namespace
 
-Services make_services(Context& api) {
-  return {kj::heap<KvService>(api),        api.deps.watches.service(),
-          kj::heap<LeaseService>(api),     kj::heap<LockService>(api),
-          kj::heap<ClusterService>(api),   kj::heap<MaintenanceService>(api),
-          kj::heap<MembershipService>(api)};
-}
-
-schema::Coord::Client make_client_door(Context& api, Services& services,
-                                       std::function<void()> logged_in) {
-  return kj::heap<Reception>(api, services, std::move(logged_in));
+schema::Coord::Client make_client_door(Context& api, ClientPeer peer) {
+  ApiConnection connection{api, {.address = std::move(peer.address)}};
+  return kj::heap<LoginService>(std::make_shared<ApiConnection>(std::move(connection)),
+                                std::move(peer.logged_in));
 }
 
 schema::Forward::Client make_member_door(Context& api) {
-  return kj::heap<ForwardService>(api);
+  ApiConnection connection{api, {.kind = Caller::Kind::kMember}};
+  return kj::heap<ForwardService>(std::make_shared<ApiConnection>(std::move(connection)));
 }
 
 }  // namespace coord::service

@@ -1,7 +1,8 @@
-// The capabilities that the API hands out.
+// The capabilities that the API hands out. Each method passes admission control first.
 #pragma once
 
 #include <functional>
+#include <string>
 
 #include "schema/coord.capnp.h"
 #include "schema/peer.capnp.h"
@@ -9,23 +10,14 @@
 
 namespace coord::service {
 
-// What a client gets at login: the same for all of them, because the services keep nothing about
-// who calls them.
-struct Services {
-  schema::Kv::Client kv;
-  schema::Watch::Client watch;
-  schema::Lease::Client lease;
-  schema::Lock::Client lock;
-  schema::Cluster::Client cluster;
-  schema::Maintenance::Client maintenance;
-  schema::Membership::Client membership;
+// What the server knows about one client's connection.
+struct ClientPeer {
+  std::string address = {};                 // HOST:PORT
+  std::function<void()> logged_in = [] {};  // called at each login
 };
 
-// The context has to outlive all of them.
-Services make_services(Context& api);
-// The bootstrap capability of one connection; `logged_in` is called at a login.
-schema::Coord::Client make_client_door(Context& api, Services& services,
-                                       std::function<void()> logged_in);
+// The bootstrap capabilities of one connection. The context must outlive them.
+schema::Coord::Client make_client_door(Context& api, ClientPeer peer);
 schema::Forward::Client make_member_door(Context& api);
 
 }  // namespace coord::service

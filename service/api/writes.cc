@@ -19,11 +19,6 @@ namespace coord::service {
 
 namespace {
 
-Error malformed(const kj::Exception& bent) {
-  return make_error(ErrorCode::kInvalidArgument, "the request is malformed: {}",
-                    bent.getDescription().cStr());
-}
-
 // What a call asks for, however often it is tried. Cap'n Proto lets only so much be read of one
 // message, the same again included, so every attempt after the first reads a copy.
 class Request {

@@ -66,8 +66,10 @@ class WatchHub {
   // one whose place is gone from that is told so (kCompacted).
   void on_reloaded();
 
-  // The service to hand out to a client.
-  schema::Watch::Client service();
+  // The service to hand out to a client. `admit`, if set, may refuse each call; for share() it is
+  // given a request without ranges.
+  using AdmitWatch = std::function<Status(schema::WatchRequest::Reader)>;
+  schema::Watch::Client service(AdmitWatch admit = {});
 
   // Ends every watch with kShuttingDown and refuses new ones, so that clients resume elsewhere.
   void shut_down();

@@ -41,14 +41,17 @@ Error no_sink() {
 class WatchHub::Service final : public schema::Watch::Server {
  public:
   // `outlet`: where all watches that are opened by this deliver to; null: each has a sink.
-  Service(std::weak_ptr<Impl> hub, std::shared_ptr<WatchOutlet> outlet)
-      : hub_(std::move(hub)), outlet_(std::move(outlet)) {}
+  Service(std::weak_ptr<Impl> hub, std::shared_ptr<WatchOutlet> outlet, AdmitWatch admit)
+      : hub_(std::move(hub)), outlet_(std::move(outlet)), admit_(std::move(admit)) {}
 
  protected:
   kj::Promise<void> watch(WatchContext context) override {
     const auto hub = hub_.lock();
     if (hub == nullptr) return fail(context, gone());
     auto params = context.getParams();
+    if (Status status = admit(params.getRequest()); !status.ok()) {
+      return fail(context, status.error());
+    }
     Opening opening{.outlet = outlet_, .number = params.getRequest().getNumber()};
     if (opening.outlet == nullptr) {
       if (!params.hasSink()) return fail(context, no_sink());
@@ -66,11 +69,12 @@ class WatchHub::Service final : public schema::Watch::Server {
 
   kj::Promise<void> share(ShareContext context) override {
     if (hub_.expired()) return fail(context, gone());
+    if (Status status = admit({}); !status.ok()) return fail(context, status.error());
     if (!context.getParams().hasSink()) return fail(context, no_sink());
     auto outlet = std::make_shared<WatchOutlet>(WatchOutlet{context.getParams().getSink(), true});
     auto results = context.getResults();
     if (const auto hub = hub_.lock()) hub->fill_header(results.initHeader());
-    results.setWatch(kj::heap<Service>(hub_, std::move(outlet)));
+    results.setWatch(kj::heap<Service>(hub_, std::move(outlet), admit_));
     return kj::READY_NOW;
   }
 
@@ -80,6 +84,10 @@ class WatchHub::Service final : public schema::Watch::Server {
     std::uint32_t number = 0;
     std::optional<WatchSpec> spec = {};
   };
+
+  Status admit(schema::WatchRequest::Reader request) const {
+    return admit_ ? admit_(request) : Status::success();
+  }
 
   kj::Promise<void> begin(WatchContext& context, Opening opening, const Result<Revision>& now) {
     const auto hub = hub_.lock();
@@ -126,10 +134,11 @@ class WatchHub::Service final : public schema::Watch::Server {
 
   const std::weak_ptr<Impl> hub_;
   const std::shared_ptr<WatchOutlet> outlet_;
+  const AdmitWatch admit_;
 };
 
-schema::Watch::Client WatchHub::service() {
-  return kj::heap<Service>(impl_, nullptr);
+schema::Watch::Client WatchHub::service(AdmitWatch admit) {
+  return kj::heap<Service>(impl_, nullptr, std::move(admit));
 }
 
 }  // namespace coord::service

@@ -239,8 +239,10 @@ TestMember::TestMember(TestCluster& cluster, MemberId self,
                 .then([this]() -> Result<std::shared_ptr<raft::Snapshot>> {
                   return std::shared_ptr<raft::Snapshot>(std::make_shared<TextSnapshot>(snapshot));
                 });
-          }});
-  login_ = api_->client_door([] {}).loginRequest().send().wait(cluster.scope());
+          },
+          .admit = [this](const Caller& caller,
+                          const ListAccesses& accesses) { return admit(caller, accesses); }});
+  login_ = api_->client_door({.address = "client:1"}).loginRequest().send().wait(cluster.scope());
   KJ_IF_MAYBE (login, login_) services_ = login;
 }
 

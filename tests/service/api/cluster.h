@@ -72,6 +72,7 @@ class TestMember final : public StateObserver, public raft::NodeObserver, public
   void receive(raft::Message message);
   // Why the member takes no writes; nothing: it does.
   std::optional<Error> refuse_writes;
+  Admit admit = admit_all;
   // On its disk.
   Room room;
   // What a snapshot of the member has, once it is written.

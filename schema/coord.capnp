@@ -465,7 +465,8 @@ interface Lock {
   # Waits until that lease holds the lock, or has no place in its queue any more (absent), or the
   # deadline has passed (queued). With `heldToken` it also waits while the lease holds the lock with
   # that token, so that a holder notices a break at once. A member may ignore `heldToken`.
-  show @1 (lock :LockName) -> (header :Header, info :LockInfo, failure :Failure);
+  show @1 (lock :LockName, holdersOnly :Bool) -> (header :Header, info :LockInfo, failure :Failure);
+  # `holdersOnly` leaves out the queue, however long it is. A member may ignore it.
   list @2 (elections :Bool, prefix :Data, cursor :Data)
        -> (header :Header, locks :List(LockInfo), more :Bool, cursor :Data, failure :Failure);
 }

@@ -43,9 +43,12 @@ rpc::Task<Result<std::shared_ptr<HoldState>>> acquire(Core& core, Holds::Acquire
   co_return std::make_shared<HoldState>(core.engine(), std::move(hold).value(), std::move(held_by));
 }
 
-rpc::Task<Result<LockInfo>> show(Core& core, LockName lock, Instant deadline) {
-  const auto attempt = [&core, lock](Connection& connection) {
+enum class Show { kHolders, kHoldersAndWaiters };
+
+rpc::Task<Result<LockInfo>> show(Core& core, LockName lock, Show what, Instant deadline) {
+  const auto attempt = [&core, lock, what](Connection& connection) {
     auto request = connection.lock().showRequest();
+    request.setHoldersOnly(what == Show::kHolders);
     encode(request.initLock(), lock);
     return core.calls().send(connection, kj::mv(request), [](auto&& answer) -> Result<LockInfo> {
       if (answer.hasFailure()) return to_error(answer.getFailure());
@@ -57,7 +60,7 @@ rpc::Task<Result<LockInfo>> show(Core& core, LockName lock, Instant deadline) {
 
 rpc::Task<Result<LeaderInfo>> leader(Core& core, std::string election, Instant deadline) {
   LockName lock{.name = election, .election = true};
-  auto info = co_await show(core, std::move(lock), deadline);
+  auto info = co_await show(core, std::move(lock), Show::kHolders, deadline);
   if (info.ok() && !info->holders.empty()) {
     const LockHolder& holder = info->holders.front();
     co_return LeaderInfo{.election = election,
@@ -143,7 +146,7 @@ rpc::Task<Status> perform(Core& core, op::Proclaim op) {
 
 rpc::Task<Result<LockInfo>> perform(Core& core, op::ShowLock op) {
   const Instant deadline = core.deadline(op.timeout);
-  co_return co_await show(core, std::move(op.lock), deadline);
+  co_return co_await show(core, std::move(op.lock), Show::kHoldersAndWaiters, deadline);
 }
 
 rpc::Task<Result<std::vector<LockInfo>>> perform(Core& core, op::ListLocks op) {

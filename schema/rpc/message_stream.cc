@@ -17,6 +17,8 @@ namespace {
 
 // Our own messages only have what their type needs: far less than this, for a Finish.
 constexpr std::size_t kFinishWordsMax = 8;
+// Beyond what the kernel buffers.
+constexpr std::size_t kBacklogBytes = 512 * limits::kKiB;
 
 }  // namespace
 
@@ -158,14 +160,24 @@ void MessageStream::write(Segments message) {
   // Our stream has sent or copied them when it returns.
   KJ_IF_MAYBE (refused, ours_->post(pieces, !is_finish(message))) {
     tasks_.add(kj::mv(*refused));
-  } else if (blocked() && !watching_for_stall_) {
-    watching_for_stall_ = true;
-    tasks_.add(watch_for_stall());
+  } else if (blocked()) {
+    start_stall_watch();
   }
 }
 
 void MessageStream::flush() {
   if (ours_ != nullptr) ours_->flush_now();
+}
+
+kj::Maybe<kj::Promise<void>> MessageStream::backlog() {
+  if (ours_ == nullptr && other_writes_ > 0) return other_written_.addBranch();
+  if (ours_ == nullptr || ours_->unsent_bytes() <= kBacklogBytes) return nullptr;
+  start_stall_watch();
+  return ours_->drained(kBacklogBytes);
+}
+
+void MessageStream::start_stall_watch() {
+  if (!std::exchange(watching_for_stall_, true)) tasks_.add(watch_for_stall());
 }
 
 void MessageStream::write_to_other(Segments message) {
@@ -184,18 +196,19 @@ void MessageStream::write_to_other(Segments message) {
   tasks_.add(other_written_.addBranch());
 }
 
-// A few looks in each `stall_timeout`, for as long as more than the bound waits.
+// A few looks in each `stall_timeout`, for as long as there is a backlog.
 Task<void> MessageStream::watch_for_stall() {
   constexpr int kLooks = 4;
+  const auto backlogged = [this] { return ours_->unsent_bytes() > kBacklogBytes; };
   const auto interval = options_.stall_timeout.count() * kj::NANOSECONDS / kLooks;
   std::uint64_t sent = ours_->sent_bytes();
-  for (int looks = 0; looks < kLooks && blocked(); ++looks) {
+  for (int looks = 0; looks < kLooks && backlogged(); ++looks) {
     co_await timer_.afterDelay(interval);
     if (ours_->sent_bytes() != sent) looks = -1;
     sent = ours_->sent_bytes();
   }
   watching_for_stall_ = false;
-  if (blocked()) kj::throwFatalException(KJ_EXCEPTION(DISCONNECTED, "the peer does not read"));
+  if (backlogged()) kj::throwFatalException(KJ_EXCEPTION(DISCONNECTED, "the peer does not read"));
 }
 
 void MessageStream::break_off(const kj::Exception& why) {

@@ -50,6 +50,8 @@ class MessageStream : private kj::TaskSet::ErrorHandler {
   void write(Segments message);
   // What was written leaves now, and not with the rest of this turn.
   void flush();
+  // Nothing if little output waits for the peer to read it; else a promise for that state.
+  kj::Maybe<kj::Promise<void>> backlog();
   // When bytes arrived last, be it of a message that is not whole yet; at first, when it was made.
   kj::TimePoint heard() const { return heard_; }
   // No message follows. Resolves when what was written has left, but for what the stream buffers.
@@ -63,6 +65,7 @@ class MessageStream : private kj::TaskSet::ErrorHandler {
   bool blocked() const;
 
   void write_to_other(Segments message);
+  void start_stall_watch();
   Task<void> watch_for_stall();
   void break_off(const kj::Exception& why);
   void throw_if_broken() const;

@@ -24,6 +24,11 @@ void Server::Peer::drop() const {
   if (state_->drop.get() != nullptr) state_->drop->fulfill();
 }
 
+kj::Maybe<kj::Promise<void>> Server::Peer::backlog() const {
+  if (state_->connection == nullptr) return nullptr;
+  return state_->connection->backlog();
+}
+
 Server::Server(kj::Timer& timer, Bootstrap bootstrap, ServerOptions options)
     : timer_(timer), bootstrap_(std::move(bootstrap)), options_(options), tasks_(*this) {}
 

@@ -41,6 +41,8 @@ class Server final : private kj::TaskSet::ErrorHandler {
     void greeted() const;
     // Closes the connection, from a later turn on.
     void drop() const;
+    // See MessageStream::backlog().
+    kj::Maybe<kj::Promise<void>> backlog() const;
     // HOST:PORT of the other side, for logs.
     const std::string& address() const { return address_; }
 

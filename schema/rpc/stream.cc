@@ -273,11 +273,11 @@ void Stream::flush_overdue() {
   if (!out_.empty()) need_flush();
 }
 
-kj::Promise<void> Stream::drained() {
+kj::Promise<void> Stream::drained(std::size_t bytes_max) {
   KJ_IF_MAYBE (error, write_error_) return kj::cp(*error);
-  if (out_.size() <= limits::kStreamWriteBufferMax) return kj::READY_NOW;
+  if (out_.size() <= bytes_max) return kj::READY_NOW;
   auto paf = kj::newPromiseAndFulfiller<void>();
-  writers_.push_back(kj::mv(paf.fulfiller));
+  writers_.emplace(bytes_max, kj::mv(paf.fulfiller));
   return kj::mv(paf.promise);
 }
 
@@ -292,7 +292,7 @@ void Stream::flush_now() {
 
 void Stream::flush() {
   send_some();
-  if (out_.size() <= limits::kStreamWriteBufferMax) release_writers();
+  release_writers();
   if (out_.empty()) {
     finish_shutdown();
   } else if (write_error_ == nullptr) {
@@ -358,7 +358,7 @@ void Stream::fail_write(const kj::Exception& why) {
   write_error_ = kj::cp(why);
   out_.clear();
   auto writers = std::exchange(writers_, {});
-  for (auto& writer : writers) writer->reject(kj::cp(why));
+  for (auto& [bytes_max, writer] : writers) writer->reject(kj::cp(why));
   KJ_IF_MAYBE (disconnect, disconnect_) (*disconnect)->fulfill();
 }
 
@@ -369,8 +369,9 @@ void Stream::break_off(const kj::Exception& why) {
 }
 
 void Stream::release_writers() {
-  auto writers = std::exchange(writers_, {});
-  for (auto& writer : writers) writer->fulfill();
+  for (auto at = writers_.lower_bound(out_.size()); at != writers_.end(); at = writers_.erase(at)) {
+    at->second->fulfill();
+  }
 }
 
 void Stream::finish_shutdown() {

@@ -12,6 +12,7 @@
 #include <sys/uio.h>
 
 #include <asio/generic/stream_protocol.hpp>
+#include <map>
 #include <memory>
 #include <optional>
 #include <span>
@@ -53,8 +54,8 @@ class Stream final : public kj::AsyncIoStream {
                                 bool urgent);
   // Sends what is queued now, and not at the end of the turn.
   void flush_now();
-  // Resolves when no more than kStreamWriteBufferMax waits to be sent; fails when writing has.
-  kj::Promise<void> drained();
+  // Resolves when no more than `bytes_max` waits to be sent; fails when writing has.
+  kj::Promise<void> drained(std::size_t bytes_max = limits::kStreamWriteBufferMax);
   // What was written and not sent is dropped, a read or write that waits fails with `why`, and so
   // does every one to come.
   void break_off(const kj::Exception& why);
@@ -135,8 +136,8 @@ class Stream final : public kj::AsyncIoStream {
   std::optional<Socket> write_side_;
   bool shutdown_ = false;  // nothing may be written any more
   kj::Maybe<kj::Exception> write_error_;
-  // Those who wait until the queue is below its bound.
-  std::vector<kj::Own<kj::PromiseFulfiller<void>>> writers_;
+  // Those who wait until the queue is no longer than so many bytes.
+  std::multimap<std::size_t, kj::Own<kj::PromiseFulfiller<void>>> writers_;
   kj::Maybe<kj::ForkedPromise<void>> disconnected_;
   kj::Maybe<kj::Own<kj::PromiseFulfiller<void>>> disconnect_;
 };

@@ -22,5 +22,6 @@ coord_library(
     snapshot_calls.cc
     transfer.cc
     validate.cc
+    write_cost.cc
     writes.cc
   DEPS service_state service_watch service_replica raft_node schema schema_rpc)

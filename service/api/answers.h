@@ -1,6 +1,9 @@
 // What the answers of all calls have in common.
 #pragma once
 
+#include <cstddef>
+#include <utility>
+
 #include "raft/base/error.h"
 #include "service/api/context.h"
 
@@ -12,6 +15,24 @@ void refuse(const Context& api, Call& call, const Error& error) {
   auto out = call.getResults();
   api.fill(out.initHeader());
   api.fail(error, out.initFailure());
+}
+
+// Passes the read gate, then runs the slices of a read. `read()` returns a Scheduler::Slice.
+template <class Read>
+rpc::Task<Status> read_linearizably(Context& api, Flow& flow, Instant deadline, Lane lane,
+                                    Read read) {
+  auto gate = api.gate.pass(deadline);
+  const Status status = co_await std::move(gate);
+  if (!status.ok()) co_return status;
+  auto scheduled = api.scheduler.read(flow, lane, deadline, [&](Lane) { return read(); });
+  co_return co_await std::move(scheduled);
+}
+
+// The last slice of a read that has filled in its answer.
+template <class Call>
+Scheduler::Slice answered(Call& call, std::size_t records) {
+  return {.records = records,
+          .bytes = call.getResults().totalSize().wordCount * sizeof(capnp::word)};
 }
 
 }  // namespace coord::service

@@ -16,10 +16,11 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
              options.self, options.leader_patience, options.limits.waiting_calls_max),
       forwarder(leader, deps.clock, [this] { return not_leader(); }),
       gate(deps.node, leader, deps.clock, options.limits.waiting_calls_max),
+      scheduler(deps.applier, deps.clock, options.limits.scan_keys_per_slice),
       locks(deps.state, deps.clock, options.limits.waiting_calls_max),
       levels({deps.node, deps.state, deps.applier, deps.clock, deps.peer_service,
               [this](MemberId member) { return name_of(member); }, deps.room}),
-      finisher(deps.state, deps.applier, deps.clock),
+      finisher(deps.state, deps.applier, scheduler, deps.clock),
       random(options.seed) {}
 
 Instant Context::deadline(std::uint32_t ms) const {

@@ -25,6 +25,7 @@
 #include "service/replica/leader_door.h"
 #include "service/replica/lock_waiters.h"
 #include "service/replica/read_gate.h"
+#include "service/replica/scheduler.h"
 #include "service/state/state.h"
 
 namespace coord::service {
@@ -129,6 +130,7 @@ struct Context {
   LeaderDoor leader;
   Forwarder forwarder;
   ReadGate gate;
+  Scheduler scheduler;
   LockWaiters locks;
   FeatureLevels levels;
   Finisher finisher;

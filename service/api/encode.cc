@@ -86,7 +86,7 @@ void encode_holders(const std::vector<LockHolder>& holders, const State& state,
     out[i].setLease(holders[i].lease.value());
     out[i].setToken(holders[i].token.value());
     out[i].setSinceMs(holders[i].since_ms);
-    const auto lease = state.lease(holders[i].lease);
+    const auto lease = state.lease_without_locks(holders[i].lease);
     if (!lease) continue;
     out[i].setName(to_text(lease->name));
     out[i].setHost(to_text(lease->host));

@@ -20,24 +20,34 @@ void encode(const KeyVersion& version, schema::KeyVersion::Builder out) {
   out.setLease(version.lease.value());
 }
 
-}  // namespace
-
-rpc::Task<void> serve_history(Context& api, HistoryCall call) {
-  call.allowCancellation();
+// Returns how many records were read.
+std::size_t answer_history(const Context& api, HistoryCall& call) {
   const auto params = call.getParams();
-  auto gate = api.gate.pass(api.deadline(params.getDeadlineMs()));
-  const Status status = co_await std::move(gate);
-  if (!status.ok()) co_return refuse(api, call, status.error());
   const auto found = api.deps.state.history({.key = view(params.getKey()),
                                              .limit = params.getLimit(),
                                              .cursor = view(params.getCursor())});
-  if (!found) co_return refuse(api, call, found.error());
+  if (!found) {
+    refuse(api, call, found.error());
+    return 1;
+  }
   auto out = call.getResults();
   api.fill(out.initHeader());
   auto versions = out.initVersions(static_cast<unsigned>(found->items.size()));
   for (unsigned i = 0; i < versions.size(); ++i) encode(found->items[i], versions[i]);
   out.setCursor(to_data(found->cursor));
   out.setCompactRevision(found->compacted.value());
+  return found->items.size();
+}
+
+}  // namespace
+
+rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call) {
+  call.allowCancellation();
+  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
+  auto reading = read_linearizably(api, flow, deadline, Lane::kListings,
+                                   [&] { return answered(call, answer_history(api, call)); });
+  const Status status = co_await std::move(reading);
+  if (!status.ok()) refuse(api, call, status.error());
 }
 
 rpc::Task<void> serve_revision_at(Context& api, RevisionAtCall call) {

@@ -17,10 +17,10 @@ using HistoryCall = capnp::CallContext<schema::Kv::HistoryParams, schema::Kv::Hi
 using RevisionAtCall =
     capnp::CallContext<schema::Kv::RevisionAtParams, schema::Kv::RevisionAtResults>;
 
-rpc::Task<void> serve_write(Context& api, WriteCall call, Forwarding forwarding);
-rpc::Task<void> serve_read(Context& api, ReadCall call);
+rpc::Task<void> serve_write(Context& api, Flow& flow, WriteCall call, Forwarding forwarding);
+rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call);
 // history_calls.cc
-rpc::Task<void> serve_history(Context& api, HistoryCall call);
+rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call);
 rpc::Task<void> serve_revision_at(Context& api, RevisionAtCall call);
 
 }  // namespace coord::service

@@ -12,6 +12,8 @@ namespace coord::service {
 namespace {
 
 constexpr std::size_t kLeasesPerPage = 1000;
+constexpr std::size_t kHeldLocksPerPage = 10'000;
+constexpr std::size_t kRecordsPerLease = 2;  // finding the next one passes the previous one
 // Keys of one lease that are listed; its count of keys is always whole.
 constexpr std::size_t kLeaseKeysMax = 10'000;
 
@@ -43,46 +45,77 @@ Result<milliseconds> remaining(const Context& api, const LeaseRecord& lease) {
   return *left;
 }
 
-rpc::Task<Status> get_here(Context& api, LeaseGetCall call, Instant deadline) {
-  auto gate = api.gate.pass(deadline);
-  const Status status = co_await std::move(gate);
-  if (!status.ok()) co_return status;
+// Returns how many records were read.
+Result<std::size_t> answer_get(const Context& api, LeaseGetCall& call) {
   const LeaseId id(call.getParams().getId());
   const auto lease = api.deps.state.lease(id);
-  if (!lease) co_return make_error(ErrorCode::kLeaseNotFound, "there is no lease {}", id);
+  if (!lease) return make_error(ErrorCode::kLeaseNotFound, "there is no lease {}", id);
   const auto left = remaining(api, *lease);
-  if (!left) co_return left.error();
+  if (!left) return left.error();
   const auto keys = api.deps.state.lease_keys(id, kLeaseKeysMax);
   auto out = call.getResults();
   api.fill(out.initHeader());
   encode(*lease, *left, out.initInfo());
   auto list = out.initKeys(static_cast<unsigned>(keys.size()));
   for (unsigned i = 0; i < keys.size(); ++i) list.set(i, to_data(keys[i]));
-  co_return Status::success();
+  return 1 + keys.size() + lease->held.size();
 }
 
-rpc::Task<Status> list_here(Context& api, LeaseListCall call, Instant deadline) {
-  auto gate = api.gate.pass(deadline);
-  const Status status = co_await std::move(gate);
+rpc::Task<Status> get_here(Context& api, Flow& flow, LeaseGetCall call, Instant deadline) {
+  Status found;
+  auto reading = read_linearizably(api, flow, deadline, Lane::kListings, [&] {
+    const auto records = answer_get(api, call);
+    if (records) return answered(call, *records);
+    found = records.error();
+    return Scheduler::Slice{.records = 1};
+  });
+  const Status status = co_await std::move(reading);
   if (!status.ok()) co_return status;
-  const auto params = call.getParams();
-  std::vector<std::pair<LeaseRecord, milliseconds>> page;
+  co_return found;
+}
+
+// One page of leases. A few sessions can lie among very many other leases, so it takes slices.
+struct LeasePage {
+  LeaseId after;
+  bool sessions_only = false;
+  std::vector<std::pair<LeaseRecord, milliseconds>> leases = {};
+  std::size_t locks = 0;
   bool more = false;
-  // One more than a page, to know whether there is another.
-  for (LeaseRecord& lease : api.deps.state.leases({.after = LeaseId(params.getAfter()),
-                            .limit = kLeasesPerPage + 1,
-                            .sessions_only = params.getSessionsOnly()})) {
-    more = page.size() == kLeasesPerPage;
-    if (more) break;
-    const auto left = remaining(api, lease);
-    if (!left) co_return left.error();
-    page.emplace_back(std::move(lease), *left);
+  Status status = {};
+
+  Scheduler::Slice fill(const Context& api) {
+    std::size_t records = 0;
+    while (records < api.options.limits.scan_keys_per_slice) {
+      auto next = api.deps.state.leases({.after = after, .limit = 1});
+      if (next.empty()) return {.records = records};
+      after = next.front().id;
+      records += kRecordsPerLease + next.front().held.size();
+      if (sessions_only && !next.front().session) continue;
+      more = leases.size() == kLeasesPerPage || locks >= kHeldLocksPerPage;
+      const auto left = remaining(api, next.front());
+      if (!left) status = left.error();
+      if (more || !left) return {.records = records};
+      locks += next.front().held.size();
+      leases.emplace_back(std::move(next.front()), *left);
+    }
+    return {.done = false, .records = records};
   }
+};
+
+rpc::Task<Status> list_here(Context& api, Flow& flow, LeaseListCall call, Instant deadline) {
+  LeasePage page{.after = LeaseId(call.getParams().getAfter()),
+                 .sessions_only = call.getParams().getSessionsOnly()};
+  auto reading =
+      read_linearizably(api, flow, deadline, Lane::kListings, [&] { return page.fill(api); });
+  const Status status = co_await std::move(reading);
+  if (!status.ok()) co_return status;
+  if (!page.status.ok()) co_return page.status;
   auto out = call.getResults();
   api.fill(out.initHeader());
-  out.setMore(more);
-  auto list = out.initLeases(static_cast<unsigned>(page.size()));
-  for (unsigned i = 0; i < page.size(); ++i) encode(page[i].first, page[i].second, list[i]);
+  out.setMore(page.more);
+  auto list = out.initLeases(static_cast<unsigned>(page.leases.size()));
+  for (unsigned i = 0; i < list.size(); ++i)
+    encode(page.leases[i].first, page.leases[i].second, list[i]);
   co_return Status::success();
 }
 
@@ -105,10 +138,11 @@ rpc::Task<void> serve_renew(Context& api, RenewCall call, Forwarding forwarding)
   if (!status.ok()) refuse(api, call, status.error());
 }
 
-rpc::Task<void> serve_lease_get(Context& api, LeaseGetCall call, Forwarding forwarding) {
+rpc::Task<void> serve_lease_get(Context& api, Flow& flow, LeaseGetCall call,
+                                Forwarding forwarding) {
   call.allowCancellation();
   const Instant deadline = api.deadline(0);
-  auto here = [&] { return get_here(api, call, deadline); };
+  auto here = [&] { return get_here(api, flow, call, deadline); };
   auto there = [&](schema::Forward::Client leader) {
     auto request = leader.getRequest();
     request.setId(call.getParams().getId());
@@ -119,10 +153,11 @@ rpc::Task<void> serve_lease_get(Context& api, LeaseGetCall call, Forwarding forw
   if (!status.ok()) refuse(api, call, status.error());
 }
 
-rpc::Task<void> serve_lease_list(Context& api, LeaseListCall call, Forwarding forwarding) {
+rpc::Task<void> serve_lease_list(Context& api, Flow& flow, LeaseListCall call,
+                                 Forwarding forwarding) {
   call.allowCancellation();
   const Instant deadline = api.deadline(0);
-  auto here = [&] { return list_here(api, call, deadline); };
+  auto here = [&] { return list_here(api, flow, call, deadline); };
   auto there = [&](schema::Forward::Client leader) {
     auto request = leader.listRequest();
     request.setSessionsOnly(call.getParams().getSessionsOnly());

@@ -16,7 +16,8 @@ using LeaseGetCall = capnp::CallContext<schema::Lease::GetParams, schema::Lease:
 using LeaseListCall = capnp::CallContext<schema::Lease::ListParams, schema::Lease::ListResults>;
 
 rpc::Task<void> serve_renew(Context& api, RenewCall call, Forwarding forwarding);
-rpc::Task<void> serve_lease_get(Context& api, LeaseGetCall call, Forwarding forwarding);
-rpc::Task<void> serve_lease_list(Context& api, LeaseListCall call, Forwarding forwarding);
+rpc::Task<void> serve_lease_get(Context& api, Flow& flow, LeaseGetCall call, Forwarding forwarding);
+rpc::Task<void> serve_lease_list(Context& api, Flow& flow, LeaseListCall call,
+                                 Forwarding forwarding);
 
 }  // namespace coord::service

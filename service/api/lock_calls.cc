@@ -23,6 +23,47 @@ Error not_there(const LockName& name) {
                     name.name);
 }
 
+// These return how many records were read: a place and its lease for each holder and waiter.
+std::size_t answer_show(const Context& api, LockShowCall& call) {
+  const State& state = api.deps.state;
+  const LockName name = decode(call.getParams().getLock());
+  const auto lock =
+      call.getParams().getHoldersOnly() ? state.lock_without_waiters(name) : state.lock(name);
+  if (!lock) {
+    refuse(api, call, not_there(name));
+    return 1;
+  }
+  auto out = call.getResults();
+  api.fill(out.initHeader());
+  encode(*lock, state, out.initInfo());
+  return 2 * (lock->holders.size() + lock->waiters.size());
+}
+
+std::size_t answer_list(const Context& api, LockListCall& call) {
+  const auto params = call.getParams();
+  std::vector<LockRecord> locks;
+  std::size_t places = 0;
+  std::size_t value_bytes = 0;
+  bool more = false;
+  for (std::string cursor(view(params.getCursor()));; cursor = locks.back().name.name) {
+    auto next = api.deps.state.locks(params.getElections(), view(params.getPrefix()), cursor, 1);
+    if (next.empty()) break;
+    more = locks.size() == kLocksPerPage || places >= kPlacesPerPage ||
+           value_bytes >= limits::kResponseBytesMax;
+    if (more) break;
+    places += next.front().holders.size() + next.front().waiters.size();
+    value_bytes += next.front().value.size();
+    locks.push_back(std::move(next.front()));
+  }
+  auto out = call.getResults();
+  api.fill(out.initHeader());
+  out.setMore(more);
+  if (more) out.setCursor(to_data(locks.back().name.name));
+  auto list = out.initLocks(static_cast<unsigned>(locks.size()));
+  for (unsigned i = 0; i < locks.size(); ++i) encode(locks[i], api.deps.state, list[i]);
+  return 2 * places;
+}
+
 }  // namespace
 
 rpc::Task<void> serve_lock_await(Context& api, LockAwaitCall call) {
@@ -48,44 +89,23 @@ rpc::Task<void> serve_lock_await(Context& api, LockAwaitCall call) {
   encode(*standing, out.initResult());
 }
 
-rpc::Task<void> serve_lock_show(Context& api, LockShowCall call) {
+rpc::Task<void> serve_lock_show(Context& api, Flow& flow, LockShowCall call) {
   call.allowCancellation();
   Status status = api.door.check_lock(call.getParams().getLock());
   if (!status.ok()) co_return refuse(api, call, status.error());
-  const LockName name = decode(call.getParams().getLock());
-  auto gate = api.gate.pass(api.deadline(0));
-  status = co_await std::move(gate);
-  if (!status.ok()) co_return refuse(api, call, status.error());
-  const auto lock = api.deps.state.lock(name);
-  if (!lock) co_return refuse(api, call, not_there(name));
-  auto out = call.getResults();
-  api.fill(out.initHeader());
-  encode(*lock, api.deps.state, out.initInfo());
+  const Lane lane = call.getParams().getHoldersOnly() ? Lane::kSmall : Lane::kListings;
+  auto reading = read_linearizably(api, flow, api.deadline(0), lane,
+                                   [&] { return answered(call, answer_show(api, call)); });
+  status = co_await std::move(reading);
+  if (!status.ok()) refuse(api, call, status.error());
 }
 
-rpc::Task<void> serve_lock_list(Context& api, LockListCall call) {
+rpc::Task<void> serve_lock_list(Context& api, Flow& flow, LockListCall call) {
   call.allowCancellation();
-  auto gate = api.gate.pass(api.deadline(0));
-  const Status status = co_await std::move(gate);
-  if (!status.ok()) co_return refuse(api, call, status.error());
-  const auto params = call.getParams();
-  std::vector<LockRecord> locks;
-  std::size_t places = 0;
-  bool more = false;
-  for (std::string cursor(view(params.getCursor()));; cursor = locks.back().name.name) {
-    auto next = api.deps.state.locks(params.getElections(), view(params.getPrefix()), cursor, 1);
-    if (next.empty()) break;
-    more = locks.size() == kLocksPerPage || places >= kPlacesPerPage;
-    if (more) break;
-    places += next.front().holders.size() + next.front().waiters.size();
-    locks.push_back(std::move(next.front()));
-  }
-  auto out = call.getResults();
-  api.fill(out.initHeader());
-  out.setMore(more);
-  if (more) out.setCursor(to_data(locks.back().name.name));
-  auto list = out.initLocks(static_cast<unsigned>(locks.size()));
-  for (unsigned i = 0; i < locks.size(); ++i) encode(locks[i], api.deps.state, list[i]);
+  auto reading = read_linearizably(api, flow, api.deadline(0), Lane::kListings,
+                                   [&] { return answered(call, answer_list(api, call)); });
+  const Status status = co_await std::move(reading);
+  if (!status.ok()) refuse(api, call, status.error());
 }
 
 }  // namespace coord::service

@@ -15,7 +15,7 @@ using LockListCall = capnp::CallContext<schema::Lock::ListParams, schema::Lock::
 
 // All of them see at least what had been acknowledged when they came: each passes the read gate.
 rpc::Task<void> serve_lock_await(Context& api, LockAwaitCall call);
-rpc::Task<void> serve_lock_show(Context& api, LockShowCall call);
-rpc::Task<void> serve_lock_list(Context& api, LockListCall call);
+rpc::Task<void> serve_lock_show(Context& api, Flow& flow, LockShowCall call);
+rpc::Task<void> serve_lock_list(Context& api, Flow& flow, LockListCall call);
 
 }  // namespace coord::service

@@ -1,4 +1,5 @@
 #include <algorithm>
+#include <functional>
 #include <optional>
 #include <utility>
 #include <vector>
@@ -93,37 +94,36 @@ void join(RangeResult& whole, RangeResult next) {
 // of them began, if the loop gets its turn in between.
 class Reading {
  public:
-  Reading(Context& api, capnp::List<schema::Read>::Reader reads)
-      : api_(api),
-        reads_(reads),
-        bytes_left_(api.options.limits.response_bytes_max),
-        slice_left_(api.options.limits.scan_keys_per_slice),
-        revision_(api.deps.state.revision()) {
+  Reading(Context& api, capnp::List<schema::Read>::Reader reads, std::size_t bytes_max)
+      : api_(api), reads_(reads), bytes_max_(bytes_max), revision_(api.deps.state.revision()) {
     results_.reserve(reads.size());
   }
 
-  // All reads that fit into this turn. False: there is more to do in another.
-  bool advance() {
-    slice_left_ = api_.options.limits.scan_keys_per_slice;
-    while (results_.size() < reads_.size() || unfinished_) {
-      if (slice_left_ == 0) return false;
+  // Reads about so many records.
+  Scheduler::Slice advance(std::size_t records_max) {
+    const std::size_t bytes_before = bytes_;
+    std::size_t records = 0;
+    while (!done() && records < records_max) {
       if (!unfinished_) begin();
-      while (unfinished_ && slice_left_ > 0) go_on();
+      if (unfinished_) records += go_on(records_max - records);
     }
-    return true;
+    return {.done = done(), .records = records, .bytes = bytes_ - bytes_before};
   }
 
   const std::vector<Result<RangeResult>>& results() const { return results_; }
-  std::size_t bytes() const { return api_.options.limits.response_bytes_max - bytes_left_; }
+  std::size_t bytes() const { return bytes_; }
+  bool full() const { return bytes_ >= bytes_max_; }
 
  private:
+  bool done() const { return results_.size() == reads_.size() && !unfinished_; }
+
   void begin() {
     const auto read = reads_[static_cast<unsigned>(results_.size())];
     if (Status status = api_.door.check(read); !status.ok()) {
       results_.emplace_back(status.error());
       return;
     }
-    if (bytes_left_ == 0) {
+    if (full()) {
       results_.emplace_back(make_error(ErrorCode::kOverloaded,
                                        "the answers before this one have filled the response: read "
                                        "it in a call of its own"));
@@ -136,7 +136,8 @@ class Reading {
     unfinished_ = true;
   }
 
-  void go_on() {
+  // Returns how many records were read.
+  std::size_t go_on(std::size_t records_max) {
     const auto read = reads_[static_cast<unsigned>(results_.size() - 1)];
     RangeResult& whole = *results_.back();
     RangeQuery query;
@@ -149,28 +150,28 @@ class Reading {
     query.resume = whole.resume;
     query.keys_only = read.getKeysOnly();
     query.count_only = read.getCountOnly();
-    query.bytes_max = bytes_left_;
-    query.scan_max = slice_left_;
+    query.bytes_max = bytes_max_ - bytes_;
+    query.scan_max = records_max;
     auto slice = api_.deps.state.range(query);
     if (!slice) {
       results_.back() = slice.error();
       unfinished_ = false;
-      return;
+      return 1;
     }
-    slice_left_ -= std::min(slice_left_, std::max(slice->scanned, std::size_t{1}));
-    const std::size_t bytes = bytes_of(*slice);
-    bytes_left_ -= std::min(bytes_left_, bytes);
+    const std::size_t records = std::max(slice->scanned, std::size_t{1});
+    bytes_ += bytes_of(*slice);
     join(whole, std::move(*slice));
     cursor_ = whole.cursor;
-    const bool full = read.getLimit() != 0 && whole.items.size() >= read.getLimit();
-    unfinished_ = whole.more && !full && bytes_left_ > 0;
-    if (!unfinished_) bytes_left_ -= std::min(bytes_left_, cursor_.size());
+    const bool at_limit = read.getLimit() != 0 && whole.items.size() >= read.getLimit();
+    unfinished_ = whole.more && !at_limit && !full();
+    if (!unfinished_) bytes_ += cursor_.size();
+    return records;
   }
 
   Context& api_;
   capnp::List<schema::Read>::Reader reads_;
-  std::size_t bytes_left_;
-  std::size_t slice_left_;
+  std::size_t bytes_max_;
+  std::size_t bytes_ = 0;
   Revision revision_;
   std::vector<Result<RangeResult>> results_;
   // The last of results_ has been begun and needs another slice, from cursor_ on.
@@ -194,14 +195,25 @@ void answer(const Context& api, ReadCall& call, const Reading& reading, const Go
   }
 }
 
-// What a turn of the loop is yielded to: everything that has arrived meanwhile.
-kj::Promise<void> next_turn(const Context& api) {
-  return api.deps.clock.timer.afterDelay(0 * kj::NANOSECONDS);
+// `reading` is empty before the first slice, so that a read which is queued fixes no revision that
+// a compaction could overtake.
+Scheduler::Slice read_slice(Context& api, capnp::List<schema::Read>::Reader reads, Lane lane,
+                            std::optional<Reading>& reading) {
+  const RequestLimits& limits = api.options.limits;
+  if (lane == Lane::kLarge) {
+    if (!reading) reading.emplace(api, reads, limits.response_bytes_max);
+    return reading->advance(limits.scan_keys_per_slice);
+  }
+  reading.emplace(api, reads, std::min(Scheduler::kSmallBytes, limits.response_bytes_max));
+  Scheduler::Slice slice = reading->advance(Scheduler::kSmallRecords);
+  if (reading->full()) slice.done = false;
+  if (!slice.done) reading.reset();
+  return slice;
 }
 
 }  // namespace
 
-rpc::Task<void> serve_read(Context& api, ReadCall call) {
+rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call) {
   call.allowCancellation();
   const auto params = call.getParams();
   const auto reads = params.getReads();
@@ -215,9 +227,12 @@ rpc::Task<void> serve_read(Context& api, ReadCall call) {
   if (!status.ok()) {
     co_return refuse(api, call, status.error());
   }
-  Reading reading(api, reads);
-  while (!reading.advance()) co_await next_turn(api);
-  answer(api, call, reading, got);
+  std::optional<Reading> reading;
+  auto slice = [&](Lane lane) { return read_slice(api, reads, lane, reading); };
+  auto scheduled = api.scheduler.read(flow, Lane::kSmall, deadline, std::ref(slice));
+  const Status read = co_await std::move(scheduled);
+  if (!read.ok()) co_return refuse(api, call, read.error());
+  answer(api, call, *reading, got);
 }
 
 }  // namespace coord::service

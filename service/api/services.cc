@@ -24,6 +24,7 @@ namespace {
 struct ApiConnection {
   Context& api;
   const Caller caller;
+  Flow flow = {};
 
   template <class Request>
   Status admit(const Request& request) const {
@@ -56,6 +57,7 @@ class Service : public Interface::Server {
   }
 
   Context& api() const { return connection_->api; }
+  Flow& flow() const { return connection_->flow; }
   Forwarding forwarding() const {
     return connection_->caller.kind == Caller::Kind::kClient ? Forwarding::kAllowed
                                                              : Forwarding::kRefused;
@@ -69,15 +71,15 @@ class KvService final : public Service<schema::Kv> {
   using Service::Service;
   kj::Promise<void> write(WriteContext call) override {
     if (!admit(call, call.getParams())) return kj::READY_NOW;
-    return serve_write(api(), call, forwarding());
+    return serve_write(api(), flow(), call, forwarding());
   }
   kj::Promise<void> read(ReadContext call) override {
     if (!admit(call, call.getParams())) return kj::READY_NOW;
-    return serve_read(api(), call);
+    return serve_read(api(), flow(), call);
   }
   kj::Promise<void> history(HistoryContext call) override {
     if (!admit(call, call.getParams())) return kj::READY_NOW;
-    return serve_history(api(), call);
+    return serve_history(api(), flow(), call);
   }
   kj::Promise<void> revisionAt(RevisionAtContext call) override {
     if (!admit(call, Action::kInspect)) return kj::READY_NOW;
@@ -94,11 +96,11 @@ class LeaseService final : public Service<schema::Lease> {
   }
   kj::Promise<void> get(GetContext call) override {
     if (!admit(call, call.getParams())) return kj::READY_NOW;
-    return serve_lease_get(api(), call, forwarding());
+    return serve_lease_get(api(), flow(), call, forwarding());
   }
   kj::Promise<void> list(ListContext call) override {
     if (!admit(call, Action::kReadLeases)) return kj::READY_NOW;
-    return serve_lease_list(api(), call, forwarding());
+    return serve_lease_list(api(), flow(), call, forwarding());
   }
 };
 
@@ -111,11 +113,11 @@ class LockService final : public Service<schema::Lock> {
   }
   kj::Promise<void> show(ShowContext call) override {
     if (!admit(call, call.getParams())) return kj::READY_NOW;
-    return serve_lock_show(api(), call);
+    return serve_lock_show(api(), flow(), call);
   }
   kj::Promise<void> list(ListContext call) override {
     if (!admit(call, call.getParams())) return kj::READY_NOW;
-    return serve_lock_list(api(), call);
+    return serve_lock_list(api(), flow(), call);
   }
 };
 
@@ -262,7 +264,8 @@ class LoginService final : public Service<schema::Coord> {
 }  // namespace
 
 schema::Coord::Client make_client_door(Context& api, ClientPeer peer) {
-  ApiConnection connection{api, {.address = std::move(peer.address)}};
+  ApiConnection connection{
+      api, {.address = std::move(peer.address)}, {.backlog = std::move(peer.backlog)}};
   return kj::heap<LoginService>(std::make_shared<ApiConnection>(std::move(connection)),
                                 std::move(peer.logged_in));
 }

@@ -14,6 +14,7 @@ namespace coord::service {
 struct ClientPeer {
   std::string address = {};                 // HOST:PORT
   std::function<void()> logged_in = [] {};  // called at each login
+  Flow::Backlog backlog = {};
 };
 
 // The bootstrap capabilities of one connection. The context must outlive them.

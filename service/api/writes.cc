@@ -12,6 +12,7 @@
 #include "service/api/decode.h"
 #include "service/api/kv_calls.h"
 #include "service/api/passing.h"
+#include "service/api/write_cost.h"
 #include "service/replica/commands.h"
 #include "service/state/reply_codec.h"
 
@@ -145,26 +146,6 @@ Result<Sorted> sort_out(const Context& api, Request& request) {
 
 using Writes = std::span<const schema::Write::Reader>;
 
-bool has_range(schema::Txn::Reader txn);
-bool has_range(capnp::List<schema::Operation>::Reader operations) {
-  for (const auto operation : operations) {
-    if (operation.isGet() && !operation.getGet().getRange().isSingle()) return true;
-    if (operation.isDelete() && !operation.getDelete().getRange().isSingle()) return true;
-    if (operation.isTxn() && has_range(operation.getTxn())) return true;
-  }
-  return false;
-}
-bool has_range(schema::Txn::Reader txn) {
-  for (const auto compare : txn.getCompares()) {
-    if (compare.isCount()) return true;
-  }
-  return has_range(txn.getThen()) || has_range(txn.getElse());
-}
-bool has_range(schema::Write::Reader write) {
-  if (write.isDelete()) return !write.getDelete().getRange().isSingle();
-  return write.isTxn() && has_range(write.getTxn());
-}
-
 // What may look at very many keys gets an entry of its own: between two entries others have a turn.
 std::vector<Writes> to_entries(Writes writes) {
   std::vector<Writes> entries;
@@ -248,7 +229,7 @@ rpc::Task<Status> finish(Context& api, schema::Write::Reader write, WriteResult&
                          Instant deadline) {
   while (const auto* removal = std::get_if<Unfinished>(&result.value)) {
     auto committing =
-        api.deps.applier.commit(encode_go_on(*removal, api.deps.applier.stamp()), deadline);
+        api.scheduler.commit_bulk(encode_go_on(*removal, api.deps.applier.stamp()), deadline);
     auto next = co_await kj::mv(committing);
     if (!next) co_return under_way(next.error());
     result = std::move(next->writes.at(0));
@@ -267,10 +248,29 @@ rpc::Task<Status> finish(Context& api, schema::Write::Reader write, WriteResult&
   co_return Status::success();
 }
 
-// One result for each valid write, in order. All of them are proposed before any is waited for, so
-// that they stay ahead of what the client sends next.
-rpc::Task<Status> commit(Context& api, const Sorted& sorted, std::vector<WriteResult>& results,
-                         Instant deadline) {
+// Applying entries that read so many records takes about a millisecond.
+constexpr std::size_t kBulkRecords = 1000;
+
+using Committing = std::vector<kj::Promise<Result<CommandResults>>>;
+
+// Sets `records` to what applying the entry will read, or to at least kBulkRecords.
+rpc::Task<Status> estimate(Context& api, Flow& flow, Writes entry, Instant deadline,
+                           std::size_t& records) {
+  return api.scheduler.read(flow, Lane::kEstimates, deadline, [&api, entry, &records](Lane) {
+    for (const auto write : entry) {
+      if (records < kBulkRecords) records += estimate_records(api.deps.state, write, kBulkRecords);
+    }
+    return Scheduler::Slice{.records = records};
+  });
+}
+
+// Proposes the writes in order, and ahead of what the connection sends next. An error is that
+// of the writes behind those in `committing`.
+rpc::Task<Status> propose(Context& api, Flow& flow, const Sorted& sorted, Committing& committing,
+                          Instant deadline) {
+  auto ordering = api.scheduler.order_writes(flow, deadline);
+  const auto in_order = co_await std::move(ordering);
+  if (!in_order) co_return in_order.error();
   const std::vector<Writes> entries = to_entries(sorted.valid);
   std::vector<Bytes> commands;
   for (const Writes writes : entries) {
@@ -278,11 +278,34 @@ rpc::Task<Status> commit(Context& api, const Sorted& sorted, std::vector<WriteRe
     if (!command) co_return command.error();
     commands.push_back(std::move(*command));
   }
-  std::vector<kj::Promise<Result<CommandResults>>> committing;
-  for (Bytes& command : commands) {
-    committing.push_back(api.deps.applier.commit(std::move(command), deadline));
+  for (std::size_t i = 0; i < entries.size(); ++i) {
+    std::size_t records = 0;
+    // A member of the first release relies on what it forwards being proposed at once.
+    if (api.deps.state.level() >= 2 && std::ranges::any_of(entries[i], may_be_bulk)) {
+      auto estimating = estimate(api, flow, entries[i], deadline, records);
+      const Status estimated = co_await std::move(estimating);
+      if (!estimated.ok()) co_return estimated;
+    }
+    if (records < kBulkRecords) {
+      committing.push_back(api.deps.applier.commit(std::move(commands[i]), deadline));
+      continue;
+    }
+    auto bulk = api.scheduler.commit_bulk(std::move(commands[i]), deadline);
+    auto applied = co_await std::move(bulk);
+    if (!applied) co_return applied.error();
+    committing.emplace_back(std::move(applied));
   }
+  co_return Status::success();
+}
+
+// One result for each valid write, in order.
+rpc::Task<Status> commit(Context& api, Flow& flow, const Sorted& sorted,
+                         std::vector<WriteResult>& results, Instant deadline) {
+  Committing committing;
+  auto proposing = propose(api, flow, sorted, committing, deadline);
+  const Status proposed = co_await std::move(proposing);
   std::optional<Error> failure;
+  if (!proposed.ok()) failure = proposed.error();
   for (auto& promise : committing) {
     auto applied = co_await kj::mv(promise);
     if (applied && applied->failure) applied = *std::move(applied->failure);
@@ -304,7 +327,7 @@ rpc::Task<Status> commit(Context& api, const Sorted& sorted, std::vector<WriteRe
   co_return Status::success();
 }
 
-rpc::Task<Status> write_here(Context& api, Request& request, Instant deadline) {
+rpc::Task<Status> write_here(Context& api, Flow& flow, Request& request, Instant deadline) {
   const Result<Sorted> sorted = sort_out(api, request);
   if (!sorted) co_return sorted.error();
   if (sorted->valid.empty()) {
@@ -317,7 +340,7 @@ rpc::Task<Status> write_here(Context& api, Request& request, Instant deadline) {
     co_await std::move(deciding);
   }
   std::vector<WriteResult> results;
-  auto committed = commit(api, *sorted, results, deadline);
+  auto committed = commit(api, flow, *sorted, results, deadline);
   const Status status = co_await std::move(committed);
   if (status.ok()) answer(api, request.call(), *sorted, results);
   co_return status;
@@ -325,24 +348,31 @@ rpc::Task<Status> write_here(Context& api, Request& request, Instant deadline) {
 
 using PassedOn = capnp::Request<schema::Kv::WriteParams, schema::Kv::WriteResults>;
 
-Result<PassedOn> to_pass_on(Request& request, schema::Forward::Client& leader) {
+Result<PassedOn> to_pass_on(Request& request, schema::Forward::Client& leader, bool& may_queue) {
   try {
     const auto params = request.params();
     PassedOn passed_on = leader.writeRequest(params.totalSize());
     passed_on.setWrites(params.getWrites());
+    for (const auto write : params.getWrites()) may_queue = may_queue || may_be_bulk(write);
     return passed_on;
   } catch (const kj::Exception& bent) {
     return malformed(bent);
   }
 }
 
-rpc::Task<Status> write_there(Context& api, Request& request, schema::Forward::Client leader,
-                              Instant deadline) {
-  Result<PassedOn> passed_on = to_pass_on(request, leader);
+rpc::Task<Status> write_there(Context& api, Flow& flow, Request& request,
+                              schema::Forward::Client leader, Instant deadline) {
+  auto ordering = api.scheduler.order_writes(flow, deadline);
+  auto in_order = co_await std::move(ordering);
+  if (!in_order) co_return in_order.error();
+  bool may_queue = false;
+  Result<PassedOn> passed_on = to_pass_on(request, leader, may_queue);
   if (!passed_on) co_return passed_on.error();
   try {
     passed_on->setDeadlineMs(api.remaining_ms(deadline));
     auto sent = until<capnp::Response<schema::Kv::WriteResults>>(api, deadline, passed_on->send());
+    // At the leader, later calls would overtake one that is queued there.
+    if (!may_queue) in_order->reset();
     const auto response = co_await kj::mv(sent);
     if (response.hasFailure()) co_return decode(response.getFailure());
     auto out = request.call().getResults(response.totalSize());
@@ -356,13 +386,16 @@ rpc::Task<Status> write_there(Context& api, Request& request, schema::Forward::C
 
 }  // namespace
 
-rpc::Task<void> serve_write(Context& api, WriteCall call, Forwarding forwarding) {
+rpc::Task<void> serve_write(Context& api, Flow& flow, WriteCall call, Forwarding forwarding) {
   call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   Request request(call);
-  auto here = [&] { return write_here(api, request, deadline); };
+  // Forwarded calls are of many clients. The member that forwards them keeps the order of each.
+  std::optional<Flow> own_flow;
+  if (forwarding == Forwarding::kRefused) own_flow.emplace();
+  auto here = [&] { return write_here(api, own_flow ? *own_flow : flow, request, deadline); };
   auto there = [&](schema::Forward::Client leader) {
-    return write_there(api, request, kj::mv(leader), deadline);
+    return write_there(api, flow, request, kj::mv(leader), deadline);
   };
   auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
   const Status status = co_await std::move(done);

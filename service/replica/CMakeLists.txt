@@ -12,4 +12,5 @@ coord_library(
     lease_keeper.cc
     lock_waiters.cc
     read_gate.cc
+    scheduler.cc
   DEPS service_state raft_node schema schema_rpc)

@@ -39,8 +39,8 @@ rpc::Task<void> Finisher::run() {
 rpc::Task<void> Finisher::finish(Unfinished removal) {
   constexpr seconds kCommitTime{5};
   while (true) {
-    auto committing =
-        committer_.commit(encode_go_on(removal, committer_.stamp()), clock_.now() + kCommitTime);
+    auto committing = scheduler_.commit_bulk(encode_go_on(removal, committer_.stamp()),
+                                             clock_.now() + kCommitTime);
     const auto result = co_await kj::mv(committing);
     if (!result.ok() || result->writes.empty()) co_return;  // it is looked at again
     if (!std::holds_alternative<Unfinished>(result->writes.front().value)) co_return;

@@ -10,6 +10,7 @@
 #include "schema/rpc/task.h"
 #include "service/replica/clock.h"
 #include "service/replica/committer.h"
+#include "service/replica/scheduler.h"
 #include "service/state/state.h"
 
 namespace coord::service {
@@ -20,8 +21,8 @@ class Finisher {
   static constexpr milliseconds kInterval{500};
 
   // Everything outlives this object.
-  Finisher(const State& state, Committer& committer, Clock clock)
-      : state_(state), committer_(committer), clock_(std::move(clock)) {}
+  Finisher(const State& state, Committer& committer, Scheduler& scheduler, Clock clock)
+      : state_(state), committer_(committer), scheduler_(scheduler), clock_(std::move(clock)) {}
   Finisher(const Finisher&) = delete;
   Finisher& operator=(const Finisher&) = delete;
 
@@ -34,6 +35,7 @@ class Finisher {
 
   const State& state_;
   Committer& committer_;
+  Scheduler& scheduler_;
   Clock clock_;
   std::optional<rpc::Task<void>> running_;  // while this member leads
 };

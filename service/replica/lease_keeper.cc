@@ -303,7 +303,7 @@ LeaseKeeper::Stats LeaseKeeper::stats() const {
 }
 
 std::optional<LeaseSource::Terms> StateLeaseSource::terms(LeaseId lease) const {
-  const auto record = state_.lease(lease);
+  const auto record = state_.lease_without_locks(lease);
   if (!record) return std::nullopt;
   return Terms{
       .ttl = record->ttl, .renewed_at = record->renewed_at, .attached_keys = record->attached_keys};

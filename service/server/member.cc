@@ -153,8 +153,9 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
   clients_ = std::make_unique<rpc::Server>(
       environment_.timer,
       [this](rpc::Server::Peer peer) {
-        return api_->client_door(
-            {.address = peer.address(), .logged_in = [peer] { peer.greeted(); }});
+        return api_->client_door({.address = peer.address(),
+                                  .logged_in = [peer] { peer.greeted(); },
+                                  .backlog = [peer] { return peer.backlog(); }});
       },
       client_options());
   clients_listening_ = keep_listening(clients_->listen(kj::mv(parts.clients)), "clients");

@@ -33,7 +33,6 @@ std::vector<LeaseRecord> LeaseTable::list(const State::LeaseQuery& query) const 
     const LeaseId id(number_of_key(cursor->key()));
     if (id == query.after) continue;
     auto record = read_record<LeaseRecord>(Table::kLeases, cursor->key(), cursor->value());
-    if (query.sessions_only && !record.session) continue;
     record.id = id;
     records.push_back(std::move(record));
   }

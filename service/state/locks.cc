@@ -299,8 +299,24 @@ void Locks::renumber() {
 }
 
 std::optional<LockRecord> Locks::show(const LockName& name) const {
+  auto record = show_holders(name);
+  if (!record) return std::nullopt;
+  for_each_waiter(name, [&](const LockWaiter& waiter) {
+    record->waiters.push_back({waiter.lease, LockToken(), waiter.since_ms});
+  });
+  return record;
+}
+
+std::optional<LockRecord> Locks::show_holders(const LockName& name) const {
   auto lock = find(name);
-  return lock ? std::optional(to_record(name, *std::move(lock))) : std::nullopt;
+  if (!lock) return std::nullopt;
+  LockRecord record;
+  record.name = name;
+  record.mode = lock->mode;
+  record.value = std::move(lock->value);
+  record.revision = lock->revision;
+  record.holders = std::move(lock->holders);
+  return record;
 }
 
 std::vector<LockRecord> Locks::list(bool elections, std::string_view prefix,
@@ -313,23 +329,9 @@ std::vector<LockRecord> Locks::list(bool elections, std::string_view prefix,
     if (!position->key().starts_with(first)) break;
     const LockName name = lock_of_key(position->key());
     if (!cursor.empty() && name.name == cursor) continue;
-    records.push_back(to_record(
-        name, read_record<StoredLock>(Table::kLocks, position->key(), position->value())));
+    records.push_back(*show(name));
   }
   return records;
-}
-
-LockRecord Locks::to_record(const LockName& name, StoredLock lock) const {
-  LockRecord record;
-  record.name = name;
-  record.mode = lock.mode;
-  record.value = std::move(lock.value);
-  record.revision = lock.revision;
-  record.holders = std::move(lock.holders);
-  for_each_waiter(name, [&](const LockWaiter& waiter) {
-    record.waiters.push_back({waiter.lease, LockToken(), waiter.since_ms});
-  });
-  return record;
 }
 
 }  // namespace coord::service

@@ -71,6 +71,7 @@ class Locks {
   Status check_guard(const LockName& name, LockToken token) const;
 
   std::optional<LockRecord> show(const LockName& name) const;
+  std::optional<LockRecord> show_holders(const LockName& name) const;
   LockStanding standing(const LockName& name, LeaseId lease) const;
   std::vector<LockRecord> list(bool elections, std::string_view prefix, std::string_view cursor,
                                std::size_t limit) const;
@@ -102,7 +103,6 @@ class Locks {
   void remove_holder(const LockName& name, StoredLock& lock, LeaseId lease);
   void save(const LockName& name, const StoredLock& lock);
   std::string mirror_value(const LockName& name, const StoredLock& lock) const;
-  LockRecord to_record(const LockName& name, StoredLock lock) const;
 
   TableWriter& writer_;
   Keyspace& keys_;

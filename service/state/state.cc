@@ -101,6 +101,10 @@ std::optional<LeaseRecord> State::lease(LeaseId id) const {
   return impl_->lease(id);
 }
 
+std::optional<LeaseRecord> State::lease_without_locks(LeaseId id) const {
+  return impl_->leases().find(id);
+}
+
 std::vector<std::string> State::lease_keys(LeaseId id, std::size_t max) const {
   return impl_->leases().keys(id, max);
 }
@@ -125,6 +129,10 @@ std::vector<State::Removing> State::removals() const {
 
 std::optional<LockRecord> State::lock(const LockName& name) const {
   return impl_->locks().show(name);
+}
+
+std::optional<LockRecord> State::lock_without_waiters(const LockName& name) const {
+  return impl_->locks().show_holders(name);
 }
 
 LockStanding State::lock_standing(const LockName& name, LeaseId lease) const {

@@ -194,12 +194,13 @@ class State {
   Result<Revision> revision_at(std::uint64_t time_ms) const;
 
   std::optional<LeaseRecord> lease(LeaseId id) const;
+  // Leaves `held` empty, and so reads one record however many locks the lease has.
+  std::optional<LeaseRecord> lease_without_locks(LeaseId id) const;
   std::vector<std::string> lease_keys(LeaseId id, std::size_t max = SIZE_MAX) const;
   // In the order of their ids.
   struct LeaseQuery {
     LeaseId after{};  // only greater ids
     std::size_t limit = SIZE_MAX;
-    bool sessions_only = false;
   };
   std::vector<LeaseRecord> leases(const LeaseQuery& query) const;
   std::vector<LeaseRecord> leases() const { return leases(LeaseQuery()); }
@@ -214,6 +215,7 @@ class State {
   std::vector<Removing> removals() const;
 
   std::optional<LockRecord> lock(const LockName& name) const;
+  std::optional<LockRecord> lock_without_waiters(const LockName& name) const;
   LockStanding lock_standing(const LockName& name, LeaseId lease) const;
   // Locks (or elections) whose name starts with `prefix`, after `cursor`, at most `limit`.
   std::vector<LockRecord> locks(bool elections, std::string_view prefix, std::string_view cursor,

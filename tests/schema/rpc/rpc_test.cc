@@ -59,7 +59,11 @@ class RpcTest : public testing::Test {
   void start(ServerOptions options = {}) {
     server_.emplace(
         loop_.timer(),
-        [this](Server::Peer peer) { return kj::heap<Echo>(peer, pending_, answered_); }, options);
+        [this](Server::Peer peer) {
+          last_peer_ = peer;
+          return kj::heap<Echo>(peer, pending_, answered_);
+        },
+        options);
     auto listener = listen(loop_, "127.0.0.1:0");
     port_ = listener->port;
     listening_ = server_->listen(kj::mv(listener->receiver)).eagerlyEvaluate(nullptr);
@@ -110,6 +114,7 @@ class RpcTest : public testing::Test {
   Loop loop_;
   int pending_ = 0;
   int answered_ = 0;
+  std::optional<Server::Peer> last_peer_;
   std::optional<Server> server_;
   std::uint16_t port_ = 0;
   kj::Promise<void> listening_ = nullptr;
@@ -243,6 +248,23 @@ TEST_F(RpcTest, ClientThatReadsNoAnswers_StopsBeingRead_UntilItDoes) {
 }
 
 // However often something is added to what it does not read, and although its own reads are held.
+TEST_F(RpcTest, Backlog_LastsUntilTheClientHasReadItsAnswers) {
+  start();
+  auto stream = dial();
+  ASSERT_TRUE(eventually([&] { return last_peer_.has_value(); }));
+  EXPECT_TRUE(last_peer_->backlog() == nullptr);
+  const std::string requests = requests_for_megabytes(30);
+  stream->write(requests.data(), requests.size()).wait(scope());
+  ASSERT_TRUE(eventually([&] { return last_peer_->backlog() != nullptr; }));
+  auto backlog = last_peer_->backlog();
+  KJ_IF_MAYBE (taken, backlog) {
+    EXPECT_FALSE(taken->poll(scope()));
+    std::string answers(30 << 20, '\0');
+    stream->read(answers.data(), answers.size()).wait(scope());
+    EXPECT_TRUE(taken->poll(scope()));
+  }
+}
+
 TEST_F(RpcTest, ClientThatNeverReads_IsCutOff) {
   ServerOptions options;
   options.connection.messages.stall_timeout = milliseconds(100);

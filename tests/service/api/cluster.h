@@ -52,6 +52,7 @@ class TestMember final : public StateObserver, public raft::NodeObserver, public
   Applier& applier() { return *applier_; }
   Api& api() { return *api_; }
   Compactor& compactor() { return *compactor_; }
+  MapTables& tables() { return tables_; }
   TestLog& log() { return log_; }
   MemberId id() const { return self_; }
 

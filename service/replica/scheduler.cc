@@ -1,0 +1,213 @@
+#include "service/replica/scheduler.h"
+
+#include <algorithm>
+#include <list>
+#include <utility>
+
+namespace coord::service {
+
+namespace {
+
+// Encoding and sending so many bytes costs about as much as reading one record.
+constexpr std::size_t kBytesPerRecord = 512;
+// The same for bytes that were only copied, by a read that turned out not to be small.
+constexpr std::size_t kDiscardedBytesPerRecord = 32 * kBytesPerRecord;
+// Of one connection, or of all connections together in a lane.
+constexpr std::size_t kQueuedCallsMax = 16 * 1024;
+// An entry that was lost with a leadership may stay undecided until its deadline.
+constexpr Duration kBulkWaitMax = seconds(1);
+// A bulk entry that takes longer has found the members busy. They get twice the excess to serve
+// what arrived meanwhile, before the next one blocks them again.
+constexpr Duration kBulkTimeUsual = milliseconds(50);
+constexpr Duration kBulkPauseMax = milliseconds(300);
+// Reads that take turns would all miss their deadlines together: one that has started may finish.
+constexpr Duration kStartedReadMax = std::chrono::hours(1);
+
+std::size_t index_of(Lane lane) {
+  return static_cast<std::size_t>(lane);
+}
+
+Error queued_too_long() {
+  Error error =
+      make_error(ErrorCode::kOverloaded, "too many large requests are queued before this one");
+  error.retry_after = milliseconds(50);
+  return error;
+}
+
+kj::Maybe<kj::Promise<void>> backlog_of(const Flow& flow) {
+  if (!flow.backlog) return nullptr;
+  return flow.backlog();
+}
+
+}  // namespace
+
+struct FifoMutex::Queue {
+  // Lives in the promise of a waiter.
+  struct Waiter {
+    Waiter(kj::PromiseFulfiller<Guard>& fulfiller_in, std::shared_ptr<Queue> queue_in)
+        : fulfiller(fulfiller_in),
+          queue(std::move(queue_in)),
+          place(queue->waiters.insert(queue->waiters.end(), this)) {}
+    ~Waiter() { leave(); }
+    Waiter(const Waiter&) = delete;
+
+    void leave() {
+      if (queue != nullptr) std::exchange(queue, nullptr)->waiters.erase(place);
+    }
+
+    kj::PromiseFulfiller<Guard>& fulfiller;
+    std::shared_ptr<Queue> queue;  // null: it has left
+    std::list<Waiter*>::iterator place;
+  };
+
+  bool locked = false;
+  std::list<Waiter*> waiters;  // empty unless locked
+};
+
+FifoMutex::FifoMutex() : queue_(std::make_shared<Queue>()) {}
+
+bool FifoMutex::locked() const {
+  return queue_->locked;
+}
+
+std::size_t FifoMutex::waiters() const {
+  return queue_->waiters.size();
+}
+
+FifoMutex::Guard FifoMutex::try_lock() {
+  return queue_->locked ? nullptr : make_guard(queue_);
+}
+
+kj::Promise<FifoMutex::Guard> FifoMutex::lock() {
+  if (!locked()) return try_lock();
+  return kj::newAdaptedPromise<Guard, Queue::Waiter>(queue_);
+}
+
+FifoMutex::Guard FifoMutex::make_guard(const std::shared_ptr<Queue>& queue) {
+  queue->locked = true;
+  const auto unlock = [queue](void*) {
+    queue->locked = false;
+    if (queue->waiters.empty()) return;
+    Queue::Waiter& next = *queue->waiters.front();
+    next.leave();
+    next.fulfiller.fulfill(make_guard(queue));
+  };
+  return {queue.get(), unlock};
+}
+
+Scheduler::Scheduler(Committer& committer, Clock clock, std::size_t records_per_turn)
+    : committer_(committer), clock_(std::move(clock)), records_per_turn_(records_per_turn) {}
+
+rpc::Task<Status> Scheduler::read(Flow& flow, Lane lane, Instant deadline,
+                                  std::function<Slice(Lane)> read) {
+  bool at_once = lane == Lane::kSmall && is_idle(flow, Lane::kLarge);
+  if (at_once) lane = Lane::kLarge;
+  Place place;
+  for (;;) {
+    if (!std::exchange(at_once, false)) {
+      auto entering = enter(flow, lane, deadline, place);
+      const Status entered = co_await std::move(entering);
+      if (!entered.ok()) co_return entered;
+    }
+    const Slice slice = read(lane);
+    const bool discarded = lane == Lane::kSmall && !slice.done;
+    budgets_[index_of(lane)].spent +=
+        slice.records + slice.bytes / (discarded ? kDiscardedBytesPerRecord : kBytesPerRecord);
+    if (slice.done) co_return Status::success();
+    if (discarded) {
+      place = {};
+      lane = Lane::kLarge;
+      continue;
+    }
+    deadline = clock_.now() + kStartedReadMax;
+    // A read that is filling its response keeps its place: it ends within a few slices, and taking
+    // turns would keep a partial response in memory for every connection in the queue.
+    if (slice.bytes <= kSmallBytes) place.in_lane.reset();
+  }
+}
+
+template <class T>
+kj::Promise<T> Scheduler::until(Instant deadline, kj::Promise<T> promise) {
+  auto timeout = clock_.timer.afterDelay(to_kj(deadline - clock_.now())).then([] { return T(); });
+  return waits_.wrap(promise.exclusiveJoin(kj::mv(timeout)));
+}
+
+rpc::Task<Status> Scheduler::enter(Flow& flow, Lane lane, Instant deadline, Place& place) {
+  Budget& budget = budgets_[index_of(lane)];
+  if (place.in_flow == nullptr) {
+    auto guard = co_await lock(flow.reads[index_of(lane)], deadline);
+    if (!guard) co_return guard.error();
+    place.in_flow = std::move(*guard);
+    auto backlog = backlog_of(flow);
+    KJ_IF_MAYBE (taken, backlog) {
+      auto waiting = until(deadline, taken->then([] { return true; }));
+      const bool in_time = co_await kj::mv(waiting);
+      if (!in_time) co_return queued_too_long();
+    }
+  }
+  if (place.in_lane == nullptr) {
+    auto guard = co_await lock(budget.queue, deadline);
+    if (!guard) co_return guard.error();
+    place.in_lane = std::move(*guard);
+  }
+  while (!is_left(budget)) {
+    auto next_turn = waits_.wrap(clock_.timer.afterDelay(0 * kj::NANOSECONDS));
+    co_await kj::mv(next_turn);
+    refill(budget);
+  }
+  co_return Status::success();
+}
+
+bool Scheduler::is_idle(const Flow& flow, Lane lane) {
+  Budget& budget = budgets_[index_of(lane)];
+  return !budget.queue.locked() && is_left(budget) && !flow.reads[index_of(lane)].locked() &&
+         backlog_of(flow) == nullptr;
+}
+
+bool Scheduler::is_left(Budget& budget) {
+  if (budget.turn != clock_.now()) refill(budget);
+  return budget.spent < records_per_turn_;
+}
+
+void Scheduler::refill(Budget& budget) {
+  budget.turn = clock_.now();
+  budget.spent -= std::min(budget.spent, records_per_turn_);
+}
+
+rpc::Task<Result<FifoMutex::Guard>> Scheduler::order_writes(Flow& flow, Instant deadline) {
+  return lock(flow.writes, deadline);
+}
+
+rpc::Task<Result<CommandResults>> Scheduler::commit_bulk(Bytes command, Instant deadline) {
+  auto guard = co_await lock(bulk_, deadline);
+  if (!guard) co_return guard.error();
+  if (bulk_pause_ > Duration(0)) {
+    // From the next turn on: timers count from the start of this one, which was long.
+    auto pausing = waits_.wrap(clock_.timer.afterDelay(0 * kj::NANOSECONDS).then([this] {
+      return clock_.timer.afterDelay(to_kj(std::exchange(bulk_pause_, {})));
+    }));
+    co_await kj::mv(pausing);
+  }
+  // Unlike now(), this clock also runs within the turn that applies the entry.
+  const Instant proposed = clock_.boot_clock();
+  const auto unlock_late = clock_.timer.afterDelay(to_kj(kBulkWaitMax))
+                               .then([&guard] { (*guard).reset(); })
+                               .eagerlyEvaluate(nullptr);
+  auto committing = committer_.commit(std::move(command), deadline);
+  auto applied = co_await kj::mv(committing);
+  const Duration excess = clock_.boot_clock() - proposed - kBulkTimeUsual;
+  bulk_pause_ = std::min(2 * excess, kBulkPauseMax);
+  co_return applied;
+}
+
+rpc::Task<Result<FifoMutex::Guard>> Scheduler::lock(FifoMutex& mutex, Instant deadline) {
+  FifoMutex::Guard guard = mutex.try_lock();
+  if (guard == nullptr && mutex.waiters() < kQueuedCallsMax) {
+    auto locking = until(deadline, mutex.lock());
+    guard = co_await kj::mv(locking);
+  }
+  if (guard == nullptr) co_return queued_too_long();
+  co_return guard;
+}
+
+}  // namespace coord::service

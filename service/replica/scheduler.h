@@ -1,0 +1,122 @@
+// Shares the event loop and the log between requests, so that large ones do not delay small ones.
+//
+// Reads run in slices, in lanes. Each lane is a queue with a budget for each turn of the loop. A
+// connection has one read in a lane at a time, and none while its client is not reading the
+// previous answers.
+//
+// Entries are applied in log order, so a put waits for all entries before it. Expensive ("bulk")
+// entries are therefore proposed one at a time.
+//
+// Loop thread. Tasks that still wait when the scheduler is destroyed fail with an exception.
+#pragma once
+
+#include <kj/async.h>
+
+#include <array>
+#include <cstddef>
+#include <functional>
+#include <memory>
+
+#include "schema/rpc/task.h"
+#include "service/replica/clock.h"
+#include "service/replica/committer.h"
+
+namespace coord::service {
+
+// A first-come, first-served mutex for coroutines.
+class FifoMutex final {
+ public:
+  // Unlocks when it is destroyed or reset. May outlive the mutex.
+  using Guard = std::shared_ptr<void>;
+
+  FifoMutex();
+
+  bool locked() const;
+  std::size_t waiters() const;
+  // Null if it is locked.
+  Guard try_lock();
+  // Dropping the promise gives up the place in the queue.
+  kj::Promise<Guard> lock();
+
+ private:
+  struct Queue;
+  static Guard make_guard(const std::shared_ptr<Queue>& queue);
+
+  std::shared_ptr<Queue> queue_;
+};
+
+enum class Lane {
+  // For reads of unknown size. While kLarge is idle they start there. Otherwise they get one small
+  // slice here, and queue with the large reads only if that was not enough.
+  kSmall,
+  kLarge,
+  kListings,   // of locks, leases and versions of a key
+  kEstimates,  // of what writes will cost: this also paces their proposals
+};
+inline constexpr std::size_t kLanes = 4;
+
+// The scheduling state of one connection.
+struct Flow {
+  // Nothing if the client has taken nearly all answers so far; else a promise for that.
+  using Backlog = std::function<kj::Maybe<kj::Promise<void>>()>;
+  Backlog backlog = {};
+  std::array<FifoMutex, kLanes> reads = {};
+  // Held by a call that has writes left to propose: later calls must not overtake it.
+  FifoMutex writes = {};
+};
+
+class Scheduler final {
+ public:
+  // A read is small if it takes no more than this.
+  static constexpr std::size_t kSmallRecords = 256;
+  static constexpr std::size_t kSmallBytes = 64 * limits::kKiB;
+
+  // What one slice of a read did.
+  struct Slice {
+    bool done = true;
+    std::size_t records = 0;
+    std::size_t bytes = 0;
+  };
+
+  Scheduler(Committer& committer, Clock clock, std::size_t records_per_turn);
+
+  // Calls `read` until it is done. In kSmall it must either finish or keep nothing. Error:
+  // kOverloaded, if a queue is full or the deadline passes before the read starts; the same for
+  // the functions below.
+  rpc::Task<Status> read(Flow& flow, Lane lane, Instant deadline, std::function<Slice(Lane)> read);
+
+  // Waits until the earlier writes of the connection have been proposed.
+  rpc::Task<Result<FifoMutex::Guard>> order_writes(Flow& flow, Instant deadline);
+  // As Committer::commit(), after the previous bulk entry has been applied.
+  rpc::Task<Result<CommandResults>> commit_bulk(Bytes command, Instant deadline);
+
+ private:
+  struct Budget {
+    FifoMutex queue;
+    std::size_t spent = 0;  // in records; what exceeds the budget is charged to the next turns
+    Instant turn{};         // the loop's time stands still within a turn
+  };
+  struct Place {
+    FifoMutex::Guard in_flow;
+    FifoMutex::Guard in_lane;
+  };
+
+  bool is_idle(const Flow& flow, Lane lane);
+  bool is_left(Budget& budget);
+  void refill(Budget& budget);
+  rpc::Task<Status> enter(Flow& flow, Lane lane, Instant deadline, Place& place);
+  // Gives T() at the deadline.
+  template <class T>
+  kj::Promise<T> until(Instant deadline, kj::Promise<T> promise);
+  rpc::Task<Result<FifoMutex::Guard>> lock(FifoMutex& mutex, Instant deadline);
+
+  Committer& committer_;
+  const Clock clock_;
+  const std::size_t records_per_turn_;
+  std::array<Budget, kLanes> budgets_;
+  FifoMutex bulk_;
+  Duration bulk_pause_{0};  // before the next bulk entry
+  kj::Canceler waits_;
+};
+
+}  // namespace coord::service

@@ -14,7 +14,7 @@ set_target_properties(slow_disk PROPERTIES PREFIX "" LIBRARY_OUTPUT_DIRECTORY
                                                      "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
 
 foreach(test availability backup busy_poll disks exactly_once full_disk lock limits hostile identity membership partition slow_disk
-             start upgrade)
+             large_requests start upgrade)
   coord_test(integration_${test}_test SOURCES ${test}_test.cc DEPS integration_support integration_load coord
              LABELS integration TIMEOUT 300)
   add_dependencies(integration_${test}_test coordd coordctl cas_counter slow_disk)

@@ -90,6 +90,13 @@ EnginePtr Engine::attach(Environment environment, ClientOptions options) {
   return engine;
 }
 
+void Engine::detach() {
+  stop();
+  attached_ = false;
+  stopped_ = true;
+  core_.reset();
+}
+
 Engine::~Engine() {
   // Only its own thread can be the last to let go of a running engine.
   if (thread_.joinable()) thread_.detach();

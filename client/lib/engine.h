@@ -25,6 +25,9 @@ class Engine final : public std::enable_shared_from_this<Engine> {
   static EnginePtr start(ClientOptions options);
   // On a loop that exists, in the caller's thread: for simulations. Only asynchronous operations.
   static EnginePtr attach(Environment environment, ClientOptions options);
+  // Ends an attached engine at once, as the end of its thread ends a started one. Without this, an
+  // unfinished operation that holds a handle would keep the engine alive.
+  void detach();
   Engine() = default;
   ~Engine();
   Engine(const Engine&) = delete;

@@ -103,7 +103,7 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
       std::move(parts.log), environment_.post,
       [this](const Error& error) { environment_.die(error); }, std::move(parts.run_log));
   node_ = std::make_unique<raft::Node>(
-      raft::NodeOptions{.core = core_options(),
+      raft::NodeOptions{.core = core_options(parts.cached_log_bytes),
                         .log_bytes_kept = std::min(config_.log_bytes_kept, shares_.log_bytes_kept),
                         .log_tail_bytes_max = shares_.log_tail_bytes},
       std::move(parts.restored),
@@ -214,7 +214,7 @@ Clock Member::clock() const {
   return {environment_.timer, environment_.now, environment_.wall_ms, environment_.boot_clock};
 }
 
-raft::CoreOptions Member::core_options() const {
+raft::CoreOptions Member::core_options(std::size_t cached_log_bytes) const {
   raft::CoreOptions options;
   options.cluster = place_.identity().cluster;
   options.self = place_.identity().member;
@@ -222,6 +222,7 @@ raft::CoreOptions Member::core_options() const {
   options.election_timeout_min = config_.election;
   options.election_timeout_max = 2 * config_.election;
   options.uncommitted_bytes_max = shares_.uncommitted_bytes;
+  options.cached_log_bytes_max = cached_log_bytes;
   options.first_term_step_max = 1 << 16;
   options.seed = environment_.random();
   return options;

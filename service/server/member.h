@@ -60,6 +60,7 @@ struct MemberParts {
   raft::Restored restored;
   Incarnations::Known met;
   DiskShares shares;
+  std::size_t cached_log_bytes = raft::CoreOptions().cached_log_bytes_max;
 };
 
 // Opens log and state, and sees whether they belong together.
@@ -90,7 +91,7 @@ class Member {
 
  private:
   Clock clock() const;
-  raft::CoreOptions core_options() const;
+  raft::CoreOptions core_options(std::size_t cached_log_bytes) const;
   raft::TransportOptions transport_options() const;
   raft::Transport::Handlers transport_handlers();
   Duration leader_patience() const;

@@ -9,7 +9,7 @@ coord_library(sim_core
 coord_library(sim_cluster
   SOURCES cluster/client.cc cluster/disk.cc cluster/holders.cc cluster/judge.cc cluster/member.cc cluster/nemesis.cc
           cluster/network.cc cluster/operator.cc cluster/registers.cc cluster/run.cc cluster/simulation.cc
-          cluster/swarm.cc cluster/transactions.cc
+          cluster/swarm.cc cluster/transactions.cc cluster/large_requests.cc
           cluster/truth.cc cluster/watchers.cc
   DEPS sim_core service_server coord memory_database)
 
@@ -32,11 +32,16 @@ target_compile_definitions(sim_test
 # Sanitized runs look for other mistakes, and are several times slower: too few to reach everything.
 if(COORD_SANITIZE)
   set(seeds 200)
+  set(cluster_seeds 6)
 else()
   set(seeds 2000)
+  set(cluster_seeds 200)
 endif()
 add_test(NAME coord-sim.${seeds}_seeds_violate_nothing
          COMMAND coord-sim --seeds ${seeds} --seconds 30 --jobs 2)
+add_test(NAME coord-sim.${cluster_seeds}_cluster_seeds_violate_nothing
+         COMMAND coord-sim --cluster --seeds ${cluster_seeds} --jobs 2)
 set_tests_properties(coord-sim.${seeds}_seeds_violate_nothing
+                     coord-sim.${cluster_seeds}_cluster_seeds_violate_nothing
                      PROPERTIES LABELS sim TIMEOUT 1800 PROCESSORS 2)
 add_dependencies(tests_sim coord-sim)

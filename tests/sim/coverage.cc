@@ -218,6 +218,26 @@ std::string_view to_string(Situation situation) {
       return "a member lost power";
     case Situation::kClusterSlowDisk:
       return "a disk became slow";
+    case Situation::kClusterSuspended:
+      return "a member was suspended";
+    case Situation::kClusterClientCut:
+      return "a client was cut off from all members";
+    case Situation::kClusterClockJump:
+      return "a wall clock jumped";
+    case Situation::kClusterSnapshot:
+      return "a member installed a snapshot";
+    case Situation::kClusterStaleRead:
+      return "a read of bounded staleness was served locally";
+    case Situation::kClusterBreakNoticed:
+      return "a holder noticed that its lock was broken";
+    case Situation::kClusterLargeDelete:
+      return "a delete took several revisions";
+    case Situation::kClusterPartialEvents:
+      return "a watch delivered a revision in parts";
+    case Situation::kClusterDeepRead:
+      return "a key was read thousands of changes back";
+    case Situation::kClusterLongQueue:
+      return "a long queue for a lock was served";
     case Situation::kCount:
       break;
   }

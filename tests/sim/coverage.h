@@ -110,6 +110,16 @@ enum class Situation : std::uint8_t {
   kClusterKill,
   kClusterPowerCut,
   kClusterSlowDisk,
+  kClusterSuspended,
+  kClusterClientCut,
+  kClusterClockJump,
+  kClusterSnapshot,
+  kClusterStaleRead,
+  kClusterBreakNoticed,
+  kClusterLargeDelete,
+  kClusterPartialEvents,
+  kClusterDeepRead,
+  kClusterLongQueue,
   kCount,
 };
 

@@ -27,7 +27,9 @@ ClientHost::ClientHost(Surroundings around, Host host, ClientOptions options)
   client_.emplace(internal::Access::client(engine));
 }
 
-ClientHost::~ClientHost() = default;
+ClientHost::~ClientHost() {
+  engine()->detach();
+}
 
 rpc::Task<bool> ClientHost::think(Duration mean) {
   const Duration pause = exponential(dice_, mean);
@@ -42,6 +44,7 @@ bool ClientHost::may_begin() {
 
 void ClientHost::add_watch(std::weak_ptr<Untold> untold) {
   std::erase_if(watches_, [](const auto& watch) { return watch.expired(); });
+  watching_since = simulation().now();
   watches_.push_back(std::move(untold));
 }
 

@@ -70,6 +70,9 @@ class ClientHost final : public Process {
   void add_watch(std::weak_ptr<Untold> untold);
   // Of all watches of this client.
   std::optional<Revision> untold() const;
+  // Its watches had no chance to deliver anything before this.
+  Instant watching_since{};
+  std::uint64_t acknowledged_puts = 0;
 
  private:
   class Failures final : public kj::TaskSet::ErrorHandler {
@@ -111,6 +114,10 @@ struct Counted {
 rpc::Task<void> use_registers(ClientHost& host, std::shared_ptr<std::uint64_t> uses);
 // Watches all keys that begin with `prefix`: every event once, in order, and none left out.
 rpc::Task<void> use_watches(ClientHost& host, std::string prefix);
+// One such watch, of the changes after a revision.
+rpc::Task<void> watch_after(ClientHost& host, std::string prefix, Revision after);
+// One of: a delete of very many keys, a read far back, a long queue for a lock.
+rpc::Task<void> use_large_requests(ClientHost& host);
 // Transfers between accounts, which never change what there is in all of them together.
 rpc::Task<void> use_accounts(ClientHost& host);
 // Counts up, exactly once for each time it is told to, and gives things numbers.

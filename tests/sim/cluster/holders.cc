@@ -58,6 +58,27 @@ rpc::Task<void> use_hold(ClientHost& host, std::string name, Hold hold) {
   }
 }
 
+// As an operator would. Unless a fault is in the way, the holder must notice soon.
+rpc::Task<void> break_lock(ClientHost& host, Lock lock) {
+  auto holding = host.think(kHold);
+  (void)co_await std::move(holding);
+  const Guard guard = lock.guard();
+  auto breaking = answer<Status>([&](auto handler) {
+    host.client().async_lock_break(guard.lock, guard.token, std::move(handler));
+  });
+  const Status broken = co_await kj::mv(breaking);
+  if (!broken.ok()) co_return;
+  co_await host.timer().afterDelay(1 * kj::SECONDS);
+  if (!lock.held()) {
+    host.simulation().reached(Situation::kClusterBreakNoticed);
+  } else if (host.simulation().troubles == 0) {
+    host.simulation().fail("client {} has not noticed for a second that its lock was broken",
+                           host.host());
+  }
+  auto writing = write_guarded(host, "guarded/" + guard.lock.name, guard);
+  co_await std::move(writing);
+}
+
 rpc::Task<void> lock_once(ClientHost& host, std::string name) {
   LockOptions options;
   options.wait = milliseconds(host.dice().below(3000));
@@ -67,7 +88,9 @@ rpc::Task<void> lock_once(ClientHost& host, std::string name) {
   auto lock = co_await kj::mv(locking);
   if (!lock.ok()) co_return;
   host.simulation().reached(Situation::kClusterLocked);
-  auto using_it = use_hold(host, name, std::move(*lock));
+  const bool broken = host.dice().chance(1, 5);
+  auto using_it =
+      broken ? break_lock(host, std::move(*lock)) : use_hold(host, name, std::move(*lock));
   co_await std::move(using_it);
 }
 

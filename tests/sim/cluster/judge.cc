@@ -18,12 +18,17 @@ std::string describe(const std::optional<KeyValue>& found) {
 
 void Judge::check_newness(const char* what, const std::string& key, Revision told,
                           Revision revision) {
-  ++answers_;
   if (revision < told) {
     simulation_.fail("{} of '{}' is answered as of revision {}, and {} was known when it was asked",
                      what, key, revision, told);
   }
   told_ = std::max(told_, revision);
+  told_at_[simulation_.now()] = told_;
+}
+
+Revision Judge::told_ago(Duration ago) const {
+  const auto later = told_at_.lower_bound(simulation_.now() - ago);
+  return later == told_at_.begin() ? Revision() : std::prev(later)->second;
 }
 
 void Judge::wrote(const std::string& value, Revision told, const Result<Revision>& outcome) {

@@ -28,6 +28,8 @@ class Judge {
   std::string unique_value() { return fmt::format("{}", ++values_); }
   // The newest revision that any client knows of: no later answer is older.
   Revision told() const { return told_; }
+  // The same, as of so long ago.
+  Revision told_ago(Duration ago) const;
 
   // A write of `value`, begun when `told` was what clients knew. An error says what became of it.
   void wrote(const std::string& value, Revision told, const Result<Revision>& outcome);
@@ -46,8 +48,6 @@ class Judge {
   // At the end, when every member has applied everything.
   void finish() const;
 
-  std::uint64_t answers() const { return answers_; }
-
  private:
   struct Write {
     std::string value;
@@ -58,9 +58,9 @@ class Judge {
   Simulation& simulation_;
   const Truth& truth_;
   Revision told_;
+  std::map<Instant, Revision> told_at_;
   std::uint64_t values_ = 1'000'000;
   std::uint64_t moments_ = 0;
-  std::uint64_t answers_ = 0;
   std::vector<Write> writes_;
   std::map<std::string, std::vector<Operation>> histories_;
 };

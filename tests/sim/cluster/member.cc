@@ -4,12 +4,19 @@
 
 #include "raft/base/check.h"
 #include "service/store/snapshot.h"
+#include "tests/sim/cluster/metered_tables.h"
 
 namespace coord::sim::cluster {
 
 namespace {
 
 constexpr ClusterId kCluster{0xc1};
+
+// Work takes no virtual time, so it is counted. The bound is the budgets of watches and of reads
+// together. Changes of keys are bounded in truth.cc.
+constexpr std::size_t kReadsPerTurnMax = 7000;
+constexpr std::pair<service::Table, const char*> kMetered[] = {
+    {service::Table::kChanges, "the history"}, {service::Table::kLocks, "locks"}};
 
 raft::Configuration configuration_of(const service::State& state,
                                      const raft::Configuration& initial) {
@@ -20,8 +27,8 @@ raft::Configuration configuration_of(const service::State& state,
 // Tells the truth of what is applied, and passes it on.
 class Witness final : public service::StateObserver {
  public:
-  Witness(Truth& truth, std::uint64_t member, service::StateObserver& next)
-      : truth_(truth), member_(member), next_(next) {}
+  Witness(Simulation& simulation, Truth& truth, std::uint64_t member, service::StateObserver& next)
+      : simulation_(simulation), truth_(truth), member_(member), next_(next) {}
 
   void on_changes(Revision revision, std::span<const service::Change> changes) override {
     truth_.applied(member_, revision, changes);
@@ -42,9 +49,13 @@ class Witness final : public service::StateObserver {
     next_.on_member_published(member);
   }
   void on_compacted(Revision oldest_kept) override { next_.on_compacted(oldest_kept); }
-  void on_reloaded() override { next_.on_reloaded(); }
+  void on_reloaded() override {
+    simulation_.reached(Situation::kClusterSnapshot);
+    next_.on_reloaded();
+  }
 
  private:
+  Simulation& simulation_;
   Truth& truth_;
   const std::uint64_t member_;
   service::StateObserver& next_;
@@ -106,20 +117,23 @@ class Member::Running final : public Process {
   }
 
   service::MemberEnvironment environment() {
-    return {.network = *network_,
-            .timer = timer(),
-            .now = [this] { return now(); },
-            .clock = [this] { return now(); },
-            .wall_ms =
-                [this] {
-                  return static_cast<std::uint64_t>(
-                      std::chrono::duration_cast<milliseconds>(now().time_since_epoch()).count());
-                },
-            .random = [this] { return random_.next(); },
-            .longest_turn = [] { return Duration(0); },
-            .post = [this](std::function<void()> work) { post(std::move(work)); },
-            .run = [this](std::function<void()> job) { host_.state_disk_.run(std::move(job)); },
-            .die = [this](const Error& error) { end(error); }};
+    return {
+        .network = *network_,
+        .timer = timer(),
+        .now = [this] { return now(); },
+        .clock = [this] { return now(); },
+        .boot_clock = [this] { return host_.simulation_.now(); },
+        .wall_ms =
+            [this] {
+              return static_cast<std::uint64_t>(std::chrono::duration_cast<milliseconds>(
+                                                    now().time_since_epoch() + host_.wall_offset_)
+                                                    .count());
+            },
+        .random = [this] { return random_.next(); },
+        .longest_turn = [] { return Duration(0); },
+        .post = [this](std::function<void()> work) { post(std::move(work)); },
+        .run = [this](std::function<void()> job) { host_.state_disk_.run(std::move(job)); },
+        .die = [this](const Error& error) { end(error); }};
   }
 
   void post(std::function<void()> work) {
@@ -136,12 +150,20 @@ class Member::Running final : public Process {
     });
   }
   void end_turn() override {
-    if (member && !ending_) member->end_turn();
+    if (!member || ending_) return;
+    member->end_turn();
+    for (const auto& [table, what] : kMetered) {
+      const std::size_t reads = tables->take_reads(table);
+      if (reads <= kReadsPerTurnMax) continue;
+      host_.simulation_.fail("{} reads {} records of {} in one turn", name(host_.host()), reads,
+                             what);
+    }
   }
   void set_clock(std::int64_t drift) { set_drift(drift); }
 
   std::optional<service::DataDirectory> data;
   std::unique_ptr<Witness> witness;
+  std::optional<MeteredTables> tables;
   std::optional<service::Member> member;
 
  private:
@@ -167,9 +189,12 @@ const service::Member& Member::server() const {
   return *process_->member;
 }
 
-void Member::set_clock_drift(std::int64_t drift) {
-  options_.clock_drift = drift;
-  if (runs()) process_->set_clock(drift);
+void Member::set_suspended(bool suspended) {
+  constexpr std::int64_t kAlmostStopped = -990'000;
+  if (!runs() || std::exchange(suspended_, suspended) == suspended) return;
+  simulation_.tell("{} {}", name(host()), suspended ? "is suspended" : "resumes");
+  network_.set_power(host(), !suspended);
+  process_->set_clock(suspended ? kAlmostStopped : options_.clock_drift);
 }
 
 void Member::start() {
@@ -193,6 +218,9 @@ void Member::start() {
   config.advertise_peer = peer_address(host);
   config.storage_reserve = 0;
   auto data = service::DataDirectory::open(config.data_dir, identity);
+  // It crashed between noting its removal and ending.
+  removed_ = !data.ok() && data.error().code == ErrorCode::kMemberRemoved;
+  if (removed_) return;
   CHECK(data.ok(), "{}", data.error().message);
   // The log is on a simulated disk; without one here the directory would be taken for damaged.
   std::filesystem::create_directories(config.data_dir / "log" / "simulated");
@@ -227,6 +255,8 @@ Result<service::MemberParts> Member::open_parts(Running& process,
   parts.snapshot_directory = process.data->snapshot();
   parts.state_files = std::make_unique<Borrowed>(state_disk_.files);
   parts.shares = options_.shares;
+  // Else the whole log of a run stays in memory, and nobody ever needs a snapshot.
+  parts.cached_log_bytes = options_.shares.log_tail_bytes;
   parts.build_state = [this](const auto& file, const auto& directory) {
     databases_.at(directory) = {};  // of a snapshot that came to nothing
     return service::load_snapshot(state_disk_.files, file, databases_.opener(), directory);
@@ -251,8 +281,9 @@ Result<service::MemberParts> Member::open_parts(Running& process,
   if (!store.ok()) return store.error();
   parts.store = std::move(*store);
   parts.observers = std::make_unique<service::Observers>();
-  process.witness = std::make_unique<Witness>(truth_, options_.host, *parts.observers);
-  parts.state = std::make_unique<service::State>(*parts.store, *process.witness);
+  process.witness = std::make_unique<Witness>(simulation_, truth_, options_.host, *parts.observers);
+  process.tables.emplace(*parts.store);
+  parts.state = std::make_unique<service::State>(*process.tables, *process.witness);
   auto restored = raft::restore(*parts.log, parts.state->position().applied,
                                 configuration_of(*parts.state, parts.configuration),
                                 parts.store->installed_at());
@@ -268,6 +299,7 @@ void Member::end(Disk::End end) {
   // Without power nobody is told that connections end.
   if (end == Disk::End::kPowerCut) network_.set_power(options_.host, false);
   process_.reset();
+  suspended_ = false;
   log_disk_.end(end);
   state_disk_.end(end);
 }

@@ -52,7 +52,10 @@ class Member {
   MemberId id() const { return MemberId(options_.host); }
   Host host() const { return options_.host; }
   void set_disk_mean(Duration mean) { log_disk_.mean = state_disk_.mean = mean; }
-  void set_clock_drift(std::int64_t drift);
+  void set_wall_offset(Duration offset) { wall_offset_ = offset; }
+  // As a suspended machine: it has no network and its monotonic clock all but stops.
+  void set_suspended(bool suspended);
+  bool suspended() const { return suspended_; }
 
  private:
   class Running;
@@ -68,6 +71,8 @@ class Member {
   Disk state_disk_;
   service::MemoryDisk databases_;
   std::unique_ptr<Running> process_;
+  Duration wall_offset_{0};
+  bool suspended_ = false;
   bool removed_ = false;
   bool damaged_ = false;
   bool damage_found_ = false;

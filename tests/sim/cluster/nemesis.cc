@@ -10,6 +10,9 @@ void Nemesis::start() {
   again(swarm_.crash_every, &Nemesis::crash);
   again(swarm_.slow_disk_every, &Nemesis::slow_disk);
   again(swarm_.damage_every, &Nemesis::damage);
+  again(swarm_.suspend_every, &Nemesis::suspend);
+  again(swarm_.client_cut_every, &Nemesis::cut_client);
+  again(swarm_.clock_jump_every, &Nemesis::jump_clock);
 }
 
 void Nemesis::again(Duration mean, Move move) {
@@ -30,13 +33,15 @@ void Nemesis::heal() {
   network_.heal();
   for (const auto& member : members_) {
     member->set_disk_mean(swarm_.disk_mean);
+    member->set_suspended(false);
     member->start();
   }
 }
 
 Member* Nemesis::leader() {
   for (const auto& member : members_) {
-    if (member->runs() && member->server().node().confirmed_leader()) return member.get();
+    if (!member->runs() || member->suspended()) continue;
+    if (member->server().node().confirmed_leader()) return member.get();
   }
   return nullptr;
 }
@@ -52,7 +57,6 @@ Member& Nemesis::somebody(Prng& dice) {
 }
 
 // One member, a part of them, a chain or a ring of those who reach each other; both ways or one.
-// Clients are cut off with members as often as not.
 void Nemesis::partition(Prng dice) {
   network_.heal();
   const auto count = static_cast<Host>(members_.size());
@@ -120,6 +124,31 @@ void Nemesis::slow_disk(Prng dice) {
   simulation_.reached(Situation::kClusterSlowDisk);
   simulation_.after(up_to(dice, seconds(4)),
                     [this, &member] { member.set_disk_mean(swarm_.disk_mean); });
+}
+
+void Nemesis::suspend(Prng dice) {
+  Member& member = somebody(dice);
+  member.set_suspended(true);
+  if (member.suspended()) simulation_.reached(Situation::kClusterSuspended);
+  simulation_.after(up_to(dice, swarm_.down_max), [&member] { member.set_suspended(false); });
+}
+
+// Often for longer than its sessions last.
+void Nemesis::cut_client(Prng dice) {
+  const Host client = kFirstClient + static_cast<Host>(dice.below(swarm_.clients));
+  simulation_.tell("client {} is cut off", client);
+  simulation_.reached(Situation::kClusterClientCut);
+  for (const auto& member : members_) {
+    network_.cut(client, member->host());
+    network_.cut(member->host(), client);
+  }
+  simulation_.after(up_to(dice, swarm_.partition_max), [this, client] { network_.heal(client); });
+}
+
+void Nemesis::jump_clock(Prng dice) {
+  Member& member = somebody(dice);
+  member.set_wall_offset(up_to(dice, std::chrono::hours(10)));
+  simulation_.reached(Situation::kClusterClockJump);
 }
 
 // Of one member in a run, so that a majority has sound disks.

@@ -30,6 +30,9 @@ class Nemesis {
   void reset(Prng dice);
   void crash(Prng dice);
   void slow_disk(Prng dice);
+  void suspend(Prng dice);
+  void cut_client(Prng dice);
+  void jump_clock(Prng dice);
   void damage(Prng dice);
   void end(Member& member, Prng& dice);
   Member& anyone(Prng& dice);

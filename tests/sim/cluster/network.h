@@ -38,6 +38,10 @@ class Network {
   // One way. Connections stay, and what is under way waits.
   void cut(Host from, Host to) { cut_.insert({from, to}); }
   void heal() { cut_.clear(); }
+  void heal(Host host) {
+    std::erase_if(cut_,
+                  [host](const auto& way) { return way.first == host || way.second == host; });
+  }
   bool is_cut(Host from, Host to) const { return cut_.contains({from, to}); }
   // Breaks every connection between them; both sides hear of it.
   void reset(Host one, Host other);

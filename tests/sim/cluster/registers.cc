@@ -54,6 +54,7 @@ rpc::Task<void> put(ClientHost& host, std::string key) {
     co_return;
   }
   judge.wrote(value, told, result->revision);
+  ++host.acknowledged_puts;
   const std::uint64_t before = result->previous ? result->previous->version : 0;
   Answer answer{.done = true};
   answer.object = {.version = before + 1, .value = number_of(value)};
@@ -84,12 +85,16 @@ rpc::Task<void> get_less(ClientHost& host, std::string key) {
   Judge& judge = host.judge();
   GetOptions options;
   Revision wanted;
-  const std::uint64_t what = host.dice().below(3);
+  const std::uint64_t what = host.dice().below(5);
   if (what == 0 && !judge.told().is_zero()) {
     options.revision = Revision(1 + host.dice().below(judge.told().value()));
   } else if (what == 1) {
     wanted = judge.told();
     options.consistency = Consistency::at_least(wanted);
+  } else if (what >= 3) {
+    const milliseconds staleness(50 + host.dice().below(500));
+    wanted = judge.told_ago(staleness);
+    options.consistency = Consistency::max_staleness(staleness);
   } else {
     options.consistency = Consistency::local();
   }
@@ -104,6 +109,9 @@ rpc::Task<void> get_less(ClientHost& host, std::string key) {
     co_return;
   }
   host.simulation().reached(past ? Situation::kClusterPastRead : Situation::kClusterRelaxedRead);
+  if (result->got.kind() == Consistency::Kind::kMaxStaleness) {
+    host.simulation().reached(Situation::kClusterStaleRead);
+  }
   if (past) {
     judge.read_past(key, result->revision, result->record);
   } else {

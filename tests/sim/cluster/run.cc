@@ -5,6 +5,7 @@
 
 #include <algorithm>
 #include <filesystem>
+#include <span>
 
 #include "tests/sim/cluster/client.h"
 #include "tests/sim/cluster/nemesis.h"
@@ -63,19 +64,23 @@ class World {
     }
     for (Host i = 0; i < swarm_.clients; ++i) add_client(next_client_++);
     if (swarm_.change_every + swarm_.transfer_every > Duration(0)) add_operator();
+    if (swarm_.large) {
+      ClientHost& client = make_client(next_client_++);
+      client.begin(use_large_requests(client));
+    }
     crash_clients();
     look_at_watches();
     nemesis_.start();
     pass(simulation_.plan.with_faults);
     simulation_.tell("everything is healed");
     nemesis_.heal();
-    pass(20 * swarm_.election);
+    const Revision when_healed = truth_.newest();
     expect_progress();
     expect_agreement();
     judge_.finish();
     judge_counter();
     judge_guarded();
-    judge_history();
+    judge_history(when_healed);
     clients_.clear();
     crashed_.clear();
   }
@@ -92,7 +97,7 @@ class World {
     if (host % 2 == 0) options.config.limits.value_bytes_max = kLargeValueBytes;
     options.config.log_bytes_kept = swarm_.log_bytes_kept;
     options.shares.checkpoint_bytes = swarm_.checkpoint_bytes;
-    options.shares.segment_bytes = 64 * limits::kKiB;
+    options.shares.segment_bytes = (swarm_.large ? 256 : 16) * limits::kKiB;
     options.shares.log_tail_bytes = swarm_.log_bytes_kept / 2;
     options.shares.log_bytes_kept = swarm_.log_bytes_kept;
     options.clock_drift = draw_drift();
@@ -129,9 +134,12 @@ class World {
     const Instant now = simulation_.now();
     if (nemesis_.leader() == nullptr) led_since_ = now;
     for (const auto& client : clients_) {
+      if (network_.is_cut(client->host(), 1)) client->watching_since = now;
       const auto untold = client->untold();
       if (!untold) continue;
-      if (now - std::max(truth_.time_of(*untold), led_since_) < kToldWithin) continue;
+      if (now - std::max({truth_.time_of(*untold), led_since_, client->watching_since}) <
+          kToldWithin)
+        continue;
       simulation_.fail("client {} has not been told of revision {} for {} s", client->host(),
                        *untold, std::chrono::duration<double>(kToldWithin).count());
     }
@@ -186,12 +194,15 @@ class World {
 
   // Every client is answered, by a cluster that nothing is wrong with.
   void expect_progress() {
-    const std::uint64_t answers = judge_.answers();
-    const Revision newest = truth_.newest();
-    pass(seconds(3));
-    if (judge_.answers() == answers || truth_.newest() == newest) {
-      violated("nobody gets on: {} answers and revision {} since everything was healed",
-               judge_.answers() - answers, truth_.newest());
+    const auto writers = std::span(clients_).first(swarm_.clients);
+    for (const auto& client : writers) client->acknowledged_puts = 0;
+    // The first one may have been committed before.
+    const auto all_wrote = [&] {
+      return std::ranges::all_of(writers,
+                                 [](const auto& client) { return client->acknowledged_puts >= 2; });
+    };
+    if (!simulation_.run_until(simulation_.now() + 20 * swarm_.election + seconds(3), all_wrote)) {
+      violated("a client makes no progress in the healed cluster");
     }
   }
 
@@ -237,15 +248,15 @@ class World {
   }
 
   // What is too old goes, however often members were started anew.
-  void judge_history() {
-    const Member* const leader = nemesis_.leader();
-    const Duration keep = 2 * Duration(swarm_.history_keep) + seconds(5);
-    const Revision old = truth_.newest_at(simulation_.now() - keep);
-    const std::uint64_t behind = truth_.newest().value() - old.value();
-    if (leader == nullptr || behind <= kRevisionsKept) return;
-    if (leader->server().state().compacted() < old) {
-      violated("history is kept from revision {} on, and that up to {} is too old",
-               leader->server().state().compacted(), old);
+  void judge_history(Revision when_healed) {
+    if (when_healed.value() <= kRevisionsKept) return;
+    const Revision old(when_healed.value() - kRevisionsKept);
+    const auto compacted = [&] {
+      const Member* const leader = nemesis_.leader();
+      return leader != nullptr && leader->server().state().compacted() >= old;
+    };
+    if (!simulation_.run_until(simulation_.now() + swarm_.history_keep + seconds(5), compacted)) {
+      violated("the history before revision {} is too old, and is not compacted", old);
     }
   }
 

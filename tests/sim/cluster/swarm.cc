@@ -18,8 +18,8 @@ Swarm draw_cluster_swarm(const Plan& plan) {
   swarm.delay_mean = microseconds(50 << dice.below(8));  // to 6.4 ms
   swarm.disk_mean = microseconds(100 << dice.below(7));
   swarm.drift_max = dice.chance(1, 3) ? 80'000 : 100;
-  swarm.checkpoint_bytes = (16 << dice.below(6)) * limits::kKiB;
-  swarm.log_bytes_kept = (8 << dice.below(8)) * limits::kKiB;
+  swarm.checkpoint_bytes = (16 << dice.below(5)) * limits::kKiB;
+  swarm.log_bytes_kept = (2 << dice.below(8)) * limits::kKiB;
   swarm.history_keep = seconds(2 + dice.below(8));
   // Few kinds of faults in most runs, so that each shows what it does by itself.
   const auto sometimes = [&](std::uint64_t percent, Duration low, Duration high) {
@@ -34,6 +34,12 @@ Swarm draw_cluster_swarm(const Plan& plan) {
   swarm.client_crash_every = sometimes(30, seconds(2), seconds(8));
   swarm.transfer_every = sometimes(25, seconds(2), seconds(8));
   swarm.change_every = sometimes(25, seconds(3), seconds(8));
+  swarm.suspend_every = sometimes(25, seconds(2), seconds(8));
+  swarm.client_cut_every = sometimes(25, seconds(3), seconds(10));
+  swarm.clock_jump_every = sometimes(25, seconds(2), seconds(8));
+  swarm.large = plan.seed % 16 == 3;
+  // The database in memory copies itself for each checkpoint.
+  if (swarm.large) swarm.checkpoint_bytes = 2 * limits::kMiB;
   if (plan.members) swarm.members = std::min(swarm.members, *plan.members);
   if (plan.clients) swarm.clients = std::min(swarm.clients, *plan.clients);
   return swarm;
@@ -45,11 +51,13 @@ std::string describe(const Swarm& swarm) {
   };
   return fmt::format(
       "{} members, {} clients; network {} ms, disk {} ms, clocks off by {} ppm; every s: partition "
-      "{}, reset {}, crash {}, slow disk {}, transfer {}, change of members {}",
+      "{}, reset {}, crash {}, slow disk {}, transfer {}, change of members {}, suspend {}, client "
+      "cut {}{}",
       swarm.members, swarm.clients, ms(swarm.delay_mean), ms(swarm.disk_mean), swarm.drift_max,
       ms(swarm.partition_every) / 1000, ms(swarm.reset_every) / 1000, ms(swarm.crash_every) / 1000,
       ms(swarm.slow_disk_every) / 1000, ms(swarm.transfer_every) / 1000,
-      ms(swarm.change_every) / 1000);
+      ms(swarm.change_every) / 1000, ms(swarm.suspend_every) / 1000,
+      ms(swarm.client_cut_every) / 1000, swarm.large ? "; large requests" : "");
 }
 
 }  // namespace coord::sim::cluster

@@ -30,6 +30,12 @@ struct Swarm {
   Duration client_crash_every{0};
   Duration transfer_every{0};
   Duration change_every{0};  // of the members
+  Duration suspend_every{0};
+  Duration client_cut_every{0};
+  Duration clock_jump_every{0};
+
+  // One more client makes very large requests. That is slow, so few runs have it.
+  bool large = false;
 };
 
 Swarm draw_cluster_swarm(const Plan& plan);

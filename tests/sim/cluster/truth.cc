@@ -4,6 +4,9 @@ namespace coord::sim::cluster {
 
 void Truth::applied(std::uint64_t member, Revision revision,
                     std::span<const service::Change> changes) {
+  if (changes.size() > limits::kWriteKeysMax) {
+    simulation_.fail("revision {} changes {} keys", revision, changes.size());
+  }
   std::vector<Change> told;
   for (const service::Change& change : changes) {
     told.push_back({.deleted = change.deleted,
@@ -19,7 +22,6 @@ void Truth::applied(std::uint64_t member, Revision revision,
     }
     return;
   }
-  times_[simulation_.now()] = revision;
   applied_at_[revision] = simulation_.now();
   simulation_.trace.mix(revision.value() << 8 | told.size());
   for (const Change& change : told) {
@@ -43,11 +45,6 @@ std::vector<Truth::Change> Truth::range(const std::string& prefix, Revision revi
     if (const auto change = at(key->first, revision)) found.push_back(*change);
   }
   return found;
-}
-
-Revision Truth::newest_at(Instant time) const {
-  const auto later = times_.upper_bound(time);
-  return later == times_.begin() ? Revision() : std::prev(later)->second;
 }
 
 std::vector<Revision> Truth::written(const std::string& value) const {

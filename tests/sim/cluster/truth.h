@@ -45,8 +45,6 @@ class Truth {
   const std::map<Revision, std::vector<Change>>& changes() const { return changes_; }
   // When it was first applied.
   Instant time_of(Revision revision) const { return applied_at_.at(revision); }
-  // The newest one that had been applied then.
-  Revision newest_at(Instant time) const;
   // Where a value was written, if it was; each is written by one operation only.
   std::vector<Revision> written(const std::string& value) const;
 
@@ -56,7 +54,6 @@ class Truth {
   std::map<std::string, std::map<Revision, Change>> keys_;
   std::multimap<std::string, Revision> values_;
   std::set<LeaseId> ended_;
-  std::map<Instant, Revision> times_;
   std::map<Revision, Instant> applied_at_;
 };
 

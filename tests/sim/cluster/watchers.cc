@@ -78,9 +78,8 @@ bool same_list(const std::vector<KeyValue>& listed, const std::vector<Truth::Cha
 }
 
 // Until it ends by itself, or the client stops.
-rpc::Task<void> follow(ClientHost& host, std::string prefix, bool with_list) {
+rpc::Task<void> follow(ClientHost& host, std::string prefix, Revision told, bool with_list) {
   Expected expected(host, prefix);
-  const Revision told = host.judge().told();
   WatchOptions options;
   options.list = with_list;
   if (!with_list) options.from = told + 1;
@@ -123,7 +122,11 @@ rpc::Task<void> follow(ClientHost& host, std::string prefix, bool with_list) {
         break;
       case WatchUpdate::Kind::kEvents:
         for (const WatchEvent& event : update->events) expected.event(event);
-        if (!update->partial) expected.reached(update->revision);
+        if (update->partial) {
+          host.simulation().reached(Situation::kClusterPartialEvents);
+        } else {
+          expected.reached(update->revision);
+        }
         host.simulation().reached(Situation::kClusterWatched);
         break;
       case WatchUpdate::Kind::kProgress:
@@ -136,10 +139,14 @@ rpc::Task<void> follow(ClientHost& host, std::string prefix, bool with_list) {
 
 }  // namespace
 
+rpc::Task<void> watch_after(ClientHost& host, std::string prefix, Revision after) {
+  return follow(host, std::move(prefix), after, /*with_list=*/false);
+}
+
 rpc::Task<void> use_watches(ClientHost& host, std::string prefix) {
   while (!host.stopped()) {
     const bool with_list = host.dice().chance(1, 2);
-    auto following = follow(host, prefix, with_list);
+    auto following = follow(host, prefix, host.judge().told(), with_list);
     co_await std::move(following);
     auto thinking = host.think(milliseconds(100));
     (void)co_await std::move(thinking);

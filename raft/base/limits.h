@@ -17,9 +17,9 @@ inline constexpr std::size_t kRequestBytesMax = 3 * kMiB / 2;
 inline constexpr std::size_t kTransactionOperationsMax = 128;
 // Writes, or reads, in one call, each with its own outcome.
 inline constexpr std::size_t kCallOperationsMax = 1024;
-inline constexpr std::size_t kTransactionDepthMax = 8;
+inline constexpr std::size_t kTransactionDepthMax = 8;  // also when applying: see "The state"
 // A response stops there and carries a cursor to go on from.
-inline constexpr std::size_t kResponseBytesMax = 2 * kMiB;
+inline constexpr std::size_t kResponseBytesMax = 2 * kMiB;  // also when applying a transaction
 inline constexpr std::size_t kNameBytesMax = 1 * kKiB;  // of a lock, an election, a session
 
 // The range of limits that coordd's configuration accepts. The least for a request is what the
@@ -83,7 +83,7 @@ inline constexpr std::size_t kLockHoldersMax = 1024;  // of a shared lock; more 
 inline constexpr std::size_t kLockWaitersMax = 16 * 1024;
 // Holders of a shared lock that its mirror names: all of it is in the history for each grant.
 inline constexpr std::size_t kLockHoldersMirrored = 32;
-inline constexpr std::uint64_t kLeaseTtlMsMax = 10ull * 365 * 24 * 3600 * 1000;
+inline constexpr std::uint64_t kLeaseTtlMsMax = 10ull * 365 * 24 * 3600 * 1000;  // API: 366 days
 // A write changes so many keys at most, and so does whatever else one entry makes: what is more goes
 // on in later entries, or is refused if it has to be one step. Below level 2 there was no such limit.
 inline constexpr std::size_t kWriteKeysMax = 10'000;

@@ -42,8 +42,9 @@ class Connection final {
   // Fulfilled when the member has closed its end.
   kj::Promise<void> on_disconnect() { return rpc_->on_disconnect(); }
 
-  // The member is being asked whether it is there.
-  bool probed = false;
+  // The earliest times to ask the member whether it is alive, and for the members and the leader.
+  Instant next_probe{};
+  Instant next_question{};
 
   // Before close() only.
   // When anything of the member arrived last.

@@ -29,6 +29,13 @@ constexpr Duration kMembersInterval = seconds(10);
 // Configured and learned together; a server that tells of more is not believed.
 constexpr std::size_t kEndpointsMax = 64;
 
+// A member that answers slowly is asked less often. Otherwise the questions of a few thousand
+// clients that noticed one short delay keep the members too busy to recover from it.
+Instant next_question(Instant asked, Instant answered) {
+  constexpr int kPausePerDelay = 20;
+  return answered + std::min<Duration>(kPausePerDelay * (answered - asked), seconds(2));
+}
+
 }  // namespace
 
 void Directory::learn(const News& news) {
@@ -198,7 +205,8 @@ void Directory::look_for_leader() {
 
 void Directory::suspect(const std::shared_ptr<Connection>& connection, Route route) {
   if (endpoint_of(*connection) == nullptr) return;
-  if (!std::exchange(connection->probed, true)) {
+  if (environment_.clock() >= connection->next_probe) {
+    connection->next_probe = Instant::max();
     tasks_.add(probe(connection, route == Route::kLeader ? kSilenceMax : kAskTimeout));
   }
   if (route == Route::kAny) return;
@@ -215,6 +223,7 @@ void Directory::suspect(const std::shared_ptr<Connection>& connection, Route rou
 // A member that is there answers this at once, whatever else it has to wait for.
 rpc::Task<void> Directory::probe(std::shared_ptr<Connection> connection, Duration patience) {
   const kj::TimePoint asked = environment_.timer.now();
+  const Instant sent = environment_.clock();
   bool answered = false;
   try {
     co_await environment_.timer.timeoutAfter(
@@ -225,16 +234,20 @@ rpc::Task<void> Directory::probe(std::shared_ptr<Connection> connection, Duratio
   }
   // If this process was held up itself, what has arrived meanwhile is to be seen first.
   co_await kj::evalLast([] {});
-  connection->probed = false;
+  connection->next_probe = answered ? next_question(sent, environment_.clock()) : Instant();
   if (!answered && !connection->closed() && connection->heard() <= asked) lost(connection);
 }
 
 rpc::Task<void> Directory::ask(std::shared_ptr<Connection> connection,
                                std::shared_ptr<Connection> suspected) {
+  const Instant sent = environment_.clock();
+  if (sent < connection->next_question) co_return;
+  connection->next_question = sent + kAskTimeout;
   try {
     auto answer = co_await environment_.timer.timeoutAfter(
         to_kj(kAskTimeout), kj::Promise<capnp::Response<schema::Cluster::MembersResults>>(
                                 connection->cluster().membersRequest().send()));
+    connection->next_question = next_question(sent, environment_.clock());
     // One that is no member knows of none.
     if (answer.hasFailure()) co_return;
     News news{.members = {},

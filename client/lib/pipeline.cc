@@ -16,6 +16,10 @@ constexpr milliseconds kPauseMin{5};
 constexpr milliseconds kPauseMax{50};
 // A leader that is alive answers within a few heartbeats, or refuses.
 constexpr Duration kSuspicion = milliseconds(400);
+// A failed leader has usually been replaced by then. One that is only busy must not be probed all
+// the time by each client that waits for it, so from then on the pauses double.
+constexpr Duration kSuspicionBackoffFrom = milliseconds(800);
+constexpr Duration kSuspicionPauseMax = seconds(1);
 
 }  // namespace
 
@@ -227,10 +231,13 @@ void Pipeline::pause(milliseconds at_least) {
 }
 
 void Pipeline::check_flights(Instant now) {
-  for (const Flight& flight : flights_) {
+  for (Flight& flight : flights_) {
     // In order of sending: the first is the oldest.
     if (now - flight.sent < kSuspicion) return;
     if (flight.connection->closed()) continue;
+    if (now < flight.next_suspicion) return;
+    flight.next_suspicion =
+        now + std::min(now - flight.sent - kSuspicionBackoffFrom, kSuspicionPauseMax);
     auto connection = flight.connection;
     return parts_.directory.suspect(connection, route_);
   }

@@ -24,6 +24,7 @@ struct Flight {
   std::shared_ptr<Connection> connection;
   std::vector<Request*> requests;
   Instant sent;
+  Instant next_suspicion = {};  // its member is not checked on again before that
 };
 
 class Pipeline : private kj::TaskSet::ErrorHandler {

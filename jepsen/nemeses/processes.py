@@ -12,6 +12,8 @@ class Kill(Nemesis):
         victims = world.some() if world.random.random() < 0.5 else [world.one()]
         for member in victims:
             member.kill()
+        for member in victims:  # one that is still dying would not be started again
+            member.wait()
         return f"killed {names(victims)}"
 
     def undo(self, world: World) -> None:

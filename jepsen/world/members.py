@@ -106,7 +106,7 @@ class Cluster:
     def status(self) -> list[dict[str, Any]]:
         """Of each member that answers."""
         lines = self.coordctl("-o", "json", "status", timeout=1).stdout.splitlines()
-        return [entry for entry in map(json.loads, lines) if entry.get("role")]
+        return [entry for entry in map(json.loads, lines) if entry.get("revision") is not None]
 
     def leader(self) -> str | None:
         """The one of the highest term: a leader that was cut off does not know of the next."""

@@ -112,6 +112,8 @@ struct Counted {
 
 // Reads and writes of single keys, judged one by one and as histories.
 rpc::Task<void> use_registers(ClientHost& host, std::shared_ptr<std::uint64_t> uses);
+// Reads that any member may answer, at a steady rate even while some are stuck.
+rpc::Task<void> use_relaxed_reads(ClientHost& host);
 // Watches all keys that begin with `prefix`: every event once, in order, and none left out.
 rpc::Task<void> use_watches(ClientHost& host, std::string prefix);
 // One such watch, of the changes after a revision.

@@ -58,9 +58,10 @@ Member& Nemesis::somebody(Prng& dice) {
 
 // One member, a part of them, a chain or a ring of those who reach each other; both ways or one.
 void Nemesis::partition(Prng dice) {
+  if (swarm_.long_isolation && simulation_.now() < partition_ends_) return;
   network_.heal();
   const auto count = static_cast<Host>(members_.size());
-  const std::uint64_t shape = dice.below(4);
+  const std::uint64_t shape = swarm_.long_isolation ? 0 : dice.below(4);
   const Host alone = somebody(dice).host();
   const std::uint64_t side = 1 + dice.below((std::uint64_t{1} << count) - 1);
   const bool one_way = dice.chance(1, 3);
@@ -84,7 +85,9 @@ void Nemesis::partition(Prng dice) {
   }
   simulation_.reached(one_way ? Situation::kClusterOneWayCut : Situation::kClusterPartition);
   simulation_.tell("partition {}{}", shape, one_way ? ", one way" : "");
-  const Duration time = up_to(dice, swarm_.partition_max);
+  const Duration time =
+      swarm_.long_isolation ? swarm_.partition_max : up_to(dice, swarm_.partition_max);
+  partition_ends_ = simulation_.now() + time;
   simulation_.after(time, [this, number = ++partition_] {
     if (number != partition_ || simulation_.healed) return;
     simulation_.tell("the partition ends");
@@ -106,6 +109,16 @@ void Nemesis::crash(Prng dice) {
   const bool all = dice.chance(1, 10);
   if (!all) return end(somebody(dice), dice);
   for (const auto& member : members_) end(*member, dice);
+}
+
+void Nemesis::crash_leader_now() {
+  // Not within the call that applies an entry, but before anything that it sends arrives.
+  simulation_.after(Duration(0), [this] {
+    Prng dice = simulation_.nemesis_dice.split();
+    Member* const leads = leader();
+    if (simulation_.healed || leads == nullptr || dice.chance(1, 2)) return;
+    if (simulation_.plan.troubles.has(++simulation_.troubles)) end(*leads, dice);
+  });
 }
 
 void Nemesis::end(Member& member, Prng& dice) {
@@ -130,7 +143,7 @@ void Nemesis::suspend(Prng dice) {
   Member& member = somebody(dice);
   member.set_suspended(true);
   if (member.suspended()) simulation_.reached(Situation::kClusterSuspended);
-  simulation_.after(up_to(dice, swarm_.down_max), [&member] { member.set_suspended(false); });
+  simulation_.after(up_to(dice, swarm_.down_max / 2), [&member] { member.set_suspended(false); });
 }
 
 // Often for longer than its sessions last.

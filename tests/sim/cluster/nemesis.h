@@ -22,6 +22,8 @@ class Nemesis {
   void heal();
   // That runs, and leads with the others' confirmation; null: nobody does.
   Member* leader();
+  // With some probability, at this very moment.
+  void crash_leader_now();
 
  private:
   using Move = void (Nemesis::*)(Prng);
@@ -44,6 +46,7 @@ class Nemesis {
   const Swarm& swarm_;
   std::vector<std::unique_ptr<Member>>& members_;
   std::uint64_t partition_ = 0;  // the newest
+  Instant partition_ends_{};
   bool damaged_ = false;
 };
 

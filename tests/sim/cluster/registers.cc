@@ -149,6 +149,14 @@ rpc::Task<void> compare_and_swap(ClientHost& host, std::string key, std::optiona
 
 }  // namespace
 
+rpc::Task<void> use_relaxed_reads(ClientHost& host) {
+  while (true) {
+    auto thinking = host.think(kThink);
+    if (!co_await std::move(thinking)) break;
+    if (host.may_begin()) host.begin(get_less(host, "counter"));
+  }
+}
+
 rpc::Task<void> use_registers(ClientHost& host, std::shared_ptr<std::uint64_t> uses) {
   std::string last_key;
   std::optional<KeyValue> seen;

@@ -71,6 +71,11 @@ class World {
     crash_clients();
     look_at_watches();
     nemesis_.start();
+    truth_.changed = [this](const Truth::Change& change) {
+      if (swarm_.crash_before_answer && change.value.size() > kLargeValueBytes) {
+        nemesis_.crash_leader_now();
+      }
+    };
     pass(simulation_.plan.with_faults);
     simulation_.tell("everything is healed");
     nemesis_.heal();
@@ -124,6 +129,7 @@ class World {
     // Everybody reads and writes; what else a client does depends on its number.
     client.begin(use_registers(client, register_uses_));
     const std::uint64_t kind = (host + simulation_.plan.seed) % 4;
+    if (kind < 2 && swarm_.suspend_every > Duration(0)) client.begin(use_relaxed_reads(client));
     if (kind == 0) client.begin(use_accounts(client));
     if (kind == 1) client.begin(use_counters(client, counted_));
     if (kind >= 2) client.begin(use_holds(client));

@@ -37,6 +37,8 @@ Swarm draw_cluster_swarm(const Plan& plan) {
   swarm.suspend_every = sometimes(25, seconds(2), seconds(8));
   swarm.client_cut_every = sometimes(25, seconds(3), seconds(10));
   swarm.clock_jump_every = sometimes(25, seconds(2), seconds(8));
+  swarm.long_isolation = dice.chance(1, 3);
+  swarm.crash_before_answer = dice.chance(1, 5);
   swarm.large = plan.seed % 16 == 3;
   // The database in memory copies itself for each checkpoint.
   if (swarm.large) swarm.checkpoint_bytes = 2 * limits::kMiB;

@@ -34,6 +34,11 @@ struct Swarm {
   Duration client_cut_every{0};
   Duration clock_jump_every{0};
 
+  // Partitions isolate one member, for partition_max.
+  bool long_isolation = false;
+  // The leader may crash right after it has applied a large value, so that the answer is lost.
+  bool crash_before_answer = false;
+
   // One more client makes very large requests. That is slow, so few runs have it.
   bool large = false;
 };

@@ -25,6 +25,7 @@ void Truth::applied(std::uint64_t member, Revision revision,
   applied_at_[revision] = simulation_.now();
   simulation_.trace.mix(revision.value() << 8 | told.size());
   for (const Change& change : told) {
+    changed(change);
     keys_[change.key][revision] = change;
     if (!change.deleted) values_.emplace(change.value, revision);
   }

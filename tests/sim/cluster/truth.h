@@ -32,6 +32,7 @@ class Truth {
   void applied(std::uint64_t member, Revision revision, std::span<const service::Change> changes);
 
   // Told once for each, by the first member that applies it.
+  std::function<void(const Change&)> changed = [](const Change&) {};
   std::function<void(LeaseId)> lease_over = [](LeaseId) {};
   void lease_ended(LeaseId lease) {
     if (ended_.insert(lease).second) lease_over(lease);

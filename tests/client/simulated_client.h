@@ -38,10 +38,11 @@ class PipeNetwork final : public kj::Network {
 
 class SimulatedClientTest : public ::testing::Test {
  private:
+  // Starts well above zero, which often means "never". Must outlive the loop, which owns the RPC
+  // calls that are still waiting on this timer when a test ends.
+  kj::TimerImpl timer_{kj::origin<kj::TimePoint>() + 1000 * kj::SECONDS};
   kj::EventLoop loop_;
   kj::WaitScope wait_scope_{loop_};
-  // Well away from zero, so that nothing confuses "never" with "at the beginning".
-  kj::TimerImpl timer_{kj::origin<kj::TimePoint>() + 1000 * kj::SECONDS};
 
  protected:
   Cluster cluster{timer_, 3};

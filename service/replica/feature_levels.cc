@@ -88,9 +88,13 @@ rpc::Task<void> FeatureLevels::decided() {
 }
 
 void FeatureLevels::on_fact(const raft::Fact& fact) {
-  if (std::holds_alternative<raft::LeadershipConfirmed>(fact)) {
+  // Polling must not wait for the first commit: that may need a follower that needs a snapshot,
+  // which is sent only once the follower has reported its level.
+  if (std::holds_alternative<raft::BecameLeader>(fact)) {
     stop();
     running_ = run();
+  } else if (std::holds_alternative<raft::LeadershipConfirmed>(fact)) {
+    running_ = run();  // resets the backoff: the level can be raised now
   } else if (std::holds_alternative<raft::SteppedDown>(fact) ||
              std::holds_alternative<raft::BecameFollower>(fact)) {
     stop();
@@ -117,7 +121,7 @@ rpc::Task<void> FeatureLevels::run() {
     }
     co_await kj::joinPromises(answers.releaseAsArray());
     judge_rooms();
-    if (deps_.state.level() < kFeatureLevel) {
+    if (deps_.state.level() < kFeatureLevel && deps_.node.confirmed_leader()) {
       auto raising = raise_level();
       co_await std::move(raising);
     }

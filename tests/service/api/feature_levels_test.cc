@@ -72,6 +72,21 @@ TEST_F(Levels, MemberThatDoesNotAnswer_KeepsTheLevel_AndHoldsUpTheFirstWriteForA
   EXPECT_EQ(leader.state().level(), kFeatureLevel);
 }
 
+// The leader's first commit may need that follower, and the follower may need a snapshot first.
+TEST_F(Levels, LeaderAtLevel1_MaySendASnapshot_BeforeItsFirstCommit) {
+  cluster_.isolate(MemberId(3));
+  const auto leads = [&](std::size_t member) {
+    return cluster_.member(member).node().leader() == MemberId(member);
+  };
+  while (!leads(1) && !leads(2)) cluster_.step();
+  TestMember& leader = cluster_.member(leads(1) ? 1 : 2);
+  TestMember& follower = cluster_.member(leads(1) ? 2 : 1);
+  follower.log().held = true;
+  cluster_.run(milliseconds(100));
+  ASSERT_FALSE(leader.node().confirmed_leader());
+  EXPECT_TRUE(leader.api().may_be_sent_state(follower.id()).ok());
+}
+
 TEST_F(Levels, NewMemberThatKnowsLess_IsRefused_WithBothVersions) {
   TestMember& leader = cluster_.leader();
   ASSERT_EQ(leader.state().level(), kFeatureLevel);

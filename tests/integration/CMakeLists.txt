@@ -19,5 +19,6 @@ foreach(test availability backup busy_poll disks exactly_once full_disk lock lim
              LABELS integration TIMEOUT 300)
   add_dependencies(integration_${test}_test coordd coordctl cas_counter slow_disk)
 endforeach()
+add_dependencies(integration_limits_test coord-bench)
 target_compile_definitions(integration_upgrade_test PRIVATE
                            COORD_MIGRATION_DATA="${CMAKE_SOURCE_DIR}/tests/service/migration")

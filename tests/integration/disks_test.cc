@@ -5,6 +5,7 @@
 
 #include <filesystem>
 #include <fstream>
+#include <functional>
 
 #include "tests/integration/cluster.h"
 
@@ -154,6 +155,26 @@ TEST_F(Disks, DamagedLog_IsRefused_AndRebuilt) {
   expect_unusable(member, "this member's log cannot be trusted");
   rebuild(member);
   EXPECT_TRUE(eventually([&] { return read_at(member, "key9") == "x\n"; }));
+}
+
+TEST_F(Disks, DamagedMetadata_IsRefusedWithAdvice_AndRebuilt) {
+  write("x");
+  const std::function<void(const fs::path&)> damages[] = {
+      [](const fs::path& data) {
+        std::fstream(data / "state/data.mdb", std::ios::in | std::ios::out)
+            << std::string(8192, 'x');
+      },
+      [](const fs::path& data) { fs::resize_file(data / "met", 0); },
+      [](const fs::path& data) { ASSERT_TRUE(fs::remove(data / "identity")); }};
+  for (const auto& damage : damages) {
+    const int member = (cluster_.leader() + 1) % 3;
+    cluster_.terminate(member);
+    damage(cluster_.data_directory(member));
+    cluster_.start(member);
+    expect_unusable(member, "");
+    rebuild(member);
+    EXPECT_TRUE(eventually([&] { return read_at(member, "key9") == "x\n"; }));
+  }
 }
 
 TEST_F(Disks, LostDisk_IsRebuilt) {

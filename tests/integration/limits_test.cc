@@ -81,5 +81,13 @@ TEST_F(Limits, Raised_TakeWhatTheyAllowThroughLogRestartReadsAndWatches) {
   }
 }
 
+TEST_F(Limits, Benchmark_PreparesItsKeys_WithValuesOfTheLargestSize) {
+  start({});
+  const RunResult bench =
+      run({program("coord-bench"), "get", "--endpoints", cluster_->endpoints(), "--value-size",
+           std::to_string(kMiB), "--keys", "10", "--duration", "200ms", "--warmup", "0s"});
+  EXPECT_EQ(bench.exit_code, 0) << bench.err;
+}
+
 }  // namespace
 }  // namespace coord::test

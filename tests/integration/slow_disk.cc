@@ -2,8 +2,8 @@
 //
 // Every sync, and every write that is one, takes COORD_TEST_SYNC_MS longer. Each one that a
 // process's first thread asks for, which runs its loop, is a line in the file
-// COORD_TEST_LOOP_SYNCS: the process's number and the call. While there is a file
-// COORD_TEST_DISK_HANGS, if that is set, none of them ends.
+// COORD_TEST_LOOP_SYNCS: the process's number and the call. While the file COORD_TEST_DISK_HANGS
+// contains the process id, none of them returns.
 #include <fcntl.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
@@ -13,8 +13,14 @@
 #include <cerrno>
 #include <cstdio>
 #include <cstdlib>
+#include <fstream>
 
 namespace {
+
+bool names_this_process(const char* path) {
+  pid_t pid = 0;
+  return std::ifstream(path) >> pid && pid == ::getpid();
+}
 
 void take_long(const char* call) {
   if (::syscall(SYS_gettid) == ::getpid()) {
@@ -27,7 +33,7 @@ void take_long(const char* call) {
   ::nanosleep(&time, nullptr);  // not a wait for something: it is the slowness
   const char* hangs = std::getenv("COORD_TEST_DISK_HANGS");
   const timespec moment{0, 10'000'000};
-  while (hangs != nullptr && ::access(hangs, F_OK) == 0) ::nanosleep(&moment, nullptr);
+  while (hangs != nullptr && names_this_process(hangs)) ::nanosleep(&moment, nullptr);
 }
 
 }  // namespace

@@ -27,7 +27,8 @@ class SlowDisk : public testing::Test {
     ClusterOptions options;
     options.environment = {{"LD_PRELOAD", program("slow_disk.so")},
                            {"COORD_TEST_SYNC_MS", "20"},
-                           {"COORD_TEST_LOOP_SYNCS", list_}};
+                           {"COORD_TEST_LOOP_SYNCS", list_},
+                           {"COORD_TEST_DISK_HANGS", hangs_}};
     return options;
   }
   void expect_done(std::vector<std::string> arguments) {
@@ -44,6 +45,7 @@ class SlowDisk : public testing::Test {
 
   const TemporaryDirectory directory_;
   const std::string list_ = directory_.path() / "syncs";
+  const std::string hangs_ = directory_.path() / "hangs";
   Cluster cluster_;
 };
 
@@ -71,6 +73,19 @@ TEST_F(SlowDisk, IsWaitedForByNobodysLoop_WhateverBecomesOfTheCluster) {
   load.stop();
   EXPECT_EQ(load.failures(), std::vector<std::string>());
   EXPECT_EQ(syncs_on_loops(), of_the_starts);
+}
+
+// The old leader still answers, but applies nothing, so its read barrier never opens.
+TEST_F(SlowDisk, HealthAndReads_Succeed_WhenTheOldLeadersDiskHangs) {
+  const int hung = cluster_.leader();
+  std::ofstream(hangs_) << cluster_.process(hung).pid();
+  expect_done({"--timeout", "20s", "put", "after", "the hang"});
+  ASSERT_NE(cluster_.leader(), hung);
+  const std::string hung_first = cluster_.endpoint(hung) + "," + cluster_.endpoints();
+  for (int i = 0; i < 10; ++i) {
+    expect_done({"--endpoints", hung_first, "health"});
+    expect_done({"--endpoints", hung_first, "get", "after"});
+  }
 }
 
 }  // namespace

@@ -176,7 +176,7 @@ TEST(CleanStop, OnADiskThatHangs_EndsAllTheSame) {
   cluster.start(0);
   cluster.wait_until_serving();
   ASSERT_EQ(cluster.ctl({"put", "a", "1"}).exit_code, 0);
-  std::ofstream(hangs) << "x";
+  std::ofstream(hangs) << cluster.process(0).pid();
   cluster.process(0).signal(SIGTERM);
   EXPECT_EQ(cluster.process(0).wait(Milliseconds(20000)), 0) << cluster.log(0);
   std::filesystem::remove(hangs);

@@ -152,6 +152,7 @@ class Member::Running final : public Process {
   void end_turn() override {
     if (!member || ending_) return;
     member->end_turn();
+    host_.truth_.level = std::max(host_.truth_.level, member->state().level());
     for (const auto& [table, what] : kMetered) {
       const std::size_t reads = tables->take_reads(table);
       if (reads <= kReadsPerTurnMax) continue;
@@ -226,7 +227,7 @@ void Member::start() {
   std::filesystem::create_directories(config.data_dir / "log" / "simulated");
   process->data.emplace(std::move(*data));
   auto parts = open_parts(*process, identity);
-  if (!parts.ok() && damaged_ && parts.error().code == ErrorCode::kCorrupt) {
+  if (!parts.ok() && undo_damage_ && parts.error().code == ErrorCode::kCorrupt) {
     simulation_.tell("{} finds its disk damaged", name(host));
     simulation_.reached(Situation::kClusterDamageFound);
     damage_found_ = true;
@@ -311,9 +312,22 @@ bool Member::damage(Prng& dice) {
   auto record = table.begin();
   std::advance(record, static_cast<std::ptrdiff_t>(dice.below(table.size())));
   if (record->second.empty()) return false;
+  undo_damage_ = [&table, sound = *record] { table[sound.first] = sound.second; };
   record->second[dice.below(record->second.size())] ^= 1;
   simulation_.tell("a bit of the state of {} changes", name(options_.host));
-  return damaged_ = true;
+  return true;
+}
+
+void Member::repair() {
+  CHECK(damage_found_);
+  simulation_.tell("the disk of {} is repaired", name(options_.host));
+  std::exchange(undo_damage_, nullptr)();
+  damage_found_ = false;
+  start();
+}
+
+bool Member::awaits_first_start() const {
+  return runs() && options_.host <= options_.initial_members && !process_->data->begun();
 }
 
 void Member::stopped(const Error& error) {

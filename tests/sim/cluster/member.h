@@ -3,6 +3,7 @@
 #pragma once
 
 #include <filesystem>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
@@ -46,6 +47,10 @@ class Member {
   bool damage(Prng& dice);
   // It has found the damage, and stays down.
   bool damage_found() const { return damage_found_; }
+  // Flips the bit back and starts a member that has found the damage.
+  void repair();
+  // It is running, and has not yet been accepted by enough members to join consensus.
+  bool awaits_first_start() const;
 
   // Of the process that runs.
   const service::Member& server() const;
@@ -74,7 +79,7 @@ class Member {
   Duration wall_offset_{0};
   bool suspended_ = false;
   bool removed_ = false;
-  bool damaged_ = false;
+  std::function<void()> undo_damage_;  // null: not damaged
   bool damage_found_ = false;
 };
 

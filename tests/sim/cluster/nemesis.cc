@@ -1,6 +1,9 @@
 #include "tests/sim/cluster/nemesis.h"
 
+#include <algorithm>
 #include <utility>
+
+#include "raft/core/quorum.h"
 
 namespace coord::sim::cluster {
 
@@ -36,6 +39,22 @@ void Nemesis::heal() {
     member->set_suspended(false);
     member->start();
   }
+  // Membership changes that are in flight settle first.
+  simulation_.after(seconds(2), [this] {
+    for (const auto& member : members_) {
+      if (member->damage_found() && is_needed(*member)) member->repair();
+    }
+  });
+}
+
+// Progress is promised only to a majority of sound disks, and a first start needs more than that.
+bool Nemesis::is_needed(const Member& damaged) const {
+  return std::ranges::any_of(members_, [&](const auto& member) {
+    if (!member->runs()) return false;
+    const auto is_sound = [&](MemberId id) { return id != damaged.id(); };
+    return member->awaits_first_start() ||
+           !raft::reached_by_quorum(member->server().node().status().configuration, true, is_sound);
+  });
 }
 
 Member* Nemesis::leader() {

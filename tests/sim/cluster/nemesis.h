@@ -37,6 +37,7 @@ class Nemesis {
   void jump_clock(Prng dice);
   void damage(Prng dice);
   void end(Member& member, Prng& dice);
+  bool is_needed(const Member& damaged) const;
   Member& anyone(Prng& dice);
   // As often as not the leader.
   Member& somebody(Prng& dice);

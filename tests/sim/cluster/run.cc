@@ -68,6 +68,11 @@ class World {
       ClientHost& client = make_client(next_client_++);
       client.begin(use_large_requests(client));
     }
+    // Other calls would make a client leave an isolated member, and take its watches along.
+    if (swarm_.long_isolation) {
+      ClientHost& client = make_client(next_client_++);
+      client.begin(use_watches(client, "register/"));
+    }
     crash_clients();
     look_at_watches();
     nemesis_.start();
@@ -114,9 +119,12 @@ class World {
     ClientOptions options;
     options.name = fmt::format("c{}", host);
     options.endpoints.clear();
-    // Of all: those that the cluster began with may be gone for good.
-    for (const auto& member : members_) {
-      options.endpoints.push_back(Member::client_address(member->host()));
+    // A client discovers new members through the ones it knows. If it may be cut off until all
+    // of those have been removed, it needs the future addresses too.
+    const bool may_miss_changes =
+        swarm_.change_every > Duration(0) && swarm_.client_cut_every > Duration(0);
+    for (Host member = 1; member <= (may_miss_changes ? kMembersMax : members_.size()); ++member) {
+      options.endpoints.push_back(Member::client_address(member));
     }
     clients_.push_back(std::make_unique<ClientHost>(
         ClientHost::Surroundings{simulation_, network_, truth_, judge_, holdings_}, host,
@@ -208,6 +216,14 @@ class World {
                                  [](const auto& client) { return client->acknowledged_puts >= 2; });
     };
     if (!simulation_.run_until(simulation_.now() + 20 * swarm_.election + seconds(3), all_wrote)) {
+      for (const auto& member : members_) {
+        if (!member->runs()) continue;
+        const raft::CoreStatus core = member->server().node().status();
+        simulation_.tell("{}: term {}, leader {}, last index {}, commit {}, applied {}, level {}",
+                         Member::name(member->host()), core.term, core.leader, core.last.index,
+                         core.commit, member->server().node().applied(),
+                         member->server().state().level());
+      }
       violated("a client makes no progress in the healed cluster");
     }
   }

@@ -38,6 +38,9 @@ class Truth {
     if (ended_.insert(lease).second) lease_over(lease);
   }
 
+  // The highest feature level that a member has reached.
+  std::uint16_t level = 1;
+
   // Nothing: there was no such key then.
   std::optional<Change> at(const std::string& key, Revision revision) const;
   // All that began with `prefix`, in order.

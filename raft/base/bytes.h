@@ -1,9 +1,8 @@
 // Bytes: an immutable byte string that is shared instead of copied.
 //
-// An entry's payload is encoded once and then referred to by the log in memory, the log writer's
-// thread, the messages to every peer and the state machine. Copying a Bytes counts a reference
-// (atomically, because the log writer drops its own on another thread); the bytes never change
-// after construction. A slice keeps its whole buffer alive.
+// An entry's payload is encoded once and then shared by the in-memory log, the log writer's thread,
+// the messages to every peer and the state machine. The reference count is atomic because the log
+// writer drops its reference on another thread. A slice keeps its whole buffer alive.
 #pragma once
 
 #include <atomic>
@@ -46,8 +45,8 @@ class Bytes {
   static Bytes copy_of(std::string_view source) {
     return copy_of(std::as_bytes(std::span(source.data(), source.size())));
   }
-  // `fill(std::span<std::byte>)` writes the bytes, all of them, before anyone else sees them. The
-  // buffer is aligned to 16 bytes, so that Cap'n Proto can read a message in place.
+  // `fill(std::span<std::byte>)` must write all of the bytes. The buffer is aligned to 16 bytes, so
+  // that Cap'n Proto can read a message in place.
   template <class Fill>
   static Bytes make(std::size_t size, Fill&& fill) {
     Bytes bytes;

@@ -1,6 +1,6 @@
-// CHECK: the tool for our own bugs, and for nothing else (a peer's or a client's input gets a typed
-// Error, a failed disk a clean stop). Always on, in release too: a coordination service that has
-// lost its invariants must stop before it answers anyone.
+// Assertions, for our own bugs only: bad input from a peer or client gets a typed Error, and a disk
+// failure a clean stop. Enabled in release builds too: a coordination service whose invariants are
+// broken must stop before it sends another reply.
 #pragma once
 
 #include <fmt/format.h>
@@ -28,21 +28,21 @@ std::string check_operand(const T& value) {
 }  // namespace coord
 
 // CHECK(condition), CHECK(condition, "why it must hold: {}", operand)
-#define CHECK(condition, ...)                                                              \
-  do {                                                                                     \
-    if (!(condition)) [[unlikely]]                                                         \
+#define CHECK(condition, ...)                                                               \
+  do {                                                                                      \
+    if (!(condition)) [[unlikely]]                                                          \
       ::coord::check_failed(__FILE__, __LINE__, #condition, ::fmt::format("" __VA_ARGS__)); \
   } while (false)
 
-#define COORD_CHECK_OP(a, op, b)                                                             \
-  do {                                                                                       \
-    const auto& coord_check_a = (a);                                                         \
-    const auto& coord_check_b = (b);                                                         \
-    if (!(coord_check_a op coord_check_b)) [[unlikely]]                                      \
-      ::coord::check_failed(__FILE__, __LINE__, #a " " #op " " #b,                           \
-                            ::fmt::format("{} vs {}",                                        \
-                                          ::coord::internal::check_operand(coord_check_a),   \
-                                          ::coord::internal::check_operand(coord_check_b))); \
+#define COORD_CHECK_OP(a, op, b)                                                     \
+  do {                                                                               \
+    const auto& coord_check_a = (a);                                                 \
+    const auto& coord_check_b = (b);                                                 \
+    if (!(coord_check_a op coord_check_b)) [[unlikely]]                              \
+      ::coord::check_failed(                                                         \
+          __FILE__, __LINE__, #a " " #op " " #b,                                     \
+          ::fmt::format("{} vs {}", ::coord::internal::check_operand(coord_check_a), \
+                        ::coord::internal::check_operand(coord_check_b)));           \
   } while (false)
 
 #define CHECK_EQ(a, b) COORD_CHECK_OP(a, ==, b)

@@ -1,4 +1,4 @@
-// The typed errors of the whole product: what a client is told, and what a function returns.
+// Typed errors, both sent to clients and returned by functions.
 #pragma once
 
 #include <cstdint>
@@ -13,7 +13,7 @@ namespace coord {
 // The numbers are on the wire (Failure.code of schema/coord.capnp) and never change.
 enum class ErrorCode : std::uint16_t {
   kInternal = 0,
-  // The request itself is wrong; sending it again will not help.
+  // The request is invalid; retrying will not help.
   kInvalidArgument = 1,
   kEmptyKey = 2,
   kReversedRange = 3,
@@ -26,7 +26,7 @@ enum class ErrorCode : std::uint16_t {
   kFutureRevision = 10,
   kCompacted = 11,
   kUnsupported = 12,
-  // What it names is not there, or not as it was thought to be.
+  // The object that the request names is missing or in an unexpected state.
   kLeaseNotFound = 20,
   kLeaseExists = 21,
   kSessionExpired = 22,
@@ -42,7 +42,7 @@ enum class ErrorCode : std::uint16_t {
   kNumberOverflow = 32,
   kMemberNotFound = 33,
   kMemberExists = 34,
-  // The cluster cannot do it now; another try, later or elsewhere, may succeed.
+  // The cluster cannot serve the request now; a retry, later or on another member, may succeed.
   kNotLeader = 40,
   kNoQuorum = 41,
   kDeadlineExceeded = 42,
@@ -55,20 +55,20 @@ enum class ErrorCode : std::uint16_t {
   kChangeInFlight = 49,
   kNotCaughtUp = 50,
   kWouldLoseQuorum = 51,
-  // Who is asking, or who is being asked.
+  // The identity of the caller or of the server.
   kPermissionDenied = 60,
   kUnauthenticated = 61,
   kWrongCluster = 62,
   kWrongMember = 63,
   kMemberRemoved = 64,
-  kWrongIncarnation = 65,  // a new disk under the identity of an old one
+  kWrongIncarnation = 65,  // a new disk under an existing member's id
   // The local disk.
   kIo = 80,
   kCorrupt = 81,
   kInUse = 82,
 };
 
-// What became of a failed write. kUnknown is never used where one of the others can be proven.
+// Whether a failed write took effect. kUnknown is used only if neither of the others can be proven.
 enum class Outcome : std::uint8_t { kNotApplied = 0, kApplied = 1, kUnknown = 2 };
 
 // "reversedRange", as the wire and coordctl's JSON spell it.
@@ -78,14 +78,14 @@ std::string_view to_string(Outcome outcome);
 
 struct Error {
   ErrorCode code = ErrorCode::kInternal;
-  // One sentence for a person, without a trailing period; names the operands.
+  // One human-readable sentence that names the operands, without a trailing period.
   std::string message;
   Outcome outcome = Outcome::kNotApplied;
-  // HOST:PORT of the leader's client address, where the answering member knows it.
+  // The leader's client address as HOST:PORT, if the replying member knows it.
   std::string leader_hint = {};
-  // Not worth trying again before that; zero where it makes no difference.
+  // How long to wait before retrying; zero if it does not matter.
   milliseconds retry_after{0};
-  // kCompacted: the oldest revision still kept. kFutureRevision: the newest one there is.
+  // kCompacted: the oldest revision still kept. kFutureRevision: the current revision.
   Revision revision{};
 
   friend bool operator==(const Error&, const Error&) = default;

@@ -1,4 +1,4 @@
-// The one door to xxHash: checksums of records and the running digest of the state.
+// The only wrapper around xxHash. Used for record checksums and the running state digest.
 #pragma once
 
 #include <cstddef>
@@ -15,7 +15,7 @@ inline std::uint64_t hash64(std::string_view bytes, std::uint64_t seed = 0) {
   return hash64(std::as_bytes(std::span(bytes.data(), bytes.size())), seed);
 }
 
-// The same of bytes that come in pieces: hash64() of all of them, wherever they were cut.
+// Incremental hash64(). The result does not depend on how the input is split.
 class Hasher64 {
  public:
   Hasher64();

@@ -1,5 +1,5 @@
-// A small deterministic random generator (SplitMix64). Seeds are inputs: the same seed gives the
-// same numbers on every machine, which is what lets a simulation be replayed. Not for secrets.
+// A small deterministic random generator (SplitMix64). A seed gives the same sequence on every
+// machine, so simulations can be replayed. Not cryptographically secure.
 #pragma once
 
 #include <cstdint>
@@ -18,13 +18,13 @@ class Prng {
     z = (z ^ (z >> 27)) * 0x94d049bb133111ebu;
     return z ^ (z >> 31);
   }
-  // Uniform in [0, bound); bound must not be 0. The bias of the remainder is below 2^-32 for the
-  // bounds in use, far below what any timing or fault rate could show.
+  // Uniform in [0, bound); bound must not be 0. The modulo bias is below 2^-32 for the bounds in
+  // use, too small to affect any timing or fault rate.
   std::uint64_t below(std::uint64_t bound) {
     CHECK_GT(bound, 0u);
     return next() % bound;
   }
-  // Uniform in [low, high], both included.
+  // Uniform in [low, high].
   std::uint64_t between(std::uint64_t low, std::uint64_t high) {
     CHECK_LE(low, high);
     const std::uint64_t width = high - low;
@@ -34,9 +34,9 @@ class Prng {
   bool chance(std::uint64_t numerator, std::uint64_t denominator) {
     return below(denominator) < numerator;
   }
-  // What is drawn from here on depends on this alone.
+  // Determines all future output.
   std::uint64_t state() const { return state_; }
-  // A generator of its own, so that what one consumer draws does not shift another's numbers.
+  // Returns an independent generator, so that one consumer's draws do not shift another's.
   Prng split() { return Prng(next()); }
 
  private:

@@ -22,7 +22,7 @@ class [[nodiscard]] Result {
   bool ok() const { return state_.index() == 0; }
   explicit operator bool() const { return ok(); }
 
-  // Asking a failed Result for its value is a bug of the caller.
+  // Calling value() on a failed Result is a bug in the caller, and aborts.
   T& value() & {
     require_ok();
     return *std::get_if<0>(&state_);
@@ -31,7 +31,7 @@ class [[nodiscard]] Result {
     require_ok();
     return *std::get_if<0>(&state_);
   }
-  // By value: `for (auto& x : *f())` must not iterate over what died with the Result.
+  // By value: `for (auto& x : *f())` must not iterate over part of a destroyed temporary.
   T value() && {
     require_ok();
     return std::move(*std::get_if<0>(&state_));

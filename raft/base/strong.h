@@ -1,4 +1,4 @@
-// Numbers that cannot be mistaken for each other.
+// Strongly typed integers.
 #pragma once
 
 #include <fmt/format.h>
@@ -12,8 +12,8 @@
 
 namespace coord {
 
-// A 64-bit quantity of its own type. Arithmetic that would wrap is a bug of ours and is CHECKed:
-// a wrapped index or term is silent corruption.
+// A 64-bit integer with a distinct type per tag. Overflow and underflow abort: a wrapped index or
+// term would be silent corruption.
 template <class Tag>
 class Strong {
  public:

@@ -1,4 +1,4 @@
-// The quantities that every part of Coord speaks of, each with a type of its own.
+// The identifiers, counters and time types used throughout Coord.
 #pragma once
 
 #include <chrono>
@@ -12,16 +12,16 @@ namespace coord {
 using Term = Strong<struct TermTag>;
 // A position in the log (Raft §3.1). The first entry is 1; 0 is the position before it.
 using Index = Strong<struct IndexTag>;
-// A server of the cluster. 0 is nobody (no vote, no known leader). Most are drawn at random: in
-// text they are hexadecimal, everywhere.
+// A server in the cluster. 0 is none (no vote, no known leader). Most ids are random, and all are
+// printed in hexadecimal.
 using MemberId = Strong<struct MemberIdTag>;
-// One life of a member's disk: drawn at random when the disk was new, and never again.
+// Identifies a member's disk. Chosen at random once, when the disk is initialized.
 using Incarnation = Strong<struct IncarnationTag>;
-// One cluster; a message or a data directory of another one is refused.
+// Identifies a cluster. Messages and data directories of another cluster are rejected.
 using ClusterId = Strong<struct ClusterIdTag>;
 
-// The version of the key namespace: each write transaction that changes something takes the next.
-// 0 is the empty namespace before any change.
+// The version of the key space, incremented by each write transaction that changes something.
+// 0 is the empty key space before any change.
 using Revision = Strong<struct RevisionTag>;
 // A lease, and the session that it carries. 0 is none.
 using LeaseId = Strong<struct LeaseIdTag>;
@@ -30,7 +30,7 @@ using LockToken = Strong<struct LockTokenTag>;
 // The number of a request within its session; starts at 1. 0 is none.
 using Sequence = Strong<struct SequenceTag>;
 
-// Monotonic time as the loop sees it. The type has no now(): time is always passed in.
+// The event loop's monotonic clock. It has no now(): time is always passed in.
 struct MonotonicTime {
   using duration = std::chrono::nanoseconds;
   using rep = duration::rep;

@@ -22,7 +22,7 @@ bool has(const std::vector<MemberId>& ids, MemberId id) {
   return std::binary_search(ids.begin(), ids.end(), id);
 }
 
-// Sorted, without duplicates, and without nobody.
+// Sorted, without duplicates, and without the zero id.
 bool is_set(const std::vector<MemberId>& ids) {
   return std::adjacent_find(ids.begin(), ids.end(), std::greater_equal<>()) == ids.end() &&
          (ids.empty() || !ids.front().is_zero());
@@ -151,7 +151,7 @@ std::optional<Configuration> decode_configuration(std::span<const std::byte> byt
     configuration.addresses.emplace(
         id, std::string(reinterpret_cast<const char*>(text.data()), text.size()));
   }
-  // One way to write it: what is read and written again is the same.
+  // The encoding is canonical: re-encoding must give the same bytes.
   if (in.failed() || !is_sound(configuration) ||
       !std::ranges::equal(encode(configuration).span(), bytes)) {
     return std::nullopt;

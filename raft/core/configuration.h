@@ -1,4 +1,4 @@
-// Who takes part (Raft §4.3), and as which bytes the log keeps it.
+// The cluster's membership (Raft §4.3) and its encoding in the log.
 #pragma once
 
 #include <map>
@@ -12,16 +12,16 @@
 
 namespace coord::raft {
 
-// `outgoing` is empty except while a joint configuration is in force; then every decision needs a
-// majority of `voters` and a majority of `outgoing`. Learners receive entries and are counted
-// nowhere; one that is among `outgoing` too is a voter that is being made a learner. All lists are
-// sorted and hold no duplicates; nobody is among `voters` and `learners` at once.
+// `outgoing` is empty except in a joint configuration; then every decision needs a majority of
+// `voters` and a majority of `outgoing`. Learners receive entries but count towards no majority. A
+// learner that is also in `outgoing` is a voter being demoted. All lists are sorted and free of
+// duplicates, and `voters` and `learners` are disjoint.
 struct Configuration {
   std::vector<MemberId> voters;
   std::vector<MemberId> outgoing;
   std::vector<MemberId> learners;
-  // HOST:PORT of members' peer ports. Consensus never looks at them: they travel with the
-  // configuration so that it can be acted upon from the moment that it is in force.
+  // Peer addresses as HOST:PORT. The core never reads them. They are part of the configuration so
+  // that new members can be dialed as soon as it takes effect.
   std::map<MemberId, std::string> addresses;
 
   bool is_joint() const { return !outgoing.empty(); }
@@ -29,19 +29,19 @@ struct Configuration {
   bool contains(MemberId id) const;
   // Every member once, sorted.
   std::vector<MemberId> members() const;
-  // With the same voters in both, no joint configuration has to lie between them.
+  // A change that keeps the voters needs no joint configuration.
   bool has_same_voters(const Configuration& other) const { return voters == other.voters; }
 
   friend bool operator==(const Configuration&, const Configuration&) = default;
 };
 
-// A configuration that is as described above, within the bounds of raft/base/limits.h, and in which
-// only members have addresses. One without voters is sound only if it is empty.
+// True if the configuration obeys the rules above and raft/base/limits.h, and only members have
+// addresses. A configuration without voters must be entirely empty.
 bool is_sound(const Configuration& configuration);
 
-// The payload of a kConfiguration entry: a format of its own, little-endian, versioned.
+// The payload of a kConfiguration entry, in a versioned little-endian format.
 Bytes encode(const Configuration& configuration);
-// Nothing, if it is not a sound configuration.
+// Returns nullopt unless the bytes encode a sound configuration.
 std::optional<Configuration> decode_configuration(std::span<const std::byte> bytes);
 
 }  // namespace coord::raft

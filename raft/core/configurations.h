@@ -1,6 +1,6 @@
-// The configurations in the log. The newest one is in force from the moment that it is appended,
-// committed or not (Raft §4.1); should it be truncated, the one before is in force again, so those
-// that a truncation can still bring back are kept. Owned by the core.
+// The configurations in the log. The newest takes effect when it is appended, committed or not
+// (Raft §4.1). If it is truncated the previous one takes effect again, so all that a truncation can
+// still restore are kept. Owned by the core.
 #pragma once
 
 #include <deque>
@@ -15,35 +15,35 @@ class Fingerprint;
 
 class Configurations {
  public:
-  // `base` is in force at `index`, which is committed.
+  // `base` is in effect at `index`, which is committed.
   Configurations(Index index, Configuration base) { entries_.push_back({index, std::move(base)}); }
 
   const Configuration& latest() const { return entries_.back().configuration; }
-  // Where the newest one stands in the log (or the base, below which nothing is known).
+  // The log index of the newest configuration, or of the base if there is no other.
   Index latest_index() const { return entries_.back().index; }
-  // The one in force for what is committed up to there; the base for anything before it.
+  // The configuration in effect at `index`; the base for any earlier index.
   const Configuration& as_of(Index index) const;
 
-  // True if one of them stands after `from`, and not after `through`.
+  // True if there is a configuration in (from, through].
   bool any_between(Index from, Index through) const;
-  // ... with that member in it.
+  // True if a configuration in (from, through] contains the member.
   bool had_member(MemberId id, Index from, Index through) const;
 
-  // What is committed may reach further than is known, above all after a restart: any of the one as
-  // of what is known, and of those after it, may be the newest that is committed.
+  // The true commit index may be above `committed`, especially after a restart. So the newest
+  // committed configuration may be as_of(committed) or any later one.
   //
-  // True if the member is a voter in one of them.
+  // True if the member is a voter in one of these.
   bool may_be_voter(MemberId id, Index committed) const;
-  // All members of all of them, in order of id.
+  // All members of these, sorted by id.
   std::vector<MemberId> members_since(Index committed) const;
 
   void append(Index index, Configuration configuration);
-  // Entries from there on are off the log. True if the newest configuration was among them.
+  // Entries from `from` on were truncated. True if that removed the newest configuration.
   bool truncate_from(Index from);
-  // Entries up to there are committed: only the newest configuration among them can come back.
+  // Drops the configurations before as_of(committed), which no truncation can restore.
   void forget_before(Index committed);
-  // The log begins after that index, where that configuration is in force; later ones that are
-  // still in the log stay if `keep_later`.
+  // Restarts from a snapshot at `index` with its configuration. Later configurations stay if
+  // `keep_later`.
   void rebase(Index index, Configuration configuration, bool keep_later);
 
   void add_to(Fingerprint& fingerprint) const;

@@ -10,8 +10,8 @@ namespace coord::raft {
 
 namespace {
 
-// A request's name must not be one of this member's former lives. Seeds that are drawn anew at
-// every start see to it; should the seed be fixed, the clock and the log differ.
+// Request ids must not repeat across restarts. A fresh seed at every start ensures that; with a
+// fixed seed, the clock and the log differ.
 ReadId first_request_name(const CoreOptions& options, const Restored& restored, Instant now) {
   Prng mix(options.seed);
   mix = Prng(mix.next() ^ static_cast<std::uint64_t>(now.time_since_epoch().count()));
@@ -37,29 +37,29 @@ Core::Impl::Impl(CoreOptions options, Restored restored, Instant now)
       log_first_(restored.first_index),
       promised_until_(options.lease_reads ? now + options.election_timeout_min : now),
       asked_reads_(limits::kReadsWaitingMax, first_request_name(options, restored, now)) {
-  // A batch that was torn by a crash may have left its entries without its hard state. The vote
-  // that was lost with it never left this member, so there is none in that term.
+  // A batch torn by a crash may have left its entries without its hard state. A vote lost with it
+  // was never sent, so this member has not voted in that term.
   if (hard_state_.term < log_.last().term) set_hard_state(log_.last().term, {});
   CHECK_LE(log_first_, log_.base().index.next());
   for (const Entry& entry : restored.entries) {
     if (entry.type != EntryType::kConfiguration) continue;
     auto configuration = decode_configuration(entry.payload.span());
-    CHECK(configuration.has_value(), "entry {} is no configuration", entry.id);
+    CHECK(configuration.has_value(), "entry {} is not a valid configuration", entry.id);
     configurations_.append(entry.id.index, std::move(*configuration));
   }
   Follower follower;
-  // Nobody else can lead a cluster of one: there is nobody to wait for, but for the end of what may
-  // have been promised to somebody who led when there were more (Raft §6.4.1).
+  // A sole voter need not wait for another leader. It waits only for a lease that it may have
+  // granted when the cluster was larger (Raft §6.4.1).
   follower.deadline =
       decides_alone(configuration(), options_.self) ? promised_until_ : draw_election_deadline();
   role_ = follower;
 }
 
 void Core::Impl::step(Instant now, Event event) {
-  CHECK(now >= now_, "time went back");
+  CHECK(now >= now_, "time went backwards");
   now_ = now;
   std::visit([this](auto& alternative) { on(std::move(alternative)); }, event);
-  // After the event: what arrived while this process was not running counts before its timeouts do.
+  // Timers run last: a message that arrived while the process was paused counts before a timeout.
   if (now_ >= deadline()) run_timers();
 }
 
@@ -149,7 +149,7 @@ void Core::Impl::on(const Persisted& event) {
 void Core::Impl::on(const Applied& event) {
   CHECK_LE(event.through, handed_out_);
   applied_ = std::max(applied_, event.through);
-  // What only the state has durably is still to be written.
+  // Keep entries that are durable only in the state: they must still be written to the log.
   log_.trim(options_.cached_log_bytes_max, std::min(applied_, durability_.written()));
   configurations_.forget_before(applied_);
 }
@@ -157,15 +157,15 @@ void Core::Impl::on(const Applied& event) {
 void Core::Impl::on(const PeerClosed& event) {
   if (Progress* peer = peer_of_leader(event.peer)) peer->pause();
   if (Leader* leader = std::get_if<Leader>(&role_)) {
-    // It will not take over any more.
+    // The target can no longer take over.
     if (leader->handover && leader->handover->target == event.peer) end_handover(*leader);
     return;
   }
-  // Reads under a lease rest on the whole election timeout.
+  // Lease reads rely on the full election timeout.
   if (options_.lease_reads) return;
   Follower* follower = std::get_if<Follower>(&role_);
   if (follower == nullptr) return;
-  // Until the candidate that has this member's vote is heard of as leader, it stands for one.
+  // Until a leader is known, treat the candidate that this member voted for as the leader.
   const MemberId expected = follower->leader.is_zero() ? hard_state_.vote : follower->leader;
   if (event.peer != expected || expected == options_.self) return;
   follower->leader = {};
@@ -197,8 +197,8 @@ void Core::Impl::advance_commit(Index index) {
 
 void Core::Impl::hand_out_committed() {
   if (installing_) return;
-  // Never beyond what is durable here: the state machine may be flushed with its applied index, and
-  // the log must still reach there after a crash.
+  // Never beyond what is durable here: the state machine may checkpoint its applied index, and the
+  // log must still reach that index after a crash.
   const Index through = std::min(commit_, durability_.durable());
   if (through <= handed_out_) return;
   log_.copy(handed_out_.next(), through, out_.committed);

@@ -1,9 +1,9 @@
-// The consensus algorithm of Ongaro's dissertation as a pure state machine with two doors: step()
-// takes an event in, take_output() gives out what is to be done. No clock, randomness, thread,
-// logger or I/O: time and the seed are inputs, and equal inputs give equal outputs, bit for bit.
+// Raft as a pure state machine: step() takes an event, take_output() returns the work to do. It has
+// no clock, randomness, thread, logger or I/O. Time and the random seed are inputs, and equal
+// inputs give identical outputs.
 //
-// Owned by raft/node (or a simulation); one thread. Several events may be stepped before the output
-// is taken; what they want done has then been merged into one Output.
+// Owned by the driver (raft/node, or a simulation); single-threaded. Several events may be stepped
+// before the output is taken. Their effects are then merged into one Output.
 #pragma once
 
 #include <map>
@@ -23,41 +23,40 @@ struct CoreOptions {
   ClusterId cluster;
   MemberId self;
   Duration heartbeat_interval = milliseconds(50);
-  // Election timeouts are drawn from [election_timeout_min, election_timeout_max) for every wait
-  // (Raft §3.4). CheckQuorum and leader stickiness use the minimum (Raft §4.2.3, §6.2).
+  // Each election timeout is randomized in [election_timeout_min, election_timeout_max) (Raft
+  // §3.4). CheckQuorum and leader stickiness use the minimum (Raft §4.2.3, §6.2).
   Duration election_timeout_min = milliseconds(500);
   Duration election_timeout_max = milliseconds(1000);
-  // After PeerClosed from the leader: the PreVote starts after a delay drawn from this range.
+  // Range of the random delay between PeerClosed for the leader and the start of a PreVote.
   Duration closed_delay_min = milliseconds(1);
   Duration closed_delay_max = milliseconds(30);
   std::size_t append_bytes_max = limits::kAppendBytesMax;
   std::size_t inflight_appends_max = limits::kInflightAppendsMax;
   std::size_t inflight_bytes_max = limits::kInflightBytesMax;
-  // Of a leader: past that, in entries that are not committed, or committed and not applied,
-  // commands are refused.
+  // A leader refuses commands once its uncommitted and unapplied entries exceed this.
   std::size_t uncommitted_bytes_max = limits::kUncommittedBytesMax;
-  // While a follower has so much that is committed and not applied, it is sent no more.
+  // The leader pauses replication to a follower with this much committed but unapplied.
   std::size_t unapplied_bytes_max = limits::kUnappliedBytesMax;
-  // Committed, applied and durable entries are kept in memory up to about this much, for followers
-  // that are a little behind; older ones are loaded from disk.
+  // About this much of the committed, applied and durable entries stays in memory for followers
+  // that are slightly behind. Older entries are loaded from disk.
   std::size_t cached_log_bytes_max = limits::kInflightBytesMax;
-  // Linearizable reads need no round while a majority of followers has promised, by hearing this
-  // leader, not to elect another one for an election timeout (Raft §6.4.1). Rests on clocks: in an
-  // election timeout no member's clock may gain on another's by more than
-  // `clock_drift_percent_max`. Has to be set on every member, with the same `election_timeout_min`:
-  // one that promises less makes reads of others stale.
+  // Serves linearizable reads without a heartbeat round while the leader holds a lease: a member
+  // that receives a message from the leader elects no other for an election timeout (Raft §6.4.1).
+  // Assumes that clocks drift apart by at most `clock_drift_percent_max` per election timeout. Must
+  // be set on every member, with the same `election_timeout_min`: a member that waits less can make
+  // the leader's reads stale.
   bool lease_reads = false;
   int clock_drift_percent_max = 10;
   // The first campaign after a start raises the term by a random number from 1 to this, so that
   // entries written after a disk was restored from an older copy have terms of their own
   // (old_copies.cc).
   std::uint64_t first_term_step_max = 1;
-  // Of the election timeouts and the names of this member's requests. Has to differ between
-  // members, and should differ between one member's starts.
+  // Seeds the election timeouts and this member's request ids. Must differ between members, and
+  // should differ between restarts.
   std::uint64_t seed = 0;
 };
 
-// What a core starts from: what this member's disk says.
+// The state that a core starts from, as read from this member's disk.
 struct Restored {
   HardState hard_state;
   // The last entry that the durable state machine contains; everything up to it is committed.
@@ -66,23 +65,23 @@ struct Restored {
   Configuration configuration;
   // All entries of the durable log after `applied`, without a gap.
   std::vector<Entry> entries;
-  // Entries before this one are not in the durable log (the log's first index).
+  // The first index of the durable log.
   Index first_index;
-  // The first entry of each term in the durable log, as far as that is known.
+  // The first entry of each term in the durable log, where known.
   std::vector<LogId> terms = {};
 };
 
-// How a leader sees a peer.
+// The leader's view of a peer.
 struct PeerProgress {
   Index match;
   Index next;
   bool probing = false;
   bool recently_active = false;
-  bool snapshot = false;   // is sent a snapshot
-  bool caught_up = false;  // a learner that may be made a voter
+  bool snapshot = false;   // is being sent a snapshot
+  bool caught_up = false;  // a learner that may be promoted
 };
 
-// A view for people, metrics and tests; valid until the next step.
+// Status for operators, metrics and tests; valid until the next step.
 struct CoreStatus {
   MemberId self;
   RoleName role;
@@ -93,15 +92,15 @@ struct CoreStatus {
   Index durable;    // the last entry that is durable here
   Index commit;     // known to be committed; may be ahead of `durable`
   Index applied;
-  Index held_by_all;                  // every member's log reaches to here, as the leader last said
+  Index held_by_all;                  // every member's log reaches here, as last sent by the leader
   bool confirmed;                     // this is a leader with a committed entry of its term
-  Configuration configuration;        // the newest in the log, which is in force
-  Index configuration_index;          // where it stands
-  MemberId transferring_to;           // of a leader that hands over; zero: it does not
-  std::size_t uncommitted_bytes = 0;  // of a leader: what its log holds beyond the commit index
-  // Of a leader: until when, by its clock, reads rest on its lease (CoreOptions::lease_reads).
+  Configuration configuration;        // the newest in the log, which is in effect
+  Index configuration_index;          // its log index
+  MemberId transferring_to;           // leader only: the transfer target, or zero
+  std::size_t uncommitted_bytes = 0;  // leader only: log size beyond the commit index
+  // Leader only: when its read lease expires, by its own clock (CoreOptions::lease_reads).
   std::optional<Instant> lease_end;
-  std::map<MemberId, PeerProgress> peers;  // of a leader; empty otherwise
+  std::map<MemberId, PeerProgress> peers;  // leader only
 };
 
 class Core {
@@ -111,20 +110,20 @@ class Core {
   Core(Core&&) noexcept;
   Core& operator=(Core&&) noexcept;
 
-  // Takes an event in, and then runs the timers that are due: after any event, also a question that
-  // was refused, there may be something to do. `now` never goes back.
+  // Handles the event, then runs the timers that are due. So any event, even a refused request, may
+  // produce output. `now` must never decrease.
   void step(Instant now, Event event);
-  // The same as stepping a Propose and looking for its answer in the output, except that the answer
-  // is returned and the output is left alone: so that many proposals share one output.
+  // Like stepping a Propose, but returns the answer directly and leaves the output pending, so that
+  // many proposals share one output.
   std::variant<LogId, Refusal> propose(Instant now, Bytes command);
   // Likewise for ChangeConfiguration and TransferLeadership.
   std::variant<LogId, Refusal> change_configuration(Instant now, Configuration target);
   std::variant<LogId, Refusal> transfer_leadership(Instant now, MemberId target);
 
-  // What is to be done since the last call.
+  // Returns the work accumulated since the last call.
   Output take_output();
 
-  // Send a Tick at or after this time, if nothing else has happened before.
+  // Step a Tick at or after this time, unless another event comes first.
   Instant deadline() const;
 
   CoreStatus status() const;
@@ -135,15 +134,15 @@ class Core {
   MemberId leader() const;
   bool confirmed() const;
   Index commit() const;
-  // Of committed entries that the state has still to take.
+  // Size of the committed entries that are not yet applied.
   std::size_t unapplied_bytes() const;
-  // They are so many that its leader is to wait, and is told so with the next output.
+  // True if unapplied_bytes() has reached its limit. The next output then asks the leader to pause.
   bool lags() const;
-  // The entry at that index, if it is in memory (or is the last one that was dropped from it).
+  // The id of the entry at `index`, if it is in memory or is the last one evicted.
   std::optional<LogId> at(Index index) const;
 
-  // For searches through the states that a core can be in: one that goes on from the same state,
-  // and a number that stands for it (fingerprint.h; the output has to have been taken).
+  // For state space searches: a copy of this core, and a hash of its state (fingerprint.h). The
+  // output must be taken before fingerprint().
   Core clone() const;
   std::uint64_t fingerprint() const;
 

@@ -136,17 +136,17 @@ struct FactDescriber {
     return fmt::format("was removed by {}", fact.index);
   }
   std::string operator()(const TransferStarted& fact) const {
-    return fmt::format("hands over to {}", fact.target);
+    return fmt::format("transfers leadership to {}", fact.target);
   }
   std::string operator()(const TransferFailed& fact) const {
     return fmt::format("{} did not take over", fact.target);
   }
   std::string operator()(const SnapshotTaken& fact) const {
-    return fmt::format("goes on from the snapshot of {}{}", fact.last,
-                       fact.kept ? ", with the log behind it" : "");
+    return fmt::format("continues from snapshot {}{}", fact.last,
+                       fact.kept ? ", keeping later entries" : "");
   }
   std::string operator()(const EntriesForgotten& fact) const {
-    return fmt::format("ends with {}, and has acknowledged {}", fact.last, fact.acknowledged);
+    return fmt::format("log ends at {}, but {} was acknowledged", fact.last, fact.acknowledged);
   }
   std::string operator()(const StateContradicted& fact) const {
     return fmt::format("has committed up to {}, and the leader has {}", fact.committed,
@@ -218,13 +218,13 @@ std::string_view to_string(Refusal refusal) {
     case Refusal::kChangeInFlight:
       return "another change is not finished";
     case Refusal::kBadConfiguration:
-      return "no configuration to change to";
+      return "the configuration is invalid or unchanged";
     case Refusal::kNotCaughtUp:
       return "a new voter has not caught up";
     case Refusal::kWouldLoseQuorum:
-      return "a majority of the new voters is not heard";
+      return "a majority of the new voters is unreachable";
     case Refusal::kBadTarget:
-      return "nobody who could lead";
+      return "no eligible transfer target";
   }
   return "?";
 }
@@ -232,7 +232,7 @@ std::string_view to_string(Refusal refusal) {
 std::string_view to_string(MessageRefused::Reason reason) {
   switch (reason) {
     case MessageRefused::Reason::kWrongCluster:
-      return "another cluster's";
+      return "wrong cluster";
     case MessageRefused::Reason::kWrongMember:
       return "for another member";
     case MessageRefused::Reason::kUnknownSender:

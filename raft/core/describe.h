@@ -1,5 +1,5 @@
-// What happens to cores, in words a person can follow: for transcripts of tests and simulations and
-// for debug logs. One line each, without a newline; payloads are not shown.
+// Human-readable descriptions of messages, events and facts, for test transcripts, simulations and
+// debug logs. One line each, without a newline; payloads are not shown.
 #pragma once
 
 #include <string>

@@ -22,7 +22,7 @@ void Durability::truncated(Index from) {
 }
 
 void Durability::reset(LogId last) {
-  // What is under way goes to a log that will not be.
+  // Batches in flight write to the log that is being discarded.
   for (Batch& batch : batches_) batch.through = {};
   durable_ = submitted_ = disk_last_ = last.index;
   reset_to_ = last;
@@ -51,7 +51,7 @@ std::optional<Durable> Durability::submit(const MemoryLog& log, const HardState&
     log.copy(submitted_.next(), log.last_index(), durable.append);
     batch.through = submitted_ = disk_last_ = log.last_index();
   }
-  // A conflict is only ever resolved by the leader's entries, which come in the same step.
+  // A truncation always comes with the leader's replacement entries, in the same step.
   CHECK_EQ(disk_last_, submitted_);
   batches_.push_back(batch);
   return durable;

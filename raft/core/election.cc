@@ -11,10 +11,9 @@ void Core::Impl::on(const Message& message, const VoteRequest& request) {
     answer_pre_vote(message, request);
     return;
   }
-  // The vote for the same candidate is granted again: the first answer may have been lost. With a
-  // leader known the term is decided, and this member's vote could only have been for it.
-  // Nor has a term that rose, by whatever message, ended what the leader before was promised (Raft
-  // §6.4.1).
+  // A repeated request from the same candidate is granted again: the first reply may have been
+  // lost. Once a leader is known the term is decided, and no new vote is cast. A higher term, from
+  // any message, does not end the previous leader's lease (Raft §6.4.1).
   const bool free = hard_state_.vote.is_zero() && leader().is_zero() &&
                     (request.transfer || now_ >= promised_until_);
   const bool granted = (free || hard_state_.vote == message.from) && is_up_to_date(request.last);
@@ -24,12 +23,12 @@ void Core::Impl::on(const Message& message, const VoteRequest& request) {
   }
   if (!std::holds_alternative<Follower>(role_)) become_follower(term(), {});
   set_hard_state(term(), message.from);
-  // Only a granted vote restarts the wait (Raft §3.4); a campaign that fails delays nobody.
+  // Only a granted vote resets the election timer (Raft §3.4), so a failed campaign delays nobody.
   if (Follower* follower = std::get_if<Follower>(&role_); follower->leader.is_zero()) {
     follower->deadline = draw_election_deadline();
     follower->hurried_tries = 0;
   }
-  // Told only when it cannot be forgotten any more (Raft §3.8).
+  // The vote must be durable before it is sent (Raft §3.8).
   send_when_durable(message.from, grant(/*pre_vote=*/false));
 }
 
@@ -49,8 +48,8 @@ VoteReply Core::Impl::refusal(bool pre_vote, LogId last) const {
 
 void Core::Impl::answer_pre_vote(const Message& message, const VoteRequest& request) {
   const bool granted = message.term > term() && !sticks_to_leader() && is_up_to_date(request.last);
-  // A grant names the term that was asked for, or a candidate that is ahead would take it for one
-  // of the past; a refusal names ours, so that a candidate that is behind catches up.
+  // A grant carries the requested term, or a candidate that is ahead would discard it as stale. A
+  // refusal carries our term, so that a candidate that is behind catches up.
   send(message.from, granted ? message.term : term(),
        granted ? grant(/*pre_vote=*/true) : refusal(/*pre_vote=*/true, request.last));
 }
@@ -64,7 +63,7 @@ void Core::Impl::on(const Message& message, const VoteReply& reply) {
     count_vote(*candidate, message.from, reply);
     check_pre_vote();
   } else if (Candidate* candidate = std::get_if<Candidate>(&role_)) {
-    // settle_term() let only replies of this very term through.
+    // settle_term() passes only replies of the current term.
     count_vote(*candidate, message.from, reply);
     check_election();
   }
@@ -72,7 +71,7 @@ void Core::Impl::on(const Message& message, const VoteReply& reply) {
 
 template <class Campaigner>
 void Core::Impl::count_vote(Campaigner& campaigner, MemberId voter, const VoteReply& reply) {
-  // An older version does not say where its log ends.
+  // Older versions do not send their last index.
   const bool says_more = !reply.last.is_zero();
   if (reply.granted && says_more && has_lost_entries(voter, reply.last)) {
     campaigner.forgetful.insert(voter);
@@ -105,7 +104,7 @@ bool Core::Impl::sticks_to_leader() const {
     return !follower->leader.is_zero() && follower->heard &&
            now_ - *follower->heard < options_.election_timeout_min;
   }
-  // CheckQuorum ends a leadership that nobody hears; until then it is one.
+  // A leader sticks to itself until CheckQuorum makes it step down.
   return std::holds_alternative<Leader>(role_);
 }
 
@@ -173,7 +172,7 @@ void Core::Impl::campaign(bool transfer, int hurried_tries) {
   Candidate candidate;
   candidate.deadline = draw_election_deadline();
   candidate.hurried_tries = hurried_tries;
-  // The term is new, so there is something to wait for.
+  // The term is new, so the barrier always exists.
   candidate.own_vote = durability_.barrier(log_, hard_state_).value();
   role_ = std::move(candidate);
   report(BecameCandidate{term()});
@@ -205,7 +204,7 @@ void Core::Impl::become_leader() {
     if (member == options_.self) continue;
     leader.peers.emplace(member, Progress(log_.last_index().next(), window, now_));
   }
-  // Whoever leaves by a configuration that is not committed yet has to be told so by us.
+  // Members removed by a configuration that is not yet committed must be notified by this leader.
   for (const MemberId member : configurations_.members_since(commit_)) {
     if (member == options_.self || configuration().contains(member)) continue;
     Progress leaving(log_.last_index().next(), window, now_);
@@ -217,14 +216,14 @@ void Core::Impl::become_leader() {
   take_over_asked_reads(leader);
   role_ = std::move(leader);
   report(BecameLeader{term()});
-  // Commits what earlier leaders left, and lets reads begin (Raft §3.6.2, §6.4).
+  // Commits the entries of earlier terms, and enables reads (Raft §3.6.2, §6.4).
   append_as_leader(EntryType::kNoop, {});
 }
 
 void Core::Impl::set_hard_state(Term term, MemberId vote) {
   hard_state_ = {term, vote};
-  // Promises made in a term that is over help nobody, and merged into one batch with what came
-  // after them they might not even have been durable at any time.
+  // Drop held messages of earlier terms. They are useless, and if their batch is merged with later
+  // changes, the state that they report might never be durable.
   std::erase_if(out_.held, [&](const HeldMessage& held) { return held.message.term < term; });
 }
 

@@ -1,4 +1,4 @@
-// What can happen to a core. A recorded list of (time, event) replays any run exactly.
+// The inputs of a core. A recorded list of (time, event) replays any run exactly.
 #pragma once
 
 #include <cstdint>
@@ -11,48 +11,48 @@
 
 namespace coord::raft {
 
-// Names a batch of durable work. Strictly increasing within the life of a core.
+// Identifies a batch of disk writes. Strictly increasing within the lifetime of a core.
 using Ticket = Strong<struct TicketTag>;
 // Chosen by the driver to recognize its proposal in the output.
 using ProposalId = Strong<struct ProposalIdTag>;
 
-// Time has passed; `now` is beside the event. To be sent at or after Core::deadline().
+// Time has passed (`now` is an argument of step()). To be stepped at or after Core::deadline().
 struct Tick {};
 
 struct Receive {
   Message message;
 };
 
-// Commands to append, in order. Answered in the same step, in Output::proposals.
+// Appends a command. Answered in the same step, in Output::proposals.
 struct Propose {
   ProposalId id;
   Bytes command;
 };
 
-// Has the members become these (Raft §4): `target` is no joint configuration; the leader goes
-// through one by itself where voters come or go. Answered in the same step; accepted means
-// appended, and in force, but not yet committed.
+// Changes the membership (Raft §4). `target` must not be joint: the leader inserts a joint
+// configuration itself if the voters change. Answered in the same step; accepted means appended and
+// in effect, but not yet committed.
 struct ChangeConfiguration {
   ProposalId id;
   Configuration target;
 };
 
-// Hands leadership to that voter, or to the one that is best prepared if it is zero (Raft §3.10).
-// Answered in the same step with the last entry that the target has to have. Ends in a new
-// leadership, or in TransferFailed after an election timeout; proposals are refused meanwhile.
+// Transfers leadership to `target`, or to the most up-to-date voter if that is zero (Raft §3.10).
+// Answered in the same step with the last entry that the target needs. The result is a new leader,
+// or TransferFailed after an election timeout. Proposals are refused meanwhile.
 struct TransferLeadership {
   ProposalId id;
   MemberId target;
 };
 
-// A linearizable read wants to know from which applied index on it may answer (Raft §6.4). Answered
-// in some later Output::reads, or refused.
+// Requests a read index: the index that must be applied before a linearizable read is served (Raft
+// §6.4). Answered or refused in a later Output::reads.
 struct Read {
   ReadId id;
 };
 
-// All that the output with that ticket, and every earlier one, asked to be durable now is.
-// Completions arrive in order of tickets; a later one implies the earlier ones.
+// The batch with this ticket and all earlier batches are durable. Completions arrive in ticket
+// order.
 struct Persisted {
   Ticket ticket;
 };
@@ -62,34 +62,34 @@ struct Applied {
   Index through;
 };
 
-// The connection to that member was closed by its side, as when its process ends. A hint, not a
-// fact: from the leader's side it makes a follower forget that it heard from the leader and start
-// a PreVote after a short random delay.
+// The peer closed its connection, as when its process exits. Only a hint: if the peer is the
+// leader, a follower drops leader stickiness and starts a PreVote after a short random delay.
+// Followers still in contact with the leader refuse, so one broken connection deposes nobody.
 struct PeerClosed {
   MemberId peer;
 };
 
-// A message to that member may have been lost (its queue overflowed, its connection broke): stop
-// counting on what is in flight and probe again.
+// A message to the peer may have been lost (queue overflow, broken connection). The leader treats
+// everything in flight as lost and probes again.
 struct PeerUnreachable {
   MemberId peer;
 };
 
-// Answer to Output::Load: entries from the disk, starting at the index that was asked for, as many
-// as fitted; `previous` is the entry before them.
+// Answer to a Load: as many entries as fit, starting at the requested index. `previous` is the
+// entry before them.
 struct Loaded {
   MemberId peer;
   LogId previous;
   std::vector<Entry> entries;
 };
 
-// The durable log no longer holds entries up to and including `through`; a peer that needs one of
-// them can no longer be served by appending.
+// The durable log no longer holds entries up to and including `through`. A peer that needs one of
+// them needs a snapshot.
 struct LogCut {
   LogId through;
 };
 
-// Answers to Output::transfers: a piece to be sent, or the snapshot cannot be had now.
+// Answers to a SnapshotTransfer: a chunk to send, or the snapshot is currently unavailable.
 struct SnapshotRead {
   MemberId peer;
   SnapshotChunk chunk;
@@ -98,8 +98,8 @@ struct SnapshotFailed {
   MemberId peer;
 };
 
-// Of the snapshot that `from` sends, so much is stored (Output::chunks) after the piece of
-// that number.
+// Answer to Output::chunks: after chunk `number`, `received` bytes of the snapshot from `from` are
+// stored.
 struct SnapshotStored {
   MemberId from;
   LogId last;
@@ -107,12 +107,12 @@ struct SnapshotStored {
   std::uint64_t received = 0;
   std::uint64_t number = 0;
 };
-// It is here, whole and verified. `configuration` is the one in force at `last`.
+// The snapshot is complete and verified. `configuration` is the one in effect at `last`.
 struct SnapshotReceived {
   LogId last;
   Configuration configuration;
 };
-// Answer to Output::install: the state machine durably is the snapshot's.
+// Answer to Output::install: the snapshot has durably replaced the state machine's state.
 struct SnapshotInstalled {
   LogId last;
 };

@@ -176,7 +176,7 @@ class RoleFingerprint {
 
 std::uint64_t Core::Impl::fingerprint() const {
   CHECK(out_.empty(), "the output was not taken");
-  // The longest that anything looks back: the farewell of members that left.
+  // The longest look-back is the notice period for removed members.
   Fingerprint fingerprint(now_, options_.election_timeout_max * kFarewellTimeouts);
   // Draws from a range of one value do not depend on the generator.
   if (options_.election_timeout_max - options_.election_timeout_min > Duration(1) ||

@@ -1,6 +1,6 @@
-// One number for all that decides how a core goes on: two that have it in common (and the same
-// options) do the same from now on, whatever they went through before. For searches that must not
-// look at a state twice. Times count relative to now, tickets relative to the newest.
+// A hash of all state that determines a core's future behaviour. Two cores with the same
+// fingerprint and options behave the same from now on, so a search can skip states that it has
+// visited. Times are hashed relative to now, tickets relative to the newest.
 #pragma once
 
 #include <cstdint>
@@ -13,11 +13,11 @@ namespace coord::raft {
 
 class Fingerprint {
  public:
-  // What happened longer ago than `memory` has no effect any more.
+  // Events older than `memory` no longer affect behaviour.
   Fingerprint(Instant now, Duration memory) : now_(now), memory_(memory) {}
 
   void add(std::uint64_t word) {
-    // Each word goes through a permutation of the whole, so that order counts.
+    // Mix after each word, so that order matters.
     std::uint64_t mixed = (value_ ^ word) * 0x9fb21c651e98df25u;
     mixed ^= mixed >> 32;
     mixed *= 0xd6e8feb86659fd93u;
@@ -39,9 +39,9 @@ class Fingerprint {
     if (value) add(*value);
   }
 
-  // A time that is waited for; one that has come has come.
+  // A deadline. All expired deadlines hash the same.
   void add_until(Instant time) { add_duration(time > now_ ? time - now_ : Duration{}); }
-  // A time that is past.
+  // A time in the past.
   void add_since(Instant time) { add_duration(now_ - time < memory_ ? now_ - time : memory_); }
 
   std::uint64_t value() const { return value_; }

@@ -1,4 +1,4 @@
-// What a member does with what a leader tells it (Raft §3.5).
+// The follower's side of log replication (Raft §3.5).
 #include <algorithm>
 #include <utility>
 
@@ -7,7 +7,7 @@
 namespace coord::raft {
 
 bool Core::Impl::follow(const Message& message) {
-  // Two leaders of one term cannot be; whoever says so is not one of us.
+  // A term cannot have two leaders, so a message that claims otherwise is invalid.
   if (std::holds_alternative<Leader>(role_)) return false;
   Follower* follower = std::get_if<Follower>(&role_);
   if (follower != nullptr && !follower->leader.is_zero() && follower->leader != message.from) {
@@ -53,24 +53,23 @@ void Core::Impl::on(const Message& message, AppendRequest& request) {
     return;
   }
   const Index through = request.previous.index + request.entries.size();
-  // Entries are only taken off the log where they contradict the leader's, not because an append
-  // ends before them: it may be an old one (Raft §3.5).
+  // Truncate only where an entry conflicts with the leader's, never because the append ends early:
+  // the append may be a delayed one (Raft §3.5).
   const auto conflict =
       std::find_if(request.entries.begin(), request.entries.end(), [&](const Entry& entry) {
         return entry.id.index > log_.last_index() ||
                (entry.id.index > log_.base().index && !log_.matches(entry.id));
       });
   if (conflict != request.entries.end()) {
-    // Below the base not everything could be compared, so that even the order of terms may be a
-    // lie.
+    // Entries before the base could not all be compared, so a bad message could still make terms
+    // decrease here.
     if (conflict->id.term < log_.term_at(conflict->id.index.prev())) {
       refuse(message, Reason::kMalformed);
       return;
     }
     store_entries(request, conflict->id.index);
   }
-  // Not simply the leader's commit index: entries of ours after this append's end were not
-  // compared.
+  // Cap the leader's commit index: our entries after this append were not compared.
   advance_commit(std::min(request.commit, through));
   send_when_durable(
       message.from,
@@ -119,8 +118,8 @@ void Core::Impl::store_entries(AppendRequest& request, Index first_new) {
 }
 
 void Core::Impl::reject_append(const Message& message, const AppendRequest& request) {
-  // Above this the leader's log cannot agree with ours: its entries at and before `previous` have
-  // no term above previous.term. The commit index is a floor, for there every log agrees.
+  // The logs cannot match above the hint: the leader's entries up to `previous` have no term above
+  // previous.term. The commit index is a lower bound, because all logs match up to there.
   LogId hint = log_.newest_not_above(request.previous.index, request.previous.term);
   if (hint.index < commit_) hint = {*log_.term_at(commit_), commit_};
   reply(message, AppendReply{.accepted = false,

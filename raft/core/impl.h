@@ -1,10 +1,8 @@
-// The inside of a core. One class, because every decision is about the same few variables; its
-// functions live in one file per concern: core.cc (the doors), receive.cc (the door for messages),
-// election.cc, follower.cc, leader.cc, membership.cc, transfer.cc, snapshot.cc, read_index.cc.
+// The implementation of Core. It is one class because every decision uses the same few variables.
+// Its functions are split into one file per concern, as marked below.
 //
-// The order within a step: the event is handled, then the timers that are due. What can be shared
-// by several events (appends to peers, read rounds, batches for the disk) is made when the output
-// is taken.
+// A step handles the event, then the timers that are due. Work that several events can share
+// (appends to peers, read rounds, disk batches) is created when the output is taken.
 #pragma once
 
 #include <optional>
@@ -22,8 +20,8 @@
 
 namespace coord::raft {
 
-// No cluster gets anywhere near these; beyond them lies only what a broken or hostile sender made
-// up to have our arithmetic wrap.
+// No real cluster gets near these. Larger values can only come from a broken or hostile sender, and
+// could make our arithmetic overflow.
 inline constexpr std::uint64_t kBeyondAllTerms = std::uint64_t{1} << 62;
 inline constexpr std::uint64_t kBeyondAllIndexes = std::uint64_t{1} << 62;
 
@@ -45,8 +43,8 @@ class Core::Impl {
   Term term() const { return hard_state_.term; }
   Index commit() const { return commit_; }
   std::size_t unapplied_bytes() const { return log_.bytes(applied_, commit_); }
-  // By committed entries: those that wait for that may need the ones that would be held up (Raft
-  // §3.6.2).
+  // Counts committed entries only. Committing the others may require exactly the entries that a
+  // pause would hold back (Raft §3.6.2).
   bool lags() const {
     return applied_ < commit_ && unapplied_bytes() >= options_.unapplied_bytes_max;
   }
@@ -76,16 +74,16 @@ class Core::Impl {
   void hand_out_committed();
   void advance_commit(Index index);
 
-  // --- receive.cc: the door for messages ---
+  // --- receive.cc: message validation and dispatch ---
   using Reason = MessageRefused::Reason;
   std::optional<Reason> reason_to_refuse(const Message& message) const;
   void refuse(const Message& message, Reason reason);
-  // Brings our term and the message's together (Raft §3.3). False: there is nothing more to do.
+  // Reconciles our term with the message's (Raft §3.3). False: the message needs no more handling.
   bool settle_term(const Message& message);
   void answer_from_the_past(const Message& message);
   void send(MemberId to, Term term, MessageBody body);
   void reply(const Message& message, MessageBody body);
-  // Sends once the log and hard state of this moment are durable.
+  // Sends once the current log and hard state are durable.
   void send_when_durable(MemberId to, MessageBody body);
 
   // --- election.cc ---
@@ -93,7 +91,7 @@ class Core::Impl {
   void on(const Message& message, const VoteReply& reply);
   void on(const Message& message, const TimeoutNow& request);
   void answer_pre_vote(const Message& message, const VoteRequest& request);
-  // Why a leadership ended, if one does.
+  // Why a leader steps down, if the member is one.
   enum class Loss { kQuorum, kOther };
   void become_follower(Term term, MemberId leader, Loss loss = Loss::kOther);
   void start_pre_vote(int hurried_tries);
@@ -117,15 +115,15 @@ class Core::Impl {
   Instant draw_election_deadline();
   Instant draw_closed_deadline();
 
-  // --- follower.cc: what a leader tells us ---
+  // --- follower.cc: messages from the leader ---
   void on(const Message& message, AppendRequest& request);
   void on(const Message& message, const Heartbeat& request);
-  // The sender leads this term. False: it cannot.
+  // Accepts the sender as leader of this term. False: the term already has another leader.
   bool follow(const Message& message);
   bool is_well_formed(const Message& message, const AppendRequest& request) const;
   void store_entries(AppendRequest& request, Index first_new);
   void reject_append(const Message& message, const AppendRequest& request);
-  // At once, if that has changed; every answer to a heartbeat says it too.
+  // Notifies the leader at once if lags() has changed. Every heartbeat reply carries it too.
   void tell_whether_it_lags(Follower& follower);
 
   // --- leader.cc: replication ---
@@ -150,22 +148,22 @@ class Core::Impl {
 
   std::size_t uncommitted_bytes() const { return log_.bytes(commit_, log_.last_index()); }
 
-  // --- membership.cc: who takes part (Raft §4) ---
+  // --- membership.cc: configuration changes (Raft §4) ---
   const Configuration& configuration() const { return configurations_.latest(); }
   std::optional<Refusal> why_not(const Configuration& target) const;
   std::optional<Refusal> why_not_heard(const Leader& leader, const Configuration& target) const;
   void append_configuration(Configuration configuration);
-  // Another configuration is in force.
+  // Called when a different configuration takes effect.
   void configuration_changed();
   void add_peers(Leader& leader);
-  // The commit index has grown past a configuration.
+  // Called when the commit index passes a configuration entry.
   void committed_configuration(Index before);
   bool may_campaign() const;
   void finish_change(Leader& leader);
   void drop_departed_peers(Leader& leader);
   void go_voted_out(Leader& leader);
 
-  // --- transfer.cc: leadership for another member (Raft §3.10) ---
+  // --- transfer.cc: leadership transfer (Raft §3.10) ---
   bool may_lead(const Leader& leader, MemberId id) const;
   MemberId best_prepared(const Leader& leader) const;
   void tell_target(Leader& leader);
@@ -177,14 +175,14 @@ class Core::Impl {
   void begin_snapshot(MemberId id, Progress& peer);
   void holds_already(MemberId leader, LogId last);
 
-  // --- old_copies.cc: disks that were put back to older copies ---
-  // Of the first campaign after a start, or the ones after it.
+  // --- old_copies.cc: disks restored from older copies ---
+  // The term for the next campaign. The first campaign after a start may skip terms.
   Term next_term();
   template <class FactType>
   void take_part_no_more(FactType fact);
-  // True: this member has lost entries that it has acknowledged, and takes part no more.
+  // True: this member has lost entries that it acknowledged, and has stopped participating.
   bool has_forgotten(Index acknowledged);
-  // True: the leader has another entry there than this member's state, which takes part no more.
+  // True: `theirs` conflicts with a committed entry, and this member has stopped participating.
   bool is_contradicted(LogId theirs);
   bool is_contradicted(const AppendRequest& request);
   void remind(const Leader& leader, MemberId id, Index end_of_log);
@@ -216,23 +214,23 @@ class Core::Impl {
   Prng prng_;
   Instant now_;
 
-  HardState hard_state_;  // as it is to be; durability_ knows how far the disk has followed
+  HardState hard_state_;  // current value; durability_ tracks what is on disk
   Configurations configurations_;
-  bool was_member_;       // a committed configuration has had this member in it
-  bool removed_ = false;  // and a later one has not
-  bool unfit_ = false;    // it takes part no more (old_copies.cc)
+  bool was_member_;       // a committed configuration has contained this member
+  bool removed_ = false;  // and a later one does not
+  bool unfit_ = false;    // stopped participating (old_copies.cc)
   bool has_campaigned_ = false;
   MemoryLog log_;
   Durability durability_;
-  Index commit_;      // known to be committed; never falls
+  Index commit_;      // known to be committed; never decreases
   Index handed_out_;  // entries up to here were given to the state machine
-  Index applied_;     // and it has applied these
+  Index applied_;     // entries up to here are applied
   Index log_first_;   // the oldest entry that the durable log still holds
   Index held_by_all_{};
-  // The snapshot that is taking the state's place; until it has, nothing is handed out.
+  // The snapshot being installed. No committed entries are output until that is done.
   std::optional<SnapshotReceived> installing_;
-  // With reads under a lease: until then nobody else is helped to leadership. Outlasts the term in
-  // which it was promised, and at the start stands for what a former life may have promised.
+  // With lease reads: this member helps elect no other leader until then. It outlasts the term in
+  // which it was set. At startup it covers any lease granted before the restart.
   Instant promised_until_;
 
   Role role_;

@@ -22,7 +22,7 @@ class Findings {
 void check_moment(const CoreStatus& now, Findings& findings) {
   findings.require(now.applied <= now.commit, "applied {} is beyond the commit index {}",
                    now.applied, now.commit);
-  findings.require(now.applied <= now.durable, "applied {} is beyond what is durable here, {}",
+  findings.require(now.applied <= now.durable, "applied {} is beyond the durable index {}",
                    now.applied, now.durable);
   findings.require(now.commit <= now.last.index, "the commit index {} is beyond the last entry {}",
                    now.commit, now.last);
@@ -35,11 +35,11 @@ void check_moment(const CoreStatus& now, Findings& findings) {
 }
 
 void check_leader(const CoreStatus& now, Findings& findings) {
-  findings.require(now.leader == now.self, "a leader takes {} for the leader", now.leader);
+  findings.require(now.leader == now.self, "a leader reports {} as the leader", now.leader);
   findings.require(now.vote == now.self, "a leader has voted for {}", now.vote);
   findings.require(now.last.term == now.term, "a leader of term {} has no entry of it: {}",
                    now.term, now.last);
-  // Nobody else would end it, and until then there is no further change (Raft §4.3).
+  // Only the leader can leave a joint configuration, which blocks further changes (Raft §4.3).
   findings.require(!now.confirmed || !now.transferring_to.is_zero() ||
                        !now.configuration.is_joint() || now.configuration_index > now.commit,
                    "the joint configuration of {} is committed, and not left",

@@ -1,4 +1,4 @@
-// What a leader does: replication (Raft §3.5), commitment (Raft §3.6), and giving up in time.
+// The leader: replication (Raft §3.5), commitment (Raft §3.6), heartbeats and stepping down.
 #include <algorithm>
 #include <utility>
 
@@ -8,7 +8,7 @@
 namespace coord::raft {
 
 namespace {
-// An append stands for the heartbeat of its interval, but not for ever: only heartbeats are
+// An append replaces the heartbeat of its interval, but not indefinitely: only heartbeats are
 // answered without waiting for the disk, and only they carry held_by_all.
 constexpr int kHeartbeatsSkippedMax = 3;
 }  // namespace
@@ -21,7 +21,7 @@ Progress* Core::Impl::peer_of_leader(MemberId id) {
 }
 
 Index Core::Impl::match_of(const Leader& leader, MemberId id) const {
-  // Its own entries count once they are durable (Raft §10.2.1), like everybody else's.
+  // The leader's own entries also count only once they are durable (Raft §10.2.1).
   if (id == options_.self) return durability_.durable();
   const auto peer = leader.peers.find(id);
   return peer == leader.peers.end() ? Index{} : peer->second.match();
@@ -41,8 +41,8 @@ void Core::Impl::feed(Leader& leader, MemberId id, Progress& peer) {
   while (peer.may_send() && peer.next() <= log_.last_index()) {
     if (!send_next(leader, id, peer)) break;
   }
-  // Whatever went out has told it; if nothing did, what is newly committed must not wait for the
-  // next heartbeat: reads and watches on that member do.
+  // Appends carry the commit index. If none was sent, send it now: reads and watches on that member
+  // must not wait for the next heartbeat.
   if (std::min(commit_, peer.match()) > peer.commit_told()) {
     send_heartbeat(leader, id, peer, Round{});
   }
@@ -70,7 +70,7 @@ void Core::Impl::send_append(Leader& leader, MemberId id, Progress& peer, LogId 
 }
 
 void Core::Impl::send_heartbeat(Leader&, MemberId id, Progress& peer, Round round) {
-  // Beyond its match the follower's log may still hold what another leader left (Raft §3.5).
+  // Beyond its match index the follower may still have another leader's entries (Raft §3.5).
   const Index commit = std::min(commit_, peer.match());
   peer.told_commit(commit);
   send(id, term(), Heartbeat{commit, round, held_by_all_});
@@ -103,16 +103,16 @@ void Core::Impl::on(Loaded event) {
   Progress* peer = peer_of_leader(event.peer);
   if (peer == nullptr) return;
   if (event.entries.empty()) {
-    // They were cut in the meantime; the LogCut that says so is on its way.
+    // The entries were cut meanwhile; a LogCut event will follow.
     peer->pause();
     return;
   }
-  // The peer may have moved on while the disk was read.
+  // The peer's progress may have changed during the disk read.
   if (event.previous.index.next() != peer->next() || !peer->may_send()) return;
   send_append(std::get<Leader>(role_), event.peer, *peer, event.previous, std::move(event.entries));
 }
 
-// --- Answers -----------------------------------------------------------------------------------
+// --- Replies -----------------------------------------------------------------------------------
 
 void Core::Impl::on(const Message& message, const AppendReply& reply) {
   Leader* leader = std::get_if<Leader>(&role_);
@@ -130,8 +130,8 @@ void Core::Impl::on(const Message& message, const AppendReply& reply) {
     if (peer->concerns_present(reply.rejected)) go_back(*peer, reply);
   } else {
     const bool news = peer->accepted(reply.match, now_);
-    // With the snapshot alone it may still need entries that were cut in the meantime; then it is
-    // found out at once that it needs another one.
+    // After this snapshot the peer may still need entries that were cut meanwhile. The next send
+    // then starts another snapshot.
     if (peer->in_snapshot() && (peer->has_snapshot() || peer->next() >= log_first_)) {
       peer->end_snapshot();
       out_.transfers.push_back({.peer = message.from, .wanted = false});
@@ -146,16 +146,16 @@ void Core::Impl::on(const Message& message, const AppendReply& reply) {
 }
 
 void Core::Impl::go_back(Progress& peer, const AppendReply& reply) {
-  // Everything above hint.index is out; of what is left the newest entry that can agree is not of a
-  // later term than the follower's (Raft §3.5). That skips a whole term in one exchange.
+  // Nothing above hint.index can match, nor can an entry with a later term than the follower's
+  // (Raft §3.5). This skips a whole term per round trip.
   const Index before = reply.rejected.prev();
   Index meet = std::min(reply.hint.index, before);
   if (meet > log_.base().index) {
     meet = log_.newest_not_above(meet, reply.hint.term).index;
   } else if (meet >= log_first_) {
-    // Which terms it has there only the disk knows. Going too far back costs entries that are sent
-    // once more; below what every member has, which may be cut off at any time, and below what this
-    // log reaches, it would cost a snapshot.
+    // The terms here are only on disk, so back up in growing strides. Going too far only resends
+    // entries. But stop at held_by_all_, below which the log may be cut at any time, and at the
+    // start of the log: going further would cost a snapshot.
     const Index floor =
         meet > held_by_all_ ? std::max(log_first_.prev(), held_by_all_) : log_first_.prev();
     meet = meet - std::min(peer.stride(), meet - floor);
@@ -174,14 +174,15 @@ void Core::Impl::on(const Message& message, const HeartbeatReply& reply) {
   peer->heard(now_);
   peer->acknowledge(reply.round);
   peer->lags = reply.lags;
-  // It is there: a probe that was not answered is lost. Appends that were not may be, or its disk
-  // may be slow; asking costs little and reopens the window if they are.
+  // The peer is alive, so an unanswered probe was lost. Unanswered appends may be lost, or its disk
+  // may be slow. Instead of resending them, send an empty append after the last one: a follower
+  // that lacks entries rejects it, which reopens the window.
   peer->resume();
   peer->note_round(log_.last_index(), now_, options_.election_timeout_min);
   if (peer->stalled(now_, options_.heartbeat_interval)) {
     ask_whether_arrived(*leader, message.from, *peer);
   }
-  // That it has installed a snapshot is said once, and may have been lost.
+  // The peer acknowledges an installed snapshot only once, and that reply may have been lost.
   if (const std::optional<LogId> snapshot = peer->whole_snapshot()) {
     send(message.from, term(), AppendRequest{*snapshot, commit_, leader->round, {}});
   }
@@ -198,7 +199,7 @@ void Core::Impl::count_replicas(Leader& leader) {
   advance_commit(stored);
 }
 
-// --- Time --------------------------------------------------------------------------------------
+// --- Timers ------------------------------------------------------------------------------------
 
 void Core::Impl::leader_tick(Leader& leader) {
   if (!quorum_is_heard(leader)) {
@@ -220,7 +221,7 @@ void Core::Impl::leader_tick(Leader& leader) {
   if (leader.handover) tell_target(leader);
   for (auto& [id, peer] : leader.peers) {
     const bool heard_lately = now_ - peer.heard_at() < options_.heartbeat_interval;
-    // A read round may have been lost; this one stands in for it.
+    // With reads waiting, always send: this round replaces a read round that may have been lost.
     const bool may_skip =
         leader.reads.size() == 0 && heard_lately && peer.heartbeats_skipped < kHeartbeatsSkippedMax;
     if (std::exchange(peer.append_sent, false) && may_skip) {

@@ -1,8 +1,8 @@
-// Who takes part (Raft §4): changes by joint consensus, one at a time, in force when appended.
+// Membership changes (Raft §4): by joint consensus, one at a time, effective when appended.
 //
-// Deviation: every change of the voters goes through a joint configuration, also that of a single
-// one, for which Raft §4.1 has a shorter way. There is one mechanism to prove instead of two, and
-// the shorter one is not safe as published before the leader has committed an entry of its term.
+// Deviation: every change of voters uses a joint configuration, even the single-server change for
+// which Raft §4.1 has a shortcut. That leaves one mechanism to prove instead of two, and the
+// shortcut as published is unsafe before the leader has committed an entry of its term.
 #include <algorithm>
 #include <utility>
 
@@ -31,9 +31,8 @@ std::optional<Refusal> Core::Impl::why_not(const Configuration& target) const {
   const Leader* leader = std::get_if<Leader>(&role_);
   if (leader == nullptr || leader->voted_out) return Refusal::kNotLeader;
   if (leader->handover) return Refusal::kTransferring;
-  // Until then this leader may not know of the newest change that is committed, and two changes
-  // made from one configuration can have majorities without a member in common (Raft §4.1, and
-  // Ongaro's correction of it of July 2015).
+  // An unconfirmed leader may not know the newest committed change, and two changes made from one
+  // configuration can have disjoint majorities (Raft §4.1, and Ongaro's correction of July 2015).
   if (!leader->confirmed) return Refusal::kNotReady;
   if (configuration().is_joint() || configurations_.latest_index() > commit_) {
     return Refusal::kChangeInFlight;
@@ -44,7 +43,7 @@ std::optional<Refusal> Core::Impl::why_not(const Configuration& target) const {
   }
   for (const MemberId id : target.voters) {
     if (configuration().is_voter(id)) continue;
-    // An empty voter would hold up commitment until it has the log (Raft §4.2.1).
+    // A voter with an empty log would delay commitment until it catches up (Raft §4.2.1).
     const auto peer = leader->peers.find(id);
     if (!configuration().contains(id) || peer == leader->peers.end() ||
         !peer->second.caught_up(now_, options_.election_timeout_min)) {
@@ -54,8 +53,9 @@ std::optional<Refusal> Core::Impl::why_not(const Configuration& target) const {
   return why_not_heard(*leader, target);
 }
 
-// Whoever has not been heard in this leadership may have been gone for long; a moment after the
-// election that cannot be told from having had no time to answer.
+// A joint configuration without a live majority of the new voters could never be left, so that
+// majority must have replied in this term. Just after an election, a peer that has long been down
+// looks like one that has had no time to reply; the refusal is then kNotReady.
 std::optional<Refusal> Core::Impl::why_not_heard(const Leader& leader,
                                                  const Configuration& target) const {
   const Duration limit = options_.election_timeout_min;
@@ -83,8 +83,8 @@ void Core::Impl::configuration_changed() {
   Leader* leader = std::get_if<Leader>(&role_);
   if (leader == nullptr) return;
   add_peers(*leader);
-  // A round that was under way may be acknowledged by all that count now; perhaps nobody is left
-  // whose answer would say so.
+  // A round in flight may already have a quorum in the new configuration, and there may be no
+  // further reply to trigger this check.
   count_acknowledgements(*leader);
 }
 
@@ -92,8 +92,7 @@ void Core::Impl::add_peers(Leader& leader) {
   const Progress::Window window{options_.inflight_appends_max, options_.inflight_bytes_max};
   for (const MemberId member : configuration().members()) {
     if (member == options_.self) continue;
-    // Whoever was there before keeps what is known of it; a new one is probed from the newest
-    // entry.
+    // An existing peer keeps its progress; a new one is probed from the newest entry.
     const auto [peer, added] =
         leader.peers.emplace(member, Progress(log_.last_index(), window, now_));
     peer->second.leaving_since.reset();
@@ -104,7 +103,7 @@ void Core::Impl::add_peers(Leader& leader) {
 }
 
 void Core::Impl::committed_configuration(Index before) {
-  // Also one that was passed over: added and removed again may be heard of in one message.
+  // Include skipped configurations: one message can commit both the addition and the removal.
   was_member_ = was_member_ || configurations_.had_member(options_.self, before, commit_);
   if (configurations_.as_of(commit_).contains(options_.self)) {
     removed_ = false;
@@ -113,21 +112,21 @@ void Core::Impl::committed_configuration(Index before) {
   }
   Leader* leader = std::get_if<Leader>(&role_);
   if (leader == nullptr || configurations_.latest_index() > commit_) return;
-  // The time to tell them begins when there is something to tell.
+  // The notice period starts when the removal is committed.
   for (auto& [id, peer] : leader->peers) {
     if (peer.leaving_since) peer.leaving_since = now_;
   }
 }
 
-// Whoever is no voter any more may still be needed until that is committed: it may be the only one
-// left that has the entry, and then nobody else can win an election (Raft §4.2.2).
+// A former voter may campaign until its removal is committed: it may be the only member left that
+// has the entry, and then no other can win an election (Raft §4.2.2).
 bool Core::Impl::may_campaign() const {
   return !unfit_ && configurations_.may_be_voter(options_.self, commit_);
 }
 
 void Core::Impl::finish_change(Leader& leader) {
-  // The leader of that moment does it, whoever began the change: a new one comes here when it has
-  // committed the entry that begins its term.
+  // The current leader finishes the change, even if another began it. A new leader gets here when
+  // it commits the first entry of its term.
   if (!leader.confirmed || leader.handover || configurations_.latest_index() > commit_) return;
   if (configuration().is_joint()) {
     Configuration next = configuration();
@@ -151,8 +150,8 @@ void Core::Impl::drop_departed_peers(Leader& leader) {
 }
 
 void Core::Impl::go_voted_out(Leader& leader) {
-  // Those who have the configuration were told by now that it is committed. One of them can lead at
-  // once; nobody has to find out by waiting.
+  // The peers that have the configuration have now been sent its commit index. Let one of them
+  // campaign at once instead of waiting for an election timeout.
   if (const MemberId successor = best_prepared(leader); !successor.is_zero()) {
     send(successor, term(), TimeoutNow{});
   }

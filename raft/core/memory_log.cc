@@ -7,7 +7,7 @@
 namespace coord::raft {
 
 namespace {
-// An election each; more than are ever asked about.
+// One per election; more than any lookup needs.
 constexpr std::size_t kTermsBeforeMax = 1024;
 }  // namespace
 

@@ -1,5 +1,5 @@
-// What members say to each other. Every message is validated once, where it is decoded
-// (raft/transport); the core may rely on its shape but on none of its claims.
+// Messages between members. Their structure is validated once, when raft/transport decodes them.
+// The core may rely on the structure, but must check the contents.
 #pragma once
 
 #include <cstdint>
@@ -13,24 +13,23 @@ namespace coord::raft {
 // Numbers a leader's heartbeat rounds. Strictly increasing within a leadership, so that an
 // acknowledgement can never be taken for that of a later round (Raft §6.4).
 using Round = Strong<struct RoundTag>;
-// Names a read that waits for its index; chosen by the member that asks, unique in its lifetime.
+// Identifies a read that waits for its index. Chosen by the requester, unique in its lifetime.
 using ReadId = Strong<struct ReadIdTag>;
 
-// RequestVote (Raft §3.4); as PreVote (Raft §9.6) the message's term is the one that would be
-// campaigned for and changes nothing at the receiver.
+// RequestVote (Raft §3.4). In a PreVote (Raft §9.6) the message carries the prospective term, and
+// changes nothing at the receiver.
 struct VoteRequest {
   bool pre_vote = false;
-  // A campaign that a leader asked for with TimeoutNow: stickiness does not hold it up (Raft
-  // §4.2.3).
+  // The campaign was triggered by TimeoutNow, and overrides leader stickiness (Raft §4.2.3).
   bool transfer = false;
   LogId last{};  // the candidate's last entry
 };
 struct VoteReply {
   bool pre_vote = false;
   bool granted = false;
-  // The newest entry that the voter knows to be committed, and where its log ends: with a vote that
-  // is granted, and with one that is refused because the candidate's log is but a part of what is
-  // committed. Both zero: there is nothing to say, or the voter is of a version that does not.
+  // The newest entry that the voter knows to be committed, and its last index. Set on a granted
+  // vote, and on a refusal if the candidate's log is a proper prefix of the committed log.
+  // Otherwise, and from older versions, both are zero.
   LogId committed{};
   Index last{};
 };
@@ -46,59 +45,59 @@ struct AppendReply {
   bool accepted = false;
   // Accepted: previous + entries of that request, which are now durable on the follower.
   Index match{};
-  // Rejected: the `previous` that did not match, and where the leader should look next: the
-  // follower's last entry at or below `previous` whose term is not above the leader's there
-  // (fast backtracking, Raft §3.5).
+  // Rejected: the `previous` that did not match, and where the leader should try next: the
+  // follower's last entry at or below `previous` whose term is not above that of `previous` (fast
+  // backtracking, Raft §3.5).
   Index rejected{};
   LogId hint{};
   Round round{};
 };
 
-// An AppendEntries without entries and without a log check: says who leads, confirms leadership for
-// reads, and carries the commit index as far as the receiver is known to match.
+// An AppendEntries without entries or log check. Announces the leader, confirms leadership for
+// reads, and carries the commit index, capped at the receiver's match index.
 struct Heartbeat {
   Index commit{};
-  Round round{};  // zero: only news of the commit index, which nobody has to acknowledge
-  // Every member's log reaches at least to here, so nobody will ask for entries before it again:
-  // logs may be cut up to it.
+  Round round{};  // zero: only a commit index update, which needs no reply
+  // Every member's log reaches at least this index. No member will need earlier entries again, so
+  // logs may be cut up to here without forcing a snapshot on a member that is slightly behind.
   Index held_by_all{};
 };
 struct HeartbeatReply {
-  Round round{};  // zero: only news of the other
-  // The follower's state is far behind its log: no more entries until it says otherwise.
+  Round round{};  // zero: acknowledges no round, only updates `lags`
+  // The follower is far behind in applying: send no entries until it clears this flag.
   bool lags = false;
 };
 
 // Leadership transfer (Raft §3.10): campaign at once.
 struct TimeoutNow {};
 
-// A piece of the leader's snapshot (InstallSnapshot, Raft §5.1). Pieces of one snapshot have the
-// same `last`, size and id; what is in it is the state machine's business.
+// A chunk of the leader's snapshot (InstallSnapshot, Raft §5.1). All chunks of one snapshot have
+// the same `last`, size and id. The data is opaque to the core.
 struct SnapshotChunk {
   LogId last{};  // the last entry that the snapshot contains
   std::uint64_t size = 0;
-  std::uint64_t id = 0;  // tells it from every other one that there may be of that entry
+  std::uint64_t id = 0;  // distinguishes different snapshots with the same `last`
   std::uint64_t offset = 0;
-  // Grows with each piece that the leader sends this member, also again.
+  // Increases with each chunk that the leader sends to this member, including resends.
   std::uint64_t number = 0;
   Bytes data{};
 };
-// So much of that snapshot is stored, without a gap; from there on is wanted. A follower that does
-// not need it answers with an AppendReply instead.
+// The first `received` bytes of the snapshot are stored; the leader should continue from there. A
+// follower that does not need the snapshot sends an AppendReply instead.
 struct SnapshotReply {
   LogId last{};
   std::uint64_t id = 0;
   std::uint64_t received = 0;
-  std::uint64_t number = 0;  // of the piece that this answers
+  std::uint64_t number = 0;  // of the chunk that this answers
 };
 
-// ReadIndex asked for by another member (Raft §6.4).
+// A ReadIndex request forwarded to the leader by another member (Raft §6.4).
 struct ReadIndexRequest {
   ReadId id{};
 };
 struct ReadIndexReply {
   ReadId id{};
-  // False: this member is not a leader that may answer; ask again elsewhere.
+  // False: the sender cannot serve it as leader; retry elsewhere.
   bool granted = false;
   Index index{};
 };
@@ -111,7 +110,7 @@ struct Message {
   ClusterId cluster;
   MemberId from;
   MemberId to;
-  // The sender's; of a PreVote and of its granting: the term that would be campaigned for.
+  // The sender's term. In a PreVote request or grant: the prospective term.
   Term term;
   MessageBody body;
 };

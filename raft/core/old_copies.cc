@@ -5,10 +5,10 @@
 // member cannot detect this alone, but three messages reveal it:
 //
 // 1. A leader sends a commit index only up to the log position that the member has acknowledged.
-//    An index behind the end of its log means that acknowledged entries are missing.
-// 2. Every voter has the entries up to `held_by_all_`, which the leader tells all members. So a
-//    new leader also recognizes a voter that has lost some. A joint configuration is not judged,
-//    because the voters that leave no longer count.
+//    An index past the end of its log means that acknowledged entries are missing.
+// 2. Every voter has the entries up to `held_by_all_`, which the leader sends to all members. So a
+//    new leader also recognizes a voter that has lost some. This is not checked in a joint
+//    configuration, because the voters that leave no longer count.
 // 3. Every leader has all committed entries (Leader Completeness, Raft §3.6.3). If a leader has a
 //    different entry where this member's state has a committed one, the members that elected it
 //    had lost that entry. The cluster continues with the leader's log, and this member's state
@@ -46,7 +46,7 @@ Term Core::Impl::next_term() {
 template <class FactType>
 void Core::Impl::take_part_no_more(FactType fact) {
   become_follower(term(), {});
-  // Nothing was known of it when they were made, but they are promises all the same.
+  // Votes and acknowledgements queued before the detection must not be sent either.
   out_.send.clear();
   out_.held.clear();
   unfit_ = true;
@@ -71,8 +71,8 @@ bool Core::Impl::is_contradicted(const AppendRequest& request) {
                      [this](const Entry& entry) { return is_contradicted(entry.id); });
 }
 
-// Before it is sent what it lacks, and would look as if it had never lost it. Not while the leader
-// itself needs it for a majority: without it nobody could go on.
+// Must run before the peer is sent the missing entries, which would hide the loss. Skipped until
+// the leader is confirmed: it may need this peer for a majority, or the cluster could not continue.
 void Core::Impl::remind(const Leader& leader, MemberId id, Index end_of_log) {
   if (!leader.confirmed || !has_lost_entries(id, end_of_log)) return;
   send(id, term(), Heartbeat{std::min(commit_, held_by_all_), Round{}, held_by_all_});

@@ -1,5 +1,5 @@
-// What a core wants done. Obligations of order are types: what may leave at once and what has to
-// wait for the disk are different fields, and the driver cannot mix them up by accident.
+// The outputs of a core. Ordering requirements are types: messages that may be sent at once and
+// messages that must wait for the disk are different fields, so the driver cannot mix them up.
 #pragma once
 
 #include <optional>
@@ -12,12 +12,12 @@
 
 namespace coord::raft {
 
-// To be made durable as one unit, in this order: hard state, reset, truncate, append. So whatever
-// part of it a crash leaves, no entry is of a term that the member has not seen.
+// One batch for the disk, to be written in this order: hard state, reset, truncate, append. Then no
+// crash can leave an entry whose term is above the stored term.
 struct Durable {
   Ticket ticket;
-  // Remove all entries: the log begins anew after this one, which a snapshot contains. Durable
-  // after that snapshot is; should a crash come between them, restore() does it.
+  // Remove all entries and restart the log after this one, which a snapshot contains. The snapshot
+  // is durable first; after a crash between the two, restore() does the reset.
   std::optional<LogId> reset_to = {};
   // Remove all entries from this index on (a conflict, Raft §3.5), durably, before appending.
   std::optional<Index> truncate_from;
@@ -25,7 +25,7 @@ struct Durable {
   std::optional<HardState> hard_state;
 };
 
-// May leave only once Persisted{ticket} has been reported, or a later ticket.
+// May be sent only after Persisted has been reported for `ticket` or a later one.
 struct HeldMessage {
   Ticket ticket;
   Message message;
@@ -34,23 +34,23 @@ struct HeldMessage {
 // Why a proposal or a read was refused; in every case nothing was appended.
 enum class Refusal : std::uint8_t {
   kNotLeader,
-  kOverloaded,    // too many bytes appended and not committed
-  kTransferring,  // leadership is being handed over
+  kOverloaded,    // too many uncommitted or unapplied bytes, or waiting reads
+  kTransferring,  // a leadership transfer is in progress
   kNoLeader,      // a read on a member that knows of no leader
   kLostLeader,    // a read that was waiting when its leadership ended
-  // Of changes of the configuration and of transfers.
+  // For configuration changes and leadership transfers.
   kNotReady,          // no entry of the leader's term is committed yet
-  kChangeInFlight,    // the change before this one is not finished
-  kBadConfiguration,  // it is not sound, is joint, or changes nothing
-  kNotCaughtUp,       // a new voter is no learner that has the log but for the last moments of it
-  kWouldLoseQuorum,   // a majority of the new voters is not heard
-  kBadTarget,         // no voter, not heard, or the leader itself
+  kChangeInFlight,    // the previous change is not finished
+  kBadConfiguration,  // the target is invalid, joint or unchanged
+  kNotCaughtUp,       // a new voter is not a learner that has caught up
+  kWouldLoseQuorum,   // no recent contact with a majority of the new voters
+  kBadTarget,         // not a voter, no recent contact, or the leader itself
 };
 
 struct ProposalAnswer {
   ProposalId id;
-  // The place in the log, or why there is none. An accepted proposal is not yet committed: if
-  // another entry is ever committed at its index, it has failed for good.
+  // The entry's position, or the reason for refusal. An accepted proposal is not yet committed: if
+  // another entry is ever committed at its index, the proposal has definitely failed.
   std::variant<LogId, Refusal> answer;
 };
 
@@ -69,17 +69,16 @@ struct Load {
   std::size_t bytes_max;
 };
 
-// That a peer needs a snapshot, or needs it no more (it has that one, has left, or leadership is
-// over). The driver reads the newest one, beside the loop, and hands it over in pieces
-// (SnapshotRead) as fast as the peer stores them (`Output::stored`), again those that were lost.
-// Should the log be cut further meanwhile than that snapshot reaches, both are said, in this order:
-// no more of the old one, and a newer one is wanted.
+// Starts or stops a snapshot transfer to a peer. It stops when the peer has the snapshot or leaves,
+// or when leadership ends. The driver reads the newest snapshot off the event loop and steps it in
+// chunks (SnapshotRead) as fast as the peer stores them (`Output::stored`), resending lost ones.
+// If the log is meanwhile cut beyond that snapshot, the core outputs a stop and then a new start.
 struct Transfer {
   MemberId peer;
   bool wanted = false;
-  Index at_least{};  // the snapshot has to reach there, for the log to go on from it
+  Index at_least{};  // the snapshot must reach this index for the log to continue from it
 };
-// A peer has stored so much of the snapshot that it is sent (SnapshotReply).
+// How much of the snapshot a peer has stored (from its SnapshotReply).
 struct StoredByPeer {
   MemberId peer;
   LogId last;
@@ -87,13 +86,13 @@ struct StoredByPeer {
   std::uint64_t received = 0;
   std::uint64_t number = 0;
 };
-// A piece of a snapshot that arrived: store it and report SnapshotStored, then SnapshotReceived.
+// A received snapshot chunk: store it and report SnapshotStored; after the last, SnapshotReceived.
 struct ArrivedChunk {
   MemberId from;
   SnapshotChunk chunk;
 };
-// Replace the state machine's state by the snapshot that was received, durably, and report
-// SnapshotInstalled. No entry is handed out before that.
+// Durably replace the state machine's state with the received snapshot, then report
+// SnapshotInstalled. No committed entries are output until then.
 struct Install {
   LogId last;
 };
@@ -140,35 +139,35 @@ struct MessageRefused {
 struct PeerNeedsSnapshot {
   MemberId peer;
 };
-// In force from now on: appended, taken from a leader's log, or back after a truncation.
+// A new configuration is in effect: appended, received from a leader, or restored by a truncation.
 struct ConfigurationChanged {
   Index index;
   Configuration configuration;
 };
-// The committed configuration has this member no more: it has nothing left to do.
+// The committed configuration no longer contains this member.
 struct Removed {
   Index index;
 };
 struct TransferStarted {
   MemberId target;
 };
-// The target did not take over in time; this member goes on leading.
+// The target did not take over in time; this member remains leader.
 struct TransferFailed {
   MemberId target;
 };
-// The log goes on from a snapshot; `kept` if entries after it were kept (Raft §5.1).
+// The log continues from an installed snapshot; `kept` if later entries were kept (Raft §5.1).
 struct SnapshotTaken {
   LogId last;
   bool kept;
 };
-// This member's disk was put back to an older copy: the cluster has counted on it for entries up to
-// `acknowledged`, and its log ends with `last`. The member takes part no more.
+// This member's disk was restored from an older copy: it acknowledged entries up to `acknowledged`,
+// but its log ends at `last`. The member stops participating.
 struct EntriesForgotten {
   Index acknowledged;
   LogId last;
 };
-// The leader's log has `theirs` where this member's state has another entry, and ends with
-// `committed`: disks of other members were put back to older copies. The member takes part no more.
+// The leader has `theirs` where this member, committed through `committed`, has a different entry:
+// other members' disks were restored from older copies. This member stops participating.
 struct StateContradicted {
   LogId theirs;
   LogId committed;
@@ -183,7 +182,7 @@ struct Output {
   std::vector<Message> send;
   std::optional<Durable> durable;
   std::vector<HeldMessage> held;
-  // Entries newly committed and durable on this member, in order, each exactly once: apply them.
+  // Entries to apply: newly committed and durable on this member, in order, each exactly once.
   std::vector<Entry> committed;
   std::vector<ProposalAnswer> proposals;
   std::vector<ReadAnswer> reads;

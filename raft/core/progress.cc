@@ -43,7 +43,7 @@ bool Progress::accepted(Index match, Instant now) {
     inflight_bytes_ -= inflight_.front().bytes;
     inflight_.pop_front();
   }
-  // An answer to an older append does not say whether the position being probed matches.
+  // A reply to an older append does not show whether the probed position matches.
   if (probing() && match >= next_.prev()) {
     mode_ = Mode::kReplicate;
     paused_ = false;
@@ -59,7 +59,7 @@ bool Progress::concerns_present(Index rejected) const {
     case Mode::kProbe:
       return rejected == next_.prev();
     case Mode::kSnapshot:
-      return false;  // what it needs is under way
+      return false;  // the snapshot will cover it
     case Mode::kReplicate:
       break;
   }
@@ -83,7 +83,7 @@ std::uint64_t Progress::stride() {
 
 void Progress::pause() {
   append_sent = false;
-  if (in_snapshot()) return;  // goes on where it was broken off
+  if (in_snapshot()) return;  // the snapshot transfer resumes where it stopped
   suspect_loss();
   paused_ = true;
 }
@@ -116,7 +116,7 @@ void Progress::end_snapshot() {
 }
 
 bool Progress::caught_up(Instant now, Duration limit) const {
-  // Probing or not: where nothing is written, no append shows that a broken connection is mended.
+  // True while probing too: without writes, no append ends the probe after a reconnect.
   return !in_snapshot() && round_was_short_ && now - round_since_ <= limit;
 }
 

@@ -1,14 +1,12 @@
-// What a leader knows of one peer's log, and how fast it may send to it (Raft §3.5, §10.2). Owned
-// by the leader's role data; lives for one leadership, so that nothing learnt in another one
-// counts.
+// The leader's replication state and flow control for one peer (Raft §3.5, §10.2). Owned by the
+// Leader role, so nothing carries over from an earlier leadership. There are three modes:
 //
-// Probing: one append is out at a time, until one has been accepted. Replicating: appends are sent
-// ahead of their acknowledgements, within a window of messages and bytes; `next` is optimistic.
+// - Probe: one append is in flight at a time, until one is accepted.
+// - Replicate: appends are pipelined within a window of messages and bytes; `next` is optimistic.
+// - Snapshot: the log no longer has what the peer needs. No entries are sent until the peer has the
+//   snapshot (Raft §5.1).
 //
-// Snapshot: the log no longer has what the peer needs; nothing is appended until it has the
-// snapshot that it is being sent (Raft §5.1).
-//
-// What holds: match < next. match never falls.
+// Invariants: match < next, and match never decreases.
 #pragma once
 
 #include <cstddef>
@@ -28,7 +26,7 @@ class Progress {
     std::size_t bytes_max;
   };
 
-  // A new leader supposes that every log ends like its own (Raft §3.5).
+  // A new leader assumes that every log ends where its own does (Raft §3.5).
   Progress(Index next, Window window, Instant now)
       : next_(next), window_(window), heard_at_(now), moved_at_(now) {}
 
@@ -44,51 +42,49 @@ class Progress {
 
   // Entries up to `last` were sent.
   void sent(Index last, std::size_t bytes, Instant now);
-  // The peer has everything up to `match`. True if that is news.
+  // The peer has everything up to `match`. True if match advanced.
   bool accepted(Index match, Instant now);
-  // True if the refusal of an append at `rejected` is about the present and not about a past that
-  // has been overtaken; then go_back() has to follow.
+  // False if the rejection of an append at `rejected` is stale. If true, call go_back() next.
   bool concerns_present(Index rejected) const;
-  // Goes on probing from `next`, which is above match.
+  // Continues probing from `next`, which is above match.
   void go_back(Index next);
-  // How far to go back beyond a refused position where nothing is known of the terms below it:
-  // twice as far with each refusal in a row, so that a long stretch that disagrees takes few
-  // exchanges.
+  // How much further to back up after a rejection where the terms below are unknown. Doubles with
+  // each consecutive rejection, so thousands of conflicting entries take about a dozen round trips.
   std::uint64_t stride();
-  // Counts on nothing that is not acknowledged; probes from there.
+  // Treats all unacknowledged appends as lost, and probes.
   void suspect_loss() { go_back(probing() ? next_ : match_.next()); }
-  // As suspect_loss(), and sends nothing before the peer's next sign of life: to somebody who
-  // cannot be reached, sending at once would only be lost again, at once.
+  // Like suspect_loss(), but sends nothing until the peer responds: an immediate resend to an
+  // unreachable peer would fail again at once.
   void pause();
 
   void begin_snapshot();
-  // Goes on appending after `match`.
+  // Resumes appending after `match`.
   void end_snapshot();
-  // What it is being sent, and how much of that it has.
+  // Record which snapshot is being sent, and how much of it the peer has stored.
   void sent_snapshot(LogId last, std::uint64_t size);
   void stored_snapshot(LogId last, std::uint64_t received);
-  // After one came to nothing.
+  // Delays the next snapshot after a failed one.
   void no_snapshot_before(Instant time) { no_snapshot_before_ = time; }
   bool may_begin_snapshot(Instant now) const { return now >= no_snapshot_before_; }
-  // The snapshot that it has all pieces of, and may have installed by now; nothing if it has not.
+  // The snapshot, if the peer has all of its chunks and so may have installed it.
   std::optional<LogId> whole_snapshot() const;
-  // That it has the entries of the snapshot that it is sent: no more of that is of use.
+  // True if the peer already has the entries of the snapshot, so that the rest need not be sent.
   bool has_snapshot() const { return !snapshot_.index.is_zero() && match_ >= snapshot_.index; }
 
-  // The peer answers heartbeats: another probe may go.
+  // The peer replied to a heartbeat: another probe may be sent.
   void resume() { paused_ = false; }
-  // True if appends are in flight and none was acknowledged for `patience`; then asks for patience
-  // anew. The caller has the peer tell whether they arrived.
+  // True if appends are in flight and none was acknowledged for `timeout`; then restarts the
+  // timeout. The caller must find out whether they arrived.
   bool stalled(Instant now, Duration patience);
 
-  // How far behind in time the peer is, in rounds (Raft §4.2.1): a round is over when the peer has
-  // what was the end of the log when it began. True if the last one took at most `limit`, and the
-  // one under way has not taken longer yet. Nobody is who is being sent a snapshot.
+  // Measures the peer's lag in catch-up rounds (Raft §4.2.1). A round ends when the peer has the
+  // entry that was last when the round began. True if the previous round took at most `limit` and
+  // the current one has not exceeded it. False while the peer is being sent a snapshot.
   bool caught_up(Instant now, Duration limit) const;
-  // The log ends at `last` now.
+  // Starts a new round up to `last`, the end of the log, if the current round is complete.
   void note_round(Index last, Instant now, Duration limit);
 
-  // Of somebody who was not heard in this leadership: when it began.
+  // Time of the peer's last reply, or of this object's creation if there was none.
   Instant heard_at() const { return heard_at_; }
   bool heard_yet() const { return heard_yet_; }
   void heard(Instant now) {
@@ -108,14 +104,13 @@ class Progress {
     if (commit > commit_told_) commit_told_ = commit;
   }
 
-  // Its state has to catch up before it is sent more.
+  // The peer must catch up on applying before it is sent more entries.
   bool lags = false;
-  // An append went out since the last heartbeat was due, and stands for it.
+  // An append was sent since the last heartbeat was due, and can replace the next one.
   bool append_sent = false;
-  // Heartbeats left out in a row.
+  // Consecutive heartbeats skipped.
   int heartbeats_skipped = 0;
-  // When it became certain that it would be dropped: a peer that is no member any more, and is only
-  // kept to be told so.
+  // Set for a removed member, which is kept only to be notified: when the notice period began.
   std::optional<Instant> leaving_since;
 
   void add_to(Fingerprint& fingerprint) const;
@@ -132,20 +127,20 @@ class Progress {
   Index next_;
   Window window_;
   Mode mode_ = Mode::kProbe;
-  bool paused_ = false;        // a probe is out
+  bool paused_ = false;        // a probe is in flight
   std::uint64_t strides_ = 0;  // taken since an append was last accepted
   std::deque<Append> inflight_;
   std::size_t inflight_bytes_ = 0;
-  LogId snapshot_{};  // that it is sent; zero: nothing of it yet
+  LogId snapshot_{};  // being sent; zero: no chunk was sent yet
   std::uint64_t snapshot_size_ = 0;
-  bool snapshot_whole_ = false;  // it has all of it
+  bool snapshot_whole_ = false;  // the peer has all chunks
   Instant no_snapshot_before_{};
   Round acknowledged_{};
   Index commit_told_{};
   Instant heard_at_;
   bool heard_yet_ = false;
-  Instant moved_at_;                // when match last grew, or was last asked about
-  Index round_end_ = Index::max();  // of the catch-up round under way; none was begun yet
+  Instant moved_at_;                // when match last grew or a stall was last probed
+  Index round_end_ = Index::max();  // of the current catch-up round; max: none yet
   Instant round_since_;
   bool round_was_short_ = false;
 };

@@ -1,6 +1,6 @@
-// What a majority is (Raft §3.3), also while two configurations are in force at once: then every
-// decision needs a majority of the new voters and a majority of the old ones, never one of their
-// union (Raft §4.3). Elections, commitment, CheckQuorum and read rounds all ask here.
+// Quorum arithmetic (Raft §3.3) for elections, commitment, CheckQuorum and read rounds. In a joint
+// configuration every decision needs a majority of the new voters and a majority of the old ones,
+// never a majority of their union (Raft §4.3).
 #pragma once
 
 #include <algorithm>
@@ -17,8 +17,8 @@ namespace coord::raft {
 
 enum class VoteResult : std::uint8_t { kPending, kWon, kLost };
 
-// What is to be said of an election while `votes` (true: granted) are in. Votes of others than
-// voters do not count. Without a single voter nothing is ever won.
+// The state of an election given `votes` (true: granted). Votes of non-voters are ignored. With no
+// voters an election is never won.
 VoteResult count_votes(const Configuration& configuration, const std::map<MemberId, bool>& votes);
 
 // True if `id` alone is a majority.
@@ -37,9 +37,8 @@ T reached_by_majority(const std::vector<MemberId>& voters, const ValueOf& value_
 }
 }  // namespace internal
 
-// The largest value that a majority has reached, where value_of(MemberId) grows over time: an index
-// that is stored, a round that is acknowledged, an instant of last contact. `nothing` if there are
-// no voters.
+// The largest value that a majority has reached, where value_of(MemberId) grows over time: a stored
+// index, an acknowledged round, a time of last contact. Returns `nothing` if there are no voters.
 template <class T, class ValueOf>
 T reached_by_quorum(const Configuration& configuration, T nothing, const ValueOf& value_of) {
   if (configuration.voters.empty()) return nothing;

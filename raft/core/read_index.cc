@@ -8,8 +8,8 @@
 namespace coord::raft {
 
 namespace {
-// Rounds whose start is remembered for the lease. Older ones lie, unless a thousand rounds fit into
-// a round trip, further back than a lease reaches.
+// Round start times kept for the lease. A lease from an older round has expired, unless a thousand
+// rounds fit into one round trip.
 constexpr std::size_t kRoundStartsMax = 1024;
 }  // namespace
 
@@ -75,8 +75,8 @@ void Core::Impl::begin_round(Leader& leader) {
   if (leader.round_starts.size() > kRoundStartsMax) leader.round_starts.pop_front();
 }
 
-// Whoever acknowledged a round has promised, from when it heard of it and so at the earliest from
-// when it was started, not to help another leader to power for an election timeout (Raft §6.4.1).
+// A member that acknowledged a round helps elect no other leader for an election timeout. That
+// counts from when it received the round, which is no earlier than the round's start (Raft §6.4.1).
 std::optional<Instant> Core::Impl::lease_end(const Leader& leader) const {
   if (!options_.lease_reads || leader.lease_void) return std::nullopt;
   const auto& starts = leader.round_starts;

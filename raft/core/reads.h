@@ -1,5 +1,5 @@
-// Linearizable reads on their way to an index (Raft §6.4): those that a leader collects, its own
-// and other members', and those that a member has asked the leader about.
+// Queues of linearizable reads that wait for a read index (Raft §6.4): one on the leader, for its
+// own and its peers' reads, and one on other members, for reads that they forward to the leader.
 #pragma once
 
 #include <deque>
@@ -12,11 +12,11 @@ namespace coord::raft {
 
 class Fingerprint;
 
-// The reads that wait for a leader's confirmation. Owned by the leader's role data.
+// Reads that wait for the leader to confirm its leadership. Owned by the Leader role.
 //
-// A read waits until a round starts after its arrival; the round's start gives it the commit index,
-// the round's acknowledgement by a majority lets it go. Rounds that were started before a read
-// arrived say nothing about it.
+// A read waits for a round that starts after its arrival; earlier rounds prove nothing about it.
+// Its index is the commit index at the start of that round. It is released when a majority has
+// acknowledged the round.
 class LeaderReads {
  public:
   struct Asker {
@@ -30,16 +30,16 @@ class LeaderReads {
 
   explicit LeaderReads(std::size_t waiting_max) : waiting_max_(waiting_max) {}
 
-  // False: there are too many.
+  // False: the queue is full.
   bool add(Asker asker);
-  // Reads wait and no round is under way for others: a new round would serve all that wait.
+  // True if reads are waiting and no read round is in flight. One new round serves them all.
   bool want_round() const { return !waiting_.empty() && rounds_.empty(); }
   void start(Round round, Index commit);
   // Every round up to `round` was acknowledged by a majority.
   std::vector<Ready> acknowledged(Round round);
-  // Those that wait for a round to begin; they need none.
+  // Takes the reads that wait for a round to start, to serve them under the lease.
   Ready take_waiting(Index commit);
-  // All that are waiting, to be refused.
+  // Takes all reads, to refuse them.
   std::vector<Asker> drain();
   std::size_t size() const { return size_; }
 
@@ -57,8 +57,8 @@ class LeaderReads {
   std::size_t size_ = 0;
 };
 
-// The reads that a member without leadership has taken, until the leader has named an index or
-// their time is over. All that wait at the same time share one request.
+// Reads on a non-leader, kept until the leader returns an index or they time out. Reads that wait
+// at the same time share one request.
 class AskedReads {
  public:
   struct Expired {
@@ -66,21 +66,21 @@ class AskedReads {
     bool was_asked;
   };
 
-  // `first_request` names the first request; the names have to differ from those of this member's
-  // former lives, whose late answers would be too old for the reads of this one.
+  // `first_request` is the first request id. Ids must differ from those used before a restart: a
+  // late reply to an old request would carry a stale index.
   AskedReads(std::size_t waiting_max, ReadId first_request)
       : waiting_max_(waiting_max), next_request_(first_request) {}
 
-  // False: there are too many.
+  // False: the queue is full.
   bool add(ReadId id, Instant deadline);
-  // The name of a request to be sent to `leader` for those that were not asked about yet.
+  // Returns the id of a request to send to `leader` for the reads not yet forwarded, if any.
   std::optional<ReadId> ask(MemberId leader);
-  // No answer is to be expected any more: all are to be asked about again.
+  // No reply is expected any more: all reads must be forwarded again.
   void forget_asking();
-  // The reads that an answer to that request is for.
+  // Takes the reads that a reply to `request` covers.
   std::vector<ReadId> answered(MemberId by, ReadId request);
   std::vector<Expired> expired(Instant now);
-  // Takes all of them out.
+  // Takes all reads.
   std::vector<ReadId> drain();
   Instant deadline() const { return reads_.empty() ? Instant::max() : reads_.front().deadline; }
 
@@ -90,13 +90,13 @@ class AskedReads {
   struct Asked {
     ReadId id;
     Instant deadline;
-    ReadId request;  // zero: not asked yet
+    ReadId request;  // zero: not forwarded yet
     MemberId leader;
   };
 
   std::size_t waiting_max_;
   ReadId next_request_;
-  std::deque<Asked> reads_;  // in order of arrival, which is that of the deadlines
+  std::deque<Asked> reads_;  // in order of arrival, and so of deadline
 };
 
 }  // namespace coord::raft

@@ -1,6 +1,5 @@
-// The door for messages: whose they are, whether they can be meant for us, and which term they
-// bring. Whatever a message claims, nothing of it is used before it has been checked here or in the
-// handler of its kind.
+// Validation and dispatch of incoming messages: sender, recipient and term. No field of a message
+// is used before it has been checked here or in its handler.
 #include <algorithm>
 #include <utility>
 
@@ -15,10 +14,9 @@ bool comes_from_leader(const MessageBody& body) {
          std::holds_alternative<SnapshotChunk>(body);
 }
 
-// Requests that a member has to listen to whoever sends them: the sender may be in a configuration
-// that has not come here yet, and it is by the log that votes are given, not by our own view of who
-// takes part (Raft §4.1). Whoever is not a member any more is kept from disturbing by PreVote and
-// by stickiness (Raft §4.2.3).
+// Requests that must be accepted from any sender. The sender may be in a configuration that this
+// member has not received yet, and votes depend on the log, not on our view of the membership (Raft
+// §4.1). PreVote and stickiness keep removed members from disrupting the cluster (Raft §4.2.3).
 bool may_come_from_anyone(const MessageBody& body) {
   return comes_from_leader(body) || std::holds_alternative<VoteRequest>(body) ||
          std::holds_alternative<TimeoutNow>(body);
@@ -42,7 +40,7 @@ std::optional<MessageRefused::Reason> Core::Impl::reason_to_refuse(const Message
   if (message.to != options_.self) return Reason::kWrongMember;
   if (message.from == options_.self) return Reason::kUnknownSender;
   if (!may_come_from_anyone(message.body) && !configuration().contains(message.from)) {
-    // A leader still has a peer's answers when it has left the configuration.
+    // A leader still accepts replies from a removed peer that it is notifying.
     const Leader* leader = std::get_if<Leader>(&role_);
     if (leader == nullptr || !leader->peers.contains(message.from)) return Reason::kUnknownSender;
   }
@@ -55,11 +53,11 @@ void Core::Impl::refuse(const Message& message, Reason reason) {
 }
 
 bool Core::Impl::settle_term(const Message& message) {
-  // A PreVote asks about a term that nobody is in yet, and so does its granting (Raft §9.6).
+  // A PreVote request or grant carries a prospective term, which must not raise ours (Raft §9.6).
   if (const auto* request = std::get_if<VoteRequest>(&message.body)) {
     if (request->pre_vote) return true;
-    // Whoever hears a leader neither votes nor lets its term be raised (Raft §4.2.3), unless it was
-    // the leader itself that wanted the campaign (Raft §3.10).
+    // A member in contact with a leader neither votes nor raises its term (Raft §4.2.3), unless the
+    // leader itself requested the campaign (Raft §3.10).
     if (message.term > term() && !request->transfer && sticks_to_leader()) return false;
   }
   if (const auto* reply = std::get_if<VoteReply>(&message.body)) {
@@ -69,16 +67,16 @@ bool Core::Impl::settle_term(const Message& message) {
     become_follower(message.term, comes_from_leader(message.body) ? message.from : MemberId{});
   } else if (message.term < term()) {
     answer_from_the_past(message);
-    // Whoever wants to know an index may be behind in terms; the answer will tell it.
+    // A read index request with a stale term is still served; the reply carries our term.
     return std::holds_alternative<ReadIndexRequest>(message.body);
   }
   return true;
 }
 
 void Core::Impl::answer_from_the_past(const Message& message) {
-  // A deposed leader has to learn our term, also when we came to it alone: with PreVote and
-  // CheckQuorum nobody would let us campaign, and we would not listen to it, for ever. Should it
-  // lead again by now, it must not take the answer for one to what it sends in this term.
+  // A deposed leader must be sent our term, even if only we have reached it. Otherwise PreVote and
+  // CheckQuorum would keep us from campaigning while we ignore that leader, permanently. The reply
+  // has no round: the sender may lead again by now, and must not count it as an acknowledgement.
   if (comes_from_leader(message.body)) {
     reply(message, HeartbeatReply{.round = {}, .lags = lags()});
   } else if (std::holds_alternative<VoteRequest>(message.body)) {

@@ -1,5 +1,4 @@
-// What a member knows because of the role it is in. Each role has only its own data: what another
-// role knew is gone with it.
+// Per-role state. A role change discards the previous role's data.
 #pragma once
 
 #include <deque>
@@ -13,31 +12,31 @@
 
 namespace coord::raft {
 
-// A campaign after the leader's connection closed goes in short steps: another member may notice
-// the close a little later than this one and refuse until then. This many such steps follow a
-// refusal before the full election timeout is waited for again.
+// A campaign after the leader's connection closed retries quickly, because another member may
+// notice the close slightly later and refuse until then. After this many quick retries the full
+// election timeout applies again.
 inline constexpr int kHurriedTries = 4;
 
-// Somebody who was removed is told so for that many of the longest election timeouts.
+// The leader keeps notifying a removed member for this many maximum election timeouts.
 inline constexpr int kFarewellTimeouts = 2;
 
 struct Follower {
   MemberId leader;  // of this term; zero if unknown
-  // When the leader was last heard. Within the minimum election timeout of that, nobody else is
-  // helped to leadership (Raft §4.2.3). Forgotten when its connection closes.
+  // Time of the last message from the leader. For a minimum election timeout after it, this member
+  // helps elect no other leader (Raft §4.2.3). Cleared when the leader's connection closes.
   std::optional<Instant> heard;
-  // What was sent to the leader may be lost; nothing is asked of it until it is heard again.
+  // Messages to the leader may be lost; no reads are forwarded until its next message arrives.
   bool unreachable = false;
   Instant deadline;
   int hurried_tries = 0;
-  bool told_lag = false;  // what the leader was told last, on its own account
+  bool told_lag = false;  // the last value sent by send_lag_update()
 };
 
-// Asks whether a campaign could be won before it disturbs anyone (Raft §9.6).
+// Checks whether an election could be won before disrupting the cluster (Raft §9.6).
 struct PreCandidate {
   std::map<MemberId, bool> votes;  // true: granted
   std::set<MemberId> forgetful;    // granted by members that have lost entries (old_copies.cc)
-  bool is_behind = false;          // of what somebody knows to be committed: it must not win
+  bool is_behind = false;          // lacks entries that a voter knows are committed: must not win
   Instant deadline;
   int hurried_tries = 0;
 };
@@ -48,14 +47,14 @@ struct Candidate {
   bool is_behind = false;
   Instant deadline;
   int hurried_tries = 0;
-  // The candidate's own vote counts, and the requests for others' leave, once this is durable.
+  // Once this is durable, the candidate's own vote counts and its vote requests are sent.
   Ticket own_vote;
 };
 
-// Leadership on its way to another member (Raft §3.10).
+// A leadership transfer in progress (Raft §3.10).
 struct Handover {
   MemberId target;
-  Instant deadline;  // then this member goes on leading
+  Instant deadline;  // when the transfer is aborted
 };
 
 struct Leader {
@@ -63,23 +62,23 @@ struct Leader {
 
   std::map<MemberId, Progress> peers;  // every member but this one
   Index first_of_term;                 // the no-op that began this leadership
-  bool confirmed = false;              // it is committed (Raft §6.4)
+  bool confirmed = false;              // the no-op is committed (Raft §6.4)
   Round round{};                       // the newest that was started
   LeaderReads reads;
   Instant heartbeat_due;
   std::optional<Handover> handover;
-  // The committed configuration does not have this member for a voter: it goes as soon as it has
-  // said so (Raft §4.2.2).
+  // This member is not a voter in the committed configuration. It steps down as soon as it has sent
+  // the new commit index (Raft §4.2.2).
   bool voted_out = false;
-  // When rounds were started: from then on counts what their acknowledgement promises. Kept only
-  // for reads under a lease.
+  // Start times of rounds, kept only for lease reads. The lease from an acknowledged round counts
+  // from the round's start.
   struct RoundStart {
     Round round;
     Instant at;
   };
   std::deque<RoundStart> round_starts;
-  // Somebody was told to campaign at once, whatever others have promised. The message may arrive at
-  // any time, so there is no lease any more in this leadership (Raft §6.4.1).
+  // TimeoutNow was sent. Its campaign overrides stickiness and the message may arrive at any time,
+  // so there is no lease for the rest of this term (Raft §6.4.1).
   bool lease_void = false;
 };
 

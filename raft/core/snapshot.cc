@@ -1,11 +1,11 @@
-// A follower that needs entries which are cut from the log is given the state instead (Raft §5.1).
+// Snapshot transfer, for a follower that needs entries which were cut from the log (Raft §5.1).
 //
-// The core decides who needs a snapshot, who may be sent one and whether one is still of use; what
-// a snapshot is, and how fast its pieces travel, is the driver's.
+// The core decides which peer needs a snapshot, when it may be sent and whether it is still useful.
+// The driver owns the snapshot's contents and the pacing of its chunks.
 //
-// Deviation: a whole snapshot is installed beside the log and not in the step that brought its last
-// piece, because replacing a state takes time. Until it is done the follower goes on storing and
-// acknowledging entries, and hands none to the state machine.
+// Deviation: a complete snapshot is installed asynchronously, not in the step that receives its
+// last chunk, because replacing the state takes time. Meanwhile the follower keeps storing and
+// acknowledging entries, but passes none to the state machine.
 #include <utility>
 
 #include "raft/core/impl.h"
@@ -31,8 +31,8 @@ void Core::Impl::on(const SnapshotFailed& event) {
   Progress* peer = peer_of_leader(event.peer);
   if (peer == nullptr || !peer->in_snapshot()) return;
   peer->end_snapshot();
-  // That it needs one is found out again with a sign of life of the peer; but what failed here,
-  // with a full disk, say, would fail again at once.
+  // The peer's next reply would trigger another snapshot. Wait first: the cause of this failure (a
+  // full disk, say) would make an immediate retry fail too.
   peer->no_snapshot_before(now_ + options_.election_timeout_min);
   peer->pause();
 }
@@ -57,10 +57,10 @@ void Core::Impl::on(const Message& message, SnapshotChunk& chunk) {
     return;
   }
   if (is_contradicted(chunk.last)) return;
-  // An older state than ours would take it back in time.
+  // An older snapshot would roll the state back.
   if (chunk.last.index <= commit_) return holds_already(message.from, chunk.last);
   if (installing_) {
-    // The leader asks whether this member is still at it.
+    // The leader is checking whether the install is still in progress.
     if (installing_->last == chunk.last) {
       send(message.from, term(), SnapshotReply{chunk.last, chunk.id, chunk.size, chunk.number});
     }
@@ -69,9 +69,9 @@ void Core::Impl::on(const Message& message, SnapshotChunk& chunk) {
   out_.chunks.push_back({message.from, std::move(chunk)});
 }
 
-// What is committed here is in every leader's log.
+// `last` is committed here, so it matches every leader's log.
 void Core::Impl::holds_already(MemberId leader, LogId last) {
-  // Checking a snapshot takes time, in which this member may have come to lead itself (Raft §3.4).
+  // Verifying a snapshot takes time, during which this member may have become leader (Raft §3.4).
   if (leader == options_.self) return;
   send_when_durable(
       leader,
@@ -91,7 +91,7 @@ void Core::Impl::on(SnapshotReceived event) {
     return;
   }
   out_.install = Install{event.last};
-  // What came in the same turn would begin another one in its place.
+  // Chunks received in the same turn would start another snapshot in place of this one.
   out_.chunks.clear();
   installing_ = std::move(event);
 }
@@ -101,8 +101,8 @@ void Core::Impl::on(const SnapshotInstalled& event) {
   SnapshotReceived snapshot = *std::exchange(installing_, std::nullopt);
   const LogId last = snapshot.last;
   CHECK_LT(handed_out_, last.index);
-  // Entries behind it that we have acknowledged must stay, if they follow the same entry; otherwise
-  // nothing of our log can (Raft §5.1, figure 5.3, rules 6 and 7).
+  // If our log contains the snapshot's last entry, later entries must stay: we may have
+  // acknowledged them. Otherwise the whole log is discarded (Raft §5.1, figure 5.3, rules 6 and 7).
   const bool keeps = log_.matches(last);
   const bool changes = !keeps || configurations_.latest_index() <= last.index;
   configurations_.rebase(last.index, std::move(snapshot.configuration), keeps);

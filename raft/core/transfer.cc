@@ -1,6 +1,6 @@
-// Leadership for another member (Raft §3.10): the leader takes no more proposals, brings the target
-// up to date, and has it campaign at once. Should it not have taken over within an election
-// timeout, this member goes on leading.
+// Leadership transfer (Raft §3.10). The leader refuses proposals, brings the target up to date and
+// sends it TimeoutNow. If the target has not taken over within an election timeout, the transfer is
+// aborted.
 #include <algorithm>
 
 #include "raft/core/impl.h"
@@ -40,7 +40,7 @@ MemberId Core::Impl::best_prepared(const Leader& leader) const {
   return best;
 }
 
-// Also at every heartbeat, for the message may be lost.
+// Sends only once the target is up to date. Repeated at every heartbeat, in case it is lost.
 void Core::Impl::tell_target(Leader& leader) {
   const auto peer = leader.peers.find(leader.handover->target);
   if (peer == leader.peers.end() || peer->second.match() < log_.last_index()) return;

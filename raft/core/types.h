@@ -1,4 +1,4 @@
-// What the consensus core is about: entries, positions, hard state, configurations.
+// Basic types of the consensus core: log positions, entries, hard state and roles.
 #pragma once
 
 #include <compare>
@@ -10,8 +10,8 @@
 
 namespace coord::raft {
 
-// A position in some log: an index alone does not say which entry is meant, with the term it does
-// (Log Matching, Raft §3.5). Ordered as logs are compared in an election (Raft §3.6.1).
+// Identifies an entry across logs, which an index alone does not (Log Matching, Raft §3.5).
+// Ordered the way logs are compared in an election (Raft §3.6.1).
 struct LogId {
   Term term{};
   Index index{};
@@ -28,7 +28,7 @@ struct HardState {
   friend bool operator==(const HardState&, const HardState&) = default;
 };
 
-// The numbers are in the log on disk and never change.
+// The numbers are stored in the log on disk and never change.
 enum class EntryType : std::uint8_t {
   kNoop = 0,           // a leader's first entry in its term (Raft §3.6.2, §6.4)
   kCommand = 1,        // for the state machine

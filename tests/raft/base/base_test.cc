@@ -16,8 +16,7 @@
 namespace coord {
 namespace {
 
-// --- Strong types
-// ----------------------------------------------------------------------------------
+// --- Strong types ---
 
 TEST(Strong, CountsAndCompares) {
   EXPECT_EQ(Index(3).next(), Index(4));
@@ -30,7 +29,7 @@ TEST(Strong, CountsAndCompares) {
   EXPECT_EQ((std::unordered_set<Index>{Index(1), Index(1), Index(2)}.size()), 2u);
 }
 
-TEST(Strong, MembersAreHexadecimalInText) {
+TEST(Strong, MemberId_FormatsAsHexadecimal) {
   EXPECT_EQ(fmt::format("{}", MemberId(0x3eae7f5ee8f9a166)), "3eae7f5ee8f9a166");
   const std::vector<MemberId> members{MemberId(1), MemberId(255)};
   EXPECT_EQ(fmt::format("{}", fmt::join(members, " ")), "1 ff");
@@ -55,8 +54,7 @@ TEST(StrongDeathTest, Wrapping_Aborts) {
   EXPECT_DEATH(static_cast<void>(Index(5) + UINT64_MAX), "wraps");
 }
 
-// --- Result
-// ----------------------------------------------------------------------------------------
+// --- Result ---
 
 Result<std::vector<int>> numbers(bool ok) {
   if (!ok) return make_error(ErrorCode::kKeyTooLarge, "the key has {} bytes", 5000);
@@ -85,7 +83,7 @@ TEST(Result, MoveOnlyValues_CanBeTakenOut) {
   EXPECT_EQ(*taken, 7);
 }
 
-TEST(ResultDeathTest, AskingForWhatIsNotThere_Aborts_AndSaysWhatIs) {
+TEST(ResultDeathTest, WrongAccessor_AbortsWithTheError) {
   EXPECT_DEATH(static_cast<void>(numbers(false).value()), "keyTooLarge: the key has 5000 bytes");
   EXPECT_DEATH(static_cast<void>(numbers(true).error()), "CHECK failed");
   EXPECT_DEATH(static_cast<void>(Status().error()), "CHECK failed");
@@ -101,11 +99,10 @@ TEST(CheckDeathTest, ShowsItsOperands) {
   EXPECT_DEATH(CHECK(false, "the {} of things", "order"), "the order of things");
 }
 
-// --- Errors
-// ----------------------------------------------------------------------------------------
+// --- Errors ---
 
-TEST(ErrorCode, EveryCode_HasANameOfItsOwn) {
-  // The numbers are on the wire: they and the names stay.
+TEST(ErrorCode, EveryCode_HasAUniqueName) {
+  // The numbers are on the wire: neither they nor the names may change.
   EXPECT_EQ(static_cast<int>(ErrorCode::kNotLeader), 40);
   EXPECT_EQ(static_cast<int>(ErrorCode::kCorrupt), 81);
   EXPECT_EQ(to_string(ErrorCode::kReversedRange), "reversedRange");
@@ -121,8 +118,7 @@ TEST(ErrorCode, EveryCode_HasANameOfItsOwn) {
   EXPECT_GT(named, 35);
 }
 
-// --- Random numbers
-// --------------------------------------------------------------------------------
+// --- Random numbers ---
 
 TEST(Prng, SameSeed_SameNumbers_OnEveryMachine) {
   Prng prng(42);
@@ -154,8 +150,7 @@ TEST(PrngDeathTest, ImpossibleBounds_Abort) {
   EXPECT_DEATH(static_cast<void>(Prng(1).between(2, 1)), "CHECK failed");
 }
 
-// --- Hash
-// ------------------------------------------------------------------------------------------
+// --- Hash ---
 
 // These values are in every log and in every digest: if one of them changes, old data is
 // unreadable.
@@ -167,7 +162,7 @@ TEST(Hash, GoldenValues_NeverChange) {
   EXPECT_EQ(hash64(std::string(1000, 'x'), 7), 0xa6b046c257309584u);
 }
 
-TEST(Hash, OfPieces_IsThatOfTheWhole) {
+TEST(Hash, Incremental_EqualsOneShot) {
   std::string whole;
   for (int i = 0; i < 3000; ++i) whole += static_cast<char>(i * i);
   const auto bytes = std::as_bytes(std::span(whole));

@@ -12,7 +12,7 @@ milliseconds parsed(std::string_view text) {
   return duration ? *duration : milliseconds(-1);
 }
 
-TEST(Duration, NumberWithUnit_IsRead) {
+TEST(Duration, NumberWithUnit_IsParsed) {
   EXPECT_EQ(parsed("500ms"), milliseconds(500));
   EXPECT_EQ(parsed("10s"), milliseconds(10'000));
   EXPECT_EQ(parsed("2m"), milliseconds(120'000));
@@ -24,7 +24,7 @@ TEST(Duration, NumberWithUnit_IsRead) {
   EXPECT_EQ(parsed("0s"), milliseconds(0));
 }
 
-TEST(Duration, AnythingElse_IsRefusedWithTheReason) {
+TEST(Duration, InvalidText_IsRejectedWithTheReason) {
   for (const auto& [text, reason] : std::initializer_list<std::pair<const char*, const char*>>{
            {"", "empty"},
            {"10", "unit is missing"},
@@ -46,7 +46,7 @@ TEST(Duration, AnythingElse_IsRefusedWithTheReason) {
   }
 }
 
-RC_GTEST_PROP(Duration, WhatIsFormatted_IsReadBackTheSame, ()) {
+RC_GTEST_PROP(Duration, FormatAndParse_RoundTrip, ()) {
   const milliseconds duration(*rc::gen::inRange<std::int64_t>(0, std::int64_t{1} << 40));
   const Result<milliseconds> back = parse_duration(format_duration(duration));
   RC_ASSERT(back.ok());

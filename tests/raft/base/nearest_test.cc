@@ -7,7 +7,7 @@ namespace {
 
 const std::vector<std::string> kNames = {"get", "del", "data-dir", "initial-cluster"};
 
-TEST(Nearest, OneMistake_IsForgiven) {
+TEST(Nearest, SmallTypo_IsCorrected) {
   EXPECT_EQ(nearest("gte", kNames), "get");
   EXPECT_EQ(nearest("gt", kNames), "get");
   EXPECT_EQ(nearest("gett", kNames), "get");
@@ -16,11 +16,11 @@ TEST(Nearest, OneMistake_IsForgiven) {
   EXPECT_EQ(nearest("inital-clustre", kNames), "initial-cluster");
 }
 
-TEST(Nearest, CaseAndUnderscores_AreNoMistakes) {
+TEST(Nearest, CaseAndUnderscores_AreIgnored) {
   EXPECT_EQ(nearest("DATA_DIR", kNames), "data-dir");
 }
 
-TEST(Nearest, WhatIsFarFromAll_IsNone) {
+TEST(Nearest, DistantText_HasNoMatch) {
   for (const char* typed : {"", "g", "ls", "move", "cluster", "data"}) {
     EXPECT_EQ(nearest(typed, kNames), "") << typed;
   }

@@ -1,4 +1,4 @@
-// What the dissertation claims of Raft, one test for each claim, named after it.
+// One test for each claim that the dissertation makes about Raft, named after it.
 #include <set>
 
 #include "raft/base/prng.h"
@@ -11,23 +11,23 @@ namespace {
 
 constexpr std::uint64_t kSeeds = 30;
 
-// Some hundred commands of all kinds, on five members or fewer; each step is judged by the cluster.
-void live_through(Cluster& cluster, Prng& prng, int commands) {
+// Runs random commands of all kinds. The cluster checks safety after each step.
+void run_random_commands(Cluster& cluster, Prng& prng, int commands) {
   for (int i = 0; i < commands; ++i) {
     const auto draw = [&](std::uint64_t bound) { return static_cast<int>(prng.below(bound)); };
-    // Progress in between, or most commands find nothing to do.
+    // Let the cluster make progress in between, or most commands would have no effect.
     if (i % 6 == 5) execute(cluster, {CommandKind::kRun, 0, draw(8), 0}, 0);
     const Command command{static_cast<CommandKind>(prng.below(28)), draw(32), draw(32), draw(32)};
     execute(cluster, command, static_cast<std::uint64_t>(i));
   }
 }
 
-Cluster::Options of_seed(Prng& prng) {
+Cluster::Options random_options(Prng& prng) {
   Setup setup;
   setup.voters = prng.between(3, 5);
   setup.learners = prng.below(2);
   setup.fast_disk = prng.chance(1, 2);
-  setup.fast_transfers = true;
+  setup.fast_snapshots = true;
   setup.fast_installs = true;
   setup.small = prng.chance(1, 2);
   Cluster::Options options = options_of(setup);
@@ -37,12 +37,12 @@ Cluster::Options of_seed(Prng& prng) {
 
 // --- Safety (figure 3.2) -------------------------------------------------------------------------
 
-// At most one leader can be elected in a given term (§3.4).
+// No term has two leaders (§3.4).
 TEST(Claim, ElectionSafety) {
   for (std::uint64_t seed = 0; seed < kSeeds; ++seed) {
     Prng prng(seed);
-    Cluster cluster(of_seed(prng));
-    live_through(cluster, prng, 150);
+    Cluster cluster(random_options(prng));
+    run_random_commands(cluster, prng, 150);
     std::map<Term, std::set<int>> leaders;
     for (int member = 1; member <= cluster.size(); ++member) {
       for (const Fact& fact : cluster.facts(member)) {
@@ -54,20 +54,20 @@ TEST(Claim, ElectionSafety) {
   }
 }
 
-// A leader never overwrites or deletes entries in its log (§3.5).
+// A leader's log only grows (§3.5).
 TEST(Claim, LeaderAppendOnly) {
   for (std::uint64_t seed = 0; seed < kSeeds; ++seed) {
     Prng prng(seed);
-    Cluster cluster(of_seed(prng));
+    Cluster cluster(random_options(prng));
     std::map<int, std::pair<Term, std::string>> led;
     for (int round = 0; round < 40; ++round) {
-      live_through(cluster, prng, 6);
+      run_random_commands(cluster, prng, 6);
       for (int member = 1; member <= cluster.size(); ++member) {
         if (!cluster.is_up(member) || cluster.core(member).role() != RoleName::kLeader) continue;
         const Term term = cluster.core(member).term();
         const std::string terms = cluster.terms(member);
         auto& [term_before, before] = led[member];
-        // What was cut is off its front.
+        // Compaction removes a prefix, so skip compacted logs.
         if (term_before == term && cluster.disk(member).base.index.is_zero()) {
           EXPECT_EQ(terms.substr(0, before.size()), before);
         }
@@ -77,13 +77,12 @@ TEST(Claim, LeaderAppendOnly) {
   }
 }
 
-// If two logs contain an entry with the same index and term, then the logs are identical in all
-// entries up through the given index (§3.5).
+// Two logs that agree on the term at an index agree on everything up to it (§3.5).
 TEST(Claim, LogMatching) {
   for (std::uint64_t seed = 0; seed < kSeeds; ++seed) {
     Prng prng(seed);
-    Cluster cluster(of_seed(prng));
-    live_through(cluster, prng, 150);
+    Cluster cluster(random_options(prng));
+    run_random_commands(cluster, prng, 150);
     for (int one = 1; one <= cluster.size(); ++one) {
       for (int other = 1; other < one; ++other) {
         const Disk& a = cluster.disk(one);
@@ -101,14 +100,13 @@ TEST(Claim, LogMatching) {
   }
 }
 
-// If a log entry is committed in a given term, then that entry will be present in the logs of the
-// leaders for all higher-numbered terms (§3.6).
+// Leaders of later terms have every committed entry (§3.6).
 TEST(Claim, LeaderCompleteness) {
   for (std::uint64_t seed = 0; seed < kSeeds; ++seed) {
     Prng prng(seed);
-    Cluster cluster(of_seed(prng));
+    Cluster cluster(random_options(prng));
     for (int round = 0; round < 25; ++round) {
-      live_through(cluster, prng, 6);
+      run_random_commands(cluster, prng, 6);
       const Index committed = cluster.committed();
       ASSERT_EQ(recover(cluster), "");
       const int leader = cluster.leader().value();
@@ -118,13 +116,12 @@ TEST(Claim, LeaderCompleteness) {
   }
 }
 
-// If a server has applied a log entry at a given index to its state machine, no other server will
-// ever apply a different log entry for the same index (§3.6.3).
+// All members apply the same entry at each index (§3.6.3).
 TEST(Claim, StateMachineSafety) {
   for (std::uint64_t seed = 0; seed < kSeeds; ++seed) {
     Prng prng(seed);
-    Cluster cluster(of_seed(prng));
-    live_through(cluster, prng, 150);
+    Cluster cluster(random_options(prng));
+    run_random_commands(cluster, prng, 150);
     ASSERT_EQ(recover(cluster), "");
     const auto& longest = cluster.commands(cluster.leader().value());
     for (int member = 1; member <= cluster.size(); ++member) {
@@ -136,16 +133,16 @@ TEST(Claim, StateMachineSafety) {
   }
 }
 
-// Servers persist their term and vote, and whatever they tell others of their log (§3.8).
+// Members persist their term, their vote and the entries that they acknowledge (§3.8).
 TEST(Claim, ServersCanRestartWithoutLosingSafety) {
   for (std::uint64_t seed = 0; seed < kSeeds; ++seed) {
     Prng prng(seed);
-    Cluster::Options options = of_seed(prng);
+    Cluster::Options options = random_options(prng);
     options.fast_disk = false;
     Cluster cluster(options);
     std::uint64_t committed = 0;
     for (int round = 0; round < 10; ++round) {
-      live_through(cluster, prng, 10);
+      run_random_commands(cluster, prng, 10);
       for (int member = 1; member <= cluster.size(); ++member) {
         if (cluster.is_up(member)) cluster.crash(member);
       }
@@ -163,13 +160,13 @@ TEST(Claim, NoTwoMajoritiesDuringAChange) {
     cluster.elect(1);
     cluster.run(milliseconds(300));
     ASSERT_TRUE(cluster.change(1, voters({1, 4, 5})));
-    // The change has reached any part of the others.
+    // The change has reached an arbitrary subset of the others.
     for (int bit = 0; bit < 3; ++bit) {
       const int member = bit == 0 ? 2 : bit + 3;
       if ((reached >> bit & 1) != 0) cluster.deliver(1, member);
     }
     for (int member = 2; member <= 5; ++member) cluster.drop(1, member), cluster.drop(member, 1);
-    // The old side without the leader, and the new side with it, both try.
+    // Partition the old voters from the leader and the new voters. Both sides try to lead.
     for (const int old : {2, 3}) {
       for (const int incoming : {1, 4, 5}) cluster.cut(old, incoming);
     }
@@ -192,12 +189,12 @@ TEST(Claim, ReadsAreLinearizable) {
   for (const bool leases : {false, true}) {
     for (std::uint64_t seed = 0; seed < kSeeds; ++seed) {
       Prng prng(seed);
-      Cluster::Options options = of_seed(prng);
+      Cluster::Options options = random_options(prng);
       options.core.lease_reads = leases;
       Cluster cluster(options);
       std::size_t answered = 0;
       for (int i = 0; i < 40; ++i) {
-        live_through(cluster, prng, 4);
+        run_random_commands(cluster, prng, 4);
         for (int member = 1; member <= cluster.size(); ++member) {
           cluster.step(member, Read{ReadId(1000 + static_cast<std::uint64_t>(i))});
         }
@@ -225,7 +222,7 @@ TEST(Claim, AMajorityElectsALeader) {
   }
 }
 
-TEST(Claim, WithoutAMajorityNobodyLeads) {
+TEST(Claim, NoLeaderWithoutAMajority) {
   for (const std::uint64_t members : {2u, 3u, 4u, 5u}) {
     Cluster cluster({.members = members});
     cluster.run(seconds(4));
@@ -233,11 +230,11 @@ TEST(Claim, WithoutAMajorityNobodyLeads) {
       cluster.crash(static_cast<int>(members - down));
     }
     cluster.run(seconds(4));
-    EXPECT_FALSE(cluster.leader()) << members << ": also a leader steps down (§6.2)";
+    EXPECT_FALSE(cluster.leader()) << members << ": an existing leader steps down too (§6.2)";
   }
 }
 
-// Whatever followers' logs look like, they come to be the leader's (§3.5, figure 3.6).
+// Any follower log converges to the leader's (§3.5, figure 3.6).
 TEST(Claim, FollowersLogsConvergeToTheLeaders) {
   const std::vector<std::vector<std::uint64_t>> followers{{1, 1, 1, 4, 4, 5, 5, 6, 6},
                                                           {1, 1, 1, 4},
@@ -277,15 +274,15 @@ TEST(Claim, EntriesOfEarlierTermsAreCommittedWithThoseOfTheNewOne) {
   EXPECT_EQ(cluster.commands(2), std::vector<std::string>{"a"}) << "without another write";
 }
 
-// A change of the configuration is finished by later leaders, or it never was (§4.3).
-TEST(Claim, AChangeIsFinishedOrUndoneWhateverLeadersCrash) {
+// A configuration change is either finished by a later leader or rolled back (§4.3).
+TEST(Claim, AChangeIsFinishedOrUndoneAfterALeaderCrash) {
   for (int after = 0; after < 12; ++after) {
     Cluster cluster({.members = 3, .learners = 2});
     cluster.elect(1);
     cluster.run(milliseconds(300));
     ASSERT_TRUE(cluster.change(1, voters({1, 4, 5})));
-    for (int i = 0; i < after && !cluster.under_way().empty(); ++i) {
-      const Message& next = cluster.under_way().front();
+    for (int i = 0; i < after && !cluster.in_flight().empty(); ++i) {
+      const Message& next = cluster.in_flight().front();
       cluster.deliver_one(static_cast<int>(next.from.value()), static_cast<int>(next.to.value()), 0,
                           /*again=*/false);
     }
@@ -298,7 +295,7 @@ TEST(Claim, AChangeIsFinishedOrUndoneWhateverLeadersCrash) {
   }
 }
 
-// Members that were removed, or were cut off, do not disturb a cluster that works (§4.2.3, §9.6).
+// Removed or partitioned members do not disrupt a working cluster (§4.2.3, §9.6).
 TEST(Claim, NobodyDisruptsAWorkingLeader) {
   Cluster cluster({.members = 5});
   cluster.elect(1);
@@ -308,13 +305,13 @@ TEST(Claim, NobodyDisruptsAWorkingLeader) {
   ASSERT_TRUE(cluster.change(1, voters({1, 2, 3, 4})));
   cluster.run(seconds(5));
   cluster.heal();
-  cluster.cut_one_way(1, 3);  // it hears nobody who leads, and is heard
+  cluster.cut_one_way(1, 3);  // 3 can send, but receives nothing from the leader
   cluster.run(seconds(10));
   EXPECT_EQ(cluster.core(1).role(), RoleName::kLeader);
   EXPECT_EQ(cluster.core(1).term(), term);
 }
 
-// New servers catch up as learners, and the cluster goes on meanwhile (§4.2.1).
+// New members catch up as learners while the cluster stays available (§4.2.1).
 TEST(Claim, CatchingUpCostsNoAvailability) {
   Cluster cluster({.members = 2, .joining = 1});
   cluster.elect(1);
@@ -343,7 +340,7 @@ TEST(Claim, AnEntryMayBeCommittedBeforeItIsOnTheLeadersDisk) {
   EXPECT_GE(cluster.core(2).commit(), place) << "and it survives the leader";
 }
 
-// Leadership is handed over without an election timeout, and nothing is lost by it (§3.10).
+// A leadership transfer needs no election timeout and loses no entry (§3.10).
 TEST(Claim, TransferNeedsNoElectionTimeout) {
   Cluster cluster({.members = 5});
   cluster.elect(1);

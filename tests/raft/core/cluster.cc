@@ -57,7 +57,7 @@ void Cluster::restart(int member) {
   start(id(member));
 }
 
-void Cluster::put_back(int member, const Disk& copy) {
+void Cluster::restore_disk(int member, const Disk& copy) {
   CHECK(!is_up(member));
   forged_ = true;
   nodes_.at(id(member)).disk = copy;
@@ -81,7 +81,7 @@ void Cluster::drain(MemberId id) {
     Output output = node.core->take_output();
     const CoreStatus status = node.core->status();
     if (output.durable && !node.planned.write(*output.durable)) {
-      fail(id, "asks its disk for what does not fit there: " + describe(*output.durable));
+      fail(id, "submitted a batch that does not fit its log: " + describe(*output.durable));
     }
     note(id, node, output);
     check(id, node, status);
@@ -95,7 +95,7 @@ void Cluster::check(MemberId id, Node& node, const CoreStatus& status) {
   for (const std::string& broken : check_invariants(status, *node.before)) fail(id, broken);
   if (forged_) return;
   safety_.commits(*node.before, status, node.planned, disks());
-  safety_.has_in_force(status, node.planned);
+  safety_.uses_configuration(status, node.planned);
   if (status.role == RoleName::kLeader && node.before->role != RoleName::kLeader) {
     safety_.leads(id, status.term, node.planned);
   }
@@ -177,7 +177,7 @@ void Cluster::persist_some(MemberId id, std::size_t batches) {
   if (batches == 0 || !node.core) return;
   Ticket ticket;
   for (std::size_t i = 0; i < batches; ++i) {
-    if (!node.disk.write(node.batches[i])) fail(id, "a batch does not fit to its disk");
+    if (!node.disk.write(node.batches[i])) fail(id, "a batch does not fit the log on disk");
     ticket = node.batches[i].ticket;
   }
   node.batches.erase(node.batches.begin(),
@@ -227,7 +227,7 @@ void Cluster::isolate(int member) {
 void Cluster::deliver() {
   for (int rounds = 0; !network_.empty(); ++rounds) {
     if (rounds == 10000) {
-      fail(network_.front().from, "never stops talking");
+      fail(network_.front().from, "never stops sending messages");
       return;
     }
     Message message = std::move(network_.front());
@@ -302,7 +302,7 @@ void Cluster::run(Duration duration) {
         step(static_cast<int>(id.value()), Tick{});
       }
     }
-    if (options_.fast_transfers) resend_snapshots(now_ - milliseconds(100));
+    if (options_.fast_snapshots) resend_snapshots(now_ - milliseconds(100));
     deliver();
   }
   now_ = end;
@@ -319,7 +319,7 @@ void Cluster::fire(int member) {
 }
 
 void Cluster::elect(int member) {
-  // The others have not heard a leader for long enough, and this one's timer is the first to fire.
+  // Let the others' stickiness expire, and fire this member's timer first.
   for (int tries = 0; tries < 100 && core(member).role() != RoleName::kLeader; ++tries) {
     ASSERT_NE(core(member).deadline(), Instant::max()) << member << " may not campaign";
     now_ = std::max(now_ + options_.core.election_timeout_min, core(member).deadline());

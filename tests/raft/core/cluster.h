@@ -1,6 +1,6 @@
-// A small cluster of real cores for tests that read like a story: messages and disk writes wait
-// until the test lets them go, time passes when the test says so. After every step of a member its
-// invariants and the cluster's safety are checked.
+// A small cluster of real cores for tests. The test controls when messages are delivered, when disk
+// writes complete and how time passes. Each member's invariants and the cluster's safety are
+// checked after every step.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -25,18 +25,18 @@ class Cluster {
     // Voters from 1 on, then learners, then members that were given no configuration.
     std::uint64_t members = 3;
     CoreOptions core = {};
-    // Disk writes complete as soon as they are asked for.
+    // Disk writes complete immediately.
     bool fast_disk = true;
     std::uint64_t learners = 0;
     std::uint64_t joining = 0;
-    // Entries that are no longer in memory are loaded as soon as they are asked for.
+    // Loads of entries that are no longer in memory complete immediately.
     bool fast_loads = false;
-    // Snapshots travel by themselves, a piece after the other; otherwise by send_chunk().
-    bool fast_transfers = true;
+    // Snapshot chunks are sent automatically; otherwise by send_chunk().
+    bool fast_snapshots = true;
     // A snapshot that was received is installed at once; otherwise by install().
     bool fast_installs = true;
     std::size_t chunk_bytes = 64;
-    // What is broken makes the test fail, and is not only kept for broken().
+    // A violation fails the test, in addition to being recorded in broken().
     bool fail_test = true;
   };
 
@@ -44,11 +44,11 @@ class Cluster {
 
   // --- time ---
   Instant now() const { return now_; }
-  // Time passes, timers fire when they are due, and whatever is sent arrives at once.
+  // Advances time, firing timers when due and delivering all messages at once.
   void run(Duration duration);
-  // Time passes for one member only as far as its timers go; nothing is delivered.
+  // Advances the clock without firing timers or delivering messages.
   void pass(Duration duration);
-  // Time passes up to that member's next timer, which fires; the others' do not.
+  // Advances time to the member's next timer and fires only that one.
   void fire(int member);
 
   // --- members ---
@@ -56,33 +56,33 @@ class Cluster {
   bool is_up(int member) const { return nodes_.at(id(member)).core.has_value(); }
   int size() const { return static_cast<int>(nodes_.size()); }
   void step(int member, Event event);
-  // Runs timers of that member until it campaigns, delivering everything, until it leads.
+  // Fires the member's timers and delivers all messages until it is leader.
   void elect(int member);
   void crash(int member);
   void restart(int member);
-  // The member has stopped, and starts with that disk: an older copy of its own. Others may have
-  // relied on what it has lost, so from here on only what holds within each member is checked.
-  void put_back(int member, const Disk& copy);
-  // The member's timers do not fire any more while the others' do.
+  // Restarts a stopped member from an older copy of its disk. Others may have relied on what it
+  // lost, so from here on only per-member invariants are checked.
+  void restore_disk(int member, const Disk& copy);
+  // Suspends the member's timers.
   void put_to_sleep(int member) { nodes_.at(id(member)).asleep = true; }
   void wake_up(int member) { nodes_.at(id(member)).asleep = false; }
 
   // --- disk ---
-  // With a slow disk: the batches of that member that were submitted are done.
+  // With a slow disk: completes the member's submitted batches.
   void persist(int member);
   // Only the oldest ones.
   void persist(int member, std::size_t batches);
   bool has_unpersisted(int member) const { return !nodes_.at(id(member)).batches.empty(); }
 
   // --- network ---
-  // Delivers until nothing is under way.
+  // Delivers until no message is in flight.
   void deliver();
-  // Delivers what is under way now from one to the other, and nothing that it leads to.
+  // Delivers the messages now in flight from one to the other, but not those that they cause.
   void deliver(int from, int to);
-  // Delivers one of them, counted from the oldest; keeps it under way too if `again`. False: there
-  // is none.
+  // Delivers one message, counted from the oldest, and keeps a duplicate in flight if `again`.
+  // False: there is none.
   bool deliver_one(int from, int to, std::size_t place, bool again);
-  // Takes what is under way without delivering it.
+  // Removes and returns the messages in flight.
   std::vector<Message> take(int from, int to);
   void drop(int from, int to) { (void)take(from, to); }
   bool drop_one(int from, int to, std::size_t place);
@@ -90,10 +90,10 @@ class Cluster {
   void cut_one_way(int from, int to) { cut_.emplace_back(id(from), id(to)); }
   void isolate(int member);
   void heal() { cut_.clear(); }
-  const std::vector<Message>& under_way() const { return network_; }
-  // A message as if from another member, in that member's name.
+  const std::vector<Message>& in_flight() const { return network_; }
+  // Builds a message that appears to come from `from`.
   Message message(int from, int to, Term term, MessageBody body) const;
-  // From here on members may be lied to: only what holds within each of them is checked.
+  // Injects a possibly forged message. From here on only per-member invariants are checked.
   void receive(int to, Message message);
 
   // --- service ---
@@ -118,37 +118,37 @@ class Cluster {
   const Disk& disk(int member) { return nodes_.at(id(member)).disk; }
   Disk& edit_disk(int member) { return nodes_.at(id(member)).disk; }
   std::optional<int> leader() const;
-  // What is in a member's log, as "1 1 2": terms from the first one on.
+  // The terms of the entries in a member's log, as "1 1 2".
   std::string terms(int member) const;
   const Configuration& configuration(int member) const { return before(member).configuration; }
   const CoreStatus& before(int member) const { return *nodes_.at(id(member)).before; }
 
   // --- snapshots ---
-  // The state is made durable as of now, as snapshots are taken from it.
+  // Checkpoints the state. Snapshots are taken from the checkpoint.
   void flush(int member);
-  // ... and the log is cut behind it, but for that many entries.
+  // Checkpoints, then cuts the log up to the checkpoint except for `entries_kept` entries.
   void compact(int member, std::uint64_t entries_kept = 0);
-  bool is_transferring(int from, int to) const;
-  // The leader's next piece for that peer, again if it was lost. False: it needs none.
+  bool is_sending_snapshot(int from, int to) const;
+  // Sends the leader's next chunk to the peer, or resends a lost one. False: none is needed.
   bool send_chunk(int from, int to);
   // The snapshot cannot be read.
   void fail_snapshot(int from, int to);
-  // The member has received that, from wherever.
+  // Reports a complete snapshot to the member, without a snapshot transfer.
   void offer_snapshot(int member, const State& state);
   bool is_installing(int member) const { return nodes_.at(id(member)).install.has_value(); }
   void install(int member);
 
-  // --- what must hold ---
-  // Entries known to be committed, by anyone, at any time.
+  // --- safety ---
+  // The highest index that any member has ever known to be committed.
   Index committed() const { return safety_.committed(); }
   const std::vector<std::string>& broken() const { return broken_; }
-  // Called with a line for everything that happens.
+  // The listener receives one line per event.
   void listen(std::function<void(std::string)> listener) { listener_ = std::move(listener); }
 
   static MemberId id(int member) { return MemberId(static_cast<std::uint64_t>(member)); }
 
  private:
-  // A snapshot on its way to a peer.
+  // A snapshot being sent to a peer.
   struct Outgoing {
     LogId last;
     Bytes bytes;
@@ -167,7 +167,7 @@ class Cluster {
     std::vector<Durable> batches;  // submitted, not durable
     std::vector<HeldMessage> held;
     std::vector<ReadAnswer> reads;
-    std::map<ReadId, Index> asked;  // what was committed when the read was asked for
+    std::map<ReadId, Index> asked;  // the commit index when each read was requested
     std::vector<ProposalAnswer> proposals;
     std::vector<Fact> facts;
     std::vector<Load> loads;
@@ -180,7 +180,7 @@ class Cluster {
   };
 
   void start(MemberId id);
-  // Carries out what the member wants done, until it wants nothing more.
+  // Processes the member's output until it is empty.
   void drain(MemberId id);
   void carry_out(MemberId id, Node& node, Output output);
   void check(MemberId id, Node& node, const CoreStatus& status);
@@ -212,7 +212,7 @@ class Cluster {
   std::function<void(std::string)> listener_;
 };
 
-// The configuration of those.
+// Builds a configuration from member numbers.
 Configuration voters(std::vector<int> voters, std::vector<int> learners = {});
 
 inline Bytes text(std::string_view bytes) {

@@ -1,4 +1,4 @@
-// What a cluster is asked for, and what can be seen of it.
+// Requests to the cluster, and accessors for its state.
 #include <algorithm>
 
 #include "tests/raft/core/cluster.h"

@@ -1,5 +1,4 @@
-// The driver's part of snapshots and of the log on disk, as the contract in raft/core/output.h has
-// it.
+// The driver's side of snapshots and log loads, following the contract in raft/core/output.h.
 #include <algorithm>
 
 #include "raft/core/memory_log.h"
@@ -17,7 +16,7 @@ void Cluster::compact(int member, std::uint64_t entries_kept) {
   if (!node.core) return;
   flush(member);
   const Index state = node.disk.state.last.index;
-  // What is still to be written stays.
+  // Keep entries that are not yet written.
   const Index through = std::min(state, node.disk.last().index);
   if (through.value() <= node.disk.base.index.value() + entries_kept) return;
   node.planned.state = node.disk.state;
@@ -52,7 +51,7 @@ void Cluster::transfer_snapshots(MemberId id, Node& node, const Output& output) 
   for (const Transfer& transfer : output.transfers) {
     if (!transfer.wanted) {
       node.outgoing.erase(transfer.peer);
-    } else if (node.outgoing.try_emplace(transfer.peer).second && options_.fast_transfers) {
+    } else if (node.outgoing.try_emplace(transfer.peer).second && options_.fast_snapshots) {
       send_chunk(self, static_cast<int>(transfer.peer.value()));
     }
   }
@@ -61,13 +60,13 @@ void Cluster::transfer_snapshots(MemberId id, Node& node, const Output& output) 
     if (outgoing == node.outgoing.end() || outgoing->second.last != stored.last) continue;
     outgoing->second.stored =
         std::min<std::uint64_t>(stored.received, outgoing->second.bytes.size());
-    if (options_.fast_transfers && outgoing->second.stored < outgoing->second.bytes.size()) {
+    if (options_.fast_snapshots && outgoing->second.stored < outgoing->second.bytes.size()) {
       send_chunk(self, static_cast<int>(stored.peer.value()));
     }
   }
 }
 
-bool Cluster::is_transferring(int from, int to) const {
+bool Cluster::is_sending_snapshot(int from, int to) const {
   return nodes_.at(id(from)).outgoing.contains(id(to));
 }
 
@@ -87,17 +86,17 @@ bool Cluster::send_chunk(int from, int to) {
   }
   const std::size_t size = outgoing.bytes.size();
   const std::size_t chunk = std::min(options_.chunk_bytes, size);
-  // Also when it has all: a crash before it was installed takes it away again, and its answer to
-  // the last piece is what tells so.
+  // Resend the last chunk even if the peer has all: a crash before the install loses the snapshot,
+  // and only the reply to a chunk reveals that.
   const std::size_t offset =
       outgoing.stored < size ? static_cast<std::size_t>(outgoing.stored) : size - chunk;
   outgoing.sent_at = now_;
-  SnapshotChunk piece{.last = outgoing.last,
-                      .size = size,
-                      .id = checksum(outgoing.bytes.span()),
-                      .offset = offset,
-                      .data = outgoing.bytes.slice(offset, std::min(chunk, size - offset))};
-  node.core->step(now_, SnapshotRead{id(to), std::move(piece)});
+  SnapshotChunk next_chunk{.last = outgoing.last,
+                           .size = size,
+                           .id = checksum(outgoing.bytes.span()),
+                           .offset = offset,
+                           .data = outgoing.bytes.slice(offset, std::min(chunk, size - offset))};
+  node.core->step(now_, SnapshotRead{id(to), std::move(next_chunk)});
   drain(id(from));
   return true;
 }
@@ -122,8 +121,8 @@ void Cluster::resend_snapshots(Instant sent_before) {
 
 void Cluster::store(MemberId id, Node& node, ArrivedChunk arrived) {
   const SnapshotChunk& chunk = arrived.chunk;
-  // Another snapshot takes the place of the one before, also an older one's: another leader has no
-  // other. Pieces of different ones are never mixed.
+  // A different snapshot replaces the current one even if it is older, because a new leader may
+  // have no other. Chunks of different snapshots are never mixed.
   if (chunk.last != node.incoming.last) {
     if (chunk.offset == 0) {
       node.incoming = {.last = chunk.last, .bytes = {}};

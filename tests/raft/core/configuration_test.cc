@@ -1,4 +1,4 @@
-// Configurations as bytes, and as a sequence that grows and is truncated, beside naive twins.
+// The encoding of configurations, and ConfigurationHistory compared with a naive model.
 #include "raft/core/configuration.h"
 
 #include <algorithm>
@@ -44,7 +44,7 @@ Configuration any_sound_configuration() {
   return configuration;
 }
 
-COORD_PROPERTY(Configuration, IsReadBackAsItWasWritten, kCases) {
+COORD_PROPERTY(Configuration, EncodeAndDecode_RoundTrip, kCases) {
   const Configuration configuration = any_sound_configuration();
   RC_ASSERT(is_sound(configuration));
   const Bytes bytes = encode(configuration);
@@ -52,14 +52,13 @@ COORD_PROPERTY(Configuration, IsReadBackAsItWasWritten, kCases) {
   RC_ASSERT(decode_configuration(bytes.span()) == configuration);
 }
 
-COORD_PROPERTY(Configuration, NoBytes_TripACheck, 10 * kCases) {
+COORD_PROPERTY(Configuration, ArbitraryBytes_NeverFailACheck, 10 * kCases) {
   const auto bytes = *rc::gen::arbitrary<std::vector<std::uint8_t>>();
   const auto decoded = decode_configuration(std::as_bytes(std::span(bytes)));
   if (decoded) RC_ASSERT(is_sound(*decoded));
 }
 
-COORD_PROPERTY(Configuration, DamagedBytes_AreRefused_OrAnotherSoundConfigurationWrittenAsItWouldBe,
-               10 * kCases) {
+COORD_PROPERTY(Configuration, DamagedBytes_AreRefused_OrDecodeCanonically, 10 * kCases) {
   const Bytes written = encode(any_sound_configuration());
   std::vector<std::byte> bytes(written.span().begin(), written.span().end());
   const int damages = *rc::gen::inRange(1, 4);
@@ -83,7 +82,7 @@ COORD_PROPERTY(Configuration, DamagedBytes_AreRefused_OrAnotherSoundConfiguratio
   }
 }
 
-TEST(Configuration, BytesBehindItsEndOrAddressesOutOfOrder_AreRefused) {
+TEST(Configuration, NonzeroPaddingOrUnsortedAddresses_AreRefused) {
   Configuration configuration;
   configuration.voters = {MemberId(1), MemberId(2)};
   configuration.addresses = {{MemberId(1), "a:1"}, {MemberId(2), "b:22"}};
@@ -96,14 +95,14 @@ TEST(Configuration, BytesBehindItsEndOrAddressesOutOfOrder_AreRefused) {
   // version and four counts, two voters; then a member, a length of 3 or 4, and a text.
   const auto first = bytes.begin() + 20 + 16;
   std::rotate(first, first + 15, first + 31);
-  EXPECT_FALSE(decode_configuration(bytes)) << "there is one way to write it";
+  EXPECT_FALSE(decode_configuration(bytes)) << "the encoding is canonical";
 }
 
-TEST(Configuration, BoundsOfWhatIsSound) {
+TEST(Configuration, IsSound_EnforcesTheLimits) {
   Configuration configuration;
-  EXPECT_TRUE(is_sound(configuration)) << "of a member that was told nothing";
+  EXPECT_TRUE(is_sound(configuration)) << "that of a member that has not joined yet";
   configuration.learners = {MemberId(1)};
-  EXPECT_FALSE(is_sound(configuration)) << "nobody decides";
+  EXPECT_FALSE(is_sound(configuration)) << "no voters";
   configuration = {};
   for (std::uint64_t i = 1; i <= limits::kVotersMax; ++i) configuration.voters.emplace_back(i);
   EXPECT_TRUE(is_sound(configuration));
@@ -116,7 +115,7 @@ TEST(Configuration, BoundsOfWhatIsSound) {
   EXPECT_FALSE(is_sound(configuration));
 }
 
-// --- The configurations in the log beside a map of all of them -----------------------------------
+// --- ConfigurationHistory against a map of all configurations ------------------------------------
 
 Configuration of(std::uint64_t number) {
   Configuration configuration;
@@ -124,7 +123,8 @@ Configuration of(std::uint64_t number) {
   return configuration;
 }
 
-COORD_PROPERTY(ConfigurationsTwin, NewestIsInForce_AndTheOneBeforeItComesBack, kCases) {
+COORD_PROPERTY(ConfigurationHistoryModel, NewestIsInEffect_AndTruncationRestoresThePrevious,
+               kCases) {
   Configurations configurations(Index(0), of(0));
   std::map<Index, Configuration> all{{Index(0), of(0)}};
   Index last;
@@ -157,7 +157,7 @@ COORD_PROPERTY(ConfigurationsTwin, NewestIsInForce_AndTheOneBeforeItComesBack, k
         if (*rc::gen::inRange(0, 2) == 0) configurations.forget_before(committed);
         break;
       case 5: {
-        // A snapshot: of something in the log, or beyond it.
+        // A snapshot, either within the log or beyond it.
         const bool keeps = *rc::gen::inRange(0, 2) == 0 && last > committed;
         const Index index =
             keeps ? Index(*rc::gen::inRange<std::uint64_t>(committed.value() + 1, last.value() + 1))
@@ -187,7 +187,7 @@ COORD_PROPERTY(ConfigurationsTwin, NewestIsInForce_AndTheOneBeforeItComesBack, k
       return entry.first > committed && entry.first <= probe && entry.second.contains(member);
     });
     RC_ASSERT(configurations.had_member(member, committed, probe) == had);
-    // The newest at or before the probe, or the oldest there is, and all behind it.
+    // The newest at or before the probe (or else the oldest), and all later ones.
     std::set<MemberId> members;
     bool votes = false;
     for (auto entry = as_of == all.begin() ? as_of : std::prev(as_of); entry != all.end();

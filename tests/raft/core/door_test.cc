@@ -1,5 +1,5 @@
-// What comes from the network may lie in every field: it is refused, or believed as far as a member
-// may be believed, but never trips a CHECK and never breaks what holds within a core.
+// Any field of a received message may be wrong. The core may refuse or accept such a message, but
+// must never fail a CHECK or break its own invariants.
 #include "raft/core/describe.h"
 #include "tests/raft/core/cluster.h"
 #include "tests/raft/core/property.h"
@@ -15,7 +15,7 @@ MessageRefused::Reason refused(Cluster& cluster, int member) {
   return MessageRefused::Reason::kMalformed;
 }
 
-TEST(Door, MessageOfAnotherCluster_IsRefused) {
+TEST(Validation, MessageOfAnotherCluster_IsRefused) {
   Cluster cluster({});
   Message message = cluster.message(1, 2, Term(5), HeartbeatReply{});
   message.cluster = ClusterId(8);
@@ -24,19 +24,19 @@ TEST(Door, MessageOfAnotherCluster_IsRefused) {
   EXPECT_EQ(cluster.core(2).term(), Term(0));
 }
 
-TEST(Door, MessageForAnotherMember_IsRefused) {
+TEST(Validation, MessageForAnotherMember_IsRefused) {
   Cluster cluster({});
   cluster.receive(2, cluster.message(1, 3, Term(5), HeartbeatReply{}));
   EXPECT_EQ(refused(cluster, 2), MessageRefused::Reason::kWrongMember);
 }
 
-TEST(Door, MessageOfAStranger_IsRefused) {
+TEST(Validation, MessageOfAnUnknownSender_IsRefused) {
   Cluster cluster({});
   cluster.receive(2, cluster.message(9, 2, Term(5), HeartbeatReply{}));
   EXPECT_EQ(refused(cluster, 2), MessageRefused::Reason::kUnknownSender);
 }
 
-TEST(Door, AppendThatContradictsWhatIsCommitted_TruncatesNothing) {
+TEST(Validation, AppendThatConflictsWithCommittedEntries_TruncatesNothing) {
   Cluster cluster({});
   const std::vector<Entry> entries{{{Term(1), Index(1)}, EntryType::kNoop, {}},
                                    {{Term(1), Index(2)}, EntryType::kNoop, {}}};
@@ -49,7 +49,7 @@ TEST(Door, AppendThatContradictsWhatIsCommitted_TruncatesNothing) {
   EXPECT_EQ(cluster.terms(2), "1 1");
 }
 
-TEST(Door, SecondLeaderOfATerm_IsRefused) {
+TEST(Validation, SecondLeaderOfATerm_IsRefused) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.receive(1, cluster.message(2, 1, cluster.core(1).term(), Heartbeat{}));
@@ -57,14 +57,14 @@ TEST(Door, SecondLeaderOfATerm_IsRefused) {
   EXPECT_EQ(cluster.core(1).role(), RoleName::kLeader);
 }
 
-TEST(Door, AcknowledgementOfARoundThatWasNeverStarted_IsRefused) {
+TEST(Validation, AcknowledgementOfARoundThatWasNeverStarted_IsRefused) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.receive(1, cluster.message(2, 1, cluster.core(1).term(), HeartbeatReply{Round(1000)}));
   EXPECT_EQ(refused(cluster, 1), MessageRefused::Reason::kMalformed);
 }
 
-TEST(Door, AcknowledgementBeyondTheLog_IsRefused) {
+TEST(Validation, AcknowledgementBeyondTheLog_IsRefused) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.receive(1, cluster.message(2, 1, cluster.core(1).term(),
@@ -72,7 +72,7 @@ TEST(Door, AcknowledgementBeyondTheLog_IsRefused) {
   EXPECT_EQ(refused(cluster, 1), MessageRefused::Reason::kMalformed);
 }
 
-// --- Lies ---------------------------------------------------------------------------------------
+// --- Arbitrary messages --------------------------------------------------------------------------
 
 std::uint64_t number() {
   return *rc::gen::weightedOneOf<std::uint64_t>(
@@ -84,16 +84,16 @@ LogId log_id() {
   return {Term(number()), Index(number())};
 }
 
-std::vector<Entry> lying_entries(LogId previous) {
+std::vector<Entry> arbitrary_entries(LogId previous) {
   std::vector<Entry> entries;
   const std::size_t count = *rc::gen::inRange<std::size_t>(0, 4);
   for (std::size_t i = 0; i < count; ++i) {
-    // Mostly in order, as the codec would have it.
+    // Mostly consecutive, as the codec guarantees.
     const bool gap = *rc::gen::inRange(0, 20) == 0 || previous.index == Index::max();
     const Index index = gap ? Index(number()) : previous.index.next();
     const Term term = Term(std::max(previous.term.value(), number()));
     switch (*rc::gen::inRange(0, 6)) {
-      case 0:  // no configuration
+      case 0:  // an undecodable configuration
         entries.push_back({{term, index}, EntryType::kConfiguration, text("x")});
         break;
       case 1:
@@ -109,7 +109,7 @@ std::vector<Entry> lying_entries(LogId previous) {
   return entries;
 }
 
-MessageBody lying_body() {
+MessageBody arbitrary_body() {
   const bool yes = *rc::gen::arbitrary<bool>();
   const bool also = *rc::gen::arbitrary<bool>();
   switch (*rc::gen::inRange(0, 11)) {
@@ -134,7 +134,7 @@ MessageBody lying_body() {
       return AppendRequest{.previous = previous,
                            .commit = Index(number()),
                            .round = Round(number()),
-                           .entries = lying_entries(previous)};
+                           .entries = arbitrary_entries(previous)};
     }
     case 3:
       return AppendReply{.accepted = yes,
@@ -156,7 +156,7 @@ MessageBody lying_body() {
   }
 }
 
-COORD_PROPERTY(DoorProperty, Lies_NeverBreakACore, kCases) {
+COORD_PROPERTY(ValidationProperty, ArbitraryMessages_NeverBreakInvariants, kCases) {
   Cluster::Options options;
   options.fast_disk = *rc::gen::arbitrary<bool>();
   options.core.cached_log_bytes_max = *rc::gen::element<std::size_t>(0, 1000);
@@ -200,7 +200,8 @@ COORD_PROPERTY(DoorProperty, Lies_NeverBreakACore, kCases) {
             *rc::gen::inRange(0, 3) == 0
                 ? number()
                 : cluster.core(2).term().value() + *rc::gen::inRange<std::uint64_t>(0, 2);
-        cluster.receive(2, cluster.message(*rc::gen::element(1, 3), 2, Term(term), lying_body()));
+        cluster.receive(2,
+                        cluster.message(*rc::gen::element(1, 3), 2, Term(term), arbitrary_body()));
         break;
       }
     }

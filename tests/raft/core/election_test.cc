@@ -23,12 +23,12 @@ TEST(Election, Follower_AsksForPreVotesFirst_WithoutChangingItsTerm) {
   EXPECT_EQ(describe(sent[0]), "1 -> 2 term 1: pre-vote? last 0@0");
 }
 
-TEST(Election, PreVote_ChangesNothingAtWhoGrantsIt) {
+TEST(Election, PreVote_ChangesNothingAtTheVoter) {
   Cluster cluster({});
   cluster.receive(2, cluster.message(1, 2, Term(9), VoteRequest{.pre_vote = true}));
   EXPECT_EQ(cluster.core(2).term(), Term(0));
   EXPECT_EQ(cluster.core(2).status().vote, MemberId(0));
-  // The grant names the term that was asked for.
+  // The grant carries the requested term.
   const auto sent = cluster.take(2, 1);
   ASSERT_EQ(sent.size(), 1u);
   EXPECT_EQ(describe(sent[0]), "2 -> 1 term 9: pre-vote granted");
@@ -47,7 +47,7 @@ TEST(Election, PreVoteOfALowerTerm_IsRefusedWithOurTerm_NotDropped) {
 TEST(Election, VoteReply_WaitsForTheDisk) {
   Cluster cluster({.fast_disk = false});
   cluster.receive(2, cluster.message(1, 2, Term(1), VoteRequest{}));
-  EXPECT_TRUE(cluster.under_way().empty());
+  EXPECT_TRUE(cluster.in_flight().empty());
   cluster.persist(2);
   EXPECT_EQ(cluster.disk(2).hard_state, (HardState{Term(1), MemberId(1)}));
   const auto sent = cluster.take(2, 1);
@@ -61,15 +61,15 @@ TEST(Election, Candidate_AsksForVotesAndCountsItsOwn_OnlyOnceItIsDurable) {
   cluster.step(1, Tick{});
   cluster.deliver();
   ASSERT_EQ(cluster.core(1).role(), RoleName::kCandidate);
-  EXPECT_TRUE(cluster.under_way().empty());
-  // One vote from another is no majority while the own one can still be forgotten.
+  EXPECT_TRUE(cluster.in_flight().empty());
+  // One peer's vote is no majority while the candidate's own vote is not durable.
   cluster.receive(1, cluster.message(2, 1, Term(1), VoteReply{.pre_vote = false, .granted = true}));
   EXPECT_EQ(cluster.core(1).role(), RoleName::kCandidate);
   cluster.persist(1);
   EXPECT_EQ(cluster.core(1).role(), RoleName::kLeader);
 }
 
-TEST(Election, Vote_IsGivenOnceATerm_AndAgainToTheSameCandidate) {
+TEST(Election, Vote_IsGrantedOncePerTerm_AndRepeatedToTheSameCandidate) {
   Cluster cluster({});
   cluster.receive(2, cluster.message(1, 2, Term(1), VoteRequest{}));
   cluster.receive(2, cluster.message(3, 2, Term(1), VoteRequest{}));
@@ -143,9 +143,9 @@ TEST(Election, LateVotesOfAnEarlierTermOrOfPreVotes_DoNotElect) {
   EXPECT_EQ(cluster.core(1).role(), RoleName::kLeader);
 }
 
-TEST(Election, SingleMember_LeadsAndCommits_OnceItsDiskAnswers) {
+TEST(Election, SingleMember_LeadsAndCommits_OnceItsWritesAreDurable) {
   Cluster cluster({.members = 1, .core = {}, .fast_disk = false});
-  EXPECT_LE(cluster.core(1).deadline(), cluster.now()) << "nobody is there to be waited for";
+  EXPECT_LE(cluster.core(1).deadline(), cluster.now()) << "there is no other leader to wait for";
   cluster.step(1, Tick{});
   EXPECT_EQ(cluster.core(1).role(), RoleName::kCandidate);
   cluster.persist(1);
@@ -159,7 +159,7 @@ TEST(Election, SingleMember_LeadsAndCommits_OnceItsDiskAnswers) {
   EXPECT_EQ(std::get<Index>(cluster.reads(1)[0].answer), Index(2));
 }
 
-TEST(Election, MemberThatHearsTheLeader_HelpsNobodyElse) {
+TEST(Election, MemberInContactWithTheLeader_GrantsNoVote) {
   Cluster cluster({});
   cluster.elect(1);
   const Term term = cluster.core(1).term();
@@ -169,13 +169,13 @@ TEST(Election, MemberThatHearsTheLeader_HelpsNobodyElse) {
   cluster.receive(2, cluster.message(3, 2, term + 5, VoteRequest{.last = {term, Index(99)}}));
   EXPECT_TRUE(cluster.take(2, 3).empty());
   EXPECT_EQ(cluster.core(2).term(), term);
-  // Unless the leader wanted it, or is not heard any more.
+  // Unless the leader requested the campaign.
   cluster.receive(
       2, cluster.message(3, 2, term + 5, VoteRequest{.transfer = true, .last = {term, Index(99)}}));
   EXPECT_TRUE(std::get<VoteReply>(cluster.take(2, 3).at(0).body).granted);
 }
 
-TEST(Election, MemberThatHasNotHeardTheLeaderForTheMinimumTimeout_Helps) {
+TEST(Election, PreVote_IsGranted_AfterTheMinimumTimeoutWithoutALeader) {
   Cluster cluster({});
   cluster.elect(1);
   const Term term = cluster.core(1).term();
@@ -189,8 +189,8 @@ TEST(Election, MemberThatHasNotHeardTheLeaderForTheMinimumTimeout_Helps) {
   EXPECT_TRUE(std::get<VoteReply>(cluster.take(2, 3).at(0).body).granted);
 }
 
-TEST(Election, MemberWithAHigherTermAndAShorterLog_IsTakenBackIn) {
-  // It came to its term alone; nobody helps it to lead, and the leader is of the past to it.
+TEST(Election, MemberWithAHigherTermAndAShorterLog_Rejoins) {
+  // Only member 3 reached its term. It cannot win an election, and it ignores the leader as stale.
   Cluster cluster({});
   cluster.edit_disk(3).hard_state = {Term(20), MemberId(3)};
   cluster.crash(3);
@@ -213,7 +213,7 @@ TEST(Election, LeaderWithoutAQuorum_StepsDownWithinAnElectionTimeout) {
   EXPECT_EQ(cluster.count<SteppedDown>(1), 1);
 }
 
-TEST(Election, LeaderHeardByAMajority_Stays_ThoughOneMemberHearsNobody) {
+TEST(Election, LeaderWithAMajority_Stays_WhenOneMemberIsIsolated) {
   Cluster cluster({});
   cluster.elect(1);
   const Term term = cluster.core(1).term();
@@ -222,10 +222,10 @@ TEST(Election, LeaderHeardByAMajority_Stays_ThoughOneMemberHearsNobody) {
   cluster.heal();
   cluster.run(seconds(5));
   EXPECT_EQ(cluster.core(1).role(), RoleName::kLeader);
-  EXPECT_EQ(cluster.core(1).term(), term) << "the lonely member raised no term";
+  EXPECT_EQ(cluster.core(1).term(), term) << "the isolated member did not raise the term";
 }
 
-TEST(Election, LeaderWhoseDiskDoesNotAnswer_StepsDown) {
+TEST(Election, LeaderWithAStuckDisk_StepsDown) {
   Cluster cluster({.members = 3, .core = {}, .fast_disk = false});
   cluster.elect(1);
   cluster.put_to_sleep(2);
@@ -254,14 +254,15 @@ TEST(Election, CrashedLeader_IsReplacedInTensOfMilliseconds_WhenItsConnectionsCl
   }
 }
 
-TEST(Election, OtherFollowerThatNoticesTheCloseLater_IsAskedAgainSoon) {
+TEST(Election, PreVote_IsRetriedQuickly_WhenAFollowerNoticesTheCloseLate) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(10));
   cluster.crash(1);
   cluster.step(2, PeerClosed{Cluster::id(1)});
   cluster.run(milliseconds(31));
-  ASSERT_EQ(cluster.core(2).role(), RoleName::kPreCandidate) << "refused: the other one hears it";
+  ASSERT_EQ(cluster.core(2).role(), RoleName::kPreCandidate)
+      << "refused: 3 still sticks to the leader";
   cluster.put_to_sleep(3);
   cluster.step(3, PeerClosed{Cluster::id(1)});
   cluster.run(milliseconds(62));
@@ -279,7 +280,7 @@ TEST(Election, OneBrokenConnection_DeposesNobody) {
   EXPECT_EQ(cluster.core(2).leader(), Cluster::id(1));
 }
 
-TEST(Election, CloseOfAnotherFollowersConnection_IsNoHint) {
+TEST(Election, CloseOfAnotherFollowersConnection_IsIgnored) {
   Cluster cluster({});
   cluster.elect(1);
   const Instant before = cluster.core(2).deadline();
@@ -302,7 +303,7 @@ TEST(Election, TimeoutNowFromTheLeader_StartsACampaignAtOnce) {
   EXPECT_EQ(cluster.core(2).term(), term + 1);
 }
 
-TEST(Election, Timeouts_AreDrawnAnewForEveryWait) {
+TEST(Election, Timeout_IsRandomizedForEveryWait) {
   Cluster cluster({});
   std::set<Duration> waits;
   cluster.isolate(1);
@@ -317,7 +318,7 @@ TEST(Election, Timeouts_AreDrawnAnewForEveryWait) {
   EXPECT_GT(waits.size(), 8u);
 }
 
-TEST(Election, TornBatch_EntriesWithoutTheirTerm_RaiseItWithoutAVote) {
+TEST(Election, TornBatch_RaisesTheTermWithoutAVote) {
   Cluster cluster({});
   cluster.edit_disk(2).hard_state = {Term(1), MemberId(3)};
   cluster.edit_disk(2).entries = {{{Term(4), Index(1)}, EntryType::kNoop, {}}};

@@ -1,4 +1,4 @@
-// What is on its way, to the disk and to peers, beside slow and obvious accounts of it.
+// Durability and Progress, compared with naive models of the writes and appends in flight.
 #include "raft/core/durability.h"
 #include "raft/core/progress.h"
 #include "tests/raft/core/property.h"
@@ -6,10 +6,9 @@
 namespace coord::raft {
 namespace {
 
-// --- What is durable, beside a disk that is simulated batch by batch -----------------------------
+// --- Durability against a disk that is simulated batch by batch ----------------------------------
 
-COORD_PROPERTY(DurabilityTwin, WhatIsCalledDurable_IsOnTheDisk_NowAndAfterEveryBatchToCome,
-               kCases) {
+COORD_PROPERTY(DurabilityModel, DurableEntries_AreOnDisk_NowAndAfterEveryPendingBatch, kCases) {
   MemoryLog log({}, {});
   HardState hard_state;
   Durability durability(log, hard_state);
@@ -35,8 +34,7 @@ COORD_PROPERTY(DurabilityTwin, WhatIsCalledDurable_IsOnTheDisk_NowAndAfterEveryB
   for (int i = 0; i < steps; ++i) {
     switch (*rc::gen::inRange(0, 7)) {
       case 5: {
-        // A snapshot beyond the log, or of something that it has otherwise: it begins anew after
-        // it.
+        // A snapshot beyond the log or in conflict with it: the log is reset.
         const Index kept = std::max(state, log.base().index);
         const LogId last{Term(2),
                          kept + *rc::gen::inRange<std::uint64_t>(1, log.last_index() - kept + 4)};
@@ -47,7 +45,7 @@ COORD_PROPERTY(DurabilityTwin, WhatIsCalledDurable_IsOnTheDisk_NowAndAfterEveryB
         break;
       }
       case 6:
-        // A snapshot of something that the log has: only the state is news.
+        // A snapshot within the log: only the state advances.
         if (log.last_index() > state) {
           state = state + *rc::gen::inRange<std::uint64_t>(1, log.last_index() - state + 1);
           durability.state_holds(state);
@@ -89,7 +87,7 @@ COORD_PROPERTY(DurabilityTwin, WhatIsCalledDurable_IsOnTheDisk_NowAndAfterEveryB
         }
         break;
     }
-    // A crash may leave the disk after any of the batches that are under way.
+    // A crash may leave the disk after any of the batches in flight.
     DiskLog after = disk;
     for (std::size_t k = 0; k <= batches.size(); ++k) {
       for (Index at = std::max(state, log.base().index).next(); at <= durability.durable(); ++at) {
@@ -100,7 +98,7 @@ COORD_PROPERTY(DurabilityTwin, WhatIsCalledDurable_IsOnTheDisk_NowAndAfterEveryB
       if (k < batches.size()) write(after, batches[k]);
     }
     RC_ASSERT(durability.durable() >= state);
-    // Nothing may leave memory that is neither on the disk nor off it for good.
+    // An entry may be evicted only if it is in the log on disk or in the state.
     RC_ASSERT(durability.written() <= std::max(disk.base + disk.entries.size(), state));
     if (!durability.barrier(log, hard_state)) {
       RC_ASSERT(batches.empty());
@@ -109,7 +107,7 @@ COORD_PROPERTY(DurabilityTwin, WhatIsCalledDurable_IsOnTheDisk_NowAndAfterEveryB
   }
 }
 
-TEST(Durability, EntryThatWasOverwrittenAndCameBack_IsNotDurableByItsFirstWrite) {
+TEST(Durability, OverwrittenAndRestoredEntry_IsNotDurableByItsFirstWrite) {
   MemoryLog log({}, {});
   Durability durability(log, {});
   const auto put = [&](std::uint64_t term, std::uint64_t index) {
@@ -121,18 +119,18 @@ TEST(Durability, EntryThatWasOverwrittenAndCameBack_IsNotDurableByItsFirstWrite)
     return durability.submit(log, {}, Instant{}).value().ticket;
   };
   put(1, 1);
-  const Ticket first_life = put(1, 2);
+  const Ticket first_write = put(1, 2);
   put(2, 2);
-  const Ticket second_life = put(1, 2);
-  durability.persisted(first_life);
+  const Ticket second_write = put(1, 2);
+  durability.persisted(first_write);
   EXPECT_EQ(durability.durable(), Index(1)) << "the next batch takes it off the disk again";
-  durability.persisted(second_life);
+  durability.persisted(second_write);
   EXPECT_EQ(durability.durable(), Index(2));
 }
 
-// --- The window beside a list of what is in flight -----------------------------------------------
+// --- The window against a list of appends in flight ----------------------------------------------
 
-COORD_PROPERTY(ProgressTwin, Window_IsWhatWasSentAndNotAcknowledged, kCases) {
+COORD_PROPERTY(ProgressModel, Window_IsWhatWasSentAndNotAcknowledged, kCases) {
   const Progress::Window window{.appends_max = *rc::gen::inRange<std::size_t>(1, 6),
                                 .bytes_max = *rc::gen::inRange<std::size_t>(1, 300)};
   Progress progress(Index(1), window, Instant{});
@@ -156,7 +154,7 @@ COORD_PROPERTY(ProgressTwin, Window_IsWhatWasSentAndNotAcknowledged, kCases) {
         }
         break;
       case 2: {
-        // Acknowledgements come in any order and repeatedly; in a snapshot also from beyond.
+        // Acknowledgements are reordered and repeated; during a snapshot they may exceed `next`.
         const std::uint64_t beyond = in_snapshot ? 5 : 0;
         const Index acknowledged(*rc::gen::inRange<std::uint64_t>(0, next.value() + beyond));
         RC_ASSERT(progress.accepted(acknowledged, Instant{}) == (acknowledged > match));
@@ -213,15 +211,15 @@ COORD_PROPERTY(ProgressTwin, Window_IsWhatWasSentAndNotAcknowledged, kCases) {
   }
 }
 
-// A round is over when the peer has what was the end of the log when it began (Raft §4.2.1).
-COORD_PROPERTY(ProgressTwin, CaughtUp_IsWhatTheLastTwoRoundsSay, kCases) {
+// A round ends when the peer has the entry that was last when it began (Raft §4.2.1).
+COORD_PROPERTY(ProgressModel, CaughtUp_DependsOnTheLastTwoRounds, kCases) {
   const Duration limit = milliseconds(500);
   Progress progress(Index(1), {.appends_max = 10, .bytes_max = 1000}, Instant{});
-  struct RoundTwin {
+  struct RoundModel {
     Index end;
     Instant since;
   };
-  std::optional<RoundTwin> round;
+  std::optional<RoundModel> round;
   bool was_short = false;
   Instant now;
   Index last(1);
@@ -235,11 +233,11 @@ COORD_PROPERTY(ProgressTwin, CaughtUp_IsWhatTheLastTwoRoundsSay, kCases) {
     progress.note_round(last, now, limit);
     if (!round || match >= round->end) {
       was_short = round && now - round->since <= limit;
-      round = RoundTwin{last, now};
+      round = RoundModel{last, now};
     }
     switch (*rc::gen::inRange(0, 6)) {
       case 0:
-        progress.pause();  // a connection that breaks is no entry that is missing
+        progress.pause();  // a broken connection does not make the peer lag
         break;
       case 1:
         progress.in_snapshot() ? progress.end_snapshot() : progress.begin_snapshot();

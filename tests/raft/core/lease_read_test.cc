@@ -1,4 +1,4 @@
-// Reads under a leader lease (Raft §6.4.1): an option, and what it rests on.
+// Optional reads under a leader lease (Raft §6.4.1), and the rules that they depend on.
 #include "raft/core/describe.h"
 #include "tests/raft/core/cluster.h"
 
@@ -11,10 +11,10 @@ Cluster::Options leases() {
   return options;
 }
 
-// 1 leads and has been heard by all, just now.
+// Member 1 leads, and all members have just acknowledged it.
 Cluster with_a_lease(Cluster::Options options = leases()) {
   Cluster cluster(std::move(options));
-  cluster.run(seconds(1));  // what members may have promised in a former life is over
+  cluster.run(seconds(1));  // leases granted before the start have expired
   cluster.elect(1);
   cluster.run(milliseconds(200));
   return cluster;
@@ -35,18 +35,18 @@ TEST(LeaseRead, ByDefault_EveryReadNeedsARound) {
   EXPECT_TRUE(cluster.reads(1).empty());
 }
 
-TEST(LeaseRead, Lease_IsCountedFromWhenTheRoundWasSent_LessWhatClocksMayDrift) {
+TEST(LeaseRead, Lease_CountsFromTheStartOfTheRound_MinusClockDrift) {
   for (const bool late : {false, true}) {
     Cluster cluster = with_a_lease();
     cluster.run(milliseconds(49));
-    // The newest round that is acknowledged was begun at most this long ago; from then on nothing
-    // arrives, and what does arrive late does not make it younger.
+    // The newest acknowledged round started at most this long ago. A late acknowledgement must not
+    // extend the lease.
     cluster.step(1, Tick{});
     const auto begin = cluster.now();
     for (const int member : {2, 3}) cluster.drop(1, member);
     Instant heartbeat = begin;
     // Another round, whose acknowledgements take 300 ms.
-    while (cluster.under_way().empty()) cluster.fire(1), heartbeat = cluster.now();
+    while (cluster.in_flight().empty()) cluster.fire(1), heartbeat = cluster.now();
     cluster.deliver(1, 2), cluster.deliver(1, 3);
     cluster.pass(milliseconds(300));
     cluster.deliver(2, 1), cluster.deliver(3, 1);
@@ -73,7 +73,7 @@ TEST(LeaseRead, NewLeader_ReadsNothing_BeforeItsFirstCommit) {
   EXPECT_TRUE(cluster.reads(1).empty());
 }
 
-TEST(LeaseRead, AfterTimeoutNow_ThereIsNoLeaseAnyMore) {
+TEST(LeaseRead, TimeoutNow_VoidsTheLease) {
   Cluster cluster = with_a_lease();
   cluster.transfer(1, 2);
   ASSERT_FALSE(cluster.take(1, 2).empty());
@@ -85,7 +85,7 @@ TEST(LeaseRead, AfterTimeoutNow_ThereIsNoLeaseAnyMore) {
   EXPECT_EQ(cluster.count<TransferFailed>(1) + cluster.count<SteppedDown>(1), 1);
 }
 
-TEST(LeaseRead, AfterATransferThatFailed_RoundsAreNeededForTheRestOfTheLeadership) {
+TEST(LeaseRead, FailedTransfer_VoidsTheLeaseForTheRestOfTheTerm) {
   Cluster cluster = with_a_lease();
   cluster.put_to_sleep(2);
   cluster.transfer(1, 2);
@@ -99,7 +99,7 @@ TEST(LeaseRead, AfterATransferThatFailed_RoundsAreNeededForTheRestOfTheLeadershi
   EXPECT_TRUE(cluster.reads(1).empty()) << "the message to 2 may arrive at any time";
 }
 
-TEST(LeaseRead, ClosedConnection_IsNoHint_WhereReadsRestOnTheFullTimeout) {
+TEST(LeaseRead, ClosedConnection_DoesNotShortenTheTimeout) {
   Cluster cluster = with_a_lease();
   const Instant before = cluster.core(2).deadline();
   cluster.step(2, PeerClosed{Cluster::id(1)});
@@ -107,7 +107,7 @@ TEST(LeaseRead, ClosedConnection_IsNoHint_WhereReadsRestOnTheFullTimeout) {
   EXPECT_EQ(cluster.core(2).deadline(), before);
 }
 
-TEST(LeaseRead, MemberThatRestarts_KeepsWhatItMayHavePromised) {
+TEST(LeaseRead, RestartedMember_HonoursAPossibleLease) {
   Cluster cluster = with_a_lease();
   const Term term = cluster.core(1).term();
   const LogId last = cluster.core(1).status().last;
@@ -123,9 +123,9 @@ TEST(LeaseRead, MemberThatRestarts_KeepsWhatItMayHavePromised) {
   EXPECT_TRUE(std::get<VoteReply>(cluster.take(2, 3).at(0).body).granted);
 }
 
-// Of two members the other may have led, removed itself, and not heard yet that this one has stored
-// that: then its lease counts this one's promise still, while this one's log says that it is alone.
-TEST(LeaseRead, MemberThatRestartsAlone_KeepsWhatItMayHavePromised) {
+// In a cluster of two, the other member may have led and removed itself without yet receiving this
+// member's acknowledgement. Its lease then still relies on this member, whose log says it is alone.
+TEST(LeaseRead, RestartedSoleVoter_HonoursAPossibleLease) {
   for (const bool lease_reads : {false, true}) {
     CoreOptions options;
     options.cluster = ClusterId(7);
@@ -140,9 +140,9 @@ TEST(LeaseRead, MemberThatRestartsAlone_KeepsWhatItMayHavePromised) {
   }
 }
 
-TEST(LeaseRead, TermThatRises_DoesNotEndAPromise) {
-  // 2 has promised 1 not to help anybody else for a while. A late answer of 3 raises its term; the
-  // leader that it promised something to leads on and answers reads.
+TEST(LeaseRead, HigherTerm_DoesNotEndTheLease) {
+  // 2 has granted 1 a lease. A late reply from 3 raises 2's term, while 1 still leads and serves
+  // reads.
   Cluster cluster = with_a_lease();
   const Term term = cluster.core(1).term();
   const LogId last = cluster.core(1).status().last;
@@ -165,7 +165,7 @@ TEST(LeaseRead, FollowersRead_UnderTheLeadersLease) {
   cluster.step(2, Read{ReadId(1)});
   cluster.deliver(2, 1);
   cluster.deliver(1, 2);
-  EXPECT_EQ(cluster.reads(2).size(), 1u) << "there and back, and no round";
+  EXPECT_EQ(cluster.reads(2).size(), 1u) << "one round trip, and no heartbeat round";
 }
 
 TEST(LeaseRead, InAJointConfiguration_NeedsAMajorityOfEach) {
@@ -180,10 +180,10 @@ TEST(LeaseRead, InAJointConfiguration_NeedsAMajorityOfEach) {
   cluster.run(milliseconds(400));
   ASSERT_TRUE(cluster.change(1, voters({4, 5, 6})));
   cluster.step(1, Read{ReadId(1)});
-  EXPECT_TRUE(cluster.reads(1).empty()) << "the new half has promised nothing lately";
+  EXPECT_TRUE(cluster.reads(1).empty()) << "the new voters have not acknowledged a recent round";
 }
 
-TEST(LeaseRead, LeaderAlone_NeedsNoPromise) {
+TEST(LeaseRead, SoleVoter_NeedsNoAcknowledgement) {
   Cluster::Options options = leases();
   options.members = 1;
   Cluster cluster(options);

@@ -1,5 +1,5 @@
-// What a member of a test's cluster keeps: a state machine that remembers the commands it was
-// given, and a disk with a log and a state on it.
+// The storage of a member in a test cluster: a state machine that records its commands, and a disk
+// that holds a log and a checkpoint.
 #pragma once
 
 #include <optional>
@@ -11,7 +11,7 @@
 
 namespace coord::raft {
 
-// The state machine, as of one place in the log. Also what a snapshot holds.
+// The state machine at one log position. Also the contents of a snapshot.
 struct State {
   LogId last;
   Configuration configuration;
@@ -29,20 +29,20 @@ std::uint64_t checksum(std::span<const std::byte> bytes);
 struct Disk {
   HardState hard_state;
   std::vector<Entry> entries;  // after `base`
-  LogId base{};                // what is before it was cut off
+  LogId base{};                // earlier entries were cut
   State state;                 // as of the last flush
 
   LogId last() const { return entries.empty() ? base : entries.back().id; }
-  // Nothing, if it is not in the log.
+  // Null if the index is not in the log.
   const Entry* find(Index index) const;
   // The log agrees with `id` or begins after it, or the state contains it.
   bool holds(LogId id) const;
-  // False if the batch does not fit to what is there.
+  // False if the batch does not fit the log.
   [[nodiscard]] bool write(const Durable& batch);
   // Removes entries up to there; the state contains them.
   void cut(Index through);
-  // What a core is started from. A crash between the state of a snapshot and the log that begins
-  // after it leaves a log that ends before the state, or contradicts it: such a log is given up.
+  // Returns the state that a core starts from. A crash between installing a snapshot and resetting
+  // the log leaves a log that ends before the state or conflicts with it. Such a log is discarded.
   Restored restore();
 };
 

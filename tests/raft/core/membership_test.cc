@@ -1,4 +1,4 @@
-// Changes of who takes part (Raft §4).
+// Membership changes (Raft §4).
 #include "raft/core/describe.h"
 #include "tests/raft/core/cluster.h"
 
@@ -7,7 +7,7 @@ namespace {
 
 using Strings = std::vector<std::string>;
 
-// Joining members that the leader has made learners, and that have caught up.
+// Adds joining members as learners and lets them catch up.
 void add_learners(Cluster& cluster, int leader, std::vector<int> learners) {
   Configuration target = cluster.configuration(leader);
   for (const int learner : learners) target.learners.push_back(Cluster::id(learner));
@@ -15,12 +15,12 @@ void add_learners(Cluster& cluster, int leader, std::vector<int> learners) {
   cluster.run(milliseconds(300));
 }
 
-TEST(Membership, ChangeOfVoters_GoesThroughAJointConfiguration_ThatTheLeaderLeavesByItself) {
+TEST(Membership, ChangeOfVoters_EntersAndLeavesAJointConfiguration) {
   Cluster cluster({});
   cluster.elect(1);
   const LogId place = cluster.change(1, voters({1, 2})).value();
   EXPECT_EQ(describe(cluster.configuration(1)), "voters 1 2, outgoing 1 2 3");
-  EXPECT_LT(cluster.core(1).commit(), place.index) << "in force when appended";
+  EXPECT_LT(cluster.core(1).commit(), place.index) << "in effect when appended";
   cluster.deliver();
   for (const int member : {1, 2, 3}) {
     EXPECT_EQ(describe(cluster.configuration(member)), "voters 1 2") << member;
@@ -56,23 +56,23 @@ TEST(Membership, FromOneToThree_AndBackToOne_KeepsEverything) {
   EXPECT_EQ(cluster.count<Removed>(3), 1);
 }
 
-TEST(Membership, Learner_IsSentEverything_AndCountedNowhere) {
+TEST(Membership, Learner_ReceivesEntries_ButCountsInNoQuorum) {
   Cluster cluster({.members = 2, .learners = 2});
   cluster.elect(1);
   cluster.isolate(2);
   const Index before = cluster.core(1).commit();
   cluster.propose(1, "a");
   cluster.deliver();
-  EXPECT_EQ(cluster.core(1).commit(), before) << "one of two voters, whatever learners say";
+  EXPECT_EQ(cluster.core(1).commit(), before) << "one of two voters; learners do not count";
   EXPECT_EQ(cluster.terms(3), cluster.terms(1));
   cluster.run(milliseconds(600));
-  EXPECT_NE(cluster.core(1).role(), RoleName::kLeader) << "nor do they keep a leader in power";
+  EXPECT_NE(cluster.core(1).role(), RoleName::kLeader) << "learners do not count for CheckQuorum";
   EXPECT_EQ(cluster.core(3).deadline(), Instant::max()) << "they do not campaign";
   cluster.run(seconds(5));
   EXPECT_NE(cluster.core(1).role(), RoleName::kLeader) << "nor do they elect one";
 }
 
-TEST(Membership, LearnersAnswerReads_AsTheLeaderSays) {
+TEST(Membership, Learner_ServesReads_AtTheLeadersIndex) {
   Cluster cluster({.members = 3, .learners = 1});
   cluster.elect(1);
   const Index place = cluster.propose(1, "a").value().index;
@@ -83,7 +83,7 @@ TEST(Membership, LearnersAnswerReads_AsTheLeaderSays) {
   EXPECT_EQ(std::get<Index>(cluster.reads(4)[0].answer), place);
 }
 
-// --- What is refused -----------------------------------------------------------------------------
+// --- Refusals ------------------------------------------------------------------------------------
 
 TEST(Membership, Change_IsRefused_UntilTheLeaderHasCommittedInItsTerm) {
   Cluster cluster({.members = 3, .core = {}, .fast_disk = false});
@@ -112,7 +112,7 @@ TEST(Membership, SecondChange_IsRefused_UntilTheFirstIsFinished) {
   EXPECT_TRUE(cluster.change(1, voters({1})));
 }
 
-TEST(Membership, ChangeAfterAnElection_IsRefused_WhileAnotherOnesIsUnfinished) {
+TEST(Membership, Change_IsRefused_WhileThePreviousLeadersChangeIsUnfinished) {
   Cluster cluster({.members = 4});
   cluster.elect(1);
   ASSERT_TRUE(cluster.change(1, voters({1, 2, 3})));
@@ -120,7 +120,7 @@ TEST(Membership, ChangeAfterAnElection_IsRefused_WhileAnotherOnesIsUnfinished) {
   cluster.crash(1);
   for (const int member : {2, 3, 4}) cluster.drop(member, 1);
   while (cluster.core(2).role() != RoleName::kLeader) {
-    if (cluster.under_way().empty()) cluster.fire(2);
+    if (cluster.in_flight().empty()) cluster.fire(2);
     for (const int member : {3, 4}) cluster.deliver(2, member);
     for (const int member : {3, 4}) cluster.deliver(member, 2);
   }
@@ -168,8 +168,8 @@ TEST(Membership, NewVoter_IsRefused_UnlessItIsALearnerThatHasCaughtUp) {
   EXPECT_TRUE(cluster.change(1, voters({1, 2, 3, 4})));
 }
 
-// Nothing has to be appended to it any more that could show that it appends.
-TEST(Membership, LearnerWhoseConnectionBreaks_IsCaughtUpAgain_AlsoWithoutAWrite) {
+// No further append is sent that could end the probing.
+TEST(Membership, Learner_IsCaughtUpAfterAReconnect_WithoutAWrite) {
   Cluster cluster({.members = 3, .learners = 1});
   cluster.elect(1);
   cluster.run(milliseconds(300));
@@ -197,17 +197,17 @@ TEST(Membership, LearnerThatIsSilent_IsNoLongerCaughtUp) {
   EXPECT_EQ(cluster.refusal(1), Refusal::kNotCaughtUp);
 }
 
-TEST(Membership, RemovedMember_HasToBecomeALearnerAgain_BeforeItIsAVoter) {
+TEST(Membership, RemovedMember_MustRejoinAsALearner) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(300));
   ASSERT_TRUE(cluster.change(1, voters({1, 2})));
   cluster.run(milliseconds(100));
-  EXPECT_FALSE(cluster.change(1, voters({1, 2, 3}))) << "though it is still being told things";
+  EXPECT_FALSE(cluster.change(1, voters({1, 2, 3}))) << "though the leader still replicates to it";
   EXPECT_EQ(cluster.refusal(1), Refusal::kNotCaughtUp);
 }
 
-TEST(Membership, ChangeToMembersThatANewLeaderHasNeverHeard_IsRefused) {
+TEST(Membership, Change_IsRefused_WhenNewVotersHaveNotRepliedToThisLeader) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.isolate(3);
@@ -232,7 +232,7 @@ TEST(Membership, ChangeThatWouldLoseTheQuorum_IsRefused) {
   cluster.run(milliseconds(600));
   ASSERT_EQ(cluster.core(1).role(), RoleName::kLeader);
   EXPECT_FALSE(cluster.change(1, voters({1, 3})));
-  EXPECT_EQ(cluster.refusal(1), Refusal::kWouldLoseQuorum) << "3 is not heard";
+  EXPECT_EQ(cluster.refusal(1), Refusal::kWouldLoseQuorum) << "3 is unreachable";
   EXPECT_FALSE(cluster.change(1, voters({3})));
   EXPECT_EQ(cluster.refusal(1), Refusal::kWouldLoseQuorum);
   EXPECT_TRUE(cluster.change(1, voters({1, 2}))) << "removing the one that is gone";
@@ -240,7 +240,7 @@ TEST(Membership, ChangeThatWouldLoseTheQuorum_IsRefused) {
   EXPECT_EQ(describe(cluster.configuration(1)), "voters 1 2");
 }
 
-TEST(Membership, ConfigurationEntries_AreNotRefusedForWantOfRoom) {
+TEST(Membership, ConfigurationEntries_AreExemptFromTheUncommittedLimit) {
   Cluster::Options options;
   options.core.uncommitted_bytes_max = 100;
   Cluster cluster(options);
@@ -249,12 +249,12 @@ TEST(Membership, ConfigurationEntries_AreNotRefusedForWantOfRoom) {
   ASSERT_FALSE(cluster.propose(1, std::string(90, 'x')));
   EXPECT_TRUE(cluster.change(1, voters({1, 2})));
   cluster.deliver();
-  EXPECT_FALSE(cluster.configuration(1).is_joint()) << "left, with the room used up";
+  EXPECT_FALSE(cluster.configuration(1).is_joint()) << "left although the limit is reached";
 }
 
 // --- Joint consensus -----------------------------------------------------------------------------
 
-// Four voters come for {1, 2, 3}; the joint configuration is in force at the leader only.
+// Voters {4, 5, 6} replace {1, 2, 3}; only the leader has the joint configuration.
 Cluster joint_cluster() {
   Cluster cluster({.members = 3, .learners = 3});
   cluster.elect(1);
@@ -267,7 +267,7 @@ TEST(Membership, JointEntry_NeedsAMajorityOfEach_NotOfTheUnion) {
   for (const bool old_half : {true, false}) {
     Cluster cluster = joint_cluster();
     const Index joint = cluster.core(1).status().last.index;
-    // Five of six, or four, but of one half only the leader or nobody.
+    // Deliver to all of one half. Of the other half at most the leader has the entry.
     for (const int member : {2, 3, 4, 5, 6}) {
       const bool is_old = member <= 3;
       if (is_old != old_half) continue;
@@ -285,7 +285,7 @@ TEST(Membership, ElectionInAJointConfiguration_NeedsAMajorityOfEach) {
   for (const int member : {2, 3, 4, 5, 6}) cluster.deliver(1, member);
   cluster.crash(1);
   for (const int member : {2, 3, 4, 5, 6}) cluster.drop(member, 1);
-  // 2 hears all of the old half that is left and one of the new.
+  // 2 reaches the remaining old voters and one of the new.
   cluster.isolate(5), cluster.isolate(6);
   cluster.pass(seconds(2));
   for (int tries = 0; tries < 3; ++tries) cluster.fire(2), cluster.deliver();
@@ -318,7 +318,7 @@ TEST(Membership, ReadInAJointConfiguration_NeedsAMajorityOfEach) {
   EXPECT_EQ(cluster.reads(1).size(), 1u);
 }
 
-TEST(Membership, JointConfiguration_IsLeftByWhicheverLeaderComesNext) {
+TEST(Membership, JointConfiguration_IsLeftByTheNextLeader) {
   Cluster cluster = joint_cluster();
   for (const int member : {2, 3, 4, 5, 6}) cluster.deliver(1, member);
   cluster.crash(1);
@@ -329,7 +329,7 @@ TEST(Membership, JointConfiguration_IsLeftByWhicheverLeaderComesNext) {
   EXPECT_TRUE(cluster.propose(*cluster.leader(), "a"));
 }
 
-TEST(Membership, ConfigurationThatIsTruncated_GivesWayToTheOneBefore) {
+TEST(Membership, TruncatedConfiguration_RevertsToThePreviousOne) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(100));
@@ -341,10 +341,10 @@ TEST(Membership, ConfigurationThatIsTruncated_GivesWayToTheOneBefore) {
   cluster.run(seconds(1));
   EXPECT_GE(cluster.count<Truncated>(1), 1);
   EXPECT_EQ(describe(cluster.configuration(1)), "voters 1 2 3");
-  EXPECT_EQ(cluster.count<ConfigurationChanged>(1), 2) << "there, and back";
+  EXPECT_EQ(cluster.count<ConfigurationChanged>(1), 2) << "the change and its rollback";
 }
 
-TEST(Membership, ConfigurationThatIsTruncated_GivesWayToTheOneBefore_AfterACutAndARestart) {
+TEST(Membership, TruncatedConfiguration_RevertsToThePreviousOne_AfterACutAndARestart) {
   Cluster cluster({});
   cluster.elect(1);
   ASSERT_TRUE(cluster.change(1, voters({1, 2, 3}, {4})));
@@ -354,14 +354,14 @@ TEST(Membership, ConfigurationThatIsTruncated_GivesWayToTheOneBefore_AfterACutAn
   ASSERT_TRUE(cluster.change(1, voters({1, 2})));
   cluster.crash(1);
   cluster.restart(1);
-  EXPECT_TRUE(cluster.configuration(1).is_joint()) << "in force, though uncommitted";
+  EXPECT_TRUE(cluster.configuration(1).is_joint()) << "in effect, though uncommitted";
   cluster.elect(2);
   cluster.heal();
   cluster.run(seconds(1));
   EXPECT_EQ(describe(cluster.configuration(1)), "voters 1 2 3, learners 4");
 }
 
-TEST(Membership, PeerThatIsPromoted_KeepsWhatIsKnownOfIt) {
+TEST(Membership, PromotedPeer_KeepsItsProgress) {
   Cluster cluster({.members = 3, .learners = 1});
   cluster.elect(1);
   cluster.propose(1, "a");
@@ -372,8 +372,8 @@ TEST(Membership, PeerThatIsPromoted_KeepsWhatIsKnownOfIt) {
   EXPECT_EQ(cluster.core(1).status().peers.at(Cluster::id(4)).match, match);
 }
 
-TEST(Membership, Vote_IsGrantedByTheLog_NotByOwnViewOfWhoTakesPart) {
-  // 4 has not heard yet that it is a voter; the candidate's log says so.
+TEST(Membership, Vote_DependsOnTheLog_NotOnTheVotersConfiguration) {
+  // 4 does not know yet that it is a voter, but it is one in the candidate's log.
   Cluster cluster({.members = 3, .learners = 1});
   cluster.elect(1);
   cluster.run(milliseconds(300));

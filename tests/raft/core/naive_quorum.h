@@ -1,4 +1,4 @@
-// What a quorum is, counted as a person would: not the core's arithmetic, which is what is tested.
+// A naive definition of a quorum, independent of the core's arithmetic under test.
 #pragma once
 
 #include <set>

@@ -1,4 +1,4 @@
-// Disks that were put back to older copies (raft/core/old_copies.cc).
+// Disks restored from older copies (raft/core/old_copies.cc).
 #include "raft/core/memory_log.h"
 #include "tests/raft/core/cluster.h"
 
@@ -7,8 +7,8 @@ namespace {
 
 using Strings = std::vector<std::string>;
 
-// Three members; each campaign after a start has terms of its own.
-Cluster::Options terms_of_their_own() {
+// Three members whose first campaign after a start skips a random number of terms.
+Cluster::Options with_term_skipping() {
   Cluster::Options options;
   options.core.first_term_step_max = 1'000'000;
   options.fast_loads = true;
@@ -32,13 +32,13 @@ void stop(Cluster& cluster, std::initializer_list<int> members) {
   }
 }
 
-bool has_given_up(Cluster& cluster, int member) {
+bool has_stopped(Cluster& cluster, int member) {
   return cluster.count<EntriesForgotten>(member) + cluster.count<StateContradicted>(member) > 0;
 }
 
-// Whoever has found its disk to be an old copy says nothing more, whatever happens.
+// A member that has detected an old copy never sends another message.
 void expect_silence(Cluster& cluster, int member) {
-  for (const Message& message : cluster.under_way()) EXPECT_NE(message.from, Cluster::id(member));
+  for (const Message& message : cluster.in_flight()) EXPECT_NE(message.from, Cluster::id(member));
   const Term term = cluster.core(member).term();
   EXPECT_EQ(cluster.core(member).deadline(), Instant::max());
   const int other = member % 3 + 1;
@@ -46,26 +46,26 @@ void expect_silence(Cluster& cluster, int member) {
                                           VoteRequest{.last = {term + 5, Index(10000)}}));
   cluster.receive(member, cluster.message(other, member, term + 5,
                                           AppendRequest{.previous = cluster.before(member).last}));
-  for (const Message& message : cluster.under_way()) EXPECT_NE(message.from, Cluster::id(member));
+  for (const Message& message : cluster.in_flight()) EXPECT_NE(message.from, Cluster::id(member));
 }
 
-TEST(OldCopy, OfAFollower_IsNoticedByTheLeaderThatItHadAcknowledgedTo) {
-  Cluster cluster(terms_of_their_own());
+TEST(OldCopy, OfAFollower_IsDetected_UnderTheSameLeader) {
+  Cluster cluster(with_term_skipping());
   cluster.elect(1);
   write(cluster, 1, "old");
   const Disk copy = copy_of(cluster, 2);
   write(cluster, 1, "new", 5);
   stop(cluster, {2});
-  cluster.put_back(2, copy);
+  cluster.restore_disk(2, copy);
   cluster.run(milliseconds(200));
   ASSERT_EQ(cluster.count<EntriesForgotten>(2), 1);
   expect_silence(cluster, 2);
   write(cluster, 1, "newer");
-  EXPECT_EQ(cluster.commands(3).back(), "newer") << "the others go on";
+  EXPECT_EQ(cluster.commands(3).back(), "newer") << "the others continue";
 }
 
-TEST(OldCopy, IsNoticedByAnotherLeaderToo_BeforeItIsSentWhatItHasLost) {
-  Cluster cluster(terms_of_their_own());
+TEST(OldCopy, IsDetected_UnderANewLeader_BeforeTheLostEntriesAreResent) {
+  Cluster cluster(with_term_skipping());
   cluster.elect(1);
   write(cluster, 1, "old");
   const Disk copy = copy_of(cluster, 1);
@@ -73,16 +73,16 @@ TEST(OldCopy, IsNoticedByAnotherLeaderToo_BeforeItIsSentWhatItHasLost) {
   stop(cluster, {1});
   cluster.elect(2);
   cluster.run(milliseconds(200));
-  cluster.put_back(1, copy);
+  cluster.restore_disk(1, copy);
   cluster.run(milliseconds(200));
   EXPECT_EQ(cluster.count<EntriesForgotten>(1), 1);
   EXPECT_EQ(cluster.disk(1).last(), copy.last());
   write(cluster, 2, "newer");
 }
 
-// Entries are lost that only it and the leader have had, if its vote is taken for enough.
-TEST(OldCopy, DoesNotElectSomebodyWhoLacksWhatItHasForgotten) {
-  Cluster cluster(terms_of_their_own());
+// If its vote counted, entries that only it and the leader had would be lost.
+TEST(OldCopy, DoesNotElectACandidateThatLacksTheLostEntries) {
+  Cluster cluster(with_term_skipping());
   cluster.elect(1);
   write(cluster, 1, "old");
   const Disk copy = copy_of(cluster, 2);
@@ -91,7 +91,7 @@ TEST(OldCopy, DoesNotElectSomebodyWhoLacksWhatItHasForgotten) {
   write(cluster, 1, "acknowledged by 1 and 2");
   stop(cluster, {1, 2});
   cluster.heal();
-  cluster.put_back(2, copy);
+  cluster.restore_disk(2, copy);
   cluster.run(seconds(20));
   EXPECT_FALSE(cluster.leader());
   cluster.restart(1);
@@ -100,10 +100,9 @@ TEST(OldCopy, DoesNotElectSomebodyWhoLacksWhatItHasForgotten) {
   EXPECT_EQ(cluster.commands(3).back(), "acknowledged by 1 and 2");
 }
 
-// A vote that is granted waits for the disk, so a refusal comes first, as it does here from the
-// first member.
-TEST(OldCopy, OfAMajority_IsMendedFromTheMemberThatKnowsMore) {
-  Cluster cluster(terms_of_their_own());
+// A granted vote waits for the disk, so a refusal arrives first. Here it comes from member 1.
+TEST(OldCopy, OfAMajority_IsRepairedFromTheUpToDateMember) {
+  Cluster cluster(with_term_skipping());
   cluster.elect(1);
   write(cluster, 1, "old");
   const Disk second = copy_of(cluster, 2);
@@ -111,20 +110,20 @@ TEST(OldCopy, OfAMajority_IsMendedFromTheMemberThatKnowsMore) {
   write(cluster, 1, "new", 5);
   stop(cluster, {2, 3});
   cluster.run(seconds(3));
-  cluster.put_back(2, second);
-  cluster.put_back(3, third);
+  cluster.restore_disk(2, second);
+  cluster.restore_disk(3, third);
   cluster.run(seconds(5));
   EXPECT_EQ(cluster.leader(), 1);
   for (const int member : {1, 2, 3}) {
-    EXPECT_FALSE(has_given_up(cluster, member)) << member;
+    EXPECT_FALSE(has_stopped(cluster, member)) << member;
     EXPECT_EQ(cluster.commands(member).size(), 6u) << member;
   }
 }
 
-// Whoever led before and leads now, and however much each history has grown.
-TEST(OldCopy, OfAMajority_ThatWentOn_IsNoticedByTheMemberWhoseStateIsAhead) {
+// For all combinations of old and new leader, and various lengths of the two histories.
+TEST(OldCopy, OfAMajorityThatContinued_IsDetectedByTheMemberWhoseStateIsAhead) {
   for (int seed = 0; seed < 60; ++seed) {
-    Cluster cluster(terms_of_their_own());
+    Cluster cluster(with_term_skipping());
     cluster.pass(milliseconds(seed));  // other seeds
     for (const int member : {1, 2, 3}) cluster.crash(member), cluster.restart(member);
     cluster.elect(1 + seed % 3);
@@ -136,16 +135,16 @@ TEST(OldCopy, OfAMajority_ThatWentOn_IsNoticedByTheMemberWhoseStateIsAhead) {
     cluster.elect(1 + seed / 3 % 3);
     write(cluster, 1 + seed / 3 % 3, "lost", 1 + seed % 7);
     stop(cluster, {1, 2, 3});
-    cluster.put_back(1, first);
-    cluster.put_back(2, second);
+    cluster.restore_disk(1, first);
+    cluster.restore_disk(2, second);
     cluster.elect(1 + seed % 2);
     write(cluster, 1 + seed % 2, "acknowledged", 1 + seed / 7 % 11);
     if (seed % 5 == 0) cluster.compact(1 + seed % 2);
     cluster.restart(3);
     cluster.run(seconds(10));
     ASSERT_EQ(cluster.count<StateContradicted>(3), 1) << seed;
-    ASSERT_FALSE(has_given_up(cluster, 1)) << seed;
-    ASSERT_FALSE(has_given_up(cluster, 2)) << seed;
+    ASSERT_FALSE(has_stopped(cluster, 1)) << seed;
+    ASSERT_FALSE(has_stopped(cluster, 2)) << seed;
     ASSERT_TRUE(cluster.leader()) << seed;
     EXPECT_EQ(cluster.commands(1).back(), "acknowledged") << seed;
     EXPECT_EQ(cluster.commands(1), cluster.commands(2)) << seed;
@@ -153,9 +152,9 @@ TEST(OldCopy, OfAMajority_ThatWentOn_IsNoticedByTheMemberWhoseStateIsAhead) {
   }
 }
 
-// Back-ups of three disks, taken one after the other.
-TEST(OldCopy, OfEachMember_AtATimeOfItsOwn_LosesNothingThatOneOfThemHas) {
-  Cluster cluster(terms_of_their_own());
+// Backups of three disks, taken one after the other.
+TEST(OldCopy, OfEveryMemberAtDifferentTimes_KeepsAllThatAnyCopyHas) {
+  Cluster cluster(with_term_skipping());
   cluster.elect(1);
   std::map<int, Disk> copies;
   for (const int member : {3, 2, 1}) {
@@ -164,15 +163,15 @@ TEST(OldCopy, OfEachMember_AtATimeOfItsOwn_LosesNothingThatOneOfThemHas) {
   }
   write(cluster, 1, "lost");
   stop(cluster, {1, 2, 3});
-  for (const auto& [member, copy] : copies) cluster.put_back(member, copy);
+  for (const auto& [member, copy] : copies) cluster.restore_disk(member, copy);
   cluster.run(seconds(5));
   for (const int member : {1, 2, 3}) {
-    EXPECT_FALSE(has_given_up(cluster, member)) << member;
+    EXPECT_FALSE(has_stopped(cluster, member)) << member;
     EXPECT_EQ(cluster.commands(member).size(), 9u) << member;
   }
 }
 
-TEST(OldCopy, MemoryLog_KnowsWhatCannotBeInIt) {
+TEST(OldCopy, MemoryLog_DetectsConflictingEntries) {
   const auto entry = [](std::uint64_t term, std::uint64_t index) {
     return Entry{{Term(term), Index(index)}, EntryType::kNoop, {}};
   };
@@ -182,8 +181,8 @@ TEST(OldCopy, MemoryLog_KnowsWhatCannotBeInIt) {
     return log.contradicts({Term(term), Index(index)});
   };
   EXPECT_FALSE(contradicts(0, 0));
-  EXPECT_FALSE(contradicts(2, 3)) << "who knows";
-  EXPECT_TRUE(contradicts(4, 3)) << "terms never fall";
+  EXPECT_FALSE(contradicts(2, 3)) << "unknown";
+  EXPECT_TRUE(contradicts(4, 3)) << "terms never decrease";
   EXPECT_FALSE(contradicts(3, 4));
   EXPECT_FALSE(contradicts(3, 7));
   EXPECT_TRUE(contradicts(5, 7));
@@ -192,7 +191,7 @@ TEST(OldCopy, MemoryLog_KnowsWhatCannotBeInIt) {
   EXPECT_TRUE(contradicts(4, 9));
   EXPECT_FALSE(contradicts(7, 11));
   EXPECT_TRUE(contradicts(8, 11));
-  EXPECT_FALSE(contradicts(8, 12)) << "behind the end";
+  EXPECT_FALSE(contradicts(8, 12)) << "past the end";
   log.trim(0, Index(11));
   EXPECT_FALSE(contradicts(5, 10));
   EXPECT_TRUE(contradicts(7, 10));

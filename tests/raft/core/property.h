@@ -1,4 +1,4 @@
-// A rapidcheck property with a number of cases of its own, as a test.
+// Runs a rapidcheck property as a gtest test with its own number of cases.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -25,10 +25,10 @@ inline constexpr int kCasesDivisor = 1;
 inline constexpr int kCasesDivisor = 1;
 #endif
 
-// What a property is to be tried with, if nothing more is worth its time.
+// The default number of cases.
 inline constexpr int kCases = 1000;
 
-// `cases` is what is run in a build without sanitizers; RC_PARAMS may ask for more.
+// `cases` applies to builds without sanitizers; RC_PARAMS can raise it.
 inline void check_property(int cases, void (*property)()) {
   const auto* info = ::testing::UnitTest::GetInstance()->current_test_info();
   rc::detail::TestMetadata metadata;

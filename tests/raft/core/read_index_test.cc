@@ -58,7 +58,7 @@ TEST(ReadIndex, ReadThatArrivesDuringARound_WaitsForTheNext) {
   cluster.drop(1, 3);
   ASSERT_EQ(count_heartbeats(first), 1);
   cluster.step(1, Read{ReadId(2)});
-  EXPECT_TRUE(cluster.under_way().empty()) << "one round at a time";
+  EXPECT_TRUE(cluster.in_flight().empty()) << "one round at a time";
   for (const Message& message : first) cluster.receive(2, message);
   cluster.deliver(2, 1);
   ASSERT_EQ(cluster.reads(1).size(), 1u) << "the acknowledgement is older than the second read";
@@ -94,7 +94,7 @@ TEST(ReadIndex, IsolatedLeader_AnswersNoRead_AndRefusesWhenItStepsDown) {
   EXPECT_EQ(std::get<Refusal>(cluster.reads(1)[0].answer), Refusal::kLostLeader);
 }
 
-TEST(ReadIndex, LostRound_IsMadeUpForByTheNextHeartbeat) {
+TEST(ReadIndex, LostRound_IsReplacedByTheNextHeartbeat) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(10));
@@ -105,7 +105,7 @@ TEST(ReadIndex, LostRound_IsMadeUpForByTheNextHeartbeat) {
   EXPECT_EQ(cluster.reads(1).size(), 1u);
 }
 
-TEST(ReadIndex, LeaderThatIsLeftAlone_AnswersTheReadsOfTheRoundUnderWay) {
+TEST(ReadIndex, LeaderThatBecomesSoleVoter_AnswersTheRoundInFlight) {
   Cluster cluster({.members = 2, .core = {}, .fast_disk = false});
   cluster.elect(1);
   cluster.deliver();
@@ -114,7 +114,7 @@ TEST(ReadIndex, LeaderThatIsLeftAlone_AnswersTheReadsOfTheRoundUnderWay) {
   cluster.deliver();
   cluster.persist(2);
   cluster.deliver();
-  // The other one has all that it is needed for. It never hears of the round.
+  // 2 has stored the joint configuration. It never receives the round.
   cluster.cut(1, 2);
   cluster.step(1, Read{ReadId(1)});
   ASSERT_TRUE(cluster.reads(1).empty()) << "both count in the joint configuration";
@@ -126,7 +126,7 @@ TEST(ReadIndex, LeaderThatIsLeftAlone_AnswersTheReadsOfTheRoundUnderWay) {
   EXPECT_EQ(cluster.reads(1).size(), 2u);
 }
 
-TEST(ReadIndex, Follower_AsksTheLeader_OnceForAllThatWait) {
+TEST(ReadIndex, Follower_SendsOneRequest_ForAllWaitingReads) {
   Cluster cluster({});
   cluster.elect(1);
   const Index place = cluster.propose(1, "a").value().index;
@@ -134,7 +134,7 @@ TEST(ReadIndex, Follower_AsksTheLeader_OnceForAllThatWait) {
   Core& follower = cluster.core(2);
   for (std::uint64_t i = 1; i <= 9; ++i) follower.step(cluster.now(), Read{ReadId(i)});
   cluster.step(2, Read{ReadId(10)});
-  EXPECT_EQ(cluster.under_way().size(), 1u);
+  EXPECT_EQ(cluster.in_flight().size(), 1u);
   cluster.deliver();
   ASSERT_EQ(cluster.reads(2).size(), 10u);
   for (const ReadAnswer& read : cluster.reads(2)) EXPECT_EQ(std::get<Index>(read.answer), place);
@@ -145,7 +145,7 @@ TEST(ReadIndex, FollowerWithoutALeader_RefusesAfterAnElectionTimeout) {
   for (int member : {1, 2, 3}) cluster.isolate(member);
   cluster.step(2, Read{ReadId(1)});
   cluster.run(milliseconds(990));
-  EXPECT_TRUE(cluster.reads(2).empty()) << "one may turn up";
+  EXPECT_TRUE(cluster.reads(2).empty()) << "a leader may still appear";
   cluster.run(milliseconds(20));
   ASSERT_EQ(cluster.reads(2).size(), 1u);
   EXPECT_EQ(std::get<Refusal>(cluster.reads(2)[0].answer), Refusal::kNoLeader);
@@ -164,7 +164,7 @@ TEST(ReadIndex, ReadOnAFollower_SurvivesAChangeOfLeader) {
   EXPECT_TRUE(std::holds_alternative<Index>(cluster.reads(3)[0].answer));
 }
 
-TEST(ReadIndex, AnswerToAFormerLife_IsNotTakenForTheNewOnes) {
+TEST(ReadIndex, ReplyFromBeforeARestart_IsIgnored) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(10));

@@ -1,5 +1,5 @@
-// Members that leave: a leader that removes itself, a member that must not disturb, and what those
-// who left are told (Raft §4.2).
+// Removal of members (Raft §4.2): leaders that remove themselves, notification of removed members,
+// and protection from disruption by them.
 #include "raft/core/describe.h"
 #include "tests/raft/core/cluster.h"
 
@@ -28,7 +28,7 @@ TEST(Removal, LeaderThatRemovesItself_LeadsUntilThatIsCommitted_AndDoesNotCountI
   EXPECT_EQ(cluster.core(1).deadline(), Instant::max()) << "it does not campaign any more";
 }
 
-TEST(Removal, LeaderThatRemovedItself_HasASuccessorAtOnce_WhoKnowsThatItIsCommitted) {
+TEST(Removal, LeaderThatRemovedItself_HasAConfirmedSuccessorAtOnce) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.propose(1, "a");
@@ -45,7 +45,7 @@ TEST(Removal, LeaderThatRemovedItself_HasASuccessorAtOnce_WhoKnowsThatItIsCommit
   EXPECT_TRUE(cluster.propose(successor, "b"));
 }
 
-TEST(Removal, LeaderThatBecomesALearner_HandsOver_AndStaysAMember) {
+TEST(Removal, DemotedLeader_TransfersLeadership_AndStaysAMember) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(100));
@@ -59,7 +59,7 @@ TEST(Removal, LeaderThatBecomesALearner_HandsOver_AndStaysAMember) {
   EXPECT_EQ(cluster.commands(1).size(), 1u);
 }
 
-TEST(Removal, SuccessorThatIsNotReached_IsElectedInItsTime) {
+TEST(Removal, Successor_IsElectedAfterATimeout_WhenTimeoutNowIsLost) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(100));
@@ -74,8 +74,8 @@ TEST(Removal, SuccessorThatIsNotReached_IsElectedInItsTime) {
 }
 
 TEST(Removal, LeaderThatIsNoVoterOfTheNewConfiguration_MayBeNeededToCommitIt) {
-  // Only the one that leaves has the entry that makes it leave; without its campaign nobody could
-  // be elected (Raft §4.2.2).
+  // Only the removed leader has the entry that removes it. Unless it campaigns, no member can be
+  // elected (Raft §4.2.2).
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(100));
@@ -87,16 +87,16 @@ TEST(Removal, LeaderThatIsNoVoterOfTheNewConfiguration_MayBeNeededToCommitIt) {
   cluster.crash(2);
   cluster.restart(1);
   ASSERT_EQ(describe(cluster.configuration(1)), "voters 2 3");
-  EXPECT_LT(cluster.core(1).deadline(), Instant::max()) << "it has to campaign";
+  EXPECT_LT(cluster.core(1).deadline(), Instant::max()) << "it must campaign";
   cluster.restart(2);
   cluster.put_to_sleep(2), cluster.put_to_sleep(3);
   cluster.run(seconds(3));
   EXPECT_EQ(describe(cluster.configuration(2)), "voters 2 3");
-  EXPECT_EQ(cluster.count<Removed>(1), 1) << "it led, committed its own removal, and went";
+  EXPECT_EQ(cluster.count<Removed>(1), 1) << "it led, committed its own removal, and stepped down";
 }
 
-TEST(Removal, FormerLearnerThatLeavesTheVotersAgain_MayBeNeeded_WhateverItRemembersAsCommitted) {
-  // As above, but after its restart it knows of nothing that is committed after it was a learner.
+TEST(Removal, DemotedVoter_Campaigns_WhenItsKnownCommitIndexPredatesItsPromotion) {
+  // As above, but after the restart its commit index dates from when it was still a learner.
   Cluster cluster({.members = 1, .learners = 1});
   cluster.elect(1);
   cluster.run(milliseconds(300));
@@ -116,7 +116,7 @@ TEST(Removal, FormerLearnerThatLeavesTheVotersAgain_MayBeNeeded_WhateverItRememb
   EXPECT_EQ(describe(cluster.configuration(1)), "voters 1, learners 2");
 }
 
-TEST(Removal, RemovedMember_IsToldSo) {
+TEST(Removal, RemovedMember_IsNotified) {
   Cluster cluster({});
   cluster.elect(1);
   ASSERT_TRUE(cluster.change(1, voters({1, 2})));
@@ -124,10 +124,10 @@ TEST(Removal, RemovedMember_IsToldSo) {
   EXPECT_EQ(cluster.count<Removed>(3), 1);
   EXPECT_EQ(cluster.core(3).deadline(), Instant::max());
   cluster.run(seconds(3));
-  EXPECT_FALSE(cluster.core(1).status().peers.contains(Cluster::id(3))) << "and then forgotten";
+  EXPECT_FALSE(cluster.core(1).status().peers.contains(Cluster::id(3))) << "and then dropped";
 }
 
-TEST(Removal, RemovedMemberThatIsCutOffForAWhile_IsToldLater) {
+TEST(Removal, RemovedMember_IsNotified_AfterAShortPartition) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(100));
@@ -140,7 +140,7 @@ TEST(Removal, RemovedMemberThatIsCutOffForAWhile_IsToldLater) {
   EXPECT_EQ(cluster.count<Removed>(3), 1);
 }
 
-TEST(Removal, MemberThatIsRemovedWhileTheLeaderChanges_IsToldByTheNextOne) {
+TEST(Removal, RemovedMember_IsNotified_ByTheNextLeader) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(100));
@@ -152,7 +152,7 @@ TEST(Removal, MemberThatIsRemovedWhileTheLeaderChanges_IsToldByTheNextOne) {
   ASSERT_FALSE(cluster.configuration(1).is_joint());
   cluster.deliver(1, 2);
   cluster.drop(1, 3), cluster.drop(2, 1);
-  ASSERT_TRUE(cluster.configuration(3).is_joint()) << "it does not know that it is out";
+  ASSERT_TRUE(cluster.configuration(3).is_joint()) << "it does not know that it was removed";
   cluster.crash(1);
   cluster.restart(1);
   cluster.elect(2);
@@ -160,7 +160,7 @@ TEST(Removal, MemberThatIsRemovedWhileTheLeaderChanges_IsToldByTheNextOne) {
   EXPECT_EQ(cluster.count<Removed>(3), 1);
 }
 
-TEST(Removal, LearnerThatWasAddedAndRemovedBeforeItHeardOfEither_IsTold) {
+TEST(Removal, Learner_IsNotified_WhenItReceivesAdditionAndRemovalTogether) {
   Cluster cluster({.joining = 1});
   cluster.elect(1);
   cluster.isolate(4);
@@ -171,22 +171,22 @@ TEST(Removal, LearnerThatWasAddedAndRemovedBeforeItHeardOfEither_IsTold) {
   cluster.heal();
   cluster.run(milliseconds(500));
   EXPECT_EQ(cluster.count<Removed>(4), 1);
-  // Of a member that has never been one, nothing of the kind is said while it is brought in.
+  // A member that stays is not reported as removed.
   EXPECT_EQ(cluster.count<Removed>(3), 0);
 }
 
-TEST(Removal, MemberThatIsBeingBroughtIn_IsNotToldThatItIsOut) {
+TEST(Removal, JoiningMember_IsNotReportedAsRemoved) {
   Cluster cluster({.joining = 1});
   cluster.elect(1);
   ASSERT_TRUE(cluster.change(1, voters({1, 2})));
   cluster.run(milliseconds(100));
   ASSERT_TRUE(cluster.change(1, voters({1, 2}, {4})));
   cluster.run(milliseconds(300));
-  EXPECT_EQ(cluster.count<Removed>(4), 0) << "it reads of configurations without it first";
+  EXPECT_EQ(cluster.count<Removed>(4), 0) << "it first receives configurations without it";
   EXPECT_EQ(cluster.terms(4), cluster.terms(1));
 }
 
-TEST(Removal, RemovedMemberThatWasNotTold_DisturbsNobody) {
+TEST(Removal, UnnotifiedRemovedMember_DoesNotDisruptTheCluster) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(100));
@@ -217,7 +217,7 @@ TEST(Removal, RemovedMembersAcknowledgements_AreNotCounted) {
   EXPECT_EQ(cluster.core(1).commit(), before);
 }
 
-TEST(Removal, RemovedFromTwo_TheOtherOneDecidesAlone) {
+TEST(Removal, LastRemainingVoter_DecidesAlone) {
   Cluster cluster({.members = 2});
   cluster.elect(1);
   ASSERT_TRUE(cluster.change(1, voters({1})));

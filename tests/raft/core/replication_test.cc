@@ -89,7 +89,7 @@ TEST(Replication, Follower_AcknowledgesOnlyWhatIsDurable) {
   Cluster cluster({.members = 3, .core = {}, .fast_disk = false});
   cluster.receive(
       2, cluster.message(1, 2, Term(1), AppendRequest{.entries = entries(Index(1), {1, 1})}));
-  EXPECT_TRUE(cluster.under_way().empty());
+  EXPECT_TRUE(cluster.in_flight().empty());
   cluster.persist(2);
   const AppendReply reply = only_append_reply(cluster.take(2, 1));
   EXPECT_TRUE(reply.accepted);
@@ -102,12 +102,12 @@ TEST(Replication, RepeatedAppend_IsNotAcknowledgedBeforeTheFirstWriteIsDone) {
       cluster.message(1, 2, Term(1), AppendRequest{.entries = entries(Index(1), {1})});
   cluster.receive(2, append);
   cluster.receive(2, append);
-  EXPECT_TRUE(cluster.under_way().empty());
+  EXPECT_TRUE(cluster.in_flight().empty());
   cluster.persist(2);
   EXPECT_EQ(cluster.take(2, 1).size(), 2u);
 }
 
-TEST(Replication, DelayedShorterAppend_TakesNothingOffTheLog) {
+TEST(Replication, DelayedShorterAppend_TruncatesNothing) {
   Cluster cluster({});
   cluster.receive(
       2, cluster.message(1, 2, Term(1), AppendRequest{.entries = entries(Index(1), {1, 1, 1})}));
@@ -150,7 +150,7 @@ TEST(Replication, Rejection_SkipsAWholeTermAtOnce) {
   const AppendReply reply = only_append_reply(cluster.take(2, 3));
   EXPECT_FALSE(reply.accepted);
   EXPECT_EQ(reply.rejected, Index(9));
-  EXPECT_EQ(reply.hint, (LogId{Term(1), Index(1)})) << "what is of term 3 cannot be the leader's";
+  EXPECT_EQ(reply.hint, (LogId{Term(1), Index(1)})) << "entries of term 3 cannot be the leader's";
 }
 
 TEST(Replication, DivergentLogs_AreRepaired_InFewExchanges) {
@@ -173,8 +173,8 @@ TEST(Replication, DivergentLogs_AreRepaired_InFewExchanges) {
   EXPECT_EQ(cluster.terms(2), cluster.terms(1));
 }
 
-TEST(Replication, DivergentLogs_AreRepaired_InFewExchanges_WhereTheLeaderHasForgottenItsTerms) {
-  // As what the leader of the past took on beside a partition, when much was written meanwhile.
+TEST(Replication, DivergentLogs_AreRepaired_InFewExchanges_WhenTheLeadersTermsAreOnDiskOnly) {
+  // As when a partitioned leader kept appending while the majority wrote many entries.
   for (const int alike : {1, 100, 299}) {
     Cluster::Options options;
     options.core.cached_log_bytes_max = 0;
@@ -203,9 +203,9 @@ TEST(Replication, DivergentLogs_AreRepaired_InFewExchanges_WhereTheLeaderHasForg
   }
 }
 
-// What all members have may be cut off the log at any time: a leader that goes back below it may
-// find that it can only send a snapshot.
-TEST(Replication, WhatEveryMemberHas_IsNotGoneBackBehind) {
+// Entries that all members have may be cut at any time, so backtracking below them could force a
+// snapshot.
+TEST(Replication, Backtracking_StopsAtHeldByAll) {
   Cluster::Options options;
   options.core.cached_log_bytes_max = 0;
   options.fast_loads = true;
@@ -220,7 +220,7 @@ TEST(Replication, WhatEveryMemberHas_IsNotGoneBackBehind) {
   cluster.elect(1);
   for (int i = 0; i < 600; ++i) cluster.propose(1, "of most");
   cluster.run(milliseconds(300));
-  cluster.elect(2);  // supposes that every log is as long as its own
+  cluster.elect(2);  // assumes that every log is as long as its own
   ASSERT_FALSE(cluster.core(2).at(held).has_value()) << "dropped from memory";
   Index lowest = Index::max();
   cluster.listen([&](const std::string&) {
@@ -234,8 +234,8 @@ TEST(Replication, WhatEveryMemberHas_IsNotGoneBackBehind) {
 }
 
 TEST(Replication, Figure37_EntryOfAnEarlierTermIsNotCommittedByCounting) {
-  // (c) of the figure: S1 leads term 4 and has brought its entry of term 2 to a majority, but not
-  // yet the one of term 4. (d): S5 could still be elected and overwrite it.
+  // (c) of the figure: S1 leads term 4 and has replicated its entry of term 2 to a majority, but
+  // not yet the one of term 4. (d): S5 could still be elected and overwrite it.
   Cluster cluster({.members = 5, .core = {}, .fast_disk = false});
   cluster.edit_disk(1).hard_state = {Term(3), MemberId(0)};
   cluster.edit_disk(1).entries = entries(Index(1), {1, 2});
@@ -261,7 +261,7 @@ TEST(Replication, Figure37_EntryOfAnEarlierTermIsNotCommittedByCounting) {
   }
   ASSERT_EQ(cluster.core(1).role(), RoleName::kLeader);
   const Term term = cluster.core(1).term();
-  // Three of five say that they have entry 2, which is of term 2.
+  // Three of five acknowledge entry 2, which is of term 2.
   for (int member : {2, 3, 4}) {
     cluster.receive(
         1, cluster.message(member, 1, term, AppendReply{.accepted = true, .match = Index(2)}));
@@ -295,7 +295,7 @@ TEST(Replication, AcknowledgementsOfAnEarlierLeadership_DoNotCount) {
 }
 
 // The same member leads again when an append of its earlier leadership is answered.
-TEST(Replication, AnswerToAnAppendOfThePast_RejectsNothingInThePresent) {
+TEST(Replication, ReplyToAStaleAppend_IsNotARejectionInTheCurrentTerm) {
   Cluster cluster({});
   cluster.elect(1);
   const Term old_term = cluster.core(1).term();
@@ -303,7 +303,7 @@ TEST(Replication, AnswerToAnAppendOfThePast_RejectsNothingInThePresent) {
   cluster.deliver();
   cluster.elect(2);
   cluster.elect(1);
-  // What a probe of the new leadership, right there, might be rejected with.
+  // A rejection of this append could be mistaken for that of a probe at the same index.
   cluster.receive(3, cluster.message(1, 3, old_term, AppendRequest{.previous = old}));
   for (const Message& answer : cluster.take(3, 1)) {
     EXPECT_GT(answer.term, old_term);
@@ -346,10 +346,10 @@ TEST(Replication, WindowIsBoundedInBytesToo) {
   cluster.elect(1);
   cluster.run(milliseconds(200));
   for (int i = 0; i < 20; ++i) cluster.propose(1, std::string(900, 'x'));
-  EXPECT_EQ(count_appends(cluster.take(1, 2)), 4u) << "none is begun beyond the bound";
+  EXPECT_EQ(count_appends(cluster.take(1, 2)), 4u) << "no append starts beyond the limit";
 }
 
-TEST(Replication, UnreachablePeer_IsNotSentToAgain_BeforeItShowsASignOfLife) {
+TEST(Replication, UnreachablePeer_IsSentNoAppend_UntilItReplies) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(200));
@@ -367,7 +367,7 @@ TEST(Replication, UnreachablePeer_IsNotSentToAgain_BeforeItShowsASignOfLife) {
   EXPECT_EQ(cluster.commands(2).size(), 10u);
 }
 
-TEST(Replication, AStateThatCannotKeepUp_SaysSo_AndAgainWhenItHasCaughtUp) {
+TEST(Replication, Follower_ReportsApplyLag_AndItsEnd) {
   CoreOptions core_options;
   core_options.cluster = ClusterId(7);
   core_options.self = Cluster::id(2);
@@ -379,7 +379,7 @@ TEST(Replication, AStateThatCannotKeepUp_SaysSo_AndAgainWhenItHasCaughtUp) {
   const auto receive = [&](MessageBody body) {
     core.step(Instant{}, Receive{{ClusterId(7), Cluster::id(1), Cluster::id(2), Term(1), body}});
   };
-  // What the leader is told of it; nothing if it is told nothing.
+  // The lag flag sent to the leader, if any.
   const auto told = [&]() -> std::optional<bool> {
     const Output output = core.take_output();
     if (output.durable) core.step(Instant{}, Persisted{output.durable->ticket});
@@ -395,21 +395,21 @@ TEST(Replication, AStateThatCannotKeepUp_SaysSo_AndAgainWhenItHasCaughtUp) {
         {{Term(1), Index(i)}, EntryType::kCommand, text(std::string(1000, 'x'))});
   }
   receive(request);
-  EXPECT_EQ(told(), std::nullopt) << "what is not committed waits for others";
+  EXPECT_EQ(told(), std::nullopt) << "uncommitted entries do not count";
   receive(Heartbeat{.commit = Index(2), .round = Round(1), .held_by_all = {}});
-  EXPECT_EQ(told(), false) << "little waits to be applied";
+  EXPECT_EQ(told(), false) << "the backlog is small";
   receive(Heartbeat{.commit = Index(5), .round = {}, .held_by_all = {}});
-  EXPECT_EQ(told(), true) << "much does, and nobody had to ask";
+  EXPECT_EQ(told(), true) << "a large backlog is reported unasked";
   EXPECT_EQ(told(), std::nullopt) << "once is enough";
   receive(Heartbeat{.commit = Index(5), .round = Round(2), .held_by_all = {}});
-  EXPECT_EQ(told(), true) << "what was said may have been lost";
+  EXPECT_EQ(told(), true) << "the earlier report may have been lost";
   core.step(Instant{}, Applied{Index(1)});
-  EXPECT_EQ(told(), std::nullopt) << "still much";
+  EXPECT_EQ(told(), std::nullopt) << "the backlog is still large";
   core.step(Instant{}, Applied{Index(4)});
   EXPECT_EQ(told(), false);
 }
 
-TEST(Replication, AMemberWhoseStateLags_IsSentNothing_ButWhatItHasCounts) {
+TEST(Replication, LaggingFollower_IsSentNoEntries_ButStillCounts) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(10));
@@ -432,7 +432,7 @@ TEST(Replication, CommitIndex_ReachesFollowersAtOnce) {
   for (int member : {1, 2, 3}) EXPECT_EQ(cluster.commands(member), Strings{"a"});
 }
 
-TEST(Replication, Heartbeat_IsLeftOut_WhereAnAppendWasSent) {
+TEST(Replication, Heartbeat_IsSkipped_WhenAnAppendWasSent) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(500));
@@ -442,12 +442,12 @@ TEST(Replication, Heartbeat_IsLeftOut_WhereAnAppendWasSent) {
     cluster.deliver();
     cluster.pass(milliseconds(10));
     cluster.step(1, Tick{});
-    for (const Message& message : cluster.under_way()) {
+    for (const Message& message : cluster.in_flight()) {
       if (std::holds_alternative<Heartbeat>(message.body)) ++heartbeats;
     }
     cluster.deliver();
   }
-  // 8 intervals and two peers; the fourth heartbeat in a row is sent all the same.
+  // 8 intervals and two peers; every fourth heartbeat is still sent.
   EXPECT_LE(heartbeats, 6);
   EXPECT_GT(heartbeats, 0);
 }
@@ -475,13 +475,13 @@ TEST(Replication, TooManyUncommittedBytes_AreRefused_ButTheNoOpNever) {
   EXPECT_TRUE(cluster.leader());
 }
 
-TEST(Replication, Proposal_IsRefusedByOthersThanTheLeader) {
+TEST(Replication, Proposal_IsRefusedByNonLeaders) {
   Cluster cluster({});
   EXPECT_FALSE(cluster.propose(2, "a"));
   EXPECT_EQ(std::get<Refusal>(cluster.proposals(2).back().answer), Refusal::kNotLeader);
 }
 
-TEST(Replication, WhatAllHold_IsSaidByTheLeader) {
+TEST(Replication, HeldByAll_IsSentByTheLeader) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.propose(1, "a");
@@ -494,7 +494,7 @@ TEST(Replication, WhatAllHold_IsSaidByTheLeader) {
   EXPECT_EQ(cluster.core(3).status().held_by_all, last) << "one does not hold the newest";
 }
 
-TEST(Replication, PeerBehindTheMemory_IsServedFromDisk) {
+TEST(Replication, Entries_AreLoadedFromDisk_WhenNoLongerInMemory) {
   Cluster::Options options;
   options.core.cached_log_bytes_max = 100;
   options.core.append_bytes_max = 200;
@@ -523,7 +523,7 @@ TEST(Replication, PeerBehindTheMemory_IsServedFromDisk) {
   EXPECT_EQ(cluster.commands(3).size(), 30u);
 }
 
-TEST(Replication, PeerThatNeedsWhatWasCut_IsReportedOnce) {
+TEST(Replication, PeerThatNeedsCutEntries_IsReportedOnce) {
   Cluster::Options options;
   options.core.cached_log_bytes_max = 0;
   Cluster cluster(options);
@@ -540,7 +540,7 @@ TEST(Replication, PeerThatNeedsWhatWasCut_IsReportedOnce) {
   EXPECT_TRUE(cluster.loads(1).empty());
 }
 
-TEST(Replication, EverythingAcknowledged_IsThereAfterAllWereKilled) {
+TEST(Replication, AcknowledgedEntries_SurviveACrashOfAllMembers) {
   Cluster cluster({});
   cluster.run(seconds(2));
   for (int i = 0; i < 10; ++i) {

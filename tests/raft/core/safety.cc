@@ -6,14 +6,14 @@
 namespace coord::raft {
 
 void Safety::appends(MemberId member, LogId previous, const Entry& entry) {
-  // An index and a term name one entry, and with it all that are before it.
+  // An index and a term identify one entry and all entries before it.
   const auto [known, added] =
       entries_.emplace(entry.id, Appended{previous, entry.type, entry.payload});
   if (added) return;
   require(known->second.previous == previous, "{} follows {} at member {}, elsewhere {}", entry.id,
           previous, member, known->second.previous);
   require(known->second.type == entry.type && known->second.payload == entry.payload,
-          "{} is not at member {} what it is elsewhere", entry.id, member);
+          "{} differs between member {} and another member", entry.id, member);
 }
 
 void Safety::leads(MemberId member, Term term, const Disk& log) {
@@ -32,7 +32,7 @@ void Safety::votes(MemberId member, Term term, MemberId candidate, const Disk& d
   require(added || vote->second == candidate, "member {} votes for {} and for {} in term {}",
           member, vote->second, candidate, term);
   require(disk.hard_state.term > term || disk.hard_state == HardState{term, candidate},
-          "member {} tells of its vote for {} in term {}, and its disk says {}", member, candidate,
+          "member {} sends its vote for {} in term {}, but its disk has {}", member, candidate,
           term, describe(disk.hard_state));
 }
 
@@ -44,7 +44,7 @@ void Safety::sends(const Message& message, const Disk& disk) {
   } else if (const auto* append = std::get_if<AppendReply>(&message.body)) {
     require(!append->accepted || disk.last().index >= append->match ||
                 disk.state.last.index >= append->match,
-            "member {} acknowledges {}, and its disk ends at {}", message.from, append->match,
+            "member {} acknowledges {}, but its disk ends at {}", message.from, append->match,
             disk.last());
   }
 }
@@ -54,13 +54,13 @@ void Safety::commits(const CoreStatus& before, const CoreStatus& now, const Disk
   for (Index index = before.commit.next(); index <= now.commit; ++index) {
     const Entry* entry = log.find(index);
     if (entry == nullptr) {  // it came with a snapshot
-      require(index <= committed(), "member {} takes {} for committed, which nobody had", now.self,
+      require(index <= committed(), "member {} commits {}, which no member had committed", now.self,
               index);
       continue;
     }
     if (index <= committed()) {
       const LogId known = committed_[index.value() - 1].entry.id;
-      require(known == entry->id, "member {} takes {} for committed, others {}", now.self,
+      require(known == entry->id, "member {} commits {}, but others committed {}", now.self,
               entry->id, known);
       continue;
     }
@@ -69,8 +69,8 @@ void Safety::commits(const CoreStatus& before, const CoreStatus& now, const Disk
       if (disk->holds(entry->id)) holders.insert(id);
     }
     require(is_quorum(before.configuration, holders),
-            "member {} takes {} for committed, which no quorum of {} has durably", now.self,
-            entry->id, describe(before.configuration));
+            "member {} commits {}, which no quorum of {} has durably", now.self, entry->id,
+            describe(before.configuration));
     committed_.push_back({*entry, now.term});
   }
 }
@@ -86,11 +86,11 @@ void Safety::installs(MemberId member, const State& state) {
   for (const Committed& committed : committed_) {
     if (committed.entry.id.index <= state.last.index) expected.apply(committed.entry);
   }
-  require(expected == state, "member {} has a state as of {} that is not the committed entries'",
+  require(expected == state, "member {} has a state at {} that differs from the committed entries",
           member, state.last);
 }
 
-void Safety::has_in_force(const CoreStatus& status, const Disk& log) {
+void Safety::uses_configuration(const CoreStatus& status, const Disk& log) {
   const Configuration* newest = nullptr;
   std::optional<Configuration> found;
   for (auto entry = log.entries.rbegin(); entry != log.entries.rend() && !found; ++entry) {
@@ -100,13 +100,13 @@ void Safety::has_in_force(const CoreStatus& status, const Disk& log) {
     }
   }
   require(newest == nullptr || *newest == status.configuration,
-          "member {} has {} in force, and its log says {}", status.self,
+          "member {} uses configuration {}, but its log has {}", status.self,
           describe(status.configuration), newest == nullptr ? "" : describe(*newest));
 }
 
 void Safety::answers_read(MemberId member, Index committed_when_asked, Index index) {
   require(index >= committed_when_asked,
-          "member {} reads as of {}, though {} was committed when it was asked", member, index,
+          "member {} reads at {}, but {} was committed before the request", member, index,
           committed_when_asked);
 }
 

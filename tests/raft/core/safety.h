@@ -1,5 +1,5 @@
-// What must hold between the members of a cluster (Raft §3.2, figure 3.2, and what follows from
-// it), judged from what they send, store and apply, across crashes. Keeps the past that it needs.
+// Checks Raft's cluster-wide safety properties (Raft §3.2, figure 3.2, and their consequences) from
+// what members send, store and apply, across crashes. Keeps the history that it needs.
 #pragma once
 
 #include <map>
@@ -14,25 +14,25 @@ namespace coord::raft {
 
 class Safety {
  public:
-  // That member's log is to have `entry` after `previous` (Log Matching).
+  // The member appends `entry` after `previous` (Log Matching).
   void appends(MemberId member, LogId previous, const Entry& entry);
-  // It leads, with that log (Election Safety, Leader Completeness).
+  // The member becomes leader with that log (Election Safety, Leader Completeness).
   void leads(MemberId member, Term term, const Disk& log);
-  // It says that to others, with that on its disk: promises must not be forgotten in a crash.
+  // A member sends the message. Votes and acknowledgements must already be on its disk.
   void sends(const Message& message, const Disk& disk);
-  // It takes entries for committed that it did not before. `voters` is what it had in force.
+  // A member's commit index advances. New entries must be durable on a quorum.
   void commits(const CoreStatus& before, const CoreStatus& now, const Disk& log,
                const std::map<MemberId, const Disk*>& disks);
-  // It hands an entry to its state machine (State Machine Safety).
+  // The member applies an entry (State Machine Safety).
   void applies(MemberId member, const Entry& entry);
-  // It has another state: one that the committed entries make.
+  // The member installs a snapshot, which must equal the result of the committed entries.
   void installs(MemberId member, const State& state);
-  // The configuration in force is the newest in the log (Raft §4.1).
-  void has_in_force(const CoreStatus& status, const Disk& log);
-  // Linearizability (Raft §6.4): what was committed when the read was asked for, is read.
+  // The configuration in effect must be the newest in the log (Raft §4.1).
+  void uses_configuration(const CoreStatus& status, const Disk& log);
+  // Linearizability (Raft §6.4): a read sees everything committed before it was requested.
   void answers_read(MemberId member, Index committed_when_asked, Index index);
 
-  // So many entries are known to be committed.
+  // The highest index known to be committed.
   Index committed() const { return Index(committed_.size()); }
 
   const std::vector<std::string>& broken() const { return broken_; }

@@ -27,7 +27,7 @@ void settle(Cluster& cluster, int rounds) {
   cluster.deliver();
 }
 
-// The configuration in force at `leader`, but for what `what` makes of `member`.
+// The leader's configuration, with `member` removed, demoted or promoted as `what` selects.
 Configuration changed(const Cluster& cluster, int leader, MemberId member, int what) {
   Configuration target = cluster.configuration(leader);
   target.outgoing.clear();
@@ -35,7 +35,7 @@ Configuration changed(const Cluster& cluster, int leader, MemberId member, int w
   std::erase(target.learners, member);
   if (what % 3 == 1) target.learners.push_back(member);
   if (what % 3 == 2) target.voters.push_back(member);
-  if (what % 5 == 4 && !target.voters.empty()) {  // and somebody else becomes a learner
+  if (what % 5 == 4 && !target.voters.empty()) {  // and another voter is demoted
     target.learners.push_back(target.voters.front());
     target.voters.erase(target.voters.begin());
   }
@@ -194,7 +194,7 @@ std::ostream& operator<<(std::ostream& out, const Command& command) {
 std::ostream& operator<<(std::ostream& out, const Setup& setup) {
   return out << setup.voters << " voters, " << setup.learners << " learners, " << setup.joining
              << " joining" << (setup.fast_disk ? ", fast disk" : "")
-             << (setup.fast_transfers ? ", fast transfers" : "")
+             << (setup.fast_snapshots ? ", fast snapshots" : "")
              << (setup.fast_installs ? ", fast installs" : "") << (setup.leases ? ", leases" : "")
              << (setup.small ? ", small" : "");
 }
@@ -206,7 +206,7 @@ Cluster::Options options_of(const Setup& setup) {
   options.joining = setup.joining;
   options.fast_disk = setup.fast_disk;
   options.fast_loads = true;
-  options.fast_transfers = setup.fast_transfers;
+  options.fast_snapshots = setup.fast_snapshots;
   options.fast_installs = setup.fast_installs;
   options.fail_test = false;
   options.core.lease_reads = setup.leases;
@@ -249,7 +249,7 @@ std::string recover(Cluster& cluster) {
       for (int peer = 1; peer <= cluster.size(); ++peer) cluster.send_chunk(member, peer);
     }
     const std::optional<int> leader = cluster.leader();
-    // Another leader may have taken its place before it was committed.
+    // A new leader may have overwritten the entry before it was committed.
     const bool lost = !place || place->index <= cluster.committed();
     if (leader && (lost || cluster.core(*leader).term() > place->term)) {
       if (!has_it_everywhere()) {

@@ -1,5 +1,5 @@
-// A cluster's bad day as a list of commands: generated, interpreted totally (what is impossible at
-// its place does nothing), and so shrunk by leaving out what does not matter.
+// A fault scenario as a list of generated commands. A command that is impossible at its position
+// does nothing, so any command can be dropped when a failing list is shrunk.
 #pragma once
 
 #include <iosfwd>
@@ -13,13 +13,13 @@ namespace coord::raft {
 enum class CommandKind : std::uint8_t {
   kPropose,      // b % 4 + 1 commands, to the leader or a
   kFire,         // a's timer, as soon as time allows
-  kPass,         // b * 25 ms, for everybody
+  kPass,         // b * 25 ms, without timers or deliveries
   kRun,          // b * 25 ms in which everything is delivered and all timers fire
   kSettle,       // everything is delivered and written, a few times
   kDeliver,      // the c-th message from a to b
-  kDuplicate,    // the same, and it stays under way
+  kDuplicate,    // the same, and a copy stays in flight
   kDrop,         // the c-th message from a to b
-  kDeliverFrom,  // all messages from a, some of them twice over if c is odd
+  kDeliverFrom,  // all messages from a, some duplicated if c is odd
   kPersist,      // c batches of a's disk
   kPersistAll,   // a's disk
   kCrash,        // a, with c batches written at the last moment
@@ -28,10 +28,10 @@ enum class CommandKind : std::uint8_t {
   kCutOneWay,    // from a to b
   kPartition,    // members whose bit is set in c from the others
   kHeal,
-  kChange,        // the leader, or a, makes of b what c says
-  kTransfer,      // the leader, or a, hands over to b, or to anybody
+  kChange,        // the leader, or a, changes b's role as c selects
+  kTransfer,      // the leader, or a, transfers leadership to b or to any voter
   kRead,          // at a
-  kCompact,       // a's log, but for c entries
+  kCompact,       // a's log, keeping c entries
   kFlush,         // a's state
   kSendChunk,     // from a to b
   kFailSnapshot,  // from a to b
@@ -56,7 +56,7 @@ struct Setup {
   std::uint64_t learners = 0;
   std::uint64_t joining = 0;
   bool fast_disk = false;
-  bool fast_transfers = false;
+  bool fast_snapshots = false;
   bool fast_installs = false;
   bool leases = false;
   bool small = false;  // appends, windows and memory
@@ -65,11 +65,11 @@ std::ostream& operator<<(std::ostream& out, const Setup& setup);
 
 Cluster::Options options_of(const Setup& setup);
 
-// Does what the command says; `seed` of whatever a command has to make up is its place in the list.
+// Runs the command. Its position in the list makes its payloads and read ids unique.
 void execute(Cluster& cluster, const Command& command, std::uint64_t place);
 
-// The faults are over: within 20 election timeouts there is a leader, a write is applied by all
-// members and reads are answered. What is wrong, or nothing.
+// Heals all faults. Within 20 election timeouts there must be a leader, and a write must be applied
+// by all members. Returns what went wrong, or an empty string.
 std::string recover(Cluster& cluster);
 
 }  // namespace coord::raft

@@ -1,4 +1,4 @@
-// Arbitrary bad days, up to 200 commands long, on real cores.
+// Random fault scenarios of up to 200 commands, on real cores.
 #include "tests/raft/core/scenario.h"
 
 #include <rapidcheck.h>
@@ -39,14 +39,14 @@ Setup any_setup() {
   setup.learners = flag() ? 1 : 0;
   setup.joining = flag() ? 1 : 0;
   setup.fast_disk = flag();
-  setup.fast_transfers = flag();
+  setup.fast_snapshots = flag();
   setup.fast_installs = flag();
   setup.leases = flag();
   setup.small = flag();
   return setup;
 }
 
-// A leader is there at the beginning, or most of a short list would be spent on getting one.
+// Elects a leader first, or most of a short list would be spent on that.
 void begin(Cluster& cluster) {
   for (int i = 0; i < 40 && !cluster.leader(); ++i) {
     cluster.run(milliseconds(100));
@@ -58,7 +58,7 @@ void require_nothing_broken(const Cluster& cluster) {
   if (!cluster.broken().empty()) RC_FAIL(cluster.broken().front());
 }
 
-COORD_PROPERTY(Scenario, WhateverHappens_NothingThatWasPromisedIsBroken, kCases) {
+COORD_PROPERTY(Scenario, AnyFaults_PreserveSafety, kCases) {
   const Setup setup = any_setup();
   RC_LOG() << setup << std::endl;
   const std::vector<Command> commands = any_commands();
@@ -84,10 +84,10 @@ COORD_PROPERTY(Scenario, WhateverHappens_NothingThatWasPromisedIsBroken, kCases)
   RC_CLASSIFY(has(SnapshotTaken{}), "a snapshot was installed");
   RC_CLASSIFY(has(Truncated{}), "a log was truncated");
   RC_CLASSIFY(has(Removed{}), "a member was removed");
-  RC_CLASSIFY(has(TransferStarted{}), "leadership was handed over");
+  RC_CLASSIFY(has(TransferStarted{}), "leadership was transferred");
 }
 
-COORD_PROPERTY(Scenario, WhateverHappened_AHealedClusterGetsOn, kCases) {
+COORD_PROPERTY(Scenario, HealedCluster_MakesProgress_AfterAnyFaults, kCases) {
   const Setup setup = any_setup();
   RC_LOG() << setup << std::endl;
   const std::vector<Command> commands = any_commands();

@@ -17,7 +17,8 @@ namespace {
 int number(std::string_view text) {
   int value = 0;
   const auto result = std::from_chars(text.data(), text.data() + text.size(), value);
-  CHECK(result.ec == std::errc() && result.ptr == text.data() + text.size(), "no number: {}", text);
+  CHECK(result.ec == std::errc() && result.ptr == text.data() + text.size(), "not a number: {}",
+        text);
   return value;
 }
 
@@ -30,7 +31,7 @@ std::vector<std::string> split(std::string_view text, char separator) {
   return parts;
 }
 
-// What a command is called with: "change 1 voters=2,3 learners=1".
+// A parsed command line: "change 1 voters=2,3 learners=1".
 class Arguments {
  public:
   explicit Arguments(std::string_view line) : words_(split(line, ' ')) {}
@@ -85,7 +86,7 @@ class Player {
     options.joining = static_cast<std::uint64_t>(arguments.value("joining", 0));
     options.fast_disk = !arguments.has("slow-disk");
     options.fast_installs = !arguments.has("slow-installs");
-    options.fast_transfers = !arguments.has("transfers-by-hand");
+    options.fast_snapshots = !arguments.has("manual-snapshots");
     options.fast_loads = true;
     options.core.cached_log_bytes_max = arguments.has("small-memory") ? 0 : 1'000'000;
     if (arguments.has("small-appends")) options.core.append_bytes_max = 1;
@@ -140,7 +141,7 @@ class Player {
     return false;
   }
 
-  // The member starts anew from that: "disk 1 term=3 vote=1 log=1,1,2".
+  // Restarts the member from the given disk: "disk 1 term=3 vote=1 log=1,1,2".
   void disk(const Arguments& a) {
     Disk& disk = cluster_->edit_disk(a[1]);
     disk.hard_state = {Term(static_cast<std::uint64_t>(a.value("term", 0))),
@@ -197,7 +198,7 @@ std::string play(std::string_view script) {
   Player player;
   for (const std::string& line : lines_of(script)) {
     const bool is_command = line.starts_with("> ");
-    // What happened when it was recorded is left out.
+    // Skip the recorded output.
     if (!is_command && !line.empty() && !line.starts_with('#')) continue;
     played += line + '\n';
     if (is_command) played += player.play(std::string_view(line).substr(2));
@@ -208,7 +209,7 @@ std::string play(std::string_view script) {
 std::string difference(std::string_view expected, std::string_view actual) {
   const std::vector<std::string> left = lines_of(expected);
   const std::vector<std::string> right = lines_of(actual);
-  // The longest common subsequence: `common[i][j]` of what is behind i and behind j.
+  // `common[i][j]` is the length of the longest common subsequence of left[i..] and right[j..].
   std::vector<std::vector<std::size_t>> common(left.size() + 1,
                                                std::vector<std::size_t>(right.size() + 1));
   for (std::size_t i = left.size(); i-- > 0;) {

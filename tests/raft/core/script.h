@@ -8,11 +8,11 @@
 
 namespace coord::raft {
 
-// The commands of `script`, each with what happens now. Comments (#) and empty lines stay. What
-// "elect" takes is left out, and so are the heartbeats of "run".
+// Runs the commands of `script` and returns them with their output. Comments (#) and empty lines
+// are kept. The output of "elect" and the heartbeats of "run" are omitted.
 std::string play(std::string_view script);
 
-// Where the two differ, as lines with - and +; empty if nowhere.
+// A diff with - and + lines; empty if the two are equal.
 std::string difference(std::string_view expected, std::string_view actual);
 
 }  // namespace coord::raft

@@ -31,7 +31,7 @@ std::vector<std::string> scripts() {
 
 class Script : public testing::TestWithParam<std::string> {};
 
-TEST_P(Script, HappensAsRecorded) {
+TEST_P(Script, MatchesItsTranscript) {
   const std::filesystem::path path = std::filesystem::path(COORD_SCRIPTS) / (GetParam() + ".txt");
   const std::string recorded = contents(path);
   ASSERT_NE(recorded, "");
@@ -48,7 +48,7 @@ TEST_P(Script, HappensAsRecorded) {
 INSTANTIATE_TEST_SUITE_P(Scripts, Script, testing::ValuesIn(scripts()),
                          [](const auto& info) { return info.param; });
 
-TEST(ScriptDifference, ShowsWhatIsMissingAndWhatIsNew) {
+TEST(ScriptDifference, ShowsRemovedAndAddedLines) {
   EXPECT_EQ(difference("a\nb\nc\n", "a\nb\nc\n"), "");
   EXPECT_EQ(difference("a\nb\nc\n", "a\nx\nc\n"), "   2 -b\n   2 +x\n");
   EXPECT_EQ(difference("a\n", "a\nb\n"), "   2 +b\n");

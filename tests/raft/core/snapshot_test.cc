@@ -1,4 +1,4 @@
-// Followers that need what was cut from the log are given the state (Raft §5.1).
+// Snapshot transfer to followers that need entries which were cut from the log (Raft §5.1).
 #include <tuple>
 
 #include "raft/core/describe.h"
@@ -30,7 +30,7 @@ void propose(Cluster& cluster, int leader, int count) {
   }
 }
 
-// 1 leads, 3 has nothing of what 1 and 2 have cut from their logs.
+// 1 leads, and 3 lacks entries that 1 and 2 have cut from their logs.
 Cluster with_a_laggard(Cluster::Options options, int commands = 10) {
   Cluster cluster(std::move(options));
   cluster.elect(1);
@@ -42,27 +42,27 @@ Cluster with_a_laggard(Cluster::Options options, int commands = 10) {
   return cluster;
 }
 
-// 3 is being sent a snapshot, of which a piece leaves with each send_chunk(1, 3).
-Cluster with_a_transfer_by_hand() {
-  Cluster::Options by_hand = options();
-  by_hand.fast_transfers = false;
-  Cluster cluster = with_a_laggard(std::move(by_hand));
+// 3 is being sent a snapshot, one chunk per send_chunk(1, 3).
+Cluster with_a_manual_snapshot_transfer() {
+  Cluster::Options manual = options();
+  manual.fast_snapshots = false;
+  Cluster cluster = with_a_laggard(std::move(manual));
   cluster.run(milliseconds(200));
   return cluster;
 }
 
-TEST(Snapshot, PeerThatNeedsWhatWasCut_IsGivenTheState_AndThenTheLog) {
+TEST(Snapshot, PeerThatNeedsCutEntries_ReceivesTheSnapshot_AndThenTheLog) {
   Cluster cluster = with_a_laggard(options());
   cluster.run(milliseconds(300));
   EXPECT_EQ(cluster.count<PeerNeedsSnapshot>(1), 1);
   EXPECT_EQ(cluster.commands(3), cluster.commands(1));
-  EXPECT_EQ(cluster.disk(3).base, cluster.disk(1).base) << "its log begins where that ends";
-  EXPECT_FALSE(cluster.is_transferring(1, 3));
+  EXPECT_EQ(cluster.disk(3).base, cluster.disk(1).base) << "its log begins where the snapshot ends";
+  EXPECT_FALSE(cluster.is_sending_snapshot(1, 3));
   propose(cluster, 1, 3);
   EXPECT_EQ(cluster.commands(3), cluster.commands(1));
 }
 
-TEST(Snapshot, EmptyMemberThatJoins_IsGivenTheState_AndItsConfiguration) {
+TEST(Snapshot, JoiningMember_ReceivesTheSnapshot_AndItsConfiguration) {
   Cluster::Options with_joining = options();
   with_joining.joining = 1;
   Cluster cluster(with_joining);
@@ -80,32 +80,32 @@ TEST(Snapshot, EmptyMemberThatJoins_IsGivenTheState_AndItsConfiguration) {
   EXPECT_EQ(describe(cluster.configuration(4)), "voters 1 2 3, learners 4");
 }
 
-TEST(Snapshot, PiecesThatAreLost_AreSentAgain_FromWhereItWasBrokenOff) {
-  Cluster cluster = with_a_transfer_by_hand();
-  ASSERT_TRUE(cluster.is_transferring(1, 3));
+TEST(Snapshot, LostChunks_AreResent_FromTheLastStoredOffset) {
+  Cluster cluster = with_a_manual_snapshot_transfer();
+  ASSERT_TRUE(cluster.is_sending_snapshot(1, 3));
   cluster.send_chunk(1, 3);
   cluster.deliver();
   cluster.send_chunk(1, 3);
   cluster.drop(1, 3);
   cluster.step(1, PeerUnreachable{Cluster::id(3)});
   cluster.step(1, PeerClosed{Cluster::id(3)});
-  ASSERT_TRUE(cluster.is_transferring(1, 3)) << "a broken connection does not end it";
+  ASSERT_TRUE(cluster.is_sending_snapshot(1, 3)) << "a broken connection does not abort it";
   ASSERT_TRUE(cluster.send_chunk(1, 3));
   const auto sent = cluster.take(1, 3);
   ASSERT_EQ(sent.size(), 1u);
   EXPECT_EQ(std::get<SnapshotChunk>(sent[0].body).offset, 64u);
   cluster.step(3, Receive{sent[0]});
   cluster.deliver();
-  for (int i = 0; i < 20 && cluster.is_transferring(1, 3); ++i) {
+  for (int i = 0; i < 20 && cluster.is_sending_snapshot(1, 3); ++i) {
     cluster.send_chunk(1, 3);
     cluster.deliver();
   }
   EXPECT_EQ(cluster.commands(3), cluster.commands(1));
 }
 
-// The sender tells from it what was lost.
-TEST(Snapshot, ReportOfAPiece_SaysWhichOne_AtBothEnds) {
-  Cluster cluster = with_a_transfer_by_hand();
+// The sender uses the chunk number to detect loss.
+TEST(Snapshot, ChunkReply_IdentifiesTheChunk) {
+  Cluster cluster = with_a_manual_snapshot_transfer();
   const Term term = cluster.core(1).term();
   const LogId last{term, Index(11)};
   Core& follower = cluster.core(3);
@@ -122,24 +122,24 @@ TEST(Snapshot, ReportOfAPiece_SaysWhichOne_AtBothEnds) {
 }
 
 TEST(Snapshot, NothingIsAppended_ToAPeerThatIsSentASnapshot) {
-  Cluster cluster = with_a_transfer_by_hand();
+  Cluster cluster = with_a_manual_snapshot_transfer();
   ASSERT_TRUE(cluster.core(1).status().peers.at(Cluster::id(3)).snapshot);
   propose(cluster, 1, 3);
   EXPECT_EQ(cluster.terms(3), "1") << "the first no-op, from before it was cut off";
   EXPECT_EQ(cluster.core(1).role(), RoleName::kLeader);
 }
 
-TEST(Snapshot, ThatCannotBeHad_IsTriedAgain_AnElectionTimeoutLater) {
-  Cluster cluster = with_a_transfer_by_hand();
-  ASSERT_TRUE(cluster.is_transferring(1, 3));
+TEST(Snapshot, Unavailable_IsRetriedAfterAnElectionTimeout) {
+  Cluster cluster = with_a_manual_snapshot_transfer();
+  ASSERT_TRUE(cluster.is_sending_snapshot(1, 3));
   cluster.fail_snapshot(1, 3);
   cluster.run(milliseconds(450));
-  EXPECT_FALSE(cluster.is_transferring(1, 3)) << "whatever signs of life it gives meanwhile";
+  EXPECT_FALSE(cluster.is_sending_snapshot(1, 3)) << "even though the peer replies meanwhile";
   cluster.run(milliseconds(150));
-  EXPECT_TRUE(cluster.is_transferring(1, 3));
+  EXPECT_TRUE(cluster.is_sending_snapshot(1, 3));
 }
 
-TEST(Snapshot, OlderThanWhatIsCommitted_IsRefused_AndTheLeaderToldSo) {
+TEST(Snapshot, OlderThanTheCommitIndex_IsAcknowledged_ButNotInstalled) {
   Cluster cluster({});
   cluster.elect(1);
   propose(cluster, 1, 5);
@@ -157,7 +157,7 @@ TEST(Snapshot, OlderThanWhatIsCommitted_IsRefused_AndTheLeaderToldSo) {
   EXPECT_EQ(cluster.count<SnapshotTaken>(2), 0);
 }
 
-TEST(Snapshot, ThatHasBecomeOldWhileItTravelled_IsNotInstalled) {
+TEST(Snapshot, ObsoleteOnArrival_IsNotInstalled) {
   Cluster cluster({});
   cluster.elect(1);
   propose(cluster, 1, 5);
@@ -167,7 +167,7 @@ TEST(Snapshot, ThatHasBecomeOldWhileItTravelled_IsNotInstalled) {
   EXPECT_EQ(cluster.count<SnapshotTaken>(2), 0);
 }
 
-TEST(Snapshot, ThatHasBecomeOldWhileItWasChecked_IsNotAcknowledgedToOneself) {
+TEST(Snapshot, ObsoleteAfterVerification_IsNotAcknowledgedByALeaderToItself) {
   Cluster cluster({});
   cluster.elect(1);
   propose(cluster, 1, 5);
@@ -177,7 +177,7 @@ TEST(Snapshot, ThatHasBecomeOldWhileItWasChecked_IsNotAcknowledgedToOneself) {
   EXPECT_TRUE(cluster.take(1, 1).empty());
 }
 
-TEST(Snapshot, LeaderOfAPastTerm_IsToldSo_WhenItSendsAPiece) {
+TEST(Snapshot, ChunkOfAStaleTerm_IsAnsweredWithTheCurrentTerm) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.elect(2);
@@ -186,76 +186,76 @@ TEST(Snapshot, LeaderOfAPastTerm_IsToldSo_WhenItSendsAPiece) {
   const auto sent = cluster.take(3, 1);
   ASSERT_EQ(sent.size(), 1u);
   EXPECT_EQ(sent[0].term, cluster.core(3).term());
-  // Not one that says how much of that snapshot is stored: it may be sent again by now.
+  // Not a SnapshotReply: the sender may be leading and sending that snapshot again by now.
   EXPECT_FALSE(std::holds_alternative<SnapshotReply>(sent[0].body));
 }
 
-TEST(Snapshot, WhoseLogWasCutFurtherMeanwhile_IsFollowedByANewerOne) {
-  Cluster cluster = with_a_transfer_by_hand();
+TEST(Snapshot, IsFollowedByANewerOne_WhenTheLogWasCutFurther) {
+  Cluster cluster = with_a_manual_snapshot_transfer();
   cluster.send_chunk(1, 3);  // of the old one
   propose(cluster, 1, 10);
   cluster.compact(1);
-  for (int i = 0; i < 50 && cluster.is_transferring(1, 3); ++i) {
+  for (int i = 0; i < 50 && cluster.is_sending_snapshot(1, 3); ++i) {
     cluster.send_chunk(1, 3);
     cluster.deliver();
   }
-  EXPECT_FALSE(cluster.is_transferring(1, 3));
+  EXPECT_FALSE(cluster.is_sending_snapshot(1, 3));
   EXPECT_EQ(cluster.count<SnapshotTaken>(3), 2);
   EXPECT_EQ(cluster.commands(3), cluster.commands(1));
 }
 
-TEST(Snapshot, AnswerThatItIsInstalled_MayBeLost) {
-  Cluster::Options by_hand = options();
-  by_hand.fast_installs = false;
-  Cluster cluster = with_a_laggard(by_hand);
+TEST(Snapshot, InstallAcknowledgement_MayBeLost) {
+  Cluster::Options manual = options();
+  manual.fast_installs = false;
+  Cluster cluster = with_a_laggard(manual);
   cluster.run(milliseconds(300));
   ASSERT_TRUE(cluster.is_installing(3));
   cluster.install(3);
   cluster.drop(3, 1);
   cluster.propose(1, "z");
   cluster.run(milliseconds(200));
-  EXPECT_FALSE(cluster.is_transferring(1, 3));
+  EXPECT_FALSE(cluster.is_sending_snapshot(1, 3));
   EXPECT_EQ(cluster.commands(3), cluster.commands(1));
   EXPECT_EQ(cluster.count<PeerNeedsSnapshot>(1), 1);
 }
 
-TEST(Snapshot, ThatThePeerHasFromElsewhere_IsNotSentToItsEnd) {
-  Cluster cluster = with_a_transfer_by_hand();
+TEST(Snapshot, Sending_Stops_WhenThePeerAlreadyHasIt) {
+  Cluster cluster = with_a_manual_snapshot_transfer();
   cluster.send_chunk(1, 3);
   cluster.deliver();
   cluster.offer_snapshot(3, cluster.disk(2).state);
   cluster.drop(3, 1);
   cluster.send_chunk(1, 3);
   cluster.run(milliseconds(100));
-  EXPECT_FALSE(cluster.is_transferring(1, 3));
+  EXPECT_FALSE(cluster.is_sending_snapshot(1, 3));
   EXPECT_EQ(cluster.commands(3), cluster.commands(1));
 }
 
-TEST(Snapshot, Transfer_EndsWithTheLeadership) {
-  Cluster cluster = with_a_transfer_by_hand();
-  ASSERT_TRUE(cluster.is_transferring(1, 3));
+TEST(Snapshot, Sending_Stops_WhenLeadershipEnds) {
+  Cluster cluster = with_a_manual_snapshot_transfer();
+  ASSERT_TRUE(cluster.is_sending_snapshot(1, 3));
   cluster.transfer(1, 2);
   cluster.deliver();
   ASSERT_EQ(cluster.leader(), 2);
-  EXPECT_FALSE(cluster.is_transferring(1, 3));
+  EXPECT_FALSE(cluster.is_sending_snapshot(1, 3));
   cluster.run(milliseconds(200));
-  EXPECT_TRUE(cluster.is_transferring(2, 3)) << "the next leader takes it up";
+  EXPECT_TRUE(cluster.is_sending_snapshot(2, 3)) << "the next leader starts its own";
 }
 
-TEST(Snapshot, Transfer_EndsWhenThePeerIsDroppedForGood) {
-  Cluster cluster = with_a_transfer_by_hand();
-  ASSERT_TRUE(cluster.is_transferring(1, 3));
+TEST(Snapshot, Sending_Stops_WhenThePeerIsRemoved) {
+  Cluster cluster = with_a_manual_snapshot_transfer();
+  ASSERT_TRUE(cluster.is_sending_snapshot(1, 3));
   ASSERT_TRUE(cluster.change(1, voters({1, 2})));
   cluster.run(seconds(3));
-  EXPECT_FALSE(cluster.is_transferring(1, 3));
+  EXPECT_FALSE(cluster.is_sending_snapshot(1, 3));
 }
 
-// --- Installing, beside a log that goes on -------------------------------------------------------
+// --- Installing while the log grows --------------------------------------------------------------
 
 TEST(Snapshot, NothingIsApplied_WhileItIsInstalled) {
-  Cluster::Options by_hand = options();
-  by_hand.fast_installs = false;
-  Cluster cluster = with_a_laggard(by_hand);
+  Cluster::Options manual = options();
+  manual.fast_installs = false;
+  Cluster cluster = with_a_laggard(manual);
   cluster.run(milliseconds(300));
   ASSERT_TRUE(cluster.is_installing(3));
   EXPECT_TRUE(cluster.commands(3).empty());
@@ -267,12 +267,12 @@ TEST(Snapshot, NothingIsApplied_WhileItIsInstalled) {
             cluster.core(1).status().last.index);
 }
 
-// 3 is installing 1's state after five commands, and has meanwhile heard of none of them, or, of
-// `entries`, been sent the log after all.
-Cluster with_an_install_under_way(Cluster::Options by_hand, bool entries) {
-  by_hand.fast_installs = false;
-  by_hand.core.cached_log_bytes_max = 1000000;
-  Cluster cluster(std::move(by_hand));
+// 3 is installing 1's state after five commands. With `entries` it has meanwhile received the whole
+// log; otherwise none of the commands.
+Cluster with_an_install_in_progress(Cluster::Options manual, bool entries) {
+  manual.fast_installs = false;
+  manual.core.cached_log_bytes_max = 1000000;
+  Cluster cluster(std::move(manual));
   cluster.elect(1);
   cluster.isolate(3);
   propose(cluster, 1, 5);
@@ -285,19 +285,19 @@ Cluster with_an_install_under_way(Cluster::Options by_hand, bool entries) {
   return cluster;
 }
 
-TEST(Snapshot, EntriesBehindIt_ThatWereAcknowledged_AreKept) {
-  Cluster cluster = with_an_install_under_way({}, true);
+TEST(Snapshot, LaterAcknowledgedEntries_AreKept) {
+  Cluster cluster = with_an_install_in_progress({}, true);
   ASSERT_EQ(cluster.terms(3), cluster.terms(1));
-  EXPECT_TRUE(cluster.commands(3).empty()) << "nothing is handed out before that";
+  EXPECT_TRUE(cluster.commands(3).empty()) << "nothing is applied before the install";
   EXPECT_EQ(cluster.core(3).commit(), cluster.core(1).commit());
   cluster.install(3);
   EXPECT_TRUE(last_fact<SnapshotTaken>(cluster, 3)->kept);
   EXPECT_EQ(cluster.terms(3), cluster.terms(1));
-  EXPECT_EQ(cluster.commands(3), cluster.commands(1)) << "and it goes on behind it";
+  EXPECT_EQ(cluster.commands(3), cluster.commands(1)) << "and the later entries are applied";
 }
 
-TEST(Snapshot, InstalledByAMemberThatLeadsByThen_LeavesItsLogAlone) {
-  Cluster cluster = with_an_install_under_way({}, true);
+TEST(Snapshot, Install_KeepsTheLog_WhenTheMemberHasBecomeLeader) {
+  Cluster cluster = with_an_install_in_progress({}, true);
   cluster.transfer(1, 3);
   cluster.deliver();
   ASSERT_EQ(cluster.leader(), 3);
@@ -314,7 +314,7 @@ TEST(Snapshot, InstalledByAMemberThatLeadsByThen_LeavesItsLogAlone) {
 }
 
 TEST(Snapshot, InstalledByACandidate_GivesItTheLogOfTheLeader) {
-  Cluster cluster = with_an_install_under_way({}, false);
+  Cluster cluster = with_an_install_in_progress({}, false);
   cluster.isolate(3);
   cluster.drop(1, 3), cluster.drop(2, 3);
   cluster.fire(3), cluster.fire(3);
@@ -326,9 +326,9 @@ TEST(Snapshot, InstalledByACandidate_GivesItTheLogOfTheLeader) {
   for (const int member : {1, 2, 3}) EXPECT_EQ(cluster.commands(member).size(), 10u);
 }
 
-// What the leader sends again while the last piece's answer is lost may arrive in the turn in which
-// the verdict comes.
-TEST(Snapshot, PieceThatArrivesWithTheVerdict_DoesNotBeginAnother) {
+// If the reply to the last chunk is lost, the resent chunk may arrive in the same turn as
+// SnapshotReceived.
+TEST(Snapshot, ChunkInTheTurnOfSnapshotReceived_DoesNotStartAnother) {
   CoreOptions core_options;
   core_options.cluster = ClusterId(7);
   core_options.self = Cluster::id(2);
@@ -337,20 +337,20 @@ TEST(Snapshot, PieceThatArrivesWithTheVerdict_DoesNotBeginAnother) {
   restored.first_index = Index(1);
   Core core(core_options, restored, Instant{});
   const LogId last{Term(1), Index(4)};
-  const auto piece = [&] {
+  const auto next_chunk = [&] {
     core.step(Instant{},
               Receive{{ClusterId(7), Cluster::id(1), Cluster::id(2), Term(1),
                        SnapshotChunk{.last = last, .size = 8, .data = text("12345678")}}});
   };
-  piece();
+  next_chunk();
   EXPECT_EQ(core.take_output().chunks.size(), 1u);
-  piece();
+  next_chunk();
   core.step(Instant{}, SnapshotReceived{last, voters({1, 2, 3})});
   const Output output = core.take_output();
   EXPECT_TRUE(output.install);
   EXPECT_TRUE(output.chunks.empty());
-  // And while it is installed, the leader is told that it is all there.
-  piece();
+  // During the install, the reply reports the whole snapshot as stored.
+  next_chunk();
   const Output later = core.take_output();
   EXPECT_TRUE(later.chunks.empty());
   ASSERT_EQ(later.send.size(), 1u);
@@ -358,7 +358,7 @@ TEST(Snapshot, PieceThatArrivesWithTheVerdict_DoesNotBeginAnother) {
 }
 
 TEST(Snapshot, SecondOneWhileTheFirstIsInstalled_DoesNotMixWithIt) {
-  Cluster cluster = with_an_install_under_way({}, false);
+  Cluster cluster = with_an_install_in_progress({}, false);
   cluster.flush(1);
   cluster.offer_snapshot(3, cluster.disk(1).state);
   cluster.install(3);
@@ -368,7 +368,7 @@ TEST(Snapshot, SecondOneWhileTheFirstIsInstalled_DoesNotMixWithIt) {
   EXPECT_EQ(cluster.commands(3).size(), 10u);
 }
 
-TEST(Snapshot, LogThatContradictsIt_IsGivenUp_WithItsConfiguration) {
+TEST(Snapshot, ConflictingLog_IsDiscarded_WithItsConfiguration) {
   Cluster cluster(options());
   cluster.elect(3);
   cluster.run(milliseconds(100));
@@ -382,11 +382,11 @@ TEST(Snapshot, LogThatContradictsIt_IsGivenUp_WithItsConfiguration) {
   cluster.run(milliseconds(500));
   EXPECT_EQ(cluster.commands(3), cluster.commands(1));
   EXPECT_EQ(cluster.terms(3), cluster.terms(1));
-  EXPECT_EQ(describe(cluster.configuration(3)), "voters 1 2 3") << "not the one it made up";
+  EXPECT_EQ(describe(cluster.configuration(3)), "voters 1 2 3") << "not its own uncommitted one";
   EXPECT_EQ(cluster.count<PeerNeedsSnapshot>(1), 1) << "once is enough";
 }
 
-TEST(Snapshot, ConfigurationInIt_IsInForceFromThenOn) {
+TEST(Snapshot, ItsConfiguration_TakesEffect) {
   Cluster cluster(options());
   cluster.elect(1);
   cluster.run(milliseconds(100));
@@ -401,7 +401,7 @@ TEST(Snapshot, ConfigurationInIt_IsInForceFromThenOn) {
   EXPECT_EQ(cluster.core(3).deadline(), Instant::max());
 }
 
-TEST(Snapshot, OfAClusterThatHasRemovedTheMember_TellsItSo) {
+TEST(Snapshot, WithoutTheMember_NotifiesItOfItsRemoval) {
   Cluster cluster(options());
   cluster.elect(1);
   cluster.run(milliseconds(100));
@@ -416,10 +416,10 @@ TEST(Snapshot, OfAClusterThatHasRemovedTheMember_TellsItSo) {
 
 // --- Crashes -------------------------------------------------------------------------------------
 
-TEST(Snapshot, CrashBeforeItIsInstalled_HasItSentAgain) {
-  Cluster::Options by_hand = options();
-  by_hand.fast_installs = false;
-  Cluster cluster = with_a_laggard(by_hand);
+TEST(Snapshot, IsResent_AfterACrashBeforeTheInstall) {
+  Cluster::Options manual = options();
+  manual.fast_installs = false;
+  Cluster cluster = with_a_laggard(manual);
   cluster.run(milliseconds(300));
   ASSERT_TRUE(cluster.is_installing(3));
   cluster.crash(3);
@@ -430,7 +430,7 @@ TEST(Snapshot, CrashBeforeItIsInstalled_HasItSentAgain) {
   EXPECT_EQ(cluster.commands(3), cluster.commands(1));
 }
 
-TEST(Snapshot, CrashBetweenTheStateAndTheLogThatBeginsAfterIt_LosesNothing) {
+TEST(Snapshot, CrashBetweenInstallAndLogReset_LosesNothing) {
   Cluster::Options slow = options();
   slow.fast_disk = false;
   slow.fast_installs = false;
@@ -466,7 +466,7 @@ TEST(Snapshot, CrashBetweenTheStateAndTheLogThatBeginsAfterIt_LosesNothing) {
   EXPECT_EQ(cluster.commands(3), cluster.commands(1));
 }
 
-TEST(Snapshot, EntriesThatWereNotYetWritten_AreNotDroppedFromMemory_BecauseTheStateHasThem) {
+TEST(Snapshot, UnwrittenEntries_StayInMemory_ThoughTheStateHasThem) {
   // The state is durable through 4, the log on disk ends at 1: the entries between are still to be
   // written, or there would be a gap in the log.
   CoreOptions core_options;

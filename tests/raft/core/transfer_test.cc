@@ -1,18 +1,18 @@
-// Leadership for another member (Raft §3.10).
+// Leadership transfer (Raft §3.10).
 #include "raft/core/describe.h"
 #include "tests/raft/core/cluster.h"
 
 namespace coord::raft {
 namespace {
 
-bool was_told_to_campaign(const std::vector<Message>& messages) {
+bool has_timeout_now(const std::vector<Message>& messages) {
   for (const Message& message : messages) {
     if (std::holds_alternative<TimeoutNow>(message.body)) return true;
   }
   return false;
 }
 
-TEST(Transfer, TargetTakesOver_InOneRoundOfMessages) {
+TEST(LeadershipTransfer, TargetTakesOver_InOneRoundOfMessages) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(100));
@@ -25,20 +25,20 @@ TEST(Transfer, TargetTakesOver_InOneRoundOfMessages) {
   EXPECT_EQ(cluster.count<TransferFailed>(1), 0);
 }
 
-TEST(Transfer, TargetThatIsBehind_IsBroughtUpToDateFirst) {
+TEST(LeadershipTransfer, TargetThatIsBehind_IsBroughtUpToDateFirst) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(100));
   cluster.propose(1, "a");
   cluster.drop(1, 2);
   cluster.transfer(1, 2);
-  EXPECT_FALSE(was_told_to_campaign(cluster.take(1, 2)));
+  EXPECT_FALSE(has_timeout_now(cluster.take(1, 2)));
   cluster.run(milliseconds(200));
   EXPECT_EQ(cluster.leader(), 2);
   EXPECT_EQ(cluster.commands(2).size(), 1u);
 }
 
-TEST(Transfer, Proposals_AreRefusedMeanwhile_ThatIsNothingIsAppended) {
+TEST(LeadershipTransfer, Proposals_AreRefused_AndNothingIsAppended) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(100));
@@ -53,7 +53,7 @@ TEST(Transfer, Proposals_AreRefusedMeanwhile_ThatIsNothingIsAppended) {
   EXPECT_EQ(cluster.core(1).status().last, last);
 }
 
-TEST(Transfer, TargetThatDoesNotTakeOver_IsGivenUpAfterAnElectionTimeout) {
+TEST(LeadershipTransfer, IsAborted_AfterAnElectionTimeout) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(100));
@@ -69,20 +69,20 @@ TEST(Transfer, TargetThatDoesNotTakeOver_IsGivenUpAfterAnElectionTimeout) {
   EXPECT_EQ(cluster.count<TransferFailed>(1), 1);
   EXPECT_EQ(cluster.core(1).role(), RoleName::kLeader);
   EXPECT_EQ(cluster.core(1).term(), term);
-  EXPECT_TRUE(cluster.propose(1, "b")) << "writes go on";
+  EXPECT_TRUE(cluster.propose(1, "b")) << "writes resume";
 }
 
-TEST(Transfer, LostTimeoutNow_IsRepeated) {
+TEST(LeadershipTransfer, LostTimeoutNow_IsRepeated) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(100));
   cluster.transfer(1, 2);
-  ASSERT_TRUE(was_told_to_campaign(cluster.take(1, 2)));
+  ASSERT_TRUE(has_timeout_now(cluster.take(1, 2)));
   cluster.run(milliseconds(100));
   EXPECT_EQ(cluster.leader(), 2);
 }
 
-TEST(Transfer, TargetWhoseConnectionCloses_IsGivenUpAtOnce) {
+TEST(LeadershipTransfer, IsAbortedAtOnce_WhenTheTargetsConnectionCloses) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(100));
@@ -93,7 +93,7 @@ TEST(Transfer, TargetWhoseConnectionCloses_IsGivenUpAtOnce) {
   EXPECT_TRUE(cluster.propose(1, "a"));
 }
 
-TEST(Transfer, WithoutATarget_TakesTheBestPrepared) {
+TEST(LeadershipTransfer, WithoutATarget_PicksTheMostUpToDateVoter) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(100));
@@ -104,7 +104,7 @@ TEST(Transfer, WithoutATarget_TakesTheBestPrepared) {
   EXPECT_EQ(cluster.core(1).status().transferring_to, Cluster::id(3));
 }
 
-TEST(Transfer, BadTargets_AreRefused) {
+TEST(LeadershipTransfer, BadTargets_AreRefused) {
   Cluster cluster({.members = 3, .learners = 1});
   cluster.elect(1);
   cluster.run(milliseconds(100));
@@ -117,17 +117,17 @@ TEST(Transfer, BadTargets_AreRefused) {
   cluster.isolate(3);
   cluster.run(milliseconds(600));
   EXPECT_FALSE(cluster.transfer(1, 3));
-  EXPECT_EQ(cluster.refusal(1), Refusal::kBadTarget) << "it is not heard";
+  EXPECT_EQ(cluster.refusal(1), Refusal::kBadTarget) << "it is unreachable";
 }
 
-TEST(Transfer, LeaderAlone_HasNobodyToHandOverTo) {
+TEST(LeadershipTransfer, SoleVoter_HasNoTarget) {
   Cluster cluster({.members = 1});
   cluster.run(milliseconds(10));
   EXPECT_FALSE(cluster.transfer(1, 0));
   EXPECT_EQ(cluster.refusal(1), Refusal::kBadTarget);
 }
 
-TEST(Transfer, BeforeTheFirstCommitOfTheTerm_IsRefused) {
+TEST(LeadershipTransfer, BeforeTheFirstCommitOfTheTerm_IsRefused) {
   Cluster cluster({.members = 3, .core = {}, .fast_disk = false});
   cluster.pass(seconds(2));
   cluster.step(1, Tick{});
@@ -138,7 +138,7 @@ TEST(Transfer, BeforeTheFirstCommitOfTheTerm_IsRefused) {
   EXPECT_EQ(cluster.refusal(1), Refusal::kNotReady);
 }
 
-TEST(Transfer, Campaign_IsNotHeldUpByStickiness_ThoughEverybodyHearsTheLeader) {
+TEST(LeadershipTransfer, Campaign_OverridesStickiness) {
   Cluster cluster({.members = 5});
   cluster.elect(1);
   cluster.run(milliseconds(100));
@@ -147,7 +147,7 @@ TEST(Transfer, Campaign_IsNotHeldUpByStickiness_ThoughEverybodyHearsTheLeader) {
   EXPECT_EQ(cluster.leader(), 5);
 }
 
-TEST(Transfer, InAJointConfiguration_TheTargetFinishesTheChange) {
+TEST(LeadershipTransfer, InAJointConfiguration_TheTargetFinishesTheChange) {
   Cluster cluster({.members = 3, .learners = 1});
   cluster.elect(1);
   cluster.run(milliseconds(300));
@@ -159,7 +159,7 @@ TEST(Transfer, InAJointConfiguration_TheTargetFinishesTheChange) {
   EXPECT_EQ(cluster.count<Removed>(1), 1);
 }
 
-TEST(Transfer, ThatFailsInAJointConfiguration_HasTheLeaderFinishTheChangeItself) {
+TEST(LeadershipTransfer, Leader_FinishesAJointChange_WhenTheTransferFails) {
   Cluster cluster({.members = 3, .learners = 1});
   cluster.elect(1);
   cluster.run(milliseconds(300));
@@ -174,7 +174,7 @@ TEST(Transfer, ThatFailsInAJointConfiguration_HasTheLeaderFinishTheChangeItself)
   EXPECT_EQ(describe(cluster.configuration(1)), "voters 1 2 3 4");
 }
 
-TEST(Transfer, ThatFailsWhileTheLeaderIsVotedOut_LetsItGo) {
+TEST(LeadershipTransfer, RemovedLeader_StepsDown_WhenTheTransferFails) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(100));
@@ -183,7 +183,7 @@ TEST(Transfer, ThatFailsWhileTheLeaderIsVotedOut_LetsItGo) {
   ASSERT_FALSE(cluster.configuration(1).is_joint());
   ASSERT_TRUE(cluster.transfer(1, 2));
   cluster.put_to_sleep(2);
-  // Everything reaches 2 but the message that tells it to campaign.
+  // Deliver everything except TimeoutNow.
   for (int i = 0; i < 4 && cluster.core(1).commit() < cluster.core(1).status().last.index; ++i) {
     for (const int member : {2, 3}) {
       for (Message& message : cluster.take(1, member)) {
@@ -193,7 +193,7 @@ TEST(Transfer, ThatFailsWhileTheLeaderIsVotedOut_LetsItGo) {
       cluster.deliver(member, 1);
     }
   }
-  EXPECT_EQ(cluster.core(1).role(), RoleName::kLeader) << "a handover is under way";
+  EXPECT_EQ(cluster.core(1).role(), RoleName::kLeader) << "a transfer is in progress";
   cluster.drop(1, 2), cluster.drop(1, 3);
   cluster.step(1, PeerClosed{Cluster::id(2)});
   EXPECT_EQ(cluster.core(1).role(), RoleName::kFollower);
@@ -203,7 +203,7 @@ TEST(Transfer, ThatFailsWhileTheLeaderIsVotedOut_LetsItGo) {
   EXPECT_NE(*cluster.leader(), 1);
 }
 
-TEST(Transfer, TwentyInARow_LoseNothing) {
+TEST(LeadershipTransfer, TwentyInARow_LoseNothing) {
   Cluster cluster({});
   cluster.elect(1);
   cluster.run(milliseconds(100));

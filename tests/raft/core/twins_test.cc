@@ -1,4 +1,4 @@
-// The clever structures of the core beside slow, obvious ones.
+// Quorum arithmetic and MemoryLog, compared with naive models.
 #include <algorithm>
 #include <set>
 
@@ -28,7 +28,7 @@ Configuration any_configuration() {
   return configuration;
 }
 
-COORD_PROPERTY(QuorumTwin, ReachedByQuorum_IsTheLargestValueThatAQuorumHas, kQuorumCases) {
+COORD_PROPERTY(QuorumModel, ReachedByQuorum_IsTheLargestValueThatAQuorumHas, kQuorumCases) {
   const Configuration configuration = any_configuration();
   std::map<MemberId, Index> match;
   for (std::uint64_t i = 1; i <= 10; ++i) {
@@ -46,7 +46,7 @@ COORD_PROPERTY(QuorumTwin, ReachedByQuorum_IsTheLargestValueThatAQuorumHas, kQuo
   RC_ASSERT(reached_by_quorum(configuration, Index{}, value_of) == expected);
 }
 
-COORD_PROPERTY(QuorumTwin, Votes_AreWonOrLost_WhenTheRestCannotChangeIt, kQuorumCases) {
+COORD_PROPERTY(QuorumModel, Votes_AreWonOrLost_WhenTheRestCannotChangeIt, kQuorumCases) {
   const Configuration configuration = any_configuration();
   std::map<MemberId, bool> votes;
   for (std::uint64_t i = 1; i <= 11; ++i) {
@@ -66,7 +66,7 @@ COORD_PROPERTY(QuorumTwin, Votes_AreWonOrLost_WhenTheRestCannotChangeIt, kQuorum
   RC_ASSERT(count_votes(configuration, votes) == expected);
 }
 
-COORD_PROPERTY(QuorumTwin, TwoQuorums_AlwaysMeet, kQuorumCases) {
+COORD_PROPERTY(QuorumModel, TwoQuorums_AlwaysIntersect, kQuorumCases) {
   const Configuration configuration = any_configuration();
   std::set<MemberId> one;
   std::set<MemberId> other;
@@ -82,9 +82,9 @@ TEST(Quorum, NoVoters_NothingIsEverDecided) {
   EXPECT_EQ(reached_by_quorum({}, Index(0), [](MemberId) { return Index(9); }), Index(0));
 }
 
-// --- The log in memory beside a vector of everything ---------------------------------------------
+// --- MemoryLog against a vector of all entries ---------------------------------------------------
 
-struct LogTwin {
+struct LogModel {
   std::vector<Entry> all;  // from index 1
   Index base{};
 
@@ -95,38 +95,38 @@ struct LogTwin {
   }
 };
 
-COORD_PROPERTY(MemoryLogTwin, Log_AnswersLikeAVectorOfAll, kCases) {
+COORD_PROPERTY(MemoryLogModel, Log_AnswersLikeAVectorOfAll, kCases) {
   MemoryLog log({}, {});
-  LogTwin twin;
+  LogModel model;
   Term term(1);
   const int steps = *rc::gen::inRange(1, 120);
   for (int i = 0; i < steps; ++i) {
     switch (*rc::gen::inRange(0, 9)) {
       case 3:
         if (*rc::gen::inRange(0, 4) == 0) {
-          // What the log begins after is nowhere in it: it came with a snapshot.
-          const Index base(twin.all.size() + *rc::gen::inRange<std::uint64_t>(0, 5));
-          while (twin.all.size() < base.value()) {
-            twin.all.push_back({{term, Index(twin.all.size() + 1)}, EntryType::kNoop, {}});
+          // A reset, as after a snapshot: the new base need not be in the log.
+          const Index base(model.all.size() + *rc::gen::inRange<std::uint64_t>(0, 5));
+          while (model.all.size() < base.value()) {
+            model.all.push_back({{term, Index(model.all.size() + 1)}, EntryType::kNoop, {}});
           }
-          log.reset(base.is_zero() ? LogId{} : twin.all.back().id);
-          twin.base = base;
+          log.reset(base.is_zero() ? LogId{} : model.all.back().id);
+          model.base = base;
         }
         break;
       case 0:
-        if (!twin.all.empty() && log.last_index() > twin.base) {
-          const Index from(*rc::gen::inRange(twin.base.value() + 1, log.last_index().value() + 1));
+        if (!model.all.empty() && log.last_index() > model.base) {
+          const Index from(*rc::gen::inRange(model.base.value() + 1, log.last_index().value() + 1));
           log.truncate_from(from);
-          twin.all.resize(from.value() - 1);
+          model.all.resize(from.value() - 1);
         }
         break;
       case 1: {
-        const Index through(*rc::gen::inRange<std::uint64_t>(0, twin.all.size() + 1));
+        const Index through(*rc::gen::inRange<std::uint64_t>(0, model.all.size() + 1));
         const std::size_t bytes_max = *rc::gen::inRange<std::size_t>(0, 500);
         log.trim(bytes_max, through);
-        while (twin.base < through && twin.base.value() < twin.all.size() &&
-               twin.bytes() > bytes_max) {
-          twin.base = twin.base.next();
+        while (model.base < through && model.base.value() < model.all.size() &&
+               model.bytes() > bytes_max) {
+          model.base = model.base.next();
         }
         break;
       }
@@ -134,34 +134,34 @@ COORD_PROPERTY(MemoryLogTwin, Log_AnswersLikeAVectorOfAll, kCases) {
         term = term + *rc::gen::inRange<std::uint64_t>(0, 3);
         break;
       default: {
-        const Entry entry{{term, Index(twin.all.size() + 1)},
+        const Entry entry{{term, Index(model.all.size() + 1)},
                           EntryType::kCommand,
                           Bytes::copy_of(std::string(*rc::gen::inRange<std::size_t>(0, 60), 'x'))};
         log.append(entry);
-        twin.all.push_back(entry);
+        model.all.push_back(entry);
         break;
       }
     }
-    RC_ASSERT(log.base().index == twin.base);
-    RC_ASSERT(log.bytes() == twin.bytes());
-    RC_ASSERT(log.last_index().value() == twin.all.size());
-    RC_ASSERT(log.last() == (twin.all.empty() ? LogId{} : twin.all.back().id));
-    const Index probe(*rc::gen::inRange<std::uint64_t>(0, twin.all.size() + 3));
-    const bool known = probe >= twin.base && probe.value() <= twin.all.size();
+    RC_ASSERT(log.base().index == model.base);
+    RC_ASSERT(log.bytes() == model.bytes());
+    RC_ASSERT(log.last_index().value() == model.all.size());
+    RC_ASSERT(log.last() == (model.all.empty() ? LogId{} : model.all.back().id));
+    const Index probe(*rc::gen::inRange<std::uint64_t>(0, model.all.size() + 3));
+    const bool known = probe >= model.base && probe.value() <= model.all.size();
     if (known) {
       std::size_t bytes = 0;
-      for (std::size_t k = probe.value(); k < twin.all.size(); ++k) bytes += cost_of(twin.all[k]);
+      for (std::size_t k = probe.value(); k < model.all.size(); ++k) bytes += cost_of(model.all[k]);
       RC_ASSERT(log.bytes(probe, log.last_index()) == bytes);
       RC_ASSERT(log.bytes(log.base().index, probe) == log.bytes() - bytes);
     }
     RC_ASSERT(log.term_at(probe).has_value() == known);
     if (known && !probe.is_zero()) {
-      RC_ASSERT(log.term_at(probe) == twin.all[probe.value() - 1].id.term);
+      RC_ASSERT(log.term_at(probe) == model.all[probe.value() - 1].id.term);
     }
     const Term at_most(*rc::gen::inRange<std::uint64_t>(0, term.value() + 2));
-    LogId newest = twin.base.is_zero() ? LogId{} : twin.all[twin.base.value() - 1].id;
-    for (const Entry& entry : twin.all) {
-      if (entry.id.index > twin.base && entry.id.index <= probe && entry.id.term <= at_most) {
+    LogId newest = model.base.is_zero() ? LogId{} : model.all[model.base.value() - 1].id;
+    for (const Entry& entry : model.all) {
+      if (entry.id.index > model.base && entry.id.index <= probe && entry.id.term <= at_most) {
         newest = entry.id;
       }
     }
@@ -172,13 +172,13 @@ COORD_PROPERTY(MemoryLogTwin, Log_AnswersLikeAVectorOfAll, kCases) {
       std::size_t bytes = 0;
       RC_ASSERT(!slice.empty());
       for (std::size_t k = 0; k < slice.size(); ++k) {
-        RC_ASSERT(slice[k] == twin.all[probe.value() - 1 + k]);
+        RC_ASSERT(slice[k] == model.all[probe.value() - 1 + k]);
         bytes += cost_of(slice[k]);
       }
       RC_ASSERT(slice.size() == 1 || bytes <= bytes_max);
       const std::size_t next = probe.value() - 1 + slice.size();
       // Outside of RC_ASSERT, which evaluates both sides of ||.
-      const bool is_full = next >= twin.all.size() || bytes + cost_of(twin.all[next]) > bytes_max;
+      const bool is_full = next >= model.all.size() || bytes + cost_of(model.all[next]) > bytes_max;
       RC_ASSERT(is_full);
     }
   }

@@ -1,4 +1,4 @@
-# A search through all that small clusters of real cores can come to.
+# Exhaustive search of the states of small clusters of real cores.
 add_library(raft_core_exhaustive STATIC judge.cc member.cc scenarios.cc search.cc)
 target_link_libraries(raft_core_exhaustive PUBLIC raft_core_test_cluster)
 

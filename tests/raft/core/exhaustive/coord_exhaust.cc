@@ -1,4 +1,4 @@
-// coord-exhaust: searches all that small clusters of real cores can come to.
+// coord-exhaust: explores the reachable states of small clusters of real cores.
 #include <fmt/format.h>
 
 #include <cstdio>
@@ -14,7 +14,7 @@ using namespace coord::raft::exhaustive;
 int usage() {
   std::fputs(
       "usage: coord-exhaust [--scenario NAME] [--states N] [--seconds S] [--BOUND N]...\n"
-      "Limits are for each scenario. Without them each is searched to its end, however long it "
+      "Limits apply per scenario. Without them each search runs to completion, however long it "
       "takes.\nBounds replace the scenario's: timeouts, proposals, changes, crashes, "
       "transfers.\n\n",
       stderr);
@@ -24,7 +24,7 @@ int usage() {
   return 2;
 }
 
-// Sets a bound that is named so; false: there is none of that name.
+// Sets the named bound. False: there is no such bound.
 bool set(Bounds& bounds, std::string_view name, std::uint8_t value) {
   if (name == "--timeouts") return bounds.timeouts = value, true;
   if (name == "--proposals") return bounds.proposals = value, true;
@@ -37,10 +37,10 @@ bool set(Bounds& bounds, std::string_view name, std::uint8_t value) {
 bool search(const Scenario& scenario, const Limits& limits) {
   const Report report = Search(scenario).run(limits);
   fmt::print(
-      "{:<12} {:>10} states, {:>11} transitions, {:>6} of members, {:>5} messages, {}: "
+      "{:<12} {:>10} states, {:>11} transitions, {:>6} member states, {:>5} messages, {}: "
       "{:.1f} s, {:.0f} states a second\n",
       scenario.name, report.states, report.transitions, report.member_states, report.messages,
-      report.complete ? "all there are" : fmt::format("all {} steps away", report.depth),
+      report.complete ? "complete" : fmt::format("complete to depth {}", report.depth),
       report.seconds, static_cast<double>(report.states) / report.seconds);
   if (report.broken.empty()) return true;
   fmt::print("BROKEN: {}\n", report.broken);

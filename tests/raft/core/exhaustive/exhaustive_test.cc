@@ -1,5 +1,4 @@
-// The share of the exhaustive search that every run of the tests can afford; coord-exhaust does the
-// rest.
+// A time-limited part of the exhaustive search, for every test run. coord-exhaust does the rest.
 #include <gtest/gtest.h>
 
 #include "tests/raft/core/exhaustive/scenarios.h"
@@ -12,12 +11,12 @@ constexpr Limits kLimits{.states_max = 1'500'000, .seconds_max = 6};
 
 class Exhaustive : public testing::TestWithParam<Scenario> {};
 
-TEST_P(Exhaustive, NothingThatMustHold_IsEverBroken) {
+TEST_P(Exhaustive, SafetyHolds_InEveryState) {
   const Report report = Search(GetParam()).run(kLimits);
   std::string trace;
   for (const std::string& line : report.trace) trace += line + '\n';
   EXPECT_EQ(report.broken, "") << trace;
-  EXPECT_GT(report.states, 5000u) << "a search that finds nothing to look at is none";
+  EXPECT_GT(report.states, 5000u) << "the search explored too few states";
   RecordProperty("states", std::to_string(report.states));
 }
 

@@ -1,4 +1,4 @@
-// What must hold in every state (Raft figure 3.2, and what the proofs of it rest on).
+// The safety checks run in every state (Raft figure 3.2, and the lemmas of its proof).
 #include <algorithm>
 
 #include "raft/core/describe.h"
@@ -10,7 +10,7 @@ namespace coord::raft::exhaustive {
 namespace {
 
 bool has(const View& view, Index index, std::uint64_t word) {
-  return index.value() <= view.log_words.size() && view.log_words[index.value() - 1] == word;
+  return index.value() <= view.log_hashes.size() && view.log_hashes[index.value() - 1] == word;
 }
 
 bool has_durably(const View& view, LogId id) {
@@ -19,7 +19,7 @@ bool has_durably(const View& view, LogId id) {
 
 }  // namespace
 
-std::string Search::judge(const State& before, State& after, std::size_t place) {
+std::string Search::check(const State& before, State& after, std::size_t place) {
   const View& now = view(after, place);
   const CoreStatus& status = now.status;
   const CoreStatus& earlier = view(before, place).status;
@@ -40,7 +40,7 @@ std::string Search::judge(const State& before, State& after, std::size_t place) 
         }
       }
     }
-    if (std::string broken = judge_commit(before, after, place, past); !broken.empty()) {
+    if (std::string broken = check_commit(before, after, place, past); !broken.empty()) {
       return broken;
     }
     after.past = keep(std::move(past));
@@ -50,22 +50,23 @@ std::string Search::judge(const State& before, State& after, std::size_t place) 
     const std::uint64_t key = std::uint64_t{after.members[place]} << 32 | after.members[other];
     const auto [known, added] = pairs_.emplace(key, true);
     if (!added) continue;
-    if (std::string broken = judge_pair(now, view(after, other)); !broken.empty()) return broken;
+    if (std::string broken = check_pair(now, view(after, other)); !broken.empty()) return broken;
   }
   return {};
 }
 
-std::string Search::judge_commit(const State& before, const State& after, std::size_t place,
+std::string Search::check_commit(const State& before, const State& after, std::size_t place,
                                  Past& past) {
   const View& now = view(after, place);
   const CoreStatus& earlier = view(before, place).status;
   for (Index index = earlier.commit.next(); index <= now.status.commit; ++index) {
     const LogId id = now.log[index.value() - 1];
-    const std::uint64_t word = now.log_words[index.value() - 1];
+    const std::uint64_t word = now.log_hashes[index.value() - 1];
     if (index.value() <= past.committed.size()) {
       const Past::Committed& known = past.committed[index.value() - 1];
       if (known.word == word) continue;
-      return fmt::format("takes {} for committed, others {} (State Machine Safety)", id, known.id);
+      return fmt::format("commits {}, but others committed {} (State Machine Safety)", id,
+                         known.id);
     }
     std::set<MemberId> holders;
     for (std::size_t other = 0; other < kMembers; ++other) {
@@ -74,7 +75,7 @@ std::string Search::judge_commit(const State& before, const State& after, std::s
     const bool appended_now = index > earlier.last.index;
     if (!is_quorum(earlier.configuration, holders) &&
         !(appended_now && is_quorum(now.status.configuration, holders))) {
-      return fmt::format("takes {} for committed, which no quorum of {} has durably", id,
+      return fmt::format("commits {}, which no quorum of {} has durably", id,
                          describe(earlier.configuration));
     }
     past.committed.push_back({id, word, now.status.term});
@@ -92,20 +93,20 @@ std::string Search::judge_commit(const State& before, const State& after, std::s
   return {};
 }
 
-std::string Search::judge_pair(const View& one, const View& other) const {
+std::string Search::check_pair(const View& one, const View& other) const {
   // Where two logs have an entry in common, they have all before it in common (Log Matching).
   bool same = true;
   const std::size_t both = std::min(one.log.size(), other.log.size());
   for (std::size_t i = 0; i < both; ++i) {
     const bool same_id = one.log[i] == other.log[i];
-    const bool same_word = one.log_words[i] == other.log_words[i];
+    const bool same_word = one.log_hashes[i] == other.log_hashes[i];
     if (same_id && (!same || !same_word)) {
       return fmt::format("shares {} with member {}, but not all before it (Log Matching)",
                          one.log[i], other.status.self);
     }
     same = same && same_id;
   }
-  // What a leader counts on is there.
+  // A peer durably has everything up to the leader's match index for it.
   for (const auto& [leader, peer] : {std::pair(&one, &other), std::pair(&other, &one)}) {
     const auto progress = leader->status.peers.find(peer->status.self);
     if (progress == leader->status.peers.end()) continue;
@@ -113,7 +114,7 @@ std::string Search::judge_pair(const View& one, const View& other) const {
     if (peer->status.term != leader->status.term)
       continue;  // its log may be another leader's by now
     if (!match.is_zero() && !has_durably(*peer, leader->log[match.value() - 1])) {
-      return fmt::format("member {} counts on {} at member {}, which does not have that durably",
+      return fmt::format("member {} has match {} for member {}, which lacks that entry on disk",
                          leader->status.self, leader->log[match.value() - 1], peer->status.self);
     }
   }

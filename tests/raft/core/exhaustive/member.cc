@@ -77,7 +77,7 @@ struct AddBody {
 
 }  // namespace
 
-std::uint64_t word_of(const Message& message) {
+std::uint64_t hash_of(const Message& message) {
   Fingerprint fingerprint = timeless();
   fingerprint.add(message.from);
   fingerprint.add(message.to);
@@ -87,7 +87,7 @@ std::uint64_t word_of(const Message& message) {
   return fingerprint.value();
 }
 
-std::uint64_t word_of(const Entry& entry) {
+std::uint64_t hash_of(const Entry& entry) {
   Fingerprint fingerprint = timeless();
   fingerprint.add(entry);
   return fingerprint.value();
@@ -166,7 +166,7 @@ void Member::drain(Outcome& outcome, bool fast_disk) {
     for (Message& message : output.send) release(outcome, std::move(message));
     std::move(output.held.begin(), output.held.end(), std::back_inserter(held_));
     if (output.durable) {
-      if (!planned_.write(*output.durable)) outcome.broken = "a batch does not fit to its disk";
+      if (!planned_.write(*output.durable)) outcome.broken = "a batch does not fit the log on disk";
       batches_.push_back(std::move(*output.durable));
     }
     if (!output.committed.empty()) {
@@ -178,16 +178,16 @@ void Member::drain(Outcome& outcome, bool fast_disk) {
     }
   }
   const CoreStatus before = view_.status;
-  const std::vector<std::uint64_t> words_before = std::move(view_.log_words);
+  const std::vector<std::uint64_t> words_before = std::move(view_.log_hashes);
   look(outcome);
   const CoreStatus& now = view_.status;
   if (before.self.is_zero()) return;
   for (std::string& broken : check_invariants(now, before)) outcome.broken = std::move(broken);
   if (before.role == RoleName::kLeader && now.role == RoleName::kLeader &&
       before.term == now.term &&
-      !std::equal(words_before.begin(), words_before.end(), view_.log_words.begin(),
-                  view_.log_words.begin() + static_cast<std::ptrdiff_t>(std::min(
-                                                words_before.size(), view_.log_words.size())))) {
+      !std::equal(words_before.begin(), words_before.end(), view_.log_hashes.begin(),
+                  view_.log_hashes.begin() + static_cast<std::ptrdiff_t>(std::min(
+                                                 words_before.size(), view_.log_hashes.size())))) {
     outcome.broken = "a leader has changed its log";
   }
 }
@@ -196,7 +196,7 @@ void Member::persist(Outcome& outcome) {
   if (batches_.empty()) return;
   const Ticket ticket = batches_.back().ticket;
   for (const Durable& batch : std::exchange(batches_, {})) {
-    if (!disk_.write(batch)) outcome.broken = "a batch does not fit to its disk";
+    if (!disk_.write(batch)) outcome.broken = "a batch does not fit the log on disk";
   }
   for (HeldMessage& held : std::exchange(held_, {})) {
     CHECK(held.ticket <= ticket);
@@ -224,16 +224,16 @@ void Member::release(Outcome& outcome, Message message) {
 void Member::look(Outcome& outcome) {
   view_.status = core_->status();
   view_.log.clear();
-  view_.log_words.clear();
+  view_.log_hashes.clear();
   std::optional<Configuration> newest;
   for (const Entry& entry : planned_.entries) {
     view_.log.push_back(entry.id);
-    view_.log_words.push_back(word_of(entry));
+    view_.log_hashes.push_back(hash_of(entry));
     if (entry.type == EntryType::kConfiguration)
       newest = decode_configuration(entry.payload.span());
   }
   if (newest && *newest != view_.status.configuration) {
-    outcome.broken = fmt::format("{} is in force and {} in the log",
+    outcome.broken = fmt::format("uses configuration {}, but the log has {}",
                                  describe(view_.status.configuration), describe(*newest));
   }
   view_.durable.clear();
@@ -252,7 +252,7 @@ std::pair<std::uint64_t, std::uint64_t> Member::key() const {
   for (const Durable& batch : batches_) add(fingerprint, batch);
   fingerprint.add(held_.size());
   for (const HeldMessage& held : held_) {
-    fingerprint.add(word_of(held.message));
+    fingerprint.add(hash_of(held.message));
     // How many of the batches it waits for.
     std::uint64_t after = 0;
     for (const Durable& batch : batches_) after += batch.ticket <= held.ticket ? 1 : 0;

@@ -1,5 +1,5 @@
-// One member in an exhaustive search: a real core, its disk, and what it has promised. A value that
-// is stepped into another; equal ones have equal keys, so that each is looked at once.
+// One member in an exhaustive search: a real core, its disk and the votes that it has sent. It is
+// immutable: step() returns a new one. Equal members have equal keys, so each is explored once.
 #pragma once
 
 #include <map>
@@ -14,12 +14,12 @@ namespace coord::raft::exhaustive {
 
 enum class StepKind : std::uint8_t {
   kDeliver,  // a message
-  // A message, so late that nothing is heard of the leader any more: what time decides is left open
-  // by letting it pass or not.
+  // A message delivered after leader stickiness has expired. With kDeliver, this covers both
+  // outcomes of that timeout.
   kDeliverLate,
   kTimeout,   // the next timer fires
   kPersist,   // all that was submitted is written
-  kCrash,     // and starts again, without what was not written
+  kCrash,     // and restart, losing unwritten batches
   kPropose,   // a command
   kChange,    // of the configuration
   kTransfer,  // of leadership
@@ -33,11 +33,11 @@ struct Step {
   bool fast_disk = false;  // what is submitted is written at once
 };
 
-// What the search has to know of a member to judge the cluster.
+// The parts of a member that the safety checks need.
 struct View {
   CoreStatus status;
-  std::vector<LogId> log;                // as it will be on disk
-  std::vector<std::uint64_t> log_words;  // one for each entry, with what is in it
+  std::vector<LogId> log;                 // as it will be on disk
+  std::vector<std::uint64_t> log_hashes;  // a hash of each entry and its contents
   std::vector<LogId> durable;
   Term durable_term;
   bool has_unpersisted = false;
@@ -50,7 +50,7 @@ class Member {
   struct Outcome;
   Outcome step(const Step& step) const;
 
-  // Two words that stand for everything.
+  // Two hashes that together cover the whole state.
   std::pair<std::uint64_t, std::uint64_t> key() const;
   const View& view() const { return view_; }
   MemberId id() const { return options_.self; }
@@ -72,7 +72,7 @@ class Member {
   Disk planned_;
   std::vector<Durable> batches_;
   std::vector<HeldMessage> held_;
-  std::map<Term, MemberId> votes_;  // that it has told anybody of, in this life or another
+  std::map<Term, MemberId> votes_;  // votes sent, including before restarts
   View view_;
 };
 
@@ -83,8 +83,8 @@ struct Member::Outcome {
   std::string broken;
 };
 
-// A word for a message, in which everything in it counts.
-std::uint64_t word_of(const Message& message);
-std::uint64_t word_of(const Entry& entry);
+// A hash of the message or entry.
+std::uint64_t hash_of(const Message& message);
+std::uint64_t hash_of(const Entry& entry);
 
 }  // namespace coord::raft::exhaustive

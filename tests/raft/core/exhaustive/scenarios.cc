@@ -43,7 +43,7 @@ std::vector<Scenario> scenarios() {
   std::vector<Scenario> all;
   const Configuration three = of({1, 2, 3});
 
-  all.push_back(alike("elections", "two terms, from nothing, one crash", three,
+  all.push_back(alike("elections", "two terms, from empty disks, one crash", three,
                       {.timeouts = 3, .crashes = 1, .term_max = Term(2)}));
   all.back().symmetric = true;
 
@@ -51,7 +51,7 @@ std::vector<Scenario> scenarios() {
                       {.timeouts = 2, .proposals = 2, .crashes = 1, .term_max = Term(2)}));
   all.back().with_leader = true;
 
-  all.push_back(alike("figure37", "logs that contradict each other, two more terms", three,
+  all.push_back(alike("figure37", "conflicting logs, two more terms", three,
                       {.timeouts = 2, .term_max = Term(4)}));
   all.back().disks = {disk(three, {Term(2), MemberId(0)}, {1}), disk(three, {Term(2), MemberId(3)}),
                       disk(three, {Term(2), MemberId(3)}, {2})};
@@ -79,12 +79,12 @@ std::vector<Scenario> scenarios() {
   append(all.back().disks[2], of({3}, {1}));
 
   all.push_back(
-      alike("transfer", "leadership handed over, with an entry, one crash", three,
+      alike("transfer", "a leadership transfer, one entry, one crash", three,
             {.timeouts = 1, .proposals = 1, .crashes = 1, .transfers = 1, .term_max = Term(2)}));
   all.back().with_leader = true;
 
   all.push_back(
-      alike("everything", "from nothing: two terms, two entries, one change, one crash", three,
+      alike("everything", "from empty disks: two terms, two entries, one change, one crash", three,
             {.timeouts = 4, .proposals = 2, .changes = 1, .crashes = 1, .term_max = Term(2)}));
   all.back().symmetric = true;
   all.back().targets = {of({1, 2}), of({2, 3})};

@@ -25,8 +25,8 @@ CoreOptions options_of(const Scenario& scenario, std::size_t place) {
   CoreOptions options;
   options.cluster = ClusterId(7);
   options.self = MemberId(place + 1);
-  // No timeout is drawn, so that states do not differ by what was. A leader's first heartbeat goes
-  // out before it has to have been heard, the second one does not.
+  // Timeouts are fixed, so that states do not differ by random draws. A leader passes CheckQuorum
+  // at its first heartbeat without a reply, but not at its second.
   options.election_timeout_min = milliseconds(500);
   options.election_timeout_max = options.election_timeout_min + Duration(1);
   options.heartbeat_interval = milliseconds(499);
@@ -39,7 +39,7 @@ CoreOptions options_of(const Scenario& scenario, std::size_t place) {
 
 Search::Search(Scenario scenario) : scenario_(std::move(scenario)) {}
 
-// --- What is kept once ---------------------------------------------------------------------------
+// --- Interning -----------------------------------------------------------------------------------
 
 Search::MemberIndex Search::keep(std::unique_ptr<Member> member) {
   const auto [word, check] = member->key();
@@ -51,7 +51,7 @@ Search::MemberIndex Search::keep(std::unique_ptr<Member> member) {
     return known->second;
   }
   if (member_keys_[known->second] == check) return known->second;
-  // The core is the same and what is around it is not.
+  // The same core with a different disk, held messages or votes.
   const auto [other, other_added] =
       member_index_.emplace(mix(word + check), static_cast<MemberIndex>(members_.size()));
   if (other_added) {
@@ -63,7 +63,7 @@ Search::MemberIndex Search::keep(std::unique_ptr<Member> member) {
 }
 
 Search::MessageIndex Search::keep(Message message) {
-  const std::uint64_t word = word_of(message);
+  const std::uint64_t word = hash_of(message);
   const auto [known, added] =
       message_index_.emplace(word, static_cast<MessageIndex>(messages_.size()));
   if (added) {
@@ -85,7 +85,7 @@ std::uint64_t Search::hash(const State& state) const {
   for (const MemberIndex member : state.members) word = mix(word) + member;
   for (const std::uint8_t left : state.left) word = mix(word) + left;
   word = mix(word);
-  // In any order: they are a heap, not a queue.
+  // Order-independent: the messages are a set, not a queue.
   for (const MessageIndex message : state.messages) word += mix(message_words_[message]);
   return mix(word);
 }
@@ -125,7 +125,7 @@ const Search::Result& Search::result(const State& state, std::size_t place, Step
 
 void Search::move(const State& state, std::size_t place, StepKind kind, std::uint32_t argument) {
   const Result& result = this->result(state, place, kind, argument);
-  // What changes nothing need not be done: whatever is possible after it is possible without it.
+  // Skip steps without effect: they make no new state reachable.
   if (!result.changes || result.refused) return;
   if (members_[result.member]->view().status.term > scenario_.bounds.term_max) return;
   State after = state;
@@ -135,7 +135,7 @@ void Search::move(const State& state, std::size_t place, StepKind kind, std::uin
     case StepKind::kPersist:
       break;
     case StepKind::kDeliverLate:
-      // Unless it gave its vote its own timer fired too.
+      // Unless it granted its vote, its own timer fired too.
       if (members_[result.member]->view().status.role == RoleName::kFollower) break;
       if (state.left[kTimeouts] == 0) return;
       --after.left[kTimeouts];
@@ -161,14 +161,13 @@ void Search::move(const State& state, std::size_t place, StepKind kind, std::uin
   after.messages.erase(std::unique(after.messages.begin(), after.messages.end()),
                        after.messages.end());
   ++transitions_;
-  std::string broken = result.broken.empty() ? judge(state, after, place) : result.broken;
+  std::string broken = result.broken.empty() ? check(state, after, place) : result.broken;
   if (!broken.empty() && broken_.empty()) {
     broken_ = fmt::format("member {}: {}", place + 1, broken);
     broken_at_ = {state.number, move_of(place, kind, argument)};
   }
-  std::erase_if(after.messages, [&](MessageIndex message) {
-    return has_no_effect_any_more(messages_[message], after);
-  });
+  std::erase_if(after.messages,
+                [&](MessageIndex message) { return is_obsolete(messages_[message], after); });
   add(std::move(after), state.number, move_of(place, kind, argument));
 }
 
@@ -179,8 +178,8 @@ void Search::add(State state, std::uint32_t from, std::uint64_t move) {
   queue_.push_back(std::move(state));
 }
 
-// Answers to what their receiver is over with, for good: also after a crash.
-bool Search::has_no_effect_any_more(const Message& message, const State& state) const {
+// True for messages that their receiver will always ignore, even after a crash.
+bool Search::is_obsolete(const Message& message, const State& state) const {
   const View& to = view(state, message.to.value() - 1);
   const Term term = state.left[kCrashes] > 0 ? to.durable_term : to.status.term;
   const RoleName role = to.status.role;
@@ -265,7 +264,7 @@ Search::State Search::begin() {
     CHECK(first.status.role == RoleName::kLeader);
     past.leaders[first.status.term.value()] = MemberId(1);
     for (std::size_t i = 0; i < first.status.commit.value(); ++i) {
-      past.committed.push_back({first.log[i], first.log_words[i], first.status.term});
+      past.committed.push_back({first.log[i], first.log_hashes[i], first.status.term});
     }
   }
   state.past = keep(std::move(past));

@@ -1,11 +1,8 @@
-// All that a small cluster of real cores can come to, within bounds: breadth first, each state
-// once, every safety property in every state.
-//
-// A state is its members' states, the messages that were ever sent (each of which may be delivered
-// next, again, or never: so every order, loss and duplicate is in it), what is left of the bounds,
-// and what is known of the past: who led which term, and what was committed. Members are few and
-// met again and again, so each is kept once, and what a member does about a message is worked out
-// once.
+// Bounded breadth-first search of the states that a small cluster of real cores can reach. Every
+// safety property is checked in every state. A state consists of the members' states, all messages
+// ever sent, the remaining bounds, and the history of leaders and committed entries. Any sent
+// message may be delivered next, again or never, which covers all reordering, loss and duplication.
+// Member states recur often, so they are interned and their transitions are memoized.
 #pragma once
 
 #include <array>
@@ -39,8 +36,8 @@ struct Scenario {
   bool small_appends = false;  // one entry a message
   // A leader is elected, and everything delivered, before the search begins.
   bool with_leader = false;
-  // Members are alike at the beginning: the first timeout is the first one's, as any other would
-  // lead to the same states under other names.
+  // The members start out identical, so only member 1 takes the first timeout: any other choice
+  // gives the same states with members renamed.
   bool symmetric = false;
   std::vector<Configuration> targets;  // of changes
 };
@@ -55,11 +52,11 @@ struct Report {
   std::uint64_t transitions = 0;
   std::uint64_t member_states = 0;
   std::uint64_t messages = 0;
-  std::uint64_t depth = 0;  // all states that so many steps lead to were looked at
-  bool complete = false;    // there are no others
+  std::uint64_t depth = 0;  // all states within this many steps were explored
+  bool complete = false;    // all reachable states were explored
   double seconds = 0;
-  std::string broken;              // what was found; empty: nothing
-  std::vector<std::string> trace;  // the shortest way to it
+  std::string broken;              // the violation found; empty if none
+  std::vector<std::string> trace;  // the shortest path to it
 };
 
 class Search {
@@ -108,15 +105,15 @@ class Search {
   std::uint32_t keep(Past past);
   State begin();
   void expand(const State& state);
-  // What the member at that place does; worked out once.
+  // The memoized result of a step by the member at `place`.
   const Result& result(const State& state, std::size_t place, StepKind kind,
                        std::uint32_t argument);
   void move(const State& state, std::size_t place, StepKind kind, std::uint32_t argument);
   void deliveries(const State& state);
-  bool has_no_effect_any_more(const Message& message, const State& state) const;
-  std::string judge(const State& before, State& after, std::size_t place);
-  std::string judge_commit(const State& before, const State& after, std::size_t place, Past& past);
-  std::string judge_pair(const View& one, const View& other) const;
+  bool is_obsolete(const Message& message, const State& state) const;
+  std::string check(const State& before, State& after, std::size_t place);
+  std::string check_commit(const State& before, const State& after, std::size_t place, Past& past);
+  std::string check_pair(const View& one, const View& other) const;
   std::uint64_t hash(const State& state) const;
   void add(State state, std::uint32_t from, std::uint64_t move);
   std::vector<std::string> trace_to(std::uint32_t number, std::uint64_t last_move);
@@ -128,8 +125,8 @@ class Search {
   Scenario scenario_;
   std::vector<std::unique_ptr<Member>> members_;
   std::unordered_map<std::uint64_t, MemberIndex> member_index_;
-  std::vector<std::uint64_t> member_keys_;  // the second word, to tell a collision
-  std::deque<Message> messages_;            // stay where they are
+  std::vector<std::uint64_t> member_keys_;  // the second hash, to detect collisions
+  std::deque<Message> messages_;            // a deque, for stable addresses
   std::vector<std::uint64_t> message_words_;
   std::unordered_map<std::uint64_t, MessageIndex> message_index_;
   std::vector<Past> pasts_;

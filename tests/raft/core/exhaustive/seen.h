@@ -1,4 +1,4 @@
-// A set of words that only grows, eight bytes each and a little room.
+// An insert-only hash set of 64-bit words, using little more than eight bytes per word.
 #pragma once
 
 #include <cstdint>

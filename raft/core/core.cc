@@ -12,7 +12,7 @@ namespace {
 
 // Request ids must not repeat across restarts. A fresh seed at every start ensures that; with a
 // fixed seed, the clock and the log differ.
-ReadId first_request_name(const CoreOptions& options, const Restored& restored, Instant now) {
+ReadId first_request_id(const CoreOptions& options, const Restored& restored, Instant now) {
   Prng mix(options.seed);
   mix = Prng(mix.next() ^ static_cast<std::uint64_t>(now.time_since_epoch().count()));
   mix = Prng(mix.next() ^ restored.hard_state.term.value());
@@ -36,7 +36,7 @@ Core::Impl::Impl(CoreOptions options, Restored restored, Instant now)
       applied_(restored.applied.index),
       log_first_(restored.first_index),
       promised_until_(options.lease_reads ? now + options.election_timeout_min : now),
-      asked_reads_(limits::kReadsWaitingMax, first_request_name(options, restored, now)) {
+      asked_reads_(limits::kReadsWaitingMax, first_request_id(options, restored, now)) {
   // A batch torn by a crash may have left its entries without its hard state. A vote lost with it
   // was never sent, so this member has not voted in that term.
   if (hard_state_.term < log_.last().term) set_hard_state(log_.last().term, {});
@@ -77,9 +77,9 @@ Output Core::Impl::take_output() {
   if (Leader* leader = std::get_if<Leader>(&role_)) {
     start_read_round(*leader);
     feed_peers(*leader);
-    if (leader->voted_out) go_voted_out(*leader);
+    if (leader->voted_out) step_down_as_non_voter(*leader);
   } else {
-    if (Follower* follower = std::get_if<Follower>(&role_)) tell_whether_it_lags(*follower);
+    if (Follower* follower = std::get_if<Follower>(&role_)) send_lag_update(*follower);
     ask_leader_for_reads();
   }
   hand_out_committed();
@@ -97,7 +97,7 @@ Instant Core::Impl::deadline() const {
     Instant operator()(const PreCandidate& candidate) const { return of_voter(candidate.deadline); }
     Instant operator()(const Candidate& candidate) const { return of_voter(candidate.deadline); }
     Instant operator()(const Leader& leader) const {
-      return leader.handover ? std::min(leader.heartbeat_due, leader.handover->deadline)
+      return leader.transfer ? std::min(leader.heartbeat_due, leader.transfer->deadline)
                              : leader.heartbeat_due;
     }
   };
@@ -107,7 +107,7 @@ Instant Core::Impl::deadline() const {
 void Core::Impl::run_timers() {
   expire_asked_reads();
   if (Leader* leader = std::get_if<Leader>(&role_)) {
-    if (leader->handover && now_ >= leader->handover->deadline) end_handover(*leader);
+    if (leader->transfer && now_ >= leader->transfer->deadline) abort_transfer(*leader);
     if (now_ >= leader->heartbeat_due) leader_tick(*leader);
   } else if (now_ >= deadline()) {
     election_timeout();
@@ -120,7 +120,7 @@ void Core::Impl::on(Propose event) {
     out_.proposals.push_back({event.id, Refusal::kNotLeader});
     return;
   }
-  if (leader->handover) {
+  if (leader->transfer) {
     out_.proposals.push_back({event.id, Refusal::kTransferring});
     return;
   }
@@ -158,7 +158,7 @@ void Core::Impl::on(const PeerClosed& event) {
   if (Progress* peer = peer_of_leader(event.peer)) peer->pause();
   if (Leader* leader = std::get_if<Leader>(&role_)) {
     // The target can no longer take over.
-    if (leader->handover && leader->handover->target == event.peer) end_handover(*leader);
+    if (leader->transfer && leader->transfer->target == event.peer) abort_transfer(*leader);
     return;
   }
   // Lease reads rely on the full election timeout.
@@ -170,7 +170,7 @@ void Core::Impl::on(const PeerClosed& event) {
   if (event.peer != expected || expected == options_.self) return;
   follower->leader = {};
   follower->heard.reset();
-  follower->hurried_tries = kHurriedTries;
+  follower->quick_retries = kQuickRetries;
   follower->deadline = std::min(follower->deadline, draw_closed_deadline());
   asked_reads_.forget_asking();
 }
@@ -250,7 +250,7 @@ CoreStatus Core::Impl::status() const {
                     .lease_end = {},
                     .peers = {}};
   if (const Leader* leader = std::get_if<Leader>(&role_)) {
-    if (leader->handover) status.transferring_to = leader->handover->target;
+    if (leader->transfer) status.transferring_to = leader->transfer->target;
     status.uncommitted_bytes = uncommitted_bytes();
     status.lease_end = lease_end(*leader);
     for (const auto& [id, peer] : leader->peers) {

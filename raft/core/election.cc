@@ -26,7 +26,7 @@ void Core::Impl::on(const Message& message, const VoteRequest& request) {
   // Only a granted vote resets the election timer (Raft §3.4), so a failed campaign delays nobody.
   if (Follower* follower = std::get_if<Follower>(&role_); follower->leader.is_zero()) {
     follower->deadline = draw_election_deadline();
-    follower->hurried_tries = 0;
+    follower->quick_retries = 0;
   }
   // The vote must be durable before it is sent (Raft §3.8).
   send_when_durable(message.from, grant(/*pre_vote=*/false));
@@ -88,14 +88,14 @@ bool Core::Impl::has_won(const Campaigner& campaigner) const {
   if (campaigner.is_behind) return false;
   return count_votes(configuration(), campaigner.votes) == VoteResult::kWon ||
          (!campaigner.forgetful.empty() &&
-          all_voters_are_in(campaigner.votes, campaigner.forgetful));
+          all_voters_granted(campaigner.votes, campaigner.forgetful));
 }
 
 void Core::Impl::on(const Message& message, const TimeoutNow&) {
   const Follower* follower = std::get_if<Follower>(&role_);
   if (follower == nullptr || follower->leader != message.from) return;
   if (!may_campaign()) return;
-  campaign(/*transfer=*/true, /*hurried_tries=*/0);
+  campaign(/*transfer=*/true, /*quick_retries=*/0);
 }
 
 bool Core::Impl::sticks_to_leader() const {
@@ -133,23 +133,23 @@ void Core::Impl::become_follower(Term term, MemberId leader, Loss loss) {
 }
 
 void Core::Impl::election_timeout() {
-  int hurried_tries = 0;
+  int quick_retries = 0;
   if (const auto* follower = std::get_if<Follower>(&role_)) {
-    hurried_tries = follower->hurried_tries;
+    quick_retries = follower->quick_retries;
   } else if (const auto* pre_candidate = std::get_if<PreCandidate>(&role_)) {
-    hurried_tries = std::max(0, pre_candidate->hurried_tries - 1);
+    quick_retries = std::max(0, pre_candidate->quick_retries - 1);
   } else if (const auto* candidate = std::get_if<Candidate>(&role_)) {
-    hurried_tries = std::max(0, candidate->hurried_tries - 1);
+    quick_retries = std::max(0, candidate->quick_retries - 1);
   }
-  start_pre_vote(hurried_tries);
+  start_pre_vote(quick_retries);
 }
 
-void Core::Impl::start_pre_vote(int hurried_tries) {
+void Core::Impl::start_pre_vote(int quick_retries) {
   asked_reads_.forget_asking();
   PreCandidate candidate;
   candidate.votes[options_.self] = true;
   candidate.deadline = draw_election_deadline();
-  candidate.hurried_tries = hurried_tries;
+  candidate.quick_retries = quick_retries;
   role_ = std::move(candidate);
   report(BecamePreCandidate{term()});
   ask_for_votes({.pre_vote = true, .transfer = false, .last = log_.last()}, term().next(),
@@ -160,18 +160,18 @@ void Core::Impl::start_pre_vote(int hurried_tries) {
 void Core::Impl::check_pre_vote() {
   PreCandidate& candidate = std::get<PreCandidate>(role_);
   if (has_won(candidate)) {
-    campaign(/*transfer=*/false, candidate.hurried_tries);
+    campaign(/*transfer=*/false, candidate.quick_retries);
   } else {
-    hurry_after_refusal(candidate);
+    retry_soon_if_refused(candidate);
   }
 }
 
-void Core::Impl::campaign(bool transfer, int hurried_tries) {
+void Core::Impl::campaign(bool transfer, int quick_retries) {
   asked_reads_.forget_asking();
   set_hard_state(next_term(), options_.self);
   Candidate candidate;
   candidate.deadline = draw_election_deadline();
-  candidate.hurried_tries = hurried_tries;
+  candidate.quick_retries = quick_retries;
   // The term is new, so the barrier always exists.
   candidate.own_vote = durability_.barrier(log_, hard_state_).value();
   role_ = std::move(candidate);
@@ -185,13 +185,13 @@ void Core::Impl::check_election() {
   if (has_won(candidate)) {
     become_leader();
   } else {
-    hurry_after_refusal(candidate);
+    retry_soon_if_refused(candidate);
   }
 }
 
 template <class Campaigner>
-void Core::Impl::hurry_after_refusal(Campaigner& campaigner) {
-  if (campaigner.hurried_tries == 0) return;
+void Core::Impl::retry_soon_if_refused(Campaigner& campaigner) {
+  if (campaigner.quick_retries == 0) return;
   const bool refused = std::any_of(campaigner.votes.begin(), campaigner.votes.end(),
                                    [](const auto& vote) { return !vote.second; });
   if (refused) campaigner.deadline = std::min(campaigner.deadline, draw_closed_deadline());

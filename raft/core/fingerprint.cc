@@ -123,7 +123,7 @@ class RoleFingerprint {
     if (follower.heard) fingerprint_.add_since(*follower.heard);
     fingerprint_.add(std::uint64_t{follower.unreachable});
     fingerprint_.add_until(follower.deadline);
-    fingerprint_.add(static_cast<std::uint64_t>(follower.hurried_tries));
+    fingerprint_.add(static_cast<std::uint64_t>(follower.quick_retries));
     fingerprint_.add(std::uint64_t{follower.told_lag});
   }
   void operator()(const PreCandidate& candidate) { campaigner(candidate); }
@@ -142,8 +142,8 @@ class RoleFingerprint {
     fingerprint_.add(leader.round);
     leader.reads.add_to(fingerprint_);
     fingerprint_.add_until(leader.heartbeat_due);
-    fingerprint_.add(leader.handover ? leader.handover->target : MemberId{});
-    if (leader.handover) fingerprint_.add_until(leader.handover->deadline);
+    fingerprint_.add(leader.transfer ? leader.transfer->target : MemberId{});
+    if (leader.transfer) fingerprint_.add_until(leader.transfer->deadline);
     fingerprint_.add(std::uint64_t{leader.voted_out});
     fingerprint_.add(leader.round_starts.size());
     for (const Leader::RoundStart& start : leader.round_starts) {
@@ -165,7 +165,7 @@ class RoleFingerprint {
     fingerprint_.add(candidate.forgetful.size());
     for (const MemberId id : candidate.forgetful) fingerprint_.add(id);
     fingerprint_.add_until(candidate.deadline);
-    fingerprint_.add(static_cast<std::uint64_t>(candidate.hurried_tries));
+    fingerprint_.add(static_cast<std::uint64_t>(candidate.quick_retries));
   }
 
   Fingerprint& fingerprint_;
@@ -177,7 +177,7 @@ class RoleFingerprint {
 std::uint64_t Core::Impl::fingerprint() const {
   CHECK(out_.empty(), "the output was not taken");
   // The longest look-back is the notice period for removed members.
-  Fingerprint fingerprint(now_, options_.election_timeout_max * kFarewellTimeouts);
+  Fingerprint fingerprint(now_, options_.election_timeout_max * kRemovalNoticeTimeouts);
   // Draws from a range of one value do not depend on the generator.
   if (options_.election_timeout_max - options_.election_timeout_min > Duration(1) ||
       options_.closed_delay_max > options_.closed_delay_min) {

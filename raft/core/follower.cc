@@ -25,7 +25,7 @@ bool Core::Impl::follow(const Message& message) {
   follower->heard = now_;
   follower->unreachable = false;
   follower->deadline = draw_election_deadline();
-  follower->hurried_tries = 0;
+  follower->quick_retries = 0;
   return true;
 }
 
@@ -77,7 +77,7 @@ void Core::Impl::on(const Message& message, AppendRequest& request) {
           .accepted = true, .match = through, .rejected = {}, .hint = {}, .round = request.round});
 }
 
-void Core::Impl::tell_whether_it_lags(Follower& follower) {
+void Core::Impl::send_lag_update(Follower& follower) {
   if (follower.leader.is_zero() || follower.told_lag == lags()) return;
   follower.told_lag = lags();
   send(follower.leader, term(), HeartbeatReply{.round = {}, .lags = follower.told_lag});

@@ -80,7 +80,7 @@ class Core::Impl {
   void refuse(const Message& message, Reason reason);
   // Reconciles our term with the message's (Raft §3.3). False: the message needs no more handling.
   bool settle_term(const Message& message);
-  void answer_from_the_past(const Message& message);
+  void reply_to_stale_term(const Message& message);
   void send(MemberId to, Term term, MessageBody body);
   void reply(const Message& message, MessageBody body);
   // Sends once the current log and hard state are durable.
@@ -94,13 +94,13 @@ class Core::Impl {
   // Why a leader steps down, if the member is one.
   enum class Loss { kQuorum, kOther };
   void become_follower(Term term, MemberId leader, Loss loss = Loss::kOther);
-  void start_pre_vote(int hurried_tries);
-  void campaign(bool transfer, int hurried_tries);
+  void start_pre_vote(int quick_retries);
+  void campaign(bool transfer, int quick_retries);
   void become_leader();
   void check_pre_vote();
   void check_election();
   template <class Campaigner>
-  void hurry_after_refusal(Campaigner& campaigner);
+  void retry_soon_if_refused(Campaigner& campaigner);
   VoteReply grant(bool pre_vote) const;
   VoteReply refusal(bool pre_vote, LogId last) const;
   template <class Campaigner>
@@ -124,7 +124,7 @@ class Core::Impl {
   void store_entries(AppendRequest& request, Index first_new);
   void reject_append(const Message& message, const AppendRequest& request);
   // Notifies the leader at once if lags() has changed. Every heartbeat reply carries it too.
-  void tell_whether_it_lags(Follower& follower);
+  void send_lag_update(Follower& follower);
 
   // --- leader.cc: replication ---
   void on(const Message& message, const AppendReply& reply);
@@ -136,7 +136,7 @@ class Core::Impl {
   void send_append(Leader& leader, MemberId id, Progress& peer, LogId previous,
                    std::vector<Entry> entries);
   void send_heartbeat(Leader& leader, MemberId id, Progress& peer, Round round);
-  void ask_whether_arrived(Leader& leader, MemberId id, Progress& peer);
+  void probe_stalled_window(Leader& leader, MemberId id, Progress& peer);
   void load_for(MemberId id, Progress& peer);
   void go_back(Progress& peer, const AppendReply& reply);
   void count_replicas(Leader& leader);
@@ -150,8 +150,9 @@ class Core::Impl {
 
   // --- membership.cc: configuration changes (Raft §4) ---
   const Configuration& configuration() const { return configurations_.latest(); }
-  std::optional<Refusal> why_not(const Configuration& target) const;
-  std::optional<Refusal> why_not_heard(const Leader& leader, const Configuration& target) const;
+  std::optional<Refusal> check_change(const Configuration& target) const;
+  std::optional<Refusal> check_target_quorum(const Leader& leader,
+                                             const Configuration& target) const;
   void append_configuration(Configuration configuration);
   // Called when a different configuration takes effect.
   void configuration_changed();
@@ -161,34 +162,34 @@ class Core::Impl {
   bool may_campaign() const;
   void finish_change(Leader& leader);
   void drop_departed_peers(Leader& leader);
-  void go_voted_out(Leader& leader);
+  void step_down_as_non_voter(Leader& leader);
 
   // --- transfer.cc: leadership transfer (Raft §3.10) ---
   bool may_lead(const Leader& leader, MemberId id) const;
-  MemberId best_prepared(const Leader& leader) const;
-  void tell_target(Leader& leader);
-  void end_handover(Leader& leader);
+  MemberId best_transfer_target(const Leader& leader) const;
+  void send_timeout_now(Leader& leader);
+  void abort_transfer(Leader& leader);
 
   // --- snapshot.cc (Raft §5.1) ---
   void on(const Message& message, SnapshotChunk& chunk);
   void on(const Message& message, const SnapshotReply& reply);
   void begin_snapshot(MemberId id, Progress& peer);
-  void holds_already(MemberId leader, LogId last);
+  void acknowledge_snapshot(MemberId leader, LogId last);
 
   // --- old_copies.cc: disks restored from older copies ---
   // The term for the next campaign. The first campaign after a start may skip terms.
   Term next_term();
   template <class FactType>
-  void take_part_no_more(FactType fact);
+  void stop_participating(FactType fact);
   // True: this member has lost entries that it acknowledged, and has stopped participating.
   bool has_forgotten(Index acknowledged);
   // True: `theirs` conflicts with a committed entry, and this member has stopped participating.
   bool is_contradicted(LogId theirs);
   bool is_contradicted(const AppendRequest& request);
-  void remind(const Leader& leader, MemberId id, Index end_of_log);
+  void report_lost_entries(const Leader& leader, MemberId id, Index end_of_log);
   bool has_lost_entries(MemberId id, Index end_of_log) const;
-  bool all_voters_are_in(const std::map<MemberId, bool>& votes,
-                         const std::set<MemberId>& forgetful) const;
+  bool all_voters_granted(const std::map<MemberId, bool>& votes,
+                          const std::set<MemberId>& forgetful) const;
 
   // --- read_index.cc ---
   void on(const Message& message, const ReadIndexRequest& request);

@@ -76,7 +76,7 @@ void Core::Impl::send_heartbeat(Leader&, MemberId id, Progress& peer, Round roun
   send(id, term(), Heartbeat{commit, round, held_by_all_});
 }
 
-void Core::Impl::ask_whether_arrived(Leader& leader, MemberId id, Progress& peer) {
+void Core::Impl::probe_stalled_window(Leader& leader, MemberId id, Progress& peer) {
   const std::optional<Term> term_before = log_.term_at(peer.next().prev());
   if (!term_before) {
     peer.suspect_loss();
@@ -126,8 +126,8 @@ void Core::Impl::on(const Message& message, const AppendReply& reply) {
   peer->heard(now_);
   peer->acknowledge(reply.round);
   if (!reply.accepted) {
-    remind(*leader, message.from, reply.hint.index);
-    if (peer->concerns_present(reply.rejected)) go_back(*peer, reply);
+    report_lost_entries(*leader, message.from, reply.hint.index);
+    if (peer->is_current_rejection(reply.rejected)) go_back(*peer, reply);
   } else {
     const bool news = peer->accepted(reply.match, now_);
     // After this snapshot the peer may still need entries that were cut meanwhile. The next send
@@ -138,7 +138,7 @@ void Core::Impl::on(const Message& message, const AppendReply& reply) {
     }
     if (news) {
       count_replicas(*leader);
-      if (leader->handover) tell_target(*leader);
+      if (leader->transfer) send_timeout_now(*leader);
     }
   }
   peer->note_round(log_.last_index(), now_, options_.election_timeout_min);
@@ -180,7 +180,7 @@ void Core::Impl::on(const Message& message, const HeartbeatReply& reply) {
   peer->resume();
   peer->note_round(log_.last_index(), now_, options_.election_timeout_min);
   if (peer->stalled(now_, options_.heartbeat_interval)) {
-    ask_whether_arrived(*leader, message.from, *peer);
+    probe_stalled_window(*leader, message.from, *peer);
   }
   // The peer acknowledges an installed snapshot only once, and that reply may have been lost.
   if (const std::optional<LogId> snapshot = peer->whole_snapshot()) {
@@ -218,7 +218,7 @@ void Core::Impl::leader_tick(Leader& leader) {
   held_by_all_ = std::max(held_by_all_, held);
   begin_round(leader);
   drop_departed_peers(leader);
-  if (leader.handover) tell_target(leader);
+  if (leader.transfer) send_timeout_now(leader);
   for (auto& [id, peer] : leader.peers) {
     const bool heard_lately = now_ - peer.heard_at() < options_.heartbeat_interval;
     // With reads waiting, always send: this round replaces a read round that may have been lost.

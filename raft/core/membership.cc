@@ -11,7 +11,7 @@
 namespace coord::raft {
 
 void Core::Impl::on(ChangeConfiguration event) {
-  if (const std::optional<Refusal> refusal = why_not(event.target)) {
+  if (const std::optional<Refusal> refusal = check_change(event.target)) {
     out_.proposals.push_back({event.id, *refusal});
     return;
   }
@@ -27,10 +27,10 @@ void Core::Impl::on(ChangeConfiguration event) {
   out_.proposals.push_back({event.id, log_.last()});
 }
 
-std::optional<Refusal> Core::Impl::why_not(const Configuration& target) const {
+std::optional<Refusal> Core::Impl::check_change(const Configuration& target) const {
   const Leader* leader = std::get_if<Leader>(&role_);
   if (leader == nullptr || leader->voted_out) return Refusal::kNotLeader;
-  if (leader->handover) return Refusal::kTransferring;
+  if (leader->transfer) return Refusal::kTransferring;
   // An unconfirmed leader may not know the newest committed change, and two changes made from one
   // configuration can have disjoint majorities (Raft §4.1, and Ongaro's correction of July 2015).
   if (!leader->confirmed) return Refusal::kNotReady;
@@ -50,14 +50,14 @@ std::optional<Refusal> Core::Impl::why_not(const Configuration& target) const {
       return Refusal::kNotCaughtUp;
     }
   }
-  return why_not_heard(*leader, target);
+  return check_target_quorum(*leader, target);
 }
 
 // A joint configuration without a live majority of the new voters could never be left, so that
 // majority must have replied in this term. Just after an election, a peer that has long been down
 // looks like one that has had no time to reply; the refusal is then kNotReady.
-std::optional<Refusal> Core::Impl::why_not_heard(const Leader& leader,
-                                                 const Configuration& target) const {
+std::optional<Refusal> Core::Impl::check_target_quorum(const Leader& leader,
+                                                       const Configuration& target) const {
   const Duration limit = options_.election_timeout_min;
   const auto heard_by_quorum = [&](bool with_benefit_of_doubt) {
     const Instant heard = reached_by_quorum(target, now_, [&](MemberId id) {
@@ -127,7 +127,7 @@ bool Core::Impl::may_campaign() const {
 void Core::Impl::finish_change(Leader& leader) {
   // The current leader finishes the change, even if another began it. A new leader gets here when
   // it commits the first entry of its term.
-  if (!leader.confirmed || leader.handover || configurations_.latest_index() > commit_) return;
+  if (!leader.confirmed || leader.transfer || configurations_.latest_index() > commit_) return;
   if (configuration().is_joint()) {
     Configuration next = configuration();
     next.outgoing.clear();
@@ -140,19 +140,19 @@ void Core::Impl::finish_change(Leader& leader) {
 
 void Core::Impl::drop_departed_peers(Leader& leader) {
   if (configurations_.latest_index() > commit_) return;
-  const Duration farewell = options_.election_timeout_max * kFarewellTimeouts;
+  const Duration notice_period = options_.election_timeout_max * kRemovalNoticeTimeouts;
   std::erase_if(leader.peers, [&](const auto& entry) {
     const auto& [id, peer] = entry;
-    if (!peer.leaving_since || now_ - *peer.leaving_since < farewell) return false;
+    if (!peer.leaving_since || now_ - *peer.leaving_since < notice_period) return false;
     if (peer.in_snapshot()) out_.transfers.push_back({.peer = id, .wanted = false});
     return true;
   });
 }
 
-void Core::Impl::go_voted_out(Leader& leader) {
+void Core::Impl::step_down_as_non_voter(Leader& leader) {
   // The peers that have the configuration have now been sent its commit index. Let one of them
   // campaign at once instead of waiting for an election timeout.
-  if (const MemberId successor = best_prepared(leader); !successor.is_zero()) {
+  if (const MemberId successor = best_transfer_target(leader); !successor.is_zero()) {
     send(successor, term(), TimeoutNow{});
   }
   become_follower(term(), {});

@@ -44,7 +44,7 @@ Term Core::Impl::next_term() {
 }
 
 template <class FactType>
-void Core::Impl::take_part_no_more(FactType fact) {
+void Core::Impl::stop_participating(FactType fact) {
   become_follower(term(), {});
   // Votes and acknowledgements queued before the detection must not be sent either.
   out_.send.clear();
@@ -55,13 +55,13 @@ void Core::Impl::take_part_no_more(FactType fact) {
 
 bool Core::Impl::has_forgotten(Index acknowledged) {
   if (acknowledged <= log_.last_index()) return false;
-  take_part_no_more(EntriesForgotten{acknowledged, log_.last()});
+  stop_participating(EntriesForgotten{acknowledged, log_.last()});
   return true;
 }
 
 bool Core::Impl::is_contradicted(LogId theirs) {
   if (theirs.index > commit_ || !log_.contradicts(theirs)) return false;
-  take_part_no_more(StateContradicted{theirs, {*log_.term_at(commit_), commit_}});
+  stop_participating(StateContradicted{theirs, {*log_.term_at(commit_), commit_}});
   return true;
 }
 
@@ -73,7 +73,7 @@ bool Core::Impl::is_contradicted(const AppendRequest& request) {
 
 // Must run before the peer is sent the missing entries, which would hide the loss. Skipped until
 // the leader is confirmed: it may need this peer for a majority, or the cluster could not continue.
-void Core::Impl::remind(const Leader& leader, MemberId id, Index end_of_log) {
+void Core::Impl::report_lost_entries(const Leader& leader, MemberId id, Index end_of_log) {
   if (!leader.confirmed || !has_lost_entries(id, end_of_log)) return;
   send(id, term(), Heartbeat{std::min(commit_, held_by_all_), Round{}, held_by_all_});
 }
@@ -82,8 +82,8 @@ bool Core::Impl::has_lost_entries(MemberId id, Index end_of_log) const {
   return end_of_log < held_by_all_ && configuration().is_voter(id) && !configuration().is_joint();
 }
 
-bool Core::Impl::all_voters_are_in(const std::map<MemberId, bool>& votes,
-                                   const std::set<MemberId>& forgetful) const {
+bool Core::Impl::all_voters_granted(const std::map<MemberId, bool>& votes,
+                                    const std::set<MemberId>& forgetful) const {
   const std::vector<MemberId>& voters = configuration().voters;
   return !configuration().is_joint() &&
          std::all_of(voters.begin(), voters.end(), [&](MemberId voter) {

@@ -53,7 +53,7 @@ bool Progress::accepted(Index match, Instant now) {
   return news;
 }
 
-bool Progress::concerns_present(Index rejected) const {
+bool Progress::is_current_rejection(Index rejected) const {
   if (rejected <= match_) return false;  // it has accepted more since
   switch (mode_) {
     case Mode::kProbe:
@@ -128,8 +128,8 @@ void Progress::note_round(Index last, Instant now, Duration limit) {
   round_since_ = now;
 }
 
-bool Progress::stalled(Instant now, Duration patience) {
-  if (mode_ != Mode::kReplicate || inflight_.empty() || now - moved_at_ < patience) return false;
+bool Progress::stalled(Instant now, Duration timeout) {
+  if (mode_ != Mode::kReplicate || inflight_.empty() || now - moved_at_ < timeout) return false;
   moved_at_ = now;
   return true;
 }

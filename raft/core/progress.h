@@ -45,7 +45,7 @@ class Progress {
   // The peer has everything up to `match`. True if match advanced.
   bool accepted(Index match, Instant now);
   // False if the rejection of an append at `rejected` is stale. If true, call go_back() next.
-  bool concerns_present(Index rejected) const;
+  bool is_current_rejection(Index rejected) const;
   // Continues probing from `next`, which is above match.
   void go_back(Index next);
   // How much further to back up after a rejection where the terms below are unknown. Doubles with
@@ -75,7 +75,7 @@ class Progress {
   void resume() { paused_ = false; }
   // True if appends are in flight and none was acknowledged for `timeout`; then restarts the
   // timeout. The caller must find out whether they arrived.
-  bool stalled(Instant now, Duration patience);
+  bool stalled(Instant now, Duration timeout);
 
   // Measures the peer's lag in catch-up rounds (Raft §4.2.1). A round ends when the peer has the
   // entry that was last when the round began. True if the previous round took at most `limit` and

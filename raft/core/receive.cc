@@ -66,14 +66,14 @@ bool Core::Impl::settle_term(const Message& message) {
   if (message.term > term()) {
     become_follower(message.term, comes_from_leader(message.body) ? message.from : MemberId{});
   } else if (message.term < term()) {
-    answer_from_the_past(message);
+    reply_to_stale_term(message);
     // A read index request with a stale term is still served; the reply carries our term.
     return std::holds_alternative<ReadIndexRequest>(message.body);
   }
   return true;
 }
 
-void Core::Impl::answer_from_the_past(const Message& message) {
+void Core::Impl::reply_to_stale_term(const Message& message) {
   // A deposed leader must be sent our term, even if only we have reached it. Otherwise PreVote and
   // CheckQuorum would keep us from campaigning while we ignore that leader, permanently. The reply
   // has no round: the sender may lead again by now, and must not count it as an acknowledgement.

@@ -15,10 +15,10 @@ namespace coord::raft {
 // A campaign after the leader's connection closed retries quickly, because another member may
 // notice the close slightly later and refuse until then. After this many quick retries the full
 // election timeout applies again.
-inline constexpr int kHurriedTries = 4;
+inline constexpr int kQuickRetries = 4;
 
 // The leader keeps notifying a removed member for this many maximum election timeouts.
-inline constexpr int kFarewellTimeouts = 2;
+inline constexpr int kRemovalNoticeTimeouts = 2;
 
 struct Follower {
   MemberId leader;  // of this term; zero if unknown
@@ -28,7 +28,7 @@ struct Follower {
   // Messages to the leader may be lost; no reads are forwarded until its next message arrives.
   bool unreachable = false;
   Instant deadline;
-  int hurried_tries = 0;
+  int quick_retries = 0;
   bool told_lag = false;  // the last value sent by send_lag_update()
 };
 
@@ -38,7 +38,7 @@ struct PreCandidate {
   std::set<MemberId> forgetful;    // granted by members that have lost entries (old_copies.cc)
   bool is_behind = false;          // lacks entries that a voter knows are committed: must not win
   Instant deadline;
-  int hurried_tries = 0;
+  int quick_retries = 0;
 };
 
 struct Candidate {
@@ -46,13 +46,13 @@ struct Candidate {
   std::set<MemberId> forgetful;
   bool is_behind = false;
   Instant deadline;
-  int hurried_tries = 0;
+  int quick_retries = 0;
   // Once this is durable, the candidate's own vote counts and its vote requests are sent.
   Ticket own_vote;
 };
 
 // A leadership transfer in progress (Raft §3.10).
-struct Handover {
+struct LeadershipTransfer {
   MemberId target;
   Instant deadline;  // when the transfer is aborted
 };
@@ -66,7 +66,7 @@ struct Leader {
   Round round{};                       // the newest that was started
   LeaderReads reads;
   Instant heartbeat_due;
-  std::optional<Handover> handover;
+  std::optional<LeadershipTransfer> transfer;
   // This member is not a voter in the committed configuration. It steps down as soon as it has sent
   // the new commit index (Raft §4.2.2).
   bool voted_out = false;

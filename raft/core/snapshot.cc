@@ -58,7 +58,7 @@ void Core::Impl::on(const Message& message, SnapshotChunk& chunk) {
   }
   if (is_contradicted(chunk.last)) return;
   // An older snapshot would roll the state back.
-  if (chunk.last.index <= commit_) return holds_already(message.from, chunk.last);
+  if (chunk.last.index <= commit_) return acknowledge_snapshot(message.from, chunk.last);
   if (installing_) {
     // The leader is checking whether the install is still in progress.
     if (installing_->last == chunk.last) {
@@ -70,7 +70,7 @@ void Core::Impl::on(const Message& message, SnapshotChunk& chunk) {
 }
 
 // `last` is committed here, so it matches every leader's log.
-void Core::Impl::holds_already(MemberId leader, LogId last) {
+void Core::Impl::acknowledge_snapshot(MemberId leader, LogId last) {
   // Verifying a snapshot takes time, during which this member may have become leader (Raft §3.4).
   if (leader == options_.self) return;
   send_when_durable(
@@ -87,7 +87,7 @@ void Core::Impl::on(const SnapshotStored& event) {
 void Core::Impl::on(SnapshotReceived event) {
   if (installing_) return;
   if (event.last.index <= commit_) {
-    if (!leader().is_zero()) holds_already(leader(), event.last);
+    if (!leader().is_zero()) acknowledge_snapshot(leader(), event.last);
     return;
   }
   out_.install = Install{event.last};
@@ -118,7 +118,7 @@ void Core::Impl::on(const SnapshotInstalled& event) {
   advance_commit(last.index);
   if (changes) configuration_changed();
   if (!leader().is_zero() && !std::holds_alternative<Leader>(role_)) {
-    holds_already(leader(), last);
+    acknowledge_snapshot(leader(), last);
   }
 }
 

@@ -11,14 +11,14 @@ void Core::Impl::on(const TransferLeadership& event) {
   const auto refuse_with = [&](Refusal refusal) { out_.proposals.push_back({event.id, refusal}); };
   Leader* leader = std::get_if<Leader>(&role_);
   if (leader == nullptr || leader->voted_out) return refuse_with(Refusal::kNotLeader);
-  if (leader->handover) return refuse_with(Refusal::kTransferring);
+  if (leader->transfer) return refuse_with(Refusal::kTransferring);
   if (!leader->confirmed) return refuse_with(Refusal::kNotReady);
-  const MemberId target = event.target.is_zero() ? best_prepared(*leader) : event.target;
+  const MemberId target = event.target.is_zero() ? best_transfer_target(*leader) : event.target;
   if (!may_lead(*leader, target)) return refuse_with(Refusal::kBadTarget);
-  leader->handover = Handover{target, now_ + options_.election_timeout_min};
+  leader->transfer = LeadershipTransfer{target, now_ + options_.election_timeout_min};
   report(TransferStarted{target});
   out_.proposals.push_back({event.id, log_.last()});
-  tell_target(*leader);
+  send_timeout_now(*leader);
 }
 
 bool Core::Impl::may_lead(const Leader& leader, MemberId id) const {
@@ -29,7 +29,7 @@ bool Core::Impl::may_lead(const Leader& leader, MemberId id) const {
          now_ - peer->second.heard_at() < options_.election_timeout_min;
 }
 
-MemberId Core::Impl::best_prepared(const Leader& leader) const {
+MemberId Core::Impl::best_transfer_target(const Leader& leader) const {
   MemberId best;
   Index match;
   for (const auto& [id, peer] : leader.peers) {
@@ -41,16 +41,16 @@ MemberId Core::Impl::best_prepared(const Leader& leader) const {
 }
 
 // Sends only once the target is up to date. Repeated at every heartbeat, in case it is lost.
-void Core::Impl::tell_target(Leader& leader) {
-  const auto peer = leader.peers.find(leader.handover->target);
+void Core::Impl::send_timeout_now(Leader& leader) {
+  const auto peer = leader.peers.find(leader.transfer->target);
   if (peer == leader.peers.end() || peer->second.match() < log_.last_index()) return;
   leader.lease_void = true;
-  send(leader.handover->target, term(), TimeoutNow{});
+  send(leader.transfer->target, term(), TimeoutNow{});
 }
 
-void Core::Impl::end_handover(Leader& leader) {
-  report(TransferFailed{leader.handover->target});
-  leader.handover.reset();
+void Core::Impl::abort_transfer(Leader& leader) {
+  report(TransferFailed{leader.transfer->target});
+  leader.transfer.reset();
   finish_change(leader);
 }
 

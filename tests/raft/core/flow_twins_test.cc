@@ -164,7 +164,7 @@ COORD_PROPERTY(ProgressModel, Window_IsWhatWasSentAndNotAcknowledged, kCases) {
       }
       case 3: {
         const Index rejected(*rc::gen::inRange<std::uint64_t>(0, next.value() + 1));
-        const bool present = progress.concerns_present(rejected);
+        const bool present = progress.is_current_rejection(rejected);
         RC_ASSERT(!present || rejected > match);
         RC_ASSERT(!present || !in_snapshot);
         if (present) {

@@ -19,7 +19,7 @@ bool has_durably(const View& view, LogId id) {
 
 }  // namespace
 
-std::string Search::check(const State& before, State& after, std::size_t place) {
+std::string Search::check_safety(const State& before, State& after, std::size_t place) {
   const View& now = view(after, place);
   const CoreStatus& status = now.status;
   const CoreStatus& earlier = view(before, place).status;

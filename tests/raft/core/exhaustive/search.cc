@@ -161,7 +161,7 @@ void Search::move(const State& state, std::size_t place, StepKind kind, std::uin
   after.messages.erase(std::unique(after.messages.begin(), after.messages.end()),
                        after.messages.end());
   ++transitions_;
-  std::string broken = result.broken.empty() ? check(state, after, place) : result.broken;
+  std::string broken = result.broken.empty() ? check_safety(state, after, place) : result.broken;
   if (!broken.empty() && broken_.empty()) {
     broken_ = fmt::format("member {}: {}", place + 1, broken);
     broken_at_ = {state.number, move_of(place, kind, argument)};

@@ -111,7 +111,7 @@ class Search {
   void move(const State& state, std::size_t place, StepKind kind, std::uint32_t argument);
   void deliveries(const State& state);
   bool is_obsolete(const Message& message, const State& state) const;
-  std::string check(const State& before, State& after, std::size_t place);
+  std::string check_safety(const State& before, State& after, std::size_t place);
   std::string check_commit(const State& before, const State& after, std::size_t place, Past& past);
   std::string check_pair(const View& one, const View& other) const;
   std::uint64_t hash(const State& state) const;

@@ -31,7 +31,7 @@ void MemoryLog::add_to(Fingerprint& fingerprint) const {
   for (const Entry& entry : entries_) fingerprint.add(entry);
 }
 
-void Configurations::add_to(Fingerprint& fingerprint) const {
+void ConfigurationHistory::add_to(Fingerprint& fingerprint) const {
   fingerprint.add(entries_.size());
   for (const Entry& entry : entries_) {
     fingerprint.add(entry.index);

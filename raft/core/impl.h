@@ -10,7 +10,7 @@
 #include <variant>
 
 #include "raft/base/prng.h"
-#include "raft/core/configurations.h"
+#include "raft/core/configuration_history.h"
 #include "raft/core/core.h"
 #include "raft/core/durability.h"
 #include "raft/core/fingerprint.h"
@@ -216,7 +216,7 @@ class Core::Impl {
   Instant now_;
 
   HardState hard_state_;  // current value; durability_ tracks what is on disk
-  Configurations configurations_;
+  ConfigurationHistory configurations_;
   bool was_member_;       // a committed configuration has contained this member
   bool removed_ = false;  // and a later one does not
   bool unfit_ = false;    // stopped participating (old_copies.cc)

@@ -8,7 +8,7 @@
 #include <variant>
 
 #include "raft/core/progress.h"
-#include "raft/core/reads.h"
+#include "raft/core/read_queues.h"
 
 namespace coord::raft {
 

@@ -6,7 +6,7 @@
 #include <set>
 
 #include "raft/base/limits.h"
-#include "raft/core/configurations.h"
+#include "raft/core/configuration_history.h"
 #include "tests/raft/core/property.h"
 
 namespace coord::raft {
@@ -125,7 +125,7 @@ Configuration of(std::uint64_t number) {
 
 COORD_PROPERTY(ConfigurationHistoryModel, NewestIsInEffect_AndTruncationRestoresThePrevious,
                kCases) {
-  Configurations configurations(Index(0), of(0));
+  ConfigurationHistory configurations(Index(0), of(0));
   std::map<Index, Configuration> all{{Index(0), of(0)}};
   Index last;
   Index committed;

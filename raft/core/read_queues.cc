@@ -1,4 +1,4 @@
-#include "raft/core/reads.h"
+#include "raft/core/read_queues.h"
 
 #include <utility>
 

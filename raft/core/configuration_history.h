@@ -13,10 +13,12 @@ namespace coord::raft {
 
 class Fingerprint;
 
-class Configurations {
+class ConfigurationHistory {
  public:
   // `base` is in effect at `index`, which is committed.
-  Configurations(Index index, Configuration base) { entries_.push_back({index, std::move(base)}); }
+  ConfigurationHistory(Index index, Configuration base) {
+    entries_.push_back({index, std::move(base)});
+  }
 
   const Configuration& latest() const { return entries_.back().configuration; }
   // The log index of the newest configuration, or of the base if there is no other.

@@ -9,6 +9,7 @@
 #include <map>
 #include <memory>
 #include <optional>
+#include <string>
 #include <variant>
 #include <vector>
 
@@ -102,6 +103,10 @@ struct CoreStatus {
   std::optional<Instant> lease_end;
   std::map<MemberId, PeerProgress> peers;  // leader only
 };
+
+// Returns the violated invariants, one sentence each. `before` is an earlier status of the same
+// core. Run after every step in tests and simulations (invariants.cc).
+std::vector<std::string> check_invariants(const CoreStatus& now, const CoreStatus& before);
 
 class Core {
  public:

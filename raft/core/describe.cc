@@ -201,6 +201,20 @@ std::string describe(const CoreStatus& status) {
                      status.term, status.last, status.durable, status.commit, status.applied);
 }
 
+std::string_view to_string(RoleName role) {
+  switch (role) {
+    case RoleName::kFollower:
+      return "follower";
+    case RoleName::kPreCandidate:
+      return "precandidate";
+    case RoleName::kCandidate:
+      return "candidate";
+    case RoleName::kLeader:
+      return "leader";
+  }
+  return "?";
+}
+
 std::string_view to_string(Refusal refusal) {
   switch (refusal) {
     case Refusal::kNotLeader:

@@ -1,6 +1,7 @@
-#include "raft/core/invariants.h"
-
+// The invariants of one core: at any moment, and between two moments.
 #include <utility>
+
+#include "raft/core/core.h"
 
 namespace coord::raft {
 

@@ -13,7 +13,6 @@
 #include <vector>
 
 #include "raft/core/core.h"
-#include "raft/core/invariants.h"
 #include "tests/raft/core/member_disk.h"
 #include "tests/raft/core/safety.h"
 

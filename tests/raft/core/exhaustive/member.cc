@@ -5,7 +5,6 @@
 #include "raft/base/check.h"
 #include "raft/core/describe.h"
 #include "raft/core/fingerprint.h"
-#include "raft/core/invariants.h"
 
 namespace coord::raft::exhaustive {
 

@@ -1,4 +1,4 @@
-#include "raft/base/duration.h"
+#include "raft/base/text.h"
 
 #include <gtest/gtest.h>
 #include <rapidcheck/gtest.h>
@@ -59,6 +59,39 @@ TEST(Duration, Format_IsShort) {
   EXPECT_EQ(format_duration(milliseconds(10'000)), "10s");
   EXPECT_EQ(format_duration(milliseconds(9'250)), "9.25s");
   EXPECT_EQ(format_duration(milliseconds(90'000)), "1m30s");
+}
+
+const std::vector<std::string> kNames = {"get", "del", "data-dir", "initial-cluster"};
+
+TEST(Nearest, SmallTypo_IsCorrected) {
+  EXPECT_EQ(nearest("gte", kNames), "get");
+  EXPECT_EQ(nearest("gt", kNames), "get");
+  EXPECT_EQ(nearest("gett", kNames), "get");
+  EXPECT_EQ(nearest("gat", kNames), "get");
+  EXPECT_EQ(nearest("datadir", kNames), "data-dir");
+  EXPECT_EQ(nearest("inital-clustre", kNames), "initial-cluster");
+}
+
+TEST(Nearest, CaseAndUnderscores_AreIgnored) {
+  EXPECT_EQ(nearest("DATA_DIR", kNames), "data-dir");
+}
+
+TEST(Nearest, DistantText_HasNoMatch) {
+  for (const char* typed : {"", "g", "ls", "move", "cluster", "data"}) {
+    EXPECT_EQ(nearest(typed, kNames), "") << typed;
+  }
+  EXPECT_EQ(nearest(std::string(1'000'000, 'a'), kNames), "");
+}
+
+TEST(Nearest, ClosestOfSeveral_Wins) {
+  EXPECT_EQ(nearest("lock", {"clock", "lock"}), "lock");
+  EXPECT_EQ(nearest("prev", {"prefix", "prev"}), "prev");
+}
+
+TEST(Size, Format_UsesTheLargestUnitThatFits) {
+  EXPECT_EQ(format_size(1023), "1023 bytes");
+  EXPECT_EQ(format_size(1536), "1.5 KiB");
+  EXPECT_EQ(format_size(40 << 20), "40.0 MiB");
 }
 
 }  // namespace

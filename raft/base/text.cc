@@ -1,10 +1,12 @@
-#include "raft/base/duration.h"
+#include "raft/base/text.h"
 
 #include <fmt/format.h>
 
+#include <algorithm>
 #include <array>
 #include <charconv>
 #include <cmath>
+#include <cstddef>
 #include <cstdint>
 
 namespace coord {
@@ -29,6 +31,37 @@ const Unit* find_unit(std::string_view name) {
     if (unit.name == name) return &unit;
   }
   return nullptr;
+}
+
+std::string folded(std::string_view name) {
+  std::string folded(name);
+  for (char& c : folded) {
+    if (c >= 'A' && c <= 'Z') c = static_cast<char>(c - 'A' + 'a');
+    if (c == '_') c = '-';
+  }
+  return folded;
+}
+
+// Optimal string alignment distance. `row[j]` is the distance between the first i characters of `a`
+// and the first j of `b`.
+std::size_t edit_distance(std::string_view a, std::string_view b) {
+  std::vector<std::size_t> before_last;
+  std::vector<std::size_t> last(b.size() + 1);
+  for (std::size_t j = 0; j <= b.size(); ++j) last[j] = j;
+  for (std::size_t i = 1; i <= a.size(); ++i) {
+    std::vector<std::size_t> row(b.size() + 1);
+    row[0] = i;
+    for (std::size_t j = 1; j <= b.size(); ++j) {
+      const std::size_t cost = a[i - 1] == b[j - 1] ? 0 : 1;
+      row[j] = std::min({last[j] + 1, row[j - 1] + 1, last[j - 1] + cost});
+      if (i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1]) {
+        row[j] = std::min(row[j], before_last[j - 2] + 1);
+      }
+    }
+    before_last = std::move(last);
+    last = std::move(row);
+  }
+  return last[b.size()];
 }
 
 }  // namespace
@@ -74,6 +107,29 @@ std::string format_duration(milliseconds duration) {
   }
   if (rest > 0) text += fmt::format("{}ms", rest);
   return text;
+}
+
+std::string format_size(std::uint64_t bytes) {
+  constexpr std::array kSizeUnits = {"KiB", "MiB", "GiB", "TiB", "PiB", "EiB"};
+  if (bytes < 1024) return fmt::format("{} bytes", bytes);
+  double size = static_cast<double>(bytes) / 1024;
+  std::size_t unit = 0;
+  for (; size >= 1024 && unit + 1 < kSizeUnits.size(); ++unit) size /= 1024;
+  return fmt::format("{:.1f} {}", size, kSizeUnits[unit]);
+}
+
+std::string nearest(std::string_view typed, const std::vector<std::string>& names) {
+  constexpr std::size_t kTypedBytesMax = 64;  // no name is longer
+  if (typed.size() < 2 || typed.size() > kTypedBytesMax) return {};
+  std::size_t fewest = std::max<std::size_t>(1, typed.size() / 3) + 1;
+  std::string found;
+  for (const std::string& name : names) {
+    const std::size_t needed = edit_distance(folded(typed), folded(name));
+    if (needed >= fewest) continue;
+    fewest = needed;
+    found = name;
+  }
+  return found;
 }
 
 }  // namespace coord

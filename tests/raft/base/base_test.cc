@@ -7,6 +7,7 @@
 #include <unordered_set>
 #include <vector>
 
+#include "raft/base/backoff.h"
 #include "raft/base/error.h"
 #include "raft/base/hash.h"
 #include "raft/base/prng.h"
@@ -148,6 +149,30 @@ TEST(Prng, StaysWithinItsBounds_AndReachesThem) {
 TEST(PrngDeathTest, ImpossibleBounds_Abort) {
   EXPECT_DEATH(static_cast<void>(Prng(1).below(0)), "CHECK failed");
   EXPECT_DEATH(static_cast<void>(Prng(1).between(2, 1)), "CHECK failed");
+}
+
+// --- Backoff ---
+
+TEST(Backoff, Delay_DoublesUpToTheMaximum_UntilReset) {
+  Backoff backoff(seconds(1), seconds(5));
+  for (const int expected : {1, 2, 4, 5, 5}) EXPECT_EQ(backoff.next(), seconds(expected));
+  backoff.reset();
+  EXPECT_EQ(backoff.next(), seconds(1));
+}
+
+TEST(Cooldown, Length_Doubles_OnlyWhenTheFailureRecursSoon) {
+  const auto at = [](int second) { return Instant(seconds(second)); };
+  Cooldown<MonotonicTime> cooldown(seconds(2), seconds(100));
+  EXPECT_TRUE(cooldown.is_over(at(10)));
+  cooldown.begin(at(10), at(10));
+  EXPECT_FALSE(cooldown.is_over(at(11)));
+  EXPECT_TRUE(cooldown.is_over(at(12)));
+  cooldown.begin(at(13), at(15));  // began 1 s after a cooldown of 2 s
+  EXPECT_FALSE(cooldown.is_over(at(18)));
+  EXPECT_TRUE(cooldown.is_over(at(19)));
+  cooldown.begin(at(23), at(23));  // began 4 s after a cooldown of 4 s
+  EXPECT_FALSE(cooldown.is_over(at(24)));
+  EXPECT_TRUE(cooldown.is_over(at(25)));
 }
 
 // --- Hash ---

@@ -1,7 +1,6 @@
 # Tests of raft/core.
 add_library(raft_core_test_cluster STATIC
-  cluster.cc cluster_service.cc cluster_snapshots.cc member_disk.cc safety.cc
-  scenario.cc)
+  cluster.cc cluster_snapshots.cc member_disk.cc safety.cc scenario.cc)
 target_link_libraries(raft_core_test_cluster PUBLIC raft_core GTest::gtest)
 
 coord_test(raft_core_test
@@ -12,15 +11,15 @@ coord_test(raft_core_test
   LABELS unit)
 
 coord_test(raft_core_story_test
-  SOURCES claims_test.cc script.cc script_test.cc
+  SOURCES claims_test.cc script_test.cc
   DEPS raft_core_test_cluster
   LABELS unit)
 target_compile_definitions(raft_core_story_test PRIVATE
   COORD_SCRIPTS="${CMAKE_CURRENT_SOURCE_DIR}/scripts")
 
 coord_test(raft_core_property_test
-  SOURCES configuration_test.cc door_test.cc flow_twins_test.cc scenario_test.cc
-          twins_test.cc
+  SOURCES configuration_test.cc flow_model_test.cc quorum_and_log_model_test.cc
+          scenario_test.cc validation_test.cc
   DEPS raft_core_test_cluster
   LABELS property
   TIMEOUT 600)

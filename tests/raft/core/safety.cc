@@ -1,7 +1,6 @@
 #include "tests/raft/core/safety.h"
 
 #include "raft/core/describe.h"
-#include "tests/raft/core/naive_quorum.h"
 
 namespace coord::raft {
 

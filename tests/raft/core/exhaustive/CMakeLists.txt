@@ -1,5 +1,5 @@
 # Exhaustive search of the states of small clusters of real cores.
-add_library(raft_core_exhaustive STATIC judge.cc member.cc scenarios.cc search.cc)
+add_library(raft_core_exhaustive STATIC checker.cc member.cc scenarios.cc search.cc)
 target_link_libraries(raft_core_exhaustive PUBLIC raft_core_test_cluster)
 
 add_executable(coord-exhaust coord_exhaust.cc)

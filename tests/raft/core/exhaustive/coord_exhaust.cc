@@ -5,7 +5,7 @@
 #include <cstdlib>
 #include <string_view>
 
-#include "tests/raft/core/exhaustive/scenarios.h"
+#include "tests/raft/core/exhaustive/search.h"
 
 namespace {
 

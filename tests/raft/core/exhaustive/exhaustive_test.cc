@@ -1,7 +1,7 @@
 // A time-limited part of the exhaustive search, for every test run. coord-exhaust does the rest.
 #include <gtest/gtest.h>
 
-#include "tests/raft/core/exhaustive/scenarios.h"
+#include "tests/raft/core/exhaustive/search.h"
 
 namespace coord::raft::exhaustive {
 namespace {

@@ -1,4 +1,4 @@
-#include "tests/raft/core/exhaustive/scenarios.h"
+#include "tests/raft/core/exhaustive/search.h"
 
 namespace coord::raft::exhaustive {
 

@@ -140,4 +140,7 @@ class Search {
   Origin broken_at_{};
 };
 
+// The scenarios that are searched, with the bounds that keep them small (README.md).
+std::vector<Scenario> scenarios();
+
 }  // namespace coord::raft::exhaustive

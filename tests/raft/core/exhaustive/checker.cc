@@ -3,7 +3,7 @@
 
 #include "raft/core/describe.h"
 #include "tests/raft/core/exhaustive/search.h"
-#include "tests/raft/core/naive_quorum.h"
+#include "tests/raft/core/safety.h"
 
 namespace coord::raft::exhaustive {
 

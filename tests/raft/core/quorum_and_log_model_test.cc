@@ -4,8 +4,8 @@
 
 #include "raft/core/memory_log.h"
 #include "raft/core/quorum.h"
-#include "tests/raft/core/naive_quorum.h"
 #include "tests/raft/core/property.h"
+#include "tests/raft/core/safety.h"
 
 namespace coord::raft {
 namespace {

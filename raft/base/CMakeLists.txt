@@ -1,1 +1,1 @@
-coord_library(raft_base SOURCES check.cc error.cc hash.cc text.cc DEPS fmt::fmt)
+coord_library(raft_base SOURCES error.cc hash.cc text.cc DEPS fmt::fmt)

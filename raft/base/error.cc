@@ -1,4 +1,10 @@
+// Failure reporting: the names of error codes, and the abort behind a failed CHECK.
 #include "raft/base/error.h"
+
+#include <cstdio>
+#include <cstdlib>
+
+#include "raft/base/check.h"
 
 namespace coord {
 
@@ -116,6 +122,14 @@ std::string_view to_string(Outcome outcome) {
       return "unknown";
   }
   return "unknown";
+}
+
+void check_failed(const char* file, int line, std::string_view what, std::string_view details) {
+  std::fprintf(stderr, "%s:%d: CHECK failed: %.*s%s%.*s%s\n", file, line,
+               static_cast<int>(what.size()), what.data(), details.empty() ? "" : " (",
+               static_cast<int>(details.size()), details.data(), details.empty() ? "" : ")");
+  std::fflush(stderr);
+  std::abort();
 }
 
 }  // namespace coord

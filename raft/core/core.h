@@ -36,7 +36,8 @@ struct CoreOptions {
   std::size_t inflight_bytes_max = limits::kInflightBytesMax;
   // A leader refuses commands once its uncommitted and unapplied entries exceed this.
   std::size_t uncommitted_bytes_max = limits::kUncommittedBytesMax;
-  // The leader pauses replication to a follower with this much committed but unapplied.
+  // The leader pauses replication to a follower with this much committed but unapplied, because
+  // entries stay in memory until they are applied. What the follower has stored still counts.
   std::size_t unapplied_bytes_max = limits::kUnappliedBytesMax;
   // About this much of the committed, applied and durable entries stays in memory for followers
   // that are slightly behind. Older entries are loaded from disk.

@@ -233,6 +233,7 @@ void Core::Impl::leader_tick(Leader& leader) {
   }
 }
 
+// CheckQuorum (Raft §6.2).
 bool Core::Impl::quorum_is_heard(const Leader& leader) const {
   const Instant heard = reached_by_quorum(configuration(), now_, [&](MemberId id) {
     const auto peer = leader.peers.find(id);
@@ -241,6 +242,8 @@ bool Core::Impl::quorum_is_heard(const Leader& leader) const {
   return now_ - heard < options_.election_timeout_min;
 }
 
+// Deviation: a leader also steps down if a disk write takes a full election timeout. It applies
+// only what is durable locally, so it could serve nothing while it kept others from being elected.
 bool Core::Impl::disk_is_stuck() const {
   const std::optional<Instant> since = durability_.waiting_since();
   return since && now_ - *since >= options_.election_timeout_max;

@@ -1,4 +1,4 @@
-# All generated code is one library: it is slow to compile and changes seldom.
+# All generated code is one library: it is slow to compile and rarely changes.
 capnp_generate_cpp(schema_sources schema_headers coord.capnp log.capnp peer.capnp)
 coord_library(schema SOURCES ${schema_sources} DEPS raft_base CapnProto::capnp CapnProto::capnp-rpc)
 target_include_directories(schema SYSTEM PUBLIC ${CMAKE_BINARY_DIR})

@@ -1,7 +1,7 @@
-# What clients and members say to each other: Coord's public API.
+# Coord's public API: the protocol between clients and members.
 #
-# Rules for changing this file: fields and enumerants are only ever added, at the end; numbers are
-# never reused. A server ignores what it does not know only where the field's comment says so.
+# Rules for changing this file: only add fields and enumerants, at the end, and never reuse numbers.
+# A server may ignore a field that it does not know only if the field's comment says so.
 @0xc4c062f27a29ad87;
 
 using Cxx = import "/capnp/c++.capnp";
@@ -11,29 +11,29 @@ $Cxx.namespace("coord::schema");
 # Common
 
 struct Header {
-  # In every response: who answered, and how far it had come.
+  # In every response: the member that answered, and its progress.
   clusterId @0 :UInt64;
   memberId @1 :UInt64;
   revision @2 :UInt64;   # newest revision that the answering member had applied
   epoch @3 :UInt64;      # changes when a cluster is restored from a backup; revisions of different
                          # epochs cannot be compared
   term @4 :UInt64;
-  members @5 :UInt64;    # grows when the members change: ask for them again
+  members @5 :UInt64;    # increases when the membership changes: fetch the member list again
 }
 
 enum Outcome {
   notApplied @0;  # it had no effect and never will
-  applied @1;     # it took effect, but its answer is gone
+  applied @1;     # it took effect, but its result is no longer available
   unknown @2;     # it may have taken effect, or may still
 }
 
 struct Failure {
   code @0 :UInt16;            # ErrorCode of raft/base/error.h, which has the list
   outcome @1 :Outcome;
-  message @2 :Text;           # one sentence for a person
+  message @2 :Text;           # one human-readable sentence
   leader @3 :Text;            # HOST:PORT of the leader's client address, if known
-  retryAfterMs @4 :UInt32;    # not worth trying again before
-  revision @5 :UInt64;        # compacted: the oldest one kept; futureRevision: the newest there is
+  retryAfterMs @4 :UInt32;    # do not retry sooner than this
+  revision @5 :UInt64;        # compacted: the oldest revision kept; futureRevision: the current one
 }
 
 struct KeyValue {
@@ -41,7 +41,7 @@ struct KeyValue {
   value @1 :Data;
   createRevision @2 :UInt64;
   modRevision @3 :UInt64;
-  version @4 :UInt64;         # 1 when created, one more with each put
+  version @4 :UInt64;         # 1 when created, incremented by each put
   lease @5 :UInt64;           # 0: none
 }
 
@@ -60,7 +60,7 @@ struct KeyRange {
 # Writes
 
 struct Guard {
-  # The write applies only while `token` is the current holder's (or one of the holders') of the lock.
+  # The write applies only while `token` is the fencing token of a current holder of the lock.
   lock @0 :LockName;
   token @1 :UInt64;
 }
@@ -71,11 +71,11 @@ struct LockName {
 }
 
 struct Write {
-  # One write with an outcome of its own. The writes of a call are applied in order, one after the
-  # other, each whether or not those before it failed.
+  # One write with its own outcome. The writes of a call are applied in order, regardless of whether
+  # earlier ones failed.
   session @0 :UInt64;         # 0: none; a retry may then apply twice
-  sequence @1 :UInt64;        # of this request in its session, from 1; a retry has the same
-  firstOutstanding @2 :UInt64;  # every lower sequence has been answered: its reply may be dropped
+  sequence @1 :UInt64;        # number of this request in its session, from 1; a retry reuses it
+  firstOutstanding @2 :UInt64;  # all lower sequences are answered: their replies may be dropped
   guard @3 :Guard;            # absent: none
   union {
     put @4 :Put;
@@ -95,13 +95,14 @@ struct Write {
 struct Put {
   key @0 :Data;
   value @1 :Data;
-  lease @2 :UInt64;           # attach to; 0: none (a put always replaces the attachment)
+  lease @2 :UInt64;           # lease to attach to; 0: none (a put always replaces the attachment)
   wantPrevious @3 :Bool;
 }
 
 struct Delete {
-  # One revision for up to 10,000 keys. A larger range is deleted in parts, each a revision: what is
-  # written in it meanwhile stays. With wantPrevious, and in a transaction, it is refused.
+  # Up to 10,000 keys are deleted in one revision. A larger range is deleted in parts, one revision
+  # each, and keys written to it meanwhile survive. With wantPrevious, or in a transaction, a larger
+  # range is rejected.
   range @0 :KeyRange;
   wantPrevious @1 :Bool;
 }
@@ -122,8 +123,8 @@ struct Compare {
   key @0 :Data;
   operator @1 :Operator;
   union {
-    # What is compared, on the left of the operator, with the value given. A key that does not exist
-    # has revisions and version 0, lease 0, and no value: comparing its value always fails, except
+    # The key's attribute (left operand) and the value to compare it with. A missing key has
+    # revisions, version and lease 0, and no value: every comparison of its value fails, except
     # notEqual, which always holds.
     value @2 :Data;
     version @3 :UInt64;
@@ -137,8 +138,8 @@ struct Compare {
 }
 
 struct Txn {
-  # If all compares hold, `then`, otherwise `else`: all operations of a branch or, if one of them
-  # fails, nothing of the whole write. Operations see the effects of those before them.
+  # Runs `then` if all compares hold, otherwise `else`. Atomic: if an operation fails, the whole
+  # write has no effect. Operations see the effects of earlier ones.
   compares @0 :List(Compare);
   then @1 :List(Operation);
   else @2 :List(Operation);
@@ -163,14 +164,14 @@ struct Get {
 }
 
 struct Increment {
-  # The value is a decimal integer of 64 bits with sign; a key that does not exist counts as 0.
+  # The value is a signed 64-bit decimal integer; a missing key counts as 0.
   key @0 :Data;
   by @1 :Int64;
   lease @2 :UInt64;
 }
 
 struct SequentialPut {
-  # The key becomes `prefix` and a number of 20 digits, greater than that of every earlier one.
+  # The key is `prefix` plus a 20-digit number that is greater than every earlier one.
   prefix @0 :Data;
   value @1 :Data;
   lease @2 :UInt64;
@@ -179,9 +180,9 @@ struct SequentialPut {
 struct LeaseGrant {
   id @0 :UInt64;              # chosen by the client, at random; 0: the server chooses
   ttlMs @1 :UInt64;
-  nonce @2 :UInt64;           # a grant of an id that exists succeeds again if the nonce is the same
-  session @3 :Bool;           # its holder numbers its requests
-  name @4 :Text;              # who holds it, for people
+  nonce @2 :UInt64;           # granting an existing id succeeds if the nonce is the same
+  session @3 :Bool;           # the lease is a session: its holder numbers its requests
+  name @4 :Text;              # human-readable name of the holder
   host @5 :Text;
   pid @6 :UInt32;
 }
@@ -189,13 +190,13 @@ struct LeaseGrant {
 struct LockAcquire {
   enum Mode { exclusive @0; shared @1; }
   lock @0 :LockName;
-  lease @1 :UInt64;           # whose end gives the lock back (usually the session); must not be 0
+  lease @1 :UInt64;           # the lock is released with this lease (usually the session); not 0
   mode @2 :Mode;
   wait @3 :Bool;              # false: fail with lockBusy instead of queueing
-  value @4 :Data;             # elections: what the leader publishes
+  value @4 :Data;             # elections: the value that the leader publishes
 }
-# A lease has at most one hold or one place in the queue of a lock; acquiring again what is held or
-# waited for, in the same mode, is answered with what there is.
+# A lease holds or waits for a given lock at most once. Acquiring it again in the same mode returns
+# the current state.
 
 struct LockRelease {
   lock @0 :LockName;
@@ -204,19 +205,19 @@ struct LockRelease {
 }
 
 struct LockCancel {
-  # Leaves the queue. If the lock was granted meanwhile it stays held, and the answer says so.
+  # Leaves the queue. If the lock was granted meanwhile it stays held, and the result says so.
   lock @0 :LockName;
   lease @1 :UInt64;
 }
 
 struct LockBreak {
-  # An operator takes the lock away from whoever has that token.
+  # For operators: takes the lock away from the holder with that token.
   lock @0 :LockName;
   token @1 :UInt64;
 }
 
 struct Proclaim {
-  # The leader of an election publishes another value, without a new campaign.
+  # The leader of an election publishes a new value, without campaigning again.
   election @0 :Data;
   lease @1 :UInt64;
   token @2 :UInt64;
@@ -241,20 +242,20 @@ struct WriteResult {
   }
 }
 
-struct PutResult { previous @0 :KeyValue; }       # absent: not wanted, or there was none
+struct PutResult { previous @0 :KeyValue; }       # absent: not requested, or there was none
 struct DeleteResult {
   deleted @0 :UInt64;
   previous @1 :List(KeyValue);
 }
 struct CompareAndSwapResult {
   succeeded @0 :Bool;
-  current @1 :KeyValue;       # when it did not succeed: what was there; absent if nothing was
+  current @1 :KeyValue;       # on failure: the current key-value; absent if the key does not exist
 }
 struct TxnResult {
   succeeded @0 :Bool;         # the compares held
-  failedCompare @1 :UInt32;   # when not: the first that did not, and the key it met (absent: none)
+  failedCompare @1 :UInt32;   # on failure: the first failed compare; `met` is its key, if it exists
   met @2 :KeyValue;
-  metCount @3 :UInt64;        # of a count: one more than asked for means that or more
+  metCount @3 :UInt64;        # for a count compare: the count, capped at the operand plus one
   results @4 :List(OperationResult);
 }
 struct OperationResult {
@@ -274,7 +275,7 @@ struct LeaseGrantResult {
 struct LockAcquireResult {
   union {
     granted @0 :UInt64;       # the fencing token
-    queued @1 :UInt64;        # how many are ahead, holders not counted
+    queued @1 :UInt64;        # number of waiters ahead
     absent @2 :Void;          # lockCancel: neither held nor queued any more
   }
 }
@@ -286,7 +287,7 @@ struct Read {
   range @0 :KeyRange;
   revision @1 :UInt64;        # 0: the newest
   limit @2 :UInt32;           # 0: as many as a response may hold
-  cursor @3 :Data;            # from an earlier result: go on there; absent: from the beginning
+  cursor @3 :Data;            # from an earlier result, to continue; absent: from the beginning
   keysOnly @4 :Bool;
   countOnly @5 :Bool;
 }
@@ -303,50 +304,51 @@ struct RangeResult {
   count @1 :UInt64;           # keys in the range; with `more`, only those of this and earlier pages
                               # may have been counted
   more @2 :Bool;
-  cursor @3 :Data;            # with `more`: where to go on, at `revision`
-  revision @4 :UInt64;        # that was read
+  cursor @3 :Data;            # with `more`: where to continue, at `revision`
+  revision @4 :UInt64;        # the revision that was read
 }
 
 struct Consistency {
   union {
     linearizable @0 :Void;
-    atLeast @1 :UInt64;       # whatever the member has, once it has applied that revision
-    maxStalenessMs @2 :UInt32;  # with all that was acknowledged until that long ago
-    local @3 :Void;           # whatever the member has
+    atLeast @1 :UInt64;       # the member's local state, once it has applied that revision
+    maxStalenessMs @2 :UInt32;  # includes all writes acknowledged at least this long ago
+    local @3 :Void;           # the member's local state
   }
 }
 
 interface Kv {
   write @0 (writes :List(Write), deadlineMs :UInt32)
         -> (header :Header, results :List(WriteResult), failure :Failure);
-  # `deadlineMs`: from when the server received it; 0: the server's own. After it, what has not been
-  # answered is a failure, of outcome unknown if it was proposed. `failure`, when present, is that of
-  # every write of the call.
+  # `deadlineMs` counts from when the server receives the call; 0: the server's default. At the
+  # deadline, unanswered writes fail, with outcome unknown if they were proposed. `failure`, if
+  # present, applies to every write of the call.
 
   read @1 (reads :List(Read), consistency :Consistency, deadlineMs :UInt32)
        -> (header :Header, results :List(ReadResult), failure :Failure, got :Consistency);
-  # `got`: what the answer is in truth, which is never less than asked. All reads of a call see
-  # the same state.
+  # `got`: the actual consistency, never weaker than requested. All reads of a call see the same
+  # state.
 
   history @2 (key :Data, limit :UInt32, cursor :Data, deadlineMs :UInt32)
           -> (header :Header, versions :List(KeyVersion), cursor :Data, compactRevision :UInt64,
               failure :Failure);
-  # What the key was, newest first, as far back as history is kept. A page at a time: `cursor` goes on
-  # from there, and is empty at the end. `limit` 0: as many as a page may have.
+  # The key's versions, newest first, as far back as history is kept. Paginated: `cursor` continues,
+  # and is empty on the last page. `limit` 0: as many as fit in a page.
 
   revisionAt @3 (timeMs :UInt64, ago :Bool, deadlineMs :UInt32)
              -> (header :Header, revision :UInt64, failure :Failure);
-  # The newest revision at that time, for reads as of then: since 1970, or (ago) counted back from now
-  # by the answering member's clock. compacted: no history is kept of that time.
+  # The newest revision at the given time, for historical reads. `timeMs` is since 1970 or, with
+  # `ago`, before now on the answering member's clock. Fails with compacted if the history of that
+  # time is gone.
 }
 
 struct KeyVersion {
-  # What a key was from one revision on.
+  # The state of a key from one revision on.
   revision @0 :UInt64;
   deleted @1 :Bool;
   value @2 :Data;
-  timeMs @3 :UInt64;          # when, since 1970; 0: not known
-  author @4 :Text;            # who asked for it; empty: not known
+  timeMs @3 :UInt64;          # time of the write, since 1970; 0: unknown
+  author @4 :Text;            # who requested the write; empty: unknown
   createRevision @5 :UInt64;
   version @6 :UInt64;
   lease @7 :UInt64;
@@ -358,33 +360,33 @@ struct KeyVersion {
 struct WatchRequest {
   ranges @0 :List(KeyRange);
   fromRevision @1 :UInt64;    # the first revision wanted; 0: from now on
-  list @2 :Bool;              # first the state, at a revision that is told, then what comes after it
-  wantPrevious @3 :Bool;      # ends with compacted where the line overtakes an event
+  list @2 :Bool;              # first list the state at a reported revision, then send later events
+  wantPrevious @3 :Bool;      # the watch fails with compacted if compaction overtakes an event
   noPut @4 :Bool;             # filters
   noDelete @5 :Bool;
-  progressMs @6 :UInt32;      # tell the revision reached at least so often; 0: server's default
-  number @7 :UInt32;          # with a shared sink: what batches call this watch, chosen by the client
+  progressMs @6 :UInt32;      # report progress at least this often; 0: the server's default
+  number @7 :UInt32;          # with a shared sink: the client's number for this watch in batches
 }
 
 struct WatchEvent {
   # A put, or a delete if `deleted`: `current` then holds just key and modRevision.
   current @0 :KeyValue;
   deleted @1 :Bool;
-  previous @2 :KeyValue;      # if wanted and there was one
+  previous @2 :KeyValue;      # if requested and there was one
 }
 
 struct WatchBatch {
   header @0 :Header;
   union {
-    listed @1 :List(KeyValue);  # part of the list, in order of keys
-    listEnd @2 :UInt64;       # the list is whole, as of that revision; events follow
-    events @3 :List(WatchEvent);  # whole revisions only, in order; a revision that does not fit a
-                              # batch is followed by its rest with `partial`
+    listed @1 :List(KeyValue);  # part of the initial list, in key order
+    listEnd @2 :UInt64;       # the list is complete as of that revision; events follow
+    events @3 :List(WatchEvent);  # whole revisions, in order; one that does not fit is continued in
+                                  # the next batch (see `partial`)
     progress @4 :UInt64;      # everything up to that revision has been delivered
-    failure @5 :Failure;      # the watch is over, e.g. compacted
+    failure @5 :Failure;      # the watch has failed, e.g. with compacted
   }
-  partial @6 :Bool;           # the next batch goes on with the last revision of this one
-  watches @7 :List(UInt32);   # at a shared sink: the numbers of the watches that this is for
+  partial @6 :Bool;           # the next batch continues the last revision of this one
+  watches @7 :List(UInt32);   # with a shared sink: the numbers of the watches this batch is for
 }
 
 interface WatchSink {
@@ -395,17 +397,18 @@ interface WatchSink {
 interface Watch {
   watch @0 (request :WatchRequest, sink :WatchSink)
         -> (header :Header, handle :WatchHandle, failure :Failure, startRevision :UInt64);
-  # The first revision that will be delivered. Dropping the handle ends the watch.
+  # `startRevision`: the first revision that will be delivered. Dropping the handle cancels the
+  # watch.
 
   share @1 (sink :WatchSink) -> (header :Header, watch :Watch, failure :Failure);
-  # For clients with many watches, of members that say Services.watchesAreShared. All watches that are
-  # opened with the returned `watch` deliver to that one sink, and what is the same for several of them
-  # is sent once. They have no sink of their own, but a number. `failure` ends only the watches that it
-  # is for; `done` is not called.
+  # For clients with many watches; requires Services.watchesAreShared. All watches opened through
+  # the returned `watch` deliver to this one sink, and a batch common to several is sent once. Each
+  # has a number instead of its own sink. A `failure` closes only the watches that its batch lists;
+  # `done` is not called.
 }
 interface WatchHandle {
   hold @0 (held :Bool);
-  # At a shared sink: whether this watch waits, because its consumer does not keep up. The others go on.
+  # With a shared sink: pauses or resumes this watch, for a slow consumer. The others continue.
 }
 
 # ---------------------------------------------------------------------------------------------
@@ -430,7 +433,7 @@ interface Lease {
   get @1 (id :UInt64) -> (header :Header, info :LeaseInfo, keys :List(Data), failure :Failure);
   list @2 (sessionsOnly :Bool, after :UInt64)
        -> (header :Header, leases :List(LeaseInfo), failure :Failure, more :Bool);
-  # In order of ids, those greater than `after`; with `more`, go on after the last one.
+  # Leases with ids greater than `after`, in order. With `more`, continue after the last one.
 }
 struct RenewResult {
   union {
@@ -440,7 +443,7 @@ struct RenewResult {
 }
 
 # ---------------------------------------------------------------------------------------------
-# Locks and elections. Acquiring and the other writes are in Write; here is what waits and looks.
+# Locks and elections: waiting and inspection. Acquiring and the other writes are in Write.
 
 struct LockHolder {
   lease @0 :UInt64;
@@ -462,18 +465,18 @@ struct LockInfo {
 interface Lock {
   await @0 (lock :LockName, lease :UInt64, deadlineMs :UInt32, heldToken :UInt64)
         -> (header :Header, result :LockAcquireResult, failure :Failure);
-  # Waits until that lease holds the lock, or has no place in its queue any more (absent), or the
-  # deadline has passed (queued). With `heldToken` it also waits while the lease holds the lock with
-  # that token, so that a holder notices a break at once. A member may ignore `heldToken`.
+  # Waits until the lease holds the lock, or is no longer queued (absent), or the deadline has
+  # passed (queued). With `heldToken` it also waits while the lease holds the lock with that token,
+  # so that a holder notices a break at once. A member may ignore `heldToken`.
   show @1 (lock :LockName, holdersOnly :Bool) -> (header :Header, info :LockInfo, failure :Failure);
-  # `holdersOnly` leaves out the queue, however long it is. A member may ignore it.
+  # `holdersOnly` omits the waiters. A member may ignore it.
   list @2 (elections :Bool, prefix :Data, cursor :Data)
        -> (header :Header, locks :List(LockInfo), more :Bool, cursor :Data, failure :Failure);
 }
-# Who holds a lock and who leads can be watched too: the holder's record is mirrored at the keys
-# `_coord/lock/NAME` (a list of "TOKEN LEASE" lines; of a shared lock, those of the 32 who have held
-# it longest) and `_coord/election/NAME` (the published value), which exist only while there is a
-# holder. Keys under `_coord/` are read-only.
+# Lock holders and election leaders can also be watched. They are mirrored at the keys
+# `_coord/lock/NAME` (one "TOKEN LEASE" line per holder; for a shared lock, the 32 oldest holders)
+# and `_coord/election/NAME` (the published value), which exist only while there is a holder. Keys
+# under `_coord/` are read-only.
 
 # ---------------------------------------------------------------------------------------------
 # The cluster
@@ -484,7 +487,7 @@ struct MemberInfo {
   id @0 :UInt64;
   name @1 :Text;
   peerAddress @2 :Text;
-  clientAddress @3 :Text;     # empty until the member has said it
+  clientAddress @3 :Text;     # empty until the member has published it
   learner @4 :Bool;
 }
 
@@ -506,46 +509,48 @@ struct MemberStatus {
   watches @14 :UInt64;
   connections @15 :UInt64;
   digest @16 :UInt64;
-  loopStallMaxUs @17 :UInt64; # longest turn of the loop in the last minute or so
-  level @18 :UInt16;          # the feature level in force, as this member has it; 0 is 1
-  levelKnown @19 :UInt16;     # the highest one that this member knows; 0 is 1
-  levelWaitsFor @20 :Text;    # from the leader: which members keep it from being raised, and why
-  diskFreeBytes @21 :UInt64;  # on the disk of its data directory, and within the state's file
-  diskReserveBytes @22 :UInt64;  # below that no new data is taken; 0: none is kept, or not known
+  loopStallMaxUs @17 :UInt64; # longest event loop turn in about the last minute
+  level @18 :UInt16;          # the feature level in effect on this member; 0 means 1
+  levelKnown @19 :UInt16;     # the highest level that this member supports; 0 means 1
+  levelWaitsFor @20 :Text;    # leader only: which members block raising the level, and why
+  diskFreeBytes @21 :UInt64;  # free on the data directory's disk, plus within the state file
+  diskReserveBytes @22 :UInt64;  # below this, new data is rejected; 0: no reserve, or unknown
 }
 
 interface Cluster {
   members @0 () -> (header :Header, members :List(MemberInfo), leader :UInt64, failure :Failure);
   status @1 () -> (header :Header, status :MemberStatus);        # of the answering member
   health @2 (linearizable :Bool, deadlineMs :UInt32) -> (header :Header, healthy :Bool, reason :Text);
-  # Healthy: there is a leader, this member hears it, and (linearizable) a read gate opens in time.
+  # Healthy: this member is in contact with a leader and, with `linearizable`, a read barrier
+  # completes in time.
 }
 
 interface Maintenance {
   compact @0 (revision :UInt64, deadlineMs :UInt32)
           -> (header :Header, compactRevision :UInt64, failure :Failure);
-  # History before that revision goes: it becomes the oldest that can be read and watched. Answered
-  # when it is gone on the leader; at the deadline with deadlineExceeded, outcome unknown, and it
-  # goes on. Errors: futureRevision, compacted (it is no newer than the oldest one kept).
+  # Discards history before `revision`, which becomes the oldest that can be read and watched.
+  # Returns when the leader has finished. At the deadline it fails with deadlineExceeded, outcome
+  # unknown, and compaction continues. Errors: futureRevision, compacted (`revision` is not newer
+  # than the oldest one kept).
 
   snapshot @1 (local :Bool, deadlineMs :UInt32)
            -> (header :Header, snapshot :SnapshotReader, failure :Failure);
-  # The whole state as a file (service/store/record_file.h), with all that was acknowledged before
-  # the call or, with `local`, whatever the answering member has. Few can be read at a time:
-  # overloaded. One that nobody reads from for a minute is given up.
+  # A backup: the whole state as a file (format: service/store). It includes all writes acknowledged
+  # before the call or, with `local`, the answering member's local state. Only a few can be open at
+  # a time (overloaded). One that is not read for a minute is closed.
 }
 
 interface SnapshotReader {
   read @0 (offset :UInt64) -> (size :UInt64, data :Data, failure :Failure);
-  # Some bytes from `offset` on, and the size of the whole. It is 0 while the member still writes the
-  # file: then ask again.
+  # Returns some bytes from `offset` on, and the total size. The size is 0 while the member is still
+  # writing the file: retry.
 }
 
 # ---------------------------------------------------------------------------------------------
-# Who takes part. Every member takes these calls and passes them on to the leader.
+# Membership. Every member accepts these calls and forwards them to the leader.
 
 struct MemberIdentity {
-  # What a member says of itself, before it is one.
+  # The identity that a server reports before it is added.
   cluster @0 :UInt64;
   id @1 :UInt64;
   name @2 :Text;
@@ -568,10 +573,11 @@ struct Replacement {
 }
 
 struct MemberChange {
-  # One at a time. Repeating one that was made already succeeds, except remove (memberNotFound).
+  # One at a time. Repeating a completed change succeeds, except remove (memberNotFound).
   union {
-    addLearner @0 :NewMember; # has to answer there under that name, empty, of this cluster
-    promote @1 :UInt64;       # a learner that has caught up: from now on it votes
+    addLearner @0 :NewMember; # it must answer there with that name, be empty, and be of this
+                              # cluster
+    promote @1 :UInt64;       # makes a learner that has caught up a voter
     remove @2 :UInt64;
     replace @3 :Replacement;  # promote and remove in one
     updateAddress @4 :NewAddress;
@@ -581,34 +587,33 @@ struct MemberChange {
 struct MemberProgress {
   enum Replication { probe @0; replicate @1; snapshot @2; }
   id @0 :UInt64;
-  matchIndex @1 :UInt64;      # its log is known to be the leader's up to there
+  matchIndex @1 :UInt64;      # its log is known to match the leader's up to this index
   replication @2 :Replication;
-  caughtUp @3 :Bool;          # may be made a voter
-  recentlyActive @4 :Bool;    # the leader has heard from it within an election timeout
+  caughtUp @3 :Bool;          # may be promoted to voter
+  recentlyActive @4 :Bool;    # the leader received a message from it within an election timeout
 }
 
 interface Membership {
   probe @0 (peerAddress :Text, deadlineMs :UInt32)
         -> (header :Header, identity :MemberIdentity, failure :Failure);
-  # Whom the leader finds there.
+  # The identity of the server that the leader reaches at that address.
   change @1 (change :MemberChange, deadlineMs :UInt32)
          -> (header :Header, member :UInt64, failure :Failure, made :Bool);
-  # Answered when it is committed and the joint configuration, where there was one, has been left.
-  # `member`: which one it was about. `made`: by this call; else it was so already, and that is
-  # committed.
+  # Returns when the change is committed and any joint configuration has been left. `member`: the
+  # affected member. `made`: this call made the change; otherwise it was already made and committed.
   progress @2 (deadlineMs :UInt32)
            -> (header :Header, lastIndex :UInt64, members :List(MemberProgress), failure :Failure);
-  # As the leader sees it, which a majority has confirmed to be one. It is among them itself, and
-  # the header is its own.
+  # Replication progress as seen by the leader, after a majority has confirmed its leadership. The
+  # list includes the leader, and the header is the leader's.
   transfer @3 (target :UInt64, deadlineMs :UInt32, from :UInt64)
            -> (header :Header, leader :UInt64, failure :Failure);
-  # Leadership to that member, or to the one that is best prepared if it is zero. Answered when
-  # another one leads. `from`, where there is no target: if another one than this leads, it is done;
-  # zero: whoever leads.
+  # Transfers leadership to `target`, or to the most up-to-date member if it is zero. Returns when
+  # another member leads. Without a target, the call succeeds at once if the leader is not `from`;
+  # `from` zero means the current leader.
 }
 
 # ---------------------------------------------------------------------------------------------
-# The door
+# Login
 
 struct ClientInfo {
   name @0 :Text;
@@ -630,5 +635,5 @@ struct Services {
   cluster @4 :Cluster;
   maintenance @5 :Maintenance;
   membership @6 :Membership;
-  watchesAreShared @7 :Bool;  # `watch` knows share()
+  watchesAreShared @7 :Bool;  # `watch` supports share()
 }

@@ -1,4 +1,4 @@
-# What members say to each other: raft/core/message.h on the wire.
+# The protocol between members: raft/core/message.h on the wire.
 @0xcae34fd82707e417;
 
 using Cxx = import "/capnp/c++.capnp";
@@ -9,21 +9,21 @@ interface Peer {
   # The bootstrap capability of the peer port.
   greet @0 (greeting :Greeting)
         -> (session :PeerSession, failure :Text, code :UInt16, incarnation :UInt64);
-  # Refused for another cluster, for a member that this one is not, or from one that was removed or
-  # has lost its disk: then there is no session, but a sentence and an ErrorCode of
-  # raft/base/error.h. `incarnation`: of the member that answers.
+  # The handshake. Refused if it is meant for another cluster or member, or comes from a member that
+  # was removed or has lost its disk. Then there is no session, but a message and an ErrorCode of
+  # raft/base/error.h. `incarnation` is that of the answering member.
 
   identify @1 () -> (identity :PeerIdentity);
-  # Who answers here; for whoever wants to know before it is made a member.
+  # The identity of this server. Needs no handshake, so it works before the server is added.
 }
 
 struct Greeting {
   cluster @0 :UInt64;
   from @1 :UInt64;
   to @2 :UInt64;
-  protocol @3 :UInt16;        # of raft/transport/bounds.h
-  incarnation @4 :UInt64;     # of the disk of the member that greets: drawn when it was new
-  address @5 :Text;           # HOST:PORT where it wants to be dialled by who does not know it yet
+  protocol @3 :UInt16;        # kProtocol in raft/transport/protocol.h
+  incarnation @4 :UInt64;     # of the sender's disk: chosen at random when the disk was new
+  address @5 :Text;           # HOST:PORT at which peers that do not know the sender can dial it
 }
 
 struct PeerIdentity {
@@ -31,42 +31,42 @@ struct PeerIdentity {
   member @1 :UInt64;
   name @2 :Text;
   incarnation @3 :UInt64;
-  empty @4 :Bool;             # it belongs to no configuration yet: it waits to be added
+  empty @4 :Bool;             # it is not in any configuration yet, and waits to be added
   version @5 :Text;
   clientAddress @6 :Text;
-  initialCluster @7 :Text;    # NAME=HOST:PORT,... that its cluster began with; empty: it joined
-  level @8 :UInt16;           # the highest feature level that it knows; 0 is 1
+  initialCluster @7 :Text;    # the initial members as NAME=HOST:PORT,...; empty: it joined later
+  level @8 :UInt16;           # the highest feature level that it supports; 0 means 1
 }
 
 interface PeerSession {
   deliver @0 (messages :List(Message)) -> (replies :List(Message));
-  # Answered when there is something to reply, or a little later with nothing: most messages are
-  # answered by one, and so the answer costs no call of its own in the other direction.
+  # Returns when there are replies, or a little later with none. Most messages have a reply, which
+  # thus needs no call of its own in the other direction.
   service @1 () -> (service :Capability);
-  # What requests are forwarded to: a Forward.
+  # The target of forwarded requests: a Forward.
 }
 
 interface Forward extends(Api.Kv, Api.Lease, Api.Maintenance, Api.Membership) {
-  # What only the leader can do, on behalf of another member's client. A member that does not lead
-  # refuses (notLeader) instead of passing on, so that no request goes round in circles.
+  # Requests that only the leader can serve, forwarded for another member's client. A member that is
+  # not the leader refuses (notLeader) instead of forwarding again, which prevents loops.
   publishMember @0 (member :Api.MemberInfo) -> (failure :Api.Failure);
 
   digests @1 (format :UInt16) -> (digests :List(StateDigest), format :UInt16);
-  # Of the state as this member had it at some places of the log, in order. Any member answers.
-  # Digests are comparable within one format only: another one is answered with none.
+  # Digests of this member's state at some log indexes, in order. Any member answers. Digests are
+  # comparable only within one format; a request for another format gets none.
 
   waitsFor @2 () -> (reason :Text);
-  # Why this member does not take part in elections yet, for people; empty: it does.
+  # A human-readable reason why this member does not take part in elections yet; empty if it does.
 
   condition @3 () -> (condition :MemberCondition);
-  # What the leader must know of each member. Any member answers; one of the first release does not
-  # know the question.
+  # What the leader must know about each member. Any member answers, but the first release does not
+  # implement this call.
 }
 
 struct MemberCondition {
-  level @0 :UInt16;           # the highest feature level that it knows
-  room @1 :Room;              # for new data, on its disk
-  noRoom @2 :Text;            # if it is short of it: which disk, and how much is left, for people
+  level @0 :UInt16;           # the highest feature level that it supports
+  room @1 :Room;              # disk space for new data
+  noRoom @2 :Text;            # if space is short: human-readable, which disk and how much is left
 
   enum Room { enough @0; short @1; none @2; }
 }
@@ -108,8 +108,8 @@ struct VoteRequest {
 struct VoteReply {
   preVote @0 :Bool;
   granted @1 :Bool;
-  committed @2 :LogId;   # the newest that the voter knows of, where that matters to the candidate,
-  last @3 :UInt64;       # and where the voter's log ends
+  committed @2 :LogId;   # the voter's newest known committed entry, if relevant to the candidate
+  last @3 :UInt64;       # the voter's last index
 }
 struct AppendRequest {
   previous @0 :LogId;
@@ -140,17 +140,17 @@ struct HeartbeatReply {
 }
 struct SnapshotChunk {
   last @0 :LogId;             # the last entry that the snapshot contains
-  size @1 :UInt64;            # of the whole
-  id @2 :UInt64;              # tells it from every other one that there may be of that entry
+  size @1 :UInt64;            # total bytes
+  id @2 :UInt64;              # distinguishes it from any other snapshot of the same entry
   offset @3 :UInt64;
   data @4 :Data;
-  number @5 :UInt64;          # grows with each piece that is sent, also again
+  number @5 :UInt64;          # increases with each chunk sent, including retransmissions
 }
 struct SnapshotReply {
   last @0 :LogId;
-  received @1 :UInt64;        # stored without a gap
+  received @1 :UInt64;        # contiguous bytes stored
   id @2 :UInt64;
-  number @3 :UInt64;          # of the piece that is answered
+  number @3 :UInt64;          # of the chunk that this answers
 }
 struct ReadIndexReply {
   id @0 :UInt64;

@@ -1,4 +1,4 @@
-// Committed entries on their way to the state machine, in slices. Owned by the node.
+// Queue of committed entries that the state machine has not applied yet. Owned by the node.
 #pragma once
 
 #include <cstddef>
@@ -26,7 +26,7 @@ class ApplyQueue {
     next_ = 0;
   }
 
-  // The next entries, at least one, as long as they stay within both bounds. Valid until push().
+  // Returns the next entries within both limits, but at least one. Valid until push().
   std::span<const Entry> take(std::size_t entries_max, std::size_t bytes_max) {
     const std::size_t first = next_;
     std::size_t bytes = 0;

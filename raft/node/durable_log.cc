@@ -10,7 +10,7 @@ namespace {
 
 constexpr std::size_t kRestoreSliceBytes = 8 * limits::kMiB;
 
-constexpr const char* kMixed = "they are not of one member and one time";
+constexpr const char* kMixed = "they come from different members or points in time";
 
 }  // namespace
 
@@ -48,18 +48,18 @@ void WriterLog::cut(Index through) {
 
 namespace {
 
-// Whether the log holds the state's last entry, or begins right behind it.
+// Whether the log contains the state's last entry, or starts right after it.
 Result<bool> continues(Log& log, LogId applied) {
   const RecoveredLog recovered = log.recovered();
   if (recovered.last.index <= applied.index) return recovered.last == applied;
-  if (applied.index.next() < recovered.first_index) return true;  // no snapshot explains that
+  if (applied.index.next() < recovered.first_index) return true;  // no snapshot explains a gap
   const auto slice = log.read(applied.index.next(), applied.index.next(), 1);
   if (!slice.ok()) return slice.error();
   return slice->previous == applied;
 }
 
 Status begin_anew(Log& log, RecoveredLog& recovered, LogId last) {
-  // No log ends in a term that its member has not seen.
+  // The current term must never be lower than the term of the log's last entry.
   if (recovered.hard_state.term < last.term) recovered.hard_state = {.term = last.term, .vote = {}};
   recovered.first_index = last.index.next();
   recovered.last = last;
@@ -88,12 +88,12 @@ Result<Restored> restore(Log& log, LogId applied, Configuration configuration, L
   }
   if (recovered.last.index < applied.index) {
     return make_error(ErrorCode::kCorrupt,
-                      "the state ends with entry {}, but the log already with entry {}; {}",
+                      "the state ends with entry {}, but the log ends earlier, with entry {}; {}",
                       applied, recovered.last, kMixed);
   }
   if (recovered.hard_state.term < recovered.last.term) {
     return make_error(ErrorCode::kCorrupt,
-                      "the log ends with entry {}, but this member has not seen a later term than "
+                      "the log ends with entry {}, but this member's current term is only "
                       "{}; {}",
                       recovered.last, recovered.hard_state.term, kMixed);
   }
@@ -113,7 +113,7 @@ Result<Restored> restore(Log& log, LogId applied, Configuration configuration, L
   }
   if (meeting != applied) {
     return make_error(ErrorCode::kCorrupt,
-                      "the state ends with entry {}, but the log has entry {} there; {}", applied,
+                      "the state ends with entry {}, but the log has entry {} at that index; {}", applied,
                       meeting, kMixed);
   }
   return restored;

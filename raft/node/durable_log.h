@@ -1,4 +1,4 @@
-// The node's durable log on the log writer's thread, and what a node starts from.
+// Connects the node to the log writer, and loads the state that a node starts from.
 #pragma once
 
 #include <functional>
@@ -10,19 +10,19 @@
 
 namespace coord::raft {
 
-// Passes the node's work to a LogWriter and the completions back to the node. Loop thread. It is
-// made before the node, which borrows it, and has to be gone before the node is.
+// Forwards the node's requests to a LogWriter, and completions back to the node. Loop thread only.
+// Create it before the node, which borrows it, and stop it before the node is destroyed.
 class WriterLog final : public DurableLog {
  public:
-  // `failed` runs on the loop's thread, once: the disk failed and the process has to stop. `run`:
-  // as LogWriter has it.
+  // `failed` runs once, on the loop thread: the disk failed and the process must stop. For `run`,
+  // see LogWriter::Run.
   WriterLog(std::unique_ptr<Log> log, LogWriter::Post post, std::function<void(Error)> failed,
             LogWriter::Run run = {});
 
-  // Where completions go; to be called once, before the node's first pump().
+  // Sets the receiver of completions. Call once, before the node's first pump().
   void attach(Node& node) { node_ = &node; }
-  // Joins the writer's thread: no completion reaches the node after this. What was submitted and is
-  // not yet written is dropped, as in a crash.
+  // Joins the writer thread: no completion reaches the node after this. Batches that were submitted
+  // but not yet written are dropped, as in a crash.
   void stop() { writer_.reset(); }
 
   void submit(Durable batch) override;
@@ -36,11 +36,12 @@ class WriterLog final : public DurableLog {
   std::unique_ptr<LogWriter> writer_;
 };
 
-// What a node starts from: the log, and the state that was flushed with `applied` as its last entry
-// and `configuration` as the one in force there. kCorrupt if the two cannot belong together: the
-// log ends before the state, begins behind it, or has another entry where the state ends. Of a
-// state that is a snapshot and has taken in nothing since (`installed` is `applied`), the log may
-// be that of before: then it is begun anew, as it was about to be when the crash came.
+// Loads the state that a node starts from. `applied` is the last entry of the checkpoint, and
+// `configuration` the one in effect at that entry. Returns kCorrupt if log and checkpoint do not
+// match: the log ends before `applied`, starts after it, or has a different entry at that index.
+//
+// If the checkpoint is an installed snapshot with nothing applied since (`installed` == `applied`),
+// a crash may have left the old log in place. In that case the log is reset now.
 Result<Restored> restore(Log& log, LogId applied, Configuration configuration,
                          LogId installed = {});
 

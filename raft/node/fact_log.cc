@@ -18,9 +18,9 @@ std::string_view name_of(MessageRefused::Reason reason) {
     case MessageRefused::Reason::kWrongMember:
       return "it is for another member";
     case MessageRefused::Reason::kUnknownSender:
-      return "its sender is no member";
+      return "its sender is not a member";
     case MessageRefused::Reason::kMalformed:
-      return "it contradicts itself";
+      return "it is malformed";
   }
   return "?";
 }
@@ -39,14 +39,14 @@ void FactLog::note(const Fact& fact) {
 void FactLog::note_useless(const Error& error) {
   const bool lasts = error.code == ErrorCode::kStorageFull;
   if (std::exchange(told_useless_, lasts) && lasts) return;
-  logger_.warn("a snapshot from the leader is of no use: {}", error.message);
+  logger_.warn("discarding a snapshot from the leader: {}", error.message);
 }
 
 void FactLog::note_unsent(MemberId peer, const Error& error) {
   const bool lasts = error.code == ErrorCode::kStorageFull;
   if (lasts && !told_unsent_.insert(peer).second) return;
   if (!lasts) told_unsent_.erase(peer);
-  logger_.warn("a snapshot for member {} came to nothing, and is begun anew: {}", peer,
+  logger_.warn("snapshot transfer to member {} failed, restarting it: {}", peer,
                error.message);
 }
 
@@ -64,7 +64,7 @@ void FactLog::on(const BecameFollower& fact) {
 }
 
 void FactLog::on(const BecamePreCandidate& fact) {
-  logger_.debug("term {}: asking whether an election could be won", fact.term);
+  logger_.debug("term {}: starting a pre-vote", fact.term);
 }
 
 void FactLog::on(const BecameCandidate& fact) {
@@ -83,7 +83,7 @@ void FactLog::on(const LeadershipConfirmed& fact) {
 
 void FactLog::on(const SteppedDown& fact) {
   logger_.warn("term {}: this member no longer leads{}", fact.term,
-               fact.quorum_lost ? ": it does not hear a majority" : "");
+               fact.quorum_lost ? ": it lost contact with a majority" : "");
 }
 
 void FactLog::on(const LeaderLearned& fact) {
@@ -91,17 +91,18 @@ void FactLog::on(const LeaderLearned& fact) {
 }
 
 void FactLog::on(const Truncated& fact) {
-  logger_.debug("entries from {} on contradict the leader's and were removed", fact.from);
+  logger_.debug("entries from {} on conflict with the leader's and were truncated", fact.from);
 }
 
 void FactLog::on(const MessageRefused& fact) {
   ++counters_.messages_refused;
-  // Whoever can connect can send such messages: counted for everyone to see, told only on demand.
+  // Anyone who can connect can send such messages, so always count them but log only at debug
+  // level.
   logger_.debug("message from {} refused: {}", fact.from, name_of(fact.reason));
 }
 
 void FactLog::on(const PeerNeedsSnapshot& fact) {
-  logger_.info("member {} needs entries that were cut from the log: it is sent the state",
+  logger_.info("member {} needs entries that were cut from the log: sending a snapshot",
                fact.peer);
 }
 
@@ -114,27 +115,27 @@ void FactLog::on(const Removed& fact) {
 }
 
 void FactLog::on(const TransferStarted& fact) {
-  logger_.info("leadership goes over to member {}", fact.target);
+  logger_.info("transferring leadership to member {}", fact.target);
 }
 
 void FactLog::on(const TransferFailed& fact) {
-  logger_.warn("member {} has not taken leadership over; this member keeps it", fact.target);
+  logger_.warn("leadership transfer to member {} failed; this member remains leader", fact.target);
 }
 
 void FactLog::on(const EntriesForgotten& fact) {
-  logger_.debug("the log ends with entry {}, and had entries up to {}", fact.last,
+  logger_.debug("the log ends with entry {}, but entries up to {} were acknowledged", fact.last,
                 fact.acknowledged);
 }
 
 void FactLog::on(const StateContradicted& fact) {
-  logger_.debug("the leader has entry {} where the state, which ends with {}, has another one",
+  logger_.debug("the leader has entry {} that conflicts with the state, which ends with {}",
                 fact.theirs, fact.committed);
 }
 
 void FactLog::on(const SnapshotTaken& fact) {
   ++counters_.snapshots_installed;
-  logger_.info("the state is now the leader's as of entry {}{}", fact.last,
-               fact.kept ? "; the log behind it is kept" : "");
+  logger_.info("installed the leader's snapshot at entry {}{}", fact.last,
+               fact.kept ? "; later log entries are kept" : "");
 }
 
 }  // namespace coord::raft

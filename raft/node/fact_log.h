@@ -1,4 +1,4 @@
-// Puts the core's facts into words and numbers. Owned by the node.
+// Logs and counts the facts that the core reports. Owned by the node.
 #pragma once
 
 #include <set>
@@ -13,7 +13,7 @@ class FactLog {
   FactLog(MemberId self, spdlog::logger* logger, NodeCounters& counters);
 
   void note(const Fact& fact);
-  // Snapshots that came to nothing: from the leader, and for a peer.
+  // Log a failed snapshot transfer: from the leader, and to a peer.
   void note_useless(const Error& error);
   void note_unsent(MemberId peer, const Error& error);
 
@@ -40,9 +40,9 @@ class FactLog {
   const MemberId self_;
   spdlog::logger& logger_;
   NodeCounters& counters_;
-  // The last leadership that was told of: one line each, however many facts speak of it.
+  // The last term whose leader was logged: one line per term, however many facts name the leader.
   Term told_term_{};
-  // Of snapshots that came to nothing for want of space, which lasts: one line each.
+  // A full disk fails snapshot transfers repeatedly. These flags limit that to one log line each.
   std::set<MemberId> told_unsent_;
   bool told_useless_ = false;
 };

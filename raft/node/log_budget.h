@@ -1,5 +1,5 @@
-// How much log is kept for members that lag behind: as many of the newest entries as take so many
-// bytes. Knows sizes only roughly, in steps. Owned by the node.
+// Tracks the approximate size of the log, to decide how many of the newest entries to retain for
+// lagging members. Accurate to `step_bytes`. Owned by the node.
 #pragma once
 
 #include <cstdint>
@@ -11,16 +11,16 @@ namespace coord::raft {
 
 class LogBudget {
  public:
-  // `first`: the last entry of which nothing is known; what lies before it counts for nothing.
+  // Entries up to and including `first` count as zero bytes.
   LogBudget(Index first, std::uint64_t step_bytes) : step_bytes_(step_bytes), marks_{{first, 0}} {}
 
-  // The entries up to there take so many bytes more.
+  // Records that the new entries up to `through` take `bytes`.
   void add(Index through, std::size_t bytes) {
     total_ += bytes;
     if (total_ - marks_.back().total >= step_bytes_) marks_.push_back({through, total_});
   }
 
-  // Everything up to there lies further back than `bytes_kept`.
+  // The last index that lies outside the newest `bytes_kept` bytes.
   Index beyond(std::uint64_t bytes_kept) {
     Index beyond;
     for (const Mark& mark : marks_) {
@@ -30,7 +30,7 @@ class LogBudget {
     return beyond;
   }
 
-  // The log begins after that entry.
+  // The log now starts after `through`.
   void cut(Index through) {
     while (marks_.size() > 1 && marks_[1].through <= through) marks_.pop_front();
   }
@@ -38,7 +38,7 @@ class LogBudget {
  private:
   struct Mark {
     Index through;
-    std::uint64_t total;  // of the bytes up to there
+    std::uint64_t total;  // cumulative bytes up to `through`
   };
   std::uint64_t step_bytes_;
   std::deque<Mark> marks_;  // never empty

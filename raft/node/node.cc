@@ -17,16 +17,16 @@ namespace coord::raft {
 
 namespace {
 
-// Between two looks at the clock.
+// How much to apply between two clock reads.
 constexpr std::size_t kApplyStepBytes = 16 * limits::kKiB;
 constexpr std::size_t kApplyStepEntries = 32;
-// For so long nothing else is looked at: neither what has arrived, nor what the disk has finished
-// and the leader waits to hear.
+// Applying blocks the loop for at most this long. Meanwhile incoming messages wait, and so do the
+// disk completions that the leader needs.
 constexpr Duration kApplyTimeMax = microseconds(300);
-// What an output sets off may want another output at once, such as a proposal on becoming leader.
-// More than that is work for the next turn.
+// Handling one output may trigger another, such as a proposal on becoming leader. Outputs beyond
+// this limit wait for the next turn.
 constexpr int kOutputsPerPumpMax = 4;
-// The log behind a snapshot that is being sent may grow to so many times the usual.
+// During a snapshot transfer, the retained log may grow to this multiple of its usual limit.
 constexpr std::uint64_t kLogKeptForSnapshot = 4;
 
 }  // namespace
@@ -50,7 +50,7 @@ class Node::Impl {
 
   Result<LogId> propose(Bytes command) {
     ++counters_.proposals;
-    wants_output_ = true;  // of the core's timers, if the proposal is refused
+    wants_output_ = true;  // even a refused proposal may have run the core's timers
     const std::variant<LogId, Refusal> answer = core_.propose(time(), std::move(command));
     if (const auto* refusal = std::get_if<Refusal>(&answer)) {
       ++counters_.proposals_refused;
@@ -92,7 +92,7 @@ class Node::Impl {
     CHECK_LE(persisted_, ticket);
     persisted_ = ticket;
     step(Persisted{ticket});
-    // In the order in which the core wanted them sent; they leave with this turn's messages.
+    // Release in the core's order; they are sent with this turn's messages.
     while (!held_.empty() && held_.front().ticket <= ticket) {
       outbox_.push_back(std::move(held_.front().message));
       held_.pop_front();
@@ -174,7 +174,7 @@ class Node::Impl {
       }
       auto& sender = senders_[transfer.peer];
       if (sender) continue;
-      // The log may be about to be cut further.
+      // A pending cut may move the start of the log past `at_least`.
       sender = std::make_unique<SnapshotSender>(
           transfer.peer, std::max(transfer.at_least, cut_asked_), dependencies_.snapshots,
           options_.snapshots, [this](SnapshotRead event) { step(std::move(event)); });
@@ -205,7 +205,7 @@ class Node::Impl {
   void install(LogId last) {
     CHECK(!installing_);
     installing_ = true;
-    // What is left to apply is in the snapshot.
+    // The snapshot includes all entries that are still queued.
     to_apply_ = {};
     dependencies_.snapshots.install(last, [this, last, alive = std::weak_ptr(alive_)] {
       if (alive.expired()) return;
@@ -223,7 +223,8 @@ class Node::Impl {
   }
 
   void carry_out(Output output) {
-    // A follower's way is longer than that to our own disk, and may be gone first (Raft §10.2.1).
+    // Send before writing: replication takes longer than the local write and may overlap with it
+    // (Raft §10.2.1).
     hold(std::move(output.held));
     send(std::move(output.send));
     if (output.durable) {
@@ -241,10 +242,10 @@ class Node::Impl {
       if (std::holds_alternative<Refusal>(read.answer)) ++counters_.reads_refused;
       gates_.answer(read);
     }
-    CHECK(output.proposals.empty(), "proposals are answered when they are made");
+    CHECK(output.proposals.empty(), "proposals are answered synchronously");
     for (const Fact& fact : output.facts) {
       facts_.note(fact);
-      // Acknowledgements and votes that wait for the disk rest on what this member had forgotten.
+      // Acknowledgements and votes that wait for the disk were based on the incomplete log.
       if (std::holds_alternative<EntriesForgotten>(fact) ||
           std::holds_alternative<StateContradicted>(fact)) {
         held_.clear();
@@ -255,13 +256,12 @@ class Node::Impl {
 
   void hold(std::vector<HeldMessage> messages) {
     for (HeldMessage& held : messages) {
-      // Behind what is held already, also if it were free to go: messages to one peer stay in
-      // order.
+      // Queue behind held messages even if this one is ready, to keep the order per peer.
       if (held.ticket <= persisted_ && held_.empty()) {
         outbox_.push_back(std::move(held.message));
         continue;
       }
-      CHECK(held_.empty() || held_.back().ticket <= held.ticket, "tickets go back");
+      CHECK(held_.empty() || held_.back().ticket <= held.ticket, "tickets decrease");
       held_.push_back(std::move(held));
     }
   }
@@ -299,7 +299,8 @@ class Node::Impl {
     }
     counters_.entries_applied += entries;
     budget_.add(applied_, bytes + entries * sizeof(Entry));
-    // Which wants nothing done, unless it runs the core's timers or is news for the leader.
+    // Applied produces no output, unless it runs the core's timers or changes the lag reported to
+    // the leader.
     if (time() >= core_.deadline()) wants_output_ = true;
     const bool lagged = core_.lags();
     core_.step(now_, Applied{applied_});
@@ -314,7 +315,7 @@ class Node::Impl {
   void cut_log() {
     if (cut_under_way_) return;
     const CoreStatus status = core_.status();
-    // Whoever turns out to need one of the last few is spared a snapshot.
+    // Keep a short tail, so that a member that needs one of the last entries needs no snapshot.
     const Index held = held_by_all(status);
     const Index few =
         held.value() <= options_.log_entries_kept ? Index{} : held - options_.log_entries_kept;
@@ -328,29 +329,29 @@ class Node::Impl {
     dependencies_.log.cut(through);
   }
 
-  // What every member has. One that came later may have less than all others had by then, and needs
-  // what is behind its snapshot.
+  // The index up to which every member has the log. A member that was added later may have less
+  // than the core's held_by_all, and needs the entries after its snapshot.
   static Index held_by_all(const CoreStatus& status) {
     Index held = status.held_by_all;
     for (const auto& [id, peer] : status.peers) held = std::min(held, peer.match);
     return held;
   }
 
-  // Exact to a part of what is kept.
+  // Accurate to 1/64 of the retained size.
   LogBudget new_budget(Index first) const {
     return LogBudget(first, options_.log_bytes_kept / 64 + 1);
   }
 
-  // So much may be asked for that it means for ever.
+  // Saturates: log_bytes_kept may be huge, meaning unlimited.
   std::uint64_t kept_for_snapshot() const {
     return std::min(options_.log_bytes_kept, UINT64_MAX / kLogKeptForSnapshot) *
            kLogKeptForSnapshot;
   }
 
-  // The log up to there takes more than is kept for anybody.
+  // The index up to which the log exceeds the retention limit for lagging members.
   Index lagging_members_may_lose(const CoreStatus& status) {
     Index through = budget_.beyond(options_.log_bytes_kept);
-    // Whoever gets a snapshot needs the log behind it, or would need the next snapshot at once.
+    // A snapshot's receiver needs the entries after it, or it would need another snapshot at once.
     for (const auto& [peer, sender] : senders_) {
       through = std::min(through, sender->needs_log_after());
     }
@@ -368,27 +369,27 @@ class Node::Impl {
   NodeCounters counters_;
   Instant now_;
   bool closing_ = false;
-  // Something was stepped, or a read gathered, since the last output was taken.
+  // An event was stepped, or a read added, since the last output was taken.
   bool wants_output_ = true;
 
   Ticket persisted_{};
-  std::deque<HeldMessage> held_;  // tickets never fall
-  std::vector<Message> outbox_;   // free to leave with the next output's
+  std::deque<HeldMessage> held_;  // tickets never decrease
+  std::vector<Message> outbox_;   // sent with the next output's messages
 
   Index applied_;
   ApplyQueue to_apply_;
   LogBudget budget_;
   std::map<MemberId, std::unique_ptr<SnapshotSender>> senders_;
-  std::set<MemberId> resuming_;  // have been sent a snapshot, and not caught up from there
+  std::set<MemberId> resuming_;  // peers that got a snapshot and have not caught up since
   SnapshotReceiver receiver_;
-  bool verdict_due_ = false;  // on a snapshot that was received
+  bool verdict_due_ = false;  // the next output installs or rejects a received snapshot
   bool installing_ = false;   // nothing is applied meanwhile
   const std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
   ReadGates gates_;
 
-  Index flushed_{};  // the state has this durably
+  Index flushed_{};  // durable in the state's checkpoint
   Index cut_asked_{};
-  Index first_kept_{};  // as the log last said
+  Index first_kept_{};  // as last reported by the log
   bool cut_under_way_ = false;
 
   FactLog facts_;
@@ -398,7 +399,7 @@ class Node::Impl {
 Node::Node(NodeOptions options, Restored restored, Dependencies dependencies, Instant now)
     : impl_(std::make_unique<Impl>(std::move(options), std::move(restored), std::move(dependencies),
                                    now)) {}
-// First, while everything is there: who is told may call the node.
+// Cancel reads before any field is destroyed: their callbacks may call the node.
 Node::~Node() {
   impl_->close();
 }
@@ -456,8 +457,8 @@ void Node::persisted(Ticket ticket) {
   impl_->persisted(ticket);
 }
 void Node::loaded(MemberId peer, Result<Loaded> entries) {
-  // Nothing, if it could not be read: cut in the meantime, which the core is told in its own event,
-  // or a failed disk, which ends the process.
+  // A failed read yields no entries. Either they were cut meanwhile, which the core gets as a
+  // separate event, or the disk failed, which stops the process.
   impl_->step(entries.ok() ? std::move(entries).value()
                            : Loaded{.peer = peer, .previous = {}, .entries = {}});
 }

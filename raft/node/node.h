@@ -1,9 +1,9 @@
-// The driver around the core: feeds it time, messages and completions, and carries out what it
-// wants, in the order that safety demands. It holds no policy of its own.
+// The driver around the Raft core: feeds it time, messages and completions, and executes its output
+// in the order that safety requires. It has no policy of its own.
 //
-// Loop thread only. Work goes at the node's own pace: events that arrive within one turn of the
-// loop are stepped as they come, and pump(), called once at the end of the turn, takes the output,
-// hands one batch to the log and one list of messages to each peer, and applies what is committed.
+// Loop thread only. Events are stepped as they arrive. pump(), called once at the end of each turn
+// of the loop, takes the output, submits one batch to the log, sends one list of messages to each
+// peer, and applies committed entries.
 #pragma once
 
 #include <functional>
@@ -26,24 +26,24 @@ class logger;
 
 namespace coord::raft {
 
-// The durable log as the node sees it (LogWriter, or a simulated one).
+// The node's interface to the durable log (LogWriter, or a simulated one).
 class DurableLog {
  public:
   virtual ~DurableLog() = default;
-  // Answered by Node::persisted(ticket).
+  // Completes with Node::persisted(ticket).
   virtual void submit(Durable batch) = 0;
-  // Answered by Node::loaded().
+  // Completes with Node::loaded().
   virtual void load(Load request) = 0;
-  // Answered by Node::log_cut().
+  // Completes with Node::log_cut().
   virtual void cut(Index through) = 0;
 };
 
-// The other members as the node sees them (raft/transport, or a simulated network). Never blocks;
-// what cannot be sent is dropped, and reported by Node::peer_unreachable().
+// The node's interface to its peers (raft/transport, or a simulated network). Never blocks:
+// messages that cannot be sent are dropped and reported through Node::peer_unreachable().
 class PeerLinks {
  public:
   virtual ~PeerLinks() = default;
-  // All messages of one turn, in order; the receiver may differ from message to message.
+  // Sends all messages of one turn, in order. They may have different receivers.
   virtual void send(std::vector<Message> messages) = 0;
 };
 
@@ -51,15 +51,14 @@ class PeerLinks {
 class StateMachine {
  public:
   virtual ~StateMachine() = default;
-  // Entries in order, each once. Entries that are no commands are passed too: they take an index.
+  // Gets each entry once, in order. That includes entries that are not commands: they use an index.
   virtual void apply(std::span<const Entry> entries) = 0;
-  // It has to do something else first. Nothing is applied meanwhile; pump() has to be called when
-  // that is over.
+  // While true, nothing is applied. The owner must call pump() when it becomes false again.
   virtual bool busy() const { return false; }
 };
 
-// Who wants to know what happens to leadership (lease expiry, the API's waiting requests). Called
-// within pump(), after the effects of the same output were carried out.
+// Observes facts such as leadership changes (for lease expiry and pending API requests). Called
+// within pump(), after the rest of the same output has been executed.
 class NodeObserver {
  public:
   virtual ~NodeObserver() = default;
@@ -90,10 +89,10 @@ struct NodeCounters {
 struct NodeOptions {
   CoreOptions core;
   SnapshotSendOptions snapshots = {};
-  // Of the log behind the last flush so much is kept for members that lag behind; a member that
-  // needs more is sent a snapshot. From then on, until it has caught up, up to four times as much.
+  // How much of the log before the last checkpoint is retained for lagging members. A member that
+  // needs more gets a snapshot; until it has caught up, up to four times as much is retained.
   std::uint64_t log_bytes_kept = limits::kLogBytesKept;
-  // Entries that every member has and that are kept in the log all the same, and their bytes.
+  // The tail that is retained even though every member has it, limited in entries and in bytes.
   std::uint64_t log_entries_kept = limits::kLogEntriesKept;
   std::uint64_t log_tail_bytes_max = limits::kLogTailBytesMax;
 };
@@ -106,46 +105,47 @@ class Node {
     StateMachine& state_machine;
     NodeObserver& observer;
     SnapshotStore& snapshots;
-    // The time as of now. Without it events carry the time of the last pump(), and a process that
-    // was stopped for a while takes what had arrived meanwhile for older than it is.
+    // Returns the current time. If null, events carry the time of the last pump(), so after a
+    // process pause the messages that arrived meanwhile appear older than they are.
     std::function<Instant()> clock = {};
     // Borrowed; the default logger if null.
     spdlog::logger* logger = nullptr;
   };
 
   Node(NodeOptions options, Restored restored, Dependencies dependencies, Instant now);
-  // Reads that still wait get kCancelled.
+  // Pending reads fail with kCancelled.
   ~Node();
   Node(const Node&) = delete;
   Node& operator=(const Node&) = delete;
 
   // --- For the service above -----------------------------------------------------------------
 
-  // Appends a command if this member is the leader. The LogId names its place: if the entry applied
-  // at that index has this term, the command was applied; if another was, it never will be.
-  // The error says kNotLeader or kOverloaded; in both cases nothing was appended.
+  // Appends a command if this member is the leader, and returns the entry's LogId. If the entry
+  // applied at that index has this term, the command was applied; otherwise it never will be.
+  // Errors: kNotLeader, kOverloaded. In both cases nothing was appended.
   Result<LogId> propose(Bytes command);
 
-  // Has the members become these (Raft §4), if this member is the leader: the LogId of the entry
-  // that is in force from now on. It is done when the entry is committed and, where voters have
-  // changed, the one that ends the joint configuration is. Errors: kNotLeader, kNoQuorum,
-  // kChangeInFlight, kInvalidArgument, kNotCaughtUp, kWouldLoseQuorum.
+  // Starts a membership change (Raft §4) if this member is the leader. Returns the LogId of the
+  // configuration entry, which takes effect at once. The change is complete when that entry is
+  // committed and, if the voters changed, so is the entry that leaves the joint configuration.
+  // Errors: kNotLeader, kNoQuorum, kChangeInFlight, kInvalidArgument, kNotCaughtUp,
+  // kWouldLoseQuorum.
   Result<LogId> change_configuration(Configuration target);
-  // Hands leadership over (Raft §3.10), to the member that is best prepared if `target` is zero.
-  // It is done when another member leads; it has failed when the fact TransferFailed is reported.
+  // Starts a leadership transfer (Raft §3.10), to the most up-to-date member if `target` is zero.
+  // It has succeeded when another member leads, and failed when the core reports that as a fact.
   // Errors: kNotLeader, kNoQuorum, kInvalidArgument.
   Status transfer_leadership(MemberId target);
 
-  // Calls `done` once this member has applied everything that a linearizable read has to see
-  // (Raft §6.4), or with kNotLeader / kNoQuorum / kCancelled. Any member may ask: others than the
-  // leader ask the leader for the index. Reads that wait at the same time share one round. `done`
-  // runs exactly once, within pump() or ~Node(), and may call the node.
+  // Calls `done` once this member has applied everything that a linearizable read must see (Raft
+  // §6.4), or with kNotLeader, kNoQuorum or kCancelled. Works on any member: followers and learners
+  // ask the leader for the read index. Concurrent reads share one round. `done` runs exactly once,
+  // within pump() or ~Node(), and may call the node.
   void read_gate(std::function<void(Status)> done);
-  // The same, and tells the newest entry that such a read has to see.
+  // The same, but also passes the read index to `done`.
   void read_index(std::function<void(Result<Index>)> done);
 
   CoreStatus status() const;
-  // To look at, for tests and simulations.
+  // For inspection by tests and simulations.
   const Core& core() const;
   RoleName role() const;
   Term term() const;
@@ -154,13 +154,13 @@ class Node {
   Index applied() const;
   const NodeCounters& counters() const;
 
-  // Lets the log be cut up to `through`, which the state has durably (a flush), and never past it.
-  // The node cuts as far as every member of the configuration has the entries (a leader knows; a
-  // follower learns of it from the leader's reports), and further where more than
-  // NodeOptions::log_bytes_kept would be kept for those who lag behind.
+  // Reports a checkpoint: the state is durable through this entry, so the log may be cut up to it,
+  // but never further. The node cuts what every member of the configuration has (followers get that
+  // index from the leader's heartbeats), and more if it would otherwise retain over
+  // NodeOptions::log_bytes_kept for lagging members.
   void flushed(LogId through);
 
-  // --- For the loop and the helpers around it ------------------------------------------------
+  // --- For the event loop, the log and the transport -----------------------------------------
 
   void receive(Message message);
   void persisted(Ticket ticket);
@@ -169,9 +169,9 @@ class Node {
   void peer_closed(MemberId peer);
   void peer_unreachable(MemberId peer);
 
-  // Call at the end of each turn of the loop, and at deadline() at the latest. Takes about half a
-  // millisecond at most: what is committed is applied in slices, and while some is left, deadline()
-  // is now. Cheap if there is nothing to do.
+  // Call at the end of each turn of the loop, and no later than deadline(). Takes at most about
+  // half a millisecond: committed entries are applied in slices, and deadline() is now while some
+  // remain. Cheap if there is nothing to do.
   void pump(Instant now);
   Instant deadline() const;
 

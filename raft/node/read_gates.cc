@@ -9,30 +9,30 @@ Error to_error(Refusal refusal) {
     case Refusal::kNotLeader:
       return make_error(ErrorCode::kNotLeader, "this member is not the leader");
     case Refusal::kOverloaded:
-      return make_error(ErrorCode::kOverloaded, "too much is waiting to be committed");
+      return make_error(ErrorCode::kOverloaded, "too many entries are waiting to be committed");
     case Refusal::kTransferring:
-      return make_error(ErrorCode::kNotLeader, "this member is handing its leadership over");
+      return make_error(ErrorCode::kNotLeader, "this member is transferring leadership");
     case Refusal::kNoLeader:
       return make_error(ErrorCode::kNoQuorum, "no leader is known");
     case Refusal::kLostLeader:
       return make_error(ErrorCode::kNotLeader,
-                        "the leadership ended before the read was confirmed");
+                        "leadership was lost before the read was confirmed");
     case Refusal::kNotReady:
-      return make_error(ErrorCode::kNoQuorum, "this leader is too new to tell");
+      return make_error(ErrorCode::kNoQuorum, "the new leader is not ready yet");
     case Refusal::kChangeInFlight:
       return make_error(ErrorCode::kChangeInFlight,
-                        "another change of the members is not finished");
+                        "another membership change is in progress");
     case Refusal::kBadConfiguration:
-      return make_error(ErrorCode::kInvalidArgument, "the members cannot be changed to that");
+      return make_error(ErrorCode::kInvalidArgument, "the requested configuration is invalid");
     case Refusal::kNotCaughtUp:
       return make_error(ErrorCode::kNotCaughtUp,
-                        "a member that is to vote has not caught up with the log");
+                        "a new voter has not caught up with the log");
     case Refusal::kWouldLoseQuorum:
       return make_error(ErrorCode::kWouldLoseQuorum,
-                        "too few of the members that would vote can be heard");
+                        "too few voters of the new configuration are reachable");
     case Refusal::kBadTarget:
       return make_error(ErrorCode::kInvalidArgument,
-                        "leadership can only go to another voting member that can be heard");
+                        "leadership can only be transferred to another reachable voter");
   }
   return make_error(ErrorCode::kInternal, "refused");
 }

@@ -1,5 +1,5 @@
-// The linearizable reads that wait (Raft §6.4): first for the index that the leader confirms, then
-// for the state machine to reach it. Owned by the node.
+// Pending linearizable reads (Raft §6.4). Each waits first for the leader to confirm a read index,
+// then for the state machine to apply it. Owned by the node.
 #pragma once
 
 #include <functional>
@@ -14,23 +14,23 @@ namespace coord::raft {
 
 class ReadGates {
  public:
-  // Told the newest entry that the read has to see, once that has been applied here.
+  // Gets the read index, once this member has applied it.
   using Done = std::function<void(Result<Index>)>;
 
   void add(Done done) { gathered_.push_back(std::move(done)); }
-  // One name for all reads that were added since the last call; nothing if there are none. The
-  // leader's round has to begin after the reads arrived, so it can begin no earlier than this.
+  // Assigns one ID to all reads added since the last call; nullopt if there are none. The leader's
+  // confirmation round must start after the reads arrived, so no earlier than this call.
   std::optional<ReadId> name_gathered();
-  // The answer to the reads of that name.
+  // Records the core's answer for one batch of reads.
   void answer(const ReadAnswer& answer);
-  // The gates that are open when the state machine has reached `applied`, with what is to be told
-  // them. To be run by the caller, who must expect to be called back.
+  // The reads that can complete at `applied`, with their results. The caller runs the callbacks,
+  // which may re-enter it.
   struct Open {
     Done done;
     Result<Index> answer;
   };
   std::vector<Open> take_open(Index applied);
-  // All of them, whatever they wait for.
+  // Removes and returns all pending reads.
   std::vector<Done> take_all();
   bool anything_open(Index applied) const;
 
@@ -44,7 +44,7 @@ class ReadGates {
   std::vector<Open> refused_;
 };
 
-// What a refused read or proposal is told.
+// The error for a refused read or proposal.
 Error to_error(Refusal refusal);
 
 }  // namespace coord::raft

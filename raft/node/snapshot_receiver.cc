@@ -10,11 +10,11 @@ struct SnapshotReceiver::State {
   SnapshotStore& store;
   Handlers handlers;
   bool closed = false;
-  // The one that is being verified, with the number of the last piece that came of it.
+  // The snapshot that is being verified, with the number of its last received chunk.
   std::optional<SnapshotStored> finishing;
 
-  // What comes of it meanwhile is there already: the leader asks whether this member is still at
-  // it.
+  // A chunk of that snapshot is already stored: the leader is probing whether this member is still
+  // working on it.
   bool note_question(const SnapshotStored& answer) {
     if (finishing->id != answer.id) return false;
     finishing->number = std::max(finishing->number, answer.number);

@@ -1,5 +1,5 @@
-// Takes the pieces of a snapshot that a leader sends to the store, and tells the core how far it
-// has got. Owned by the node; loop thread.
+// Receives a snapshot from the leader: stores its chunks and reports progress to the core. Owned by
+// the node; loop thread only.
 #pragma once
 
 #include <functional>
@@ -17,7 +17,7 @@ class SnapshotReceiver {
     // Called from within arrived() and callbacks of the store.
     std::function<void(SnapshotStored)> stored;
     std::function<void(SnapshotReceived)> received;
-    std::function<void(const Error&)> failed;  // to be logged; the leader begins again
+    std::function<void(const Error&)> failed;  // for logging; the leader restarts the transfer
   };
 
   SnapshotReceiver(SnapshotStore& store, Handlers handlers);
@@ -31,7 +31,7 @@ class SnapshotReceiver {
   struct State;
   static void finish(const std::shared_ptr<State>& state, SnapshotStored report);
 
-  // Shared with the callbacks under way, which outlive the receiver.
+  // Shared with pending callbacks, which may outlive the receiver.
   std::shared_ptr<State> state_;
 };
 

@@ -7,12 +7,11 @@
 namespace coord::raft {
 
 namespace {
-// Once may be the peer's restart, or a piece that was damaged on its disk.
+// One rejection may be due to a restart of the peer, or to a chunk damaged on its disk.
 constexpr int kFoundUselessMax = 2;
-// A peer whose last answer took long is given that time on top of the patience, up to this many
-// times the patience.
+// The latency of the peer's last reply is added to the probe timeout, up to this multiple of it.
 constexpr int kExtraPatienceMax = 3;
-// A busy loop comes to each piece a little late, which is made up for by the next ones.
+// A busy loop sends each chunk slightly late. The rate limiter catches up by at most this much.
 constexpr Duration kMadeUpFor = milliseconds(20);
 }  // namespace
 
@@ -26,35 +25,35 @@ struct SnapshotSender::State {
   Index at_least;
   SnapshotSendOptions options;
   Step step;
-  std::shared_ptr<Snapshot> snapshot;  // null: not there yet
+  std::shared_ptr<Snapshot> snapshot;  // null until it is open
   bool closed = false;
   std::optional<Error> failed;
-  bool reading = false;                // one piece at a time, so that they keep their order
-  std::uint64_t next = 0;              // to be read
-  std::uint64_t stored = 0;            // as the peer said
-  std::uint64_t number = 0;            // of the last piece that was sent
-  std::uint64_t answered = 0;          // of the latest one that the peer has answered
-  std::deque<Sent> under_way;          // after that one; some may be lost
-  Instant waits_since{};               // for any answer to those
+  bool reading = false;                // one chunk at a time, to keep their order
+  std::uint64_t next = 0;              // next offset to read
+  std::uint64_t stored = 0;            // bytes that the peer has acknowledged
+  std::uint64_t number = 0;            // of the last chunk sent
+  std::uint64_t answered = 0;          // number of the latest acknowledged chunk
+  std::deque<Sent> under_way;          // sent after `answered`; some may be lost
+  Instant waits_since{};               // start of the wait for any reply to those
   Instant not_before{};                // the rate limit
   Instant now{};                       // of the last run()
-  std::optional<Instant> progress_at;  // the last that there was
-  int found_useless = 0;               // so often the peer had all of it, and then nothing
-  // If nothing is heard before, the peer is asked what it has: with a piece that it may have.
+  std::optional<Instant> progress_at;  // time of the last progress
+  int found_useless = 0;               // how often the peer dropped a complete copy
+  // If no reply arrives by then, probe the peer's progress with a chunk that it may already have.
   Instant ask_at{};
   bool asks = false;
 
   void fail(Error error) {
     if (!failed) failed = std::move(error);
   }
-  // Another one, then, for whoever needs one.
+  // Invalidates the snapshot, so that the next transfer opens a new one.
   void fail_for_its_content(Error error) {
     snapshot->spoil();
     fail(std::move(error));
   }
   bool whole() const { return stored == snapshot->size(); }
   void be_patient(Instant from) { ask_at = from + options.patience; }
-  // Whoever has all of it still has to say that it goes on.
+  // A peer that has the whole snapshot must still confirm that it is working on it.
   bool waits_for_answer() const { return !under_way.empty() || whole(); }
   bool wants_to_read() const {
     return asks || (next < snapshot->size() && next - stored < options.window_bytes);
@@ -106,29 +105,29 @@ void SnapshotSender::stored(const StoredByPeer& report, Instant now) {
       report.number > state.number) {
     return;
   }
-  // Answers may overtake each other: one to an earlier piece is out of date. A piece is answered a
-  // second time only if the peer had the whole snapshot and found it damaged: then it has nothing.
+  // Replies may be reordered: ignore one for an earlier chunk. The peer replies twice to a chunk
+  // only if it had the whole snapshot and found it corrupt; the second reply reports zero bytes.
   if (report.number < state.answered ||
       (report.number == state.answered && report.received >= state.stored)) {
     return;
   }
   state.answered = report.number;
-  // Or questions would pile up on a way that takes longer than the patience for each piece.
+  // Otherwise probes would pile up on a link where each chunk takes longer than the probe timeout.
   const Duration took = now - std::exchange(state.waits_since, now);
   state.be_patient(now + std::min(took, kExtraPatienceMax * state.options.patience));
   state.asks = false;
 
   if (report.received == 0 && state.whole() && ++state.found_useless == kFoundUselessMax) {
     state.fail_for_its_content(make_error(ErrorCode::kCorrupt,
-                                          "it has had all of it, {} times, and has no use for it",
+                                          "the member received the whole snapshot and rejected it {} times",
                                           kFoundUselessMax));
   }
-  // Less than before: it has lost what it had, and begins anew. As much, and all of it: it checks
-  // and installs it.
+  // Fewer bytes than before also count as progress: the peer lost its copy and starts over. So does
+  // an unchanged full size: the peer is verifying and installing the snapshot.
   if (report.received != state.stored || state.whole()) state.progress_at = now;
   state.stored = report.received;
-  // The peer takes the pieces in their order and keeps only the one that comes next. If that is not
-  // among those that it has still to answer, it was lost, and these come in vain.
+  // The peer stores chunks only in order. If the next one that it needs is not in flight, that
+  // chunk was lost and the peer will drop the later ones: rewind.
   std::erase_if(state.under_way,
                 [&](const State::Sent& sent) { return sent.number <= report.number; });
   if (state.next < state.stored || !state.is_under_way(state.stored)) state.next = state.stored;
@@ -141,12 +140,13 @@ Status SnapshotSender::run(Instant now) {
   if (!state.snapshot) return {};
   if (!state.progress_at) {
     state.progress_at = state.not_before = now;
-    // An earlier sender's answers may still come: to pieces of this snapshot, with lower numbers.
+    // Start above an earlier sender's chunk numbers: its replies for this snapshot may still
+    // arrive.
     state.number = static_cast<std::uint64_t>(now.time_since_epoch().count());
     state.answered = state.number;
   }
   if (now - *state.progress_at >= state.options.give_up) {
-    return make_error(ErrorCode::kDeadlineExceeded, "it has stored no more than {} of {} bytes",
+    return make_error(ErrorCode::kDeadlineExceeded, "no progress after {} of {} bytes",
                       state.stored, state.snapshot->size());
   }
   if (state.waits_for_answer() && now >= state.ask_at) {
@@ -170,11 +170,11 @@ void SnapshotSender::read_next(const std::shared_ptr<State>& state) {
   state->snapshot->read(offset, bytes, [state, offset](Result<Bytes> data) {
     state->reading = false;
     if (state->closed) return;
-    if (offset != state->offset_to_read()) return;  // something else is wanted by now
+    if (offset != state->offset_to_read()) return;  // a different offset is needed now
     if (!data.ok()) return state->fail_for_its_content(std::move(data).error());
     if (data->empty()) {
       return state->fail_for_its_content(make_error(
-          ErrorCode::kCorrupt, "it ends after {} of {} bytes", offset, state->snapshot->size()));
+          ErrorCode::kCorrupt, "the snapshot ends after {} of {} bytes", offset, state->snapshot->size()));
     }
     if (offset == state->next) state->next += data->size();
     state->asks = false;

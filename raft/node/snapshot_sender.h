@@ -1,5 +1,5 @@
-// Sends one peer a snapshot, piece by piece: as many at a time as the window allows, not faster
-// than the rate limit, on from where the peer says that it stands. Owned by the node; loop thread.
+// Sends a snapshot to one peer in chunks, with a sliding window and a rate limit, resuming from the
+// offset that the peer acknowledges. Owned by the node; loop thread only.
 #pragma once
 
 #include <functional>
@@ -16,45 +16,45 @@ namespace coord::raft {
 struct SnapshotSendOptions {
   std::size_t chunk_bytes = limits::kSnapshotChunkBytes;
   std::size_t window_bytes = 16 * limits::kSnapshotChunkBytes;
-  // So that the others' reads and writes do not suffer.
+  // Protects the latency of client reads and writes.
   std::uint64_t bytes_per_second = 128 * limits::kMiB;
-  // Whoever has answered nothing for so long (longer, if its last answer was slow) is sent one
-  // piece, to hear what it has...
+  // A peer that has not replied for this long (longer if its last reply was slow) is sent one chunk
+  // to probe its progress.
   Duration patience = seconds(1);
-  // ... and after so long without progress it is given up, to be begun anew with a newer snapshot.
-  // Of a peer that has all of it, it is progress that it still says so: to check and to install it
-  // takes time; if it wants it from the start again, and a second time, the copy itself is of no
-  // use.
+  // After this long without progress the transfer fails, and restarts with a newer snapshot.
+  // Replies from a peer that has the whole snapshot count as progress, because verifying and
+  // installing take time. If the peer asks for it from the start twice, the sender's copy is
+  // considered corrupt.
   Duration give_up = seconds(30);
 };
 
 class SnapshotSender {
  public:
-  // Takes the pieces to the core. Called from within callbacks of the store.
+  // Passes a chunk to the core. Called from the store's callbacks.
   using Step = std::function<void(SnapshotRead)>;
 
-  // `at_least`: the entry that the snapshot has to reach to.
+  // The snapshot must include the entry `at_least`.
   SnapshotSender(MemberId peer, Index at_least, SnapshotStore& store, SnapshotSendOptions options,
                  Step step);
   ~SnapshotSender();
   SnapshotSender(const SnapshotSender&) = delete;
   SnapshotSender& operator=(const SnapshotSender&) = delete;
 
-  // The peer will need the log behind this entry: the snapshot's last; or what it has to reach to,
-  // as long as it is not known which one that will be.
+  // The peer will need the log after this index: the snapshot's last entry, or `at_least` until the
+  // snapshot is open.
   Index needs_log_after() const;
 
   void stored(const StoredByPeer& report, Instant now);
-  // Reads on, as far as it may by now. An error: it came to nothing, for that reason.
+  // Reads the next chunk if window and rate limit allow. An error means that the transfer failed.
   Status run(Instant now);
-  // When run() has something to do, if nothing happens before.
+  // When run() must be called next, unless an event comes first.
   Instant deadline() const;
 
  private:
   struct State;
   static void read_next(const std::shared_ptr<State>& state);
 
-  // Shared with the callbacks under way, which outlive the sender.
+  // Shared with pending callbacks, which may outlive the sender.
   std::shared_ptr<State> state_;
 };
 

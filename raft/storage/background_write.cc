@@ -38,7 +38,7 @@ void BackgroundWrite::begin(int file, std::uint64_t offset, std::span<const std:
                             Done done) {
   CHECK(!done_, "two writes at once");
   done_ = std::move(done);
-  // The kernel only reads them.
+  // The kernel only reads the buffer.
   void* const memory = const_cast<std::byte*>(bytes.data());
   ::io_prep_pwrite(&control_, file, memory, bytes.size(), static_cast<long long>(offset));
   ::io_set_eventfd(&control_, descriptor_);

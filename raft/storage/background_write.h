@@ -1,7 +1,7 @@
-// A write that the kernel carries out while the thread that began it goes on.
+// Asynchronous writes through Linux AIO.
 //
-// To hand a small write to another thread, and to hear of its end from there, takes about half as
-// long as the disk takes for it. So the loop begins such writes itself.
+// Passing a small write to another thread and getting its completion back takes about half as long
+// as the write itself, so the event loop submits such writes directly.
 #pragma once
 
 #include <libaio.h>
@@ -17,18 +17,17 @@
 
 namespace coord::raft {
 
-// Whether to begin writes at all. Some file systems have whoever begins one wait for the disk,
-// always or while they are busy with their journal; then that is better left to a thread that may
-// wait.
+// Decides whether to use AIO, from how long io_submit() takes. On some file systems it blocks,
+// either always or while the journal is busy; then writes are better left to a thread.
 class BeginningTimes {
  public:
   using Time = std::chrono::steady_clock::time_point;
-  // Ten times what it should take, a few times in a row: one may have lost its processor.
+  // Ten times the normal latency, several times in a row: a single one may be due to preemption.
   static constexpr std::chrono::microseconds kLong{200};
   static constexpr int kLongOnesMax = 3;
-  // Once is enough.
+  // A single submission this slow starts a cooldown.
   static constexpr std::chrono::milliseconds kTooLong{3};
-  // Short at first: on a virtual machine it may have been the host that took the processor away.
+  // Short at first: on a virtual machine, the host may have taken the CPU away.
   static constexpr std::chrono::milliseconds kPause{20};
   static constexpr std::chrono::seconds kPauseMax{1};
 
@@ -37,14 +36,14 @@ class BeginningTimes {
   void pause(Time since, Time now) { pause_.begin(since, now); }
 
  private:
-  int long_ones_ = 0;  // in a row
+  int long_ones_ = 0;  // consecutive
   GrowingPause<std::chrono::steady_clock> pause_{kPause, kPauseMax};
 };
 
-// One write at a time, and one thread at a time; report() is for the one that began the write.
+// One write at a time, one thread at a time. The thread that began the write calls report().
 class BackgroundWrite {
  public:
-  // Gets the number of bytes written, or what went wrong as a negative errno.
+  // Gets the number of bytes written, or a negative errno.
   using Done = std::function<void(std::int64_t result)>;
 
   // Null if the kernel has no asynchronous I/O, or a sandbox forbids it.
@@ -53,18 +52,18 @@ class BackgroundWrite {
   BackgroundWrite(const BackgroundWrite&) = delete;
   BackgroundWrite& operator=(const BackgroundWrite&) = delete;
 
-  // Readable once a write has finished: then report() has to be called.
+  // Becomes readable when a write has finished; the owner must then call report().
   int descriptor() const { return descriptor_; }
   // Calls `done` if the write has finished.
   void report();
 
-  // `file` is a descriptor open for direct and synchronous writing. The bytes have to stay as they
-  // are until `done` is called, or wait() returns.
+  // `file` is a descriptor opened for direct, synchronous writes. `bytes` must stay valid and
+  // unchanged until `done` is called or wait() returns.
   void begin(int file, std::uint64_t offset, std::span<const std::byte> bytes, Done done);
-  // Waits for the write, if one is under way, and tells nobody of it.
+  // Waits for the write in flight, if any, without calling its `done`.
   void wait();
 
-  // False while begin() takes too long.
+  // False during the cooldown after slow or failed submissions.
   bool is_quick() const { return times_.allow(std::chrono::steady_clock::now()); }
 
  private:
@@ -77,7 +76,7 @@ class BackgroundWrite {
   const io_context_t context_;
   const int descriptor_;
   iocb control_ = {};
-  Done done_;  // null: nothing is under way
+  Done done_;  // null if no write is in flight
   std::optional<std::int64_t> result_;
   BeginningTimes times_;
 };

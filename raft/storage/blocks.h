@@ -1,4 +1,4 @@
-// What the log's files are written in: whole blocks, from memory that a disk can take them from.
+// The unit of log writes.
 #pragma once
 
 #include <array>

@@ -1,5 +1,5 @@
-// The files of the log, as an interface, so that a double can fail, tear writes, and forget what
-// was not synced. PosixFileSystem is the real one.
+// The log's interface to the file system, so that a test double can fail, tear writes, and lose
+// unsynced data. PosixFileSystem is the real implementation.
 #pragma once
 
 #include <cstdint>
@@ -19,12 +19,12 @@ namespace coord::raft {
 class File {
  public:
   virtual ~File() = default;
-  // Writes all of it at that offset, extending the file if need be.
+  // Writes all bytes at `offset`, extending the file if necessary.
   [[nodiscard]] virtual Status write_at(std::uint64_t offset, std::span<const std::byte> bytes) = 0;
-  // Reads until the buffer is full or the file ends; returns how much that was.
+  // Reads until the buffer is full or the file ends; returns the number of bytes read.
   [[nodiscard]] virtual Result<std::size_t> read_at(std::uint64_t offset,
                                                     std::span<std::byte> buffer) = 0;
-  // Data and what is needed to find it again are on the disk when this returns.
+  // Makes the data, and the metadata needed to read it, durable.
   [[nodiscard]] virtual Status sync() = 0;
   // Reserves space, zero-filled, and makes it the file's size.
   [[nodiscard]] virtual Status allocate(std::uint64_t size) = 0;
@@ -32,33 +32,32 @@ class File {
   [[nodiscard]] virtual Result<std::uint64_t> size() = 0;
 };
 
-// A file that is written in whole blocks, past the cache where the file system allows that. Offsets
-// are multiples of kBlockBytes. One thread at a time.
+// A file that is written in whole blocks, bypassing the page cache if the file system allows it.
+// Offsets are multiples of kBlockBytes. One thread at a time.
 class BlockFile {
  public:
-  // Waits for a write that was only begun, and tells nobody of it.
+  // Waits for an asynchronous write in flight, without calling its `done`.
   virtual ~BlockFile() = default;
-  // The blocks, and what is needed to find them again, are on the disk when this returns.
+  // The blocks, and the metadata needed to read them, are durable when this returns.
   [[nodiscard]] virtual Status write(std::uint64_t offset, std::span<const Block> blocks) = 0;
 
-  // Whether begin_write() would return before the disk is done.
+  // Whether begin_write() would return without blocking on the disk.
   virtual bool can_begin_write() const = 0;
-  // Begins to do what write() does. `done` gets the outcome later, on the thread that looks after
-  // the file system's background writes. Until then the blocks stay as they are, and the file is
-  // left alone.
+  // Asynchronous write(). `done` runs later, on the thread that polls the file system's background
+  // writes. Until then the caller must not change the blocks or use the file.
   virtual void begin_write(std::uint64_t offset, std::span<const Block> blocks,
                            std::function<void(Status)> done) = 0;
 };
 
 class FileSystem {
  public:
-  // kReadExisting needs no permission to write, and the file must not be written to.
+  // kReadExisting needs no write permission, and the file must not be written to.
   enum class Mode { kOpenExisting, kReadExisting, kCreateNew };
 
   virtual ~FileSystem() = default;
   [[nodiscard]] virtual Result<std::unique_ptr<File>> open(const std::filesystem::path& path,
                                                            Mode mode) = 0;
-  // A file that exists. What is written through it, other descriptors read.
+  // Opens an existing file. Its writes are visible through other descriptors.
   [[nodiscard]] virtual Result<std::unique_ptr<BlockFile>> open_blocks(
       const std::filesystem::path& path) = 0;
   // Names, not paths, sorted; without "." and "..".

@@ -132,7 +132,7 @@ std::uint64_t append_record(std::vector<std::byte>& buffer, const Record& record
 std::optional<std::uint32_t> decode_record_size(std::span<const std::byte> header,
                                                 std::uint64_t seed, std::uint64_t position) {
   CHECK_GE(header.size(), kRecordHeaderBytes);
-  // Cheap tests first: recovery tries every aligned offset behind the end of the log.
+  // Cheap tests first: recovery tries every aligned offset after the end of the log.
   if (!is_record_type(load<std::uint8_t>(header, 20))) return std::nullopt;
   if (load<std::uint32_t>(header, 8) != header_checksum(header, record_seed(seed, position))) {
     return std::nullopt;

@@ -1,8 +1,8 @@
-// What the log's files look like. Writer and reader share this header; nothing else knows offsets.
+// The on-disk format of the log. Writer and reader share this header; no other code knows offsets.
 //
-// A log is a directory of segments, `<number>.log`, the number in 16 hexadecimal digits, without a
-// gap. `*.spare` are files ready to become the next segment, `*.tmp` are half made; neither says
-// anything. All numbers are little-endian.
+// A log is a directory of consecutively numbered segments, `<number>.log`, with the number in 16
+// hexadecimal digits. `*.spare` files are ready to become the next segment and `*.tmp` files are
+// incomplete; neither holds log data. All numbers are little-endian.
 //
 //   segment     0 +------------------+
 //                 | header           |  one block; never written again
@@ -12,7 +12,7 @@
 //                 | ...              |
 //                 +------------------+  where the last record ends
 //                 | zeroes, or bytes |  the rest of the last group's block is always zeroes
-//                 | of an older use  |
+//                 | of an earlier use|
 //            size +------------------+
 //
 //   header      0  magic "COORDLOG"             8  version u32     12  block size u32
@@ -21,7 +21,7 @@
 //              48  hard state: term u64        56  hard state: vote u64
 //              64  term of the entry before    72  index of the entry before
 //              80  where the records of the previous segment end u64 (0: there never was one)
-//              88  bytes of the file u64 (0: an early version did not say)
+//              88  file size u64 (0: not recorded by an early version)
 //              96  zeroes                    4088  checksum of all before u64
 //
 //   record      0  checksum u64 of 8..end, which is at 40 + payload rounded up to 8
@@ -37,16 +37,17 @@
 //      kTruncate       term of the entry before         from index    none
 //      kReset          term of the entry before         its index     none
 //
-// After a reset the log begins anew, behind an entry that a snapshot contains; no record before it
-// counts but the hard state.
+// A reset restarts the log after the last entry of a snapshot. It invalidates all earlier records
+// except the hard state.
 //
-// Checksums are seeded with the segment's seed and the record's offset, and the seed of a segment
-// depends on the seed and the last record of the one before it. So bytes of an older use of the
-// file, or records that were moved, copied or restored from elsewhere, are never taken for records.
+// Checksums are seeded with the segment's seed and the record's offset, and a segment's seed
+// depends on the seed and last record of the previous segment. So stale bytes in a recycled file,
+// and records that were moved, copied or restored from elsewhere, never pass as valid.
 //
-// `behind` is the distance from the start of the record's group: of what was written together and
-// then synced. Everything before a group's start was durable when the group was written. That tells
-// a torn write (the groups behind the damage began at or before it) from damage (one began after).
+// A group is the records that were written and synced together. `behind` is the record's distance
+// from the start of its group. Everything before that start was durable when the group was written.
+// This distinguishes a torn write (all records after the damage belong to a group that started at
+// or before it) from corruption (some group started after it).
 #pragma once
 
 #include <cstddef>
@@ -73,11 +74,11 @@ struct SegmentHeader {
   MemberId member;
   std::uint64_t number = 0;
   std::uint64_t seed = 0;
-  // The state at the start of the segment, so that the segments before it can be removed.
+  // The state at the start of the segment, so that earlier segments can be removed.
   HardState hard_state;
   LogId previous;
   std::uint64_t previous_end = 0;
-  // The file is never shorter: one that is has lost what was behind.
+  // A file shorter than this has lost data.
   std::uint64_t file_bytes = 0;
 
   friend bool operator==(const SegmentHeader&, const SegmentHeader&) = default;
@@ -86,14 +87,14 @@ struct SegmentHeader {
 enum class HeaderFault : std::uint8_t { kNotASegment, kDamaged, kUnknownVersion };
 
 void encode_segment_header(const SegmentHeader& header, std::span<std::byte, kBlockBytes> block);
-// `version` is filled in whenever the block is intact, for the message about an unknown one.
+// Sets `version` whenever the block is intact, for the error message about an unknown version.
 std::variant<SegmentHeader, HeaderFault> decode_segment_header(std::span<const std::byte> block,
                                                                std::uint32_t& version);
 
-// The seed of the first segment that a member ever has.
+// The seed of a member's first segment.
 std::uint64_t first_seed(ClusterId cluster, MemberId member);
-// The seed of a segment that follows on one with that seed, whose last record ends at
-// `previous_end` and has that checksum (its own seed if it has none).
+// The seed of the next segment, given the previous segment's seed, and the end and checksum of its
+// last record (its seed if it has no records).
 std::uint64_t next_seed(std::uint64_t previous_seed, std::uint64_t previous_end,
                         std::uint64_t last_checksum);
 
@@ -115,13 +116,13 @@ constexpr std::size_t record_bytes(std::size_t payload_bytes) {
          (payload_bytes + kRecordAlignment - 1) / kRecordAlignment * kRecordAlignment;
 }
 
-// Appends the record to `buffer`, as it has to stand at `position` of the segment with that seed.
+// Encodes the record for `position` in the segment with that seed, and appends it to `buffer`.
 // Returns its checksum.
 std::uint64_t append_record(std::vector<std::byte>& buffer, const Record& record,
                             std::uint64_t seed, std::uint64_t position);
 
-// The payload bytes of the record at `position`, which starts with `header`, if the header is
-// intact; nothing otherwise. `header` has at least kRecordHeaderBytes.
+// The payload size of the record at `position`; nullopt if its `header` is not intact. `header`
+// must have at least kRecordHeaderBytes.
 std::optional<std::uint32_t> decode_record_size(std::span<const std::byte> header,
                                                 std::uint64_t seed, std::uint64_t position);
 // The record that `bytes` starts with, if it is intact. The payload is a view into `bytes`.
@@ -129,7 +130,7 @@ std::optional<Record> decode_record(std::span<const std::byte> bytes, std::uint6
                                     std::uint64_t position);
 
 std::string segment_name(std::uint64_t number);
-// The number in the name of a segment; nothing if it is not one.
+// The number in a segment's file name; nullopt for other names.
 std::optional<std::uint64_t> parse_segment_name(std::string_view name);
 
 }  // namespace coord::raft

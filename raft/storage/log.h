@@ -1,9 +1,9 @@
-// The durable log of one member: append-only segments of checksummed records; entries, hard state
-// and markers share one stream, so that one write makes a whole batch durable.
+// The durable log of one member: append-only segments of checksummed records. Entries, hard state
+// and markers share one stream, so one write makes a whole batch durable.
 //
-// A Log is used by one thread at a time (LogWriter says by which, or a simulation has only one).
-// Any error that it returns after open() is final: the file's state is unknown then (a failed fsync
-// may have lost the pages), and the process has to stop.
+// One thread at a time uses a Log (LogWriter decides which; a simulation has only one). Any I/O
+// error after open() is fatal: the file's state is unknown (a failed fsync may have lost the
+// pages), and the process must stop.
 #pragma once
 
 #include <filesystem>
@@ -25,49 +25,47 @@ struct LogOptions {
   ClusterId cluster;
   MemberId member;
   std::size_t segment_bytes = limits::kSegmentBytes;
-  // A fresh log begins with a small segment, so that a new member does not start by writing a large
-  // file full of zeroes.
+  // A new log starts with a small segment, so that a new member need not first fill a large file
+  // with zeroes.
   std::size_t first_segment_bytes = 4 * limits::kMiB;
-  // The next segment is made ready on a thread of the log's own. A simulation has it made within
-  // write() instead.
+  // Prepare the next segment on a separate thread. If false (simulations), write() prepares it.
   bool prepare_in_background = true;
-  // Called on the thread that writes, when the log must grow and the disk is full: it waits a
-  // moment and returns true to try again. False, or null: the write fails.
+  // Called on the writing thread when the log must grow and the disk is full. It waits briefly and
+  // returns true to retry. If it returns false or is null, the write fails.
   std::function<bool()> wait_for_space = {};
 };
 
-// What the disk said at open().
+// What open() found on disk.
 struct RecoveredLog {
   HardState hard_state;
   Index first_index;  // of the oldest entry kept; last.index + 1 if there is none
-  LogId last;         // the newest entry, or the position that the log was cut or begun at
-  std::vector<LogId> terms = {};  // the first entry of each term, or the oldest that is kept
+  LogId last;         // the newest entry, or the position at which the log was cut or reset
+  std::vector<LogId> terms = {};  // the first retained entry of each term
 };
 
 class Log {
  public:
-  // Opens or creates the log, and repairs what recovery.md calls repairable. Everything else that
-  // is wrong is an Error whose message names the file, the offset and the remedy: kWrongCluster,
-  // kWrongMember, kUnsupported (a later version's log), kIo, and kCorrupt for all that is damaged.
+  // Opens or creates the log, and makes the repairs listed in recovery.md. Any other problem is an
+  // Error whose message names the file, the offset and the remedy: kWrongCluster, kWrongMember,
+  // kUnsupported (written by a later version), kIo or kCorrupt.
   static Result<std::unique_ptr<Log>> open(FileSystem& file_system, LogOptions options);
   virtual ~Log() = default;
 
   virtual RecoveredLog recovered() const = 0;
 
-  // Writes the batches behind each other and makes them durable with one sync (more where they do
-  // not fit into one segment). After a crash a prefix of what was being written is there: hard
-  // state first, so that no entry is there without the term that it came with.
+  // Writes the batches in order and makes them durable with one sync (more if they do not fit into
+  // one segment). A crash leaves a prefix of the records. Hard state is written first, so that no
+  // entry survives without its term.
   [[nodiscard]] virtual Status write(std::span<const Durable> batches) = 0;
 
-  // Begins to do what write() does, and returns before it is done; `done` gets the outcome later,
-  // as BlockFile says, and nothing else may be asked of the log until then. False: the log has done
-  // nothing, because this write has to be waited for.
+  // Asynchronous write(). `done` runs later, as described at BlockFile::begin_write(), and the log
+  // must not be used until then. Returns false and does nothing if this write would block.
   [[nodiscard]] virtual bool begin_write(std::span<const Durable> batches,
                                          std::function<void(Status)> done) = 0;
 
-  // Entries from `from` to at most `through`, stopping before `bytes_max` would be passed (the
-  // first entry is returned whatever its size), with the id of the entry before. Error kCompacted
-  // if `from` was cut, kInvalidArgument if it is behind the last entry.
+  // Reads entries from `from` to at most `through`, up to `bytes_max` but at least one, with the ID
+  // of the preceding entry. Errors: kCompacted if `from` was cut, kInvalidArgument if it is past
+  // the last entry.
   struct Slice {
     LogId previous;
     std::vector<Entry> entries;
@@ -80,7 +78,7 @@ class Log {
 
   // Bytes that the segments take on disk.
   virtual std::uint64_t disk_bytes() const = 0;
-  // Of these, what can still be written before the log must grow.
+  // How much of disk_bytes() can still be written before the log must grow.
   virtual std::uint64_t room_bytes() const = 0;
 };
 

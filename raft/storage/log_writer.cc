@@ -39,7 +39,7 @@ std::uint64_t payload_bytes(std::span<const Durable> batches) {
   return bytes;
 }
 
-// Of batches that were written together.
+// Describes batches that were written together.
 struct Group {
   explicit Group(std::span<const Durable> written)
       : last(written.back().ticket), batches(written.size()), bytes(payload_bytes(written)) {}
@@ -64,7 +64,7 @@ class LogWriter::Impl {
         thread_(run_ ? std::thread() : std::thread([this] { this->run(); })) {}
 
   ~Impl() {
-    // Posted completions that have not run yet find the writer gone.
+    // Posted completions that have not run yet become no-ops.
     loop_->closed = true;
     {
       const std::lock_guard lock(mutex_);
@@ -98,14 +98,14 @@ class LogWriter::Impl {
   // Touched on the loop's thread only, where the completions run.
   struct LoopSide {
     Handlers handlers;
-    // Requests that the thread was given. Once they are all answered it leaves the log alone.
+    // Requests pending on the writer thread. While zero, that thread does not touch the log.
     std::size_t unanswered = 0;
     bool closed = false;
   };
 
-  // --- The loop's thread ----------------------------------------------------------------------
+  // --- Loop thread ----------------------------------------------------------------------------
 
-  // With what waits: as a write that this thread begins, or else on the log's thread.
+  // Starts the queued requests: as an asynchronous write if possible, else on the writer thread.
   void go_on() {
     if (held_.empty() && others_.empty()) return;
     if (others_.empty() && loop_->unanswered == 0 && !failed_ && begin_write()) return;
@@ -134,7 +134,7 @@ class LogWriter::Impl {
       const std::lock_guard lock(mutex_);
       std::move(held_.begin(), held_.end(), std::back_inserter(queue_));
       std::move(others_.begin(), others_.end(), std::back_inserter(queue_));
-      // A thread that is writing looks at the queue again by itself.
+      // A busy thread checks the queue again by itself.
       wake = waiting_;
     }
     if (wake) wake_.notify_one();
@@ -147,7 +147,7 @@ class LogWriter::Impl {
     }
   }
 
-  // --- The log's thread -----------------------------------------------------------------------
+  // --- Writer thread --------------------------------------------------------------------------
 
   void run() {
     std::vector<Request> requests;
@@ -222,7 +222,7 @@ class LogWriter::Impl {
     post(0, [error](Handlers& handlers) { handlers.failed(error); });
   }
 
-  // Answers so many requests.
+  // Posts a completion that answers `answered` requests.
   template <class Completion>
   void post(std::size_t answered, Completion completion) {
     post_([loop = loop_, answered, completion = std::move(completion)]() mutable {
@@ -232,12 +232,12 @@ class LogWriter::Impl {
     });
   }
 
-  // --- Whoever has the log --------------------------------------------------------------------
+  // --- The thread that currently owns the log -------------------------------------------------
 
   void note(const Group& group) {
     const auto time = std::chrono::steady_clock::now() - group.begun_at;
     const auto ns = static_cast<std::uint64_t>(nanoseconds(time).count());
-    // Relaxed: nobody else writes them, and readers want no more than recent numbers.
+    // Relaxed: there is one writer at a time, and readers only need recent values.
     note_disk_bytes();
     batches_.fetch_add(group.batches, std::memory_order_relaxed);
     syncs_.fetch_add(1, std::memory_order_relaxed);
@@ -252,12 +252,12 @@ class LogWriter::Impl {
     room_bytes_.store(log_->room_bytes(), std::memory_order_relaxed);
   }
 
-  // The thread's while a request is unanswered, and the loop's otherwise.
+  // Owned by the writer thread while a request is unanswered, otherwise by the loop thread.
   std::unique_ptr<Log> log_;
   std::optional<Error> failed_;
 
-  // The loop's: whether a write that it began is under way, and what came since. Once a read or a
-  // cut waits, everything behind it goes to others_, so that the order is kept.
+  // Loop thread: whether an asynchronous write is in flight, and the requests queued since. Once a
+  // read or cut is queued, all later requests go to others_, to keep their order.
   bool writing_ = false;
   std::vector<Durable> held_;
   std::vector<Request> others_;
@@ -280,7 +280,7 @@ class LogWriter::Impl {
   std::atomic<std::uint64_t> sync_ns_total_ = 0;
   std::atomic<std::uint64_t> sync_ns_max_ = 0;
 
-  std::thread thread_;  // last: everything it uses is there before it starts
+  std::thread thread_;  // last, so that it starts after all other fields are initialized
 };
 
 LogWriter::LogWriter(std::unique_ptr<Log> log, Post post, Handlers handlers, Run run)

@@ -1,11 +1,10 @@
-// Writes the log beside the loop. Values go in, completions come back.
+// Writes the log without blocking the event loop: takes requests and posts completions.
 //
-// Group commit: whatever has been submitted while the last write was under way is written together,
-// durably.
+// Group commit: all batches submitted during one write are written and synced together in the next.
 //
-// The log has a thread for what has to wait for the disk. While that has nothing to do, the loop
-// begins small writes itself, where the file system can carry them out in the background: to change
-// threads twice takes about half as long as such a write.
+// A writer thread does the blocking work. While it is idle, the loop submits small writes itself if
+// the file system supports asynchronous I/O, because two thread switches take about half as long as
+// such a write.
 #pragma once
 
 #include <functional>
@@ -17,43 +16,43 @@ namespace coord::raft {
 
 class LogWriter {
  public:
-  // Completions run on the loop's thread. Those of the log's thread come through `post`: it must be
-  // callable from any thread and run what it is given on the loop's, in order, until the LogWriter
-  // is destroyed. Those of background writes come from whoever looks after them there.
+  // Completions run on the loop thread. Those of the writer thread arrive through `post`, which
+  // must be callable from any thread and must run its arguments on the loop thread, in order, until
+  // the LogWriter is destroyed. Those of asynchronous writes come from BackgroundWrite::report().
   using Post = std::function<void(std::function<void()>)>;
 
   struct Handlers {
     // All batches up to that ticket are durable.
     std::function<void(Ticket)> persisted;
-    // The disk failed; the process has to stop. Nothing more will be persisted.
+    // The disk failed; the process must stop. Nothing more will be persisted.
     std::function<void(Error)> failed;
   };
 
-  // Runs what it is given later and in order, in place of a thread. For simulations.
+  // An executor that replaces the writer thread in simulations. Runs its arguments later, in order.
   using Run = std::function<void(std::function<void()>)>;
 
-  // `run` null: the log has a thread.
+  // Starts a writer thread if `run` is null.
   LogWriter(std::unique_ptr<Log> log, Post post, Handlers handlers, Run run = {});
-  // Finishes the write that is under way, drops what is only queued, joins the thread.
+  // Finishes the write in flight, drops queued requests, and joins the thread.
   ~LogWriter();
   LogWriter(const LogWriter&) = delete;
   LogWriter& operator=(const LogWriter&) = delete;
 
   // Loop thread. Order is kept.
   void submit(Durable batch);
-  // Loop thread; the answer comes through `post`, in order with the writes submitted before it.
+  // Loop thread. The result arrives through `post`, in order with earlier writes.
   void read(Index from, Index through, std::size_t bytes_max,
             std::function<void(Result<Log::Slice>)> done);
   // Loop thread; `done` gets the first index still kept.
   void cut(Index through, std::function<void(Index first)> done);
 
   struct Stats {
-    std::uint64_t disk_bytes = 0;  // that the log takes
-    std::uint64_t room_bytes = 0;  // of these, what is left
+    std::uint64_t disk_bytes = 0;  // size of the log on disk
+    std::uint64_t room_bytes = 0;  // unused part of disk_bytes
     std::uint64_t batches = 0;
     std::uint64_t syncs = 0;
     std::uint64_t bytes = 0;
-    // Until whoever began the write hears of its end.
+    // From the start of a write until its thread sees the completion.
     nanoseconds sync_time_total{0};
     nanoseconds sync_time_max{0};
   };

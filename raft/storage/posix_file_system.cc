@@ -20,13 +20,13 @@ Error io_error(int number, const std::string& what) {
                     std::generic_category().message(number));
 }
 
-// With the name that the file has by now: the log renames the segments that it has open.
+// Uses the file's current name: the log renames segments while they are open.
 Error io_error(int number, std::string_view failed_to, int descriptor) {
   std::error_code error;
   const auto path =
       std::filesystem::read_symlink("/proc/self/fd/" + std::to_string(descriptor), error);
   return io_error(number, "cannot " + std::string(failed_to) + ' ' +
-                              (error ? "a file that was open" : path.string()));
+                              (error ? "an open file" : path.string()));
 }
 
 Status write_all(int descriptor, std::uint64_t offset, std::span<const std::byte> bytes) {
@@ -66,8 +66,8 @@ class PosixFile final : public File {
   }
 
   Status sync() override {
-    // Never retried: after a failure the kernel has marked the pages clean, and a second call would
-    // report a success that means nothing.
+    // Never retried: after a failure the kernel has marked the pages clean, so a second call would
+    // falsely report success.
     if (::fdatasync(descriptor_) != 0) return io_error(errno, "sync", descriptor_);
     return {};
   }
@@ -98,7 +98,7 @@ class PosixFile final : public File {
 
 class PosixBlockFile final : public BlockFile {
  public:
-  // Without `background` nothing is begun.
+  // If `background` is null, asynchronous writes are disabled.
   PosixBlockFile(int descriptor, BackgroundWrite* background)
       : descriptor_(descriptor), background_(background) {}
   ~PosixBlockFile() override {
@@ -126,8 +126,7 @@ class PosixBlockFile final : public BlockFile {
                          if (result < 0 && result != -EAGAIN && result != -EINTR) {
                            return done(io_error(static_cast<int>(-result), "write", descriptor_));
                          }
-                         // It is rare that the kernel takes nothing, or not all: this thread waits
-                         // for the rest.
+                         // A short write is rare: write the rest synchronously.
                          const std::size_t written =
                              result < 0 ? 0 : static_cast<std::size_t>(result);
                          done(write_all(descriptor_, offset + written, bytes.subspan(written)));
@@ -147,7 +146,7 @@ Result<std::unique_ptr<BlockFile>> PosixFileSystem::open_blocks(const std::files
   BackgroundWrite* background = background_;
   int descriptor = ::open(path.c_str(), kFlags | O_DIRECT);
   if (descriptor < 0 && errno == EINVAL) {
-    // Not every file system can pass its cache by. Whoever begins a write through that waits.
+    // Not every file system supports O_DIRECT, and without it io_submit() blocks.
     background = nullptr;
     descriptor = ::open(path.c_str(), kFlags);
   }
@@ -177,8 +176,7 @@ Result<std::vector<std::string>> PosixFileSystem::list(const std::filesystem::pa
 
 Status PosixFileSystem::create_directories(const std::filesystem::path& directory) {
   std::error_code error;
-  // Outermost first, each made durable in its parent, so that no power cut leaves a log whose
-  // directory has gone.
+  // Outermost first, syncing each parent, so that a power loss cannot remove the log's directory.
   std::filesystem::path made;
   for (const auto& part : directory) {
     made /= part;

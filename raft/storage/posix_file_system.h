@@ -1,4 +1,4 @@
-// The real files. Any thread; of a background write, the rules of BackgroundWrite hold.
+// The real file system. Any thread; asynchronous writes follow the rules of BackgroundWrite.
 #pragma once
 
 #include "raft/storage/background_write.h"
@@ -8,7 +8,7 @@ namespace coord::raft {
 
 class PosixFileSystem final : public FileSystem {
  public:
-  // `background`, if there is one, has to outlive the files, and somebody has to look after it.
+  // `background` is optional. It must outlive the files, and its owner must poll it.
   explicit PosixFileSystem(BackgroundWrite* background = nullptr) : background_(background) {}
 
   Result<std::unique_ptr<File>> open(const std::filesystem::path& path, Mode mode) override;

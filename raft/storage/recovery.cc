@@ -15,12 +15,12 @@ Result<SegmentHeader> check_segment_header(const std::filesystem::path& path,
   if (const auto* fault = std::get_if<HeaderFault>(&decoded)) {
     switch (*fault) {
       case HeaderFault::kNotASegment:
-        return corrupt_log(path, 0, "this is no segment of a log");
+        return corrupt_log(path, 0, "this is not a log segment");
       case HeaderFault::kDamaged:
         return corrupt_log(path, 0, "the header is damaged");
       case HeaderFault::kUnknownVersion:
         return make_error(ErrorCode::kUnsupported,
-                          "{}: the log has format version {}, this program knows version {}; start "
+                          "{}: the log has format version {}, this program supports version {}; start "
                           "the version of coordd that wrote it",
                           path.string(), version, kLogFormatVersion);
     }
@@ -66,7 +66,7 @@ Result<bool> is_zero_from(SegmentReader& content, std::uint64_t position) {
   while (position < content.file_bytes()) {
     const auto bytes = content.at(position, 1);
     if (!bytes.ok()) return bytes.error();
-    // Each is what the next one is; a loop would take many times as long.
+    // Checks that each byte equals the next; memcmp is many times faster than a loop.
     if (bytes->front() != std::byte{0} ||
         std::memcmp(bytes->data(), bytes->data() + 1, bytes->size() - 1) != 0) {
       return false;
@@ -78,7 +78,7 @@ Result<bool> is_zero_from(SegmentReader& content, std::uint64_t position) {
 
 Status check_tail(const std::filesystem::path& path, SegmentReader& content, std::uint64_t seed,
                   std::uint64_t end) {
-  std::span<const std::byte> rest;  // of what was read, from `position` on
+  std::span<const std::byte> rest;  // the bytes already read, from `position` on
   for (std::uint64_t position = end + kRecordAlignment;
        position + kRecordHeaderBytes <= content.file_bytes(); position += kRecordAlignment) {
     rest = rest.subspan(std::min(rest.size(), kRecordAlignment));
@@ -87,7 +87,7 @@ Status check_tail(const std::filesystem::path& path, SegmentReader& content, std
       if (!read.ok()) return read.error();
       rest = *read;
     }
-    // Most offsets are told apart from a record by one byte; the rest by one short hash.
+    // One byte rules out a record at most offsets, and a short hash at the rest.
     if (!decode_record_size(rest, seed, position)) continue;
     rest = {};
     const auto found = content.record(position, seed);

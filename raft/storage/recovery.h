@@ -1,4 +1,4 @@
-// What recovery makes of the bytes of one segment. The table is in recovery.md.
+// Validation of one segment's bytes during recovery. recovery.md has the table of cases.
 #pragma once
 
 #include <cstddef>
@@ -15,25 +15,25 @@
 
 namespace coord::raft {
 
-// Reads and judges the header block of a segment.
+// Decodes and validates the header block of a segment.
 Result<SegmentHeader> check_segment_header(const std::filesystem::path& path,
                                            std::span<const std::byte> content, ClusterId cluster,
                                            MemberId member, std::uint64_t number);
 
-// Passes every record to `visit`, with its position and its bytes, up to the first bytes that are
-// no record. `visit` returns what is wrong with a record, if anything is, which makes it
-// corruption. Returns the position behind the last record.
+// Passes every record to `visit`, with its position and bytes, up to the first bytes that are not a
+// record. If `visit` returns a description of a problem, the scan fails with kCorrupt. Returns the
+// position after the last record.
 using RecordVisitor = std::function<std::optional<std::string>(
     const Record& record, std::uint64_t position, std::span<const std::byte> bytes)>;
 Result<std::uint64_t> scan_records(const std::filesystem::path& path, SegmentReader& content,
                                    std::uint64_t seed, const RecordVisitor& visit);
 
-// Whether there is nothing but zeroes from there on.
+// Whether all bytes from `position` on are zero.
 Result<bool> is_zero_from(SegmentReader& content, std::uint64_t position);
 
-// Judges what is behind the last record of the newest segment. Ok: it is the end of the log, or was
-// torn off while it was written and never reported durable. kCorrupt: a group that was written when
-// the bytes at `end` had been durable is behind them.
+// Checks the bytes after the last record of the newest segment. Succeeds if they are the end of the
+// log, or a torn write that was never reported durable. Returns kCorrupt if they contain a group
+// that was written after the bytes at `end` were durable.
 Status check_tail(const std::filesystem::path& path, SegmentReader& content, std::uint64_t seed,
                   std::uint64_t end);
 

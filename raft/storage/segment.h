@@ -1,5 +1,5 @@
-// One file of the log: its header, where its records end, and a sparse index of the entries that
-// still count. Owned by the log, and for one thread at a time as that is.
+// One file of the log: its header, the end of its records, and a sparse index of its live entries.
+// Owned by the log; one thread at a time.
 #pragma once
 
 #include <filesystem>
@@ -15,7 +15,7 @@
 
 namespace coord::raft {
 
-// The Error of everything that recovery refuses: which file, which offset, and what to do about it.
+// The error for a corrupt log; names the file and the offset.
 Error corrupt_log(const std::filesystem::path& path, std::uint64_t offset, std::string_view what);
 
 class Segment {
@@ -28,27 +28,27 @@ class Segment {
   // Where the next record goes.
   std::uint64_t end() const { return end_; }
   std::uint64_t file_bytes() const { return file_bytes_; }
-  // The last entry that counts before this segment: the header's, unless that was truncated since.
+  // The last live entry before this segment: the header's, unless it has been truncated since.
   const LogId& previous() const { return previous_; }
 
-  // What the seed of the segment after this one has to be.
+  // The seed that the next segment must have.
   std::uint64_t seed_of_next() const { return next_seed(header_.seed, end_, last_checksum_); }
 
-  // --- What its records say, told as they are written or recovered ----------------------------
+  // --- Bookkeeping, called as records are written or recovered --------------------------------
 
   void note_entry(Index index, std::uint64_t position);
-  // Entries after `last` no longer count, wherever they are.
+  // Entries after `last` were truncated, in this or any other segment.
   void note_truncation(LogId last);
-  // No entry counts that was written so far, wherever it is; the log begins after `last`.
+  // All entries so far are invalid, in any segment; the log restarts after `last`.
   void note_reset(LogId last);
   // A record with that checksum ends at `end`.
   void note_record(std::uint64_t end, std::uint64_t checksum);
 
   // --- The file -------------------------------------------------------------------------------
 
-  // Appends entries from `from`, which is in this segment, to at most `through` to `entries`; stops
-  // before `bytes`, the room that is left, would be passed, except by the first entry of `entries`.
-  // Counts `bytes` down, to zero if it stopped because of it.
+  // Appends the entries from `from`, which is in this segment, to at most `through` to `entries`.
+  // Stops before exceeding the budget `bytes`, unless `entries` is empty. Decrements `bytes`, to
+  // zero if the budget stopped the read.
   [[nodiscard]] Status read(Index from, Index through, std::size_t& bytes,
                             std::vector<Entry>& entries);
 
@@ -56,9 +56,9 @@ class Segment {
   File& file() { return *file_; }
 
  private:
-  // An entry that counts and where its record is. The first entry in the segment has a mark, and
-  // the first after a truncation, and from then on the first in every kMarkDistance: from a mark
-  // on, entries that count follow each other up to the index of the next mark.
+  // The position of a live entry's record. Marked are the segment's first entry, the first entry
+  // after a truncation, and then one entry every kMarkDistance bytes. From a mark on, live entries
+  // are consecutive up to the index of the next mark.
   struct Mark {
     Index index;
     std::uint64_t position;

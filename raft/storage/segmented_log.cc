@@ -16,7 +16,7 @@ const Error* error_of(const Result<T>& result) {
   return result.ok() ? nullptr : &result.error();
 }
 
-// On a full disk segments may be that small.
+// The minimum segment size when the disk is full.
 constexpr std::uint64_t kSmallSegmentBytes = 64 * limits::kKiB;
 
 std::uint64_t blocks_for(std::uint64_t bytes) {
@@ -26,7 +26,7 @@ std::uint64_t block_start(std::uint64_t position) {
   return position / kBlockBytes * kBlockBytes;
 }
 
-// What its records take.
+// The encoded size of the batch's records.
 std::size_t records_bytes(const Durable& batch) {
   std::size_t bytes = 0;
   if (batch.hard_state) bytes += record_bytes(0);
@@ -59,8 +59,8 @@ SegmentedLog::SegmentedLog(FileSystem& file_system, LogOptions options)
 
 template <class T>
 T SegmentedLog::remember(T result) {
-  // The state of the file is unknown after a failed operation: what a second try would report could
-  // not be relied on.
+  // After a failed operation the file's state is unknown, so the result of a retry could not be
+  // trusted.
   const Error* error = error_of(result);
   if (error != nullptr && error->code != ErrorCode::kCompacted &&
       error->code != ErrorCode::kInvalidArgument) {
@@ -89,7 +89,7 @@ bool SegmentedLog::begin_write(std::span<const Durable> batches, std::function<v
   if (bytes == 0 || bytes > kBegunBytesMax || !fits) return false;
 
   const Status put = put_batches(batches);
-  CHECK(put.ok(), "a write in the middle of one that fits");
+  CHECK(put.ok(), "batches that fit must not cause a flush");
   output_->begin_write(block_start(group_start_), fill_blocks(),
                        [this, done = std::move(done)](Status written) {
                          end_group();
@@ -117,8 +117,8 @@ Status SegmentedLog::put_batches(std::span<const Durable> batches) {
   return {};
 }
 
-// Each of the four changes what is known only after put(), which may begin a segment, whose header
-// says what was known before the record.
+// These four update the in-memory state only after put(), which may start a segment whose header
+// must hold the state before the record.
 
 Status SegmentedLog::put_hard_state(const HardState& state) {
   Status done = put(
@@ -138,7 +138,7 @@ Status SegmentedLog::put_truncation(Index from) {
 }
 
 Status SegmentedLog::put_reset(LogId last) {
-  CHECK(base().index <= last.index, "the log of {} to {} begins anew after {}", base(), last_,
+  CHECK(base().index <= last.index, "the log of {} to {} is reset to {}", base(), last_,
         last);
   Status done =
       put({.type = RecordType::kReset, .first = last.term.value(), .second = last.index.value()});
@@ -187,7 +187,7 @@ std::span<const Block> SegmentedLog::fill_blocks() {
   const auto bytes = std::as_writable_bytes(std::span(blocks_));
   const auto end =
       std::copy(group_.begin(), group_.end(), bytes.begin() + static_cast<long>(begin));
-  // Zeroes behind the end make a plain end of the log.
+  // Zeroes after the last record mark a clean end of the log.
   std::fill(end, bytes.end(), std::byte{0});
   return blocks_;
 }
@@ -236,8 +236,9 @@ Status SegmentedLog::begin_segment(std::size_t record_bytes) {
   if (*file_bytes < needed) return corrupt_log(*source, *file_bytes, "the file has become shorter");
   header.file_bytes = *file_bytes;
 
-  // The header is durable before the name is, and the name before any record: a file with a
-  // segment's name always has a header, and records are never in a file that a power cut unnames.
+  // The header is durable before the name, and the name before any record. So a file with a
+  // segment's name always has a header, and a power loss cannot undo the rename of a file with
+  // records.
   auto output = file_system_.open_blocks(*source);
   if (!output.ok()) return output.error();
   blocks_.resize(1);
@@ -260,7 +261,7 @@ Result<std::filesystem::path> SegmentedLog::new_file(std::uint64_t wanted, std::
   for (;;) {
     const Status allocated = allocate(path, file_bytes);
     if (allocated.ok()) return path;
-    // That it could not be allocated says nothing about what is stored already.
+    // A full disk at allocation does not affect stored data, so it is safe to retry.
     if (allocated.error().code != ErrorCode::kStorageFull) return allocated.error();
     static_cast<void>(file_system_.remove(path).ok());
     if (file_bytes > smallest) {
@@ -283,13 +284,13 @@ Result<Log::Slice> SegmentedLog::read(Index from, Index through, std::size_t byt
                       from, base());
   }
   if (from > last_.index) {
-    return make_error(ErrorCode::kInvalidArgument, "entry {} is behind the log's last, {}", from,
+    return make_error(ErrorCode::kInvalidArgument, "entry {} is past the log's last entry, {}", from,
                       last_);
   }
   Slice slice{.previous = {.term = term_at(from.prev()), .index = from.prev()}, .entries = {}};
   through = std::min(through, last_.index);
-  // The newest segment that begins before `from` holds it: a truncation moves the beginnings of
-  // segments whose entries do not count any more out of the way.
+  // `from` is in the newest segment that starts before it: a truncation moves back the start of
+  // every segment whose entries it removes.
   auto at = std::find_if(segments_.rbegin(), segments_.rend(),
                          [&](const auto& segment) { return segment->previous().index < from; })
                 .base() -

@@ -1,5 +1,5 @@
-// The log as a list of segments. See log.h for the contract, format.h for the bytes, recovery.md
-// for what happens at open().
+// The log as a list of segments. See log.h for the contract, format.h for the on-disk format, and
+// recovery.md for what happens at open().
 #pragma once
 
 #include <deque>
@@ -19,7 +19,7 @@ class SegmentedLog final : public Log {
  public:
   SegmentedLog(FileSystem& file_system, LogOptions options);
 
-  // Once, before anything else.
+  // Call once, before anything else.
   [[nodiscard]] Status recover();
 
   RecoveredLog recovered() const override { return recovered_; }
@@ -31,22 +31,22 @@ class SegmentedLog final : public Log {
   std::uint64_t room_bytes() const override;
 
  private:
-  // A group is gathered in memory before it is written; a larger one is written in parts. No group
-  // of several records is longer.
+  // A group is buffered in memory before it is written; larger ones are split. Only a group of a
+  // single record can exceed this.
   static constexpr std::size_t kGroupBytesMax = 1 * limits::kMiB;
   static_assert(kGroupBytesMax <= UINT32_MAX);
-  // Larger writes take too long to begin.
+  // Larger writes take too long to submit asynchronously.
   static constexpr std::size_t kBegunBytesMax = 64 * limits::kKiB;
 
   // --- recovery (segmented_log_recovery.cc) ---
   Status open_segments(const std::vector<std::uint64_t>& numbers);
   Status open_segment(std::uint64_t number, bool newest);
-  // What is wrong with that segment as the one after the newest so far, if anything is.
+  // Checks that the segment continues the last one opened.
   Status check_continuity(const std::filesystem::path& path, const SegmentHeader& header) const;
-  // Takes in a record of the newest segment; returns what is wrong with it, if anything is.
+  // Replays a record of the last segment opened; returns a description if it is invalid.
   std::optional<std::string> replay(const Record& record, std::uint64_t position);
   Status repair_tail(Segment& segment, SegmentReader& content);
-  // Goes on writing where its records end.
+  // Prepares to append after the segment's last record.
   Status resume(Segment& segment);
 
   // --- writing ---
@@ -58,23 +58,23 @@ class SegmentedLog final : public Log {
   Status put_entry(const Entry& entry);
   Status put(Record record);
   Status flush();
-  // What to write for the group.
+  // Copies the group into the blocks to write.
   std::span<const Block> fill_blocks();
   void end_group();
-  // Sees to it that there is a file for the next segment when this one is full.
+  // Ensures that a file is ready for the next segment when this one is full.
   void prepare_next();
-  // Begins a segment that has room for a record of that size.
+  // Starts a segment that has room for a record of that size.
   Status begin_segment(std::size_t record_bytes);
-  // Smaller than `wanted` where the disk has no more, but no smaller than `needed`.
+  // The file is smaller than `wanted` if the disk is nearly full, but never smaller than `needed`.
   Result<std::filesystem::path> new_file(std::uint64_t wanted, std::uint64_t needed);
   Status allocate(const std::filesystem::path& path, std::uint64_t file_bytes);
   Segment& active() { return *segments_.back(); }
 
-  // --- what the records say, as they are written or recovered ---
+  // --- bookkeeping, as records are written or recovered ---
   void note_entry(LogId id, std::uint64_t position);
   void note_truncation(LogId last);
   void note_reset(LogId last);
-  // The entry that the log was cut or begun behind.
+  // The entry before the first one retained.
   LogId base() const { return segments_.front()->previous(); }
   Term term_at(Index index) const;
 
@@ -90,18 +90,17 @@ class SegmentedLog final : public Log {
   std::deque<std::unique_ptr<Segment>> segments_;
   HardState hard_state_;
   LogId last_;
-  // The first entry of every term among the entries that count.
+  // The first live entry of every term.
   std::deque<LogId> terms_;
-  // The group that is being gathered; starts at group_start_ of the active segment.
+  // The group being buffered; starts at group_start_ in the active segment.
   std::vector<std::byte> group_;
   std::uint64_t group_start_ = 0;
-  // The group on its way to the disk. Before that, the block that it starts in, which is written
-  // again with it.
+  // The blocks being written. Between writes, the block in which the next group starts, because
+  // that block is rewritten with the group.
   std::vector<Block> blocks_;
-  // The active segment, for writing. After blocks_, which have to outlive a write that is under
-  // way.
+  // The active segment, for writing. Declared after blocks_, which must outlive a write in flight.
   std::unique_ptr<BlockFile> output_;
-  // The first error since open(); the answer to everything from then on.
+  // The first error since open(); every later call returns it.
   std::optional<Error> failed_;
 };
 

@@ -1,5 +1,5 @@
-// What open() does: read every segment, judge, repair a torn tail, and make certain that what was
-// read is durable. recovery.md has the table.
+// Recovery at open(): reads and validates every segment, repairs a torn tail, and makes what was
+// read durable. recovery.md has the table of cases.
 
 #include <algorithm>
 
@@ -38,8 +38,8 @@ Status SegmentedLog::open_segments(const std::vector<std::uint64_t>& numbers) {
     const bool newest = i + 1 == numbers.size();
     if (Status done = open_segment(numbers[i], newest); !done.ok()) return done;
   }
-  // After a killed process what was read may have come from the page cache alone. It is about to be
-  // relied on, so it has to be on the disk first.
+  // After a process kill, the data just read may exist only in the page cache. It must be durable
+  // before the member relies on it.
   if (Status done = active().sync(); !done.ok()) return done;
   return file_system_.sync_directory(options_.directory);
 }
@@ -85,11 +85,12 @@ Status SegmentedLog::open_segment(std::uint64_t number, bool newest) {
   if (!end.ok()) return end.error();
   if (!newest) return {};
   if (Status done = repair_tail(segment, content); !done.ok()) return done;
-  // Where the log is written through the cache, as here and on some file systems, a sync that
-  // failed may have left its pages there, marked clean: they can be read, and the next sync
-  // succeeds without them. Written again they are dirty again, with what was read before: by now
-  // the file may say something older. What is before the last group was durable when that was
-  // written; behind it, as far as a torn group can reach, the disk may lack the zeroes of a repair.
+  // With buffered writes (here, and on file systems without O_DIRECT) a failed sync may leave its
+  // pages in the cache marked clean: they are readable, but the next sync skips them. So rewrite
+  // the last group to dirty them again, from the bytes read earlier, because the file may have
+  // reverted to older data by now. Everything before that group was already durable. After it,
+  // rewrite zeroes as far as a torn group can reach, in case those of an earlier repair never
+  // reached the disk.
   const std::uint64_t begin = segment.end() - last_group.size();
   last_group.resize(std::min(last_group.size() + kGroupBytesMax, *size - begin));
   if (Status done = segment.file().write_at(begin, last_group); !done.ok()) return done;
@@ -140,8 +141,8 @@ std::optional<std::string> SegmentedLog::replay(const Record& record, std::uint6
       if (record.second == 0 || record.second - 1 > last_.index.value()) {
         return fmt::format("a truncation from {} after entry {}", record.second, last_);
       }
-      // It may reach back before what is kept: segments whose entries do not count any more were
-      // removed, and the log begins where the truncation says.
+      // A truncation may reach before the oldest segment, if the segments with the truncated
+      // entries were removed. The log then starts at the truncation point.
       const LogId last{.term = Term(record.first), .index = Index(record.second - 1)};
       if (last.index >= base().index && last.term != term_at(last.index)) {
         return fmt::format("a truncation back to {}, but that entry has term {}", last,
@@ -152,8 +153,8 @@ std::optional<std::string> SegmentedLog::replay(const Record& record, std::uint6
     }
     case RecordType::kReset: {
       const LogId last{.term = Term(record.first), .index = Index(record.second)};
-      // It may lie before what is kept, like a truncation.
-      if (last.index == Index::max()) return "a new beginning behind everything";
+      // Like a truncation, it may point before the oldest segment.
+      if (last.index == Index::max()) return "a reset to the maximum index";
       note_reset(last);
       return std::nullopt;
     }
@@ -169,8 +170,8 @@ Status SegmentedLog::repair_tail(Segment& segment, SegmentReader& content) {
       !tail.ok()) {
     return tail;
   }
-  // What is left of a torn group would be valid again once the log has grown up to it. The caller
-  // syncs before anything is written.
+  // Erase the remains of a torn group: they would become valid again once the log grows up to them.
+  // The caller syncs before any new record is written.
   constexpr std::uint64_t kStepBytes = 1 * limits::kMiB;
   const std::uint64_t file_bytes = content.file_bytes();
   const std::vector<std::byte> zeroes(std::min(kStepBytes, file_bytes - segment.end()));

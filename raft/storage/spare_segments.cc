@@ -12,9 +12,9 @@ namespace coord::raft {
 
 namespace {
 
-// Small enough that the log's own sync never waits for much of this.
+// Small enough that a sync of the log never waits long for one step.
 constexpr std::size_t kFillStepBytes = 256 * limits::kKiB;
-// After each step the disk is the log's own for this many times as long as the step took.
+// After each step, leave the disk to the log for this multiple of the step's duration.
 constexpr int kPauseSteps = 3;
 constexpr milliseconds kPauseMax{20};
 constexpr const char* kUnfinishedName = "spare.tmp";
@@ -23,7 +23,7 @@ bool ends_with(const std::string& name, std::string_view suffix) {
   return std::string_view(name).ends_with(suffix);
 }
 
-// Of "<number>.spare"; zero if somebody named it otherwise.
+// Parses "<number>.spare"; zero for other names.
 std::uint64_t number_of(const std::string& name) {
   std::uint64_t number = 0;
   std::from_chars(name.data(), name.data() + name.size(), number);
@@ -88,7 +88,8 @@ void SpareSegments::make() {
     const std::lock_guard lock(mutex_);
     finished = fresh_path();
   }
-  // Not under the lock: a write of the log would wait for it, and so for the file system's journal.
+  // Not under the lock: log writes would wait for the rename, and thus for the file system's
+  // journal.
   if (status.ok()) status = file_system_.rename(path, finished);
   if (!status.ok()) static_cast<void>(file_system_.remove(path).ok());
   const std::lock_guard lock(mutex_);

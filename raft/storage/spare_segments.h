@@ -1,12 +1,11 @@
-// Files that wait to become the next segment, so that beginning one does not stall the log.
+// Preallocated files for the next segment, so that starting a segment does not stall the log.
 //
-// They are written full of zeroes ahead, not only allocated: writing into allocated but unwritten
-// space makes each write that is synced convert extents in the file system's journal, which costs
-// about half as much again as overwriting does. Files of segments that were cut are used again as
-// they are; the seed of the records' checksums keeps what they held from being taken for records.
+// They are filled with zeroes, not just allocated: each synced write into unwritten space converts
+// extents in the file system's journal, which costs about 50% more than overwriting. Segments that
+// were cut are recycled as they are; seeded checksums keep their old records from passing as valid.
 //
-// A spare that cannot be made is no error: the log allocates a new file when it needs one, and that
-// is where a full disk is reported.
+// Failing to create a spare is not an error: the log allocates a file when it needs one, and
+// reports a full disk then.
 #pragma once
 
 #include <atomic>
@@ -28,27 +27,26 @@ class SpareSegments {
   struct Options {
     std::filesystem::path directory;
     std::uint64_t file_bytes = 0;
-    // On a thread of its own, or within prepare(), as a simulation needs it.
+    // Create spares on a separate thread. If false (simulations), within prepare().
     bool in_background = true;
   };
 
   SpareSegments(FileSystem& file_system, Options options);
-  // Abandons a file that is being made.
+  // Abandons a spare that is being created.
   ~SpareSegments();
   SpareSegments(const SpareSegments&) = delete;
   SpareSegments& operator=(const SpareSegments&) = delete;
 
-  // Takes over the spares among the directory's files and removes what was left half made.
+  // Adopts the spares among the directory's files, and removes incomplete files.
   [[nodiscard]] Status adopt(const std::vector<std::string>& names);
 
-  // Starts to make a spare if there is none and none is being made. After a failure, not before
-  // somebody has asked for one.
+  // Starts creating a spare, unless one is ready or in progress. After a failure, does nothing
+  // until the next take().
   void prepare();
-  // The path of a spare, which is the caller's from now on; nothing if none is ready.
+  // Gives a spare to the caller; nullopt if none is ready.
   std::optional<std::filesystem::path> take();
 
-  // Takes a segment that is no longer needed, out of the log: as a spare, or removes it. The
-  // caller syncs the directory.
+  // Recycles an obsolete segment as a spare, or removes it. The caller syncs the directory.
   [[nodiscard]] Status retire(const std::filesystem::path& segment, std::uint64_t file_bytes);
 
   std::uint64_t disk_bytes() const;

@@ -1,4 +1,4 @@
-// What both ends of a connection between members have to agree on.
+// Constants and limits that both ends of a peer connection must agree on.
 #pragma once
 
 #include "raft/transport/transport.h"
@@ -6,14 +6,14 @@
 
 namespace coord::raft {
 
-// Of the greeting and of everything after it.
+// The protocol version, checked in the handshake.
 inline constexpr std::uint16_t kProtocol = 9;
 
-// Messages of one turn are cut into calls of this size; a single larger message goes alone.
+// One turn's messages are split into calls of this size; a larger message gets its own call.
 inline constexpr std::size_t kCallBytes = limits::kAppendBytesMax;
 
-// Twice what an append may hold: an append is bounded by its payloads and the space that an entry
-// takes in memory, which is not exactly what it takes on the wire.
+// Twice the limit of an append, because that limit counts payloads and the in-memory size of an
+// entry, which differs from its size on the wire.
 inline std::size_t message_bytes_max(const TransportOptions& options) {
   return 2 * (limits::kAppendBytesMax + options.entry_bytes_max);
 }
@@ -21,8 +21,8 @@ inline std::size_t message_bytes_max(const TransportOptions& options) {
 inline rpc::ConnectionOptions connection_options(const TransportOptions& options) {
   rpc::ConnectionOptions connection;
   connection.messages.message_bytes_max = message_bytes_max(options);
-  // Later than silence, which ends the same trouble: a connection that breaks by itself looks as if
-  // the peer had closed it, and that is a hint which elections listen to.
+  // Longer than silence_timeout, which detects the same problem. A connection broken by the stall
+  // timeout looks as if the peer had closed it, and elections take that as a hint.
   connection.messages.stall_timeout = 2 * options.silence_timeout;
   return connection;
 }

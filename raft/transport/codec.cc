@@ -12,7 +12,7 @@ namespace coord::raft {
 namespace {
 
 constexpr std::size_t kWord = 8;
-// Copying less than that takes no longer than a segment of its own.
+// Below this size, copying is as fast as referencing the data in a separate segment.
 constexpr std::size_t kReferredBytesMin = 16 * limits::kKiB;
 
 std::size_t aligned(std::size_t bytes) {
@@ -133,7 +133,7 @@ bool sound(std::uint64_t number) {
   return number < kNumberEnd;
 }
 bool sound(schema::LogId::Reader id) {
-  // The position before the first entry has no term, every other has one.
+  // Only the position before the first entry has term 0.
   return sound(id.getTerm()) && sound(id.getIndex()) && (id.getTerm() == 0) == (id.getIndex() == 0);
 }
 
@@ -149,24 +149,24 @@ Result<Body> decode_vote_request(schema::VoteRequest::Reader reader) {
 }
 
 Result<Body> decode_vote_reply(schema::VoteReply::Reader reader) {
-  if (!sound(reader.getCommitted()) || !sound(reader.getLast())) return invalid("a voter's log");
+  if (!sound(reader.getCommitted()) || !sound(reader.getLast())) return invalid("a voter's log position");
   return Body(VoteReply{.pre_vote = reader.getPreVote(),
                         .granted = reader.getGranted(),
                         .committed = decode_log_id(reader.getCommitted()),
                         .last = Index(reader.getLast())});
 }
 
-// The entries' shape; no payload is copied before all of it has been found sound. Gives the bytes
-// that the payloads take, each aligned.
+// Validates all entries before any payload is copied. Returns the total size of the payloads, each
+// padded to a word.
 Result<std::size_t> check_entries(schema::AppendRequest::Reader reader, std::uint64_t term,
                                   std::size_t entry_bytes_max) {
   std::uint64_t last_term = reader.getPrevious().getTerm();
   std::size_t bytes = 0;
   for (const auto entry : reader.getEntries()) {
-    if (entry.getTerm() == 0 || entry.getTerm() < last_term) return invalid("terms that go back");
+    if (entry.getTerm() == 0 || entry.getTerm() < last_term) return invalid("decreasing terms");
     last_term = entry.getTerm();
     if (entry.getType() > static_cast<std::uint8_t>(EntryType::kConfiguration)) {
-      return invalid("an unknown type of entry");
+      return invalid("an unknown entry type");
     }
     if (entry.getPayload().size() > entry_bytes_max) return invalid("an entry that is too large");
     bytes += aligned(entry.getPayload().size());
@@ -183,7 +183,7 @@ std::vector<Entry> copy_entries(schema::AppendRequest::Reader reader, std::size_
     for (const auto entry : reader.getEntries()) {
       const auto payload = entry.getPayload();
       if (payload.size() > 0) std::memcpy(&target[at], payload.begin(), payload.size());
-      // Padding belongs to no slice, but the block is bytes that somebody may compare or write.
+      // Zero the padding: it belongs to no slice, but the whole block may be compared or written.
       for (std::size_t i = payload.size(); i < aligned(payload.size()); ++i) target[at + i] = {};
       at += aligned(payload.size());
     }
@@ -202,7 +202,7 @@ std::vector<Entry> copy_entries(schema::AppendRequest::Reader reader, std::size_
 
 Result<Body> decode_append_request(schema::AppendRequest::Reader reader, std::uint64_t term,
                                    std::size_t entry_bytes_max) {
-  if (!sound(reader.getPrevious())) return invalid("the entry before");
+  if (!sound(reader.getPrevious())) return invalid("the previous entry");
   if (!sound(reader.getCommit()) || !sound(reader.getRound())) return invalid("commit or round");
   if (!sound(reader.getPrevious().getIndex() + reader.getEntries().size())) {
     return invalid("an index out of range");
@@ -241,7 +241,7 @@ Result<Body> decode_snapshot_chunk(schema::SnapshotChunk::Reader reader) {
   if (!sound(reader.getLast()) || reader.getLast().getIndex() == 0) return invalid("a snapshot");
   if (data.size() > limits::kSnapshotChunkBytes || reader.getOffset() > reader.getSize() ||
       data.size() > reader.getSize() - reader.getOffset()) {
-    return invalid("a piece of a snapshot");
+    return invalid("a snapshot chunk");
   }
   return Body(
       SnapshotChunk{.last = decode_log_id(reader.getLast()),
@@ -289,8 +289,8 @@ Result<Body> decode_body(schema::Message::Reader reader, std::size_t entry_bytes
   return invalid("an unknown kind of message");
 }
 
-// Only a member that has never heard of an election has term 0, and it has nothing to say but
-// answers, and to ask where it may read.
+// Only a member that has never seen an election has term 0, and it sends only replies and ReadIndex
+// requests.
 bool needs_term(const Body& body) {
   return std::visit(
       [](const auto& each) {
@@ -305,7 +305,7 @@ bool needs_term(const Body& body) {
 }  // namespace
 
 std::size_t encoded_bytes(const Message& message) {
-  // Message, the largest body, its parts, and the pointers and tags between them.
+  // The Message struct, the largest body, its parts, and their pointers and tags.
   constexpr std::size_t kFixed = 24 * kWord;
   constexpr std::size_t kPerEntry = 3 * kWord;
   std::size_t bytes = kFixed;

@@ -1,6 +1,6 @@
-// Messages between members, to and from the wire (schema/peer.capnp). Decoding is the door: what
-// comes out of it has a sound shape, so that no byte of a peer can trip a CHECK of the core.
-// Whether its claims are true is the core's to judge. Pure functions.
+// Encodes and decodes messages between members (schema/peer.capnp). Decoding validates: a decoded
+// message is well-formed, so no input from a peer can trip a CHECK in the core. The core checks
+// whether its content is plausible. Pure functions.
 #pragma once
 
 #include <cstddef>
@@ -13,21 +13,19 @@
 
 namespace coord::raft {
 
-// Terms, indexes and rounds at or above this are refused: arithmetic on those below cannot wrap.
+// Terms, indexes and rounds at or above this are rejected, so that arithmetic cannot overflow.
 inline constexpr std::uint64_t kNumberEnd = UINT64_MAX - (std::uint64_t{1} << 32);
 
-// What the message takes on the wire, up to a few words: enough to size its builder and to keep to
-// bounds.
+// The message's size on the wire, within a few words: enough to size a builder and enforce limits.
 std::size_t encoded_bytes(const Message& message);
-// How much of that encode() does not copy.
+// How many of those bytes encode() references instead of copying.
 std::size_t referred_bytes(const Message& message);
-// The builder refers to a snapshot's data: `message` has to be there for as long as the builder is.
+// The builder references a snapshot chunk's data, so `message` must outlive the builder.
 void encode(const Message& message, schema::Message::Builder builder);
 void encode(std::span<const Message> messages, capnp::List<schema::Message>::Builder builder);
 
-// kInvalidArgument says what is wrong with it. The payloads of an append are slices of one block,
-// each beginning at a multiple of 8 bytes. Reading a malformed pointer throws, as everywhere in
-// Cap'n Proto.
+// Returns kInvalidArgument, with the reason, for an invalid message. The payloads of an append are
+// 8-byte-aligned slices of one block. A malformed pointer throws, as everywhere in Cap'n Proto.
 Result<Message> decode(schema::Message::Reader reader,
                        std::size_t entry_bytes_max = limits::kEntryBytesMax);
 

@@ -12,7 +12,7 @@
 namespace coord::raft {
 
 namespace {
-// A reply that waits for the disk comes within this time, as a rule.
+// A reply that waits for the disk is usually ready within this time.
 constexpr kj::Duration kCallOpenMax = 10 * kj::MILLISECONDS;
 constexpr std::size_t kOpenCallsMax = limits::kInflightAppendsMax;
 
@@ -86,14 +86,14 @@ rpc::Task<Status> Door::admit(schema::Greeting::Reader greeting) {
   co_return state_->admission.admit(from, greeting.getAddress().cStr());
 }
 
-// A message for another cluster or another member must never be taken for one of ours: addresses
-// are reused, and configurations are copied.
+// Never accept messages meant for another cluster or member: addresses get reused, and
+// configurations get copied.
 Status Door::check(schema::Greeting::Reader greeting) const {
   if (!state_->open()) return stopping();
   const TransportOptions& options = state_->options;
   const MemberId from(greeting.getFrom());
   if (greeting.getProtocol() != kProtocol) {
-    return make_error(ErrorCode::kUnsupported, "the peers' protocol {} is unknown here",
+    return make_error(ErrorCode::kUnsupported, "peer protocol version {} is not supported",
                       greeting.getProtocol());
   }
   if (greeting.getCluster() != options.cluster.value()) {
@@ -108,7 +108,7 @@ Status Door::check(schema::Greeting::Reader greeting) const {
                       MemberId(greeting.getTo()));
   }
   if (from.is_zero() || from == options.self) {
-    return make_error(ErrorCode::kWrongMember, "nobody else can be member {}", from);
+    return make_error(ErrorCode::kWrongMember, "a peer cannot have member ID {}", from);
   }
   return {};
 }
@@ -171,9 +171,9 @@ bool Session::reply(std::span<const Message> replies) {
   return true;
 }
 
-// Not every message has a reply, and the sender counts what was not answered. Looked after now and
-// then: in a row of appends, where each reply answers the oldest call, a timer for the oldest one
-// would fire all the time.
+// Not every message has a reply, and the sender limits its unanswered calls. Checked periodically:
+// in a stream of appends each reply answers the oldest call, so a timer for the oldest call would
+// fire constantly.
 rpc::Task<void> Session::close_overdue() {
   while (!calls_.empty()) {
     co_await state_->timer.afterDelay(call_open_max());
@@ -190,7 +190,7 @@ kj::Duration Session::call_open_max() const {
 
 kj::Promise<void> Session::service(ServiceContext context) {
   if (!state_->open() || !state_->handlers.service) {
-    return KJ_EXCEPTION(UNIMPLEMENTED, "this member offers no service to others");
+    return KJ_EXCEPTION(UNIMPLEMENTED, "this member does not accept forwarded requests");
   }
   context.getResults().setService(state_->handlers.service());
   return kj::READY_NOW;

@@ -1,6 +1,6 @@
-// What other members find when they dial this one: the greeting, and the sessions it leads to. The
-// objects belong to the RPC system of their connection and may outlive the Transport by a little;
-// DoorState is what they share with it. Loop thread only.
+// The accepting side of peer connections: the handshake, and the calls that follow it.
+// PeerBootstrap and InboundConnection belong to their connection's RPC system and may briefly
+// outlive the Transport; InboundPeers is the state that they share with it. Loop thread only.
 #pragma once
 
 #include <kj/async.h>
@@ -19,12 +19,12 @@ namespace coord::raft {
 
 class Session;
 
-// Decides about those who greet: whether there is a link to answer them by.
+// Decides whether to accept a handshake: there must be a link for sending to that member.
 class Admission {
  public:
   virtual ~Admission() = default;
   virtual Status admit(MemberId member, const std::string& address) = 0;
-  // There is, and a connection too.
+  // Whether such a link exists and is connected.
   virtual bool reaches(MemberId member) const = 0;
 };
 
@@ -38,20 +38,20 @@ class DoorState final : private kj::TaskSet::ErrorHandler {
         admission(admission),
         reports_(kj::heap<kj::TaskSet>(static_cast<kj::TaskSet::ErrorHandler&>(*this))) {}
 
-  // The transport is going: nothing is passed on any more, and what `options`, `handlers` and
-  // `admission` refer to may be gone.
+  // Called when the transport is destroyed. No handler runs after this, and `options`, `handlers`
+  // and `admission` may dangle.
   void close();
   bool open() const { return open_; }
 
-  // In a turn of its own, because a session notices it while the RPC system takes it apart.
+  // Reports in a later turn, because the caller is being destroyed by the RPC system.
   void report_closed(MemberId member);
 
-  // Sessions come and go; a member that dials again may have two for a while. The newest replies.
+  // A member that redials may briefly have two connections. Replies use the newest.
   void entered(Session& session);
   void left(Session& session);
-  // Sends `replies` as the answer to a call of that member's. False: no call of its is open.
+  // Sends `replies` as the result of an open call from that member. False if there is none.
   bool reply(MemberId member, std::span<const Message> replies);
-  // Closes its connections, from a later turn on.
+  // Closes that member's connections in a later turn.
   void drop(MemberId member);
 
   kj::Timer& timer;
@@ -86,12 +86,13 @@ class Door final : public schema::Peer::Server {
   rpc::Server::Peer connection_;
 };
 
-// A member that has greeted. Destroyed when its connection is: that is how its end is noticed.
+// A peer that has completed the handshake. Destroyed with its connection, which is how a close is
+// detected.
 //
-// A call stays open for a short while (one to two times call_open_max()), so that what this member
-// has to reply leaves as its answer: half the traffic of replies that are calls. Where the caller
-// cannot be dialled it stays open for longer: there is no other way for a vote that waits for the
-// disk. Replies need no order, and the caller may have many calls under way.
+// A call stays open briefly (one to two times call_open_max()), so that replies can be sent as its
+// result. That halves the traffic compared to sending replies as calls. If the caller cannot be
+// dialled, calls stay open longer: a vote that waits for the disk has no other way back. Replies
+// need no ordering, and the caller may have many calls in flight.
 class Session final : public schema::PeerSession::Server {
  public:
   Session(std::shared_ptr<DoorState> state, rpc::Server::Peer connection, MemberId member)
@@ -102,9 +103,9 @@ class Session final : public schema::PeerSession::Server {
 
   MemberId member() const { return member_; }
   const rpc::Server::Peer& connection() const { return connection_; }
-  // With the oldest open call. False: there is none.
+  // Answers the oldest open call. False if there is none.
   bool reply(std::span<const Message> replies);
-  // The timer may be gone from now on.
+  // After this, the timer may be destroyed.
   void stop() { closer_ = nullptr; }
 
  protected:
@@ -124,7 +125,7 @@ class Session final : public schema::PeerSession::Server {
   std::shared_ptr<DoorState> state_;
   rpc::Server::Peer connection_;
   const MemberId member_;
-  // By number, that is by age.
+  // Keyed by sequence number, so the oldest is first.
   std::map<std::uint64_t, OpenCall> calls_;
   std::uint64_t calls_begun_ = 0;
   bool closing_overdue_ = false;

@@ -14,7 +14,7 @@ namespace {
 
 constexpr std::size_t kTextBytesMax = limits::kAddressBytesMax;
 constexpr std::size_t kClusterBytesMax = 16 * limits::kKiB;
-// Somebody we know nothing of: far less than a member may send.
+// The other side is unknown, so it may send far less than a member.
 constexpr std::size_t kAnswerBytesMax = 64 * limits::kKiB;
 
 Result<Identification> understand(schema::PeerIdentity::Reader identity) {
@@ -22,7 +22,7 @@ Result<Identification> understand(schema::PeerIdentity::Reader identity) {
                                         identity.getClientAddress().size()});
   if (longest > kTextBytesMax || identity.getInitialCluster().size() > kClusterBytesMax ||
       identity.getMember() == 0) {
-    return make_error(ErrorCode::kInvalidArgument, "it does not identify itself as a member does");
+    return make_error(ErrorCode::kInvalidArgument, "it sent an invalid member identity");
   }
   return Identification{.cluster = ClusterId(identity.getCluster()),
                         .member = MemberId(identity.getMember()),
@@ -56,9 +56,9 @@ rpc::Task<Result<Identification>> identify(rpc::Connection& connection) {
 std::string reason_of(const kj::Exception& exception) {
   switch (exception.getType()) {
     case kj::Exception::Type::OVERLOADED:
-      return "nobody answers in time";
+      return "timed out";
     case kj::Exception::Type::UNIMPLEMENTED:
-      return "what answers there is not a port for members (is it one for clients?)";
+      return "this is not a peer port (is it a client port?)";
     case kj::Exception::Type::FAILED:
     case kj::Exception::Type::DISCONNECTED:
       break;

@@ -1,5 +1,5 @@
-// Asks whoever listens at an address who it is, without becoming its peer: before it is made a
-// member, and for people. Loop thread only.
+// Queries the identity of the server at a peer address, without a handshake. Used before adding a
+// member, and for diagnostics. Loop thread only.
 #pragma once
 
 #include <kj/async-io.h>
@@ -14,14 +14,13 @@
 
 namespace coord::raft {
 
-// Errors: kUnreachable (nobody, or nobody who answers like a member), kInvalidArgument (what
-// answers makes no sense).
+// Errors: kUnreachable (no answer, or not a peer port), kInvalidArgument (invalid identity).
 rpc::Task<Result<Identification>> identify(kj::Network& network, kj::Timer& timer,
                                            std::string address, Duration timeout);
-// Over a connection that is open. Throws what breaks it.
+// The same over an open connection. Throws if the connection breaks.
 rpc::Task<Result<Identification>> identify(rpc::Connection& connection);
 
-// What an attempt to reach a member failed with, in words: "Connection refused".
+// Describes why a connection attempt failed, such as "Connection refused".
 std::string reason_of(const kj::Exception& exception);
 
 }  // namespace coord::raft

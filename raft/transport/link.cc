@@ -14,12 +14,12 @@ namespace coord::raft {
 
 namespace {
 
-// News of the commit index waits that long for something that it can travel with: in a row of
-// writes the next append has it too.
+// A commit index update waits this long to piggyback on another message. In a stream of writes, the
+// next append carries the commit index too.
 constexpr kj::Duration kNewsDelay = 1 * kj::MILLISECONDS;
 
-// To connect to a name whose first addresses are silent takes longer than an established connection
-// may be silent in a fast network.
+// Connecting to a name whose first addresses do not respond can take longer than the silence
+// timeout of a fast network.
 constexpr kj::Duration kConnectTimeoutMin = 1 * kj::SECONDS;
 
 kj::Duration to_kj(Duration duration) {
@@ -52,7 +52,7 @@ Link::Link(kj::Network& network, kj::Timer& timer, const TransportOptions& optio
 Link::~Link() noexcept {}
 
 // ---------------------------------------------------------------------------------------------
-// Keeping a connection
+// Connecting
 
 rpc::Task<void> Link::keep_up() {
   while (true) {
@@ -78,8 +78,7 @@ void Link::failed(const DialFailure& failure) {
   if (handlers_.dial_failed) handlers_.dial_failed(peer_, failure);
 }
 
-// Doubled with each failure, and spread so that members that lost each other together do not dial
-// together.
+// Exponential backoff with jitter, so that members that disconnect together do not redial together.
 kj::Duration Link::next_pause() {
   Duration pause = options_.redial_min;
   for (unsigned i = 1; i < failures_ && pause < options_.redial_max; ++i) pause *= 2;
@@ -91,7 +90,7 @@ kj::Duration Link::next_pause() {
 kj::Promise<kj::Own<kj::NetworkAddress>> Link::resolve(kj::Duration timeout) {
   using Address = kj::Own<kj::NetworkAddress>;
   auto late = timer_.afterDelay(timeout).then([]() -> kj::Promise<Address> {
-    return KJ_EXCEPTION(DISCONNECTED, "its name is still being looked up");
+    return KJ_EXCEPTION(DISCONNECTED, "its name is still being resolved");
   });
   return network_.parseAddress(kj::StringPtr(address_.c_str(), address_.size()))
       .exclusiveJoin(kj::mv(late));
@@ -149,7 +148,7 @@ rpc::Task<Result<schema::PeerSession::Client>> Link::greet(rpc::Connection& conn
   co_return response.getSession();
 }
 
-// Only where somebody else was met than who is looked for: for people, who have to find out why.
+// For diagnostics: if the wrong cluster or member answered, asks for its identity.
 rpc::Task<std::optional<Identification>> Link::who_answers(rpc::Connection& connection,
                                                            const Error& refusal) {
   if (refusal.code != ErrorCode::kWrongCluster && refusal.code != ErrorCode::kWrongMember) {
@@ -160,7 +159,7 @@ rpc::Task<std::optional<Identification>> Link::who_answers(rpc::Connection& conn
                                               identify(connection).promise());
     if (found.ok()) co_return std::move(found).value();
   } catch (const kj::Exception&) {
-    // The refusal alone has to do.
+    // Report the refusal without an identity.
   }
   co_return std::nullopt;
 }
@@ -169,13 +168,12 @@ rpc::Task<void> Link::until_silent() {
   const auto timeout = to_kj(options_.silence_timeout);
   while (true) {
     co_await timer_.afterDelay(timeout / 4);
-    // If this process was held up itself, the answers are there by now: let them be seen first.
+    // If this process was itself stalled, responses may be waiting: process them first.
     co_await kj::evalLast([] {});
     const kj::Duration silence = timer_.now() - heard_;
     if (calls_ > 0 && silence > timeout) co_return;
-    // To a follower's leader go replies, on the leader's own calls, and what others ask the
-    // service, which may wait for long. A call without messages finds out whether it is still
-    // there.
+    // A follower sends its leader only replies, on the leader's own calls, and forwarded requests,
+    // which may take long. So probe an idle connection with an empty call.
     if (calls_ == 0 && silence > timeout / 2) {
       KJ_IF_MAYBE (session, session_) deliver(*session, {}, 0);
     }
@@ -213,11 +211,11 @@ void Link::send_gathered() {
     news_waits_ = false;
     return send_now();
   }
-  // The newest has it all.
+  // The newest update supersedes the others.
   gathered_.erase(gathered_.begin(), gathered_.end() - 1);
   if (news_waits_) return;
   news_waits_ = true;
-  // And then to the end of that turn, which may bring what it can travel with.
+  // After the delay, wait for the end of that turn, which may produce a message to piggyback on.
   news_due_ = timer_.afterDelay(kNewsDelay)
                   .then([this] { return timer_.afterDelay(0 * kj::NANOSECONDS); })
                   .then([this] {
@@ -243,7 +241,7 @@ void Link::send_now() {
       deliver(*session, std::span(messages).subspan(begin, end - begin), bytes);
       begin = end;
     }
-    // The peer can begin while the next one's messages are encoded.
+    // This peer can start while the next peer's messages are encoded.
     connection_->flush();
   } else {
     report_loss();
@@ -274,7 +272,7 @@ void Link::deliver(schema::PeerSession::Client& session, std::span<const Message
         receive_replies(response.getReplies());
       },
       [this, bytes](kj::Exception&& exception) {
-        // A lost connection is dealt with where its end is noticed.
+        // connect_once() handles a lost connection.
         if (exception.getType() == kj::Exception::Type::DISCONNECTED) return;
         answered(bytes);
         report_loss();

@@ -1,9 +1,9 @@
-// The connection that this member dials to one other, kept up for as long as the link lives, and
-// what is under way on it. Owned by Transport; loop thread only.
+// The outbound connection to one peer, redialled for as long as the link exists, and the calls in
+// flight on it. Owned by Transport; loop thread only.
 //
-// Invariant: session_ is set exactly while a connection is up on which the peer has accepted our
-// greeting. Nothing is queued here but news of the commit index, for a moment: a message is in a
-// call, or it is lost and that is reported.
+// Invariant: session_ is set exactly while a connection is up and the peer has accepted our
+// handshake. Only commit index updates are queued, briefly. Any other message is sent in a call, or
+// dropped and reported as lost.
 #pragma once
 
 #include <kj/async.h>
@@ -28,45 +28,44 @@ class Link final : private kj::TaskSet::ErrorHandler {
   ~Link() noexcept;
   Link(const Link&) = delete;
 
-  // Gathers for send_gathered().
+  // Queues a message for send_gathered().
   void gather(Message message) { gathered_.push_back(std::move(message)); }
   void send_gathered();
-  // What this member has to reply, for the transport to send it: with an answer or through here.
+  // Replies to this peer. The transport sends them as the result of an inbound call, or else here.
   std::vector<Message>& replies() { return replies_; }
 
-  // The peer is there: whoever waits to dial it need not.
+  // The peer is known to be up: skip the backoff and redial now.
   void hurry();
 
   bool connected() const { return session_ != nullptr; }
   kj::Maybe<capnp::Capability::Client> service();
 
  private:
-  // Dials again and again.
+  // Connects, and redials whenever the connection fails.
   rpc::Task<void> keep_up();
-  // A timeout is DISCONNECTED, and says that the name is what takes so long.
+  // A timeout throws DISCONNECTED, with a message that blames name resolution.
   kj::Promise<kj::Own<kj::NetworkAddress>> resolve(kj::Duration timeout);
-  // One connection, from dialling to its end.
+  // Runs one connection, from dialling until it closes.
   rpc::Task<void> connect_once();
-  // An error: one side has refused the other.
+  // Returns an error if either side rejects the other.
   rpc::Task<Result<schema::PeerSession::Client>> greet(rpc::Connection& connection);
   rpc::Task<std::optional<Identification>> who_answers(rpc::Connection& connection,
                                                        const Error& refusal);
   void failed(const DialFailure& failure);
-  // Ends when nothing was heard for the silence timeout though something was asked; asks, if nobody
-  // else does.
+  // Completes when calls have gone unanswered for the silence timeout. Probes an idle connection.
   rpc::Task<void> until_silent();
   kj::Duration next_pause();
 
   void send_now();
   void up(rpc::Connection& connection, schema::PeerSession::Client session);
   void down();
-  // One call.
+  // Sends one call.
   void deliver(schema::PeerSession::Client& session, std::span<const Message> messages,
                std::size_t bytes);
   void answered(std::size_t bytes);
   void receive_replies(capnp::List<schema::Message>::Reader replies);
   bool has_room_for(std::size_t bytes) const;
-  // In a turn of its own: whoever sends must not be called back while it does.
+  // Reports in a later turn, so that a sender is never re-entered.
   void report_loss();
   void taskFailed(kj::Exception&&) override {}
 
@@ -82,15 +81,15 @@ class Link final : private kj::TaskSet::ErrorHandler {
   std::vector<Message> replies_;
   kj::Promise<void> news_due_ = nullptr;
   bool news_waits_ = false;                // for news_due_; then gathered_ holds nothing else
-  rpc::Connection* connection_ = nullptr;  // while there is a session
+  rpc::Connection* connection_ = nullptr;  // set while session_ is
   kj::Maybe<schema::PeerSession::Client> session_;
   kj::Maybe<capnp::Capability::Client> service_;
   std::size_t calls_ = 0;  // sent and not answered
-  std::size_t bytes_ = 0;  // in them
-  // The last answer, or when the oldest of the calls under way was sent if that is later.
+  std::size_t bytes_ = 0;  // in those calls
+  // Time of the last response, or of sending the oldest call in flight if that is later.
   kj::TimePoint heard_;
-  unsigned failures_ = 0;                        // dials in a row that came to nothing
-  kj::Own<kj::PromiseFulfiller<void>> hurried_;  // ends the pause before the next one
+  unsigned failures_ = 0;                        // consecutive failed dials
+  kj::Own<kj::PromiseFulfiller<void>> hurried_;  // ends the current backoff delay
   bool loss_reported_ = false;
 
   kj::Own<kj::TaskSet> calls_under_way_;

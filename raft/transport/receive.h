@@ -1,5 +1,5 @@
-// What came from a member that has greeted, whether in its calls or in its answers to ours: decoded,
-// validated, and handed over one by one.
+// Decodes and validates messages from a peer, whether they arrive in its calls or in the results of
+// ours, and passes them to the handler one by one.
 #pragma once
 
 #include "raft/base/result.h"
@@ -8,7 +8,7 @@
 
 namespace coord::raft {
 
-// Those before a message that is refused have been handed over.
+// Stops at the first invalid message; the earlier ones have been delivered.
 Status receive_all(capnp::List<schema::Message>::Reader messages, MemberId from,
                    const TransportOptions& options, const Transport::Handlers& handlers);
 

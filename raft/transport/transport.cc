@@ -33,11 +33,11 @@ bool is_reply(const Message& message) {
          std::holds_alternative<SnapshotReply>(message.body);
 }
 
-// Why there is a link.
+// Why a link exists.
 enum class Standing {
-  kMember,   // it is in the configuration
-  kLeaving,  // it was, a moment ago
-  kGuest,    // it came by itself
+  kMember,   // the peer is in the configuration
+  kLeaving,  // it was removed recently
+  kGuest,    // it dialled us, but is not in the configuration
 };
 
 struct Peer {
@@ -45,7 +45,7 @@ struct Peer {
   std::unique_ptr<Link> link;
   Standing standing = Standing::kMember;
   kj::TimePoint since =
-      kj::origin<kj::TimePoint>();  // kLeaving: of the leaving; kGuest: when it was last seen here
+      kj::origin<kj::TimePoint>();  // kLeaving: time of removal; kGuest: last time connected
 };
 
 }  // namespace
@@ -131,10 +131,11 @@ class Transport::Impl final : public Admission {
     return handlers;
   }
 
-  // Anybody can become a guest, and have this member ask at an address of his choice.
+  // Anyone can become a guest and make this member dial an address of their choice, so a guest's
+  // refusal is not trusted.
   void refused(MemberId member, const Error& error) {
     const Standing standing = peers_.at(member).standing;
-    // The one that has left may have given its address to the one that took its place.
+    // A removed member's address may now belong to its replacement.
     if (standing == Standing::kLeaving && error.code == ErrorCode::kWrongMember) return;
     const bool by_a_member = standing == Standing::kMember;
     const auto& told = by_a_member ? handlers_.refused : handlers_.trouble;
@@ -143,17 +144,17 @@ class Transport::Impl final : public Admission {
 
   Status admit(MemberId member, const std::string& address) override {
     const auto known = peers_.find(member);
-    // Where a member is to be dialled is the configuration's to say.
+    // The configured address of a member takes precedence over the one in the handshake.
     if (known != peers_.end() && known->second.standing != Standing::kGuest) {
       known->second.link->hurry();
       return {};
     }
     if (address.empty() || address.size() > limits::kAddressBytesMax) {
       return make_error(ErrorCode::kInvalidArgument,
-                        "member {} is not known here and does not say where to reach it", member);
+                        "member {} is not in the configuration and sent no valid address", member);
     }
     if (known == peers_.end() && guests() >= options_.guests_max && !see_a_guest_off()) {
-      return make_error(ErrorCode::kOverloaded, "{} that are not known here are connected already",
+      return make_error(ErrorCode::kOverloaded, "{} peers outside the configuration are already connected",
                         options_.guests_max);
     }
     dial(member, address, Standing::kGuest);
@@ -167,7 +168,7 @@ class Transport::Impl final : public Admission {
                       [](const auto& entry) { return entry.second.standing == Standing::kGuest; }));
   }
 
-  // One that is not here at the moment.
+  // Evicts a guest that is not currently connected.
   bool see_a_guest_off() {
     const auto guest = std::find_if(peers_.begin(), peers_.end(), [](const auto& entry) {
       return entry.second.standing == Standing::kGuest && !entry.second.link->connected();
@@ -194,7 +195,7 @@ class Transport::Impl final : public Admission {
         ++entry;
         continue;
       }
-      // Whoever has left and comes again learns from the refusal of its greeting that it has.
+      // A removed member that redials finds out about its removal when its handshake is refused.
       door_->drop(member);
       entry = peers_.erase(entry);
     }

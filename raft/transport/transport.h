@@ -1,19 +1,20 @@
-// The other members, over Cap'n Proto RPC.
+// Sends and receives Raft messages over Cap'n Proto RPC.
 //
-// Each member dials every other one and sends its messages over the connection that it dialled; a
-// reply goes back as the answer to a call that came from there, as long as one is open. All
-// messages of one turn to one peer go in one call. Between two members order is kept among those
-// that are not replies, and nothing is ever delivered twice. A link never blocks the node: what is
-// outstanding to a peer is bounded in calls and bytes, and beyond that messages are dropped and
-// reported. A connection that was closed is dialled again with back-off and jitter, and at once
-// when the peer greets, for then it is there; one on which nothing was heard for `silence_timeout`
-// is given up and dialled again, because after a partition TCP alone can stay stuck for as long
-// again.
+// Each member dials every peer and sends its messages over that connection. A reply is sent as the
+// result of an open call from that peer, if there is one. All messages of one turn to one peer
+// share one call. Between two members, messages other than replies stay in order, and nothing is
+// delivered twice.
 //
-// Who the others are follows the configuration: set_peers(). One that leaves it is still served for
-// a while, because it has to be told. One that greets and is in no configuration known here is a
-// guest: it is dialled where its greeting says, so that it can be answered, for as long as it
-// stays. That is how a new member answers a leader that it has never heard of.
+// A link never blocks the node: calls and bytes in flight to a peer are bounded, and further
+// messages are dropped and reported. A closed connection is redialled with backoff and jitter, or
+// at once when the peer's own handshake shows that it is up. A connection that is silent for
+// `silence_timeout` is closed and redialled, because after a partition TCP retransmission can stay
+// stuck for as long as the partition lasted.
+//
+// The set of peers follows the configuration (set_peers()). A removed member is served for a while
+// longer, so that it receives its removal. A peer that is not in the local configuration is a
+// guest: while it stays connected, it is dialled at the address in its handshake. This is how a new
+// member answers a leader that it does not know yet.
 //
 // Loop thread only.
 #pragma once
@@ -38,50 +39,51 @@ struct TransportOptions {
   ClusterId cluster;
   MemberId self;
   Incarnation incarnation;
-  // HOST:PORT where a member that does not know this one yet can dial it.
+  // HOST:PORT at which peers that do not know this member yet can dial it.
   std::string address = {};
-  // A connection has to carry any one message within that time: a piece of a snapshot, for one.
+  // A connection must be able to carry any single message, such as a snapshot chunk, in this time.
   Duration silence_timeout = milliseconds(1000);
   Duration redial_min = milliseconds(20);
   Duration redial_max = milliseconds(500);
-  // More than a leader has under way, whatever the last entry of it takes.
+  // More than a leader ever has in flight, even with a last entry of maximum size.
   std::size_t outstanding_bytes_max = 4 * limits::kInflightBytesMax;
   std::size_t outstanding_calls_max = 2 * limits::kInflightAppendsMax;
-  // Of one entry that a peer may send.
+  // The largest entry that a peer may send.
   std::size_t entry_bytes_max = limits::kEntryBytesMax;
-  // How long a member that left is still served, and a guest that went away is waited for.
+  // How long the link to a removed member, or to a disconnected guest, is kept.
   Duration linger = seconds(5);
   std::size_t guests_max = 16;
-  // Accepted, of whoever dials.
+  // Limit on accepted connections.
   std::size_t connections_max = 1024;
-  std::uint64_t seed = 0;  // of the jitter
+  std::uint64_t seed = 0;  // for the redial jitter
 };
 
-// Who is met at the other end of a connection.
+// The peer's identity as presented in the handshake.
 struct Introduction {
   MemberId member;
   Incarnation incarnation;
 };
 
-// What a member says of itself to somebody who only asks (Peer.identify).
+// A member's answer to Peer.identify.
 struct Identification {
   ClusterId cluster;
   MemberId member;
   std::string name;
   Incarnation incarnation;
-  bool empty = false;  // it belongs to no configuration yet
+  bool empty = false;  // it is not in any configuration yet
   std::string version;
   std::string client_address;
-  // NAME=HOST:PORT,... that its cluster began with; empty if it joined later, or does not say so.
+  // The cluster's initial members as NAME=HOST:PORT,...; empty if it joined later, or if not
+  // reported.
   std::string initial_cluster = {};
-  std::uint16_t feature_level = 1;  // the highest that it knows
+  std::uint16_t feature_level = 1;  // the highest that it supports
 };
 
-// Why an attempt to connect to a member came to nothing.
+// Why an attempt to connect to a member failed.
 struct DialFailure {
   // kUnreachable, or why one side refused the other.
   Error error;
-  // Who answered, where that is not the member that was dialled.
+  // The identity of the server that answered, if it is not the member that was dialled.
   std::optional<Identification> found = {};
 };
 
@@ -90,31 +92,31 @@ class Transport {
   struct Handlers {
     // A decoded, validated message of this cluster to this member.
     std::function<void(Message)> receive;
-    // The peer's side closed a connection, in whichever direction it was.
+    // The peer closed a connection, inbound or outbound.
     std::function<void(MemberId)> closed;
     // Messages to the peer were, or may have been, lost.
     std::function<void(MemberId)> unreachable;
-    // What other members may call through our connection besides consensus: the capability that
-    // requests are forwarded to. Handed to them at their greeting.
+    // Returns the capability that peers forward client requests to. They fetch it after the
+    // handshake.
     std::function<capnp::Capability::Client()> service;
-    // Optional, for the log: the member sent what is not valid.
+    // Optional, for logging: the peer sent invalid input.
     std::function<void(MemberId, const Error&)> trouble;
-    // Optional: whether to have to do with it at all. Asked at every greeting, whichever side made
-    // it. Before it has answered, nothing else of that connection is listened to, and a greeting is
-    // not accepted.
+    // Optional: decides whether to accept the peer. Called for every handshake, inbound or
+    // outbound. Until the promise resolves, the handshake is not accepted and no message of that
+    // connection is processed.
     std::function<kj::Promise<Status>(const Introduction&)> meet;
-    // Optional: the member has accepted our greeting.
+    // Optional: the member has accepted our handshake.
     std::function<void(MemberId)> greeted;
-    // Optional: it has refused our greeting, at its address in the configuration. What a guest
-    // answers, or one that has left, is trouble: it proves nothing.
+    // Optional: the member refused our handshake at its configured address. A refusal by a guest or
+    // a removed member proves nothing, and is reported as invalid input instead.
     std::function<void(MemberId, const Error&)> refused;
-    // Optional, for people: an attempt to connect to the member failed, a refused greeting
-    // included. Called for every attempt.
+    // Optional, for diagnostics: called for every failed connection attempt, including a refused
+    // handshake.
     std::function<void(MemberId, const DialFailure&)> dial_failed;
-    // Optional: a member of that other cluster takes this one for a member of it. The address is
-    // where it says that it can be dialled.
+    // Optional: a member of another cluster dialled this member as one of its own. `address` is the
+    // one in its handshake.
     std::function<void(ClusterId, const std::string& address)> claimed;
-    // Optional: whom somebody finds here who asks.
+    // Optional: returns this member's identity, for Peer.identify.
     std::function<Identification()> identify;
   };
 
@@ -124,14 +126,14 @@ class Transport {
   // Serves connections from other members on an address that the caller has bound.
   kj::Promise<void> listen(kj::Own<kj::ConnectionReceiver> receiver);
 
-  // The other members, and HOST:PORT where each is dialled. `self` may be among them.
+  // Sets the peers and the HOST:PORT at which each is dialled. May include `self`.
   void set_peers(const std::map<MemberId, std::string>& peers);
 
-  // Messages of one turn; the receivers may differ.
+  // Sends the messages of one turn. They may have different receivers.
   void send(std::vector<Message> messages);
 
-  // The service capability of that member, as it was handed to us; breaks when the connection does.
-  // Nothing while there is no connection.
+  // That member's capability for forwarded requests; it breaks with the connection. Null while
+  // there is no connection.
   kj::Maybe<capnp::Capability::Client> service_of(MemberId member);
 
   bool connected(MemberId member) const;

@@ -1,6 +1,5 @@
-// Blocks of memory that streams borrow while bytes are under way, so that an idle connection holds
-// none. One pool for each size and loop; loop thread only. Blocks go back to the pool they came
-// from.
+// A pool of buffers that streams borrow while data is in flight, so that an idle connection holds
+// none. One pool per block size and loop; loop thread only. A block must return to its own pool.
 #pragma once
 
 #include <cstddef>
@@ -14,7 +13,7 @@ class BlockPool {
  public:
   using Block = std::unique_ptr<std::byte[]>;
 
-  // At most `spare_max` blocks are kept when nobody uses them; more go back to the allocator.
+  // Keeps at most `spare_max` unused blocks, and frees the rest.
   BlockPool(std::size_t block_bytes, std::size_t spare_max)
       : block_bytes_(block_bytes), spare_max_(spare_max) {}
 

@@ -9,8 +9,8 @@ namespace {
 using capnp::rpc::twoparty::Side;
 using capnp::rpc::twoparty::VatId;
 
-// A field may be read more than once by the code that serves it; what a message itself may take is
-// bounded by its size.
+// A handler may read a field more than once, so the traversal limit is generous. The message's size
+// is limited separately.
 capnp::ReaderOptions reader_options(const ConnectionOptions& options) {
   capnp::ReaderOptions reader;
   reader.traversalLimitInWords = 8 * options.messages.message_bytes_max / sizeof(capnp::word);

@@ -1,7 +1,6 @@
-// One Cap'n Proto RPC connection: the stream, the protocol on it, and a way to know that it ended.
-// Both sides use it; Server (server.h) makes the accepting ones. Destroying it breaks everything
-// that is outstanding on it and closes the stream. Loop thread only; must not be destroyed from
-// within a call that it is serving (let go of it in a task of its own).
+// One Cap'n Proto RPC connection, client or server side; Server (server.h) creates the accepted
+// ones. Destroying it fails all outstanding calls and closes the stream. Loop thread only. It must
+// not be destroyed from within a call that it is serving: release it in a separate task.
 #pragma once
 
 #include <capnp/rpc-twoparty.h>
@@ -15,13 +14,13 @@ namespace coord::rpc {
 
 struct ConnectionOptions {
   MessageStreamOptions messages;
-  // Calls received and not yet answered: beyond this many bytes of parameters nothing more is read.
+  // Reading pauses while the parameters of unanswered calls exceed this many bytes.
   std::size_t calls_bytes_max = 64 * limits::kMiB;
 };
 
 class Connection {
  public:
-  // Calls over `stream`.
+  // Creates the client side over `stream`.
   static kj::Own<Connection> client(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer,
                                     ConnectionOptions options = {});
   // Serves `bootstrap` over `stream`.
@@ -38,11 +37,11 @@ class Connection {
   // DISCONNECTED when the connection does.
   capnp::Capability::Client bootstrap();
 
-  // Fulfilled when the connection has ended, for whatever reason: closed or reset by the other
-  // side, or broken by what it sent. May be asked for more than once.
+  // Resolves when the connection is closed for any reason: closed or reset by the other side, or
+  // broken by invalid input. May be called more than once.
   kj::Promise<void> on_disconnect() { return network_.on_disconnect(); }
 
-  // Sends at once what was called so far, instead of at the end of this turn.
+  // Sends pending calls now instead of at the end of this turn.
   void flush() { messages_.flush(); }
 
   // See MessageStreamOptions::unadmitted_bytes_max.

@@ -14,8 +14,8 @@ namespace {
 
 constexpr std::size_t kSegmentsMax = 512;  // the library's own bound
 constexpr std::size_t kWord = sizeof(capnp::word);
-// Of what had arrived before, which somebody has let pass by now. To move it to a larger room again
-// and again takes time.
+// Reserve at most this multiple of the bytes that arrived earlier, and so passed the caller's
+// checks. Reserving ahead avoids repeated reallocation.
 constexpr std::size_t kRoomAhead = 4;
 
 static_assert(std::endian::native == std::endian::little, "the table is little-endian");
@@ -30,7 +30,7 @@ struct BytesHolder {
   std::vector<std::byte> bytes;
 };
 
-// The bytes first, so that they are there when the reader is constructed on them.
+// A base class holds the bytes, so that they are initialized before the reader.
 class OwningReader final : private BytesHolder, public capnp::FlatArrayMessageReader {
  public:
   OwningReader(std::vector<std::byte> message, capnp::ReaderOptions options)
@@ -64,7 +64,7 @@ std::size_t Assembly::take(std::span<const std::byte> source) {
   const std::size_t arrived = bytes_.size();
   std::size_t taken = 0;
   while (!complete() && taken < source.size()) {
-    // The table is taken a word at a time: only all of it tells how long it is.
+    // Take the segment table word by word: the message size is unknown until it is complete.
     const std::size_t wanted =
         size_.has_value() ? *size_ - bytes_.size() : kWord - bytes_.size() % kWord;
     const std::size_t n = std::min(wanted, source.size() - taken);

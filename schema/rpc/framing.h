@@ -1,5 +1,5 @@
-// The framing of Cap'n Proto's standard stream encoding, read from bytes that may not all be there.
-// Pure; used by MessageStream.
+// Parses the framing of Cap'n Proto's standard stream encoding from partial input. Pure; used by
+// MessageStream.
 #pragma once
 
 #include <capnp/serialize.h>
@@ -13,16 +13,15 @@
 
 namespace coord::rpc {
 
-// How many bytes the message takes that begins at `bytes`, segment table included. Nothing while
-// the table itself is not all there. Throws if it announces more than `bytes_max` or an absurd
-// number of segments.
+// The size of the message that starts at `bytes`, including its segment table; nullopt while the
+// table is incomplete. Throws if the table announces more than `bytes_max` or too many segments.
 std::optional<std::size_t> framed_size(std::span<const std::byte> bytes, std::size_t bytes_max);
 
-// A reader of one whole framed message, which it copies.
+// Returns a reader over a copy of one complete framed message.
 kj::Own<capnp::MessageReader> read_framed(std::span<const std::byte> message,
                                           capnp::ReaderOptions options);
 
-// A message that arrives in pieces. Holds at most four times the memory of what has arrived.
+// Reassembles a message that arrives in pieces. Allocates at most four times the bytes received.
 class Assembly {
  public:
   explicit Assembly(std::size_t bytes_max) : bytes_max_(bytes_max) {}
@@ -31,9 +30,9 @@ class Assembly {
   // Known once the segment table has arrived.
   std::optional<std::size_t> size() const { return size_; }
   bool complete() const { return size_.has_value() && bytes_.size() == *size_; }
-  // Takes what belongs to this message from the front of `source`, and says how much that was.
+  // Consumes this message's bytes from the front of `source`, and returns their number.
   std::size_t take(std::span<const std::byte> source);
-  // A reader of it, once it is complete; takes it away from here.
+  // Moves the complete message into a reader.
   kj::Own<capnp::MessageReader> read(capnp::ReaderOptions options);
 
  private:

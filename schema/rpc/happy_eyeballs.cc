@@ -16,7 +16,7 @@ kj::Duration attempt_delay(std::size_t addresses) {
   return std::min(kAttemptDelay, kAllBegunWithin / gaps);
 }
 
-// What the attempts have come to.
+// The state of the concurrent connection attempts.
 class Race {
  public:
   explicit Race(ConnectOne connect) : connect_(kj::mv(connect)) {}
@@ -29,7 +29,7 @@ class Race {
                   [this, address](kj::Exception&& why) { lost(address, why); })
             .eagerlyEvaluate(nullptr));
   }
-  // Resolves when an attempt has ended.
+  // Resolves when an attempt succeeds or fails.
   kj::Promise<void> news() {
     auto news = kj::newPromiseAndFulfiller<void>();
     news_ = kj::mv(news.fulfiller);
@@ -75,7 +75,7 @@ class Race {
   kj::Own<kj::AsyncIoStream> winner_;
   std::vector<std::pair<std::string, std::string>> failures_;  // causes and addresses, in order
   kj::Own<kj::PromiseFulfiller<void>> news_;
-  std::vector<kj::Promise<void>> attempts_;  // the first to go, since they refer to all the rest
+  std::vector<kj::Promise<void>> attempts_;  // destroyed first: they refer to the other fields
 };
 
 }  // namespace

@@ -1,6 +1,6 @@
-// Connecting to a name with several addresses, some of which may be silent: "Happy Eyeballs",
-// RFC 8305. The next address is tried as soon as one fails or 250 ms after the last was begun, and
-// the first that answers is kept. Loop thread only.
+// Connects to a name with several addresses, some of which may not respond ("Happy Eyeballs", RFC
+// 8305). The next attempt starts when one fails, or 250 ms after the previous one started. The
+// first to connect wins. Loop thread only.
 #pragma once
 
 #include <kj/async-io.h>
@@ -14,16 +14,16 @@
 
 namespace coord::rpc {
 
-// IPv6 and IPv4 in turns, each in its order, beginning with the first one's family (section 4).
+// Alternates IPv6 and IPv4, keeping the order within each, starting with the first address (section
+// 4).
 std::vector<SocketAddress> interleave_families(const std::vector<SocketAddress>& addresses);
 
-// One attempt; dropped when another address has answered.
+// One attempt; cancelled when another one wins.
 using ConnectOne = kj::Function<kj::Promise<kj::Own<kj::AsyncIoStream>>(const SocketAddress&)>;
 
-// Tries them in the order given. Many addresses are begun in quicker succession: the last one after
-// 600 ms, because members give up dialling after a second. When all have failed the DISCONNECTED
-// exception names each address and its cause. While one is silent there is no end to it: that is
-// the caller's timeout.
+// Tries the addresses in order. With many addresses the delay shrinks so that the last attempt
+// starts within 600 ms, because members stop dialling after a second. If all fail, the DISCONNECTED
+// exception names each address and its cause. There is no timeout: the caller must set one.
 Task<kj::Own<kj::AsyncIoStream>> connect_to_any(kj::Timer& timer,
                                                 std::vector<SocketAddress> addresses,
                                                 ConnectOne connect);

@@ -15,16 +15,15 @@
 namespace coord::rpc {
 
 namespace {
-// Handlers of one turn, and as much posted work. What is left waits for the next, so that who posts
-// itself again cannot keep KJ from running.
+// The limit on handlers per turn, and on posted work. The rest waits for the next turn, so that
+// work that reposts itself cannot starve KJ.
 constexpr int kHandlersPerTurnMax = 1024;
-// A turn begins with one handler or with posted work, and the kernel is asked for more that could
-// be done in the same turn. While there is one thing to do at a time that is a system call for
-// nothing, so it is left out, once more with each time in vain. What is missed begins the next
-// turn.
+// A turn starts with one handler or with posted work, and then polls the kernel for more. When
+// events come one at a time that system call is wasted, so each empty poll skips one more of the
+// following polls, up to this limit. A missed event starts the next turn.
 constexpr int kLooksLeftOutMax = 7;
 constexpr Duration kLinger = milliseconds(20);
-// What is left of the time of the kernel's timer when it is worth moving to a later one.
+// The kernel timer is moved to a later time only when it is this close to firing.
 constexpr Duration kAboutToFire = microseconds(500);
 }  // namespace
 
@@ -39,7 +38,7 @@ Loop::Impl::Impl()
 }
 
 Loop::Impl::~Impl() {
-  // Posted work that nobody ran may own promises: it goes while KJ's loop is still there.
+  // Posted work that never ran may own promises: drop it while KJ's loop still exists.
   mailbox_->drop();
   network = nullptr;
   kernel_timer_.reset();
@@ -56,15 +55,15 @@ bool Loop::Impl::wait() {
   const Instant ended = Loop::clock();
   arm_timer(ended);
   stats_.longest_turn = std::max(stats_.longest_turn, nanoseconds(ended - turn_began_));
-  // That the timer was moved is nothing to wake for.
+  // Re-arming the timer interrupts the wait, but is no reason to start a turn.
   bool found = false;
   do {
     timer_moved_ = false;
     found = wait_for_work();
   } while (timer_moved_);
   mailbox_->run(kHandlersPerTurnMax);
-  // What had arrived when a timer fell due counts before the timer does, also where this process
-  // stood still in between.
+  // Input that arrived before a timer was due is handled before the timer, even if this process was
+  // stalled in between.
   const Instant clock = Loop::clock();
   if (is_worth_a_look(clock)) {
     looks_left_out_ = 0;
@@ -111,7 +110,7 @@ bool Loop::Impl::poll() {
   end_turn();
   int count = 0;
   for (int found = 1; found > 0 && count < kHandlersPerTurnMax; count += found) {
-    // Handlers may have asked for more, and posted.
+    // Handlers may have started reads or posted work.
     await_streams();
     mailbox_->run(kHandlersPerTurnMax);
     found = run_handlers();

@@ -1,13 +1,13 @@
-// KJ's event loop on an Asio io_context: the one loop of a process, or of a client's I/O thread.
+// KJ's event loop on an Asio io_context: the only loop of a process, or of a client's I/O thread.
 //
-// A turn of the loop: Asio delivers what the kernel has (a read that fills a large buffer, a timer,
-// a posted value), KJ runs everything that this made runnable, the turn hooks run (the node's
-// pump), and only when all of that has come to rest does each stream write what it gathered, in one
-// writev; what is large has left before. Only then does the thread wait. While there is one thing
-// to do at a time, a turn takes that one and does not ask for more; but what arrived before a timer
-// was due always counts before the timer.
+// One turn of the loop: Asio delivers ready events (a read into a large buffer, a timer, posted
+// work), KJ runs everything that became runnable, and the turn hooks run (the node's pump). When
+// nothing is runnable any more, each stream sends its buffered output in one writev; large writes
+// were sent earlier. Then the thread waits. While events come one at a time, a turn handles one
+// without polling for more, but input that arrived before a timer was due is always handled before
+// the timer.
 //
-// One thread: the one that constructed the Loop. post() alone may be called from any thread.
+// Belongs to the thread that constructed it. Only post() may be called from other threads.
 #pragma once
 
 #include <kj/async-io.h>
@@ -31,25 +31,25 @@ class Loop {
 
   asio::io_context& io();
   kj::WaitScope& wait_scope();
-  // Precise to what the kernel's timers give; reads the clock once a turn.
+  // As precise as the kernel's timers; reads the clock once per turn.
   kj::Timer& timer();
   // Real sockets on this loop: see network.h.
   kj::Network& network();
 
   // The monotonic clock as of this turn.
   Instant now() const;
-  // The monotonic clock itself.
+  // The current value of the monotonic clock.
   static Instant clock();
-  // A monotonic clock that also counts the time in which the machine was suspended.
+  // A monotonic clock that keeps counting while the machine is suspended.
   static Instant boot_clock();
 
   // Runs `work` on the loop's thread in some later turn. Any thread; order is kept per thread. Work
   // that is still queued when the Loop is destroyed is dropped.
   void post(std::function<void()> work);
 
-  // Called at the end of every turn, before the streams write and the thread waits. A hook may make
-  // further KJ events runnable; the turn then goes on and the hooks run again. Hooks must outlive
-  // neither their owner nor the Loop: dropping the handle removes it.
+  // Registers a hook that runs at the end of every turn, before streams write and the thread waits.
+  // If a hook makes KJ events runnable, the turn continues and the hooks run again. Dropping the
+  // handle removes the hook; it must not outlive its owner or the Loop.
   class Hook;
   struct HookDeleter {
     void operator()(Hook* hook) const;
@@ -57,8 +57,8 @@ class Loop {
   using HookHandle = std::unique_ptr<Hook, HookDeleter>;
   [[nodiscard]] HookHandle on_turn_end(std::function<void()> hook);
 
-  // While there is much to do, looks for work for so long before it sleeps: see busy_poll.h. Zero,
-  // as at first: never. Takes up to a whole processor, and answers sooner for it.
+  // Under load, busy-polls for up to `most` before sleeping (see busy_poll.h). Zero, the default,
+  // disables it. Trades up to one CPU for lower latency.
   void set_busy_poll(Duration most);
 
   // Runs the loop until stop() is called, from this thread or through post().
@@ -67,9 +67,9 @@ class Loop {
 
   struct Stats {
     std::uint64_t turns = 0;
-    // Of them, those whose work was there, or found by looking for it: see set_busy_poll().
+    // Turns that started without sleeping: see set_busy_poll().
     std::uint64_t found = 0;
-    // The longest time from the end of one wait to the beginning of the next, since last asked.
+    // The longest time between two waits, since the last take_stats().
     nanoseconds longest_turn{0};
   };
   Stats take_stats();

@@ -1,5 +1,5 @@
-// The inside of Loop, for the sockets that live on it (loop.h has the contract). Loop thread only,
-// except post() and wake().
+// The internals of Loop, for the sockets that run on it (loop.h has the contract). Loop thread
+// only, except post() and wake().
 #pragma once
 
 #include <kj/async-io.h>
@@ -49,11 +49,11 @@ class Loop::Impl final : public kj::EventPort {
   kj::TimerImpl& timer() { return *timer_; }
   Instant now() const { return now_; }
 
-  // `stream` wants to be told when there is something to read.
+  // `stream` is waiting to become readable.
   void mark_reading(Stream& stream) { reading_.push_back(&stream); }
   // `stream` has something to send at the end of this turn.
   void mark_dirty(Stream& stream) { dirty_.push_back(&stream); }
-  // `stream` has something to send, in this turn or in some milliseconds.
+  // `stream` has non-urgent output, which may be delayed by a few milliseconds.
   void mark_lingering(Stream& stream);
   void forget(Stream& stream);
 
@@ -70,15 +70,15 @@ class Loop::Impl final : public kj::EventPort {
   kj::Own<kj::Network> network;
 
  private:
-  // Hooks, then streams. True: KJ has something to run again, so the turn is not over.
+  // Runs the hooks, then flushes streams. True if KJ is runnable again, so the turn continues.
   bool end_turn();
   void await_streams();
   void arm_timer(Instant clock);
   // Waits until a handler has run or work was posted; true if there was no need to sleep.
   bool wait_for_work();
-  // Runs Asio's handlers that are ready, and says how many there were.
+  // Runs Asio's ready handlers and returns their number.
   int run_handlers();
-  // Whether to ask for more than what ended the wait.
+  // Whether to poll for more events than the one that ended the wait.
   bool is_worth_a_look(Instant clock);
   void begin_turn(Instant clock);
   bool take_wake() { return woken_.exchange(false, std::memory_order_acq_rel); }
@@ -86,25 +86,25 @@ class Loop::Impl final : public kj::EventPort {
   mutable std::atomic<bool> woken_{false};
   std::unique_ptr<asio::io_context> io_;
   std::unique_ptr<Mailbox> mailbox_;
-  // One kernel timer for all of KJ's, moved to an earlier time at once, and to a later one only
-  // when it is about to fire in vain: that wakes the loop, but most timeouts are set and dropped
-  // long before.
+  // One kernel timer serves all of KJ's timers. It is moved earlier at once, but later only when it
+  // is about to fire needlessly: re-arming wakes the loop, and most timeouts are cancelled long
+  // before they are due.
   std::optional<asio::steady_timer> kernel_timer_;
   std::optional<Instant> kernel_timer_at_;
-  bool timer_moved_ = false;  // said by the wait that this ended
-  int looks_in_vain_ = 0;     // for more handlers, in a row
-  int looks_left_out_ = 0;    // since
+  bool timer_moved_ = false;  // set by the wait that re-arming cancelled
+  int looks_in_vain_ = 0;     // consecutive polls that found no handler
+  int looks_left_out_ = 0;    // polls skipped since the last one
   Instant now_;
   Instant turn_began_;
   kj::Own<kj::TimerImpl> timer_;
   std::optional<kj::EventLoop> kj_loop_;
   std::optional<kj::WaitScope> wait_scope_;
 
-  // Asked of the kernel when everything has been sent: nobody waits for that.
+  // Registered with the kernel only after all output is sent, to keep that off the latency path.
   std::vector<Stream*> reading_;
   std::vector<Stream*> dirty_;
   std::vector<Stream*> lingering_;
-  Instant lingering_due_{};   // of all of them
+  Instant lingering_due_{};   // deadline for all of lingering_
   std::vector<Hook*> hooks_;  // removed ones are null while the hooks run
   bool running_hooks_ = false;
   bool stopped_ = false;

@@ -54,7 +54,7 @@ void Mailbox::run(std::size_t most) {
   if (next_ == taken_.size() && !take()) return;
   const std::size_t end = next_ + std::min(most, taken_.size() - next_);
   while (next_ < end) {
-    // Gone when it has run, as a handler of Asio's is: it may own what ends with it.
+    // Destroy the work right after it runs, like an Asio handler: it may own resources.
     const Work work = std::move(taken_[next_++]);
     work();
   }

@@ -1,10 +1,10 @@
-// Work that any thread leaves for a loop, and how the loop is woken for it.
+// The queue through which other threads post work to a loop and wake it.
 //
-// Asio's own post() wakes the loop while it holds the lock that the loop needs next: who is woken
-// on another processor goes back to sleep until the poster, which may have lost its own processor
-// by then, has let go. Here the lock is free before anybody is woken, and nobody is who is awake.
+// Asio's own post() wakes the loop while holding the lock that the loop needs next, so the woken
+// thread blocks again until the poster, which may have been preempted, releases it. This queue
+// releases the lock first, and wakes the loop only if it is asleep.
 //
-// post() may be called from any thread; everything else is the loop's.
+// post() may be called from any thread; everything else only from the loop thread.
 #pragma once
 
 #include <asio/executor_work_guard.hpp>
@@ -22,9 +22,9 @@ class Mailbox {
  public:
   using Work = std::function<void()>;
 
-  // `io` is what the loop sleeps in; it has to outlive the mailbox.
+  // The loop sleeps in `io`, which must outlive the mailbox.
   explicit Mailbox(asio::io_context& io);
-  // Drops what has not run. `io` must not run after that.
+  // Drops pending work. `io` must not run afterwards.
   ~Mailbox();
   Mailbox(const Mailbox&) = delete;
   Mailbox& operator=(const Mailbox&) = delete;
@@ -32,32 +32,33 @@ class Mailbox {
   void post(Work work);
 
   bool empty() const { return next_ == taken_.size() && !filled_.load(std::memory_order_relaxed); }
-  // Runs what is there, in order, `most` at most, and nothing that is posted meanwhile.
+  // Runs up to `most` pending items in order, but none that are posted meanwhile.
   void run(std::size_t most);
-  // Drops what is there, and what that posts while it goes.
+  // Drops pending work, including work that its destructors post.
   void drop();
 
-  // From here on post() ends a sleep in `io`. False if the loop must not sleep: there is work.
+  // After this, post() interrupts a sleep in `io`. False if work is pending and the loop must not
+  // sleep.
   bool begin_sleep();
   void end_sleep();
 
  private:
-  // Has a write to wake_ end a sleep, also the next.
+  // Arms wake_, so that a write to it interrupts the current or next sleep.
   void await_wake();
-  // What was posted since the last time, into taken_; false if nothing was.
+  // Moves newly posted work into taken_; false if there is none.
   bool take();
 
   std::mutex mutex_;
   std::vector<Work> posted_;         // guarded by mutex_
   bool asleep_ = false;              // guarded by mutex_
-  std::atomic<bool> filled_{false};  // whether posted_ has something: to look without the lock
-  // Posters that have let go of the lock and are about to wake the loop. It may have woken by
-  // itself, and be going.
+  std::atomic<bool> filled_{false};  // whether posted_ is non-empty; read without the lock
+  // Posters that have released the lock and are about to wake the loop. The destructor waits for
+  // them, because the loop may have woken by itself and be shutting down.
   std::atomic<int> wakers_{0};
 
   std::vector<Work> taken_;
-  std::size_t next_ = 0;  // of taken_, to run
-  // While nobody waits for anything, `io` would take itself for done.
+  std::size_t next_ = 0;  // next item of taken_ to run
+  // Keeps `io` from stopping when it has no pending operations.
   asio::executor_work_guard<asio::io_context::executor_type> work_;
   asio::posix::stream_descriptor wake_;
   bool awaiting_wake_ = false;

@@ -15,9 +15,9 @@ namespace coord::rpc {
 
 namespace {
 
-// Our own messages only have what their type needs: far less than this, for a Finish.
+// Our own Finish messages are much smaller than this.
 constexpr std::size_t kFinishWordsMax = 8;
-// Beyond what the kernel buffers.
+// In addition to what the kernel buffers.
 constexpr std::size_t kBacklogBytes = 512 * limits::kKiB;
 
 }  // namespace
@@ -77,7 +77,7 @@ Task<MessageStream::Received> MessageStream::receive_from_ours(capnp::ReaderOpti
     heard_ = timer_.now();
   }
   if (!assembly.empty()) {
-    kj::throwFatalException(KJ_EXCEPTION(DISCONNECTED, "the stream ended within a message"));
+    kj::throwFatalException(KJ_EXCEPTION(DISCONNECTED, "the stream ended in the middle of a message"));
   }
   co_return Received();
 }
@@ -119,7 +119,7 @@ bool is_finish(MessageStream::Segments segments) {
   return message.getRoot<capnp::rpc::Message>().isFinish();
 }
 
-// An array on the stack, as long as it is as short as it usually is.
+// An array that is on the stack if it is small, else on the heap.
 template <class T>
 class Room {
  public:
@@ -134,7 +134,7 @@ class Room {
   kj::Array<T> large_;
 };
 
-// What goes before the segments: their count less one, their sizes, and padding to a whole word.
+// The segment table: the segment count minus one, the sizes, and padding to a whole word.
 std::size_t table_entries(MessageStream::Segments segments) {
   return (segments.size() / 2 + 1) * 2;
 }
@@ -157,7 +157,7 @@ void MessageStream::write(Segments message) {
   auto pieces = pieces_room.of(message.size() + 1);
   pieces[0] = table.asBytes();
   for (std::size_t i = 0; i < message.size(); ++i) pieces[i + 1] = message[i].asBytes();
-  // Our stream has sent or copied them when it returns.
+  // post() sends or copies the pieces before it returns.
   KJ_IF_MAYBE (refused, ours_->post(pieces, !is_finish(message))) {
     tasks_.add(kj::mv(*refused));
   } else if (blocked()) {
@@ -196,7 +196,7 @@ void MessageStream::write_to_other(Segments message) {
   tasks_.add(other_written_.addBranch());
 }
 
-// A few looks in each `stall_timeout`, for as long as there is a backlog.
+// Checks for progress several times per `stall_timeout`, while there is a backlog.
 Task<void> MessageStream::watch_for_stall() {
   constexpr int kLooks = 4;
   const auto backlogged = [this] { return ours_->unsent_bytes() > kBacklogBytes; };
@@ -208,7 +208,7 @@ Task<void> MessageStream::watch_for_stall() {
     sent = ours_->sent_bytes();
   }
   watching_for_stall_ = false;
-  if (backlogged()) kj::throwFatalException(KJ_EXCEPTION(DISCONNECTED, "the peer does not read"));
+  if (backlogged()) kj::throwFatalException(KJ_EXCEPTION(DISCONNECTED, "the peer is not reading"));
 }
 
 void MessageStream::break_off(const kj::Exception& why) {

@@ -1,16 +1,15 @@
-// Cap'n Proto messages over a stream, with bounds that the library's own framing does not have.
+// Cap'n Proto messages over a stream, with limits that the library's own framing lacks.
 //
-// - A message is refused by its announced size, and memory for it is taken only as its bytes
-//   arrive: nobody can make us allocate by announcing.
-// - With `hold_reads`, nothing is read while what we wrote is not being read: a client that sends
-//   requests and ignores the answers stops being served instead of filling our memory. For the
-//   accepting side only: if both sides did it, two that wait for each other would wait for ever.
-// - Output that waits and makes no way at all for `stall_timeout` breaks the connection; a peer
-//   that reads slowly may take its time.
-// - A message that is there already is handed over without a wait, and one that is written goes
-//   straight to the stream.
-// - A Finish, which says that an answer has arrived, waits a moment for something to leave with: it
-//   is a third of all messages, and nobody waits for it.
+// - An oversized message is rejected by its announced size, and memory is allocated only as bytes
+//   arrive, so a header alone cannot make us allocate.
+// - With `hold_reads`, reading pauses while the peer is not reading our output. A client that sends
+//   requests and ignores the responses stalls instead of filling our memory. For the accepting side
+//   only: if both sides did this, they could deadlock.
+// - If pending output makes no progress for `stall_timeout`, the connection breaks. A slow reader
+//   is fine.
+// - A buffered message is returned without waiting, and a written one goes straight to the stream.
+// - A Finish, which acknowledges a response, is briefly delayed to share a write. Finishes are a
+//   third of all messages, and nothing waits for them.
 //
 // Owned by a Connection. Loop thread only.
 #pragma once
@@ -26,7 +25,8 @@ namespace coord::rpc {
 
 struct MessageStreamOptions {
   std::size_t message_bytes_max = 4 * limits::kMiB;
-  // A larger one waits until admit(), if it is not in a buffer anyway: strangers get no memory.
+  // A larger message that is not already buffered waits for admit(), which limits the memory that a
+  // connection can use before its handshake.
   std::size_t unadmitted_bytes_max = SIZE_MAX;
   bool hold_reads = false;
   Duration stall_timeout = seconds(30);
@@ -34,27 +34,27 @@ struct MessageStreamOptions {
 
 class MessageStream : private kj::TaskSet::ErrorHandler {
  public:
-  // Nothing: the stream has ended.
+  // Null at the end of the stream.
   using Received = kj::Maybe<kj::Own<capnp::MessageReader>>;
   using Segments = kj::ArrayPtr<const kj::ArrayPtr<const capnp::word>>;
 
-  // Works over any stream, and without the detours over one of ours. Both outlive this object.
+  // Works over any stream, with a fast path for rpc::Stream. `stream` and `timer` must outlive it.
   MessageStream(kj::AsyncIoStream& stream, kj::Timer& timer, MessageStreamOptions options);
 
-  // The other side has made itself known: `unadmitted_bytes_max` ends.
+  // The handshake is complete: lifts `unadmitted_bytes_max`.
   void admit();
 
-  // The next message, once the one before has been received.
+  // Receives the next message. One call at a time.
   kj::Promise<Received> receive(const capnp::ReaderOptions& options);
-  // Takes the message over. If it cannot be sent any more, reading breaks too.
+  // Sends or copies the message. If writing has failed, reading breaks too.
   void write(Segments message);
-  // What was written leaves now, and not with the rest of this turn.
+  // Sends buffered output now instead of at the end of this turn.
   void flush();
-  // Nothing if little output waits for the peer to read it; else a promise for that state.
+  // Null if the write backlog is small; otherwise a promise that resolves when it is.
   kj::Maybe<kj::Promise<void>> backlog();
-  // When bytes arrived last, be it of a message that is not whole yet; at first, when it was made.
+  // When bytes last arrived, even of an incomplete message. Initially the time of construction.
   kj::TimePoint heard() const { return heard_; }
-  // No message follows. Resolves when what was written has left, but for what the stream buffers.
+  // Shuts down writing. Resolves when all output is sent, except what the stream itself buffers.
   kj::Promise<void> end();
 
  private:
@@ -72,14 +72,14 @@ class MessageStream : private kj::TaskSet::ErrorHandler {
   void taskFailed(kj::Exception&& exception) override { break_off(exception); }
 
   kj::AsyncIoStream& stream_;
-  Stream* ours_;  // the same stream if it is one of ours, else null
+  Stream* ours_;  // stream_ if it is an rpc::Stream, else null
   kj::Timer& timer_;
   MessageStreamOptions options_;
   kj::Maybe<kj::Exception> broken_;
   kj::Maybe<kj::Own<kj::PromiseFulfiller<void>>> admitted_;  // a read waits for it
   kj::TimePoint heard_;
   bool watching_for_stall_ = false;
-  // Of another's stream, which takes one write at a time.
+  // For other stream types, which allow one write at a time.
   kj::Canceler other_reads_;
   std::size_t other_writes_ = 0;
   kj::ForkedPromise<void> other_written_ = nullptr;

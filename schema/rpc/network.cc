@@ -29,15 +29,15 @@ namespace {
 using Socket = asio::generic::stream_protocol::socket;
 
 void set_option(int fd, int level, int option, int value) {
-  // Best effort: a socket without it is slower or slower to notice, not wrong.
+  // Best effort: without the option a socket is slower, or detects failures later, but still works.
   ::setsockopt(fd, level, option, &value, sizeof(value));
 }
 
-// A peer that has vanished is given up after 60 s. On an idle connection keepalive finds it out;
-// but while something is unacknowledged there are no such probes, and the kernel would try again
-// for a quarter of an hour. TCP_USER_TIMEOUT ends that, and decides for keepalive as well (tcp(7)),
-// so it is the time that the probes take. It also ends a connection whose peer has read nothing for
-// that long although its buffers are full.
+// Drops a dead peer after 60 s. Keepalive detects it on an idle connection, but sends no probes
+// while data is unacknowledged, and the kernel would then retransmit for 15 minutes.
+// TCP_USER_TIMEOUT limits that. It also overrides keepalive (tcp(7)), so it is set to the total
+// time of the probes. It also closes a connection whose peer has full buffers and has read nothing
+// for that long.
 void tune(int fd) {
   constexpr int kIdleSeconds = 30;
   constexpr int kProbeSeconds = 10;
@@ -59,7 +59,7 @@ Socket wrap(Loop::Impl& loop, int fd, int family) {
   }
 }
 
-// DISCONNECTED whatever the cause, since OVERLOADED is what a timeout looks like.
+// Always DISCONNECTED, because OVERLOADED would look like a timeout.
 kj::Exception not_connected(int error) {
   return kj::Exception(kj::Exception::Type::DISCONNECTED, __FILE__, __LINE__,
                        kj::str(std::generic_category().message(error).c_str()));
@@ -100,7 +100,7 @@ class Connecting {
     });
   }
   void writable() {
-    // Asio may still have had something to tell of another socket, which this one has replaced.
+    // The event may be a stale one for a closed socket that this one has replaced.
     pollfd poll{socket_.native_handle(), POLLOUT, 0};
     if (::poll(&poll, 1, 0) == 0) return wait_writable();
     int error = 0;
@@ -156,7 +156,7 @@ class Address final : public kj::NetworkAddress {
       : loop_(loop), filter_(std::move(filter)), from_(from), addresses_(std::move(addresses)) {}
 
   kj::Promise<kj::Own<kj::AsyncIoStream>> connect() override {
-    // Whoever wrote the address need not be told which one failed.
+    // For a numeric address, the error need not say which address failed.
     if (from_ == From::kDigits) return connect_to(loop_, filter_, addresses_.front());
     return connect_to_any(loop_.timer(), interleave_families(addresses_),
                           [&loop = loop_, filter = filter_](const SocketAddress& address) {

@@ -1,12 +1,12 @@
 // kj::Network, its addresses and receivers, and kj::AsyncIoStream on Asio sockets (see loop.h).
 //
-// A stream gathers everything that is written to it during one turn of the loop and hands it to the
-// kernel in one writev, and what is large at once; a write's promise is fulfilled as soon as the
-// bytes are taken over, unless more than limits::kStreamWriteBufferMax are waiting: then it is
-// fulfilled when the peer has read enough. Reads fill a buffer of limits::kStreamReadBuffer ahead.
-// Dropping a promise in the middle of a read loses no bytes; in the middle of a write the bytes
-// already taken over are still sent. TCP_NODELAY is set. Destroying a stream sends what was taken
-// over, as far as the kernel takes it at once, and closes.
+// A stream buffers everything written during one turn of the loop and sends it in one writev; large
+// writes are sent at once. A write's promise resolves as soon as the bytes are copied, unless more
+// than limits::kStreamWriteBufferMax are pending: then it resolves when the peer has read enough.
+// Reads read ahead into a buffer of limits::kStreamReadBuffer. Cancelling a read loses no bytes;
+// after cancelling a write, the bytes already copied are still sent. TCP_NODELAY is set. Destroying
+// a stream sends as much pending output as the kernel takes without blocking, and closes the
+// socket.
 #pragma once
 
 #include <kj/async-io.h>
@@ -18,13 +18,11 @@
 
 namespace coord::rpc {
 
-// Two connected streams on this loop, each the other's peer (a socket pair), for tests and for
-// joining parts of one process.
+// A connected pair of streams on this loop (a socket pair), for tests and for use within a process.
 kj::TwoWayPipe make_pipe(Loop& loop);
 
-// Binds and listens on "HOST:PORT" at once, so that the caller can say what is wrong before it
-// starts anything (kInUse, kInvalidArgument, kIo). Port 0 takes a free one; see `port` of the
-// result.
+// Binds and listens on "HOST:PORT" synchronously, so that the caller can report errors (kInUse,
+// kInvalidArgument, kIo) before it starts anything. Port 0 picks a free port; see Listener::port.
 struct Listener {
   kj::Own<kj::ConnectionReceiver> receiver;
   std::uint16_t port = 0;

@@ -10,8 +10,8 @@ namespace coord::rpc {
 
 kj::Own<kj::Network> make_network(Loop::Impl& loop, Resolver& resolver);
 
-// A connected, non-blocking socket becomes a stream, which owns it from here on. TCP sockets send
-// at once and notice a vanished peer by themselves.
+// Wraps a connected, non-blocking socket in a stream, which takes ownership. Enables TCP_NODELAY
+// and keepalive on TCP sockets.
 kj::Own<kj::AsyncIoStream> adopt_socket(Loop::Impl& loop, int fd, int family);
 
 }  // namespace coord::rpc

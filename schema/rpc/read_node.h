@@ -1,6 +1,6 @@
-// The promise of one read from a Stream. A node of KJ's graph of its own, because it has to know
-// whether its result was ever taken: bytes that nobody took go back to the stream, so that a read
-// can be raced against a timer without losing anything.
+// The promise of one read from a Stream. It is a custom KJ promise node because it must know
+// whether its result was consumed: unconsumed bytes go back to the stream, so a read can be raced
+// against a timer without losing data.
 #pragma once
 
 #include <kj/async.h>
@@ -12,8 +12,8 @@ namespace coord::rpc {
 
 class Stream;
 
-// Where a read puts its bytes; the result is how many. `buffer` null: the result is whether the
-// stream has something buffered, nothing is moved.
+// The destination of a read, whose result is the byte count. If `buffer` is null, nothing is
+// copied, and the result is whether the stream has buffered data.
 struct ReadTarget {
   std::byte* buffer = nullptr;
   std::size_t bytes_min = 0;
@@ -35,7 +35,7 @@ class ReadNode : public kj::_::PromiseNode {
   void add(std::size_t bytes) { got_ += bytes; }
 
   bool ready() const { return ready_; }
-  // With what there is; fewer than the least wanted means end of file.
+  // Completes with the bytes read so far; fewer than bytes_min means end of file.
   void finish(bool end_of_file) {
     end_of_file_ = end_of_file;
     arm();
@@ -44,11 +44,11 @@ class ReadNode : public kj::_::PromiseNode {
     exception_ = kj::mv(exception);
     arm();
   }
-  // The stream is gone, or another read has begun.
+  // The stream was destroyed, or another read has started.
   void detach() { stream_ = nullptr; }
 
  protected:
-  // The result is on its way to the consumer.
+  // The consumer has taken the result.
   void taken();
 
   std::size_t got_ = 0;

@@ -17,7 +17,7 @@ namespace {
 
 constexpr auto kPause = std::chrono::milliseconds(100);
 
-// Errors of the connection that was to be accepted; the next may be fine.
+// Errors that affect only the connection being accepted; the next accept may succeed.
 bool of_connection(int error) {
   switch (error) {
     case EINTR:
@@ -136,7 +136,7 @@ Receiver::Accepted Receiver::try_accept() {
   }
 }
 
-// Fails, like accept4, when the kernel has no memory left for one more.
+// Like accept4, this fails if the kernel is out of memory.
 Receiver::Accepted Receiver::adopt(int accepted, int family) {
   Accepted stream;
   KJ_IF_MAYBE (exception,

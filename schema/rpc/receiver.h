@@ -1,8 +1,8 @@
 // A listening socket as a kj::ConnectionReceiver. Must not outlive its Loop; loop thread only.
 //
-// What goes wrong with one connection never ends the listening: a client that has gone again is
-// passed over, and while the process has no descriptor left the receiver pauses instead of spinning
-// on a socket that stays readable.
+// A failed connection never stops the listener. A client that has already disconnected is skipped.
+// While the process is out of descriptors, the receiver pauses instead of spinning on a socket that
+// stays readable.
 #pragma once
 
 #include <kj/async-io.h>
@@ -31,11 +31,11 @@ class Receiver final : public kj::ConnectionReceiver {
   void getsockname(sockaddr* address, kj::uint* length) override;
 
  private:
-  // One accept() that waits; they are served in order.
+  // A pending accept(). Waiters are served in order.
   class Waiter;
   using Accepted = kj::Maybe<kj::Own<kj::AsyncIoStream>>;
 
-  // The next connection that is there, if any; sets exhausted_ or throws.
+  // The next pending connection, if any. On failure, sets exhausted_ or throws.
   Accepted try_accept();
   Accepted adopt(int accepted, int family);
   void serve();
@@ -47,7 +47,7 @@ class Receiver final : public kj::ConnectionReceiver {
   Socket socket_;
   PeerFilter filter_;
   asio::steady_timer pause_;
-  std::shared_ptr<Receiver*> self_;  // null once the receiver is gone
+  std::shared_ptr<Receiver*> self_;  // null once the receiver is destroyed
   Waiter* first_ = nullptr;
   Waiter* last_ = nullptr;
   bool waiting_ = false;

@@ -34,7 +34,7 @@ Resolver::Answer ask_system(const std::string& host) {
 
 }  // namespace
 
-// What the resolver's threads and those who wait have in common.
+// State shared between the resolver's threads and the waiters.
 class Resolver::Shared : public std::enable_shared_from_this<Shared> {
  public:
   Shared(LookUp look_up, std::size_t threads_max)
@@ -45,23 +45,22 @@ class Resolver::Shared : public std::enable_shared_from_this<Shared> {
   void forget(const std::string& host, Waiter& waiter);
 
  private:
-  // A thread: looks names up until none is left.
+  // Thread body: resolves names until the queue is empty.
   void work();
-  // With the mutex held.
+  // Requires the mutex.
   void tell(const std::string& host, Answer answer);
 
   const LookUp look_up_;
   const std::size_t threads_max_;
 
   std::mutex mutex_;  // guards what follows
-  // By name, while it is in the queue or being looked up: who waits for it, perhaps nobody any
-  // more.
+  // The waiters, possibly none, of each name that is queued or being resolved.
   std::map<std::string, std::vector<Waiter*>> asked_;
   std::deque<std::string> queue_;
   std::size_t threads_ = 0;
 };
 
-// A promise of resolve(). Loop thread only, but for deliver().
+// A promise of resolve(). Loop thread only, except deliver().
 class Resolver::Waiter {
  public:
   Waiter(kj::PromiseFulfiller<std::vector<SocketAddress>>& fulfiller,
@@ -79,7 +78,7 @@ class Resolver::Waiter {
   }
   Waiter(const Waiter&) = delete;
 
-  // On the resolver's thread, with its mutex held, so that neither this nor the loop can go.
+  // Runs on a resolver thread with the mutex held, which keeps this waiter and the loop alive.
   void deliver(std::shared_ptr<const Answer> answer) {
     loop_.post([self = self_, answer = std::move(answer)] {
       if (*self != nullptr) (*self)->finish(*answer);
@@ -102,7 +101,7 @@ class Resolver::Waiter {
   const std::shared_ptr<Shared> shared_;
   Loop::Impl& loop_;
   const HostAndPort where_;
-  const std::shared_ptr<Waiter*> self_;  // null once nobody waits any more
+  const std::shared_ptr<Waiter*> self_;  // null once the waiter is destroyed
 };
 
 void Resolver::Shared::ask(const std::string& host, Waiter& waiter) {
@@ -116,10 +115,10 @@ void Resolver::Shared::ask(const std::string& host, Waiter& waiter) {
     std::thread([self = shared_from_this()] { self->work(); }).detach();
     ++threads_;
   } catch (const std::system_error& error) {
-    // Without any other thread nobody would come to it.
+    // If another thread is running, it will resolve the name. Otherwise fail now.
     if (threads_ > 0) return;
     queue_.clear();
-    tell(host, {{}, std::string("no thread for it: ") + error.what()});
+    tell(host, {{}, std::string("cannot start a thread: ") + error.what()});
   }
 }
 
@@ -161,8 +160,8 @@ Resolver& Resolver::of_process() {
     Instance* parents;
     Resolver resolver;
   };
-  // Never destroyed: loops of static objects may still need it. A forked child gets its own, since
-  // it has the parent's list of names under way, but not the threads.
+  // Never destroyed: loops in static objects may still need it. A forked child creates its own,
+  // because it inherits the parent's pending names but not its threads.
   static std::atomic<Instance*> newest = nullptr;
   Instance* instance = newest.load();
   while (instance == nullptr || instance->process != ::getpid()) {

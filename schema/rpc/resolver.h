@@ -1,11 +1,11 @@
-// Names to addresses, without making anybody wait for the system's resolver.
+// Asynchronous name resolution.
 //
-// getaddrinfo(3) may take half a minute and cannot be interrupted, so it runs on threads of its own
-// that nobody joins: a dropped promise, the end of a Loop and the end of the process leave them
-// behind. Such a thread owns all that it touches. A slow name does not hold up others, and whoever
-// asks for a name that is being looked up already gets that same answer.
+// getaddrinfo(3) may take half a minute and cannot be interrupted, so it runs on detached threads.
+// Dropping a promise, destroying a Loop or exiting the process does not wait for them; each thread
+// owns everything that it touches. A slow name does not block others, and concurrent requests for
+// one name share a lookup.
 //
-// Any thread may use a Resolver; each promise belongs to the loop that it was made for.
+// Any thread may use a Resolver; each promise belongs to the loop that it was created for.
 #pragma once
 
 #include <kj/async.h>
@@ -29,13 +29,13 @@ class Resolver {
   // Blocks; several threads call it at once.
   using LookUp = std::function<Answer(const std::string& host)>;
 
-  // While `threads_max` names are being looked up, others wait for their turn.
+  // At most `threads_max` names are resolved at a time; others are queued.
   explicit Resolver(LookUp look_up, std::size_t threads_max = 32);
 
-  // The system's resolver. One for all loops, so that what they leave behind is bounded as well.
+  // The system resolver. Shared by all loops, which also bounds the number of abandoned threads.
   static Resolver& of_process();
 
-  // At least one address, or a DISCONNECTED exception that says which host and why.
+  // Yields at least one address, or a DISCONNECTED exception that names the host and the cause.
   kj::Promise<std::vector<SocketAddress>> resolve(Loop::Impl& loop, const HostAndPort& where);
 
  private:

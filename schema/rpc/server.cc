@@ -9,7 +9,7 @@
 namespace coord::rpc {
 
 struct Server::Peer::State {
-  // All null once the connection is over.
+  // All null once the connection is closed.
   Connection* connection = nullptr;
   kj::Own<kj::PromiseFulfiller<void>> greeted;
   kj::Own<kj::PromiseFulfiller<void>> drop;
@@ -96,7 +96,7 @@ Task<void> Server::run(kj::Own<kj::AsyncIoStream> stream) {
   co_await over.addBranch();
 }
 
-// What breaks a connection is its peer's affair, and was reported to those who had calls on it.
+// A broken connection is the peer's problem, and was already reported to the calls on it.
 void Server::taskFailed(kj::Exception&&) {}
 
 }  // namespace coord::rpc

@@ -1,11 +1,11 @@
-// Accepts connections and serves a bootstrap capability on each, within bounds: so many
-// connections, messages of such a size, so much outstanding (message_stream.h, connection.h). A
-// connection that has not made itself known in time is closed; so is one that sends what is not
-// Cap'n Proto. Nothing that happens on one connection reaches another, or ends the listening.
+// Accepts connections and serves a bootstrap capability on each, with limits on connections,
+// message size and outstanding calls (message_stream.h, connection.h). Closes a connection that
+// does not complete its handshake in time, or sends invalid Cap'n Proto. A failure of one
+// connection affects neither the others nor the listener.
 //
-// Destroying the server drops every connection. A call that runs at that time, or when its client
-// goes away, runs to its end, unless it has said context.allowCancellation(): every call that waits
-// for something that may never come has to. Loop thread only.
+// Destroying the server drops every connection. A call that is running then, or whose client
+// disconnects, runs to completion unless it called context.allowCancellation(). Every call that may
+// wait indefinitely must do so. Loop thread only.
 #pragma once
 
 #include <capnp/capability.h>
@@ -25,7 +25,7 @@ namespace coord::rpc {
 
 struct ServerOptions {
   std::size_t connections_max = 10'000;
-  // From being accepted until greeted() is called; zero: for ever.
+  // Time allowed from accept until the handshake completes; zero: unlimited.
   Duration greeting_timeout = seconds(5);
   ConnectionOptions connection{
       .messages = {.unadmitted_bytes_max = 64 * limits::kKiB, .hold_reads = true}};
@@ -33,13 +33,13 @@ struct ServerOptions {
 
 class Server final : private kj::TaskSet::ErrorHandler {
  public:
-  // A connection as those see it who serve it. May be copied and kept, and does nothing once the
-  // connection is gone.
+  // A handle to a connection, for the code that serves it. May be copied and kept; its calls do
+  // nothing once the connection is closed.
   class Peer {
    public:
-    // Its first call was a valid one (it logged in): it stays.
+    // The handshake (or login) succeeded: cancels the handshake timeout.
     void greeted() const;
-    // Closes the connection, from a later turn on.
+    // Closes the connection in a later turn.
     void drop() const;
     // See MessageStream::backlog().
     kj::Maybe<kj::Promise<void>> backlog() const;
@@ -52,21 +52,21 @@ class Server final : private kj::TaskSet::ErrorHandler {
     std::shared_ptr<State> state_;
     std::string address_;
   };
-  // Makes the bootstrap capability of a new connection.
+  // Creates the bootstrap capability of a new connection.
   using Bootstrap = std::function<capnp::Capability::Client(Peer)>;
 
   Server(kj::Timer& timer, Bootstrap bootstrap, ServerOptions options = {});
   ~Server() noexcept;
   Server(const Server&) = delete;
 
-  // Accepts until the promise is dropped, or accepting fails for good.
+  // Accepts until the promise is dropped, or accepting fails permanently.
   kj::Promise<void> listen(kj::Own<kj::ConnectionReceiver> receiver);
   void serve(kj::Own<kj::AsyncIoStream> stream);
 
   struct Stats {
     std::uint64_t accepted = 0;
-    std::uint64_t refused = 0;    // there were too many already
-    std::uint64_t ungreeted = 0;  // closed because they did not make themselves known
+    std::uint64_t refused = 0;    // over connections_max
+    std::uint64_t ungreeted = 0;  // closed by the handshake timeout
   };
   std::size_t connections() const { return connections_; }
   const Stats& stats() const { return stats_; }

@@ -106,7 +106,7 @@ Result<HostAndPort> parse_host_and_port(std::string_view text,
     return make_error(ErrorCode::kInvalidArgument, "the IPv6 address in '{}' needs brackets", text);
   }
   if (host == "*") host = {};
-  // What else a name may be is the resolver's to say; these could only be mistakes.
+  // The resolver validates names; reject only characters that can never be right.
   if (host.find_first_of(" \t\r\n/,\0") != std::string_view::npos) {
     return make_error(ErrorCode::kInvalidArgument, "'{}' is not HOST:PORT", text);
   }

@@ -1,5 +1,5 @@
-// "HOST:PORT" and what it means to the kernel. Pure functions, apart from the resolver's look at
-// the system's configuration.
+// Parses "HOST:PORT" and converts it to socket addresses. Pure functions, except for one check
+// whether the machine has IPv6.
 #pragma once
 
 #include <sys/socket.h>
@@ -32,17 +32,17 @@ struct HostAndPort {
   std::string host;  // empty: every address of this machine ("*")
   std::uint16_t port = 0;
 };
-// Accepts "host:port", "1.2.3.4:port", "[::1]:port", "*:port", ":port"; without a port where there
-// is a hint. kInvalidArgument says what is wrong with it.
+// Accepts "host:port", "1.2.3.4:port", "[::1]:port", "*:port" and ":port". The port may be omitted
+// if there is a hint. Errors are kInvalidArgument, with the reason.
 Result<HostAndPort> parse_host_and_port(std::string_view text,
                                         std::optional<std::uint16_t> port_hint = {});
 
-// The address if the host is written in digits, or is empty (then the IPv6 wildcard, which takes
-// IPv4 as well, or the IPv4 one where the machine has no IPv6).
+// The address of a numeric host. An empty host yields the IPv6 wildcard, which also accepts IPv4,
+// or the IPv4 wildcard if the machine has no IPv6.
 std::optional<SocketAddress> numeric_address(const HostAndPort& where);
 
-// The addresses that need no resolver: the numeric one, or those of "localhost", which is this
-// machine whatever a resolver would say (RFC 6761, section 6.3). Empty: somebody has to be asked.
+// The addresses that need no resolver: a numeric one, or those of "localhost", which always means
+// this machine (RFC 6761, section 6.3). Empty if the name must be resolved.
 std::vector<SocketAddress> known_addresses(const HostAndPort& where);
 
 }  // namespace coord::rpc

@@ -21,8 +21,8 @@ namespace coord::rpc {
 namespace {
 constexpr std::size_t kPiecesMax = 64;  // of one writev
 constexpr std::size_t kLingeringBytesMax = 4 * limits::kKiB;
-// What is larger goes to the kernel at once: to gather it would copy it once more, and there is
-// nothing to gain by one system call less.
+// Larger writes go straight to the kernel: buffering would cost a copy, which is not worth saving
+// one system call.
 constexpr std::size_t kGatheredBytesMax = 64 * limits::kKiB;
 }  // namespace
 
@@ -80,7 +80,7 @@ void Stream::start_reader(ReadNode& reader) {
   if (reader_ != nullptr) {
     if (!reader_->ready()) {
       reader.detach();
-      return reader.fail(KJ_EXCEPTION(FAILED, "this stream is being read already"));
+      return reader.fail(KJ_EXCEPTION(FAILED, "a read is already pending on this stream"));
     }
     reader_->detach();
   }
@@ -91,7 +91,7 @@ void Stream::start_reader(ReadNode& reader) {
   wait_readable();
 }
 
-// True: the reader has what it wants.
+// Returns true if the read is satisfied.
 bool Stream::take_buffered(ReadNode& reader) {
   if (!reader.into_buffer()) return !buffered().empty();
   while (reader.free_bytes() > 0 && !buffered().empty()) {
@@ -155,7 +155,7 @@ void Stream::await_readable() {
 }
 
 void Stream::receive() {
-  // Nobody asks any more: what has come stays with the kernel until somebody does.
+  // No read is pending: leave the data in the kernel until one is.
   if (reader_ == nullptr || reader_->ready()) return;
   receive_into(*reader_);
 }
@@ -190,7 +190,7 @@ void Stream::receive_into(ReadNode& reader) {
   reader.fail(system_error("read", error));
 }
 
-// The buffer is empty whenever something is received: readers take what there is first.
+// The buffer is always empty here, because readers consume buffered data first.
 void Stream::keep(BlockPool::Block block, std::size_t bytes) {
   if (bytes == 0) return loop_.read_blocks.give_back(std::move(block));
   in_ = std::move(block);
@@ -227,7 +227,7 @@ kj::Maybe<kj::Exception> Stream::post(kj::ArrayPtr<const kj::ArrayPtr<const kj::
                                       bool urgent) {
   KJ_IF_MAYBE (refused, cannot_write()) return kj::mv(*refused);
   std::size_t sent = send_at_once(pieces);
-  // Whoever writes next is told, as of what is gathered: what has arrived by now is read before.
+  // As with buffered writes, the next write reports the error, so that pending input is read first.
   if (write_error_ != nullptr) return nullptr;
   for (const auto& piece : pieces) {
     const std::size_t skipped = std::min(sent, piece.size());
@@ -247,12 +247,12 @@ kj::Maybe<kj::Exception> Stream::post(kj::ArrayPtr<const kj::ArrayPtr<const kj::
   return nullptr;
 }
 
-// How much of it the kernel has taken.
+// Returns the number of bytes that the kernel accepted.
 std::size_t Stream::send_at_once(kj::ArrayPtr<const kj::ArrayPtr<const kj::byte>> pieces) {
   std::size_t bytes = 0;
   for (const auto& piece : pieces) bytes += piece.size();
   if (bytes <= kGatheredBytesMax || pieces.size() > kPiecesMax) return 0;
-  // What was written before comes first.
+  // Earlier output must be sent first.
   flush_now();
   if (!out_.empty() || write_error_ != nullptr) return 0;
   std::array<iovec, kPiecesMax> vector;
@@ -312,7 +312,7 @@ void Stream::send_some() {
   }
 }
 
-// What the kernel takes now. After a failure nothing is left in the queue.
+// Returns the number of bytes that the kernel accepted. A failure clears the queue.
 std::size_t Stream::send(std::span<iovec> pieces) {
   msghdr message{};
   message.msg_iov = pieces.data();
@@ -342,7 +342,7 @@ void Stream::wait_writable() {
   });
 }
 
-// Without one (no descriptors left) it is waited for with the first.
+// If this fails (no descriptors left), wait_writable() uses socket_ instead.
 void Stream::open_write_side() {
   const int copy = ::fcntl(fd(), F_DUPFD_CLOEXEC, 0);
   if (copy < 0) return;
@@ -384,7 +384,7 @@ void Stream::shutdownWrite() {
   if (out_.empty()) finish_shutdown();
 }
 
-// Asio's wait_error also answers to urgent data.
+// Asio's wait_error also fires for urgent data.
 bool Stream::hung_up() const {
   pollfd poll{fd(), 0, 0};
   return ::poll(&poll, 1, 0) > 0 && (poll.revents & (POLLERR | POLLHUP)) != 0;

@@ -1,10 +1,9 @@
-// One connected socket as a kj::AsyncIoStream; network.h has the contract. Owned by whoever got it
-// from connect() or accept(); must not outlive its Loop. Loop thread only.
+// One connected socket as a kj::AsyncIoStream; network.h has the contract. Owned by the caller of
+// connect() or accept(); must not outlive its Loop. Loop thread only.
 //
-// Asio only says when the socket is ready; the system calls are made here, on a non-blocking
-// socket, so that a waiting Asio operation never holds a buffer that could be gone. Reading is
-// driven by demand: while nobody has asked for more than is buffered, the peer is not read, and its
-// own output backs up.
+// Asio only reports readiness. The system calls are made here, on a non-blocking socket, so a
+// pending Asio operation never holds a buffer that might be freed. Reading is demand-driven: the
+// socket is not read while buffered data suffices, which applies backpressure to the peer.
 #pragma once
 
 #include <kj/async-io.h>
@@ -48,35 +47,33 @@ class Stream final : public kj::AsyncIoStream {
   void getpeername(sockaddr* address, kj::uint* length) override;
   kj::Maybe<int> getFd() const override { return fd(); }
 
-  // Sends or queues the pieces whatever waits already, or says why nothing can be written any more.
-  // What is not urgent leaves with the next that is, or a few milliseconds later.
+  // Sends or queues the pieces regardless of the backlog, or returns why the stream is not
+  // writable. Non-urgent data is sent with the next urgent data, or after a few milliseconds.
   kj::Maybe<kj::Exception> post(kj::ArrayPtr<const kj::ArrayPtr<const kj::byte>> pieces,
                                 bool urgent);
-  // Sends what is queued now, and not at the end of the turn.
+  // Sends queued output now instead of at the end of the turn.
   void flush_now();
-  // Resolves when no more than `bytes_max` waits to be sent; fails when writing has.
+  // Resolves when at most `bytes_max` are unsent; fails if writing fails.
   kj::Promise<void> drained(std::size_t bytes_max = limits::kStreamWriteBufferMax);
-  // What was written and not sent is dropped, a read or write that waits fails with `why`, and so
-  // does every one to come.
+  // Drops unsent output, and fails all pending and future reads and writes with `why`.
   void break_off(const kj::Exception& why);
 
-  // Reading without a copy, instead of tryRead(). buffered(): what is there already; valid until
-  // the next consume() or wait. fill(): once everything buffered has been consumed, waits until
-  // there is something again; false is end of file.
+  // Zero-copy alternative to tryRead(). buffered() returns the data already received, valid until
+  // the next consume() or wait. Once it is all consumed, fill() waits for more; false means end of
+  // file.
   std::span<const std::byte> buffered() const;
   void consume(std::size_t bytes);
   kj::Promise<bool> fill();
 
-  // Bytes taken over by write() that the kernel has not taken yet; and those that it has, of all
-  // time.
+  // The bytes still queued, and the total that the kernel has accepted.
   std::size_t unsent_bytes() const { return out_.size(); }
   std::uint64_t sent_bytes() const { return sent_bytes_; }
 
-  // The loop's, before it waits.
+  // Called by the loop before it waits.
   void await_readable();
-  // The loop's end of turn.
+  // Called by the loop at the end of a turn.
   void flush_turn();
-  // The loop's, when what is not urgent has waited long enough.
+  // Called by the loop when non-urgent output has waited long enough.
   void flush_overdue();
 
  private:
@@ -107,19 +104,19 @@ class Stream final : public kj::AsyncIoStream {
 
   Loop::Impl& loop_;
   Socket socket_;
-  // Asio's handlers hold this and look here first: null once the stream is gone.
+  // Asio's handlers hold and check this: null once the stream is destroyed.
   std::shared_ptr<Stream*> self_;
 
-  // Read side. Bytes [in_begin_, in_end_) of in_ were received and not yet asked for; in_ is only
-  // held while there are any.
+  // Read side. Bytes [in_begin_, in_end_) of in_ are received but not consumed; in_ is held only
+  // while there are any.
   BlockPool::Block in_;
   std::size_t in_begin_ = 0;
   std::size_t in_end_ = 0;
-  // Bytes that a dropped read gave back and that did not fit before in_begin_; they come first.
+  // Bytes returned by a cancelled read that did not fit before in_begin_; they are read first.
   std::vector<std::byte> returned_;
   std::size_t returned_begin_ = 0;
-  ReadNode* reader_ = nullptr;     // the read under way, until its result has been taken
-  bool waiting_readable_ = false;  // asked for, or about to be when the turn ends
+  ReadNode* reader_ = nullptr;     // the pending read, until its result is taken
+  bool waiting_readable_ = false;  // registered with Asio, or will be at the end of the turn
   bool reading_ = false;           // the loop will call await_readable()
   bool end_of_file_ = false;
   kj::Maybe<kj::Exception> read_error_;
@@ -130,13 +127,12 @@ class Stream final : public kj::AsyncIoStream {
   bool dirty_ = false;             // the loop will call flush_turn()
   bool lingering_ = false;         // the loop will call flush_overdue()
   bool waiting_writable_ = false;  // the kernel's buffer is full
-  // A second descriptor of the socket, while it is waited for to become writable. Once Asio has
-  // been asked that of a descriptor, every later wait for reading returns in vain because it is
-  // writable.
+  // A duplicate descriptor, used while waiting for writability. Once Asio has waited for that on a
+  // descriptor, every later wait for reading on it wakes spuriously because it is writable.
   std::optional<Socket> write_side_;
-  bool shutdown_ = false;  // nothing may be written any more
+  bool shutdown_ = false;  // no further writes are allowed
   kj::Maybe<kj::Exception> write_error_;
-  // Those who wait until the queue is no longer than so many bytes.
+  // Waiters for the queue to shrink, keyed by their threshold in bytes.
   std::multimap<std::size_t, kj::Own<kj::PromiseFulfiller<void>>> writers_;
   kj::Maybe<kj::ForkedPromise<void>> disconnected_;
   kj::Maybe<kj::Own<kj::PromiseFulfiller<void>>> disconnect_;

@@ -1,5 +1,5 @@
-// The kernel's errors as KJ's exceptions, in one place: what means that the other side is gone is
-// DISCONNECTED, what may pass is OVERLOADED, the rest is FAILED.
+// Converts errno values to KJ exceptions: DISCONNECTED if the other side is gone, OVERLOADED for
+// temporary conditions, otherwise FAILED.
 #pragma once
 
 #include <kj/exception.h>
@@ -8,7 +8,7 @@ namespace coord::rpc {
 
 kj::Exception system_error(const char* operation, int error);
 
-// Throws what errno says if a system call has failed.
+// Throws the exception for errno if `result` is negative.
 void require_success(const char* operation, int result);
 
 }  // namespace coord::rpc

@@ -1,23 +1,21 @@
 // Task<T>: a coroutine on KJ's event loop.
 //
-// A function that returns Task<T> may co_await any kj::Promise and any other Task, and is itself
-// taken wherever a kj::Promise<T> is. It runs at once, up to the first thing that is not there yet.
-// Whoever holds the Task (or the Promise that it was turned into) owns the coroutine: dropping it
-// destroys the frame, and with it whatever the coroutine was waiting for. A coroutine that drops
-// its own owner goes on to its next co_await and ends there.
+// A function that returns Task<T> may co_await any kj::Promise or Task, and a Task converts to a
+// kj::Promise<T>. It runs eagerly, up to its first suspension. The Task (or the Promise made from
+// it) owns the coroutine: dropping it destroys the frame and cancels what the coroutine was
+// awaiting. A coroutine that drops its own owner runs to its next co_await and is destroyed there.
 //
-// Parameters: a coroutine outlives the call that made it, so take what it uses after its first
-// co_await by value, or be sure that it is dropped before what it refers to (as a member function's
-// object that holds its own tasks is). Never make a coroutine of a lambda with captures, unless the
-// lambda object is kept for as long.
+// Parameters: a coroutine outlives the call that created it. Take by value anything used after the
+// first co_await, or make sure that the coroutine is dropped first (as when an object owns the
+// tasks of its own member functions). Never make a capturing lambda a coroutine, unless the lambda
+// object outlives it.
 //
-// What the compilers get wrong: g++ 12 may destroy an aggregate twice that is made within an
-// expression that awaits, so make it in a statement of its own; clang 14 under a sanitizer reads
-// locals of a branch that a co_return did not reach, so keep those out of switches.
+// Compiler bugs: g++ 12 may destroy an aggregate twice if it is created in an expression that
+// awaits, so create it in a separate statement. Under a sanitizer, clang 14 reads locals of a
+// branch that a co_return did not reach, so keep those out of switches.
 //
-// A type of our own, and not kj::Promise itself as the return type, because the packaged KJ has no
-// coroutines, and because a return type whose destructor may throw makes g++ 12 generate code that
-// crashes. Loop thread only.
+// The return type is not kj::Promise because the packaged KJ has no coroutine support, and because
+// g++ 12 generates crashing code for a return type whose destructor may throw. Loop thread only.
 #pragma once
 
 #include <kj/async.h>
@@ -51,11 +49,11 @@ class TaskNode : public kj::_::PromiseNode, public kj::_::Event {
   void tracePromise(kj::_::TraceBuilder&, bool) override {}
   void traceEvent(kj::_::TraceBuilder& builder) override { on_ready_.traceEvent(builder); }
 
-  // What is awaited inside, and so arms us when it is there.
+  // The event that an awaited promise arms when it is ready.
   kj::_::Event& event() { return *this; }
   bool done() const { return done_; }
 
-  // Runs eagerly: nobody owns the frame before the call that makes it has returned.
+  // Safe to run eagerly: the frame has no owner until the creating call returns.
   std::suspend_never initial_suspend() noexcept { return {}; }
 
   struct FinalAwaiter {
@@ -80,15 +78,15 @@ class TaskNode : public kj::_::PromiseNode, public kj::_::Event {
   }
 
  protected:
-  // The frame, resumed until it suspends again. True: it has lost its owner meanwhile, and must be
-  // destroyed by whoever called.
+  // Resumes the frame until it suspends again. Returns true if its owner dropped it meanwhile; the
+  // caller must then destroy it.
   bool run(std::coroutine_handle<> frame) {
     running_ = true;
     frame.resume();
     running_ = false;
     return abandoned_;
   }
-  // The owner lets go. False: the coroutine is on the stack, and run() will see to it.
+  // Called when the owner drops the task. False if it is running; run() then reports the drop.
   bool may_destroy() {
     if (!running_) return true;
     abandoned_ = true;
@@ -159,8 +157,8 @@ class TaskPromise final : public TaskNode, public TaskResult<T> {
   }
 };
 
-// The result of an awaited node: its value, or its exception thrown. The node goes first, as it
-// does after .then(): what it holds must not outlive the wait.
+// Returns the value of an awaited node, or throws its exception. Destroys the node first, as
+// .then() does: its attachments must not outlive the wait.
 template <class T>
 T take_result(kj::Own<kj::_::PromiseNode>& node) {
   kj::_::ExceptionOr<kj::_::FixVoid<T>> result;
@@ -195,7 +193,7 @@ class [[nodiscard]] PromiseAwaiter {
   kj::Own<kj::_::PromiseNode> node_;
 };
 
-// As above, but a task that has ended already costs no turn of the event queue.
+// As above, but awaiting a finished task does not go through the event queue.
 template <class T>
 class [[nodiscard]] TaskAwaiter {
  public:
@@ -229,7 +227,7 @@ class [[nodiscard]] Task {
   }
   ~Task() noexcept {}
 
-  // It has ended; awaiting it will not wait.
+  // Whether the task has finished, so that awaiting it will not suspend.
   bool done() const { return node_->done(); }
 
   operator kj::Promise<T>() && {

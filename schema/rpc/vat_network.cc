@@ -11,9 +11,9 @@ namespace {
 
 using capnp::rpc::twoparty::VatId;
 
-// What may be under way in one streaming call before its sender waits.
+// How much a streaming call may have in flight before its sender waits.
 constexpr std::size_t kStreamingWindowBytes = 256 * limits::kKiB;
-constexpr unsigned kFirstSegmentWords = 128;  // of a message whose size nobody knows
+constexpr unsigned kFirstSegmentWords = 128;  // if the message size is unknown
 
 class Incoming final : public capnp::IncomingRpcMessage {
  public:
@@ -28,7 +28,7 @@ class Incoming final : public capnp::IncomingRpcMessage {
 
 }  // namespace
 
-// The RPC system may keep a message for longer than the connection; it is not sent any more then.
+// The RPC system may keep a message longer than the connection, but does not send it then.
 class VatNetwork::Outgoing final : public capnp::OutgoingRpcMessage {
  public:
   Outgoing(VatNetwork& network, unsigned first_segment_words)
@@ -40,7 +40,7 @@ class VatNetwork::Outgoing final : public capnp::OutgoingRpcMessage {
 
   void send() override {
     KJ_REQUIRE(sizeInWords() < network_.reader_options_.traversalLimitInWords,
-               "a message is larger than any that the other side would take", sizeInWords());
+               "a message exceeds the receiver's size limit", sizeInWords());
     network_.messages_.write(message_.getSegmentsForOutput());
   }
 

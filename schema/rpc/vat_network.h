@@ -1,7 +1,6 @@
-// The network of two that Cap'n Proto's RPC runs on: us, and whoever is at the other end of a
-// MessageStream. It stands in for the library's own (TwoPartyVatNetwork), which waits for the event
-// loop before it writes or reads a message, several times for each; here a message goes straight
-// to the stream and comes straight out of its buffer.
+// The two-party vat network for Cap'n Proto RPC over a MessageStream. It replaces the library's
+// TwoPartyVatNetwork, which goes through the event loop several times for each message read or
+// written. Here messages go straight to the stream and come straight from its buffer.
 //
 // Owned by a Connection. Loop thread only.
 #pragma once
@@ -18,12 +17,12 @@ class VatNetwork final : public capnp::TwoPartyVatNetworkBase {
  public:
   using Side = capnp::rpc::twoparty::Side;
 
-  // `messages` outlives it.
+  // `messages` must outlive it.
   VatNetwork(MessageStream& messages, Side side, capnp::ReaderOptions reader_options);
   ~VatNetwork() noexcept;
   VatNetwork(const VatNetwork&) = delete;
 
-  // Fulfilled when the RPC system has let go of the connection, for whatever reason.
+  // Resolves when the RPC system has released the connection, for any reason.
   kj::Promise<void> on_disconnect() { return disconnected_.addBranch(); }
 
   kj::Maybe<kj::Own<Connection>> connect(capnp::rpc::twoparty::VatId::Reader other) override;
@@ -40,7 +39,7 @@ class VatNetwork final : public capnp::TwoPartyVatNetworkBase {
   const capnp::ReaderOptions reader_options_;
   capnp::MallocMessageBuilder other_side_;
   bool accepted_ = false;
-  Link* link_ = nullptr;  // the RPC system's; null when it has none
+  Link* link_ = nullptr;  // owned by the RPC system; null if it has none
   kj::Own<kj::PromiseFulfiller<void>> disconnect_;
   kj::ForkedPromise<void> disconnected_;
 };

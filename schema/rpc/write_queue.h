@@ -1,5 +1,5 @@
-// Bytes on their way to one socket: appended by copying, sent from the front with as few system
-// calls as possible. Holds blocks only while it holds bytes. Owned by a Stream.
+// The output buffer of one socket: appended by copying, and sent from the front with as few system
+// calls as possible. Holds blocks only while it is not empty. Owned by a Stream.
 #pragma once
 
 #include <sys/uio.h>
@@ -39,7 +39,7 @@ class WriteQueue {
     }
   }
 
-  // The front of the queue as the pieces of one writev; returns how many were filled in.
+  // Fills `pieces` with the front of the queue, for one writev; returns how many it filled.
   std::size_t front(std::span<iovec> pieces) const {
     std::size_t count = 0;
     std::size_t begin = head_;
@@ -73,8 +73,8 @@ class WriteQueue {
  private:
   BlockPool& pool_;
   std::deque<BlockPool::Block> blocks_;
-  std::size_t head_ = 0;  // of the first block: where the bytes not yet sent begin
-  std::size_t tail_ = 0;  // of the last block: where the next byte goes
+  std::size_t head_ = 0;  // offset of the unsent bytes in the first block
+  std::size_t tail_ = 0;  // offset of the free space in the last block
   std::size_t size_ = 0;
 };
 

@@ -1,5 +1,5 @@
-// Three real nodes with real cores and real logs, in one thread and in virtual time: their disks
-// and the links between them are in memory.
+// A cluster of three real nodes, cores and logs, on one thread and in virtual time. Disks and
+// network are in memory.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -14,7 +14,7 @@
 
 namespace coord::raft::testing {
 
-// The log writer without its thread: what was submitted is written when the member's turn comes.
+// A log writer without a thread: writes the submitted batches in the member's next turn.
 class TurnLog final : public DurableLog {
  public:
   explicit TurnLog(std::unique_ptr<Log> log) : log_(std::move(log)) {}
@@ -75,7 +75,7 @@ class Cluster {
     std::unique_ptr<FakeStateMachine> state;
     std::unique_ptr<TurnLog> log;
     std::unique_ptr<Node> node;
-    // As of the last flush; what a restart begins with.
+    // The last checkpoint, from which a restart begins.
     LogId flushed{};
     std::vector<Entry> flushed_state;
   };
@@ -110,7 +110,7 @@ class Cluster {
                                          now_);
   }
 
-  // With a seed: power is cut and what was not synced is lost. Without: the process is killed.
+  // With a seed, a power loss that drops unsynced data. Without, a process kill.
   void crash(MemberId id, std::optional<std::uint64_t> power_cut = {}) {
     Member& member = *members_.at(id);
     member.node.reset();
@@ -126,14 +126,14 @@ class Cluster {
     member.node->flushed(member.flushed);
   }
 
-  // A millisecond: messages arrive, disks work, nodes are pumped.
+  // Advances one millisecond: delivers messages, runs disk writes, pumps the nodes.
   void turn() {
     now_ += milliseconds(1);
     for (Message& message : std::exchange(wire_, {})) {
       Node* node = members_.at(message.to)->node.get();
       if (node != nullptr && !cut_off.contains(message.to)) node->receive(std::move(message));
     }
-    // A connection ends behind what was sent over it.
+    // A close is delivered after the messages sent on that connection.
     for (const MemberId id : std::exchange(closed_, {})) {
       for (auto& [other, peer] : members_) {
         if (peer->node && other != id) peer->node->peer_closed(id);
@@ -168,7 +168,7 @@ class Cluster {
     }
     return all;
   }
-  // The one that can serve; nobody, if there is none.
+  // The confirmed leader that is not partitioned, if any.
   std::optional<MemberId> leader() {
     for (auto& [id, member] : members_) {
       if (member->node && !cut_off.contains(id) && member->node->confirmed_leader()) return id;
@@ -179,7 +179,7 @@ class Cluster {
     EXPECT_TRUE(run_until([&] { return leader().has_value(); })) << "no leader";
     return node(leader().value_or(MemberId(1)));
   }
-  // Proposes and waits until it is applied where it was proposed.
+  // Proposes a command and waits until the leader has applied it.
   void put(std::uint64_t number) {
     Node& on = await_leader();
     const auto place = on.propose(command(number));
@@ -194,7 +194,7 @@ class Cluster {
   }
   Instant now() const { return now_; }
 
-  // Nothing reaches these, and nothing comes from them.
+  // Members that are partitioned from all others.
   std::set<MemberId> cut_off;
 
  private:

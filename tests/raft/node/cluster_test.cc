@@ -19,7 +19,7 @@ TEST(ThreeNodes, ElectALeader_AndApplyTheSameCommandsInTheSameOrder) {
   EXPECT_EQ(cluster.commands(MemberId(1)), cluster.commands(MemberId(3)));
 }
 
-TEST(ThreeNodes, Read_OnAnyMember_SeesEveryAcknowledgedWrite) {
+TEST(ThreeNodes, Read_SeesEveryAcknowledgedWrite_OnAnyMember) {
   Cluster cluster;
   for (std::uint64_t i = 1; i <= 5; ++i) {
     cluster.put(i);
@@ -36,7 +36,7 @@ TEST(ThreeNodes, Read_OnAnyMember_SeesEveryAcknowledgedWrite) {
   }
 }
 
-TEST(ThreeNodes, LeaderThatDies_IsReplacedFast_AndNothingAcknowledgedIsLost) {
+TEST(ThreeNodes, CrashedLeader_IsReplacedQuickly_WithoutLosingAcknowledgedWrites) {
   Cluster cluster;
   for (std::uint64_t i = 1; i <= 5; ++i) cluster.put(i);
   const MemberId dead = *cluster.leader();
@@ -52,7 +52,7 @@ TEST(ThreeNodes, LeaderThatDies_IsReplacedFast_AndNothingAcknowledgedIsLost) {
   EXPECT_EQ(cluster.commands(dead).size(), 6u);
 }
 
-TEST(ThreeNodes, AllOfThem_ComeBackFromAPowerCut_WithEverythingAcknowledged) {
+TEST(ThreeNodes, AcknowledgedWrites_Survive_WhenAllMembersLosePower) {
   Cluster cluster;
   for (std::uint64_t i = 1; i <= 10; ++i) cluster.put(i);
   cluster.flush(MemberId(2));
@@ -67,7 +67,7 @@ TEST(ThreeNodes, AllOfThem_ComeBackFromAPowerCut_WithEverythingAcknowledged) {
   }
 }
 
-TEST(ThreeNodes, LeaderThatIsCutOff_AnswersNoRead_AndGivesUpItsEntries) {
+TEST(ThreeNodes, PartitionedLeader_ServesNoReads_AndDropsUncommittedEntries) {
   Cluster cluster;
   cluster.put(1);
   const MemberId old = *cluster.leader();
@@ -85,7 +85,7 @@ TEST(ThreeNodes, LeaderThatIsCutOff_AnswersNoRead_AndGivesUpItsEntries) {
   EXPECT_EQ(cluster.commands(old), (std::vector<std::string>{"1", "2", "3"}));
 }
 
-TEST(ThreeNodes, MemberThatWasAway_CatchesUpFromTheLeadersDisk) {
+TEST(ThreeNodes, RestartedMember_CatchesUpFromTheLeadersDisk) {
   Cluster cluster(/*cached_log_bytes=*/1000);
   cluster.put(0);
   const MemberId away = other_than(*cluster.leader());
@@ -98,7 +98,7 @@ TEST(ThreeNodes, MemberThatWasAway_CatchesUpFromTheLeadersDisk) {
   EXPECT_GT(cluster.await_leader().counters().log_loads, 0u);
 }
 
-TEST(ThreeNodes, Log_IsCutOnEveryMember_OnceAllHaveFlushed_AndRestartsFromThere) {
+TEST(ThreeNodes, Log_IsCutOnEveryMember_WhenAllHaveCheckpointed) {
   Cluster cluster;
   Node& leader = cluster.await_leader();
   for (std::uint64_t i = 0; i < limits::kLogEntriesKept + 3000; ++i) {
@@ -122,8 +122,7 @@ TEST(ThreeNodes, Log_IsCutOnEveryMember_OnceAllHaveFlushed_AndRestartsFromThere)
   cluster.put(1);
 }
 
-// --- Restarts at random
-// ----------------------------------------------------------------------------
+// --- Random restarts --
 
 class RandomRun {
  public:
@@ -181,7 +180,7 @@ class RandomRun {
     }
   }
 
-  // What any member has applied is acknowledged, and has to stay, in that order.
+  // A command that any member has applied counts as acknowledged, and must keep its position.
   void note_acknowledged() {
     for (std::uint64_t id = 1; id <= 3; ++id) {
       if (!cluster_.running(MemberId(id))) continue;

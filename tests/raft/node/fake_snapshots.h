@@ -1,4 +1,4 @@
-// A snapshot, and a store of snapshots, that take as long as the test wants.
+// A fake snapshot and snapshot store whose operations complete when the test runs them.
 #pragma once
 
 #include <algorithm>
@@ -14,7 +14,7 @@
 
 namespace coord::raft::testing {
 
-// Callbacks wait until the test lets them run.
+// Queues callbacks until the test runs them.
 class Later {
  public:
   void add(std::function<void()> work) { work_.push_back(std::move(work)); }
@@ -48,7 +48,7 @@ class FakeSnapshot final : public Snapshot {
   }
   void spoil() override { spoilt = true; }
   bool broken = false;
-  bool cut_off = false;  // shorter than it said
+  bool cut_off = false;  // shorter than size()
   bool spoilt = false;
 
  private:
@@ -88,7 +88,7 @@ class FakeStore final : public SnapshotStore {
   void install(LogId, std::function<void()>) override {}
   void discard() override {}
 
-  bool understood = true;  // by the peer
+  bool understood = true;  // the peer supports the snapshot's format
   std::shared_ptr<FakeSnapshot> snapshot;
   Index wanted;
   std::uint64_t stored = 0;

@@ -1,5 +1,5 @@
-// A node's surroundings, all in memory: what it does is written down in order, and what it waits
-// for happens when the test says so.
+// In-memory fakes of a node's dependencies. They record calls in order, and complete operations
+// only when the test does so.
 #pragma once
 
 #include <spdlog/logger.h>
@@ -38,7 +38,7 @@ inline Configuration voters(std::initializer_list<std::uint64_t> ids) {
   return configuration;
 }
 
-// The steps that all fakes of one node write down, such as "submit 1", "send", "apply 3".
+// The calls recorded by all fakes of one node, such as "submit 1", "send", "apply 3".
 using Journal = std::vector<std::string>;
 
 class FakeLog final : public DurableLog {
@@ -70,7 +70,7 @@ class FakeLinks final : public PeerLinks {
     for (Message& message : messages) sent.push_back(std::move(message));
   }
 
-  // Takes out the messages of that kind.
+  // Removes and returns the messages of that type.
   template <class Body>
   std::vector<Message> take() {
     std::vector<Message> found;

@@ -9,9 +9,9 @@ namespace coord::raft::testing {
 
 class NoSnapshots final : public SnapshotStore {
  public:
-  void open(Index, Opened) override { ADD_FAILURE() << "a snapshot is wanted"; }
+  void open(Index, Opened) override { ADD_FAILURE() << "unexpected snapshot request"; }
   void store(SnapshotChunk, std::function<void(Result<std::uint64_t>)>) override {
-    ADD_FAILURE() << "a piece of a snapshot came";
+    ADD_FAILURE() << "unexpected snapshot chunk";
   }
   void finish(LogId, std::function<void(Result<Received>)>) override {}
   void install(LogId, std::function<void()>) override {}

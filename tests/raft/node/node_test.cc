@@ -9,7 +9,7 @@
 namespace coord::raft::testing {
 namespace {
 
-// Member 1, alone with its fakes; the other members are played by the test.
+// Member 1 with fake dependencies; the test plays the other members.
 class NodeTest : public ::testing::Test {
  protected:
   void start(Configuration configuration, std::vector<Entry> entries = {}) {
@@ -55,14 +55,14 @@ class NodeTest : public ::testing::Test {
                     .body = std::move(body)});
   }
 
-  // A cluster of one leads as soon as its disk has its vote.
+  // A single member becomes leader as soon as its vote is durable.
   void lead_alone() {
     start(voters({1}));
     for (int i = 0; i < 10 && !node_->confirmed_leader(); ++i) pass_and_persist();
     ASSERT_TRUE(node_->confirmed_leader());
     settle();
   }
-  // Member 2 votes for this one, and both others store what they are sent.
+  // Member 2 votes for this member, and both followers acknowledge its entries.
   void lead_three() {
     start(voters({1, 2, 3}));
     pass(seconds(2));
@@ -79,7 +79,7 @@ class NodeTest : public ::testing::Test {
     ASSERT_TRUE(node_->confirmed_leader());
     settle();
   }
-  // That member has stored everything it was sent, and has seen the newest round.
+  // That member acknowledges all entries and the latest round.
   void acknowledge(std::uint64_t member) {
     AppendReply reply{.accepted = true, .match = {}, .rejected = {}, .hint = {}, .round = {}};
     for (const Message& message : links_.sent) {
@@ -128,8 +128,7 @@ Entry entry(std::uint64_t term, std::uint64_t index) {
   return {.id = at(term, index), .type = EntryType::kCommand, .payload = command(index)};
 }
 
-// --- What may be sent when
-// -------------------------------------------------------------------------
+// --- When messages may be sent 
 
 TEST_F(NodeTest, AppendedEntries_AreAcknowledged_OnlyWhenTheyAreDurable) {
   start(voters({1, 2, 3}));
@@ -148,7 +147,7 @@ TEST_F(NodeTest, AppendedEntries_AreAcknowledged_OnlyWhenTheyAreDurable) {
   EXPECT_EQ(std::get<AppendReply>(replies[0].body).match, Index(2));
 }
 
-TEST_F(NodeTest, Vote_IsGiven_OnlyWhenItIsDurable) {
+TEST_F(NodeTest, Vote_IsSent_OnlyWhenDurable) {
   start(voters({1, 2, 3}));
   receive(2, 1, VoteRequest{.pre_vote = false, .transfer = false, .last = {}});
   pump();
@@ -159,7 +158,7 @@ TEST_F(NodeTest, Vote_IsGiven_OnlyWhenItIsDurable) {
   EXPECT_EQ(links_.take<VoteReply>().size(), 1u);
 }
 
-TEST_F(NodeTest, HeldMessages_LeaveInOrder_EachWithItsOwnTicket) {
+TEST_F(NodeTest, HeldMessages_AreSentInOrder_WhenTheirTicketIsPersisted) {
   start(voters({1, 2, 3}));
   for (std::uint64_t i = 1; i <= 3; ++i) {
     receive(2, 1,
@@ -191,14 +190,14 @@ TEST_F(NodeTest, ProposalsOfOneTurn_MakeOneBatch_AndOneAppendForEachPeer) {
   EXPECT_EQ(log_.batches.back().append.size(), 10u);
   EXPECT_EQ(log_.batches.back().append.back().id, places.back());
   EXPECT_EQ(links_.calls, 1);
-  // Not only before our disk has them (Raft §10.2.1), but first of all: theirs is the longer way.
+  // Sent even before the local write is submitted (Raft §10.2.1), because replication takes longer.
   const auto appends = links_.take<AppendRequest>();
   ASSERT_EQ(appends.size(), 2u);
   EXPECT_EQ(std::get<AppendRequest>(appends[0].body).entries.size(), 10u);
   EXPECT_LT(position_of("send"), position_of("submit " + std::to_string(log_.last().value())));
 }
 
-TEST_F(NodeTest, Entries_AreAppliedOnlyWhenDurableHere_HoweverManyOthersHaveThem) {
+TEST_F(NodeTest, Entries_AreApplied_OnlyWhenLocallyDurable) {
   lead_three();
   const LogId place = *node_->propose(command(1));
   pump();
@@ -210,10 +209,9 @@ TEST_F(NodeTest, Entries_AreAppliedOnlyWhenDurableHere_HoweverManyOthersHaveThem
   EXPECT_EQ(state_machine_.applied.back().id, place);
 }
 
-// --- Proposals
-// -------------------------------------------------------------------------------------
+// --- Proposals 
 
-TEST_F(NodeTest, Proposal_OnAFollower_IsRefusedAtOnce_AndLeavesNoTrace) {
+TEST_F(NodeTest, Proposal_IsRefusedWithoutEffect_OnAFollower) {
   start(voters({1, 2, 3}));
   const auto refused = node_->propose(command(1));
   ASSERT_FALSE(refused.ok());
@@ -224,7 +222,7 @@ TEST_F(NodeTest, Proposal_OnAFollower_IsRefusedAtOnce_AndLeavesNoTrace) {
   EXPECT_EQ(node_->counters().proposals_refused, 1u);
 }
 
-TEST_F(NodeTest, ProposalFromWithinApply_GoesOutInTheSamePump) {
+TEST_F(NodeTest, ProposalFromWithinApply_IsSubmittedInTheSamePump) {
   lead_alone();
   bool again = true;
   state_machine_.hook = [&] {
@@ -252,10 +250,9 @@ TEST_F(NodeTest, ProposalFromWithinTheObserver_IsAllowed) {
   EXPECT_EQ(text(state_machine_.applied.back()), "7");
 }
 
-// --- Reads
-// -----------------------------------------------------------------------------------------
+// --- Reads 
 
-TEST_F(NodeTest, Read_OnALeader_WaitsForARoundOfItsOwn) {
+TEST_F(NodeTest, Read_WaitsForANewRound_OnTheLeader) {
   lead_three();
   int open = 0;
   node_->read_gate([&](Status status) {
@@ -272,7 +269,7 @@ TEST_F(NodeTest, Read_OnALeader_WaitsForARoundOfItsOwn) {
   EXPECT_EQ(open, 1);
 }
 
-TEST_F(NodeTest, Read_SeesWhatWasCommittedWhenItCame_AndWaitsUntilThatIsApplied) {
+TEST_F(NodeTest, Read_WaitsUntilTheCommitIndexIsApplied) {
   lead_three();
   ASSERT_TRUE(node_->propose(command(1)).ok());
   pump();
@@ -298,7 +295,7 @@ TEST_F(NodeTest, ReadsOfOneTurn_ShareOneRequest) {
   EXPECT_EQ(node_->counters().read_requests, before + 1);
 }
 
-TEST_F(NodeTest, Reads_OfALeaderThatLosesItsQuorum_AreRefusedOnce) {
+TEST_F(NodeTest, Reads_AreRefusedOnce_WhenTheLeaderLosesQuorum) {
   lead_three();
   int answers = 0;
   node_->read_gate([&](Status status) {
@@ -319,7 +316,7 @@ TEST_F(NodeTest, Read_WithoutALeader_IsRefused) {
   EXPECT_EQ(code, ErrorCode::kNoQuorum);
 }
 
-TEST_F(NodeTest, Reads_ThatWaitAtTheEnd_AreCancelled_AndMayEvenAskAgain) {
+TEST_F(NodeTest, PendingReads_AreCancelled_WhenTheNodeIsDestroyed) {
   lead_three();
   std::vector<ErrorCode> codes;
   const auto note = [&](Status status) { codes.push_back(status.error().code); };
@@ -345,8 +342,7 @@ TEST_F(NodeTest, ReadFromWithinARead_IsServed) {
   EXPECT_EQ(open, 2);
 }
 
-// --- Applying in slices
-// ----------------------------------------------------------------------------
+// --- Applying in slices 
 
 std::vector<Entry> many(std::uint64_t count) {
   std::vector<Entry> entries;
@@ -374,7 +370,7 @@ TEST_F(NodeTest, ManyCommittedEntries_AreAppliedOverSeveralTurns_EachOnceAndInOr
   EXPECT_EQ(node_->applied(), Index(kCount));
 }
 
-TEST_F(NodeTest, BusyStateMachine_IsGivenNothingMore_UntilItIsNot) {
+TEST_F(NodeTest, Applying_Pauses_WhileTheStateMachineIsBusy) {
   constexpr std::uint64_t kCount = 1000;
   start(voters({1, 2, 3}), many(kCount));
   state_machine_.hook = [this] { state_machine_.is_busy = state_machine_.applied.size() >= 100; };
@@ -385,7 +381,7 @@ TEST_F(NodeTest, BusyStateMachine_IsGivenNothingMore_UntilItIsNot) {
   pump();
   const std::size_t before = state_machine_.applied.size();
   EXPECT_GE(before, 100u);
-  EXPECT_LE(before, 150u) << "in the middle of what it may take in a turn";
+  EXPECT_LE(before, 150u) << "applying must stop in the middle of a slice";
   EXPECT_EQ(node_->applied(), Index(before));
   EXPECT_GT(node_->deadline(), now_) << "there is nothing to be done now";
   pump();
@@ -400,8 +396,8 @@ TEST_F(NodeTest, BusyStateMachine_IsGivenNothingMore_UntilItIsNot) {
   }
 }
 
-// The leader sends it nothing until it knows, and may need it for a majority.
-TEST_F(NodeTest, StateThatHasCaughtUp_IsNewsForTheLeaderAtOnce) {
+// The leader sends no entries until it gets this report, and may need this member for a majority.
+TEST_F(NodeTest, Follower_NotifiesTheLeaderAtOnce_WhenItsStateCatchesUp) {
   constexpr std::uint64_t kCount = 1000;
   unapplied_bytes_max_ = 1;
   start(voters({1, 2, 3}), many(kCount));
@@ -424,7 +420,7 @@ TEST_F(NodeTest, StateThatHasCaughtUp_IsNewsForTheLeaderAtOnce) {
   EXPECT_EQ(told(), std::vector<bool>{false});
 }
 
-TEST_F(NodeTest, SlowApplying_EndsTheTurn_AfterSomeTenthsOfAMillisecond) {
+TEST_F(NodeTest, Applying_Yields_WhenItsTimeLimitIsReached) {
   clock_ = [this] { return now_; };
   start(voters({1, 2, 3}), many(1000));
   state_machine_.hook = [this] { now_ += microseconds(200); };
@@ -440,21 +436,20 @@ TEST_F(NodeTest, SlowApplying_EndsTheTurn_AfterSomeTenthsOfAMillisecond) {
             2);
 }
 
-TEST_F(NodeTest, Clock_IsAskedWhenAMessageArrives_SoThatAPauseIsNotTakenForSilence) {
+TEST_F(NodeTest, ProcessPause_IsNotMistakenForLeaderSilence) {
   clock_ = [this] { return now_; };
   start(voters({1, 2, 3}));
   receive(2, 1, Heartbeat{.commit = {}, .round = Round(1), .held_by_all = {}});
   pump();
-  now_ += seconds(10);  // stopped, while heartbeats pile up
+  now_ += seconds(10);  // the process is paused while heartbeats queue up
   receive(2, 1, Heartbeat{.commit = {}, .round = Round(2), .held_by_all = {}});
   pump();
   EXPECT_EQ(node_->leader(), MemberId(2));
   EXPECT_TRUE(links_.take<VoteRequest>().empty());
 }
 
-// The core's timers run in whatever step comes when they are due: what they want done must not wait
-// for the next one.
-TEST_F(NodeTest, RefusedProposal_ThatRunsTheTimers_HasTheirOutputCarriedOut) {
+// Any step runs the core's timers that are due. Their output must not wait for the next step.
+TEST_F(NodeTest, TimerOutput_IsExecuted_WhenARefusedProposalRunsTheTimers) {
   clock_ = [this] { return now_; };
   lead_three();
   ASSERT_TRUE(node_->transfer_leadership(MemberId(2)).ok());
@@ -466,7 +461,7 @@ TEST_F(NodeTest, RefusedProposal_ThatRunsTheTimers_HasTheirOutputCarriedOut) {
   EXPECT_EQ(links_.take<Heartbeat>().size(), 2u);
 }
 
-TEST_F(NodeTest, Applying_ThatRunsTheTimers_HasTheirOutputCarriedOut) {
+TEST_F(NodeTest, TimerOutput_IsExecuted_WhenApplyingRunsTheTimers) {
   clock_ = [this] { return now_; };
   lead_three();
   const auto place = node_->propose(command(1));
@@ -479,14 +474,13 @@ TEST_F(NodeTest, Applying_ThatRunsTheTimers_HasTheirOutputCarriedOut) {
   ASSERT_EQ(node_->applied(), place->index);
   const std::vector<Message> heartbeats = links_.take<Heartbeat>();
   EXPECT_TRUE(std::any_of(heartbeats.begin(), heartbeats.end(), [](const Message& message) {
-    return message.to == MemberId(3);  // which has no commit to be told of
+    return message.to == MemberId(3);  // it gets no commit index update
   }));
 }
 
-// --- The log behind the state
-// ----------------------------------------------------------------------
+// --- Log retention ----------
 
-TEST_F(NodeTest, Log_IsCutBehindTheFlush_AsFarAsEveryMemberHasIt) {
+TEST_F(NodeTest, Log_IsCutAfterACheckpoint_AsFarAsEveryMemberHasIt) {
   const std::uint64_t count = limits::kLogEntriesKept + 1000;
   start(voters({1, 2, 3}), many(count));
   receive(2, 2,
@@ -498,22 +492,22 @@ TEST_F(NodeTest, Log_IsCutBehindTheFlush_AsFarAsEveryMemberHasIt) {
   ASSERT_EQ(node_->applied(), Index(count));
 
   node_->flushed(at(1, count));
-  EXPECT_TRUE(log_.cuts.empty());  // who knows what member 3 has
+  EXPECT_TRUE(log_.cuts.empty());  // member 3's progress is unknown
   receive(2, 2, Heartbeat{.commit = Index(count), .round = Round(2), .held_by_all = Index(count)});
   pump();
-  node_->flushed(at(1, count - 500));  // an old one changes nothing
+  node_->flushed(at(1, count - 500));  // an older checkpoint changes nothing
   ASSERT_EQ(log_.cuts.size(), 1u);
   EXPECT_EQ(log_.cuts[0], Index(1000));
   node_->flushed(at(1, count));
   EXPECT_EQ(log_.cuts.size(), 1u);  // one at a time
   node_->log_cut(Index(900));
   node_->flushed(at(1, count));
-  EXPECT_EQ(log_.cuts.size(), 1u);  // and not the same again
+  EXPECT_EQ(log_.cuts.size(), 1u);  // and never the same cut twice
 }
 
 class LogOfALeader : public NodeTest {
  protected:
-  // As many as make the log worth cutting, and the state has them.
+  // Writes enough entries to exceed the retained tail, checkpoints, and cuts.
   void lead_with_a_cut_log() {
     lead_three();
     write(limits::kLogEntriesKept + 1000, 1);
@@ -530,7 +524,7 @@ class LogOfALeader : public NodeTest {
     acknowledge(2);
     acknowledge(3);
     while (node_->deadline() <= now_) pump();
-    pass(CoreOptions{}.heartbeat_interval);  // the leader looks at what they have
+    pass(CoreOptions{}.heartbeat_interval);  // the leader updates held_by_all
   }
   void write_mebibytes(int count) {
     for (int i = 0; i < count; ++i) write(1, limits::kMiB);
@@ -544,8 +538,8 @@ class LogOfALeader : public NodeTest {
   }
 };
 
-// It begins with a snapshot, and goes on with the log behind that: not with what all others have.
-TEST_F(LogOfALeader, ThatAMemberWhoCameLaterHasNot_IsKept) {
+// A new member needs the log after its snapshot, even if all other members already have it.
+TEST_F(LogOfALeader, IsRetained_WhenANewMemberLacksIt) {
   lead_with_a_cut_log();
   add_learner();
   write_mebibytes(20);
@@ -554,13 +548,13 @@ TEST_F(LogOfALeader, ThatAMemberWhoCameLaterHasNot_IsKept) {
   EXPECT_EQ(log_.cuts.size(), 1u);
 }
 
-TEST_F(LogOfALeader, BehindASnapshot_IsKeptForLonger_UntilWhoGotItHasCaughtUp) {
+TEST_F(LogOfALeader, IsRetainedLonger_UntilASnapshotsReceiverCatchesUp) {
   Later later;
   FakeStore snapshots(later);
   snapshots_ = &snapshots;
   log_bytes_kept_ = 8 * limits::kMiB;
   lead_with_a_cut_log();
-  write_mebibytes(10);  // what is in memory needs no snapshot
+  write_mebibytes(10);  // entries that are still in memory need no snapshot
   settle();
   add_learner();
   const auto appends = links_.take<AppendRequest>();
@@ -597,7 +591,7 @@ TEST_F(LogOfALeader, BehindASnapshot_IsKeptForLonger_UntilWhoGotItHasCaughtUp) {
   EXPECT_GT(log_.cuts.back(), last.index);
 }
 
-TEST_F(NodeTest, LogThatIsKeptForEver_IsNotCut) {
+TEST_F(NodeTest, Log_IsNotCut_WhenRetentionIsUnlimited) {
   log_bytes_kept_ = std::uint64_t{1} << 62;
   applied_before_ = at(1, 100);
   start(voters({1, 2, 3}), {});

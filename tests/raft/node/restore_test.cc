@@ -39,7 +39,7 @@ class RestoreTest : public ::testing::Test {
   FaultFileSystem files_;
 };
 
-TEST_F(RestoreTest, FreshMember_StartsFromNothing) {
+TEST_F(RestoreTest, NewMember_StartsEmpty) {
   auto log = open();
   const auto restored = restore(*log, {}, voters({1}));
   ASSERT_TRUE(restored.ok());
@@ -47,7 +47,7 @@ TEST_F(RestoreTest, FreshMember_StartsFromNothing) {
   EXPECT_EQ(restored->first_index, Index(1));
 }
 
-TEST_F(RestoreTest, EntriesAfterTheState_AreReplayed_AllOfThem) {
+TEST_F(RestoreTest, EntriesAfterTheState_AreAllReplayed) {
   fill(30);
   auto log = open();
   const auto restored = restore(*log, at(1, 7), voters({1}));
@@ -66,7 +66,7 @@ TEST_F(RestoreTest, StateAtTheEndOfTheLog_NeedsNoEntries) {
   EXPECT_TRUE(restored->entries.empty());
 }
 
-TEST_F(RestoreTest, LogThatWasCutUpToTheState_IsFine) {
+TEST_F(RestoreTest, LogCutUpToTheState_IsAccepted) {
   fill(100);
   const Index first = *open()->cut(Index(90));
   ASSERT_GT(first, Index(1));
@@ -75,32 +75,32 @@ TEST_F(RestoreTest, LogThatWasCutUpToTheState_IsFine) {
 }
 
 TEST_F(RestoreTest, LogThatEndsBeforeTheState_IsRefused) {
-  EXPECT_EQ(refusal(at(1, 1)), ErrorCode::kCorrupt);  // an empty one, because it was lost
+  EXPECT_EQ(refusal(at(1, 1)), ErrorCode::kCorrupt);  // an empty log, as if it was lost
   fill(30);
   EXPECT_EQ(refusal(at(2, 31)), ErrorCode::kCorrupt);
 }
 
-TEST_F(RestoreTest, LogThatBeginsBehindTheState_IsRefused) {
+TEST_F(RestoreTest, LogThatStartsAfterTheState_IsRefused) {
   fill(100);
   const Index first = *open()->cut(Index(90));
   EXPECT_EQ(refusal(at(2, first.value() - 2)), ErrorCode::kCorrupt);
 }
 
-TEST_F(RestoreTest, AnotherEntryWhereTheStateEnds_IsRefused) {
+TEST_F(RestoreTest, ConflictingEntryAtTheAppliedIndex_IsRefused) {
   fill(30);
   EXPECT_EQ(refusal(at(2, 7)), ErrorCode::kCorrupt);
   EXPECT_EQ(refusal(at(1, 30)), ErrorCode::kCorrupt);
 }
 
-// A crash between the installation of a snapshot and the log's new beginning.
-TEST_F(RestoreTest, LogThatDoesNotReachAnInstalledSnapshot_BeginsAnew) {
+// A crash between installing a snapshot and resetting the log.
+TEST_F(RestoreTest, Log_IsReset_WhenItDoesNotReachAnInstalledSnapshot) {
   fill(30);
-  // Behind the log's end; and an entry that the log has another one of.
+  // Snapshots past the end of the log, and one before its start.
   for (const LogId installed : {at(5, 500), at(6, 600), at(7, 20)}) {
     auto log = open();
     const auto restored = restore(*log, installed, voters({1}), installed);
     if (installed.index < log->recovered().first_index) {
-      EXPECT_FALSE(restored.ok());  // the log goes back before the newest snapshot: never
+      EXPECT_FALSE(restored.ok());  // the log is never reset to before the newest snapshot
       continue;
     }
     ASSERT_TRUE(restored.ok()) << restored.error().message;
@@ -113,7 +113,7 @@ TEST_F(RestoreTest, LogThatDoesNotReachAnInstalledSnapshot_BeginsAnew) {
   }
 }
 
-TEST_F(RestoreTest, LogThatHasAnInstalledSnapshotsEntry_IsKept) {
+TEST_F(RestoreTest, Log_IsKept_WhenItContainsTheSnapshotsLastEntry) {
   fill(30);
   auto log = open();
   const auto restored = restore(*log, at(2, 20), voters({1}), at(2, 20));
@@ -122,14 +122,14 @@ TEST_F(RestoreTest, LogThatHasAnInstalledSnapshotsEntry_IsKept) {
   EXPECT_EQ(restored->hard_state, (HardState{.term = Term(2), .vote = MemberId(3)}));
 }
 
-// Once it has taken something in, the state is like any other.
-TEST_F(RestoreTest, StateBeyondItsSnapshot_HasToBeInTheLog) {
+// Once entries were applied after the snapshot, the normal checks hold.
+TEST_F(RestoreTest, StateBeyondItsSnapshot_MustBeInTheLog) {
   fill(30);
   auto log = open();
   EXPECT_EQ(restore(*log, at(2, 31), voters({1}), at(2, 25)).error().code, ErrorCode::kCorrupt);
 }
 
-TEST_F(RestoreTest, EntriesOfATermThatThisMemberNeverSaw_AreRefused) {
+TEST_F(RestoreTest, EntriesBeyondTheCurrentTerm_AreRefused) {
   Durable batch;
   batch.append.push_back({.id = at(5, 1), .type = EntryType::kNoop, .payload = {}});
   ASSERT_TRUE(open()->write({&batch, 1}).ok());

@@ -30,7 +30,7 @@ class SnapshotSenderTest : public ::testing::Test {
         });
     later_.run();
   }
-  // Turns of the loop, at one time, until there is nothing more to do then.
+  // Runs the sender, without advancing time, until it is idle.
   bool run() {
     for (int i = 0; i < 1000; ++i) {
       if (!sender_->run(now_).ok()) return false;
@@ -44,9 +44,9 @@ class SnapshotSenderTest : public ::testing::Test {
   void answer(std::uint64_t number, std::uint64_t stored) {
     sender_->stored({kPeer, kLast, 99, stored, number}, now_);
   }
-  // As it says when the piece that ends there has come in its turn, or has come again.
+  // The peer acknowledges the chunk that ends at `bytes`.
   void peer_has(std::uint64_t bytes) { answer(number_of_piece_to_.at(bytes), bytes); }
-  // As it says when anything comes after it was started again.
+  // The peer's reply to any chunk after it has restarted.
   void peer_has_nothing() { answer(latest_, 0); }
   std::vector<std::uint64_t> offsets() {
     std::vector<std::uint64_t> offsets;
@@ -69,7 +69,7 @@ class SnapshotSenderTest : public ::testing::Test {
   std::unique_ptr<SnapshotSender> sender_;
 };
 
-TEST_F(SnapshotSenderTest, PiecesGoAsFarAsTheWindow_AndOnAsThePeerStoresThem) {
+TEST_F(SnapshotSenderTest, Chunks_FillTheWindow_AndFollowAcknowledgements) {
   start(650);
   EXPECT_EQ(store_.wanted, Index(60));
   ASSERT_TRUE(run());
@@ -88,7 +88,7 @@ TEST_F(SnapshotSenderTest, PiecesGoAsFarAsTheWindow_AndOnAsThePeerStoresThem) {
   EXPECT_EQ(offsets(), (Offsets{400, 500, 600}));
 }
 
-TEST_F(SnapshotSenderTest, PeerThatWouldNotUnderstandIt_IsSentNone_AndNoneIsMade) {
+TEST_F(SnapshotSenderTest, Snapshot_IsNotOpened_WhenThePeerDoesNotSupportIt) {
   store_.understood = false;
   start(650);
   EXPECT_FALSE(run());
@@ -96,8 +96,8 @@ TEST_F(SnapshotSenderTest, PeerThatWouldNotUnderstandIt_IsSentNone_AndNoneIsMade
   EXPECT_EQ(offsets(), Offsets());
 }
 
-TEST_F(SnapshotSenderTest, RateIsKept) {
-  options_.bytes_per_second = 1000;  // a piece in 100 ms
+TEST_F(SnapshotSenderTest, RateLimit_IsEnforced) {
+  options_.bytes_per_second = 1000;  // one chunk per 100 ms
   start(600);
   ASSERT_TRUE(run());
   EXPECT_EQ(offsets(), (Offsets{0}));
@@ -112,11 +112,11 @@ TEST_F(SnapshotSenderTest, RateIsKept) {
   pass(milliseconds(115));
   ASSERT_TRUE(run());
   EXPECT_EQ(offsets(), (Offsets{200}));
-  EXPECT_EQ(sender_->deadline(), now_ + milliseconds(85)) << "a busy loop was late";
+  EXPECT_EQ(sender_->deadline(), now_ + milliseconds(85)) << "it must make up for the 15 ms delay";
 }
 
-// It may be gone: one piece at a time will show, and whether the others were lost as well.
-TEST_F(SnapshotSenderTest, SilentPeer_IsAskedWhatItHas_AndSentWhatWasLost) {
+// The peer may be down. A single probe shows that, and whether the other chunks were lost too.
+TEST_F(SnapshotSenderTest, SilentPeer_IsProbed_AndLostChunksAreResent) {
   start(1000);
   ASSERT_TRUE(run());
   peer_has(100);
@@ -136,7 +136,7 @@ TEST_F(SnapshotSenderTest, SilentPeer_IsAskedWhatItHas_AndSentWhatWasLost) {
   EXPECT_EQ(offsets(), (Offsets{200, 300, 400}));
 }
 
-TEST_F(SnapshotSenderTest, SlowPeer_IsNotSentAgain_WhatItHasStillToAnswer) {
+TEST_F(SnapshotSenderTest, ChunksInFlight_AreNotResent_WhenThePeerIsSlow) {
   start(1000);
   ASSERT_TRUE(run());
   const std::uint64_t first = sent_[0].number;
@@ -147,13 +147,13 @@ TEST_F(SnapshotSenderTest, SlowPeer_IsNotSentAgain_WhatItHasStillToAnswer) {
   ASSERT_TRUE(run());
   EXPECT_EQ(offsets(), (Offsets{300}));
   peer_has(300);
-  answer(latest_ - 1, 300);  // to the question, which is behind them
+  answer(latest_ - 1, 300);  // the reply to the probe, which was sent after them
   ASSERT_TRUE(run());
   EXPECT_EQ(offsets(), (Offsets{400, 500}));
 }
 
-// Or questions would pile up on a way that takes longer than the patience for each piece.
-TEST_F(SnapshotSenderTest, WhoeverWasSlowToAnswer_IsGivenAsLongAgain) {
+// Otherwise probes would pile up on a link where each chunk takes longer than the probe timeout.
+TEST_F(SnapshotSenderTest, ProbeTimeout_IsExtended_WhenTheLastReplyWasSlow) {
   start(100'000);
   ASSERT_TRUE(run());
   int questions = 0;
@@ -167,11 +167,11 @@ TEST_F(SnapshotSenderTest, WhoeverWasSlowToAnswer_IsGivenAsLongAgain) {
     ASSERT_TRUE(run());
     questions += static_cast<int>(offsets().size()) - 1;
   }
-  EXPECT_EQ(questions, 3 + 1) << "the window at the beginning, and a single question";
+  EXPECT_EQ(questions, 3 + 1) << "the initial window and a single probe";
 }
 
-// What comes before its turn is not kept.
-TEST_F(SnapshotSenderTest, LostPiece_IsSentAgain_WithThoseBehindIt_WhenALaterOneIsAnswered) {
+// The peer drops chunks that arrive out of order.
+TEST_F(SnapshotSenderTest, LostChunk_IsResentWithItsSuccessors_WhenALaterOneIsAnswered) {
   start(1000);
   ASSERT_TRUE(run());
   const std::vector<SnapshotChunk> sent = sent_;
@@ -184,7 +184,7 @@ TEST_F(SnapshotSenderTest, LostPiece_IsSentAgain_WithThoseBehindIt_WhenALaterOne
   EXPECT_EQ(offsets(), (Offsets{})) << "once";
 }
 
-TEST_F(SnapshotSenderTest, PeerThatLostWhatItHad_IsSentIt) {
+TEST_F(SnapshotSenderTest, Transfer_Restarts_WhenThePeerLostItsCopy) {
   start(1000);
   ASSERT_TRUE(run());
   peer_has(300);
@@ -195,7 +195,7 @@ TEST_F(SnapshotSenderTest, PeerThatLostWhatItHad_IsSentIt) {
   EXPECT_EQ(offsets(), (Offsets{0, 100, 200}));
 }
 
-TEST_F(SnapshotSenderTest, ReportsOfAnotherSnapshot_OrBeyondThisOne_DoNotCount) {
+TEST_F(SnapshotSenderTest, Reply_IsIgnored_WhenForAnotherSnapshotOrOutOfRange) {
   start(1000);
   ASSERT_TRUE(run());
   offsets();
@@ -205,7 +205,7 @@ TEST_F(SnapshotSenderTest, ReportsOfAnotherSnapshot_OrBeyondThisOne_DoNotCount) 
   EXPECT_EQ(offsets(), (Offsets{}));
 }
 
-TEST_F(SnapshotSenderTest, WithoutProgress_ItIsGivenUp) {
+TEST_F(SnapshotSenderTest, Transfer_Fails_WhenThereIsNoProgress) {
   start(1000);
   ASSERT_TRUE(run());
   for (int second = 1; second < 10; ++second) {
@@ -215,11 +215,11 @@ TEST_F(SnapshotSenderTest, WithoutProgress_ItIsGivenUp) {
   }
   pass(seconds(1));
   EXPECT_EQ(sender_->run(now_).error().code, ErrorCode::kDeadlineExceeded);
-  EXPECT_FALSE(store_.snapshot->spoilt) << "others may be sent it all the same";
+  EXPECT_FALSE(store_.snapshot->spoilt) << "it can still be sent to other peers";
 }
 
-// To check and to install a large one may take long.
-TEST_F(SnapshotSenderTest, PeerThatHasAllOfIt_IsAskedWhetherItStillDoes_AndNotGivenUp) {
+// Verifying and installing a large snapshot may take long.
+TEST_F(SnapshotSenderTest, Transfer_KeepsProbing_WhileThePeerHasTheWholeSnapshot) {
   start(250);
   ASSERT_TRUE(run());
   peer_has(250);
@@ -232,13 +232,13 @@ TEST_F(SnapshotSenderTest, PeerThatHasAllOfIt_IsAskedWhetherItStillDoes_AndNotGi
     ASSERT_TRUE(run());
     ASSERT_EQ(offsets(), (Offsets{}));
   }
-  peer_has_nothing();  // it was started again, and has lost it
+  peer_has_nothing();  // it restarted and lost its copy
   ASSERT_TRUE(run());
   EXPECT_EQ(offsets(), (Offsets{0, 100, 200}));
 }
 
-// Not the way to it but the copy itself is damaged, then.
-TEST_F(SnapshotSenderTest, PeerThatHasHadAllOfItTwice_AndStillHasNoUseForIt_NeedsAnotherOne) {
+// Then the sender's copy is corrupt, not the data in transit.
+TEST_F(SnapshotSenderTest, Snapshot_IsInvalidated_WhenThePeerRejectsItTwice) {
   start(250);
   for (const bool may_go_on : {true, false}) {
     ASSERT_TRUE(run());
@@ -251,7 +251,7 @@ TEST_F(SnapshotSenderTest, PeerThatHasHadAllOfItTwice_AndStillHasNoUseForIt_Need
   }
 }
 
-TEST_F(SnapshotSenderTest, PeerThatHasAllOfIt_AndIsNotHeardAnyMore_IsGivenUp) {
+TEST_F(SnapshotSenderTest, Transfer_Fails_WhenThePeerGoesSilentAfterTheLastChunk) {
   start(250);
   ASSERT_TRUE(run());
   peer_has(250);
@@ -263,7 +263,7 @@ TEST_F(SnapshotSenderTest, PeerThatHasAllOfIt_AndIsNotHeardAnyMore_IsGivenUp) {
   EXPECT_FALSE(run());
 }
 
-TEST_F(SnapshotSenderTest, LogIsNeeded_FromWhereTheSnapshotHasToReachTo_UntilItIsThere) {
+TEST_F(SnapshotSenderTest, NeededLog_StartsAtTheRequestedIndex_UntilTheSnapshotIsOpen) {
   store_.snapshot = std::make_shared<FakeSnapshot>(later_, kLast, 250);
   sender_ =
       std::make_unique<SnapshotSender>(kPeer, Index(60), store_, options_, [](SnapshotRead) {});
@@ -272,13 +272,13 @@ TEST_F(SnapshotSenderTest, LogIsNeeded_FromWhereTheSnapshotHasToReachTo_UntilItI
   EXPECT_EQ(sender_->needs_log_after(), kLast.index);
 }
 
-TEST_F(SnapshotSenderTest, SnapshotThatCannotBeHad_IsAFailure_AndToldWhy) {
+TEST_F(SnapshotSenderTest, Transfer_FailsWithTheCause_WhenTheSnapshotCannotBeOpened) {
   begin();
   EXPECT_EQ(sender_->run(now_).error().code, ErrorCode::kStorageFull);
 }
 
-// Whoever begins anew, and whoever else is to be sent one, must not be given it again.
-TEST_F(SnapshotSenderTest, SnapshotThatCannotBeRead_IsAFailure_AndSpoilt) {
+// Neither a restarted transfer nor one to another peer may get this snapshot again.
+TEST_F(SnapshotSenderTest, Snapshot_IsInvalidated_WhenItCannotBeRead) {
   const auto failure = [&](auto damage) {
     start(1000);
     damage(*store_.snapshot);
@@ -292,8 +292,8 @@ TEST_F(SnapshotSenderTest, SnapshotThatCannotBeRead_IsAFailure_AndSpoilt) {
   EXPECT_EQ(failure([](FakeSnapshot& snapshot) { snapshot.cut_off = true; }), ErrorCode::kCorrupt);
 }
 
-// Of the same entry, from when that failed.
-TEST_F(SnapshotSenderTest, ReportOfAnotherSnapshot_SaysNothing) {
+// A snapshot of the same entry, from an earlier failed transfer.
+TEST_F(SnapshotSenderTest, Reply_IsIgnored_WhenItsSnapshotIdDiffers) {
   start(1000);
   ASSERT_TRUE(run());
   offsets();
@@ -302,8 +302,8 @@ TEST_F(SnapshotSenderTest, ReportOfAnotherSnapshot_SaysNothing) {
   EXPECT_EQ(offsets(), (Offsets{}));
 }
 
-// Answers may overtake each other, and an earlier sender of the same snapshot was answered, too.
-TEST_F(SnapshotSenderTest, AnswerThatComesLate_SaysNothing) {
+// Replies may be reordered, or be meant for an earlier sender of the same snapshot.
+TEST_F(SnapshotSenderTest, StaleReply_IsIgnored) {
   start(1000);
   ASSERT_TRUE(run());
   const std::uint64_t first = sent_[0].number;
@@ -318,8 +318,8 @@ TEST_F(SnapshotSenderTest, AnswerThatComesLate_SaysNothing) {
   EXPECT_EQ(offsets(), (Offsets{}));
 }
 
-// Or whatever the peer answers from then on would count as older.
-TEST_F(SnapshotSenderTest, AnswerToAPieceThatWasNeverSent_SaysNothing) {
+// Otherwise all later replies would count as stale.
+TEST_F(SnapshotSenderTest, Reply_IsIgnored_WhenItsChunkWasNeverSent) {
   start(1000);
   ASSERT_TRUE(run());
   offsets();
@@ -331,8 +331,8 @@ TEST_F(SnapshotSenderTest, AnswerToAPieceThatWasNeverSent_SaysNothing) {
   EXPECT_EQ(offsets(), (Offsets{300}));
 }
 
-// It may be gone, and what is wanted now is not.
-TEST_F(SnapshotSenderTest, PieceThatIsNotWantedAnyMore_NeedNotBeThere) {
+// That chunk may have been freed while the one needed now still exists.
+TEST_F(SnapshotSenderTest, FailedRead_IsIgnored_WhenTheChunkIsNoLongerNeeded) {
   start(1000);
   ASSERT_TRUE(run());
   peer_has(100);
@@ -346,7 +346,7 @@ TEST_F(SnapshotSenderTest, PieceThatIsNotWantedAnyMore_NeedNotBeThere) {
   EXPECT_EQ(offsets(), (Offsets{0, 100, 200}));
 }
 
-TEST_F(SnapshotSenderTest, ReadsThatEndAfterTheSender_DoNothing) {
+TEST_F(SnapshotSenderTest, Reads_DoNothing_WhenTheSenderIsDestroyed) {
   start(1000);
   ASSERT_TRUE(sender_->run(now_).ok());
   sender_.reset();
@@ -373,7 +373,7 @@ class SnapshotReceiverTest : public ::testing::Test {
 
   Later later_;
   FakeStore store_{later_};
-  std::uint64_t number_ = 0;  // of the piece that came last
+  std::uint64_t number_ = 0;  // of the last chunk
   std::vector<std::uint64_t> answered_;
   std::vector<std::uint64_t> stored_;
   std::vector<SnapshotReceived> received_;
@@ -392,7 +392,7 @@ class SnapshotReceiverTest : public ::testing::Test {
        .failed = [this](const Error& error) { failed_.push_back(error.code); }}};
 };
 
-TEST_F(SnapshotReceiverTest, TellsHowFarItHasGot_AndWhenItIsWhole) {
+TEST_F(SnapshotReceiverTest, Receiver_ReportsProgressAndCompletion) {
   arrive(0, 100);
   arrive(200, 100);  // one is missing
   EXPECT_EQ(stored(), (std::vector<std::uint64_t>{100, 100}));
@@ -406,7 +406,7 @@ TEST_F(SnapshotReceiverTest, TellsHowFarItHasGot_AndWhenItIsWhole) {
   EXPECT_EQ(received_[0].configuration, voters({1, 2, 3}));
 }
 
-TEST_F(SnapshotReceiverTest, DamagedSnapshot_IsAskedForAgainFromTheStart) {
+TEST_F(SnapshotReceiverTest, CorruptSnapshot_IsRequestedAgainFromTheStart) {
   store_.damaged = true;
   arrive(0, 300);
   EXPECT_EQ(failed_, (std::vector<ErrorCode>{ErrorCode::kCorrupt}));
@@ -417,7 +417,7 @@ TEST_F(SnapshotReceiverTest, DamagedSnapshot_IsAskedForAgainFromTheStart) {
   EXPECT_EQ(received_.size(), 1u);
 }
 
-TEST_F(SnapshotReceiverTest, WhatComesAgainWhileItIsVerified_IsNotVerifiedTwice) {
+TEST_F(SnapshotReceiverTest, DuplicateChunk_DoesNotRestartVerification) {
   receiver_.arrived(piece(0, 300));
   receiver_.arrived(piece(0, 300));
   later_.run();
@@ -425,8 +425,8 @@ TEST_F(SnapshotReceiverTest, WhatComesAgainWhileItIsVerified_IsNotVerifiedTwice)
   EXPECT_EQ(received_.size(), 1u);
 }
 
-// The leader would take it for an older one than the answer to its question.
-TEST_F(SnapshotReceiverTest, VerdictThatItIsDamaged_IsTheLatestAnswer) {
+// Otherwise the leader would consider it older than the reply to its probe.
+TEST_F(SnapshotReceiverTest, Rejection_CarriesTheLatestChunkNumber) {
   store_.damaged = true;
   receiver_.arrived(piece(0, 300));
   receiver_.arrived(piece(0, 300));
@@ -437,7 +437,7 @@ TEST_F(SnapshotReceiverTest, VerdictThatItIsDamaged_IsTheLatestAnswer) {
   EXPECT_EQ(answered_.back(), *std::max_element(answered_.begin(), answered_.end()));
 }
 
-TEST_F(SnapshotReceiverTest, WhileItIsVerified_TheLeaderIsToldThatItIsAllThere) {
+TEST_F(SnapshotReceiverTest, Probe_GetsTheFullSize_DuringVerification) {
   receiver_.arrived(piece(0, 300));
   later_.run_one();
   EXPECT_EQ(stored(), (std::vector<std::uint64_t>{300}));
@@ -447,18 +447,18 @@ TEST_F(SnapshotReceiverTest, WhileItIsVerified_TheLeaderIsToldThatItIsAllThere) 
   EXPECT_EQ(store_.finished, 1);
 }
 
-TEST(LogBudgetTest, WhatLiesFurtherBackThanTheBytesKept_MayGo) {
+TEST(LogBudgetTest, EntriesOutsideTheBudget_MayBeCut) {
   LogBudget budget(Index(100), limits::kMiB);
   for (std::uint64_t i = 101; i <= 110; ++i) budget.add(Index(i), limits::kMiB);
   EXPECT_EQ(budget.beyond(11 * limits::kMiB), Index(0));
-  EXPECT_EQ(budget.beyond(10 * limits::kMiB), Index(100));  // all of it, and it is just as much
+  EXPECT_EQ(budget.beyond(10 * limits::kMiB), Index(100));  // the log is exactly that large
   EXPECT_EQ(budget.beyond(3 * limits::kMiB), Index(107));
   budget.cut(Index(105));
   EXPECT_EQ(budget.beyond(3 * limits::kMiB), Index(107));
   EXPECT_EQ(budget.beyond(limits::kMiB), Index(109));
 }
 
-TEST(LogBudgetTest, SmallEntries_AreCountedInSteps_NeverTooFar) {
+TEST(LogBudgetTest, SmallEntries_AreCountedInSteps_AndNeverCutTooFar) {
   LogBudget budget(Index(0), limits::kMiB);
   for (std::uint64_t i = 1; i <= 100'000; ++i) budget.add(Index(i), 100);
   // The newest 50,000 entries take 5,000,000 bytes; at least those are kept.

@@ -1,4 +1,4 @@
-// The node over the real log, its thread and real files.
+// Tests the node with the real log, writer thread and files.
 #include <gtest/gtest.h>
 
 #include "raft/node/durable_log.h"
@@ -41,7 +41,7 @@ class WriterLogTest : public ::testing::Test {
   }
   void stop() {
     log_->stop();
-    loop_.run_all();  // nothing reaches the node any more
+    loop_.run_all();  // no completion reaches the node any more
     node_.reset();
     log_.reset();
   }
@@ -82,7 +82,7 @@ TEST_F(WriterLogTest, EverythingApplied_IsAppliedAgainAfterARestart) {
   for (int life = 0; life < 3; ++life) {
     start();
     ASSERT_TRUE(run_until([&] { return node_->confirmed_leader(); }));
-    // To lead is not yet to have applied everything; a read waits for that.
+    // A new leader may not have applied everything yet; a read waits for that.
     ASSERT_TRUE(read());
     std::vector<std::string> before;
     for (const Entry& entry : state_->applied) {

@@ -1,4 +1,4 @@
-// Writes that the kernel carries out, and files that are written past its cache.
+// Tests asynchronous writes and direct I/O.
 #include "raft/storage/background_write.h"
 
 #include <fcntl.h>
@@ -25,9 +25,9 @@ std::vector<Block> blocks_of(char letter, std::size_t count) {
 class BackgroundWriteTest : public ::testing::Test {
  protected:
   void SetUp() override {
-    if (!background_) GTEST_SKIP() << "the kernel offers none here";
+    if (!background_) GTEST_SKIP() << "Linux AIO is not available";
   }
-  // Whether the kernel says that a write has finished.
+  // Waits for a write to finish; false on timeout.
   bool await() {
     pollfd polled = {.fd = background_->descriptor(), .events = POLLIN, .revents = 0};
     return ::poll(&polled, 1, 30'000) == 1;
@@ -47,7 +47,7 @@ class BackgroundWriteTest : public ::testing::Test {
   const std::unique_ptr<File> file_ = *files_.open(path_, FileSystem::Mode::kCreateNew);
 };
 
-TEST_F(BackgroundWriteTest, ItsEnd_IsReportedOnce_AndNotBeforeSomebodyAsks) {
+TEST_F(BackgroundWriteTest, Completion_IsReportedOnce_AndOnlyByReport) {
   const int file = ::open(path_.c_str(), O_WRONLY | O_DSYNC | O_CLOEXEC);
   std::vector<std::int64_t> results;
   const auto note = [&](std::int64_t result) { results.push_back(result); };
@@ -64,7 +64,7 @@ TEST_F(BackgroundWriteTest, ItsEnd_IsReportedOnce_AndNotBeforeSomebodyAsks) {
   ::close(file);
 }
 
-TEST_F(BackgroundWriteTest, WhatTheKernelRefuses_IsReportedLikeAnyEnd) {
+TEST_F(BackgroundWriteTest, FailedSubmission_IsReportedAsACompletion) {
   const auto blocks = blocks_of('a', 1);
   std::optional<std::int64_t> result;
   background_->begin(-1, 0, std::as_bytes(std::span(blocks)),
@@ -75,22 +75,22 @@ TEST_F(BackgroundWriteTest, WhatTheKernelRefuses_IsReportedLikeAnyEnd) {
   EXPECT_EQ(result, -EBADF);
 }
 
-TEST_F(BackgroundWriteTest, AFileThatIsClosed_WaitsForItsWrite_AndNobodyIsTold) {
+TEST_F(BackgroundWriteTest, Close_WaitsForTheWrite_WithoutCallingBack) {
   ASSERT_TRUE(file_->allocate(3 * kBlockBytes).ok());
   for (const char letter : {'a', 'b', 'c', 'd', 'e'}) {
     auto file = *files_.open_blocks(path_);
-    if (!file->can_begin_write()) GTEST_SKIP() << "writers have to wait here";
+    if (!file->can_begin_write()) GTEST_SKIP() << "asynchronous writes are not available";
     auto blocks = blocks_of(letter, 3);
     file->begin_write(0, blocks, [](const Status&) { FAIL(); });
     file.reset();
-    // Too late for the disk to see it.
+    // Too late to reach the disk.
     blocks = blocks_of('?', 3);
     EXPECT_EQ(content(), std::string(3 * kBlockBytes, letter));
     background_->report();
   }
 }
 
-TEST(BeginningTimes, LongOnesInARow_EndItForAWhile) {
+TEST(BeginningTimes, ConsecutiveSlowSubmissions_StartACooldown) {
   BeginningTimes times;
   BeginningTimes::Time now{std::chrono::hours(1)};
   const auto begin = [&](std::chrono::microseconds time) {
@@ -113,8 +113,8 @@ TEST(BeginningTimes, LongOnesInARow_EndItForAWhile) {
   EXPECT_FALSE(begin(BeginningTimes::kTooLong));
 }
 
-// Where beginning always waits for the disk, and where a host took the processor away once.
-TEST(BeginningTimes, ThatStayLong_EndItForEverLonger_AndOneAloneForAMoment) {
+// A file system where submitting always blocks, then a single preemption by the host.
+TEST(BeginningTimes, Cooldown_GrowsWhileSubmissionsStaySlow_AndThenResets) {
   BeginningTimes times;
   BeginningTimes::Time now{std::chrono::hours(1)};
   const auto pause_after = [&](std::chrono::microseconds time) {
@@ -132,7 +132,7 @@ TEST(BeginningTimes, ThatStayLong_EndItForEverLonger_AndOneAloneForAMoment) {
   EXPECT_EQ(pause_after(BeginningTimes::kTooLong), BeginningTimes::kPause);
 }
 
-TEST_F(BackgroundWriteTest, BlocksPastTheCache_AreWhatOthersRead_AlsoWhereTheCacheHadOlderOnes) {
+TEST_F(BackgroundWriteTest, DirectWrites_AreVisibleToReaders_EvenOverCachedPages) {
   ASSERT_TRUE(file_->allocate(3 * kBlockBytes).ok());
   const auto blocks = files_.open_blocks(path_);
   ASSERT_TRUE(blocks.ok()) << blocks.error().message;

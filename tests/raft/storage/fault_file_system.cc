@@ -61,7 +61,7 @@ class FaultFileSystem::Handle final : public File {
   const std::uint64_t life_;
 };
 
-// Each write and its sync are two operations, so that a crash finds the blocks torn.
+// A write and its sync are separate operations, so that a crash between them can tear the blocks.
 class FaultFileSystem::BlockHandle final : public BlockFile {
  public:
   BlockHandle(FaultFileSystem& system, std::unique_ptr<File> file)
@@ -73,7 +73,7 @@ class FaultFileSystem::BlockHandle final : public BlockFile {
   }
 
   Status write(std::uint64_t offset, std::span<const Block> blocks) override {
-    CHECK(!system_.begun_, "a write while another is under way");
+    CHECK(!system_.begun_, "a write while another is in flight");
     CHECK(offset % kBlockBytes == 0, "blocks at {}", offset);
     if (Status written = file_->write_at(offset, std::as_bytes(blocks)); !written.ok()) {
       return written;
@@ -96,10 +96,10 @@ class FaultFileSystem::BlockHandle final : public BlockFile {
   const std::unique_ptr<File> file_;
 };
 
-// A disk may read them at any time until then.
+// A disk may read the blocks at any time until the write completes.
 void FaultFileSystem::BegunWrite::check_blocks() const {
   CHECK(std::equal(blocks.begin(), blocks.end(), written.begin(), written.end()),
-        "the blocks of a write that is under way have changed");
+        "the blocks of a write in flight have changed");
 }
 
 void FaultFileSystem::report_write() {
@@ -116,7 +116,7 @@ void FaultFileSystem::Inode::evict(std::uint64_t from, std::uint64_t to) {
   }
 }
 
-// What is before it was there already: a block is written again with what is new in it.
+// The bytes before it are unchanged: a block is rewritten whole when records are added to it.
 std::uint64_t FaultFileSystem::first_difference(const std::vector<std::byte>& image,
                                                 const Change& change) {
   std::uint64_t same = 0;
@@ -244,7 +244,7 @@ Status FaultFileSystem::sync_directory(const Path&) {
 }
 
 // -------------------------------------------------------------------------------------------------
-// What is durable
+// Durability
 
 void FaultFileSystem::apply(std::vector<std::byte>& image, const Change& change) {
   if (change.size) {
@@ -275,11 +275,11 @@ void FaultFileSystem::settle_inode(Inode& inode, std::uint64_t through, bool fai
   const auto count = std::min<std::size_t>(through - inode.first_unsynced, inode.unsynced.size());
   const auto end = inode.unsynced.begin() + static_cast<long>(count);
   for (auto each = inode.unsynced.begin(); each != end; ++each) {
-    // What a failed sync has lost stays lost.
+    // Data lost by a failed sync stays lost.
     if (fails) each->lost = true;
     if (!each->lost) apply(inode.durable, *each);
   }
-  // Lost bytes need not be kept for the cache's sake: `live` has them.
+  // Lost changes can be dropped too: `live` models the page cache and still has them.
   inode.unsynced.erase(inode.unsynced.begin(), end);
   inode.first_unsynced += count;
 }
@@ -297,7 +297,7 @@ void FaultFileSystem::settle_names(std::uint64_t through, bool fails) {
 }
 
 void FaultFileSystem::begin(Work work) {
-  CHECK(!under_way_, "two things at once");
+  CHECK(!under_way_, "begin() while work is in progress");
   under_way_ = work;
 }
 
@@ -316,7 +316,7 @@ void FaultFileSystem::finish(Outcome outcome) {
 bool FaultFileSystem::cut_short(Prng& prng) {
   if (!under_way_) return false;
   std::size_t happened = prng.below(steps_.size() + 1);
-  // A write that has happened and is not synced is what there is to tear.
+  // Prefer to stop after an unsynced write, because only that can be torn.
   const auto is_change = [](const Step& step) { return step.kind == Step::Kind::kChange; };
   if (happened > 0 && prng.chance(3, 4)) {
     while (happened > 1 && !is_change(steps_[happened - 1])) --happened;
@@ -340,7 +340,7 @@ bool FaultFileSystem::cut_short(Prng& prng) {
   }
   if (names_shortened) rebuild_names();
   for (std::size_t i = 0; i < happened; ++i) settle(steps_[i]);
-  // What was under way may have arrived and be the newest now, or what was before it.
+  // Either the interrupted group or the previous one may now be the newest.
   newest_.insert(newest_.end(), written_.begin(), written_.end());
   written_.clear();
   steps_.clear();

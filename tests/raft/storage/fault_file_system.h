@@ -1,11 +1,11 @@
-// A file system in memory that can fail an operation, stop the world at one, and forget what was
-// not synced: for each file a durable image and a list of the writes since, for the directory a
-// durable listing and a list of the changes since. A power cut keeps, drops or tears each of them,
-// as its seed says. One thread.
+// An in-memory file system that can fail an operation, halt the machine at one, and lose unsynced
+// data. Each file has a durable image and a list of later writes; the directory has a durable
+// listing and a list of later changes. A power cut keeps, drops or tears each of them, depending on
+// its seed. Single-threaded.
 //
-// Operations take effect at once. In virtual time a caller puts begin() and finish() around those
-// that take a while together: what they sync is durable with finish(), and a crash before it cuts
-// them short anywhere.
+// Operations take effect at once. In virtual time, a caller brackets operations that take time with
+// begin() and finish(): what they sync becomes durable at finish(), and an earlier crash interrupts
+// them at any point.
 #pragma once
 
 #include <functional>
@@ -27,65 +27,65 @@ class FaultFileSystem final : public FileSystem {
 
   // --- Faults -----------------------------------------------------------------------------------
 
-  // Operations that change something, or make it durable, so far.
+  // The number of modifying or syncing operations so far.
   std::uint64_t operations() const { return operations_; }
-  // That operation, counted from now (0: the next), returns an error. A sync that fails loses what
-  // it should have made durable, and the next one succeeds without it, as in a kernel; until the
-  // power is cut the lost bytes can be read all the same.
+  // Fails the n-th operation from now (0: the next). As in Linux, a failed sync loses the data that
+  // it should have made durable, and the next sync succeeds without it. The lost bytes stay
+  // readable until a power cut.
   void fail_operation(std::uint64_t n) { fail_at_ = operations_ + n; }
-  // The machine stops at that operation, which may or may not have an effect; everything fails from
-  // then on, until power_cut() or kill() brings it up again.
+  // Halts the machine at that operation, which may or may not take effect. Everything then fails
+  // until power_cut() or kill() restarts it.
   void stop_at_operation(std::uint64_t n) { stop_at_ = operations_ + n; }
   bool stopped() const { return stopped_; }
   // The next sync fails.
   void fail_next_sync() { fail_sync_ = true; }
-  // Files may not take more than that together.
+  // Limits the total size of all files.
   void set_capacity(std::uint64_t bytes) { capacity_ = bytes; }
 
   struct Loss {
-    bool cut_short = false;  // operations that were under way did not all happen
-    bool torn = false;       // a write arrived in part
+    bool cut_short = false;  // some operations in progress did not happen
+    bool torn = false;       // a write was partly applied
   };
-  // Everything that was not synced is kept, dropped or torn. Open files are of no use any more.
+  // Keeps, drops or tears everything unsynced. Invalidates open files.
   Loss power_cut(std::uint64_t seed);
-  // The process ended; what it had written stays, but is not durable yet.
-  // The seed says where it cuts short what was under way.
+  // Kills the process: its writes remain, but are not durable yet. The seed decides where
+  // operations in progress are interrupted.
   Loss kill(std::uint64_t seed = 0);
 
-  // Whether writes can be begun; else they are always waited for.
+  // Whether asynchronous writes are supported.
   bool background_writes = true;
-  // A write that was begun has had its effect at once. Tells of it, if there is one.
+  // Completes the pending asynchronous write, if any. Its effect already happened at begin_write().
   void report_write();
 
   // --- Virtual time -----------------------------------------------------------------------------
 
-  // A group of the log's records, or anything else. See newest_group().
+  // A group of log records, or anything else. See in_newest_group().
   enum class Work { kGroup, kOther };
   void begin(Work work);
-  // A group that failed may have written nothing, and the one before it is the newest then.
+  // A failed group may have written nothing, so the previous one may still be the newest.
   enum class Outcome { kDone, kFailed };
   void finish(Outcome outcome = Outcome::kDone);
   bool under_way() const { return under_way_.has_value(); }
 
-  // --- What a test looks at and damages ---------------------------------------------------------
+  // --- Inspection and corruption ----------------------------------------------------------------
 
   const std::vector<std::byte>& bytes(const Path& path) const { return names_.at(path)->live; }
   bool exists(const Path& path) const { return names_.contains(path); }
   std::uint64_t bytes_in_use() const;
-  // Whether a byte of that range belongs to the group of records that was written last. What
-  // happens to it looks like a write that never returned, and no log can tell.
+  // Whether the range overlaps the last group of records written. No log can distinguish damage
+  // there from a torn write.
   bool in_newest_group(const Path& path, std::uint64_t offset, std::uint64_t size) const;
-  // Damage at rest, on the disk and in the cache.
+  // Corruption at rest, both on disk and in the cache.
   void overwrite(const Path& path, std::uint64_t offset, std::span<const std::byte> bytes);
   void flip(const Path& path, std::uint64_t offset) {
     const std::byte flipped = bytes(path).at(offset) ^ std::byte{0x40};
     overwrite(path, offset, {&flipped, 1});
   }
   void shorten(const Path& path, std::uint64_t size);
-  // Reading there is an error.
+  // Makes reads at that offset fail.
   void make_unreadable(const Path& path, std::uint64_t offset);
-  // These bytes leave the cache once any of them were read: from then on the file says what the
-  // disk has. Matters where a sync that failed has left them in the cache only.
+  // Evicts these bytes from the cache after their first read, so that later reads see the disk.
+  // Matters if a failed sync left them only in the cache.
   void evict_when_read(const Path& path, std::uint64_t offset, std::uint64_t size) {
     names_.at(path)->evicted_when_read = {offset, offset + size};
   }
@@ -96,9 +96,9 @@ class FaultFileSystem final : public FileSystem {
   void copy(const Path& from, const Path& to) {
     names_[to] = durable_names_[to] = std::make_shared<Inode>(*names_.at(from));
   }
-  // Puts a file there, durably.
+  // Creates a durable file.
   void put(const Path& path, std::span<const std::byte> bytes);
-  // A new, empty disk.
+  // Replaces the disk with an empty one.
   void wipe();
 
   // --- FileSystem -------------------------------------------------------------------------------
@@ -114,18 +114,18 @@ class FaultFileSystem final : public FileSystem {
   Status sync_directory(const Path&) override;
 
  private:
-  // A write, or without bytes a change of the size.
+  // A write, or a resize if `size` is set.
   struct Change {
     std::uint64_t offset = 0;
     std::vector<std::byte> bytes = {};
     std::optional<std::uint64_t> size = {};
-    bool lost = false;  // by a sync that failed: in the cache only
+    bool lost = false;  // by a failed sync: only in the cache
   };
   struct Inode {
     std::vector<std::byte> live;
     std::vector<std::byte> durable;
     std::vector<Change> unsynced;
-    std::uint64_t first_unsynced = 0;  // the number of the first of them
+    std::uint64_t first_unsynced = 0;  // sequence number of unsynced.front()
     std::vector<std::uint64_t> unreadable;
     std::optional<std::pair<std::uint64_t, std::uint64_t>> evicted_when_read;  // from, to
 
@@ -138,7 +138,7 @@ class FaultFileSystem final : public FileSystem {
     InodePtr inode;
     bool lost = false;
   };
-  // One operation of those under way. A sync reaches to the changes before number `through`.
+  // One operation in progress. A sync covers the changes numbered below `through`.
   struct Step {
     enum class Kind { kChange, kNameChange, kSync, kSyncDirectory } kind;
     InodePtr inode;
@@ -167,7 +167,8 @@ class FaultFileSystem final : public FileSystem {
   static std::uint64_t first_difference(const std::vector<std::byte>& image, const Change& change);
   static bool tear(std::vector<std::byte>& image, const Change& change, Prng& prng);
 
-  // Whether an operation may go on. A stop lets its effect happen, into the unsynced list.
+  // Runs an operation, subject to injected faults. At a halt its effect happens, but stays
+  // unsynced.
   template <class Effect>
   Status operate(Effect effect);
   Status change_inode(const InodePtr& inode, Change change);
@@ -178,7 +179,7 @@ class FaultFileSystem final : public FileSystem {
   void settle(const Step& step);
   void settle_inode(Inode& inode, std::uint64_t through, bool fails);
   void settle_names(std::uint64_t through, bool fails);
-  // Of what is under way a part has happened. False: all of it.
+  // Keeps a random prefix of the operations in progress. False if it kept them all.
   bool cut_short(Prng& prng);
   void rebuild_names();
   void cut_names(Prng& prng, std::uint64_t keep_percent);
@@ -188,12 +189,12 @@ class FaultFileSystem final : public FileSystem {
   std::map<Path, InodePtr> names_;
   std::map<Path, InodePtr> durable_names_;
   std::vector<NameChange> name_changes_;
-  std::uint64_t first_name_change_ = 0;  // the number of the first of them
+  std::uint64_t first_name_change_ = 0;  // sequence number of name_changes_.front()
 
   std::optional<BegunWrite> begun_;
   std::optional<Work> under_way_;
   std::vector<Step> steps_;
-  std::vector<Range> written_;  // by what is under way
+  std::vector<Range> written_;  // by the operations in progress
   std::vector<Range> newest_;   // see in_newest_group()
 
   std::uint64_t operations_ = 0;

@@ -1,4 +1,4 @@
-// What crashes and age do to the files.
+// FaultFileSystem: crashes and corruption.
 #include <algorithm>
 #include <set>
 
@@ -39,7 +39,7 @@ void FaultFileSystem::restart() {
   ++life_;
 }
 
-// Each change of names survives or not; of one file, none survives that came after a lost one.
+// Each directory change may be lost. Once one is, so are all later ones of the same file.
 void FaultFileSystem::cut_names(Prng& prng, std::uint64_t keep_percent) {
   std::set<Inode*> lost;
   for (const NameChange& change : name_changes_) {
@@ -69,7 +69,7 @@ bool FaultFileSystem::cut_inode(Inode& inode, Prng& prng, std::uint64_t keep_per
   return torn;
 }
 
-// Some of the write's sectors arrive, in no order; or its first bytes.
+// Applies a random subset of the write's sectors, or a prefix of its bytes.
 bool FaultFileSystem::tear(std::vector<std::byte>& image, const Change& change, Prng& prng) {
   constexpr std::uint64_t kSector = 512;
   if (prng.chance(1, 4)) {

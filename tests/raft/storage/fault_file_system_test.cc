@@ -1,4 +1,4 @@
-// The double of the disk keeps its own promises: a test of the log is worth as much as they are.
+// Tests the fake file system itself, because the log's tests depend on its behaviour.
 #include "tests/raft/storage/fault_file_system.h"
 
 #include <gtest/gtest.h>
@@ -24,7 +24,7 @@ class FaultFileSystemTest : public ::testing::Test {
     const auto& bytes = files_.bytes(path);
     return {reinterpret_cast<const char*>(bytes.data()), bytes.size()};
   }
-  // A file that is durable.
+  // Creates a durable file.
   std::unique_ptr<File> settled(const char* path, std::string_view content) {
     auto file = create(path);
     write(*file, 0, content);
@@ -45,7 +45,7 @@ TEST_F(FaultFileSystemTest, SyncedBytes_SurviveEveryPowerCut) {
   }
 }
 
-TEST_F(FaultFileSystemTest, UnsyncedBytes_ArriveOrDoNot_ByTheSeed) {
+TEST_F(FaultFileSystemTest, UnsyncedBytes_SurviveOrNot_DependingOnTheSeed) {
   std::set<std::string> seen;
   for (std::uint64_t seed = 0; seed < 50; ++seed) {
     files_.wipe();
@@ -58,7 +58,7 @@ TEST_F(FaultFileSystemTest, UnsyncedBytes_ArriveOrDoNot_ByTheSeed) {
   EXPECT_TRUE(seen.contains("new"));
 }
 
-TEST_F(FaultFileSystemTest, WhatIsUnderWay_IsDurable_OnlyWhenItHasFinished) {
+TEST_F(FaultFileSystemTest, WorkInProgress_IsDurable_OnlyAfterFinish) {
   std::set<std::string> seen;
   for (std::uint64_t seed = 0; seed < 80; ++seed) {
     files_.wipe();
@@ -84,7 +84,7 @@ TEST_F(FaultFileSystemTest, WhatIsUnderWay_IsDurable_OnlyWhenItHasFinished) {
   }
 }
 
-TEST_F(FaultFileSystemTest, OperationsUnderWay_AreCutInTheirOrder) {
+TEST_F(FaultFileSystemTest, Crash_KeepsAPrefixOfTheOperationsInProgress) {
   std::set<std::string> seen;
   for (std::uint64_t seed = 0; seed < 200; ++seed) {
     files_.wipe();
@@ -101,7 +101,7 @@ TEST_F(FaultFileSystemTest, OperationsUnderWay_AreCutInTheirOrder) {
   EXPECT_EQ(seen, (std::set<std::string>{"0 (none)", "1 (none)", "(none) 1"}));
 }
 
-TEST_F(FaultFileSystemTest, KilledProcess_LosesOnlyWhatItHadNotDoneYet) {
+TEST_F(FaultFileSystemTest, Kill_LosesOnlyOperationsInProgress) {
   std::set<std::string> seen;
   for (std::uint64_t seed = 0; seed < 50; ++seed) {
     files_.wipe();
@@ -131,7 +131,7 @@ TEST_F(FaultFileSystemTest, FailedSync_LeavesBytesReadable_UntilThePowerIsCut) {
   }
 }
 
-TEST_F(FaultFileSystemTest, FullDisk_TakesNoMore_AndKeepsWhatItHas) {
+TEST_F(FaultFileSystemTest, FullDisk_RejectsGrowth_AndKeepsItsData) {
   auto file = settled("/d/a", "1234");
   files_.set_capacity(6);
   EXPECT_FALSE(file->allocate(7).ok());
@@ -141,7 +141,7 @@ TEST_F(FaultFileSystemTest, FullDisk_TakesNoMore_AndKeepsWhatItHas) {
   EXPECT_EQ(text("/d/a").substr(0, 4), "1234");
 }
 
-TEST_F(FaultFileSystemTest, UnreadableSector_IsAnErrorThere_UntilItIsWritten) {
+TEST_F(FaultFileSystemTest, UnreadableSector_FailsReads_UntilItIsWritten) {
   auto file = settled("/d/a", "1234");
   files_.make_unreadable("/d/a", 2);
   std::array<std::byte, 2> buffer;
@@ -151,7 +151,7 @@ TEST_F(FaultFileSystemTest, UnreadableSector_IsAnErrorThere_UntilItIsWritten) {
   EXPECT_TRUE(file->read_at(1, buffer).ok());
 }
 
-TEST_F(FaultFileSystemTest, NewestGroup_IsTheLastThatFinished_AndWhatACrashMayHaveLeft) {
+TEST_F(FaultFileSystemTest, NewestGroup_IsTheLastFinished_PlusAnInterruptedOne) {
   auto file = settled("/d/a", "");
   const auto group = [&](std::uint64_t offset) {
     files_.begin(Work::kGroup);

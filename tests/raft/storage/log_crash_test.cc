@@ -1,6 +1,6 @@
-// The log against its naive twin, under power cuts at every moment: what was reported durable is
-// there after every one of them, what was truncated durably does not come back, and what was under
-// way is there as a prefix or not at all.
+// Compares the log with a simple model under power cuts at any point. Data reported durable must
+// survive, durably truncated entries must not reappear, and a write in progress must leave a
+// prefix, possibly empty.
 #include <gtest/gtest.h>
 #include <rapidcheck/gtest.h>
 
@@ -10,7 +10,7 @@
 namespace coord::raft::testing {
 namespace {
 
-// The log as a vector, from its beginning or its last reset on: the twin is never cut.
+// The model: the log as a vector, from its start or last reset. It is never cut.
 struct Twin {
   HardState hard_state;
   LogId base;
@@ -45,7 +45,7 @@ class CrashRun {
   std::uint64_t recovered_resets() const { return resets_; }
 
  private:
-  // --- What is done ---
+  // --- Operations ---
 
   void write() {
     std::vector<Durable> batches;
@@ -60,7 +60,7 @@ class CrashRun {
     become(states.back());
   }
 
-  // As one of the two ways has it, with the same effect.
+  // Writes synchronously or asynchronously, at random; the effect must be the same.
   bool write(std::span<const Durable> batches) {
     std::optional<bool> written;
     const bool begun =
@@ -94,7 +94,7 @@ class CrashRun {
     check({twin_});
   }
 
-  // The next thing that is done ends in a crash.
+  // Arranges a crash during one of the next operations.
   void crash(bool power) {
     power_ = power;
     files_.stop_at_operation(prng_.below(8));
@@ -114,7 +114,7 @@ class CrashRun {
     }
   }
 
-  // After a crash: one of these states has to be what is there.
+  // Restarts after a crash. The recovered log must match one of `states`.
   void come_back(const std::vector<Twin>& states) {
     log_.reset();
     for (;;) {
@@ -141,7 +141,7 @@ class CrashRun {
     log_ = std::move(*opened);
   }
 
-  // --- What has to hold ---
+  // --- Checks ---
 
   void check(const std::vector<Twin>& states) {
     if (::testing::Test::HasFatalFailure()) return;
@@ -152,7 +152,7 @@ class CrashRun {
     for (std::size_t i = states.size(); i-- > 0;) {
       const Twin& state = states[i];
       if (state.hard_state != recovered.hard_state || state.last() != recovered.last) continue;
-      // What was cut lies behind the base, and before what is committed.
+      // The log must start after the base, and no later than the commit floor.
       if (recovered.first_index <= state.base.index) continue;
       ASSERT_LE(recovered.first_index, std::max(commit_floor_, state.base.index).next());
       const auto kept =
@@ -168,12 +168,12 @@ class CrashRun {
       return;
     }
     FAIL() << "recovered " << recovered.last.index.value() << " of term "
-           << recovered.last.term.value() << ", which the log never was";
+           << recovered.last.term.value() << ", which matches no state of the model";
   }
 
-  // --- What is written ---
+  // --- Input generation ---
 
-  // A batch, and the states that the log goes through while it is written, one for each record.
+  // Generates a batch, and appends the log's state after each of its records to `states`.
   Durable draw_batch(std::vector<Twin>& states) {
     Durable batch;
     Twin now = states.back();
@@ -184,7 +184,7 @@ class CrashRun {
       states.push_back(now);
     }
     if (prng_.chance(1, 20)) {
-      // Into the log or behind its end; always another entry than the one that may be there.
+      // Within the log or past its end; always with a term that differs from the entry there.
       const Index floor = std::max(commit_floor_, now.base.index);
       const std::uint64_t reach = now.last().index - floor + 5;
       now.base = {.term = now.last().term + 1, .index = floor + prng_.between(1, reach)};
@@ -214,7 +214,7 @@ class CrashRun {
   const LogOptions options_;
   std::unique_ptr<Log> log_;
   Twin twin_;
-  // Cut up to at most here: entries below are never truncated.
+  // The log was cut at most up to here; entries below are never truncated.
   Index commit_floor_;
   Index first_index_{1};
   bool power_ = true;
@@ -229,8 +229,8 @@ RC_GTEST_PROP(LogCrash, AnyRun_KeepsWhatWasDurable, (std::uint64_t seed)) {
   RC_ASSERT(!::testing::Test::HasFailure());
 }
 
-// A run that never lost anything has shown nothing.
-TEST(LogCrash, RunsAreCutShort_OftenEnough) {
+// Runs that never lose anything prove nothing.
+TEST(LogCrash, Runs_InterruptWritesOftenEnough) {
   std::uint64_t lost = 0;
   std::uint64_t resets = 0;
   for (std::uint64_t seed = 0; seed < 600 && !HasFailure(); ++seed) {

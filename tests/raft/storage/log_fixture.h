@@ -1,4 +1,4 @@
-// What the tests of the log have in common: how to say a batch, and how to look at a whole log.
+// Helpers for the log's tests: building batches and reading a whole log.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -17,7 +17,7 @@ inline constexpr ClusterId kCluster{0xc0};
 inline constexpr MemberId kMember{7};
 
 inline Entry entry(std::uint64_t term, std::uint64_t index, std::size_t bytes = 24) {
-  // The payload says where it belongs, so that an entry that is read from a wrong place shows.
+  // The payload encodes term and index, so that a read from the wrong position is detected.
   std::string payload = std::to_string(term) + "/" + std::to_string(index) + "/";
   payload.resize(std::max(bytes, payload.size()), static_cast<char>('a' + index % 26));
   return {.id = {.term = Term(term), .index = Index(index)},
@@ -68,7 +68,7 @@ inline LogOptions small_segments(std::filesystem::path directory = "/log",
           .prepare_in_background = false};
 }
 
-// Everything that the log holds, read in slices of that many bytes.
+// Reads the whole log, in slices of `bytes_max`.
 inline std::vector<Entry> read_all(Log& log, Index first, Index last,
                                    std::size_t bytes_max = 1000) {
   std::vector<Entry> all;

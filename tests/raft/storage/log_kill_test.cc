@@ -1,5 +1,5 @@
-// A real process that writes a log on real files and is killed in the middle, again and again: what
-// it had been told is durable is there, and what is there is what it wrote.
+// Repeatedly kills a real process that writes a log to real files. Everything reported durable must
+// survive, and everything recovered must be what was written.
 #include <gtest/gtest.h>
 #include <signal.h>
 #include <sys/wait.h>
@@ -21,7 +21,7 @@ std::size_t bytes_of(std::uint64_t index) {
   return 20 + index * 7919 % 3000;
 }
 
-// Writes until it is killed; tells the last index that is durable through the pipe.
+// Writes until it is killed, reporting the last durable index through the pipe.
 [[noreturn]] void write_for_ever(const LogOptions& options, int told) {
   PosixFileSystem files;
   auto opened = Log::open(files, options);
@@ -40,7 +40,7 @@ std::size_t bytes_of(std::uint64_t index) {
   }
 }
 
-TEST(LogKill, KilledAgainAndAgain_LosesNothingThatItWasToldIsDurable) {
+TEST(LogKill, RepeatedKills_LoseNothingReportedDurable) {
   const test::TemporaryDirectory directory;
   LogOptions options = small_segments(directory.path() / "log", 128 * limits::kKiB);
   options.prepare_in_background = true;
@@ -53,17 +53,17 @@ TEST(LogKill, KilledAgainAndAgain_LosesNothingThatItWasToldIsDurable) {
     ASSERT_GE(child, 0);
     if (child == 0) write_for_ever(options, pipe[1]);
     ::close(pipe[1]);
-    // Not before it has done something, and then at a random moment.
+    // Wait for some progress, then kill at a random moment.
     std::uint64_t index = 0;
     for (std::uint64_t n = prng.below(100) + 1; n > 0; --n) {
       ASSERT_EQ(::read(pipe[0], &index, sizeof(index)), ssize_t{sizeof(index)});
     }
-    // Not a wait for something, but the thing that is varied.
+    // This sleep randomizes the kill time; it does not wait for a condition.
     std::this_thread::sleep_for(std::chrono::microseconds(prng.below(3000)));
     ::kill(child, SIGKILL);
     int status = 0;
     ASSERT_EQ(::waitpid(child, &status, 0), child);
-    ASSERT_TRUE(WIFSIGNALED(status)) << "it ended by itself: " << WEXITSTATUS(status);
+    ASSERT_TRUE(WIFSIGNALED(status)) << "it exited by itself: " << WEXITSTATUS(status);
     while (::read(pipe[0], &index, sizeof(index)) == ssize_t{sizeof(index)}) {
     }
     ::close(pipe[0]);

@@ -12,7 +12,7 @@ namespace {
 
 class LogRecovery : public ::testing::Test {
  protected:
-  // A payload with which a record takes 512 bytes, a sector.
+  // A payload size at which a record fills exactly one 512-byte sector.
   static constexpr std::size_t kSector = 512;
   static constexpr std::size_t kPayload = kSector - kRecordHeaderBytes;
 
@@ -27,7 +27,7 @@ class LogRecovery : public ::testing::Test {
     }
     return std::move(*opened);
   }
-  // Refused, with the file, the offset and a remedy, and nothing was changed.
+  // Expects open() to fail, naming file, offset and problem, and to change nothing.
   void expect_refusal(std::uint64_t number, std::uint64_t offset, std::string_view what) {
     const auto before = files_.operations();
     const auto opened = Log::open(files_, options_);
@@ -44,11 +44,11 @@ class LogRecovery : public ::testing::Test {
     const Status written = log.write(batches);
     ASSERT_TRUE(written.ok()) << written.error().message;
   }
-  // One group for each of the entries, so that a record takes a sector of its own.
+  // Writes each entry as its own group of one sector.
   void write_singly(Log& log, std::uint64_t from, std::uint64_t through) {
     for (std::uint64_t i = from; i <= through; ++i) write(log, {append({entry(1, i, kPayload)})});
   }
-  // A new disk: two entries, and behind them a group up to entry 20 whose first record is damaged.
+  // A new disk with two entries, followed by a group up to entry 20 whose first record is damaged.
   void begin_with_torn_group() {
     files_ = {};
     auto log = open();
@@ -56,9 +56,9 @@ class LogRecovery : public ::testing::Test {
     write(*log, {append(entries(1, 3, 20, kPayload))});
     files_.flip(segment(1), record(3) + 100);
   }
-  // Where the i-th record of a segment is, if all before it take a sector.
+  // The offset of a segment's i-th record, if all earlier ones take one sector.
   static std::uint64_t record(std::uint64_t i) { return kBlockBytes + (i - 1) * kSector; }
-  // What does not fit into the first segment: three blocks of records.
+  // The number of records that fit into a segment: three blocks.
   static constexpr std::uint64_t kPerSegment = 3 * kBlockBytes / kSector;
   bool all_zero(std::uint64_t number, std::uint64_t from) {
     const auto& bytes = files_.bytes(segment(number));
@@ -76,7 +76,7 @@ TEST_F(LogRecovery, EmptyDirectory) {
   EXPECT_TRUE(files_.exists(segment(1)));
 }
 
-TEST_F(LogRecovery, OnlySparesAndHalfMadeFiles) {
+TEST_F(LogRecovery, OnlySparesAndTemporaryFiles) {
   for (const auto& [name, size] :
        {std::pair{"3.spare", options_.segment_bytes}, std::pair{"4.spare", std::size_t{100}},
         std::pair{"spare.tmp", std::size_t{100}}}) {
@@ -101,11 +101,11 @@ TEST_F(LogRecovery, CleanEnd) {
   write_singly(*open(), 1, 3);
   const auto before = files_.operations();
   EXPECT_EQ(open()->recovered().last, at(1, 3));
-  // The last group again, and the syncs of the segment and the directory.
+  // Rewriting the last group, and syncing the segment and the directory.
   EXPECT_EQ(files_.operations() - before, 3u);
 }
 
-// The process ends with the error; its next life reads what the cache still has, perhaps once only.
+// The process exits on the error. After the restart it reads the cached data, perhaps only once.
 TEST_F(LogRecovery, SyncThatFailed) {
   options_ = small_segments("/log", std::size_t{1} << 20);
   for (std::uint64_t seed = 0; seed < 40; ++seed) {
@@ -132,7 +132,7 @@ TEST_F(LogRecovery, SegmentThatBecameShorter) {
   expect_refusal(2, record(3), "should have");
 }
 
-// A file that is used again has become shorter meanwhile: the log says so before it uses it.
+// A recycled file has become shorter: the log detects that before using it.
 TEST_F(LogRecovery, SpareThatBecameShorter) {
   auto log = open();
   write_singly(*log, 1, 2 * kPerSegment + 1);
@@ -150,7 +150,7 @@ TEST_F(LogRecovery, SpareThatBecameShorter) {
   EXPECT_TRUE(Log::open(files_, options_).ok());
 }
 
-TEST_F(LogRecovery, EndInAFileUsedBefore) {
+TEST_F(LogRecovery, EndInARecycledFile) {
   {
     auto log = open();
     write_singly(*log, 1, 2 * kPerSegment + 1);
@@ -201,8 +201,8 @@ TEST_F(LogRecovery, TornTail_RepairIsInterrupted) {
   }
 }
 
-// The next life reads the zeroes that the disk does not have, and goes on up to where the torn
-// group has whole records.
+// After the restart the log reads zeroes that are not on disk, and appends up to where the torn
+// group has intact records.
 TEST_F(LogRecovery, TornTail_SyncOfTheRepairFailed) {
   for (std::uint64_t seed = 0; seed < 20; ++seed) {
     begin_with_torn_group();
@@ -216,7 +216,7 @@ TEST_F(LogRecovery, TornTail_SyncOfTheRepairFailed) {
   }
 }
 
-TEST_F(LogRecovery, DamagedRecord_WithLaterGroupsBehindIt) {
+TEST_F(LogRecovery, DamagedRecord_WithLaterGroupsAfterIt) {
   write_singly(*open(), 1, 5);
   // Every part of a record: checksums, length, type, payload.
   for (const std::uint64_t byte : {0, 8, 13, 20, 24, 100}) {
@@ -227,8 +227,8 @@ TEST_F(LogRecovery, DamagedRecord_WithLaterGroupsBehindIt) {
   EXPECT_EQ(open()->recovered().last, at(1, 5));
 }
 
-// A segment is looked through piece by piece: wherever the later record lies it has to be seen.
-TEST_F(LogRecovery, DamagedRecord_WithALaterGroupFarBehindIt) {
+// A segment is scanned through a window: the later record must be found at any position.
+TEST_F(LogRecovery, DamagedRecord_WithALaterGroupFarAfterIt) {
   options_ = small_segments("/log", std::size_t{1} << 20);
   constexpr std::size_t kPiece = std::size_t{128} << 10;
   for (std::size_t bytes = kPiece - 2 * kRecordHeaderBytes - 32; bytes <= kPiece; bytes += 8) {
@@ -244,7 +244,7 @@ TEST_F(LogRecovery, DamagedRecord_WithALaterGroupFarBehindIt) {
 
 TEST_F(LogRecovery, DamagedRecord_InAnOlderSegment) {
   write_singly(*open(), 1, kPerSegment + 1);
-  files_.flip(segment(1), record(kPerSegment) + 100);  // its last one: nothing is behind it there
+  files_.flip(segment(1), record(kPerSegment) + 100);  // its last record: no later group follows in this segment
   expect_refusal(1, record(kPerSegment), "damaged");
 }
 
@@ -253,7 +253,7 @@ TEST_F(LogRecovery, DamagedHeader) {
   for (const std::uint64_t number : {1, 2}) {
     for (const std::uint64_t byte : {0, 8, 17, 44, 4090}) {
       files_.flip(segment(number), byte);
-      expect_refusal(number, 0, byte == 0 ? "no segment" : "header is damaged");
+      expect_refusal(number, 0, byte == 0 ? "not a log segment" : "header is damaged");
       files_.flip(segment(number), byte);
     }
   }
@@ -261,7 +261,7 @@ TEST_F(LogRecovery, DamagedHeader) {
 
 TEST_F(LogRecovery, UnknownVersion) {
   write_singly(*open(), 1, 1);
-  // A whole header, as a later version would have written it.
+  // A valid header, as a later version would write it.
   std::array<std::byte, kBlockBytes> block;
   const auto& bytes = files_.bytes(segment(1));
   std::copy_n(bytes.begin(), block.size(), block.begin());
@@ -300,7 +300,7 @@ TEST_F(LogRecovery, SegmentUnderAnotherName) {
 }
 
 TEST_F(LogRecovery, SegmentFromAnOlderCopy) {
-  // Two lives of the same log that differ in one entry of the first segment.
+  // Two versions of the same log that differ in one entry of the first segment.
   const auto live = [&](std::uint64_t term) {
     files_ = {};
     auto log = open();
@@ -323,7 +323,7 @@ TEST_F(LogRecovery, ImpossibleRecord) {
   expect_refusal(1, kBlockBytes, "entry 7@1 after entry 0@0");
 }
 
-// The group that needs a new segment is under way when the power fails, at every operation.
+// Cuts the power at every operation of a write that starts a new segment.
 TEST_F(LogRecovery, CrashDuringRotation) {
   int lost = 0;
   int kept = 0;
@@ -441,7 +441,7 @@ TEST_F(LogRecovery, ResetBeforeItsSegmentsAreCut) {
   EXPECT_EQ(read_all(*open(), Index(101), Index(130)), entries(3, 101, 130, kPayload));
 }
 
-TEST_F(LogRecovery, ResetBehindTheLogsEnd) {
+TEST_F(LogRecovery, ResetPastTheLogsEnd) {
   write(*open(), {append(entries(1, 1, 3)), reset(at(1, 9))});
   EXPECT_EQ(open()->recovered().last, at(1, 9));
   EXPECT_EQ(open()->recovered().first_index, Index(10));
@@ -451,7 +451,7 @@ TEST_F(LogRecovery, ResetIntoTheLog) {
   {
     auto log = open();
     write(*log, {append(entries(1, 1, 9)), reset(at(2, 5)), append(entries(2, 6, 7))});
-    // Back to where it began, and no further.
+    // Truncates back to the reset point, but no further.
     write(*log, {replace(6, entries(3, 6, 8))});
   }
   auto log = open();

@@ -32,7 +32,7 @@ class LogTest : public ::testing::Test {
   LogOptions options_ = small_segments();
 };
 
-TEST_F(LogTest, FreshLog_IsEmpty_AndStaysSo) {
+TEST_F(LogTest, NewLog_IsEmpty_AlsoAfterReopening) {
   for (int i = 0; i < 2; ++i) {
     auto log = open();
     EXPECT_EQ(log->recovered().hard_state, HardState{});
@@ -41,7 +41,7 @@ TEST_F(LogTest, FreshLog_IsEmpty_AndStaysSo) {
   }
 }
 
-TEST_F(LogTest, Entries_AndHardState_AreThereAfterReopening) {
+TEST_F(LogTest, EntriesAndHardState_SurviveReopening) {
   write(*open(), {hard_state(1, 2), append(entries(1, 1, 3)), append(entries(1, 4, 4))});
   auto log = open();
   EXPECT_EQ(log->recovered().hard_state, (HardState{.term = Term(1), .vote = MemberId(2)}));
@@ -92,7 +92,7 @@ TEST_F(LogTest, Entry_LargerThanASegment_GetsASegmentOfItsOwn) {
   EXPECT_EQ(log->recovered().last, at(1, 3));
 }
 
-TEST_F(LogTest, Read_StopsBeforeTheBound_ButHandsOverOneEntry) {
+TEST_F(LogTest, Read_StopsAtTheByteLimit_ButReturnsAtLeastOneEntry) {
   auto log = open();
   write(*log, {append(entries(1, 1, 10, 100))});
   EXPECT_EQ(log->read(Index(3), Index(10), 250)->entries.size(), 2u);
@@ -102,7 +102,7 @@ TEST_F(LogTest, Read_StopsBeforeTheBound_ButHandsOverOneEntry) {
   EXPECT_EQ(log->read(Index(3), Index(4), 10'000)->previous, at(1, 2));
 }
 
-TEST_F(LogTest, Read_OutsideOfTheLog_IsRefused_AndNotFinal) {
+TEST_F(LogTest, ReadOutOfRange_IsRefused_ButNotFatal) {
   auto log = open();
   write(*log, {append(entries(1, 1, 3))});
   EXPECT_EQ(log->read(Index(4), Index(4), 10).error().code, ErrorCode::kInvalidArgument);
@@ -127,7 +127,7 @@ TEST_F(LogTest, Truncation_HidesTheOldEntries_NowAndAfterReopening) {
   EXPECT_EQ(read_all(*log, Index(1), Index(7)), expected);
 }
 
-TEST_F(LogTest, TwoTruncations_TheSecondFurtherBack_LeaveWhatIsCommonToBoth) {
+TEST_F(LogTest, TwoTruncations_KeepTheCommonPrefix_WhenTheSecondGoesFurtherBack) {
   auto log = open();
   for (std::uint64_t i = 1; i <= 60; ++i) write(*log, {append({entry(1, i, 500)})});
   write(*log, {replace(50, entries(2, 50, 70, 500))});
@@ -178,8 +178,8 @@ TEST_F(LogTest, CutOfEverything_KeepsThePositionAndTheHardState) {
   EXPECT_EQ(log->recovered().hard_state, (HardState{.term = Term(3), .vote = MemberId(5)}));
 }
 
-// The segment with the entries is gone, the marker that took the last of them back is not.
-TEST_F(LogTest, TruncationBehindACut_MovesTheBeginningBack) {
+// The segment with the entries is removed, but the record that truncated some of them remains.
+TEST_F(LogTest, Cut_StartsTheLogAtTheTruncationPoint) {
   auto log = open();
   for (std::uint64_t i = 1; i <= 60; ++i) write(*log, {append({entry(1, i, 500)})});
   write(*log, {replace(41, {})});
@@ -193,7 +193,7 @@ TEST_F(LogTest, TruncationBehindACut_MovesTheBeginningBack) {
   EXPECT_EQ(read_all(*log, first, Index(100)), entries(2, 41, 100, 500));
 }
 
-TEST_F(LogTest, CutSegments_AreUsedAgain_AndTheirOldRecordsNeverShow) {
+TEST_F(LogTest, CutSegments_AreRecycled_WithoutExposingOldRecords) {
   auto log = open();
   for (std::uint64_t i = 1; i <= 500; ++i) {
     write(*log, {append({entry(1, i, 500)})});
@@ -206,7 +206,7 @@ TEST_F(LogTest, CutSegments_AreUsedAgain_AndTheirOldRecordsNeverShow) {
   EXPECT_LE(files_.list("/log")->size(), 4u);  // one segment, and spares
 }
 
-TEST_F(LogTest, FailedOperation_IsFinal) {
+TEST_F(LogTest, FailedOperation_IsFatal) {
   for (std::uint64_t n = 0; n < 2; ++n) {  // the write, the sync
     files_ = {};
     auto log = open();
@@ -222,7 +222,7 @@ TEST_F(LogTest, FailedOperation_IsFinal) {
   }
 }
 
-TEST_F(LogTest, FullDisk_IsWaitedFor_AndSmallSegmentsDoMeanwhile) {
+TEST_F(LogTest, FullDisk_CausesSmallerSegments_ThenWaiting) {
   options_.segment_bytes = 1 << 20;
   options_.prepare_in_background = false;
   int waited = 0;
@@ -236,12 +236,12 @@ TEST_F(LogTest, FullDisk_IsWaitedFor_AndSmallSegmentsDoMeanwhile) {
   std::uint64_t last = 0;
   while (waited == 0) write(*log, {append({entry(1, ++last, 20'000)})});
   EXPECT_EQ(waited, 3);
-  EXPECT_GT(segments(), before + 2) << "smaller ones, until the disk had no more";
+  EXPECT_GT(segments(), before + 2) << "smaller segments, until the disk was full";
   log = open();
   EXPECT_EQ(log->recovered().last, at(1, last)) << "nothing is lost";
 }
 
-TEST_F(LogTest, FullDisk_ThatNobodyWaitsFor_EndsTheLog) {
+TEST_F(LogTest, FullDisk_FailsTheWrite_WhenNotWaitingForSpace) {
   options_.prepare_in_background = false;
   options_.wait_for_space = [] { return false; };
   auto log = open();
@@ -254,7 +254,7 @@ TEST_F(LogTest, FullDisk_ThatNobodyWaitsFor_EndsTheLog) {
   EXPECT_EQ(written.error().code, ErrorCode::kStorageFull);
 }
 
-TEST_F(LogTest, WriteThatWasBegun_IsAsDurableAsOneThatWasWaitedFor) {
+TEST_F(LogTest, AsynchronousWrite_IsDurable) {
   {
     auto log = open();
     for (std::uint64_t i = 1; i <= 100; i += 2) {
@@ -273,7 +273,7 @@ TEST_F(LogTest, WriteThatWasBegun_IsAsDurableAsOneThatWasWaitedFor) {
   EXPECT_EQ(read_all(*log, Index(1), Index(100)), entries(1, 1, 100, 70));
 }
 
-TEST_F(LogTest, WriteThatHasToBeWaitedFor_IsNotBegun_AndLeavesNoTrace) {
+TEST_F(LogTest, AsynchronousWrite_IsDeclinedWithoutEffect_WhenItWouldBlock) {
   options_ = small_segments("/log", 128 * limits::kKiB);
   auto log = open();
   const auto refused = [&](const Durable& batch) {
@@ -282,7 +282,7 @@ TEST_F(LogTest, WriteThatHasToBeWaitedFor_IsNotBegun_AndLeavesNoTrace) {
     return !begun && files_.operations() == before;
   };
   EXPECT_TRUE(refused({}));
-  // It would take whoever begins it too long.
+  // Too large to submit quickly.
   EXPECT_TRUE(refused(append({entry(1, 1, 100 * limits::kKiB)})));
   // The rest of the segment has no room for it.
   write(*log, {append({entry(1, 1, 100 * limits::kKiB)})});
@@ -291,8 +291,8 @@ TEST_F(LogTest, WriteThatHasToBeWaitedFor_IsNotBegun_AndLeavesNoTrace) {
   EXPECT_EQ(segments(), 2u);
 }
 
-// The double sees to it that the blocks stay as they are until the file is closed.
-TEST_F(LogTest, LogThatEndsInTheMiddleOfAWrite_KeepsWhatTheDiskIsReading) {
+// The fake file system checks that the blocks are unchanged until the file is closed.
+TEST_F(LogTest, Destruction_KeepsTheBuffersOfAWriteInFlight) {
   auto log = open();
   const std::vector<Durable> batch = {append(entries(1, 1, 100))};
   ASSERT_TRUE(log->begin_write(batch, [](const Status&) { FAIL(); }));
@@ -301,7 +301,7 @@ TEST_F(LogTest, LogThatEndsInTheMiddleOfAWrite_KeepsWhatTheDiskIsReading) {
   EXPECT_EQ(open()->recovered().last, at(1, 100));
 }
 
-TEST_F(LogTest, FailureOfAWriteThatWasBegun_IsFinal) {
+TEST_F(LogTest, FailedAsynchronousWrite_IsFatal) {
   for (std::uint64_t n = 0; n < 2; ++n) {  // the write, the sync
     files_ = {};
     auto log = open();
@@ -316,7 +316,7 @@ TEST_F(LogTest, FailureOfAWriteThatWasBegun_IsFinal) {
   }
 }
 
-// Records of the torn group would fit exactly behind the new ones, and be the next entries.
+// Records of the torn group would line up after the new ones, and pass as the next entries.
 TEST_F(LogTest, RepairedTail_DoesNotComeBack_WhenTheLogGrowsUpToIt) {
   constexpr std::size_t kPayload = 1024 - kRecordHeaderBytes;  // four records are one block
   const auto path = options_.directory / segment_name(1);

@@ -1,4 +1,4 @@
-// The writer's thread, over a log that the test can hold up, and over real files.
+// Tests LogWriter with a log that the test can block, and with real files.
 #include "raft/storage/log_writer.h"
 
 #include <gtest/gtest.h>
@@ -16,7 +16,7 @@
 namespace coord::raft::testing {
 namespace {
 
-// Stops every write at a gate that the test opens, and writes down what it is asked.
+// Blocks every write until the test allows it, and records all calls.
 struct Gate {
   std::mutex mutex;
   std::condition_variable changed;
@@ -24,7 +24,7 @@ struct Gate {
   int writes_allowed = 0;
   bool fail = false;
   std::vector<std::string> calls;
-  // Of writes that the loop's thread begins, which alone touches these two.
+  // For asynchronous writes; only the loop thread touches these two.
   bool may_begin = false;
   std::function<void(Status)> begun;
 
@@ -107,7 +107,7 @@ class LogWriterTest : public ::testing::Test {
   std::unique_ptr<LogWriter> writer_;
 };
 
-TEST_F(LogWriterTest, BatchesThatComeDuringASync_AreWrittenTogether_AndReportedOnce) {
+TEST_F(LogWriterTest, BatchesSubmittedDuringASync_AreWrittenTogether_AndReportedOnce) {
   start();
   writer_->submit(batch(1));
   gate_.await_begun(1);
@@ -120,7 +120,7 @@ TEST_F(LogWriterTest, BatchesThatComeDuringASync_AreWrittenTogether_AndReportedO
   EXPECT_EQ(writer_->stats().batches, 10u);
 }
 
-TEST_F(LogWriterTest, WhatTheLogTakesOnDisk_IsKnownBesideAWriteThatIsHeldUp) {
+TEST_F(LogWriterTest, DiskUsage_IsAvailable_WhileAWriteIsBlocked) {
   start();
   gate_.allow(1);
   writer_->submit(batch(1));
@@ -133,7 +133,7 @@ TEST_F(LogWriterTest, WhatTheLogTakesOnDisk_IsKnownBesideAWriteThatIsHeldUp) {
   EXPECT_EQ(writer_->stats().disk_bytes, 2u);
 }
 
-TEST_F(LogWriterTest, ReadsAndCuts_KeepTheirPlaceAmongTheWrites) {
+TEST_F(LogWriterTest, ReadsAndCuts_StayInOrderWithWrites) {
   start();
   int answers = 0;
   writer_->submit(batch(1));
@@ -156,7 +156,7 @@ TEST_F(LogWriterTest, ReadsAndCuts_KeepTheirPlaceAmongTheWrites) {
             (std::vector<std::string>{"write 1", "write 1", "read 7", "write 1", "cut 5"}));
 }
 
-TEST_F(LogWriterTest, AnIdleLog_IsWrittenFromTheLoop_AndWhatComesMeanwhileGoesTogether) {
+TEST_F(LogWriterTest, IdleLog_IsWrittenFromTheLoop_WithGroupCommit) {
   gate_.may_begin = true;
   start();
   writer_->submit(batch(1));
@@ -173,7 +173,7 @@ TEST_F(LogWriterTest, AnIdleLog_IsWrittenFromTheLoop_AndWhatComesMeanwhileGoesTo
   EXPECT_EQ(writer_->stats().batches, 3u);
 }
 
-TEST_F(LogWriterTest, ReadsBehindAWriteFromTheLoop_KeepTheirPlace) {
+TEST_F(LogWriterTest, Reads_StayInOrder_AfterAWriteFromTheLoop) {
   gate_.may_begin = true;
   gate_.allow(10);
   start();
@@ -191,9 +191,9 @@ TEST_F(LogWriterTest, ReadsBehindAWriteFromTheLoop_KeepTheirPlace) {
   EXPECT_EQ(gate_.called(), (std::vector<std::string>{"begin 1", "write 1", "read 7", "write 1"}));
 }
 
-// The thread may be done with the log before the loop has heard of it. Were the loop to write then,
-// it would hear of the newer batch first.
-TEST_F(LogWriterTest, TheLoopWrites_OnlyAfterItHasHeardOfWhatTheThreadDid) {
+// The thread may finish before the loop has run its completion. If the loop wrote then, the newer
+// batch would complete first.
+TEST_F(LogWriterTest, Loop_Writes_OnlyAfterTheThreadsCompletionsHaveRun) {
   start();
   gate_.allow(2);
   writer_->submit(batch(1));
@@ -239,12 +239,12 @@ TEST_F(LogWriterTest, FailedWrite_IsReportedOnce_AndNothingIsPersistedAfterIt) {
   EXPECT_EQ(gate_.called().size(), 1u);
 }
 
-TEST_F(LogWriterTest, Destruction_FinishesTheWriteUnderWay_AndCallsNobodyAfterwards) {
+TEST_F(LogWriterTest, Destruction_FinishesTheWriteInFlight_WithoutCallingBack) {
   start();
   writer_->submit(batch(1));
   gate_.await_begun(1);
-  // Nobody can tell when a destructor has begun to wait. So the write ends a moment later; were
-  // that too early, the test would pass as well, and try less.
+  // The test cannot observe when the destructor starts waiting, so the write finishes after a
+  // delay. If that is too early, the test still passes but covers less.
   const std::jthread disk([this] {
     std::this_thread::sleep_for(milliseconds(20));
     gate_.allow(1);
@@ -256,11 +256,11 @@ TEST_F(LogWriterTest, Destruction_FinishesTheWriteUnderWay_AndCallsNobodyAfterwa
   EXPECT_TRUE(persisted_.empty());
 }
 
-// Whether the loop may write as well, which it can where the file system lets it.
+// The parameter enables asynchronous writes, if the file system supports them.
 class LogWriterOnDisk : public LogWriterTest, public ::testing::WithParamInterface<bool> {};
 INSTANTIATE_TEST_SUITE_P(, LogWriterOnDisk, ::testing::Bool());
 
-TEST_P(LogWriterOnDisk, TakesEverything_ThroughManySegments) {
+TEST_P(LogWriterOnDisk, Writes_SpanManySegments) {
   const test::TemporaryDirectory directory;
   const auto background = GetParam() ? BackgroundWrite::open() : nullptr;
   PosixFileSystem files(background.get());
@@ -309,7 +309,7 @@ TEST_P(LogWriterOnDisk, TakesEverything_ThroughManySegments) {
 }
 
 // The disk reads from the writer's memory until it is done.
-TEST_F(LogWriterTest, Destruction_WaitsForTheWriteThatTheLoopBegan_AndCallsNobodyAfterwards) {
+TEST_F(LogWriterTest, Destruction_WaitsForAnAsynchronousWrite_WithoutCallingBack) {
   const test::TemporaryDirectory directory;
   const LogOptions options = small_segments(directory.path() / "log", 256 * limits::kKiB);
   for (std::uint64_t i = 1; i <= 20; ++i) {
@@ -317,10 +317,10 @@ TEST_F(LogWriterTest, Destruction_WaitsForTheWriteThatTheLoopBegan_AndCallsNobod
     PosixFileSystem files(background.get());
     static_cast<void>(*Log::open(files, options));
     if (!(*files.open_blocks(options.directory / segment_name(1)))->can_begin_write()) {
-      GTEST_SKIP() << "writers have to wait here";
+      GTEST_SKIP() << "asynchronous writes are not available";
     }
     LogWriter writer(*Log::open(files, options), loop_.post(),
-                     {.persisted = [](Ticket) { ADD_FAILURE() << "told after the end"; },
+                     {.persisted = [](Ticket) { ADD_FAILURE() << "called after destruction"; },
                       .failed = [](Error error) { ADD_FAILURE() << error.message; }});
     writer.submit(append(entries(1, i, i, 1000)));
   }

@@ -1,4 +1,4 @@
-// What an operator reads when a disk fails.
+// Tests the real file system's error messages and open modes.
 #include "raft/storage/posix_file_system.h"
 
 #include <gtest/gtest.h>
@@ -11,7 +11,7 @@
 namespace coord::raft::testing {
 namespace {
 
-TEST(PosixFileSystemTest, Failure_NamesTheFile_AsItIsCalledByNow) {
+TEST(PosixFileSystemTest, Error_NamesTheFileByItsCurrentName) {
   const test::TemporaryDirectory directory;
   const std::filesystem::path before = directory.path() / "spare";
   const std::filesystem::path after = directory.path() / "segment";
@@ -24,7 +24,7 @@ TEST(PosixFileSystemTest, Failure_NamesTheFile_AsItIsCalledByNow) {
             "cannot truncate " + std::filesystem::canonical(after).string() + ": Invalid argument");
 }
 
-// Nobody may write to a program that runs, not even root.
+// Not even root can open a running executable for writing.
 TEST(PosixFileSystemTest, Reading_NeedsNoPermissionToWrite) {
   PosixFileSystem files;
   const std::filesystem::path program = "/proc/self/exe";

@@ -1,4 +1,4 @@
-// The loop's side of the log writer: runs on the test's thread what was posted from the other one.
+// A stand-in event loop: runs the log writer's posted completions on the test's thread.
 #pragma once
 
 #include <chrono>
@@ -22,7 +22,7 @@ class PostedLoop {
       wake_.notify_one();
     };
   }
-  // Runs what is posted until the condition holds; false if that takes far too long.
+  // Runs posted work until the condition holds; false on timeout.
   template <class Condition>
   bool run_until(Condition condition) {
     const auto give_up = std::chrono::steady_clock::now() + std::chrono::seconds(30);
@@ -31,7 +31,7 @@ class PostedLoop {
     }
     return true;
   }
-  // Waits for one.
+  // Waits for one posted function and runs it.
   bool run_one() { return run_one(std::chrono::steady_clock::now() + std::chrono::seconds(30)); }
   std::size_t waiting() {
     const std::lock_guard lock(mutex_);

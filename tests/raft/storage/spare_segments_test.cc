@@ -1,4 +1,4 @@
-// Spares that are made beside the log, on a file system that takes its time.
+// Tests the creation of spare segments on a slow or full file system.
 #include "raft/storage/spare_segments.h"
 
 #include <gtest/gtest.h>
@@ -12,7 +12,7 @@
 namespace coord::raft::testing {
 namespace {
 
-// Stops at the first rename until the test lets it go on.
+// Blocks the first rename until the test releases it.
 class HeldAtRename final : public FileSystem {
  public:
   void await_rename() { begun_.get_future().wait(); }
@@ -46,7 +46,7 @@ class HeldAtRename final : public FileSystem {
   std::promise<void> allowed_;
 };
 
-TEST(SpareSegments, ASpareThatIsBeingNamed_HoldsNobodyUp) {
+TEST(SpareSegments, SlowRename_DoesNotBlockTheLog) {
   constexpr std::uint64_t kFileBytes = 8192;
   const test::TemporaryDirectory directory;
   HeldAtRename files;
@@ -63,8 +63,8 @@ TEST(SpareSegments, ASpareThatIsBeingNamed_HoldsNobodyUp) {
   EXPECT_TRUE(log.get());
 }
 
-// With a full disk, say. Each write of the log asks for a spare from the middle of a segment on.
-TEST(SpareSegments, ASpareThatCannotBeMade_IsTriedOnceForEachSegment) {
+// For example on a full disk. From the middle of a segment on, every log write asks for a spare.
+TEST(SpareSegments, FailedSpare_IsRetriedOncePerSegment) {
   FaultFileSystem files;
   files.set_capacity(0);
   SpareSegments spares(files, {.directory = "/log", .file_bytes = 8192, .in_background = false});

@@ -1,5 +1,4 @@
-// The codec: what is encoded is decoded, and nothing that a peer may send gets past the door or
-// brings it down.
+// Tests that messages survive a round trip, and that invalid input is rejected without a crash.
 #include "raft/transport/codec.h"
 
 #include <capnp/message.h>
@@ -124,7 +123,7 @@ Message message(std::uint64_t seed) {
   return made;
 }
 
-// What a message says, field by field, so that two can be compared.
+// Formats all fields of a message, for comparison.
 std::string told(const Message& message) {
   struct Teller {
     std::string operator()(const VoteRequest& b) {
@@ -174,7 +173,7 @@ kj::Array<capnp::word> encoded(const Message& message) {
   return capnp::messageToFlatArray(builder);
 }
 
-RC_GTEST_PROP(CodecTest, Message_ComesOutAsItWentIn, (std::uint64_t seed)) {
+RC_GTEST_PROP(CodecTest, Message_SurvivesARoundTrip, (std::uint64_t seed)) {
   const Message original = message(seed);
   const auto words = encoded(original);
   RC_ASSERT(words.size() * sizeof(capnp::word) <= encoded_bytes(original) + 32);
@@ -189,8 +188,8 @@ RC_GTEST_PROP(CodecTest, Message_ComesOutAsItWentIn, (std::uint64_t seed)) {
   }
 }
 
-// What is large is referred to where it lies, if that is whole words.
-TEST(CodecTest, DataOfASnapshot_ComesOutAsItWentIn_WhereverItLies) {
+// Large data is referenced instead of copied, if it is word-aligned.
+TEST(CodecTest, SnapshotData_SurvivesARoundTrip_AtAnyAlignment) {
   const Bytes block = Bytes::make(17 * limits::kKiB, [](std::span<std::byte> target) {
     Prng random(1);
     for (std::byte& byte : target) byte = std::byte(random.next());
@@ -215,7 +214,7 @@ TEST(CodecTest, DataOfASnapshot_ComesOutAsItWentIn_WhereverItLies) {
   }
 }
 
-RC_GTEST_PROP(CodecTest, MutatedMessage_IsRefusedOrSound_NeverFatal, (std::uint64_t seed)) {
+RC_GTEST_PROP(CodecTest, MutatedMessage_IsRefusedOrValid_NeverFatal, (std::uint64_t seed)) {
   Prng random(seed);
   auto words = encoded(message(random.next()));
   auto bytes = words.asBytes();
@@ -234,7 +233,7 @@ RC_GTEST_PROP(CodecTest, MutatedMessage_IsRefusedOrSound_NeverFatal, (std::uint6
     if (decoded.ok()) sound = std::move(decoded).value();
   });
   if (!sound) return;
-  // What was let through can be used without wrapping anything, and be sent on.
+  // An accepted message must be safe from overflow, and can be encoded again.
   RC_ASSERT(sound->term.value() < kNumberEnd);
   if (const auto* append = std::get_if<AppendRequest>(&sound->body)) {
     Index expected = append->previous.index;
@@ -254,7 +253,7 @@ RC_GTEST_PROP(CodecTest, MutatedMessage_IsRefusedOrSound_NeverFatal, (std::uint6
   RC_ASSERT(encoded(*sound).size() > 0u);
 }
 
-// A sound append that single fields are broken in.
+// A valid append; each test breaks single fields.
 class DoorTest : public testing::Test {
  protected:
   ~DoorTest() noexcept override {}
@@ -283,16 +282,16 @@ class DoorTest : public testing::Test {
   schema::AppendRequest::Builder append_ = nullptr;
 };
 
-TEST_F(DoorTest, SoundAppend_IsLetThrough) {
+TEST_F(DoorTest, ValidAppend_IsAccepted) {
   EXPECT_FALSE(refused());
 }
-TEST_F(DoorTest, NobodyOrOneself_IsRefused) {
+TEST_F(DoorTest, ZeroOrOwnSenderId_IsRefused) {
   root_.setFrom(0);
   EXPECT_TRUE(refused());
   root_.setFrom(2);
   EXPECT_TRUE(refused());
 }
-TEST_F(DoorTest, TermsThatAreMissingOrGoBack_AreRefused) {
+TEST_F(DoorTest, MissingOrDecreasingTerms_AreRefused) {
   append_.getEntries()[0].setTerm(0);
   EXPECT_TRUE(refused());
   append_.getEntries()[0].setTerm(2);
@@ -331,7 +330,7 @@ TEST_F(DoorTest, PositionWithATermAndNoIndex_IsRefused) {
   append_.getPrevious().setTerm(0);
   EXPECT_FALSE(refused());
 }
-TEST_F(DoorTest, UnknownTypeOfEntry_IsRefused) {
+TEST_F(DoorTest, UnknownEntryType_IsRefused) {
   append_.getEntries()[0].setType(3);
   EXPECT_TRUE(refused());
 }

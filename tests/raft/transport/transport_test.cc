@@ -1,4 +1,5 @@
-// Two members' transports on one loop, over loopback: order, hints, redialling, refusals, bounds.
+// Tests two transports on one loop, over loopback: order, close hints, redialling, refusals,
+// limits.
 #include "raft/transport/transport.h"
 
 #include <gtest/gtest.h>
@@ -25,7 +26,7 @@ namespace {
 
 constexpr ClusterId kCluster(77);
 
-// Knows no name. No resolver is asked, here or elsewhere.
+// Fails every name lookup, without using a real resolver.
 class NamelessNetwork final : public kj::Network {
  public:
   kj::Promise<kj::Own<kj::NetworkAddress>> parseAddress(kj::StringPtr, kj::uint) override {
@@ -38,7 +39,7 @@ class NamelessNetwork final : public kj::Network {
   }
 };
 
-// Listens on a port of its own, which it keeps when it is stopped and started again.
+// Listens on its own port, which it keeps across restarts.
 class Member {
  public:
   Member(rpc::Loop& loop, MemberId self, ClusterId cluster = kCluster)
@@ -127,14 +128,14 @@ class Member {
   std::vector<Introduction> met;
   bool refuses = false;
   bool meeting_waits = false;
-  std::vector<kj::Own<kj::PromiseFulfiller<Status>>> meetings;  // that wait
+  std::vector<kj::Own<kj::PromiseFulfiller<Status>>> meetings;  // pending
   Incarnation incarnation{1000};
   Duration linger = milliseconds(200);
   Duration redial = milliseconds(5);
   Duration silence = milliseconds(300);
   capnp::Capability::Client* service = nullptr;
-  kj::Timer* timer = nullptr;      // the loop's
-  kj::Network* network = nullptr;  // the loop's
+  kj::Timer* timer = nullptr;      // null: the loop's
+  kj::Network* network = nullptr;  // null: the loop's
 
  private:
   rpc::Loop& loop_;
@@ -209,7 +210,7 @@ TEST_F(TransportTest, Messages_ArriveInOrder) {
   EXPECT_TRUE(a_.unreachable.empty());
 }
 
-TEST_F(TransportTest, NewsOfTheCommitIndex_WaitsForWhatItCanTravelWith_EachForItsOwnTime) {
+TEST_F(TransportTest, CommitIndexUpdate_IsDelayedToPiggyback_WithItsOwnTimer) {
   kj::TimerImpl time(kj::origin<kj::TimePoint>());
   a_.timer = &time;
   start();
@@ -223,14 +224,14 @@ TEST_F(TransportTest, NewsOfTheCommitIndex_WaitsForWhatItCanTravelWith_EachForIt
   a_.transport->send({append(2, 10)});
   EXPECT_TRUE(eventually([&] { return b_.received.size() == 2; }));
   a_.transport->send({beat(0)});
-  EXPECT_EQ(at(1800 * kj::MICROSECONDS), 2u) << "the time of the one before has nothing to say";
+  EXPECT_EQ(at(1800 * kj::MICROSECONDS), 2u) << "the previous update's timer must not apply";
   EXPECT_EQ(at(1900 * kj::MICROSECONDS), 2u) << "this turn may bring an append";
   EXPECT_EQ(at(1900 * kj::MICROSECONDS), 3u);
   a_.stop();
 }
 
-TEST_F(TransportTest, LargeAppends_ArriveWhole_AndAreCutIntoCalls) {
-  // However slow the machine is.
+TEST_F(TransportTest, LargeAppends_ArriveWhole_InSeparateCalls) {
+  // Do not time out on a slow machine.
   a_.silence = b_.silence = seconds(60);
   start();
   std::vector<Message> batch;
@@ -245,7 +246,7 @@ TEST_F(TransportTest, LargeAppends_ArriveWhole_AndAreCutIntoCalls) {
   }
 }
 
-TEST_F(TransportTest, PiecesOfASnapshot_ArriveAsTheyWere_BetweenOtherMessages) {
+TEST_F(TransportTest, SnapshotChunks_ArriveIntact_BetweenOtherMessages) {
   a_.silence = b_.silence = seconds(60);
   start();
   constexpr std::uint64_t kPieces = 20;
@@ -276,12 +277,12 @@ TEST_F(TransportTest, PiecesOfASnapshot_ArriveAsTheyWere_BetweenOtherMessages) {
   }
 }
 
-TEST_F(TransportTest, PeerThatStops_IsToldAtOnce_AndReachedAgainWhenItIsBack) {
+TEST_F(TransportTest, StoppedPeer_IsReportedAtOnce_AndRedialledWhenItRestarts) {
   start();
   EXPECT_TRUE(a_.closed.empty());
   b_.stop();
   ASSERT_TRUE(eventually([&] { return !a_.transport->connected(kB); }));
-  // Both directions: the connection that A dialled, and the one that B had.
+  // Both directions: A's outbound connection, and B's.
   ASSERT_TRUE(eventually([&] { return a_.closed == std::vector<MemberId>({kB, kB}); }));
   a_.transport->send({beat(1)});
   ASSERT_TRUE(eventually([&] { return !a_.unreachable.empty(); }));
@@ -293,7 +294,7 @@ TEST_F(TransportTest, PeerThatStops_IsToldAtOnce_AndReachedAgainWhenItIsBack) {
   EXPECT_EQ(std::get<Heartbeat>(b_.received[0].body).round, Round(2));
 }
 
-TEST_F(TransportTest, PeerThatGreets_IsDialledAtOnce) {
+TEST_F(TransportTest, Peer_IsDialledAtOnce_WhenItsHandshakeArrives) {
   a_.redial = seconds(3600);
   start();
   b_.stop();
@@ -302,14 +303,14 @@ TEST_F(TransportTest, PeerThatGreets_IsDialledAtOnce) {
   EXPECT_TRUE(eventually([&] { return connected(); }));
 }
 
-TEST_F(TransportTest, StoppingOurselves_IsNoHint) {
+TEST_F(TransportTest, OwnShutdown_IsNotReportedAsAPeerClose) {
   start();
   b_.stop();
   let_pass(milliseconds(20));
   EXPECT_TRUE(b_.closed.empty());
 }
 
-TEST_F(TransportTest, OtherCluster_IsRefused_AndSaysSo) {
+TEST_F(TransportTest, OtherCluster_IsRefused_AndIdentified) {
   Member stranger(loop_, kB, ClusterId(78));
   a_.start({{kB, stranger.port}});
   stranger.start({{kA, a_.port}});
@@ -318,7 +319,7 @@ TEST_F(TransportTest, OtherCluster_IsRefused_AndSaysSo) {
   EXPECT_EQ(stranger.refused[0].code, ErrorCode::kWrongCluster);
   EXPECT_FALSE(a_.transport->connected(kB));
   EXPECT_TRUE(a_.closed.empty());
-  // And who it is.
+  // The failure includes the other side's identity.
   ASSERT_TRUE(eventually([&] { return !a_.failures.empty(); }));
   EXPECT_EQ(a_.failures[0].error.code, ErrorCode::kWrongCluster);
   ASSERT_TRUE(a_.failures[0].found);
@@ -326,7 +327,7 @@ TEST_F(TransportTest, OtherCluster_IsRefused_AndSaysSo) {
   EXPECT_EQ(a_.failures[0].found->name, "n2");
 }
 
-TEST_F(TransportTest, WhoCannotBeReached_IsReported_WithTheCause) {
+TEST_F(TransportTest, UnreachablePeer_IsReported_WithTheCause) {
   const std::uint16_t nobody = Member(loop_, kB).port;
   a_.start({{kB, nobody}});
   ASSERT_TRUE(eventually([&] { return a_.failures.size() > 1; })) << "for every attempt";
@@ -335,7 +336,7 @@ TEST_F(TransportTest, WhoCannotBeReached_IsReported_WithTheCause) {
   EXPECT_FALSE(a_.failures[0].found);
 }
 
-TEST_F(TransportTest, WhoseNameDoesNotResolve_IsReported_WithTheCause) {
+TEST_F(TransportTest, UnresolvableName_IsReported_WithTheCause) {
   NamelessNetwork network;
   a_.network = &network;
   a_.start({{kB, b_.port}});
@@ -357,11 +358,11 @@ TEST_F(TransportTest, WrongMember_IsRefused) {
   EXPECT_EQ(std::count(a_.greeted.begin(), a_.greeted.end(), MemberId(9)), 0);
 }
 
-TEST_F(TransportTest, WhoIsNotWanted_IsRefused_WhicheverSideGreets) {
+TEST_F(TransportTest, RejectedPeer_IsRefused_InBothDirections) {
   b_.refuses = true;
   a_.start({{kB, b_.port}});
   b_.start({{kA, a_.port}});
-  // A greets B, and is refused; B greets A, is let in, and goes away again by itself.
+  // B refuses A's handshake. A accepts B's, but B then closes that connection itself.
   ASSERT_TRUE(eventually([&] { return !a_.refused.empty() && !b_.failures.empty(); }));
   EXPECT_EQ(a_.refused[0].code, ErrorCode::kMemberRemoved);
   EXPECT_EQ(b_.failures[0].error.code, ErrorCode::kMemberRemoved);
@@ -373,12 +374,12 @@ TEST_F(TransportTest, WhoIsNotWanted_IsRefused_WhicheverSideGreets) {
   EXPECT_EQ(a_.greeted, std::vector<MemberId>{kB});
 }
 
-TEST_F(TransportTest, WhoIsStillBeingMet_IsNotGreetedYet_AndNotHeard) {
+TEST_F(TransportTest, Handshake_Waits_WhileThePeerCheckIsPending) {
   a_.silence = b_.silence = seconds(60);
   b_.meeting_waits = true;
   a_.start({{kB, b_.port}});
   b_.start({{kA, a_.port}});
-  ASSERT_TRUE(eventually([&] { return b_.meetings.size() == 2; })) << "as greeted, and as greeting";
+  ASSERT_TRUE(eventually([&] { return b_.meetings.size() == 2; })) << "inbound and outbound";
   a_.transport->send({beat(1)});
   let_pass(milliseconds(50));
   EXPECT_TRUE(a_.greeted.empty());
@@ -387,10 +388,10 @@ TEST_F(TransportTest, WhoIsStillBeingMet_IsNotGreetedYet_AndNotHeard) {
   EXPECT_FALSE(b_.transport->connected(kA));
   for (auto& meeting : b_.meetings) meeting->fulfill(Status());
   ASSERT_TRUE(eventually([&] { return connected(); }));
-  EXPECT_EQ(b_.met.size(), 2u) << "nobody had to ask again";
+  EXPECT_EQ(b_.met.size(), 2u) << "no handshake was repeated";
 }
 
-TEST_F(TransportTest, MeetingThatIsOverTooLate_LetsNobodyIn) {
+TEST_F(TransportTest, PeerCheck_AdmitsNobody_WhenTheConnectionIsAlreadyClosed) {
   b_.meeting_waits = true;
   a_.start({{kB, b_.port}});
   b_.start({});
@@ -399,11 +400,11 @@ TEST_F(TransportTest, MeetingThatIsOverTooLate_LetsNobodyIn) {
   let_pass(milliseconds(50));
   for (auto& meeting : b_.meetings) meeting->fulfill(Status());
   let_pass(milliseconds(50));
-  EXPECT_TRUE(b_.closed.empty()) << "nobody has entered who could have left";
-  EXPECT_EQ(b_.met.size(), b_.meetings.size()) << "a guest that has gone is not dialled";
+  EXPECT_TRUE(b_.closed.empty()) << "no peer was admitted, so none can close";
+  EXPECT_EQ(b_.met.size(), b_.meetings.size()) << "a disconnected guest is not dialled";
 }
 
-TEST_F(TransportTest, ThatEndsWhileItMeetsSomebody_LetsNobodyIn) {
+TEST_F(TransportTest, PeerCheck_AdmitsNobody_WhenTheTransportIsDestroyed) {
   b_.meeting_waits = true;
   a_.start({{kB, b_.port}});
   b_.start({{kA, a_.port}});
@@ -414,7 +415,7 @@ TEST_F(TransportTest, ThatEndsWhileItMeetsSomebody_LetsNobodyIn) {
   EXPECT_TRUE(a_.greeted.empty());
 }
 
-TEST_F(TransportTest, BothSides_TellTheirIncarnation) {
+TEST_F(TransportTest, BothSides_SendTheirIncarnation) {
   a_.incarnation = Incarnation(7);
   b_.incarnation = Incarnation(8);
   start();
@@ -428,14 +429,14 @@ TEST_F(TransportTest, BothSides_TellTheirIncarnation) {
   EXPECT_TRUE(eventually([&] { return knows(b_, kA, Incarnation(7)); }));
 }
 
-TEST_F(TransportTest, MemberThatNobodyToldOf_IsAnsweredAsAGuest_UntilItGoes) {
+TEST_F(TransportTest, UnknownPeer_IsServedAsAGuest_UntilItDisconnects) {
   b_.start({});
   a_.start({{kB, b_.port}});
   ASSERT_TRUE(eventually([&] { return connected(); }));
   a_.transport->send({beat(1)});
   ASSERT_TRUE(eventually([&] { return b_.received.size() == 1; }));
   let_pass(milliseconds(3) + a_.linger);
-  EXPECT_TRUE(connected()) << "a guest stays while it is there";
+  EXPECT_TRUE(connected()) << "a connected guest is not dropped";
   b_.transport->send({{.cluster = kCluster,
                        .from = kB,
                        .to = kA,
@@ -448,14 +449,14 @@ TEST_F(TransportTest, MemberThatNobodyToldOf_IsAnsweredAsAGuest_UntilItGoes) {
   let_pass(2 * a_.linger);
   a_.start({});
   let_pass(milliseconds(100));
-  EXPECT_EQ(b_.met.size(), met) << "a guest that has gone is not dialled for ever";
+  EXPECT_EQ(b_.met.size(), met) << "a disconnected guest is eventually dropped";
 }
 
 TEST_F(TransportTest, Refusal_CountsFromAMember_AndNotFromAGuest) {
   a_.refuses = true;
   b_.start({});
   a_.start({{kB, b_.port}});
-  // B lets A in as a guest, dials it where A says, and is told that it was removed.
+  // B admits A as a guest and dials A's address; A answers that B was removed.
   ASSERT_TRUE(eventually([&] { return !b_.trouble.empty(); }));
   EXPECT_EQ(b_.trouble[0].code, ErrorCode::kMemberRemoved);
   EXPECT_TRUE(b_.refused.empty());
@@ -465,10 +466,10 @@ TEST_F(TransportTest, Refusal_CountsFromAMember_AndNotFromAGuest) {
   const auto told = b_.refused.size();
   b_.know({});
   let_pass(milliseconds(100));
-  EXPECT_EQ(b_.refused.size(), told) << "nor from one that has left";
+  EXPECT_EQ(b_.refused.size(), told) << "nor from a removed member";
 }
 
-TEST_F(TransportTest, Guests_HaveABound_AndMakeRoomWhenTheyAreGone) {
+TEST_F(TransportTest, Guests_AreLimited_AndEvictedWhenDisconnected) {
   b_.start({});
   std::vector<std::unique_ptr<Member>> strangers;
   for (std::uint64_t id = 10; id < 13; ++id) {
@@ -500,7 +501,7 @@ TEST_F(TransportTest, MemberThatMoves_IsDialledAtItsNewAddress) {
   moved.stop();
 }
 
-TEST_F(TransportTest, MemberThatLeft_IsServedForAWhile_AndThenDropped) {
+TEST_F(TransportTest, RemovedMember_IsServedForAWhile_AndThenDropped) {
   start();
   a_.know({});
   a_.transport->send({beat(1)});
@@ -508,12 +509,12 @@ TEST_F(TransportTest, MemberThatLeft_IsServedForAWhile_AndThenDropped) {
   EXPECT_TRUE(connected());
   a_.refuses = true;
   ASSERT_TRUE(eventually([&] { return !a_.transport->connected(kB); }));
-  // Its own connection as well, so that it comes again and learns why.
+  // Its inbound connection is closed too, so that it redials and gets the reason.
   ASSERT_TRUE(eventually([&] { return !b_.refused.empty(); }));
   EXPECT_EQ(b_.refused[0].code, ErrorCode::kMemberRemoved);
 }
 
-TEST_F(TransportTest, Identify_TellsWhoAnswers_OrThatNobodyDoes) {
+TEST_F(TransportTest, Identify_ReturnsTheIdentity_OrUnreachable) {
   b_.start({});
   const auto ask = [&](std::uint16_t port) {
     return identify(loop_.network(), loop_.timer(), "127.0.0.1:" + std::to_string(port),
@@ -533,7 +534,7 @@ TEST_F(TransportTest, Identify_TellsWhoAnswers_OrThatNobodyDoes) {
   EXPECT_EQ(nobody.error().code, ErrorCode::kUnreachable);
 }
 
-TEST_F(TransportTest, MessageThatNamesAnother_IsRefused_AndNotPassedOn) {
+TEST_F(TransportTest, MessageWithTheWrongSender_IsRefused) {
   start();
   Message forged = beat(1);
   forged.from = MemberId(3);
@@ -544,7 +545,7 @@ TEST_F(TransportTest, MessageThatNamesAnother_IsRefused_AndNotPassedOn) {
   ASSERT_TRUE(eventually([&] { return b_.received.size() == 1; }));
 }
 
-// Accepts, greets as member B should, and then never answers anything.
+// Completes the handshake as member B, then never answers a call.
 class Mute final : public schema::Peer::Server {
  public:
   class Session final : public schema::PeerSession::Server {
@@ -580,7 +581,7 @@ class MuteMember {
   kj::Promise<void> listening_ = nullptr;
 };
 
-TEST_F(TransportTest, PeerThatDoesNotAnswer_HoldsABoundedAmount_AndIsDialledAgain) {
+TEST_F(TransportTest, UnresponsivePeer_HasABoundedBacklog_AndIsRedialled) {
   a_.silence = seconds(2);  // longer than it takes to send that much
   MuteMember mute(loop_);
   a_.start({{kB, mute.port}});
@@ -595,14 +596,14 @@ TEST_F(TransportTest, PeerThatDoesNotAnswer_HoldsABoundedAmount_AndIsDialledAgai
     loop_.wait_scope().poll();
   }
   EXPECT_GT(sent, bound / 2);
-  EXPECT_LT(sent, bound / 2 * 3) << "what is outstanding has no bound";
+  EXPECT_LT(sent, bound / 2 * 3) << "the bytes in flight are not limited";
   ASSERT_TRUE(eventually([&] { return mute.accepted() > accepted; }));
   EXPECT_TRUE(a_.closed.empty()) << "we closed it ourselves";
 }
 
-// What goes to a leader is replies, which ride on its own calls, and calls of the service, which
-// nobody else would ever find to be lost.
-TEST_F(TransportTest, PeerThatDoesNotAnswer_IsDialledAgain_AlsoIfItIsSentNothing) {
+// A leader is sent only replies, on its own calls, and forwarded requests. Without probing, nothing
+// would detect that those are lost.
+TEST_F(TransportTest, UnresponsivePeer_IsRedialled_EvenWhenIdle) {
   MuteMember mute(loop_);
   a_.start({{kB, mute.port}});
   ASSERT_TRUE(eventually([&] { return a_.transport->connected(kB); }));
@@ -610,7 +611,7 @@ TEST_F(TransportTest, PeerThatDoesNotAnswer_IsDialledAgain_AlsoIfItIsSentNothing
   ASSERT_TRUE(eventually([&] { return mute.accepted() > accepted; }));
 }
 
-TEST_F(TransportTest, ReplyThatTakesItsTime_Arrives_AlsoWhereTheAskerCannotBeDialled) {
+TEST_F(TransportTest, SlowReply_Arrives_EvenWhenTheCallerCannotBeDialled) {
   constexpr std::uint16_t kNobodyListens = 1;
   a_.start({{kB, b_.port}});
   b_.start({{kA, kNobodyListens}});
@@ -620,14 +621,14 @@ TEST_F(TransportTest, ReplyThatTakesItsTime_Arrives_AlsoWhereTheAskerCannotBeDia
   request.body = VoteRequest{};
   a_.transport->send({request});
   ASSERT_TRUE(eventually([&] { return b_.received.size() == 1; }));
-  let_pass(milliseconds(40));  // as long as a disk takes for a vote
+  let_pass(milliseconds(40));  // the time to persist a vote
   Message reply{.cluster = kCluster, .from = kB, .to = kA, .term = Term(1), .body = {}};
   reply.body = VoteReply{.pre_vote = false, .granted = true};
   b_.transport->send({reply});
   EXPECT_TRUE(eventually([&] { return a_.received.size() == 1; }));
 }
 
-TEST_F(TransportTest, IdleConnection_IsNotTakenForASilentOne) {
+TEST_F(TransportTest, IdleConnection_DoesNotTimeOut) {
   start();
   let_pass(milliseconds(800));
   EXPECT_TRUE(connected());

@@ -1,8 +1,7 @@
-// Preloaded into coordd and coordctl: names that make trouble.
+// A getaddrinfo() with problem names, preloaded into coordd and coordctl.
 //
-// To look up one that ends in ".slow" takes longer than any test. Each such look-up is a line in
-// the file COORD_TEST_LOOK_UPS. One that ends in ".two" has two addresses: 127.0.0.2, and then
-// 127.0.0.1.
+// Resolving a name that ends in ".slow" takes longer than any test, and appends a line to the file
+// COORD_TEST_LOOK_UPS. A name that ends in ".two" has two addresses: 127.0.0.2, then 127.0.0.1.
 #include <dlfcn.h>
 #include <fcntl.h>
 #include <netdb.h>

@@ -1,4 +1,4 @@
-// When a loop looks for work before it sleeps: the rule, and that the loop goes by it.
+// Tests the busy-polling policy, and that the loop follows it.
 #include "schema/rpc/busy_poll.h"
 
 #include <gtest/gtest.h>
@@ -26,17 +26,17 @@ class BusyPollTest : public testing::Test {
   BusyPoll poll_{kMost};
 };
 
-TEST_F(BusyPollTest, WhileNothingIsKnown_SleepsAtOnce) {
+TEST_F(BusyPollTest, DoesNotPoll_Initially) {
   EXPECT_EQ(poll_.window(kNow), Duration(0));
 }
 
-TEST_F(BusyPollTest, WhileWaitsAreShort_Looks) {
+TEST_F(BusyPollTest, Polls_WhileWaitsAreShort) {
   wait({microseconds(90), microseconds(200), microseconds(300)}, 100);
   EXPECT_EQ(poll_.window(kNow), kMost);
 }
 
-// A leader with nothing to do: the answers to its heartbeats come soon, and then nothing.
-TEST_F(BusyPollTest, WithNothingButHeartbeats_NeverLooks) {
+// An idle leader: heartbeat replies arrive quickly, followed by a long wait.
+TEST_F(BusyPollTest, NeverPolls_WhenThereAreOnlyHeartbeats) {
   for (int i = 0; i < 1000; ++i) {
     for (const Duration time : {microseconds(80), microseconds(50), microseconds(50'000)}) {
       poll_.note_wait(time);
@@ -45,7 +45,7 @@ TEST_F(BusyPollTest, WithNothingButHeartbeats_NeverLooks) {
   }
 }
 
-TEST_F(BusyPollTest, AfterAPause_LooksAgainSoon) {
+TEST_F(BusyPollTest, PollsAgainSoon_AfterALongWait) {
   wait({microseconds(100)}, 100);
   wait({seconds(3600)});
   EXPECT_EQ(poll_.window(kNow), Duration(0));
@@ -54,7 +54,7 @@ TEST_F(BusyPollTest, AfterAPause_LooksAgainSoon) {
   EXPECT_LT(waits, 200);
 }
 
-TEST_F(BusyPollTest, WhereOthersCompute_SleepsForSomeTime) {
+TEST_F(BusyPollTest, StopsPollingForAWhile_AfterASlowYield) {
   wait({microseconds(100)}, 100);
   const Instant back = kNow + BusyPoll::kCrowdedYield;
   poll_.note_yield(kNow, back);
@@ -63,13 +63,13 @@ TEST_F(BusyPollTest, WhereOthersCompute_SleepsForSomeTime) {
   EXPECT_EQ(poll_.window(back + BusyPoll::kCrowdedTime), kMost);
 }
 
-TEST_F(BusyPollTest, WhereOthersHaveAMomentsWork_GoesOn) {
+TEST_F(BusyPollTest, KeepsPolling_AfterAQuickYield) {
   wait({microseconds(100)}, 100);
   poll_.note_yield(kNow, kNow + BusyPoll::kCrowdedYield - microseconds(1));
   EXPECT_EQ(poll_.window(kNow + BusyPoll::kCrowdedYield), kMost);
 }
 
-TEST_F(BusyPollTest, WhereOthersGoOnComputing_SleepsForEverLonger) {
+TEST_F(BusyPollTest, Cooldown_Grows_WhileContentionLasts) {
   wait({microseconds(100)}, 100);
   Instant now = kNow;
   Duration slept{0};
@@ -81,13 +81,13 @@ TEST_F(BusyPollTest, WhereOthersGoOnComputing_SleepsForEverLonger) {
     slept = now - back;
   }
   EXPECT_EQ(slept, BusyPoll::kCrowdedTimeMax);
-  // And not for ever.
+  // The backoff resets after a quiet period.
   now += seconds(6);
   poll_.note_yield(now, now + BusyPoll::kCrowdedYield);
   EXPECT_EQ(poll_.window(now + BusyPoll::kCrowdedYield + BusyPoll::kCrowdedTime), kMost);
 }
 
-TEST_F(BusyPollTest, WhereOthersTakeLongerThanItSleeps_SleepsForEverLongerToo) {
+TEST_F(BusyPollTest, Cooldown_Grows_WhenYieldsTakeLongerThanIt) {
   wait({microseconds(100)}, 100);
   const Instant back = kNow + 3 * BusyPoll::kCrowdedTime;
   poll_.note_yield(kNow, back);
@@ -97,12 +97,12 @@ TEST_F(BusyPollTest, WhereOthersTakeLongerThanItSleeps_SleepsForEverLongerToo) {
   EXPECT_EQ(poll_.window(again + 5 * BusyPoll::kCrowdedTime), kMost);
 }
 
-TEST_F(BusyPollTest, WhileWaitsAreJustLonger_Sleeps) {
+TEST_F(BusyPollTest, DoesNotPoll_WhenWaitsAreSlightlyTooLong) {
   wait({kMost + microseconds(100)}, 1000);
   EXPECT_EQ(poll_.window(kNow), Duration(0));
 }
 
-TEST_F(BusyPollTest, OfNoTime_IsNone) {
+TEST_F(BusyPollTest, ZeroWindow_DisablesPolling) {
   poll_ = BusyPoll();
   wait({microseconds(0)}, 10'000);
   EXPECT_EQ(poll_.window(kNow), Duration(0));
@@ -110,7 +110,7 @@ TEST_F(BusyPollTest, OfNoTime_IsNone) {
 
 class BusyLoopTest : public testing::Test {
  protected:
-  // Of so many turns, 50 us apart, those that needed no sleep.
+  // Runs `turns` turns, 50 us apart, and counts those that needed no sleep.
   std::uint64_t found_of(int turns) {
     const std::uint64_t before = loop_.take_stats().found;
     for (int i = 0; i < turns; ++i) {
@@ -122,13 +122,13 @@ class BusyLoopTest : public testing::Test {
   Loop loop_;
 };
 
-TEST_F(BusyLoopTest, LooksForWork) {
+TEST_F(BusyLoopTest, Loop_Polls_WhenEnabled) {
   loop_.set_busy_poll(milliseconds(10));
-  // Not at first, and not while this machine is crowded.
+  // Polling does not start at once, nor while this machine is contended.
   EXPECT_TRUE(test::eventually([this] { return found_of(200) > 180; }));
 }
 
-TEST_F(BusyLoopTest, ThatIsNotToLook_Sleeps) {
+TEST_F(BusyLoopTest, Loop_Sleeps_WhenPollingIsDisabled) {
   EXPECT_EQ(found_of(1000), 0u);
 }
 

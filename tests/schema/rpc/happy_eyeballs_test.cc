@@ -1,5 +1,5 @@
-// Which of a name's addresses is tried when, and which is kept: in virtual time, on a network of
-// hosts that answer, refuse or are silent.
+// Tests when each address of a name is tried and which one wins, in virtual time, with fake hosts
+// that accept, refuse or do not respond.
 #include "schema/rpc/happy_eyeballs.h"
 
 #include <gtest/gtest.h>
@@ -29,7 +29,7 @@ std::vector<std::string> texts(const std::vector<SocketAddress>& addresses) {
 
 class HappyEyeballsTest : public testing::Test {
  protected:
-  // How a host answers, and after how many milliseconds. One that is not named here is silent.
+  // How a host responds, and after how many milliseconds. Hosts not in hosts_ never respond.
   struct Host {
     int after_ms = 0;
     const char* failure = nullptr;
@@ -68,7 +68,7 @@ class HappyEyeballsTest : public testing::Test {
                      return kj::mv(pipe.ends[0]);
                    });
     }
-    // Seen when it is dropped.
+    // Records when the attempt is destroyed.
     return answer.attach(kj::defer([this, host] { ended_.push_back(host); }));
   }
   int now_ms() const {
@@ -89,13 +89,13 @@ class HappyEyeballsTest : public testing::Test {
   kj::TimerImpl timer_{kj::origin<kj::TimePoint>()};
   std::map<std::string, Host> hosts_;
   Begun begun_;                     // which address, and when
-  std::vector<std::string> ended_;  // attempts that are over, or were dropped
+  std::vector<std::string> ended_;  // finished or cancelled attempts
   StreamPtr theirs_;
   Outcome outcome_;
   kj::Promise<void> connecting_ = nullptr;
 };
 
-TEST_F(HappyEyeballsTest, SilentFirstAddress_IsPassedOver_AfterAQuarterOfASecond) {
+TEST_F(HappyEyeballsTest, NextAddress_IsTriedAfter250Ms_WhenTheFirstIsSilent) {
   hosts_["10.0.0.2:4701"] = {.after_ms = 3};
   begin({"10.0.0.1", "10.0.0.2", "10.0.0.3"});
   run_until(252);
@@ -103,10 +103,10 @@ TEST_F(HappyEyeballsTest, SilentFirstAddress_IsPassedOver_AfterAQuarterOfASecond
   run_until(253);
   EXPECT_NE(outcome_.stream.get(), nullptr);
   EXPECT_EQ(begun_, Begun({{"10.0.0.1:4701", 0}, {"10.0.0.2:4701", 250}}));
-  EXPECT_EQ(ended_.size(), 2u) << "the silent one is still tried";
+  EXPECT_EQ(ended_.size(), 2u) << "the silent attempt was not cancelled";
 }
 
-TEST_F(HappyEyeballsTest, FailedAddress_IsFollowedAtOnce) {
+TEST_F(HappyEyeballsTest, NextAddress_IsTriedAtOnce_WhenOneFails) {
   hosts_["10.0.0.1:4701"] = {.after_ms = 5, .failure = "refused"};
   hosts_["10.0.0.2:4701"] = {.after_ms = 2, .failure = "refused"};
   hosts_["10.0.0.3:4701"] = {.after_ms = 1};
@@ -126,7 +126,7 @@ TEST_F(HappyEyeballsTest, SlowFirstAddress_IsKept_WhenItAnswersBeforeTheNext) {
   EXPECT_EQ(ended_, std::vector<std::string>({"10.0.0.1:4701", "10.0.0.2:4701"}));
 }
 
-// Members give up after a second.
+// Members stop dialling after a second.
 TEST_F(HappyEyeballsTest, LastOfManyAddresses_IsReachedInTime) {
   std::vector<std::string> hosts;
   for (int i = 1; i <= 20; ++i) hosts.push_back("10.0.0." + std::to_string(i));
@@ -148,14 +148,14 @@ TEST_F(HappyEyeballsTest, WhenAllFail_EachAddressAndItsCauseIsNamed) {
             "Connection refused (10.0.0.1:4701, 10.0.0.2:4701); No route to host ([fd00::1]:4701)");
 }
 
-TEST_F(HappyEyeballsTest, Dropped_EndsAllAttempts) {
+TEST_F(HappyEyeballsTest, Cancellation_StopsAllAttempts) {
   begin({"10.0.0.1", "10.0.0.2", "10.0.0.3"});
   run_until(300);
   connecting_ = nullptr;
   EXPECT_EQ(ended_.size(), 2u);
 }
 
-TEST(InterleaveFamilies, TakesThemInTurns_AndKeepsTheOrderOfEach) {
+TEST(InterleaveFamilies, AlternatesFamilies_AndKeepsTheOrderOfEach) {
   EXPECT_EQ(texts(interleave_families(
                 addresses({"fd00::1", "fd00::2", "fd00::3", "10.0.0.1", "10.0.0.2"}))),
             texts(addresses({"fd00::1", "10.0.0.1", "fd00::2", "10.0.0.2", "fd00::3"})));

@@ -12,8 +12,8 @@
 #include "schema/rpc/busy_poll.h"
 #include "schema/rpc/task.h"
 
-// KJ's packaged libraries are not instrumented: the thread sanitizer does not see how its executors
-// keep two threads apart.
+// KJ's packaged libraries are not instrumented, so the thread sanitizer does not see the
+// synchronization in its executors.
 extern "C" const char* __tsan_default_suppressions() {
   return "race:kj::_::XThreadEvent::fire";
 }
@@ -21,20 +21,20 @@ extern "C" const char* __tsan_default_suppressions() {
 namespace coord::rpc {
 namespace {
 
-// A loop that sleeps, and one that looks for work before it does.
+// Runs each test with and without busy polling.
 class LoopTest : public testing::TestWithParam<Duration> {
  protected:
   class TestLoop : public Loop {
    public:
     TestLoop() {
       set_busy_poll(GetParam());
-      // Until it has seen that waits are short.
+      // Warm up, so that the loop has seen short waits.
       for (int i = 0; i < 200; ++i) timer().afterDelay(1 * kj::MICROSECONDS).wait(wait_scope());
     }
   };
 };
 
-TEST_P(LoopTest, PostedWork_RunsInOrder_FromWhicheverThread) {
+TEST_P(LoopTest, PostedWork_RunsInOrder_FromAnyThread) {
   TestLoop loop;
   std::vector<std::vector<int>> seen(3);
   int total = 0;
@@ -65,7 +65,7 @@ TEST_P(LoopTest, StopBeforeRun_MakesRunReturnAtOnce_Once) {
   loop.run();
 }
 
-TEST_P(LoopTest, WorkStillQueuedAtTheEnd_IsDropped) {
+TEST_P(LoopTest, QueuedWork_IsDropped_WhenTheLoopIsDestroyed) {
   auto token = std::make_shared<int>(1);
   {
     TestLoop loop;
@@ -75,7 +75,7 @@ TEST_P(LoopTest, WorkStillQueuedAtTheEnd_IsDropped) {
   EXPECT_EQ(token.use_count(), 1);
 }
 
-TEST_P(LoopTest, QueuedWorkThatOwnsAPromise_IsDroppedWhileKjsLoopIsThere) {
+TEST_P(LoopTest, QueuedWorkThatOwnsAPromise_IsDroppedBeforeKjsLoop) {
   TestLoop loop;
   auto promise = std::make_shared<kj::Promise<void>>(
       kj::Promise<void>(kj::NEVER_DONE).eagerlyEvaluate(nullptr));
@@ -85,7 +85,7 @@ TEST_P(LoopTest, QueuedWorkThatOwnsAPromise_IsDroppedWhileKjsLoopIsThere) {
 TEST_P(LoopTest, Timers_FireInOrder_AndNotTooEarly) {
   TestLoop loop;
   std::vector<int> fired;
-  const Instant start = loop.now();  // what delays count from
+  const Instant start = loop.now();  // delays count from here
   auto late = loop.timer().afterDelay(20 * kj::MILLISECONDS).then([&] { fired.push_back(2); });
   auto early = loop.timer().afterDelay(2 * kj::MILLISECONDS).then([&] { fired.push_back(1); });
   late = late.eagerlyEvaluate(nullptr);
@@ -103,7 +103,7 @@ TEST_P(LoopTest, TimerSetEarlierThanTheOneThatIsArmed_FiresFirst) {
   EXPECT_FALSE(far.poll(loop.wait_scope()));
 }
 
-TEST_P(LoopTest, WorkThatPostsItselfAgain_KeepsNoTimerWaiting) {
+TEST_P(LoopTest, RepostingWork_DoesNotStarveTimers) {
   TestLoop loop;
   std::function<void()> again = [&] { loop.post(again); };
   loop.post(again);
@@ -136,7 +136,7 @@ TEST_P(LoopTest, TimerDroppedShortlyBeforeItsTime_DoesNotWakeTheLoop) {
   EXPECT_EQ(loop.take_stats().turns, turns + 1);
 }
 
-TEST_P(LoopTest, Now_IsConstantDuringATurn_AndTheTimersNow) {
+TEST_P(LoopTest, Now_IsConstantDuringATurn_AndMatchesTheTimer) {
   TestLoop loop;
   const Instant before = loop.now();
   while (Loop::clock() - before < microseconds(10)) {
@@ -148,7 +148,7 @@ TEST_P(LoopTest, Now_IsConstantDuringATurn_AndTheTimersNow) {
             loop.now().time_since_epoch().count());
 }
 
-TEST_P(LoopTest, Hook_RunsWhenTheTurnHasComeToRest_AndMayProlongIt) {
+TEST_P(LoopTest, Hook_RunsAtTheEndOfTheTurn_AndMayExtendIt) {
   TestLoop loop;
   std::vector<int> order;
   int runs = 0;
@@ -184,14 +184,14 @@ TEST_P(LoopTest, IdleLoop_Sleeps) {
   EXPECT_LT(loop.take_stats().turns - turns, 10u);
 }
 
-TEST_P(LoopTest, LongestTurn_IsMeasured_AndForgottenWhenAsked) {
+TEST_P(LoopTest, LongestTurn_IsMeasured_AndResetWhenRead) {
   TestLoop loop;
   loop.post([] {
     const Instant start = Loop::clock();
     while (Loop::clock() - start < milliseconds(5)) {
     }
   });
-  // The work runs inside one wait; the time it took shows once KJ has had its turn as well.
+  // Posted work runs inside a wait; its duration shows only once KJ has run too.
   loop.timer()
       .afterDelay(1 * kj::MILLISECONDS)
       .then([] {
@@ -215,7 +215,7 @@ TEST_P(LoopTest, AnotherThreadsExecutor_WakesTheLoop) {
 }
 
 INSTANTIATE_TEST_SUITE_P(Loops, LoopTest, testing::Values(Duration(0), BusyPoll::kUsual),
-                         [](const auto& info) { return info.index == 0 ? "Sleeping" : "Looking"; });
+                         [](const auto& info) { return info.index == 0 ? "Sleeping" : "Polling"; });
 
 }  // namespace
 }  // namespace coord::rpc

@@ -1,4 +1,4 @@
-// Work that is left for a loop: that it comes, in order, and that it ends a sleep.
+// Tests that posted work runs, in order, and wakes the loop.
 #include "schema/rpc/mailbox.h"
 
 #include <gtest/gtest.h>
@@ -17,7 +17,7 @@ namespace {
 std::function<void()> before_wake;
 }
 
-// In the place of the C library's.
+// Replaces the C library's function.
 extern "C" int eventfd_write(int event, eventfd_t value) {
   if (before_wake) before_wake();
   return ::write(event, &value, sizeof value) == sizeof value ? 0 : -1;
@@ -30,7 +30,7 @@ constexpr std::size_t kAll = 1000;
 
 class MailboxTest : public testing::Test {
  protected:
-  // As a loop does it: sleeps only if there is nothing, and then until something comes.
+  // Like a loop: sleeps only if the mailbox is empty, and then until work is posted.
   void sleep() {
     if (!mailbox_->begin_sleep()) return;
     io_.run_one();
@@ -41,7 +41,7 @@ class MailboxTest : public testing::Test {
   std::optional<Mailbox> mailbox_{io_};
 };
 
-TEST_F(MailboxTest, Empty_LetsTheLoopSleep_AndWithWorkItDoesNot) {
+TEST_F(MailboxTest, Loop_MaySleep_OnlyWhenEmpty) {
   EXPECT_TRUE(mailbox_->empty());
   EXPECT_TRUE(mailbox_->begin_sleep());
   mailbox_->end_sleep();
@@ -53,7 +53,7 @@ TEST_F(MailboxTest, Empty_LetsTheLoopSleep_AndWithWorkItDoesNot) {
   EXPECT_TRUE(mailbox_->begin_sleep());
 }
 
-TEST_F(MailboxTest, MoreThanIsToRunAtOnce_StaysInOrder_AndKeepsTheLoopAwake) {
+TEST_F(MailboxTest, WorkBeyondTheLimit_StaysInOrder_AndKeepsTheLoopAwake) {
   std::vector<int> ran;
   for (int i = 0; i < 5; ++i) mailbox_->post([&ran, i] { ran.push_back(i); });
   mailbox_->run(3);
@@ -65,7 +65,7 @@ TEST_F(MailboxTest, MoreThanIsToRunAtOnce_StaysInOrder_AndKeepsTheLoopAwake) {
   EXPECT_EQ(ran, std::vector<int>({0, 1, 2, 3, 4, 5}));
 }
 
-TEST_F(MailboxTest, WhatPostsItselfAgain_RunsOnceATime) {
+TEST_F(MailboxTest, RepostingWork_RunsOncePerCall) {
   int runs = 0;
   std::function<void()> again = [&] {
     ++runs;
@@ -76,11 +76,11 @@ TEST_F(MailboxTest, WhatPostsItselfAgain_RunsOnceATime) {
   EXPECT_EQ(runs, 1);
 }
 
-TEST_F(MailboxTest, EveryPost_EndsTheSleepThatItMeets) {
+TEST_F(MailboxTest, EveryPost_WakesTheLoop) {
   constexpr int kPosts = 2000;
   int ran = 0;
   std::atomic<int> seen = 0;
-  // The next only when the one before has run: whichever moment it meets, the loop must wake.
+  // Post only after the previous item has run, so that a lost wake-up hangs the test.
   std::thread poster([&] {
     for (int i = 0; i < kPosts; ++i) {
       mailbox_->post([&] { seen = ++ran; });
@@ -94,14 +94,14 @@ TEST_F(MailboxTest, EveryPost_EndsTheSleepThatItMeets) {
   poster.join();
 }
 
-TEST_F(MailboxTest, ASleepThatEndedOtherwise_LeavesNothingBehindThatEndsTheNext) {
+TEST_F(MailboxTest, UnconsumedWakeUps_InterruptOnlyOneSleep) {
   for (int i = 0; i < 3; ++i) {
     ASSERT_TRUE(mailbox_->begin_sleep());
     mailbox_->post([] {});
     mailbox_->end_sleep();
     mailbox_->run(kAll);
   }
-  // The wake-up that the last of these has earned is still there, once.
+  // The last post's wake-up is still pending, once.
   sleep();
   ASSERT_TRUE(mailbox_->begin_sleep());
   EXPECT_EQ(io_.poll(), 0u);
@@ -129,9 +129,9 @@ TEST_F(MailboxTest, DroppedWork_MayPostMore_WhichIsDroppedToo) {
   EXPECT_EQ(token.use_count(), 1);
 }
 
-// As when a client is closed: the loop goes when it has run what was posted, which may be before
-// the poster has come to wake it.
-TEST_F(MailboxTest, OutlivesWhoIsAboutToWakeIt) {
+// As when a client is closed: the loop is destroyed once the posted work has run, which may be
+// before the poster wakes it.
+TEST_F(MailboxTest, Destructor_WaitsForAPosterThatIsAboutToWakeIt) {
   std::atomic<bool> going = false;
   std::atomic<bool> gone = false;
   before_wake = [&] {

@@ -1,4 +1,4 @@
-// Real processes, and names that are slow to look up or have an address that is silent.
+// Tests real processes with names that resolve slowly or have an unresponsive address.
 #include <arpa/inet.h>
 #include <gtest/gtest.h>
 #include <netinet/in.h>
@@ -16,10 +16,10 @@
 namespace coord::test {
 namespace {
 
-// Far less than a look-up takes.
+// Far shorter than a slow lookup.
 constexpr Milliseconds kPatience(30000);
 
-// 127.0.0.2 as if that host were off: a listener whose queue is full answers nobody.
+// Simulates a dead host at 127.0.0.2: a listener with a full queue does not respond.
 class SilentPort {
  public:
   explicit SilentPort(int port) {
@@ -73,28 +73,28 @@ class Names : public testing::Test {
                                                            {"COORD_TEST_LOOK_UPS", look_ups_}};
 };
 
-TEST_F(Names, SlowOnes_DoNotOutlastCoordctlsTimeout) {
+TEST_F(Names, SlowNames_DoNotExtendCoordctlsTimeout) {
   const RunResult result =
       ctl({"--endpoints", "db1.slow:4701,db2.slow:4701", "--timeout", "500ms", "get", "key"});
   EXPECT_GT(result.exit_code, 0) << result.err;
   const std::string asked = text_of(look_ups_);
   EXPECT_NE(asked.find("db1.slow"), std::string::npos) << result.err;
-  EXPECT_NE(asked.find("db2.slow"), std::string::npos) << "one held up the other";
-  EXPECT_NE(result.err.find("db1.slow:4701 cannot be reached: its name is still being looked up"),
+  EXPECT_NE(asked.find("db2.slow"), std::string::npos) << "one lookup blocked the other";
+  EXPECT_NE(result.err.find("db1.slow:4701 cannot be reached: its name is still being resolved"),
             std::string::npos)
       << result.err;
 }
 
-TEST_F(Names, SlowOneOfAnotherMember_IsLogged_AndDoesNotOutlastASignal) {
+TEST_F(Names, SlowPeerName_IsLogged_AndDoesNotDelayShutdown) {
   const std::string self = at(free_port());
   Process member = start("n1", {"--listen-client", at(free_port()), "--listen-peer", self,
                                 "--initial-cluster", "n1=" + self + ",n2=n2.slow:4702"});
-  EXPECT_TRUE(await(log("n1"), "its name is still being looked up")) << text_of(log("n1"));
+  EXPECT_TRUE(await(log("n1"), "its name is still being resolved")) << text_of(log("n1"));
   member.signal(SIGTERM);
   EXPECT_EQ(member.wait(kPatience), 0);
 }
 
-TEST_F(Names, SlowOneToListenOn_DoesNotOutlastASignal) {
+TEST_F(Names, SlowListenName_DoesNotDelayShutdown) {
   Process member =
       start("n1", {"--listen-client", "own.slow:4701", "--listen-peer", at(free_port())});
   EXPECT_TRUE(await(look_ups_, "own.slow")) << text_of(log("n1"));
@@ -102,9 +102,8 @@ TEST_F(Names, SlowOneToListenOn_DoesNotOutlastASignal) {
   EXPECT_EQ(member.wait(kPatience), 0);
 }
 
-// Also with a timeout between members that is shorter than the time after which the second address
-// is tried.
-TEST_F(Names, WithASilentFirstAddress_AreReached_ByMembersAndClients) {
+// Even if the timeout between members is shorter than the delay before the second address is tried.
+TEST_F(Names, NameWithASilentFirstAddress_IsReached_ByMembersAndClients) {
   const int clients[] = {free_port(), free_port()};
   const int peers[] = {free_port(), free_port()};
   const SilentPort off[] = {SilentPort(clients[0]), SilentPort(clients[1]), SilentPort(peers[0]),

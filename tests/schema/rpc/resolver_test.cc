@@ -1,4 +1,4 @@
-// Names that take as long to look up as the test says, and who waits for them meanwhile.
+// Tests the resolver with lookups that block until the test answers them.
 #include "schema/rpc/resolver.h"
 
 #include <gtest/gtest.h>
@@ -14,8 +14,7 @@
 namespace coord::rpc {
 namespace {
 
-// Stands in for the system's resolver. Shared with the resolver's threads, which may outlive the
-// test.
+// A fake system resolver. Shared with the resolver's threads, which may outlive the test.
 class SlowNames {
  public:
   // On a resolver's thread: blocks until the test answers.
@@ -82,7 +81,7 @@ class ResolverTest : public testing::Test {
   const std::shared_ptr<SlowNames> names_ = std::make_shared<SlowNames>();
 };
 
-TEST_F(ResolverTest, SlowNames_DoNotHoldUpAnother) {
+TEST_F(ResolverTest, SlowNames_DoNotBlockOthers) {
   Loop loop;
   Resolver resolver = make_resolver();
   std::vector<kj::Promise<Addresses>> slow;
@@ -98,7 +97,7 @@ TEST_F(ResolverTest, SlowNames_DoNotHoldUpAnother) {
   for (auto& each : slow) EXPECT_EQ(wait(each, loop), "10.0.0.2:1 ");
 }
 
-TEST_F(ResolverTest, LoopThatEnds_LeavesTheLookUpBehind) {
+TEST_F(ResolverTest, Lookup_IsAbandoned_WhenTheLoopIsDestroyed) {
   {
     Resolver resolver = make_resolver();
     Loop loop;
@@ -107,7 +106,7 @@ TEST_F(ResolverTest, LoopThatEnds_LeavesTheLookUpBehind) {
     auto dropped = resolver.resolve(loop.impl(), {"slow", 2});
     EXPECT_FALSE(waits.poll(loop.wait_scope()));
   }
-  // Nobody is left to be told.
+  // No waiter is left.
   names_->answer("slow", "10.0.0.1");
   names_->wait_until_answered(1);
 }
@@ -124,13 +123,13 @@ TEST_F(ResolverTest, NameThatIsBeingLookedUp_IsNotLookedUpTwice) {
   EXPECT_EQ(wait(first, loop), "10.0.0.1:1 ");
   EXPECT_EQ(wait(second, loop), "10.0.0.1:2 ");
   EXPECT_EQ(names_->asked("slow"), 1);
-  // And afterwards anew, since addresses change.
+  // A later request resolves it again, because addresses change.
   names_->answer("slow", "10.0.0.9");
   auto third = resolver.resolve(loop.impl(), {"slow", 3});
   EXPECT_EQ(wait(third, loop), "10.0.0.9:3 ");
 }
 
-TEST_F(ResolverTest, BeyondTheBound_NamesWaitForTheirTurn_UnlessNobodyWantsThemAnyMore) {
+TEST_F(ResolverTest, Names_AreQueuedAtTheThreadLimit_AndSkippedWhenCancelled) {
   Resolver resolver = make_resolver(2);
   Loop loop;
   auto a = resolver.resolve(loop.impl(), {"a", 1});
@@ -149,7 +148,7 @@ TEST_F(ResolverTest, BeyondTheBound_NamesWaitForTheirTurn_UnlessNobodyWantsThemA
   EXPECT_EQ(wait(b, loop), "10.0.0.2:1 ");
 }
 
-TEST_F(ResolverTest, NameWithoutAnAddress_IsNamed_WithTheCause) {
+TEST_F(ResolverTest, Failure_NamesTheHostAndTheCause) {
   Resolver resolver = make_resolver();
   Loop loop;
   names_->answer("db1", "");

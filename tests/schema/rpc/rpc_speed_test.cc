@@ -1,5 +1,5 @@
-// Calls per second between two processes, printed; and a floor below which something is badly
-// wrong. The server is this same binary, started with --serve.
+// Prints the calls per second between two processes, and checks a very low minimum. The server is
+// this same binary, started with --serve.
 #include <gtest/gtest.h>
 #include <signal.h>
 #include <stdio.h>
@@ -33,7 +33,7 @@ class Answer final : public schema::Peer::Server {
   coord::rpc::Server::Peer peer_;
 };
 
-// Prints its port and serves until its standard input ends.
+// Prints its port and serves until it is killed.
 int serve() {
   Loop loop;
   Server server(loop.timer(), [](Server::Peer peer) { return kj::heap<Answer>(peer); });
@@ -46,7 +46,7 @@ int serve() {
   return 0;
 }
 
-// The other process; ends with the test.
+// The server process; killed when the test finishes.
 class Helper {
  public:
   Helper() {
@@ -80,7 +80,7 @@ class Caller {
  public:
   explicit Caller(schema::Peer::Client peer) : peer_(kj::mv(peer)) {}
 
-  // Keeps `outstanding` calls under way until `calls` have been answered.
+  // Keeps `outstanding` calls in flight until `calls` have been answered.
   Task<void> run(std::uint64_t calls, int outstanding) {
     left_ = calls;
     auto callers = kj::heapArrayBuilder<kj::Promise<void>>(outstanding);

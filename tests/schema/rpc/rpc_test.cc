@@ -1,4 +1,4 @@
-// Cap'n Proto RPC over our streams: calls, cancelling, bounds, and servers that strangers talk to.
+// Tests Cap'n Proto RPC over our streams: calls, cancellation, limits, and invalid input.
 #include <gtest/gtest.h>
 #include <kj/debug.h>
 
@@ -18,8 +18,8 @@
 namespace coord::rpc {
 namespace {
 
-// greet() answers with `failure` made of the numbers; one from member 7 never answers; one from
-// member 8 answers with a megabyte.
+// greet() echoes the cluster and sender IDs in `failure`. It never answers member 7, and answers
+// member 8 with a megabyte.
 class Echo final : public schema::Peer::Server {
  public:
   Echo(coord::rpc::Server::Peer peer, int& pending, int& answered)
@@ -81,7 +81,7 @@ class RpcTest : public testing::Test {
     return request.send().then(
         [](auto&& response) { return std::string(response.getFailure().cStr()); });
   }
-  // What a client that makes these calls sends, if nobody answers.
+  // Records the bytes that a client sends for these calls when it gets no response.
   template <class Calls>
   std::string record(Calls calls) {
     auto pipe = make_pipe(loop_);
@@ -135,7 +135,7 @@ TEST_F(RpcTest, Calls_AreAnswered_OnManyConnectionsAtOnce) {
   EXPECT_EQ(server_->connections(), 10u);
 }
 
-TEST_F(RpcTest, DroppedCall_IsCancelledAtTheServer_AndTheConnectionGoesOn) {
+TEST_F(RpcTest, DroppedCall_IsCancelledAtTheServer_AndTheConnectionSurvives) {
   start();
   auto connection = connect();
   auto peer = connection->bootstrap().castAs<schema::Peer>();
@@ -149,7 +149,7 @@ TEST_F(RpcTest, DroppedCall_IsCancelledAtTheServer_AndTheConnectionGoesOn) {
   EXPECT_EQ(greet_now(*connection, 4), "4/1");
 }
 
-TEST_F(RpcTest, ServerGone_BreaksWhatIsOutstanding_AsDisconnected) {
+TEST_F(RpcTest, PendingCalls_FailAsDisconnected_WhenTheServerIsDestroyed) {
   start();
   auto connection = connect();
   auto call = greet(connection->bootstrap().castAs<schema::Peer>(), 1, 7);
@@ -166,7 +166,7 @@ TEST_F(RpcTest, ServerGone_BreaksWhatIsOutstanding_AsDisconnected) {
   disconnected.wait(scope());
 }
 
-TEST_F(RpcTest, ClientGone_IsNoticedByTheServer) {
+TEST_F(RpcTest, ClientDisconnect_IsNoticedByTheServer) {
   start();
   auto connection = connect();
   EXPECT_EQ(greet_now(*connection, 1), "1/1");
@@ -174,14 +174,14 @@ TEST_F(RpcTest, ClientGone_IsNoticedByTheServer) {
   EXPECT_TRUE(eventually([&] { return server_->connections() == 0; }));
 }
 
-TEST_F(RpcTest, ConnectionThatDoesNotGreet_IsClosed_OthersStay) {
+TEST_F(RpcTest, ConnectionWithoutAHandshake_IsClosed_AndOthersStay) {
   start({.greeting_timeout = milliseconds(30)});
   auto good = connect();
   EXPECT_EQ(greet_now(*good, 1), "1/1");
   auto silent = dial();
   auto fragment = dial();
   fragment->write("\0\0\0\0\3", 5).wait(scope());
-  // What there is to read is that the connection is given up, and no more.
+  // The server sends at most an abort message, then closes.
   for (auto* stream : {silent.get(), fragment.get()}) {
     kj::byte last_words[1024];
     EXPECT_LT(stream->tryRead(last_words, sizeof last_words, sizeof last_words).wait(scope()),
@@ -208,7 +208,7 @@ TEST_F(RpcTest, TooManyConnections_AreClosedAtOnce) {
   EXPECT_EQ(greet_now(*second, 2), "2/1");
 }
 
-TEST_F(RpcTest, MessageAnnouncedTooLarge_EndsTheConnection_WithoutAllocating) {
+TEST_F(RpcTest, OversizedHeader_ClosesTheConnection_WithoutAllocating) {
   start();
   for (const std::uint32_t words : {0xffffffffu, 0x20000000u, 600'000u}) {
     auto stream = dial();
@@ -247,7 +247,7 @@ TEST_F(RpcTest, ClientThatReadsNoAnswers_StopsBeingRead_UntilItDoes) {
   EXPECT_EQ(answered_, 100);
 }
 
-// However often something is added to what it does not read, and although its own reads are held.
+// Even if more output is added to the backlog, and although reads from that client are paused.
 TEST_F(RpcTest, Backlog_LastsUntilTheClientHasReadItsAnswers) {
   start();
   auto stream = dial();
@@ -265,7 +265,7 @@ TEST_F(RpcTest, Backlog_LastsUntilTheClientHasReadItsAnswers) {
   }
 }
 
-TEST_F(RpcTest, ClientThatNeverReads_IsCutOff) {
+TEST_F(RpcTest, ClientThatNeverReads_IsDisconnected) {
   ServerOptions options;
   options.connection.messages.stall_timeout = milliseconds(100);
   start(options);
@@ -276,7 +276,7 @@ TEST_F(RpcTest, ClientThatNeverReads_IsCutOff) {
   EXPECT_TRUE(eventually([&] { return server_->connections() == 0; }));
 }
 
-TEST_F(RpcTest, ClientThatReadsSlowly_IsNotCutOff) {
+TEST_F(RpcTest, ClientThatReadsSlowly_IsNotDisconnected) {
   ServerOptions options;
   options.connection.messages.stall_timeout = milliseconds(100);
   start(options);
@@ -290,12 +290,12 @@ TEST_F(RpcTest, ClientThatReadsSlowly_IsNotCutOff) {
     const std::size_t got = slow->tryRead(answers.data(), 1, answers.size()).wait(scope());
     ASSERT_GT(got, 0u) << "cut off after " << received;
     received += got;
-    if (received < 20u << 20) let_pass(milliseconds(10));  // several times the timeout in all
+    if (received < 20u << 20) let_pass(milliseconds(10));  // adds up to several timeouts
   }
   EXPECT_EQ(answered_, kCalls);
 }
 
-TEST_F(RpcTest, PartOfAMessage_IsHeard) {
+TEST_F(RpcTest, PartialMessage_UpdatesTheReceiveTime) {
   auto pipe = make_pipe(loop_);
   auto connection = Connection::client(kj::mv(pipe.ends[0]), loop_.timer());
   const auto peer = connection->bootstrap();
@@ -308,7 +308,7 @@ TEST_F(RpcTest, PartOfAMessage_IsHeard) {
   EXPECT_GT(connection->heard(), made);
 }
 
-TEST_F(RpcTest, LargeMessages_Arrive_WhicheverWayTheyAreCut) {
+TEST_F(RpcTest, LargeMessages_Arrive_HoweverTheyAreSplit) {
   start();
   auto connection = connect();
   auto peer = connection->bootstrap().castAs<schema::Peer>();

@@ -1,5 +1,5 @@
-// Streams and receivers where an asynchronous socket goes wrong first: dropped promises, closed and
-// reset peers, peers that do not read, no descriptors left.
+// Tests the failure cases of streams and receivers: dropped promises, closed and reset peers, peers
+// that do not read, and descriptor exhaustion.
 #include <fcntl.h>
 #include <gtest/gtest.h>
 #include <kj/debug.h>
@@ -83,7 +83,7 @@ TEST_F(StreamTest, Bytes_ArriveInOrder_OverPipeAndTcp) {
   }
 }
 
-TEST_F(StreamTest, TryRead_WaitsForTheLeast_AndTakesAtMostTheMost) {
+TEST_F(StreamTest, TryRead_RespectsMinimumAndMaximum) {
   auto pair = make_pipe(loop_);
   write(*pair.ends[0], "abc");
   std::string text(10, '?');
@@ -95,8 +95,8 @@ TEST_F(StreamTest, TryRead_WaitsForTheLeast_AndTakesAtMostTheMost) {
   EXPECT_EQ(read(*pair.ends[1], 5, 100), "ijklm");
 }
 
-// A SEQPACKET socket keeps system calls apart, so that they can be counted.
-TEST_F(StreamTest, OutputOfOneTurn_LeavesInOneCall) {
+// A SEQPACKET socket preserves write boundaries, so that system calls can be counted.
+TEST_F(StreamTest, OutputOfOneTurn_IsSentInOneSystemCall) {
   int fds[2];
   ASSERT_EQ(::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_NONBLOCK | SOCK_CLOEXEC, 0, fds), 0);
   StreamPtr stream = adopt_socket(loop_.impl(), fds[0], AF_UNIX);
@@ -118,7 +118,7 @@ TEST_F(StreamTest, LargeTransfer_BothWaysAtOnce_Arrives) {
       sent[side] += static_cast<char>('a' + (i * 31 + side) % 26);
   }
   auto send = [](kj::AsyncIoStream& stream, const std::string& text) -> Task<void> {
-    // What is gathered and what leaves at once, in turns.
+    // Alternates between buffered and direct writes.
     for (size_t at = 0, size = 0; at < text.size(); at += size) {
       size = std::min<size_t>(size == 177'777 ? 100 : 177'777, text.size() - at);
       const std::string_view part = std::string_view(text).substr(at, size);
@@ -169,7 +169,8 @@ TEST_F(StreamTest, ReadDroppedWhenItIsReady_ButWasNotTaken_LosesNothing) {
     EXPECT_TRUE(promise.poll(scope()));
   }
   {
-    // Straight into the reader's buffer, so there is nothing in front of the read-ahead to fill.
+    // Read directly into the caller's buffer, so the read-ahead buffer has no room for returned
+    // bytes.
     EXPECT_EQ(read(*pair.ends[1], 8, 8), "23456789");
     std::string text(100, '?');
     auto promise = pair.ends[1]->tryRead(text.data(), 4, 4);
@@ -207,7 +208,7 @@ TEST_F(StreamTest, ReadRacedAgainstATimer_LosesNothing) {
   for (int i = 0; i < 200; ++i) EXPECT_EQ(received[i], 'a' + i % 26);
 }
 
-TEST_F(StreamTest, SecondReadAtOnce_IsRefused_AndTheFirstGoesOn) {
+TEST_F(StreamTest, ConcurrentRead_IsRefused_AndTheFirstContinues) {
   auto pair = make_pipe(loop_);
   char first[1], second[1];
   auto reading = pair.ends[1]->tryRead(first, 1, 1);
@@ -220,7 +221,7 @@ TEST_F(StreamTest, ClosedPeer_IsEndOfFile_AfterWhatItSent) {
   for (const bool tcp : {false, true}) {
     auto pair = tcp ? connect_pair() : make_pipe(loop_);
     write(*pair.ends[0], "last words");
-    pair.ends[0] = nullptr;  // sends what was taken over, then closes
+    pair.ends[0] = nullptr;  // sends pending output, then closes
     EXPECT_EQ(read(*pair.ends[1], 4, 4), "last");
     EXPECT_EQ(read(*pair.ends[1], 100, 100), " words");
     EXPECT_EQ(read(*pair.ends[1], 1, 1), "");
@@ -241,8 +242,8 @@ TEST_F(StreamTest, ResetPeer_IsDisconnected_NotEndOfFile) {
   }
 }
 
-// Of a loop that has one thing to do at a time, now and then stands still, and then has several.
-TEST_F(StreamTest, WhatHasArrived_CountsBeforeATimerThatIsDue) {
+// A loop that usually has one event at a time stalls, and then has several.
+TEST_F(StreamTest, ReceivedData_IsHandledBeforeADueTimer) {
   auto pair = make_pipe(loop_);
   for (int i = 0; i < 30; ++i) {
     one_turn();
@@ -258,7 +259,7 @@ TEST_F(StreamTest, WhatHasArrived_CountsBeforeATimerThatIsDue) {
   }
 }
 
-TEST_F(StreamTest, WhatHasArrived_IsRead_WhileWorkIsPostedAgainAndAgain) {
+TEST_F(StreamTest, RepostingWork_DoesNotStarveReads) {
   auto pair = make_pipe(loop_);
   std::function<void()> again = [&] { loop_.post(again); };
   again();
@@ -286,7 +287,7 @@ TEST_F(StreamTest, WritingToAClosedPeer_FailsAsDisconnected_WithoutSigpipe) {
   }
 }
 
-TEST_F(StreamTest, LargeWriteToAPeerThatIsGone_LeavesWhatItSentToBeRead) {
+TEST_F(StreamTest, PendingInput_IsStillReadable_AfterALargeWriteFails) {
   auto pair = connect_pair();
   write_at_once(*pair.ends[1], "reply");
   reset(*pair.ends[1]);
@@ -319,7 +320,7 @@ TEST_F(StreamTest, PeerThatDoesNotRead_MakesTheWriterWait_WithBoundedBuffers) {
   ASSERT_LT(written, 1000 * chunk.size()) << "the writer never had to wait";
   auto& stream = static_cast<Stream&>(*pair.ends[0]);
   EXPECT_LE(stream.unsent_bytes(), limits::kStreamWriteBufferMax + chunk.size());
-  // It goes on once the peer reads, and nothing is lost.
+  // The write resumes once the peer reads, and nothing is lost.
   size_t received = 0;
   std::vector<char> buffer(1 << 20);
   while (!writing.poll(scope())) {
@@ -332,7 +333,7 @@ TEST_F(StreamTest, PeerThatDoesNotRead_MakesTheWriterWait_WithBoundedBuffers) {
   EXPECT_EQ(received, written);
 }
 
-TEST_F(StreamTest, WriterThatWaits_IsToldWhenThePeerIsReset) {
+TEST_F(StreamTest, PendingWrite_Fails_WhenThePeerResets) {
   auto pair = connect_pair();
   const std::string chunk(64 * limits::kMiB, 'z');
   auto writing = pair.ends[0]->write(chunk.data(), chunk.size());
@@ -359,7 +360,7 @@ TEST_F(StreamTest, WriteDroppedWhileItWaits_IsStillSentWhole) {
   EXPECT_EQ(received, chunk.size());
 }
 
-TEST_F(StreamTest, StreamNobodyReads_IsNotReadAhead) {
+TEST_F(StreamTest, Stream_DoesNotReadAhead_WithoutAReader) {
   auto pair = make_pipe(loop_);
   kj::Promise<void> writing = kj::READY_NOW;
   const std::string chunk(limits::kMiB, 'z');
@@ -372,7 +373,7 @@ TEST_F(StreamTest, StreamNobodyReads_IsNotReadAhead) {
   EXPECT_TRUE(static_cast<Stream&>(*pair.ends[1]).buffered().empty());
 }
 
-TEST_F(StreamTest, ShutdownWrite_EndsTheOneDirectionOnly) {
+TEST_F(StreamTest, ShutdownWrite_ClosesOneDirectionOnly) {
   auto pair = connect_pair();
   auto reading = pair.ends[1]->readAllText();
   auto writing = pair.ends[0]->write("all of it", 9);
@@ -383,7 +384,7 @@ TEST_F(StreamTest, ShutdownWrite_EndsTheOneDirectionOnly) {
   EXPECT_THROW(write(*pair.ends[0], "x"), kj::Exception);
 }
 
-TEST_F(StreamTest, AbortRead_EndsTheReadUnderWay) {
+TEST_F(StreamTest, AbortRead_CompletesThePendingRead) {
   auto pair = connect_pair();
   char byte;
   auto reading = pair.ends[1]->tryRead(&byte, 1, 1);
@@ -415,7 +416,7 @@ TEST_F(StreamTest, Sockets_AreClosedOnExec) {
   }
 }
 
-TEST_F(StreamTest, Listen_SaysWhatIsWrong) {
+TEST_F(StreamTest, Listen_ReportsErrors) {
   auto listener = listen(loop_, "127.0.0.1:0");
   ASSERT_TRUE(listener.ok());
   auto taken = listen(loop_, "127.0.0.1:" + std::to_string(listener->port));
@@ -430,7 +431,7 @@ TEST_F(StreamTest, Listen_SaysWhatIsWrong) {
   EXPECT_EQ(listen(loop_, "192.0.2.1:0").error().code, ErrorCode::kIo);
 }
 
-TEST_F(StreamTest, ReceiverDestroyedWhileSomebodyAccepts_TellsThem) {
+TEST_F(StreamTest, PendingAccept_Fails_WhenTheReceiverIsDestroyed) {
   auto listener = listen(loop_, "127.0.0.1:0");
   auto accepting = listener->receiver->accept();
   EXPECT_FALSE(accepting.poll(scope()));
@@ -455,7 +456,7 @@ TEST_F(StreamTest, NoDescriptorsLeft_PausesAccepting_WithoutSpinning) {
   rlimit saved{};
   ASSERT_EQ(::getrlimit(RLIMIT_NOFILE, &saved), 0);
   const rlimit none{static_cast<rlim_t>(client) + 1, saved.rlim_max};
-  // Anything above `client` that is open stays open; new ones cannot be had.
+  // Open descriptors above `client` stay open, but no new ones can be created.
   ASSERT_EQ(::setrlimit(RLIMIT_NOFILE, &none), 0);
   ASSERT_EQ(::connect(client, address.get(), address.length), 0);
   std::vector<int> fillers;
@@ -483,7 +484,7 @@ TEST_F(StreamTest, ConnectingWhereNobodyListens_IsDisconnected) {
   }
 }
 
-TEST_F(StreamTest, ConnectDropped_IsGivenUp) {
+TEST_F(StreamTest, DroppedConnect_IsCancelled) {
   auto address = loop_.network().parseAddress("192.0.2.1:9").wait(scope());
   { auto connecting = address->connect(); }
   one_turn();
@@ -497,8 +498,8 @@ TEST_F(StreamTest, Names_AreResolved) {
   listener->receiver->accept().wait(scope());
 }
 
-// A name with two addresses: a host that is off, which is what a listener with a full queue looks
-// like, and one that is there.
+// A name with two addresses: a dead host, simulated by a listener with a full queue, and a live
+// one.
 TEST_F(StreamTest, NameWhoseFirstAddressIsSilent_Connects) {
   auto listener = listen(loop_, "127.0.0.1:0");
   const SocketAddress silent = *numeric_address({"127.0.0.2", listener->port});
@@ -539,7 +540,7 @@ TEST_F(StreamTest, FailedConnect_NamesTheAddress_UnlessItWasGiven) {
       << failure("localhost");
 }
 
-TEST_F(StreamTest, VanishedPeer_IsGivenUpAfterAMinute_OnBothSides) {
+TEST_F(StreamTest, DeadPeer_TimesOutAfterAMinute_OnBothSides) {
   auto pair = connect_pair();
   for (auto& end : pair.ends) {
     const auto option = [&](int name) {
@@ -553,8 +554,8 @@ TEST_F(StreamTest, VanishedPeer_IsGivenUpAfterAMinute_OnBothSides) {
   }
 }
 
-// The child has none of the threads that look names up for its parent.
-TEST_F(StreamTest, ForkedChild_ResolvesNamesOfItsOwn) {
+// The child does not inherit its parent's resolver threads.
+TEST_F(StreamTest, ForkedChild_HasItsOwnResolver) {
   Resolver& parents = Resolver::of_process();
   const pid_t child = ::fork();
   if (child == 0) ::_exit(&Resolver::of_process() != &parents ? 0 : 1);

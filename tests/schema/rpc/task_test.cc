@@ -1,4 +1,5 @@
-// rpc::Task against what it promises: eager, owned, cancellable, exceptions both ways.
+// Tests rpc::Task's contract: eager start, ownership, cancellation, and exceptions in both
+// directions.
 #include "schema/rpc/task.h"
 
 #include <gtest/gtest.h>
@@ -21,7 +22,7 @@ class TaskTest : public testing::Test {
   kj::WaitScope scope_{loop_};
 };
 
-// Counts the objects alive, so that a frame that is destroyed late, twice or never is seen.
+// Counts live objects, to detect a frame that is destroyed late, twice or never.
 struct Guard {
   explicit Guard(int& alive) : alive(alive) { ++alive; }
   Guard(const Guard&) = delete;
@@ -61,14 +62,14 @@ TEST_F(TaskTest, Task_RunsEagerly_UpToTheFirstWait) {
   EXPECT_EQ(seen, std::vector<int>({1, 2}));
 }
 
-TEST_F(TaskTest, FinishedTask_GivesItsValue_ToWhoeverAsksLater) {
+TEST_F(TaskTest, FinishedTask_KeepsItsValue) {
   Task<int> task = immediate(7);
   EXPECT_TRUE(task.done());
   Task<int> moved = std::move(task);
   EXPECT_EQ(std::move(moved).wait(scope_), 7);
 }
 
-TEST_F(TaskTest, Task_IsTakenAsPromise) {
+TEST_F(TaskTest, Task_ConvertsToAPromise) {
   kj::Promise<int> promise = plus_one(immediate(1));
   EXPECT_EQ(promise.then([](int value) { return value * 10; }).wait(scope_), 20);
   kj::Promise<int> chained =
@@ -88,7 +89,7 @@ TEST_F(TaskTest, MoveOnlyAndStringResults_Arrive) {
   EXPECT_EQ(outer(make()).wait(scope_), "a string long enough to be on the heap");
 }
 
-TEST_F(TaskTest, MaybeResult_KeepsNothingApartFromSomething) {
+TEST_F(TaskTest, MaybeResult_DistinguishesNullFromAValue) {
   auto make = [](bool something) -> Task<kj::Maybe<int>> {
     if (something) co_return kj::Maybe<int>(3);
     co_return kj::Maybe<int>(nullptr);
@@ -97,7 +98,7 @@ TEST_F(TaskTest, MaybeResult_KeepsNothingApartFromSomething) {
   EXPECT_TRUE(make(false).wait(scope_) == nullptr);
 }
 
-TEST_F(TaskTest, Exception_GoesThroughTasksAndPromises_WithItsType) {
+TEST_F(TaskTest, Exception_PropagatesThroughTasksAndPromises_WithItsType) {
   auto outer = []() -> Task<int> {
     kj::Promise<int> inner = failing();
     co_return co_await inner.then([](int value) { return value; });
@@ -110,7 +111,7 @@ TEST_F(TaskTest, Exception_GoesThroughTasksAndPromises_WithItsType) {
   }
 }
 
-TEST_F(TaskTest, AwaitedException_CanBeCaught_AndTheTaskGoesOn) {
+TEST_F(TaskTest, AwaitedException_CanBeCaught_AndTheTaskContinues) {
   auto run = [](kj::Promise<void> broken) -> Task<std::string> {
     std::string seen;
     try {
@@ -159,7 +160,7 @@ TEST_F(TaskTest, TaskDroppedWhileItIsArmed_NeverRuns) {
   scope_.poll();
 }
 
-TEST_F(TaskTest, TaskThatDropsItself_GoesOnToItsNextWait_AndEndsThere) {
+TEST_F(TaskTest, TaskThatDropsItself_IsDestroyedAtItsNextWait) {
   struct Owner {
     std::optional<kj::Promise<void>> self;
     bool after_drop = false;
@@ -213,14 +214,14 @@ TEST_F(TaskTest, InnerTaskThatDropsTheOuter_IsDestroyedWithIt) {
   EXPECT_EQ(alive, 0);
 }
 
-TEST_F(TaskTest, AssignedTask_DropsTheOneBefore) {
+TEST_F(TaskTest, Assignment_DropsThePreviousTask) {
   int alive = 0;
   Task<void> task = guarded(kj::NEVER_DONE, alive);
   task = guarded(kj::NEVER_DONE, alive);
   EXPECT_EQ(alive, 1);
 }
 
-TEST_F(TaskTest, WhatWasAwaited_IsDestroyedBeforeTheTaskGoesOn) {
+TEST_F(TaskTest, AwaitedPromise_IsDestroyedBeforeTheTaskResumes) {
   bool destroyed = false;
   bool seen = false;
   auto run = [](kj::Promise<void> promise, bool& destroyed, bool& seen) -> Task<void> {

@@ -90,7 +90,7 @@ kj::Duration Link::next_pause() {
 kj::Promise<kj::Own<kj::NetworkAddress>> Link::resolve(kj::Duration timeout) {
   using Address = kj::Own<kj::NetworkAddress>;
   auto late = timer_.afterDelay(timeout).then([]() -> kj::Promise<Address> {
-    return KJ_EXCEPTION(DISCONNECTED, "its name is still being resolved");
+    return KJ_EXCEPTION(DISCONNECTED, "its name is still being looked up");
   });
   return network_.parseAddress(kj::StringPtr(address_.c_str(), address_.size()))
       .exclusiveJoin(kj::mv(late));

@@ -80,7 +80,7 @@ TEST_F(Names, SlowNames_DoNotExtendCoordctlsTimeout) {
   const std::string asked = text_of(look_ups_);
   EXPECT_NE(asked.find("db1.slow"), std::string::npos) << result.err;
   EXPECT_NE(asked.find("db2.slow"), std::string::npos) << "one lookup blocked the other";
-  EXPECT_NE(result.err.find("db1.slow:4701 cannot be reached: its name is still being resolved"),
+  EXPECT_NE(result.err.find("db1.slow:4701 cannot be reached: its name is still being looked up"),
             std::string::npos)
       << result.err;
 }
@@ -89,7 +89,7 @@ TEST_F(Names, SlowPeerName_IsLogged_AndDoesNotDelayShutdown) {
   const std::string self = at(free_port());
   Process member = start("n1", {"--listen-client", at(free_port()), "--listen-peer", self,
                                 "--initial-cluster", "n1=" + self + ",n2=n2.slow:4702"});
-  EXPECT_TRUE(await(log("n1"), "its name is still being resolved")) << text_of(log("n1"));
+  EXPECT_TRUE(await(log("n1"), "its name is still being looked up")) << text_of(log("n1"));
   member.signal(SIGTERM);
   EXPECT_EQ(member.wait(kPatience), 0);
 }

@@ -15,7 +15,6 @@
 
 #include "schema/rpc/happy_eyeballs.h"
 #include "schema/rpc/network_impl.h"
-#include "schema/rpc/peer_filter.h"
 #include "schema/rpc/receiver.h"
 #include "schema/rpc/resolver.h"
 #include "schema/rpc/socket_address.h"
@@ -123,8 +122,7 @@ class Connecting {
   Socket socket_;
 };
 
-Result<kj::Own<Receiver>> listen_on(Loop::Impl& loop, const PeerFilter& filter,
-                                    const SocketAddress& address) {
+Result<kj::Own<Receiver>> listen_on(Loop::Impl& loop, const SocketAddress& address) {
   const int fd = ::socket(address.family(), SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
   const auto failure = [&](int error) {
     const ErrorCode code = error == EADDRINUSE ? ErrorCode::kInUse : ErrorCode::kIo;
@@ -137,14 +135,10 @@ Result<kj::Own<Receiver>> listen_on(Loop::Impl& loop, const PeerFilter& filter,
   if (address.family() == AF_INET6) set_option(fd, IPPROTO_IPV6, IPV6_V6ONLY, 0);
   if (::bind(fd, address.get(), address.length) < 0) return failure(errno);
   if (::listen(fd, SOMAXCONN) < 0) return failure(errno);
-  return kj::heap<Receiver>(loop, std::move(socket), filter);
+  return kj::heap<Receiver>(loop, std::move(socket));
 }
 
-kj::Promise<kj::Own<kj::AsyncIoStream>> connect_to(Loop::Impl& loop, const PeerFilter& filter,
-                                                   const SocketAddress& address) {
-  if (!filter.allows(address.get())) {
-    return KJ_EXCEPTION(FAILED, "connecting to this address is not allowed");
-  }
+kj::Promise<kj::Own<kj::AsyncIoStream>> connect_to(Loop::Impl& loop, const SocketAddress& address) {
   return kj::newAdaptedPromise<kj::Own<kj::AsyncIoStream>, Connecting>(loop, address);
 }
 
@@ -152,25 +146,24 @@ class Address final : public kj::NetworkAddress {
  public:
   enum class From { kDigits, kName };
 
-  Address(Loop::Impl& loop, PeerFilter filter, From from, std::vector<SocketAddress> addresses)
-      : loop_(loop), filter_(std::move(filter)), from_(from), addresses_(std::move(addresses)) {}
+  Address(Loop::Impl& loop, From from, std::vector<SocketAddress> addresses)
+      : loop_(loop), from_(from), addresses_(std::move(addresses)) {}
 
   kj::Promise<kj::Own<kj::AsyncIoStream>> connect() override {
     // For a numeric address, the error need not say which address failed.
-    if (from_ == From::kDigits) return connect_to(loop_, filter_, addresses_.front());
-    return connect_to_any(loop_.timer(), interleave_families(addresses_),
-                          [&loop = loop_, filter = filter_](const SocketAddress& address) {
-                            return connect_to(loop, filter, address);
-                          });
+    if (from_ == From::kDigits) return connect_to(loop_, addresses_.front());
+    return connect_to_any(
+        loop_.timer(), interleave_families(addresses_),
+        [&loop = loop_](const SocketAddress& address) { return connect_to(loop, address); });
   }
   kj::Own<kj::ConnectionReceiver> listen() override {
     KJ_REQUIRE(!addresses_.empty());
-    auto receiver = listen_on(loop_, filter_, addresses_.front());
+    auto receiver = listen_on(loop_, addresses_.front());
     KJ_REQUIRE(receiver.ok(), receiver.error().message.c_str());
     return kj::mv(*receiver);
   }
   kj::Own<kj::NetworkAddress> clone() override {
-    return kj::heap<Address>(loop_, filter_, from_, addresses_);
+    return kj::heap<Address>(loop_, from_, addresses_);
   }
   kj::String toString() override {
     return kj::strArray(
@@ -179,15 +172,13 @@ class Address final : public kj::NetworkAddress {
 
  private:
   Loop::Impl& loop_;
-  PeerFilter filter_;
   From from_;
   std::vector<SocketAddress> addresses_;
 };
 
 class SocketNetwork final : public kj::Network {
  public:
-  SocketNetwork(Loop::Impl& loop, Resolver& resolver, PeerFilter filter)
-      : loop_(loop), resolver_(resolver), filter_(std::move(filter)) {}
+  SocketNetwork(Loop::Impl& loop, Resolver& resolver) : loop_(loop), resolver_(resolver) {}
 
   kj::Promise<kj::Own<kj::NetworkAddress>> parseAddress(kj::StringPtr text,
                                                         kj::uint port_hint) override {
@@ -204,9 +195,9 @@ class SocketNetwork final : public kj::Network {
       return make_address(From::kName, std::move(known));
     }
     return resolver_.resolve(loop_, *where)
-        .then([&loop = loop_, filter = filter_](std::vector<SocketAddress> addresses) mutable {
+        .then([&loop = loop_](std::vector<SocketAddress> addresses) {
           return kj::Own<kj::NetworkAddress>(
-              kj::heap<Address>(loop, std::move(filter), From::kName, std::move(addresses)));
+              kj::heap<Address>(loop, From::kName, std::move(addresses)));
         });
   }
 
@@ -214,21 +205,20 @@ class SocketNetwork final : public kj::Network {
     return make_address(From::kDigits, {SocketAddress::from(address, length)});
   }
 
-  kj::Own<kj::Network> restrictPeers(kj::ArrayPtr<const kj::StringPtr> allow,
-                                     kj::ArrayPtr<const kj::StringPtr> deny) override {
-    return kj::heap<SocketNetwork>(loop_, resolver_, filter_.narrowed(allow, deny));
+  kj::Own<kj::Network> restrictPeers(kj::ArrayPtr<const kj::StringPtr>,
+                                     kj::ArrayPtr<const kj::StringPtr>) override {
+    KJ_UNIMPLEMENTED("restrictPeers() is not supported");
   }
 
  private:
   using From = Address::From;
 
   kj::Own<kj::NetworkAddress> make_address(From from, std::vector<SocketAddress> addresses) {
-    return kj::heap<Address>(loop_, filter_, from, std::move(addresses));
+    return kj::heap<Address>(loop_, from, std::move(addresses));
   }
 
   Loop::Impl& loop_;
   Resolver& resolver_;
-  PeerFilter filter_;
 };
 
 Result<SocketAddress> first_address(Loop::Impl& loop, const HostAndPort& where) {
@@ -245,7 +235,7 @@ Result<SocketAddress> first_address(Loop::Impl& loop, const HostAndPort& where) 
 }  // namespace
 
 kj::Own<kj::Network> make_network(Loop::Impl& loop, Resolver& resolver) {
-  return kj::heap<SocketNetwork>(loop, resolver, PeerFilter());
+  return kj::heap<SocketNetwork>(loop, resolver);
 }
 
 kj::Own<kj::AsyncIoStream> adopt_socket(Loop::Impl& loop, int fd, int family) {
@@ -268,7 +258,7 @@ Result<Listener> listen(Loop& loop, const std::string& address) {
   if (!where.ok()) return std::move(where).error();
   auto resolved = first_address(loop.impl(), *where);
   if (!resolved.ok()) return std::move(resolved).error();
-  auto receiver = listen_on(loop.impl(), PeerFilter(), *resolved);
+  auto receiver = listen_on(loop.impl(), *resolved);
   if (!receiver.ok()) return std::move(receiver).error();
   Listener listener;
   listener.port = static_cast<std::uint16_t>((*receiver)->getPort());

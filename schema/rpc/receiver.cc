@@ -69,10 +69,9 @@ class Receiver::Waiter {
   Waiter* next_ = nullptr;
 };
 
-Receiver::Receiver(Loop::Impl& loop, Socket socket, PeerFilter filter)
+Receiver::Receiver(Loop::Impl& loop, Socket socket)
     : loop_(loop),
       socket_(std::move(socket)),
-      filter_(std::move(filter)),
       pause_(loop.io()),
       self_(std::make_shared<Receiver*>(this)) {}
 
@@ -121,11 +120,7 @@ Receiver::Accepted Receiver::try_accept() {
     peer.length = sizeof(peer.storage);
     const int accepted = ::accept4(fd(), reinterpret_cast<sockaddr*>(&peer.storage), &peer.length,
                                    SOCK_NONBLOCK | SOCK_CLOEXEC);
-    if (accepted >= 0) {
-      auto stream = adopt(accepted, peer.family());
-      if (exhausted_ || filter_.allows(peer.get())) return stream;
-      continue;
-    }
+    if (accepted >= 0) return adopt(accepted, peer.family());
     if (errno == EAGAIN || errno == EWOULDBLOCK) return nullptr;
     if (of_connection(errno)) continue;
     if (of_resources(errno)) {

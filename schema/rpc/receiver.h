@@ -12,7 +12,6 @@
 #include <memory>
 
 #include "schema/rpc/loop_impl.h"
-#include "schema/rpc/peer_filter.h"
 
 namespace coord::rpc {
 
@@ -21,7 +20,7 @@ class Receiver final : public kj::ConnectionReceiver {
   using Socket = asio::generic::stream_protocol::socket;
 
   // The socket listens and is non-blocking.
-  Receiver(Loop::Impl& loop, Socket socket, PeerFilter filter);
+  Receiver(Loop::Impl& loop, Socket socket);
   ~Receiver() noexcept;
 
   kj::Promise<kj::Own<kj::AsyncIoStream>> accept() override;
@@ -45,7 +44,6 @@ class Receiver final : public kj::ConnectionReceiver {
 
   Loop::Impl& loop_;
   Socket socket_;
-  PeerFilter filter_;
   asio::steady_timer pause_;
   std::shared_ptr<Receiver*> self_;  // null once the receiver is destroyed
   Waiter* first_ = nullptr;

@@ -565,24 +565,6 @@ TEST_F(StreamTest, ForkedChild_HasItsOwnResolver) {
   EXPECT_EQ(&Resolver::of_process(), &parents);
 }
 
-TEST_F(StreamTest, RestrictedNetwork_RefusesOthers) {
-  auto pair = connect_pair();
-  const kj::StringPtr local[] = {"127.0.0.0/8"};
-  const kj::StringPtr elsewhere[] = {"10.0.0.0/8", "public", "fc00::/7"};
-  auto listener = listen(loop_, "127.0.0.1:0");
-  auto connect = [&](kj::Network& network) {
-    return network.parseAddress("127.0.0.1", listener->port).wait(scope())->connect().wait(scope());
-  };
-  auto allowed = loop_.network().restrictPeers(local);
-  auto denied = loop_.network().restrictPeers(elsewhere);
-  auto narrowed = allowed->restrictPeers(local, local);
-  connect(*allowed);
-  EXPECT_THROW(connect(*denied), kj::Exception);
-  EXPECT_THROW(connect(*narrowed), kj::Exception);
-  const kj::StringPtr wrong[] = {"10.0.0.0/40"};
-  EXPECT_THROW(auto network = loop_.network().restrictPeers(wrong), kj::Exception);
-}
-
 TEST(SocketAddressTest, HostAndPort_IsReadAsWritten) {
   const auto check = [](const char* text, const char* host, std::uint16_t port) {
     auto parsed = parse_host_and_port(text, std::uint16_t{7});

@@ -13,7 +13,7 @@
 #include <optional>
 #include <span>
 
-#include "raft/base/growing_pause.h"
+#include "raft/base/backoff.h"
 
 namespace coord::raft {
 
@@ -37,7 +37,7 @@ class BeginningTimes {
 
  private:
   int long_ones_ = 0;  // consecutive
-  GrowingPause<std::chrono::steady_clock> pause_{kPause, kPauseMax};
+  Cooldown<std::chrono::steady_clock> pause_{kPause, kPauseMax};
 };
 
 // One write at a time, one thread at a time. The thread that began the write calls report().

@@ -26,6 +26,10 @@ kj::Duration to_kj(Duration duration) {
   return duration.count() * kj::NANOSECONDS;
 }
 
+Duration first_redial_delay(const TransportOptions& options) {
+  return std::min(options.redial_min, options.redial_max);
+}
+
 bool is_news(const Message& message) {
   const auto* heartbeat = std::get_if<Heartbeat>(&message.body);
   return heartbeat != nullptr && heartbeat->round == Round{};
@@ -43,6 +47,8 @@ Link::Link(kj::Network& network, kj::Timer& timer, const TransportOptions& optio
       address_(std::move(address)),
       random_(random),
       heard_(timer.now()),
+      backoff_(first_redial_delay(options), options.redial_max),
+      redial_delay_(first_redial_delay(options)),
       calls_under_way_(kj::heap<kj::TaskSet>(static_cast<kj::TaskSet::ErrorHandler&>(*this))),
       reports_(*this),
       dialling_(nullptr) {
@@ -63,27 +69,29 @@ rpc::Task<void> Link::keep_up() {
     }
     auto hurried = kj::newPromiseAndFulfiller<void>();
     hurried_ = kj::mv(hurried.fulfiller);
-    auto pause = timer_.afterDelay(next_pause()).exclusiveJoin(kj::mv(hurried.promise));
+    auto pause = timer_.afterDelay(jittered_delay()).exclusiveJoin(kj::mv(hurried.promise));
     co_await kj::mv(pause);
   }
 }
 
 void Link::hurry() {
-  failures_ = 0;
+  reset_backoff();
   if (hurried_.get() != nullptr) hurried_->fulfill();
 }
 
 void Link::failed(const DialFailure& failure) {
-  ++failures_;
+  redial_delay_ = backoff_.next();
   if (handlers_.dial_failed) handlers_.dial_failed(peer_, failure);
 }
 
-// Exponential backoff with jitter, so that members that disconnect together do not redial together.
-kj::Duration Link::next_pause() {
-  Duration pause = options_.redial_min;
-  for (unsigned i = 1; i < failures_ && pause < options_.redial_max; ++i) pause *= 2;
-  pause = std::min(pause, options_.redial_max);
-  const auto whole = static_cast<std::uint64_t>(std::max<Duration::rep>(pause.count(), 1));
+void Link::reset_backoff() {
+  backoff_.reset();
+  redial_delay_ = first_redial_delay(options_);
+}
+
+// Jitter keeps members that disconnect together from redialling together.
+kj::Duration Link::jittered_delay() {
+  const auto whole = static_cast<std::uint64_t>(std::max<Duration::rep>(redial_delay_.count(), 1));
   return to_kj(Duration(random_.between(whole / 2, whole)));
 }
 
@@ -181,7 +189,7 @@ rpc::Task<void> Link::until_silent() {
 }
 
 void Link::up(rpc::Connection& connection, schema::PeerSession::Client session) {
-  failures_ = 0;
+  reset_backoff();
   connection_ = &connection;
   service_ = session.serviceRequest().send().getService();
   session_ = kj::mv(session);

@@ -14,6 +14,7 @@
 #include <string>
 #include <vector>
 
+#include "raft/base/backoff.h"
 #include "raft/base/prng.h"
 #include "raft/transport/transport.h"
 #include "schema/rpc/connection.h"
@@ -54,7 +55,8 @@ class Link final : private kj::TaskSet::ErrorHandler {
   void failed(const DialFailure& failure);
   // Completes when calls have gone unanswered for the silence timeout. Probes an idle connection.
   rpc::Task<void> until_silent();
-  kj::Duration next_pause();
+  void reset_backoff();
+  kj::Duration jittered_delay();
 
   void send_now();
   void up(rpc::Connection& connection, schema::PeerSession::Client session);
@@ -88,7 +90,8 @@ class Link final : private kj::TaskSet::ErrorHandler {
   std::size_t bytes_ = 0;  // in those calls
   // Time of the last response, or of sending the oldest call in flight if that is later.
   kj::TimePoint heard_;
-  unsigned failures_ = 0;                        // consecutive failed dials
+  Backoff backoff_;                              // advanced by each failed dial
+  Duration redial_delay_;                        // before the next dial, without jitter
   kj::Own<kj::PromiseFulfiller<void>> hurried_;  // ends the current backoff delay
   bool loss_reported_ = false;
 

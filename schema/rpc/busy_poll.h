@@ -11,7 +11,7 @@
 // thread runs first. So a slow yield suspends polling, with exponential backoff.
 #pragma once
 
-#include "raft/base/growing_pause.h"
+#include "raft/base/backoff.h"
 #include "raft/base/types.h"
 
 namespace coord::rpc {
@@ -44,7 +44,7 @@ class BusyPoll {
   Duration most_;
   // Exponential moving average of recent waits, with weight 1/8. Starts high.
   Duration mean_wait_ = seconds(1);
-  GrowingPause<MonotonicTime> crowded_{kCrowdedTime, kCrowdedTimeMax};
+  Cooldown<MonotonicTime> crowded_{kCrowdedTime, kCrowdedTimeMax};
 };
 
 }  // namespace coord::rpc

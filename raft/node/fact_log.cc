@@ -27,10 +27,8 @@ std::string_view name_of(MessageRefused::Reason reason) {
 
 }  // namespace
 
-FactLog::FactLog(MemberId self, spdlog::logger* logger, NodeCounters& counters)
-    : self_(self),
-      logger_(logger != nullptr ? *logger : *spdlog::default_logger_raw()),
-      counters_(counters) {}
+FactLog::FactLog(MemberId self, spdlog::logger* logger)
+    : self_(self), logger_(logger != nullptr ? *logger : *spdlog::default_logger_raw()) {}
 
 void FactLog::note(const Fact& fact) {
   std::visit([this](const auto& alternative) { on(alternative); }, fact);
@@ -46,8 +44,7 @@ void FactLog::note_unsent(MemberId peer, const Error& error) {
   const bool lasts = error.code == ErrorCode::kStorageFull;
   if (lasts && !told_unsent_.insert(peer).second) return;
   if (!lasts) told_unsent_.erase(peer);
-  logger_.warn("snapshot transfer to member {} failed, restarting it: {}", peer,
-               error.message);
+  logger_.warn("snapshot transfer to member {} failed, restarting it: {}", peer, error.message);
 }
 
 void FactLog::leads(Term term, MemberId leader) {
@@ -55,7 +52,6 @@ void FactLog::leads(Term term, MemberId leader) {
   told_term_ = term;
   told_unsent_.clear();
   told_useless_ = false;
-  ++counters_.leadership_changes;
   logger_.info("term {}: {} {} leads", term, leader == self_ ? "this member" : "member", leader);
 }
 
@@ -68,12 +64,10 @@ void FactLog::on(const BecamePreCandidate& fact) {
 }
 
 void FactLog::on(const BecameCandidate& fact) {
-  ++counters_.elections;
   logger_.debug("term {}: campaigning", fact.term);
 }
 
 void FactLog::on(const BecameLeader& fact) {
-  ++counters_.leaderships;
   leads(fact.term, self_);
 }
 
@@ -95,15 +89,13 @@ void FactLog::on(const Truncated& fact) {
 }
 
 void FactLog::on(const MessageRefused& fact) {
-  ++counters_.messages_refused;
-  // Anyone who can connect can send such messages, so always count them but log only at debug
+  // Anyone who can connect can send such messages, so log them only at debug
   // level.
   logger_.debug("message from {} refused: {}", fact.from, name_of(fact.reason));
 }
 
 void FactLog::on(const PeerNeedsSnapshot& fact) {
-  logger_.info("member {} needs entries that were cut from the log: sending a snapshot",
-               fact.peer);
+  logger_.info("member {} needs entries that were cut from the log: sending a snapshot", fact.peer);
 }
 
 void FactLog::on(const ConfigurationChanged& fact) {
@@ -133,7 +125,6 @@ void FactLog::on(const StateContradicted& fact) {
 }
 
 void FactLog::on(const SnapshotTaken& fact) {
-  ++counters_.snapshots_installed;
   logger_.info("installed the leader's snapshot at entry {}{}", fact.last,
                fact.kept ? "; later log entries are kept" : "");
 }

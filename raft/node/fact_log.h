@@ -1,4 +1,4 @@
-// Logs and counts the facts that the core reports. Owned by the node.
+// Logs the facts that the core reports. Owned by the node.
 #pragma once
 
 #include <set>
@@ -10,7 +10,7 @@ namespace coord::raft {
 
 class FactLog {
  public:
-  FactLog(MemberId self, spdlog::logger* logger, NodeCounters& counters);
+  FactLog(MemberId self, spdlog::logger* logger);
 
   void note(const Fact& fact);
   // Log a failed snapshot transfer: from the leader, and to a peer.
@@ -39,7 +39,6 @@ class FactLog {
 
   const MemberId self_;
   spdlog::logger& logger_;
-  NodeCounters& counters_;
   // The last term whose leader was logged: one line per term, however many facts name the leader.
   Term told_term_{};
   // A full disk fails snapshot transfers repeatedly. These flags limit that to one log line each.

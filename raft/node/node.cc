@@ -40,7 +40,7 @@ class Node::Impl {
         applied_(restored.applied.index),
         budget_(new_budget(restored.applied.index)),
         receiver_(dependencies_.snapshots, receiver_handlers()),
-        facts_(options.core.self, dependencies_.logger, counters_),
+        facts_(options.core.self, dependencies_.logger),
         core_(options.core, std::move(restored), now) {}
 
   void close() {
@@ -49,18 +49,11 @@ class Node::Impl {
   }
 
   Result<LogId> propose(Bytes command) {
-    ++counters_.proposals;
     wants_output_ = true;  // even a refused proposal may have run the core's timers
-    const std::variant<LogId, Refusal> answer = core_.propose(time(), std::move(command));
-    if (const auto* refusal = std::get_if<Refusal>(&answer)) {
-      ++counters_.proposals_refused;
-      return to_error(*refusal);
-    }
-    return std::get<LogId>(answer);
+    return result_of(core_.propose(time(), std::move(command)));
   }
 
   void read_gate(ReadGates::Done done) {
-    ++counters_.reads;
     if (closing_) return done(cancelled());
     gates_.add(std::move(done));
     wants_output_ = true;
@@ -83,10 +76,7 @@ class Node::Impl {
     wants_output_ = true;
   }
 
-  void receive(Message message) {
-    ++counters_.messages_received;
-    step(Receive{std::move(message)});
-  }
+  void receive(Message message) { step(Receive{std::move(message)}); }
 
   void persisted(Ticket ticket) {
     CHECK_LE(persisted_, ticket);
@@ -121,7 +111,6 @@ class Node::Impl {
     for (int i = 0; i < kOutputsPerPumpMax && (i == 0 || wants_output_); ++i) {
       if (std::exchange(wants_output_, false)) {
         if (const auto id = gates_.name_gathered()) {
-          ++counters_.read_requests;
           core_.step(time(), Read{*id});
         }
         carry_out(core_.take_output());
@@ -140,7 +129,6 @@ class Node::Impl {
 
   const Core& core() const { return core_; }
   Index applied() const { return applied_; }
-  const NodeCounters& counters() const { return counters_; }
 
  private:
   static Error cancelled() {
@@ -168,7 +156,6 @@ class Node::Impl {
     for (const Transfer& transfer : output.transfers) {
       if (!transfer.wanted) {
         if (senders_.erase(transfer.peer) == 0) continue;
-        ++counters_.snapshots_sent;
         resuming_.insert(transfer.peer);
         continue;
       }
@@ -228,18 +215,14 @@ class Node::Impl {
     hold(std::move(output.held));
     send(std::move(output.send));
     if (output.durable) {
-      ++counters_.log_batches;
-      counters_.log_entries += output.durable->append.size();
       dependencies_.log.submit(std::move(*output.durable));
     }
     for (Load& load : output.loads) {
-      ++counters_.log_loads;
       dependencies_.log.load(load);
     }
     carry_out_snapshots(output);
     to_apply_.push(std::move(output.committed));
     for (const ReadAnswer& read : output.reads) {
-      if (std::holds_alternative<Refusal>(read.answer)) ++counters_.reads_refused;
       gates_.answer(read);
     }
     CHECK(output.proposals.empty(), "proposals are answered synchronously");
@@ -274,7 +257,6 @@ class Node::Impl {
                      std::make_move_iterator(messages.end()));
     }
     if (outbox_.empty()) return;
-    counters_.messages_sent += outbox_.size();
     dependencies_.peers.send(std::exchange(outbox_, {}));
   }
 
@@ -297,7 +279,6 @@ class Node::Impl {
       applied_ = slice.back().id.index;
       dependencies_.state_machine.apply(slice);
     }
-    counters_.entries_applied += entries;
     budget_.add(applied_, bytes + entries * sizeof(Entry));
     // Applied produces no output, unless it runs the core's timers or changes the lag reported to
     // the leader.
@@ -366,7 +347,6 @@ class Node::Impl {
 
   Dependencies dependencies_;
   const NodeOptions options_;
-  NodeCounters counters_;
   Instant now_;
   bool closing_ = false;
   // An event was stepped, or a read added, since the last output was taken.
@@ -442,9 +422,6 @@ bool Node::confirmed_leader() const {
 }
 Index Node::applied() const {
   return impl_->applied();
-}
-const NodeCounters& Node::counters() const {
-  return impl_->counters();
 }
 
 void Node::flushed(LogId through) {

@@ -65,27 +65,6 @@ class NodeObserver {
   virtual void on_fact(const Fact& fact) = 0;
 };
 
-// What a node has done since it was made, for metrics.
-struct NodeCounters {
-  std::uint64_t proposals = 0;
-  std::uint64_t proposals_refused = 0;
-  std::uint64_t reads = 0;
-  std::uint64_t reads_refused = 0;
-  std::uint64_t read_requests = 0;  // asked of the core: reads of one turn share one
-  std::uint64_t messages_received = 0;
-  std::uint64_t messages_refused = 0;
-  std::uint64_t messages_sent = 0;
-  std::uint64_t log_batches = 0;
-  std::uint64_t log_entries = 0;
-  std::uint64_t log_loads = 0;
-  std::uint64_t entries_applied = 0;
-  std::uint64_t elections = 0;           // that this member campaigned in
-  std::uint64_t leaderships = 0;         // of this member
-  std::uint64_t leadership_changes = 0;  // that this member saw, its own included
-  std::uint64_t snapshots_sent = 0;
-  std::uint64_t snapshots_installed = 0;
-};
-
 struct NodeOptions {
   CoreOptions core;
   SnapshotSendOptions snapshots = {};
@@ -152,7 +131,6 @@ class Node {
   MemberId leader() const;
   bool confirmed_leader() const;
   Index applied() const;
-  const NodeCounters& counters() const;
 
   // Reports a checkpoint: the state is durable through this entry, so the log may be cut up to it,
   // but never further. The node cuts what every member of the configuration has (followers get that

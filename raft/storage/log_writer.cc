@@ -2,7 +2,6 @@
 
 #include <algorithm>
 #include <atomic>
-#include <chrono>
 #include <condition_variable>
 #include <iterator>
 #include <mutex>
@@ -31,23 +30,13 @@ struct CutRequest {
 
 using Request = std::variant<Durable, ReadRequest, CutRequest>;
 
-std::uint64_t payload_bytes(std::span<const Durable> batches) {
-  std::uint64_t bytes = 0;
-  for (const Durable& batch : batches) {
-    for (const Entry& entry : batch.append) bytes += entry.payload.size();
-  }
-  return bytes;
-}
-
 // Describes batches that were written together.
 struct Group {
   explicit Group(std::span<const Durable> written)
-      : last(written.back().ticket), batches(written.size()), bytes(payload_bytes(written)) {}
+      : last(written.back().ticket), batches(written.size()) {}
 
   Ticket last;
   std::size_t batches;
-  std::uint64_t bytes;
-  std::chrono::steady_clock::time_point begun_at = std::chrono::steady_clock::now();
 };
 
 }  // namespace
@@ -87,11 +76,7 @@ class LogWriter::Impl {
   Stats stats() const {
     return {.disk_bytes = disk_bytes_.load(std::memory_order_relaxed),
             .room_bytes = room_bytes_.load(std::memory_order_relaxed),
-            .batches = batches_.load(std::memory_order_relaxed),
-            .syncs = syncs_.load(std::memory_order_relaxed),
-            .bytes = bytes_.load(std::memory_order_relaxed),
-            .sync_time_total = nanoseconds(sync_ns_total_.load(std::memory_order_relaxed)),
-            .sync_time_max = nanoseconds(sync_ns_max_.load(std::memory_order_relaxed))};
+            .batches = batches_.load(std::memory_order_relaxed)};
   }
 
  private:
@@ -235,17 +220,9 @@ class LogWriter::Impl {
   // --- The thread that currently owns the log -------------------------------------------------
 
   void note(const Group& group) {
-    const auto time = std::chrono::steady_clock::now() - group.begun_at;
-    const auto ns = static_cast<std::uint64_t>(nanoseconds(time).count());
     // Relaxed: there is one writer at a time, and readers only need recent values.
     note_disk_bytes();
     batches_.fetch_add(group.batches, std::memory_order_relaxed);
-    syncs_.fetch_add(1, std::memory_order_relaxed);
-    bytes_.fetch_add(group.bytes, std::memory_order_relaxed);
-    sync_ns_total_.fetch_add(ns, std::memory_order_relaxed);
-    if (ns > sync_ns_max_.load(std::memory_order_relaxed)) {
-      sync_ns_max_.store(ns, std::memory_order_relaxed);
-    }
   }
   void note_disk_bytes() {
     disk_bytes_.store(log_->disk_bytes(), std::memory_order_relaxed);
@@ -275,10 +252,6 @@ class LogWriter::Impl {
   std::atomic<std::uint64_t> disk_bytes_;
   std::atomic<std::uint64_t> room_bytes_;
   std::atomic<std::uint64_t> batches_ = 0;
-  std::atomic<std::uint64_t> syncs_ = 0;
-  std::atomic<std::uint64_t> bytes_ = 0;
-  std::atomic<std::uint64_t> sync_ns_total_ = 0;
-  std::atomic<std::uint64_t> sync_ns_max_ = 0;
 
   std::thread thread_;  // last, so that it starts after all other fields are initialized
 };

@@ -49,12 +49,7 @@ class LogWriter {
   struct Stats {
     std::uint64_t disk_bytes = 0;  // size of the log on disk
     std::uint64_t room_bytes = 0;  // unused part of disk_bytes
-    std::uint64_t batches = 0;
-    std::uint64_t syncs = 0;
-    std::uint64_t bytes = 0;
-    // From the start of a write until its thread sees the completion.
-    nanoseconds sync_time_total{0};
-    nanoseconds sync_time_max{0};
+    std::uint64_t batches = 0;     // made durable so far
   };
   Stats stats() const;  // any thread
 

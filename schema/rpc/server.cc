@@ -43,11 +43,7 @@ Task<void> Server::accept_from(kj::Own<kj::ConnectionReceiver> receiver) {
 }
 
 void Server::serve(kj::Own<kj::AsyncIoStream> stream) {
-  if (connections_ >= options_.connections_max) {
-    ++stats_.refused;
-    return;
-  }
-  ++stats_.accepted;
+  if (connections_ >= options_.connections_max) return;
   tasks_.add(run(kj::mv(stream)));
 }
 
@@ -88,10 +84,7 @@ Task<void> Server::run(kj::Own<kj::AsyncIoStream> stream) {
     const auto timeout = options_.greeting_timeout.count() * kj::NANOSECONDS;
     co_await greeted.promise.exclusiveJoin(over.addBranch())
         .exclusiveJoin(timer_.afterDelay(timeout).then([&in_time] { in_time = false; }));
-    if (!in_time) {
-      ++stats_.ungreeted;
-      co_return;
-    }
+    if (!in_time) co_return;
   }
   co_await over.addBranch();
 }

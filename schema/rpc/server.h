@@ -13,7 +13,7 @@
 #include <kj/async.h>
 #include <kj/timer.h>
 
-#include <cstdint>
+#include <cstddef>
 #include <functional>
 #include <memory>
 #include <string>
@@ -63,13 +63,7 @@ class Server final : private kj::TaskSet::ErrorHandler {
   kj::Promise<void> listen(kj::Own<kj::ConnectionReceiver> receiver);
   void serve(kj::Own<kj::AsyncIoStream> stream);
 
-  struct Stats {
-    std::uint64_t accepted = 0;
-    std::uint64_t refused = 0;    // over connections_max
-    std::uint64_t ungreeted = 0;  // closed by the handshake timeout
-  };
   std::size_t connections() const { return connections_; }
-  const Stats& stats() const { return stats_; }
 
  private:
   Task<void> accept_from(kj::Own<kj::ConnectionReceiver> receiver);
@@ -80,7 +74,6 @@ class Server final : private kj::TaskSet::ErrorHandler {
   Bootstrap bootstrap_;
   ServerOptions options_;
   std::size_t connections_ = 0;
-  Stats stats_;
   kj::TaskSet tasks_;
 };
 

@@ -19,7 +19,10 @@ class TurnLog final : public DurableLog {
  public:
   explicit TurnLog(std::unique_ptr<Log> log) : log_(std::move(log)) {}
   void submit(Durable batch) override { batches_.push_back(std::move(batch)); }
-  void load(Load request) override { loads_.push_back(request); }
+  void load(Load request) override {
+    loads_.push_back(request);
+    has_loaded = true;
+  }
   void cut(Index through) override { cut_ = through; }
 
   // False: the disk failed.
@@ -40,6 +43,8 @@ class TurnLog final : public DurableLog {
     if (const auto through = std::exchange(cut_, {})) node.log_cut(*log_->cut(*through));
     return true;
   }
+
+  bool has_loaded = false;
 
  private:
   std::unique_ptr<Log> log_;

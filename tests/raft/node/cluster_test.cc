@@ -95,7 +95,7 @@ TEST(ThreeNodes, RestartedMember_CatchesUpFromTheLeadersDisk) {
   const Index last = cluster.await_leader().applied();
   ASSERT_TRUE(cluster.run_until([&] { return cluster.all_applied(last); }));
   EXPECT_EQ(cluster.commands(away).size(), 301u);
-  EXPECT_GT(cluster.await_leader().counters().log_loads, 0u);
+  EXPECT_TRUE(cluster.member(cluster.await_leader().status().self.value()).log->has_loaded);
 }
 
 TEST(ThreeNodes, Log_IsCutOnEveryMember_WhenAllHaveCheckpointed) {

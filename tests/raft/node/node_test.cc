@@ -128,7 +128,7 @@ Entry entry(std::uint64_t term, std::uint64_t index) {
   return {.id = at(term, index), .type = EntryType::kCommand, .payload = command(index)};
 }
 
-// --- When messages may be sent 
+// --- When messages may be sent
 
 TEST_F(NodeTest, AppendedEntries_AreAcknowledged_OnlyWhenTheyAreDurable) {
   start(voters({1, 2, 3}));
@@ -209,7 +209,7 @@ TEST_F(NodeTest, Entries_AreApplied_OnlyWhenLocallyDurable) {
   EXPECT_EQ(state_machine_.applied.back().id, place);
 }
 
-// --- Proposals 
+// --- Proposals
 
 TEST_F(NodeTest, Proposal_IsRefusedWithoutEffect_OnAFollower) {
   start(voters({1, 2, 3}));
@@ -219,7 +219,6 @@ TEST_F(NodeTest, Proposal_IsRefusedWithoutEffect_OnAFollower) {
   EXPECT_EQ(refused.error().outcome, Outcome::kNotApplied);
   pump();
   EXPECT_TRUE(log_.batches.empty());
-  EXPECT_EQ(node_->counters().proposals_refused, 1u);
 }
 
 TEST_F(NodeTest, ProposalFromWithinApply_IsSubmittedInTheSamePump) {
@@ -250,7 +249,7 @@ TEST_F(NodeTest, ProposalFromWithinTheObserver_IsAllowed) {
   EXPECT_EQ(text(state_machine_.applied.back()), "7");
 }
 
-// --- Reads 
+// --- Reads
 
 TEST_F(NodeTest, Read_WaitsForANewRound_OnTheLeader) {
   lead_three();
@@ -284,15 +283,14 @@ TEST_F(NodeTest, Read_WaitsUntilTheCommitIndexIsApplied) {
   EXPECT_TRUE(open);
 }
 
-TEST_F(NodeTest, ReadsOfOneTurn_ShareOneRequest) {
+TEST_F(NodeTest, ReadsOfOneTurn_ShareOneRound) {
   lead_three();
   int open = 0;
-  const auto before = node_->counters().read_requests;
   for (int i = 0; i < 100; ++i) node_->read_gate([&](Status status) { open += status.ok(); });
   pump();
+  EXPECT_EQ(links_.sent.size(), 2u) << "one heartbeat per peer";
   acknowledge(2);
   EXPECT_EQ(open, 100);
-  EXPECT_EQ(node_->counters().read_requests, before + 1);
 }
 
 TEST_F(NodeTest, Reads_AreRefusedOnce_WhenTheLeaderLosesQuorum) {
@@ -342,7 +340,7 @@ TEST_F(NodeTest, ReadFromWithinARead_IsServed) {
   EXPECT_EQ(open, 2);
 }
 
-// --- Applying in slices 
+// --- Applying in slices
 
 std::vector<Entry> many(std::uint64_t count) {
   std::vector<Entry> entries;
@@ -576,8 +574,10 @@ TEST_F(LogOfALeader, IsRetainedLonger_UntilASnapshotsReceiverCatchesUp) {
             AppendReply{.accepted = true, .match = match, .rejected = {}, .hint = {}, .round = {}});
     pump();
   };
+  ASSERT_GT(snapshots.snapshot.use_count(), 1) << "a sender holds the snapshot";
   learner_has(last.index);
-  ASSERT_EQ(node_->counters().snapshots_sent, 1u);
+  later.run();
+  ASSERT_EQ(snapshots.snapshot.use_count(), 1) << "the transfer has finished";
 
   write_mebibytes(24);
   flush();

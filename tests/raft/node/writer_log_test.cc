@@ -11,6 +11,23 @@
 namespace coord::raft::testing {
 namespace {
 
+// Counts submitted batches, so that the test knows when to wait for the writer thread.
+class CountingLog final : public DurableLog {
+ public:
+  explicit CountingLog(DurableLog& log) : log_(log) {}
+  void submit(Durable batch) override {
+    ++batches;
+    log_.submit(std::move(batch));
+  }
+  void load(Load request) override { log_.load(request); }
+  void cut(Index through) override { log_.cut(through); }
+
+  std::uint64_t batches = 0;
+
+ private:
+  DurableLog& log_;
+};
+
 // A cluster of one. The state machine keeps nothing: a restart replays the whole log.
 class WriterLogTest : public ::testing::Test {
  protected:
@@ -26,11 +43,12 @@ class WriterLogTest : public ::testing::Test {
     state_ = std::make_unique<FakeStateMachine>(journal_);
     log_ = std::make_unique<WriterLog>(std::move(*log), loop_.post(),
                                        [](Error error) { ADD_FAILURE() << error.message; });
+    submitted_ = std::make_unique<CountingLog>(*log_);
     CoreOptions options;
     options.cluster = kCluster;
     options.self = MemberId(1);
     node_ = std::make_unique<Node>(NodeOptions{.core = options}, std::move(*restored),
-                                   Node::Dependencies{.log = *log_,
+                                   Node::Dependencies{.log = *submitted_,
                                                       .peers = links_,
                                                       .state_machine = *state_,
                                                       .observer = observer_,
@@ -55,8 +73,7 @@ class WriterLogTest : public ::testing::Test {
     for (int turns = 0; !condition(); ++turns) {
       node_->pump(now_ += microseconds(100));
       if (condition()) break;
-      const bool waits =
-          log_->stats().batches < node_->counters().log_batches || loop_.waiting() > 0;
+      const bool waits = log_->stats().batches < submitted_->batches || loop_.waiting() > 0;
       if (waits && !loop_.run_one()) return false;
       if (turns > 100'000) return false;
     }
@@ -72,6 +89,7 @@ class WriterLogTest : public ::testing::Test {
   NoSnapshots snapshots_;
   std::unique_ptr<FakeStateMachine> state_;
   std::unique_ptr<WriterLog> log_;
+  std::unique_ptr<CountingLog> submitted_;
   std::unique_ptr<Node> node_;
   Instant now_ = kStart;
 };

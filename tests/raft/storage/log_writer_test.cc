@@ -116,7 +116,6 @@ TEST_F(LogWriterTest, BatchesSubmittedDuringASync_AreWrittenTogether_AndReported
   ASSERT_TRUE(loop_.run_until([&] { return persisted_.size() == 2; }));
   EXPECT_EQ(persisted_, (std::vector<Ticket>{Ticket(1), Ticket(10)}));
   EXPECT_EQ(gate_.called(), (std::vector<std::string>{"write 1", "write 9"}));
-  EXPECT_EQ(writer_->stats().syncs, 2u);
   EXPECT_EQ(writer_->stats().batches, 10u);
 }
 
@@ -169,7 +168,6 @@ TEST_F(LogWriterTest, IdleLog_IsWrittenFromTheLoop_WithGroupCommit) {
   gate_.end_begun();
   EXPECT_EQ(persisted_, (std::vector<Ticket>{Ticket(1), Ticket(3)}));
   EXPECT_EQ(gate_.called(), (std::vector<std::string>{"begin 1", "begin 2"}));
-  EXPECT_EQ(writer_->stats().syncs, 2u);
   EXPECT_EQ(writer_->stats().batches, 3u);
 }
 

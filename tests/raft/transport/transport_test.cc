@@ -566,17 +566,22 @@ class Mute final : public schema::Peer::Server {
 class MuteMember {
  public:
   explicit MuteMember(rpc::Loop& loop)
-      : server_(loop.timer(), [](rpc::Server::Peer) { return kj::heap<Mute>(); },
+      : server_(loop.timer(),
+                [this](rpc::Server::Peer) {
+                  ++accepted_;
+                  return kj::heap<Mute>();
+                },
                 {.greeting_timeout = Duration::zero()}) {
     auto listener = rpc::listen(loop, "127.0.0.1:0");
     port = listener->port;
     listening_ = server_.listen(kj::mv(listener->receiver)).eagerlyEvaluate(nullptr);
   }
-  auto accepted() const { return server_.stats().accepted; }
+  int accepted() const { return accepted_; }
 
   std::uint16_t port = 0;
 
  private:
+  int accepted_ = 0;
   rpc::Server server_;
   kj::Promise<void> listening_ = nullptr;
 };

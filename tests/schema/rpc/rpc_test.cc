@@ -187,7 +187,6 @@ TEST_F(RpcTest, ConnectionWithoutAHandshake_IsClosed_AndOthersStay) {
     EXPECT_LT(stream->tryRead(last_words, sizeof last_words, sizeof last_words).wait(scope()),
               sizeof last_words);
   }
-  EXPECT_EQ(server_->stats().ungreeted, 2u);
   EXPECT_EQ(server_->connections(), 1u);
   EXPECT_EQ(greet_now(*good, 2), "2/1");
 }
@@ -201,7 +200,6 @@ TEST_F(RpcTest, TooManyConnections_AreClosedAtOnce) {
   auto third = dial();
   char byte;
   EXPECT_EQ(third->tryRead(&byte, 1, 1).wait(scope()), 0u);
-  EXPECT_EQ(server_->stats().refused, 1u);
   second = nullptr;
   EXPECT_TRUE(eventually([&] { return server_->connections() == 1; }));
   second = connect();

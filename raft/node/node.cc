@@ -11,7 +11,7 @@
 #include "raft/node/fact_log.h"
 #include "raft/node/log_budget.h"
 #include "raft/node/read_gates.h"
-#include "raft/node/snapshot_receiver.h"
+#include "raft/node/snapshot_transfer.h"
 
 namespace coord::raft {
 

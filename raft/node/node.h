@@ -17,7 +17,7 @@
 
 #include "raft/base/result.h"
 #include "raft/core/core.h"
-#include "raft/node/snapshot_sender.h"
+#include "raft/node/snapshot_transfer.h"
 #include "raft/node/snapshots.h"
 
 namespace spdlog {

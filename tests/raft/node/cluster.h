@@ -8,8 +8,8 @@
 #include <set>
 
 #include "raft/node/durable_log.h"
+#include "tests/raft/node/fake_snapshots.h"
 #include "tests/raft/node/fakes.h"
-#include "tests/raft/node/no_snapshots.h"
 #include "tests/raft/storage/fault_file_system.h"
 
 namespace coord::raft::testing {

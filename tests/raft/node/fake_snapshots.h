@@ -1,6 +1,8 @@
 // A fake snapshot and snapshot store whose operations complete when the test runs them.
 #pragma once
 
+#include <gtest/gtest.h>
+
 #include <algorithm>
 #include <cstdint>
 #include <deque>
@@ -97,6 +99,18 @@ class FakeStore final : public SnapshotStore {
 
  private:
   Later& later_;
+};
+
+// For nodes whose logs are never cut, so that no snapshot is ever needed.
+class NoSnapshots final : public SnapshotStore {
+ public:
+  void open(Index, Opened) override { ADD_FAILURE() << "unexpected snapshot request"; }
+  void store(SnapshotChunk, std::function<void(Result<std::uint64_t>)>) override {
+    ADD_FAILURE() << "unexpected snapshot chunk";
+  }
+  void finish(LogId, std::function<void(Result<Received>)>) override {}
+  void install(LogId, std::function<void()>) override {}
+  void discard() override {}
 };
 
 }  // namespace coord::raft::testing

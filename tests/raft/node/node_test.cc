@@ -4,7 +4,6 @@
 
 #include "tests/raft/node/fake_snapshots.h"
 #include "tests/raft/node/fakes.h"
-#include "tests/raft/node/no_snapshots.h"
 
 namespace coord::raft::testing {
 namespace {

@@ -4,8 +4,7 @@
 #include <map>
 
 #include "raft/node/log_budget.h"
-#include "raft/node/snapshot_receiver.h"
-#include "raft/node/snapshot_sender.h"
+#include "raft/node/snapshot_transfer.h"
 #include "tests/raft/node/fake_snapshots.h"
 #include "tests/raft/node/fakes.h"
 

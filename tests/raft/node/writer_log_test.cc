@@ -3,8 +3,8 @@
 
 #include "raft/node/durable_log.h"
 #include "raft/storage/posix_file_system.h"
+#include "tests/raft/node/fake_snapshots.h"
 #include "tests/raft/node/fakes.h"
-#include "tests/raft/node/no_snapshots.h"
 #include "tests/raft/storage/posted_loop.h"
 #include "tests/temporary_directory.h"
 

@@ -1,7 +1,8 @@
-#include "raft/node/snapshot_sender.h"
+#include "raft/node/snapshot_transfer.h"
 
 #include <algorithm>
 #include <deque>
+#include <optional>
 #include <utility>
 
 namespace coord::raft {
@@ -118,9 +119,9 @@ void SnapshotSender::stored(const StoredByPeer& report, Instant now) {
   state.asks = false;
 
   if (report.received == 0 && state.whole() && ++state.found_useless == kFoundUselessMax) {
-    state.fail_for_its_content(make_error(ErrorCode::kCorrupt,
-                                          "the member received the whole snapshot and rejected it {} times",
-                                          kFoundUselessMax));
+    state.fail_for_its_content(make_error(
+        ErrorCode::kCorrupt, "the member received the whole snapshot and rejected it {} times",
+        kFoundUselessMax));
   }
   // Fewer bytes than before also count as progress: the peer lost its copy and starts over. So does
   // an unchanged full size: the peer is verifying and installing the snapshot.
@@ -173,8 +174,9 @@ void SnapshotSender::read_next(const std::shared_ptr<State>& state) {
     if (offset != state->offset_to_read()) return;  // a different offset is needed now
     if (!data.ok()) return state->fail_for_its_content(std::move(data).error());
     if (data->empty()) {
-      return state->fail_for_its_content(make_error(
-          ErrorCode::kCorrupt, "the snapshot ends after {} of {} bytes", offset, state->snapshot->size()));
+      return state->fail_for_its_content(make_error(ErrorCode::kCorrupt,
+                                                    "the snapshot ends after {} of {} bytes",
+                                                    offset, state->snapshot->size()));
     }
     if (offset == state->next) state->next += data->size();
     state->asks = false;
@@ -200,6 +202,73 @@ Instant SnapshotSender::deadline() const {
   if (!state.progress_at || state.may_read()) return state.now;
   return std::min(state.waits_for_answer() ? state.ask_at : Instant::max(),
                   state.wants_to_read() ? state.not_before : Instant::max());
+}
+
+struct SnapshotReceiver::State {
+  SnapshotStore& store;
+  Handlers handlers;
+  bool closed = false;
+  // The snapshot that is being verified, with the number of its last received chunk.
+  std::optional<SnapshotStored> finishing;
+
+  // A chunk of that snapshot is already stored: the leader is probing whether this member is still
+  // working on it.
+  bool note_question(const SnapshotStored& answer) {
+    if (finishing->id != answer.id) return false;
+    finishing->number = std::max(finishing->number, answer.number);
+    return true;
+  }
+};
+
+SnapshotReceiver::SnapshotReceiver(SnapshotStore& store, Handlers handlers)
+    : state_(std::make_shared<State>(State{store, std::move(handlers), false, {}})) {}
+
+SnapshotReceiver::~SnapshotReceiver() {
+  state_->closed = true;
+}
+
+void SnapshotReceiver::arrived(ArrivedChunk arrived) {
+  const std::uint64_t size = arrived.chunk.size;
+  SnapshotStored report{.from = arrived.from,
+                        .last = arrived.chunk.last,
+                        .id = arrived.chunk.id,
+                        .received = size,
+                        .number = arrived.chunk.number};
+  if (state_->finishing) {
+    if (state_->note_question(report)) state_->handlers.stored(report);
+    return;
+  }
+  state_->store.store(std::move(arrived.chunk),
+                      [state = state_, report, size](Result<std::uint64_t> stored) mutable {
+                        if (state->closed) return;
+                        if (!stored.ok()) {
+                          if (stored.error().code == ErrorCode::kCancelled) return;
+                          return state->handlers.failed(stored.error());
+                        }
+                        report.received = *stored;
+                        state->handlers.stored(report);
+                        if (state->finishing) {
+                          state->note_question(report);
+                        } else if (*stored == size) {
+                          finish(state, report);
+                        }
+                      });
+}
+
+void SnapshotReceiver::finish(const std::shared_ptr<State>& state, SnapshotStored report) {
+  state->finishing = report;
+  state->store.finish(report.last, [state](Result<SnapshotStore::Received> received) {
+    SnapshotStored report = *std::exchange(state->finishing, std::nullopt);
+    if (state->closed) return;
+    if (received.ok()) {
+      state->handlers.received(
+          {.last = received->last, .configuration = std::move(received->configuration)});
+      return;
+    }
+    state->handlers.failed(received.error());
+    report.received = 0;
+    state->handlers.stored(report);
+  });
 }
 
 }  // namespace coord::raft

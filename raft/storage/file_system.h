@@ -2,6 +2,8 @@
 // unsynced data. PosixFileSystem is the real implementation.
 #pragma once
 
+#include <array>
+#include <cstddef>
 #include <cstdint>
 #include <filesystem>
 #include <functional>
@@ -11,9 +13,15 @@
 #include <vector>
 
 #include "raft/base/result.h"
-#include "raft/storage/blocks.h"
 
 namespace coord::raft {
+
+// The log is written in whole blocks, from memory that is aligned for direct I/O.
+inline constexpr std::size_t kBlockBytes = 4096;
+
+struct alignas(kBlockBytes) Block {
+  std::array<std::byte, kBlockBytes> bytes;
+};
 
 // An open file. One thread at a time.
 class File {

@@ -61,7 +61,7 @@
 
 #include "raft/base/types.h"
 #include "raft/core/types.h"
-#include "raft/storage/blocks.h"
+#include "raft/storage/file_system.h"
 
 namespace coord::raft {
 

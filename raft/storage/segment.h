@@ -1,10 +1,12 @@
-// One file of the log: its header, the end of its records, and a sparse index of its live entries.
-// Owned by the log; one thread at a time.
+// One file of the log: its index, buffered reads, and the validation of its bytes.
 #pragma once
 
+#include <cstddef>
+#include <cstdint>
 #include <filesystem>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <span>
 #include <string>
 #include <vector>
@@ -18,6 +20,8 @@ namespace coord::raft {
 // The error for a corrupt log; names the file and the offset.
 Error corrupt_log(const std::filesystem::path& path, std::uint64_t offset, std::string_view what);
 
+// A segment's header, the end of its records, and a sparse index of its live entries. Owned by the
+// log; one thread at a time.
 class Segment {
  public:
   Segment(std::filesystem::path path, std::unique_ptr<File> file, const SegmentHeader& header,
@@ -75,5 +79,62 @@ class Segment {
   std::vector<Mark> marks_;
   bool mark_next_ = true;
 };
+
+// Buffered, mostly sequential reads of a segment file, so that small records do not cost a system
+// call each. The window is small enough to stay in the CPU cache: reading a whole segment into
+// fresh memory takes several times as long.
+class SegmentReader {
+ public:
+  // Borrows `path` and `file`, and never reads past `file_bytes`. The calls below return kCorrupt
+  // if the file has become shorter than that.
+  SegmentReader(const std::filesystem::path& path, File& file, std::uint64_t file_bytes)
+      : path_(path), file_(file), file_bytes_(file_bytes) {}
+
+  std::uint64_t file_bytes() const { return file_bytes_; }
+
+  // The buffered bytes from `position` on: at least `size`, unless the file ends first. Valid until
+  // the next call.
+  Result<std::span<const std::byte>> at(std::uint64_t position, std::uint64_t size);
+
+  struct Found {
+    Record record;
+    std::span<const std::byte> bytes;  // the encoded record
+  };
+  // The record at `position`, valid until the next call; nullopt if there is no valid record.
+  Result<std::optional<Found>> record(std::uint64_t position, std::uint64_t seed);
+
+ private:
+  static constexpr std::uint64_t kWindowBytes = 128 * 1024;
+
+  const std::filesystem::path& path_;
+  File& file_;
+  const std::uint64_t file_bytes_;
+  std::uint64_t start_ = 0;
+  std::vector<std::byte> window_;
+};
+
+// --- Validation during recovery (see recovery.md) ------------------------------------------------
+
+// Decodes and validates the header block of a segment.
+Result<SegmentHeader> check_segment_header(const std::filesystem::path& path,
+                                           std::span<const std::byte> content, ClusterId cluster,
+                                           MemberId member, std::uint64_t number);
+
+// Passes every record to `visit`, with its position and bytes, up to the first bytes that are not a
+// record. If `visit` returns a description of a problem, the scan fails with kCorrupt. Returns the
+// position after the last record.
+using RecordVisitor = std::function<std::optional<std::string>(
+    const Record& record, std::uint64_t position, std::span<const std::byte> bytes)>;
+Result<std::uint64_t> scan_records(const std::filesystem::path& path, SegmentReader& content,
+                                   std::uint64_t seed, const RecordVisitor& visit);
+
+// Whether all bytes from `position` on are zero.
+Result<bool> is_zero_from(SegmentReader& content, std::uint64_t position);
+
+// Checks the bytes after the last record of the newest segment. Succeeds if they are the end of the
+// log, or a torn write that was never reported durable. Returns kCorrupt if they contain a group
+// that was written after the bytes at `end` were durable.
+Status check_tail(const std::filesystem::path& path, SegmentReader& content, std::uint64_t seed,
+                  std::uint64_t end);
 
 }  // namespace coord::raft

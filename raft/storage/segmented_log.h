@@ -10,7 +10,6 @@
 
 #include "raft/storage/log.h"
 #include "raft/storage/segment.h"
-#include "raft/storage/segment_reader.h"
 #include "raft/storage/spare_segments.h"
 
 namespace coord::raft {

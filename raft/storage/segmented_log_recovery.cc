@@ -4,7 +4,7 @@
 #include <algorithm>
 
 #include "raft/base/check.h"
-#include "raft/storage/recovery.h"
+#include "raft/storage/segment.h"
 #include "raft/storage/segmented_log.h"
 
 namespace coord::raft {

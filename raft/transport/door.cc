@@ -5,9 +5,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "raft/transport/bounds.h"
 #include "raft/transport/codec.h"
-#include "raft/transport/receive.h"
+#include "raft/transport/protocol.h"
 
 namespace coord::raft {
 

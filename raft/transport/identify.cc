@@ -1,11 +1,11 @@
-#include "raft/transport/identify.h"
+#include "raft/transport/transport.h"
 
 #include <kj/exception.h>
 
 #include <algorithm>
 #include <utility>
 
-#include "raft/transport/bounds.h"
+#include "raft/transport/protocol.h"
 #include "schema/rpc/connection.h"
 
 namespace coord::raft {

@@ -5,10 +5,9 @@
 #include <algorithm>
 #include <utility>
 
-#include "raft/transport/bounds.h"
 #include "raft/transport/codec.h"
-#include "raft/transport/identify.h"
-#include "raft/transport/receive.h"
+#include "raft/transport/protocol.h"
+#include "raft/transport/transport.h"
 
 namespace coord::raft {
 

@@ -4,9 +4,9 @@
 #include <utility>
 
 #include "raft/base/prng.h"
-#include "raft/transport/bounds.h"
 #include "raft/transport/door.h"
 #include "raft/transport/link.h"
+#include "raft/transport/protocol.h"
 #include "schema/rpc/server.h"
 
 namespace coord::raft {
@@ -154,7 +154,8 @@ class Transport::Impl final : public Admission {
                         "member {} is not in the configuration and sent no valid address", member);
     }
     if (known == peers_.end() && guests() >= options_.guests_max && !see_a_guest_off()) {
-      return make_error(ErrorCode::kOverloaded, "{} peers outside the configuration are already connected",
+      return make_error(ErrorCode::kOverloaded,
+                        "{} peers outside the configuration are already connected",
                         options_.guests_max);
     }
     dial(member, address, Standing::kGuest);

@@ -20,6 +20,7 @@
 #pragma once
 
 #include <kj/async-io.h>
+#include <kj/timer.h>
 
 #include <functional>
 #include <map>
@@ -32,6 +33,8 @@
 #include "raft/base/result.h"
 #include "raft/core/message.h"
 #include "schema/peer.capnp.h"
+#include "schema/rpc/connection.h"
+#include "schema/rpc/task.h"
 
 namespace coord::raft {
 
@@ -142,5 +145,16 @@ class Transport {
   class Impl;
   kj::Own<Impl> impl_;
 };
+
+// Queries the identity of the server at a peer address, without a handshake. Used before adding a
+// member, and for diagnostics.
+// Errors: kUnreachable (no answer, or not a peer port), kInvalidArgument (invalid identity).
+rpc::Task<Result<Identification>> identify(kj::Network& network, kj::Timer& timer,
+                                           std::string address, Duration timeout);
+// The same over an open connection. Throws if the connection breaks.
+rpc::Task<Result<Identification>> identify(rpc::Connection& connection);
+
+// Describes why a connection attempt failed, such as "Connection refused".
+std::string reason_of(const kj::Exception& exception);
 
 }  // namespace coord::raft

@@ -14,7 +14,6 @@
 #include <vector>
 
 #include "raft/base/prng.h"
-#include "raft/transport/identify.h"
 #include "schema/rpc/connection.h"
 #include "schema/rpc/loop.h"
 #include "schema/rpc/network.h"

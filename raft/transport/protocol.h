@@ -1,0 +1,54 @@
+// What both ends of a peer connection share: protocol version, limits, and message validation.
+#pragma once
+
+#include <utility>
+
+#include "raft/base/result.h"
+#include "raft/transport/codec.h"
+#include "raft/transport/transport.h"
+#include "schema/peer.capnp.h"
+#include "schema/rpc/connection.h"
+
+namespace coord::raft {
+
+// The protocol version, checked in the handshake.
+inline constexpr std::uint16_t kProtocol = 9;
+
+// One turn's messages are split into calls of this size; a larger message gets its own call.
+inline constexpr std::size_t kCallBytes = limits::kAppendBytesMax;
+
+// Twice the limit of an append, because that limit counts payloads and the in-memory size of an
+// entry, which differs from its size on the wire.
+inline std::size_t message_bytes_max(const TransportOptions& options) {
+  return 2 * (limits::kAppendBytesMax + options.entry_bytes_max);
+}
+
+inline rpc::ConnectionOptions connection_options(const TransportOptions& options) {
+  rpc::ConnectionOptions connection;
+  connection.messages.message_bytes_max = message_bytes_max(options);
+  // Longer than silence_timeout, which detects the same problem. A connection broken by the stall
+  // timeout looks as if the peer had closed it, and elections take that as a hint.
+  connection.messages.stall_timeout = 2 * options.silence_timeout;
+  return connection;
+}
+
+// Decodes and validates messages from a peer, whether they arrive in its calls or in the results of
+// ours, and passes them to the handler one by one. Stops at the first invalid message; the earlier
+// ones have been delivered.
+inline Status receive_all(capnp::List<schema::Message>::Reader messages, MemberId from,
+                          const TransportOptions& options, const Transport::Handlers& handlers) {
+  for (const auto each : messages) {
+    auto message = decode(each, options.entry_bytes_max);
+    if (!message.ok()) return std::move(message).error();
+    if (message->cluster != options.cluster || message->to != options.self ||
+        message->from != from) {
+      return make_error(ErrorCode::kWrongMember,
+                        "a message of cluster {:016x} from {} to {} came from member {}",
+                        message->cluster, message->from, message->to, from);
+    }
+    if (handlers.receive) handlers.receive(std::move(message).value());
+  }
+  return Status::success();
+}
+
+}  // namespace coord::raft

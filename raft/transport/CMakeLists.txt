@@ -1,2 +1,2 @@
-coord_library(raft_transport SOURCES codec.cc door.cc identify.cc link.cc transport.cc
+coord_library(raft_transport SOURCES codec.cc identify.cc inbound.cc link.cc transport.cc
               DEPS raft_core raft_base schema schema_rpc)

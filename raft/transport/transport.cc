@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "raft/base/prng.h"
-#include "raft/transport/door.h"
+#include "raft/transport/inbound.h"
 #include "raft/transport/link.h"
 #include "raft/transport/protocol.h"
 #include "schema/rpc/server.h"
@@ -59,15 +59,15 @@ class Transport::Impl final : public Admission {
         handlers_(std::move(handlers)),
         link_handlers_(handlers_of_links()),
         random_(options_.seed ^ options_.self.value()),
-        door_(std::make_shared<DoorState>(timer, options_, handlers_, *this)),
+        inbound_(std::make_shared<InboundPeers>(timer, options_, handlers_, *this)),
         server_(
             timer,
-            [door = door_](rpc::Server::Peer connection) -> capnp::Capability::Client {
-              return schema::Peer::Client(kj::heap<Door>(door, std::move(connection)));
+            [inbound = inbound_](rpc::Server::Peer connection) -> capnp::Capability::Client {
+              return schema::Peer::Client(kj::heap<PeerBootstrap>(inbound, std::move(connection)));
             },
             server_options(options_)),
         sweeping_(sweep_again_and_again()) {}
-  ~Impl() noexcept override { door_->close(); }
+  ~Impl() noexcept override { inbound_->close(); }
   Impl(const Impl&) = delete;
 
   kj::Promise<void> listen(kj::Own<kj::ConnectionReceiver> receiver) {
@@ -97,7 +97,7 @@ class Transport::Impl final : public Admission {
     }
     for (auto& [member, peer] : peers_) {
       std::vector<Message> replies = std::exchange(peer.link->replies(), {});
-      if (!replies.empty() && !door_->reply(member, replies)) {
+      if (!replies.empty() && !inbound_->reply(member, replies)) {
         for (Message& reply : replies) peer.link->gather(std::move(reply));
       }
       peer.link->send_gathered();
@@ -197,7 +197,7 @@ class Transport::Impl final : public Admission {
         continue;
       }
       // A removed member that redials finds out about its removal when its handshake is refused.
-      door_->drop(member);
+      inbound_->drop(member);
       entry = peers_.erase(entry);
     }
   }
@@ -208,7 +208,7 @@ class Transport::Impl final : public Admission {
   const Handlers handlers_;
   const Handlers link_handlers_;
   Prng random_;
-  std::shared_ptr<DoorState> door_;
+  std::shared_ptr<InboundPeers> inbound_;
   rpc::Server server_;
   std::map<MemberId, Peer> peers_;
   kj::Promise<void> sweeping_;

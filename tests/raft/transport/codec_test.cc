@@ -254,10 +254,10 @@ RC_GTEST_PROP(CodecTest, MutatedMessage_IsRefusedOrValid_NeverFatal, (std::uint6
 }
 
 // A valid append; each test breaks single fields.
-class DoorTest : public testing::Test {
+class ValidationTest : public testing::Test {
  protected:
-  ~DoorTest() noexcept override {}
-  DoorTest() {
+  ~ValidationTest() noexcept override {}
+  ValidationTest() {
     root_.setCluster(1);
     root_.setFrom(1);
     root_.setTo(2);
@@ -282,16 +282,16 @@ class DoorTest : public testing::Test {
   schema::AppendRequest::Builder append_ = nullptr;
 };
 
-TEST_F(DoorTest, ValidAppend_IsAccepted) {
+TEST_F(ValidationTest, ValidAppend_IsAccepted) {
   EXPECT_FALSE(refused());
 }
-TEST_F(DoorTest, ZeroOrOwnSenderId_IsRefused) {
+TEST_F(ValidationTest, ZeroOrOwnSenderId_IsRefused) {
   root_.setFrom(0);
   EXPECT_TRUE(refused());
   root_.setFrom(2);
   EXPECT_TRUE(refused());
 }
-TEST_F(DoorTest, MissingOrDecreasingTerms_AreRefused) {
+TEST_F(ValidationTest, MissingOrDecreasingTerms_AreRefused) {
   append_.getEntries()[0].setTerm(0);
   EXPECT_TRUE(refused());
   append_.getEntries()[0].setTerm(2);
@@ -304,7 +304,7 @@ TEST_F(DoorTest, MissingOrDecreasingTerms_AreRefused) {
   root_.setTerm(0);
   EXPECT_TRUE(refused());
 }
-TEST_F(DoorTest, NumbersThatCouldWrap_AreRefused) {
+TEST_F(ValidationTest, NumbersThatCouldWrap_AreRefused) {
   for (const std::uint64_t number : {kNumberEnd, UINT64_MAX}) {
     append_.getPrevious().setIndex(number);
     EXPECT_TRUE(refused());
@@ -324,17 +324,17 @@ TEST_F(DoorTest, NumbersThatCouldWrap_AreRefused) {
   append_.getPrevious().setIndex(kNumberEnd - 3);
   EXPECT_FALSE(refused());
 }
-TEST_F(DoorTest, PositionWithATermAndNoIndex_IsRefused) {
+TEST_F(ValidationTest, PositionWithATermAndNoIndex_IsRefused) {
   append_.getPrevious().setIndex(0);
   EXPECT_TRUE(refused());
   append_.getPrevious().setTerm(0);
   EXPECT_FALSE(refused());
 }
-TEST_F(DoorTest, UnknownEntryType_IsRefused) {
+TEST_F(ValidationTest, UnknownEntryType_IsRefused) {
   append_.getEntries()[0].setType(3);
   EXPECT_TRUE(refused());
 }
-TEST_F(DoorTest, LargeEntry_IsRefused) {
+TEST_F(ValidationTest, LargeEntry_IsRefused) {
   EXPECT_FALSE(refused(5));
   EXPECT_TRUE(refused(4));
 }

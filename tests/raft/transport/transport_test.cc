@@ -547,7 +547,7 @@ TEST_F(TransportTest, MessageWithTheWrongSender_IsRefused) {
 // Completes the handshake as member B, then never answers a call.
 class Mute final : public schema::Peer::Server {
  public:
-  class Session final : public schema::PeerSession::Server {
+  class MuteConnection final : public schema::PeerSession::Server {
    protected:
     kj::Promise<void> deliver(DeliverContext context) override {
       context.allowCancellation();
@@ -557,7 +557,7 @@ class Mute final : public schema::Peer::Server {
 
  protected:
   kj::Promise<void> greet(GreetContext context) override {
-    context.getResults().setSession(kj::heap<Session>());
+    context.getResults().setSession(kj::heap<MuteConnection>());
     return kj::READY_NOW;
   }
 };

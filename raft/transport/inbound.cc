@@ -1,4 +1,4 @@
-#include "raft/transport/door.h"
+#include "raft/transport/inbound.h"
 
 #include <kj/debug.h>
 
@@ -20,44 +20,45 @@ Error stopping() {
 }
 }  // namespace
 
-void DoorState::close() {
+void InboundPeers::close() {
   open_ = false;
   reports_ = nullptr;
-  for (Session* session : sessions_) session->stop();
+  for (InboundConnection* connection : connections_) connection->stop();
 }
 
-void DoorState::entered(Session& session) {
-  sessions_.push_back(&session);
+void InboundPeers::add(InboundConnection& connection) {
+  connections_.push_back(&connection);
 }
 
-void DoorState::left(Session& session) {
-  std::erase(sessions_, &session);
+void InboundPeers::remove(InboundConnection& connection) {
+  std::erase(connections_, &connection);
 }
 
-bool DoorState::reply(MemberId member, std::span<const Message> replies) {
-  const auto newest = std::find_if(sessions_.rbegin(), sessions_.rend(),
-                                   [&](const Session* each) { return each->member() == member; });
-  return newest != sessions_.rend() && (*newest)->reply(replies);
+bool InboundPeers::reply(MemberId member, std::span<const Message> replies) {
+  const auto newest =
+      std::find_if(connections_.rbegin(), connections_.rend(),
+                   [&](const InboundConnection* each) { return each->member() == member; });
+  return newest != connections_.rend() && (*newest)->reply(replies);
 }
 
-void DoorState::drop(MemberId member) {
-  for (const Session* session : sessions_) {
-    if (session->member() == member) session->connection().drop();
+void InboundPeers::drop(MemberId member) {
+  for (const InboundConnection* connection : connections_) {
+    if (connection->member() == member) connection->drop();
   }
 }
 
-void DoorState::report_closed(MemberId member) {
+void InboundPeers::report_closed(MemberId member) {
   if (!open_) return;
   reports_->add(kj::evalLater([this, member] {
     if (handlers.closed) handlers.closed(member);
   }));
 }
 
-kj::Promise<void> Door::greet(GreetContext context) {
+kj::Promise<void> PeerBootstrap::greet(GreetContext context) {
   return answer(context);
 }
 
-rpc::Task<void> Door::answer(GreetContext context) {
+rpc::Task<void> PeerBootstrap::answer(GreetContext context) {
   context.allowCancellation();
   auto admitting = admit(context.getParams().getGreeting());
   const Status admitted = co_await std::move(admitting);
@@ -65,7 +66,7 @@ rpc::Task<void> Door::answer(GreetContext context) {
   if (admitted.ok()) {
     connection_.greeted();
     const MemberId from(context.getParams().getGreeting().getFrom());
-    results.setSession(kj::heap<Session>(state_, connection_, from));
+    results.setSession(kj::heap<InboundConnection>(state_, connection_, from));
     results.setIncarnation(state_->options.incarnation.value());
   } else {
     results.setFailure(admitted.error().message.c_str());
@@ -73,7 +74,7 @@ rpc::Task<void> Door::answer(GreetContext context) {
   }
 }
 
-rpc::Task<Status> Door::admit(schema::Greeting::Reader greeting) {
+rpc::Task<Status> PeerBootstrap::admit(schema::Greeting::Reader greeting) {
   if (Status checked = check(greeting); !checked.ok()) co_return checked;
   const MemberId from(greeting.getFrom());
   if (state_->handlers.meet) {
@@ -87,7 +88,7 @@ rpc::Task<Status> Door::admit(schema::Greeting::Reader greeting) {
 
 // Never accept messages meant for another cluster or member: addresses get reused, and
 // configurations get copied.
-Status Door::check(schema::Greeting::Reader greeting) const {
+Status PeerBootstrap::check(schema::Greeting::Reader greeting) const {
   if (!state_->open()) return stopping();
   const TransportOptions& options = state_->options;
   const MemberId from(greeting.getFrom());
@@ -112,7 +113,7 @@ Status Door::check(schema::Greeting::Reader greeting) const {
   return {};
 }
 
-kj::Promise<void> Door::identify(IdentifyContext context) {
+kj::Promise<void> PeerBootstrap::identify(IdentifyContext context) {
   if (!state_->open() || !state_->handlers.identify) {
     return KJ_EXCEPTION(DISCONNECTED, "this member is stopping");
   }
@@ -130,12 +131,12 @@ kj::Promise<void> Door::identify(IdentifyContext context) {
   return kj::READY_NOW;
 }
 
-Session::~Session() noexcept {
-  state_->left(*this);
+InboundConnection::~InboundConnection() noexcept {
+  state_->remove(*this);
   state_->report_closed(member_);
 }
 
-kj::Promise<void> Session::deliver(DeliverContext context) {
+kj::Promise<void> InboundConnection::deliver(DeliverContext context) {
   if (!state_->open()) return KJ_EXCEPTION(DISCONNECTED, "this member is stopping");
   const Status received =
       receive_all(context.getParams().getMessages(), member_, state_->options, state_->handlers);
@@ -157,7 +158,7 @@ kj::Promise<void> Session::deliver(DeliverContext context) {
   return paf.promise.attach(kj::defer([this, number] { calls_.erase(number); }));
 }
 
-bool Session::reply(std::span<const Message> replies) {
+bool InboundConnection::reply(std::span<const Message> replies) {
   if (calls_.empty()) return false;
   OpenCall call = std::move(calls_.extract(calls_.begin()).mapped());
   if (!replies.empty()) {
@@ -173,7 +174,7 @@ bool Session::reply(std::span<const Message> replies) {
 // Not every message has a reply, and the sender limits its unanswered calls. Checked periodically:
 // in a stream of appends each reply answers the oldest call, so a timer for the oldest call would
 // fire constantly.
-rpc::Task<void> Session::close_overdue() {
+rpc::Task<void> InboundConnection::close_overdue() {
   while (!calls_.empty()) {
     co_await state_->timer.afterDelay(call_open_max());
     const kj::TimePoint overdue = state_->timer.now() - call_open_max();
@@ -182,12 +183,12 @@ rpc::Task<void> Session::close_overdue() {
   closing_overdue_ = false;
 }
 
-kj::Duration Session::call_open_max() const {
+kj::Duration InboundConnection::call_open_max() const {
   if (!state_->open() || state_->admission.reaches(member_)) return kCallOpenMax;
   return state_->options.silence_timeout.count() / 4 * kj::NANOSECONDS;
 }
 
-kj::Promise<void> Session::service(ServiceContext context) {
+kj::Promise<void> InboundConnection::service(ServiceContext context) {
   if (!state_->open() || !state_->handlers.service) {
     return KJ_EXCEPTION(UNIMPLEMENTED, "this member does not accept forwarded requests");
   }

@@ -17,7 +17,7 @@
 
 namespace coord::raft {
 
-class Session;
+class InboundConnection;
 
 // Decides whether to accept a handshake: there must be a link for sending to that member.
 class Admission {
@@ -28,10 +28,10 @@ class Admission {
   virtual bool reaches(MemberId member) const = 0;
 };
 
-class DoorState final : private kj::TaskSet::ErrorHandler {
+class InboundPeers final : private kj::TaskSet::ErrorHandler {
  public:
-  DoorState(kj::Timer& timer, const TransportOptions& options, const Transport::Handlers& handlers,
-            Admission& admission)
+  InboundPeers(kj::Timer& timer, const TransportOptions& options,
+               const Transport::Handlers& handlers, Admission& admission)
       : timer(timer),
         options(options),
         handlers(handlers),
@@ -47,8 +47,8 @@ class DoorState final : private kj::TaskSet::ErrorHandler {
   void report_closed(MemberId member);
 
   // A member that redials may briefly have two connections. Replies use the newest.
-  void entered(Session& session);
-  void left(Session& session);
+  void add(InboundConnection& connection);
+  void remove(InboundConnection& connection);
   // Sends `replies` as the result of an open call from that member. False if there is none.
   bool reply(MemberId member, std::span<const Message> replies);
   // Closes that member's connections in a later turn.
@@ -63,14 +63,14 @@ class DoorState final : private kj::TaskSet::ErrorHandler {
   void taskFailed(kj::Exception&&) override {}
 
   bool open_ = true;
-  std::vector<Session*> sessions_;  // the newest last
+  std::vector<InboundConnection*> connections_;  // the newest last
   kj::Own<kj::TaskSet> reports_;
 };
 
 // The bootstrap capability of one connection.
-class Door final : public schema::Peer::Server {
+class PeerBootstrap final : public schema::Peer::Server {
  public:
-  Door(std::shared_ptr<DoorState> state, rpc::Server::Peer connection)
+  PeerBootstrap(std::shared_ptr<InboundPeers> state, rpc::Server::Peer connection)
       : state_(std::move(state)), connection_(std::move(connection)) {}
 
  protected:
@@ -82,7 +82,7 @@ class Door final : public schema::Peer::Server {
   rpc::Task<Status> admit(schema::Greeting::Reader greeting);
   Status check(schema::Greeting::Reader greeting) const;
 
-  std::shared_ptr<DoorState> state_;
+  std::shared_ptr<InboundPeers> state_;
   rpc::Server::Peer connection_;
 };
 
@@ -93,16 +93,17 @@ class Door final : public schema::Peer::Server {
 // result. That halves the traffic compared to sending replies as calls. If the caller cannot be
 // dialled, calls stay open longer: a vote that waits for the disk has no other way back. Replies
 // need no ordering, and the caller may have many calls in flight.
-class Session final : public schema::PeerSession::Server {
+class InboundConnection final : public schema::PeerSession::Server {
  public:
-  Session(std::shared_ptr<DoorState> state, rpc::Server::Peer connection, MemberId member)
+  InboundConnection(std::shared_ptr<InboundPeers> state, rpc::Server::Peer connection,
+                    MemberId member)
       : state_(std::move(state)), connection_(std::move(connection)), member_(member) {
-    state_->entered(*this);
+    state_->add(*this);
   }
-  ~Session() noexcept;
+  ~InboundConnection() noexcept;
 
   MemberId member() const { return member_; }
-  const rpc::Server::Peer& connection() const { return connection_; }
+  void drop() const { connection_.drop(); }
   // Answers the oldest open call. False if there is none.
   bool reply(std::span<const Message> replies);
   // After this, the timer may be destroyed.
@@ -122,7 +123,7 @@ class Session final : public schema::PeerSession::Server {
   rpc::Task<void> close_overdue();
   kj::Duration call_open_max() const;
 
-  std::shared_ptr<DoorState> state_;
+  std::shared_ptr<InboundPeers> state_;
   rpc::Server::Peer connection_;
   const MemberId member_;
   // Keyed by sequence number, so the oldest is first.

@@ -9,7 +9,7 @@
 
 #include "schema/rpc/loop_impl.h"
 #include "schema/rpc/network.h"
-#include "schema/rpc/network_impl.h"
+#include "schema/rpc/resolver.h"
 #include "schema/rpc/stream.h"
 
 namespace coord::rpc {

@@ -15,13 +15,14 @@
 #include <vector>
 
 #include "raft/base/limits.h"
-#include "schema/rpc/block_pool.h"
+#include "schema/rpc/buffers.h"
 #include "schema/rpc/busy_poll.h"
 #include "schema/rpc/loop.h"
 #include "schema/rpc/mailbox.h"
 
 namespace coord::rpc {
 
+class Resolver;
 class Stream;
 
 inline kj::TimePoint to_kj(Instant time) {
@@ -125,5 +126,12 @@ class Loop::Hook {
  private:
   Impl& loop_;
 };
+
+// Defined in network.cc.
+kj::Own<kj::Network> make_network(Loop::Impl& loop, Resolver& resolver);
+
+// Wraps a connected, non-blocking socket in a stream, which takes ownership. Enables TCP_NODELAY
+// and keepalive on TCP sockets.
+kj::Own<kj::AsyncIoStream> adopt_socket(Loop::Impl& loop, int fd, int family);
 
 }  // namespace coord::rpc

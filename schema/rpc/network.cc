@@ -14,12 +14,11 @@
 #include <vector>
 
 #include "schema/rpc/happy_eyeballs.h"
-#include "schema/rpc/network_impl.h"
+#include "schema/rpc/loop_impl.h"
 #include "schema/rpc/receiver.h"
 #include "schema/rpc/resolver.h"
 #include "schema/rpc/socket_address.h"
 #include "schema/rpc/stream.h"
-#include "schema/rpc/system_error.h"
 
 namespace coord::rpc {
 

@@ -7,9 +7,9 @@
 #include <chrono>
 #include <utility>
 
-#include "schema/rpc/network_impl.h"
+#include "schema/rpc/loop_impl.h"
 #include "schema/rpc/socket_address.h"
-#include "schema/rpc/system_error.h"
+#include "schema/rpc/stream.h"
 
 namespace coord::rpc {
 

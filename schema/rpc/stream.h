@@ -17,8 +17,8 @@
 #include <span>
 #include <vector>
 
+#include "schema/rpc/buffers.h"
 #include "schema/rpc/loop_impl.h"
-#include "schema/rpc/write_queue.h"
 
 namespace coord::rpc {
 
@@ -137,5 +137,12 @@ class Stream final : public kj::AsyncIoStream {
   kj::Maybe<kj::ForkedPromise<void>> disconnected_;
   kj::Maybe<kj::Own<kj::PromiseFulfiller<void>>> disconnect_;
 };
+
+// Converts errno values to KJ exceptions: DISCONNECTED if the other side is gone, OVERLOADED for
+// temporary conditions, otherwise FAILED.
+kj::Exception system_error(const char* operation, int error);
+
+// Throws the exception for errno if `result` is negative.
+void require_success(const char* operation, int result);
 
 }  // namespace coord::rpc

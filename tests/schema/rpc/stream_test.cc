@@ -16,8 +16,8 @@
 #include <vector>
 
 #include "schema/rpc/loop.h"
+#include "schema/rpc/loop_impl.h"
 #include "schema/rpc/network.h"
-#include "schema/rpc/network_impl.h"
 #include "schema/rpc/resolver.h"
 #include "schema/rpc/socket_address.h"
 #include "schema/rpc/stream.h"

@@ -1,19 +1,51 @@
-// The output buffer of one socket: appended by copying, and sent from the front with as few system
-// calls as possible. Holds blocks only while it is not empty. Owned by a Stream.
+// The memory of a stream's input and output. Loop thread only.
 #pragma once
 
 #include <sys/uio.h>
 
 #include <algorithm>
+#include <cstddef>
 #include <cstring>
 #include <deque>
+#include <memory>
 #include <span>
+#include <utility>
+#include <vector>
 
 #include "raft/base/check.h"
-#include "schema/rpc/block_pool.h"
 
 namespace coord::rpc {
 
+// A pool of buffers that streams borrow while data is in flight, so that an idle connection holds
+// none. One pool per block size and loop. A block must return to its own pool.
+class BlockPool {
+ public:
+  using Block = std::unique_ptr<std::byte[]>;
+
+  // Keeps at most `spare_max` unused blocks, and frees the rest.
+  BlockPool(std::size_t block_bytes, std::size_t spare_max)
+      : block_bytes_(block_bytes), spare_max_(spare_max) {}
+
+  std::size_t block_bytes() const { return block_bytes_; }
+
+  Block take() {
+    if (spare_.empty()) return Block(new std::byte[block_bytes_]);
+    Block block = std::move(spare_.back());
+    spare_.pop_back();
+    return block;
+  }
+  void give_back(Block block) {
+    if (spare_.size() < spare_max_) spare_.push_back(std::move(block));
+  }
+
+ private:
+  std::size_t block_bytes_;
+  std::size_t spare_max_;
+  std::vector<Block> spare_;
+};
+
+// The output buffer of one socket: appended by copying, and sent from the front with as few system
+// calls as possible. Holds blocks only while it is not empty. Owned by a Stream.
 class WriteQueue {
  public:
   explicit WriteQueue(BlockPool& pool) : pool_(pool) {}

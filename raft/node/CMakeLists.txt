@@ -1,3 +1,3 @@
 coord_library(raft_node
-  SOURCES durable_log.cc fact_log.cc node.cc read_gates.cc snapshot_transfer.cc
+  SOURCES durable_log.cc fact_log.cc node.cc read_barriers.cc snapshot_transfer.cc
   DEPS raft_core raft_storage raft_base spdlog::spdlog)

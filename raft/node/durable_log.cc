@@ -58,7 +58,7 @@ Result<bool> continues(Log& log, LogId applied) {
   return slice->previous == applied;
 }
 
-Status begin_anew(Log& log, RecoveredLog& recovered, LogId last) {
+Status reset_log(Log& log, RecoveredLog& recovered, LogId last) {
   // The current term must never be lower than the term of the log's last entry.
   if (recovered.hard_state.term < last.term) recovered.hard_state = {.term = last.term, .vote = {}};
   recovered.first_index = last.index.next();
@@ -75,10 +75,10 @@ Status begin_anew(Log& log, RecoveredLog& recovered, LogId last) {
 Result<Restored> restore(Log& log, LogId applied, Configuration configuration, LogId installed) {
   RecoveredLog recovered = log.recovered();
   if (applied == installed && !applied.index.is_zero()) {
-    const Result<bool> as_it_should_be = continues(log, applied);
-    if (!as_it_should_be.ok()) return as_it_should_be.error();
-    if (!*as_it_should_be) {
-      if (Status done = begin_anew(log, recovered, applied); !done.ok()) return done.error();
+    const Result<bool> matches = continues(log, applied);
+    if (!matches.ok()) return matches.error();
+    if (!*matches) {
+      if (Status done = reset_log(log, recovered, applied); !done.ok()) return done.error();
     }
   }
   if (applied.index.next() < recovered.first_index) {
@@ -103,18 +103,18 @@ Result<Restored> restore(Log& log, LogId applied, Configuration configuration, L
                     .entries = {},
                     .first_index = recovered.first_index,
                     .terms = std::move(recovered.terms)};
-  LogId meeting = recovered.last;
+  LogId at_applied = recovered.last;
   while (applied.index + restored.entries.size() < recovered.last.index) {
     const Index from = applied.index + restored.entries.size() + 1;
     auto slice = log.read(from, recovered.last.index, kRestoreSliceBytes);
     if (!slice.ok()) return slice.error();
-    if (restored.entries.empty()) meeting = slice->previous;
+    if (restored.entries.empty()) at_applied = slice->previous;
     for (Entry& entry : slice->entries) restored.entries.push_back(std::move(entry));
   }
-  if (meeting != applied) {
+  if (at_applied != applied) {
     return make_error(ErrorCode::kCorrupt,
-                      "the state ends with entry {}, but the log has entry {} at that index; {}", applied,
-                      meeting, kMixed);
+                      "the state ends with entry {}, but the log has entry {} at that index; {}",
+                      applied, at_applied, kMixed);
   }
   return restored;
 }

@@ -34,29 +34,29 @@ void FactLog::note(const Fact& fact) {
   std::visit([this](const auto& alternative) { on(alternative); }, fact);
 }
 
-void FactLog::note_useless(const Error& error) {
-  const bool lasts = error.code == ErrorCode::kStorageFull;
-  if (std::exchange(told_useless_, lasts) && lasts) return;
+void FactLog::note_receive_failure(const Error& error) {
+  const bool persistent = error.code == ErrorCode::kStorageFull;
+  if (std::exchange(logged_receive_failure_, persistent) && persistent) return;
   logger_.warn("discarding a snapshot from the leader: {}", error.message);
 }
 
-void FactLog::note_unsent(MemberId peer, const Error& error) {
-  const bool lasts = error.code == ErrorCode::kStorageFull;
-  if (lasts && !told_unsent_.insert(peer).second) return;
-  if (!lasts) told_unsent_.erase(peer);
+void FactLog::note_send_failure(MemberId peer, const Error& error) {
+  const bool persistent = error.code == ErrorCode::kStorageFull;
+  if (persistent && !logged_send_failures_.insert(peer).second) return;
+  if (!persistent) logged_send_failures_.erase(peer);
   logger_.warn("snapshot transfer to member {} failed, restarting it: {}", peer, error.message);
 }
 
-void FactLog::leads(Term term, MemberId leader) {
-  if (term == told_term_) return;
-  told_term_ = term;
-  told_unsent_.clear();
-  told_useless_ = false;
+void FactLog::log_leader(Term term, MemberId leader) {
+  if (term == logged_term_) return;
+  logged_term_ = term;
+  logged_send_failures_.clear();
+  logged_receive_failure_ = false;
   logger_.info("term {}: {} {} leads", term, leader == self_ ? "this member" : "member", leader);
 }
 
 void FactLog::on(const BecameFollower& fact) {
-  if (!fact.leader.is_zero()) leads(fact.term, fact.leader);
+  if (!fact.leader.is_zero()) log_leader(fact.term, fact.leader);
 }
 
 void FactLog::on(const BecamePreCandidate& fact) {
@@ -68,7 +68,7 @@ void FactLog::on(const BecameCandidate& fact) {
 }
 
 void FactLog::on(const BecameLeader& fact) {
-  leads(fact.term, self_);
+  log_leader(fact.term, self_);
 }
 
 void FactLog::on(const LeadershipConfirmed& fact) {
@@ -81,7 +81,7 @@ void FactLog::on(const SteppedDown& fact) {
 }
 
 void FactLog::on(const LeaderLearned& fact) {
-  leads(fact.term, fact.leader);
+  log_leader(fact.term, fact.leader);
 }
 
 void FactLog::on(const Truncated& fact) {
@@ -89,8 +89,7 @@ void FactLog::on(const Truncated& fact) {
 }
 
 void FactLog::on(const MessageRefused& fact) {
-  // Anyone who can connect can send such messages, so log them only at debug
-  // level.
+  // Anyone who can connect can send such messages, so log them only at debug level.
   logger_.debug("message from {} refused: {}", fact.from, name_of(fact.reason));
 }
 

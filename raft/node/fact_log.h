@@ -14,8 +14,8 @@ class FactLog {
 
   void note(const Fact& fact);
   // Log a failed snapshot transfer: from the leader, and to a peer.
-  void note_useless(const Error& error);
-  void note_unsent(MemberId peer, const Error& error);
+  void note_receive_failure(const Error& error);
+  void note_send_failure(MemberId peer, const Error& error);
 
  private:
   void on(const BecameFollower& fact);
@@ -35,15 +35,15 @@ class FactLog {
   void on(const SnapshotTaken& fact);
   void on(const EntriesForgotten& fact);
   void on(const StateContradicted& fact);
-  void leads(Term term, MemberId leader);
+  void log_leader(Term term, MemberId leader);
 
   const MemberId self_;
   spdlog::logger& logger_;
   // The last term whose leader was logged: one line per term, however many facts name the leader.
-  Term told_term_{};
+  Term logged_term_{};
   // A full disk fails snapshot transfers repeatedly. These flags limit that to one log line each.
-  std::set<MemberId> told_unsent_;
-  bool told_useless_ = false;
+  std::set<MemberId> logged_send_failures_;
+  bool logged_receive_failure_ = false;
 };
 
 }  // namespace coord::raft

@@ -10,7 +10,7 @@
 #include "raft/node/apply_queue.h"
 #include "raft/node/fact_log.h"
 #include "raft/node/log_budget.h"
-#include "raft/node/read_gates.h"
+#include "raft/node/read_barriers.h"
 #include "raft/node/snapshot_transfer.h"
 
 namespace coord::raft {
@@ -45,7 +45,7 @@ class Node::Impl {
 
   void close() {
     closing_ = true;
-    for (ReadGates::Done& done : gates_.take_all()) done(cancelled());
+    for (ReadBarriers::Done& done : barriers_.take_all()) done(cancelled());
   }
 
   Result<LogId> propose(Bytes command) {
@@ -53,9 +53,9 @@ class Node::Impl {
     return result_of(core_.propose(time(), std::move(command)));
   }
 
-  void read_gate(ReadGates::Done done) {
+  void read_gate(ReadBarriers::Done done) {
     if (closing_) return done(cancelled());
-    gates_.add(std::move(done));
+    barriers_.add(std::move(done));
     wants_output_ = true;
   }
 
@@ -96,7 +96,7 @@ class Node::Impl {
   }
 
   void log_cut(Index first_kept) {
-    cut_under_way_ = false;
+    cut_in_flight_ = false;
     if (first_kept <= first_kept_) return;
     first_kept_ = first_kept;
     const Index through = first_kept.prev();
@@ -110,13 +110,11 @@ class Node::Impl {
     run_senders();
     for (int i = 0; i < kOutputsPerPumpMax && (i == 0 || wants_output_); ++i) {
       if (std::exchange(wants_output_, false)) {
-        if (const auto id = gates_.name_gathered()) {
-          core_.step(time(), Read{*id});
-        }
-        carry_out(core_.take_output());
+        if (const auto id = barriers_.close_batch()) core_.step(time(), Read{*id});
+        execute(core_.take_output());
       }
       if (i == 0) apply_slice();
-      open_gates();
+      complete_reads();
     }
   }
 
@@ -149,10 +147,10 @@ class Node::Impl {
                   verdict_due_ = true;
                   step(std::move(event));
                 },
-            .failed = [this](const Error& error) { facts_.note_useless(error); }};
+            .failed = [this](const Error& error) { facts_.note_receive_failure(error); }};
   }
 
-  void carry_out_snapshots(Output& output) {
+  void execute_snapshot_output(Output& output) {
     for (const Transfer& transfer : output.transfers) {
       if (!transfer.wanted) {
         if (senders_.erase(transfer.peer) == 0) continue;
@@ -163,7 +161,7 @@ class Node::Impl {
       if (sender) continue;
       // A pending cut may move the start of the log past `at_least`.
       sender = std::make_unique<SnapshotSender>(
-          transfer.peer, std::max(transfer.at_least, cut_asked_), dependencies_.snapshots,
+          transfer.peer, std::max(transfer.at_least, cut_requested_), dependencies_.snapshots,
           options_.snapshots, [this](SnapshotRead event) { step(std::move(event)); });
     }
     for (const StoredByPeer& report : output.stored) {
@@ -183,7 +181,7 @@ class Node::Impl {
     std::erase_if(senders_, [this](const auto& entry) {
       const Status running = entry.second->run(now_);
       if (running.ok()) return false;
-      facts_.note_unsent(entry.first, running.error());
+      facts_.note_send_failure(entry.first, running.error());
       step(SnapshotFailed{entry.first});
       return true;
     });
@@ -209,22 +207,16 @@ class Node::Impl {
     return now_;
   }
 
-  void carry_out(Output output) {
+  void execute(Output output) {
     // Send before writing: replication takes longer than the local write and may overlap with it
     // (Raft §10.2.1).
     hold(std::move(output.held));
     send(std::move(output.send));
-    if (output.durable) {
-      dependencies_.log.submit(std::move(*output.durable));
-    }
-    for (Load& load : output.loads) {
-      dependencies_.log.load(load);
-    }
-    carry_out_snapshots(output);
+    if (output.durable) dependencies_.log.submit(std::move(*output.durable));
+    for (Load& load : output.loads) dependencies_.log.load(load);
+    execute_snapshot_output(output);
     to_apply_.push(std::move(output.committed));
-    for (const ReadAnswer& read : output.reads) {
-      gates_.answer(read);
-    }
+    for (const ReadAnswer& read : output.reads) barriers_.answer(read);
     CHECK(output.proposals.empty(), "proposals are answered synchronously");
     for (const Fact& fact : output.facts) {
       facts_.note(fact);
@@ -288,13 +280,14 @@ class Node::Impl {
     if (core_.lags() != lagged) wants_output_ = true;
   }
 
-  void open_gates() {
-    if (!gates_.anything_open(applied_)) return;
-    for (ReadGates::Open& gate : gates_.take_open(applied_)) gate.done(std::move(gate.answer));
+  void complete_reads() {
+    if (!barriers_.any_ready(applied_)) return;
+    for (ReadBarriers::Ready& barrier : barriers_.take_ready(applied_))
+      barrier.done(std::move(barrier.answer));
   }
 
   void cut_log() {
-    if (cut_under_way_) return;
+    if (cut_in_flight_) return;
     const CoreStatus status = core_.status();
     // Keep a short tail, so that a member that needs one of the last entries needs no snapshot.
     const Index held = held_by_all(status);
@@ -302,11 +295,10 @@ class Node::Impl {
         held.value() <= options_.log_entries_kept ? Index{} : held - options_.log_entries_kept;
     const Index everywhere =
         std::min(held, std::max(few, budget_.beyond(options_.log_tail_bytes_max)));
-    const Index through =
-        std::min(flushed_, std::max(everywhere, lagging_members_may_lose(status)));
-    if (through <= cut_asked_) return;
-    cut_asked_ = through;
-    cut_under_way_ = true;
+    const Index through = std::min(flushed_, std::max(everywhere, retention_limit(status)));
+    if (through <= cut_requested_) return;
+    cut_requested_ = through;
+    cut_in_flight_ = true;
     dependencies_.log.cut(through);
   }
 
@@ -330,7 +322,7 @@ class Node::Impl {
   }
 
   // The index up to which the log exceeds the retention limit for lagging members.
-  Index lagging_members_may_lose(const CoreStatus& status) {
+  Index retention_limit(const CoreStatus& status) {
     Index through = budget_.beyond(options_.log_bytes_kept);
     // A snapshot's receiver needs the entries after it, or it would need another snapshot at once.
     for (const auto& [peer, sender] : senders_) {
@@ -365,12 +357,12 @@ class Node::Impl {
   bool verdict_due_ = false;  // the next output installs or rejects a received snapshot
   bool installing_ = false;   // nothing is applied meanwhile
   const std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
-  ReadGates gates_;
+  ReadBarriers barriers_;
 
   Index flushed_{};  // durable in the state's checkpoint
-  Index cut_asked_{};
+  Index cut_requested_{};
   Index first_kept_{};  // as last reported by the log
-  bool cut_under_way_ = false;
+  bool cut_in_flight_ = false;
 
   FactLog facts_;
   Core core_;

@@ -9,11 +9,11 @@ namespace coord::raft {
 
 namespace {
 // One rejection may be due to a restart of the peer, or to a chunk damaged on its disk.
-constexpr int kFoundUselessMax = 2;
+constexpr int kRejectionsMax = 2;
 // The latency of the peer's last reply is added to the probe timeout, up to this multiple of it.
-constexpr int kExtraPatienceMax = 3;
+constexpr int kProbeTimeoutExtensionMax = 3;
 // A busy loop sends each chunk slightly late. The rate limiter catches up by at most this much.
-constexpr Duration kMadeUpFor = milliseconds(20);
+constexpr Duration kCatchUpMax = milliseconds(20);
 }  // namespace
 
 struct SnapshotSender::State {
@@ -34,38 +34,38 @@ struct SnapshotSender::State {
   std::uint64_t stored = 0;            // bytes that the peer has acknowledged
   std::uint64_t number = 0;            // of the last chunk sent
   std::uint64_t answered = 0;          // number of the latest acknowledged chunk
-  std::deque<Sent> under_way;          // sent after `answered`; some may be lost
+  std::deque<Sent> in_flight;          // sent after `answered`; some may be lost
   Instant waits_since{};               // start of the wait for any reply to those
   Instant not_before{};                // the rate limit
   Instant now{};                       // of the last run()
   std::optional<Instant> progress_at;  // time of the last progress
-  int found_useless = 0;               // how often the peer dropped a complete copy
+  int rejections = 0;                  // how often the peer dropped a complete copy
   // If no reply arrives by then, probe the peer's progress with a chunk that it may already have.
-  Instant ask_at{};
-  bool asks = false;
+  Instant probe_at{};
+  bool probing = false;
 
   void fail(Error error) {
     if (!failed) failed = std::move(error);
   }
   // Invalidates the snapshot, so that the next transfer opens a new one.
-  void fail_for_its_content(Error error) {
+  void fail_and_invalidate(Error error) {
     snapshot->spoil();
     fail(std::move(error));
   }
   bool whole() const { return stored == snapshot->size(); }
-  void be_patient(Instant from) { ask_at = from + options.patience; }
+  void schedule_probe(Instant from) { probe_at = from + options.patience; }
   // A peer that has the whole snapshot must still confirm that it is working on it.
-  bool waits_for_answer() const { return !under_way.empty() || whole(); }
+  bool waits_for_answer() const { return !in_flight.empty() || whole(); }
   bool wants_to_read() const {
-    return asks || (next < snapshot->size() && next - stored < options.window_bytes);
+    return probing || (next < snapshot->size() && next - stored < options.window_bytes);
   }
   bool may_read() const { return !reading && wants_to_read() && now >= not_before; }
   std::uint64_t offset_to_read() const {
-    if (!asks) return next;
+    if (!probing) return next;
     return stored - (whole() ? std::min<std::uint64_t>(stored, options.chunk_bytes) : 0);
   }
-  bool is_under_way(std::uint64_t offset) const {
-    return std::any_of(under_way.begin(), under_way.end(),
+  bool is_in_flight(std::uint64_t offset) const {
+    return std::any_of(in_flight.begin(), in_flight.end(),
                        [&](const Sent& sent) { return sent.offset == offset; });
   }
 };
@@ -115,13 +115,13 @@ void SnapshotSender::stored(const StoredByPeer& report, Instant now) {
   state.answered = report.number;
   // Otherwise probes would pile up on a link where each chunk takes longer than the probe timeout.
   const Duration took = now - std::exchange(state.waits_since, now);
-  state.be_patient(now + std::min(took, kExtraPatienceMax * state.options.patience));
-  state.asks = false;
+  state.schedule_probe(now + std::min(took, kProbeTimeoutExtensionMax * state.options.patience));
+  state.probing = false;
 
-  if (report.received == 0 && state.whole() && ++state.found_useless == kFoundUselessMax) {
-    state.fail_for_its_content(make_error(
+  if (report.received == 0 && state.whole() && ++state.rejections == kRejectionsMax) {
+    state.fail_and_invalidate(make_error(
         ErrorCode::kCorrupt, "the member received the whole snapshot and rejected it {} times",
-        kFoundUselessMax));
+        kRejectionsMax));
   }
   // Fewer bytes than before also count as progress: the peer lost its copy and starts over. So does
   // an unchanged full size: the peer is verifying and installing the snapshot.
@@ -129,9 +129,9 @@ void SnapshotSender::stored(const StoredByPeer& report, Instant now) {
   state.stored = report.received;
   // The peer stores chunks only in order. If the next one that it needs is not in flight, that
   // chunk was lost and the peer will drop the later ones: rewind.
-  std::erase_if(state.under_way,
+  std::erase_if(state.in_flight,
                 [&](const State::Sent& sent) { return sent.number <= report.number; });
-  if (state.next < state.stored || !state.is_under_way(state.stored)) state.next = state.stored;
+  if (state.next < state.stored || !state.is_in_flight(state.stored)) state.next = state.stored;
 }
 
 Status SnapshotSender::run(Instant now) {
@@ -150,9 +150,9 @@ Status SnapshotSender::run(Instant now) {
     return make_error(ErrorCode::kDeadlineExceeded, "no progress after {} of {} bytes",
                       state.stored, state.snapshot->size());
   }
-  if (state.waits_for_answer() && now >= state.ask_at) {
-    state.asks = true;
-    state.be_patient(now);
+  if (state.waits_for_answer() && now >= state.probe_at) {
+    state.probing = true;
+    state.schedule_probe(now);
   }
   read_next(state_);
   return {};
@@ -166,25 +166,25 @@ void SnapshotSender::read_next(const std::shared_ptr<State>& state) {
   const std::uint64_t bytes =
       std::min<std::uint64_t>(state->options.chunk_bytes, snapshot.size() - offset);
   state->not_before =
-      std::max(state->not_before, state->now - kMadeUpFor) +
+      std::max(state->not_before, state->now - kCatchUpMax) +
       Duration(static_cast<Duration::rep>(bytes * 1'000'000'000 / state->options.bytes_per_second));
   state->snapshot->read(offset, bytes, [state, offset](Result<Bytes> data) {
     state->reading = false;
     if (state->closed) return;
     if (offset != state->offset_to_read()) return;  // a different offset is needed now
-    if (!data.ok()) return state->fail_for_its_content(std::move(data).error());
+    if (!data.ok()) return state->fail_and_invalidate(std::move(data).error());
     if (data->empty()) {
-      return state->fail_for_its_content(make_error(ErrorCode::kCorrupt,
-                                                    "the snapshot ends after {} of {} bytes",
-                                                    offset, state->snapshot->size()));
+      return state->fail_and_invalidate(make_error(ErrorCode::kCorrupt,
+                                                   "the snapshot ends after {} of {} bytes", offset,
+                                                   state->snapshot->size()));
     }
     if (offset == state->next) state->next += data->size();
-    state->asks = false;
-    if (state->under_way.empty()) {
+    state->probing = false;
+    if (state->in_flight.empty()) {
       state->waits_since = state->now;
-      state->be_patient(state->now);
+      state->schedule_probe(state->now);
     }
-    state->under_way.push_back({.number = ++state->number, .offset = offset});
+    state->in_flight.push_back({.number = ++state->number, .offset = offset});
     state->step(SnapshotRead{.peer = state->peer,
                              .chunk = {.last = state->snapshot->last(),
                                        .size = state->snapshot->size(),
@@ -200,7 +200,7 @@ Instant SnapshotSender::deadline() const {
   if (state.failed) return state.now;
   if (!state.snapshot || state.reading) return Instant::max();
   if (!state.progress_at || state.may_read()) return state.now;
-  return std::min(state.waits_for_answer() ? state.ask_at : Instant::max(),
+  return std::min(state.waits_for_answer() ? state.probe_at : Instant::max(),
                   state.wants_to_read() ? state.not_before : Instant::max());
 }
 
@@ -213,7 +213,7 @@ struct SnapshotReceiver::State {
 
   // A chunk of that snapshot is already stored: the leader is probing whether this member is still
   // working on it.
-  bool note_question(const SnapshotStored& answer) {
+  bool note_probe(const SnapshotStored& answer) {
     if (finishing->id != answer.id) return false;
     finishing->number = std::max(finishing->number, answer.number);
     return true;
@@ -235,7 +235,7 @@ void SnapshotReceiver::arrived(ArrivedChunk arrived) {
                         .received = size,
                         .number = arrived.chunk.number};
   if (state_->finishing) {
-    if (state_->note_question(report)) state_->handlers.stored(report);
+    if (state_->note_probe(report)) state_->handlers.stored(report);
     return;
   }
   state_->store.store(std::move(arrived.chunk),
@@ -248,7 +248,7 @@ void SnapshotReceiver::arrived(ArrivedChunk arrived) {
                         report.received = *stored;
                         state->handlers.stored(report);
                         if (state->finishing) {
-                          state->note_question(report);
+                          state->note_probe(report);
                         } else if (*stored == size) {
                           finish(state, report);
                         }

@@ -10,11 +10,11 @@
 
 namespace coord::raft {
 
-void BeginningTimes::note(Time begun, Time returned) {
-  long_ones_ = returned - begun >= kLong ? long_ones_ + 1 : 0;
-  if (long_ones_ < kLongOnesMax && returned - begun < kTooLong) return;
-  long_ones_ = 0;
-  pause(begun, returned);
+void SubmitLatency::note(Time begun, Time returned) {
+  slow_count_ = returned - begun >= kSlow ? slow_count_ + 1 : 0;
+  if (slow_count_ < kSlowCountMax && returned - begun < kTooSlow) return;
+  slow_count_ = 0;
+  start_cooldown(begun, returned);
 }
 
 std::unique_ptr<BackgroundWrite> BackgroundWrite::open() {
@@ -46,9 +46,9 @@ void BackgroundWrite::begin(int file, std::uint64_t offset, std::span<const std:
   const auto start = std::chrono::steady_clock::now();
   const int begun = ::io_submit(context_, 1, &control);
   const auto now = std::chrono::steady_clock::now();
-  times_.note(start, now);
+  latency_.note(start, now);
   if (begun != 1) {
-    times_.pause(start, now);
+    latency_.start_cooldown(start, now);
     result_ = begun;
     ::eventfd_write(descriptor_, 1);
   }

@@ -19,25 +19,25 @@ namespace coord::raft {
 
 // Decides whether to use AIO, from how long io_submit() takes. On some file systems it blocks,
 // either always or while the journal is busy; then writes are better left to a thread.
-class BeginningTimes {
+class SubmitLatency {
  public:
   using Time = std::chrono::steady_clock::time_point;
   // Ten times the normal latency, several times in a row: a single one may be due to preemption.
-  static constexpr std::chrono::microseconds kLong{200};
-  static constexpr int kLongOnesMax = 3;
+  static constexpr std::chrono::microseconds kSlow{200};
+  static constexpr int kSlowCountMax = 3;
   // A single submission this slow starts a cooldown.
-  static constexpr std::chrono::milliseconds kTooLong{3};
+  static constexpr std::chrono::milliseconds kTooSlow{3};
   // Short at first: on a virtual machine, the host may have taken the CPU away.
-  static constexpr std::chrono::milliseconds kPause{20};
-  static constexpr std::chrono::seconds kPauseMax{1};
+  static constexpr std::chrono::milliseconds kCooldown{20};
+  static constexpr std::chrono::seconds kCooldownMax{1};
 
-  bool allow(Time now) const { return pause_.is_over(now); }
+  bool allow(Time now) const { return cooldown_.is_over(now); }
   void note(Time begun, Time returned);
-  void pause(Time since, Time now) { pause_.begin(since, now); }
+  void start_cooldown(Time since, Time now) { cooldown_.begin(since, now); }
 
  private:
-  int long_ones_ = 0;  // consecutive
-  Cooldown<std::chrono::steady_clock> pause_{kPause, kPauseMax};
+  int slow_count_ = 0;  // consecutive
+  Cooldown<std::chrono::steady_clock> cooldown_{kCooldown, kCooldownMax};
 };
 
 // One write at a time, one thread at a time. The thread that began the write calls report().
@@ -64,7 +64,7 @@ class BackgroundWrite {
   void wait();
 
   // False during the cooldown after slow or failed submissions.
-  bool is_quick() const { return times_.allow(std::chrono::steady_clock::now()); }
+  bool is_fast() const { return latency_.allow(std::chrono::steady_clock::now()); }
 
  private:
   BackgroundWrite(io_context_t context, int descriptor)
@@ -78,7 +78,7 @@ class BackgroundWrite {
   iocb control_ = {};
   Done done_;  // null if no write is in flight
   std::optional<std::int64_t> result_;
-  BeginningTimes times_;
+  SubmitLatency latency_;
 };
 
 }  // namespace coord::raft

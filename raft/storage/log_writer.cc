@@ -70,7 +70,7 @@ class LogWriter::Impl {
     } else {
       others_.push_back(std::move(request));
     }
-    if (!writing_) go_on();
+    if (!writing_) start_queued();
   }
 
   Stats stats() const {
@@ -91,10 +91,10 @@ class LogWriter::Impl {
   // --- Loop thread ----------------------------------------------------------------------------
 
   // Starts the queued requests: as an asynchronous write if possible, else on the writer thread.
-  void go_on() {
+  void start_queued() {
     if (held_.empty() && others_.empty()) return;
     if (others_.empty() && loop_->unanswered == 0 && !failed_ && begin_write()) return;
-    hand_over();
+    send_to_thread();
   }
 
   bool begin_write() {
@@ -108,11 +108,11 @@ class LogWriter::Impl {
   void end_write(const Group& group, const Status& written) {
     writing_ = false;
     written.ok() ? note(group) : void(failed_ = written.error());
-    go_on();
+    start_queued();
     written.ok() ? loop_->handlers.persisted(group.last) : loop_->handlers.failed(written.error());
   }
 
-  void hand_over() {
+  void send_to_thread() {
     loop_->unanswered += held_.size() + others_.size();
     bool wake = false;
     {

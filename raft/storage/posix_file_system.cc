@@ -25,8 +25,8 @@ Error io_error(int number, std::string_view failed_to, int descriptor) {
   std::error_code error;
   const auto path =
       std::filesystem::read_symlink("/proc/self/fd/" + std::to_string(descriptor), error);
-  return io_error(number, "cannot " + std::string(failed_to) + ' ' +
-                              (error ? "an open file" : path.string()));
+  return io_error(
+      number, "cannot " + std::string(failed_to) + ' ' + (error ? "an open file" : path.string()));
 }
 
 Status write_all(int descriptor, std::uint64_t offset, std::span<const std::byte> bytes) {
@@ -112,9 +112,7 @@ class PosixBlockFile final : public BlockFile {
     return write_all(descriptor_, offset, std::as_bytes(blocks));
   }
 
-  bool can_begin_write() const override {
-    return background_ != nullptr && background_->is_quick();
-  }
+  bool can_begin_write() const override { return background_ != nullptr && background_->is_fast(); }
 
   void begin_write(std::uint64_t offset, std::span<const Block> blocks,
                    std::function<void(Status)> done) override {

@@ -164,8 +164,8 @@ Result<std::uint64_t> scan_records(const std::filesystem::path& path, SegmentRea
     if (!found.ok()) return found.error();
     if (!found->has_value()) return position;
     const auto& [record, bytes] = **found;
-    if (const auto complaint = visit(record, position, bytes)) {
-      return corrupt_log(path, position, *complaint);
+    if (const auto problem = visit(record, position, bytes)) {
+      return corrupt_log(path, position, *problem);
     }
     position += bytes.size();
   }

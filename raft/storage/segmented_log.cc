@@ -58,7 +58,7 @@ SegmentedLog::SegmentedLog(FileSystem& file_system, LogOptions options)
 }
 
 template <class T>
-T SegmentedLog::remember(T result) {
+T SegmentedLog::latch_error(T result) {
   // After a failed operation the file's state is unknown, so the result of a retry could not be
   // trusted.
   const Error* error = error_of(result);
@@ -71,7 +71,7 @@ T SegmentedLog::remember(T result) {
 
 Status SegmentedLog::write(std::span<const Durable> batches) {
   if (failed_) return *failed_;
-  return remember(write_batches(batches));
+  return latch_error(write_batches(batches));
 }
 
 Status SegmentedLog::write_batches(std::span<const Durable> batches) {
@@ -86,7 +86,7 @@ bool SegmentedLog::begin_write(std::span<const Durable> batches, std::function<v
   std::size_t bytes = 0;
   for (const Durable& batch : batches) bytes += records_bytes(batch);
   const bool fits = active().end() + bytes <= active().file_bytes();
-  if (bytes == 0 || bytes > kBegunBytesMax || !fits) return false;
+  if (bytes == 0 || bytes > kAsyncWriteBytesMax || !fits) return false;
 
   const Status put = put_batches(batches);
   CHECK(put.ok(), "batches that fit must not cause a flush");
@@ -94,7 +94,7 @@ bool SegmentedLog::begin_write(std::span<const Durable> batches, std::function<v
                        [this, done = std::move(done)](Status written) {
                          end_group();
                          if (written.ok()) prepare_next();
-                         done(remember(std::move(written)));
+                         done(latch_error(std::move(written)));
                        });
   return true;
 }
@@ -138,8 +138,7 @@ Status SegmentedLog::put_truncation(Index from) {
 }
 
 Status SegmentedLog::put_reset(LogId last) {
-  CHECK(base().index <= last.index, "the log of {} to {} is reset to {}", base(), last_,
-        last);
+  CHECK(base().index <= last.index, "the log of {} to {} is reset to {}", base(), last_, last);
   Status done =
       put({.type = RecordType::kReset, .first = last.term.value(), .second = last.index.value()});
   note_reset(last);
@@ -284,8 +283,8 @@ Result<Log::Slice> SegmentedLog::read(Index from, Index through, std::size_t byt
                       from, base());
   }
   if (from > last_.index) {
-    return make_error(ErrorCode::kInvalidArgument, "entry {} is past the log's last entry, {}", from,
-                      last_);
+    return make_error(ErrorCode::kInvalidArgument, "entry {} is past the log's last entry, {}",
+                      from, last_);
   }
   Slice slice{.previous = {.term = term_at(from.prev()), .index = from.prev()}, .entries = {}};
   through = std::min(through, last_.index);
@@ -302,7 +301,7 @@ Result<Log::Slice> SegmentedLog::read(Index from, Index through, std::size_t byt
     if (next != segments_.end()) stop = std::min(stop, (*next)->previous().index);
     if (from <= stop) {
       if (Status done = (*at)->read(from, stop, room, slice.entries); !done.ok()) {
-        return remember(Result<Slice>(done.error()));
+        return latch_error(Result<Slice>(done.error()));
       }
       from = slice.previous.index + slice.entries.size() + 1;
     }
@@ -318,7 +317,7 @@ Result<Index> SegmentedLog::cut(Index through) {
     const Segment& oldest = *segments_.front();
     Status done = spares_.retire(oldest.path(), oldest.file_bytes());
     if (done.ok()) done = file_system_.sync_directory(options_.directory);
-    if (!done.ok()) return remember(Result<Index>(done.error()));
+    if (!done.ok()) return latch_error(Result<Index>(done.error()));
     segments_.pop_front();
   }
   const Index first = base().index.next();

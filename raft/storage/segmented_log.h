@@ -35,7 +35,7 @@ class SegmentedLog final : public Log {
   static constexpr std::size_t kGroupBytesMax = 1 * limits::kMiB;
   static_assert(kGroupBytesMax <= UINT32_MAX);
   // Larger writes take too long to submit asynchronously.
-  static constexpr std::size_t kBegunBytesMax = 64 * limits::kKiB;
+  static constexpr std::size_t kAsyncWriteBytesMax = 64 * limits::kKiB;
 
   // --- recovery (segmented_log_recovery.cc) ---
   Status open_segments(const std::vector<std::uint64_t>& numbers);
@@ -78,7 +78,7 @@ class SegmentedLog final : public Log {
   Term term_at(Index index) const;
 
   template <class T>
-  T remember(T result);
+  T latch_error(T result);
 
   FileSystem& file_system_;
   const LogOptions options_;

@@ -74,13 +74,13 @@ Status SegmentedLog::open_segment(std::uint64_t number, bool newest) {
   const auto end = scan_records(
       path, content, header->seed,
       [&](const Record& record, std::uint64_t position, std::span<const std::byte> bytes) {
-        auto complaint = replay(record, position);
+        auto problem = replay(record, position);
         segment.note_record(position + bytes.size(), record.checksum);
         if (newest) {
           if (record.behind == 0) last_group.clear();
           last_group.insert(last_group.end(), bytes.begin(), bytes.end());
         }
-        return complaint;
+        return problem;
       });
   if (!end.ok()) return end.error();
   if (!newest) return {};

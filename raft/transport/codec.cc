@@ -129,12 +129,13 @@ Error invalid(const char* what) {
   return make_error(ErrorCode::kInvalidArgument, "a peer's message is invalid: {}", what);
 }
 
-bool sound(std::uint64_t number) {
-  return number < kNumberEnd;
+bool in_range(std::uint64_t number) {
+  return number < kNumberLimit;
 }
-bool sound(schema::LogId::Reader id) {
+bool in_range(schema::LogId::Reader id) {
   // Only the position before the first entry has term 0.
-  return sound(id.getTerm()) && sound(id.getIndex()) && (id.getTerm() == 0) == (id.getIndex() == 0);
+  return in_range(id.getTerm()) && in_range(id.getIndex()) &&
+         (id.getTerm() == 0) == (id.getIndex() == 0);
 }
 
 LogId decode_log_id(schema::LogId::Reader reader) {
@@ -142,14 +143,15 @@ LogId decode_log_id(schema::LogId::Reader reader) {
 }
 
 Result<Body> decode_vote_request(schema::VoteRequest::Reader reader) {
-  if (!sound(reader.getLast())) return invalid("the candidate's last entry");
+  if (!in_range(reader.getLast())) return invalid("the candidate's last entry");
   return Body(VoteRequest{.pre_vote = reader.getPreVote(),
                           .transfer = reader.getTransfer(),
                           .last = decode_log_id(reader.getLast())});
 }
 
 Result<Body> decode_vote_reply(schema::VoteReply::Reader reader) {
-  if (!sound(reader.getCommitted()) || !sound(reader.getLast())) return invalid("a voter's log position");
+  if (!in_range(reader.getCommitted()) || !in_range(reader.getLast()))
+    return invalid("a voter's log position");
   return Body(VoteReply{.pre_vote = reader.getPreVote(),
                         .granted = reader.getGranted(),
                         .committed = decode_log_id(reader.getCommitted()),
@@ -202,9 +204,10 @@ std::vector<Entry> copy_entries(schema::AppendRequest::Reader reader, std::size_
 
 Result<Body> decode_append_request(schema::AppendRequest::Reader reader, std::uint64_t term,
                                    std::size_t entry_bytes_max) {
-  if (!sound(reader.getPrevious())) return invalid("the previous entry");
-  if (!sound(reader.getCommit()) || !sound(reader.getRound())) return invalid("commit or round");
-  if (!sound(reader.getPrevious().getIndex() + reader.getEntries().size())) {
+  if (!in_range(reader.getPrevious())) return invalid("the previous entry");
+  if (!in_range(reader.getCommit()) || !in_range(reader.getRound()))
+    return invalid("commit or round");
+  if (!in_range(reader.getPrevious().getIndex() + reader.getEntries().size())) {
     return invalid("an index out of range");
   }
   auto bytes = check_entries(reader, term, entry_bytes_max);
@@ -216,8 +219,8 @@ Result<Body> decode_append_request(schema::AppendRequest::Reader reader, std::ui
 }
 
 Result<Body> decode_append_reply(schema::AppendReply::Reader reader) {
-  if (!sound(reader.getMatch()) || !sound(reader.getRejected()) || !sound(reader.getHint()) ||
-      !sound(reader.getRound())) {
+  if (!in_range(reader.getMatch()) || !in_range(reader.getRejected()) ||
+      !in_range(reader.getHint()) || !in_range(reader.getRound())) {
     return invalid("a position out of range");
   }
   return Body(AppendReply{.accepted = reader.getAccepted(),
@@ -228,7 +231,8 @@ Result<Body> decode_append_reply(schema::AppendReply::Reader reader) {
 }
 
 Result<Body> decode_heartbeat(schema::Heartbeat::Reader reader) {
-  if (!sound(reader.getCommit()) || !sound(reader.getRound()) || !sound(reader.getHeldByAll())) {
+  if (!in_range(reader.getCommit()) || !in_range(reader.getRound()) ||
+      !in_range(reader.getHeldByAll())) {
     return invalid("a position out of range");
   }
   return Body(Heartbeat{.commit = Index(reader.getCommit()),
@@ -238,7 +242,7 @@ Result<Body> decode_heartbeat(schema::Heartbeat::Reader reader) {
 
 Result<Body> decode_snapshot_chunk(schema::SnapshotChunk::Reader reader) {
   const auto data = reader.getData();
-  if (!sound(reader.getLast()) || reader.getLast().getIndex() == 0) return invalid("a snapshot");
+  if (!in_range(reader.getLast()) || reader.getLast().getIndex() == 0) return invalid("a snapshot");
   if (data.size() > limits::kSnapshotChunkBytes || reader.getOffset() > reader.getSize() ||
       data.size() > reader.getSize() - reader.getOffset()) {
     return invalid("a snapshot chunk");
@@ -265,7 +269,7 @@ Result<Body> decode_body(schema::Message::Reader reader, std::size_t entry_bytes
     case schema::Message::HEARTBEAT:
       return decode_heartbeat(reader.getHeartbeat());
     case schema::Message::HEARTBEAT_REPLY:
-      if (!sound(reader.getHeartbeatReply().getRound())) return invalid("a round out of range");
+      if (!in_range(reader.getHeartbeatReply().getRound())) return invalid("a round out of range");
       return Body(HeartbeatReply{.round = Round(reader.getHeartbeatReply().getRound()),
                                  .lags = reader.getHeartbeatReply().getLags()});
     case schema::Message::TIMEOUT_NOW:
@@ -273,14 +277,14 @@ Result<Body> decode_body(schema::Message::Reader reader, std::size_t entry_bytes
     case schema::Message::READ_INDEX_REQUEST:
       return Body(ReadIndexRequest{.id = ReadId(reader.getReadIndexRequest())});
     case schema::Message::READ_INDEX_REPLY:
-      if (!sound(reader.getReadIndexReply().getIndex())) return invalid("an index out of range");
+      if (!in_range(reader.getReadIndexReply().getIndex())) return invalid("an index out of range");
       return Body(ReadIndexReply{.id = ReadId(reader.getReadIndexReply().getId()),
                                  .granted = reader.getReadIndexReply().getGranted(),
                                  .index = Index(reader.getReadIndexReply().getIndex())});
     case schema::Message::SNAPSHOT_CHUNK:
       return decode_snapshot_chunk(reader.getSnapshotChunk());
     case schema::Message::SNAPSHOT_REPLY:
-      if (!sound(reader.getSnapshotReply().getLast())) return invalid("a snapshot");
+      if (!in_range(reader.getSnapshotReply().getLast())) return invalid("a snapshot");
       return Body(SnapshotReply{.last = decode_log_id(reader.getSnapshotReply().getLast()),
                                 .id = reader.getSnapshotReply().getId(),
                                 .received = reader.getSnapshotReply().getReceived(),
@@ -338,7 +342,7 @@ Result<Message> decode(schema::Message::Reader reader, std::size_t entry_bytes_m
   if (reader.getFrom() == 0 || reader.getTo() == 0 || reader.getFrom() == reader.getTo()) {
     return invalid("from or to");
   }
-  if (!sound(reader.getTerm())) return invalid("a term out of range");
+  if (!in_range(reader.getTerm())) return invalid("a term out of range");
   auto body = decode_body(reader, entry_bytes_max);
   if (!body.ok()) return std::move(body).error();
   if (reader.getTerm() == 0 && needs_term(*body)) return invalid("no term");

@@ -14,7 +14,7 @@
 namespace coord::raft {
 
 // Terms, indexes and rounds at or above this are rejected, so that arithmetic cannot overflow.
-inline constexpr std::uint64_t kNumberEnd = UINT64_MAX - (std::uint64_t{1} << 32);
+inline constexpr std::uint64_t kNumberLimit = UINT64_MAX - (std::uint64_t{1} << 32);
 
 // The message's size on the wire, within a few words: enough to size a builder and enforce limits.
 std::size_t encoded_bytes(const Message& message);

@@ -17,7 +17,7 @@ constexpr std::size_t kClusterBytesMax = 16 * limits::kKiB;
 // The other side is unknown, so it may send far less than a member.
 constexpr std::size_t kAnswerBytesMax = 64 * limits::kKiB;
 
-Result<Identification> understand(schema::PeerIdentity::Reader identity) {
+Result<Identification> decode_identity(schema::PeerIdentity::Reader identity) {
   const std::size_t longest = std::max({identity.getName().size(), identity.getVersion().size(),
                                         identity.getClientAddress().size()});
   if (longest > kTextBytesMax || identity.getInitialCluster().size() > kClusterBytesMax ||
@@ -50,7 +50,7 @@ rpc::Task<Result<Identification>> ask(kj::Network& network, kj::Timer& timer, st
 rpc::Task<Result<Identification>> identify(rpc::Connection& connection) {
   auto request = connection.bootstrap().castAs<schema::Peer>().identifyRequest();
   const auto answer = co_await request.send();
-  co_return understand(answer.getIdentity());
+  co_return decode_identity(answer.getIdentity());
 }
 
 std::string reason_of(const kj::Exception& exception) {

@@ -78,9 +78,9 @@ rpc::Task<Status> PeerBootstrap::admit(schema::Greeting::Reader greeting) {
   if (Status checked = check(greeting); !checked.ok()) co_return checked;
   const MemberId from(greeting.getFrom());
   if (state_->handlers.meet) {
-    auto meeting = state_->handlers.meet({from, Incarnation(greeting.getIncarnation())});
-    Status met = co_await kj::mv(meeting);
-    if (!met.ok()) co_return met;
+    auto verification = state_->handlers.meet({from, Incarnation(greeting.getIncarnation())});
+    Status verified = co_await kj::mv(verification);
+    if (!verified.ok()) co_return verified;
     if (!state_->open()) co_return stopping();
   }
   co_return state_->admission.admit(from, greeting.getAddress().cStr());

@@ -15,7 +15,7 @@ namespace {
 
 // A commit index update waits this long to piggyback on another message. In a stream of writes, the
 // next append carries the commit index too.
-constexpr kj::Duration kNewsDelay = 1 * kj::MILLISECONDS;
+constexpr kj::Duration kCommitUpdateDelay = 1 * kj::MILLISECONDS;
 
 // Connecting to a name whose first addresses do not respond can take longer than the silence
 // timeout of a fast network.
@@ -29,7 +29,7 @@ Duration first_redial_delay(const TransportOptions& options) {
   return std::min(options.redial_min, options.redial_max);
 }
 
-bool is_news(const Message& message) {
+bool is_commit_update(const Message& message) {
   const auto* heartbeat = std::get_if<Heartbeat>(&message.body);
   return heartbeat != nullptr && heartbeat->round == Round{};
 }
@@ -45,13 +45,13 @@ Link::Link(kj::Network& network, kj::Timer& timer, const TransportOptions& optio
       peer_(peer),
       address_(std::move(address)),
       random_(random),
-      heard_(timer.now()),
+      last_response_(timer.now()),
       backoff_(first_redial_delay(options), options.redial_max),
       redial_delay_(first_redial_delay(options)),
-      calls_under_way_(kj::heap<kj::TaskSet>(static_cast<kj::TaskSet::ErrorHandler&>(*this))),
+      calls_in_flight_(kj::heap<kj::TaskSet>(static_cast<kj::TaskSet::ErrorHandler&>(*this))),
       reports_(*this),
       dialling_(nullptr) {
-  dialling_ = keep_up();
+  dialling_ = maintain_connection();
 }
 
 Link::~Link() noexcept {}
@@ -59,23 +59,23 @@ Link::~Link() noexcept {}
 // ---------------------------------------------------------------------------------------------
 // Connecting
 
-rpc::Task<void> Link::keep_up() {
+rpc::Task<void> Link::maintain_connection() {
   while (true) {
     try {
       co_await connect_once();
     } catch (const kj::Exception& exception) {
       failed({.error = make_error(ErrorCode::kUnreachable, "{}", reason_of(exception))});
     }
-    auto hurried = kj::newPromiseAndFulfiller<void>();
-    hurried_ = kj::mv(hurried.fulfiller);
-    auto pause = timer_.afterDelay(jittered_delay()).exclusiveJoin(kj::mv(hurried.promise));
+    auto skip = kj::newPromiseAndFulfiller<void>();
+    skip_backoff_ = kj::mv(skip.fulfiller);
+    auto pause = timer_.afterDelay(jittered_delay()).exclusiveJoin(kj::mv(skip.promise));
     co_await kj::mv(pause);
   }
 }
 
-void Link::hurry() {
+void Link::redial_now() {
   reset_backoff();
-  if (hurried_.get() != nullptr) hurried_->fulfill();
+  if (skip_backoff_.get() != nullptr) skip_backoff_->fulfill();
 }
 
 void Link::failed(const DialFailure& failure) {
@@ -109,11 +109,11 @@ rpc::Task<void> Link::connect_once() {
   auto address = co_await resolve(connect_timeout);
   auto stream = co_await timer_.timeoutAfter(connect_timeout, address->connect());
   auto connection = rpc::Connection::client(kj::mv(stream), timer_, connection_options(options_));
-  auto session = co_await timer_.timeoutAfter(timeout, greet(*connection).promise());
+  auto session = co_await timer_.timeoutAfter(timeout, handshake(*connection).promise());
   if (!session.ok()) {
     DialFailure failure;
     failure.error = session.error();
-    auto asking = who_answers(*connection, failure.error);
+    auto asking = identify_responder(*connection, failure.error);
     failure.found = co_await std::move(asking);
     co_return failed(failure);
   }
@@ -130,7 +130,7 @@ rpc::Task<void> Link::connect_once() {
   if (closed_by_peer && handlers_.closed) handlers_.closed(peer_);
 }
 
-rpc::Task<Result<schema::PeerSession::Client>> Link::greet(rpc::Connection& connection) {
+rpc::Task<Result<schema::PeerSession::Client>> Link::handshake(rpc::Connection& connection) {
   auto request = connection.bootstrap().castAs<schema::Peer>().greetRequest();
   auto greeting = request.initGreeting();
   greeting.setCluster(options_.cluster.value());
@@ -148,16 +148,16 @@ rpc::Task<Result<schema::PeerSession::Client>> Link::greet(rpc::Connection& conn
     co_return error;
   }
   if (handlers_.meet) {
-    auto meeting = handlers_.meet({peer_, Incarnation(response.getIncarnation())});
-    const Status met = co_await kj::mv(meeting);
-    if (!met.ok()) co_return met.error();
+    auto verification = handlers_.meet({peer_, Incarnation(response.getIncarnation())});
+    const Status verified = co_await kj::mv(verification);
+    if (!verified.ok()) co_return verified.error();
   }
   co_return response.getSession();
 }
 
 // For diagnostics: if the wrong cluster or member answered, asks for its identity.
-rpc::Task<std::optional<Identification>> Link::who_answers(rpc::Connection& connection,
-                                                           const Error& refusal) {
+rpc::Task<std::optional<Identification>> Link::identify_responder(rpc::Connection& connection,
+                                                                  const Error& refusal) {
   if (refusal.code != ErrorCode::kWrongCluster && refusal.code != ErrorCode::kWrongMember) {
     co_return std::nullopt;
   }
@@ -177,7 +177,7 @@ rpc::Task<void> Link::until_silent() {
     co_await timer_.afterDelay(timeout / 4);
     // If this process was itself stalled, responses may be waiting: process them first.
     co_await kj::evalLast([] {});
-    const kj::Duration silence = timer_.now() - heard_;
+    const kj::Duration silence = timer_.now() - last_response_;
     if (calls_ > 0 && silence > timeout) co_return;
     // A follower sends its leader only replies, on the leader's own calls, and forwarded requests,
     // which may take long. So probe an idle connection with an empty call.
@@ -198,7 +198,7 @@ void Link::down() {
   connection_ = nullptr;
   session_ = nullptr;
   service_ = nullptr;
-  calls_under_way_ = kj::heap<kj::TaskSet>(static_cast<kj::TaskSet::ErrorHandler&>(*this));
+  calls_in_flight_ = kj::heap<kj::TaskSet>(static_cast<kj::TaskSet::ErrorHandler&>(*this));
   if (calls_ > 0) report_loss();
   calls_ = bytes_ = 0;
 }
@@ -213,23 +213,23 @@ kj::Maybe<capnp::Capability::Client> Link::service() {
 
 void Link::send_gathered() {
   if (gathered_.empty()) return;
-  if (!std::all_of(gathered_.begin(), gathered_.end(), is_news)) {
-    news_due_ = nullptr;
-    news_waits_ = false;
+  if (!std::all_of(gathered_.begin(), gathered_.end(), is_commit_update)) {
+    commit_update_timer_ = nullptr;
+    commit_update_pending_ = false;
     return send_now();
   }
   // The newest update supersedes the others.
   gathered_.erase(gathered_.begin(), gathered_.end() - 1);
-  if (news_waits_) return;
-  news_waits_ = true;
+  if (commit_update_pending_) return;
+  commit_update_pending_ = true;
   // After the delay, wait for the end of that turn, which may produce a message to piggyback on.
-  news_due_ = timer_.afterDelay(kNewsDelay)
-                  .then([this] { return timer_.afterDelay(0 * kj::NANOSECONDS); })
-                  .then([this] {
-                    news_waits_ = false;
-                    if (!gathered_.empty()) send_now();
-                  })
-                  .eagerlyEvaluate(nullptr);
+  commit_update_timer_ = timer_.afterDelay(kCommitUpdateDelay)
+                             .then([this] { return timer_.afterDelay(0 * kj::NANOSECONDS); })
+                             .then([this] {
+                               commit_update_pending_ = false;
+                               if (!gathered_.empty()) send_now();
+                             })
+                             .eagerlyEvaluate(nullptr);
 }
 
 void Link::send_now() {
@@ -270,10 +270,10 @@ void Link::deliver(schema::PeerSession::Client& session, std::span<const Message
   auto list = request.initMessages(static_cast<unsigned>(messages.size()));
   encode(messages, list);
 
-  if (calls_ == 0) heard_ = timer_.now();
+  if (calls_ == 0) last_response_ = timer_.now();
   ++calls_;
   bytes_ += bytes;
-  calls_under_way_->add(request.send().then(
+  calls_in_flight_->add(request.send().then(
       [this, bytes](capnp::Response<schema::PeerSession::DeliverResults>&& response) {
         answered(bytes);
         receive_replies(response.getReplies());
@@ -294,7 +294,7 @@ void Link::answered(std::size_t bytes) {
   CHECK_GT(calls_, 0u);
   --calls_;
   bytes_ -= bytes;
-  heard_ = timer_.now();
+  last_response_ = timer_.now();
 }
 
 void Link::receive_replies(capnp::List<schema::Message>::Reader replies) {

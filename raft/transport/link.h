@@ -36,22 +36,22 @@ class Link final : private kj::TaskSet::ErrorHandler {
   std::vector<Message>& replies() { return replies_; }
 
   // The peer is known to be up: skip the backoff and redial now.
-  void hurry();
+  void redial_now();
 
   bool connected() const { return session_ != nullptr; }
   kj::Maybe<capnp::Capability::Client> service();
 
  private:
   // Connects, and redials whenever the connection fails.
-  rpc::Task<void> keep_up();
+  rpc::Task<void> maintain_connection();
   // A timeout throws DISCONNECTED, with a message that blames name resolution.
   kj::Promise<kj::Own<kj::NetworkAddress>> resolve(kj::Duration timeout);
   // Runs one connection, from dialling until it closes.
   rpc::Task<void> connect_once();
   // Returns an error if either side rejects the other.
-  rpc::Task<Result<schema::PeerSession::Client>> greet(rpc::Connection& connection);
-  rpc::Task<std::optional<Identification>> who_answers(rpc::Connection& connection,
-                                                       const Error& refusal);
+  rpc::Task<Result<schema::PeerSession::Client>> handshake(rpc::Connection& connection);
+  rpc::Task<std::optional<Identification>> identify_responder(rpc::Connection& connection,
+                                                              const Error& refusal);
   void failed(const DialFailure& failure);
   // Completes when calls have gone unanswered for the silence timeout. Probes an idle connection.
   rpc::Task<void> until_silent();
@@ -81,21 +81,22 @@ class Link final : private kj::TaskSet::ErrorHandler {
 
   std::vector<Message> gathered_;
   std::vector<Message> replies_;
-  kj::Promise<void> news_due_ = nullptr;
-  bool news_waits_ = false;                // for news_due_; then gathered_ holds nothing else
+  kj::Promise<void> commit_update_timer_ = nullptr;
+  bool commit_update_pending_ =
+      false;  // for commit_update_timer_; then gathered_ holds nothing else
   rpc::Connection* connection_ = nullptr;  // set while session_ is
   kj::Maybe<schema::PeerSession::Client> session_;
   kj::Maybe<capnp::Capability::Client> service_;
   std::size_t calls_ = 0;  // sent and not answered
   std::size_t bytes_ = 0;  // in those calls
   // Time of the last response, or of sending the oldest call in flight if that is later.
-  kj::TimePoint heard_;
-  Backoff backoff_;                              // advanced by each failed dial
-  Duration redial_delay_;                        // before the next dial, without jitter
-  kj::Own<kj::PromiseFulfiller<void>> hurried_;  // ends the current backoff delay
+  kj::TimePoint last_response_;
+  Backoff backoff_;                                   // advanced by each failed dial
+  Duration redial_delay_;                             // before the next dial, without jitter
+  kj::Own<kj::PromiseFulfiller<void>> skip_backoff_;  // ends the current backoff delay
   bool loss_reported_ = false;
 
-  kj::Own<kj::TaskSet> calls_under_way_;
+  kj::Own<kj::TaskSet> calls_in_flight_;
   kj::TaskSet reports_;
   kj::Promise<void> dialling_;
 };

@@ -13,12 +13,12 @@ namespace coord::raft {
 
 namespace {
 
-constexpr Duration kGreetingTimeout = seconds(2);
+constexpr Duration kHandshakeTimeout = seconds(2);
 
 rpc::ServerOptions server_options(const TransportOptions& options) {
   rpc::ServerOptions server;
   server.connections_max = options.connections_max;
-  server.greeting_timeout = kGreetingTimeout;
+  server.handshake_timeout = kHandshakeTimeout;
   server.connection = connection_options(options);
   server.connection.messages.hold_reads = true;
   server.connection.messages.unadmitted_bytes_max = 64 * limits::kKiB;
@@ -34,7 +34,7 @@ bool is_reply(const Message& message) {
 }
 
 // Why a link exists.
-enum class Standing {
+enum class PeerKind {
   kMember,   // the peer is in the configuration
   kLeaving,  // it was removed recently
   kGuest,    // it dialled us, but is not in the configuration
@@ -43,7 +43,7 @@ enum class Standing {
 struct Peer {
   std::string address;
   std::unique_ptr<Link> link;
-  Standing standing = Standing::kMember;
+  PeerKind kind = PeerKind::kMember;
   kj::TimePoint since =
       kj::origin<kj::TimePoint>();  // kLeaving: time of removal; kGuest: last time connected
 };
@@ -66,7 +66,7 @@ class Transport::Impl final : public Admission {
               return schema::Peer::Client(kj::heap<PeerBootstrap>(inbound, std::move(connection)));
             },
             server_options(options_)),
-        sweeping_(sweep_again_and_again()) {}
+        sweeping_(sweep_periodically()) {}
   ~Impl() noexcept override { inbound_->close(); }
   Impl(const Impl&) = delete;
 
@@ -76,11 +76,11 @@ class Transport::Impl final : public Admission {
 
   void set_peers(const std::map<MemberId, std::string>& peers) {
     for (const auto& [member, address] : peers) {
-      if (member != options_.self) dial(member, address, Standing::kMember);
+      if (member != options_.self) dial(member, address, PeerKind::kMember);
     }
     for (auto& [member, peer] : peers_) {
-      if (peer.standing != Standing::kMember || peers.contains(member)) continue;
-      peer.standing = Standing::kLeaving;
+      if (peer.kind != PeerKind::kMember || peers.contains(member)) continue;
+      peer.kind = PeerKind::kLeaving;
       peer.since = timer_.now();
     }
   }
@@ -115,9 +115,9 @@ class Transport::Impl final : public Admission {
   }
 
  private:
-  void dial(MemberId member, const std::string& address, Standing standing) {
+  void dial(MemberId member, const std::string& address, PeerKind kind) {
     Peer& peer = peers_[member];
-    peer.standing = standing;
+    peer.kind = kind;
     peer.since = timer_.now();
     if (peer.link != nullptr && peer.address == address) return;
     peer.address = address;
@@ -134,52 +134,52 @@ class Transport::Impl final : public Admission {
   // Anyone can become a guest and make this member dial an address of their choice, so a guest's
   // refusal is not trusted.
   void refused(MemberId member, const Error& error) {
-    const Standing standing = peers_.at(member).standing;
+    const PeerKind kind = peers_.at(member).kind;
     // A removed member's address may now belong to its replacement.
-    if (standing == Standing::kLeaving && error.code == ErrorCode::kWrongMember) return;
-    const bool by_a_member = standing == Standing::kMember;
-    const auto& told = by_a_member ? handlers_.refused : handlers_.trouble;
-    if (told) told(member, error);
+    if (kind == PeerKind::kLeaving && error.code == ErrorCode::kWrongMember) return;
+    const bool by_a_member = kind == PeerKind::kMember;
+    const auto& handler = by_a_member ? handlers_.refused : handlers_.trouble;
+    if (handler) handler(member, error);
   }
 
   Status admit(MemberId member, const std::string& address) override {
     const auto known = peers_.find(member);
     // The configured address of a member takes precedence over the one in the handshake.
-    if (known != peers_.end() && known->second.standing != Standing::kGuest) {
-      known->second.link->hurry();
+    if (known != peers_.end() && known->second.kind != PeerKind::kGuest) {
+      known->second.link->redial_now();
       return {};
     }
     if (address.empty() || address.size() > limits::kAddressBytesMax) {
       return make_error(ErrorCode::kInvalidArgument,
                         "member {} is not in the configuration and sent no valid address", member);
     }
-    if (known == peers_.end() && guests() >= options_.guests_max && !see_a_guest_off()) {
+    if (known == peers_.end() && guests() >= options_.guests_max && !evict_guest()) {
       return make_error(ErrorCode::kOverloaded,
                         "{} peers outside the configuration are already connected",
                         options_.guests_max);
     }
-    dial(member, address, Standing::kGuest);
-    find(member)->hurry();
+    dial(member, address, PeerKind::kGuest);
+    find(member)->redial_now();
     return {};
   }
 
   std::size_t guests() const {
     return static_cast<std::size_t>(
         std::count_if(peers_.begin(), peers_.end(),
-                      [](const auto& entry) { return entry.second.standing == Standing::kGuest; }));
+                      [](const auto& entry) { return entry.second.kind == PeerKind::kGuest; }));
   }
 
   // Evicts a guest that is not currently connected.
-  bool see_a_guest_off() {
+  bool evict_guest() {
     const auto guest = std::find_if(peers_.begin(), peers_.end(), [](const auto& entry) {
-      return entry.second.standing == Standing::kGuest && !entry.second.link->connected();
+      return entry.second.kind == PeerKind::kGuest && !entry.second.link->connected();
     });
     if (guest == peers_.end()) return false;
     peers_.erase(guest);
     return true;
   }
 
-  rpc::Task<void> sweep_again_and_again() {
+  rpc::Task<void> sweep_periodically() {
     while (true) {
       co_await timer_.afterDelay(options_.linger.count() / 4 * kj::NANOSECONDS);
       sweep();
@@ -191,8 +191,8 @@ class Transport::Impl final : public Admission {
     const kj::Duration linger = options_.linger.count() * kj::NANOSECONDS;
     for (auto entry = peers_.begin(); entry != peers_.end();) {
       auto& [member, peer] = *entry;
-      if (peer.standing == Standing::kGuest && peer.link->connected()) peer.since = now;
-      if (peer.standing == Standing::kMember || now - peer.since < linger) {
+      if (peer.kind == PeerKind::kGuest && peer.link->connected()) peer.since = now;
+      if (peer.kind == PeerKind::kMember || now - peer.since < linger) {
         ++entry;
         continue;
       }

@@ -19,9 +19,9 @@ namespace coord::rpc {
 class BusyPoll {
  public:
   // A yield this long means that a CPU-bound thread is competing.
-  static constexpr Duration kCrowdedYield = microseconds(500);
-  static constexpr Duration kCrowdedTime = milliseconds(100);
-  static constexpr Duration kCrowdedTimeMax = seconds(5);
+  static constexpr Duration kSlowYield = microseconds(500);
+  static constexpr Duration kCooldown = milliseconds(100);
+  static constexpr Duration kCooldownMax = seconds(5);
   // Longer than a sync on a good disk, and than a round trip to a member in the same data centre.
   static constexpr Duration kUsual = microseconds(400);
 
@@ -30,21 +30,21 @@ class BusyPoll {
 
   // How long to poll in a wait that starts now; zero: not at all.
   Duration window(Instant now) const {
-    return mean_wait_ < most_ && crowded_.is_over(now) ? most_ : Duration(0);
+    return mean_wait_ < most_ && cooldown_.is_over(now) ? most_ : Duration(0);
   }
 
   // Records the duration of a wait, polling and sleeping combined.
   void note_wait(Duration time) { mean_wait_ += (time - mean_wait_) / 8; }
   // Records that other threads had the CPU from `begun` to `ended`.
   void note_yield(Instant begun, Instant ended) {
-    if (ended - begun >= kCrowdedYield) crowded_.begin(begun, ended);
+    if (ended - begun >= kSlowYield) cooldown_.begin(begun, ended);
   }
 
  private:
   Duration most_;
   // Exponential moving average of recent waits, with weight 1/8. Starts high.
   Duration mean_wait_ = seconds(1);
-  Cooldown<MonotonicTime> crowded_{kCrowdedTime, kCrowdedTimeMax};
+  Cooldown<MonotonicTime> cooldown_{kCooldown, kCooldownMax};
 };
 
 }  // namespace coord::rpc

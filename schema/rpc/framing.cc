@@ -16,7 +16,7 @@ constexpr std::size_t kSegmentsMax = 512;  // the library's own bound
 constexpr std::size_t kWord = sizeof(capnp::word);
 // Reserve at most this multiple of the bytes that arrived earlier, and so passed the caller's
 // checks. Reserving ahead avoids repeated reallocation.
-constexpr std::size_t kRoomAhead = 4;
+constexpr std::size_t kReserveFactor = 4;
 
 static_assert(std::endian::native == std::endian::little, "the table is little-endian");
 
@@ -60,7 +60,7 @@ kj::Own<capnp::MessageReader> read_framed(std::span<const std::byte> message,
   return kj::heap<OwningReader>(std::vector(message.begin(), message.end()), options);
 }
 
-std::size_t Assembly::take(std::span<const std::byte> source) {
+std::size_t MessageAssembler::take(std::span<const std::byte> source) {
   const std::size_t arrived = bytes_.size();
   std::size_t taken = 0;
   while (!complete() && taken < source.size()) {
@@ -69,7 +69,7 @@ std::size_t Assembly::take(std::span<const std::byte> source) {
         size_.has_value() ? *size_ - bytes_.size() : kWord - bytes_.size() % kWord;
     const std::size_t n = std::min(wanted, source.size() - taken);
     if (size_.has_value()) {
-      bytes_.reserve(std::max(bytes_.size() + n, std::min(*size_, kRoomAhead * arrived)));
+      bytes_.reserve(std::max(bytes_.size() + n, std::min(*size_, kReserveFactor * arrived)));
     }
     bytes_.insert(bytes_.end(), source.begin() + static_cast<std::ptrdiff_t>(taken),
                   source.begin() + static_cast<std::ptrdiff_t>(taken + n));
@@ -79,7 +79,7 @@ std::size_t Assembly::take(std::span<const std::byte> source) {
   return taken;
 }
 
-kj::Own<capnp::MessageReader> Assembly::read(capnp::ReaderOptions options) {
+kj::Own<capnp::MessageReader> MessageAssembler::read(capnp::ReaderOptions options) {
   size_.reset();
   return kj::heap<OwningReader>(std::exchange(bytes_, {}), options);
 }

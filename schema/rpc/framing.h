@@ -22,9 +22,9 @@ kj::Own<capnp::MessageReader> read_framed(std::span<const std::byte> message,
                                           capnp::ReaderOptions options);
 
 // Reassembles a message that arrives in pieces. Allocates at most four times the bytes received.
-class Assembly {
+class MessageAssembler {
  public:
-  explicit Assembly(std::size_t bytes_max) : bytes_max_(bytes_max) {}
+  explicit MessageAssembler(std::size_t bytes_max) : bytes_max_(bytes_max) {}
 
   bool empty() const { return bytes_.empty(); }
   // Known once the segment table has arrived.

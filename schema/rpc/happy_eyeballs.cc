@@ -22,7 +22,7 @@ class Race {
   explicit Race(ConnectOne connect) : connect_(kj::mv(connect)) {}
 
   void begin(const SocketAddress& address) {
-    ++under_way_;
+    ++in_flight_;
     attempts_.push_back(
         kj::evalNow([&] { return connect_(address); })
             .then([this](kj::Own<kj::AsyncIoStream> stream) { won(kj::mv(stream)); },
@@ -30,14 +30,14 @@ class Race {
             .eagerlyEvaluate(nullptr));
   }
   // Resolves when an attempt succeeds or fails.
-  kj::Promise<void> news() {
-    auto news = kj::newPromiseAndFulfiller<void>();
-    news_ = kj::mv(news.fulfiller);
-    return kj::mv(news.promise);
+  kj::Promise<void> next_outcome() {
+    auto next_outcome = kj::newPromiseAndFulfiller<void>();
+    outcome_ = kj::mv(next_outcome.fulfiller);
+    return kj::mv(next_outcome.promise);
   }
 
   bool is_won() const { return winner_.get() != nullptr; }
-  bool is_lost() const { return under_way_ == 0; }
+  bool is_lost() const { return in_flight_ == 0; }
   kj::Own<kj::AsyncIoStream> take_winner() { return kj::mv(winner_); }
   // "Connection refused (10.0.0.1:4701, 10.0.0.2:4701); No route to host ([fd00::1]:4701)"
   kj::Exception failure() const {
@@ -52,10 +52,10 @@ class Race {
  private:
   void won(kj::Own<kj::AsyncIoStream> stream) {
     if (!is_won()) winner_ = kj::mv(stream);
-    tell();
+    notify();
   }
   void lost(const SocketAddress& address, const kj::Exception& why) {
-    --under_way_;
+    --in_flight_;
     const std::string cause = why.getDescription().cStr();
     const auto same = std::find_if(failures_.begin(), failures_.end(),
                                    [&](const auto& failure) { return failure.first == cause; });
@@ -64,17 +64,17 @@ class Race {
     } else {
       same->second += ", " + address.to_string();
     }
-    tell();
+    notify();
   }
-  void tell() {
-    if (news_.get() != nullptr) news_->fulfill();
+  void notify() {
+    if (outcome_.get() != nullptr) outcome_->fulfill();
   }
 
   ConnectOne connect_;
-  std::size_t under_way_ = 0;
+  std::size_t in_flight_ = 0;
   kj::Own<kj::AsyncIoStream> winner_;
   std::vector<std::pair<std::string, std::string>> failures_;  // causes and addresses, in order
-  kj::Own<kj::PromiseFulfiller<void>> news_;
+  kj::Own<kj::PromiseFulfiller<void>> outcome_;
   std::vector<kj::Promise<void>> attempts_;  // destroyed first: they refer to the other fields
 };
 
@@ -101,14 +101,15 @@ Task<kj::Own<kj::AsyncIoStream>> connect_to_any(kj::Timer& timer,
   Race race(kj::mv(connect));
   auto next = addresses.begin();
   while (!race.is_won()) {
-    auto news = race.news();
+    auto next_outcome = race.next_outcome();
     if (next != addresses.end()) {
       race.begin(*next++);
-      if (next != addresses.end()) news = news.exclusiveJoin(timer.afterDelay(delay));
+      if (next != addresses.end())
+        next_outcome = next_outcome.exclusiveJoin(timer.afterDelay(delay));
     } else if (race.is_lost()) {
       kj::throwFatalException(race.failure());
     }
-    co_await kj::mv(news);
+    co_await kj::mv(next_outcome);
   }
   co_return race.take_winner();
 }

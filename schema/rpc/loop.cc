@@ -21,7 +21,7 @@ constexpr int kHandlersPerTurnMax = 1024;
 // A turn starts with one handler or with posted work, and then polls the kernel for more. When
 // events come one at a time that system call is wasted, so each empty poll skips one more of the
 // following polls, up to this limit. A missed event starts the next turn.
-constexpr int kLooksLeftOutMax = 7;
+constexpr int kPollsSkippedMax = 7;
 constexpr Duration kLinger = milliseconds(20);
 // The kernel timer is moved to a later time only when it is this close to firing.
 constexpr Duration kAboutToFire = microseconds(500);
@@ -65,11 +65,11 @@ bool Loop::Impl::wait() {
   // Input that arrived before a timer was due is handled before the timer, even if this process was
   // stalled in between.
   const Instant clock = Loop::clock();
-  if (is_worth_a_look(clock)) {
-    looks_left_out_ = 0;
-    looks_in_vain_ = run_handlers() > 0 ? 0 : std::min(looks_in_vain_ + 1, kLooksLeftOutMax);
+  if (should_poll(clock)) {
+    polls_skipped_ = 0;
+    empty_polls_ = run_handlers() > 0 ? 0 : std::min(empty_polls_ + 1, kPollsSkippedMax);
   } else {
-    ++looks_left_out_;
+    ++polls_skipped_;
   }
   begin_turn(clock);
   stats_.found += found ? 1 : 0;
@@ -99,11 +99,11 @@ int Loop::Impl::run_handlers() {
   return count;
 }
 
-bool Loop::Impl::is_worth_a_look(Instant clock) {
+bool Loop::Impl::should_poll(Instant clock) {
   KJ_IF_MAYBE (next, timer_->nextEvent()) {
     if (from_kj(*next) <= clock) return true;
   }
-  return looks_left_out_ >= looks_in_vain_;
+  return polls_skipped_ >= empty_polls_;
 }
 
 bool Loop::Impl::poll() {

@@ -80,7 +80,7 @@ class Loop::Impl final : public kj::EventPort {
   // Runs Asio's ready handlers and returns their number.
   int run_handlers();
   // Whether to poll for more events than the one that ended the wait.
-  bool is_worth_a_look(Instant clock);
+  bool should_poll(Instant clock);
   void begin_turn(Instant clock);
   bool take_wake() { return woken_.exchange(false, std::memory_order_acq_rel); }
 
@@ -93,8 +93,8 @@ class Loop::Impl final : public kj::EventPort {
   std::optional<asio::steady_timer> kernel_timer_;
   std::optional<Instant> kernel_timer_at_;
   bool timer_moved_ = false;  // set by the wait that re-arming cancelled
-  int looks_in_vain_ = 0;     // consecutive polls that found no handler
-  int looks_left_out_ = 0;    // polls skipped since the last one
+  int empty_polls_ = 0;       // consecutive polls that found no handler
+  int polls_skipped_ = 0;     // polls skipped since the last one
   Instant now_;
   Instant turn_began_;
   kj::Own<kj::TimerImpl> timer_;

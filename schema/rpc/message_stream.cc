@@ -59,15 +59,15 @@ MessageStream::Received MessageStream::take_buffered(const capnp::ReaderOptions&
 
 Task<MessageStream::Received> MessageStream::receive_from_ours(capnp::ReaderOptions options) {
   if (options_.hold_reads) co_await until_written();
-  Assembly assembly(options_.message_bytes_max);
+  MessageAssembler assembler(options_.message_bytes_max);
   while (true) {
     throw_if_broken();
-    if (assembly.empty()) {
+    if (assembler.empty()) {
       KJ_IF_MAYBE (reader, take_buffered(options)) co_return kj::mv(*reader);
     }
-    ours_->consume(assembly.take(ours_->buffered()));
-    if (assembly.complete()) co_return assembly.read(options);
-    if (assembly.size().value_or(0) > options_.unadmitted_bytes_max) {
+    ours_->consume(assembler.take(ours_->buffered()));
+    if (assembler.complete()) co_return assembler.read(options);
+    if (assembler.size().value_or(0) > options_.unadmitted_bytes_max) {
       auto paf = kj::newPromiseAndFulfiller<void>();
       admitted_ = kj::mv(paf.fulfiller);
       co_await kj::mv(paf.promise);
@@ -76,8 +76,9 @@ Task<MessageStream::Received> MessageStream::receive_from_ours(capnp::ReaderOpti
     if (!co_await ours_->fill()) break;
     heard_ = timer_.now();
   }
-  if (!assembly.empty()) {
-    kj::throwFatalException(KJ_EXCEPTION(DISCONNECTED, "the stream ended in the middle of a message"));
+  if (!assembler.empty()) {
+    kj::throwFatalException(
+        KJ_EXCEPTION(DISCONNECTED, "the stream ended in the middle of a message"));
   }
   co_return Received();
 }
@@ -121,7 +122,7 @@ bool is_finish(MessageStream::Segments segments) {
 
 // An array that is on the stack if it is small, else on the heap.
 template <class T>
-class Room {
+class SmallArray {
  public:
   kj::ArrayPtr<T> of(std::size_t size) {
     if (size <= usual_.size()) return kj::arrayPtr(usual_.data(), size);
@@ -150,10 +151,10 @@ void fill_table(MessageStream::Segments segments, kj::ArrayPtr<std::uint32_t> ta
 
 void MessageStream::write(Segments message) {
   if (ours_ == nullptr) return write_to_other(message);
-  Room<std::uint32_t> table_room;
+  SmallArray<std::uint32_t> table_room;
   auto table = table_room.of(table_entries(message));
   fill_table(message, table);
-  Room<kj::ArrayPtr<const kj::byte>> pieces_room;
+  SmallArray<kj::ArrayPtr<const kj::byte>> pieces_room;
   auto pieces = pieces_room.of(message.size() + 1);
   pieces[0] = table.asBytes();
   for (std::size_t i = 0; i < message.size(); ++i) pieces[i + 1] = message[i].asBytes();
@@ -198,13 +199,13 @@ void MessageStream::write_to_other(Segments message) {
 
 // Checks for progress several times per `stall_timeout`, while there is a backlog.
 Task<void> MessageStream::watch_for_stall() {
-  constexpr int kLooks = 4;
+  constexpr int kChecks = 4;
   const auto backlogged = [this] { return ours_->unsent_bytes() > kBacklogBytes; };
-  const auto interval = options_.stall_timeout.count() * kj::NANOSECONDS / kLooks;
+  const auto interval = options_.stall_timeout.count() * kj::NANOSECONDS / kChecks;
   std::uint64_t sent = ours_->sent_bytes();
-  for (int looks = 0; looks < kLooks && backlogged(); ++looks) {
+  for (int checks = 0; checks < kChecks && backlogged(); ++checks) {
     co_await timer_.afterDelay(interval);
-    if (ours_->sent_bytes() != sent) looks = -1;
+    if (ours_->sent_bytes() != sent) checks = -1;
     sent = ours_->sent_bytes();
   }
   watching_for_stall_ = false;

@@ -18,7 +18,7 @@ namespace {
 constexpr auto kPause = std::chrono::milliseconds(100);
 
 // Errors that affect only the connection being accepted; the next accept may succeed.
-bool of_connection(int error) {
+bool is_connection_error(int error) {
   switch (error) {
     case EINTR:
     case ECONNABORTED:
@@ -38,7 +38,7 @@ bool of_connection(int error) {
   }
 }
 
-bool of_resources(int error) {
+bool is_resource_error(int error) {
   return error == EMFILE || error == ENFILE || error == ENOBUFS || error == ENOMEM;
 }
 
@@ -122,8 +122,8 @@ Receiver::Accepted Receiver::try_accept() {
                                    SOCK_NONBLOCK | SOCK_CLOEXEC);
     if (accepted >= 0) return adopt(accepted, peer.family());
     if (errno == EAGAIN || errno == EWOULDBLOCK) return nullptr;
-    if (of_connection(errno)) continue;
-    if (of_resources(errno)) {
+    if (is_connection_error(errno)) continue;
+    if (is_resource_error(errno)) {
       exhausted_ = true;
       return nullptr;
     }

@@ -48,7 +48,7 @@ class Resolver::Shared : public std::enable_shared_from_this<Shared> {
   // Thread body: resolves names until the queue is empty.
   void work();
   // Requires the mutex.
-  void tell(const std::string& host, Answer answer);
+  void notify_waiters(const std::string& host, Answer answer);
 
   const LookUp look_up_;
   const std::size_t threads_max_;
@@ -118,7 +118,7 @@ void Resolver::Shared::ask(const std::string& host, Waiter& waiter) {
     // If another thread is running, it will resolve the name. Otherwise fail now.
     if (threads_ > 0) return;
     queue_.clear();
-    tell(host, {{}, std::string("cannot start a thread: ") + error.what()});
+    notify_waiters(host, {{}, std::string("cannot start a thread: ") + error.what()});
   }
 }
 
@@ -140,12 +140,12 @@ void Resolver::Shared::work() {
     lock.unlock();
     Answer answer = look_up_(host);
     lock.lock();
-    tell(host, std::move(answer));
+    notify_waiters(host, std::move(answer));
   }
   --threads_;
 }
 
-void Resolver::Shared::tell(const std::string& host, Answer answer) {
+void Resolver::Shared::notify_waiters(const std::string& host, Answer answer) {
   const auto shared = std::make_shared<const Answer>(std::move(answer));
   const auto entry = asked_.extract(host);
   for (Waiter* waiter : entry.mapped()) waiter->deliver(shared);

@@ -79,9 +79,9 @@ Task<void> Server::run(kj::Own<kj::AsyncIoStream> stream) {
     peer.state_->drop = nullptr;
   });
   auto over = connection->on_disconnect().exclusiveJoin(kj::mv(drop.promise)).fork();
-  if (options_.greeting_timeout > Duration::zero()) {
+  if (options_.handshake_timeout > Duration::zero()) {
     bool in_time = true;
-    const auto timeout = options_.greeting_timeout.count() * kj::NANOSECONDS;
+    const auto timeout = options_.handshake_timeout.count() * kj::NANOSECONDS;
     co_await greeted.promise.exclusiveJoin(over.addBranch())
         .exclusiveJoin(timer_.afterDelay(timeout).then([&in_time] { in_time = false; }));
     if (!in_time) co_return;

@@ -26,7 +26,7 @@ namespace coord::rpc {
 struct ServerOptions {
   std::size_t connections_max = 10'000;
   // Time allowed from accept until the handshake completes; zero: unlimited.
-  Duration greeting_timeout = seconds(5);
+  Duration handshake_timeout = seconds(5);
   ConnectionOptions connection{
       .messages = {.unadmitted_bytes_max = 64 * limits::kKiB, .hold_reads = true}};
 };

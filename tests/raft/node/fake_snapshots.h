@@ -48,10 +48,10 @@ class FakeSnapshot final : public Snapshot {
       done(cut_off ? Bytes() : Bytes::copy_of(std::string(size, 's')));
     });
   }
-  void spoil() override { spoilt = true; }
+  void spoil() override { invalidated = true; }
   bool broken = false;
   bool cut_off = false;  // shorter than size()
-  bool spoilt = false;
+  bool invalidated = false;
 
  private:
   Later& later_;

@@ -127,7 +127,7 @@ Entry entry(std::uint64_t term, std::uint64_t index) {
   return {.id = at(term, index), .type = EntryType::kCommand, .payload = command(index)};
 }
 
-// --- When messages may be sent
+// --- When messages may be sent -------------------------------------------------------------------
 
 TEST_F(NodeTest, AppendedEntries_AreAcknowledged_OnlyWhenTheyAreDurable) {
   start(voters({1, 2, 3}));
@@ -208,7 +208,7 @@ TEST_F(NodeTest, Entries_AreApplied_OnlyWhenLocallyDurable) {
   EXPECT_EQ(state_machine_.applied.back().id, place);
 }
 
-// --- Proposals
+// --- Proposals -----------------------------------------------------------------------------------
 
 TEST_F(NodeTest, Proposal_IsRefusedWithoutEffect_OnAFollower) {
   start(voters({1, 2, 3}));
@@ -248,7 +248,7 @@ TEST_F(NodeTest, ProposalFromWithinTheObserver_IsAllowed) {
   EXPECT_EQ(text(state_machine_.applied.back()), "7");
 }
 
-// --- Reads
+// --- Reads ---------------------------------------------------------------------------------------
 
 TEST_F(NodeTest, Read_WaitsForANewRound_OnTheLeader) {
   lead_three();
@@ -339,7 +339,7 @@ TEST_F(NodeTest, ReadFromWithinARead_IsServed) {
   EXPECT_EQ(open, 2);
 }
 
-// --- Applying in slices
+// --- Applying in slices --------------------------------------------------------------------------
 
 std::vector<Entry> many(std::uint64_t count) {
   std::vector<Entry> entries;

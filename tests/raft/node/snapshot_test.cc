@@ -24,7 +24,7 @@ class SnapshotSenderTest : public ::testing::Test {
     sender_ = std::make_unique<SnapshotSender>(
         kPeer, Index(60), store_, options_, [this](SnapshotRead event) {
           const SnapshotChunk& chunk = event.chunk;
-          number_of_piece_to_[chunk.offset + chunk.data.size()] = latest_ = chunk.number;
+          chunk_number_by_end_[chunk.offset + chunk.data.size()] = latest_ = chunk.number;
           sent_.push_back(std::move(event.chunk));
         });
     later_.run();
@@ -44,7 +44,7 @@ class SnapshotSenderTest : public ::testing::Test {
     sender_->stored({kPeer, kLast, 99, stored, number}, now_);
   }
   // The peer acknowledges the chunk that ends at `bytes`.
-  void peer_has(std::uint64_t bytes) { answer(number_of_piece_to_.at(bytes), bytes); }
+  void peer_has(std::uint64_t bytes) { answer(chunk_number_by_end_.at(bytes), bytes); }
   // The peer's reply to any chunk after it has restarted.
   void peer_has_nothing() { answer(latest_, 0); }
   std::vector<std::uint64_t> offsets() {
@@ -63,7 +63,7 @@ class SnapshotSenderTest : public ::testing::Test {
                                .give_up = seconds(10)};
   Instant now_ = kStart;
   std::vector<SnapshotChunk> sent_;
-  std::map<std::uint64_t, std::uint64_t> number_of_piece_to_;
+  std::map<std::uint64_t, std::uint64_t> chunk_number_by_end_;
   std::uint64_t latest_ = 0;
   std::unique_ptr<SnapshotSender> sender_;
 };
@@ -155,18 +155,18 @@ TEST_F(SnapshotSenderTest, ChunksInFlight_AreNotResent_WhenThePeerIsSlow) {
 TEST_F(SnapshotSenderTest, ProbeTimeout_IsExtended_WhenTheLastReplyWasSlow) {
   start(100'000);
   ASSERT_TRUE(run());
-  int questions = 0;
+  int probes = 0;
   for (int i = 0; i < 20; ++i) {
-    const std::uint64_t answered = number_of_piece_to_.at(100 + 100 * i);
+    const std::uint64_t answered = chunk_number_by_end_.at(100 + 100 * i);
     for (int half = 0; half < 3; ++half) {
       pass(milliseconds(500));
       ASSERT_TRUE(run());
     }
     answer(answered, 100 + 100 * i);
     ASSERT_TRUE(run());
-    questions += static_cast<int>(offsets().size()) - 1;
+    probes += static_cast<int>(offsets().size()) - 1;
   }
-  EXPECT_EQ(questions, 3 + 1) << "the initial window and a single probe";
+  EXPECT_EQ(probes, 3 + 1) << "the initial window and a single probe";
 }
 
 // The peer drops chunks that arrive out of order.
@@ -214,7 +214,7 @@ TEST_F(SnapshotSenderTest, Transfer_Fails_WhenThereIsNoProgress) {
   }
   pass(seconds(1));
   EXPECT_EQ(sender_->run(now_).error().code, ErrorCode::kDeadlineExceeded);
-  EXPECT_FALSE(store_.snapshot->spoilt) << "it can still be sent to other peers";
+  EXPECT_FALSE(store_.snapshot->invalidated) << "it can still be sent to other peers";
 }
 
 // Verifying and installing a large snapshot may take long.
@@ -239,14 +239,14 @@ TEST_F(SnapshotSenderTest, Transfer_KeepsProbing_WhileThePeerHasTheWholeSnapshot
 // Then the sender's copy is corrupt, not the data in transit.
 TEST_F(SnapshotSenderTest, Snapshot_IsInvalidated_WhenThePeerRejectsItTwice) {
   start(250);
-  for (const bool may_go_on : {true, false}) {
+  for (const bool continues : {true, false}) {
     ASSERT_TRUE(run());
     EXPECT_EQ(offsets(), (Offsets{0, 100, 200}));
     peer_has(250);
     ASSERT_TRUE(run());
     peer_has_nothing();
-    EXPECT_EQ(sender_->run(now_).ok(), may_go_on);
-    EXPECT_EQ(store_.snapshot->spoilt, !may_go_on);
+    EXPECT_EQ(sender_->run(now_).ok(), continues);
+    EXPECT_EQ(store_.snapshot->invalidated, !continues);
   }
 }
 
@@ -282,9 +282,9 @@ TEST_F(SnapshotSenderTest, Snapshot_IsInvalidated_WhenItCannotBeRead) {
     start(1000);
     damage(*store_.snapshot);
     EXPECT_TRUE(sender_->run(now_).ok());
-    EXPECT_FALSE(store_.snapshot->spoilt);
+    EXPECT_FALSE(store_.snapshot->invalidated);
     later_.run();
-    EXPECT_TRUE(store_.snapshot->spoilt);
+    EXPECT_TRUE(store_.snapshot->invalidated);
     return sender_->run(now_).error().code;
   };
   EXPECT_EQ(failure([](FakeSnapshot& snapshot) { snapshot.broken = true; }), ErrorCode::kIo);
@@ -355,7 +355,7 @@ TEST_F(SnapshotSenderTest, Reads_DoNothing_WhenTheSenderIsDestroyed) {
 
 class SnapshotReceiverTest : public ::testing::Test {
  protected:
-  ArrivedChunk piece(std::uint64_t offset, std::uint64_t bytes) {
+  ArrivedChunk chunk(std::uint64_t offset, std::uint64_t bytes) {
     return {kPeer,
             {.last = kLast,
              .size = 300,
@@ -365,7 +365,7 @@ class SnapshotReceiverTest : public ::testing::Test {
              .data = Bytes::copy_of(std::string(bytes, 's'))}};
   }
   void arrive(std::uint64_t offset, std::uint64_t bytes) {
-    receiver_.arrived(piece(offset, bytes));
+    receiver_.arrived(chunk(offset, bytes));
     later_.run();
   }
   std::vector<std::uint64_t> stored() { return std::exchange(stored_, {}); }
@@ -417,8 +417,8 @@ TEST_F(SnapshotReceiverTest, CorruptSnapshot_IsRequestedAgainFromTheStart) {
 }
 
 TEST_F(SnapshotReceiverTest, DuplicateChunk_DoesNotRestartVerification) {
-  receiver_.arrived(piece(0, 300));
-  receiver_.arrived(piece(0, 300));
+  receiver_.arrived(chunk(0, 300));
+  receiver_.arrived(chunk(0, 300));
   later_.run();
   EXPECT_EQ(store_.finished, 1);
   EXPECT_EQ(received_.size(), 1u);
@@ -427,20 +427,20 @@ TEST_F(SnapshotReceiverTest, DuplicateChunk_DoesNotRestartVerification) {
 // Otherwise the leader would consider it older than the reply to its probe.
 TEST_F(SnapshotReceiverTest, Rejection_CarriesTheLatestChunkNumber) {
   store_.damaged = true;
-  receiver_.arrived(piece(0, 300));
-  receiver_.arrived(piece(0, 300));
+  receiver_.arrived(chunk(0, 300));
+  receiver_.arrived(chunk(0, 300));
   later_.run_one();
-  receiver_.arrived(piece(0, 300));
+  receiver_.arrived(chunk(0, 300));
   later_.run();
   EXPECT_EQ(stored(), (std::vector<std::uint64_t>{300, 300, 300, 0}));
   EXPECT_EQ(answered_.back(), *std::max_element(answered_.begin(), answered_.end()));
 }
 
 TEST_F(SnapshotReceiverTest, Probe_GetsTheFullSize_DuringVerification) {
-  receiver_.arrived(piece(0, 300));
+  receiver_.arrived(chunk(0, 300));
   later_.run_one();
   EXPECT_EQ(stored(), (std::vector<std::uint64_t>{300}));
-  receiver_.arrived(piece(0, 300));
+  receiver_.arrived(chunk(0, 300));
   EXPECT_EQ(stored(), (std::vector<std::uint64_t>{300}));
   later_.run();
   EXPECT_EQ(store_.finished, 1);

@@ -11,7 +11,7 @@ namespace coord::raft::testing {
 namespace {
 
 // The model: the log as a vector, from its start or last reset. It is never cut.
-struct Twin {
+struct Model {
   HardState hard_state;
   LogId base;
   std::vector<Entry> entries;  // after `base`
@@ -49,13 +49,13 @@ class CrashRun {
 
   void write() {
     std::vector<Durable> batches;
-    std::vector<Twin> states = {twin_};
+    std::vector<Model> states = {model_};
     for (std::uint64_t n = prng_.between(1, 4); n > 0; --n) {
       batches.push_back(draw_batch(states));
     }
     if (!write(batches)) {
       ASSERT_TRUE(files_.stopped());
-      return come_back(states);
+      return recover(states);
     }
     become(states.back());
   }
@@ -72,17 +72,17 @@ class CrashRun {
     return written.value();
   }
 
-  void become(const Twin& state) {
-    twin_ = state;
+  void become(const Model& state) {
+    model_ = state;
     commit_floor_ = std::max(commit_floor_, state.base.index);
     first_index_ = std::max(first_index_, state.base.index.next());
   }
 
   void cut() {
-    const Index through(prng_.below(twin_.last().index.value() + 1));
+    const Index through(prng_.below(model_.last().index.value() + 1));
     commit_floor_ = std::max(commit_floor_, through);
     const auto first = log_->cut(through);
-    if (!first.ok()) return come_back({twin_});
+    if (!first.ok()) return recover({model_});
     ASSERT_LE(*first, std::max(through.next(), first_index_));
     ASSERT_GE(*first, first_index_);
     first_index_ = *first;
@@ -91,7 +91,7 @@ class CrashRun {
   void reopen_cleanly() {
     log_.reset();
     reopen();
-    check({twin_});
+    check({model_});
   }
 
   // Arranges a crash during one of the next operations.
@@ -110,12 +110,12 @@ class CrashRun {
       log_ = std::move(*opened);
     } else {
       ASSERT_TRUE(files_.stopped()) << opened.error().message;
-      come_back({twin_});
+      recover({model_});
     }
   }
 
   // Restarts after a crash. The recovered log must match one of `states`.
-  void come_back(const std::vector<Twin>& states) {
+  void recover(const std::vector<Model>& states) {
     log_.reset();
     for (;;) {
       power_ ? files_.power_cut(prng_.next()) : files_.kill();
@@ -136,21 +136,21 @@ class CrashRun {
 
   void reopen() {
     auto opened = Log::open(files_, options_);
-    if (!opened.ok() && files_.stopped()) return come_back({twin_});
+    if (!opened.ok() && files_.stopped()) return recover({model_});
     ASSERT_TRUE(opened.ok()) << opened.error().message;
     log_ = std::move(*opened);
   }
 
   // --- Checks ---
 
-  void check(const std::vector<Twin>& states) {
+  void check(const std::vector<Model>& states) {
     if (::testing::Test::HasFatalFailure()) return;
     const RecoveredLog recovered = log_->recovered();
     const std::vector<Entry> found =
         read_all(*log_, recovered.first_index, recovered.last.index, prng_.between(1, 5000));
     ASSERT_GE(recovered.first_index, first_index_);
     for (std::size_t i = states.size(); i-- > 0;) {
-      const Twin& state = states[i];
+      const Model& state = states[i];
       if (state.hard_state != recovered.hard_state || state.last() != recovered.last) continue;
       // The log must start after the base, and no later than the commit floor.
       if (recovered.first_index <= state.base.index) continue;
@@ -174,9 +174,9 @@ class CrashRun {
   // --- Input generation ---
 
   // Generates a batch, and appends the log's state after each of its records to `states`.
-  Durable draw_batch(std::vector<Twin>& states) {
+  Durable draw_batch(std::vector<Model>& states) {
     Durable batch;
-    Twin now = states.back();
+    Model now = states.back();
     if (prng_.chance(1, 3)) {
       now.hard_state = {.term = now.hard_state.term + prng_.below(3),
                         .vote = MemberId(prng_.below(4))};
@@ -213,7 +213,7 @@ class CrashRun {
   FaultFileSystem files_;
   const LogOptions options_;
   std::unique_ptr<Log> log_;
-  Twin twin_;
+  Model model_;
   // The log was cut at most up to here; entries below are never truncated.
   Index commit_floor_;
   Index first_index_{1};

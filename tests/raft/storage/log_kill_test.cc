@@ -22,7 +22,7 @@ std::size_t bytes_of(std::uint64_t index) {
 }
 
 // Writes until it is killed, reporting the last durable index through the pipe.
-[[noreturn]] void write_for_ever(const LogOptions& options, int told) {
+[[noreturn]] void write_until_killed(const LogOptions& options, int report_pipe) {
   PosixFileSystem files;
   auto opened = Log::open(files, options);
   if (!opened.ok()) ::_exit(1);
@@ -35,7 +35,7 @@ std::size_t bytes_of(std::uint64_t index) {
     }
     const std::vector<Durable> batch = {append(std::move(list))};
     if (!log.write(batch).ok()) ::_exit(2);
-    if (::write(told, &index, sizeof(index)) != sizeof(index)) ::_exit(3);
+    if (::write(report_pipe, &index, sizeof(index)) != sizeof(index)) ::_exit(3);
     if (index > kCutBehind && !log.cut(Index(index - kCutBehind)).ok()) ::_exit(4);
   }
 }
@@ -51,7 +51,7 @@ TEST(LogKill, RepeatedKills_LoseNothingReportedDurable) {
     ASSERT_EQ(::pipe(pipe), 0);
     const pid_t child = ::fork();
     ASSERT_GE(child, 0);
-    if (child == 0) write_for_ever(options, pipe[1]);
+    if (child == 0) write_until_killed(options, pipe[1]);
     ::close(pipe[1]);
     // Wait for some progress, then kill at a random moment.
     std::uint64_t index = 0;

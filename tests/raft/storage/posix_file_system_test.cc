@@ -117,33 +117,33 @@ TEST_F(BackgroundWriteTest, Close_WaitsForTheWrite_WithoutCallingBack) {
   }
 }
 
-TEST(BeginningTimes, ConsecutiveSlowSubmissions_StartACooldown) {
-  BeginningTimes times;
-  BeginningTimes::Time now{std::chrono::hours(1)};
+TEST(SubmitLatency, ConsecutiveSlowSubmissions_StartACooldown) {
+  SubmitLatency times;
+  SubmitLatency::Time now{std::chrono::hours(1)};
   const auto begin = [&](std::chrono::microseconds time) {
     times.note(now, now + time);
     now += time;
     return times.allow(now);
   };
-  constexpr auto kLong = BeginningTimes::kLong;
+  constexpr auto kSlow = SubmitLatency::kSlow;
   for (int i = 0; i < 10; ++i) {
-    EXPECT_TRUE(begin(kLong));
-    EXPECT_TRUE(begin(2 * kLong));
-    EXPECT_TRUE(begin(kLong / 10));
+    EXPECT_TRUE(begin(kSlow));
+    EXPECT_TRUE(begin(2 * kSlow));
+    EXPECT_TRUE(begin(kSlow / 10));
   }
-  EXPECT_TRUE(begin(kLong));
-  EXPECT_TRUE(begin(kLong));
-  EXPECT_FALSE(begin(kLong));
-  now += BeginningTimes::kPause;
+  EXPECT_TRUE(begin(kSlow));
+  EXPECT_TRUE(begin(kSlow));
+  EXPECT_FALSE(begin(kSlow));
+  now += SubmitLatency::kCooldown;
   EXPECT_TRUE(times.allow(now));
-  EXPECT_TRUE(begin(kLong));
-  EXPECT_FALSE(begin(BeginningTimes::kTooLong));
+  EXPECT_TRUE(begin(kSlow));
+  EXPECT_FALSE(begin(SubmitLatency::kTooSlow));
 }
 
 // A file system where submitting always blocks, then a single preemption by the host.
-TEST(BeginningTimes, Cooldown_GrowsWhileSubmissionsStaySlow_AndThenResets) {
-  BeginningTimes times;
-  BeginningTimes::Time now{std::chrono::hours(1)};
+TEST(SubmitLatency, Cooldown_GrowsWhileSubmissionsStaySlow_AndThenResets) {
+  SubmitLatency times;
+  SubmitLatency::Time now{std::chrono::hours(1)};
   const auto pause_after = [&](std::chrono::microseconds time) {
     times.note(now, now + time);
     now += time;
@@ -152,11 +152,11 @@ TEST(BeginningTimes, Cooldown_GrowsWhileSubmissionsStaySlow_AndThenResets) {
     return now - begun;
   };
   int slow_ones = 0;
-  for (; pause_after(BeginningTimes::kTooLong) < BeginningTimes::kPauseMax; ++slow_ones) {
+  for (; pause_after(SubmitLatency::kTooSlow) < SubmitLatency::kCooldownMax; ++slow_ones) {
     ASSERT_LT(slow_ones, 10);
   }
-  now += 2 * BeginningTimes::kPauseMax;
-  EXPECT_EQ(pause_after(BeginningTimes::kTooLong), BeginningTimes::kPause);
+  now += 2 * SubmitLatency::kCooldownMax;
+  EXPECT_EQ(pause_after(SubmitLatency::kTooSlow), SubmitLatency::kCooldown);
 }
 
 TEST_F(BackgroundWriteTest, DirectWrites_AreVisibleToReaders_EvenOverCachedPages) {

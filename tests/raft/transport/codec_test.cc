@@ -21,9 +21,9 @@ std::uint64_t number(Prng& random) {
     case 1:
       return (std::uint64_t{1} << 32) + random.below(10);
     case 2:
-      return kNumberEnd - 1'000'000 - random.below(10);
+      return kNumberLimit - 1'000'000 - random.below(10);
     default:
-      return 1 + random.below(kNumberEnd - 2'000'000);
+      return 1 + random.below(kNumberLimit - 2'000'000);
   }
 }
 
@@ -124,8 +124,8 @@ Message message(std::uint64_t seed) {
 }
 
 // Formats all fields of a message, for comparison.
-std::string told(const Message& message) {
-  struct Teller {
+std::string describe_fields(const Message& message) {
+  struct Formatter {
     std::string operator()(const VoteRequest& b) {
       return fmt::format("vote? {} {} {}", b.pre_vote, b.transfer, b.last);
     }
@@ -164,7 +164,7 @@ std::string told(const Message& message) {
     }
   };
   return fmt::format("{} {} {} {} {}", message.cluster, message.from, message.to, message.term,
-                     std::visit(Teller(), message.body));
+                     std::visit(Formatter(), message.body));
 }
 
 kj::Array<capnp::word> encoded(const Message& message) {
@@ -180,7 +180,7 @@ RC_GTEST_PROP(CodecTest, Message_SurvivesARoundTrip, (std::uint64_t seed)) {
   capnp::FlatArrayMessageReader reader(words);
   const auto decoded = decode(reader.getRoot<schema::Message>());
   RC_ASSERT(decoded.ok());
-  RC_ASSERT(told(*decoded) == told(original));
+  RC_ASSERT(describe_fields(*decoded) == describe_fields(original));
   if (const auto* append = std::get_if<AppendRequest>(&decoded->body)) {
     for (const Entry& entry : append->entries) {
       RC_ASSERT(reinterpret_cast<std::uintptr_t>(entry.payload.data()) % 8 == 0);
@@ -209,7 +209,8 @@ TEST(CodecTest, SnapshotData_SurvivesARoundTrip_AtAnyAlignment) {
       EXPECT_EQ(referred_bytes(original), whole_words && size >= 16 * limits::kKiB ? size : 0);
       const auto words = encoded(original);
       capnp::FlatArrayMessageReader reader(words);
-      EXPECT_EQ(told(*decode(reader.getRoot<schema::Message>())), told(original));
+      EXPECT_EQ(describe_fields(*decode(reader.getRoot<schema::Message>())),
+                describe_fields(original));
     }
   }
 }
@@ -223,19 +224,19 @@ RC_GTEST_PROP(CodecTest, MutatedMessage_IsRefusedOrValid_NeverFatal, (std::uint6
     auto& byte = bytes[random.below(bytes.size())];
     byte = static_cast<kj::byte>(random.chance(1, 3) ? 0xff : random.next());
   }
-  std::optional<Message> sound;
+  std::optional<Message> valid;
   // Malformed pointers throw, which the RPC system turns into a failed call.
   kj::runCatchingExceptions([&] {
     capnp::ReaderOptions options;
     options.traversalLimitInWords = 1 << 20;
     capnp::FlatArrayMessageReader reader(words, options);
     auto decoded = decode(reader.getRoot<schema::Message>());
-    if (decoded.ok()) sound = std::move(decoded).value();
+    if (decoded.ok()) valid = std::move(decoded).value();
   });
-  if (!sound) return;
+  if (!valid) return;
   // An accepted message must be safe from overflow, and can be encoded again.
-  RC_ASSERT(sound->term.value() < kNumberEnd);
-  if (const auto* append = std::get_if<AppendRequest>(&sound->body)) {
+  RC_ASSERT(valid->term.value() < kNumberLimit);
+  if (const auto* append = std::get_if<AppendRequest>(&valid->body)) {
     Index expected = append->previous.index;
     Term last = append->previous.term;
     for (const Entry& entry : append->entries) {
@@ -243,14 +244,14 @@ RC_GTEST_PROP(CodecTest, MutatedMessage_IsRefusedOrValid_NeverFatal, (std::uint6
       RC_ASSERT(entry.id.term >= last);
       last = entry.id.term;
     }
-    RC_ASSERT(append->entries.empty() || last <= sound->term);
+    RC_ASSERT(append->entries.empty() || last <= valid->term);
   }
-  if (const auto* chunk = std::get_if<SnapshotChunk>(&sound->body)) {
+  if (const auto* chunk = std::get_if<SnapshotChunk>(&valid->body)) {
     RC_ASSERT(!chunk->last.index.is_zero());
     RC_ASSERT(chunk->data.size() <= limits::kSnapshotChunkBytes);
     RC_ASSERT(chunk->offset <= chunk->size && chunk->data.size() <= chunk->size - chunk->offset);
   }
-  RC_ASSERT(encoded(*sound).size() > 0u);
+  RC_ASSERT(encoded(*valid).size() > 0u);
 }
 
 // A valid append; each test breaks single fields.
@@ -305,7 +306,7 @@ TEST_F(ValidationTest, MissingOrDecreasingTerms_AreRefused) {
   EXPECT_TRUE(refused());
 }
 TEST_F(ValidationTest, NumbersThatCouldWrap_AreRefused) {
-  for (const std::uint64_t number : {kNumberEnd, UINT64_MAX}) {
+  for (const std::uint64_t number : {kNumberLimit, UINT64_MAX}) {
     append_.getPrevious().setIndex(number);
     EXPECT_TRUE(refused());
     append_.getPrevious().setIndex(7);
@@ -319,9 +320,9 @@ TEST_F(ValidationTest, NumbersThatCouldWrap_AreRefused) {
     EXPECT_TRUE(refused());
     root_.setTerm(5);
   }
-  append_.getPrevious().setIndex(kNumberEnd - 2);
+  append_.getPrevious().setIndex(kNumberLimit - 2);
   EXPECT_TRUE(refused());
-  append_.getPrevious().setIndex(kNumberEnd - 3);
+  append_.getPrevious().setIndex(kNumberLimit - 3);
   EXPECT_FALSE(refused());
 }
 TEST_F(ValidationTest, PositionWithATermAndNoIndex_IsRefused) {

@@ -69,11 +69,11 @@ class Member {
       failures.push_back(failure);
     };
     handlers.meet = [this](const Introduction& other) -> kj::Promise<Status> {
-      met.push_back(other);
-      if (meeting_waits) {
-        auto meeting = kj::newPromiseAndFulfiller<Status>();
-        meetings.push_back(kj::mv(meeting.fulfiller));
-        return kj::mv(meeting.promise);
+      verified.push_back(other);
+      if (verification_waits) {
+        auto verification = kj::newPromiseAndFulfiller<Status>();
+        verifications.push_back(kj::mv(verification.fulfiller));
+        return kj::mv(verification.promise);
       }
       return refuses ? Status(make_error(ErrorCode::kMemberRemoved, "gone")) : Status();
     };
@@ -124,10 +124,10 @@ class Member {
   std::vector<Error> refused;
   std::vector<MemberId> greeted;
   std::vector<DialFailure> failures;
-  std::vector<Introduction> met;
+  std::vector<Introduction> verified;
   bool refuses = false;
-  bool meeting_waits = false;
-  std::vector<kj::Own<kj::PromiseFulfiller<Status>>> meetings;  // pending
+  bool verification_waits = false;
+  std::vector<kj::Own<kj::PromiseFulfiller<Status>>> verifications;  // pending
   Incarnation incarnation{1000};
   Duration linger = milliseconds(200);
   Duration redial = milliseconds(5);
@@ -158,12 +158,12 @@ class TransportTest : public testing::Test {
     ASSERT_TRUE(eventually([&] { return connected(); }));
   }
   bool connected() { return a_.transport->connected(kB) && b_.transport->connected(kA); }
-  void let_pass(Duration time) {
+  void run_for(Duration time) {
     loop_.timer().afterDelay(time.count() * kj::NANOSECONDS).wait(loop_.wait_scope());
   }
   template <class Condition>
   bool eventually(Condition condition) {
-    for (int i = 0; i < 5000 && !condition(); ++i) let_pass(milliseconds(1));
+    for (int i = 0; i < 5000 && !condition(); ++i) run_for(milliseconds(1));
     return condition();
   }
   static Message beat(std::uint64_t round) {
@@ -200,7 +200,7 @@ TEST_F(TransportTest, Messages_ArriveInOrder) {
     std::vector<Message> batch;
     for (int i = 0; i < turn % 5; ++i) batch.push_back(beat(++round));
     a_.transport->send(std::move(batch));
-    if (turn % 3 == 0) let_pass(microseconds(100));
+    if (turn % 3 == 0) run_for(microseconds(100));
   }
   ASSERT_TRUE(eventually([&] { return b_.received.size() == round; }));
   for (std::uint64_t i = 0; i < round; ++i) {
@@ -215,7 +215,7 @@ TEST_F(TransportTest, CommitIndexUpdate_IsDelayedToPiggyback_WithItsOwnTimer) {
   start();
   const auto at = [&](kj::Duration since_start) {
     time.advanceTo(kj::origin<kj::TimePoint>() + since_start);
-    let_pass(milliseconds(20));
+    run_for(milliseconds(20));
     return b_.received.size();
   };
   a_.transport->send({beat(0)});
@@ -305,7 +305,7 @@ TEST_F(TransportTest, Peer_IsDialledAtOnce_WhenItsHandshakeArrives) {
 TEST_F(TransportTest, OwnShutdown_IsNotReportedAsAPeerClose) {
   start();
   b_.stop();
-  let_pass(milliseconds(20));
+  run_for(milliseconds(20));
   EXPECT_TRUE(b_.closed.empty());
 }
 
@@ -375,42 +375,42 @@ TEST_F(TransportTest, RejectedPeer_IsRefused_InBothDirections) {
 
 TEST_F(TransportTest, Handshake_Waits_WhileThePeerCheckIsPending) {
   a_.silence = b_.silence = seconds(60);
-  b_.meeting_waits = true;
+  b_.verification_waits = true;
   a_.start({{kB, b_.port}});
   b_.start({{kA, a_.port}});
-  ASSERT_TRUE(eventually([&] { return b_.meetings.size() == 2; })) << "inbound and outbound";
+  ASSERT_TRUE(eventually([&] { return b_.verifications.size() == 2; })) << "inbound and outbound";
   a_.transport->send({beat(1)});
-  let_pass(milliseconds(50));
+  run_for(milliseconds(50));
   EXPECT_TRUE(a_.greeted.empty());
   EXPECT_TRUE(b_.greeted.empty());
   EXPECT_TRUE(b_.received.empty());
   EXPECT_FALSE(b_.transport->connected(kA));
-  for (auto& meeting : b_.meetings) meeting->fulfill(Status());
+  for (auto& verification : b_.verifications) verification->fulfill(Status());
   ASSERT_TRUE(eventually([&] { return connected(); }));
-  EXPECT_EQ(b_.met.size(), 2u) << "no handshake was repeated";
+  EXPECT_EQ(b_.verified.size(), 2u) << "no handshake was repeated";
 }
 
 TEST_F(TransportTest, PeerCheck_AdmitsNobody_WhenTheConnectionIsAlreadyClosed) {
-  b_.meeting_waits = true;
+  b_.verification_waits = true;
   a_.start({{kB, b_.port}});
   b_.start({});
-  ASSERT_TRUE(eventually([&] { return !b_.meetings.empty(); }));
+  ASSERT_TRUE(eventually([&] { return !b_.verifications.empty(); }));
   a_.stop();
-  let_pass(milliseconds(50));
-  for (auto& meeting : b_.meetings) meeting->fulfill(Status());
-  let_pass(milliseconds(50));
+  run_for(milliseconds(50));
+  for (auto& verification : b_.verifications) verification->fulfill(Status());
+  run_for(milliseconds(50));
   EXPECT_TRUE(b_.closed.empty()) << "no peer was admitted, so none can close";
-  EXPECT_EQ(b_.met.size(), b_.meetings.size()) << "a disconnected guest is not dialled";
+  EXPECT_EQ(b_.verified.size(), b_.verifications.size()) << "a disconnected guest is not dialled";
 }
 
 TEST_F(TransportTest, PeerCheck_AdmitsNobody_WhenTheTransportIsDestroyed) {
-  b_.meeting_waits = true;
+  b_.verification_waits = true;
   a_.start({{kB, b_.port}});
   b_.start({{kA, a_.port}});
-  ASSERT_TRUE(eventually([&] { return b_.meetings.size() >= 2; }));
+  ASSERT_TRUE(eventually([&] { return b_.verifications.size() >= 2; }));
   b_.stop();
-  for (auto& meeting : b_.meetings) meeting->fulfill(Status());
-  let_pass(milliseconds(50));
+  for (auto& verification : b_.verifications) verification->fulfill(Status());
+  run_for(milliseconds(50));
   EXPECT_TRUE(a_.greeted.empty());
 }
 
@@ -419,10 +419,11 @@ TEST_F(TransportTest, BothSides_SendTheirIncarnation) {
   b_.incarnation = Incarnation(8);
   start();
   const auto knows = [](const Member& member, MemberId id, Incarnation incarnation) {
-    return member.met.size() == 2 &&
-           std::all_of(member.met.begin(), member.met.end(), [&](const Introduction& other) {
-             return other.member == id && other.incarnation == incarnation;
-           });
+    return member.verified.size() == 2 &&
+           std::all_of(member.verified.begin(), member.verified.end(),
+                       [&](const Introduction& other) {
+                         return other.member == id && other.incarnation == incarnation;
+                       });
   };
   EXPECT_TRUE(eventually([&] { return knows(a_, kB, Incarnation(8)); }));
   EXPECT_TRUE(eventually([&] { return knows(b_, kA, Incarnation(7)); }));
@@ -434,7 +435,7 @@ TEST_F(TransportTest, UnknownPeer_IsServedAsAGuest_UntilItDisconnects) {
   ASSERT_TRUE(eventually([&] { return connected(); }));
   a_.transport->send({beat(1)});
   ASSERT_TRUE(eventually([&] { return b_.received.size() == 1; }));
-  let_pass(milliseconds(3) + a_.linger);
+  run_for(milliseconds(3) + a_.linger);
   EXPECT_TRUE(connected()) << "a connected guest is not dropped";
   b_.transport->send({{.cluster = kCluster,
                        .from = kB,
@@ -444,11 +445,11 @@ TEST_F(TransportTest, UnknownPeer_IsServedAsAGuest_UntilItDisconnects) {
   ASSERT_TRUE(eventually([&] { return a_.received.size() == 1; }));
   a_.stop();
   ASSERT_TRUE(eventually([&] { return !b_.transport->connected(kA); }));
-  const auto met = b_.met.size();
-  let_pass(2 * a_.linger);
+  const auto verified = b_.verified.size();
+  run_for(2 * a_.linger);
   a_.start({});
-  let_pass(milliseconds(100));
-  EXPECT_EQ(b_.met.size(), met) << "a disconnected guest is eventually dropped";
+  run_for(milliseconds(100));
+  EXPECT_EQ(b_.verified.size(), verified) << "a disconnected guest is eventually dropped";
 }
 
 TEST_F(TransportTest, Refusal_CountsFromAMember_AndNotFromAGuest) {
@@ -464,7 +465,7 @@ TEST_F(TransportTest, Refusal_CountsFromAMember_AndNotFromAGuest) {
   EXPECT_EQ(b_.refused[0].code, ErrorCode::kMemberRemoved);
   const auto told = b_.refused.size();
   b_.know({});
-  let_pass(milliseconds(100));
+  run_for(milliseconds(100));
   EXPECT_EQ(b_.refused.size(), told) << "nor from a removed member";
 }
 
@@ -527,7 +528,7 @@ TEST_F(TransportTest, Identify_ReturnsTheIdentity_OrUnreachable) {
   EXPECT_EQ(found->member, kB);
   EXPECT_EQ(found->name, "n2");
   EXPECT_TRUE(found->empty);
-  EXPECT_TRUE(b_.met.empty());
+  EXPECT_TRUE(b_.verified.empty());
   const auto nobody = ask(1);
   ASSERT_FALSE(nobody.ok());
   EXPECT_EQ(nobody.error().code, ErrorCode::kUnreachable);
@@ -570,7 +571,7 @@ class MuteMember {
                   ++accepted_;
                   return kj::heap<Mute>();
                 },
-                {.greeting_timeout = Duration::zero()}) {
+                {.handshake_timeout = Duration::zero()}) {
     auto listener = rpc::listen(loop, "127.0.0.1:0");
     port = listener->port;
     listening_ = server_.listen(kj::mv(listener->receiver)).eagerlyEvaluate(nullptr);
@@ -625,7 +626,7 @@ TEST_F(TransportTest, SlowReply_Arrives_EvenWhenTheCallerCannotBeDialled) {
   request.body = VoteRequest{};
   a_.transport->send({request});
   ASSERT_TRUE(eventually([&] { return b_.received.size() == 1; }));
-  let_pass(milliseconds(40));  // the time to persist a vote
+  run_for(milliseconds(40));  // the time to persist a vote
   Message reply{.cluster = kCluster, .from = kB, .to = kA, .term = Term(1), .body = {}};
   reply.body = VoteReply{.pre_vote = false, .granted = true};
   b_.transport->send({reply});
@@ -634,7 +635,7 @@ TEST_F(TransportTest, SlowReply_Arrives_EvenWhenTheCallerCannotBeDialled) {
 
 TEST_F(TransportTest, IdleConnection_DoesNotTimeOut) {
   start();
-  let_pass(milliseconds(800));
+  run_for(milliseconds(800));
   EXPECT_TRUE(connected());
   EXPECT_TRUE(a_.closed.empty());
 }

@@ -56,17 +56,17 @@ TEST_F(BusyPollTest, PollsAgainSoon_AfterALongWait) {
 
 TEST_F(BusyPollTest, StopsPollingForAWhile_AfterASlowYield) {
   wait({microseconds(100)}, 100);
-  const Instant back = kNow + BusyPoll::kCrowdedYield;
+  const Instant back = kNow + BusyPoll::kSlowYield;
   poll_.note_yield(kNow, back);
   EXPECT_EQ(poll_.window(back), Duration(0));
-  EXPECT_EQ(poll_.window(back + BusyPoll::kCrowdedTime - microseconds(1)), Duration(0));
-  EXPECT_EQ(poll_.window(back + BusyPoll::kCrowdedTime), kMost);
+  EXPECT_EQ(poll_.window(back + BusyPoll::kCooldown - microseconds(1)), Duration(0));
+  EXPECT_EQ(poll_.window(back + BusyPoll::kCooldown), kMost);
 }
 
 TEST_F(BusyPollTest, KeepsPolling_AfterAQuickYield) {
   wait({microseconds(100)}, 100);
-  poll_.note_yield(kNow, kNow + BusyPoll::kCrowdedYield - microseconds(1));
-  EXPECT_EQ(poll_.window(kNow + BusyPoll::kCrowdedYield), kMost);
+  poll_.note_yield(kNow, kNow + BusyPoll::kSlowYield - microseconds(1));
+  EXPECT_EQ(poll_.window(kNow + BusyPoll::kSlowYield), kMost);
 }
 
 TEST_F(BusyPollTest, Cooldown_Grows_WhileContentionLasts) {
@@ -74,27 +74,27 @@ TEST_F(BusyPollTest, Cooldown_Grows_WhileContentionLasts) {
   Instant now = kNow;
   Duration slept{0};
   for (int i = 0; i < 20; ++i) {
-    poll_.note_yield(now, now + BusyPoll::kCrowdedYield);
-    const Instant back = now + BusyPoll::kCrowdedYield;
+    poll_.note_yield(now, now + BusyPoll::kSlowYield);
+    const Instant back = now + BusyPoll::kSlowYield;
     for (now = back; poll_.window(now) == Duration(0);) now += milliseconds(1);
     EXPECT_GE(now - back, slept);
     slept = now - back;
   }
-  EXPECT_EQ(slept, BusyPoll::kCrowdedTimeMax);
+  EXPECT_EQ(slept, BusyPoll::kCooldownMax);
   // The backoff resets after a quiet period.
   now += seconds(6);
-  poll_.note_yield(now, now + BusyPoll::kCrowdedYield);
-  EXPECT_EQ(poll_.window(now + BusyPoll::kCrowdedYield + BusyPoll::kCrowdedTime), kMost);
+  poll_.note_yield(now, now + BusyPoll::kSlowYield);
+  EXPECT_EQ(poll_.window(now + BusyPoll::kSlowYield + BusyPoll::kCooldown), kMost);
 }
 
 TEST_F(BusyPollTest, Cooldown_Grows_WhenYieldsTakeLongerThanIt) {
   wait({microseconds(100)}, 100);
-  const Instant back = kNow + 3 * BusyPoll::kCrowdedTime;
+  const Instant back = kNow + 3 * BusyPoll::kCooldown;
   poll_.note_yield(kNow, back);
-  const Instant again = back + BusyPoll::kCrowdedTime;
-  poll_.note_yield(again, again + 3 * BusyPoll::kCrowdedTime);
-  EXPECT_EQ(poll_.window(again + 5 * BusyPoll::kCrowdedTime - microseconds(1)), Duration(0));
-  EXPECT_EQ(poll_.window(again + 5 * BusyPoll::kCrowdedTime), kMost);
+  const Instant again = back + BusyPoll::kCooldown;
+  poll_.note_yield(again, again + 3 * BusyPoll::kCooldown);
+  EXPECT_EQ(poll_.window(again + 5 * BusyPoll::kCooldown - microseconds(1)), Duration(0));
+  EXPECT_EQ(poll_.window(again + 5 * BusyPoll::kCooldown), kMost);
 }
 
 TEST_F(BusyPollTest, DoesNotPoll_WhenWaitsAreSlightlyTooLong) {

@@ -17,7 +17,7 @@ namespace coord::test {
 namespace {
 
 // Far shorter than a slow lookup.
-constexpr Milliseconds kPatience(30000);
+constexpr Milliseconds kTimeout(30000);
 
 // Simulates a dead host at 127.0.0.2: a listener with a full queue does not respond.
 class SilentPort {
@@ -63,7 +63,7 @@ class Names : public testing::Test {
   }
   RunResult ctl(std::vector<std::string> arguments) {
     arguments.insert(arguments.begin(), program("coordctl"));
-    return run(arguments, {}, kPatience, environment_);
+    return run(arguments, {}, kTimeout, environment_);
   }
   static std::string at(int port) { return "127.0.0.1:" + std::to_string(port); }
 
@@ -91,7 +91,7 @@ TEST_F(Names, SlowPeerName_IsLogged_AndDoesNotDelayShutdown) {
                                 "--initial-cluster", "n1=" + self + ",n2=n2.slow:4702"});
   EXPECT_TRUE(await(log("n1"), "its name is still being looked up")) << text_of(log("n1"));
   member.signal(SIGTERM);
-  EXPECT_EQ(member.wait(kPatience), 0);
+  EXPECT_EQ(member.wait(kTimeout), 0);
 }
 
 TEST_F(Names, SlowListenName_DoesNotDelayShutdown) {
@@ -99,7 +99,7 @@ TEST_F(Names, SlowListenName_DoesNotDelayShutdown) {
       start("n1", {"--listen-client", "own.slow:4701", "--listen-peer", at(free_port())});
   EXPECT_TRUE(await(look_ups_, "own.slow")) << text_of(log("n1"));
   member.signal(SIGTERM);
-  EXPECT_EQ(member.wait(kPatience), 0);
+  EXPECT_EQ(member.wait(kTimeout), 0);
 }
 
 // Even if the timeout between members is shorter than the delay before the second address is tried.

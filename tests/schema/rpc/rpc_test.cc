@@ -101,12 +101,12 @@ class RpcTest : public testing::Test {
   std::string greet_now(Connection& connection, std::uint64_t cluster) {
     return greet(connection.bootstrap().castAs<schema::Peer>(), cluster).wait(scope());
   }
-  void let_pass(Duration time) {
+  void run_for(Duration time) {
     loop_.timer().afterDelay(time.count() * kj::NANOSECONDS).wait(scope());
   }
   template <class Condition>
   bool eventually(Condition condition) {
-    for (int i = 0; i < 2000 && !condition(); ++i) let_pass(milliseconds(1));
+    for (int i = 0; i < 2000 && !condition(); ++i) run_for(milliseconds(1));
     return condition();
   }
   kj::WaitScope& scope() { return loop_.wait_scope(); }
@@ -175,7 +175,7 @@ TEST_F(RpcTest, ClientDisconnect_IsNoticedByTheServer) {
 }
 
 TEST_F(RpcTest, ConnectionWithoutAHandshake_IsClosed_AndOthersStay) {
-  start({.greeting_timeout = milliseconds(30)});
+  start({.handshake_timeout = milliseconds(30)});
   auto good = connect();
   EXPECT_EQ(greet_now(*good, 1), "1/1");
   auto silent = dial();
@@ -231,10 +231,10 @@ TEST_F(RpcTest, ClientThatReadsNoAnswers_StopsBeingRead_UntilItDoes) {
   const std::string requests = requests_for_megabytes(100);
   auto deaf = dial();
   deaf->write(requests.data(), requests.size()).wait(scope());
-  let_pass(milliseconds(100));
+  run_for(milliseconds(100));
   const int held = answered_;
   EXPECT_LT(held, 50) << "100 answers of 1 MiB are waiting in memory";
-  let_pass(milliseconds(20));
+  run_for(milliseconds(20));
   EXPECT_EQ(answered_, held);
 
   std::vector<char> answers(1 << 20);
@@ -288,7 +288,7 @@ TEST_F(RpcTest, ClientThatReadsSlowly_IsNotDisconnected) {
     const std::size_t got = slow->tryRead(answers.data(), 1, answers.size()).wait(scope());
     ASSERT_GT(got, 0u) << "cut off after " << received;
     received += got;
-    if (received < 20u << 20) let_pass(milliseconds(10));  // adds up to several timeouts
+    if (received < 20u << 20) run_for(milliseconds(10));  // adds up to several timeouts
   }
   EXPECT_EQ(answered_, kCalls);
 }
@@ -298,11 +298,11 @@ TEST_F(RpcTest, PartialMessage_UpdatesTheReceiveTime) {
   auto connection = Connection::client(kj::mv(pipe.ends[0]), loop_.timer());
   const auto peer = connection->bootstrap();
   const kj::TimePoint made = connection->heard();
-  let_pass(milliseconds(1));
+  run_for(milliseconds(1));
   EXPECT_EQ(connection->heard(), made);
   const std::string part(4, '\0');
   pipe.ends[1]->write(part.data(), part.size()).wait(scope());
-  let_pass(milliseconds(1));
+  run_for(milliseconds(1));
   EXPECT_GT(connection->heard(), made);
 }
 
@@ -321,7 +321,7 @@ TEST_F(RpcTest, LargeMessages_Arrive_HoweverTheyAreSplit) {
 }
 
 TEST_F(RpcTest, RandomBytes_LeaveTheServerServing) {
-  start({.greeting_timeout = milliseconds(200)});
+  start({.handshake_timeout = milliseconds(200)});
   auto good = connect();
   Prng random(1);
   for (int i = 0; i < 2000; ++i) {
@@ -345,7 +345,7 @@ TEST_F(RpcTest, ExchangeCutAtEveryByte_LeavesTheServerServing) {
     auto stream = dial();
     stream->write(recorded.data(), cut).wait(scope());
     if (cut % 3 == 0) stream->shutdownWrite();
-    let_pass(microseconds(10));
+    run_for(microseconds(10));
   }
   auto good = connect();
   EXPECT_EQ(greet_now(*good, 1), "1/1");

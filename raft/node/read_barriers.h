@@ -12,36 +12,36 @@
 
 namespace coord::raft {
 
-class ReadGates {
+class ReadBarriers {
  public:
   // Gets the read index, once this member has applied it.
   using Done = std::function<void(Result<Index>)>;
 
-  void add(Done done) { gathered_.push_back(std::move(done)); }
+  void add(Done done) { batch_.push_back(std::move(done)); }
   // Assigns one ID to all reads added since the last call; nullopt if there are none. The leader's
   // confirmation round must start after the reads arrived, so no earlier than this call.
-  std::optional<ReadId> name_gathered();
+  std::optional<ReadId> close_batch();
   // Records the core's answer for one batch of reads.
   void answer(const ReadAnswer& answer);
   // The reads that can complete at `applied`, with their results. The caller runs the callbacks,
   // which may re-enter it.
-  struct Open {
+  struct Ready {
     Done done;
     Result<Index> answer;
   };
-  std::vector<Open> take_open(Index applied);
+  std::vector<Ready> take_ready(Index applied);
   // Removes and returns all pending reads.
   std::vector<Done> take_all();
-  bool anything_open(Index applied) const;
+  bool any_ready(Index applied) const;
 
  private:
   using Group = std::vector<Done>;
 
-  ReadId last_name_{};
-  Group gathered_;
-  std::map<ReadId, Group> asked_;
+  ReadId last_id_{};
+  Group batch_;
+  std::map<ReadId, Group> requested_;
   std::map<Index, std::vector<Group>> waiting_;
-  std::vector<Open> refused_;
+  std::vector<Ready> refused_;
 };
 
 // The error for a refused read or proposal.

@@ -104,7 +104,7 @@ class Transport {
     std::function<capnp::Capability::Client()> service;
     // Optional, for logging: the peer sent invalid input.
     std::function<void(MemberId, const Error&)> trouble;
-    // Optional: decides whether to accept the peer. Called for every handshake, inbound or
+    // Optional: decides whether to accept the peer. Called on each handshake, inbound or
     // outbound. Until the promise resolves, the handshake is not accepted and no message of that
     // connection is processed.
     std::function<kj::Promise<Status>(const Introduction&)> meet;
@@ -113,7 +113,7 @@ class Transport {
     // Optional: the member refused our handshake at its configured address. A refusal by a guest or
     // a removed member proves nothing, and is reported as invalid input instead.
     std::function<void(MemberId, const Error&)> refused;
-    // Optional, for diagnostics: called for every failed connection attempt, including a refused
+    // Optional, for diagnostics: called on each failed connection attempt, including a refused
     // handshake.
     std::function<void(MemberId, const DialFailure&)> dial_failed;
     // Optional: a member of another cluster dialled this member as one of its own. `address` is the

@@ -250,7 +250,7 @@ TEST_F(NodeTest, ProposalFromWithinTheObserver_IsAllowed) {
 
 // --- Reads ---------------------------------------------------------------------------------------
 
-TEST_F(NodeTest, Read_WaitsForANewRound_OnTheLeader) {
+TEST_F(NodeTest, Read_WaitsForItsOwnRound_OnTheLeader) {
   lead_three();
   int open = 0;
   node_->read_gate([&](Status status) {
@@ -536,7 +536,7 @@ class LogOfALeader : public NodeTest {
 };
 
 // A new member needs the log after its snapshot, even if all other members already have it.
-TEST_F(LogOfALeader, IsRetained_WhenANewMemberLacksIt) {
+TEST_F(LogOfALeader, IsRetained_WhenAnAddedMemberLacksIt) {
   lead_with_a_cut_log();
   add_learner();
   write_mebibytes(20);

@@ -5,7 +5,6 @@ coord_test(raft_storage_test SOURCES fault_file_system_test.cc log_recovery_test
            DEPS fault_file_system LABELS unit)
 coord_test(raft_storage_crash_test SOURCES log_crash_test.cc DEPS fault_file_system LABELS property)
 coord_test(raft_storage_writer_test
-           SOURCES log_writer_test.cc posix_file_system_test.cc
-                   spare_segments_test.cc
+           SOURCES log_writer_test.cc posix_file_system_test.cc spare_segments_test.cc
            DEPS fault_file_system LABELS threads)
 coord_test(raft_storage_kill_test SOURCES log_kill_test.cc DEPS raft_storage LABELS integration)

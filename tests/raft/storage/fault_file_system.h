@@ -1,7 +1,7 @@
 // An in-memory file system that can fail an operation, halt the machine at one, and lose unsynced
-// data. Each file has a durable image and a list of later writes; the directory has a durable
-// listing and a list of later changes. A power cut keeps, drops or tears each of them, depending on
-// its seed. Single-threaded.
+// data. Each file has a durable image and its unsynced writes; the directory has a durable listing
+// and its unsynced changes. A power cut keeps, drops or tears each of them, depending on its seed.
+// Single-threaded.
 //
 // Operations take effect at once. In virtual time, a caller brackets operations that take time with
 // begin() and finish(): what they sync becomes durable at finish(), and an earlier crash interrupts

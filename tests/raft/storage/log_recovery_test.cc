@@ -244,7 +244,8 @@ TEST_F(LogRecovery, DamagedRecord_WithALaterGroupFarAfterIt) {
 
 TEST_F(LogRecovery, DamagedRecord_InAnOlderSegment) {
   write_singly(*open(), 1, kPerSegment + 1);
-  files_.flip(segment(1), record(kPerSegment) + 100);  // its last record: no later group follows in this segment
+  files_.flip(segment(1), record(kPerSegment) +
+                              100);  // its last record: no later group follows in this segment
   expect_refusal(1, record(kPerSegment), "damaged");
 }
 

@@ -329,7 +329,7 @@ TEST_F(TransportTest, OtherCluster_IsRefused_AndIdentified) {
 TEST_F(TransportTest, UnreachablePeer_IsReported_WithTheCause) {
   const std::uint16_t nobody = Member(loop_, kB).port;
   a_.start({{kB, nobody}});
-  ASSERT_TRUE(eventually([&] { return a_.failures.size() > 1; })) << "for every attempt";
+  ASSERT_TRUE(eventually([&] { return a_.failures.size() > 1; })) << "once per attempt";
   EXPECT_EQ(a_.failures[0].error.code, ErrorCode::kUnreachable);
   EXPECT_EQ(a_.failures[0].error.message, "Connection refused");
   EXPECT_FALSE(a_.failures[0].found);

@@ -36,8 +36,8 @@ std::string to_text(const BackupLabel& label) {
 
 Result<BackupLabel> parse_label(const std::string& text, const fs::path& file) {
   if (text.empty()) {
-    return make_error(ErrorCode::kCorrupt,
-                      "{} is incomplete: it has a state, and no label behind it", file.string());
+    return make_error(ErrorCode::kCorrupt, "{} is incomplete: the label at it is truncated",
+                      file.string());
   }
   std::istringstream in(text);
   std::string magic, cluster, id, saved;
@@ -58,7 +58,7 @@ Result<BackupLabel> parse_label(const std::string& text, const fs::path& file) {
   return label;
 }
 
-// What stands behind the state.
+// Reads the text that follows the snapshot.
 Result<std::string> read_label(raft::FileSystem& files, const fs::path& file, std::uint64_t from) {
   auto opened = files.open(file, raft::FileSystem::Mode::kReadExisting);
   if (!opened.ok()) return opened.error();
@@ -70,7 +70,7 @@ Result<std::string> read_label(raft::FileSystem& files, const fs::path& file, st
   return text;
 }
 
-// Takes in what the records say of the state.
+// Fills in a summary from the records.
 class Summarizer {
  public:
   explicit Summarizer(BackupSummary& summary) : summary_(summary) {}
@@ -86,19 +86,19 @@ class Summarizer {
     } else if (table == Table::kKeys) {
       KeyRecord record;
       if (!decode(value, record)) {
-        sound_ = false;
+        decodable_ = false;
       } else {
         if (!record.deleted) ++summary_.keys;
         summary_.changed_ms = std::max(summary_.changed_ms, record.time_ms);
       }
     }
   }
-  bool sound() const { return complete_ && sound_; }
+  bool valid() const { return complete_ && decodable_; }
 
  private:
   BackupSummary& summary_;
   bool complete_ = false;
-  bool sound_ = true;
+  bool decodable_ = true;
 };
 
 }  // namespace
@@ -127,7 +127,7 @@ Result<BackupSummary> read_backup(const fs::path& file, const VisitRecord& visit
   auto snapshot = RecordFileReader::open(files, file);
   if (!snapshot.ok()) return snapshot.error();
   if (snapshot->header().kind != RecordFileHeader::Kind::kSnapshot) {
-    return make_error(ErrorCode::kCorrupt, "{} is a journal, and no backup", file.string());
+    return make_error(ErrorCode::kCorrupt, "{} is a journal, not a backup", file.string());
   }
   BackupSummary summary;
   summary.position = snapshot->header().position;
@@ -141,8 +141,9 @@ Result<BackupSummary> read_backup(const fs::path& file, const VisitRecord& visit
                       .erase = [](Table, std::string_view) {},
                       .set_front = [](Table, std::string_view) {}});
   if (!read.ok()) return read.error();
-  if (!summarizer.sound()) {
-    return make_error(ErrorCode::kCorrupt, "{} does not hold the state that it says it does",
+  if (!summarizer.valid()) {
+    return make_error(ErrorCode::kCorrupt,
+                      "{} is damaged: its records are unreadable or do not match its header",
                       file.string());
   }
   if (summary.level > kFeatureLevel) {

@@ -1,13 +1,12 @@
-// A backup: the file of a snapshot (service/store/record_file.h), and behind it a label in text
-// that says what it is:
+// The backup file format: a snapshot file (service/store/record_file.h) followed by a text label:
 //
 //   coord-backup 1
-//   cluster 0123456789abcdef     whose state it is
-//   id 0123456789abcdef          drawn at random: what is restored from the file takes its name
-//   from it saved 1767225600000          when, in ms since 1970 checksum 0123456789abcdef    of the
-//   lines before
+//   cluster 0123456789abcdef     the cluster that it was taken from
+//   id 0123456789abcdef          random; a restored cluster's id is derived from it
+//   saved 1767225600000          when it was taken, in ms since 1970
+//   checksum 0123456789abcdef    of the lines above
 //
-// Everything in the file is covered by some checksum. Any thread; takes as long as the disk does.
+// Every byte of the file is covered by a checksum. Any thread; blocks on the disk.
 #pragma once
 
 #include <cstdint>
@@ -30,23 +29,23 @@ struct BackupLabel {
 
 struct BackupSummary {
   BackupLabel label;
-  raft::LogId position;  // the last entry that is in it
+  raft::LogId position;  // the last entry that the backup includes
   Revision revision;
   Revision compacted;
   std::uint64_t epoch = 0;
   std::uint16_t level = 1;       // the feature level in force
-  std::uint64_t changed_ms = 0;  // when a key was changed last, since 1970; zero: not known
+  std::uint64_t changed_ms = 0;  // time of the last key change, since 1970; zero: unknown
   std::uint64_t keys = 0;
   std::uint64_t bytes = 0;  // of the file
 };
 
-// A label for a backup that is made now, of that cluster.
+// A label for a backup of that cluster, taken now.
 BackupLabel new_label(ClusterId cluster);
-// Makes a backup of the file with a snapshot. Durable when it returns.
+// Turns a snapshot file into a backup by appending the label. Durable when it returns.
 [[nodiscard]] Status add_label(const std::filesystem::path& file, const BackupLabel& label);
 
-// Reads all of the file and verifies it. Errors: kCorrupt, kUnsupported, kIo. `visit` gets every
-// record; what it was given counts only if there is no error.
+// Reads and verifies the whole file. Errors: kCorrupt, kUnsupported, kIo. `visit` receives every
+// record, and must discard them if there is an error.
 using VisitRecord = std::function<void(Table table, std::string_view key, std::string_view value)>;
 Result<BackupSummary> read_backup(const std::filesystem::path& file, const VisitRecord& visit = {});
 

@@ -26,7 +26,6 @@ namespace fs = std::filesystem;
 
 namespace {
 
-// Nobody watches.
 class NoObserver final : public StateObserver {
  public:
   void on_changes(Revision, std::span<const Change>) override {}
@@ -39,8 +38,8 @@ class NoObserver final : public StateObserver {
   void on_reloaded() override {}
 };
 
-// The store runs without a loop: what its threads would tell there is dropped, as in a crash, so
-// that it reads and writes memory only.
+// The store runs without an event loop. What its threads post is dropped, as in a crash, so the
+// changes that are applied stay in memory.
 Result<std::unique_ptr<Store>> open_store(const DataDirectory& data, raft::FileSystem& files) {
   std::error_code error;
   if (!fs::exists(data.state() / kDataFile, error)) {
@@ -62,19 +61,19 @@ std::uint64_t newest_time(const State& state, const Tables& tables) {
   return read_record<Meta>(Table::kMeta, kMetaKey, *bytes).time_ms;
 }
 
-// Whole and verified when it returns.
+// The file is complete and verified when this returns.
 Status write_backup(const Store& store, const SurvivingState& found, raft::FileSystem& files,
                     const fs::path& file) {
   const auto written = write_snapshot(store, found.last, files, file, nullptr);
   if (!written.ok()) return written.error();
   if (Status labelled = add_label(file, new_label(found.cluster)); !labelled.ok()) return labelled;
-  const auto sound = read_backup(file);
-  return sound.ok() ? Status::success() : Status(sound.error());
+  const auto valid = read_backup(file);
+  return valid.ok() ? Status::success() : Status(valid.error());
 }
 
 Result<SurvivingState> recover_from(const DataDirectory& data, const Identity& identity,
                                     const fs::path& backup,
-                                    const std::function<bool(const SurvivingState&)>& go_on) {
+                                    const std::function<bool(const SurvivingState&)>& confirm) {
   raft::PosixFileSystem files;
   auto log = raft::Log::open(files, {.directory = data.log(),
                                      .cluster = identity.cluster,
@@ -100,7 +99,7 @@ Result<SurvivingState> recover_from(const DataDirectory& data, const Identity& i
   found.last = state.position().applied;
   found.revision = state.revision();
   found.changed_ms = newest_time(state, **store);
-  if (!go_on(found)) return make_error(ErrorCode::kCancelled, "nothing was written");
+  if (!confirm(found)) return make_error(ErrorCode::kCancelled, "nothing was written");
 
   const fs::path draft = backup.string() + ".part";
   Status done = write_backup(**store, found, files, draft);
@@ -116,7 +115,7 @@ Result<SurvivingState> recover_from(const DataDirectory& data, const Identity& i
 }  // namespace
 
 Result<SurvivingState> recover_state(const fs::path& data_directory, const fs::path& given,
-                                     const std::function<bool(const SurvivingState&)>& go_on) {
+                                     const std::function<bool(const SurvivingState&)>& confirm) {
   std::error_code error;
   const fs::path backup = fs::absolute(given, error);
   const auto identity = DataDirectory::look(data_directory);
@@ -128,7 +127,7 @@ Result<SurvivingState> recover_state(const fs::path& data_directory, const fs::p
   const auto data = DataDirectory::lock(data_directory);
   if (!data.ok()) return data.error();
   try {
-    return recover_from(*data, **identity, backup, go_on);
+    return recover_from(*data, **identity, backup, confirm);
   } catch (const DatabaseFailure& failure) {
     return failure.error;
   }

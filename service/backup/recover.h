@@ -1,5 +1,6 @@
-// A backup of what one disk has, when the majority of a cluster is lost for good: the state of the
-// last checkpoint and all of the log behind it, committed or not. Nobody who could tell is left.
+// Disaster recovery: makes a backup from one member's data directory after the majority is
+// permanently lost. It contains the last checkpoint and the whole log after it, committed or not,
+// because no quorum is left to decide that.
 #pragma once
 
 #include <cstdint>
@@ -12,26 +13,26 @@
 
 namespace coord::service {
 
-// What that disk has, and what is in doubt.
+// What the data directory holds, and how much of it may be uncommitted.
 struct SurvivingState {
   std::string name;  // of the member
   ClusterId cluster;
-  raft::LogId last;  // the last entry. Of several disks, the one with the greatest has the most.
+  raft::LogId last;  // the last entry; of several members, the greatest has the most data
   Revision revision;
-  std::uint64_t changed_ms = 0;  // the newest time in the log, since 1970; zero: not known
+  std::uint64_t changed_ms = 0;  // the newest time in the log, since 1970; zero: unknown
   // Changes after this revision may be uncommitted: their clients may have received an error or no
   // answer.
   Revision committed;
   std::uint64_t entries_in_doubt = 0;
-  std::string warning;  // why the member does not use its data any more; empty: it does
+  std::string warning;  // why the member stopped using its data; empty if it did not
 };
 
-// Writes the backup if `go_on` says so, which is asked when everything has been read; nothing is
-// written if not, and the error is kCancelled. The member must not run. Its directory may be one
-// that was marked as damaged or removed, and is left as the member's next start would find it.
+// Reads everything, calls `confirm`, and writes the backup if that returns true; otherwise fails
+// with kCancelled. The member must not be running. Its directory may be marked as damaged or
+// removed, and is left as the member's next start would find it.
 // Errors: kInUse, kCorrupt, kUnsupported, kIo, kStorageFull.
 Result<SurvivingState> recover_state(const std::filesystem::path& data_directory,
                                      const std::filesystem::path& backup,
-                                     const std::function<bool(const SurvivingState&)>& go_on);
+                                     const std::function<bool(const SurvivingState&)>& confirm);
 
 }  // namespace coord::service

@@ -23,7 +23,7 @@ namespace fs = std::filesystem;
 
 namespace {
 
-// A file system of its own has that folder from the beginning.
+// The root of a new file system already has this directory.
 constexpr const char* kLostAndFound = "lost+found";
 
 Status check_empty(const fs::path& directory) {
@@ -38,14 +38,13 @@ Status check_empty(const fs::path& directory) {
         directory.string(), entry->path().filename().string());
   }
   if (error) {
-    return make_error(ErrorCode::kIo, "cannot look into {}: {}", directory.string(),
-                      error.message());
+    return make_error(ErrorCode::kIo, "cannot list {}: {}", directory.string(), error.message());
   }
   return Status::success();
 }
 
-// All members come to the same. One that is alone need not agree with anybody, and what is restored
-// in its place another time must not be taken for it.
+// Deterministic, so that all members compute the same id. A single member gets a random id: it need
+// not agree with anyone, and a later restore in its place must not be mistaken for it.
 ClusterId new_cluster(const BackupLabel& label, const NewMember& member) {
   if (member.initial_cluster.size() == 1) return random_id<ClusterId>();
   std::string canonical =
@@ -73,12 +72,12 @@ Meta meta_of_new_cluster(Meta meta, std::uint64_t attempt) {
   meta.revision = Revision(meta.revision.value() + attempt * kRevisionsSkipped);
   meta.compacted = meta.revision;
   meta.last_sequential += attempt * kRevisionsSkipped;
-  // From when on times can be read.
+  // The history is dropped, so reads by time can go back no further than this.
   if (meta.raised_ms != 0) meta.raised_ms = std::max<std::uint64_t>(meta.time_ms, 1);
   return meta;
 }
 
-// The state of the new cluster, record by record.
+// Converts the backup's records into the state of the new cluster.
 class NewState {
  public:
   NewState(StateBuilder& builder, std::uint64_t attempt) : builder_(builder), attempt_(attempt) {}
@@ -88,7 +87,7 @@ class NewState {
       case Table::kMeta:
         return take_meta(key, value);
       case Table::kKeys:
-        // A tombstone is of the history.
+        // Tombstones belong to the history.
         if (read_record<KeyRecord>(table, key, value).deleted) return;
         break;
       case Table::kChanges:
@@ -114,7 +113,7 @@ class NewState {
       meta_ = meta_of_new_cluster(read_record<Meta>(Table::kMeta, key, value), attempt_);
       encode(meta_, record);
     } else if (key == kMembersKey) {
-      // They are others now.
+      // The members have changed.
       encode(MembersRecord{read_record<MembersRecord>(Table::kMeta, key, value).at.next()}, record);
     } else if (key == kConfigurationKey) {
       return;
@@ -155,14 +154,15 @@ Result<RestoredMember> restore_member(const fs::path& backup, const NewMember& g
   NewMember member = given;
   member.data_directory = fs::absolute(given.data_directory, error);
   if (!member.initial_cluster.contains(member.name)) {
-    return make_error(ErrorCode::kInvalidArgument, "the list of members has no {}", member.name);
+    return make_error(ErrorCode::kInvalidArgument, "the member list does not contain {}",
+                      member.name);
   }
   if (member.attempt == 0 || member.attempt > kAttemptsMax) {
-    return make_error(ErrorCode::kInvalidArgument, "an attempt has a number from 1 to {}",
+    return make_error(ErrorCode::kInvalidArgument, "the attempt number must be from 1 to {}",
                       kAttemptsMax);
   }
   if (Status empty = check_empty(member.data_directory); !empty.ok()) return empty.error();
-  // Before anything is written. A damaged record must not get as far as to whoever trusts it.
+  // Verify before writing anything: build_state() trusts the records.
   const auto summary = read_backup(backup);
   if (!summary.ok()) return summary.error();
   if (summary->epoch + member.attempt > limits::kEpochMax ||
@@ -181,7 +181,7 @@ Result<RestoredMember> restore_member(const fs::path& backup, const NewMember& g
                                     member.data_directory.parent_path()}) {
     if (Status synced = sync_directory(directory); !synced.ok()) return synced.error();
   }
-  // Last: without it the directory is nobody's, and coordd refuses it.
+  // Written last, because coordd refuses a directory that has no identity.
   const Identity identity = identity_of(summary->label, member);
   Status written = replace_file(member.data_directory / "identity", to_text(identity));
   if (!written.ok()) return written.error();

@@ -1,16 +1,16 @@
-// A backup becomes a new cluster: the data directory of each of its members is made of the same
-// file and the same list, on whichever machine, and without the others.
+// Restores a backup as a new cluster. Each member's data directory is built independently, on any
+// machine, from the same file and the same member list.
 //
-// The new cluster is another one than that of the backup. Its state is that of the file, except:
-//   - Who took part, who was removed, and the history are gone.
-//   - The epoch is one higher, and the revision kRevisionsSkipped higher (both times `attempt`),
-//     which is also the compaction line: no client that has seen the old cluster ever sees a
-//     revision or a fencing token go back, and whoever goes on with a watch is told that it was
-//     compacted.
+// The new cluster has a new id. Its state is that of the file, except:
+//   - The membership, the removed members and the history are dropped.
+//   - The epoch increases by `attempt` and the revision by `attempt` * kRevisionsSkipped. That is
+//     also the compaction revision. So no client of the old cluster sees a revision or a fencing
+//     token decrease, and a resumed watch fails with kCompacted.
 //
-// The log begins behind the state, so that the first start needs no probation (probation.h): the
-// member is not one that may have lost what it promised. That is so only once for a directory: a
-// member that loses it later is rebuilt from the others, and never from the file again.
+// The log starts after the state, so the first start needs no probation
+// (service/server/probation.h): the member cannot have lost a vote or an acknowledged entry. That
+// holds only once. A member that later loses its directory must be rebuilt from the others, never
+// from the file again.
 #pragma once
 
 #include <cstdint>
@@ -24,19 +24,18 @@
 
 namespace coord::service {
 
-// More than a cluster can have made since its backup was taken: at 10,000 a second, in five days
-// without any other backup.
+// More revisions than a cluster can have made since its last backup: five days at 10,000 a second.
 inline constexpr std::uint64_t kRevisionsSkipped = std::uint64_t{1} << 32;
 inline constexpr std::uint64_t kAttemptsMax = 1000;
 static_assert(kRevisionsSkipped * kAttemptsMax < limits::kRevisionMax / 32);
 static_assert(kAttemptsMax < limits::kEpochMax);
 
 struct NewMember {
-  std::filesystem::path data_directory;  // does not exist, or is empty
+  std::filesystem::path data_directory;  // must be empty or not exist
   std::string name;
-  std::map<std::string, std::string> initial_cluster;  // name to HOST:PORT of the peer port, of all
-  // Which restoration of this file it is, from 1. The clients of an earlier one have seen its
-  // revisions: each goes on above all of those before.
+  std::map<std::string, std::string> initial_cluster;  // all members: name -> peer HOST:PORT
+  // Counts the restores of this file, from 1. Clients may have seen the revisions of an earlier
+  // attempt, so each one starts above all earlier ones.
   std::uint64_t attempt = 1;
 };
 
@@ -49,7 +48,7 @@ struct RestoredMember {
 };
 
 // Errors: as read_backup(), and kInUse (the directory is not empty), kInvalidArgument, kIo,
-// kStorageFull. A failure leaves a directory that coordd refuses, and the next try as well.
+// kStorageFull. A failure leaves a directory that both coordd and another restore refuse.
 Result<RestoredMember> restore_member(const std::filesystem::path& backup, const NewMember& member);
 
 }  // namespace coord::service

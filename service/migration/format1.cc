@@ -20,7 +20,7 @@ using format1::damaged;
 using format1::File;
 using format1::QueueCursor;
 
-// The records that format 2 has in another form, as format 1 has them:
+// The format 1 layout of the records that differ in format 2:
 //
 //   state    version u8 (1), applied term u64, applied index u64, digest u64, revision u64,
 //            compacted u64, epoch u64, last sequential number u64, last lease chosen u64, leases
@@ -30,21 +30,19 @@ using format1::QueueCursor;
 //   change   version u8 (1), flags u8 (1: deleted, 2: the key existed before, 4: near), offset u64,
 //            line u64, create revision u64, previous: revision u64, number u32; key version u64,
 //            lease u64, key bytes, value rest
+//   lock     version u8 (1), mode u8, revision u64, value bytes, holders u32 times claim,
+//            waiters u32 times claim
+//   claim    lease u64, token u64 (0: a waiter), since u64 (ms), mode u8, value bytes
 //
-//   lock     version u8 (1), mode u8, revision u64, value bytes, holders u32 times place, waiters
-//   u32
-//            times place
-//            a place is  lease u64, token u64 (0: it waits), since u64 (ms), mode u8, value bytes
+// In kLeaseKeys, a lease's claim on a lock has an empty value.
 //
-// A lease's place at a lock was only noted, without a value.
-//
-// What a change replaced is in the table 3, as a key's record, or, if the change is near, what the
-// previous change made.
+// The record that a change replaced is in table 3, as a key record. If the change has the flag
+// "near", it is the record that the previous change wrote instead.
 constexpr std::uint8_t kDeleted = 1;
 constexpr std::uint8_t kExisted = 2;
 constexpr std::uint8_t kNear = 4;
 
-// The flags. The record goes on behind them.
+// Reads the version and the flags, and returns the flags.
 std::uint8_t begin_record(Decoder& in, std::uint8_t known_flags, const char* what) {
   const std::uint8_t version = in.u8();
   const std::uint8_t flags = in.u8();
@@ -59,7 +57,7 @@ ChangeId read_change_id(Decoder& in) {
 
 Meta read_state(std::string_view bytes) {
   Decoder in(bytes);
-  if (in.u8() != 1) damaged("the state's position");
+  if (in.u8() != 1) damaged("malformed position record");
   Meta state;
   state.applied.term = Term(in.u64());
   state.applied.index = Index(in.u64());
@@ -72,26 +70,26 @@ Meta read_state(std::string_view bytes) {
   state.leases = in.u64();
   state.change_bytes = in.u64();
   in.u64();
-  if (!in.complete()) damaged("the state's position");
+  if (!in.complete()) damaged("malformed position record");
   return state;
 }
 
 KeyRecord read_key(std::string_view bytes) {
   Decoder in(bytes);
   KeyRecord key;
-  key.deleted = begin_record(in, kDeleted, "the record of a key") != 0;
+  key.deleted = begin_record(in, kDeleted, "malformed key record") != 0;
   key.create_revision = Revision(in.u64());
   key.modified = read_change_id(in);
   in.u64();
   key.version = in.u64();
   key.lease = LeaseId(in.u64());
   key.value = in.rest();
-  if (!in.complete()) damaged("the record of a key");
+  if (!in.complete()) damaged("malformed key record");
   return key;
 }
 
 struct Format1Change {
-  ChangeRecord record;  // without what it replaced
+  ChangeRecord record;  // without `replaced`
   bool existed;
   bool near;
 };
@@ -99,7 +97,7 @@ struct Format1Change {
 Format1Change read_change(std::string_view bytes) {
   Decoder in(bytes);
   const std::uint8_t flags =
-      begin_record(in, kDeleted | kExisted | kNear, "the record of a change");
+      begin_record(in, kDeleted | kExisted | kNear, "malformed change record");
   ChangeRecord change;
   change.deleted = (flags & kDeleted) != 0;
   change.offset = in.u64();
@@ -110,7 +108,7 @@ Format1Change read_change(std::string_view bytes) {
   change.lease = LeaseId(in.u64());
   change.key = in.bytes();
   change.value = in.rest();
-  if (!in.complete()) damaged("the record of a change");
+  if (!in.complete()) damaged("malformed change record");
   return {change, (flags & kExisted) != 0, (flags & kNear) != 0};
 }
 
@@ -121,38 +119,38 @@ struct Format1Lock {
 
 LockMode read_mode(Decoder& in) {
   const std::uint8_t mode = in.u8();
-  if (mode > static_cast<std::uint8_t>(LockMode::kShared)) damaged("the record of a lock");
+  if (mode > static_cast<std::uint8_t>(LockMode::kShared)) damaged("malformed lock record");
   return static_cast<LockMode>(mode);
 }
 
 Format1Lock read_lock(std::string_view bytes) {
   Decoder in(bytes);
-  if (in.u8() != 1) damaged("the record of a lock");
+  if (in.u8() != 1) damaged("malformed lock record");
   Format1Lock lock;
   lock.record.mode = read_mode(in);
   lock.record.revision = Revision(in.u64());
   lock.record.value = in.bytes();
   for (const bool holds : {true, false}) {
     for (std::uint32_t left = in.u32(); left > 0 && in.ok(); --left) {
-      LockWaiter place;
-      place.lease = LeaseId(in.u64());
+      LockWaiter claim;
+      claim.lease = LeaseId(in.u64());
       const LockToken token(in.u64());
-      place.since_ms = in.u64();
-      place.mode = read_mode(in);
-      place.value = in.bytes();
+      claim.since_ms = in.u64();
+      claim.mode = read_mode(in);
+      claim.value = in.bytes();
       if (holds) {
-        lock.record.holders.push_back({place.lease, token, place.since_ms});
+        lock.record.holders.push_back({claim.lease, token, claim.since_ms});
       } else {
-        lock.waiters.push_back(std::move(place));
+        lock.waiters.push_back(std::move(claim));
       }
     }
   }
-  if (!in.complete()) damaged("the record of a lock");
+  if (!in.complete()) damaged("malformed lock record");
   return lock;
 }
 
-// The place of the waiter with that index.
-PlaceId waiting_at(std::size_t index) {
+// The claim of the waiter at that index.
+ClaimId waiting_at(std::size_t index) {
   return {.holds = false, .number = index + 1};
 }
 
@@ -160,7 +158,7 @@ class Reader {
  public:
   Reader(const File& file, const PutRecord& put) : file_(file), put_(put) {}
 
-  // Returns the last entry that is in the state.
+  // Returns the last entry that the state includes.
   raft::LogId read_all() {
     read_meta();
     read_keys();
@@ -202,13 +200,13 @@ class Reader {
     }
   }
 
-  // Two sources in one order; where both have a key, the journal is newer.
+  // Merges the table with the journal. If both have a key, the journal is newer.
   void read_keys() {
-    const format1::Unsettled unsettled = format1::read_unsettled(file_);
-    auto newer = unsettled.begin();
+    const format1::JournaledKeys journaled = format1::read_journaled_keys(file_);
+    auto newer = journaled.begin();
     LayerCursor at = map(Table::kKeys);
-    while (at.valid() || newer != unsettled.end()) {
-      const bool from_table = newer == unsettled.end() || (at.valid() && at.key() < newer->first);
+    while (at.valid() || newer != journaled.end()) {
+      const bool from_table = newer == journaled.end() || (at.valid() && at.key() < newer->first);
       if (from_table) {
         put_key(at.key(), file_.checked(at.value()));
         at.next();
@@ -225,19 +223,19 @@ class Reader {
     put_(Table::kKeys, key, buffer_);
   }
 
-  // Changes before the line were kept only for those that are near to later ones.
+  // Skips the changes before the compaction revision, which were kept only for later "near" ones.
   void read_changes() {
-    const ChangeKey line({compacted_, 0});
+    const ChangeKey first({compacted_, 0});
     const int table = static_cast<int>(Table::kChanges);
-    QueueCursor previous(file_, table, line);
-    QueueCursor replaced(file_, format1::kReplacedTable, line);
-    for (QueueCursor at(file_, table, line); at.valid(); at.next()) {
+    QueueCursor previous(file_, table, first);
+    QueueCursor replaced(file_, format1::kReplacedTable, first);
+    for (QueueCursor at(file_, table, first); at.valid(); at.next()) {
       Format1Change change = read_change(at.value());
       if (change.near) {
         const ChangeKey id(change.record.previous);
         previous.seek(id);
         if (!previous.valid() || previous.key() != id)
-          damaged("the history, where a change is gone");
+          damaged("a change is missing from the history");
         const ChangeRecord made = read_change(previous.value()).record;
         change.record.replaced = {.create_revision = made.create_revision,
                                   .version = made.version,
@@ -246,7 +244,7 @@ class Reader {
       } else if (change.existed) {
         while (replaced.valid() && replaced.key() < at.key()) replaced.next();
         if (!replaced.valid() || replaced.key() != at.key()) {
-          damaged("the history, where a replaced record is gone");
+          damaged("a replaced record is missing from the history");
         }
         const KeyRecord had = read_key(replaced.value());
         change.record.replaced = {.create_revision = had.create_revision,
@@ -266,42 +264,43 @@ class Reader {
         put_(Table::kLeaseKeys, at.key(), {});
         continue;
       }
-      // The rest of the key is that of the lock, but for the number that begins it.
+      // The rest of the key equals the lock's key, except for its first byte.
       std::string lock(at.key().substr(sizeof(lease)));
       lock.front() = lock.front() == static_cast<char>(HoldingKind::kElection) ? 1 : 0;
-      const auto& places = places_of(lock);
-      const auto place = places.find(LeaseId(lease));
-      if (place == places.end()) damaged("the places of a lease");
-      put_(Table::kLeaseKeys, at.key(), place_suffix(place->second));
+      const auto& claims = claims_of(lock);
+      const auto claim = claims.find(LeaseId(lease));
+      if (claim == claims.end())
+        damaged("a lease refers to a lock that it neither holds nor waits for");
+      put_(Table::kLeaseKeys, at.key(), claim_suffix(claim->second));
     }
-    places_.clear();
+    claims_.clear();
   }
 
-  // Many leases may wait for one lock, which is read once for them.
-  using Places = std::map<LeaseId, PlaceId>;
-  const Places& places_of(const std::string& lock) {
-    const auto known = places_.find(lock);
-    if (known != places_.end()) return known->second;
-    constexpr std::size_t kPlacesMax = 200'000;
-    if (places_known_ > kPlacesMax) {
-      places_.clear();
-      places_known_ = 0;
+  // Cached, because many leases may wait for the same lock.
+  using Claims = std::map<LeaseId, ClaimId>;
+  const Claims& claims_of(const std::string& lock) {
+    const auto known = claims_.find(lock);
+    if (known != claims_.end()) return known->second;
+    constexpr std::size_t kClaimsMax = 200'000;
+    if (claims_cached_ > kClaimsMax) {
+      claims_.clear();
+      claims_cached_ = 0;
     }
-    Places& places = places_[lock];
+    Claims& claims = claims_[lock];
     const auto record = layers_get(file_.txn(), file_.map(static_cast<int>(Table::kLocks)), lock);
-    if (!record) return places;
+    if (!record) return claims;
     const Format1Lock stored = read_lock(file_.checked(*record));
     for (const LockHolder& holder : stored.record.holders) {
-      places.emplace(holder.lease, PlaceId{.holds = true, .number = holder.token.value()});
+      claims.emplace(holder.lease, ClaimId{.holds = true, .number = holder.token.value()});
     }
     for (std::size_t i = 0; i < stored.waiters.size(); ++i) {
-      places.emplace(stored.waiters[i].lease, waiting_at(i));
+      claims.emplace(stored.waiters[i].lease, waiting_at(i));
     }
-    places_known_ += places.size() + 1;
-    return places;
+    claims_cached_ += claims.size() + 1;
+    return claims;
   }
 
-  // In the order of their keys: first the locks, then those who wait.
+  // In key order: first the locks, then their waiters.
   void read_locks() {
     for (LayerCursor at = map(Table::kLocks); at.valid(); at.next()) {
       encode(read_lock(file_.checked(at.value())).record, buffer_);
@@ -312,7 +311,7 @@ class Reader {
       const std::vector<LockWaiter> waiters = read_lock(file_.checked(at.value())).waiters;
       for (std::size_t i = 0; i < waiters.size(); ++i) {
         encode(waiters[i], buffer_);
-        put_(Table::kLocks, place_key(name, waiting_at(i)), buffer_);
+        put_(Table::kLocks, claim_key(name, waiting_at(i)), buffer_);
       }
     }
   }
@@ -321,9 +320,9 @@ class Reader {
   const PutRecord& put_;
   raft::LogId applied_;
   Revision compacted_;
-  // By the lock's key, of some locks.
-  std::map<std::string, Places> places_;
-  std::size_t places_known_ = 0;
+  // A bounded cache, by the lock's key.
+  std::map<std::string, Claims> claims_;
+  std::size_t claims_cached_ = 0;
   std::string buffer_;
 };
 
@@ -332,7 +331,7 @@ Error damage_of(const std::filesystem::path& file, std::string_view where) {
 }
 
 Error describe(const LmdbFailure& failure, const std::filesystem::path& file) {
-  // LMDB's own codes are negative, and mean damage when a file is only read.
+  // LMDB's own codes are negative. For a read-only file they mean corruption.
   if (failure.code < 0) return damage_of(file, mdb_strerror(failure.code));
   return make_error(ErrorCode::kIo, "cannot read {}: {}", file.string(),
                     mdb_strerror(failure.code));
@@ -343,7 +342,7 @@ Result<Format1State> read(const std::filesystem::path& path, bool is_snapshot,
   try {
     const File file(path);
     if (!file.is_format1()) {
-      return make_error(ErrorCode::kUnsupported, "{} holds no state that coordd 430f445 wrote",
+      return make_error(ErrorCode::kUnsupported, "{} is not a state file written by coordd 430f445",
                         path.string());
     }
     if (is_snapshot) file.verify_checksum();

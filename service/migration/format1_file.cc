@@ -16,7 +16,7 @@ namespace {
 constexpr std::string_view kVersion = "coord store 8";
 constexpr std::size_t kChecksumBytes = sizeof(std::uint64_t);
 
-// Takes it off what is left.
+// Removes that many bytes from the front of `rest`, and returns them.
 std::string_view take(std::string_view& rest, std::uint64_t bytes, const char* what) {
   if (bytes > rest.size()) damaged(what);
   const std::string_view taken = rest.substr(0, bytes);
@@ -51,26 +51,26 @@ void File::close() {
 void File::open() {
   const std::uint64_t file_bytes = std::filesystem::file_size(path_);
   if (file_bytes == 0) damaged("it is empty");
-  lmdb_must(mdb_env_create(&env_), "env_create");
-  lmdb_must(mdb_env_set_maxdbs(env_, kTables + 2), "env_set_maxdbs");
+  lmdb_check(mdb_env_create(&env_), "env_create");
+  lmdb_check(mdb_env_set_maxdbs(env_, kTables + 2), "env_set_maxdbs");
   const unsigned flags = MDB_NOSUBDIR | MDB_RDONLY | MDB_NOLOCK | MDB_NOTLS;
-  lmdb_must(mdb_env_open(env_, path_.c_str(), flags, 0600), "env_open");
-  // Beyond the end of the file its map is no memory: touching it would end the process.
+  lmdb_check(mdb_env_open(env_, path_.c_str(), flags, 0600), "env_open");
+  // Touching the mapping past the end of the file would raise SIGBUS.
   MDB_envinfo info;
   MDB_stat stat;
-  lmdb_must(mdb_env_info(env_, &info), "env_info");
-  lmdb_must(mdb_env_stat(env_, &stat), "env_stat");
+  lmdb_check(mdb_env_info(env_, &info), "env_info");
+  lmdb_check(mdb_env_stat(env_, &stat), "env_stat");
   lmdb_bytes_ = (std::uint64_t{info.me_last_pgno} + 1) * stat.ms_psize;
-  if (file_bytes < lmdb_bytes_) damaged("its end is missing");
-  lmdb_must(mdb_txn_begin(env_, nullptr, MDB_RDONLY, &txn_), "txn_begin");
+  if (file_bytes < lmdb_bytes_) damaged("it is truncated");
+  lmdb_check(mdb_txn_begin(env_, nullptr, MDB_RDONLY, &txn_), "txn_begin");
 }
 
 bool File::is_format1() const {
-  return note("version") == kVersion;
+  return property("version") == kVersion;
 }
 
 void File::verify_checksum() const {
-  if (std::filesystem::file_size(path_) != lmdb_bytes_ + kChecksumBytes) damaged("its size");
+  if (std::filesystem::file_size(path_) != lmdb_bytes_ + kChecksumBytes) damaged("wrong file size");
   std::ifstream in(path_, std::ios::binary);
   std::vector<char> piece(1 << 20);
   Hasher64 hasher;
@@ -82,13 +82,13 @@ void File::verify_checksum() const {
   }
   std::uint64_t checksum = 0;
   if (!in.read(reinterpret_cast<char*>(&checksum), sizeof checksum)) lmdb_failed(EIO, "read");
-  if (checksum != hasher.value()) damaged("its checksum");
+  if (checksum != hasher.value()) damaged("checksum mismatch");
 }
 
 raft::LogId File::installed() const {
-  std::string_view rest = note("installed");
+  std::string_view rest = property("installed");
   if (rest.empty()) return {};
-  constexpr const char* kWhat = "the note of an installed snapshot";
+  constexpr const char* kWhat = "malformed position of the installed snapshot";
   const Term term(take_number(rest, kWhat));
   return {term, Index(take_number(rest, kWhat))};
 }
@@ -96,7 +96,7 @@ raft::LogId File::installed() const {
 MDB_dbi File::database(const std::string& name) const {
   MDB_dbi database = 0;
   if (!lmdb_found(mdb_dbi_open(txn_, name.c_str(), 0, &database), "dbi_open")) {
-    damaged("its list of tables");
+    damaged("a table is missing");
   }
   return database;
 }
@@ -105,7 +105,7 @@ LayeredTable File::map(int table) const {
   return {.own = database("t" + std::to_string(table)), .layers = database("layers")};
 }
 
-std::string_view File::note(std::string_view name) const {
+std::string_view File::property(std::string_view name) const {
   MDB_val key = val_of(name);
   MDB_val value;
   if (!lmdb_found(mdb_get(txn_, database("store"), &key, &value), "get")) return {};
@@ -116,15 +116,15 @@ std::string_view File::checked(std::string_view bytes) const {
   const auto begin = reinterpret_cast<std::uintptr_t>(bytes.data());
   lowest_ = std::min(lowest_, begin);
   if (bytes.size() > lmdb_bytes_ || begin - lowest_ > lmdb_bytes_ - bytes.size()) {
-    damaged("the size of a record");
+    damaged("a record extends past the end of the file");
   }
   return bytes;
 }
 
 QueueCursor::QueueCursor(const File& file, int queue, std::string_view from)
-    : file_(file), front_(file.note("front of t" + std::to_string(queue))) {
+    : file_(file), front_(file.property("front of t" + std::to_string(queue))) {
   const MDB_dbi database = file.database("t" + std::to_string(queue));
-  lmdb_must(mdb_cursor_open(file.txn(), database, &cursor_), "cursor_open");
+  lmdb_check(mdb_cursor_open(file.txn(), database, &cursor_), "cursor_open");
   try {
     seek(from);
   } catch (...) {
@@ -133,8 +133,8 @@ QueueCursor::QueueCursor(const File& file, int queue, std::string_view from)
   }
 }
 
-// To the last block that does not begin behind the key, or else to the first one; and there, or in
-// the next block, to the record.
+// Finds the last block that starts at or before the key, or else the first block. The record is in
+// that block or starts the next one.
 void QueueCursor::seek(std::string_view from) {
   from = std::max(from, front_);
   count_ = record_ = 0;
@@ -164,7 +164,7 @@ void QueueCursor::seek(std::string_view from) {
 void QueueCursor::next() {
   const std::string_view before = key();
   if (++record_ == count_ && move(MDB_NEXT)) enter();
-  if (valid() && key() <= before) damaged("the order of a queue");
+  if (valid() && key() <= before) damaged("a queue is out of order");
 }
 
 bool QueueCursor::move(MDB_cursor_op op) {
@@ -174,22 +174,22 @@ bool QueueCursor::move(MDB_cursor_op op) {
 void QueueCursor::enter() {
   std::string_view bytes = file_.checked(view_of(block_));
   std::uint32_t count = 0;
-  if (bytes.size() < sizeof count) damaged("a block");
+  if (bytes.size() < sizeof count) damaged("malformed block");
   bytes.remove_suffix(sizeof count);
   std::memcpy(&count, bytes.data() + bytes.size(), sizeof count);
   constexpr std::size_t kEndsBytes = 2 * sizeof(std::uint32_t);
-  if (count == 0 || bytes.size() / kEndsBytes < count) damaged("a block");
+  if (count == 0 || bytes.size() / kEndsBytes < count) damaged("malformed block");
   bytes.remove_suffix(count * kEndsBytes);
   ends_ = bytes.data() + bytes.size();
   count_ = count;
   record_ = 0;
   const std::size_t value_bytes = end(0, count);
-  if (value_bytes + end(1, count) != bytes.size()) damaged("a block");
+  if (value_bytes + end(1, count) != bytes.size()) damaged("malformed block");
   values_ = bytes.substr(0, value_bytes);
   keys_ = bytes.substr(value_bytes);
 }
 
-// Where the values (kind 0) or the keys (1) of so many records end.
+// The end offset of the values (kind 0) or keys (kind 1) of the first `records` records.
 std::uint32_t QueueCursor::end(int kind, std::size_t records) const {
   std::array<std::uint32_t, 2> ends{};
   if (records > 0) std::memcpy(ends.data(), ends_ + (records - 1) * sizeof ends, sizeof ends);
@@ -199,13 +199,13 @@ std::uint32_t QueueCursor::end(int kind, std::size_t records) const {
 std::string_view QueueCursor::part(std::string_view all, int kind, std::size_t record) const {
   const std::size_t begin = end(kind, record);
   const std::size_t behind = end(kind, record + 1);
-  if (begin > behind || behind > all.size()) damaged("a record of a block");
+  if (begin > behind || behind > all.size()) damaged("malformed record in a block");
   return all.substr(begin, behind - begin);
 }
 
-Unsettled read_unsettled(const File& file) {
-  Unsettled unsettled;
-  constexpr const char* kWhat = "the journal";
+JournaledKeys read_journaled_keys(const File& file) {
+  JournaledKeys journaled;
+  constexpr const char* kWhat = "malformed journal";
   std::optional<std::uint64_t> last;
   for (QueueCursor cursor(file, kJournalTable, {}); cursor.valid(); cursor.next()) {
     std::string_view number_text = cursor.key();
@@ -216,9 +216,9 @@ Unsettled read_unsettled(const File& file) {
     const bool deleted = take(value, 1, kWhat)[0] != 0;
     const std::string_view key = take(value, take_number(value, kWhat), kWhat);
     if (key.empty()) damaged(kWhat);
-    unsettled[key] = deleted ? std::nullopt : std::optional(value);
+    journaled[key] = deleted ? std::nullopt : std::optional(value);
   }
-  return unsettled;
+  return journaled;
 }
 
 }  // namespace coord::service::format1

@@ -1,24 +1,24 @@
-// The file of a format-1 state, and how its tables lie in it. An LMDB file with these databases:
+// The layout of a format 1 state file, which is an LMDB file with these databases:
 //
 //   "t0" ... "t13"  the tables
-//   "layers"        what long keys need (service/store/layers.h)
+//   "layers"        the remainders of long keys (service/store/layers.h)
 //   "store"         records by name: "version"; "front of tN", before which the queue N is empty;
 //                   "installed": term u64 and index u64, big-endian, of the last entry in the
-//                   snapshot that this file came as
+//                   snapshot that this file was installed from
 //
-// Maps: one record each. Queues: blocks of records. The key of a block is that of its first record;
-// its value is
+// Maps have one LMDB record per key. Queues are stored in blocks of records. A block's key is that
+// of its first record, and its value is
 //
 //   values of all records | their keys | where each one's value and key end (2 * u32) | count (u32)
 //
 // with numbers in the machine's byte order.
 //
-// The table of the keys is a special case. Under scattered writes, new records were appended to the
-// queue 13, the journal (up to 128 MiB), and put in their places later, part by part. Of each key
-// that is in the journal, its last write is: so it is what counts, whether or not the table has it
-// by now. A record of the journal is one byte (1: deleted), size u64 of the key, key, value.
+// The keys table is a special case. Under scattered writes, new records were appended to queue 13,
+// the journal (up to 128 MiB), and moved into the table later, in batches. If a key is in the
+// journal, so is its latest write, so the journal takes precedence over the table. A journal record
+// is one byte (1: deleted), key size u64, key, value.
 //
-// Everything here throws LmdbFailure or Damage for what cannot be read.
+// Everything here throws LmdbFailure or Damage if the file is unreadable.
 #pragma once
 
 #include <lmdb.h>
@@ -39,7 +39,7 @@ inline constexpr int kReplacedTable = 3;
 inline constexpr int kJournalTable = 13;
 inline constexpr int kTables = 14;
 
-// The file says something that no coordd has written.
+// The file contains something that no coordd writes.
 struct Damage {
   const char* where;
 };
@@ -47,7 +47,7 @@ struct Damage {
   throw Damage{where};
 }
 
-// One read transaction on a file that nobody writes. Views into it are valid as long as this lives.
+// A read transaction on a file without writers. Views into it are valid for its lifetime.
 class File {
  public:
   explicit File(const std::filesystem::path& path);
@@ -56,7 +56,7 @@ class File {
   File& operator=(const File&) = delete;
 
   bool is_format1() const;
-  // Of a snapshot, whose last 8 bytes are a checksum of all others. Reads the whole file.
+  // For snapshots, whose last 8 bytes are a checksum of the rest. Reads the whole file.
   void verify_checksum() const;
   raft::LogId installed() const;
 
@@ -64,9 +64,9 @@ class File {
   MDB_dbi database(const std::string& name) const;
   LayeredTable map(int table) const;
   // A record of the database "store"; empty if there is none.
-  std::string_view note(std::string_view name) const;
-  // The same bytes, which LMDB has returned. It believes what the file says of their size: those
-  // that would end behind the file are Damage, where reading them would end the process.
+  std::string_view property(std::string_view name) const;
+  // Bounds-checks bytes that LMDB returned. LMDB trusts the sizes in the file, so a corrupt record
+  // may extend past the end, where reading would crash. Throws Damage in that case.
   std::string_view checked(std::string_view bytes) const;
 
  private:
@@ -76,13 +76,13 @@ class File {
   const std::filesystem::path path_;
   MDB_env* env_ = nullptr;
   MDB_txn* txn_ = nullptr;
-  std::uint64_t lmdb_bytes_ = 0;  // of the file, without a checksum behind it
-  // Of all that was returned: LMDB does not say where in memory the file begins, but not behind
-  // that.
+  std::uint64_t lmdb_bytes_ = 0;  // the file's size without a trailing checksum
+  // The lowest address returned so far: an upper bound for the start of the mapping, which LMDB
+  // does not expose.
   mutable std::uintptr_t lowest_ = UINTPTR_MAX;
 };
 
-// Walks a queue. Must be destroyed before its file.
+// Iterates over a queue. Must be destroyed before its file.
 class QueueCursor {
  public:
   // At the first record that is not less than `from`, nor before the queue's front.
@@ -91,7 +91,7 @@ class QueueCursor {
   QueueCursor(const QueueCursor&) = delete;
   QueueCursor& operator=(const QueueCursor&) = delete;
 
-  // Moves to the first record that is not less than `from`, wherever the cursor is.
+  // Moves forwards or backwards to the first record that is not less than `from`.
   void seek(std::string_view from);
   void next();
   bool valid() const { return record_ < count_; }
@@ -100,7 +100,7 @@ class QueueCursor {
 
  private:
   bool move(MDB_cursor_op op);
-  // Takes the block that the cursor is at.
+  // Parses the block at the LMDB cursor.
   void enter();
   std::uint32_t end(int kind, std::size_t records) const;
   std::string_view part(std::string_view all, int kind, std::size_t record) const;
@@ -118,8 +118,8 @@ class QueueCursor {
   std::size_t record_ = 0;
 };
 
-// What the journal has for the table of the keys: nothing for a key that was deleted.
-using Unsettled = absl::btree_map<std::string_view, std::optional<std::string_view>>;
-Unsettled read_unsettled(const File& file);
+// The journal's latest record for each key; nothing if the key was deleted.
+using JournaledKeys = absl::btree_map<std::string_view, std::optional<std::string_view>>;
+JournaledKeys read_journaled_keys(const File& file);
 
 }  // namespace coord::service::format1

@@ -1,6 +1,6 @@
-// How much one write may answer with: what it reads, and the previous values that it asks for. One
-// record it may answer with whatever its size, as a server may be configured for large values. The
-// same on every member, because going over it fails the write.
+// Limits the size of one write's reply: what it reads, and the previous values that it asks for.
+// The first record is allowed whatever its size, since a server may be configured for large values.
+// The limit is the same on every member, because exceeding it fails the write.
 #pragma once
 
 #include <algorithm>
@@ -11,17 +11,16 @@
 
 namespace coord::service {
 
-class AnswerBudget {
+class ReplyBudget {
  public:
   std::size_t left() const { return left_; }
 
-  // kRequestTooLarge.
+  // Errors: kRequestTooLarge.
   Status spend(std::size_t bytes) {
     const bool first = left_ == limits::kResponseBytesMax;
     if (bytes > left_ && !first) {
       return make_error(ErrorCode::kRequestTooLarge,
-                        "the answer to this write would take more than {} bytes",
-                        limits::kResponseBytesMax);
+                        "the reply to this write would exceed {} bytes", limits::kResponseBytesMax);
     }
     left_ -= std::min(left_, bytes);
     return Status::success();

@@ -7,8 +7,8 @@ namespace coord::service {
 
 namespace {
 
-// The bytes come from our own log, where size and depth were limited when they were proposed;
-// Cap'n Proto's own limits would only be a second set, and could differ between its versions.
+// The bytes come from our own log, and their size and depth were limited when they were proposed.
+// Cap'n Proto's default limits would be redundant, and could differ between its versions.
 capnp::ReaderOptions reader_options() {
   capnp::ReaderOptions options;
   options.traversalLimitInWords = std::numeric_limits<std::uint64_t>::max();

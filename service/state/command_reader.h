@@ -1,4 +1,4 @@
-// A command as it stands in an entry of the log.
+// Decoding of commands: the payload of a log entry, and the fields that several writes share.
 #pragma once
 
 #include <capnp/serialize.h>
@@ -10,14 +10,14 @@ namespace coord::service {
 
 class CommandReader {
  public:
-  // Throws kj::Exception, as what reads the command does, if that is damaged. The payload has to
-  // outlive this.
+  // Throws kj::Exception if the payload is malformed; so may every later access to the command. The
+  // payload must outlive the reader.
   explicit CommandReader(const Bytes& payload);
 
   schema::Command::Reader get() { return message_.getRoot<schema::Command>(); }
 
  private:
-  // In place if the payload is aligned, as everything that was read into a buffer of its own is.
+  // Empty if the payload is aligned, as any payload with its own buffer is: it is read in place.
   const kj::Array<capnp::word> copy_;
   capnp::FlatArrayMessageReader message_;
 };

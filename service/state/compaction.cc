@@ -1,4 +1,3 @@
-// Keyspace: taking the front off the history.
 #include <algorithm>
 #include <string>
 #include <vector>
@@ -12,29 +11,29 @@ CompactionStep Keyspace::compaction_step(Revision from, Revision target, std::si
                                          std::uint64_t bytes_max) const {
   const Revision first = std::max(from, compacted_);
   if (target <= first) return {target, 0};
-  // A line stands before a whole revision, and moves by one at least.
+  // The compaction revision never splits a revision, and advances by at least one.
   const Revision least = first.next();
   const auto bytes_from = change_from(*this, first);
   const Revision within_bytes = last_revision_where(*this, first, [&](const ChangeRecord& change) {
     return change.offset - bytes_from->offset <= bytes_max;
   });
-  const Revision line = std::min(target, std::max(least, within_bytes));
+  const Revision compact_to = std::min(target, std::max(least, within_bytes));
   const auto deleted = tables().seek(Table::kDeletes, ChangeKey({first, 0}));
   for (std::size_t deletes = 0;; deleted->next(), ++deletes) {
-    const Revision revision = deleted->valid() ? change_id(deleted->key()).revision : line;
-    if (revision >= line) return {line, deletes};
+    const Revision revision = deleted->valid() ? change_id(deleted->key()).revision : compact_to;
+    if (revision >= compact_to) return {compact_to, deletes};
     if (deletes == deletes_max) return {std::max(revision, least), deletes};
   }
 }
 
-void Keyspace::compact(Revision line) {
-  const bool moves = line > compacted_ && line <= revision_;
+void Keyspace::compact(Revision target) {
+  const bool moves = target > compacted_ && target <= revision_;
   if (!moves && !(bounded_ && compacting())) return;
-  if (moves) compacted_ = line;
+  if (moves) compacted_ = target;
   const ChangeKey front(erase_tombstones());
   writer_.erase_before(Table::kDeletes, front);
   writer_.erase_before(Table::kChanges, front);
-  if (moves) observer_.on_compacted(line);
+  if (moves) observer_.on_compacted(target);
 }
 
 bool Keyspace::compacting() const {
@@ -42,31 +41,31 @@ bool Keyspace::compacting() const {
   return deleted->valid() && change_id(deleted->key()).revision < compacted_;
 }
 
-// Nobody asks any more whether a key was there before it was deleted. Returns the first change that
-// has to stay for now.
+// Erases the tombstones from before the compaction revision, which no read can need any more.
+// Returns the first change that must stay for now.
 ChangeId Keyspace::erase_tombstones() {
   struct Deleted {
     std::string key;
     ChangeId by;
   };
-  // In portions: a write to a table ends every view into it.
-  std::vector<Deleted> portion;
+  // In batches, because a write to a table invalidates every view into it.
+  std::vector<Deleted> batch;
   ChangeId from;
   bool more = false;
   do {
-    portion.clear();
+    batch.clear();
     more = false;
     const auto cursor = tables().seek(Table::kDeletes, ChangeKey(from));
     for (; cursor->valid(); cursor->next()) {
       const ChangeId id = change_id(cursor->key());
       if (id.revision >= compacted_) break;
-      more = portion.size() == limits::kCompactDeletesMax;
+      more = batch.size() == limits::kCompactDeletesMax;
       if (more) break;
-      portion.push_back({std::string(cursor->value()), id});
+      batch.push_back({std::string(cursor->value()), id});
     }
-    for (const Deleted& deleted : portion) {
+    for (const Deleted& deleted : batch) {
       const auto record = newest(deleted.key);
-      // The key may be there again, or have been deleted again.
+      // The key may have been recreated since, or deleted again.
       if (record && record->modified == deleted.by) writer_.erase(Table::kKeys, deleted.key);
       from = {deleted.by.revision, deleted.by.number + 1};
     }

@@ -30,7 +30,7 @@ Result<bool> holds(const T& left, Operator op, const T& right) {
 Result<bool> existence_holds(bool exists, Operator op, bool wanted) {
   if (op != Operator::EQUAL && op != Operator::NOT_EQUAL) {
     return make_error(ErrorCode::kInvalidArgument,
-                      "whether a key exists can only be equal or not equal");
+                      "an existence comparison supports only equal and not equal");
   }
   return (op == Operator::EQUAL) == (exists == wanted);
 }
@@ -38,7 +38,7 @@ Result<bool> existence_holds(bool exists, Operator op, bool wanted) {
 Result<bool> value_holds(const std::optional<KeyRecord>& record, Operator op,
                          std::string_view wanted) {
   if (record) return holds(record->value, op, wanted);
-  // Asked all the same, so that an unknown operator fails whether or not the key exists.
+  // Evaluated anyway, so that an unknown operator fails whether or not the key exists.
   auto known = holds(std::string_view(), op, wanted);
   if (!known.ok()) return known;
   return op == Operator::NOT_EQUAL;
@@ -48,7 +48,7 @@ Result<Comparison> evaluate_count(const Draft& draft, schema::Compare::Reader co
   const auto range = to_range(compare.getCount().getRange());
   if (!range.ok()) return range.error();
   Comparison result;
-  // One more than asked for decides it, whatever the operator.
+  // Counting one key more than the operand decides the comparison, whatever the operator.
   const std::uint64_t enough = draft.bounded() ? compare.getCount().getCount() : UINT64_MAX;
   Status scanned = draft.scan(
       *range, [&](std::string_view, const KeyRecord&) { return ++result.met_count <= enough; });

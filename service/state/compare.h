@@ -1,4 +1,3 @@
-// The conditions of a transaction.
 #pragma once
 
 #include <cstdint>
@@ -11,16 +10,16 @@
 
 namespace coord::service {
 
-// What a compare found.
+// The result of one comparison of a transaction.
 struct Comparison {
   bool holds = false;
   std::optional<KeyRecord> met;  // the key's record, valid until the next change of the draft
   std::uint64_t met_count = 0;   // count compares only
 };
 
-// Errors: kEmptyKey, kReversedRange, kInvalidArgument (an operator that makes no sense with what is
-// compared), kUnsupported. A key that does not exist has revisions, version and lease 0, and no
-// value: comparing its value fails, except with notEqual.
+// Errors: kEmptyKey, kReversedRange, kInvalidArgument (the operator does not apply to the operand),
+// kUnsupported. A missing key has revisions, version and lease 0, and no value: comparing its value
+// is false, except with notEqual.
 Result<Comparison> evaluate(const Draft& draft, schema::Compare::Reader compare);
 
 }  // namespace coord::service

@@ -1,4 +1,4 @@
-// What a delete takes away: offered the live keys of its range, it picks those that may go.
+// Collects the keys of a delete: the caller offers it the live keys of the range.
 #pragma once
 
 #include <string>
@@ -13,23 +13,23 @@ namespace coord::service {
 
 class Deletion {
  public:
-  Deletion(bool want_previous, AnswerBudget& budget)
+  Deletion(bool want_previous, ReplyBudget& budget)
       : want_previous_(want_previous), budget_(budget) {}
 
-  // kReservedKey: a range of nothing but reserved keys.
+  // Errors: kReservedKey, if the range contains only reserved keys.
   static Status check(const KeyRange& range);
 
-  // Passes over reserved keys. False: it has failed, see status().
+  // Skips reserved keys. Returns false on failure: see status().
   bool offer(std::string_view key, const KeyRecord& record);
 
   const Status& status() const { return status_; }
   const std::vector<std::string>& keys() const { return keys_; }
-  // To be taken once, when everything has been offered.
+  // Call once, after the last offer().
   DeleteResult take_result();
 
  private:
   bool want_previous_;
-  AnswerBudget& budget_;
+  ReplyBudget& budget_;
   Status status_;
   std::vector<std::string> keys_;
   DeleteResult result_;

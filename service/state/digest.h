@@ -1,5 +1,5 @@
-// The running digest: a number that every entry and everything it wrote has gone into, in order.
-// Members that applied the same log have the same one (P8), however often they were restarted.
+// The state digest: a running hash of every entry and of everything that it wrote, in order.
+// Members that applied the same log have the same digest (P8), however often they were restarted.
 #pragma once
 
 #include <bit>
@@ -10,7 +10,8 @@
 
 namespace coord::service {
 
-// Changes with what goes into the digest. The first release has none, and compares with everybody.
+// Increase when the digest's input changes. The first release has no format number, and compares
+// its digest with that of every member.
 inline constexpr std::uint16_t kDigestFormat = 3;
 
 class Digest {
@@ -19,8 +20,8 @@ class Digest {
 
   std::uint64_t value() const { return value_; }
 
-  // Each step is a bijection of the digest and of `n`: two runs that differ once differ for ever,
-  // unless they differ again in just the way that undoes it.
+  // Each step is a bijection of the digest and of `n`, so two runs that diverge once stay
+  // different, unless a later difference cancels the first exactly.
   void mix(std::uint64_t n) {
     value_ = (std::rotl(value_, 29) ^ n) * 0x9e3779b97f4a7c15u;
     value_ ^= value_ >> 32;

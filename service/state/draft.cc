@@ -18,19 +18,19 @@ Status Draft::scan(const KeyRange& range, const Visit& visit) const {
     if (const auto record = find(range.begin)) visit(range.begin, *record);
     return Status::success();
   }
-  LiveKeys stored(keys_.tables(), range, {.looks_max = keys_.looks_max() - looks_});
+  LiveKeys stored(keys_.tables(), range, {.scan_max = keys_.scan_max() - scanned_});
   scan(range, stored, visit);
-  looks_ += stored.looks();
-  if (!stored.cut()) return Status::success();
+  scanned_ += stored.scanned();
+  if (!stored.hit_limit()) return Status::success();
   return make_error(ErrorCode::kTooManyOperations,
-                    "a transaction may look at {} keys to count, read or delete them, deleted ones "
-                    "that are still in the history too",
+                    "a transaction may scan at most {} keys to count, read or delete them, "
+                    "including deleted keys that are still in the history",
                     limits::kWriteLooksMax);
 }
 
 void Draft::scan(const KeyRange& range, LiveKeys& stored, const Visit& visit) const {
   auto own = entries_.lower_bound(range.begin);
-  while (!stored.cut()) {
+  while (!stored.hit_limit()) {
     const bool has_own = own != entries_.end() && !is_past(range, own->first);
     if (has_own && (!stored.valid() || own->first <= stored.key())) {
       if (stored.valid() && own->first == stored.key()) stored.next();
@@ -77,7 +77,7 @@ void Draft::erase(std::string_view key) {
 Status Draft::check_size() const {
   if (!keys_.bounded() || entries_.size() <= limits::kWriteKeysMax) return Status::success();
   return make_error(ErrorCode::kTooManyOperations,
-                    "this transaction would change {} keys, {} are allowed; a delete outside of a "
+                    "this transaction would change {} keys, the limit is {}; a delete outside of a "
                     "transaction may be of any size",
                     entries_.size(), limits::kWriteKeysMax);
 }

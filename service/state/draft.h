@@ -1,8 +1,8 @@
-// A write that may still fail: what it has done so far, laid over the keyspace. Reads through it
-// see its own effects; nothing else does before it is committed.
+// The write buffer of a transaction: its uncommitted changes, layered over the keyspace. Reads
+// through the draft see those changes; nothing else does before commit().
 //
-// However often it touches a key, the key changes once, to what it is in the end; a key that was
-// not there before and is not there in the end does not change at all.
+// A key that is written several times changes once, to its final value. A key that exists neither
+// before nor after does not change at all.
 #pragma once
 
 #include <cstdint>
@@ -24,19 +24,19 @@ class Draft {
 
   // Values are valid until the next change.
   std::optional<KeyRecord> find(std::string_view key) const;
-  // Calls `visit` for the live keys of a range in order until it returns false. It must not change
-  // anything. kTooManyOperations if that, and all scans before, look at more keys than a write may.
+  // Calls `visit` for the live keys of a range, in order, until it returns false. `visit` must not
+  // write. Errors: kTooManyOperations, if all scans together exceed the scan limit of a write.
   using Visit = std::function<bool(std::string_view key, const KeyRecord& record)>;
   Status scan(const KeyRange& range, const Visit& visit) const;
 
   void put(std::string_view key, std::string_view value, LeaseId lease);
   void erase(std::string_view key);
 
-  // kTooManyOperations if it has more changes than a write may have.
+  // Errors: kTooManyOperations, if the draft changes more keys than one write may.
   Status check_size() const;
 
-  // Makes the changes in `keys`, the keyspace that it was drafted over, in the order in which they
-  // were first touched. The draft must live until keys.finish().
+  // Applies the changes to `keys`, which must be the draft's keyspace, in the order in which the
+  // keys were first written. The draft must live until keys.finish().
   void commit(Keyspace& keys) const;
 
  private:
@@ -51,7 +51,7 @@ class Draft {
   Entry& touch(std::string_view key);
 
   const Keyspace& keys_;
-  mutable std::size_t looks_ = 0;
+  mutable std::size_t scanned_ = 0;
   std::map<std::string, Entry, std::less<>> entries_;
 };
 

@@ -1,5 +1,5 @@
-// Numbers and byte strings in records and table keys. Keys are big-endian, so that bytewise order
-// is the order of the numbers; values are little-endian, as most machines have them.
+// Binary encoding of numbers and byte strings. Table keys are big-endian, so that bytewise order is
+// numeric order. Values are little-endian, like most machines.
 #pragma once
 
 #include <bit>
@@ -31,7 +31,7 @@ T to_order(T n, std::endian order) {
 }
 }  // namespace internal
 
-// Appends to a string that is its caller's, so that one buffer serves many records.
+// Appends to the caller's string, so that one buffer can be reused for many records.
 template <std::endian order>
 class BasicEncoder {
  public:
@@ -60,15 +60,15 @@ class BasicEncoder {
   std::string& out_;
 };
 
-// Reads what an encoder wrote. A record that ends too early makes ok() false and everything after
-// it zero or empty; nothing is ever read beyond the end.
+// Reads what an encoder wrote. On a truncated record ok() becomes false and all further reads
+// return zero or empty. It never reads past the end.
 template <std::endian order>
 class BasicDecoder {
  public:
   explicit BasicDecoder(std::string_view in) : in_(in) {}
 
   bool ok() const { return ok_; }
-  // Everything was read, and nothing is left.
+  // True if every read succeeded and no input is left.
   bool complete() const { return ok_ && in_.empty(); }
 
   template <class T>

@@ -53,7 +53,7 @@ Result<LockMode> to_lock_mode(schema::LockAcquire::Mode mode) {
 }
 
 Error unsupported(std::string_view what) {
-  return make_error(ErrorCode::kUnsupported, "this version does not know that {}", what);
+  return make_error(ErrorCode::kUnsupported, "this version does not support that {}", what);
 }
 
 }  // namespace coord::service

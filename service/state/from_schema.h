@@ -1,5 +1,5 @@
-// Small things as they come out of a command. What a newer version may have written and this one
-// does not know gives kUnsupported, on every member of this version alike.
+// Conversions of a command's fields. An enumerator that only a newer version knows gives
+// kUnsupported, on every member of this version alike.
 #pragma once
 
 #include <string_view>
@@ -18,9 +18,9 @@ inline std::string_view to_view(capnp::Text::Reader text) {
   return {text.begin(), text.size()};
 }
 
-// As validate() of key_range.h has it, too.
+// Also validates the range: see validate() in state.h.
 Result<KeyRange> to_range(schema::KeyRange::Reader range);
-// kEmptyKey.
+// Errors: kEmptyKey.
 Result<LockName> to_lock_name(schema::LockName::Reader name);
 Result<LockMode> to_lock_mode(schema::LockAcquire::Mode mode);
 

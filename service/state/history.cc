@@ -14,7 +14,7 @@ constexpr std::size_t kChainStepsMax = 1024;
 ChangeRecord change_at(const Keyspace& keys, ChangeId id) {
   const ChangeKey key(id);
   const auto bytes = keys.tables().get(Table::kChanges, key);
-  CHECK(bytes, "the change {}.{} of a key's chain is gone", id.revision, id.number);
+  CHECK(bytes, "change {}.{} is missing from a key's chain", id.revision, id.number);
   return read_record<ChangeRecord>(Table::kChanges, key, *bytes);
 }
 
@@ -28,7 +28,7 @@ std::optional<KeyRecord> replaced_by(const ChangeRecord& change) {
                    .value = change.replaced->value};
 }
 
-// What the key was before the change, a tombstone too; nothing if that is not known any more.
+// The key's record before the change, possibly a tombstone; nothing if it is no longer known.
 std::optional<KeyRecord> before(const ChangeRecord& change) {
   if (change.replaced || change.previous.revision.is_zero()) return replaced_by(change);
   return KeyRecord{.deleted = true, .modified = change.previous};
@@ -55,8 +55,8 @@ std::optional<KeyRecord> record_as_of(const Keyspace& keys, const KeyRecord& new
   if (newest.modified.revision <= revision) {
     return newest.deleted ? std::nullopt : std::optional(newest);
   }
-  // The oldest change after `revision` replaced what is looked for. First by landmarks, from the
-  // widest steps to the narrowest.
+  // The wanted record was replaced by the oldest change after `revision`. Approach that change by
+  // landmarks first, from the widest level to the narrowest.
   ChangeId id = newest.modified;
   Landmarks landmarks = newest.landmarks;
   for (std::size_t level = Landmarks::kLevels; level-- > 0;) {
@@ -90,7 +90,7 @@ Revision last_revision_where(const Keyspace& keys, Revision first,
     return change && holds(*change);
   };
   if (!is_true(first.value())) return {};
-  // True at `low`, and not at `high`. Steps that double find a short stretch for the search.
+  // Invariant: true at `low`, false at `high`. Doubling steps narrow the range for a binary search.
   std::uint64_t low = first.value();
   std::uint64_t high = keys.revision().value() + 1;
   for (std::uint64_t step = 1; low + step < high; step *= 2) {
@@ -136,7 +136,7 @@ Result<Revision> changes_since(
     if (!changes.empty() && changes.front().mod_revision != id.revision) deliver();
     bytes += cursor->key().size() + cursor->value().size();
     if (delivered && bytes > bytes_max) {
-      // Of this revision nothing has been handed over yet, and nothing will be.
+      // No change of this revision has been delivered, and none will be in this call.
       return changes.empty() ? id.revision : changes.front().mod_revision;
     }
     changes.push_back(
@@ -165,7 +165,7 @@ Result<ChangeId> changes_since(
     if (!changes.empty() && changes.front().mod_revision != id.revision) deliver();
     bytes += cursor->key().size() + cursor->value().size();
     if (bytes > bytes_max && (delivered || !changes.empty())) {
-      // A revision that was begun waits for the next call, as it may fit in there.
+      // A partly read revision is left for the next call, where it may fit whole.
       if (delivered && !changes.empty()) return ChangeId{id.revision, changes.front().number};
       deliver();
       return id;
@@ -179,10 +179,10 @@ Result<ChangeId> changes_since(
 
 namespace {
 
-// Which change of a key a page of its history ended with.
+// Returns the change with which the previous page of the key's history ended.
 Result<ChangeId> decode_cursor(const Keyspace& keys, const HistoryQuery& query) {
   const Error error =
-      make_error(ErrorCode::kInvalidArgument, "the cursor is not one that this history returned");
+      make_error(ErrorCode::kInvalidArgument, "invalid cursor for this key's history");
   if (query.cursor.size() != std::string_view(ChangeKey({})).size()) return error;
   const ChangeId id = change_id(query.cursor);
   if (id.revision < keys.compacted()) return id;
@@ -212,8 +212,8 @@ Result<HistoryResult> read_history(const Keyspace& keys, const HistoryQuery& que
       query.limit == 0 ? limits::kHistoryItemsMax : std::min(query.limit, limits::kHistoryItemsMax);
   HistoryResult result;
   result.compacted = keys.compacted();
-  // The record that is shown next. A change before the line is gone, but what it made is known as
-  // long as it is the newest, or was replaced later.
+  // The next record to return. A change before the compaction revision has been removed, but the
+  // record that it wrote is still known if it is the newest, or if a later change replaced it.
   std::optional<KeyRecord> record;
   if (query.cursor.empty()) {
     record = keys.newest(query.key);
@@ -248,7 +248,7 @@ Result<HistoryResult> read_history(const Keyspace& keys, const HistoryQuery& que
 }
 
 Error compacted_error(Revision wanted, Revision oldest) {
-  Error error = make_error(ErrorCode::kCompacted, "revision {} is gone, the oldest kept is {}",
+  Error error = make_error(ErrorCode::kCompacted, "revision {} is compacted, the oldest kept is {}",
                            wanted, oldest);
   error.revision = oldest;
   return error;

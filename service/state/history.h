@@ -1,4 +1,4 @@
-// Reading the past: what a key was at a revision, and what changed since one.
+// Reads of the history: the record of a key at a past revision, and the changes since a revision.
 #pragma once
 
 #include <functional>
@@ -15,7 +15,7 @@ namespace coord::service {
 // revision. Landmarks bound that to some hundred steps. Changes made at level 1 have none, so a
 // search through them can be suspended and resumed.
 struct PastSearch {
-  Revision revision;  // not before the compaction line
+  Revision revision;  // not before the compaction revision
   bool may_suspend = false;
   ChangeId resume{};      // zero: start at the newest record. Set when the search is suspended.
   std::size_t steps = 0;  // records read, summed over all calls
@@ -28,13 +28,13 @@ std::optional<KeyRecord> record_as_of(const Keyspace& keys, const KeyRecord& new
 
 // The first change of that revision, or of the next one that has any.
 std::optional<ChangeRecord> change_from(const Keyspace& keys, Revision revision);
-// The newest revision, from `first` on, for whose first change `holds` is true; zero if there is
-// none. It must be true up to some change and false from there on, as comparisons of `offset`,
-// `clock_ms` and `time_ms` are: they never decrease. Looks at few records, mostly near `first`.
+// Returns the newest revision, from `first` on, whose first change satisfies `holds`; zero if there
+// is none. `holds` must be true up to some change and false after it, as comparisons of `offset`,
+// `clock_ms` and `time_ms` are: those never decrease. Galloping search, starting at `first`.
 Revision last_revision_where(const Keyspace& keys, Revision first,
                              const std::function<bool(const ChangeRecord&)>& holds);
 
-// State::previous_of, State::changes_since and State::history.
+// Implement State::previous_of, State::changes_since and State::history.
 std::optional<KeyValue> previous_of(const Keyspace& keys, const Change& change);
 Result<Revision> changes_since(const Keyspace& keys, Revision from, std::size_t bytes_max,
                                const std::function<void(Revision, std::span<const Change>)>& visit);

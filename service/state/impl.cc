@@ -18,8 +18,8 @@ Meta read_meta(const Tables& tables) {
   return bytes ? read_record<Meta>(Table::kMeta, kMetaKey, *bytes) : Meta();
 }
 
-// What a newer version has written into the log cannot be passed over: this member's state would
-// silently be another one than that of the others.
+// A command of a newer version cannot be skipped: this member's state would silently diverge from
+// that of the others.
 [[noreturn]] void unknown_command(Index at, std::uint16_t version) {
   check_failed(__FILE__, __LINE__, "this version knows every committed command",
                fmt::format("entry {} of the log needs feature level {} and this coordd knows level "
@@ -98,7 +98,7 @@ void State::Impl::apply(const raft::Entry& entry, CommandResults* results) {
   } catch (const kj::Exception&) {
     if (results != nullptr) results->failure = undecodable();
   }
-  origin_.author = {};  // it lies in the entry
+  origin_.author = {};  // a view into the entry
 }
 
 void State::Impl::apply_command(const raft::Entry& entry, schema::Command::Reader command,
@@ -136,14 +136,14 @@ void State::Impl::apply_command(const raft::Entry& entry, schema::Command::Reade
       const auto known = removals_.all().find(removal.number);
       const std::string author = known == removals_.all().end() ? "" : known->second.author;
       origin_.author = author;
-      WriteResult result = removals_.go_on(removal, applied_.index, now_ms_);
+      WriteResult result = removals_.run_next_batch(removal, applied_.index, now_ms_);
       if (results != nullptr) results->writes.push_back(std::move(result));
       return;
     }
     case schema::Command::RAISE_LEVEL:
       return raise_level(entry, command.getRaiseLevel(), command.getStampMs());
   }
-  // A later version has added it, and should have given it a version of its own.
+  // A newer version added this kind of command without raising the command's version.
   unknown_command(entry.id.index, command.getVersion());
 }
 
@@ -151,7 +151,7 @@ void State::Impl::begin(schema::Command::Reader command) {
   now_ms_ = command.getStampMs();
   keys_.begin_command(command.getVersion() >= 2);
   if (origin_.level < 2) return;
-  // Neither goes back, whatever a new leader's clock says.
+  // Both are monotonic, whatever a new leader's clock says.
   origin_.clock_ms = std::max(origin_.clock_ms, command.getClockMs());
   origin_.time_ms = std::max(origin_.time_ms, now_ms_);
   origin_.author = to_view(command.getAuthor());
@@ -165,13 +165,13 @@ void State::Impl::raise_level(const raft::Entry& entry, std::uint16_t level,
   if (origin_.level < 2) {
     origin_.time_ms = stamp_ms;
     raised_ms_ = std::max<std::uint64_t>(stamp_ms, 1);
-    // So that every client can tell an empty state from none.
+    // So that a client can distinguish the revision of an empty state from "no revision".
     keys_.skip_revision_zero();
-    // A member whose state was migrated never knew who has left a queue.
+    // The numbers in lock queues have gaps where waiters left, except in a migrated state.
     locks_.renumber();
   }
   origin_.level = level;
-  // Until here members may have had different records for the same content.
+  // Restart the digest: up to here members may have had different records for the same content.
   digest_ = Digest(0);
   digest_.mix(entry.id.index.value());
   digest_.mix(entry.id.term.value());
@@ -180,25 +180,26 @@ void State::Impl::raise_level(const raft::Entry& entry, std::uint16_t level,
 
 Result<Revision> State::Impl::revision_at(std::uint64_t time_ms) const {
   if (raised_ms_ == 0) {
-    return make_error(ErrorCode::kUnsupported,
-                      "changes have no time yet: a member of the cluster runs an older version");
+    return make_error(
+        ErrorCode::kUnsupported,
+        "changes have no timestamps yet: a member of the cluster runs an older version");
   }
-  const auto kept_since = [&](std::uint64_t oldest_ms) {
+  const auto too_old = [&](std::uint64_t oldest_ms) {
     Error error = make_error(ErrorCode::kCompacted, "the oldest time that can be read is {}",
                              printable_time(oldest_ms));
     error.revision = keys_.compacted();
     return error;
   };
-  if (time_ms < raised_ms_) return kept_since(raised_ms_);
+  if (time_ms < raised_ms_) return too_old(raised_ms_);
   const Revision first = std::max(keys_.compacted(), Revision(1));
   const Revision found = last_revision_where(
       keys_, first, [&](const ChangeRecord& change) { return change.time_ms <= time_ms; });
   if (!found.is_zero()) return found;
-  // Before the first change that is kept. A revision without one is what the state began with: the
-  // empty state, or a backup.
+  // The time is before the oldest change kept. A revision without changes is the initial state:
+  // empty, or restored from a backup.
   const auto change = keys_.tables().get(Table::kChanges, ChangeKey({first, 0}));
   if (!change) return first;
-  return kept_since(
+  return too_old(
       read_record<ChangeRecord>(Table::kChanges, ChangeKey({first, 0}), *change).time_ms);
 }
 
@@ -209,8 +210,8 @@ std::optional<LeaseRecord> State::Impl::lease(LeaseId id) const {
 }
 
 LeaseRecord State::Impl::with_held(LeaseRecord record) const {
-  for (LockName& name : lease_table_.places(record.id)) {
-    if (lease_table_.place(record.id, name)->holds) record.held.push_back(std::move(name));
+  for (LockName& name : lease_table_.claims(record.id)) {
+    if (lease_table_.claim(record.id, name)->holds) record.held.push_back(std::move(name));
   }
   return record;
 }

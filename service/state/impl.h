@@ -1,4 +1,5 @@
-// The parts of the state machine, and how an entry goes through them.
+// State::Impl owns the components of the state machine. state.cc dispatches entries and commands to
+// them, writes.cc the writes of a command.
 #pragma once
 
 #include <cstdint>
@@ -39,7 +40,7 @@ class State::Impl {
   const Locks& locks() const { return locks_; }
   const Members& members() const { return members_; }
   const Removals& removals() const { return removals_; }
-  // Its held locks, too.
+  // Includes the locks that the lease holds.
   std::optional<LeaseRecord> lease(LeaseId id) const;
   LeaseRecord with_held(LeaseRecord record) const;
 
@@ -51,9 +52,9 @@ class State::Impl {
   void begin(schema::Command::Reader command);
   void raise_level(const raft::Entry& entry, std::uint16_t level, std::uint64_t stamp_ms);
 
-  // One write, with its place in its session.
+  // Applies one write, unless its session already has a reply for it.
   WriteResult apply_write(schema::Write::Reader write);
-  // Its guard, and what it wants.
+  // Checks the write's guard and runs it.
   WriteResult execute(schema::Write::Reader write);
   Result<decltype(WriteResult::value)> dispatch(schema::Write::Reader write);
   Result<PutResult> put(schema::Put::Reader put);
@@ -73,9 +74,9 @@ class State::Impl {
   raft::LogId applied_;
   std::uint64_t epoch_;
   std::uint64_t last_sequential_;
-  Origin origin_;             // what came with the last command
+  Origin origin_;             // of the last command
   std::uint64_t raised_ms_;   // Meta::raised_ms
-  std::uint64_t now_ms_ = 0;  // what leases and locks note of the command that is being applied
+  std::uint64_t now_ms_ = 0;  // the current command's time, as leases and locks record it
   Digest digest_;
   TableWriter writer_;
   LeaseTable lease_table_;

@@ -37,7 +37,7 @@ void Keyspace::put(std::string_view key, std::string_view value, LeaseId lease,
          newest);
 }
 
-void Keyspace::put_anew(std::string_view key, std::string_view value, LeaseId lease) {
+void Keyspace::recreate(std::string_view key, std::string_view value, LeaseId lease) {
   change(key, {.create_revision = next_revision(), .version = 1, .lease = lease, .value = value},
          newest(key));
 }
@@ -79,7 +79,7 @@ void Keyspace::change(std::string_view key, KeyRecord record,
   change_bytes_ += change_size(change, origin_.level);
   encode(change, change_buffer_);
   encode(record, key_buffer_);
-  // From here on nothing of `newest` may be read but its numbers: its value was a view.
+  // The writes below invalidate `newest->value`, which is a view. Its numbers stay valid.
   const ChangeKey id(record.modified);
   writer_.append(Table::kChanges, id, change_buffer_);
   if (record.deleted) writer_.append(Table::kDeletes, id, key);
@@ -97,7 +97,7 @@ void Keyspace::change(std::string_view key, KeyRecord record,
        .previous_mod_revision = change.replaced ? change.previous.revision : Revision()});
 }
 
-// Notes where the older changes of the key are.
+// Updates the key's change count and landmarks.
 void Keyspace::count_change(KeyRecord& record, ChangeRecord& change,
                             const std::optional<KeyRecord>& newest) {
   record.changes = newest ? newest->changes + 1 : 1;
@@ -111,7 +111,7 @@ void Keyspace::count_change(KeyRecord& record, ChangeRecord& change,
 }
 
 void Keyspace::move_attachment(std::string_view key, LeaseId from, LeaseId to) {
-  // A mirror names its holder's lease for people; it is the lock that the lease's end takes away.
+  // A mirror key names its holder's lease for display only. It goes with the lock, not the lease.
   if (from == to || is_reserved(key)) return;
   leases_.detach(from, key);
   leases_.attach(to, key);
@@ -134,23 +134,23 @@ void Keyspace::skip_revision_zero() {
 LiveKeys::LiveKeys(const Tables& tables, const KeyRange& range, Options options)
     : range_(range),
       cursor_(tables.seek(Table::kKeys, std::max(range.begin, options.from))),
-      looks_max_(options.looks_max) {
-  settle();
+      scan_max_(options.scan_max) {
+  skip_tombstones();
 }
 
 void LiveKeys::next() {
   cursor_->next();
-  settle();
+  skip_tombstones();
 }
 
-void LiveKeys::settle() {
+void LiveKeys::skip_tombstones() {
   valid_ = false;
   for (; cursor_->valid() && !is_past(range_, cursor_->key()); cursor_->next()) {
-    if (looks_ == looks_max_) {
-      cut_ = true;
+    if (scanned_ == scan_max_) {
+      hit_limit_ = true;
       return;
     }
-    ++looks_;
+    ++scanned_;
     record_ = read_record<KeyRecord>(Table::kKeys, cursor_->key(), cursor_->value());
     if (!record_.deleted) {
       valid_ = true;

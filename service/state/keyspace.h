@@ -1,16 +1,17 @@
-// The keys and their history: tables that together answer for every revision from the compaction
-// line on, the oldest one that can be read and watched.
+// The multi-version key space. Three tables together serve reads and watches at every revision from
+// the compaction revision on:
 //
-// - keys: the newest record of each key; a tombstone for a deleted one, until the line passes it.
-// - changes: every change since the line, with the record that it replaced and a pointer to the
-//   change before of the same key.
-// - deletes: the keys of those changes that are deletes, so that a compaction finds the tombstones.
+// - keys: the newest record of each key. A deleted key has a tombstone until that is compacted.
+// - changes: every change from the compaction revision on, with the record that it replaced and a
+//   pointer to the previous change of the same key. So even the oldest change has its previous
+//   value, and a read of the past needs nothing older.
+// - deletes: the keys of the changes that are deletes, so that compaction finds the tombstones.
 //
-// `changes` and `deletes` are queues: a compaction takes their fronts off. A key changes at most
-// once in a revision. Every revision from the line on has changes, except the newest one directly
-// after the feature level was raised in an empty state.
+// `changes` and `deletes` are queues, which compaction trims at the front. A key changes at most
+// once per revision. Every revision that is kept has changes, except the one that raising the
+// feature level creates in an empty state.
 //
-// A write makes its changes (put, erase, ...) and then finish()es: they share the next revision.
+// A write makes its changes (put, erase, ...) and then calls finish(). They share one revision.
 #pragma once
 
 #include <algorithm>
@@ -29,8 +30,8 @@
 
 namespace coord::service {
 
-// What the command that is being applied says of itself, for the changes that it makes. Level 1
-// knows no clock, time or author: they stay zero and empty.
+// Metadata of the current command, which is recorded with its changes. At feature level 1 clock,
+// time and author stay zero or empty.
 struct Origin {
   std::uint16_t level = 1;  // the feature level in force
   std::uint64_t clock_ms = 0;
@@ -56,54 +57,53 @@ class Keyspace {
   Revision compacted() const { return compacted_; }
   std::uint64_t change_bytes() const { return change_bytes_; }
   std::uint16_t level() const { return origin_.level; }  // the feature level in force
-  // What the write in progress takes, if it changes anything.
+  // The revision that the current write gets if it changes anything.
   Revision next_revision() const { return revision_.next(); }
 
-  // The newest record, also a tombstone. Its value is valid until the next change.
+  // The newest record, possibly a tombstone. Its value is valid until the next change.
   std::optional<KeyRecord> newest(std::string_view key) const;
   // As newest(), but nothing for a deleted key.
   std::optional<KeyRecord> find(std::string_view key) const;
 
-  // Changes, under next_revision(). Keys and values must stay valid until finish(), and be no views
-  // into the tables. The lease, if there is one, must exist. `newest`: the key's newest record, for
-  // a caller who has looked at it.
+  // These make changes at next_revision(). Keys and values must stay valid until finish(), and must
+  // not be views into the tables. The lease, if any, must exist. `newest` is the key's newest
+  // record, for a caller that has already read it.
   void put(std::string_view key, std::string_view value, LeaseId lease) {
     put(key, value, lease, newest(key));
   }
   void put(std::string_view key, std::string_view value, LeaseId lease,
            const std::optional<KeyRecord>& newest);
-  // As if it had been erased just before: it counts from 1 again, and was created now.
-  void put_anew(std::string_view key, std::string_view value, LeaseId lease);
-  // Without effect if the key does not exist.
+  // Like erase() and put() in one change: version 1 and a new create revision.
+  void recreate(std::string_view key, std::string_view value, LeaseId lease);
+  // No effect if the key does not exist.
   void erase(std::string_view key);
-  // The outcome of several puts and erases in one; `modified` is ignored.
+  // Stores the net result of several puts and erases. `record.modified` is ignored.
   void set(std::string_view key, const KeyRecord& record);
 
-  // What the command that begins here may change. Not `bounded`: anything, as it did below level 2.
+  // Resets the per-command limits. They apply only if `bounded`: from command version 2 on.
   void begin_command(bool bounded) {
     bounded_ = bounded;
     changes_in_command_ = 0;
   }
   bool bounded() const { return bounded_; }
-  // For what need not be done in one entry. A transaction has limits of its own.
+  // The limit for work that can continue in a later entry. A transaction has its own limits.
   std::size_t changes_left() const {
     if (!bounded_) return SIZE_MAX;
     return limits::kWriteKeysMax - std::min(limits::kWriteKeysMax, changes_in_command_);
   }
-  // Of one write.
-  std::size_t looks_max() const { return bounded_ ? limits::kWriteLooksMax : SIZE_MAX; }
+  // How many records one write may scan.
+  std::size_t scan_max() const { return bounded_ ? limits::kWriteLooksMax : SIZE_MAX; }
 
-  // Ends the write: if there were changes, the next revision is the newest one now, and the
-  // observer is told.
+  // Completes the write. If it made changes, advances the revision and notifies the observer.
   void finish();
 
   // See State::compaction_step().
   CompactionStep compaction_step(Revision from, Revision target, std::size_t deletes_max,
                                  std::uint64_t bytes_max) const;
-  // Moves the line. Without effect on it if `line` is not ahead of it, or is in the future. What
-  // was deleted before the line goes in steps: each command takes so much of it.
-  void compact(Revision line);
-  // There is more of that.
+  // Advances the compaction revision, unless `target` is not ahead of it or is in the future. Also
+  // erases one batch of the tombstones before the compaction revision.
+  void compact(Revision target);
+  // True if such tombstones remain.
   bool compacting() const;
 
   // Revision 0 becomes revision 1, which has no changes.
@@ -126,41 +126,41 @@ class Keyspace {
   std::vector<Change> changes_;  // of the write in progress
   bool bounded_ = false;
   std::size_t changes_in_command_ = 0;
-  // Used again for each record.
+  // Reused for every record.
   std::string change_buffer_;
   std::string key_buffer_;
 };
 
-// The live keys of a range in their order, as of now. A change of any table makes it unusable.
+// Iterates over the live keys of a range, in order. A write to any table invalidates it.
 class LiveKeys {
  public:
   struct Options {
-    std::string_view from = {};        // of the range, the keys from this one on
-    std::size_t looks_max = SIZE_MAX;  // at records, deleted ones too
+    std::string_view from = {};       // skip the keys before this one
+    std::size_t scan_max = SIZE_MAX;  // records, including tombstones
   };
   LiveKeys(const Tables& tables, const KeyRange& range) : LiveKeys(tables, range, Options()) {}
   LiveKeys(const Tables& tables, const KeyRange& range, Options options);
 
   bool valid() const { return valid_; }
-  // At a live key; or, if it was cut(), at the first one that was not looked at.
+  // The current live key or, after hit_limit(), the first key that was not scanned.
   std::string_view key() const { return cursor_->key(); }
   const KeyRecord& record() const { return record_; }
   void next();
 
-  // It is not valid any more because it looked at as much as it may, and there is more.
-  bool cut() const { return cut_; }
-  std::size_t looks() const { return looks_; }
+  // True if the iteration stopped at `scan_max` before the end of the range.
+  bool hit_limit() const { return hit_limit_; }
+  std::size_t scanned() const { return scanned_; }
 
  private:
-  void settle();
+  void skip_tombstones();
 
   KeyRange range_;
   std::unique_ptr<Cursor> cursor_;
   KeyRecord record_;
   bool valid_ = false;
-  bool cut_ = false;
-  std::size_t looks_ = 0;
-  std::size_t looks_max_;
+  bool hit_limit_ = false;
+  std::size_t scanned_ = 0;
+  std::size_t scan_max_;
 };
 
 KeyValue to_key_value(std::string_view key, const KeyRecord& record);

@@ -69,35 +69,35 @@ void LeaseTable::detach(LeaseId id, std::string_view key) {
 
 void LeaseTable::count_attached(LeaseId id, int difference) {
   auto record = find(id);
-  if (!record) return;  // it is ending, and all its keys go
+  if (!record) return;  // the lease has ended, and its keys are being deleted
   if (difference < 0) CHECK_GT(record->attached_keys, 0u);
   record->attached_keys += static_cast<std::uint64_t>(difference);
   update(*record);
 }
 
-std::string LeaseTable::place_key(LeaseId id, const LockName& name) {
+std::string LeaseTable::claim_key(LeaseId id, const LockName& name) {
   return holding_key(id, kind_of(name), name.name);
 }
 
-void LeaseTable::add_place(LeaseId id, const LockName& name, PlaceId place) {
-  count_place(id);
-  writer_.put(Table::kLeaseKeys, place_key(id, name), place_suffix(place));
+void LeaseTable::add_claim(LeaseId id, const LockName& name, ClaimId claim) {
+  count_claim(id);
+  writer_.put(Table::kLeaseKeys, claim_key(id, name), claim_suffix(claim));
 }
 
-std::optional<PlaceId> LeaseTable::place(LeaseId id, const LockName& name) const {
-  const auto suffix = writer_.tables().get(Table::kLeaseKeys, place_key(id, name));
-  return suffix ? std::optional(place_id(*suffix)) : std::nullopt;
+std::optional<ClaimId> LeaseTable::claim(LeaseId id, const LockName& name) const {
+  const auto suffix = writer_.tables().get(Table::kLeaseKeys, claim_key(id, name));
+  return suffix ? std::optional(claim_id(*suffix)) : std::nullopt;
 }
 
-void LeaseTable::remove_place(LeaseId id, const LockName& name) {
-  writer_.erase(Table::kLeaseKeys, place_key(id, name));
-  const auto count = place_counts_.find(id);
-  if (--count->second == 0) place_counts_.erase(count);
+void LeaseTable::remove_claim(LeaseId id, const LockName& name) {
+  writer_.erase(Table::kLeaseKeys, claim_key(id, name));
+  const auto count = claim_counts_.find(id);
+  if (--count->second == 0) claim_counts_.erase(count);
 }
 
-std::size_t LeaseTable::place_count(LeaseId id) const {
-  const auto count = place_counts_.find(id);
-  return count == place_counts_.end() ? 0 : count->second;
+std::size_t LeaseTable::claim_count(LeaseId id) const {
+  const auto count = claim_counts_.find(id);
+  return count == claim_counts_.end() ? 0 : count->second;
 }
 
 std::vector<std::string> LeaseTable::keys(LeaseId id, std::size_t max,
@@ -105,9 +105,9 @@ std::vector<std::string> LeaseTable::keys(LeaseId id, std::size_t max,
   return holdings(id, HoldingKind::kKey, max, from);
 }
 
-std::vector<LockName> LeaseTable::places(LeaseId id, std::size_t max) const {
+std::vector<LockName> LeaseTable::claims(LeaseId id, std::size_t max) const {
   std::vector<LockName> names;
-  max = std::min(max, place_count(id));
+  max = std::min(max, claim_count(id));
   for (const HoldingKind kind : {HoldingKind::kLock, HoldingKind::kElection}) {
     for (std::string& name : holdings(id, kind, max - names.size(), {})) {
       names.push_back({kind == HoldingKind::kElection, std::move(name)});
@@ -124,7 +124,7 @@ std::vector<std::string> LeaseTable::holdings(LeaseId id, HoldingKind kind, std:
   const auto cursor = writer_.tables().seek(Table::kLeaseKeys, prefix + std::string(from));
   while (cursor->valid() && cursor->key().starts_with(prefix)) {
     names.emplace_back(holding_name(cursor->key()));
-    if (names.size() == max) break;  // and not a step further
+    if (names.size() == max) break;  // before next(), which may walk over many erased records
     cursor->next();
   }
   return names;

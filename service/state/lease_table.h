@@ -1,5 +1,5 @@
-// Leases as they are in the tables: their terms, the keys attached to them, and the locks that they
-// hold or wait for. What granting and ending one means is in leases.h.
+// The storage of leases: their records, their attached keys, and their claims on locks. A claim is
+// a hold or a position in a lock's queue.
 #pragma once
 
 #include <map>
@@ -29,25 +29,24 @@ class LeaseTable {
   void update(const LeaseRecord& record);
   void erase(LeaseId id);
 
-  // Keep LeaseRecord.attached_keys right, as long as the lease exists. Zero is no lease.
+  // These maintain LeaseRecord::attached_keys while the lease exists. No effect for id zero.
   void attach(LeaseId id, std::string_view key);
   void detach(LeaseId id, std::string_view key);
-  // From `from` on, in order.
+  // The attached keys, in order, starting at `from`.
   std::vector<std::string> keys(LeaseId id, std::size_t max = SIZE_MAX,
                                 std::string_view from = {}) const;
 
-  // The key of what is noted of the lease's place at a lock.
-  static std::string place_key(LeaseId id, const LockName& name);
-  // Where the lease stands at this lock, if it holds it or waits for it.
-  void add_place(LeaseId id, const LockName& name, PlaceId place);
-  void remove_place(LeaseId id, const LockName& name);
-  std::optional<PlaceId> place(LeaseId id, const LockName& name) const;
-  std::vector<LockName> places(LeaseId id, std::size_t max = SIZE_MAX) const;
+  // The table key of the lease's claim on that lock.
+  static std::string claim_key(LeaseId id, const LockName& name);
+  void add_claim(LeaseId id, const LockName& name, ClaimId claim);
+  void remove_claim(LeaseId id, const LockName& name);
+  std::optional<ClaimId> claim(LeaseId id, const LockName& name) const;
+  std::vector<LockName> claims(LeaseId id, std::size_t max = SIZE_MAX) const;
 
-  // How many places it has: not looked up, as a search behind its last one passes whatever was
-  // erased there of other leases. Locks counts those that are there at the start.
-  std::size_t place_count(LeaseId id) const;
-  void count_place(LeaseId id) { ++place_counts_[id]; }
+  // Counted in memory, because a seek past the lease's last claim would walk over all erased
+  // records of other leases that follow. Locks counts the existing claims when it loads.
+  std::size_t claim_count(LeaseId id) const;
+  void count_claim(LeaseId id) { ++claim_counts_[id]; }
 
  private:
   void count_attached(LeaseId id, int difference);
@@ -56,7 +55,7 @@ class LeaseTable {
 
   TableWriter& writer_;
   std::uint64_t count_;
-  std::map<LeaseId, std::size_t> place_counts_;
+  std::map<LeaseId, std::size_t> claim_counts_;
   std::string buffer_;
 };
 

@@ -9,10 +9,10 @@ namespace coord::service {
 Result<LeaseGrantResult> Leases::grant(schema::LeaseGrant::Reader grant, Index at,
                                        std::uint64_t now_ms) {
   if (grant.getTtlMs() == 0) {
-    return make_error(ErrorCode::kZeroTtl, "a lease needs a time to live");
+    return make_error(ErrorCode::kZeroTtl, "a lease needs a TTL greater than zero");
   }
   if (grant.getTtlMs() > limits::kLeaseTtlMsMax) {
-    return make_error(ErrorCode::kInvalidArgument, "a lease may live for {} ms at most",
+    return make_error(ErrorCode::kInvalidArgument, "the TTL of a lease must be at most {} ms",
                       limits::kLeaseTtlMsMax);
   }
   LeaseRecord record;
@@ -21,11 +21,11 @@ Result<LeaseGrantResult> Leases::grant(schema::LeaseGrant::Reader grant, Index a
     record.id = choose_id();
   } else if (const auto existing = table_.find(record.id)) {
     if (grant.getNonce() != 0 && grant.getNonce() == existing->nonce) {
-      // Asked for again, because the answer was lost: what is acknowledged now lives from now on.
+      // A retry after a lost reply. Renew, because the client counts the TTL from this attempt.
       const auto ttl = renew(record.id, at);
       return LeaseGrantResult{record.id, *ttl};
     }
-    return make_error(ErrorCode::kLeaseExists, "there is a lease {} already", record.id);
+    return make_error(ErrorCode::kLeaseExists, "lease {} already exists", record.id);
   }
   if (removals_.has(record.id)) {
     return make_error(ErrorCode::kLeaseExists, "keys of an earlier lease {} are being deleted",
@@ -46,7 +46,7 @@ Result<LeaseGrantResult> Leases::grant(schema::LeaseGrant::Reader grant, Index a
 
 LeaseId Leases::choose_id() {
   do {
-    // Wraps around behind the last id there is, past zero, which is none.
+    // Wraps around after the largest id and skips zero, which means no lease.
     last_chosen_ = last_chosen_ == LeaseId::max() ? LeaseId(1) : last_chosen_.next();
   } while (table_.exists(last_chosen_));
   return last_chosen_;
@@ -73,7 +73,7 @@ void Leases::expire(LeaseId id, Index renewed_at, Index at, std::uint64_t now_ms
 }
 
 std::optional<Unfinished> Leases::end(const LeaseRecord& lease, Index at, std::uint64_t now_ms) {
-  // First, so that its keys need not be counted down one by one.
+  // Erase the record first, so that `attached_keys` need not be decremented for each key.
   table_.erase(lease.id);
   const auto left = removals_.erase(lease, at, now_ms);
   sessions_.forget(lease.id);

@@ -1,6 +1,6 @@
-// Granting, renewing and ending leases. What the end of one takes with it goes in the same entry:
-// its keys, its locks and places in queues (and whoever waited behind enters), its replies. If it
-// has too many keys or locks for that, the rest goes in later ones: removals.h.
+// Grants, renews, revokes and expires leases. The entry that ends a lease also deletes its keys,
+// drops its claims on locks (which grants them to the next waiters) and discards its session's
+// replies. If there are too many keys or locks for one entry, later ones continue: removals.h.
 #pragma once
 
 #include <cstdint>
@@ -25,15 +25,15 @@ class Leases {
         observer_(observer),
         last_chosen_(meta.last_lease) {}
 
-  // `at` is the entry that is being applied. kZeroTtl, kInvalidArgument (a TTL of more than
-  // limits::kLeaseTtlMsMax), kLeaseExists. A nonce of zero is like no other. An id that the state
-  // chooses is one that it never chose before.
+  // `at` is the index of the current entry. Errors: kZeroTtl, kInvalidArgument (a TTL above
+  // limits::kLeaseTtlMsMax), kLeaseExists. A nonce of zero never matches an existing lease. The
+  // state never chooses the same id twice.
   Result<LeaseGrantResult> grant(schema::LeaseGrant::Reader grant, Index at, std::uint64_t now_ms);
-  // kLeaseNotFound. What is left to delete, if that is too much for one entry.
+  // Returns the pending removal if one entry is not enough. Errors: kLeaseNotFound.
   Result<std::optional<Unfinished>> revoke(LeaseId id, Index at, std::uint64_t now_ms);
-  // The TTL; nothing if there is no such lease.
+  // Returns the TTL; nothing if there is no such lease.
   std::optional<milliseconds> renew(LeaseId id, Index at);
-  // Without effect if another entry than that one granted it or renewed it last.
+  // No effect unless `renewed_at` is the entry that last granted or renewed the lease.
   void expire(LeaseId id, Index renewed_at, Index at, std::uint64_t now_ms);
 
   LeaseId last_chosen() const { return last_chosen_; }

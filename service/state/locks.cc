@@ -12,7 +12,7 @@ namespace coord::service {
 
 namespace {
 
-bool may_enter(const StoredLock& lock, LockMode mode) {
+bool can_grant(const StoredLock& lock, LockMode mode) {
   if (lock.holders.empty()) return true;
   return lock.mode == LockMode::kShared && mode == LockMode::kShared &&
          lock.holders.size() < limits::kLockHoldersMax;
@@ -23,8 +23,9 @@ const char* noun(const LockName& name) {
 }
 
 Error stale_token(const LockName& name, LockToken token) {
-  return make_error(ErrorCode::kStaleToken, "token {} is not that of a holder of the {} {}", token,
-                    noun(name), printable(name.name));
+  return make_error(ErrorCode::kStaleToken,
+                    "token {} does not belong to a current holder of the {} {}", token, noun(name),
+                    printable(name.name));
 }
 
 Error not_held(const LockName& name, LeaseId lease) {
@@ -32,7 +33,7 @@ Error not_held(const LockName& name, LeaseId lease) {
                     printable(name.name));
 }
 
-PlaceId held_with(LockToken token) {
+ClaimId held_with(LockToken token) {
   return {.holds = true, .number = token.value()};
 }
 
@@ -41,14 +42,14 @@ PlaceId held_with(LockToken token) {
 void Locks::load() {
   const auto at = writer_.tables().seek(Table::kLocks, {});
   for (; at->valid(); at->next()) {
-    if (at->key().front() < kFirstPlaceSpace) {
+    if (at->key().front() < kFirstClaimSpace) {
       const auto lock = read_record<StoredLock>(Table::kLocks, at->key(), at->value());
-      for (const LockHolder& holder : lock.holders) leases_.count_place(holder.lease);
+      for (const LockHolder& holder : lock.holders) leases_.count_claim(holder.lease);
     } else {
-      const PlaceId id = place_id(at->key().substr(at->key().size() - kPlaceSuffixBytes));
+      const ClaimId id = claim_id(at->key().substr(at->key().size() - kClaimSuffixBytes));
       const auto waiter = read_record<LockWaiter>(Table::kLocks, at->key(), at->value());
-      queues_[lock_of_place_key(at->key())].insert(id.number);
-      leases_.count_place(waiter.lease);
+      queues_[lock_of_claim_key(at->key())].insert(id.number);
+      leases_.count_claim(waiter.lease);
     }
   }
 }
@@ -65,14 +66,14 @@ void Locks::for_each_waiter(const LockName& name,
   for (const std::uint64_t number : queue->second) visit(read_waiter(name, number));
 }
 
-LockStanding Locks::standing(const LockName& name, PlaceId place) const {
-  if (place.holds) return Granted{LockToken(place.number)};
-  return Queued{queues_.find(name)->second.order_of_key(place.number)};
+LockStanding Locks::standing(const LockName& name, ClaimId claim) const {
+  if (claim.holds) return Granted{LockToken(claim.number)};
+  return Queued{queues_.find(name)->second.order_of_key(claim.number)};
 }
 
 LockStanding Locks::standing(const LockName& name, LeaseId lease) const {
-  const auto place = leases_.place(lease, name);
-  return place ? standing(name, *place) : NotQueued{};
+  const auto claim = leases_.claim(lease, name);
+  return claim ? standing(name, *claim) : NotQueued{};
 }
 
 std::optional<StoredLock> Locks::find(const LockName& name) const {
@@ -84,29 +85,29 @@ std::optional<StoredLock> Locks::find(const LockName& name) const {
 
 StoredLock Locks::existing(const LockName& name) const {
   auto lock = find(name);
-  CHECK(lock, "the {} {} has places and no record", noun(name), printable(name.name));
+  CHECK(lock, "the {} {} has holders or waiters but no record", noun(name), printable(name.name));
   return *std::move(lock);
 }
 
 LockWaiter Locks::read_waiter(const LockName& name, std::uint64_t number) const {
-  const std::string key = place_key(name, {.holds = false, .number = number});
+  const std::string key = claim_key(name, {.holds = false, .number = number});
   const auto bytes = writer_.tables().get(Table::kLocks, key);
-  CHECK(bytes, "place {} of the {} {} is gone", number, noun(name), printable(name.name));
+  CHECK(bytes, "waiter {} of the {} {} is missing", number, noun(name), printable(name.name));
   return read_record<LockWaiter>(Table::kLocks, key, *bytes);
 }
 
 void Locks::enqueue(const LockName& name, const LockWaiter& waiter) {
   Queue& queue = queues_[name];
-  const PlaceId id{.holds = false, .number = queue.empty() ? 1 : *queue.rbegin() + 1};
+  const ClaimId id{.holds = false, .number = queue.empty() ? 1 : *queue.rbegin() + 1};
   queue.insert(id.number);
   encode(waiter, buffer_);
-  writer_.put(Table::kLocks, place_key(name, id), buffer_);
-  leases_.add_place(waiter.lease, name, id);
+  writer_.put(Table::kLocks, claim_key(name, id), buffer_);
+  leases_.add_claim(waiter.lease, name, id);
 }
 
 void Locks::dequeue(const LockName& name, std::uint64_t number, LeaseId lease) {
-  writer_.erase(Table::kLocks, place_key(name, {.holds = false, .number = number}));
-  leases_.remove_place(lease, name);
+  writer_.erase(Table::kLocks, claim_key(name, {.holds = false, .number = number}));
+  leases_.remove_claim(lease, name);
   const auto queue = queues_.find(name);
   queue->second.erase(number);
   if (queue->second.empty()) queues_.erase(queue);
@@ -116,50 +117,50 @@ Result<LockStanding> Locks::acquire(const LockRequest& request, std::uint64_t no
   const LockName& name = request.name;
   if (!leases_.exists(request.lease)) return lease_not_found(request.lease);
   if (name.election && request.mode != LockMode::kExclusive) {
-    return make_error(ErrorCode::kInvalidArgument, "a leadership cannot be shared");
+    return make_error(ErrorCode::kInvalidArgument, "an election does not support shared mode");
   }
-  if (const auto place = leases_.place(request.lease, name)) {
+  if (const auto claim = leases_.claim(request.lease, name)) {
     const LockMode mode =
-        place->holds ? existing(name).mode : read_waiter(name, place->number).mode;
-    if (mode == request.mode) return standing(name, *place);
+        claim->holds ? existing(name).mode : read_waiter(name, claim->number).mode;
+    if (mode == request.mode) return standing(name, *claim);
     return make_error(ErrorCode::kLockModeMismatch,
                       "lease {} holds or awaits the lock {} in the other mode", request.lease,
                       printable(name.name));
   }
   StoredLock lock = find(name).value_or(StoredLock());
   const std::size_t waiting = waiters(name);
-  const bool enters = waiting == 0 && may_enter(lock, request.mode);
-  if (!enters && !request.wait) {
+  const bool grantable = waiting == 0 && can_grant(lock, request.mode);
+  if (!grantable && !request.wait) {
     return make_error(ErrorCode::kLockBusy, "the {} {} is taken", noun(name), printable(name.name));
   }
-  if (!enters && waiting >= limits::kLockWaitersMax) {
-    return make_error(ErrorCode::kOverloaded, "{} wait for the {} {} already", waiting, noun(name),
-                      printable(name.name));
+  if (!grantable && waiting >= limits::kLockWaitersMax) {
+    return make_error(ErrorCode::kOverloaded, "{} waiters are already queued for the {} {}",
+                      waiting, noun(name), printable(name.name));
   }
-  const LockWaiter place{.lease = request.lease,
-                         .since_ms = now_ms,
-                         .mode = request.mode,
-                         .value = std::string(name.election ? request.value : std::string_view())};
-  if (enters) {
-    grant(name, lock, place, now_ms);
+  const LockWaiter waiter{.lease = request.lease,
+                          .since_ms = now_ms,
+                          .mode = request.mode,
+                          .value = std::string(name.election ? request.value : std::string_view())};
+  if (grantable) {
+    grant(name, lock, waiter, now_ms);
     save(name, lock);
   } else {
-    enqueue(name, place);
+    enqueue(name, waiter);
   }
   return standing(name, request.lease);
 }
 
 Status Locks::release(const LockName& name, LeaseId lease, LockToken token, std::uint64_t now_ms) {
-  const auto place = leases_.place(lease, name);
-  if (!place || !place->holds) return not_held(name, lease);
-  if (!token.is_zero() && *place != held_with(token)) return stale_token(name, token);
-  remove(name, lease, *place, now_ms);
+  const auto claim = leases_.claim(lease, name);
+  if (!claim || !claim->holds) return not_held(name, lease);
+  if (!token.is_zero() && *claim != held_with(token)) return stale_token(name, token);
+  remove(name, lease, *claim, now_ms);
   return Status::success();
 }
 
 LockStanding Locks::cancel(const LockName& name, LeaseId lease, std::uint64_t now_ms) {
-  const auto place = leases_.place(lease, name);
-  if (place && !place->holds) remove(name, lease, *place, now_ms);
+  const auto claim = leases_.claim(lease, name);
+  if (claim && !claim->holds) remove(name, lease, *claim, now_ms);
   return standing(name, lease);
 }
 
@@ -178,9 +179,9 @@ Status Locks::break_hold(const LockName& name, LockToken token, std::uint64_t no
 Status Locks::proclaim(const std::string& election, LeaseId lease, LockToken token,
                        std::string_view value) {
   const LockName name{true, election};
-  const auto place = leases_.place(lease, name);
-  if (!place || !place->holds) return not_held(name, lease);
-  if (*place != held_with(token)) return stale_token(name, token);
+  const auto claim = leases_.claim(lease, name);
+  if (!claim || !claim->holds) return not_held(name, lease);
+  if (*claim != held_with(token)) return stale_token(name, token);
   StoredLock lock = existing(name);
   lock.value = value;
   lock.revision = keys_.next_revision();
@@ -192,7 +193,7 @@ Status Locks::proclaim(const std::string& election, LeaseId lease, LockToken tok
 }
 
 void Locks::leave(const LockName& name, LeaseId lease, std::uint64_t now_ms) {
-  if (const auto place = leases_.place(lease, name)) remove(name, lease, *place, now_ms);
+  if (const auto claim = leases_.claim(lease, name)) remove(name, lease, *claim, now_ms);
 }
 
 Status Locks::check_guard(const LockName& name, LockToken token) const {
@@ -201,7 +202,7 @@ Status Locks::check_guard(const LockName& name, LockToken token) const {
   return held ? Status::success() : Status(stale_token(name, token));
 }
 
-// The lock's new holder; its place in the queue, if it had one, has been taken away.
+// Makes `next` a holder. If it was waiting, the caller has already dequeued it.
 void Locks::grant(const LockName& name, StoredLock& lock, const LockWaiter& next,
                   std::uint64_t now_ms) {
   const LockToken token(keys_.next_revision().value());
@@ -209,13 +210,13 @@ void Locks::grant(const LockName& name, StoredLock& lock, const LockWaiter& next
   lock.revision = keys_.next_revision();
   lock.value = next.value;
   lock.holders.push_back({next.lease, token, now_ms});
-  leases_.add_place(next.lease, name, held_with(token));
+  leases_.add_claim(next.lease, name, held_with(token));
   const std::string key = mirror_key(name);
   const std::string value = mirror_value(name, lock);
   if (lock.holders.size() > 1) {
     keys_.put(key, value, LeaseId());
   } else {
-    keys_.put_anew(key, value, lock.mode == LockMode::kShared ? LeaseId() : next.lease);
+    keys_.recreate(key, value, lock.mode == LockMode::kShared ? LeaseId() : next.lease);
   }
   keys_.finish();
   observer_.on_lock_changed(name, next.lease);
@@ -225,31 +226,31 @@ void Locks::grant_next(const LockName& name, StoredLock& lock, std::uint64_t now
   for (auto queue = queues_.find(name); queue != queues_.end(); queue = queues_.find(name)) {
     const std::uint64_t first = *queue->second.begin();
     const LockWaiter next = read_waiter(name, first);
-    if (!may_enter(lock, next.mode)) return;
+    if (!can_grant(lock, next.mode)) return;
     dequeue(name, first, next.lease);
     grant(name, lock, next, now_ms);
   }
 }
 
-// The lease's hold or place in the queue. Who was kept out by it enters.
-void Locks::remove(const LockName& name, LeaseId lease, PlaceId place, std::uint64_t now_ms) {
+// Removes the lease's claim, and grants the lock to the waiters that it blocked.
+void Locks::remove(const LockName& name, LeaseId lease, ClaimId claim, std::uint64_t now_ms) {
   observer_.on_lock_changed(name, lease);
   StoredLock lock = existing(name);
-  if (place.holds) {
+  if (claim.holds) {
     remove_holder(name, lock, lease);
   } else {
-    dequeue(name, place.number, lease);
+    dequeue(name, claim.number, lease);
   }
   const Revision before = keys_.revision();
   grant_next(name, lock, now_ms);
-  if (place.holds || keys_.revision() != before) save(name, lock);
+  if (claim.holds || keys_.revision() != before) save(name, lock);
 }
 
 void Locks::remove_holder(const LockName& name, StoredLock& lock, LeaseId lease) {
-  leases_.remove_place(lease, name);
+  leases_.remove_claim(lease, name);
   std::erase_if(lock.holders, [&](const LockHolder& holder) { return holder.lease == lease; });
   lock.value.clear();
-  // A lock that passes on tells so in one change: that of the next grant.
+  // If the lock passes to a waiter, only that grant changes the mirror key.
   if (lock.holders.empty() && waiters(name) > 0) return;
   const std::string key = mirror_key(name);
   const std::string value = mirror_value(name, lock);
@@ -272,10 +273,10 @@ void Locks::save(const LockName& name, const StoredLock& lock) {
   }
 }
 
-// What the holders look like from outside.
+// The value of the mirror key.
 std::string Locks::mirror_value(const LockName& name, const StoredLock& lock) const {
   if (name.election) return lock.value;
-  // Each grant and release writes it. Level 1 had all holders in it.
+  // Bounded, because every grant and release rewrites it. Level 1 lists all holders.
   const std::size_t shown = keys_.level() < 2
                                 ? lock.holders.size()
                                 : std::min(lock.holders.size(), limits::kLockHoldersMirrored);

@@ -1,21 +1,22 @@
-// Locks and elections: who holds, who waits, and who is next. An election is an exclusive lock
+// Locks and elections: holders, wait queues and fencing tokens. An election is an exclusive lock
 // whose holder publishes a value.
 //
-// - First come, first served, and nobody overtakes: a shared request behind a waiting exclusive one
-//   waits too. Whatever lets a waiter in grants it in the same write: a release, the end of a
-//   lease, a cancelled request that was in the way. Shared requests at the head are granted
-//   together.
-// - Every grant takes a revision of its own, which is its token: the revision of the change that
-//   mirrors it at mirror_key(). So tokens grow, over all locks, and no two are equal.
-// - The mirror exists only while there is a holder. For every holder that enters alone it is made
-//   anew, so that an exclusive holder's token is its create revision; its lease is then that
-//   holder's (without being attached to it), and none for shared holders.
-// - A lease has one hold or one place in the queue of a lock. A lock that nobody holds does not
-//   exist, and has no queue.
-// - What one lease does costs the logarithm of the queue's length at most. Which numbers the places
-//   have is nobody's business outside.
+// - Strictly FIFO: a shared request behind a waiting exclusive one waits too. The write that
+//   unblocks a waiter (a release, the end of a lease, a cancellation) also grants it the lock.
+//   Shared requests at the head of the queue are granted together.
+// - Every grant takes its own revision, even if one release admits many shared holders. That
+//   revision is the fencing token, so tokens are unique and increase across all locks.
+// - A grant changes the lock's mirror key, _coord/lock/NAME or _coord/election/NAME, which clients
+//   can read and watch. The key exists only while the lock has a holder. It is recreated for each
+//   sole holder, so an exclusive holder's token is its create revision. It names the lease of an
+//   exclusive holder, without being attached to it, and no lease for shared holders. When a lock
+//   passes to the next holder, the key changes only once.
+// - A lease has at most one claim on a lock: a hold or a position in the queue. A lock without a
+//   holder does not exist, and has no queue.
+// - An operation of one lease is at most logarithmic in the length of the queue. The numbers of
+//   queue positions are internal.
 //
-// Functions here make changes in the keyspace and finish them; an Error means that nothing changed.
+// These functions change the keyspace and call finish(). An Error means that nothing changed.
 #pragma once
 
 #include <cstdint>
@@ -52,22 +53,22 @@ class Locks {
     load();
   }
 
-  // kLeaseNotFound, kInvalidArgument (a shared election), kLockBusy (it would have to wait and does
-  // not want to), kLockModeMismatch, kOverloaded (the queue is full).
+  // Errors: kLeaseNotFound, kInvalidArgument (a shared election), kLockBusy (the lock is taken and
+  // `wait` is false), kLockModeMismatch, kOverloaded (the queue is full).
   Result<LockStanding> acquire(const LockRequest& request, std::uint64_t now_ms);
-  // kLockNotHeld, kStaleToken. A token of zero: whatever the lease holds.
+  // A token of zero matches any hold of the lease. Errors: kLockNotHeld, kStaleToken.
   Status release(const LockName& name, LeaseId lease, LockToken token, std::uint64_t now_ms);
-  // What is left of the place: a grant that came first stays.
+  // Leaves the queue. A grant that came first stays, and is returned.
   LockStanding cancel(const LockName& name, LeaseId lease, std::uint64_t now_ms);
-  // kLockNotFound, kStaleToken.
+  // Errors: kLockNotFound, kStaleToken.
   Status break_hold(const LockName& name, LockToken token, std::uint64_t now_ms);
-  // kLockNotHeld, kStaleToken.
+  // Errors: kLockNotHeld, kStaleToken.
   Status proclaim(const std::string& election, LeaseId lease, LockToken token,
                   std::string_view value);
-  // Gives up the lease's hold or place, if it has one.
+  // Drops the lease's claim, if it has one.
   void leave(const LockName& name, LeaseId lease, std::uint64_t now_ms);
 
-  // kStaleToken if that is not the token of a holder.
+  // Errors: kStaleToken, unless a current holder has that token.
   Status check_guard(const LockName& name, LockToken token) const;
 
   std::optional<LockRecord> show(const LockName& name) const;
@@ -76,11 +77,11 @@ class Locks {
   std::vector<LockRecord> list(bool elections, std::string_view prefix, std::string_view cursor,
                                std::size_t limit) const;
 
-  // Numbers every queue from 1 on: afterwards it does not show who has left it.
+  // Renumbers every queue from 1, which closes the gaps of waiters that left.
   void renumber();
 
  private:
-  // The numbers of those who wait for a lock, to tell how many are ahead of one.
+  // The numbers of a lock's waiters, in an order-statistics tree, to count those ahead of one.
   using Queue =
       __gnu_pbds::tree<std::uint64_t, __gnu_pbds::null_type, std::less<std::uint64_t>,
                        __gnu_pbds::rb_tree_tag, __gnu_pbds::tree_order_statistics_node_update>;
@@ -89,7 +90,7 @@ class Locks {
   std::size_t waiters(const LockName& name) const;
   void for_each_waiter(const LockName& name,
                        const std::function<void(const LockWaiter&)>& visit) const;
-  LockStanding standing(const LockName& name, PlaceId place) const;
+  LockStanding standing(const LockName& name, ClaimId claim) const;
 
   std::optional<StoredLock> find(const LockName& name) const;
   StoredLock existing(const LockName& name) const;
@@ -99,7 +100,7 @@ class Locks {
 
   void grant(const LockName& name, StoredLock& lock, const LockWaiter& next, std::uint64_t now_ms);
   void grant_next(const LockName& name, StoredLock& lock, std::uint64_t now_ms);
-  void remove(const LockName& name, LeaseId lease, PlaceId place, std::uint64_t now_ms);
+  void remove(const LockName& name, LeaseId lease, ClaimId claim, std::uint64_t now_ms);
   void remove_holder(const LockName& name, StoredLock& lock, LeaseId lease);
   void save(const LockName& name, const StoredLock& lock);
   std::string mirror_value(const LockName& name, const StoredLock& lock) const;
@@ -108,7 +109,7 @@ class Locks {
   Keyspace& keys_;
   LeaseTable& leases_;
   StateObserver& observer_;
-  // Of locks that somebody waits for. All of it is in the tables too.
+  // Only locks that have waiters. Rebuilt from the tables by load().
   std::map<LockName, Queue> queues_;
   std::string buffer_;
 };

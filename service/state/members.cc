@@ -13,7 +13,7 @@ namespace {
 
 raft::Configuration configuration_in(const AppliedConfiguration& applied) {
   auto configuration = raft::decode_configuration(applied.payload.span());
-  CHECK(configuration.has_value(), "entry {} is no configuration", applied.at);
+  CHECK(configuration.has_value(), "entry {} is not a valid configuration", applied.at);
   return std::move(*configuration);
 }
 
@@ -32,11 +32,11 @@ void Members::configure(const raft::Entry& entry) {
       if (!next.contains(id)) writer_.put(Table::kRemoved, number_key(id.value()), {});
     }
   }
-  std::vector<MemberId> strangers;
+  std::vector<MemberId> non_members;
   for (const MemberRecord& record : published()) {
-    if (!next.contains(record.id)) strangers.push_back(record.id);
+    if (!next.contains(record.id)) non_members.push_back(record.id);
   }
-  forget(strangers);
+  forget(non_members);
   std::string record;
   encode(ConfigurationRecord{.at = entry.id, .payload = entry.payload.view()}, record);
   writer_.put(Table::kMeta, kConfigurationKey, record);
@@ -52,7 +52,7 @@ void Members::publish(Index at, schema::MemberInfo::Reader member) {
   std::string bytes;
   encode(record, bytes);
   const std::string key = number_key(record.id.value());
-  // Each member publishes itself now and then; that is no news.
+  // Members republish periodically. An unchanged record does not change the version.
   if (writer_.tables().get(Table::kMembers, key) != std::string_view(bytes)) change_at(at);
   writer_.put(Table::kMembers, key, bytes);
   observer_.on_member_published(record);

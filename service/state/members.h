@@ -1,5 +1,5 @@
-// Who takes part in the cluster, as the log has it so far: the configuration, what each member
-// published of itself, and who was removed.
+// Cluster membership as of the applied log: the configuration, the name and addresses that each
+// member published, and the ids of removed members.
 #pragma once
 
 #include <optional>
@@ -17,10 +17,10 @@ class Members {
  public:
   Members(TableWriter& writer, StateObserver& observer);
 
-  // The entry is of type kConfiguration. Whoever is in the configuration before it and not in it is
-  // removed; a change of voters begins with a joint configuration, which has the old ones too, so
-  // that this is true of the members that the cluster began with as well. What strangers have
-  // published is forgotten.
+  // Applies an entry of type kConfiguration. A member of the previous configuration that is not in
+  // this one is marked as removed. That works for the initial members too, because a change of
+  // voters starts with a joint configuration, which includes the old voters. Drops the published
+  // records of members that are not in the configuration.
   void configure(const raft::Entry& entry);
   void publish(Index at, schema::MemberInfo::Reader member);
 

@@ -29,7 +29,7 @@ Result<PagePosition> decode_cursor(std::string_view cursor) {
   position.counted = in.u64();
   position.key = in.rest();
   if (!in.ok() || version != kCursorVersion) {
-    return make_error(ErrorCode::kInvalidArgument, "the cursor is not one that a read returned");
+    return make_error(ErrorCode::kInvalidArgument, "invalid cursor: it was not returned by a read");
   }
   return position;
 }

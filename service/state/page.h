@@ -1,4 +1,3 @@
-// One page of a range: keys are offered in order until it is full.
 #pragma once
 
 #include <cstddef>
@@ -13,34 +12,35 @@
 
 namespace coord::service {
 
-// What a cursor says. To its holder it is opaque.
+// The contents of a cursor, which is opaque to clients.
 struct PagePosition {
-  Revision revision;          // all pages of a range are read at the first one's
-  std::uint64_t counted = 0;  // keys on the pages before
-  std::string key;            // the first one of the next page
+  Revision revision;          // all pages are read at the revision of the first
+  std::uint64_t counted = 0;  // keys on earlier pages
+  std::string key;            // the first key of the next page
 };
 
 std::string encode_cursor(const PagePosition& position);
-// kInvalidArgument if it is not one of ours.
+// Errors: kInvalidArgument, if encode_cursor() did not produce it.
 Result<PagePosition> decode_cursor(std::string_view cursor);
 
 struct PageOptions {
   std::size_t limit = 0;                                            // items; zero: any number
   std::size_t bytes_max = std::numeric_limits<std::size_t>::max();  // of keys and values
-  // One item goes on the page whatever its size, so that a reader always gets on.
+  // The first item is accepted whatever its size, so that a reader always makes progress.
   bool at_least_one = true;
   bool keys_only = false;
   bool count_only = false;  // counts everything, and needs no limits
 };
 
+// Builds one page of a range: the caller offers keys in order until the page is full.
 class Page {
  public:
   explicit Page(PageOptions options, std::uint64_t counted = 0)
       : options_(options), counted_(counted) {}
 
-  // False: it is full, and `key` begins the next one.
+  // Returns false if the page is full. `key` then starts the next page.
   bool offer(std::string_view key, const KeyRecord& record);
-  // The next page begins with `key`, or with the first that exists after it.
+  // Ends the page. The next one starts at the first key that is not less than `key`.
   void stop_before(std::string_view key);
 
   std::size_t bytes() const { return bytes_; }

@@ -1,4 +1,4 @@
-// Keys, names and times in messages for people.
+// Formatting of keys, names and times for error messages.
 #pragma once
 
 #include <cstdint>
@@ -7,7 +7,7 @@
 
 namespace coord::service {
 
-// In quotes; bytes outside of ASCII's printable ones as \xNN; a long one is cut and ends in "...".
+// Quotes the bytes and escapes unprintable ones as \xNN. Long input is truncated and ends in "...".
 std::string printable(std::string_view bytes);
 // As 2026-01-31T23:59:59Z, rounded up to a second.
 std::string printable_time(std::uint64_t ms_since_1970);

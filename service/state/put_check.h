@@ -1,4 +1,3 @@
-// What every put is held to, alone or in a transaction.
 #pragma once
 
 #include <string_view>
@@ -8,7 +7,7 @@
 
 namespace coord::service {
 
-// kEmptyKey, kReservedKey, kLeaseNotFound.
+// Validates a put. Errors: kEmptyKey, kReservedKey, kLeaseNotFound.
 Status check_put(const LeaseTable& leases, std::string_view key, LeaseId lease);
 
 Error lease_not_found(LeaseId lease);

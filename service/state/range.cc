@@ -10,7 +10,7 @@ namespace coord::service {
 
 namespace {
 
-// Where a query begins: at its own start, or where its cursor says.
+// Where a query starts: at its cursor or, without one, at the beginning of its range.
 Result<PagePosition> start_of(const Keyspace& keys, const RangeQuery& query) {
   PagePosition start;
   start.revision = query.revision.is_zero() ? keys.revision() : query.revision;
@@ -27,8 +27,9 @@ Result<PagePosition> start_of(const Keyspace& keys, const RangeQuery& query) {
 
 Status check_revision(const Keyspace& keys, Revision revision) {
   if (revision > keys.revision()) {
-    Error error = make_error(ErrorCode::kFutureRevision, "revision {} is not there yet, {} is",
-                             revision, keys.revision());
+    Error error = make_error(ErrorCode::kFutureRevision,
+                             "revision {} does not exist yet, the current revision is {}", revision,
+                             keys.revision());
     error.revision = keys.revision();
     return error;
   }
@@ -61,7 +62,7 @@ Result<RangeResult> read_range(const Keyspace& keys, const RangeQuery& query) {
   PastSearch search{
       .revision = revision, .may_suspend = query.scan_max != 0, .resume = query.resume};
   if (query.range.kind == KeyRange::Kind::kSingle) {
-    // By far the most frequent read: without a cursor.
+    // By far the most frequent read, and it needs no table cursor.
     ++search.steps;
     const auto newest = keys.newest(query.range.begin);
     if (newest) add_key(keys, query.range.begin, *newest, search, page);

@@ -1,4 +1,4 @@
-// Reading a range of keys, now or as it was.
+// Range reads, at the current or a past revision, page by page.
 #pragma once
 
 #include "raft/base/result.h"
@@ -6,7 +6,7 @@
 
 namespace coord::service {
 
-// State::range.
+// Implements State::range.
 Result<RangeResult> read_range(const Keyspace& keys, const RangeQuery& query);
 
 }  // namespace coord::service

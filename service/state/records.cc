@@ -368,11 +368,11 @@ LockName lock_of_key(std::string_view table_key) {
   return name;
 }
 
-std::string places_key(const LockName& name) {
+std::string claims_prefix(const LockName& name) {
   std::string key;
-  key.reserve(name.name.size() + 3 + kPlaceSuffixBytes);
-  key += static_cast<char>(kFirstPlaceSpace + (name.election ? 1 : 0));
-  // In the order of the names, and none is the beginning of another.
+  key.reserve(name.name.size() + 3 + kClaimSuffixBytes);
+  key += static_cast<char>(kFirstClaimSpace + (name.election ? 1 : 0));
+  // The escaping keeps the order of names, and no encoded name is a prefix of another.
   for (const char byte : name.name) {
     key += byte;
     if (byte == '\0') key += '\xff';
@@ -380,18 +380,18 @@ std::string places_key(const LockName& name) {
   return key.append(2, '\0');
 }
 
-std::string place_suffix(PlaceId place) {
+std::string claim_suffix(ClaimId claim) {
   std::string suffix;
-  KeyEncoder(suffix).u8(place.holds ? 0 : 1).u64(place.number);
+  KeyEncoder(suffix).u8(claim.holds ? 0 : 1).u64(claim.number);
   return suffix;
 }
 
-std::string place_key(const LockName& name, PlaceId place) {
-  return places_key(name) + place_suffix(place);
+std::string claim_key(const LockName& name, ClaimId claim) {
+  return claims_prefix(name) + claim_suffix(claim);
 }
 
-LockName lock_of_place_key(std::string_view table_key) {
-  LockName name{.election = table_key.front() != kFirstPlaceSpace, .name = {}};
+LockName lock_of_claim_key(std::string_view table_key) {
+  LockName name{.election = table_key.front() != kFirstClaimSpace, .name = {}};
   for (std::size_t i = 1; i + 1 < table_key.size(); ++i) {
     if (table_key[i] == '\0' && table_key[i + 1] == '\0') return name;
     name.name += table_key[i];
@@ -400,12 +400,12 @@ LockName lock_of_place_key(std::string_view table_key) {
   unreadable_record(Table::kLocks, table_key);
 }
 
-PlaceId place_id(std::string_view suffix) {
+ClaimId claim_id(std::string_view suffix) {
   KeyDecoder in(suffix);
   const std::uint8_t standing = in.u8();
-  const PlaceId place{standing == 0, in.u64()};
+  const ClaimId claim{standing == 0, in.u64()};
   if (!in.complete() || standing > 1) unreadable_record(Table::kLocks, suffix);
-  return place;
+  return claim;
 }
 
 }  // namespace coord::service

@@ -1,48 +1,47 @@
-// The records in the tables: one format for both directions, and nobody else knows it. Each record
-// begins with the version of its own format; numbers in values are little-endian, in table keys
-// big-endian; `bytes` has its length (u32) before it, `rest` goes on to the end.
+// The formats of the records in the tables, with their encoders and decoders. Each record starts
+// with its format version. Numbers are little-endian in values and big-endian in table keys.
+// `bytes` is prefixed with its length (u32); `rest` extends to the end of the record.
 //
 //   kMeta      "state"            version u8 (2), applied term u64, applied index u64, digest u64,
 //                                 revision u64, compacted u64, epoch u64, last sequential number
 //                                 u64, last lease chosen u64, leases u64, change bytes u64,
 //                                 level u16, clock u64 (ms), time u64 (ms), raised at u64 (ms)
 //              "configuration"    version u8, its entry's term u64, index u64, payload rest
-//              "members"          version u8, index u64 of the entry that changed them last
+//              "members"          version u8, index u64 of the entry that last changed them
 //              "removal ", u64    see removals.cc
 //   kKeys      key                version u8 (2), flags u8 (1: deleted, 2: changes are counted),
 //                                 create revision u64, modified: revision u64, number u32; key
-//                                 version u64, lease u64, time u64 (ms); if they are counted, how
-//                                 many u32 and its landmarks; value rest
+//                                 version u64, lease u64, time u64 (ms); if counted: change count
+//                                 u32, landmarks; value rest
 //   kChanges   revision u64,      version u8 (2), flags u8 (1: deleted, 2: the key existed before,
-//                                 4: a landmark),
-//              number u32         offset u64, clock u64 (ms), time u64 (ms), create revision u64,
-//                                 previous: revision u64, number u32; key version u64, lease u64,
-//                                 author bytes, key bytes, value bytes; if it is a landmark, those
-//                                 before it; if the key existed before,
-//                                 what it had: create revision u64, key version u64, lease u64,
-//                                 time u64 (ms), value rest
-//              landmarks are        levels u8 times revision u64, number u32
+//              number u32         4: is a landmark), offset u64, clock u64 (ms), time u64 (ms),
+//                                 create revision u64, previous: revision u64, number u32; key
+//                                 version u64, lease u64, author bytes, key bytes, value bytes;
+//                                 if a landmark: the previous landmarks; if the key existed before,
+//                                 the replaced record: create revision u64, key version u64,
+//                                 lease u64, time u64 (ms), value rest
+//              landmarks are      levels u8 times revision u64, number u32
 //   kLeases    lease u64          version u8, flags u8 (1: session), ttl u64 (ms), nonce u64,
 //                                 granted at u64 (ms), renewed at u64 (index), attached keys u64,
 //                                 pid u32, name bytes, host bytes
 //   kLeaseKeys lease u64, kind u8 (0: key, 1: lock, 2: election), name rest ->
-//                                 nothing for a key; else the lease's place there, as it ends the
-//                                 key of that place in kLocks
+//                                 nothing for a key; otherwise the lease's claim, encoded like the
+//                                 end of a waiter's key in kLocks
 //   kLocks     space u8 (0: lock, 1: election), name rest ->
 //                                 version u8 (2), mode u8, revision u64, value bytes, holders u32
 //                                 times lease u64, token u64, since u64 (ms)
 //              space u8 (2: lock, 3: election), name with each byte 00 as 00 ff, 00 00,
 //              standing u8 (1: waits), number u64 ->
 //                                 version u8, lease u64, since u64 (ms), mode u8, value rest
-//   kSessions  session u64        see reply_codec.h
+//   kSessions  session u64        see sessions.h
 //   kMembers   member u64         version u8, name bytes, peer address bytes, client address bytes
 //   kRemoved   member u64 -> nothing
 //   kDeletes   as kChanges     -> key rest
 //
-// Versions are 1 where nothing else is said.
+// The version is 1 unless stated otherwise.
 //
-// Decoding trusts the tables to return what was put into them; a record that cannot be read means a
-// damaged disk or a newer version's data, and the process stops.
+// Decoding trusts the tables to return what was written. An unreadable record means a damaged disk
+// or a newer version's data, and aborts the process.
 #pragma once
 
 #include <array>
@@ -58,9 +57,10 @@
 
 namespace coord::service {
 
-// Some of a key's changes, by which the one that was in force long ago is found in few steps. Each
-// 64th change is a landmark of the first level, each 64th of those one of the second, and so on.
-// Here is the newest one of each level.
+// A skip list over the changes of one key, which finds an old change in a few hundred steps. Every
+// 64th change is a landmark of the first level, every 4,096th of the second, every 262,144th of the
+// third. A key's record points to the newest landmark of each level, and a landmark to the previous
+// ones. Changes made at feature level 1 have no landmarks: see PastSearch in history.h.
 struct Landmarks {
   static constexpr std::uint32_t kDistance = 64;
   static constexpr std::size_t kLevels = 3;
@@ -69,22 +69,22 @@ struct Landmarks {
   friend bool operator==(const Landmarks&, const Landmarks&) = default;
 };
 
-// What a key has. `value` is a view into whatever it was read from.
+// The value and metadata of a key. `value` is a view into the decoded bytes.
 struct KeyRecord {
-  bool deleted = false;  // a tombstone: it has no version, lease, value and create revision
+  bool deleted = false;  // a tombstone, which has no version, lease, value or create revision
   Revision create_revision{};
   ChangeId modified{};
   std::uint64_t version = 0;
   LeaseId lease{};
   std::uint64_t time_ms = 0;  // when it was modified: see ChangeRecord
   std::string_view value{};
-  std::uint32_t changes = 0;  // that are in its history, deletes too; those of level 1 not counted
-  Landmarks landmarks{};      // among them
+  std::uint32_t changes = 0;  // how many it has had, including deletes, excluding those at level 1
+  Landmarks landmarks{};      // among those changes
 
   friend bool operator==(const KeyRecord&, const KeyRecord&) = default;
 };
 
-// What a key had before a change: a KeyRecord but for `modified`, which is ChangeRecord::previous.
+// The record that a change replaced: a KeyRecord whose `modified` is ChangeRecord::previous.
 struct ReplacedRecord {
   Revision create_revision{};
   std::uint64_t version = 0;
@@ -97,31 +97,31 @@ struct ReplacedRecord {
 
 struct ChangeRecord {
   bool deleted = false;
-  // The sum of the sizes (change_size) of all changes before this one, since the first ever made.
+  // The total change_size() of all earlier changes, including compacted ones.
   std::uint64_t offset = 0;
-  std::uint64_t clock_ms = 0;  // Meta::clock_ms when it was made: how old it is
-  std::uint64_t time_ms = 0;   // since 1970, as people see it; never less than the change before
+  std::uint64_t clock_ms = 0;  // Meta::clock_ms when the change was made, which gives its age
+  std::uint64_t time_ms = 0;   // wall clock, since 1970; never less than in the previous change
   Revision create_revision{};
-  ChangeId previous{};  // the change before, of the same key, a delete too; zero: none is kept
+  ChangeId previous{};  // the key's previous change, possibly a delete; zero: none is kept
   std::uint64_t version = 0;
   LeaseId lease{};
-  std::string_view author{};  // who asked for it; empty: unknown
+  std::string_view author{};  // who requested the change; empty: unknown
   std::string_view key{};
   std::string_view value{};
   std::optional<ReplacedRecord> replaced{};  // nothing: the key did not exist, or was deleted
-  // If this is a landmark, those before it, of its own level and of those below.
+  // If this change is a landmark: the previous landmarks of its level and of the levels below.
   Landmarks landmarks{};
   std::uint8_t landmark_levels = 0;
 
   friend bool operator==(const ChangeRecord&, const ChangeRecord&) = default;
 };
 
-// How much a change adds to Meta::change_bytes. It bounds what a compaction command takes, so it is
-// the same on every member. Below level 2, what a change replaced does not count.
+// How much a change adds to Meta::change_bytes. It bounds the work of a compaction command, so it
+// must be the same on every member. Below level 2 the replaced value does not count.
 std::uint64_t change_size(const ChangeRecord& change, std::uint16_t level);
 
-// A lock has a record for itself and its holders, and one for each of those who wait for it: what
-// one of them does costs the same however many there are.
+// A lock has one record for itself and its holders, and one for each waiter, so the cost of an
+// operation does not depend on the number of waiters.
 struct StoredLock {
   LockMode mode = LockMode::kExclusive;
   Revision revision{};
@@ -132,41 +132,41 @@ struct LockWaiter {
   LeaseId lease{};
   std::uint64_t since_ms = 0;
   LockMode mode = LockMode::kExclusive;
-  std::string value{};  // of a candidate: what it publishes once it leads
+  std::string value{};  // elections: the value to publish once elected
 };
-// Where a lease stands at a lock. The number is a holder's token, or a place in the queue: greater
-// than the numbers of all who waited when it was taken.
-struct PlaceId {
+// A lease's claim on a lock: a hold or a position in the queue. `number` is the holder's token, or
+// a queue number greater than that of every waiter that was queued at the time.
+struct ClaimId {
   bool holds = false;
   std::uint64_t number = 0;
 
-  friend bool operator==(const PlaceId&, const PlaceId&) = default;
+  friend bool operator==(const ClaimId&, const ClaimId&) = default;
 };
 
-// Everything that is one of its kind.
+// The scalar fields of the state.
 struct Meta {
   raft::LogId applied{};
   std::uint64_t digest = 0;
   Revision revision{};
   Revision compacted{};
   std::uint64_t epoch = 0;
-  std::uint64_t last_sequential = 0;  // given out by a sequential put, of any prefix
-  LeaseId last_lease{};               // that the state has chosen
-  std::uint64_t leases = 0;           // how many there are
+  std::uint64_t last_sequential = 0;  // the number of the last sequential put, with any prefix
+  LeaseId last_lease{};               // the last id that the state chose
+  std::uint64_t leases = 0;           // the number of leases
   std::uint64_t change_bytes = 0;     // the offset of the next change
   std::uint16_t level = 1;            // the feature level in force: state.h
-  // The time for which the cluster has had a leader, by the leaders' monotonic clocks. History ages
-  // by it.
+  // The total time for which the cluster has had a leader, by the leaders' monotonic clocks. The
+  // age of the history is measured by it.
   std::uint64_t clock_ms = 0;
   std::uint64_t time_ms = 0;    // the newest time stamp of a command, since 1970
-  std::uint64_t raised_ms = 0;  // the stamp with which changes began to have a time; 0: they do not
+  std::uint64_t raised_ms = 0;  // the time from which changes have timestamps; 0: not yet
 
   friend bool operator==(const Meta&, const Meta&) = default;
 };
 
 inline constexpr std::string_view kMetaKey = "state";
 
-// The newest configuration entry that was applied. `payload` is a view into what it was read from.
+// The newest applied configuration entry. `payload` is a view into the decoded bytes.
 struct ConfigurationRecord {
   raft::LogId at{};
   std::string_view payload{};
@@ -175,7 +175,7 @@ struct ConfigurationRecord {
 };
 inline constexpr std::string_view kConfigurationKey = "configuration";
 
-// Since when the members, their addresses and names are what they are.
+// The entry that last changed the members, their names or their addresses.
 struct MembersRecord {
   Index at{};
 
@@ -183,7 +183,7 @@ struct MembersRecord {
 };
 inline constexpr std::string_view kMembersKey = "members";
 
-// Each replaces what `out` held.
+// These overwrite `out`.
 void encode(const KeyRecord& record, std::string& out);
 void encode(const ChangeRecord& record, std::string& out);
 void encode(const LeaseRecord& record, std::string& out);  // without `id` and `held`
@@ -194,7 +194,7 @@ void encode(const Meta& record, std::string& out);
 void encode(const ConfigurationRecord& record, std::string& out);
 void encode(const MembersRecord& record, std::string& out);
 
-// False if the bytes are not such a record.
+// These return false if the bytes are not a valid record of that type.
 [[nodiscard]] bool decode(std::string_view bytes, KeyRecord& record);
 [[nodiscard]] bool decode(std::string_view bytes, ChangeRecord& record);
 [[nodiscard]] bool decode(std::string_view bytes, LeaseRecord& record);
@@ -205,7 +205,7 @@ void encode(const MembersRecord& record, std::string& out);
 [[nodiscard]] bool decode(std::string_view bytes, ConfigurationRecord& record);
 [[nodiscard]] bool decode(std::string_view bytes, MembersRecord& record);
 
-// Stops the process: a table returned something else than was put into it.
+// Aborts the process: a table returned something other than what was written.
 [[noreturn]] void unreadable_record(Table table, std::string_view key);
 
 template <class Record>
@@ -226,26 +226,27 @@ class ChangeKey {
 };
 ChangeId change_id(std::string_view table_key);
 
-// Of kLeases, kSessions and kMembers, and the beginning of those of kLeaseKeys.
+// The key in kLeases, kSessions and kMembers, and the key prefix in kLeaseKeys.
 std::string number_key(std::uint64_t number);
 std::uint64_t number_of_key(std::string_view table_key);
 
 enum class HoldingKind : std::uint8_t { kKey = 0, kLock = 1, kElection = 2 };
 std::string holding_key(LeaseId lease, HoldingKind kind, std::string_view name);
-// What stands behind the lease and the kind.
+// The part of the key after the lease and the kind.
 std::string_view holding_name(std::string_view table_key);
 
 std::string lock_key(const LockName& name);
 LockName lock_of_key(std::string_view table_key);
 
-// What the keys of a lock's waiters begin with, and end with. No other lock's begin with the same.
-std::string places_key(const LockName& name);
-std::string place_key(const LockName& name, PlaceId place);
-LockName lock_of_place_key(std::string_view table_key);
-std::string place_suffix(PlaceId place);
-inline constexpr std::size_t kPlaceSuffixBytes = 1 + sizeof(std::uint64_t);
-PlaceId place_id(std::string_view suffix);
-// The first byte of places_key() is this or greater; that of lock_key() is less.
-inline constexpr char kFirstPlaceSpace = 2;
+// The prefix of the keys of a lock's waiters, which no other lock shares. A waiter's key is that
+// prefix followed by claim_suffix().
+std::string claims_prefix(const LockName& name);
+std::string claim_key(const LockName& name, ClaimId claim);
+LockName lock_of_claim_key(std::string_view table_key);
+std::string claim_suffix(ClaimId claim);
+inline constexpr std::size_t kClaimSuffixBytes = 1 + sizeof(std::uint64_t);
+ClaimId claim_id(std::string_view suffix);
+// The first byte of claims_prefix() is at least this; that of lock_key() is less.
+inline constexpr char kFirstClaimSpace = 2;
 
 }  // namespace coord::service

@@ -14,7 +14,7 @@ namespace {
 
 constexpr std::uint8_t kRemovalVersion = 1;
 constexpr std::string_view kRemovalPrefix = "removal ";
-// Of the numbers that one entry gives.
+// A removal's number is the entry's index, followed by this many bits for a counter.
 constexpr int kNumberBits = 16;
 
 std::string removal_key(std::uint64_t number) {
@@ -63,8 +63,9 @@ bool decode(std::string_view bytes, Removal& removal) {
 }
 
 Error finished_already() {
-  Error error = make_error(ErrorCode::kReplyDiscarded,
-                           "everything was deleted; how much that was is not known any more");
+  Error error =
+      make_error(ErrorCode::kReplyDiscarded,
+                 "the delete completed, but the number of deleted keys is no longer known");
   error.outcome = Outcome::kApplied;
   return error;
 }
@@ -96,7 +97,7 @@ void Removals::save(std::uint64_t number, const Removal& removal) {
   writer_.put(Table::kMeta, removal_key(number), encode(removal));
 }
 
-// The number is one that was never given before, also if this member has started again since.
+// Assigns a number that has never been used, even across restarts.
 Unfinished Removals::add(Removal removal, Index at) {
   removal.last_part = at;
   const std::uint64_t first = at.value() << kNumberBits;
@@ -110,31 +111,31 @@ Unfinished Removals::add(Removal removal, Index at) {
 std::variant<DeleteResult, Unfinished> Removals::erase(Removal range, Index at) {
   range.as_of = keys_.revision();
   range.next = range.begin;
-  if (erase_part(range)) return DeleteResult{.deleted = range.deleted, .previous = {}};
+  if (erase_range_batch(range)) return DeleteResult{.deleted = range.deleted, .previous = {}};
   return add(std::move(range), at);
 }
 
 std::optional<Unfinished> Removals::erase(const LeaseRecord& ended, Index at,
                                           std::uint64_t now_ms) {
-  // In one step the keys go first, as they always did. Else nobody has to wait for a lock until
-  // they are gone.
-  const bool at_once = ended.attached_keys <= keys_.changes_left();
+  // If everything fits in one entry, keys go before locks: existing logs depend on that order.
+  // Otherwise locks go first, so that waiters need not wait until all keys are deleted.
+  const bool fits_one_entry = ended.attached_keys <= keys_.changes_left();
   Removal removal{.lease = ended.id};
-  if (at_once) erase_keys(removal, ended.attached_keys);
+  if (fits_one_entry) erase_keys(removal, ended.attached_keys);
   leave_locks(ended.id, now_ms);
-  if (at_once && leases_.place_count(ended.id) == 0) return std::nullopt;
-  if (!at_once) erase_keys(removal, keys_.changes_left());
+  if (fits_one_entry && leases_.claim_count(ended.id) == 0) return std::nullopt;
+  if (!fits_one_entry) erase_keys(removal, keys_.changes_left());
   return add(std::move(removal), at);
 }
 
-void Removals::answer_to(const Unfinished& removal, const RequestNumber& request) {
+void Removals::reply_to(const Unfinished& removal, const RequestNumber& request) {
   Removal& asked = removals_.at(removal.number);
   asked.session = request.session;
   asked.sequence = request.sequence;
   save(removal.number, asked);
 }
 
-WriteResult Removals::go_on(const Unfinished& removal, Index at, std::uint64_t now_ms) {
+WriteResult Removals::run_next_batch(const Unfinished& removal, Index at, std::uint64_t now_ms) {
   const auto found = removals_.find(removal.number);
   if (found == removals_.end()) return {keys_.revision(), finished_already()};
   Removal& next = found->second;
@@ -144,7 +145,7 @@ WriteResult Removals::go_on(const Unfinished& removal, Index at, std::uint64_t n
       next.token.is_zero() ? Status::success() : locks_.check_guard(next.guard, next.token);
   if (!guarded.ok()) {
     result.value = stopped(guarded.error(), next.deleted);
-  } else if (!(next.lease.is_zero() ? erase_part(next) : erase_lease_part(next, now_ms))) {
+  } else if (!(next.lease.is_zero() ? erase_range_batch(next) : erase_lease_batch(next, now_ms))) {
     save(removal.number, next);
     return {keys_.revision(), removal};
   } else if (next.lease.is_zero()) {
@@ -163,18 +164,18 @@ bool Removals::has(LeaseId lease) const {
   return std::ranges::any_of(removals_, [&](const auto& one) { return one.second.lease == lease; });
 }
 
-// True: that was the last one.
-bool Removals::erase_part(Removal& removal) {
+// Returns true if this was the last batch.
+bool Removals::erase_range_batch(Removal& removal) {
   const KeyRange range{.kind = removal.kind, .begin = removal.begin, .end = removal.end};
   std::vector<std::string> keys;
   bool finished = true;
   {
-    LiveKeys live(keys_.tables(), range, {.from = removal.next, .looks_max = keys_.looks_max()});
+    LiveKeys live(keys_.tables(), range, {.from = removal.next, .scan_max = keys_.scan_max()});
     for (; live.valid() && keys.size() < keys_.changes_left(); live.next()) {
       const bool stays = is_reserved(live.key()) || live.record().modified.revision > removal.as_of;
       if (!stays) keys.emplace_back(live.key());
     }
-    if (live.valid() || live.cut()) {
+    if (live.valid() || live.hit_limit()) {
       finished = false;
       removal.next = live.key();
     }
@@ -185,10 +186,10 @@ bool Removals::erase_part(Removal& removal) {
   return finished;
 }
 
-bool Removals::erase_lease_part(Removal& removal, std::uint64_t now_ms) {
+bool Removals::erase_lease_batch(Removal& removal, std::uint64_t now_ms) {
   leave_locks(removal.lease, now_ms);
   const std::size_t max = keys_.changes_left();
-  return erase_keys(removal, max) < max && leases_.place_count(removal.lease) == 0;
+  return erase_keys(removal, max) < max && leases_.claim_count(removal.lease) == 0;
 }
 
 std::size_t Removals::erase_keys(Removal& removal, std::size_t max) {
@@ -200,7 +201,7 @@ std::size_t Removals::erase_keys(Removal& removal, std::size_t max) {
 }
 
 void Removals::leave_locks(LeaseId lease, std::uint64_t now_ms) {
-  for (const LockName& name : leases_.places(lease, keys_.changes_left())) {
+  for (const LockName& name : leases_.claims(lease, keys_.changes_left())) {
     if (keys_.changes_left() == 0) return;
     locks_.leave(name, lease, now_ms);
   }

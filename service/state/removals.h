@@ -1,10 +1,10 @@
-// Deletes that are too large for one entry of the log: of a range of keys, or of what an ended
-// lease has. Each entry changes as many keys as one may (limits::kWriteKeysMax), and what is left
-// is noted in the tables. Whoever waits for the answer proposes the next part; after a change of
-// leader the new one does. So what was begun is finished.
+// Deletes that are too large for one log entry: of a key range, or of the keys and locks of an
+// ended lease. Each entry deletes one batch of at most limits::kWriteKeysMax keys and records the
+// progress in the tables. The member that waits for the reply proposes the next batch; after a
+// change of leader the new leader does. So a removal that was started is always finished.
 //
-// A range loses the keys that were there when its removal began, and one that is written meanwhile
-// stays: a write behind the delete in the log comes after all of it.
+// A range removal deletes the keys that existed when it started. A key that is written meanwhile
+// stays: a write that follows the delete in the log is ordered after the whole delete.
 #pragma once
 
 #include <cstdint>
@@ -23,23 +23,23 @@
 
 namespace coord::service {
 
-// What is left of a removal.
+// The progress of a removal.
 struct Removal {
-  LeaseId lease{};  // that has ended; zero: a range is deleted
+  LeaseId lease{};  // the lease that ended; zero: a range removal
   KeyRange::Kind kind = KeyRange::Kind::kToEnd;
   std::string begin{};
   std::string end{};
-  std::string next{};  // from this key on; of a lease, the last one that was deleted
+  std::string next{};  // where to resume; for a lease, the last key deleted
   Revision as_of{};    // keys that were modified later stay
   std::uint64_t deleted = 0;
-  // Every part needs this hold; no token: none is needed.
+  // Every batch requires that this lock is still held with this token. Token zero: no guard.
   LockName guard{};
   LockToken token{};
-  // Who asked for it. A session gets the answer for this request.
+  // The requester. The final result becomes the session's reply to this request.
   std::string author{};
   LeaseId session{};
   Sequence sequence{};
-  Index last_part{};  // the entry that took it further last
+  Index last_part{};  // the entry that ran the latest batch
 };
 
 class Removals {
@@ -47,26 +47,25 @@ class Removals {
   Removals(TableWriter& writer, Keyspace& keys, LeaseTable& leases, Locks& locks,
            Sessions& sessions);
 
-  // Deletes the range, or begins to. Of the removal the caller gives the range, the guard and the
-  // author.
+  // Deletes the range, or its first batch. The caller fills in the range, the guard and the author.
   std::variant<DeleteResult, Unfinished> erase(Removal range, Index at);
-  // Deletes what the lease has, which has just ended. Nothing: that was all.
+  // Deletes the keys and claims of a lease that has just ended. Returns nothing if none remain.
   std::optional<Unfinished> erase(const LeaseRecord& ended, Index at, std::uint64_t now_ms);
-  // The answer will be kept for this request.
-  void answer_to(const Unfinished& removal, const RequestNumber& request);
+  // Makes the final result the session's reply to this request.
+  void reply_to(const Unfinished& removal, const RequestNumber& request);
 
-  // The next part. If it was the last, the answer of the whole; kReplyDiscarded, with the outcome
-  // kApplied, if there is no such removal any more.
-  WriteResult go_on(const Unfinished& removal, Index at, std::uint64_t now_ms);
+  // Runs the next batch. The last batch returns the result of the whole removal. Errors:
+  // kReplyDiscarded with outcome kApplied, if the removal has already finished.
+  WriteResult run_next_batch(const Unfinished& removal, Index at, std::uint64_t now_ms);
 
-  // Of what that lease had.
+  // True if a removal of that lease's keys is in progress.
   bool has(LeaseId lease) const;
-  // By their numbers.
+  // Keyed by Unfinished::number.
   const std::map<std::uint64_t, Removal>& all() const { return removals_; }
 
  private:
-  bool erase_part(Removal& removal);
-  bool erase_lease_part(Removal& removal, std::uint64_t now_ms);
+  bool erase_range_batch(Removal& removal);
+  bool erase_lease_batch(Removal& removal, std::uint64_t now_ms);
   std::size_t erase_keys(Removal& removal, std::size_t max);
   void leave_locks(LeaseId lease, std::uint64_t now_ms);
   Unfinished add(Removal removal, Index at);
@@ -78,7 +77,7 @@ class Removals {
   LeaseTable& leases_;
   Locks& locks_;
   Sessions& sessions_;
-  std::map<std::uint64_t, Removal> removals_;  // all of it is in the tables too
+  std::map<std::uint64_t, Removal> removals_;  // also stored in the tables
 };
 
 }  // namespace coord::service

@@ -10,8 +10,8 @@ namespace coord::service {
 
 namespace {
 
-// Each shape is described once, by a function that visits its fields in order; the three archives
-// below write, read and weigh what they are shown.
+// Each type is described once, by a function that visits its fields in order. The three archives
+// below encode, decode and measure the fields.
 
 class Writer {
  public:
@@ -39,13 +39,13 @@ class Reader {
   Decoder& in_;
 };
 
-class Scale {
+class SizeCounter {
  public:
   bool u8(const std::uint8_t&) { return add(1); }
   bool u32(const std::uint32_t&) { return add(4); }
   bool u64(const std::uint64_t&) { return add(8); }
   bool text(const std::string& s) { return add(32 + s.size()); }
-  // However long it is: versions word their messages differently.
+  // A constant, because versions word their messages differently.
   bool message(const std::string&) { return add(128); }
   std::size_t total() const { return total_; }
 
@@ -57,7 +57,7 @@ class Scale {
 template <class A>
 constexpr bool kReads = std::is_same_v<A, Reader>;
 
-// What is visited is changed by a Reader and by nobody else.
+// Only a Reader modifies the fields.
 template <class A, class T>
 using Field = std::conditional_t<kReads<A>, T, const T>;
 
@@ -109,7 +109,7 @@ bool visit_list(A& a, List& items, VisitItem&& visit_item) {
   auto size = static_cast<std::uint32_t>(items.size());
   if (!a.u32(size)) return false;
   if constexpr (kReads<A>) {
-    // Not resized at once: a damaged length must not ask for more memory than there are bytes.
+    // No resize() up front: a corrupt length must not cause a huge allocation.
     items.clear();
     for (std::uint32_t i = 0; i < size; ++i) {
       items.emplace_back();
@@ -162,7 +162,7 @@ bool visit(A& a, Field<A, std::string>& text) {
   return a.text(text);
 }
 
-// Results that say nothing but that they are there.
+// Results without fields.
 template <class A, class T>
 requires std::is_empty_v<T>
 bool visit(A&, T&) {
@@ -178,8 +178,7 @@ bool visit(A& a, Field<A, Queued>& queued) {
   return a.u64(queued.ahead);
 }
 
-// The kinds of a variant are numbered by their place in it: alternatives are only ever added at the
-// end.
+// The kind is the index in the variant, so new alternatives must be added at the end.
 template <class A, std::size_t I = 0, class Variant>
 bool visit_alternative(A& a, Variant& variant, std::size_t kind) {
   using Plain = std::remove_const_t<Variant>;
@@ -260,9 +259,9 @@ bool decode_result(Decoder& in, WriteResult& result) {
 }
 
 std::size_t weight(const WriteResult& result) {
-  Scale scale;
-  visit<Scale>(scale, result);
-  return scale.total();
+  SizeCounter counter;
+  visit<SizeCounter>(counter, result);
+  return counter.total();
 }
 
 }  // namespace coord::service

@@ -1,8 +1,9 @@
-// Results of writes as bytes: what a session's record in kSessions holds.
+// The encoding of replies. A session's record in kSessions is:
 //
 //   version u8, floor u64, replies u32 times (sequence u64, result)
-//   a result is   revision u64, kind u8, then by kind (see reply_codec.cc, which lists the kinds
-//                 once for both directions); an optional has a u8 before it, a list a u32
+//
+// A result is revision u64, kind u8, then the fields of that kind, as listed by the visit()
+// functions in sessions.cc. An optional is prefixed with a u8, a list with a u32.
 #pragma once
 
 #include <cstddef>
@@ -17,8 +18,9 @@ namespace coord::service {
 void encode_result(const WriteResult& result, std::string& out);  // appends
 [[nodiscard]] bool decode_result(Decoder& in, WriteResult& result);
 
-// About what a result takes: what it holds of keys and values, and a constant for each of its
-// parts. The same on every member, because it bounds what a session may have outstanding.
+// The approximate size of a result: its keys and values, plus a constant for each field. It bounds
+// a session's unacknowledged replies and goes into the digest, so it must be the same on every
+// member. It therefore ignores the text of error messages, which any version may reword.
 std::size_t weight(const WriteResult& result);
 
 }  // namespace coord::service

@@ -3,7 +3,7 @@
 namespace coord::service {
 
 namespace {
-constexpr std::string_view kBehindReserved = "_coord0";  // the first key after the reserved ones
+constexpr std::string_view kReservedEnd = "_coord0";  // the first key after the reserved ones
 }  // namespace
 
 bool is_reserved(const KeyRange& range) {
@@ -12,7 +12,7 @@ bool is_reserved(const KeyRange& range) {
     case KeyRange::Kind::kPrefix:
       return is_reserved(range.begin);
     case KeyRange::Kind::kHalfOpen:
-      return is_reserved(range.begin) && range.end <= kBehindReserved;
+      return is_reserved(range.begin) && range.end <= kReservedEnd;
     case KeyRange::Kind::kToEnd:
       return false;
   }

@@ -1,5 +1,4 @@
-// What applying a write gives, and what a read finds: the state machine's answers as values. The
-// wire's shape of them is service/api's business.
+// The results of writes and reads, as plain values. service/api converts them to the wire format.
 #pragma once
 
 #include <cstdint>
@@ -24,8 +23,8 @@ struct KeyValue {
   friend bool operator==(const KeyValue&, const KeyValue&) = default;
 };
 
-// One change: the revision and the number within it, from 0. At most one change of a key has the
-// same revision: a transaction is one step, whatever it did in between.
+// Identifies a change: its revision, and its number within the revision, from 0. A key changes at
+// most once per revision, even if a transaction writes it several times.
 struct ChangeId {
   Revision revision{};
   std::uint32_t number = 0;
@@ -33,7 +32,7 @@ struct ChangeId {
   friend auto operator<=>(const ChangeId&, const ChangeId&) = default;
 };
 
-// Elections are locks with a published value, in a namespace of their own.
+// Elections are locks with a published value, in a separate namespace.
 struct LockName {
   bool election = false;
   std::string name;
@@ -61,19 +60,19 @@ struct RangeResult {
   bool more = false;
   std::string cursor;
   Revision revision;
-  std::size_t scanned = 0;  // records that were looked at, deleted and old ones too: its cost
+  std::size_t scanned = 0;  // the cost: records read, including tombstones and old versions
   // Not zero if the scan stopped within the history of the key at the cursor. Pass it on as
   // RangeQuery::resume. Unlike the cursor it is not validated, so it must not reach clients.
   ChangeId resume{};
 };
 
-// What a key was from `revision` on.
+// The state of a key from `revision` on.
 struct KeyVersion {
   Revision revision;
   bool deleted = false;
   std::string value;
-  std::uint64_t time_ms = 0;  // since 1970; zero: not known, an older version wrote it
-  std::string author;         // empty: not known
+  std::uint64_t time_ms = 0;  // since 1970; zero: unknown, an older version wrote it
+  std::string author;         // empty: unknown
   Revision create_revision;
   std::uint64_t version = 0;
   LeaseId lease;
@@ -83,7 +82,7 @@ struct KeyVersion {
 struct HistoryResult {
   std::vector<KeyVersion> items;  // newest first
   std::string cursor;             // for the next page; empty: this was the last one
-  Revision compacted;             // of what was replaced before this revision nothing is kept
+  Revision compacted;             // versions replaced before this revision are not kept
 };
 
 struct TxnResult;
@@ -125,13 +124,13 @@ struct LockReleaseResult {};
 struct LockBreakResult {};
 struct ProclaimResult {};
 
-// The first part of a large delete: State::removals() has the rest. No client gets to see it.
+// A large delete has run its first batch and is listed in State::removals(). Never sent to clients.
 struct Unfinished {
   std::uint64_t number = 0;
 };
 
 struct WriteResult {
-  // Of this write if it changed something, else of the state that it saw.
+  // The revision of this write if it changed something, otherwise the revision that it read.
   Revision revision;
   std::variant<Error, PutResult, DeleteResult, CompareAndSwapResult, TxnResult, LeaseGrantResult,
                LeaseRevokeResult, LockAcquireResult, LockReleaseResult, LockCancelResult,
@@ -150,7 +149,7 @@ struct LeaseRecord {
   std::uint32_t pid = 0;
   std::uint64_t nonce = 0;
   std::uint64_t granted_at_ms = 0;  // wall clock of the leader that proposed the grant
-  Index renewed_at;                 // the entry that granted it, or renewed it last
+  Index renewed_at;                 // the entry that last granted or renewed it
   std::uint64_t attached_keys = 0;
   std::vector<LockName> held;
 };
@@ -164,7 +163,7 @@ struct LockRecord {
   LockName name;
   LockMode mode = LockMode::kExclusive;  // of the holders
   std::vector<LockHolder> holders;
-  std::vector<LockHolder> waiters;  // first come first
+  std::vector<LockHolder> waiters;  // in queue order
   std::string value;
   Revision revision;
 };

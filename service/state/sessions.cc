@@ -25,7 +25,7 @@ Sessions::Sessions(Tables& tables, TableWriter& writer, Digest& digest, const Le
   load();
 }
 
-Sessions::Session* Sessions::find(LeaseId id) {
+Sessions::ReplyCache* Sessions::find(LeaseId id) {
   const auto known = sessions_.find(id);
   if (known != sessions_.end()) return &known->second;
   const auto lease = leases_.find(id);
@@ -33,15 +33,16 @@ Sessions::Session* Sessions::find(LeaseId id) {
   return &sessions_[id];
 }
 
-std::optional<WriteResult> Sessions::answered(const RequestNumber& request, Revision now) {
-  Session* session = find(request.session);
+std::optional<WriteResult> Sessions::lookup(const RequestNumber& request, Revision now) {
+  ReplyCache* session = find(request.session);
   if (session == nullptr) return WriteResult{now, no_session(request.session)};
-  // It acknowledges its own answer, or has no number: nothing that a client in its senses sends.
+  // No correct client sends a request that has no number or acknowledges its own reply.
   if (request.sequence.is_zero() || request.first_outstanding > request.sequence) {
     return WriteResult{
-        now, make_error(ErrorCode::kInvalidArgument,
-                        "request {} of session {} says that {} is outstanding", request.sequence,
-                        request.session, request.first_outstanding)};
+        now,
+        make_error(ErrorCode::kInvalidArgument,
+                   "request {} of session {} is inconsistent with first outstanding request {}",
+                   request.sequence, request.session, request.first_outstanding)};
   }
   raise_floor(request.session, *session, request.first_outstanding);
   const auto reply = session->replies.find(request.sequence);
@@ -50,24 +51,24 @@ std::optional<WriteResult> Sessions::answered(const RequestNumber& request, Revi
   return std::nullopt;
 }
 
-std::optional<Error> Sessions::admit(Session& session, const RequestNumber& request) const {
+std::optional<Error> Sessions::admit(ReplyCache& session, const RequestNumber& request) const {
   if (request.sequence < session.floor) {
-    Error error = make_error(ErrorCode::kReplyDiscarded,
-                             "request {} of session {} was acknowledged, its reply is gone",
-                             request.sequence, request.session);
+    Error error =
+        make_error(ErrorCode::kReplyDiscarded,
+                   "request {} of session {} was acknowledged, and its reply has been discarded",
+                   request.sequence, request.session);
     error.outcome = Outcome::kUnknown;
     return error;
   }
   if (session.replies.size() >= limits::kSessionRepliesMax ||
       session.bytes >= limits::kSessionReplyBytesMax) {
-    return make_error(ErrorCode::kOverloaded,
-                      "session {} has {} answers that it has not acknowledged", request.session,
-                      session.replies.size());
+    return make_error(ErrorCode::kOverloaded, "session {} has too many unacknowledged replies ({})",
+                      request.session, session.replies.size());
   }
   return std::nullopt;
 }
 
-void Sessions::raise_floor(LeaseId id, Session& session, Sequence floor) {
+void Sessions::raise_floor(LeaseId id, ReplyCache& session, Sequence floor) {
   if (floor <= session.floor) return;
   session.floor = floor;
   while (!session.replies.empty() && session.replies.begin()->first < floor) {
@@ -80,7 +81,7 @@ void Sessions::raise_floor(LeaseId id, Session& session, Sequence floor) {
 void Sessions::remember(const RequestNumber& request, const WriteResult& result) {
   const auto known = sessions_.find(request.session);
   if (known == sessions_.end()) return;
-  Session& session = known->second;
+  ReplyCache& session = known->second;
   Reply reply{result, weight(result)};
   session.bytes += reply.bytes;
   digest_.mix(request.session.value());
@@ -102,7 +103,7 @@ void Sessions::replace(LeaseId session, Sequence sequence, const WriteResult& re
   mark_dirty(session, known->second);
 }
 
-void Sessions::mark_dirty(LeaseId id, Session& session) {
+void Sessions::mark_dirty(LeaseId id, ReplyCache& session) {
   if (std::exchange(session.dirty, true)) return;
   dirty_.push_back(id);
 }
@@ -116,7 +117,7 @@ void Sessions::save() {
   std::string record;
   for (const LeaseId id : std::exchange(dirty_, {})) {
     const auto known = sessions_.find(id);
-    // It may have ended; or ended, come again and been listed twice.
+    // The session may have ended, or have been recreated and so be listed twice.
     if (known == sessions_.end() || !std::exchange(known->second.dirty, false)) continue;
     record.clear();
     Encoder out(record);
@@ -133,7 +134,7 @@ void Sessions::save() {
 void Sessions::load() {
   const auto cursor = tables_.seek(Table::kSessions, {});
   for (; cursor->valid(); cursor->next()) {
-    Session& session = sessions_[LeaseId(number_of_key(cursor->key()))];
+    ReplyCache& session = sessions_[LeaseId(number_of_key(cursor->key()))];
     Decoder in(cursor->value());
     bool readable = in.u8() == kSessionsVersion;
     session.floor = Sequence(in.u64());

@@ -1,9 +1,9 @@
-// Exactly once: the replies that sessions have been given and not acknowledged, kept so that a
-// retry gets the first answer and applies nothing.
+// Exactly-once writes: each session keeps the replies that its client has not acknowledged, so a
+// retry gets the original reply and applies nothing.
 //
-// In memory, because every numbered write touches its session; save() writes those that have
-// changed into the tables. Which sessions exist is for the leases to say: one without replies need
-// not be here.
+// The replies are kept in memory, because every numbered write touches its session; save() writes
+// the changed sessions to the tables. The leases determine which sessions exist: a session without
+// replies need not be here.
 #pragma once
 
 #include <cstddef>
@@ -18,7 +18,7 @@
 
 namespace coord::service {
 
-// A write's place in its session.
+// Identifies a write within its session.
 struct RequestNumber {
   LeaseId session;
   Sequence sequence;
@@ -29,21 +29,22 @@ class Sessions {
  public:
   Sessions(Tables& tables, TableWriter& writer, Digest& digest, const LeaseTable& leases);
 
-  // What to answer without applying anything: the reply that the request was given before, or an
-  // error. Nothing: apply it, then remember() its result. Everything before the first outstanding
-  // request is forgotten.
+  // Returns the reply to send without applying the request: its original reply, or an error. If it
+  // returns nothing, apply the request and remember() the result. Discards the replies before
+  // `first_outstanding`.
   //
-  // kSessionExpired says that this attempt was not applied; of an earlier attempt it knows nothing.
-  // kReplyDiscarded: the request was acknowledged, so its first attempt may well have been applied.
-  // kOverloaded: the session has too much outstanding.
-  std::optional<WriteResult> answered(const RequestNumber& request, Revision now);
-  // Without effect if the write has ended its own session.
+  // kSessionExpired: this attempt was not applied. An earlier one may have been, and the client
+  //   must keep track of whether it sent one.
+  // kReplyDiscarded: the request was acknowledged, so its first attempt may have been applied.
+  // kOverloaded: the session has too many unacknowledged replies.
+  std::optional<WriteResult> lookup(const RequestNumber& request, Revision now);
+  // No effect if the write ended its own session.
   void remember(const RequestNumber& request, const WriteResult& result);
 
-  // Another answer in the place of what was remembered. Without effect if nothing is.
+  // Replaces a remembered reply. No effect if there is none.
   void replace(LeaseId session, Sequence sequence, const WriteResult& result);
 
-  // The session's lease has ended.
+  // Call when the session's lease ends.
   void forget(LeaseId session);
 
   void save();
@@ -53,24 +54,24 @@ class Sessions {
     WriteResult result;
     std::size_t bytes = 0;
   };
-  struct Session {
+  struct ReplyCache {
     Sequence floor;  // every lower sequence has been acknowledged
     std::map<Sequence, Reply> replies;
     std::size_t bytes = 0;  // of all replies
     bool dirty = false;
   };
 
-  Session* find(LeaseId id);
-  std::optional<Error> admit(Session& session, const RequestNumber& request) const;
-  void raise_floor(LeaseId id, Session& session, Sequence floor);
-  void mark_dirty(LeaseId id, Session& session);
+  ReplyCache* find(LeaseId id);
+  std::optional<Error> admit(ReplyCache& session, const RequestNumber& request) const;
+  void raise_floor(LeaseId id, ReplyCache& session, Sequence floor);
+  void mark_dirty(LeaseId id, ReplyCache& session);
   void load();
 
   Tables& tables_;
   TableWriter& writer_;
   Digest& digest_;
   const LeaseTable& leases_;
-  std::map<LeaseId, Session> sessions_;
+  std::map<LeaseId, ReplyCache> sessions_;
   std::vector<LeaseId> dirty_;
 };
 

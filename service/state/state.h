@@ -1,8 +1,8 @@
-// The replicated state machine: keys with revisions, leases, sessions, locks, elections. The same
-// log gives the same state on every member, bit for bit: no clock (time is the stamp in a command),
-// no randomness, no limits that differ between members, no I/O. Everything that lasts is in Tables.
+// The replicated state machine: keys with revisions, leases, sessions, locks and elections. It is
+// deterministic, so the same log gives the same state on every member: no clock (time is the stamp
+// in a command), no randomness, no per-member limits, no I/O. All persistent data is in Tables.
 //
-// Loop thread. Reads may be made at any time between two apply() calls.
+// Event loop thread only. Reads are allowed at any time between two apply() calls.
 #pragma once
 
 #include <cstdint>
@@ -22,14 +22,14 @@
 
 namespace coord::service {
 
-// The newest version of a command (schema/log.capnp) that this program knows. The feature level in
-// force, State::level(), is raised to it once all members know it; a command above that is not
-// proposed.
+// The newest command version (schema/log.capnp) that this program supports. The feature level in
+// force, State::level(), is raised to it once all members support it. Commands above the level in
+// force are not proposed.
 //   1  the first release
 //   2  changes have a time, a clock and an author; time stamps never go back
 inline constexpr std::uint16_t kFeatureLevel = 2;
 
-// Which keys are meant. Views: valid as long as what they were made from.
+// A range of keys. `begin` and `end` are views that the caller keeps valid.
 struct KeyRange {
   enum class Kind : std::uint8_t { kSingle, kPrefix, kHalfOpen, kToEnd };
   Kind kind = Kind::kSingle;
@@ -39,7 +39,7 @@ struct KeyRange {
   bool contains(std::string_view key) const;
 };
 
-// One change of one key, as watches see it. Views: valid during the call that passes it.
+// One change of one key, as watches see it. The views are valid only during the callback.
 struct Change {
   bool deleted = false;
   std::string_view key{};
@@ -52,28 +52,27 @@ struct Change {
   Revision previous_mod_revision{};  // zero: the key did not exist
 };
 
-// What applying does to the outside of the state: told in order, during apply(). All of it is the
-// same on every member; what a member does with it (answering, watching, timing) is its own affair.
+// Receives the effects of apply(), synchronously and in order. The calls are the same on every
+// member; what a member does with them (replies, watches, timers) is local.
 class StateObserver {
  public:
   virtual ~StateObserver() = default;
-  // All changes of one revision, together and in order of the writes. None, for revision 1, if the
-  // feature level was raised in an empty state.
+  // All changes of one revision, in order. Empty for revision 1 if the feature level was raised in
+  // an empty state.
   virtual void on_changes(Revision revision, std::span<const Change> changes) = 0;
   virtual void on_lease_granted(LeaseId lease, milliseconds ttl) = 0;
   virtual void on_lease_renewed(LeaseId lease) = 0;
   virtual void on_lease_ended(LeaseId lease) = 0;
-  // The lease holds that lock now, or has no place there any more.
+  // The lease was granted that lock, or no longer holds it or waits for it.
   virtual void on_lock_changed(const LockName& name, LeaseId lease) = 0;
   virtual void on_member_published(const MemberRecord& member) = 0;
   virtual void on_compacted(Revision oldest_kept) = 0;
-  // Told by reload(), and by nothing else: the state has become a later one that came from another
-  // member. What happened in between is not told; whatever was derived from the state has to be
-  // taken from it anew.
+  // Called only by reload(): a snapshot from another member has replaced the state. The changes in
+  // between are not reported, so anything derived from the state must be rebuilt.
   virtual void on_reloaded() = 0;
 };
 
-// Answers to a command, in order.
+// The results of a command, in order.
 struct CommandResults {
   std::vector<WriteResult> writes;                   // Command.writes
   std::vector<std::optional<milliseconds>> renewed;  // Command.renew: the TTL, nothing if unknown
@@ -81,15 +80,14 @@ struct CommandResults {
   std::optional<Error> failure = {};
 };
 
-// Where the state is in the log. Saved with the tables by save(); what a restart begins from.
+// The state's position in the log. save() stores it in the tables, and a restart resumes from it.
 struct StatePosition {
   raft::LogId applied;
   std::uint64_t digest = 0;
 };
 
-// The configuration in force where the state is: the payload of the newest configuration entry
-// that was applied. Who takes part is decided when an entry is appended (Raft §4.1); this is what a
-// snapshot has to carry in the place of the entries before it.
+// The payload of the newest applied configuration entry. A configuration takes effect when it is
+// appended (Raft §4.1); this copy is what a snapshot carries in place of the entries it covers.
 struct AppliedConfiguration {
   raft::LogId at;
   Bytes payload;
@@ -105,91 +103,89 @@ struct RangeQuery {
   bool keys_only = false;
   bool count_only = false;
   std::size_t bytes_max = 0;
-  // The scan stops after that many records were looked at, with `more` and a cursor; zero: no
-  // bound.
+  // The scan stops after this many records, and returns `more` and a cursor. Zero: no limit.
   std::size_t scan_max = 0;
   ChangeId resume{};  // from the same result as `cursor`
 };
 
 struct HistoryQuery {
   std::string_view key{};
-  std::size_t limit = 0;      // zero, and at most: limits::kHistoryItemsMax
+  std::size_t limit = 0;      // at most limits::kHistoryItemsMax, which zero also means
   std::string_view cursor{};  // from an earlier result
 };
 
 struct CompactionStep {
-  Revision line;
-  std::size_t deletes = 0;  // about how many are before it, and no more than it was to take
+  Revision line;            // the next compaction revision
+  std::size_t deletes = 0;  // roughly how many deletes precede it; at most `deletes_max`
 };
 
 class State {
  public:
-  // Loads what `tables` hold; empty tables are the empty state.
+  // Loads the state from `tables`. Empty tables are the empty state.
   State(Tables& tables, StateObserver& observer);
   ~State();
   State(const State&) = delete;
   State& operator=(const State&) = delete;
 
-  // The tables hold another state now, one that is ahead (Store::replace()): takes from them all
-  // that is kept in memory, and tells the observer.
+  // Call after the tables were replaced by a later state (Store::replace()). Reloads everything
+  // that is kept in memory, and notifies the observer.
   void reload();
 
-  // Applies one entry, of any type, at the next index. `command` is an aligned, flat Cap'n Proto
-  // message (schema/log.capnp) for a command, and ignored otherwise. `results` is filled if it is
-  // not null: who has no one waiting for an answer passes null, which changes nothing else. Stops
-  // the process if a newer version wrote the command and this one does not know it.
+  // Applies the entry at the next index, of any type. A command's payload is a flat Cap'n Proto
+  // message (schema/log.capnp). Pass null for `results` if nobody waits for them; the state is the
+  // same either way. Aborts the process on a command of a newer version that it does not support.
   void apply(const raft::Entry& entry, CommandResults* results);
 
   StatePosition position() const;
-  // Writes what is kept in memory for speed (sessions' replies, position) into the tables. To be
-  // called before a checkpoint; without effect on the state.
+  // Writes the data that is kept in memory for speed (session replies, position) to the tables.
+  // Call before a checkpoint. Does not change the state.
   void save();
 
   Revision revision() const;
   Revision compacted() const;  // the oldest revision that can be read; zero: all of them
   std::uint64_t epoch() const;
   std::uint16_t level() const;  // the feature level in force
-  // For how long the cluster has had a leader since level 2 is in force, as far as commands said.
+  // The total time for which the cluster has had a leader since level 2, as of the last command.
   std::uint64_t clock_ms() const;
 
-  // The newest revision that is kept and was made when clock_ms() was at most that; zero: none.
+  // The newest kept revision that was made at or before that clock_ms(); zero if there is none.
   // Changes of level 1 count as made at 0.
   Revision newest_by_clock(std::uint64_t clock_ms) const;
-  // The oldest revision from which on all changes together take no more than so many bytes; the
-  // newest one, if it takes more by itself.
+  // The oldest revision from which all changes together fit in `bytes`; the newest revision, if
+  // that alone is larger.
   Revision oldest_within(std::uint64_t bytes) const;
-  // How far a compaction may go that is to take at most so many deletes, and about so many bytes of
-  // changes, off the history from `from` on, or what one revision has: no further than `target`.
+  // Plans one compaction command: how far it may advance from `from` towards `target` if it is to
+  // remove at most `deletes_max` deletes and about `bytes_max` of changes, or one whole revision.
   CompactionStep compaction_step(Revision from, Revision target, std::size_t deletes_max,
                                  std::uint64_t bytes_max) const;
 
-  // What lies before the compaction line is not all gone yet: it takes more commands that compact,
-  // whatever their revision.
+  // True if tombstones before the compaction revision remain. Further compact commands remove them,
+  // whatever revision they name.
   bool compacting() const;
 
   // Errors: kEmptyKey, kReversedRange, kFutureRevision, kCompacted.
   Result<RangeResult> range(const RangeQuery& query) const;
 
-  // Changes from `from` on, in order, whole revisions only; stops before the first revision that
-  // would pass `bytes_max` (but hands over at least one). Returns the next revision to ask for.
-  // Error kCompacted, with the oldest revision kept, if `from` is older.
+  // Visits the changes from `from` on, in order and in whole revisions. Stops before the revision
+  // that would exceed `bytes_max`, but visits at least one. Returns the next revision to request.
+  // Errors: kCompacted, with the oldest revision kept.
   Result<Revision> changes_since(
       Revision from, std::size_t bytes_max,
       const std::function<void(Revision, std::span<const Change>)>& visit) const;
-  // As above, but a revision that takes more than `bytes_max` by itself comes in parts, so that one
-  // call costs about `bytes_max` whatever a revision has. Begins with the change `from`; returns
-  // the first change that was not handed over. Its number is zero if that begins a revision.
+  // As above, but splits a revision that alone exceeds `bytes_max`, so one call always costs about
+  // `bytes_max`. Starts at the change `from`, and returns the first change that was not visited.
+  // Its number is zero if it starts a revision.
   Result<ChangeId> changes_since(
       ChangeId from, std::size_t bytes_max,
       const std::function<void(Revision, std::span<const Change>)>& visit) const;
-  // What the key of that change had before it; nothing if it did not exist, or if the change is
-  // before the compaction line by now.
+  // The record that the change replaced. Nothing if the key did not exist, or if the change has
+  // been compacted since.
   std::optional<KeyValue> previous_of(const Change& change) const;
 
-  // What a key was, page by page, as far back as it is kept. A page takes time and memory within
-  // bounds. Errors: kEmptyKey, kInvalidArgument (a cursor that is not this history's).
+  // One page of a key's versions, as far back as they are kept. Time and memory per page are
+  // bounded. Errors: kEmptyKey, kInvalidArgument (the cursor is not from this key's history).
   Result<HistoryResult> history(const HistoryQuery& query) const;
-  // The newest revision at that time (ms since 1970): what range() reads as it was then. Errors:
+  // The newest revision at that time (ms since 1970), to be passed to range(). Errors:
   // kCompacted, whose message names the oldest time that can be read; kUnsupported at level 1.
   Result<Revision> revision_at(std::uint64_t time_ms) const;
 
@@ -206,8 +202,8 @@ class State {
   std::vector<LeaseRecord> leases() const { return leases(LeaseQuery()); }
   std::size_t lease_count() const;
 
-  // Large deletes that are not finished, and how far each is: the entry that took it further last.
-  // To be gone on with by Command.goOn.
+  // The large deletes in progress, each with the entry that ran its latest batch. Command.goOn runs
+  // the next batch.
   struct Removing {
     Unfinished removal;
     Index last_part;
@@ -221,14 +217,14 @@ class State {
   std::vector<LockRecord> locks(bool elections, std::string_view prefix, std::string_view cursor,
                                 std::size_t limit) const;
 
-  // What the members have published, in the order of their numbers.
+  // The records that members have published, ordered by id.
   std::vector<MemberRecord> members() const;
-  // The index of the entry that last changed who takes part or what members have published: the
-  // same on every member that has applied it.
+  // The index of the entry that last changed the configuration or a published record. It is the
+  // same on every member that has applied that entry.
   Index members_version() const;
-  // It was in the configuration once and is not any more.
+  // True if the member was in an earlier configuration and has been removed.
   bool was_removed(MemberId member) const;
-  // Nothing: the log has had no configuration entry.
+  // Nothing if no configuration entry has been applied.
   std::optional<AppliedConfiguration> configuration() const;
 
  private:

@@ -1,5 +1,3 @@
-// What some tables say of the state in them, without making a State of them: for a snapshot, which
-// may be damaged, where a State may rely on its tables.
 #pragma once
 
 #include <optional>
@@ -13,7 +11,9 @@ struct StateSummary {
   std::optional<AppliedConfiguration> configuration;
 };
 
-// Nothing: the tables hold no state, or one that cannot be read. Any thread.
+// Reads the position and configuration from tables without constructing a State, which would abort
+// on the corrupt records that a snapshot may have. Returns nothing if the tables hold no readable
+// state. Any thread.
 std::optional<StateSummary> summarize(const Tables& tables);
 
 }  // namespace coord::service

@@ -1,5 +1,5 @@
-// The one way in which applying an entry changes a table: everything written goes into the digest.
-// (What save() writes does not: when that happens is each member's own affair.)
+// The only way to write to a table while applying an entry: it adds every write to the digest.
+// State::save() bypasses it, because members checkpoint at different times.
 #pragma once
 
 #include <string_view>

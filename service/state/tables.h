@@ -1,5 +1,5 @@
-// Ordered tables of bytes: all that the state machine knows of storage. service/store implements
-// them (an overlay in memory over LMDB); tests use a std::map.
+// The state machine's storage interface: ordered tables of bytes. service/store implements it with
+// an in-memory overlay over LMDB; tests use a std::map.
 #pragma once
 
 #include <cstddef>
@@ -10,19 +10,19 @@
 
 namespace coord::service {
 
-// The numbers are names in LMDB and never change; 3, 12 and 13 were used by an older format. A
-// table's key order is bytewise.
+// The numbers are stored in LMDB and must never change; 3, 12 and 13 were used by an older format.
+// Keys are ordered bytewise.
 enum class Table : std::uint8_t {
-  kMeta = 0,       // small records by name: position, revision, compaction line, epoch
+  kMeta = 0,       // small records by name: position, revision, compaction revision, epoch
   kKeys = 1,       // key -> its newest record, a tombstone for a deleted one
   kChanges = 2,    // revision, number within it -> the change
-  kLeases = 4,     // lease -> its terms
+  kLeases = 4,     // lease -> its record
   kLeaseKeys = 5,  // lease, key -> nothing
   kLocks = 6,      // space, name -> holders and queue
   kSessions = 7,   // session -> the replies that its client has not acknowledged
   kMembers = 8,    // member -> what it published
   kAuth = 9,
-  kRemoved = 10,  // member that was removed -> nothing; its number is never used again
+  kRemoved = 10,  // removed member -> nothing; its id is never reused
   kDeletes = 11,  // revision, number within it -> the key that this change deleted
 };
 inline constexpr std::size_t kTableCount = 12;  // greater than each number in use
@@ -33,8 +33,8 @@ inline constexpr bool is_queue(Table table) {
   return table == Table::kChanges || table == Table::kDeletes;
 }
 
-// What get() or a cursor returned is valid until the next write to any table, or until the tables
-// are frozen for a checkpoint.
+// Views returned by get() or a cursor are valid until the next write to any table, or until the
+// tables are frozen for a checkpoint.
 class Cursor {
  public:
   virtual ~Cursor() = default;
@@ -49,16 +49,16 @@ class Tables {
   virtual ~Tables() = default;
   virtual std::optional<std::string_view> get(Table table, std::string_view key) const = 0;
   // Positioned at the first key that is not less than `from`. Forward only. A write to any table
-  // makes every cursor unusable.
+  // invalidates every cursor.
   virtual std::unique_ptr<Cursor> seek(Table table, std::string_view from) const = 0;
 
   virtual void put(Table table, std::string_view key, std::string_view value) = 0;
-  // Without effect if the key does not exist.
+  // No effect if the key does not exist.
   virtual void erase(Table table, std::string_view key) = 0;
 
-  // The key is greater than every key that the queue ever had.
+  // The key must be greater than every key that the queue has ever had.
   virtual void append(Table queue, std::string_view key, std::string_view value) = 0;
-  // Removes every record whose key is less. Keys that are appended later are not less.
+  // Removes every record with a smaller key. Keys appended later must not be smaller than `key`.
   virtual void erase_before(Table queue, std::string_view key) = 0;
 };
 

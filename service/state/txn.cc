@@ -20,13 +20,13 @@ Result<OperationResult> as_operation(Result<T> result) {
   return OperationResult{std::move(result).value()};
 }
 
-// Decimal, with nothing around it.
+// Accepts only a decimal number, without surrounding characters.
 Result<std::int64_t> parse_number(std::string_view key, std::string_view value) {
   std::int64_t number = 0;
   const char* end = value.data() + value.size();
   const auto [stopped, error] = std::from_chars(value.data(), end, number);
   if (error == std::errc::result_out_of_range) {
-    return make_error(ErrorCode::kNumberOverflow, "the value of {} is beyond 64 bits",
+    return make_error(ErrorCode::kNumberOverflow, "the value of {} does not fit in 64 bits",
                       printable(key));
   }
   if (error != std::errc() || stopped != end) {
@@ -99,7 +99,7 @@ Result<OperationResult> Txn::operate(schema::Operation::Reader operation, std::s
 Result<RangeResult> Txn::get(schema::Get::Reader get) {
   const auto range = to_range(get.getRange());
   if (!range.ok()) return range.error();
-  // A single key is read whole or not at all; a longer range goes on in another read.
+  // A single key is returned whole or fails. A longer range can be continued in another read.
   const bool single = range->kind == KeyRange::Kind::kSingle;
   Page page({.limit = get.getLimit(),
              .bytes_max = budget_.left(),
@@ -154,7 +154,7 @@ Result<std::int64_t> Txn::increment(schema::Increment::Reader increment) {
     number = *parsed;
   }
   if (__builtin_add_overflow(number, increment.getBy(), &number)) {
-    return make_error(ErrorCode::kNumberOverflow, "the sum of {} is beyond 64 bits",
+    return make_error(ErrorCode::kNumberOverflow, "incrementing {} would overflow 64 bits",
                       printable(key));
   }
   draft_.put(key, std::to_string(number), lease);
@@ -162,8 +162,9 @@ Result<std::int64_t> Txn::increment(schema::Increment::Reader increment) {
 }
 
 Result<std::string> Txn::sequential_put(schema::SequentialPut::Reader put) {
-  // One counter for all prefixes: it needs no record for each, and grows for each. A key that a
-  // user has put at the next number is passed over, so that what is made here is always new.
+  // All prefixes share one counter. The numbers still increase for each prefix, and no per-prefix
+  // record must be kept across deletes and compactions. A number whose key a client has already put
+  // is skipped, so the key is always new.
   std::string key;
   do {
     key = fmt::format("{}{:020}", to_view(put.getPrefix()), ++last_sequential_);

@@ -1,5 +1,5 @@
-// Transactions: compares, then one of two lists of operations, nested. Everything happens in a
-// draft, so one that fails has changed nothing.
+// Transactions: comparisons, then one of two lists of operations, which may be transactions too.
+// All writes go to a draft, so a transaction that fails changes nothing.
 #pragma once
 
 #include <cstdint>
@@ -16,14 +16,14 @@ namespace coord::service {
 
 class Txn {
  public:
-  // `last_sequential`: the number that the last sequential put was given.
+  // `last_sequential` is the number of the last sequential put.
   Txn(const Keyspace& keys, const LeaseTable& leases, std::uint64_t last_sequential)
       : keys_(keys), leases_(leases), draft_(keys), last_sequential_(last_sequential) {}
 
-  // The first error of an operation of a branch that was taken.
+  // Fails with the first error of an operation in a branch that was taken.
   Result<TxnResult> run(schema::Txn::Reader txn);
 
-  // After run() has succeeded: what is to be committed.
+  // What the caller commits after run() has succeeded.
   const Draft& draft() const { return draft_; }
   std::uint64_t last_sequential() const { return last_sequential_; }
 
@@ -40,7 +40,7 @@ class Txn {
   const Keyspace& keys_;
   const LeaseTable& leases_;
   Draft draft_;
-  AnswerBudget budget_;
+  ReplyBudget budget_;
   std::uint64_t last_sequential_;
 };
 

@@ -1,5 +1,3 @@
-// State::Impl: what each kind of write does. All of a write's bytes are read and all that can be
-// wrong with it is found before anything is changed.
 #include <utility>
 
 #include "raft/base/limits.h"
@@ -21,7 +19,7 @@ Result<Value> as_value(Result<T> result) {
   return Value(std::move(result).value());
 }
 
-// For results that have nothing to say but that it went well.
+// For results without fields.
 template <class T>
 Result<T> if_ok(const Status& status) {
   if (!status.ok()) return status.error();
@@ -34,10 +32,10 @@ WriteResult State::Impl::apply_write(schema::Write::Reader write) {
   if (write.getSession() == 0) return execute(write);
   const RequestNumber request{LeaseId(write.getSession()), Sequence(write.getSequence()),
                               Sequence(write.getFirstOutstanding())};
-  if (auto answer = sessions_.answered(request, keys_.revision())) return std::move(*answer);
+  if (auto answer = sessions_.lookup(request, keys_.revision())) return std::move(*answer);
   WriteResult result = execute(write);
   if (const auto* removal = std::get_if<Unfinished>(&result.value)) {
-    removals_.answer_to(*removal, request);
+    removals_.reply_to(*removal, request);
   }
   sessions_.remember(request, result);
   return result;
@@ -112,18 +110,18 @@ Result<DeleteResult> State::Impl::erase(schema::Delete::Reader erase) {
   const auto range = to_range(erase.getRange());
   if (!range.ok()) return range.error();
   if (Status status = Deletion::check(*range); !status.ok()) return status.error();
-  AnswerBudget budget;
+  ReplyBudget budget;
   Deletion deletion(erase.getWantPrevious(), budget);
   if (range->kind == KeyRange::Kind::kSingle) {
     if (const auto record = keys_.find(range->begin)) deletion.offer(range->begin, *record);
   } else {
-    LiveKeys live(tables_, *range, {.looks_max = keys_.looks_max()});
+    LiveKeys live(tables_, *range, {.scan_max = keys_.scan_max()});
     for (; live.valid() && deletion.offer(live.key(), live.record()); live.next()) {
       if (deletion.keys().size() > limits::kWriteKeysMax && keys_.bounded()) break;
     }
-    if (deletion.status().ok() && (live.valid() || live.cut())) {
+    if (deletion.status().ok() && (live.valid() || live.hit_limit())) {
       return make_error(ErrorCode::kTooManyOperations,
-                        "a delete that returns the previous values may delete {} keys; without "
+                        "a delete that returns the previous values is limited to {} keys; without "
                         "them it may be of any size",
                         limits::kWriteKeysMax);
     }
@@ -182,7 +180,7 @@ Result<CompareAndSwapResult> State::Impl::compare_and_swap(schema::CompareAndSwa
       break;
     }
   }
-  if (!known) return unsupported("expectation of a compare-and-swap");
+  if (!known) return unsupported("compare-and-swap condition");
   if (!result.succeeded) {
     if (current) result.current = to_key_value(key, *current);
     return result;

@@ -25,8 +25,8 @@ Result<bool> exists(raft::FileSystem& files, const std::filesystem::path& direct
   return std::ranges::find(*names, name) != names->end();
 }
 
-Status remove_if_there(raft::FileSystem& files, const std::filesystem::path& directory,
-                       const char* name) {
+Status remove_if_exists(raft::FileSystem& files, const std::filesystem::path& directory,
+                        const char* name) {
   const auto there = exists(files, directory, name);
   if (!there.ok()) return there.error();
   return *there ? files.remove(directory / name) : Status::success();
@@ -74,17 +74,17 @@ Result<bool> Checkpoint::step() {
   }
 }
 
-// Visits the next records, until there are enough of them or their bytes. True: there is no other.
+// Visits the next records, up to the record or byte limit. Returns true if none remain.
 template <class Visit>
-bool Checkpoint::visit_some(Place& place, std::size_t records_max, bool (*wanted)(Table),
+bool Checkpoint::visit_some(Position& at, std::size_t records_max, bool (*wanted)(Table),
                             Visit&& visit) {
   std::size_t records = 0;
   std::size_t bytes = 0;
-  for (; place.table < kTableCount; ++place.table, place.next.reset()) {
-    const Table table = static_cast<Table>(place.table);
+  for (; at.table < kTableCount; ++at.table, at.next.reset()) {
+    const Table table = static_cast<Table>(at.table);
     if (!wanted(table)) continue;
-    if (!place.next) place.next = overlay_.records(table).begin();
-    for (auto& next = *place.next; next != overlay_.records(table).end(); ++next) {
+    if (!at.next) at.next = overlay_.records(table).begin();
+    for (auto& next = *at.next; next != overlay_.records(table).end(); ++next) {
       if (records == records_max || bytes >= kBytesMax) return false;
       const Overlay::Record& record = **next;
       visit(table, record);
@@ -98,18 +98,18 @@ bool Checkpoint::visit_some(Place& place, std::size_t records_max, bool (*wanted
 Status Checkpoint::append_some() {
   const auto transaction = database_.write();
   StoredTablesWriter writer(*transaction);
-  Place place = place_;
+  Position at = next_;
   std::size_t bytes = 0;
-  const bool all = visit_some(place, options_.records_max, is_queue,
+  const bool all = visit_some(at, options_.records_max, is_queue,
                               [&](Table table, const Overlay::Record& record) {
                                 writer.put(table, record.key(), record.value());
                                 bytes += record.key_size + record.value_size;
                               });
   writer.commit();
-  place_ = place;
+  next_ = at;
   appended_bytes_ += bytes;
   if (!all) return Status::success();
-  place_ = {};
+  next_ = {};
   phase_ = Phase::kJournal;
   return Status::success();
 }
@@ -117,7 +117,7 @@ Status Checkpoint::append_some() {
 Status Checkpoint::journal_some() {
   const auto failed = [this](const Error& error) {
     journal_.reset();
-    place_ = {};
+    next_ = {};
     journaled_bytes_ = 0;
     return Status(error);
   };
@@ -137,7 +137,7 @@ Status Checkpoint::journal_some() {
   }
   Status status;
   const bool all =
-      visit_some(place_, SIZE_MAX, is_map, [&](Table table, const Overlay::Record& record) {
+      visit_some(next_, SIZE_MAX, is_map, [&](Table table, const Overlay::Record& record) {
         if (!status.ok()) return;
         status = record.erased ? journal_->erase(table, record.key())
                                : journal_->put(table, record.key(), record.value());
@@ -150,7 +150,7 @@ Status Checkpoint::journal_some() {
   if (status.ok()) status = files_.sync_directory(directory);
   if (!status.ok()) return failed(status.error());
   journal_.reset();
-  place_ = {};
+  next_ = {};
   options_.journaled = true;
   phase_ = Phase::kCopy;
   return Status::success();
@@ -159,12 +159,12 @@ Status Checkpoint::journal_some() {
 Status Checkpoint::copy_some() {
   const auto transaction = database_.write();
   StoredTablesWriter writer(*transaction);
-  Place place = place_;
+  Position at = next_;
   std::size_t bytes = 0;
   for (const Table queue : kQueues) {
     if (!overlay_.front(queue).empty()) writer.set_front(queue, overlay_.front(queue));
   }
-  const bool all = visit_some(place, options_.records_max, options_.journaled ? is_map : is_any,
+  const bool all = visit_some(at, options_.records_max, options_.journaled ? is_map : is_any,
                               [&](Table table, const Overlay::Record& record) {
                                 if (record.erased) {
                                   writer.erase(table, record.key());
@@ -178,14 +178,14 @@ Status Checkpoint::copy_some() {
   if (all) position.copying = {};
   writer.set_position(position);
   writer.commit();
-  place_ = place;
+  next_ = at;
   copied_bytes_ += bytes;
   if (!all) return Status::success();
   phase_ = Phase::kTrim;
-  return remove_if_there(files_, options_.directory, kJournal);
+  return remove_if_exists(files_, options_.directory, kJournal);
 }
 
-// Removes what lies before the fronts of the queues.
+// Removes the records before the queues' fronts.
 Status Checkpoint::trim_some() {
   const auto transaction = database_.write();
   StoredTablesWriter writer(*transaction);
@@ -198,11 +198,11 @@ Status Checkpoint::trim_some() {
 
 namespace {
 
-// What the journal has that the database does not.
+// Loads the journal if the database does not contain all of it yet.
 Result<std::optional<UnfinishedCheckpoint>> recover_journal(raft::FileSystem& files,
                                                             const std::filesystem::path& directory,
                                                             const StoredPosition& stored) {
-  if (Status status = remove_if_there(files, directory, kNewJournal); !status.ok()) {
+  if (Status status = remove_if_exists(files, directory, kNewJournal); !status.ok()) {
     return status.error();
   }
   const auto there = exists(files, directory, kJournal);
@@ -210,7 +210,7 @@ Result<std::optional<UnfinishedCheckpoint>> recover_journal(raft::FileSystem& fi
   const bool copying = stored.copying != raft::LogId();
   if (!*there) {
     if (!copying) return std::optional<UnfinishedCheckpoint>();
-    return make_error(ErrorCode::kCorrupt, "{} is gone, and the state is incomplete without it",
+    return make_error(ErrorCode::kCorrupt, "{} is missing, and the state is incomplete without it",
                       (directory / kJournal).string());
   }
   auto journal = RecordFileReader::open(files, directory / kJournal);
@@ -238,7 +238,7 @@ void shorten_queues(Database& database) {
     for (std::size_t erased = Checkpoint::kRecordsMax; erased == Checkpoint::kRecordsMax;) {
       const auto transaction = database.write();
       StoredTablesWriter writer(*transaction);
-      erased = writer.erase_behind_end(queue, Checkpoint::kRecordsMax);
+      erased = writer.erase_past_end(queue, Checkpoint::kRecordsMax);
       if (erased > 0) writer.commit();
     }
   }

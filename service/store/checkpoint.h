@@ -1,26 +1,26 @@
-// Writes a frozen overlay to the disk, in steps that each take the disk for some milliseconds only.
+// Writes a frozen overlay to disk, in steps that each occupy the disk for a few milliseconds.
 //
-//   1. Records of queues, the history above all, are appended to the database, some thousand a
-//      transaction. Until the checkpoint is durable they lie behind the queue's end, and a start
-//      removes them.
-//   2. The changes of maps go into the journal, in a row. With that the checkpoint is durable: its
-//      entries may leave the log.
-//   3. They are copied into the database. The order does not matter: the overlay hides the
-//      half-copied part from readers, and after a crash everything is copied again from the
-//      journal, which gives the same tables.
-//   4. The last of these transactions says which state the database holds now; the journal goes.
-//   5. Records before a queue's front are removed.
+//   1. Append the records of queues (mostly the history) to the database, a few thousand per
+//      transaction. Until the checkpoint is durable they lie past the queue's recorded end, and
+//      recovery removes them.
+//   2. Write the changes of maps sequentially to the journal. The checkpoint is now durable, and
+//      its entries may be dropped from the log.
+//   3. Copy those changes into the database. The order does not matter: the overlay hides the
+//      half-copied state from readers, and after a crash the whole journal is copied again, which
+//      is idempotent.
+//   4. The last of these transactions records the new position. Remove the journal.
+//   5. Remove the records before each queue's front.
 //
-// What fits one transaction needs no journal.
+// A checkpoint that fits in one transaction needs no journal.
 //
-// What a start finds (recover()):
+// Recovery at startup (recover()):
 //
-//   database            journal                    then
-//   complete            none                       it is used as it is
-//   complete as of J    of J, or older             a crash came before the journal was removed: it
-//   is complete as of B    of J > B, based on B       everything in the journal is copied again
-//   copying up to J     of J                       the same
-//   anything else                                  damage: kCorrupt
+//   database            journal                action
+//   complete            none                   use the database as it is
+//   complete as of J    of J, or older         remove the journal (crash before its removal)
+//   complete as of B    of J > B, based on B   copy the whole journal again
+//   copying up to J     of J                   copy the whole journal again
+//   anything else                              fail with kCorrupt
 //
 // One thread at a time.
 #pragma once
@@ -41,7 +41,7 @@ namespace coord::service {
 
 class Checkpoint {
  public:
-  // Of one transaction. Less makes a checkpoint longer, more holds up the log's syncs.
+  // Limits of one transaction. Lower ones slow the checkpoint, higher ones delay the log's syncs.
   static constexpr std::size_t kRecordsMax = 4096;
   static constexpr std::size_t kBytesMax = std::size_t{4} << 20;
 
@@ -49,26 +49,26 @@ class Checkpoint {
     std::filesystem::path directory;
     StoredPosition base;     // what the database holds
     raft::LogId position;    // what it holds afterwards
-    bool journaled = false;  // as after a crash
+    bool journaled = false;  // the journal is already durable, as in recovery
     std::size_t records_max = kRecordsMax;
   };
 
-  // All of these outlive the checkpoint.
+  // The referenced objects must outlive the checkpoint.
   Checkpoint(Database& database, raft::FileSystem& files, const Overlay& overlay, Options options);
 
-  // Does the next part of the work: some mebibytes of the journal, or one transaction. True: there
-  // is nothing left to do. After an error it can be called again: nothing of that part counts.
+  // Runs the next step: a few MiB of the journal, or one transaction. Returns true when the
+  // checkpoint is complete. A step that failed can be retried.
   [[nodiscard]] Result<bool> step();
 
   // The state can be recovered without the log's entries up to the checkpoint's position.
   bool durable() const { return options_.journaled || copied(); }
-  // The part of the work that is done, from 0 to 1.
+  // The fraction of the work that is done, from 0 to 1.
   double progress() const;
 
  private:
   enum class Phase : std::uint8_t { kAppend, kJournal, kCopy, kTrim, kDone };
   // The next record.
-  struct Place {
+  struct Position {
     std::size_t table = 0;
     std::optional<Overlay::Records::const_iterator> next;  // nothing: the table's first
   };
@@ -76,7 +76,7 @@ class Checkpoint {
   bool copied() const { return phase_ == Phase::kTrim || phase_ == Phase::kDone; }
   bool fits_one_transaction() const;
   template <class Visit>
-  bool visit_some(Place& place, std::size_t records_max, bool (*wanted)(Table), Visit&& visit);
+  bool visit_some(Position& at, std::size_t records_max, bool (*wanted)(Table), Visit&& visit);
   Status append_some();
   Status journal_some();
   Status copy_some();
@@ -88,18 +88,19 @@ class Checkpoint {
   Options options_;
   Phase phase_;
   std::optional<RecordFileWriter> journal_;  // while it is being written
-  Place place_;
+  Position next_;
   std::size_t appended_bytes_ = 0;
   std::size_t journaled_bytes_ = 0;
   std::size_t copied_bytes_ = 0;
 };
 
-// The journal that a start finds and has to copy.
+// A journal found at startup that must still be copied into the database.
 struct UnfinishedCheckpoint {
   raft::LogId position;
   std::unique_ptr<Overlay> overlay;
 };
-// See the table above; nothing if there is nothing left to do. Removes what does not count.
+// Implements the table above, and removes leftovers of checkpoints that never became durable.
+// Returns nothing if there is no journal to copy.
 [[nodiscard]] Result<std::optional<UnfinishedCheckpoint>> recover(
     Database& database, raft::FileSystem& files, const std::filesystem::path& directory);
 

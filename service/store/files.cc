@@ -22,7 +22,7 @@ FileDescriptor::~FileDescriptor() {
 Status sync_directory(const std::filesystem::path& path) {
   const FileDescriptor directory(::open(path.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   if (!directory.valid()) return file_error("open", path);
-  // Some file systems have no such sync.
+  // Some file systems cannot sync a directory, and return EINVAL.
   if (::fsync(directory.get()) != 0 && errno != EINVAL) return file_error("sync", path);
   return Status::success();
 }
@@ -32,11 +32,11 @@ Status rename_durably(const std::filesystem::path& from, const std::filesystem::
   return sync_directory(to.parent_path());
 }
 
-void warm_up(const std::filesystem::path& path, const std::function<bool()>& go_on) {
+void prefetch_file(const std::filesystem::path& path, const std::function<bool()>& keep_going) {
   constexpr std::size_t kPieceBytes = std::size_t{1} << 20;
   const FileDescriptor file(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
   const auto buffer = std::make_unique<char[]>(kPieceBytes);
-  for (off_t offset = 0; file.valid() && go_on(); offset += static_cast<off_t>(kPieceBytes)) {
+  for (off_t offset = 0; file.valid() && keep_going(); offset += static_cast<off_t>(kPieceBytes)) {
     if (::pread(file.get(), buffer.get(), kPieceBytes, offset) <= 0) return;
   }
 }

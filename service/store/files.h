@@ -1,4 +1,4 @@
-// Small helpers for files. Any thread, but none that must not wait for a disk.
+// File helpers. They block on the disk, so do not call them on a running event loop.
 #pragma once
 
 #include <filesystem>
@@ -9,19 +9,18 @@
 
 namespace coord::service {
 
-// As errno has it: kStorageFull or kIo.
+// Converts errno to kStorageFull or kIo.
 Error file_error(const char* what, const std::filesystem::path& path);
 
-// Durable when it returns; `from` must be synced already. The target is the old file or the new
-// one, whole, whatever happens.
+// An atomic rename that is durable when it returns. `from` must already be synced.
 [[nodiscard]] Status rename_durably(const std::filesystem::path& from,
                                     const std::filesystem::path& to);
 [[nodiscard]] Status sync_directory(const std::filesystem::path& path);
 
-// Reads the file once, in order and in large pieces, so that the kernel has it: a database reads a
-// page here and a page there, and a disk that is read like that is a hundred times slower. Ends
-// when `go_on` says so; what cannot be read is found by whoever needs it.
-void warm_up(const std::filesystem::path& path, const std::function<bool()>& go_on);
+// Reads the file sequentially to load it into the page cache: the database's own random page reads
+// are about a hundred times slower. Stops when `keep_going` returns false. Ignores read errors,
+// which the actual reader will get too.
+void prefetch_file(const std::filesystem::path& path, const std::function<bool()>& keep_going);
 
 class FileDescriptor {
  public:

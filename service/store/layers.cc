@@ -21,7 +21,7 @@ void store_number(char* target, std::uint64_t number) {
 }
 
 std::uint64_t number_of(const MDB_val& val, const char* call) {
-  // The file is damaged; this is not a bug of ours.
+  // A corrupt file, not a bug, so no CHECK.
   if (val.mv_size != kNumberBytes) lmdb_failed(MDB_CORRUPTED, call);
   std::uint64_t number = 0;
   std::memcpy(&number, val.mv_data, sizeof number);
@@ -32,7 +32,7 @@ MDB_dbi database_of(LayeredTable table, std::uint64_t layer) {
   return layer == 0 ? table.own : table.layers;
 }
 
-// What a record of one layer is called.
+// The LMDB key of a record in one layer.
 class LayerKey {
  public:
   // Takes as much of `rest` as fits, and leaves the remainder in it.
@@ -63,7 +63,7 @@ bool layer_is_empty(MDB_txn* txn, LayeredTable table, std::uint64_t layer) {
   store_number(prefix, layer);
   const std::string_view sought(prefix, sizeof prefix);
   MDB_cursor* cursor = nullptr;
-  lmdb_must(mdb_cursor_open(txn, table.layers, &cursor), "cursor_open");
+  lmdb_check(mdb_cursor_open(txn, table.layers, &cursor), "cursor_open");
   MDB_val k = val_of(sought);
   MDB_val v;
   const int code = mdb_cursor_get(cursor, &k, &v, MDB_SET_RANGE);
@@ -123,7 +123,7 @@ void layers_put(MDB_txn* txn, LayeredTable table, std::string_view key, std::str
     const MDB_dbi database = database_of(table, layer);
     MDB_val k = slice.val();
     MDB_val v = val_of(value);
-    if (!slice.is_link()) return lmdb_must(mdb_put(txn, database, &k, &v, 0), "put");
+    if (!slice.is_link()) return lmdb_check(mdb_put(txn, database, &k, &v, 0), "put");
     if (lmdb_found(mdb_get(txn, database, &k, &v), "get")) {
       layer = number_of(v, "get");
       continue;
@@ -132,7 +132,7 @@ void layers_put(MDB_txn* txn, LayeredTable table, std::string_view key, std::str
     char number[kNumberBytes];
     store_number(number, layer);
     v = val_of(std::string_view(number, sizeof number));
-    lmdb_must(mdb_put(txn, database, &k, &v, 0), "put");
+    lmdb_check(mdb_put(txn, database, &k, &v, 0), "put");
   }
 }
 
@@ -150,7 +150,7 @@ void layers_erase(MDB_txn* txn, LayeredTable table, std::string_view key) {
     if (!lmdb_found(mdb_get(txn, database_of(table, layer), &k, &v), "get")) return;
     layer = number_of(v, "get");
   }
-  // The record itself, and then every link whose layer has become empty with that.
+  // Delete the leaf, and then every link whose layer has become empty.
   for (auto step = path.rbegin(); step != path.rend(); ++step) {
     MDB_val k = step->slice.val();
     if (!lmdb_found(mdb_del(txn, database_of(table, step->layer), &k, nullptr), "del")) return;
@@ -179,11 +179,11 @@ std::string_view LayerCursor::slice() const {
   return slice;
 }
 
-// Opens a layer at its first record that is not less than `from`, and leaves in `from` what is to
-// be sought in the next one. False if there is no such record.
+// Opens a layer at its first record that is not less than `from`, and leaves in `from` the key to
+// seek in the next layer. Returns false if there is no such record.
 bool LayerCursor::open(std::uint64_t layer, std::string_view& from) {
   MDB_cursor* cursor = nullptr;
-  lmdb_must(mdb_cursor_open(txn_, database_of(table_, layer), &cursor), "cursor_open");
+  lmdb_check(mdb_cursor_open(txn_, database_of(table_, layer), &cursor), "cursor_open");
   levels_.push_back({cursor, layer, {}, {}});
 
   std::string_view rest = std::exchange(from, {});
@@ -191,8 +191,8 @@ bool LayerCursor::open(std::uint64_t layer, std::string_view& from) {
   Level& level = levels_.back();
   level.key = sought.val();
   const bool found = move(sought.view().empty() ? MDB_FIRST : MDB_SET_RANGE);
-  // Only the link of the sought key itself is entered in its middle; any other record that was
-  // found is greater than the key, and so is all that is behind it.
+  // Only the sought key's own link continues with the rest of the key. Any other record found is
+  // greater than the key, and so is everything below it.
   if (found && sought.is_link() && view_of(level.key) == sought.view()) from = rest;
   return found;
 }
@@ -214,8 +214,8 @@ bool LayerCursor::move(MDB_cursor_op op) {
   return view_of(level.key).starts_with(std::string_view(prefix, kNumberBytes));
 }
 
-// From where a move has led to the next end of a key: down through links, up out of layers that
-// have ended.
+// Advances from the current record to the next leaf: down through links, and up out of exhausted
+// layers.
 void LayerCursor::settle(bool found, std::string_view from) {
   while (true) {
     if (!found) {

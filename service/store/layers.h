@@ -1,18 +1,18 @@
 // Ordered tables in LMDB with keys of any length.
 //
-// LMDB takes keys of at most 511 bytes. A longer key is cut into slices, and the slices are a trie
-// whose nodes are LMDB's own trees ("layers"):
+// LMDB keys are limited to 511 bytes. A longer key is cut into slices, which form a trie whose
+// nodes are LMDB trees ("layers"):
 //
 //   layer 0:  the table's own database     key: slice of up to 510 bytes
 //   layer N:  the database "layers"        key: N (8 bytes, big-endian), slice of up to 502 bytes
 //
-//   A record whose key has at most 510 bytes is the end of some key; its value is the value.
-//   A record whose key has 511 bytes, a full slice and a zero byte, is a link: its value is the
-//   number of the layer that holds the rest of every longer key that begins like this.
+//   A record whose key has at most 510 bytes is a leaf, and holds the value.
+//   A record whose key has 511 bytes, a full slice and a zero byte, is a link. Its value is the
+//   number of the layer that holds the remainders of all longer keys with this prefix.
 //
-// The order of the tables is exact: a link comes right after the key that ends where it goes on,
-// and before whatever is greater. A key of 8 KiB takes 17 look-ups; one that fits LMDB takes one,
-// and is stored as it is. A layer without records does not exist, and no link leads to it.
+// Key order is preserved: a link sorts directly after the key that equals its prefix, and before
+// every greater key. A key of 8 KiB takes 17 lookups; a key that fits LMDB takes one and is stored
+// unchanged. An empty layer is removed together with its link.
 #pragma once
 
 #include <lmdb.h>
@@ -32,14 +32,14 @@ struct LmdbFailure : DatabaseFailure {
 };
 // Throws LmdbFailure.
 [[noreturn]] void lmdb_failed(int code, const char* call);
-inline void lmdb_must(int code, const char* call) {
+inline void lmdb_check(int code, const char* call) {
   if (code != MDB_SUCCESS) [[unlikely]]
     lmdb_failed(code, call);
 }
 // True for success, false for MDB_NOTFOUND.
 inline bool lmdb_found(int code, const char* call) {
   if (code == MDB_NOTFOUND) return false;
-  lmdb_must(code, call);
+  lmdb_check(code, call);
   return true;
 }
 inline MDB_val val_of(std::string_view text) {
@@ -51,7 +51,7 @@ inline std::string_view view_of(const MDB_val& val) {
 
 inline constexpr std::size_t kLmdbKeyBytesMax = 511;
 
-// Where a table lies: its own database, and the one of all tables' further layers.
+// A table's own database, and the database that holds the deeper layers of all tables.
 struct LayeredTable {
   MDB_dbi own = 0;
   MDB_dbi layers = 0;
@@ -59,7 +59,7 @@ struct LayeredTable {
 
 std::optional<std::string_view> layers_get(MDB_txn* txn, LayeredTable table, std::string_view key);
 
-// Walks a table in the order of keys. Must be destroyed before its transaction ends.
+// Iterates over a table in key order. Must be destroyed before its transaction ends.
 class LayerCursor final : public Cursor {
  public:
   LayerCursor(MDB_txn* txn, LayeredTable table, std::string_view from);

@@ -26,25 +26,25 @@ constexpr std::string_view kNextLayerName = "next_layer";
 struct Databases {
   std::array<MDB_dbi, kTableCount> tables{};
   MDB_dbi layers = 0;
-  MDB_dbi notes = 0;
+  MDB_dbi properties = 0;
 
   LayeredTable of(Table table) const { return {tables[static_cast<std::size_t>(table)], layers}; }
 };
 
-std::string note_in(MDB_txn* txn, MDB_dbi notes, std::string_view name) {
+std::string property_in(MDB_txn* txn, MDB_dbi properties, std::string_view name) {
   MDB_val key = val_of(name);
   MDB_val found;
-  if (!lmdb_found(mdb_get(txn, notes, &key, &found), "get")) return {};
+  if (!lmdb_found(mdb_get(txn, properties, &key, &found), "get")) return {};
   return std::string(view_of(found));
 }
 
 MDB_txn* begin(MDB_env* env, unsigned flags) {
   MDB_txn* txn = nullptr;
-  lmdb_must(mdb_txn_begin(env, nullptr, flags, &txn), "txn_begin");
+  lmdb_check(mdb_txn_begin(env, nullptr, flags, &txn), "txn_begin");
   return txn;
 }
 
-// A file system that becomes full writes a part of what it is given, which LMDB calls EIO.
+// A file system that fills up does a short write, which LMDB reports as EIO.
 bool is_on_full_disk(MDB_env* env) {
   constexpr std::uint64_t kNearlyFullBytes = std::uint64_t{4} << 20;
   mdb_filehandle_t file = -1;
@@ -65,12 +65,12 @@ class LmdbRead final : public ReadTransaction {
   std::unique_ptr<Cursor> seek(Table table, std::string_view from) const override {
     return std::make_unique<LayerCursor>(txn_, databases_.of(table), from);
   }
-  std::string note(std::string_view name) const override {
-    return note_in(txn_, databases_.notes, name);
+  std::string property(std::string_view name) const override {
+    return property_in(txn_, databases_.properties, name);
   }
   void renew() override {
     mdb_txn_reset(txn_);
-    lmdb_must(mdb_txn_renew(txn_), "txn_renew");
+    lmdb_check(mdb_txn_renew(txn_), "txn_renew");
   }
 
  private:
@@ -90,18 +90,18 @@ class LmdbWrite final : public WriteTransaction {
   }
 
   void put(Table table, std::string_view key, std::string_view value) override {
-    Place& place = place_of(table);
+    TableCursor& at = cursor_of(table);
     if (key.size() >= kLmdbKeyBytesMax) {
       read_next_layer();
       layers_put(txn_, databases_.of(table), key, value, *next_layer_);
-      place.last = std::max(place.last, std::string(key.substr(0, kLmdbKeyBytesMax)));
+      at.last = std::max(at.last, std::string(key.substr(0, kLmdbKeyBytesMax)));
       return;
     }
-    const bool beyond_last = key > place.last;
-    if (beyond_last) place.last = key;
+    const bool beyond_last = key > at.last;
+    if (beyond_last) at.last = key;
     MDB_val k = val_of(key);
     MDB_val v = val_of(value);
-    lmdb_must(mdb_cursor_put(place.cursor, &k, &v, beyond_last ? MDB_APPEND : 0), "put");
+    lmdb_check(mdb_cursor_put(at.cursor, &k, &v, beyond_last ? MDB_APPEND : 0), "put");
   }
 
   void erase(Table table, std::string_view key) override {
@@ -113,66 +113,69 @@ class LmdbWrite final : public WriteTransaction {
   std::optional<Record> first(Table table) override { return record_at(table, MDB_FIRST); }
   std::optional<Record> last(Table table) override { return record_at(table, MDB_LAST); }
 
-  std::string note(std::string_view name) override { return note_in(txn_, databases_.notes, name); }
-  void set_note(std::string_view name, std::string_view value) override {
+  std::string property(std::string_view name) override {
+    return property_in(txn_, databases_.properties, name);
+  }
+  void set_property(std::string_view name, std::string_view value) override {
     MDB_val k = val_of(name);
     MDB_val v = val_of(value);
-    lmdb_must(mdb_put(txn_, databases_.notes, &k, &v, 0), "put");
+    lmdb_check(mdb_put(txn_, databases_.properties, &k, &v, 0), "put");
   }
 
   void commit() override {
     if (next_layer_) {
-      set_note(kNextLayerName, {reinterpret_cast<const char*>(&*next_layer_), sizeof *next_layer_});
+      set_property(kNextLayerName,
+                   {reinterpret_cast<const char*>(&*next_layer_), sizeof *next_layer_});
     }
     close_cursors();
     MDB_env* const env = mdb_txn_env(txn_);
     // Frees the transaction whether or not it succeeds.
     const int code = mdb_txn_commit(std::exchange(txn_, nullptr));
-    lmdb_must(code == EIO && is_on_full_disk(env) ? ENOSPC : code, "txn_commit");
+    lmdb_check(code == EIO && is_on_full_disk(env) ? ENOSPC : code, "txn_commit");
   }
 
  private:
-  struct Place {
+  struct TableCursor {
     MDB_cursor* cursor = nullptr;
-    std::string last;  // none of the table's own keys is greater
+    std::string last;  // no key in the table's own database is greater
   };
 
   std::optional<Record> record_at(Table table, MDB_cursor_op end) {
     MDB_val key;
     MDB_val value;
-    if (!lmdb_found(mdb_cursor_get(place_of(table).cursor, &key, &value, end), "cursor_get")) {
+    if (!lmdb_found(mdb_cursor_get(cursor_of(table).cursor, &key, &value, end), "cursor_get")) {
       return std::nullopt;
     }
     return Record(view_of(key), view_of(value));
   }
-  // Opened when it is needed first.
-  Place& place_of(Table table) {
-    Place& place = places_[static_cast<std::size_t>(table)];
-    if (place.cursor != nullptr) return place;
-    lmdb_must(mdb_cursor_open(txn_, databases_.of(table).own, &place.cursor), "cursor_open");
+  // Opens the cursor on first use.
+  TableCursor& cursor_of(Table table) {
+    TableCursor& at = cursors_[static_cast<std::size_t>(table)];
+    if (at.cursor != nullptr) return at;
+    lmdb_check(mdb_cursor_open(txn_, databases_.of(table).own, &at.cursor), "cursor_open");
     MDB_val key;
     MDB_val value;
-    if (lmdb_found(mdb_cursor_get(place.cursor, &key, &value, MDB_LAST), "cursor_get")) {
-      place.last = view_of(key);
+    if (lmdb_found(mdb_cursor_get(at.cursor, &key, &value, MDB_LAST), "cursor_get")) {
+      at.last = view_of(key);
     }
-    return place;
+    return at;
   }
-  // A long key may be in a further layer, whatever the last key of the table's own is.
+  // False for a long key, which may be in a deeper layer whatever the last key of layer 0 is.
   bool is_beyond_last(Table table, std::string_view key) {
-    return key.size() < kLmdbKeyBytesMax && key > place_of(table).last;
+    return key.size() < kLmdbKeyBytesMax && key > cursor_of(table).last;
   }
 
   void read_next_layer() {
     if (next_layer_) return;
     next_layer_ = 1;
-    const std::string number = note(kNextLayerName);
+    const std::string number = property(kNextLayerName);
     if (number.size() == sizeof *next_layer_) {
       std::memcpy(&*next_layer_, number.data(), sizeof *next_layer_);
     }
   }
   void close_cursors() {
-    for (Place& place : places_) {
-      if (place.cursor != nullptr) mdb_cursor_close(std::exchange(place.cursor, nullptr));
+    for (TableCursor& at : cursors_) {
+      if (at.cursor != nullptr) mdb_cursor_close(std::exchange(at.cursor, nullptr));
     }
   }
   void end() {
@@ -182,7 +185,7 @@ class LmdbWrite final : public WriteTransaction {
 
   const Databases& databases_;
   MDB_txn* txn_;
-  std::array<Place, kTableCount> places_;
+  std::array<TableCursor, kTableCount> cursors_;
   std::optional<std::uint64_t> next_layer_;
 };
 
@@ -195,19 +198,19 @@ class LmdbDatabase final : public Database {
 
   // Throws DatabaseFailure.
   void open(std::size_t map_bytes) {
-    lmdb_must(mdb_env_create(&env_), "env_create");
-    // LMDB asserts what a damaged file may make untrue.
-    lmdb_must(mdb_env_set_assert(env_,
-                                 [](MDB_env*, const char* what) {
-                                   check_failed(__FILE__, __LINE__, what,
-                                                "the state's data.mdb is damaged");
-                                 }),
-              "env_set_assert");
-    lmdb_must(mdb_env_set_mapsize(env_, map_bytes), "env_set_mapsize");
-    lmdb_must(mdb_env_set_maxdbs(env_, kTableCount + 2), "env_set_maxdbs");
-    // No NOSYNC of any kind: a commit is on disk. NOTLS: a transaction belongs to an object, not to
-    // a thread. NORDAHEAD: look-ups are scattered, and reading ahead would push out what is in use.
-    lmdb_must(mdb_env_open(env_, directory_.c_str(), MDB_NOTLS | MDB_NORDAHEAD, 0600), "env_open");
+    lmdb_check(mdb_env_create(&env_), "env_create");
+    // A corrupt file can trip LMDB's assertions.
+    lmdb_check(mdb_env_set_assert(env_,
+                                  [](MDB_env*, const char* what) {
+                                    check_failed(__FILE__, __LINE__, what,
+                                                 "the state's data.mdb is damaged");
+                                  }),
+               "env_set_assert");
+    lmdb_check(mdb_env_set_mapsize(env_, map_bytes), "env_set_mapsize");
+    lmdb_check(mdb_env_set_maxdbs(env_, kTableCount + 2), "env_set_maxdbs");
+    // No NOSYNC of any kind: commits must be durable. NOTLS: a transaction belongs to an object,
+    // not to a thread. NORDAHEAD: lookups are random, and readahead would evict pages in use.
+    lmdb_check(mdb_env_open(env_, directory_.c_str(), MDB_NOTLS | MDB_NORDAHEAD, 0600), "env_open");
     check_size();
     open_databases();
   }
@@ -222,10 +225,10 @@ class LmdbDatabase final : public Database {
   Space space() override {
     MDB_stat all;
     MDB_envinfo info;
-    lmdb_must(mdb_env_stat(env_, &all), "env_stat");
-    lmdb_must(mdb_env_info(env_, &info), "env_info");
+    lmdb_check(mdb_env_stat(env_, &all), "env_stat");
+    lmdb_check(mdb_env_info(env_, &info), "env_info");
     MDB_txn* txn = begin(env_, MDB_RDONLY);
-    std::uint64_t used = 2;  // LMDB's own first pages
+    std::uint64_t used = 2;  // LMDB's meta pages
     const auto count = [&](MDB_dbi database) {
       MDB_stat stat;
       if (mdb_stat(txn, database, &stat) != MDB_SUCCESS) return;
@@ -233,7 +236,7 @@ class LmdbDatabase final : public Database {
     };
     for (const MDB_dbi table : databases_.tables) count(table);
     count(databases_.layers);
-    count(databases_.notes);
+    count(databases_.properties);
     mdb_txn_abort(txn);
     const std::uint64_t pages = info.me_last_pgno + 1;
     return {.file_bytes = pages * all.ms_psize,
@@ -241,8 +244,8 @@ class LmdbDatabase final : public Database {
   }
 
   Status move_to(const std::filesystem::path& directory) override {
-    // LMDB has both files open and does not look for them again. The lock file is nothing that
-    // lasts: whoever opens the directory first makes it anew.
+    // LMDB keeps both files open and never reopens them by name. The lock file need not be durable:
+    // the first process to open the directory reinitializes it.
     if (::rename((directory_ / kLockFile).c_str(), (directory / kLockFile).c_str()) != 0) {
       return file_error("rename", directory_ / kLockFile);
     }
@@ -252,18 +255,19 @@ class LmdbDatabase final : public Database {
   }
 
  private:
-  // LMDB maps the file and does not look whether it is as long as its first pages say: what lies
-  // behind its end would be a SIGBUS.
+  // LMDB maps the file without checking its length against the meta pages. Reading past the end of
+  // a truncated file would raise SIGBUS.
   void check_size() const {
     MDB_stat stat;
     MDB_envinfo info;
-    lmdb_must(mdb_env_stat(env_, &stat), "env_stat");
-    lmdb_must(mdb_env_info(env_, &info), "env_info");
+    lmdb_check(mdb_env_stat(env_, &stat), "env_stat");
+    lmdb_check(mdb_env_info(env_, &info), "env_info");
     const std::uint64_t wanted = (info.me_last_pgno + 1) * std::uint64_t{stat.ms_psize};
     std::error_code error;
     const std::uint64_t size = std::filesystem::file_size(directory_ / kDataFile, error);
     if (!error && size >= wanted) return;
-    throw DatabaseFailure{make_error(ErrorCode::kCorrupt, "it has {} bytes, and should have {}",
+    throw DatabaseFailure{make_error(ErrorCode::kCorrupt,
+                                     "the file is truncated: it has {} bytes, and should have {}",
                                      error ? 0 : size, wanted)};
   }
 
@@ -271,10 +275,10 @@ class LmdbDatabase final : public Database {
     const auto abort = [](MDB_txn* txn) { mdb_txn_abort(txn); };
     std::unique_ptr<MDB_txn, decltype(abort)> txn(begin(env_, 0), abort);
     const auto open_one = [&](const std::string& name, MDB_dbi& database) {
-      lmdb_must(mdb_dbi_open(txn.get(), name.c_str(), MDB_CREATE, &database), "dbi_open");
+      lmdb_check(mdb_dbi_open(txn.get(), name.c_str(), MDB_CREATE, &database), "dbi_open");
     };
-    open_one("store", databases_.notes);
-    const std::string version = note_in(txn.get(), databases_.notes, kVersionName);
+    open_one("store", databases_.properties);
+    const std::string version = property_in(txn.get(), databases_.properties, kVersionName);
     if (!version.empty() && version != kStoreVersion) {
       throw DatabaseFailure{make_error(ErrorCode::kUnsupported,
                                        "it was written as \"{}\", and this version of coordd "
@@ -288,9 +292,9 @@ class LmdbDatabase final : public Database {
     if (version.empty()) {
       MDB_val k = val_of(kVersionName);
       MDB_val v = val_of(kStoreVersion);
-      lmdb_must(mdb_put(txn.get(), databases_.notes, &k, &v, 0), "put");
+      lmdb_check(mdb_put(txn.get(), databases_.properties, &k, &v, 0), "put");
     }
-    lmdb_must(mdb_txn_commit(txn.release()), "txn_commit");
+    lmdb_check(mdb_txn_commit(txn.release()), "txn_commit");
   }
 
   std::filesystem::path directory_;
@@ -316,7 +320,7 @@ Result<std::unique_ptr<Database>> open_lmdb(const std::filesystem::path& directo
         fmt::format("{}: {}", (directory / kDataFile).string(), failure.error.message);
     return described;
   }
-  // LMDB syncs what is in its file, and not that there is one.
+  // LMDB syncs the file's contents, but not its directory entry.
   for (const auto& path : {directory, std::filesystem::absolute(directory).parent_path()}) {
     if (Status synced = sync_directory(path); !synced.ok()) return synced.error();
   }

@@ -1,11 +1,10 @@
-// The database on LMDB, by way of its public functions alone.
+// Database implemented on LMDB, using only its public API.
 //
-// On disk, in the directory that is opened:
-//   data.mdb, lock.mdb   LMDB's. The database "tN" has the table with that number, "layers" the
-//   rest
-//                        of long keys (layers.h), "store" the notes and these two:
-//                          "version"     of all this: kStoreVersion
-//                          "next_layer"  see layers.h
+// The directory holds LMDB's data.mdb and lock.mdb. The named databases in data.mdb are:
+//
+//   "tN"      the table with number N
+//   "layers"  the remainders of long keys (layers.h)
+//   "store"   the store's properties, plus "version" (kStoreVersion) and "next_layer" (layers.h)
 #pragma once
 
 #include <cstddef>
@@ -15,11 +14,10 @@
 namespace coord::service {
 
 inline constexpr const char* kDataFile = "data.mdb";
-// Of the layout of the whole file. A change that an older coordd would misread takes the next one.
+// The version of the file's layout. Increase it for any change that an older coordd would misread.
 inline constexpr std::string_view kStoreVersion = "coord store 9";
 
-// `map_bytes`: the most that the file may ever take. Address space only, it is not reserved on
-// disk.
+// `map_bytes` is the maximum size of the file. It reserves address space, not disk space.
 Result<std::unique_ptr<Database>> open_lmdb(const std::filesystem::path& directory,
                                             std::size_t map_bytes = std::size_t{1} << 38);
 

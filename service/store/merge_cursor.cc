@@ -7,19 +7,19 @@ namespace coord::service {
 MergeCursor::MergeCursor(const Overlay& active, const Overlay* frozen,
                          std::unique_ptr<Cursor> stored, Table table, std::string_view from,
                          const std::uint64_t& generation)
-    : stored_(std::move(stored)), generation_(generation), generation_then_(generation) {
-  const auto place_in = [&](const Overlay& overlay) {
+    : stored_(std::move(stored)), generation_(generation), generation_at_seek_(generation) {
+  const auto source_in = [&](const Overlay& overlay) {
     const Overlay::Records& records = overlay.records(table);
-    return Place{records.lower_bound(from), records.end()};
+    return Source{records.lower_bound(from), records.end()};
   };
-  active_ = place_in(active);
-  if (frozen != nullptr) frozen_ = place_in(*frozen);
+  active_ = source_in(active);
+  if (frozen != nullptr) frozen_ = source_in(*frozen);
   settle();
 }
 
 const MergeCursor::Current& MergeCursor::current() const {
-  CHECK(generation_ == generation_then_, "a cursor does not outlive a write to the store");
-  CHECK(valid_, "a cursor at its end");
+  CHECK(generation_ == generation_at_seek_, "a cursor was used after a write to the store");
+  CHECK(valid_, "a cursor was read past its end");
   return current_;
 }
 
@@ -29,8 +29,8 @@ void MergeCursor::next() {
   settle();
 }
 
-// Takes the smallest key that is left from the uppermost layer that has it, and passes it in all
-// layers; in the database only with next(), because its views end when its cursor moves.
+// Takes the smallest remaining key from the newest source that has it, and moves all sources past
+// it. If the record is the database's, that cursor moves only in next(): moving invalidates views.
 void MergeCursor::settle() {
   while (true) {
     const Overlay::Record* found = active_.valid() ? &active_.record() : nullptr;

@@ -1,5 +1,5 @@
-// The cursor over a whole table: the overlay that is written to, over the frozen one, over the
-// database. Of records with the same key the uppermost counts.
+// Iterates over a whole table by merging the active overlay, the frozen overlay and the database.
+// For equal keys the first of these wins.
 #pragma once
 
 #include <cstdint>
@@ -13,8 +13,8 @@ namespace coord::service {
 
 class MergeCursor final : public Cursor {
  public:
-  // `frozen` may be null. `generation` counts the writes to the store: a cursor must not be used
-  // after one, which it checks.
+  // `frozen` may be null. `generation` counts the writes to the store; the cursor checks that it is
+  // not used after one.
   MergeCursor(const Overlay& active, const Overlay* frozen, std::unique_ptr<Cursor> stored,
               Table table, std::string_view from, const std::uint64_t& generation);
 
@@ -24,7 +24,7 @@ class MergeCursor final : public Cursor {
   void next() override;
 
  private:
-  struct Place {
+  struct Source {
     Overlay::Records::const_iterator at;
     Overlay::Records::const_iterator end;
 
@@ -39,14 +39,14 @@ class MergeCursor final : public Cursor {
   const Current& current() const;
   void settle();
 
-  Place active_;
-  Place frozen_;
+  Source active_;
+  Source frozen_;
   const std::unique_ptr<Cursor> stored_;
   Current current_;
   bool valid_ = false;
   bool is_stored_ = false;  // the current record is the database's
   const std::uint64_t& generation_;
-  const std::uint64_t generation_then_;
+  const std::uint64_t generation_at_seek_;
 };
 
 }  // namespace coord::service

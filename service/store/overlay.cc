@@ -10,7 +10,7 @@ namespace coord::service {
 
 namespace {
 constexpr std::size_t kArenaBlockBytes = std::size_t{1} << 20;
-// What the two sets take for a record.
+// The memory that the two sets use per record.
 constexpr std::size_t kRecordOverhead = 32;
 }  // namespace
 
@@ -55,7 +55,7 @@ void Overlay::set(Table table, std::string_view key, std::string_view value, boo
     }
     record = larger;
   }
-  // A key that is written again and again takes memory once. `value` may be part of the old one.
+  // Overwrite in place, so that a hot key takes memory once. `value` may overlap the old value.
   if (!value.empty()) std::memmove(record->bytes() + record->key_size, value.data(), value.size());
   record->value_size = static_cast<std::uint32_t>(value.size());
   record->erased = erased;
@@ -63,7 +63,8 @@ void Overlay::set(Table table, std::string_view key, std::string_view value, boo
 
 void Overlay::append(Table queue, std::string_view key, std::string_view value) {
   Records& records = tables_[static_cast<std::size_t>(queue)];
-  CHECK(records.empty() || (*records.rbegin())->key() < key, "a queue grows at its end");
+  CHECK(records.empty() || (*records.rbegin())->key() < key,
+        "keys must be appended to a queue in order");
   Record* record = make_record(key, value.size());
   if (!value.empty()) std::memcpy(record->bytes() + key.size(), value.data(), value.size());
   record->value_size = static_cast<std::uint32_t>(value.size());

@@ -1,7 +1,8 @@
-// Changes in memory: for each table an ordered set of records, each a value or, in a map, the mark
-// that the key is gone, which hides what lies below. A queue has a front instead.
+// The overlay (a memtable): changes that are not in the database yet. Each table has an ordered set
+// of records. In a map a record may be a tombstone, which hides the key in older layers; a queue
+// has a front key instead.
 //
-// Written by the loop's thread only, until it is frozen; then any thread may read it.
+// Only the event loop thread writes to it. Once it is frozen, any thread may read it.
 #pragma once
 
 #include <absl/container/btree_set.h>
@@ -45,17 +46,17 @@ class Overlay {
   };
   using Records = absl::btree_set<Record*, Order>;
 
-  // `before`: it will be about as large as that one, so that its sets need not grow step by step,
-  // which would take longer than the loop may.
+  // Reserves the capacity of `before`, the previous overlay: rehashing a large set would block the
+  // event loop for too long.
   explicit Overlay(const Overlay* before = nullptr);
   Overlay(const Overlay&) = delete;
   Overlay& operator=(const Overlay&) = delete;
 
-  // Null if this overlay says nothing about the key.
+  // Null if this overlay has no record for the key.
   const Record* find(Table table, std::string_view key) const;
   // In the order of their keys.
   const Records& records(Table table) const { return tables_[static_cast<std::size_t>(table)]; }
-  // What erase_before() was last told; empty: nothing.
+  // The key of the last erase_before(); empty if there was none.
   std::string_view front(Table queue) const { return fronts_[static_cast<std::size_t>(queue)]; }
 
   void put(Table table, std::string_view key, std::string_view value);
@@ -64,7 +65,7 @@ class Overlay {
   void erase_before(Table queue, std::string_view key);
 
   bool empty() const { return bytes_ == 0; }
-  // Of memory, about.
+  // Approximate memory use.
   std::size_t bytes() const { return bytes_; }
   std::size_t size() const;
 
@@ -87,11 +88,11 @@ class Overlay {
   void set(Table table, std::string_view key, std::string_view value, bool erased);
 
   std::array<Records, kTableCount> tables_;
-  // The same records, of maps: most look-ups are for one key.
+  // A hash index over the records of maps: most lookups are for a single key.
   std::array<absl::flat_hash_set<Record*, Hash, Equal>, kTableCount> by_key_;
   std::array<std::string, kTableCount> fronts_;
   std::size_t bytes_ = 0;
-  // Records live in blocks, which go all at once.
+  // An arena: the records are all freed together.
   std::vector<std::unique_ptr<char[]>> blocks_;
   char* free_ = nullptr;
   std::size_t free_bytes_ = 0;

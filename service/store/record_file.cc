@@ -14,12 +14,11 @@ constexpr std::string_view kMagic = "coordrec";
 constexpr std::uint32_t kVersion = 1;
 constexpr std::size_t kHeaderBytes = 8 + 2 * 4 + 5 * 8;
 constexpr std::size_t kBlockHeaderBytes = 4 + 4 + 8;
-// But for a record that is larger.
+// Exceeded only by a block with one larger record.
 constexpr std::size_t kBlockBytes = std::size_t{256} << 10;
-// No record is larger than the largest log entry, several times over.
+// Several times the largest log entry, which bounds the size of a record.
 constexpr std::size_t kBlockBytesMax = std::size_t{256} << 20;
-// Written in parts that the disk takes in some milliseconds, so that the log's syncs find
-// their place between them.
+// Syncing this often keeps each sync to a few milliseconds, so the log's syncs can interleave.
 constexpr std::uint64_t kSyncBytes = std::uint64_t{1} << 20;
 
 enum Operation : std::uint8_t { kPut = 0, kErase = 1, kSetFront = 2 };
@@ -115,7 +114,7 @@ Error RecordFileReader::damaged() const {
   return make_error(ErrorCode::kCorrupt, "{} is damaged near byte {}", path_, offset_);
 }
 
-// The next ones, all of them.
+// Reads exactly the next `bytes` bytes.
 Status RecordFileReader::fill(std::size_t bytes, std::string& out) {
   out.resize(bytes);
   const auto got =
@@ -130,7 +129,7 @@ Status RecordFileReader::read_header() {
   std::string bytes;
   if (Status status = fill(kHeaderBytes, bytes); !status.ok()) return status;
   if (!std::string_view(bytes).starts_with(kMagic)) {
-    return make_error(ErrorCode::kCorrupt, "{} is no snapshot and no journal", path_);
+    return make_error(ErrorCode::kCorrupt, "{} is neither a snapshot nor a journal", path_);
   }
   Decoder in(std::string_view(bytes).substr(kMagic.size()));
   const std::uint32_t version = in.u32();

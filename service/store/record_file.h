@@ -1,13 +1,12 @@
-// A file of records of the state's tables: the journal of a checkpoint, or a whole state as a
-// snapshot for another member or as a backup.
+// A file of table records: the journal of a checkpoint, or a whole state as a snapshot or backup.
 //
 //   header   magic "coordrec", version u32, kind u32, position: term u64, index u64,
-//            base: term u64, index u64, checksum u64 of all before
+//            base: term u64, index u64, checksum u64 of the preceding bytes
 //   block    bytes u32, number u32, checksum u64 of its number and records, records
 //   record   operation u8, table u8, key bytes u32, value bytes u32, key, value
-//   end      a block of no records; the value of its number is that of all blocks before
+//   end      an empty block, whose number is the count of the blocks before it
 //
-// Numbers are little-endian. Nothing of a block is used before its checksum was compared.
+// Numbers are little-endian. A block's checksum is verified before any of its records is used.
 #pragma once
 
 #include <cstdint>
@@ -29,14 +28,14 @@ struct RecordFileHeader {
 
   Kind kind = Kind::kJournal;
   raft::LogId position;  // the last entry that the records contain
-  raft::LogId base;      // of a journal: the state that it adds to
+  raft::LogId base;      // journals: the state that the records apply to
 
   friend bool operator==(const RecordFileHeader&, const RecordFileHeader&) = default;
 };
 
 class RecordFileWriter {
  public:
-  // Called with the size of each part that was written; an error ends the writing.
+  // Called with the size of each write. Returning an error aborts the file.
   using Written = std::function<Status(std::uint64_t bytes)>;
 
   // Replaces a file of that name.
@@ -46,7 +45,7 @@ class RecordFileWriter {
   [[nodiscard]] Status put(Table table, std::string_view key, std::string_view value);
   [[nodiscard]] Status erase(Table table, std::string_view key);
   [[nodiscard]] Status set_front(Table queue, std::string_view key);
-  // Durable and whole when it returns, but for the file's name. Returns the file's size.
+  // Completes and syncs the file, but not its directory. Returns the file's size.
   [[nodiscard]] Result<std::uint64_t> finish();
 
  private:
@@ -72,11 +71,11 @@ class RecordFileReader {
     std::function<void(Table queue, std::string_view key)> set_front;
   };
 
-  // kCorrupt, kUnsupported (of a newer version), kIo.
+  // Errors: kCorrupt, kUnsupported (written by a newer version), kIo.
   static Result<RecordFileReader> open(raft::FileSystem& files, const std::filesystem::path& path);
 
   const RecordFileHeader& header() const { return header_; }
-  // All records in their order, once. An error: some may have been visited.
+  // Visits all records in order. Call once. On an error some may already have been visited.
   [[nodiscard]] Status read(const Visitor& visitor);
   // After read(): where the records end, which need not be the end of the file.
   std::uint64_t end() const { return offset_; }

@@ -1,5 +1,3 @@
-// Reads everything that the database holds and compares checksums, counts and sums: damage that
-// nobody has run into yet is found as well, above all records that are gone.
 #pragma once
 
 #include <functional>
@@ -9,8 +7,10 @@
 
 namespace coord::service {
 
-// kCorrupt: damage. Any thread; takes about a microsecond for each record. `go_on` is asked now and
-// then; false ends it with success.
-[[nodiscard]] Status scrub(Database& database, const std::function<bool()>& go_on);
+// Reads the whole database and verifies checksums, record counts and checksum sums. This finds
+// corruption that no read has hit yet, especially missing records, and returns kCorrupt. Any
+// thread; takes about a microsecond per record. Polls `keep_going`, and returns success early if it
+// is false.
+[[nodiscard]] Status scrub(Database& database, const std::function<bool()>& keep_going);
 
 }  // namespace coord::service

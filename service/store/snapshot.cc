@@ -7,7 +7,7 @@
 namespace coord::service {
 
 namespace {
-// Of one transaction. Nobody else uses the database yet; its dirty pages take memory.
+// The database has no other users yet, so only the memory for dirty pages limits a transaction.
 constexpr std::size_t kTransactionBytes = std::size_t{16} << 20;
 }  // namespace
 
@@ -88,12 +88,12 @@ Result<std::unique_ptr<Database>> load_snapshot(raft::FileSystem& files,
   auto snapshot = RecordFileReader::open(files, file);
   if (!snapshot.ok()) return snapshot.error();
   if (snapshot->header().kind != RecordFileHeader::Kind::kSnapshot) {
-    return make_error(ErrorCode::kCorrupt, "{} is a journal, no snapshot", file.string());
+    return make_error(ErrorCode::kCorrupt, "{} is a journal, not a snapshot", file.string());
   }
   auto builder = StateBuilder::begin(open, directory);
   if (!builder.ok()) return builder.error();
   try {
-    // A snapshot has nothing but records that are there.
+    // A snapshot contains only puts.
     const Status read =
         snapshot->read({.put = [&](Table table, std::string_view key,
                                    std::string_view value) { (*builder)->put(table, key, value); },

@@ -1,5 +1,5 @@
-// A whole state in one file, for a member that lags behind or as a backup, and the way back from
-// such records to a database.
+// Snapshots: writing a whole state to one file, for a lagging member or a backup, and building a
+// database from such records.
 #pragma once
 
 #include <cstdint>
@@ -16,25 +16,25 @@
 namespace coord::service {
 
 // Writes what the transaction sees into a new file, verifying each record. Returns the file's size.
-// `written`: as RecordFileWriter::Written; it sets the pace.
+// `written` is a RecordFileWriter::Written, which can throttle the writing.
 Result<std::uint64_t> write_snapshot(const ReadTransaction& read, raft::FileSystem& files,
                                      const std::filesystem::path& path,
                                      std::function<Status(std::uint64_t)> written);
 
-// The same of any tables, as of that entry.
+// As above, for any tables, whose state is as of `position`.
 Result<std::uint64_t> write_snapshot(const Tables& tables, raft::LogId position,
                                      raft::FileSystem& files, const std::filesystem::path& path,
                                      std::function<Status(std::uint64_t)> written);
 
-// A database that is being filled, record by record, in a directory of its own.
+// Bulk-loads a new database in its own directory.
 class StateBuilder {
  public:
   static Result<std::unique_ptr<StateBuilder>> begin(const OpenDatabase& open,
                                                      const std::filesystem::path& directory);
 
-  // Table by table and in order of the keys it is quick. Throws DatabaseFailure.
+  // Fastest table by table and in key order. Throws DatabaseFailure.
   void put(Table table, std::string_view key, std::string_view value);
-  // The state is whole, as of that entry. `installed`: see StoredPosition.
+  // Commits the state as complete as of `position`. `installed`: see StoredPosition.
   Result<std::unique_ptr<Database>> finish(raft::LogId position, raft::LogId installed);
 
  private:
@@ -47,7 +47,7 @@ class StateBuilder {
   std::size_t bytes_ = 0;
 };
 
-// Builds a database of the snapshot in that file. kCorrupt, kUnsupported, kStorageFull, kIo.
+// Builds a database from a snapshot file. Errors: kCorrupt, kUnsupported, kStorageFull, kIo.
 Result<std::unique_ptr<Database>> load_snapshot(raft::FileSystem& files,
                                                 const std::filesystem::path& file,
                                                 const OpenDatabase& open,

@@ -23,21 +23,21 @@ namespace coord::service {
 
 namespace {
 
-// Of a snapshot: a slow one keeps the database from reusing space for longer, a quick one takes the
-// disk from the log.
+// A slower snapshot keeps the database from reusing space for longer; a faster one competes with
+// the log for the disk.
 constexpr std::uint64_t kSaveBytesPerSecond = std::uint64_t{100} << 20;
-// A database of that size is read within a fraction of a second, and is scrubbed before it is used.
+// A database up to this size is scrubbed before use, which takes a fraction of a second.
 constexpr std::uint64_t kScrubFirstBytes = std::uint64_t{64} << 20;
-// As much of the overlay may be filled when a checkpoint begins; the rest comes with its progress,
-// so that writes which are faster than the disk are slowed down evenly.
-constexpr double kRoomAtOnce = 0.25;
-// In checkpoints, while one cannot be written.
+// The fraction of the new overlay that may be filled when a checkpoint starts. The rest is released
+// as it progresses, so that writes which outpace the disk are throttled evenly.
+constexpr double kInitialRoom = 0.25;
+// The overlay's limit while the disk is full, in multiples of `checkpoint_bytes`.
 constexpr std::size_t kRoomOnFullDisk = 2;
 
-// Slows whoever calls it down to a rate.
-class Pace {
+// Sleeps to hold its caller to a byte rate.
+class RateLimiter {
  public:
-  explicit Pace(std::uint64_t bytes_per_second) : bytes_per_second_(bytes_per_second) {}
+  explicit RateLimiter(std::uint64_t bytes_per_second) : bytes_per_second_(bytes_per_second) {}
   void wait_for(std::uint64_t bytes) {
     bytes_ += bytes;
     std::this_thread::sleep_until(begun_ +
@@ -76,15 +76,15 @@ class Store::Impl {
     try {
       const bool small = database_->space().file_bytes <= kScrubFirstBytes;
       if (small) {
-        const Status sound = scrub(*database_, [] { return true; });
-        if (!sound.ok()) return explain(sound.error());
+        const Status scrubbed = scrub(*database_, [] { return true; });
+        if (!scrubbed.ok()) return explain(scrubbed.error());
       }
       auto unfinished = recover(*database_, files_, options_.directory);
       if (!unfinished.ok()) return explain(unfinished.error());
       read();
       if (*unfinished) {
         frozen_ = std::move((*unfinished)->overlay);
-        for (const Table queue : kQueues) note_front(queue, *frozen_);
+        for (const Table queue : kQueues) update_front(queue, *frozen_);
         begin_checkpoint((*unfinished)->position, true);
       }
       if (!small) begin_scrub();
@@ -116,29 +116,30 @@ class Store::Impl {
   }
 
   void put(Table table, std::string_view key, std::string_view value) {
-    CHECK(!is_queue(table), "a queue is appended to");
-    CHECK(!key.empty(), "the empty key is no key");
+    CHECK(!is_queue(table), "put() on a queue");
+    CHECK(!key.empty(), "put() with an empty key");
     ++generation_;
     active_->put(table, key, value);
   }
   void erase(Table table, std::string_view key) {
-    CHECK(!is_queue(table), "a queue goes from its front");
+    CHECK(!is_queue(table), "erase() on a queue");
     if (key.empty()) return;
     ++generation_;
     active_->erase(table, key);
   }
   void append(Table queue, std::string_view key, std::string_view value) {
-    CHECK(is_queue(queue), "only queues grow at their end");
-    CHECK(!key.empty() && key >= front(queue), "behind what is gone");
+    CHECK(is_queue(queue), "append() on a map");
+    CHECK(!key.empty() && key >= front(queue),
+          "append() with a key that is empty or before the front");
     ++generation_;
     active_->append(queue, key, value);
   }
   void erase_before(Table queue, std::string_view key) {
-    CHECK(is_queue(queue), "only queues go from their front");
+    CHECK(is_queue(queue), "erase_before() on a map");
     if (key <= front(queue)) return;
     ++generation_;
     active_->erase_before(queue, key);
-    note_front(queue, *active_);
+    update_front(queue, *active_);
   }
 
   void checkpoint(raft::LogId position, std::function<void()> durable) {
@@ -156,7 +157,7 @@ class Store::Impl {
   bool has_room() const {
     if (frozen_ == nullptr) return true;
     if (stuck_) return active_->bytes() < kRoomOnFullDisk * options_.checkpoint_bytes;
-    const double part = kRoomAtOnce + (1 - kRoomAtOnce) * progress_;
+    const double part = kInitialRoom + (1 - kInitialRoom) * progress_;
     return static_cast<double>(active_->bytes()) < part * static_cast<double>(checkpoint_bytes_);
   }
   bool storage_full() const { return storage_full_; }
@@ -196,12 +197,12 @@ class Store::Impl {
     std::shared_ptr<Database> later;
     std::function<void()> done;
   };
-  // Goes in this order: the transaction first.
+  // The order matters: the transaction must be destroyed before its database.
   struct Reading {
     std::shared_ptr<Database> database;
     std::shared_ptr<ReadTransaction> transaction;
   };
-  // The database's part of a table, where a failure has no answer: going on would be guessing.
+  // A cursor over the database that treats failures as fatal: Cursor cannot report an error.
   class StoredCursor final : public Cursor {
    public:
     StoredCursor(const Impl& store, Table table, std::string_view from) : store_(store) {
@@ -227,7 +228,7 @@ class Store::Impl {
     std::unique_ptr<Cursor> cursor_;
   };
 
-  // With the name of what is damaged or cannot be written.
+  // Prefixes the message with the path of the database file.
   Error explain(Error error) const {
     error.message = fmt::format("{}: {}", (options_.directory / kDataFile).string(), error.message);
     return error;
@@ -238,12 +239,12 @@ class Store::Impl {
   }
 
   std::string_view front(Table table) const { return fronts_[static_cast<std::size_t>(table)]; }
-  void note_front(Table queue, const Overlay& overlay) {
+  void update_front(Table queue, const Overlay& overlay) {
     auto& front = fronts_[static_cast<std::size_t>(queue)];
     if (overlay.front(queue) > front) front = overlay.front(queue);
   }
 
-  // Begins to read the database that is open now.
+  // Starts a read transaction on the current database.
   void read() {
     stored_.reset();
     reader_ = database_->read();
@@ -301,24 +302,24 @@ class Store::Impl {
     if (step.durable && durable_) std::exchange(durable_, nullptr)();
     if (!*step.done) return this->step();
     ++checkpoints_;
-    // To give back that much memory takes longer than the loop may.
+    // Freeing this much memory would block the event loop for too long.
     writer_.run([overlay = std::shared_ptr(std::move(frozen_)),
                  checkpoint = std::exchange(checkpoint_, nullptr)] {});
     if (saving_) begin_saving();
   }
 
   void begin_saving() {
-    // Between two checkpoints, when the database holds one state and not parts of two.
+    // Called only between checkpoints, when the database holds one consistent state.
     const Reading reading{database_, database_->read()};
     Saving saving = *std::exchange(saving_, std::nullopt);
     background_.run(
         [this, reading, position = position_.complete, file = std::move(saving.file)] {
-          Pace pace(kSaveBytesPerSecond);
+          RateLimiter limiter(kSaveBytesPerSecond);
           auto bytes = write_snapshot(
               *reading.transaction, files_, file, [&](std::uint64_t written) -> Status {
                 if (stopping_)
                   return make_error(ErrorCode::kCancelled, "the store is being closed");
-                pace.wait_for(written);
+                limiter.wait_for(written);
                 return Status::success();
               });
           return bytes.ok() ? Result<Saved>(Saved{position, *bytes}) : Result<Saved>(bytes.error());
@@ -329,12 +330,12 @@ class Store::Impl {
   void begin_scrub() {
     background_.run(
         [this, database = database_, file = options_.directory / kDataFile] {
-          const auto go_on = [this] { return !stopping_; };
-          warm_up(file, go_on);
-          return scrub(*database, go_on);
+          const auto keep_going = [this] { return !stopping_; };
+          prefetch_file(file, keep_going);
+          return scrub(*database, keep_going);
         },
-        [this](const Status& sound) {
-          if (!sound.ok()) failed_(explain(sound.error()));
+        [this](const Status& scrubbed) {
+          if (!scrubbed.ok()) failed_(explain(scrubbed.error()));
         });
   }
 
@@ -345,7 +346,7 @@ class Store::Impl {
   }
 
   void on_moved(const Status& moved) {
-    // It may have happened or not: only another start can tell.
+    // The rename may or may not have taken effect. Only a restart can find out.
     if (!moved.ok()) return failed_(explain(moved.error()));
     ++generation_;
     storage_full_ = stuck_ = false;
@@ -378,9 +379,9 @@ class Store::Impl {
   StoredPosition position_;
   std::unique_ptr<Overlay> active_;
   std::unique_ptr<Overlay> frozen_;  // while a checkpoint is under way
-  // Of the queues, with what is not on disk yet.
+  // The queues' fronts, including those that are not on disk yet.
   std::array<std::string, kTableCount> fronts_;
-  std::uint64_t generation_ = 0;  // one more for everything that makes cursors unusable
+  std::uint64_t generation_ = 0;  // incremented by everything that invalidates cursors
 
   std::shared_ptr<Checkpoint> checkpoint_;
   std::function<void()> durable_;

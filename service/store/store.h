@@ -1,11 +1,11 @@
-// The tables: the database holds the state as of the last checkpoint, an overlay in memory holds
-// what was applied since. Writes touch memory only.
+// The state machine's tables: the database holds the state as of the last checkpoint, and an
+// in-memory overlay holds what was applied since. Writes touch only memory.
 //
-// A checkpoint freezes the overlay, begins a new one, and writes the frozen one to the disk on a
-// thread of the store's own (checkpoint.h). Reads look at the new overlay, the frozen one, and then
-// the database.
+// A checkpoint freezes the overlay, starts a new one, and writes the frozen one to disk on a
+// background thread (checkpoint.h). Reads check the active overlay, the frozen one, and then the
+// database.
 //
-// Loop thread.
+// Event loop thread only.
 #pragma once
 
 #include <cstdint>
@@ -25,12 +25,12 @@ namespace coord::service {
 struct StoreOptions {
   std::filesystem::path directory;
   OpenDatabase open;  // null: LMDB
-  // The overlay's size at which a checkpoint is due. While one is under way as much again may be
-  // applied.
+  // The overlay size at which a checkpoint is due. During a checkpoint the new overlay may grow to
+  // the same size.
   std::size_t checkpoint_bytes = limits::kCheckpointBytes;
-  // Of one transaction of a checkpoint; zero: as Checkpoint has it.
+  // Records per transaction of a checkpoint; zero: Checkpoint::kRecordsMax.
   std::size_t transaction_records = 0;
-  // As Worker::Run, for all that the store does beside the loop; null: on threads of its own.
+  // The Worker::Run for all background work; null: the store starts its own threads.
   std::function<void(std::function<void()>)> run = {};
 };
 
@@ -38,13 +38,13 @@ class Store final : public Tables {
  public:
   using Post = std::function<void(std::function<void()>)>;
 
-  // Opens or creates. kUnsupported (written by another version), kCorrupt, kIo, kStorageFull.
-  // `files` outlives the store. `post` runs what it is given on the loop's thread, in order, and
-  // may be called from any thread. `failed`: the disk failed or its data is damaged; the process
-  // must stop.
+  // Opens or creates the store. Errors: kUnsupported (written by another version), kCorrupt, kIo,
+  // kStorageFull. `files` must outlive the store. `post` runs functions on the event loop, in
+  // order, and may be called from any thread. `failed` is called on a disk failure or corruption,
+  // and must stop the process.
   static Result<std::unique_ptr<Store>> open(StoreOptions options, raft::FileSystem& files,
                                              Post post, std::function<void(const Error&)> failed);
-  // Interrupts a checkpoint, which the next start goes on with.
+  // Interrupts a running checkpoint. The next open() recovers from that.
   ~Store() override;
 
   std::optional<std::string_view> get(Table table, std::string_view key) const override;
@@ -54,36 +54,34 @@ class Store final : public Tables {
   void append(Table queue, std::string_view key, std::string_view value) override;
   void erase_before(Table queue, std::string_view key) override;
 
-  // Writes everything that is in memory to the disk, the state as of `position`. `durable` runs
-  // when the log is not needed any more up to there. Must not be called while checkpointing() is
-  // true.
+  // Starts writing the overlay to disk, as the state at `position`. `durable` runs once the log is
+  // no longer needed up to there. Must not be called while checkpointing() is true.
   void checkpoint(raft::LogId position, std::function<void()> durable);
-  // One is under way, or the store is being replaced.
+  // True during a checkpoint or a replace().
   bool checkpointing() const;
   bool checkpoint_due() const;
-  // Instead of StoreOptions::checkpoint_bytes, from now on.
+  // Overrides StoreOptions::checkpoint_bytes.
   void set_checkpoint_bytes(std::size_t bytes);
-  // False: what is applied must wait for the checkpoint under way. On a full disk there is room for
-  // what was on its way when writes were refused, so that reads need not wait for it.
+  // False if applying must wait for the running checkpoint. On a full disk there is extra room for
+  // the writes that were in flight when new ones began to be rejected, so reads need not wait.
   bool has_room() const;
-  // The disk was full when a checkpoint was to be written. It is tried again with go_on().
+  // True if a checkpoint is paused because the disk is full. retry_checkpoint() resumes it.
   bool storage_full() const;
   void go_on();
 
-  // Writes the whole state as of a checkpoint into a file, at a bounded rate: one that is complete,
-  // or the one under way. One at a time. kCancelled when the store is replaced meanwhile.
+  // Writes a snapshot to a file, at a bounded rate, as of the running checkpoint or else the last
+  // one. One at a time.
   struct Saved {
     raft::LogId position;
     std::uint64_t bytes = 0;
   };
   void save(std::filesystem::path file, std::function<void(Result<Saved>)> done);
 
-  // Puts a later state in the place of everything that is here, memory included. Reads and writes
-  // go on until then. Within the turn of the loop that calls `done` the one is exchanged for the
-  // other: whoever keeps anything of these tables must take it anew. A crash leaves the old state
-  // or the new one, whole. One at a time.
+  // Replaces the whole store, overlays included, with a later state. Reads and writes continue
+  // until the swap, which happens in the loop iteration that calls `done`; anything cached from the
+  // tables must then be reloaded. A crash leaves either state intact. One at a time.
   void replace(std::shared_ptr<Database> later, std::function<void()> done);
-  // The last entry of the snapshot that this store once was; zero if it never was one.
+  // The last entry of the snapshot that this store was installed from; zero if there was none.
   raft::LogId installed_at() const;
 
   struct Stats {

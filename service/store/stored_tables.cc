@@ -13,12 +13,12 @@ namespace {
 constexpr std::size_t kChecksumBytes = sizeof(std::uint64_t);
 constexpr std::string_view kPositionName = "position";
 
-// A record under another key, or in another table, is damage too.
+// Covers table and key, so that a misplaced record counts as corrupt too.
 std::uint64_t checksum_of(Table table, std::string_view key, std::string_view value) {
   return hash64(value, hash64(key, static_cast<std::uint64_t>(table)));
 }
 
-// As it is stored; zero if it is too short to have one.
+// Returns zero if the value is too short to have a checksum.
 std::uint64_t stored_checksum(std::string_view stored) {
   std::uint64_t checksum = 0;
   if (stored.size() >= kChecksumBytes) {
@@ -32,8 +32,7 @@ std::string_view verified(Table table, std::string_view key, std::string_view st
     const std::string_view value = stored.substr(0, stored.size() - kChecksumBytes);
     if (checksum_of(table, key, value) == stored_checksum(stored)) return value;
   }
-  throw DatabaseFailure{make_error(ErrorCode::kCorrupt,
-                                   "a record of table {} does not have its checksum",
+  throw DatabaseFailure{make_error(ErrorCode::kCorrupt, "checksum mismatch in a record of table {}",
                                    static_cast<int>(table))};
 }
 
@@ -47,28 +46,29 @@ std::string sum_name(Table table) {
   return fmt::format("sum of t{}", static_cast<int>(table));
 }
 
-// Notes have a checksum as well, over their name and value. An empty one was never written.
-std::uint64_t note_checksum(std::string_view name, std::string_view value) {
+// Properties have a checksum too, over name and value. An empty property was never written.
+std::uint64_t property_checksum(std::string_view name, std::string_view value) {
   return hash64(value, hash64(name));
 }
 
-std::string read_note(const std::string& stored, std::string_view name) {
+std::string read_property(const std::string& stored, std::string_view name) {
   if (stored.empty()) return {};
   const std::size_t size = stored.size() - std::min(stored.size(), kChecksumBytes);
-  if (stored_checksum(stored) != note_checksum(name, std::string_view(stored).substr(0, size))) {
+  if (stored_checksum(stored) !=
+      property_checksum(name, std::string_view(stored).substr(0, size))) {
     throw DatabaseFailure{
-        make_error(ErrorCode::kCorrupt, "the note \"{}\" does not have its checksum", name)};
+        make_error(ErrorCode::kCorrupt, "checksum mismatch in the property \"{}\"", name)};
   }
   return stored.substr(0, size);
 }
 
-void write_note(WriteTransaction& write, std::string_view name, std::string value) {
-  const std::uint64_t checksum = note_checksum(name, value);
+void write_property(WriteTransaction& write, std::string_view name, std::string value) {
+  const std::uint64_t checksum = property_checksum(name, value);
   value.append(reinterpret_cast<const char*>(&checksum), sizeof checksum);
-  write.set_note(name, value);
+  write.set_property(name, value);
 }
 
-// Numbers, in the machine's byte order, as LMDB's own are.
+// Native byte order, like LMDB's own numbers.
 template <class Numbers>
 std::string to_bytes(const Numbers& numbers) {
   return std::string(reinterpret_cast<const char*>(&numbers), sizeof numbers);
@@ -99,7 +99,7 @@ void VerifiedCursor::verify() {
 
 StoredPosition position_in(const ReadTransaction& read) {
   const auto numbers =
-      from_bytes<PositionNumbers>(read_note(read.note(kPositionName), kPositionName));
+      from_bytes<PositionNumbers>(read_property(read.property(kPositionName), kPositionName));
   return {.complete = {Term(numbers[0]), Index(numbers[1])},
           .copying = {Term(numbers[2]), Index(numbers[3])},
           .installed = {Term(numbers[4]), Index(numbers[5])}};
@@ -118,7 +118,7 @@ std::unique_ptr<Cursor> StoredTables::seek(Table table, std::string_view from) c
 
 TableSum StoredTables::sum(Table table) const {
   const std::string name = sum_name(table);
-  return from_bytes<TableSum>(read_note(read_.note(name), name));
+  return from_bytes<TableSum>(read_property(read_.property(name), name));
 }
 
 void StoredTables::renewed() {
@@ -126,7 +126,7 @@ void StoredTables::renewed() {
     const Table table = static_cast<Table>(i);
     if (!is_queue(table)) continue;
     const std::string name = front_name(table);
-    fronts_[i] = read_note(read_.note(name), name);
+    fronts_[i] = read_property(read_.property(name), name);
   }
 }
 
@@ -147,7 +147,7 @@ TableSum& StoredTablesWriter::sum(Table table) {
   auto& sum = sums_[static_cast<std::size_t>(table)];
   if (!sum) {
     const std::string name = sum_name(table);
-    sum = from_bytes<TableSum>(read_note(write_.note(name), name));
+    sum = from_bytes<TableSum>(read_property(write_.property(name), name));
   }
   return *sum;
 }
@@ -180,11 +180,11 @@ std::size_t StoredTablesWriter::erase_before(Table queue, std::string_view front
 }
 
 void StoredTablesWriter::set_front(Table queue, std::string_view front) {
-  write_note(write_, front_name(queue), std::string(front));
+  write_property(write_, front_name(queue), std::string(front));
 }
 
 void StoredTablesWriter::set_position(const StoredPosition& position) {
-  write_note(
+  write_property(
       write_, kPositionName,
       to_bytes(PositionNumbers{position.complete.term.value(), position.complete.index.value(),
                                position.copying.term.value(), position.copying.index.value(),
@@ -192,13 +192,13 @@ void StoredTablesWriter::set_position(const StoredPosition& position) {
   if (position.copying != raft::LogId()) return;
   for (const Table queue : kQueues) {
     const auto last = write_.last(queue);
-    if (last) write_note(write_, end_name(queue), last->first);
+    if (last) write_property(write_, end_name(queue), last->first);
   }
 }
 
-std::size_t StoredTablesWriter::erase_behind_end(Table queue, std::size_t records_max) {
+std::size_t StoredTablesWriter::erase_past_end(Table queue, std::size_t records_max) {
   const std::string name = end_name(queue);
-  const std::string end = read_note(write_.note(name), name);
+  const std::string end = read_property(write_.property(name), name);
   for (std::size_t erased = 0; erased < records_max; ++erased) {
     const auto last = write_.last(queue);
     if (!last || last->first <= end) return erased;
@@ -210,7 +210,7 @@ std::size_t StoredTablesWriter::erase_behind_end(Table queue, std::size_t record
 
 void StoredTablesWriter::commit() {
   for (std::size_t i = 0; i < kTableCount; ++i) {
-    if (sums_[i]) write_note(write_, sum_name(static_cast<Table>(i)), to_bytes(*sums_[i]));
+    if (sums_[i]) write_property(write_, sum_name(static_cast<Table>(i)), to_bytes(*sums_[i]));
   }
   write_.commit();
 }

@@ -1,9 +1,8 @@
-// What the database holds of the state, with a checksum behind each value: verified whenever a
-// record is read or copied, because a database of this kind has none of its own. Each table's
-// number of records and the sum of their checksums are kept as well, so that a record that is gone
-// is noticed too (scrub.h).
+// Checksummed tables on top of the database, which has no checksums itself. Each value is followed
+// by a checksum, which is verified whenever the record is read or copied. Each table also has a
+// record count and a sum of its checksums, so that scrub() detects missing records too.
 //
-// A queue's front hides the records before it; they are removed later, some at a time.
+// A queue's front hides the records before it. They are removed later, in batches.
 #pragma once
 
 #include <array>
@@ -21,7 +20,7 @@ namespace coord::service {
 
 inline constexpr std::array kQueues = {Table::kChanges, Table::kDeletes};
 
-// Over all records of a table.
+// Totals over all records of a table.
 struct TableSum {
   std::uint64_t records = 0;
   std::uint64_t checksums = 0;
@@ -33,17 +32,17 @@ struct TableSum {
   friend bool operator==(const TableSum&, const TableSum&) = default;
 };
 
-// Which state the database holds.
+// The log position of the state in the database.
 struct StoredPosition {
-  raft::LogId complete;  // all of the state as of that entry
-  raft::LogId copying;  // not zero: the changes up to there are being added, and are in the journal
-  raft::LogId installed;  // the last entry of the snapshot that it once came from; zero: none
+  raft::LogId complete;   // the database holds everything up to this entry
+  raft::LogId copying;    // if not zero, the journal up to this entry is being copied in
+  raft::LogId installed;  // the last entry of the snapshot it was installed from; zero: none
 
   friend bool operator==(const StoredPosition&, const StoredPosition&) = default;
 };
 StoredPosition position_in(const ReadTransaction& read);
 
-// The records of a table as the database has them, each verified when it is reached.
+// Iterates over a table in the database and verifies each record's checksum.
 class VerifiedCursor final : public Cursor {
  public:
   VerifiedCursor(std::unique_ptr<Cursor> cursor, Table table)
@@ -68,8 +67,8 @@ class VerifiedCursor final : public Cursor {
   std::string_view value_;
 };
 
-// Reads through a transaction that somebody else has. Damage is thrown as DatabaseFailure
-// (kCorrupt). Writing to it is a bug.
+// Read-only tables over a borrowed transaction. Corruption is thrown as DatabaseFailure (kCorrupt).
+// Writing to them is a bug.
 class StoredTables final : public Tables {
  public:
   explicit StoredTables(const ReadTransaction& read) : read_(read) { renewed(); }
@@ -79,7 +78,7 @@ class StoredTables final : public Tables {
   std::string_view front(Table queue) const { return fronts_[static_cast<std::size_t>(queue)]; }
   TableSum sum(Table table) const;
 
-  // To be called when the transaction was renewed.
+  // Call after the transaction was renewed.
   void renewed();
 
   void put(Table, std::string_view, std::string_view) override;
@@ -92,23 +91,22 @@ class StoredTables final : public Tables {
   std::array<std::string, kTableCount> fronts_;
 };
 
-// Adds to the stored tables, within one transaction. What is written again in the same way gives
-// the same tables.
+// Writes to the stored tables within one transaction. Repeating the same writes is idempotent.
 class StoredTablesWriter {
  public:
   explicit StoredTablesWriter(WriteTransaction& write) : write_(write) {}
 
   void put(Table table, std::string_view key, std::string_view value);
   void erase(Table table, std::string_view key);
-  // Removes at most so many of the queue's first records that lie before the front. Returns how
-  // many; fewer than `records_max`: there is no other.
+  // Removes up to `records_max` records before the queue's front, and returns how many. A result
+  // below `records_max` means that none remain.
   std::size_t erase_before(Table queue, std::string_view front, std::size_t records_max);
   void set_front(Table queue, std::string_view front);
-  // With a complete state, notes where its queues end.
+  // If the state is complete, also records where each queue ends.
   void set_position(const StoredPosition& position);
-  // Removes the queue's records behind that end, at most so many; returns how many.
-  std::size_t erase_behind_end(Table queue, std::size_t records_max);
-  // With the sums of all tables that were written to.
+  // Removes up to `records_max` records past that recorded end, and returns how many.
+  std::size_t erase_past_end(Table queue, std::size_t records_max);
+  // Also stores the sums of the tables that were written to.
   void commit();
 
  private:

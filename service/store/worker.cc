@@ -7,8 +7,8 @@
 
 namespace coord::service {
 
-void give_way(int nice) {
-  // On Linux a nice value is a thread's own, and inherited. Where it is refused nothing changes.
+void lower_thread_priority(int nice) {
+  // On Linux the nice value is per thread, and inherited. A failure is harmless.
   static_cast<void>(::setpriority(PRIO_PROCESS, static_cast<id_t>(::gettid()), nice));
 }
 
@@ -27,7 +27,7 @@ Worker::~Worker() {
 
 void Worker::stop() {
   alive_.reset();
-  // They go when the thread has, and without the lock: what they hold may come back to run().
+  // Destroyed after the join and outside the lock: their destructors may call run().
   std::deque<std::function<void()>> dropped;
   {
     const std::lock_guard lock(mutex_);
@@ -54,7 +54,7 @@ void Worker::run(std::function<void()> job) {
 }
 
 void Worker::work() {
-  give_way();
+  lower_thread_priority();
   std::unique_lock lock(mutex_);
   while (true) {
     wake_.wait(lock, [this] { return stopping_ || !jobs_.empty(); });
@@ -63,7 +63,7 @@ void Worker::work() {
     jobs_.pop_front();
     lock.unlock();
     job();
-    job = nullptr;  // what it holds goes before the next one is waited for
+    job = nullptr;  // release its captures before waiting for the next job
     lock.lock();
   }
 }

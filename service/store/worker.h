@@ -1,6 +1,6 @@
-// A thread for what must not be done on the loop's: one job after the other, in order.
+// A background thread for work that would block the event loop. Runs one job at a time, in order.
 //
-// Loop thread, except that jobs run on the worker's.
+// Call it from the event loop thread. Jobs run on the worker's thread.
 #pragma once
 
 #include <condition_variable>
@@ -18,10 +18,10 @@ namespace coord::service {
 
 inline constexpr int kWorkerNice = 2;
 
-// Lets the calling thread, and those that it starts, give way to the loop and the log.
-void give_way(int nice = kWorkerNice);
+// Lowers the priority of the calling thread, and of those it starts, below the loop and the log.
+void lower_thread_priority(int nice = kWorkerNice);
 
-// What std::thread throws where the system has no more of them.
+// Converts the exception that std::thread throws when the system is out of threads.
 Error no_thread(const std::system_error& refused);
 
 class Worker {
@@ -30,20 +30,20 @@ class Worker {
   // Runs jobs later and in order, in place of a thread. For simulations.
   using Run = std::function<void(std::function<void()>)>;
 
-  // `post` runs what it is given on the loop's thread, in order, and may be called from any. `run`
-  // null: the worker has a thread.
+  // `post` runs functions on the event loop, in order, and may be called from any thread. If `run`
+  // is null, the worker starts a thread.
   explicit Worker(Post post, Run run = {});
-  // As stop().
+  // Calls stop().
   ~Worker();
   Worker(const Worker&) = delete;
   Worker& operator=(const Worker&) = delete;
 
-  // Finishes the job under way and drops the others, also those that come later. No `done` runs
-  // after this. Loop thread.
+  // Waits for the running job and drops all others, including later ones. No `done` runs after
+  // this. Event loop thread only.
   void stop();
 
   void run(std::function<void()> job);
-  // `done` gets what the job returned, on the loop's thread.
+  // `done` receives the job's result on the event loop.
   template <class Job, class Done>
   void run(Job job, Done done) {
     run([post = post_, alive = std::weak_ptr<int>(alive_), job = std::move(job),

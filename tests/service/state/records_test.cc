@@ -130,11 +130,11 @@ TEST(Records, PlacesOfALock_LieTogetherInTheirOrder) {
   std::vector<std::string> keys;
   for (const bool election : {false, true}) {
     for (const std::string& name : names) {
-      for (const PlaceId id : {PlaceId{true, 1}, {true, 256}, {false, 1}, {false, 256}}) {
-        keys.push_back(place_key({election, name}, id));
-        EXPECT_TRUE(keys.back().starts_with(places_key({election, name})));
-        EXPECT_EQ(lock_of_place_key(keys.back()), (LockName{election, name}));
-        EXPECT_EQ(place_id(keys.back().substr(keys.back().size() - kPlaceSuffixBytes)), id);
+      for (const ClaimId id : {ClaimId{true, 1}, {true, 256}, {false, 1}, {false, 256}}) {
+        keys.push_back(claim_key({election, name}, id));
+        EXPECT_TRUE(keys.back().starts_with(claims_prefix({election, name})));
+        EXPECT_EQ(lock_of_claim_key(keys.back()), (LockName{election, name}));
+        EXPECT_EQ(claim_id(keys.back().substr(keys.back().size() - kClaimSuffixBytes)), id);
       }
     }
   }

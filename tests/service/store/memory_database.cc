@@ -25,9 +25,9 @@ class MapCursor final : public Cursor {
   Map::const_iterator at_;
 };
 
-std::string find_note(const MemoryDisk::Contents& contents, std::string_view name) {
-  const auto found = contents.notes.find(std::string(name));
-  return found == contents.notes.end() ? std::string() : found->second;
+std::string find_property(const MemoryDisk::Contents& contents, std::string_view name) {
+  const auto found = contents.properties.find(std::string(name));
+  return found == contents.properties.end() ? std::string() : found->second;
 }
 
 }  // namespace
@@ -66,7 +66,7 @@ class MemoryDisk::Read final : public ReadTransaction {
   std::unique_ptr<Cursor> seek(Table table, std::string_view from) const override {
     return std::make_unique<MapCursor>(seen_, table, from);
   }
-  std::string note(std::string_view name) const override { return find_note(*seen_, name); }
+  std::string property(std::string_view name) const override { return find_property(*seen_, name); }
   void renew() override { seen_ = database_.newest_; }
 
  private:
@@ -94,9 +94,9 @@ class MemoryDisk::Write final : public WriteTransaction {
     if (map(table).empty()) return std::nullopt;
     return *map(table).rbegin();
   }
-  std::string note(std::string_view name) override { return find_note(contents_, name); }
-  void set_note(std::string_view name, std::string_view value) override {
-    contents_.notes[std::string(name)] = value;
+  std::string property(std::string_view name) override { return find_property(contents_, name); }
+  void set_property(std::string_view name, std::string_view value) override {
+    contents_.properties[std::string(name)] = value;
   }
   void commit() override {
     if (Status stored = database_.disk_.store(database_.directory_, contents_); !stored.ok()) {

@@ -20,7 +20,7 @@ class MemoryDisk {
  public:
   struct Contents {
     std::array<std::map<std::string, std::string>, kTableCount> tables;
-    std::map<std::string, std::string> notes;
+    std::map<std::string, std::string> properties;
   };
 
   explicit MemoryDisk(raft::testing::FaultFileSystem& files, std::uint64_t seed = 1)

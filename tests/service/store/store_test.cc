@@ -258,7 +258,7 @@ TEST(MergeCursor, Use_AfterAWrite_IsCaught) {
   const MergeCursor cursor(overlay, nullptr, std::make_unique<Nothing>(), kTable, "", writes);
   EXPECT_EQ(cursor.key(), "a");
   ++writes;
-  EXPECT_DEATH((void)cursor.key(), "does not outlive");
+  EXPECT_DEATH((void)cursor.key(), "used after a write");
 }
 
 }  // namespace

@@ -3,18 +3,19 @@
 #include <sys/resource.h>
 #include <unistd.h>
 
-#include "raft/base/result.h"
-
 namespace coord::service {
 
-void lower_thread_priority(int nice) {
+namespace {
+
+constexpr int kWorkerNice = 2;
+
+// Lets the event loop and the log writer run first.
+void lower_thread_priority() {
   // On Linux the nice value is per thread, and inherited. A failure is harmless.
-  static_cast<void>(::setpriority(PRIO_PROCESS, static_cast<id_t>(::gettid()), nice));
+  static_cast<void>(::setpriority(PRIO_PROCESS, static_cast<id_t>(::gettid()), kWorkerNice));
 }
 
-Error no_thread(const std::system_error& refused) {
-  return make_error(ErrorCode::kIo, "cannot start a thread: {}", refused.what());
-}
+}  // namespace
 
 Worker::Worker(Post post, Run run)
     : post_(std::move(post)),

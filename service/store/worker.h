@@ -8,21 +8,10 @@
 #include <functional>
 #include <memory>
 #include <mutex>
-#include <system_error>
 #include <thread>
 #include <utility>
 
-#include "raft/base/error.h"
-
 namespace coord::service {
-
-inline constexpr int kWorkerNice = 2;
-
-// Lowers the priority of the calling thread, and of those it starts, below the loop and the log.
-void lower_thread_priority(int nice = kWorkerNice);
-
-// Converts the exception that std::thread throws when the system is out of threads.
-Error no_thread(const std::system_error& refused);
 
 class Worker {
  public:

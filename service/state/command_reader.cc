@@ -2,6 +2,9 @@
 
 #include <cstring>
 #include <limits>
+#include <string>
+
+#include "service/state/key_range.h"
 
 namespace coord::service {
 
@@ -37,5 +40,55 @@ kj::ArrayPtr<const capnp::word> words_of(const Bytes& payload, const kj::Array<c
 
 CommandReader::CommandReader(const Bytes& payload)
     : copy_(aligned_copy(payload)), message_(words_of(payload, copy_), reader_options()) {}
+
+Result<KeyRange> to_range(schema::KeyRange::Reader range) {
+  KeyRange result;
+  result.begin = to_view(range.getBegin());
+  bool known = false;
+  switch (range.which()) {
+    case schema::KeyRange::SINGLE:
+      result.kind = KeyRange::Kind::kSingle;
+      known = true;
+      break;
+    case schema::KeyRange::PREFIX:
+      result.kind = KeyRange::Kind::kPrefix;
+      known = true;
+      break;
+    case schema::KeyRange::END:
+      result.kind = KeyRange::Kind::kHalfOpen;
+      result.end = to_view(range.getEnd());
+      known = true;
+      break;
+    case schema::KeyRange::TO_END:
+      result.kind = KeyRange::Kind::kToEnd;
+      known = true;
+      break;
+  }
+  if (!known) return unsupported("kind of range");
+  if (Status status = validate(result); !status.ok()) return status.error();
+  return result;
+}
+
+Result<LockName> to_lock_name(schema::LockName::Reader name) {
+  LockName result{name.getElection(), std::string(to_view(name.getName()))};
+  if (result.name.empty()) {
+    return make_error(ErrorCode::kEmptyKey, "the name of a lock must not be empty");
+  }
+  return result;
+}
+
+Result<LockMode> to_lock_mode(schema::LockAcquire::Mode mode) {
+  switch (mode) {
+    case schema::LockAcquire::Mode::EXCLUSIVE:
+      return LockMode::kExclusive;
+    case schema::LockAcquire::Mode::SHARED:
+      return LockMode::kShared;
+  }
+  return unsupported("lock mode");
+}
+
+Error unsupported(std::string_view what) {
+  return make_error(ErrorCode::kUnsupported, "this version does not support that {}", what);
+}
 
 }  // namespace coord::service

@@ -1,6 +1,6 @@
 #include "service/state/compare.h"
 
-#include "service/state/from_schema.h"
+#include "service/state/command_reader.h"
 
 namespace coord::service {
 

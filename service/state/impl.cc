@@ -5,7 +5,6 @@
 #include <vector>
 
 #include "service/state/command_reader.h"
-#include "service/state/from_schema.h"
 #include "service/state/history.h"
 #include "service/state/printable.h"
 

@@ -17,7 +17,6 @@
 #include "service/state/removals.h"
 #include "service/state/sessions.h"
 #include "service/state/state.h"
-#include "service/state/table_writer.h"
 
 namespace coord::service {
 

@@ -23,10 +23,10 @@
 #include <vector>
 
 #include "raft/base/limits.h"
+#include "service/state/digest.h"
 #include "service/state/lease_table.h"
 #include "service/state/records.h"
 #include "service/state/state.h"
-#include "service/state/table_writer.h"
 
 namespace coord::service {
 

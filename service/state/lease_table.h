@@ -8,9 +8,9 @@
 #include <string_view>
 #include <vector>
 
+#include "service/state/digest.h"
 #include "service/state/records.h"
 #include "service/state/state.h"
-#include "service/state/table_writer.h"
 
 namespace coord::service {
 

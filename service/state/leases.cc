@@ -1,7 +1,7 @@
 #include "service/state/leases.h"
 
 #include "raft/base/limits.h"
-#include "service/state/from_schema.h"
+#include "service/state/command_reader.h"
 #include "service/state/put_check.h"
 
 namespace coord::service {

@@ -30,11 +30,11 @@
 #include <vector>
 
 #include "raft/base/result.h"
+#include "service/state/digest.h"
 #include "service/state/keyspace.h"
 #include "service/state/lease_table.h"
 #include "service/state/results.h"
 #include "service/state/state.h"
-#include "service/state/table_writer.h"
 
 namespace coord::service {
 

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "raft/base/check.h"
-#include "service/state/from_schema.h"
+#include "service/state/command_reader.h"
 #include "service/state/records.h"
 
 namespace coord::service {

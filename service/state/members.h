@@ -7,9 +7,9 @@
 
 #include "raft/core/configuration.h"
 #include "schema/coord.capnp.h"
+#include "service/state/digest.h"
 #include "service/state/results.h"
 #include "service/state/state.h"
-#include "service/state/table_writer.h"
 
 namespace coord::service {
 

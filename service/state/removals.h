@@ -14,12 +14,12 @@
 #include <string_view>
 
 #include "raft/base/result.h"
+#include "service/state/digest.h"
 #include "service/state/keyspace.h"
 #include "service/state/lease_table.h"
 #include "service/state/locks.h"
 #include "service/state/results.h"
 #include "service/state/sessions.h"
-#include "service/state/table_writer.h"
 
 namespace coord::service {
 

@@ -14,7 +14,6 @@
 #include "service/state/digest.h"
 #include "service/state/lease_table.h"
 #include "service/state/results.h"
-#include "service/state/table_writer.h"
 
 namespace coord::service {
 

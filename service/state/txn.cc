@@ -3,9 +3,9 @@
 #include <charconv>
 #include <utility>
 
+#include "service/state/command_reader.h"
 #include "service/state/compare.h"
 #include "service/state/deletion.h"
-#include "service/state/from_schema.h"
 #include "service/state/page.h"
 #include "service/state/printable.h"
 #include "service/state/put_check.h"

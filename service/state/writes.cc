@@ -1,8 +1,8 @@
 #include <utility>
 
 #include "raft/base/limits.h"
+#include "service/state/command_reader.h"
 #include "service/state/deletion.h"
-#include "service/state/from_schema.h"
 #include "service/state/impl.h"
 #include "service/state/put_check.h"
 #include "service/state/txn.h"

@@ -4,7 +4,7 @@
 #include <limits>
 #include <string>
 
-#include "service/state/key_range.h"
+#include "service/state/state.h"
 
 namespace coord::service {
 

@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "service/state/reserved.h"
+#include "service/state/state.h"
 
 namespace coord::service {
 

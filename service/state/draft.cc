@@ -2,7 +2,7 @@
 
 #include <vector>
 
-#include "service/state/key_range.h"
+#include "service/state/state.h"
 
 namespace coord::service {
 

@@ -6,11 +6,18 @@
 #include "raft/base/limits.h"
 #include "service/state/printable.h"
 #include "service/state/put_check.h"
-#include "service/state/reserved.h"
+#include "service/state/state.h"
 
 namespace coord::service {
 
 namespace {
+
+std::string mirror_key(const LockName& name) {
+  std::string key(kReservedPrefix);
+  key += name.election ? "election/" : "lock/";
+  key += name.name;
+  return key;
+}
 
 bool can_grant(const StoredLock& lock, LockMode mode) {
   if (lock.holders.empty()) return true;

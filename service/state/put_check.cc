@@ -1,6 +1,6 @@
 #include "service/state/put_check.h"
 
-#include "service/state/reserved.h"
+#include "service/state/state.h"
 
 namespace coord::service {
 

@@ -6,7 +6,7 @@
 
 #include "raft/base/limits.h"
 #include "service/state/encoding.h"
-#include "service/state/reserved.h"
+#include "service/state/state.h"
 
 namespace coord::service {
 

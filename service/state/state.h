@@ -39,6 +39,25 @@ struct KeyRange {
   bool contains(std::string_view key) const;
 };
 
+// Errors: kEmptyKey (an empty single key), kReversedRange (end < begin). A range with end == begin
+// is valid and empty.
+Status validate(const KeyRange& range);
+
+// True if neither `key` nor any later key is in the range. Requires key >= range.begin.
+bool is_past(const KeyRange& range, std::string_view key);
+
+// The prefix of the keys that the state machine writes itself: the mirror keys of locks and
+// elections (locks.h). Clients can read and watch them, but not write them.
+inline constexpr std::string_view kReservedPrefix = "_coord/";
+
+inline bool is_reserved(std::string_view key) {
+  return key.starts_with(kReservedPrefix);
+}
+
+// True if the range contains only reserved keys. A delete of a wider range is allowed, and skips
+// the reserved keys.
+bool is_reserved(const KeyRange& range);
+
 // One change of one key, as watches see it. The views are valid only during the callback.
 struct Change {
   bool deleted = false;

@@ -6,9 +6,9 @@
 #include "service/state/command_reader.h"
 #include "service/state/compare.h"
 #include "service/state/deletion.h"
-#include "service/state/page.h"
 #include "service/state/printable.h"
 #include "service/state/put_check.h"
+#include "service/state/range.h"
 
 namespace coord::service {
 

@@ -1,5 +1,5 @@
 coord_library(service_state
-  SOURCES command_reader.cc compare.cc deletion.cc draft.cc history.cc impl.cc keyspace.cc
-          lease_table.cc leases.cc locks.cc members.cc put_check.cc range.cc records.cc removals.cc
-          reply_codec.cc sessions.cc state.cc summary.cc txn.cc writes.cc
+  SOURCES command_reader.cc history.cc impl.cc keyspace.cc lease_table.cc leases.cc locks.cc
+          members.cc range.cc records.cc removals.cc reply_codec.cc sessions.cc state.cc summary.cc
+          txn.cc writes.cc
   DEPS raft_core raft_base schema CapnProto::capnp)

@@ -13,6 +13,10 @@ HoldingKind kind_of(const LockName& name) {
 
 }  // namespace
 
+Error lease_not_found(LeaseId lease) {
+  return make_error(ErrorCode::kLeaseNotFound, "there is no lease {}", lease);
+}
+
 bool LeaseTable::exists(LeaseId id) const {
   return !id.is_zero() && writer_.tables().get(Table::kLeases, number_key(id.value())).has_value();
 }

@@ -59,4 +59,6 @@ class LeaseTable {
   std::string buffer_;
 };
 
+Error lease_not_found(LeaseId lease);
+
 }  // namespace coord::service

@@ -2,7 +2,6 @@
 
 #include "raft/base/limits.h"
 #include "service/state/command_reader.h"
-#include "service/state/put_check.h"
 
 namespace coord::service {
 

@@ -5,7 +5,6 @@
 
 #include "raft/base/limits.h"
 #include "service/state/printable.h"
-#include "service/state/put_check.h"
 #include "service/state/state.h"
 
 namespace coord::service {

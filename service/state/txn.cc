@@ -2,17 +2,200 @@
 
 #include <charconv>
 #include <utility>
+#include <vector>
 
 #include "service/state/command_reader.h"
-#include "service/state/compare.h"
-#include "service/state/deletion.h"
 #include "service/state/printable.h"
-#include "service/state/put_check.h"
 #include "service/state/range.h"
+#include "service/state/state.h"
+#include "service/state/writes.h"
 
 namespace coord::service {
 
+std::optional<KeyRecord> Draft::find(std::string_view key) const {
+  const auto own = entries_.find(key);
+  if (own == entries_.end()) return keys_.find(key);
+  if (own->second.record.deleted) return std::nullopt;
+  return own->second.record;
+}
+
+Status Draft::scan(const KeyRange& range, const Visit& visit) const {
+  if (range.kind == KeyRange::Kind::kSingle) {
+    if (const auto record = find(range.begin)) visit(range.begin, *record);
+    return Status::success();
+  }
+  LiveKeys stored(keys_.tables(), range, {.scan_max = keys_.scan_max() - scanned_});
+  scan(range, stored, visit);
+  scanned_ += stored.scanned();
+  if (!stored.hit_limit()) return Status::success();
+  return make_error(ErrorCode::kTooManyOperations,
+                    "a transaction may scan at most {} keys to count, read or delete them, "
+                    "including deleted keys that are still in the history",
+                    limits::kWriteLooksMax);
+}
+
+void Draft::scan(const KeyRange& range, LiveKeys& stored, const Visit& visit) const {
+  auto own = entries_.lower_bound(range.begin);
+  while (!stored.hit_limit()) {
+    const bool has_own = own != entries_.end() && !is_past(range, own->first);
+    if (has_own && (!stored.valid() || own->first <= stored.key())) {
+      if (stored.valid() && own->first == stored.key()) stored.next();
+      if (!own->second.record.deleted && !visit(own->first, own->second.record)) return;
+      ++own;
+    } else if (stored.valid()) {
+      if (!visit(stored.key(), stored.record())) return;
+      stored.next();
+    } else {
+      return;
+    }
+  }
+}
+
+Draft::Entry& Draft::touch(std::string_view key) {
+  const auto own = entries_.find(key);
+  if (own != entries_.end()) return own->second;
+  const auto order = static_cast<std::uint32_t>(entries_.size());
+  Entry& entry = entries_[std::string(key)];
+  entry.order = order;
+  return entry;
+}
+
+void Draft::put(std::string_view key, std::string_view value, LeaseId lease) {
+  const auto old = find(key);
+  const Revision created = old ? old->create_revision : keys_.next_revision();
+  const std::uint64_t version = old ? old->version + 1 : 1;
+  Entry& entry = touch(key);
+  entry.value = value;
+  entry.record = {.create_revision = created,
+                  .modified = {keys_.next_revision(), entry.order},
+                  .version = version,
+                  .lease = lease,
+                  .value = entry.value};
+}
+
+void Draft::erase(std::string_view key) {
+  if (!find(key)) return;
+  Entry& entry = touch(key);
+  entry.value.clear();
+  entry.record = {.deleted = true, .modified = {keys_.next_revision(), entry.order}};
+}
+
+Status Draft::check_size() const {
+  if (!keys_.bounded() || entries_.size() <= limits::kWriteKeysMax) return Status::success();
+  return make_error(ErrorCode::kTooManyOperations,
+                    "this transaction would change {} keys, the limit is {}; a delete outside of a "
+                    "transaction may be of any size",
+                    entries_.size(), limits::kWriteKeysMax);
+}
+
+void Draft::commit(Keyspace& keys) const {
+  using Touched = decltype(entries_)::const_iterator;
+  std::vector<Touched> in_order(entries_.size());
+  for (auto entry = entries_.begin(); entry != entries_.end(); ++entry) {
+    in_order[entry->second.order] = entry;
+  }
+  for (const Touched& entry : in_order) keys.set(entry->first, entry->second.record);
+}
+
 namespace {
+
+using Operator = schema::Compare::Operator;
+
+// The result of one comparison of a transaction.
+struct Comparison {
+  bool holds = false;
+  std::optional<KeyRecord> met;  // the key's record, valid until the next change of the draft
+  std::uint64_t met_count = 0;   // count compares only
+};
+
+template <class T>
+Result<bool> holds(const T& left, Operator op, const T& right) {
+  switch (op) {
+    case Operator::EQUAL:
+      return left == right;
+    case Operator::NOT_EQUAL:
+      return left != right;
+    case Operator::LESS:
+      return left < right;
+    case Operator::LESS_OR_EQUAL:
+      return left <= right;
+    case Operator::GREATER:
+      return left > right;
+    case Operator::GREATER_OR_EQUAL:
+      return left >= right;
+  }
+  return unsupported("compare operator");
+}
+
+Result<bool> existence_holds(bool exists, Operator op, bool wanted) {
+  if (op != Operator::EQUAL && op != Operator::NOT_EQUAL) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "an existence comparison supports only equal and not equal");
+  }
+  return (op == Operator::EQUAL) == (exists == wanted);
+}
+
+Result<bool> value_holds(const std::optional<KeyRecord>& record, Operator op,
+                         std::string_view wanted) {
+  if (record) return holds(record->value, op, wanted);
+  // Evaluated anyway, so that an unknown operator fails whether or not the key exists.
+  auto known = holds(std::string_view(), op, wanted);
+  if (!known.ok()) return known;
+  return op == Operator::NOT_EQUAL;
+}
+
+Result<Comparison> evaluate_count(const Draft& draft, schema::Compare::Reader compare) {
+  const auto range = to_range(compare.getCount().getRange());
+  if (!range.ok()) return range.error();
+  Comparison result;
+  // Counting one key more than the operand decides the comparison, whatever the operator.
+  const std::uint64_t enough = draft.bounded() ? compare.getCount().getCount() : UINT64_MAX;
+  Status scanned = draft.scan(
+      *range, [&](std::string_view, const KeyRecord&) { return ++result.met_count <= enough; });
+  if (!scanned.ok()) return scanned.error();
+  const auto outcome =
+      holds(result.met_count, compare.getOperator(), compare.getCount().getCount());
+  if (!outcome.ok()) return outcome.error();
+  result.holds = *outcome;
+  return result;
+}
+
+Result<bool> key_holds(const std::optional<KeyRecord>& met, schema::Compare::Reader compare) {
+  const KeyRecord record = met.value_or(KeyRecord());
+  const Operator op = compare.getOperator();
+  switch (compare.which()) {
+    case schema::Compare::VALUE:
+      return value_holds(met, op, to_view(compare.getValue()));
+    case schema::Compare::VERSION:
+      return holds(record.version, op, compare.getVersion());
+    case schema::Compare::CREATE_REVISION:
+      return holds(record.create_revision.value(), op, compare.getCreateRevision());
+    case schema::Compare::MOD_REVISION:
+      return holds(record.modified.revision.value(), op, compare.getModRevision());
+    case schema::Compare::LEASE:
+      return holds(record.lease.value(), op, compare.getLease());
+    case schema::Compare::EXISTS:
+      return existence_holds(met.has_value(), op, compare.getExists());
+    case schema::Compare::COUNT:
+      break;
+  }
+  return unsupported("kind of compare");
+}
+
+// Errors: kEmptyKey, kReversedRange, kInvalidArgument (the operator does not apply to the operand),
+// kUnsupported. A missing key has revisions, version and lease 0, and no value: comparing its value
+// is false, except with notEqual.
+Result<Comparison> evaluate(const Draft& draft, schema::Compare::Reader compare) {
+  if (compare.isCount()) return evaluate_count(draft, compare);
+  const std::string_view key = to_view(compare.getKey());
+  if (key.empty()) return make_error(ErrorCode::kEmptyKey, "a key must not be empty");
+  Comparison result;
+  result.met = draft.find(key);
+  const auto outcome = key_holds(result.met, compare);
+  if (!outcome.ok()) return outcome.error();
+  result.holds = *outcome;
+  return result;
+}
 
 template <class T>
 Result<OperationResult> as_operation(Result<T> result) {

@@ -1,10 +1,13 @@
+// What each kind of write does, starting at State::Impl::apply_write(). A write is fully decoded
+// and validated before it changes anything.
+#include "service/state/writes.h"
+
 #include <utility>
 
 #include "raft/base/limits.h"
 #include "service/state/command_reader.h"
-#include "service/state/deletion.h"
 #include "service/state/impl.h"
-#include "service/state/put_check.h"
+#include "service/state/state.h"
 #include "service/state/txn.h"
 
 namespace coord::service {
@@ -243,6 +246,36 @@ Result<ProclaimResult> State::Impl::proclaim(schema::Proclaim::Reader proclaim) 
   return if_ok<ProclaimResult>(locks_.proclaim(election.name, LeaseId(proclaim.getLease()),
                                                LockToken(proclaim.getToken()),
                                                to_view(proclaim.getValue())));
+}
+
+Status check_put(const LeaseTable& leases, std::string_view key, LeaseId lease) {
+  if (key.empty()) return make_error(ErrorCode::kEmptyKey, "a key must not be empty");
+  if (is_reserved(key)) {
+    return make_error(ErrorCode::kReservedKey, "keys under {} are read-only", kReservedPrefix);
+  }
+  if (!lease.is_zero() && !leases.exists(lease)) return lease_not_found(lease);
+  return Status::success();
+}
+
+Status Deletion::check(const KeyRange& range) {
+  if (!is_reserved(range)) return Status::success();
+  return make_error(ErrorCode::kReservedKey, "keys under {} are read-only", kReservedPrefix);
+}
+
+bool Deletion::offer(std::string_view key, const KeyRecord& record) {
+  if (is_reserved(key)) return true;
+  if (want_previous_) {
+    status_ = budget_.spend(key.size() + record.value.size());
+    if (!status_.ok()) return false;
+    result_.previous.push_back(to_key_value(key, record));
+  }
+  keys_.emplace_back(key);
+  return true;
+}
+
+DeleteResult Deletion::take_result() {
+  result_.deleted = keys_.size();
+  return std::move(result_);
 }
 
 }  // namespace coord::service

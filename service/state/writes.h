@@ -1,0 +1,68 @@
+// What standalone writes and the operations of a transaction share: validation and reply limits.
+#pragma once
+
+#include <algorithm>
+#include <cstddef>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "raft/base/limits.h"
+#include "raft/base/result.h"
+#include "service/state/keyspace.h"
+#include "service/state/lease_table.h"
+#include "service/state/results.h"
+
+namespace coord::service {
+
+// Limits the size of one write's reply: what it reads, and the previous values that it asks for.
+// The first record is allowed whatever its size, since a server may be configured for large values.
+// The limit is the same on every member, because exceeding it fails the write.
+class ReplyBudget {
+ public:
+  std::size_t left() const { return left_; }
+
+  // Errors: kRequestTooLarge.
+  Status spend(std::size_t bytes) {
+    const bool first = left_ == limits::kResponseBytesMax;
+    if (bytes > left_ && !first) {
+      return make_error(ErrorCode::kRequestTooLarge,
+                        "the reply to this write would exceed {} bytes", limits::kResponseBytesMax);
+    }
+    left_ -= std::min(left_, bytes);
+    return Status::success();
+  }
+
+ private:
+  std::size_t left_ = limits::kResponseBytesMax;
+};
+
+// Collects the keys of a delete: the caller offers it the live keys of the range.
+class Deletion {
+ public:
+  Deletion(bool want_previous, ReplyBudget& budget)
+      : want_previous_(want_previous), budget_(budget) {}
+
+  // Errors: kReservedKey, if the range contains only reserved keys.
+  static Status check(const KeyRange& range);
+
+  // Skips reserved keys. Returns false on failure: see status().
+  bool offer(std::string_view key, const KeyRecord& record);
+
+  const Status& status() const { return status_; }
+  const std::vector<std::string>& keys() const { return keys_; }
+  // Call once, after the last offer().
+  DeleteResult take_result();
+
+ private:
+  bool want_previous_;
+  ReplyBudget& budget_;
+  Status status_;
+  std::vector<std::string> keys_;
+  DeleteResult result_;
+};
+
+// Validates a put. Errors: kEmptyKey, kReservedKey, kLeaseNotFound.
+Status check_put(const LeaseTable& leases, std::string_view key, LeaseId lease);
+
+}  // namespace coord::service

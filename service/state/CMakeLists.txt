@@ -1,5 +1,4 @@
 coord_library(service_state
-  SOURCES command_reader.cc history.cc impl.cc keyspace.cc lease_table.cc leases.cc locks.cc
-          members.cc range.cc records.cc removals.cc reply_codec.cc sessions.cc state.cc summary.cc
-          txn.cc writes.cc
+  SOURCES command_reader.cc history.cc impl.cc keyspace.cc leases.cc locks.cc members.cc range.cc
+          records.cc removals.cc sessions.cc state.cc summary.cc txn.cc writes.cc
   DEPS raft_core raft_base schema CapnProto::capnp)

@@ -9,7 +9,6 @@
 #include "schema/log.capnp.h"
 #include "service/state/digest.h"
 #include "service/state/keyspace.h"
-#include "service/state/lease_table.h"
 #include "service/state/leases.h"
 #include "service/state/locks.h"
 #include "service/state/members.h"

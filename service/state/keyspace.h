@@ -24,7 +24,7 @@
 
 #include "raft/base/limits.h"
 #include "service/state/digest.h"
-#include "service/state/lease_table.h"
+#include "service/state/leases.h"
 #include "service/state/records.h"
 #include "service/state/state.h"
 

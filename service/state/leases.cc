@@ -1,9 +1,143 @@
 #include "service/state/leases.h"
 
+#include <algorithm>
+#include <utility>
+
 #include "raft/base/limits.h"
 #include "service/state/command_reader.h"
+#include "service/state/removals.h"
+#include "service/state/sessions.h"
 
 namespace coord::service {
+
+namespace {
+
+HoldingKind kind_of(const LockName& name) {
+  return name.election ? HoldingKind::kElection : HoldingKind::kLock;
+}
+
+}  // namespace
+
+Error lease_not_found(LeaseId lease) {
+  return make_error(ErrorCode::kLeaseNotFound, "there is no lease {}", lease);
+}
+
+bool LeaseTable::exists(LeaseId id) const {
+  return !id.is_zero() && writer_.tables().get(Table::kLeases, number_key(id.value())).has_value();
+}
+
+std::optional<LeaseRecord> LeaseTable::find(LeaseId id) const {
+  const std::string key = number_key(id.value());
+  const auto bytes = writer_.tables().get(Table::kLeases, key);
+  if (!bytes) return std::nullopt;
+  auto record = read_record<LeaseRecord>(Table::kLeases, key, *bytes);
+  record.id = id;
+  return record;
+}
+
+std::vector<LeaseRecord> LeaseTable::list(const State::LeaseQuery& query) const {
+  std::vector<LeaseRecord> records;
+  const auto cursor = writer_.tables().seek(Table::kLeases, number_key(query.after.value()));
+  for (; cursor->valid() && records.size() < query.limit; cursor->next()) {
+    const LeaseId id(number_of_key(cursor->key()));
+    if (id == query.after) continue;
+    auto record = read_record<LeaseRecord>(Table::kLeases, cursor->key(), cursor->value());
+    record.id = id;
+    records.push_back(std::move(record));
+  }
+  return records;
+}
+
+void LeaseTable::add(const LeaseRecord& record) {
+  ++count_;
+  update(record);
+}
+
+void LeaseTable::update(const LeaseRecord& record) {
+  encode(record, buffer_);
+  writer_.put(Table::kLeases, number_key(record.id.value()), buffer_);
+}
+
+void LeaseTable::erase(LeaseId id) {
+  CHECK_GT(count_, 0u);
+  --count_;
+  writer_.erase(Table::kLeases, number_key(id.value()));
+}
+
+void LeaseTable::attach(LeaseId id, std::string_view key) {
+  if (id.is_zero()) return;
+  writer_.put(Table::kLeaseKeys, holding_key(id, HoldingKind::kKey, key), {});
+  count_attached(id, 1);
+}
+
+void LeaseTable::detach(LeaseId id, std::string_view key) {
+  if (id.is_zero()) return;
+  writer_.erase(Table::kLeaseKeys, holding_key(id, HoldingKind::kKey, key));
+  count_attached(id, -1);
+}
+
+void LeaseTable::count_attached(LeaseId id, int difference) {
+  auto record = find(id);
+  if (!record) return;  // the lease has ended, and its keys are being deleted
+  if (difference < 0) CHECK_GT(record->attached_keys, 0u);
+  record->attached_keys += static_cast<std::uint64_t>(difference);
+  update(*record);
+}
+
+std::string LeaseTable::claim_key(LeaseId id, const LockName& name) {
+  return holding_key(id, kind_of(name), name.name);
+}
+
+void LeaseTable::add_claim(LeaseId id, const LockName& name, ClaimId claim) {
+  count_claim(id);
+  writer_.put(Table::kLeaseKeys, claim_key(id, name), claim_suffix(claim));
+}
+
+std::optional<ClaimId> LeaseTable::claim(LeaseId id, const LockName& name) const {
+  const auto suffix = writer_.tables().get(Table::kLeaseKeys, claim_key(id, name));
+  return suffix ? std::optional(claim_id(*suffix)) : std::nullopt;
+}
+
+void LeaseTable::remove_claim(LeaseId id, const LockName& name) {
+  writer_.erase(Table::kLeaseKeys, claim_key(id, name));
+  const auto count = claim_counts_.find(id);
+  if (--count->second == 0) claim_counts_.erase(count);
+}
+
+std::size_t LeaseTable::claim_count(LeaseId id) const {
+  const auto count = claim_counts_.find(id);
+  return count == claim_counts_.end() ? 0 : count->second;
+}
+
+std::vector<std::string> LeaseTable::keys(LeaseId id, std::size_t max,
+                                          std::string_view from) const {
+  return holdings(id, HoldingKind::kKey, max, from);
+}
+
+std::vector<LockName> LeaseTable::claims(LeaseId id, std::size_t max) const {
+  std::vector<LockName> names;
+  max = std::min(max, claim_count(id));
+  for (const HoldingKind kind : {HoldingKind::kLock, HoldingKind::kElection}) {
+    for (std::string& name : holdings(id, kind, max - names.size(), {})) {
+      names.push_back({kind == HoldingKind::kElection, std::move(name)});
+    }
+  }
+  return names;
+}
+
+std::vector<std::string> LeaseTable::holdings(LeaseId id, HoldingKind kind, std::size_t max,
+                                              std::string_view from) const {
+  std::vector<std::string> names;
+  if (max == 0) return names;
+  const std::string prefix = holding_key(id, kind, {});
+  const auto cursor = writer_.tables().seek(Table::kLeaseKeys, prefix + std::string(from));
+  while (cursor->valid() && cursor->key().starts_with(prefix)) {
+    names.emplace_back(holding_name(cursor->key()));
+    if (names.size() == max) break;  // before next(), which may walk over many erased records
+    cursor->next();
+  }
+  return names;
+}
 
 Result<LeaseGrantResult> Leases::grant(schema::LeaseGrant::Reader grant, Index at,
                                        std::uint64_t now_ms) {

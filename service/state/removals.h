@@ -16,7 +16,7 @@
 #include "raft/base/result.h"
 #include "service/state/digest.h"
 #include "service/state/keyspace.h"
-#include "service/state/lease_table.h"
+#include "service/state/leases.h"
 #include "service/state/locks.h"
 #include "service/state/results.h"
 #include "service/state/sessions.h"

@@ -13,7 +13,7 @@
 #include "raft/base/result.h"
 #include "schema/coord.capnp.h"
 #include "service/state/keyspace.h"
-#include "service/state/lease_table.h"
+#include "service/state/leases.h"
 #include "service/state/results.h"
 #include "service/state/writes.h"
 

@@ -10,7 +10,7 @@
 #include "raft/base/limits.h"
 #include "raft/base/result.h"
 #include "service/state/keyspace.h"
-#include "service/state/lease_table.h"
+#include "service/state/leases.h"
 #include "service/state/results.h"
 
 namespace coord::service {

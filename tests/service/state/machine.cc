@@ -1,7 +1,7 @@
 #include "tests/service/state/machine.h"
 
 #include "raft/base/check.h"
-#include "service/state/reply_codec.h"
+#include "service/state/sessions.h"
 
 namespace coord::service {
 

@@ -8,7 +8,7 @@
 #include <algorithm>
 
 #include "raft/base/hash.h"
-#include "service/state/reply_codec.h"
+#include "service/state/sessions.h"
 #include "tests/service/state/machine.h"
 
 namespace coord::service {

@@ -1,4 +1,4 @@
 coord_library(service_state
-  SOURCES command_reader.cc history.cc impl.cc keyspace.cc leases.cc locks.cc members.cc range.cc
-          records.cc removals.cc sessions.cc state.cc summary.cc txn.cc writes.cc
+  SOURCES command_reader.cc history.cc keyspace.cc leases.cc locks.cc members.cc range.cc records.cc
+          removals.cc sessions.cc state.cc txn.cc writes.cc
   DEPS raft_core raft_base schema CapnProto::capnp)

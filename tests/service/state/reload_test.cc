@@ -2,7 +2,7 @@
 #include <gtest/gtest.h>
 
 #include "service/state/records.h"
-#include "service/state/summary.h"
+#include "service/state/state.h"
 #include "tests/service/state/machine.h"
 
 namespace coord::service {

@@ -7,12 +7,14 @@
 
 #include <array>
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
 
+#include "raft/base/result.h"
 #include "raft/core/types.h"
 #include "service/store/database.h"
 
@@ -116,5 +118,11 @@ class StoredTablesWriter {
   std::array<std::optional<TableSum>, kTableCount> sums_;
   std::string buffer_;
 };
+
+// Reads the whole database and verifies checksums, record counts and checksum sums. This finds
+// corruption that no read has hit yet, especially missing records, and returns kCorrupt. Any
+// thread; takes about a microsecond per record. Polls `keep_going`, and returns success early if it
+// is false.
+[[nodiscard]] Status scrub(Database& database, const std::function<bool()>& keep_going);
 
 }  // namespace coord::service

@@ -6,7 +6,7 @@
 
 #include <fstream>
 
-#include "service/store/merge_cursor.h"
+#include "service/store/overlay.h"
 #include "tests/service/store/fixture.h"
 
 namespace coord::service {

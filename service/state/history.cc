@@ -180,7 +180,7 @@ Result<ChangeId> changes_since(
 namespace {
 
 // Returns the change with which the previous page of the key's history ended.
-Result<ChangeId> decode_cursor(const Keyspace& keys, const HistoryQuery& query) {
+Result<ChangeId> decode_history_cursor(const Keyspace& keys, const HistoryQuery& query) {
   const Error error =
       make_error(ErrorCode::kInvalidArgument, "invalid cursor for this key's history");
   if (query.cursor.size() != std::string_view(ChangeKey({})).size()) return error;
@@ -218,7 +218,7 @@ Result<HistoryResult> read_history(const Keyspace& keys, const HistoryQuery& que
   if (query.cursor.empty()) {
     record = keys.newest(query.key);
   } else {
-    const auto last = decode_cursor(keys, query);
+    const auto last = decode_history_cursor(keys, query);
     if (!last.ok()) return last.error();
     if (last->revision < keys.compacted()) return result;
     record = before(change_at(keys, *last));

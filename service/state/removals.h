@@ -1,7 +1,7 @@
 // Deletes that are too large for one log entry: of a key range, or of the keys and locks of an
 // ended lease. Each entry deletes one batch of at most limits::kWriteKeysMax keys and records the
-// progress in the tables. The member that waits for the reply proposes the next batch; after a
-// change of leader the new leader does. So a removal that was started is always finished.
+// progress in the tables. The leader proposes each further batch, and after an election the new
+// leader takes over. So a removal that was started is always finished.
 //
 // A range removal deletes the keys that existed when it started. A key that is written meanwhile
 // stays: a write that follows the delete in the log is ordered after the whole delete.

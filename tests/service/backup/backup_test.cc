@@ -1,4 +1,4 @@
-// Backups as files, and the data directories that are made of them.
+// Backup files, and restoring data directories from them.
 #include <gtest/gtest.h>
 
 #include <fstream>
@@ -16,7 +16,7 @@
 namespace coord::service {
 namespace {
 
-using namespace commands;  // NOLINT: the language of these tests
+using namespace commands;  // NOLINT: the command builders of these tests
 namespace fs = std::filesystem;
 
 const std::map<std::string, std::string> kMembers = {
@@ -32,7 +32,7 @@ void write_to(const fs::path& file, const std::string& content) {
 
 class Backups : public ::testing::Test {
  protected:
-  // A backup of a small state that has some of everything.
+  // A backup of a small state with every kind of record.
   void save() {
     m_.set_now(5000);
     m_.apply(raise_level());
@@ -50,7 +50,7 @@ class Backups : public ::testing::Test {
     ASSERT_TRUE(add_label(file_, label_).ok());
   }
 
-  // The state in a data directory, as a member would have it.
+  // Opens the state in a data directory, as a member would.
   static void load(const fs::path& data_directory, Machine& machine) {
     const auto database = open_lmdb(data_directory / "state");
     ASSERT_TRUE(database.ok()) << database.error().message;
@@ -74,7 +74,7 @@ class Backups : public ::testing::Test {
   Machine m_;
 };
 
-TEST_F(Backups, TellWhatTheyHold) {
+TEST_F(Backups, Summary_DescribesTheContents) {
   save();
   const auto summary = read_backup(file_);
   ASSERT_TRUE(summary.ok()) << summary.error().message;
@@ -86,7 +86,7 @@ TEST_F(Backups, TellWhatTheyHold) {
   EXPECT_EQ(summary->bytes, fs::file_size(file_));
 }
 
-TEST_F(Backups, WithAnyByteChanged_OrCutAnywhere_AreRefused) {
+TEST_F(Backups, AreRefused_WhenCorruptOrTruncated) {
   save();
   const std::string good = content_of(file_);
   for (std::size_t i = 0; i < good.size(); ++i) {
@@ -102,7 +102,7 @@ TEST_F(Backups, WithAnyByteChanged_OrCutAnywhere_AreRefused) {
   EXPECT_EQ(read_backup(in("none")).error().code, ErrorCode::kIo);
 }
 
-TEST_F(Backups, BecomeMembersOfOneNewCluster) {
+TEST_F(Backups, Restore_CreatesMembersOfOneNewCluster) {
   save();
   std::optional<ClusterId> cluster;
   std::optional<std::uint64_t> digest;
@@ -125,7 +125,7 @@ TEST_F(Backups, BecomeMembersOfOneNewCluster) {
   }
 }
 
-TEST_F(Backups, GoOnFarAboveWhatAnybodyHasSeen) {
+TEST_F(Backups, Restore_SkipsPastAllRevisionsOfTheOldCluster) {
   save();
   ASSERT_TRUE(
       restore_member(file_, {.data_directory = in("n1"), .name = "n1", .initial_cluster = kMembers})
@@ -137,7 +137,7 @@ TEST_F(Backups, GoOnFarAboveWhatAnybodyHasSeen) {
   EXPECT_EQ(state.epoch(), m_.state().epoch() + 1);
   EXPECT_EQ(state.revision(), Revision(old.value() + kRevisionsSkipped));
   EXPECT_EQ(machine.read(with_prefix("")), m_.read(with_prefix("")));
-  // Whoever watched the old cluster must learn that the history has a gap.
+  // A watcher of the old cluster must be notified of the gap in the history.
   const auto ignore = [](Revision, std::span<const Change>) {};
   EXPECT_EQ(state.changes_since(old.next(), 1 << 20, ignore).error().code, ErrorCode::kCompacted);
   EXPECT_TRUE(state.changes_since(state.revision(), 1 << 20, ignore).ok());
@@ -158,7 +158,7 @@ TEST_F(Backups, GoOnFarAboveWhatAnybodyHasSeen) {
             first.value());
 }
 
-TEST_F(Backups, RestoredAgain_MakeAnotherCluster_AboveTheFirst) {
+TEST_F(Backups, SecondRestore_CreatesAnotherCluster_WithHigherRevisions) {
   save();
   NewMember member{.data_directory = in("first"), .name = "n1", .initial_cluster = kMembers};
   const auto first = restore_member(file_, member);
@@ -171,7 +171,7 @@ TEST_F(Backups, RestoredAgain_MakeAnotherCluster_AboveTheFirst) {
   EXPECT_EQ(second->revision.value(), first->revision.value() + kRevisionsSkipped);
 }
 
-TEST_F(Backups, AreNotRestoredOverAnything) {
+TEST_F(Backups, Restore_RefusesANonEmptyDirectory) {
   save();
   fs::create_directories(in("n1") / "lost+found");
   const NewMember member{.data_directory = in("n1"), .name = "n1", .initial_cluster = kMembers};
@@ -181,7 +181,7 @@ TEST_F(Backups, AreNotRestoredOverAnything) {
   EXPECT_EQ(content_of(in("n1") / "identity"), identity);
 }
 
-TEST_F(Backups, ThatAreDamaged_MakeNoMember) {
+TEST_F(Backups, Restore_CreatesNoMember_WhenTheFileIsCorrupt) {
   save();
   std::string bad = content_of(file_);
   bad[bad.size() / 2] ^= 1;

@@ -1,5 +1,5 @@
-// Migrates what released binaries have written (make_directories) and compares the outcome with
-// what they answered, and with what today's state machine makes of the same log.
+// Migrates data that released binaries wrote (make_directories), and compares the result with their
+// recorded answers and with the state that the current version builds from the same log.
 #include "service/migration/format1.h"
 
 #include <gmock/gmock.h>
@@ -51,9 +51,9 @@ std::vector<std::string> lines_of(const std::filesystem::path& path) {
 }
 
 // One of the archives here, unpacked.
-class Written {
+class Archive {
  public:
-  explicit Written(const std::string& name) {
+  explicit Archive(const std::string& name) {
     const std::string command = "tar --extract --gzip --file '" COORD_MIGRATION_DATA "/" + name +
                                 ".tar.gz' --directory '" + directory_.path().string() + "'";
     if (std::system(command.c_str()) != 0) throw std::runtime_error(command);
@@ -63,7 +63,7 @@ class Written {
   std::filesystem::path state() const { return data() / "state" / "data.mdb"; }
   std::filesystem::path answers() const { return directory_.path() / "answers"; }
 
-  // All that the member's log has.
+  // All entries of the member's log.
   std::vector<raft::Entry> log() const {
     raft::PosixFileSystem files;
     auto log = raft::Log::open(files, {.directory = data() / "log",
@@ -89,7 +89,7 @@ class Written {
   test::TemporaryDirectory directory_;
 };
 
-// Puts the records into tables, which want the keys of a queue in order.
+// Loads records into tables, and checks that they arrive in order.
 class Load {
  public:
   explicit Load(MapTables& tables) : tables_(tables) {}
@@ -114,7 +114,7 @@ std::string shortened(std::string_view bytes) {
   return fmt::format("{} ({} bytes)", Json::bytes(bytes.substr(0, 100)).text(), bytes.size());
 }
 
-// What one has and the other has not, a line each.
+// One line for each record that differs.
 std::vector<std::string> differences(const MapTables& migrated, const MapTables& applied) {
   std::vector<std::string> found;
   for (std::size_t table = 0; table < kTableCount; ++table) {
@@ -267,10 +267,10 @@ void expect_answers(const State& state, const std::filesystem::path& answers) {
 
 class DataDirectory : public testing::TestWithParam<const char*> {};
 
-TEST_P(DataDirectory, HasTheStateThatTheLogMakes) {
-  const Written written(GetParam());
+TEST_P(DataDirectory, MatchesTheStateBuiltFromItsLog) {
+  const Archive archive(GetParam());
   MapTables migrated;
-  const auto read = read_format1(written.state(), Load(migrated));
+  const auto read = read_format1(archive.state(), Load(migrated));
   ASSERT_TRUE(read.ok()) << read.error().message;
   EXPECT_EQ(read->installed, raft::LogId());
 
@@ -279,11 +279,11 @@ TEST_P(DataDirectory, HasTheStateThatTheLogMakes) {
   State state(tables, observer);
   const auto meta =
       read_record<Meta>(Table::kMeta, kMetaKey, *migrated.get(Table::kMeta, kMetaKey));
-  for (const raft::Entry& entry : written.log()) {
+  for (const raft::Entry& entry : archive.log()) {
     if (entry.id.index > meta.applied.index) break;
     state.apply(entry, nullptr);
   }
-  // Until then the numbers in queues tell who has left them, which the old format does not.
+  // Raising the level closes the gaps in lock queue numbers, which the old format does not have.
   State upgraded(migrated, observer);
   for (State* one : {&state, &upgraded}) {
     raft::Entry entry;
@@ -300,14 +300,14 @@ TEST_P(DataDirectory, HasTheStateThatTheLogMakes) {
 }
 
 TEST_P(DataDirectory, AnswersAsTheOldMemberDid) {
-  const Written written(GetParam());
+  const Archive archive(GetParam());
   MapTables tables;
-  const auto read = read_format1(written.state(), Load(tables));
+  const auto read = read_format1(archive.state(), Load(tables));
   ASSERT_TRUE(read.ok()) << read.error().message;
   RecordingObserver observer;
   State state(tables, observer);
-  int behind = 0;  // entries that the old member had not written into its state yet
-  for (const raft::Entry& entry : written.log()) {
+  int behind = 0;  // entries after the old member's last checkpoint
+  for (const raft::Entry& entry : archive.log()) {
     if (entry.id.index <= state.position().applied.index) continue;
     state.apply(entry, nullptr);
     ++behind;
@@ -315,23 +315,23 @@ TEST_P(DataDirectory, AnswersAsTheOldMemberDid) {
   const std::string_view name = GetParam();
   EXPECT_TRUE(name != "killed" || behind > 0);
   EXPECT_TRUE(name != "stopped" || behind == 0) << behind;
-  expect_answers(state, written.answers());
+  expect_answers(state, archive.answers());
 }
 
 INSTANTIATE_TEST_SUITE_P(Format1, DataDirectory, testing::Values("killed", "stopped", "scattered"),
                          [](const auto& info) { return std::string(info.param); });
 
 TEST(Format1Snapshot, AnswersAsItsSenderDid) {
-  const Written written("snapshot");
-  ASSERT_TRUE(is_format1(written.data()));
+  const Archive archive("snapshot");
+  ASSERT_TRUE(is_format1(archive.data()));
   MapTables tables;
-  const auto read = read_format1_snapshot(written.data(), Load(tables));
+  const auto read = read_format1_snapshot(archive.data(), Load(tables));
   ASSERT_TRUE(read.ok()) << read.error().message;
   RecordingObserver observer;
   const State state(tables, observer);
   EXPECT_GT(read->installed.index, Index());
   EXPECT_EQ(read->installed, state.position().applied);
-  expect_answers(state, written.answers());
+  expect_answers(state, archive.answers());
 }
 
 void expect_damaged(const Result<Format1State>& read, const std::filesystem::path& file) {
@@ -341,68 +341,68 @@ void expect_damaged(const Result<Format1State>& read, const std::filesystem::pat
   EXPECT_THAT(read.error().message, HasSubstr("is damaged: "));
 }
 
-void put_nowhere(Table, std::string_view, std::string_view) {}
+void discard_record(Table, std::string_view, std::string_view) {}
 
 TEST(Format1Snapshot, IsRefused_WhenAByteHasChanged) {
-  const Written written("snapshot");
-  std::string bytes = read_file(written.data());
+  const Archive archive("snapshot");
+  std::string bytes = read_file(archive.data());
   bytes[bytes.size() / 2] ^= 1;
-  write_file(written.data(), bytes);
+  write_file(archive.data(), bytes);
   int passed = 0;
-  expect_damaged(read_format1_snapshot(written.data(), [&](auto...) { ++passed; }), written.data());
+  expect_damaged(read_format1_snapshot(archive.data(), [&](auto...) { ++passed; }), archive.data());
   EXPECT_EQ(passed, 0);
 }
 
 TEST(Format1Snapshot, IsRefused_WithoutItsChecksum) {
-  const Written written("snapshot");
-  std::filesystem::resize_file(written.data(), std::filesystem::file_size(written.data()) - 8);
-  expect_damaged(read_format1_snapshot(written.data(), put_nowhere), written.data());
+  const Archive archive("snapshot");
+  std::filesystem::resize_file(archive.data(), std::filesystem::file_size(archive.data()) - 8);
+  expect_damaged(read_format1_snapshot(archive.data(), discard_record), archive.data());
 }
 
-TEST(Format1, LeavesTheFileAsItIs) {
-  const Written written("killed");
-  const std::string before = read_file(written.state());
-  ASSERT_TRUE(is_format1(written.state()));
-  ASSERT_TRUE(read_format1(written.state(), put_nowhere).ok());
-  EXPECT_EQ(read_file(written.state()), before);
-  const std::filesystem::directory_iterator files(written.state().parent_path());
+TEST(Format1, DoesNotModifyTheFile) {
+  const Archive archive("killed");
+  const std::string before = read_file(archive.state());
+  ASSERT_TRUE(is_format1(archive.state()));
+  ASSERT_TRUE(read_format1(archive.state(), discard_record).ok());
+  EXPECT_EQ(read_file(archive.state()), before);
+  const std::filesystem::directory_iterator files(archive.state().parent_path());
   EXPECT_EQ(std::distance(begin(files), end(files)), 1);
 }
 
-TEST(Format1, IsDamaged_WhenTheFileIsCutShort) {
-  const Written written("scattered");
-  for (std::uintmax_t bytes = std::filesystem::file_size(written.state()); bytes > 4096;
+TEST(Format1, IsDamaged_WhenTheFileIsTruncated) {
+  const Archive archive("scattered");
+  for (std::uintmax_t bytes = std::filesystem::file_size(archive.state()); bytes > 4096;
        bytes /= 2) {
-    std::filesystem::resize_file(written.state(), bytes - 4096);
+    std::filesystem::resize_file(archive.state(), bytes - 4096);
     SCOPED_TRACE(bytes);
-    EXPECT_FALSE(is_format1(written.state()));
-    expect_damaged(read_format1(written.state(), put_nowhere), written.state());
+    EXPECT_FALSE(is_format1(archive.state()));
+    expect_damaged(read_format1(archive.state(), discard_record), archive.state());
   }
 }
 
-TEST(Format1, IsNothingElse) {
+TEST(Format1, RejectsOtherFiles) {
   const test::TemporaryDirectory directory;
   const std::filesystem::path file = directory.path() / "file";
   EXPECT_FALSE(is_format1(directory.path()));
   EXPECT_FALSE(is_format1(file));
-  EXPECT_EQ(read_format1(file, put_nowhere).error().code, ErrorCode::kIo);
+  EXPECT_EQ(read_format1(file, discard_record).error().code, ErrorCode::kIo);
   for (const std::size_t size : {0, 1, 4096, 100'000}) {
     write_file(file, std::string(size, 'x'));
     EXPECT_FALSE(is_format1(file)) << size;
-    expect_damaged(read_format1(file, put_nowhere), file);
+    expect_damaged(read_format1(file, discard_record), file);
   }
 }
 
-// One change to an old state's file, as no coordd makes it.
-class Edited {
+// Edits an old state file in a way that no coordd would.
+class FileEditor {
  public:
-  explicit Edited(const std::filesystem::path& file) {
+  explicit FileEditor(const std::filesystem::path& file) {
     EXPECT_EQ(mdb_env_create(&env_), MDB_SUCCESS);
     EXPECT_EQ(mdb_env_set_maxdbs(env_, 20), MDB_SUCCESS);
     EXPECT_EQ(mdb_env_open(env_, file.c_str(), MDB_NOSUBDIR | MDB_NOLOCK, 0600), MDB_SUCCESS);
     EXPECT_EQ(mdb_txn_begin(env_, nullptr, 0, &txn_), MDB_SUCCESS);
   }
-  ~Edited() {
+  ~FileEditor() {
     EXPECT_EQ(mdb_txn_commit(txn_), MDB_SUCCESS);
     mdb_env_close(env_);
   }
@@ -424,30 +424,30 @@ class Edited {
   MDB_txn* txn_ = nullptr;
 };
 
-TEST(Format1, IsNoOtherVersion) {
-  const Written written("stopped");
-  Edited(written.state()).put("store", "version", "coord store 9");
-  EXPECT_FALSE(is_format1(written.state()));
-  EXPECT_EQ(read_format1(written.state(), put_nowhere).error().code, ErrorCode::kUnsupported);
+TEST(Format1, RejectsOtherVersions) {
+  const Archive archive("stopped");
+  FileEditor(archive.state()).put("store", "version", "coord store 9");
+  EXPECT_FALSE(is_format1(archive.state()));
+  EXPECT_EQ(read_format1(archive.state(), discard_record).error().code, ErrorCode::kUnsupported);
 }
 
-TEST(Format1, IsDamaged_WhereARecordMakesNoSense) {
-  const std::vector<std::function<void(Edited&)>> edits = {
-      [](Edited& file) { file.put("t0", "state", "short"); },
-      [](Edited& file) { file.put("t1", "key", "short"); },
-      [](Edited& file) { file.put("t2", "~", "no block"); },
-      [](Edited& file) { file.put("t13", std::string(8, '\0'), std::string(64, '\xff')); },
-      [](Edited& file) { file.put("store", "installed", "short"); },
-      [](Edited& file) { file.clear("t3"); },
+TEST(Format1, IsDamaged_WhenARecordIsMalformed) {
+  const std::vector<std::function<void(FileEditor&)>> edits = {
+      [](FileEditor& file) { file.put("t0", "state", "short"); },
+      [](FileEditor& file) { file.put("t1", "key", "short"); },
+      [](FileEditor& file) { file.put("t2", "~", "no block"); },
+      [](FileEditor& file) { file.put("t13", std::string(8, '\0'), std::string(64, '\xff')); },
+      [](FileEditor& file) { file.put("store", "installed", "short"); },
+      [](FileEditor& file) { file.clear("t3"); },
   };
   for (std::size_t i = 0; i < edits.size(); ++i) {
     SCOPED_TRACE(i);
-    const Written written("stopped");
+    const Archive archive("stopped");
     {
-      Edited file(written.state());
+      FileEditor file(archive.state());
       edits[i](file);
     }
-    expect_damaged(read_format1(written.state(), put_nowhere), written.state());
+    expect_damaged(read_format1(archive.state(), discard_record), archive.state());
   }
 }
 

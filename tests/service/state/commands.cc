@@ -307,7 +307,7 @@ CommandFill expire(std::vector<std::pair<std::uint64_t, std::uint64_t>> leases) 
 CommandFill compact(std::uint64_t revision) {
   return [revision](schema::Command::Builder builder) { builder.setCompact(revision); };
 }
-CommandFill go_on(std::uint64_t removal) {
+CommandFill next_batch(std::uint64_t removal) {
   return [removal](schema::Command::Builder builder) { builder.setGoOn(removal); };
 }
 CommandFill raise_level(std::uint16_t level) {

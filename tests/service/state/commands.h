@@ -99,19 +99,19 @@ WriteFill guarded(LockName name, std::uint64_t token, WriteFill write);
 
 CommandFill writes(std::vector<WriteFill> writes);
 CommandFill renew(std::vector<std::uint64_t> leases);
-// Each a lease, and the entry that had granted or renewed it last: see Machine::expiry().
+// Each pair is a lease and the entry that last granted or renewed it: see Machine::expiry().
 CommandFill expire(std::vector<std::pair<std::uint64_t, std::uint64_t>> leases);
 CommandFill compact(std::uint64_t revision);
-CommandFill go_on(std::uint64_t removal);
+CommandFill next_batch(std::uint64_t removal);
 CommandFill publish_member(MemberRecord member);
 CommandFill raise_level(std::uint16_t level = 2);
-// These vote, and nobody else takes part.
+// A configuration with these voters and no learners.
 raft::Configuration members(std::vector<std::uint64_t> voters);
 
-// With the leader's clock, and who asked for it.
+// Adds the leader's clock and the author.
 CommandFill with_origin(std::uint64_t clock_ms, std::string author, CommandFill command);
 
-// The command as it is in an entry's payload.
+// Encodes the command as an entry's payload.
 Bytes encode(const CommandFill& command, std::uint64_t stamp_ms);
 
 }  // namespace coord::service::commands

@@ -1,10 +1,10 @@
-// What this version makes of a log that is kept as a file: the same as every other version, for
-// otherwise members that are upgraded at different times would hold different states. The first
-// half is at level 1, and the checksum of its contents is the one that the first release gives.
-// Members compare digests from level 2 on, so only the second half fixes one.
+// Applies a recorded log and checks that this version produces the same state as every other one.
+// Otherwise members that are upgraded at different times would diverge. The first half is at level
+// 1, and its checksum is the one that the first release produces. Members compare digests only from
+// level 2 on, so only the second half pins a digest.
 //
-// If this fails, a change has altered the meaning of commands that logs already hold. Give the
-// change a feature level of its own instead of new numbers here.
+// If this fails, a change has altered the meaning of commands in existing logs. Give the change its
+// own feature level instead of updating the numbers here.
 #include <capnp/message.h>
 #include <gtest/gtest.h>
 
@@ -34,7 +34,7 @@ std::vector<Recorded> read_log() {
   for (Decoder in(bytes); !in.complete();) {
     const auto type = static_cast<raft::EntryType>(in.u8());
     entries.push_back({type, std::string(in.bytes())});
-    CHECK(in.ok(), "the file is cut");
+    CHECK(in.ok(), "the file is truncated");
   }
   return entries;
 }
@@ -57,7 +57,7 @@ class Contents {
 
 void add_answers(CommandResults results, Contents& out) {
   for (WriteResult& result : results.writes) {
-    // Messages are for people, and may be worded anew.
+    // Messages may be reworded in any version.
     if (auto* error = std::get_if<Error>(&result.value)) error->message.clear();
     out.add(show(result));
   }
@@ -115,7 +115,7 @@ void add_history(const State& state, Contents& out) {
   }
 }
 
-// Every record, but for the replies of sessions, which hold messages.
+// Covers every record except the sessions' replies, which contain messages.
 std::uint64_t checksum(const MapTables& tables) {
   Contents all;
   for (std::size_t table = 0; table < kTableCount; ++table) {
@@ -125,7 +125,7 @@ std::uint64_t checksum(const MapTables& tables) {
   return all.checksum();
 }
 
-// Applies entries from `from` on, and sums up the answers and all that can be read in the end.
+// Applies the entries in [from, to), and collects the results and the final readable state.
 Contents apply(Machine& machine, const std::vector<Recorded>& log, std::size_t from,
                std::size_t to) {
   Contents contents;
@@ -143,14 +143,14 @@ Contents apply(Machine& machine, const std::vector<Recorded>& log, std::size_t f
   return contents;
 }
 
-TEST(GoldenLog, HasTheMeaningThatItAlwaysHad) {
+TEST(GoldenLog, ProducesTheSameStateInEveryVersion) {
   const std::vector<Recorded> log = read_log();
   ASSERT_EQ(log.size(), 2 * kHalf);
   Machine machine;
   const Contents first = apply(machine, log, 0, kHalf);
   EXPECT_EQ(first.checksum(), 13762933639572908692u) << "as the first release";
   EXPECT_EQ(machine.state().level(), 1);
-  // How the records lie in the tables: a new format may change that, and migrates what there is.
+  // The stored format. A new format may change this checksum, if it migrates existing data.
   EXPECT_EQ(checksum(machine.tables()), 4944422473966089777u);
   Contents second = apply(machine, log, kHalf, 2 * kHalf);
   add_history(machine.state(), second);
@@ -160,7 +160,7 @@ TEST(GoldenLog, HasTheMeaningThatItAlwaysHad) {
   EXPECT_EQ(checksum(machine.tables()), 11948930158903397062u);
 }
 
-// How the file was made. Another one would prove nothing about the first release.
+// Generates golden.log. A regenerated file would prove nothing about the first release.
 class LogWriter {
  public:
   void add(const commands::CommandFill& command) {
@@ -203,8 +203,8 @@ class LogWriter {
   std::size_t size_ = 0;
 };
 
-TEST(GoldenLog, DISABLED_IsWritten) {
-  using namespace commands;  // NOLINT: the language of these tests
+TEST(GoldenLog, DISABLED_Regenerate) {
+  using namespace commands;  // NOLINT: the command builders of these tests
   LogWriter log;
   log.add_configuration({1, 2, 3});
   log.add(writes({grant(1, {.session = true, .name = "one"}), grant(2, {.host = "two"}),

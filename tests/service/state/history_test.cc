@@ -8,7 +8,7 @@
 namespace coord::service {
 namespace {
 
-using namespace commands;  // NOLINT: the language of these tests
+using namespace commands;  // NOLINT: the command builders of these tests
 using Lines = std::vector<std::string>;
 
 Lines changes_from(Machine& m, std::uint64_t from, std::size_t bytes_max, Revision* next) {
@@ -52,7 +52,7 @@ void make_history(Machine& m) {
                put("a", "3")});
 }
 
-TEST(History, ChangesSince_TellWhatTheObserverWasTold) {
+TEST(History, ChangesSince_MatchesWhatTheObserverReceived) {
   Machine m;
   make_history(m);
   const Lines told = m.observer().take();
@@ -65,7 +65,7 @@ TEST(History, ChangesSince_TellWhatTheObserverWasTold) {
   EXPECT_EQ(told[5], "4: put b=2 v2 c2 prev2");
 }
 
-TEST(History, ChangesSince_CutsOnlyARevisionThatFillsACallAlone) {
+TEST(History, ChangesSince_SplitsARevision_OnlyWhenItAloneExceedsTheLimit) {
   Machine m;
   make_history(m);
   const Lines told = m.observer().take();
@@ -88,9 +88,9 @@ TEST(History, ChangesSince_CutsOnlyARevisionThatFillsACallAlone) {
   EXPECT_EQ(parts({Revision(9), 2}, 1), (Lines{"next 9.2"}));
 }
 
-// The work of a call is bounded by what it hands over, so that all of them together cost as much as
-// there is: whoever watches a delete of everything does not hold up others.
-TEST(History, ChangesSince_CostsTheSameForEachPart_OfARevisionOfAnySize) {
+// The work of a call is bounded by what it returns, so the total is linear in the number of
+// changes: a watcher of a huge delete does not block others.
+TEST(History, ChangesSince_HasConstantCostPerCall_ForAnyRevisionSize) {
   for (const int keys : {100, 1000, 10'000}) {
     SCOPED_TRACE(keys);
     Machine m;
@@ -114,7 +114,7 @@ TEST(History, ChangesSince_CostsTheSameForEachPart_OfARevisionOfAnySize) {
   }
 }
 
-// A key that counts something has a change for each count.
+// A key that is used as a counter has one change per increment.
 TEST(History, OldRevisionOfABusyKey_IsFoundInFewSteps) {
   for (const int changes : {100, 1000, 30'000}) {
     SCOPED_TRACE(changes);
@@ -160,7 +160,7 @@ TEST(History, OldRevisionOfABusyKeyAtLevel1_IsFoundInBoundedSlices) {
   EXPECT_EQ(values(with_prefix("hot")), (Lines{"old", "older"}));
 }
 
-TEST(History, PageOfOldRecords_EndsAfterSoManySteps) {
+TEST(History, PageOfOldRecords_EndsAtTheScanLimit) {
   Machine m;
   m.apply(raise_level());
   const Revision old = m.write_all({put("a", "1"), put("b", "1"), put("c", "1")}).back().revision;
@@ -173,7 +173,7 @@ TEST(History, PageOfOldRecords_EndsAfterSoManySteps) {
   EXPECT_LE(m.tables().take_steps().reads, 70u);
 }
 
-TEST(History, ChangesSince_HandsOverWholeRevisions_AtLeastOne) {
+TEST(History, ChangesSince_ReturnsWholeRevisions_AtLeastOne) {
   Machine m;
   make_history(m);
   Revision next;
@@ -196,7 +196,7 @@ TEST(History, PreviousOf_IsWhatAChangeReplaced) {
                                         "b: 1 v1 c2 m2", "a: -"}));
 }
 
-TEST(Compaction, ReadsFromTheLineOn_AreAsBefore) {
+TEST(Compaction, ReadsFromTheCompactionRevisionOn_AreUnchanged) {
   for (std::uint64_t line = 1; line <= 5; ++line) {
     Machine m;
     make_history(m);
@@ -223,7 +223,7 @@ TEST(Compaction, ReadsFromTheLineOn_AreAsBefore) {
   }
 }
 
-TEST(Compaction, PreviousValueOfTheFirstKeptChange_IsThere) {
+TEST(Compaction, PreviousValueOfTheFirstKeptChange_IsKept) {
   Machine m;
   make_history(m);
   const Change second{
@@ -231,23 +231,23 @@ TEST(Compaction, PreviousValueOfTheFirstKeptChange_IsThere) {
   EXPECT_EQ(m.state().previous_of(second)->value, "1");
   m.apply(compact(4));
   EXPECT_EQ(previous_from(m, 4), (Lines{"c: -", "a: 2 v2 c1 m3", "b: 1 v1 c2 m2", "a: -"}));
-  EXPECT_EQ(m.state().previous_of(second), std::nullopt) << "nobody is told of it any more";
+  EXPECT_EQ(m.state().previous_of(second), std::nullopt) << "the change has been compacted";
   m.apply(compact(5));
   m.write(put("b", "3"));
-  EXPECT_EQ(previous_from(m, 6), Lines{"b: 2 v2 c2 m4"}) << "which the line has passed";
+  EXPECT_EQ(previous_from(m, 6), Lines{"b: 2 v2 c2 m4"}) << "which has been compacted";
 }
 
-// The numbers of the records in the tables of the keyspace: keys, changes, deletes.
+// The record counts of the keyspace's tables: keys, changes, deletes.
 using Sizes = std::array<std::size_t, 3>;
 Sizes sizes(Machine& m) {
   return {m.tables().size(Table::kKeys), m.tables().size(Table::kChanges),
           m.tables().size(Table::kDeletes)};
 }
 
-// Of a change with a short key and a short value.
+// The size of a change with a short key and a short value.
 constexpr std::uint64_t kChangeBytes = limits::kChangeBytesMin;
 
-// Exactly what the tables' description says is there, and nothing else.
+// The tables hold exactly what keyspace.h describes.
 TEST(Compaction, LeavesNothingBehind) {
   Machine m;
   make_history(m);
@@ -278,7 +278,7 @@ TEST(Compaction, OfTheFutureOrThePast_DoesNothing) {
   EXPECT_EQ(m.observer().take(), Lines{"compacted 3"});
 }
 
-TEST(Compaction, DeletedKeyThatComesBack_HasNoPast) {
+TEST(Compaction, RecreatedKey_HasNoOlderHistory) {
   Machine m;
   m.write_all({put("a", "1"), erase(single("a")), put("b", "1")});
   m.apply(compact(3));
@@ -288,7 +288,7 @@ TEST(Compaction, DeletedKeyThatComesBack_HasNoPast) {
   EXPECT_EQ(m.read(with_prefix(""), Revision(4)), "a=2 b=1");
 }
 
-TEST(Compaction, Step_TakesSoMuch_ButWholeRevisions) {
+TEST(Compaction, Step_RespectsTheByteLimit_InWholeRevisions) {
   Machine m;
   make_history(m);  // 1, 1, 1, 3 and 1 changes
   const auto step = [&](std::uint64_t from, std::uint64_t target, std::uint64_t bytes,
@@ -297,7 +297,7 @@ TEST(Compaction, Step_TakesSoMuch_ButWholeRevisions) {
   };
   EXPECT_EQ(step(2, 5, 1 * kChangeBytes), 3u);
   EXPECT_EQ(step(2, 5, 2 * kChangeBytes), 4u);
-  EXPECT_EQ(step(2, 5, 4 * kChangeBytes), 4u) << "a revision is not cut";
+  EXPECT_EQ(step(2, 5, 4 * kChangeBytes), 4u) << "a revision is not split";
   EXPECT_EQ(step(2, 5, 5 * kChangeBytes), 5u);
   EXPECT_EQ(step(2, 5, 0), 3u) << "one revision at least";
   EXPECT_EQ(step(4, 5, 0), 5u);
@@ -305,11 +305,11 @@ TEST(Compaction, Step_TakesSoMuch_ButWholeRevisions) {
   EXPECT_EQ(step(0, 2, UINT64_MAX), 2u);
   EXPECT_EQ(step(3, 3, 0), 3u);
   m.apply(compact(4));
-  EXPECT_EQ(step(0, 5, 0), 5u) << "from the line on";
+  EXPECT_EQ(step(0, 5, 0), 5u) << "starts at the compaction revision";
   EXPECT_EQ(step(0, 3, 0), 3u);
 }
 
-TEST(Compaction, Step_TakesSoManyDeletes) {
+TEST(Compaction, Step_RespectsTheDeleteLimit) {
   Machine m;
   m.write_all({put("a", "1"), put("b", "1"), put("c", "1"), put("d", "1")});  // 1 to 4
   m.write(erase(single("a")));                                                // 5
@@ -320,13 +320,13 @@ TEST(Compaction, Step_TakesSoManyDeletes) {
   };
   EXPECT_EQ(step(0, 0), 5u);
   EXPECT_EQ(step(0, 1), 6u);
-  EXPECT_EQ(step(0, 3), 6u) << "a revision is not cut";
+  EXPECT_EQ(step(0, 3), 6u) << "a revision is not split";
   EXPECT_EQ(step(0, 4), 8u);
   EXPECT_EQ(step(0, 5), 9u);
   EXPECT_EQ(step(6, 0), 7u) << "one revision at least";
 }
 
-TEST(Compaction, OfManyChanges_GoesThroughInOneEntry) {
+TEST(Compaction, OfManyChanges_TakesOneEntry) {
   Machine m;
   for (int i = 0; i < 2000; ++i) m.write(put(fmt::format("k{}", i % 7), std::string(2000, 'x')));
   EXPECT_EQ(sizes(m), (Sizes{7, 2000, 0}));
@@ -334,8 +334,8 @@ TEST(Compaction, OfManyChanges_GoesThroughInOneEntry) {
   EXPECT_EQ(sizes(m), (Sizes{7, 1, 0}));
 }
 
-// They are looked up some at a time.
-TEST(Compaction, OfManyDeletedKeys_LeavesNothingOfAny) {
+// Tombstones are erased in batches.
+TEST(Compaction, OfManyDeletedKeys_ErasesAllTombstones) {
   Machine machine;
   std::vector<commands::WriteFill> puts;
   std::vector<commands::WriteFill> erasures;
@@ -397,11 +397,11 @@ TEST(Level, RaisedInAnEmptyState_MakesItRevisionOne) {
   EXPECT_EQ(m.state().revision(), Revision(2));
 }
 
-TEST(Level, Raised_BringsDigestsOfDifferentPastsTogether) {
+TEST(Level, Raised_ResetsTheDigest) {
   Machine a;
   Machine b;
   a.write(put("a", "1"));
-  b.write(put("a", "1", {.want_previous = true}));  // the same content of another log
+  b.write(put("a", "1", {.want_previous = true}));  // the same content from a different log
   EXPECT_NE(a.state().position().digest, b.state().position().digest);
   a.apply(raise_level());
   b.apply(raise_level());
@@ -411,7 +411,7 @@ TEST(Level, Raised_BringsDigestsOfDifferentPastsTogether) {
   EXPECT_NE(a.state().position().digest, b.state().position().digest);
 }
 
-TEST(Time, NeverGoesBack) {
+TEST(Time, IsMonotonic) {
   Machine m;
   m.set_now(5000);
   m.apply(raise_level());
@@ -430,7 +430,7 @@ TEST(Time, NeverGoesBack) {
   EXPECT_EQ(m.state().lease(LeaseId(1))->granted_at_ms, 9000u);
 }
 
-TEST(Time, TellsTheRevisionOfThen) {
+TEST(Time, MapsToTheRevisionAtThatTime) {
   Machine m;
   m.set_now(1000);
   m.write(put("a", "0"));  // 1
@@ -441,7 +441,8 @@ TEST(Time, TellsTheRevisionOfThen) {
     m.write(put("a", std::to_string(n)));
   }
   const auto at = [&](std::uint64_t ms) { return m.state().revision_at(ms); };
-  EXPECT_EQ(at(1999).error().code, ErrorCode::kCompacted) << "times are known since the raise";
+  EXPECT_EQ(at(1999).error().code, ErrorCode::kCompacted)
+      << "times are known only since the level was raised";
   EXPECT_EQ(at(1999).error().message, "the oldest time that can be read is 1970-01-01T00:00:02Z");
   EXPECT_EQ(*at(2000), Revision(1));
   EXPECT_EQ(*at(2009), Revision(1));
@@ -468,8 +469,8 @@ TEST(Time, BeforeTheFirstKey_IsTheEmptyState) {
   EXPECT_EQ(m.read(with_prefix(""), Revision(1)), "");
 }
 
-// As the state of a cluster that was restored from a backup.
-TEST(Time, InAStateThatBeginsWithoutHistory_IsKnownSinceThen) {
+// Like the state of a cluster that was restored from a backup.
+TEST(Time, IsKnownFromTheStart_WhenTheStateHasNoHistory) {
   Machine m;
   m.set_now(2000);
   m.apply(raise_level());
@@ -492,7 +493,7 @@ TEST(Time, InAStateThatBeginsWithoutHistory_IsKnownSinceThen) {
   EXPECT_EQ(m.read(with_prefix(""), Revision(1000)), "a=1");
 }
 
-TEST(Clock, TellsWhatIsOld) {
+TEST(Clock, FindsRevisionsByAge) {
   Machine m;
   m.write(put("a", "0"));  // 1, at level 1
   m.apply(raise_level());
@@ -509,7 +510,7 @@ TEST(Clock, TellsWhatIsOld) {
   EXPECT_EQ(m.state().newest_by_clock(90), Revision(10));
 }
 
-TEST(Size, TellsWhatIsTooMuch) {
+TEST(Size, FindsTheOldestRevisionWithinAByteLimit) {
   Machine m;
   EXPECT_EQ(m.state().oldest_within(0), Revision(0));
   make_history(m);  // 1, 1, 1, 3 and 1 changes
@@ -541,7 +542,7 @@ Lines versions_of(Machine& m, std::string_view key, std::size_t limit = 0) {
   return lines;
 }
 
-TEST(HistoryOfAKey, TellsWhoMadeItWhatAndWhen) {
+TEST(HistoryOfAKey, ListsValueAuthorAndTime) {
   Machine m;
   m.set_now(1);
   m.apply(raise_level());
@@ -564,7 +565,8 @@ TEST(HistoryOfAKey, TellsWhoMadeItWhatAndWhen) {
   m.apply(compact(4));
   EXPECT_EQ(versions_of(m, "a", 1), (Lines{all[0], all[1], all[2], "2: 1 v1 c2 by  at 10"}))
       << "what 4 replaced is kept with it";
-  EXPECT_EQ(versions_of(m, "b"), Lines{"3: other v1 c3 by  at 20"}) << "and what is in force";
+  EXPECT_EQ(versions_of(m, "b"), Lines{"3: other v1 c3 by  at 20"})
+      << "and so is the current version";
   m.apply(compact(6));
   EXPECT_EQ(versions_of(m, "a"), Lines{all[0]});
   m.write(erase(single("a")));
@@ -573,7 +575,7 @@ TEST(HistoryOfAKey, TellsWhoMadeItWhatAndWhen) {
   EXPECT_EQ(versions_of(m, "a"), Lines{});
 }
 
-TEST(HistoryOfAKey, PagesHaveBounds) {
+TEST(HistoryOfAKey, PagesAreBounded) {
   Machine m;
   const std::string large(limits::kResponseBytesMax / 2, 'x');
   for (int i = 0; i < 5; ++i) m.write(put("large", large));
@@ -586,7 +588,7 @@ TEST(HistoryOfAKey, PagesHaveBounds) {
             limits::kHistoryItemsMax);
 }
 
-TEST(HistoryOfAKey, ACursorIsGoodForItsOwnKey_AndEndsWithTheLine) {
+TEST(HistoryOfAKey, Cursor_IsValidOnlyForItsKey_AndEndsAtTheCompactionRevision) {
   Machine m;
   make_history(m);
   const auto code = [&](std::string_view key, std::string_view cursor) {

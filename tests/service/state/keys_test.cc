@@ -6,7 +6,7 @@
 namespace coord::service {
 namespace {
 
-using namespace commands;  // NOLINT: the language of these tests
+using namespace commands;  // NOLINT: the command builders of these tests
 using Lines = std::vector<std::string>;
 
 TEST(Keys, Put_TakesTheNextRevision_AndCountsVersions) {
@@ -17,7 +17,7 @@ TEST(Keys, Put_TakesTheNextRevision_AndCountsVersions) {
   EXPECT_EQ(m.get("a"), "a=1");
 }
 
-TEST(Keys, DeletedAndCreatedAgain_StartsAnew) {
+TEST(Keys, RecreatedKey_StartsAtVersionOne) {
   Machine m;
   m.write_all({put("a", "1"), put("a", "2"), erase(single("a")), put("a", "3")});
   EXPECT_EQ(m.observer().take(), (Lines{"1: put a=1 v1 c1 prev0", "2: put a=2 v2 c1 prev1",
@@ -45,7 +45,7 @@ TEST(Keys, OldRevisions_ReadAsTheyWere) {
   EXPECT_EQ(m.read(with_prefix(""), Revision(6)), "futureRevision");
 }
 
-TEST(Keys, AbsurdPuts_HaveErrorsOfTheirOwn) {
+TEST(Keys, InvalidPuts_FailWithSpecificErrors) {
   Machine m;
   const auto results = m.write_all(
       {put("", "1"), put("a", "1", {.lease = 9}), put("_coord/a", "1"), put("_coord", "fine"),
@@ -66,7 +66,7 @@ TEST(Keys, AbsurdPuts_HaveErrorsOfTheirOwn) {
   EXPECT_EQ(m.state().revision(), Revision(1));
 }
 
-TEST(Keys, DeleteOfEverything_PassesOverReservedKeys) {
+TEST(Keys, DeleteOfEverything_SkipsReservedKeys) {
   Machine m;
   m.write_all({grant(1), acquire(lock("l"), 1), put("a", "1"), put("z", "2")});
   const auto result = m.write(erase(prefix(""), true));
@@ -75,7 +75,7 @@ TEST(Keys, DeleteOfEverything_PassesOverReservedKeys) {
   EXPECT_EQ(m.read(with_prefix("")), "_coord/lock/l=1 1\n");
 }
 
-TEST(Keys, PreviousValuesBeyondAnAnswer_FailTheDelete) {
+TEST(Keys, Delete_Fails_WhenPreviousValuesExceedTheReplyLimit) {
   Machine m;
   for (const char* name : {"a", "b", "c"}) m.write(put(name, std::string(1 << 20, 'x')));
   EXPECT_EQ(error_of(m.write(erase(prefix(""), true))), ErrorCode::kRequestTooLarge);
@@ -83,7 +83,7 @@ TEST(Keys, PreviousValuesBeyondAnAnswer_FailTheDelete) {
   EXPECT_EQ(expect<DeleteResult>(m.write(erase(prefix("")))).deleted, 3u);
 }
 
-TEST(Keys, OnePreviousValue_IsAnsweredWhateverItsSize) {
+TEST(Keys, OnePreviousValue_IsReturnedAtAnySize) {
   Machine m;
   const std::string large(limits::kConfigurableRequestBytesMax, 'x');
   m.write(put("a", large));
@@ -93,7 +93,7 @@ TEST(Keys, OnePreviousValue_IsAnsweredWhateverItsSize) {
   EXPECT_EQ(expect<DeleteResult>(m.write(erase(prefix("a"), true))).previous.size(), 1u);
 }
 
-TEST(CompareAndSwap, EachExpectation_SeesTheKeyAsItIs) {
+TEST(CompareAndSwap, EachCondition_ChecksTheCurrentRecord) {
   Machine m;
   auto result = m.write(cas_value("a", "0", "1"));
   EXPECT_FALSE(expect<CompareAndSwapResult>(result).succeeded);
@@ -123,7 +123,7 @@ std::string keys_of(const RangeResult& result) {
   return text;
 }
 
-TEST(Range, PagesAtOneRevision_AreExactWhateverIsWrittenBetween) {
+TEST(Range, Pages_AreConsistent_DespiteWritesBetweenThem) {
   Machine m;
   m.write_all({put("a", "1"), put("b", "1"), put("c", "1"), put("d", "1"), put("e", "1")});
   const RangeResult first = page(m, {.range = with_prefix(""), .limit = 2});
@@ -143,7 +143,7 @@ TEST(Range, PagesAtOneRevision_AreExactWhateverIsWrittenBetween) {
   EXPECT_EQ(third.count, 5u);
 }
 
-TEST(Range, ExactlyFullPage_SaysThatNothingFollows) {
+TEST(Range, ExactlyFullLastPage_ReportsNoMore) {
   Machine m;
   m.write_all({put("a", "1"), put("b", "1"), put("c", "1"), erase(single("c"))});
   const RangeResult result = page(m, {.range = with_prefix(""), .limit = 2});
@@ -162,7 +162,7 @@ TEST(Range, BytesAndScanBounds_EndAPage) {
   const RangeResult scanned = page(m, {.range = with_prefix(""), .scan_max = 2});
   EXPECT_EQ(keys_of(scanned), "");
   EXPECT_TRUE(scanned.more);
-  EXPECT_EQ(scanned.scanned, 2u) << "deleted keys are looked at, too";
+  EXPECT_EQ(scanned.scanned, 2u) << "tombstones are scanned too";
   EXPECT_FALSE(page(m, {.range = with_prefix(""), .cursor = scanned.cursor, .scan_max = 2}).more);
 }
 
@@ -178,7 +178,7 @@ TEST(Range, CountOnly_CountsAcrossScanBounds) {
   EXPECT_EQ(page(m, query).count, 3u);
 }
 
-TEST(Range, EveryKind_HoldsItsKeys) {
+TEST(Range, EveryKind_ContainsItsKeys) {
   Machine m;
   m.write_all({put("a", "1"), put("ab", "1"), put("b", "1"), put(std::string("\xff", 1), "1")});
   EXPECT_EQ(m.read({.begin = "a"}), "a=1");
@@ -206,7 +206,7 @@ TEST(Range, ForeignCursors_AreRefused) {
   EXPECT_EQ(code({.range = with_prefix(""), .cursor = "x"}), "invalidArgument");
   EXPECT_EQ(code({.range = with_prefix(""), .cursor = std::string(40, '\xff')}), "invalidArgument");
   for (std::size_t size = 1; size < cursor.size(); ++size) {
-    // Cut at any byte: refused, or (with its key cut off) outside of the range.
+    // A truncated cursor is rejected as malformed or, if its key is cut, as outside the range.
     EXPECT_NE(code({.range = with_prefix("b"), .cursor = cursor.substr(0, size)}), "ok") << size;
   }
   m.apply(compact(3));

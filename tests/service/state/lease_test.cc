@@ -6,10 +6,10 @@
 namespace coord::service {
 namespace {
 
-using namespace commands;  // NOLINT: the language of these tests
+using namespace commands;  // NOLINT: the command builders of these tests
 using Lines = std::vector<std::string>;
 
-TEST(Lease, Grant_ByChosenIdOrByTheState) {
+TEST(Lease, Grant_UsesTheGivenIdOrChoosesOne) {
   Machine m;
   m.set_now(1234);
   const auto results = m.write_all(
@@ -50,10 +50,10 @@ TEST(Lease, GrantAgain_SucceedsWithTheSameNonceOnly) {
   EXPECT_EQ(error_of(m.write(grant(5, {.nonce = 8}))), ErrorCode::kLeaseExists);
   EXPECT_EQ(m.observer().take(),
             (std::vector<std::string>{"lease 5 granted 100", "lease 5 renewed"}));
-  m.apply(expire({expiry}));  // decided before it was acknowledged again
+  m.apply(expire({expiry}));  // decided before the retried grant renewed the lease
   EXPECT_TRUE(m.state().lease(LeaseId(5)));
   m.write(grant(6));
-  EXPECT_EQ(error_of(m.write(grant(6))), ErrorCode::kLeaseExists) << "no nonce is like no other";
+  EXPECT_EQ(error_of(m.write(grant(6))), ErrorCode::kLeaseExists) << "nonce zero never matches";
 }
 
 TEST(Lease, End_DeletesItsKeysInOneRevision) {
@@ -85,7 +85,7 @@ TEST(Lease, LastPut_DecidesTheAttachment) {
   EXPECT_EQ(m.read(with_prefix("")), "a=2 b=2 e=1");
 }
 
-TEST(Lease, RenewedMeanwhile_DoesNotExpire) {
+TEST(Lease, Expiry_IsIgnored_WhenRenewedMeanwhile) {
   Machine m;
   m.write_all({grant(1, {.ttl_ms = 50}), grant(2)});
   const auto first = m.expiry(1);
@@ -101,18 +101,17 @@ TEST(Lease, RenewedMeanwhile_DoesNotExpire) {
   EXPECT_EQ(m.observer().take(), Lines{"lease 1 ended"});
 }
 
-TEST(Lease, GrantedAgainAfterItsEnd_BeginsAnew) {
+TEST(Lease, GrantAfterItsEnd_CreatesANewLease) {
   Machine m;
   m.write_all({grant(1, {.nonce = 3}), put("a", "1", {.lease = 1})});
   const auto expiry = m.expiry(1);
   m.write_all({revoke(1), grant(1, {.nonce = 3})});
   EXPECT_EQ(m.state().lease(LeaseId(1))->attached_keys, 0u);
   m.apply(expire({expiry}));
-  EXPECT_TRUE(m.state().lease(LeaseId(1)))
-      << "what was decided of the one before is not of this one";
+  EXPECT_TRUE(m.state().lease(LeaseId(1))) << "an expiry of the earlier lease does not apply";
 }
 
-TEST(Lease, VeryManyKeys_GoInOneEntry) {
+TEST(Lease, VeryManyKeys_AreDeletedInOneEntry) {
   Machine m;
   m.write(grant(1));
   constexpr int kKeys = 20000;

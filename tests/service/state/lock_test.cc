@@ -10,10 +10,10 @@
 namespace coord::service {
 namespace {
 
-using namespace commands;  // NOLINT: the language of these tests
+using namespace commands;  // NOLINT: the command builders of these tests
 using Lines = std::vector<std::string>;
 
-// Who holds and who waits: "1@3 2@4 | 5 6", or "free".
+// The holders and waiters: "1@3 2@4 | 5 6", or "free".
 std::string who(Machine& m, const LockName& name) {
   const auto record = m.state().lock(name);
   if (!record) return "free";
@@ -72,7 +72,7 @@ TEST_F(Locks, FirstComeFirstServed) {
   EXPECT_EQ(m.tables().size(Table::kLeaseKeys), 0u);
 }
 
-TEST_F(Locks, Mirror_IsThereWhileSomebodyHolds) {
+TEST_F(Locks, MirrorKey_ExistsWhileTheLockIsHeld) {
   take(1);
   take(2);
   EXPECT_EQ(m.get("_coord/lock/l"), "_coord/lock/l=1 1\n");
@@ -104,7 +104,7 @@ TEST_F(Locks, SharedBehindAWaitingExclusive_Waits) {
   EXPECT_EQ(m.get("_coord/lock/l", Revision(5)), "_coord/lock/l=5 4\n");
 }
 
-TEST_F(Locks, CancelledRequestThatWasInTheWay_LetsOthersIn) {
+TEST_F(Locks, Cancel_UnblocksLaterWaiters) {
   share(1);
   take(2);
   share(3);
@@ -122,7 +122,7 @@ TEST_F(Locks, Try_NeverQueues) {
   EXPECT_EQ(acquired(m.write(acquire(lock("other"), 3, {.wait = false}))), "granted 2");
 }
 
-TEST_F(Locks, AcquiringAgain_AnswersWhatThereIs) {
+TEST_F(Locks, Acquire_IsIdempotent) {
   take(1);
   take(2);
   take(3);
@@ -135,7 +135,7 @@ TEST_F(Locks, AcquiringAgain_AnswersWhatThereIs) {
   EXPECT_EQ(m.observer().take(), Lines{});
 }
 
-TEST_F(Locks, Release_WantsTheHolderAndItsToken) {
+TEST_F(Locks, Release_RequiresTheHolderAndItsToken) {
   take(1);
   take(2);
   EXPECT_EQ(error_of(m.write(release(kLock, 1, 7))), ErrorCode::kStaleToken);
@@ -147,14 +147,14 @@ TEST_F(Locks, Release_WantsTheHolderAndItsToken) {
   EXPECT_EQ(who(m, kLock), "2@2 |");
 }
 
-TEST_F(Locks, Cancel_LeavesAGrantAlone) {
+TEST_F(Locks, Cancel_KeepsAGrant) {
   take(1);
   EXPECT_EQ(standing(expect<LockCancelResult>(m.write(cancel(kLock, 1))).standing), "granted 1");
   EXPECT_EQ(standing(expect<LockCancelResult>(m.write(cancel(kLock, 2))).standing), "absent");
   EXPECT_EQ(who(m, kLock), "1@1 |");
 }
 
-TEST_F(Locks, Break_TakesAwayByToken) {
+TEST_F(Locks, Break_RemovesTheHolderWithThatToken) {
   take(1);
   take(2);
   EXPECT_EQ(error_of(m.write(break_hold(kLock, 2))), ErrorCode::kStaleToken);
@@ -164,7 +164,7 @@ TEST_F(Locks, Break_TakesAwayByToken) {
   EXPECT_EQ(who(m, kLock), "2@2 |");
 }
 
-TEST_F(Locks, EndOfALease_TakesHoldsAndPlacesInOneEntry) {
+TEST_F(Locks, EndOfALease_DropsAllClaimsInOneEntry) {
   take(1);
   take(2);
   take(3);
@@ -178,7 +178,7 @@ TEST_F(Locks, EndOfALease_TakesHoldsAndPlacesInOneEntry) {
   EXPECT_EQ(m.read(with_prefix("_coord/")), "_coord/lock/l=6 3\n");
 }
 
-TEST_F(Locks, UnknownLease_GetsNothing) {
+TEST_F(Locks, UnknownLease_IsRejected) {
   EXPECT_EQ(error_of(take(99)), ErrorCode::kLeaseNotFound);
   EXPECT_EQ(error_of(take(0)), ErrorCode::kLeaseNotFound);
   EXPECT_EQ(error_of(m.write(acquire(lock(""), 1))), ErrorCode::kEmptyKey);
@@ -199,10 +199,10 @@ TEST_F(Locks, Guard_LetsOnlyTheHolderWrite) {
   EXPECT_EQ(m.get("a"), "a=1");
   EXPECT_FALSE(m.write(guarded(kLock, 3, txn({.then = {op_put("a", "2")}}))).failed());
   EXPECT_EQ(error_of(m.write(guarded(election("l"), 3, put("a", "x")))), ErrorCode::kStaleToken)
-      << "elections have names of their own";
+      << "elections have a separate namespace";
 }
 
-TEST_F(Locks, Tokens_GrowOverAllLocksAndRestarts) {
+TEST_F(Locks, Tokens_IncreaseAcrossLocksAndRestarts) {
   LockToken last;
   for (int i = 0; i < 5; ++i) {
     const LockToken token = token_of(take(1));
@@ -230,13 +230,13 @@ TEST_F(Locks, Elections_PublishAValue) {
   m.write(release(kElection, 1, 1));
   EXPECT_EQ(m.get("_coord/election/e"), "_coord/election/e=two");
   EXPECT_EQ(who(m, kElection), "2@3 |");
-  // A leader's token and session can be told from the mirror.
+  // The mirror key shows the leader's token and session.
   const auto mirror = m.state().range({.range = {.begin = "_coord/election/e"}});
   EXPECT_EQ(mirror->items.at(0).create_revision, Revision(3));
   EXPECT_EQ(mirror->items.at(0).lease, LeaseId(2));
 }
 
-TEST_F(Locks, HoldsShowAtTheLease) {
+TEST_F(Locks, Lease_ListsItsHeldLocks) {
   m.write_all(
       {acquire(kLock, 1), acquire(kElection, 1), acquire(lock("m"), 2), acquire(lock("m"), 1)});
   EXPECT_EQ(m.state().lease(LeaseId(1))->held, (std::vector<LockName>{kLock, kElection}));
@@ -244,7 +244,7 @@ TEST_F(Locks, HoldsShowAtTheLease) {
   EXPECT_EQ(m.state().leases().at(1).held, std::vector<LockName>{lock("m")});
 }
 
-TEST_F(Locks, List_GoesOnAfterItsCursor) {
+TEST_F(Locks, List_ResumesAfterItsCursor) {
   m.write_all({acquire(lock("a"), 1), acquire(lock("b1"), 1), acquire(lock("b2"), 1),
                acquire(lock("c"), 1), acquire(election("b"), 1)});
   const auto names = [&](bool elections, std::string prefix, std::string cursor,
@@ -304,7 +304,7 @@ TEST(LockBounds, MirrorOfASharedLock_NamesTheFirstHolders) {
   }
 }
 
-// What each thing that a client can do to a lock costs while so many wait for it.
+// The cost of each lock operation with that many waiters.
 std::map<std::string, std::size_t> costs_with(std::uint64_t waiters) {
   Machine m;
   m.apply(raise_level());
@@ -348,15 +348,15 @@ std::map<std::string, std::size_t> costs_with(std::uint64_t waiters) {
   return costs;
 }
 
-TEST(LockBounds, EverythingCostsTheSame_HoweverManyWait) {
+TEST(LockBounds, Cost_DoesNotDependOnTheNumberOfWaiters) {
   const auto few = costs_with(10);
   EXPECT_EQ(costs_with(100), few);
   EXPECT_EQ(costs_with(10'000), few);
   for (const auto& [what, cost] : few) EXPECT_LE(cost, 60u) << what;
 }
 
-// As when a large fleet loses its network. What others had lies between what is left.
-TEST(LockBounds, EachEndOfALease_CostsTheSame_HoweverManyHaveEnded) {
+// As when a large fleet loses its network: erased records of other leases lie between live ones.
+TEST(LockBounds, CostOfEndingALease_DoesNotDependOnHowManyHaveEnded) {
   constexpr std::uint64_t kLeases = 3000;
   Machine m;
   m.apply(raise_level());

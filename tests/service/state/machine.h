@@ -14,7 +14,7 @@
 
 namespace coord::service {
 
-// Writes down what it is told, one line each: "3: put a=1 v1 c3 prev0", "lease 7 granted 1000", ...
+// Records each callback as a line: "3: put a=1 v1 c3 prev0", "lease 7 granted 1000", ...
 class RecordingObserver final : public StateObserver {
  public:
   void on_changes(Revision revision, std::span<const Change> changes) override;
@@ -26,9 +26,9 @@ class RecordingObserver final : public StateObserver {
   void on_compacted(Revision oldest_kept) override;
   void on_reloaded() override;
 
-  // Those since the last call.
+  // The lines since the last call.
   std::vector<std::string> take() { return std::exchange(lines_, {}); }
-  // Who hears of changes too, as they are made.
+  // An additional listener for changes.
   void tell(std::function<void(Revision, std::span<const Change>)> listener) {
     listener_ = std::move(listener);
   }
@@ -47,14 +47,14 @@ class Machine {
   Machine& operator=(const Machine&) = delete;
 
   CommandResults apply(const commands::CommandFill& command);
-  // Without anyone who waits for the answer.
+  // Applies the command without collecting results.
   void apply_unheard(const commands::CommandFill& command);
   WriteResult write(const commands::WriteFill& write);
   std::vector<WriteResult> write_all(std::vector<commands::WriteFill> writes);
 
-  // Another process on the same tables.
+  // Simulates a restart on the same tables.
   void restart();
-  // Receives the other one's state as a snapshot.
+  // Installs the other machine's state as a snapshot.
   void become(Machine& other);
 
   State& state() { return *state_; }
@@ -63,7 +63,7 @@ class Machine {
   Bytes encode(const commands::CommandFill& command) const;
   raft::Entry next_entry(Bytes payload);
   raft::Entry next_configuration(const raft::Configuration& configuration);
-  // As the leader decides that a lease expires, now.
+  // The expiry that a leader would propose for this lease now.
   std::pair<std::uint64_t, std::uint64_t> expiry(std::uint64_t lease) const;
   void set_now(std::uint64_t ms) { now_ms_ = ms; }
   void set_clock(std::uint64_t ms) { clock_ms_ = ms; }
@@ -82,7 +82,7 @@ class Machine {
   std::string author_;
 };
 
-// The result's own type, or the test fails.
+// Returns the result as a T, or fails the test.
 template <class T>
 T expect(const WriteResult& result) {
   if (const auto* error = std::get_if<Error>(&result.value)) {
@@ -96,7 +96,7 @@ T expect(const WriteResult& result) {
 
 ErrorCode error_of(const WriteResult& result);
 LockToken token_of(const WriteResult& result);
-// Everything that a result says, for comparing.
+// All fields of a result as text, for comparisons.
 std::string show(const WriteResult& result);
 std::string show(const CommandResults& results);
 

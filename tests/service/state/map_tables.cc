@@ -68,7 +68,7 @@ std::unique_ptr<Cursor> MapTables::seek(Table table, std::string_view from) cons
 void MapTables::append(Table queue, std::string_view key, std::string_view value) {
   CHECK(is_queue(queue));
   CHECK(at(queue).empty() || at(queue).rbegin()->first < key, "not the greatest key");
-  CHECK(key >= fronts_[static_cast<std::size_t>(queue)], "behind what is gone");
+  CHECK(key >= fronts_[static_cast<std::size_t>(queue)], "before the queue's front");
   insert(queue, key, value);
 }
 

@@ -1,9 +1,8 @@
-// Tables in a std::map, as strict as the interface allows: what a get or a cursor returned is
-// scribbled over by the next write, a cursor used after it fails a CHECK, and append() wants the
-// greatest key.
+// Tables in a std::map, as strict as the interface allows: the next write overwrites the memory of
+// earlier views, a cursor used after a write fails a CHECK, and append() requires the greatest key.
 //
-// They count what is asked of them: tests of what something costs compare steps, and never times.
-// As in the store, a cursor has to pass each record that was erased since the last checkpoint.
+// They count operations, so that tests of cost compare steps and never measure time. As in the
+// store, a cursor must step over every record that was erased since the last checkpoint.
 #pragma once
 
 #include <array>
@@ -42,8 +41,8 @@ class MapTables final : public Tables {
   // Since the last call.
   struct Steps {
     std::size_t reads = 0;   // get() and seek(), and next() of cursors
-    std::size_t writes = 0;  // of records
-    std::size_t bytes = 0;   // that were written
+    std::size_t writes = 0;  // records written
+    std::size_t bytes = 0;   // bytes written
   };
   Steps take_steps() { return std::exchange(steps_, {}); }
 

@@ -1,4 +1,4 @@
-// Who takes part, as the log has it.
+// Cluster membership in the state.
 #include <gtest/gtest.h>
 
 #include "tests/service/state/machine.h"
@@ -6,7 +6,7 @@
 namespace coord::service {
 namespace {
 
-using namespace commands;  // NOLINT: the language of these tests
+using namespace commands;  // NOLINT: the command builders of these tests
 
 std::vector<std::string> published(Machine& m) {
   std::vector<std::string> names;
@@ -56,13 +56,13 @@ TEST(Members, AreRemoved_WhenAConfigurationLeavesThemOut) {
   configure(m, members({1, 2}));
   EXPECT_TRUE(m.state().was_removed(MemberId(3)));
   EXPECT_FALSE(m.state().was_removed(MemberId(2)));
-  EXPECT_FALSE(m.state().was_removed(MemberId(4))) << "nobody knows it";
+  EXPECT_FALSE(m.state().was_removed(MemberId(4))) << "it was never a member";
   configure(m, members({1, 2, 4}));
   m.restart();
-  EXPECT_TRUE(m.state().was_removed(MemberId(3))) << "for ever";
+  EXPECT_TRUE(m.state().was_removed(MemberId(3))) << "permanently";
 }
 
-TEST(Members, WhatStrangersPublish_IsForgottenAtTheNextChange) {
+TEST(Members, RecordsOfNonMembers_AreDroppedAtTheNextChange) {
   Machine m;
   m.apply(publish_member({MemberId(1), "n1", "p", "c"}));
   m.apply(publish_member({MemberId(4), "n4", "p", "c"}));
@@ -74,7 +74,7 @@ TEST(Members, WhatStrangersPublish_IsForgottenAtTheNextChange) {
   EXPECT_EQ(published(m), std::vector<std::string>{"n1"}) << "it was removed";
 }
 
-TEST(Members, HaveAVersion_ThatGrowsWithWhatIsToldOfThem) {
+TEST(Members, Version_Increases_WhenMembersOrTheirRecordsChange) {
   Machine m;
   EXPECT_EQ(m.state().members_version(), Index());
   m.apply(publish_member({MemberId(1), "n1", "p", "c"}));

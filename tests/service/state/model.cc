@@ -71,7 +71,7 @@ CommandResults Model::apply(schema::Command::Reader command) {
       }
     }
   } else if (command.isCompact()) {
-    if (command.getCompact() <= revision()) line_ = std::max(line_, command.getCompact());
+    if (command.getCompact() <= revision()) compacted_ = std::max(compacted_, command.getCompact());
   } else if (command.isRaiseLevel() && level_ == 1) {
     level_ = command.getRaiseLevel();
     raised_ms_ = command.getStampMs();
@@ -289,7 +289,7 @@ Model::Keys Model::select(schema::KeyRange::Reader range) const {
 bool Model::holds(schema::Compare::Reader c, TxnResult& result) const {
   if (c.isCount()) {
     result.met_count = select(c.getCount().getRange()).size();
-    // One more than asked for is enough to know.
+    // Counting one more than the operand decides the comparison.
     if (bounded_) result.met_count = std::min(result.met_count, c.getCount().getCount() + 1);
     return compare(result.met_count, c.getOperator(), c.getCount().getCount());
   }
@@ -486,7 +486,7 @@ void Model::leave(const LockName& name, std::uint64_t who) {
   settle(name);
 }
 
-// Lets in everyone at the head of the queue who may enter; a lock of nobody is forgotten.
+// Grants the lock to the waiters at the head of the queue. Removes a lock that has no holder.
 void Model::settle(const LockName& name) {
   Lock& lock = locks_[name];
   while (!lock.waiters.empty()) {
@@ -502,12 +502,12 @@ void Model::settle(const LockName& name) {
   if (lock.holders.empty() && lock.waiters.empty()) locks_.erase(name);
 }
 
-void Model::mirror(const LockName& name, bool anew) {
+void Model::mirror(const LockName& name, bool recreate) {
   const Lock& lock = locks_[name];
   const std::string key =
       std::string(name.election ? "_coord/election/" : "_coord/lock/") + name.name;
   begin();
-  if (anew || lock.holders.empty()) draft_.erase(key);
+  if (recreate || lock.holders.empty()) draft_.erase(key);
   if (!lock.holders.empty()) {
     KeyValue& item = draft_[key];
     item.key = key;

@@ -1,5 +1,5 @@
-// The obvious slow state machine: whole copies of a std::map for every revision, and every rule
-// written down as it is told in the schema. What State does must look the same.
+// A naive reference model: a full copy of a std::map for every revision, and every rule coded as
+// the schema states it. State must behave the same.
 #pragma once
 
 #include <cstdint>
@@ -24,8 +24,8 @@ class Model {
   // The keys as they were at each revision, from 0.
   const std::vector<Keys>& history() const { return history_; }
   std::uint64_t revision() const { return history_.size() - 1; }
-  std::uint64_t line() const { return line_; }
-  // What the command said that made a revision. Nothing, at level 1.
+  std::uint64_t compacted() const { return compacted_; }
+  // The metadata of the command that made a revision. Empty at level 1.
   struct Origin {
     std::uint64_t clock_ms = 0;
     std::uint64_t time_ms = 0;
@@ -35,7 +35,7 @@ class Model {
   const std::vector<Origin>& origins() const { return origins_; }
   std::uint16_t level() const { return level_; }
   std::uint64_t raised_ms() const { return raised_ms_; }
-  // Commands, as many as entries.
+  // The number of commands applied, which equals the number of entries.
   std::uint64_t applied() const { return applied_; }
 
   struct Lease {
@@ -69,10 +69,10 @@ class Model {
   LockStanding standing(const LockName& name, std::uint64_t lease);
   Value grant(schema::LeaseGrant::Reader grant);
   void end_lease(std::uint64_t id);
-  // `who` holds or waits no more; those who may enter do.
+  // Drops the claim of `who`, and grants the lock to the waiters that it blocked.
   void leave(const LockName& name, std::uint64_t who);
   void settle(const LockName& name);
-  void mirror(const LockName& name, bool anew);
+  void mirror(const LockName& name, bool recreate);
 
   // A write that changes keys works on `draft_` and is committed or dropped as a whole.
   void begin() { draft_ = history_.back(); }
@@ -92,13 +92,13 @@ class Model {
 
   std::uint64_t applied_ = 0;
   std::uint16_t level_ = 1;
-  bool bounded_ = false;  // the command says that it follows the rules of level 2
+  bool bounded_ = false;  // the command's version is at least 2, so the limits apply
   std::uint64_t raised_ms_ = 0;
   Origin newest_;
   std::vector<Origin> origins_{Origin()};
   std::vector<Keys> history_{Keys()};
   Keys draft_;
-  std::uint64_t line_ = 0;
+  std::uint64_t compacted_ = 0;
   std::uint64_t sequential_ = 0;
   std::uint64_t last_lease_ = 0;
   std::map<std::uint64_t, Lease> leases_;

@@ -9,11 +9,11 @@ namespace coord::service {
 
 namespace {
 
-using namespace commands;  // NOLINT: the language of these tests
+using namespace commands;  // NOLINT: the command builders of these tests
 
-class Dice {
+class Generator {
  public:
-  Dice(std::uint64_t seed, std::uint64_t revision, std::uint64_t applied)
+  Generator(std::uint64_t seed, std::uint64_t revision, std::uint64_t applied)
       : prng_(seed), revision_(revision), applied_(applied) {}
 
   CommandFill command() {
@@ -171,7 +171,7 @@ class Dice {
     const std::uint64_t back = prng_.below(6);
     return revision_ + 1 > back ? revision_ + 1 - back : 0;
   }
-  // Of the first, in which leases are granted, or of one of the last.
+  // The first entry, which grants the leases, or a recent one.
   std::uint64_t near_entry() { return flip() ? 1 : applied_ - std::min(applied_, prng_.below(6)); }
   bool flip() { return prng_.chance(1, 2); }
 
@@ -184,7 +184,7 @@ class Dice {
 
 commands::CommandFill random_command(std::uint64_t seed, std::uint64_t revision,
                                      std::uint64_t applied) {
-  return Dice(seed, revision, applied).command();
+  return Generator(seed, revision, applied).command();
 }
 
 }  // namespace coord::service

@@ -1,4 +1,3 @@
-// Commands made of a seed: few keys, leases, locks and sequences, so that they meet.
 #pragma once
 
 #include <cstdint>
@@ -7,8 +6,9 @@
 
 namespace coord::service {
 
-// `revision` and `applied`, the index of the entry before it: about where the state is, so that
-// revisions, tokens and expiries in the command may fit.
+// A random command (random_commands.cc). It uses few keys, leases, locks and sequences, so that
+// commands conflict. `revision` and `applied` are roughly the state's current revision and index,
+// so that the revisions, tokens and expiries in the command have a chance of being valid.
 commands::CommandFill random_command(std::uint64_t seed, std::uint64_t revision,
                                      std::uint64_t applied);
 

@@ -14,7 +14,7 @@
 namespace coord::service {
 namespace {
 
-using namespace commands;  // NOLINT: the language of these tests
+using namespace commands;  // NOLINT: the command builders of these tests
 
 std::string hex(std::string_view bytes) {
   std::string text;
@@ -31,10 +31,10 @@ std::string round_trip(const Record& record) {
   std::string again;
   encode(decoded, again);
   EXPECT_EQ(hex(again), hex(bytes));
-  // A record that is cut anywhere is not read as something else: only a key's value may be shorter.
+  // A truncated record is never decoded as something else, except for a key's shorter value.
   EXPECT_FALSE(decode(bytes.substr(0, 1), decoded));
   bytes[0] = 9;
-  EXPECT_FALSE(decode(bytes, decoded)) << "a version that is not known";
+  EXPECT_FALSE(decode(bytes, decoded)) << "an unknown version";
   return hex(again);
 }
 
@@ -82,7 +82,7 @@ TEST(Records, ChangeRecord) {
       "0000000600000000000000070000000000000076");
 }
 
-// A member that migrated its history, and one that applied the same log, have the same sums.
+// A member that migrated its history and one that applied the same log must have the same totals.
 TEST(Records, SizeOfAChange_CountsWhatItReplaced_FromLevel2On) {
   const std::string value(1000, 'v');
   ChangeRecord change{.author = "me", .key = "key", .value = value};
@@ -123,7 +123,7 @@ TEST(Records, LockAndItsWaiters) {
             "01010000000000000002000000000000000177");
 }
 
-TEST(Records, PlacesOfALock_LieTogetherInTheirOrder) {
+TEST(Records, WaiterKeysOfALock_AreContiguousAndOrdered) {
   const std::string zero(1, '\0');
   const std::vector<std::string> names = {"a",     "a" + zero, "a" + zero + zero, "a" + zero + "b",
                                           "a\x01", "ab"};
@@ -171,7 +171,7 @@ TEST(Records, MemberAndMeta) {
             "0a000000000000000b000c000000000000000d000000000000000e00000000000000");
 }
 
-TEST(Records, TableKeys_AreOrderedAsWhatTheyName) {
+TEST(Records, TableKeys_PreserveOrder) {
   EXPECT_EQ(hex(ChangeKey({Revision(258), 3})), "000000000000010200000003");
   EXPECT_EQ(change_id(ChangeKey({Revision(258), 3})), (ChangeId{Revision(258), 3}));
   EXPECT_LT(std::string_view(ChangeKey({Revision(255), 9})),
@@ -183,7 +183,7 @@ TEST(Records, TableKeys_AreOrderedAsWhatTheyName) {
   EXPECT_EQ(number_of_key(number_key(258)), 258u);
 }
 
-TEST(Replies, EveryKindOfResult_SurvivesAsItWas) {
+TEST(Replies, EveryKindOfResult_RoundTrips) {
   const KeyValue item{"k", "v", Revision(1), Revision(2), 3, LeaseId(4)};
   TxnResult inner;
   inner.succeeded = true;
@@ -241,20 +241,20 @@ TEST(Replies, WeightOfAnError_DoesNotDependOnItsMessage) {
   EXPECT_EQ(weight(brief), weight(long_winded));
 }
 
-TEST(Digest, TellsDifferentLogsAndDifferentStatesApart) {
+TEST(Digest, DistinguishesLogsAndStates) {
   Machine a;
   Machine b;
   EXPECT_EQ(a.state().position().digest, b.state().position().digest);
   a.write(put("a", "1"));
   b.write(put("a", "2"));
   EXPECT_NE(a.state().position().digest, b.state().position().digest);
-  // The same entries from here on do not bring them together.
+  // Applying the same entries from here on does not make the digests equal.
   a.write(put("a", "3"));
   b.write(put("a", "3"));
   EXPECT_NE(a.state().position().digest, b.state().position().digest);
 }
 
-TEST(Digest, ShowsARecordThatWasChangedBehindItsBack) {
+TEST(Digest, DetectsACorruptedRecord) {
   Machine a;
   Machine b;
   a.write(put("a", "1"));
@@ -268,7 +268,7 @@ TEST(Digest, ShowsARecordThatWasChangedBehindItsBack) {
   EXPECT_NE(a.state().position().digest, b.state().position().digest);
 }
 
-TEST(Digest, ShowsARecordThatHasGoneBehindItsBack) {
+TEST(Digest, DetectsALostRecord) {
   Machine a;
   Machine b;
   a.write(put("a", "1"));

@@ -1,4 +1,4 @@
-// A state that becomes another one's, and what can be told of it.
+// Replacing a state by a snapshot, and summarizing a snapshot's tables.
 #include <gtest/gtest.h>
 
 #include "service/state/records.h"
@@ -8,7 +8,7 @@
 namespace coord::service {
 namespace {
 
-using namespace commands;  // NOLINT: the language of these tests
+using namespace commands;  // NOLINT: the command builders of these tests
 using Lines = std::vector<std::string>;
 
 void do_a_bit_of_everything(Machine& m) {
@@ -19,7 +19,7 @@ void do_a_bit_of_everything(Machine& m) {
   m.apply(compact(2));
 }
 
-TEST(Reload, TakesEverythingThatIsKeptInMemoryFromTheTables) {
+TEST(Reload, RebuildsAllInMemoryState) {
   Machine ahead;
   do_a_bit_of_everything(ahead);
   Machine m;
@@ -37,7 +37,7 @@ TEST(Reload, TakesEverythingThatIsKeptInMemoryFromTheTables) {
   EXPECT_EQ(m.read(with_prefix("")), ahead.read(with_prefix("")));
 }
 
-TEST(Reload, GoesOnExactlyAsTheOther) {
+TEST(Reload, ContinuesExactlyLikeTheSource) {
   Machine ahead;
   do_a_bit_of_everything(ahead);
   Machine m;
@@ -54,7 +54,7 @@ TEST(Reload, GoesOnExactlyAsTheOther) {
   EXPECT_EQ(m.state().position().digest, ahead.state().position().digest);
 }
 
-TEST(Reload, TellsTheObserver_WhenTheStateCanBeRead) {
+TEST(Reload, NotifiesTheObserver_WhenTheStateIsReadable) {
   class Reader final : public StateObserver {
    public:
     void on_changes(Revision, std::span<const Change>) override {}
@@ -78,10 +78,10 @@ TEST(Reload, TellsTheObserver_WhenTheStateCanBeRead) {
   tables.replace(ahead.tables().contents());
   state.reload();
   EXPECT_EQ(reader.seen, std::vector{ahead.state().revision()});
-  EXPECT_EQ(ahead.observer().take().back(), "compacted 2") << "nobody reloaded that one";
+  EXPECT_EQ(ahead.observer().take().back(), "compacted 2") << "the source was not reloaded";
 }
 
-TEST(Summary, SaysWhatTheTablesHold) {
+TEST(Summary, DescribesTheTables) {
   Machine m;
   EXPECT_FALSE(summarize(m.tables())) << "nothing was saved";
   m.write(put("a", "1"));
@@ -98,7 +98,7 @@ TEST(Summary, SaysWhatTheTablesHold) {
   EXPECT_EQ(summary->configuration, m.state().configuration());
 }
 
-TEST(Summary, OfDamagedTables_IsNone) {
+TEST(Summary, IsEmpty_WhenTheTablesAreCorrupt) {
   for (const std::string_view record : {kMetaKey, kConfigurationKey}) {
     Machine m;
     do_a_bit_of_everything(m);

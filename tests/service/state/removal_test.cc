@@ -1,5 +1,5 @@
-// What one entry of the log may do: every turn of the loop applies some, so that none may take
-// long, however much there is. Counted in steps.
+// The limits on the work of one log entry. Entries are applied on the event loop, so none may take
+// long, whatever the size of the state. The tests count steps.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -10,7 +10,7 @@
 namespace coord::service {
 namespace {
 
-using namespace commands;  // NOLINT: the language of these tests
+using namespace commands;  // NOLINT: the command builders of these tests
 
 constexpr std::size_t kMax = limits::kWriteKeysMax;
 
@@ -22,7 +22,7 @@ class Bounded : public ::testing::Test {
  protected:
   Bounded() { m.apply(raise_level()); }
 
-  // At level 1 there is no limit: the fastest way to have so many.
+  // Level 1 has no limit, so it is the fastest way to create that many keys.
   void fill(std::size_t keys, std::uint64_t lease = 0) {
     std::vector<WriteFill> puts;
     for (std::size_t i = 0; i < keys; ++i) puts.push_back(put(name(i), "v", {.lease = lease}));
@@ -34,18 +34,18 @@ class Bounded : public ::testing::Test {
     return m.state().range({.range = with_prefix(prefix), .count_only = true})->count;
   }
 
-  // Of one entry. A key that is deleted is read in its range and by itself, and three records are
-  // written for it; one that has a lease counts at the lease, too.
+  // The cost of one entry. A deleted key is read twice, in its range and by itself, and causes
+  // three writes. A key with a lease also updates the lease.
   void expect_bounded() {
     const auto steps = m.tables().take_steps();
     EXPECT_LE(steps.reads, 4 * kMax + 100);
     EXPECT_LE(steps.writes, 5 * kMax + 100);
   }
-  // What a leader does until it has the answer.
+  // Proposes batches until the result is final, as a leader does.
   WriteResult finish(WriteResult result) {
     while (const auto* removal = std::get_if<Unfinished>(&result.value)) {
       m.tables().take_steps();
-      result = m.apply(go_on(removal->number)).writes.at(0);
+      result = m.apply(next_batch(removal->number)).writes.at(0);
       expect_bounded();
       ++entries;
     }
@@ -63,7 +63,7 @@ class Bounded : public ::testing::Test {
   std::size_t entries = 0;
 };
 
-TEST_F(Bounded, Delete_OfTheLimit_IsOneStep) {
+TEST_F(Bounded, Delete_TakesOneEntry_WhenAtTheLimit) {
   fill(kMax);
   const Revision before = m.state().revision();
   EXPECT_EQ(expect<DeleteResult>(begin(erase(prefix("big/")))).deleted, kMax);
@@ -71,7 +71,7 @@ TEST_F(Bounded, Delete_OfTheLimit_IsOneStep) {
   EXPECT_TRUE(m.state().removals().empty());
 }
 
-TEST_F(Bounded, Delete_OfMore_GoesOnInLaterEntries) {
+TEST_F(Bounded, Delete_ContinuesInLaterEntries_WhenOverTheLimit) {
   for (const std::size_t size : {kMax + 1, 5 * kMax / 2, 10 * kMax}) {
     SCOPED_TRACE(size);
     fill(size);
@@ -80,14 +80,14 @@ TEST_F(Bounded, Delete_OfMore_GoesOnInLaterEntries) {
     const std::size_t parts = (size + kMax - 1) / kMax;
     EXPECT_EQ(expect<DeleteResult>(result).deleted, size);
     EXPECT_EQ(entries, parts);
-    EXPECT_EQ(result.revision.value(), before.value() + parts) << "that of the last part";
+    EXPECT_EQ(result.revision.value(), before.value() + parts) << "the revision of the last batch";
     EXPECT_EQ(m.state().revision(), result.revision);
     EXPECT_EQ(keys(), 0u);
     EXPECT_TRUE(m.state().removals().empty());
   }
 }
 
-TEST_F(Bounded, Delete_AmongVeryManyDeletedKeys_GoesOnInLaterEntries) {
+TEST_F(Bounded, Delete_ContinuesInLaterEntries_WhenThereAreManyTombstones) {
   const std::size_t size = limits::kWriteLooksMax + 10;
   fill(size);
   finish(begin(erase(prefix("big/"))));
@@ -98,7 +98,7 @@ TEST_F(Bounded, Delete_AmongVeryManyDeletedKeys_GoesOnInLaterEntries) {
   EXPECT_EQ(expect<DeleteResult>(finish(first)).deleted, 1u);
 }
 
-TEST_F(Bounded, WhatIsWrittenMeanwhile_Stays) {
+TEST_F(Bounded, Delete_KeepsKeysWrittenMeanwhile) {
   fill(2 * kMax);
   m.write(put("_", "not in the range"));
   const WriteResult first = begin(erase(to_end("big/")));
@@ -108,7 +108,7 @@ TEST_F(Bounded, WhatIsWrittenMeanwhile_Stays) {
             fmt::format("_=not in the range {}=new {}=new c=new", name(0), name(2 * kMax - 1)));
 }
 
-TEST_F(Bounded, Delete_HasItsAuthorToTheEnd) {
+TEST_F(Bounded, Delete_RecordsItsAuthorInEveryBatch) {
   fill(kMax + 1);
   m.set_author("ann");
   const WriteResult first = begin(erase(prefix("big/")));
@@ -117,7 +117,7 @@ TEST_F(Bounded, Delete_HasItsAuthorToTheEnd) {
   EXPECT_EQ(m.state().history({.key = name(kMax)})->items.at(0).author, "ann");
 }
 
-TEST_F(Bounded, RetryInASession_GetsTheAnswerOfTheWhole) {
+TEST_F(Bounded, RetryInASession_GetsTheFinalResult) {
   m.write(grant(7, {.session = true}));
   fill(5 * kMax / 2);
   const WriteFill write = in_session(7, 1, erase(prefix("big/")));
@@ -136,11 +136,11 @@ TEST_F(Bounded, RetryInASession_GetsTheAnswerOfTheWhole) {
     m.restart();
   }
   EXPECT_EQ(keys(), 1u);
-  const Error late = expect<Error>(m.apply(go_on(removal)).writes.at(0));
+  const Error late = expect<Error>(m.apply(next_batch(removal)).writes.at(0));
   EXPECT_EQ(late.outcome, Outcome::kApplied) << "another leader has finished it";
 }
 
-TEST_F(Bounded, TwoDeletesAtATime_KeepApart) {
+TEST_F(Bounded, ConcurrentDeletes_AreIndependent) {
   fill(3 * kMax);
   const auto firsts = m.write_all(
       {erase(half_open("big/", name(3 * kMax / 2))), erase(to_end(name(3 * kMax / 2)))});
@@ -205,7 +205,7 @@ TEST_F(Bounded, Count_StopsWhenItIsDecided) {
   EXPECT_EQ(counted(Operator::GREATER, 2 * kMax), fmt::format("false {}", 2 * kMax));
 }
 
-TEST_F(Bounded, Transaction_LooksAtSoManyKeysAltogether) {
+TEST_F(Bounded, Transaction_HasOneScanLimitForAllOperations) {
   fill(6 * kMax);
   const auto looks = [&](std::vector<CompareFill> compares, std::vector<OperationFill> then) {
     m.tables().take_steps();
@@ -226,7 +226,7 @@ TEST_F(Bounded, Transaction_LooksAtSoManyKeysAltogether) {
   EXPECT_EQ(looks({all}, {op_get(prefix("big/"), {.limit = 10})}), "fine");
 }
 
-TEST_F(Bounded, LeaseWithManyKeys_EndsInParts_AndItsLocksAtOnce) {
+TEST_F(Bounded, LeaseWithManyKeys_EndsInBatches_AndReleasesLocksFirst) {
   m.write_all({grant(1), grant(2), acquire(lock("l"), 1), acquire(lock("l"), 2)});
   fill(5 * kMax / 2, 1);
   m.tables().take_steps();
@@ -245,7 +245,7 @@ TEST_F(Bounded, LeaseWithManyKeys_EndsInParts_AndItsLocksAtOnce) {
   EXPECT_EQ(m.state().lease_keys(LeaseId(1)).size(), 0u);
 }
 
-TEST_F(Bounded, ManyLeasesInOneEntry_EndInParts) {
+TEST_F(Bounded, ManyLeasesInOneEntry_EndInBatches) {
   for (std::uint64_t id = 1; id <= 3; ++id) {
     std::vector<WriteFill> puts{grant(id)};
     for (std::size_t i = 0; i < kMax; ++i) {
@@ -265,7 +265,7 @@ TEST_F(Bounded, ManyLeasesInOneEntry_EndInParts) {
   EXPECT_EQ(m.tables().size(Table::kLeaseKeys), 0u);
 }
 
-TEST_F(Bounded, Revoke_IsAnsweredWhenAllKeysAreGone) {
+TEST_F(Bounded, Revoke_Completes_WhenAllKeysAreDeleted) {
   m.write_all({grant(1), grant(7, {.session = true})});
   fill(2 * kMax, 1);
   const WriteFill write = in_session(7, 1, revoke(1));
@@ -276,7 +276,7 @@ TEST_F(Bounded, Revoke_IsAnsweredWhenAllKeysAreGone) {
   expect<LeaseRevokeResult>(m.write(write));
 }
 
-TEST_F(Bounded, LeaseWithManyLocks_EndsInParts) {
+TEST_F(Bounded, LeaseWithManyLocks_EndsInBatches) {
   std::vector<WriteFill> all{grant(1)};
   for (std::size_t i = 0; i < kMax + 10; ++i) all.push_back(acquire(lock(name(i)), 1));
   m.write_all(std::move(all));
@@ -286,7 +286,7 @@ TEST_F(Bounded, LeaseWithManyLocks_EndsInParts) {
   EXPECT_EQ(m.tables().size(Table::kLocks), 0u);
 }
 
-TEST_F(Bounded, Compaction_OfOneLargeRevision_GoesInSteps) {
+TEST_F(Bounded, Compaction_OfOneLargeRevision_RunsInBatches) {
   for (const std::size_t size : {kMax / 10, kMax}) {
     fill(size);
     m.write(erase(prefix("big/")));
@@ -308,7 +308,7 @@ TEST_F(Bounded, Compaction_OfOneLargeRevision_GoesInSteps) {
   }
 }
 
-// A log of level 1 means what it meant: everything at once.
+// Commands of level 1 keep their meaning: one entry does everything.
 TEST(Unbounded, BelowLevel2_OneEntryDoesItAll) {
   Machine m;
   std::vector<WriteFill> puts{grant(1)};
@@ -321,7 +321,7 @@ TEST(Unbounded, BelowLevel2_OneEntryDoesItAll) {
   EXPECT_TRUE(expect<TxnResult>(m.write(txn({.then = {op_erase(prefix("big/"))}}))).succeeded);
   m.write_all(puts);
   m.apply(raise_level());
-  // Proposed before, by a leader that did not know of the limit yet.
+  // Proposed before the level was raised, by a leader without the limit.
   const auto old = [](schema::Command::Builder command) {
     writes({erase(prefix("big/"))})(command);
     command.setVersion(1);

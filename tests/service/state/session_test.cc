@@ -6,7 +6,7 @@
 namespace coord::service {
 namespace {
 
-using namespace commands;  // NOLINT: the language of these tests
+using namespace commands;  // NOLINT: the command builders of these tests
 
 constexpr std::uint64_t kId = 7;
 
@@ -21,7 +21,7 @@ class Sessions : public ::testing::Test {
   Machine m;
 };
 
-TEST_F(Sessions, Retry_GetsTheFirstAnswerAndAppliesNothing) {
+TEST_F(Sessions, Retry_GetsTheOriginalReplyAndAppliesNothing) {
   const auto first = numbered(1, txn({.then = {op_increment("n", 1), op_get(prefix(""))}}));
   m.write(put("n", "100"));
   for (const bool restarted : {false, true}) {
@@ -42,7 +42,7 @@ TEST_F(Sessions, RetryOfAFailure_GetsTheSameFailure) {
   EXPECT_EQ(m.get("a"), "a=x");
 }
 
-TEST_F(Sessions, RetryOfAGuardedWrite_IsNotJudgedAgain) {
+TEST_F(Sessions, Retry_DoesNotCheckTheGuardAgain) {
   m.write_all({acquire(lock("l"), kId)});
   EXPECT_FALSE(numbered(1, guarded(lock("l"), 1, put("a", "1"))).failed());
   m.write(release(lock("l"), kId));
@@ -57,7 +57,7 @@ TEST_F(Sessions, SequencesOutOfOrder_AllApply) {
   EXPECT_EQ(m.read(with_prefix("")), "a=3 b=1 c=2");
 }
 
-TEST_F(Sessions, AcknowledgedReply_IsGone) {
+TEST_F(Sessions, AcknowledgedReply_IsDiscarded) {
   numbered(1, put("a", "1"));
   numbered(2, put("b", "1"));
   numbered(3, put("c", "1"), 3);
@@ -71,10 +71,11 @@ TEST_F(Sessions, AcknowledgedReply_IsGone) {
   }
 }
 
-TEST_F(Sessions, NumbersThatMakeNoSense_AreRefused) {
+TEST_F(Sessions, InvalidSequenceNumbers_AreRefused) {
   EXPECT_EQ(error_of(numbered(0, put("a", "1"))), ErrorCode::kInvalidArgument);
   EXPECT_EQ(error_of(numbered(1, put("a", "1"), 2)), ErrorCode::kInvalidArgument);
-  EXPECT_FALSE(numbered(1, put("a", "1"), 1).failed()) << "the floor was not raised by nonsense";
+  EXPECT_FALSE(numbered(1, put("a", "1"), 1).failed())
+      << "an invalid request does not raise the floor";
 }
 
 TEST_F(Sessions, UnknownOrEndedSession_IsExpired) {
@@ -83,7 +84,7 @@ TEST_F(Sessions, UnknownOrEndedSession_IsExpired) {
       m.write_all({in_session(9, 1, put("a", "1")), in_session(8, 1, put("a", "1"))});
   EXPECT_EQ(error_of(refused[0]), ErrorCode::kSessionExpired);
   EXPECT_EQ(expect<Error>(refused[0]).outcome, Outcome::kNotApplied);
-  EXPECT_EQ(error_of(refused[1]), ErrorCode::kSessionExpired) << "a lease that is no session";
+  EXPECT_EQ(error_of(refused[1]), ErrorCode::kSessionExpired) << "a lease that is not a session";
   numbered(1, put("a", "1"));
   m.restart();
   EXPECT_EQ(m.tables().size(Table::kSessions), 1u);
@@ -109,7 +110,7 @@ TEST_F(Sessions, NewSessionUnderAnOldId_RemembersNothing) {
   EXPECT_EQ(numbered(1, put("a", "3")).revision, Revision(2));
 }
 
-TEST_F(Sessions, TooManyUnacknowledged_AreRefusedUntilSomeAre) {
+TEST_F(Sessions, Writes_AreRefused_WhileTooManyRepliesAreUnacknowledged) {
   std::vector<WriteFill> all;
   for (std::uint64_t i = 1; i <= limits::kSessionRepliesMax + 1; ++i) {
     all.push_back(in_session(kId, i, put("a", "1")));
@@ -121,7 +122,7 @@ TEST_F(Sessions, TooManyUnacknowledged_AreRefusedUntilSomeAre) {
   EXPECT_FALSE(numbered(limits::kSessionRepliesMax + 1, put("a", "1"), 2).failed());
 }
 
-TEST_F(Sessions, TooLargeUnacknowledged_AreRefusedUntilSomeAre) {
+TEST_F(Sessions, Writes_AreRefused_WhileUnacknowledgedRepliesAreTooLarge) {
   m.write(put("big", std::string(1 << 20, 'x')));
   std::uint64_t sequence = 1;
   while (!numbered(sequence, txn({.then = {op_get(single("big"))}})).failed()) {

@@ -17,7 +17,7 @@ namespace {
 
 using Seeds = std::vector<std::uint64_t>;
 
-// Some leases to begin with, so that not everything is refused.
+// A few initial leases, so that not every command is rejected.
 commands::CommandFill prelude() {
   return commands::writes({commands::grant(1, {.session = true}), commands::grant(2),
                            commands::grant(3, {.nonce = 1, .session = true})});
@@ -29,7 +29,7 @@ CommandResults apply(Model& model, const Bytes& command) {
   return model.apply(message.getRoot<schema::Command>());
 }
 
-// What is not for a program to rely on is not compared: messages, and the bytes of cursors.
+// Does not compare what programs must not rely on: messages, and the bytes of cursors.
 void strip(TxnResult& result);
 void strip(OperationResult& result) {
   if (auto* range = std::get_if<RangeResult>(&result.value)) range->cursor.clear();
@@ -85,17 +85,19 @@ std::string read_in_pages(State& state, std::uint64_t revision, std::size_t limi
 
 void check_reads(State& state, const Model& model) {
   RC_ASSERT(state.revision().value() == model.revision());
-  RC_ASSERT(state.compacted().value() == model.line());
-  for (std::uint64_t r = std::max<std::uint64_t>(model.line(), 1); r <= model.revision(); ++r) {
+  RC_ASSERT(state.compacted().value() == model.compacted());
+  for (std::uint64_t r = std::max<std::uint64_t>(model.compacted(), 1); r <= model.revision();
+       ++r) {
     RC_ASSERT(read_in_pages(state, r, 2) == describe(model.history()[r]));
   }
-  if (model.line() > 1) RC_ASSERT(read_in_pages(state, model.line() - 1, 2) == "compacted");
+  if (model.compacted() > 1)
+    RC_ASSERT(read_in_pages(state, model.compacted() - 1, 2) == "compacted");
   RC_ASSERT(read_in_pages(state, model.revision() + 1, 2) == "futureRevision");
 }
 
 // Every revision's changes lead from the keys before it to the keys after it.
 void check_changes(State& state, const Model& model) {
-  std::uint64_t expected = std::max<std::uint64_t>(model.line(), 1);
+  std::uint64_t expected = std::max<std::uint64_t>(model.compacted(), 1);
   // The level was raised in the empty state.
   if (expected == 1 && model.revision() > 0 && model.history()[1].empty()) ++expected;
   const auto visit = [&](Revision revision, std::span<const Change> changes) {
@@ -124,7 +126,7 @@ void check_changes(State& state, const Model& model) {
     }
     RC_ASSERT(describe(keys) == describe(model.history()[revision.value()]));
   };
-  Revision next(model.line());
+  Revision next(model.compacted());
   while (next <= state.revision()) {
     const auto result = state.changes_since(next, 200, visit);
     RC_ASSERT(result.ok());
@@ -184,7 +186,7 @@ void check_versions(State& state, const Model& model) {
   for (const Model::Keys& at : model.history()) {
     for (const auto& [key, item] : at) keys.insert(key);
   }
-  const std::uint64_t line = model.line();
+  const std::uint64_t line = model.compacted();
   for (const std::string& key : keys) {
     std::string expected;
     const auto find = [&](std::uint64_t revision) {
@@ -201,7 +203,7 @@ void check_versions(State& state, const Model& model) {
       const bool changed = item ? item->mod_revision.value() == r : find(r - 1) != nullptr;
       if (changed) expect(r, item, model.origins()[r].author);
     }
-    // What was in force when the line was passed, but not who made it.
+    // The version at the compaction revision is known, but its author is not.
     if (const KeyValue* item = find(first - 1)) expect(item->mod_revision.value(), item, "");
     std::string told;
     std::string cursor;
@@ -220,10 +222,11 @@ void check_versions(State& state, const Model& model) {
   }
 }
 
-// Searches among the changes find what looking at each of them finds.
+// Searches over the changes agree with a linear scan.
 void check_searches(State& state, const Model& model) {
   std::vector<std::uint64_t> made;  // revisions that have changes
-  for (std::uint64_t r = std::max<std::uint64_t>(model.line(), 1); r <= model.revision(); ++r) {
+  for (std::uint64_t r = std::max<std::uint64_t>(model.compacted(), 1); r <= model.revision();
+       ++r) {
     if (describe(model.history()[r]) != describe(model.history()[r - 1])) made.push_back(r);
   }
   for (std::uint64_t n = 0; n < 60; ++n) {
@@ -237,7 +240,7 @@ void check_searches(State& state, const Model& model) {
     const auto found = state.revision_at(n);
     if (model.level() == 1) {
       RC_ASSERT(found.error().code == ErrorCode::kUnsupported);
-    } else if (n < model.raised_ms() || (by_time == 0 && model.line() > 1)) {
+    } else if (n < model.raised_ms() || (by_time == 0 && model.compacted() > 1)) {
       RC_ASSERT(found.error().code == ErrorCode::kCompacted);
     } else {
       RC_ASSERT(found->value() == std::max<std::uint64_t>(by_time, 1));
@@ -245,12 +248,13 @@ void check_searches(State& state, const Model& model) {
   }
 }
 
-// What the description of the tables says that there is: no record more.
+// The tables hold exactly the records that keyspace.h describes.
 void check_tables(Machine& machine, const Model& model) {
   std::size_t changes = 0;
   std::size_t deletes = 0;
   std::set<std::string> keys;
-  for (std::uint64_t r = std::max<std::uint64_t>(model.line(), 1); r <= model.revision(); ++r) {
+  for (std::uint64_t r = std::max<std::uint64_t>(model.compacted(), 1); r <= model.revision();
+       ++r) {
     for (const auto& [key, item] : model.history()[r]) {
       if (item.mod_revision.value() == r) ++changes;
     }
@@ -273,7 +277,7 @@ void move_clocks(Machine& machine, std::uint64_t seed) {
   machine.set_author(seed % 3 == 0 ? "ann" : "bob");
 }
 
-RC_GTEST_PROP(StateProperty, DoesWhatTheObviousModelDoes, (const Seeds& seeds)) {
+RC_GTEST_PROP(StateProperty, MatchesTheReferenceModel, (const Seeds& seeds)) {
   Machine machine;
   Model model;
   const auto step = [&](const commands::CommandFill& command) {
@@ -296,9 +300,9 @@ RC_GTEST_PROP(StateProperty, DoesWhatTheObviousModelDoes, (const Seeds& seeds)) 
   check_tables(machine, model);
 }
 
-// Whoever has to start again in the middle, and whoever has no client waiting for answers, comes to
-// the same state as whoever went straight through.
-RC_GTEST_PROP(StateProperty, RestartsAndSilence_ChangeNothing, (const Seeds& seeds)) {
+// A member that restarts midway, and one that collects no results, reach the same state as one that
+// runs without interruption.
+RC_GTEST_PROP(StateProperty, RestartsAndDiscardedResults_ChangeNothing, (const Seeds& seeds)) {
   Machine straight;
   Machine restarted;
   Machine unheard;
@@ -329,7 +333,7 @@ RC_GTEST_PROP(StateProperty, RestartsAndSilence_ChangeNothing, (const Seeds& see
   RC_ASSERT(straight.tables().contents() == unheard.tables().contents());
 }
 
-// A list read page by page is what it was when it began, whatever is written in between.
+// A paged read sees the revision of its first page, whatever is written between pages.
 RC_GTEST_PROP(StateProperty, PagesBetweenWrites_AreOfOneRevision, (const Seeds& seeds)) {
   Machine machine;
   machine.apply(prelude());

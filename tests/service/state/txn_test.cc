@@ -6,7 +6,7 @@
 namespace coord::service {
 namespace {
 
-using namespace commands;  // NOLINT: the language of these tests
+using namespace commands;  // NOLINT: the command builders of these tests
 using Lines = std::vector<std::string>;
 
 TxnResult run(Machine& m, TxnParts parts) {
@@ -18,7 +18,7 @@ const T& at(const TxnResult& result, std::size_t i) {
   return std::get<T>(result.results.at(i).value);
 }
 
-TEST(Txn, Branch_IsTakenByItsCompares) {
+TEST(Txn, Comparisons_SelectTheBranch) {
   Machine m;
   m.write(put("a", "1"));
   EXPECT_TRUE(run(m, {.compares = {value_is("a", Operator::EQUAL, "1")},
@@ -35,7 +35,7 @@ TEST(Txn, Branch_IsTakenByItsCompares) {
   EXPECT_EQ(m.get("b"), "b=else");
 }
 
-TEST(Txn, EveryCompare_MeansWhatItSays) {
+TEST(Txn, EveryComparison_EvaluatesCorrectly) {
   Machine m;
   m.write_all({grant(7), put("x", "0"), put("a", "m", {.lease = 7}), put("a", "m", {.lease = 7})});
   // a: value m, create revision 2, modify revision 3, version 2, lease 7.
@@ -81,7 +81,7 @@ TEST(Txn, KeyThatDoesNotExist_ComparesAsZeroAndHasNoValue) {
   EXPECT_TRUE(holds(value_is("a", Operator::NOT_EQUAL, "")));
 }
 
-TEST(Txn, Operations_SeeThoseBeforeThem) {
+TEST(Txn, Operations_SeeEarlierOperations) {
   Machine m;
   m.write_all({put("a", "1"), put("b", "1")});
   const TxnResult result =
@@ -98,7 +98,7 @@ TEST(Txn, Operations_SeeThoseBeforeThem) {
   EXPECT_EQ(m.state().revision(), Revision(3));
 }
 
-TEST(Txn, KeyTouchedOften_ChangesOnce) {
+TEST(Txn, KeyWrittenSeveralTimes_ChangesOnce) {
   Machine m;
   m.write_all({put("a", "1"), put("gone", "1")});
   m.observer().take();
@@ -144,12 +144,12 @@ TEST(Txn, FailedOperation_UndoesTheWholeWrite) {
   EXPECT_EQ(at<std::string>(first, 0), "s00000000000000000001");
 }
 
-TEST(Txn, NotTakenBranch_IsNotLookedAt) {
+TEST(Txn, UntakenBranch_IsNotValidated) {
   Machine m;
   EXPECT_TRUE(run(m, {.then = {}, .otherwise = {op_put("", "")}}).succeeded);
 }
 
-TEST(Txn, Nested_SeesAndIsSeen) {
+TEST(Txn, Nested_SharesChangesWithItsParent) {
   Machine m;
   const TxnResult result =
       run(m, {.then = {op_put("a", "1"),
@@ -211,7 +211,7 @@ TEST(SequentialPut, Numbers_GrowThroughDeletesCompactionAndRestart) {
   EXPECT_EQ(m.get("q/00000000000000000006"), "q/00000000000000000006=a user's");
 }
 
-TEST(Txn, AnswerBeyondItsBound_GoesOnInAPageOrFails) {
+TEST(Txn, OversizedReply_IsPagedOrFails) {
   Machine m;
   for (const char* name : {"a", "b", "c"}) m.write(put(name, std::string(1 << 20, 'x')));
   const TxnResult paged = run(m, {.then = {op_get(prefix(""))}});

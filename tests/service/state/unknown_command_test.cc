@@ -1,4 +1,4 @@
-// What a newer version may have written into the log, and what nobody would write.
+// Commands of newer versions, and malformed commands.
 #include <capnp/any.h>
 #include <capnp/message.h>
 #include <capnp/schema.h>
@@ -14,7 +14,7 @@
 namespace coord::service {
 namespace {
 
-using namespace commands;  // NOLINT: the language of these tests
+using namespace commands;  // NOLINT: the command builders of these tests
 
 // As if a later version had added a member to the union.
 template <class Builder>
@@ -26,7 +26,7 @@ void make_unknown(Builder builder) {
   data[offset + 1] = 0xee;
 }
 
-// Passed over, it would leave this member with another state than the others have.
+// Skipping it would make this member's state diverge.
 TEST(UnknownCommandDeathTest, NewerVersion_StopsTheProcess_AndAsksForAnUpgrade) {
   Machine m;
   const auto newer = [](schema::Command::Builder command) {
@@ -93,7 +93,7 @@ TEST(UnknownCommand, UnknownParts_FailTheirWriteOnly) {
   EXPECT_EQ(m.state().revision(), Revision(2));
 }
 
-// Where a key should be there is something else.
+// The key's pointer has the wrong type.
 TEST(UnknownCommand, ADamagedKey_FailsItsWriteOnly) {
   Machine m;
   const auto damaged = [](schema::Write::Builder write) {
@@ -104,7 +104,7 @@ TEST(UnknownCommand, ADamagedKey_FailsItsWriteOnly) {
   EXPECT_EQ(m.read(with_prefix("")), "a=1 b=1 c=1");
 }
 
-TEST(UnknownCommand, EmptyEverything_IsRefused) {
+TEST(UnknownCommand, EmptyFields_AreRefused) {
   Machine m;
   const auto results = m.write_all({
       [](schema::Write::Builder) {},
@@ -128,7 +128,7 @@ TEST(UnknownCommand, EmptyEverything_IsRefused) {
   EXPECT_FALSE(m.apply([](schema::Command::Builder) {}).failure);
 }
 
-// It reads as what a newer version may have written.
+// It looks like a command of a newer version.
 bool asks_for_an_upgrade(const std::string& payload) {
   const Bytes bytes = Bytes::copy_of(payload);
   try {
@@ -142,7 +142,7 @@ bool asks_for_an_upgrade(const std::string& payload) {
   }
 }
 
-// A payload that was damaged in ways that no checksum saw must still not bring a member down.
+// A corrupt payload that passed all checksums must still not crash a member.
 TEST(UnknownCommand, DamagedPayloads_NeverTripACheck) {
   Prng prng(7);
   Machine m;

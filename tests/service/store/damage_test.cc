@@ -1,4 +1,4 @@
-// What the disk returns is what was written, or the store says so.
+// The store either returns what was written or reports corruption.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -26,7 +26,7 @@ void change_byte(const std::filesystem::path& path, std::uint64_t offset, int by
   file.put(static_cast<char>(byte ^ by));
 }
 
-// The database that a store has left, with one record damaged as `damage` does it.
+// Writes a store, then corrupts one record of its database with `damage`.
 Status reopened_with(const std::function<void(MemoryDisk::Contents&)>& damage) {
   raft::testing::FaultFileSystem files;
   MemoryDisk disk(files);
@@ -47,7 +47,7 @@ Status reopened_with(const std::function<void(MemoryDisk::Contents&)>& damage) {
   return store.ok() ? Status::success() : Status(store.error());
 }
 
-TEST(Damage, OfAnyKind_IsFoundAtTheStart) {
+TEST(Damage, OfAnyKind_IsDetectedAtStartup) {
   const auto keys = [](MemoryDisk::Contents & contents) -> auto& {
     return contents.tables[1];
   };
@@ -71,7 +71,7 @@ TEST(Damage, OfAnyKind_IsFoundAtTheStart) {
   expect_corrupt("a lost table", [&](auto& contents) { contents.tables[2].clear(); });
 }
 
-TEST(Damage, DataFileThatWasCut_IsRefused) {
+TEST(Damage, TruncatedDataFile_IsRefused) {
   Fixture f;
   f.open();
   for (int i = 0; i < 10'000; ++i) f.store->put(kTable, fmt::format("{:05}", i), "value");
@@ -85,8 +85,8 @@ TEST(Damage, DataFileThatWasCut_IsRefused) {
   EXPECT_THAT(opened.error().message, HasSubstr(file.string()));
 }
 
-// Each change of a byte is found, or changes nothing that is read. LMDB may end the process where
-// its own pages are damaged, so each is tried in a process of its own.
+// Every corrupted byte is either detected or harmless. LMDB may abort if its own pages are corrupt,
+// so each case runs in a child process.
 TEST(Damage, OfAnyByteOfTheDataFile_ServesNoChangedValue) {
   constexpr int kKeys = 300;
   Fixture f;

@@ -1,5 +1,5 @@
-// What the tests of the store share: a directory of their own, a loop that runs what was posted
-// when the test says so, and a table as a naive twin sees it.
+// Shared by the store's tests: a temporary directory, a manually driven event loop, and a table's
+// contents in a form that can be compared with a reference model.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -35,7 +35,7 @@ class PostQueue {
       arrived_.notify_one();
     };
   }
-  // Waits for one piece of work and runs it.
+  // Waits for one posted function and runs it.
   void run_one() {
     std::function<void()> work;
     {
@@ -46,7 +46,7 @@ class PostQueue {
     }
     work();
   }
-  // Waits until there is work, and leaves it.
+  // Waits until a function is posted, without running it.
   void await_one() {
     std::unique_lock lock(mutex_);
     arrived_.wait(lock, [this] { return !work_.empty(); });
@@ -78,7 +78,7 @@ class Fixture {
     store.reset();
     store = *try_open(map_bytes);
   }
-  // Writes a whole checkpoint. `index`: as if the log's entry with that number was the last.
+  // Runs a checkpoint to completion, as of the entry with that index.
   void checkpoint(std::uint64_t index) {
     store->checkpoint({Term(1), Index(index)}, [] {});
     finish();
@@ -112,6 +112,6 @@ class Fixture {
   std::uint64_t index_ = 0;
 };
 
-using Twin = std::array<std::map<std::string, std::string>, kTableCount>;
+using Reference = std::array<std::map<std::string, std::string>, kTableCount>;
 
 }  // namespace coord::service

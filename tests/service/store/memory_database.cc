@@ -32,7 +32,7 @@ std::string find_property(const MemoryDisk::Contents& contents, std::string_view
 
 }  // namespace
 
-// One that a process has open.
+// An open database.
 class MemoryDisk::Open final : public Database {
  public:
   Open(MemoryDisk& disk, std::filesystem::path directory)

@@ -1,5 +1,5 @@
-// A database in memory, on a disk of the test's own: it forgets what was not committed, and a
-// commit that the machine did not survive has happened or not, as the seed says.
+// An in-memory Database on a simulated disk. It loses what was not committed, and the random seed
+// decides whether a commit that a crash interrupted took effect.
 #pragma once
 
 #include <array>
@@ -14,8 +14,8 @@
 
 namespace coord::service {
 
-// What is durable of all databases. Its commits are operations of `files`, so that a test can stop
-// the machine at each of them.
+// The durable contents of all databases. Commits count as operations of `files`, so that a test can
+// crash the machine at each of them.
 class MemoryDisk {
  public:
   struct Contents {
@@ -27,7 +27,7 @@ class MemoryDisk {
       : files_(files), random_(seed) {}
 
   OpenDatabase opener();
-  // Damage at rest.
+  // For injecting corruption into stored data.
   Contents& at(const std::filesystem::path& directory) { return databases_[directory]; }
 
  private:
@@ -35,7 +35,7 @@ class MemoryDisk {
   class Read;
   class Write;
 
-  // Puts the contents there, unless the machine stops first: then perhaps, and an error.
+  // Stores the contents. If the machine crashes first, returns an error and may or may not store.
   Status store(const std::filesystem::path& directory, const Contents& contents);
 
   raft::testing::FaultFileSystem& files_;

@@ -17,43 +17,43 @@ constexpr Table kOverlayTable = Table::kKeys;
 
 using OverlayTwin = std::map<std::string, std::optional<std::string>>;
 
-void compare_overlay(const Overlay& overlay, const OverlayTwin& twin) {
-  auto expected = twin.begin();
+void compare_overlay(const Overlay& overlay, const OverlayTwin& reference) {
+  auto expected = reference.begin();
   for (const Overlay::Record* record : overlay.records(kOverlayTable)) {
-    RC_ASSERT(expected != twin.end());
+    RC_ASSERT(expected != reference.end());
     RC_ASSERT(record->key() == expected->first);
     RC_ASSERT(record->erased == !expected->second.has_value());
     RC_ASSERT(record->value() == expected->second.value_or(""));
     RC_ASSERT(overlay.find(kOverlayTable, expected->first) == record);
     ++expected;
   }
-  RC_ASSERT(expected == twin.end());
+  RC_ASSERT(expected == reference.end());
 }
 
-RC_GTEST_PROP(OverlayProperty, HoldsWhatAMapHolds_InItsOrder, (std::uint64_t seed)) {
+RC_GTEST_PROP(OverlayProperty, MatchesAnOrderedMap, (std::uint64_t seed)) {
   Prng random(seed);
   Overlay overlay;
-  OverlayTwin twin;
+  OverlayTwin reference;
   const std::uint64_t keys = 1 + random.below(random.chance(1, 2) ? 10 : 3000);
   for (std::uint64_t i = random.below(3000); i > 0; --i) {
     std::string key = std::to_string(random.below(keys));
     if (random.chance(1, 8)) key += '\0';
     if (random.chance(1, 4)) {
       overlay.erase(kOverlayTable, key);
-      twin[key] = std::nullopt;
+      reference[key] = std::nullopt;
     } else {
-      // Also larger than what a record was made for, and than a block of memory.
+      // Includes values larger than the record's capacity, and larger than an arena block.
       const std::string value(random.below(random.chance(1, 500) ? 3'000'000 : 30), 'v');
       overlay.put(kOverlayTable, key, value);
-      twin[key] = value;
+      reference[key] = value;
     }
     const std::string other = std::to_string(random.below(keys));
-    RC_ASSERT((overlay.find(kOverlayTable, other) != nullptr) == twin.contains(other));
+    RC_ASSERT((overlay.find(kOverlayTable, other) != nullptr) == reference.contains(other));
   }
-  compare_overlay(overlay, twin);
+  compare_overlay(overlay, reference);
 }
 
-TEST(Overlay, KeyThatIsWrittenAgain_TakesItsMemoryOnce) {
+TEST(Overlay, RewrittenKey_ReusesItsMemory) {
   Overlay overlay;
   overlay.put(kOverlayTable, "key", "00000000");
   const std::size_t before = overlay.bytes();
@@ -62,7 +62,7 @@ TEST(Overlay, KeyThatIsWrittenAgain_TakesItsMemoryOnce) {
   EXPECT_EQ(overlay.find(kOverlayTable, "key")->value(), "999");
 }
 
-TEST(Overlay, Queue_GoesFromItsFront) {
+TEST(Overlay, Queue_IsTrimmedAtTheFront) {
   Overlay overlay;
   EXPECT_TRUE(overlay.empty());
   for (const char* key : {"1", "2", "3"}) overlay.append(Table::kChanges, key, "v");

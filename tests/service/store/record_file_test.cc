@@ -26,7 +26,7 @@ std::string read_all(raft::FileSystem& files, const std::filesystem::path& path)
   return read.ok() ? all : read.error().message;
 }
 
-TEST(RecordFile, GivesBackWhatWasWritten_AlsoRecordsLargerThanABlock) {
+TEST(RecordFile, RoundTrips_IncludingRecordsLargerThanABlock) {
   raft::testing::FaultFileSystem files;
   for (const char* time : {"first", "again, in its place"}) {
     SCOPED_TRACE(time);
@@ -44,7 +44,7 @@ TEST(RecordFile, GivesBackWhatWasWritten_AlsoRecordsLargerThanABlock) {
   }
 }
 
-TEST(RecordFile, ThatWasNotFinished_IsDamaged) {
+TEST(RecordFile, IsCorrupt_WhenUnfinished) {
   raft::testing::FaultFileSystem files;
   auto writer = RecordFileWriter::create(files, "/file", kHeader);
   ASSERT_TRUE(writer->put(Table::kKeys, "k", std::string(300'000, 'v')).ok());

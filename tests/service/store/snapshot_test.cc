@@ -1,4 +1,4 @@
-// A whole state in a file, and a store that becomes it.
+// Writing a snapshot, and installing it in another store.
 #include "service/store/snapshot.h"
 
 #include <gtest/gtest.h>
@@ -23,7 +23,7 @@ void fill(Store& store, std::string_view value) {
   store.erase_before(Table::kChanges, "00050");
 }
 
-TEST(Snapshot, BecomesAnotherStore) {
+TEST(Snapshot, ReplacesAnotherStore) {
   Fixture ahead;
   ahead.open();
   fill(*ahead.store, "ahead");
@@ -47,7 +47,7 @@ TEST(Snapshot, BecomesAnotherStore) {
   ASSERT_TRUE(database.ok()) << database.error().message;
   bool done = false;
   behind.store->replace(std::move(*database), [&] { done = true; });
-  EXPECT_EQ(behind.get("of before"), "x") << "until then all goes on";
+  EXPECT_EQ(behind.get("of before"), "x") << "the old state is served until then";
   while (!done) behind.queue.run_one();
   EXPECT_EQ(behind.scan(), keys);
   EXPECT_EQ(behind.scan({}, Table::kChanges), changes);
@@ -61,7 +61,7 @@ TEST(Snapshot, BecomesAnotherStore) {
   EXPECT_EQ(behind.scan({}, Table::kChanges), changes);
 }
 
-TEST(Snapshot, IsOfOneCheckpoint_WhateverIsWrittenMeanwhile) {
+TEST(Snapshot, IsConsistent_DespiteConcurrentWrites) {
   Fixture f;
   f.open();
   fill(*f.store, "first");
@@ -85,7 +85,7 @@ TEST(Snapshot, IsOfOneCheckpoint_WhateverIsWrittenMeanwhile) {
   for (int i = 0; i < 10'000; ++i) ASSERT_EQ(tables.get(kTable, fmt::format("{:05}", i)), "first");
 }
 
-TEST(Snapshot, ThatWasDamagedOrCut_IsRefused) {
+TEST(Snapshot, IsRefused_WhenCorruptOrTruncated) {
   Fixture f;
   f.open();
   for (int i = 0; i < 50; ++i) f.store->put(kTable, fmt::format("{:05}", i), "value");

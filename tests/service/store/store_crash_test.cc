@@ -1,5 +1,4 @@
-// A process that is killed while it writes checkpoints leaves a directory that holds whole ones
-// only.
+// Checkpoints are atomic even if the process is killed while it writes them.
 #include <gtest/gtest.h>
 #include <signal.h>
 #include <sys/wait.h>
@@ -14,7 +13,7 @@
 namespace coord::service {
 namespace {
 
-// More than one transaction takes.
+// More than fits in one transaction.
 constexpr int kKeys = 6000;
 constexpr int kAppended = 500;
 constexpr int kGenerationsInQueue = 2;
@@ -23,8 +22,8 @@ std::string queue_key(int generation, int number) {
   return fmt::format("{:04}/{:04}", generation, number);
 }
 
-// Checkpoint after checkpoint, each of which writes every key, appends to a queue and removes what
-// was appended some generations ago. Tells when one is durable.
+// Writes checkpoints in a loop. Each writes every key, appends to a queue and removes what was
+// appended a few generations ago. Reports when each one is durable.
 [[noreturn]] void write_until_killed(const std::filesystem::path& directory, int pipe) {
   PostQueue queue;
   raft::PosixFileSystem files;
@@ -50,7 +49,7 @@ std::string queue_key(int generation, int number) {
   }
 }
 
-TEST(StoreCrash, KilledDuringACheckpoint_ReopensWithWholeOnesOnly) {
+TEST(StoreCrash, Checkpoints_AreAtomic_WhenTheProcessIsKilled) {
   for (int round = 0; round < 8; ++round) {
     Fixture f;
     int pipe[2];
@@ -61,20 +60,20 @@ TEST(StoreCrash, KilledDuringACheckpoint_ReopensWithWholeOnesOnly) {
     ::close(pipe[1]);
     char durable = 0;
     for (int i = 0; i < 1 + round; ++i) ASSERT_EQ(::read(pipe[0], &durable, 1), 1);
-    // The kill falls at another point of a checkpoint in each round: not a wait for something, but
-    // the thing that is varied.
+    // The delay is the test's parameter, not a wait: each round kills at a different point of a
+    // checkpoint.
     std::this_thread::sleep_for(std::chrono::microseconds(700 * round));
     ::kill(child, SIGKILL);
     int status = 0;
     ASSERT_EQ(::waitpid(child, &status, 0), child);
     ::close(pipe[0]);
     ASSERT_TRUE(WIFSIGNALED(status) && WTERMSIG(status) == SIGKILL)
-        << "the child ended by itself: " << status;
+        << "the child exited before it was killed: " << status;
 
     f.open();
     const std::string generation = f.get("generation", Table::kMeta);
     const int last = std::stoi(generation);
-    ASSERT_GE(last, 1 + round) << "what was durable is there";
+    ASSERT_GE(last, 1 + round) << "a durable checkpoint was lost";
     for (int i = 0; i < kKeys; ++i) ASSERT_EQ(f.get("key" + std::to_string(i)), generation);
     std::string queued;
     for (int g = std::max(1, last - kGenerationsInQueue + 1); g <= last; ++g) {

@@ -1,5 +1,5 @@
-// The store against a std::map: random writes, checkpoints that go on step by step, snapshots,
-// later states put in its place, restarts, and power cuts at any operation of the disk.
+// The store against a std::map: random writes, stepwise checkpoints, snapshots, replacements,
+// restarts, and power cuts at any disk operation.
 #include <gtest/gtest.h>
 
 #include <algorithm>
@@ -15,8 +15,8 @@ namespace {
 constexpr Table kTables[] = {Table::kKeys, Table::kChanges, Table::kLocks};
 constexpr std::string_view kPositionKey = "position";
 
-// Keys that meet: short ones over few letters, and long ones that share their beginnings and end
-// at, before and behind the places where LMDB's limit cuts them (510, then every 502).
+// Keys that collide often: short ones over a small alphabet, and long ones with shared prefixes
+// that end around the slice boundaries of layers.h (510 bytes, then every 502).
 std::string random_key(Prng& random) {
   if (random.chance(2, 3)) {
     std::string key;
@@ -39,41 +39,43 @@ std::string random_key(Prng& random) {
 // Changes a store and a map in the same way.
 class Writer {
  public:
-  Writer(Prng& random, Twin& twin) : random_(random), twin_(twin) {}
+  Writer(Prng& random, Reference& reference) : random_(random), reference_(reference) {}
 
   void write(Store& store) {
     const Table table = kTables[random_.below(std::size(kTables))];
-    auto& twin = twin_[static_cast<std::size_t>(table)];
+    auto& reference = reference_[static_cast<std::size_t>(table)];
     if (!is_queue(table)) {
-      const std::string key = known_or_random(twin);
+      const std::string key = known_or_random(reference);
       if (random_.chance(1, 3)) {
         store.erase(table, key);
-        twin.erase(key);
+        reference.erase(key);
       } else {
         const std::string value = random_value();
         store.put(table, key, value);
-        twin[key] = value;
+        reference[key] = value;
       }
     } else if (random_.chance(9, 10)) {
       const std::string key = fmt::format("{:08}", next_ += 1 + random_.below(3));
       const std::string value = random_value();
       store.append(table, key, value);
-      twin[key] = value;
+      reference[key] = value;
     } else {
       const std::string key = random_.chance(1, 8) ? fmt::format("{:08}", next_ + 1)
-                              : twin.empty()       ? fmt::format("{:08}", 0)
-                                                   : known(twin);
+                              : reference.empty()  ? fmt::format("{:08}", 0)
+                                                   : known(reference);
       store.erase_before(table, key);
-      twin.erase(twin.begin(), twin.lower_bound(key));
+      reference.erase(reference.begin(), reference.lower_bound(key));
     }
   }
-  std::string known_or_random(const std::map<std::string, std::string>& twin) {
-    return twin.empty() || random_.chance(1, 2) ? random_key(random_) : known(twin);
+  std::string known_or_random(const std::map<std::string, std::string>& reference) {
+    return reference.empty() || random_.chance(1, 2) ? random_key(random_) : known(reference);
   }
 
  private:
-  std::string known(const std::map<std::string, std::string>& twin) const {
-    return std::next(twin.begin(), static_cast<std::ptrdiff_t>(random_.below(twin.size())))->first;
+  std::string known(const std::map<std::string, std::string>& reference) const {
+    return std::next(reference.begin(),
+                     static_cast<std::ptrdiff_t>(random_.below(reference.size())))
+        ->first;
   }
   std::string random_value() {
     constexpr std::size_t kSizes[] = {0, 20, 300, 1960, 9000, 70'000};
@@ -82,12 +84,12 @@ class Writer {
   }
 
   Prng& random_;
-  Twin& twin_;
+  Reference& reference_;
   std::uint64_t next_ = 0;
 };
 
-Twin contents_of(const Store& store) {
-  Twin contents;
+Reference contents_of(const Store& store) {
+  Reference contents;
   for (std::size_t i = 0; i < kTableCount; ++i) {
     for (auto at = store.seek(static_cast<Table>(i), ""); at->valid(); at->next()) {
       contents[i].emplace(at->key(), at->value());
@@ -96,7 +98,7 @@ Twin contents_of(const Store& store) {
   return contents;
 }
 
-// On a machine that can stop at any moment.
+// A store on a machine that can lose power at any moment.
 class Machine {
  public:
   explicit Machine(std::uint64_t seed) : random_(seed), disk_(files_, seed) { start(); }
@@ -117,19 +119,19 @@ class Machine {
       if (opened.ok()) {
         store_ = std::move(*opened);
       } else {
-        // The machine stops at any moment, also while it starts.
+        // Power may also be cut during startup.
         ASSERT_TRUE(files_.stopped()) << opened.error().message;
         lose_power();
       }
     }
-    // The entry that the state ends with is in the state.
+    // The state records the index of its own last entry.
     const auto position = store_->get(Table::kMeta, kPositionKey);
     const std::uint64_t index = position ? std::stoull(std::string(*position)) : 0;
-    EXPECT_GE(index, durable_) << "the log was cut up to there";
-    twin_ = states_[index];
+    EXPECT_GE(index, durable_) << "the log was truncated up to there";
+    reference_ = states_[index];
     states_.erase(states_.upper_bound(index), states_.end());
     index_ = std::max(index_, index);
-    ASSERT_TRUE(contents_of(*store_) == twin_);
+    ASSERT_TRUE(contents_of(*store_) == reference_);
   }
 
   void step() {
@@ -137,9 +139,9 @@ class Machine {
     if (what < 65) {
       for (std::uint64_t n = random_.below(40); n > 0; --n) writer_.write(*store_);
     } else if (what < 80) {
-      checkpoint_or_go_on();
+      advance_checkpoint();
     } else if (what < 84) {
-      ASSERT_TRUE(contents_of(*store_) == twin_);
+      ASSERT_TRUE(contents_of(*store_) == reference_);
     } else if (what < 87) {
       replace();
     } else if (what < 89) {
@@ -150,19 +152,19 @@ class Machine {
     if (failed_) cut_power();
   }
 
-  void checkpoint_or_go_on() {
+  void advance_checkpoint() {
     if (store_->checkpointing()) return queue_.run_one();
     store_->put(Table::kMeta, kPositionKey, std::to_string(++index_));
-    twin_[0][std::string(kPositionKey)] = std::to_string(index_);
-    states_[index_] = twin_;
+    reference_[0][std::string(kPositionKey)] = std::to_string(index_);
+    states_[index_] = reference_;
     store_->checkpoint({Term(1), Index(index_)}, [this, index = index_] { durable_ = index; });
   }
 
-  // Another member's state, which is ahead, comes as a snapshot.
+  // Installs a later state from another member's snapshot.
   void replace() {
     if (store_->checkpointing()) return;
     index_ += 10;
-    Twin later = twin_;
+    Reference later = reference_;
     later[0][std::string(kPositionKey)] = std::to_string(index_);
     later[1]["from another member"] = std::to_string(index_);
     disk_.at("/incoming") = {};
@@ -186,8 +188,8 @@ class Machine {
     while (!done && !failed_) queue_.run_one();
     if (failed_) return;
     durable_ = index_;
-    twin_ = std::move(later);
-    ASSERT_TRUE(contents_of(*store_) == twin_);
+    reference_ = std::move(later);
+    ASSERT_TRUE(contents_of(*store_) == reference_);
   }
 
   void stop() {
@@ -219,14 +221,14 @@ class Machine {
   std::unique_ptr<Store> store_;
   bool failed_ = false;
   int power_cuts_ = 0;
-  Twin twin_;
-  Writer writer_{random_, twin_};
+  Reference reference_;
+  Writer writer_{random_, reference_};
   std::uint64_t index_ = 0;
-  std::uint64_t durable_ = 0;                          // the log begins behind it
-  std::map<std::uint64_t, Twin> states_{{0, Twin()}};  // as of each checkpoint
+  std::uint64_t durable_ = 0;                                    // the log starts after this entry
+  std::map<std::uint64_t, Reference> states_{{0, Reference()}};  // as of each checkpoint
 };
 
-TEST(StoreProperty, IsAMap_WhateverIsCheckpointedReplacedAndLost) {
+TEST(StoreProperty, MatchesAMap_ThroughCheckpointsSnapshotsAndCrashes) {
   int power_cuts = 0;
   for (std::uint64_t seed = 1; seed <= 40; ++seed) {
     SCOPED_TRACE(fmt::format("seed {}", seed));
@@ -235,16 +237,16 @@ TEST(StoreProperty, IsAMap_WhateverIsCheckpointedReplacedAndLost) {
     power_cuts += machine.power_cuts();
     if (testing::Test::HasFatalFailure()) return;
   }
-  EXPECT_GT(power_cuts, 40) << "the machine has hardly ever stopped";
+  EXPECT_GT(power_cuts, 40) << "too few power cuts were simulated";
 }
 
 // The same on LMDB, without power cuts.
-TEST(StoreProperty, IsAMap_OnLmdb) {
+TEST(StoreProperty, MatchesAMap_OnLmdb) {
   for (std::uint64_t seed = 1; seed <= 5; ++seed) {
     SCOPED_TRACE(fmt::format("seed {}", seed));
     Prng random(seed);
-    Twin twin;
-    Writer writer(random, twin);
+    Reference reference;
+    Writer writer(random, reference);
     Fixture f;
     f.open();
     std::uint64_t index = 0;
@@ -258,18 +260,18 @@ TEST(StoreProperty, IsAMap_OnLmdb) {
         }
       }
       const Table table = kTables[random.below(std::size(kTables))];
-      const auto& expected = twin[static_cast<std::size_t>(table)];
+      const auto& expected = reference[static_cast<std::size_t>(table)];
       const std::string key = writer.known_or_random(expected);
       const auto found = expected.find(key);
       ASSERT_EQ(f.get(key, table), found == expected.end() ? "(none)" : found->second);
       if (step % 50 == 0) {
-        ASSERT_TRUE(contents_of(*f.store) == twin);
+        ASSERT_TRUE(contents_of(*f.store) == reference);
       }
       if (step % 100 == 99) {
         f.finish();
         f.checkpoint(++index);
         f.open();
-        ASSERT_TRUE(contents_of(*f.store) == twin);
+        ASSERT_TRUE(contents_of(*f.store) == reference);
       }
     }
   }

@@ -30,7 +30,7 @@ TEST(Store, Write_IsRead_BeforeDuringAndAfterItsCheckpoint) {
   EXPECT_EQ(f.store->stats().checkpoints, 1u);
 }
 
-TEST(Store, Tables_AreApart) {
+TEST(Store, Tables_AreIndependent) {
   Fixture f;
   f.open();
   f.store->put(Table::kKeys, "a", "1");
@@ -73,13 +73,13 @@ TEST(Store, Reopen_FindsTheLastCheckpoint_AndNothingElse) {
   EXPECT_EQ(f.scan(), "written=1");
 }
 
-TEST(Store, CheckpointThatIsInterrupted_GoesOnWithTheNextStart) {
+TEST(Store, InterruptedCheckpoint_ResumesAtTheNextStart) {
   Fixture f;
   f.open();
   for (int i = 0; i < 20'000; ++i) f.store->put(kTable, fmt::format("{:05}", i), "value");
   bool durable = false;
   f.store->checkpoint({Term(1), Index(5)}, [&] { durable = true; });
-  while (!durable) f.queue.run_one();  // journaled, and not copied
+  while (!durable) f.queue.run_one();  // journaled, but not copied yet
   ASSERT_TRUE(f.store->checkpointing());
   f.store.reset();
   while (!f.queue.empty()) f.queue.run_one();
@@ -92,7 +92,7 @@ TEST(Store, CheckpointThatIsInterrupted_GoesOnWithTheNextStart) {
   EXPECT_EQ(f.get("19999"), "value");
 }
 
-TEST(Store, Checkpoint_CanBeginWhenAnotherIsDurable_AndHasEnded) {
+TEST(Store, Checkpoint_CanStart_WhenThePreviousOneHasFinished) {
   Fixture f;
   f.open();
   f.store->put(kTable, "a", "1");
@@ -113,7 +113,7 @@ TEST(Store, Room_GrowsWithTheProgressOfTheCheckpoint) {
   };
   fill_to(1);
   EXPECT_TRUE(f.store->checkpoint_due());
-  EXPECT_TRUE(f.store->has_room()) << "nothing is under way";
+  EXPECT_TRUE(f.store->has_room()) << "no checkpoint is running";
   f.store->checkpoint({Term(1), Index(1)}, [] {});
   fill_to(0.2);
   EXPECT_TRUE(f.store->has_room());
@@ -127,8 +127,8 @@ TEST(Store, Room_GrowsWithTheProgressOfTheCheckpoint) {
   EXPECT_TRUE(f.store->has_room());
 }
 
-// What a queue has in memory, on its way to the disk and on the disk goes from the front alike.
-TEST(Store, Queue_GoesFromItsFront_WhereverItsRecordsAre) {
+// erase_before() applies equally to records in the active overlay, the frozen one and the database.
+TEST(Store, Queue_IsTrimmedAtTheFront_InEveryLayer) {
   Fixture f;
   f.open();
   const auto append = [&](int first, int last) {
@@ -223,7 +223,7 @@ TEST(Store, AFileThatIsNotLmdb_IsRefused) {
   EXPECT_THAT(opened.error().message, HasSubstr(f.directory.path().string()));
 }
 
-// The file system of the journal is full, or LMDB's file must not grow: both are tried again.
+// The journal's file system is full, or LMDB's file cannot grow. Both are retried.
 TEST(Store, FullDisk_StopsTheCheckpoint_UntilThereIsSpace) {
   Fixture f;
   f.open(std::size_t{1} << 20);
@@ -233,18 +233,18 @@ TEST(Store, FullDisk_StopsTheCheckpoint_UntilThereIsSpace) {
   for (int i = 0; i < 2000; ++i) f.store->put(kTable, fmt::format("{}", i), std::string(1000, 'x'));
   f.store->checkpoint({Term(1), Index(2)}, [] {});
   while (!f.store->storage_full()) f.queue.run_one();
-  EXPECT_TRUE(f.failures.empty()) << "the process goes on";
+  EXPECT_TRUE(f.failures.empty()) << "the process keeps running";
   EXPECT_EQ(f.get("generation"), "2");
   f.store->set_checkpoint_bytes(1);
   f.store->put(kTable, "later", "3");
-  EXPECT_TRUE(f.store->has_room()) << "reads wait for what was on its way";
+  EXPECT_TRUE(f.store->has_room()) << "in-flight writes must apply, because reads wait for them";
   f.store->go_on();
   while (!f.store->storage_full()) f.queue.run_one();
   f.open();  // with room
   EXPECT_EQ(f.get("generation"), "1") << "the log has the rest";
 }
 
-// Without a store around it: the process that dies would leave a directory behind.
+// Without a Store, because the dying process would leave its directory behind.
 TEST(MergeCursor, Use_AfterAWrite_IsCaught) {
   class Nothing final : public Cursor {
     bool valid() const override { return false; }

@@ -1,5 +1,5 @@
-// The state over the store against the state over a std::map: the same commands, with checkpoints
-// that go on at random, and restarts from what is durable and the log behind it.
+// The state on the store against the state on a std::map: the same commands, with checkpoints that
+// progress at random, and restarts that replay the log from the last durable checkpoint.
 #include <gtest/gtest.h>
 
 #include <utility>
@@ -22,7 +22,7 @@ class StoredState {
     state_->apply(entry, &results);
     return results;
   }
-  void checkpoint_or_go_on() {
+  void advance_checkpoint() {
     if (fixture_.store->checkpointing()) {
       fixture_.queue.run_one();
     } else {
@@ -30,7 +30,7 @@ class StoredState {
       fixture_.store->checkpoint(state_->position().applied, [] {});
     }
   }
-  // What is not durable is lost, and applied again.
+  // Loses what is not durable, and replays it from the log.
   void reopen() {
     state_.reset();
     fixture_.open();
@@ -74,7 +74,7 @@ void run(std::uint64_t seed, int steps) {
     straight.state().apply(entry, &expected);
     ASSERT_EQ(show(stored.apply(entry)), show(expected));
     ASSERT_EQ(stored.state().position().digest, straight.state().position().digest);
-    if (random.chance(1, 4)) stored.checkpoint_or_go_on();
+    if (random.chance(1, 4)) stored.advance_checkpoint();
     if (random.chance(1, 40)) {
       stored.reopen();
       ASSERT_EQ(stored.state().position().digest, straight.state().position().digest);
@@ -87,7 +87,7 @@ void run(std::uint64_t seed, int steps) {
   EXPECT_GT(straight.state().compacted(), Revision(1)) << "its history has been compacted";
 }
 
-TEST(StoredState, IsWhatItIsOverAMap_WhateverIsWrittenAndLost) {
+TEST(StoredState, MatchesTheStateOnAMap_ThroughCheckpointsAndCrashes) {
   for (std::uint64_t seed = 1; seed <= 10; ++seed) {
     SCOPED_TRACE(fmt::format("seed {}", seed));
     run(seed, 600);
@@ -95,8 +95,8 @@ TEST(StoredState, IsWhatItIsOverAMap_WhateverIsWrittenAndLost) {
   }
 }
 
-// Of a large table the records that the writes of a command replace are read together.
-TEST(StoredState, IsWhatItIsOverAMap_WhereItIsLarge) {
+// In a large table, the records that a command's writes replace are read together.
+TEST(StoredState, MatchesTheStateOnAMap_WhenLarge) {
   constexpr std::uint64_t kKeys = 40'000;
   Prng random(1);
   Machine straight;
@@ -129,7 +129,7 @@ TEST(StoredState, IsWhatItIsOverAMap_WhereItIsLarge) {
     }
     apply();
     if (testing::Test::HasFatalFailure()) return;
-    if (random.chance(1, 4)) stored.checkpoint_or_go_on();
+    if (random.chance(1, 4)) stored.advance_checkpoint();
   }
   EXPECT_EQ(stored.state().position().digest, straight.state().position().digest);
 }

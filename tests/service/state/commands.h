@@ -114,4 +114,9 @@ CommandFill with_origin(std::uint64_t clock_ms, std::string author, CommandFill 
 // Encodes the command as an entry's payload.
 Bytes encode(const CommandFill& command, std::uint64_t stamp_ms);
 
+// A random command (random_commands.cc). It uses few keys, leases, locks and sequences, so that
+// commands conflict. `revision` and `applied` are roughly the state's current revision and index,
+// so that the revisions, tokens and expiries in the command have a chance of being valid.
+CommandFill random_command(std::uint64_t seed, std::uint64_t revision, std::uint64_t applied);
+
 }  // namespace coord::service::commands

@@ -15,7 +15,6 @@
 #include "raft/base/prng.h"
 #include "service/state/encoding.h"
 #include "tests/service/state/machine.h"
-#include "tests/service/state/random_commands.h"
 
 namespace coord::service {
 namespace {
@@ -179,8 +178,9 @@ class LogWriter {
     machine_.set_clock(prng_.below(100'000));
     machine_.set_author(prng_.chance(1, 2) ? "ann" : "");
     while (true) {
-      const auto command = random_command(prng_.next(), machine_.state().revision().value(),
-                                          machine_.state().position().applied.index.value());
+      const auto command =
+          commands::random_command(prng_.next(), machine_.state().revision().value(),
+                                   machine_.state().position().applied.index.value());
       capnp::MallocMessageBuilder message;
       auto built = message.initRoot<schema::Command>();
       command(built);

@@ -1,15 +1,13 @@
-#include "tests/service/state/random_commands.h"
-
+// Implements random_command() of commands.h.
 #include <algorithm>
 #include <array>
 
 #include "raft/base/prng.h"
+#include "tests/service/state/commands.h"
 
-namespace coord::service {
+namespace coord::service::commands {
 
 namespace {
-
-using namespace commands;  // NOLINT: the command builders of these tests
 
 class Generator {
  public:
@@ -182,9 +180,8 @@ class Generator {
 
 }  // namespace
 
-commands::CommandFill random_command(std::uint64_t seed, std::uint64_t revision,
-                                     std::uint64_t applied) {
+CommandFill random_command(std::uint64_t seed, std::uint64_t revision, std::uint64_t applied) {
   return Generator(seed, revision, applied).command();
 }
 
-}  // namespace coord::service
+}  // namespace coord::service::commands

@@ -10,7 +10,6 @@
 #include "service/state/records.h"
 #include "tests/service/state/machine.h"
 #include "tests/service/state/model.h"
-#include "tests/service/state/random_commands.h"
 
 namespace coord::service {
 namespace {
@@ -288,7 +287,7 @@ RC_GTEST_PROP(StateProperty, MatchesTheReferenceModel, (const Seeds& seeds)) {
   step(prelude());
   for (const std::uint64_t seed : seeds) {
     move_clocks(machine, seed);
-    step(random_command(seed, model.revision(), model.applied()));
+    step(commands::random_command(seed, model.revision(), model.applied()));
     if (seed % 8 == 0) check_reads(machine.state(), model);
   }
   check_reads(machine.state(), model);
@@ -320,8 +319,8 @@ RC_GTEST_PROP(StateProperty, RestartsAndDiscardedResults_ChangeNothing, (const S
   step(prelude());
   for (const std::uint64_t seed : seeds) {
     for (Machine* machine : {&straight, &restarted, &unheard}) move_clocks(*machine, seed);
-    step(random_command(seed, straight.state().revision().value(),
-                        straight.state().position().applied.index.value()));
+    step(commands::random_command(seed, straight.state().revision().value(),
+                                  straight.state().position().applied.index.value()));
     if (seed % 3 == 0) restarted.restart();
     if (seed % 5 == 0) unheard.state().save();
   }
@@ -338,8 +337,8 @@ RC_GTEST_PROP(StateProperty, PagesBetweenWrites_AreOfOneRevision, (const Seeds& 
   Machine machine;
   machine.apply(prelude());
   const auto random_step = [&](std::uint64_t seed) {
-    auto command = random_command(seed, machine.state().revision().value(),
-                                  machine.state().position().applied.index.value());
+    auto command = commands::random_command(seed, machine.state().revision().value(),
+                                            machine.state().position().applied.index.value());
     machine.apply(command);
   };
   for (std::size_t i = 0; i < seeds.size() / 2; ++i) random_step(seeds[i]);

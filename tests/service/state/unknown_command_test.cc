@@ -9,7 +9,6 @@
 #include "service/state/command_reader.h"
 #include "service/state/records.h"
 #include "tests/service/state/machine.h"
-#include "tests/service/state/random_commands.h"
 
 namespace coord::service {
 namespace {
@@ -148,8 +147,8 @@ TEST(UnknownCommand, DamagedPayloads_NeverTripACheck) {
   Machine m;
   m.write_all({grant(1, {.session = true}), put("a", "1"), acquire(lock("l"), 1)});
   for (int i = 0; i < 3000; ++i) {
-    const Bytes whole = encode(random_command(prng.next(), m.state().revision().value(),
-                                              m.state().position().applied.index.value()),
+    const Bytes whole = encode(commands::random_command(prng.next(), m.state().revision().value(),
+                                                        m.state().position().applied.index.value()),
                                5);
     std::string bytes(whole.view());
     for (std::uint64_t flips = prng.below(4); flips > 0; --flips) {

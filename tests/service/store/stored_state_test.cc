@@ -6,7 +6,6 @@
 
 #include "raft/base/prng.h"
 #include "tests/service/state/machine.h"
-#include "tests/service/state/random_commands.h"
 #include "tests/service/store/fixture.h"
 
 namespace coord::service {
@@ -67,8 +66,8 @@ void run(std::uint64_t seed, int steps) {
     SCOPED_TRACE(fmt::format("step {}", step));
     const auto command =
         step == 0 ? commands::writes({commands::grant(1, {.session = true}), commands::grant(2)})
-                  : random_command(random.next(), straight.state().revision().value(),
-                                   straight.state().position().applied.index.value());
+                  : commands::random_command(random.next(), straight.state().revision().value(),
+                                             straight.state().position().applied.index.value());
     const raft::Entry entry = straight.next_entry(commands::encode(command, 0));
     CommandResults expected;
     straight.state().apply(entry, &expected);

@@ -67,7 +67,7 @@ TEST(Damage, OfAnyKind_IsDetectedAtStartup) {
                  [&](auto& contents) { keys(contents)["bb"] = keys(contents)["b"]; });
   expect_corrupt("a record of another table",
                  [&](auto& contents) { contents.tables[2]["a"] = keys(contents)["a"]; });
-  expect_corrupt("a note", [&](auto& contents) { contents.properties["position"][0] ^= 1; });
+  expect_corrupt("a property", [&](auto& contents) { contents.properties["position"][0] ^= 1; });
   expect_corrupt("a lost table", [&](auto& contents) { contents.tables[2].clear(); });
 }
 

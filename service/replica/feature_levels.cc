@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "raft/base/backoff.h"
 #include "raft/core/quorum.h"
 #include "schema/peer.capnp.h"
 #include "service/replica/commands.h"
@@ -13,7 +14,7 @@ namespace coord::service {
 
 namespace {
 
-// Whoever knows that level has the present format of snapshots.
+// Members that support this level understand the current snapshot format.
 constexpr std::uint16_t kStateFormatLevel = 2;
 constexpr milliseconds kAnswerTime{1000};
 constexpr milliseconds kFirstPause{10};
@@ -55,7 +56,7 @@ std::string FeatureLevels::behind() const {
     if (!text.empty()) text += ", ";
     text += known == known_.end() ? fmt::format("{} does not answer", deps_.name_of(member))
                                   : fmt::format(
-                                        "{} knows level {} only, and cannot be sent "
+                                        "{} supports only level {}, and cannot be sent "
                                         "a snapshot before its upgrade",
                                         deps_.name_of(member), known->second);
   }
@@ -67,11 +68,12 @@ Status FeatureLevels::may_be_sent_state(MemberId member) const {
   const auto known = known_.find(member);
   if (known != known_.end() && known->second >= kStateFormatLevel) return Status::success();
   if (known == known_.end()) {
-    return make_error(ErrorCode::kUnsupported, "{} has not said yet which format it understands",
+    return make_error(ErrorCode::kUnsupported,
+                      "{} has not yet reported which snapshot format it supports",
                       deps_.name_of(member));
   }
   return make_error(ErrorCode::kUnsupported,
-                    "{} runs an older version, and cannot take the state before its upgrade",
+                    "{} runs an older version, and cannot receive a snapshot before its upgrade",
                     deps_.name_of(member));
 }
 
@@ -111,8 +113,9 @@ void FeatureLevels::stop() {
 }
 
 rpc::Task<void> FeatureLevels::run() {
-  for (milliseconds pause = kFirstPause;; pause = std::min(2 * pause, kLongestPause)) {
-    // Not within the call that told of the leadership.
+  for (Backoff backoff(kFirstPause, kLongestPause);;) {
+    const Duration pause = backoff.next();
+    // Yield first: run() is started from within the node's leadership callback.
     co_await deps_.clock.timer.afterDelay(to_kj(milliseconds(1)));
     kj::Vector<kj::Promise<void>> answers;
     const raft::CoreStatus core = deps_.node.status();
@@ -126,18 +129,18 @@ rpc::Task<void> FeatureLevels::run() {
       co_await std::move(raising);
     }
     co_await deps_.clock.timer.afterDelay(
-        to_kj(deps_.state.level() < kFeatureLevel ? pause : kLongestPause));
+        to_kj(deps_.state.level() < kFeatureLevel ? pause : Duration(kLongestPause)));
   }
 }
 
 rpc::Task<void> FeatureLevels::raise_level() {
-  // Of the members as they are now: one may have come meanwhile.
+  // Use the current configuration: a member may have joined during the poll.
   const auto known = known_by_all();
   if (known && *known > deps_.state.level()) {
     raising_to_ = *known;
     auto raising = deps_.committer.commit(encode_raise_level(*known, deps_.committer.stamp()),
                                           deps_.clock.now() + kCommitTime);
-    static_cast<void>(co_await kj::mv(raising));  // it is tried again
+    static_cast<void>(co_await kj::mv(raising));  // retried after the next poll
   } else if (known) {
     waited_ = true;
   }
@@ -149,7 +152,7 @@ const Room& FeatureLevels::room() const {
   return room_of_majority_.amount < own.amount ? room_of_majority_ : own;
 }
 
-// This member counts as one with enough: room() looks at it anew each time.
+// Counts this member as having enough room, because room() checks the local disk on every call.
 void FeatureLevels::judge_rooms() {
   const raft::CoreStatus core = deps_.node.status();
   Room majority;
@@ -163,7 +166,7 @@ void FeatureLevels::judge_rooms() {
     if (!majority.reason.empty()) majority.reason += "; ";
     majority.reason += room.reason;
   }
-  // Members that do not answer are another trouble than full disks.
+  // Unresponsive members must not be reported as full disks.
   if (majority.reason.empty()) majority.amount = Room::Amount::kEnough;
   if (majority.amount < Room::Amount::kEnough) majority.delete_bytes_max = Room::kDeleteBytesMin;
   room_of_majority_ = std::move(majority);
@@ -182,7 +185,7 @@ kj::Promise<void> FeatureLevels::ask(MemberId member) {
             },
             [this, member](kj::Exception&& broken) {
               forget(member);
-              // The first release does not know the question.
+              // The first release does not implement this call.
               if (broken.getType() != kj::Exception::Type::UNIMPLEMENTED) return;
               known_[member] = 1;
               rooms_.erase(member);
@@ -192,7 +195,7 @@ kj::Promise<void> FeatureLevels::ask(MemberId member) {
   return kj::READY_NOW;
 }
 
-// It does not answer.
+// Records that the member did not respond.
 void FeatureLevels::forget(MemberId member) {
   known_.erase(member);
   rooms_[member] = {.amount = Room::Amount::kNone, .reason = {}};

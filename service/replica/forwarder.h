@@ -1,5 +1,5 @@
-// Runs what only the leader can do: on this member, or forwarded to the leader, and again if
-// leadership moves meanwhile.
+// Runs a leader-only operation, locally or by forwarding it to the leader, and retries it if the
+// leader changes.
 //
 // Loop thread.
 #pragma once
@@ -9,6 +9,7 @@
 #include <utility>
 #include <variant>
 
+#include "raft/base/backoff.h"
 #include "schema/rpc/task.h"
 #include "service/replica/clock.h"
 #include "service/replica/leader_door.h"
@@ -25,12 +26,12 @@ class Forwarder final {
   Forwarder(LeaderDoor& leader, Clock clock, std::function<Error()> not_leader)
       : leader_(leader), clock_(std::move(clock)), not_leader_(std::move(not_leader)) {}
 
-  // `here()` and `there(service)` return Task<Status>, and live in the caller's frame. An attempt
+  // `local()` and `remote(service)` return Task<Status>, and live in the caller's frame. An attempt
   // that fails with kNotLeader and had no effect is retried until the deadline.
   template <class Here, class There>
   rpc::Task<Status> run_on_leader(Instant deadline, Forwarding forwarding, Here& here,
                                   There& there) {
-    milliseconds backoff = kBackoffMin;
+    Backoff backoff(kBackoffMin, kBackoffMax);
     for (;;) {
       Status status;
       if (leader_.here()) {
@@ -67,11 +68,10 @@ class Forwarder final {
   }
 
   // Ends early, and resets the backoff, when leadership changes.
-  kj::Promise<void> pause(milliseconds& backoff, Instant deadline) {
-    const Duration length = std::min<Duration>(backoff, deadline - clock_.now());
-    backoff = std::min(2 * backoff, kBackoffMax);
+  kj::Promise<void> pause(Backoff& backoff, Instant deadline) {
+    const Duration length = std::min(backoff.next(), deadline - clock_.now());
     return clock_.timer.afterDelay(to_kj(length)).exclusiveJoin(leader_.moved().then([&backoff] {
-      backoff = kBackoffMin;
+      backoff.reset();
     }));
   }
 

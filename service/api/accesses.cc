@@ -89,7 +89,7 @@ void AccessList::add(schema::Write::Reader write) {
     case schema::Write::LOCK_BREAK:
       return add_lock(Action::kAdminister, write.getLockBreak().getLock());
   }
-  // From a newer client, and a newer leader may run it: assume the most.
+  // An unknown write from a newer client, which a newer leader may run: assume the worst.
   add(Action::kAdminister);
 }
 

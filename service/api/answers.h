@@ -9,7 +9,7 @@
 
 namespace coord::service {
 
-// Answers a call of any kind with a header and a failure.
+// Responds to any call with a header and a failure.
 template <class Call>
 void refuse(const Context& api, Call& call, const Error& error) {
   auto out = call.getResults();
@@ -17,7 +17,7 @@ void refuse(const Context& api, Call& call, const Error& error) {
   api.fail(error, out.initFailure());
 }
 
-// Passes the read gate, then runs the slices of a read. `read()` returns a Scheduler::Slice.
+// Waits for the read barrier, then runs a read in slices. `read()` returns a Scheduler::Slice.
 template <class Read>
 rpc::Task<Status> read_linearizably(Context& api, Flow& flow, Instant deadline, Lane lane,
                                     Read read) {
@@ -28,7 +28,7 @@ rpc::Task<Status> read_linearizably(Context& api, Flow& flow, Instant deadline, 
   co_return co_await std::move(scheduled);
 }
 
-// The last slice of a read that has filled in its answer.
+// Returns the final slice of a read that has built its response.
 template <class Call>
 Scheduler::Slice answered(Call& call, std::size_t records) {
   return {.records = records,

@@ -1,6 +1,6 @@
-// The API of one member: what its clients, and the other members on behalf of theirs, may call.
+// One member's API: the calls that it serves to clients and to peers.
 //
-// Loop thread. Has to outlive every connection that it was given to.
+// Loop thread. Must outlive every connection that holds one of its capabilities.
 #pragma once
 
 #include <kj/async.h>
@@ -24,33 +24,33 @@ class Api {
 
   // The bootstrap capability of a client's connection.
   schema::Coord::Client client_door(ClientPeer peer);
-  // What other members forward to: a Forward.
+  // The Forward capability, for peers.
   capnp::Capability::Client member_door();
 
-  // A member's name, or its number if that is not known.
+  // A member's name, or its id if the name is unknown.
   std::string name_of(MemberId member) const;
   // As FeatureLevels::room().
   const Room& room() const;
-  // Passes the read gate: when this member has applied all that had been committed before the call,
-  // the newest entry of that. Errors as ReadGate::pass().
+  // Runs a read barrier. Resolves with the read index once this member has applied everything
+  // committed before the call. Errors as for ReadBarrier::wait().
   kj::Promise<Result<Index>> read_index(Duration patience);
-  // The header of an answer, as of now.
+  // Fills in a response header with the current values.
   void fill(schema::Header::Builder header) const;
 
-  // To be told of every fact of the node, and of every lock that changes.
+  // Must be called for every fact that the node reports, and for every lock change.
   void on_fact(const raft::Fact& fact);
   void on_lock_changed(const LockName& name, LeaseId lease);
-  // As StateObserver::on_reloaded; the applier is told by this.
+  // As StateObserver::on_reloaded. Also notifies the applier.
   void on_reloaded();
 
-  // kUnsupported: that member's version does not understand the state of this one.
+  // Fails with kUnsupported if that member is too old for this member's snapshot format.
   Status may_be_sent_state(MemberId member) const;
 
-  // Puts this member's record into the state, through the leader, if it is not there already.
-  // Resolves when that has been tried.
+  // Stores this member's record in the state, through the leader, unless it is already there.
+  // Resolves after one attempt.
   kj::Promise<Status> publish_self(MemberRecord record);
 
-  // Answers everything that waits with kShuttingDown, and whatever still comes.
+  // Fails all pending and future requests with kShuttingDown.
   void shut_down();
 
  private:

@@ -1,3 +1,4 @@
+// The Cluster service: member list, status and health.
 #include "service/api/cluster_calls.h"
 
 #include <utility>
@@ -25,7 +26,7 @@ schema::Role encode(raft::RoleName role) {
 void encode_member(const Context& api, const raft::Configuration& configuration, MemberId id,
                    schema::MemberInfo::Builder out) {
   MemberRecord record = api.member(id);
-  // Where it is dialled now, whatever it last said itself.
+  // The configuration's address is the one that peers dial, so it overrides the published one.
   const auto address = configuration.addresses.find(id);
   if (address != configuration.addresses.end()) record.peer_address = address->second;
   coord::service::encode(record, out);
@@ -61,11 +62,12 @@ void serve_members(Context& api, MembersCall call) {
   auto out = call.getResults();
   api.fill(out.initHeader());
   if (ids.empty()) {
-    // Clients ask this first: one that is of no use to them yet is not to be taken for a member.
+    // Clients call this first. They must not mistake a server that has not joined for a member.
     const auto idle =
         api.deps.why_it_does_not_serve ? api.deps.why_it_does_not_serve() : std::nullopt;
-    return api.fail(make_error(ErrorCode::kNoQuorum, "{}", idle.value_or("this is no member")),
-                    out.initFailure());
+    return api.fail(
+        make_error(ErrorCode::kNoQuorum, "{}", idle.value_or("this server is not a member")),
+        out.initFailure());
   }
   out.setLeader(api.deps.node.leader().value());
   auto list = out.initMembers(static_cast<unsigned>(ids.size()));

@@ -53,7 +53,7 @@ void Context::fail(Error error, schema::Failure::Builder failure) const {
 Error Context::not_leader() const {
   const MemberId leads = deps.node.leader();
   if (leads.is_zero()) return make_error(ErrorCode::kNotLeader, "this member knows of no leader");
-  return make_error(ErrorCode::kNotLeader, "{} leads, not this one", name_of(leads));
+  return make_error(ErrorCode::kNotLeader, "the leader is {}, not this member", name_of(leads));
 }
 
 MemberRecord Context::member(MemberId id) const {

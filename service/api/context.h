@@ -1,4 +1,4 @@
-// What every service of the API works with: one member's node, state and surroundings.
+// The options, dependencies and components that all API handlers of one member share.
 #pragma once
 
 #include <cstddef>
@@ -38,18 +38,18 @@ struct ApiOptions {
   ClusterId cluster;
   MemberId self;
   RequestLimits limits;
-  // Of a request that names none.
+  // For requests that specify no deadline.
   Duration default_deadline = seconds(5);
   // The longest that a request may ask for.
   Duration deadline_max = std::chrono::hours(1);
-  // How long a leader is waited for where there is none, see LeaderDoor.
+  // How long requests wait while there is no leader; see LeaderTracker.
   Duration leader_patience = seconds(3);
-  // Of the members that the cluster began with, until they have published more.
+  // Names of the initial members, used until they publish their records.
   std::map<MemberId, std::string> names;
-  std::uint64_t seed = 0;  // of the ids of leases that leave the choice to the server
+  std::uint64_t seed = 0;  // for lease ids that the server chooses
 };
 
-// What the server around the API knows about itself, for status().
+// The server's own statistics, for status().
 struct ServerStats {
   std::string version;
   milliseconds uptime{0};
@@ -62,7 +62,7 @@ struct ServerStats {
   microseconds loop_stall_max{0};
 };
 
-// Who answers at a peer address.
+// The identity of the server at a peer address.
 struct FoundMember {
   ClusterId cluster;
   MemberId id;
@@ -82,46 +82,46 @@ struct ApiDependencies {
   Compactor& compactor;
   Clock clock;
   std::function<kj::Maybe<capnp::Capability::Client>(MemberId)> peer_service;
-  // Why no write can be taken now, if so: the state is behind with its checkpoints.
+  // Returns an error while writes must be rejected because checkpoints are behind.
   std::function<std::optional<Error>()> refuse_writes;
   std::function<ServerStats()> stats;
-  // Asks who answers at a peer address; kUnreachable if nobody does.
+  // Fetches the identity of the server at a peer address. Fails with kUnreachable.
   std::function<kj::Promise<Result<FoundMember>>(std::string address, Duration timeout)> identify =
       {};
-  // Why this member does not take part in the cluster, for people; nothing: it does.
+  // For messages: why this member is not serving. Nullopt if it is.
   std::function<std::optional<std::string>()> why_it_does_not_serve = {};
-  // Why this member knows of no leader, for people: who is missing.
+  // For messages: why there is no leader, naming the missing members.
   std::function<std::string()> why_no_leader = {};
-  // Names another member for people, and says why it cannot be reached if so.
+  // For messages: a peer's name and, if it is unreachable, the reason.
   std::function<std::string(MemberId)> describe = {};
-  // On this member's disk, see FeatureLevels.
+  // The room on this member's disk; see FeatureLevels.
   std::function<const Room&()> room = {};
-  // A file with the state as it is now, or a little later.
+  // Writes a snapshot of the current state, or of a slightly later one.
   std::function<kj::Promise<Result<std::shared_ptr<raft::Snapshot>>>()> take_snapshot = {};
   Admit admit = admit_all;
 };
 
-// Loop thread. Outlives every capability that it was given to.
+// Loop thread. Must outlive every capability that refers to it.
 struct Context {
   Context(ApiOptions options_in, ApiDependencies deps_in);
   Context(const Context&) = delete;
   Context& operator=(const Context&) = delete;
 
-  // `ms` as requests carry it; 0 is the default.
+  // Converts a request's timeout to a deadline. 0 selects the default.
   Instant deadline(std::uint32_t ms) const;
-  // What is left until then, at least 1: as requests carry it.
+  // Converts a deadline to a request's timeout, which is at least 1.
   std::uint32_t remaining_ms(Instant deadline) const;
 
   void fill(schema::Header::Builder header) const;
-  // With the leader's address, where it is known and of use.
+  // Encodes the error, adding the leader's address if another member is known to lead.
   void fail(Error error, schema::Failure::Builder failure) const;
   Error not_leader() const;
-  // What is known of a member, from the configuration and from what it published itself.
+  // A member's published record, or else its id and initial name.
   MemberRecord member(MemberId id) const;
-  // Its name, or its number if that is not known.
+  // A member's name, or its id if the name is unknown.
   std::string name_of(MemberId id) const;
 
-  // To be told of every fact of the node.
+  // Must be called for every fact that the node reports.
   void on_fact(const raft::Fact& fact);
 
   ApiOptions options;
@@ -135,8 +135,8 @@ struct Context {
   FeatureLevels levels;
   Finisher finisher;
   Prng random;
-  std::size_t probes = 0;     // under way
-  std::size_t snapshots = 0;  // that clients read from
+  std::size_t probes = 0;     // in flight
+  std::size_t snapshots = 0;  // open for reading by clients
 };
 
 }  // namespace coord::service

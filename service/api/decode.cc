@@ -41,7 +41,7 @@ MemberRecord decode(schema::MemberInfo::Reader member) {
 Error decode(schema::Failure::Reader failure) {
   Error error;
   error.code = static_cast<ErrorCode>(failure.getCode());
-  // The spelling of a number outside of the enumeration is that of kInternal.
+  // to_string() returns kInternal's name for values outside the enum.
   if (to_string(error.code) == to_string(ErrorCode::kInternal)) error.code = ErrorCode::kInternal;
   error.message = std::string(view(failure.getMessage()));
   switch (failure.getOutcome()) {
@@ -56,7 +56,7 @@ Error decode(schema::Failure::Reader failure) {
       break;
     default:
       error.outcome = Outcome::kUnknown;
-      break;  // a number of a later version
+      break;  // a value from a newer version
   }
   error.leader_hint = std::string(view(failure.getLeader()));
   error.retry_after = milliseconds(failure.getRetryAfterMs());

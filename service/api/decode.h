@@ -19,16 +19,15 @@ inline std::string_view view(capnp::Text::Reader text) {
   return {text.begin(), text.size()};
 }
 
-// Of ranges and names that passed the Door.
+// Ranges and names must have passed validation. A KeyRange holds views into the message.
 KeyRange decode(schema::KeyRange::Reader range);
 LockName decode(schema::LockName::Reader lock);
 MemberRecord decode(schema::MemberInfo::Reader member);
 
-// A failure that another member answered with. A number that this version does not know becomes
-// kInternal; the outcome is kept.
+// Decodes a peer's failure. An unknown error code becomes kInternal; the outcome is kept.
 Error decode(schema::Failure::Reader failure);
 
-// The error for a request whose pointers Cap'n Proto refuses to follow.
+// The error for a request with malformed pointers.
 Error malformed(const kj::Exception& exception);
 
 }  // namespace coord::service

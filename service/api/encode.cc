@@ -27,7 +27,7 @@ schema::Outcome encode(Outcome outcome) {
   return schema::Outcome::UNKNOWN;
 }
 
-// List sizes are 32 bits on the wire; whatever is answered was bounded long before that.
+// List sizes are 32 bits on the wire. Responses are limited to far less.
 unsigned list_size(std::size_t size) {
   CHECK_LE(size, std::numeric_limits<std::uint32_t>::max());
   return static_cast<unsigned>(size);
@@ -154,7 +154,7 @@ void encode(const WriteResult& result, schema::WriteResult::Builder out) {
           [&](const ProclaimResult&) { out.setProclaim(); },
           [&](const LockBreakResult&) { out.setLockBreak(); },
           [&](const Unfinished& removal) {
-            check_failed(__FILE__, __LINE__, "only what is finished is answered",
+            check_failed(__FILE__, __LINE__, "only finished deletes are encoded",
                          fmt::format("removal {}", removal.number));
           },
       },

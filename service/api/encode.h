@@ -1,4 +1,4 @@
-// The service's values, as they go over the wire: straight into the message that is being built.
+// Conversions between the service's types and Cap'n Proto messages.
 #pragma once
 
 #include <string_view>
@@ -16,7 +16,7 @@ inline capnp::Data::Reader to_data(std::string_view bytes) {
   return {reinterpret_cast<const kj::byte*>(bytes.data()), bytes.size()};
 }
 
-// Text has to end in a zero, which a std::string has and a view need not have.
+// Takes a std::string because Text must be NUL-terminated, which a view need not be.
 inline capnp::Text::Reader to_text(const std::string& string) {
   return {string.c_str(), string.size()};
 }
@@ -29,7 +29,7 @@ void encode(const LockStanding& standing, schema::LockAcquireResult::Builder out
 void encode(const LockName& name, schema::LockName::Builder out);
 void encode(const MemberRecord& member, schema::MemberInfo::Builder out);
 void encode(const LeaseRecord& lease, milliseconds remaining, schema::LeaseInfo::Builder out);
-// Takes what is told of a holder's lease from the state.
+// Reads the details of each holder's lease from `state`.
 void encode(const LockRecord& lock, const State& state, schema::LockInfo::Builder out);
 
 }  // namespace coord::service

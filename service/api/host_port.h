@@ -1,4 +1,4 @@
-// HOST:PORT, where the host of an IPv6 address is in brackets.
+// Validation of HOST:PORT addresses. An IPv6 host is in brackets.
 #pragma once
 
 #include <algorithm>
@@ -23,13 +23,13 @@ inline bool is_host_port(std::string_view address) {
     if (c < '0' || c > '9') return false;
     port = 10 * port + static_cast<unsigned>(c - '0');
   }
-  // What ends a word or a line has no place in it: addresses are written into text files. A slash
-  // is a URL's.
+  // No whitespace or control characters, because addresses are written to text files. A slash
+  // indicates a URL.
   const auto plain = [](char c) { return c > ' ' && c <= '~' && c != '/'; };
   return port <= 65535 && std::all_of(address.begin(), address.end(), plain);
 }
 
-// One to listen on, which stands for all addresses of the machine: nobody can dial it.
+// Whether it is a wildcard address, which can be listened on but not dialed.
 inline bool is_wildcard(std::string_view address) {
   const auto parsed = rpc::parse_host_and_port(address);
   if (!parsed) return false;

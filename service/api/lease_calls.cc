@@ -1,3 +1,5 @@
+// The Lease service: renew, get and list. These run on the leader, because only the leader knows a
+// lease's remaining time.
 #include "service/api/lease_calls.h"
 
 #include <utility>
@@ -13,8 +15,8 @@ namespace {
 
 constexpr std::size_t kLeasesPerPage = 1000;
 constexpr std::size_t kHeldLocksPerPage = 10'000;
-constexpr std::size_t kRecordsPerLease = 2;  // finding the next one passes the previous one
-// Keys of one lease that are listed; its count of keys is always whole.
+constexpr std::size_t kRecordsPerLease = 2;  // seeking the next lease also reads the previous one
+// Limit on the keys listed for one lease. The key count is always exact.
 constexpr std::size_t kLeaseKeysMax = 10'000;
 
 rpc::Task<Status> renew_here(Context& api, RenewCall call) {
@@ -38,7 +40,7 @@ rpc::Task<Status> renew_here(Context& api, RenewCall call) {
   co_return Status::success();
 }
 
-// How long a lease has left; an error if this member has lost its leadership and cannot tell.
+// The lease's remaining time. Fails if this member is no longer the leader.
 Result<milliseconds> remaining(const Context& api, const LeaseRecord& lease) {
   const auto left = api.deps.leases.remaining(lease.id);
   if (!left) return api.not_leader();
@@ -74,7 +76,7 @@ rpc::Task<Status> get_here(Context& api, Flow& flow, LeaseGetCall call, Instant 
   co_return found;
 }
 
-// One page of leases. A few sessions can lie among very many other leases, so it takes slices.
+// One page of leases. Filled in slices, because a few sessions may be among many other leases.
 struct LeasePage {
   LeaseId after;
   bool sessions_only = false;

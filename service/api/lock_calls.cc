@@ -1,3 +1,4 @@
+// The Lock service: await, show and list. Acquire and release are writes (writes.cc).
 #include "service/api/lock_calls.h"
 
 #include <string>
@@ -11,7 +12,7 @@ namespace coord::service {
 
 namespace {
 
-// On one page of a list, which ends with the lock that has the last of so many holders and waiters.
+// Limits on one page: locks, and holders plus waiters. The lock that reaches a limit is included.
 constexpr std::size_t kLocksPerPage = 256;
 constexpr std::size_t kPlacesPerPage = 4096;
 
@@ -23,7 +24,7 @@ Error not_there(const LockName& name) {
                     name.name);
 }
 
-// These return how many records were read: a place and its lease for each holder and waiter.
+// These return how many records were read: two per holder or waiter (its entry and its lease).
 std::size_t answer_show(const Context& api, LockShowCall& call) {
   const State& state = api.deps.state;
   const LockName name = decode(call.getParams().getLock());
@@ -72,12 +73,12 @@ rpc::Task<void> serve_lock_await(Context& api, LockAwaitCall call) {
   const Instant deadline = api.deadline(params.getDeadlineMs());
   Status status = api.door.check_lock(params.getLock());
   if (status.ok() && params.getLease() == 0) {
-    status = make_error(ErrorCode::kInvalidArgument, "a lock is waited for by a lease");
+    status = make_error(ErrorCode::kInvalidArgument, "waiting for a lock requires a lease");
   }
   if (!status.ok()) co_return refuse(api, call, status.error());
   const LockName name = decode(params.getLock());
   const LeaseId lease(params.getLease());
-  // Its acquiring was acknowledged by the leader; this member may not have applied it yet.
+  // The leader acknowledged the acquire, but this member may not have applied it yet.
   auto gate = api.gate.pass(deadline);
   status = co_await std::move(gate);
   if (!status.ok()) co_return refuse(api, call, status.error());

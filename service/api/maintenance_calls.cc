@@ -21,23 +21,6 @@ rpc::Task<Status> compact_here(Context& api, CompactCall call, Instant deadline)
   co_return Status::success();
 }
 
-rpc::Task<Status> compact_there(Context& api, CompactCall call, schema::Forward::Client leader,
-                                Instant deadline) {
-  try {
-    auto request = leader.compactRequest();
-    request.setRevision(call.getParams().getRevision());
-    request.setDeadlineMs(api.remaining_ms(deadline));
-    auto sent =
-        until<capnp::Response<schema::Maintenance::CompactResults>>(api, deadline, request.send());
-    const auto response = co_await kj::mv(sent);
-    if (response.hasFailure()) co_return decode(response.getFailure());
-    call.setResults(response);
-    co_return Status::success();
-  } catch (const kj::Exception& broken) {
-    co_return broken_call(broken);
-  }
-}
-
 }  // namespace
 
 rpc::Task<void> serve_compact(Context& api, CompactCall call, Forwarding forwarding) {
@@ -49,7 +32,10 @@ rpc::Task<void> serve_compact(Context& api, CompactCall call, Forwarding forward
   } else {
     auto here = [&] { return compact_here(api, call, deadline); };
     auto there = [&](schema::Forward::Client leader) {
-      return compact_there(api, call, kj::mv(leader), deadline);
+      auto request = leader.compactRequest();
+      request.setRevision(call.getParams().getRevision());
+      request.setDeadlineMs(api.remaining_ms(deadline));
+      return pass_on(api, call, deadline, kj::mv(request));
     };
     auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
     status = co_await std::move(done);

@@ -1,3 +1,5 @@
+// Calls between members other than forwarded requests: publishing a member's record (its name and
+// addresses), and fetching state digests.
 #include "service/api/member_calls.h"
 
 #include <capnp/message.h>

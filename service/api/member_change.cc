@@ -19,12 +19,12 @@ namespace {
 
 constexpr milliseconds kLookAgain{1};
 
-// The configuration in force; reads as an error while this member cannot change it.
+// The active configuration, or an error if this member cannot change it now.
 Result<raft::Configuration> configuration_of_leader(const Context& api) {
   raft::CoreStatus core = api.deps.node.status();
   if (core.role != raft::RoleName::kLeader) return api.not_leader();
   if (core.configuration.is_joint()) {
-    return make_error(ErrorCode::kChangeInFlight, "another change of the members is not finished");
+    return make_error(ErrorCode::kChangeInFlight, "another membership change is in progress");
   }
   return std::move(core.configuration);
 }
@@ -33,17 +33,16 @@ MemberName names(const Context& api) {
   return [&api](MemberId id) { return api.name_of(id); };
 }
 
-// ---------------------------------------------------------------------------------------------
-// A new member
+// --- Adding a member -----------------------------------------------------------------------------
 
 Status check(const Context& api, schema::NewMember::Reader wanted) {
   if (wanted.getName().size() == 0 || wanted.getName().size() > api.options.limits.name_bytes_max) {
-    return make_error(ErrorCode::kInvalidArgument, "a member needs a name, and not so long a one");
+    return make_error(ErrorCode::kInvalidArgument, "the member's name is empty or too long");
   }
   return check_peer_address(wanted.getPeerAddress());
 }
 
-// Whether whoever was found may become the member that is wanted.
+// Checks that the server found at `address` may be added as the requested member.
 Status check(const Context& api, const raft::Configuration& configuration,
              const std::string& wanted_name, const std::string& address, const FoundMember& found) {
   if (found.cluster != api.options.cluster) {
@@ -64,7 +63,7 @@ Status check(const Context& api, const raft::Configuration& configuration,
   }
   if (found.feature_level < api.levels.needed()) {
     return make_error(ErrorCode::kUnsupported,
-                      "the member at {} runs version {}, which knows feature level {}, and this "
+                      "the member at {} runs version {}, which supports feature level {}, and this "
                       "cluster is at level {}: start it with version {}",
                       address, found.version, found.feature_level, api.levels.needed(),
                       api.deps.stats().version);
@@ -86,7 +85,7 @@ Status check(const Context& api, const raft::Configuration& configuration,
   return {};
 }
 
-// Under which name and address clients are told of it, before it can say so itself.
+// Publishes the new member's name and addresses for clients, before it can do so itself.
 rpc::Task<Status> publish(Context& api, const FoundMember& found, const std::string& address,
                           Instant deadline) {
   capnp::MallocMessageBuilder message;
@@ -108,9 +107,9 @@ Result<MemberPlan> plan_new_member(const Context& api, const raft::Configuration
   return plan_learner(now, found.id, address, names(api));
 }
 
-// ---------------------------------------------------------------------------------------------
+// --- Making a change -----------------------------------------------------------------------------
 
-// What has to be asked elsewhere before a change can be planned: who is at the address.
+// Probes the address in the change, if it has one. Planning needs the result.
 rpc::Task<Result<std::optional<FoundMember>>> look_around(Context& api,
                                                           schema::MemberChange::Reader change) {
   if (change.isAddLearner()) {
@@ -126,12 +125,12 @@ rpc::Task<Result<std::optional<FoundMember>>> look_around(Context& api,
     const MemberId id(change.getUpdateAddress().getId());
     const std::string address = change.getUpdateAddress().getPeerAddress();
     if (Status status = check_peer_address(address); !status.ok()) co_return status.error();
-    // It may well not listen there yet. But if somebody does, it has to be that member.
+    // The member need not be listening there yet, but no other server may be.
     auto asking = probe(api, address);
     const auto found = co_await std::move(asking);
     if (!found && found.error().code == ErrorCode::kOverloaded) co_return found.error();
     if (found.ok() && (found->id != id || found->cluster != api.options.cluster)) {
-      co_return make_error(ErrorCode::kWrongMember, "at {} is not {} but '{}'", address,
+      co_return make_error(ErrorCode::kWrongMember, "the server at {} is not {} but '{}'", address,
                            api.name_of(id), found->name);
     }
   }
@@ -154,19 +153,19 @@ Result<MemberPlan> plan_change(const Context& api, schema::MemberChange::Reader 
     const auto wanted = change.getUpdateAddress();
     return plan_address(*now, MemberId(wanted.getId()), wanted.getPeerAddress(), names(api));
   }
-  return make_error(ErrorCode::kUnsupported, "this member does not know that change");
+  return make_error(ErrorCode::kUnsupported, "this member does not support that membership change");
 }
 
-// Whether it is an answer that says who is a member, and not a change to make.
+// Whether the result only reports the current membership (no-op, not found, already exists).
 bool tells_of_members(const Result<MemberPlan>& plan) {
   if (plan.ok()) return !plan->target;
   return plan.error().code == ErrorCode::kMemberNotFound ||
          plan.error().code == ErrorCode::kMemberExists;
 }
 
-// Where the configuration in force stands, once it is known to be committed, and that no other
-// leader has made another one before this was called. Without that, what it says may still be
-// taken back: a leader that has been deposed holds on to what it appended last.
+// Returns the index of the active configuration, once it is committed and a read barrier has shown
+// that no other leader replaced it before this call. Otherwise it could still be rolled back: a
+// deposed leader keeps using the configuration that it appended last.
 rpc::Task<Result<Index>> committed_configuration(Context& api, Instant deadline) {
   auto passing = api.gate.pass(deadline);
   const Status confirmed = co_await std::move(passing);
@@ -179,7 +178,7 @@ rpc::Task<Result<Index>> committed_configuration(Context& api, Instant deadline)
     co_await api.deps.clock.timer.afterDelay(kLookAgain.count() * kj::MILLISECONDS);
   }
   co_return make_error(ErrorCode::kDeadlineExceeded,
-                       "what the members are now was not committed in time");
+                       "the current configuration was not committed in time");
 }
 
 std::vector<std::string> names_of(const Context& api, const std::vector<MemberId>& ids) {
@@ -199,7 +198,7 @@ Error not_caught_up(const Context& api, const raft::CoreStatus& core,
                       "{} has not caught up: its log is known to reach {}, the leader's {}",
                       api.name_of(id), peer->second.match, core.last.index);
   }
-  return make_error(ErrorCode::kNotCaughtUp, "a member that is to vote has not caught up");
+  return make_error(ErrorCode::kNotCaughtUp, "a new voter has not caught up");
 }
 
 Error would_lose_quorum(const Context& api, const raft::CoreStatus& core,
@@ -210,13 +209,13 @@ Error would_lose_quorum(const Context& api, const raft::CoreStatus& core,
     if (peer != core.peers.end() && !peer->second.recently_active) silent.push_back(id);
   }
   return make_error(ErrorCode::kWouldLoseQuorum,
-                    "{} would be left to vote, and of these {} cannot be heard: no majority could "
-                    "decide anything any more",
+                    "the voters would be {}, and of these {} cannot be reached: the cluster would "
+                    "lose its quorum",
                     fmt::join(names_of(api, target.voters), ", "),
                     fmt::join(names_of(api, silent), ", "));
 }
 
-// What the core has refused, in the words of whoever asked for it.
+// Adds member names and details to an error from the core.
 Error explain(const Context& api, Error error, const raft::Configuration& target) {
   const raft::CoreStatus core = api.deps.node.status();
   if (error.code == ErrorCode::kNotCaughtUp) return not_caught_up(api, core, target);
@@ -224,8 +223,7 @@ Error explain(const Context& api, Error error, const raft::Configuration& target
   return error;
 }
 
-// Waits until the joint configuration that a change of the voters begins with has been left, by
-// whichever leader.
+// Waits until this or a later leader has left the joint configuration that starts a voter change.
 rpc::Task<Status> joint_configuration_left(Context& api, Instant deadline) {
   for (;;) {
     const raft::CoreStatus core = api.deps.node.status();
@@ -236,7 +234,7 @@ rpc::Task<Status> joint_configuration_left(Context& api, Instant deadline) {
     co_await api.deps.clock.timer.afterDelay(kLookAgain.count() * kj::MILLISECONDS);
   }
   Error error = make_error(ErrorCode::kDeadlineExceeded,
-                           "the change is made, but the old members have not let go of it yet");
+                           "the change is committed, but the joint configuration is still active");
   error.outcome = Outcome::kUnknown;
   co_return error;
 }
@@ -250,7 +248,7 @@ rpc::Task<Result<ChangedMembers>> change_members(Context& api, schema::MemberCha
   if (!found) co_return found.error();
   bool published = !change.isAddLearner();
   std::optional<Index> committed;
-  // Planned from the beginning after every wait: what was true before may not be any more.
+  // Plan again after every wait, because the configuration may have changed.
   for (;;) {
     const auto plan = plan_change(api, change, *found);
     if (tells_of_members(plan)) {

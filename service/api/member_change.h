@@ -1,5 +1,5 @@
-// Changes of the members, at this one, which leads: looks whether it makes sense, has the core do
-// it, and waits until it is done.
+// Membership changes on the leader: validates a change, has the core append the new configuration,
+// and waits until it is committed.
 #pragma once
 
 #include "raft/base/result.h"
@@ -10,16 +10,15 @@
 namespace coord::service {
 
 struct ChangedMembers {
-  MemberId member;    // which one it was about
-  bool made = false;  // by this call; else it was so already
+  MemberId member;    // the member that the change is about
+  bool made = false;  // false: the change was already in effect
 };
 
-// `change` stays valid until the task has ended. Whatever is answered holds of a committed
-// configuration: a leader that has been deposed, and does not know it yet, answers nothing. Errors,
-// where nothing was changed: kNotLeader, kNoQuorum (no leader that could do it yet),
-// kInvalidArgument, kMemberNotFound, kMemberExists, kMemberRemoved, kUnreachable, kWrongCluster,
-// kWrongMember, kChangeInFlight, kNotCaughtUp, kWouldLoseQuorum, kDeadlineExceeded; and that with
-// outcome unknown.
+// `change` must outlive the task. Every result describes a committed configuration, so a leader
+// that is deposed without knowing it returns none. Errors, with nothing changed: kNotLeader,
+// kNoQuorum (no usable leader yet), kInvalidArgument, kMemberNotFound, kMemberExists,
+// kMemberRemoved, kUnreachable, kWrongCluster, kWrongMember, kChangeInFlight, kNotCaughtUp,
+// kWouldLoseQuorum, kDeadlineExceeded. The last can also have outcome unknown.
 rpc::Task<Result<ChangedMembers>> change_members(Context& api, schema::MemberChange::Reader change,
                                                  Instant deadline);
 

@@ -69,9 +69,7 @@ Result<MemberPlan> plan_removal(const Configuration& now, MemberId id, const Mem
   erase(*plan.target, id);
   if (plan.target->voters.empty()) {
     return make_error(ErrorCode::kWouldLoseQuorum,
-                      "{} is the only member that votes: without it nothing could be decided any "
-                      "more",
-                      name(id));
+                      "{} is the only voter: the cluster cannot work without it", name(id));
   }
   return plan;
 }

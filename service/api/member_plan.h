@@ -1,5 +1,5 @@
-// What the members shall be after a change, and why not: pure functions of the configuration in
-// force. Whether it can be done now (who has caught up, who is heard) is the core's to say.
+// Pure functions that compute the target configuration of a membership change, or reject it. The
+// core decides whether the change is safe now (which members are caught up and reachable).
 #pragma once
 
 #include <functional>
@@ -12,8 +12,8 @@
 namespace coord::service {
 
 struct MemberPlan {
-  MemberId member;                              // which one it is about
-  std::optional<raft::Configuration> target{};  // nothing: it is so already
+  MemberId member;                              // the member that the change is about
+  std::optional<raft::Configuration> target{};  // nullopt: already in effect
 };
 
 bool is_learner(const raft::Configuration& configuration, MemberId id);
@@ -21,7 +21,7 @@ bool is_learner(const raft::Configuration& configuration, MemberId id);
 // For messages.
 using MemberName = std::function<std::string(MemberId)>;
 
-// Errors of all: kMemberNotFound, kMemberExists, kInvalidArgument.
+// Common errors: kMemberNotFound, kMemberExists, kInvalidArgument.
 Result<MemberPlan> plan_learner(const raft::Configuration& now, MemberId id, std::string address,
                                 const MemberName& name);
 Result<MemberPlan> plan_promotion(const raft::Configuration& now, MemberId id,

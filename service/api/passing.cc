@@ -7,14 +7,14 @@ Error broken_call(const kj::Exception& exception) {
   switch (exception.getType()) {
     case kj::Exception::Type::DISCONNECTED:
       error = make_error(ErrorCode::kConnectionLost,
-                         "the connection to the leader was lost while it had the request");
+                         "the connection to the leader was lost during the request");
       break;
     case kj::Exception::Type::OVERLOADED:
       error = no_answer_in_time();
       break;
     case kj::Exception::Type::UNIMPLEMENTED:
       return make_error(ErrorCode::kUnsupported,
-                        "the leader runs an older version, which does not know this request");
+                        "the leader runs an older version, which does not support this request");
     case kj::Exception::Type::FAILED:
       error = make_error(ErrorCode::kInternal, "the leader could not handle the request: {}",
                          exception.getDescription().cStr());

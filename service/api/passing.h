@@ -1,4 +1,4 @@
-// Sends a Cap'n Proto request on to the leader, and translates the ways in which that fails.
+// Forwards a Cap'n Proto request to the leader, and translates RPC failures into errors.
 #pragma once
 
 #include <capnp/capability.h>
@@ -13,14 +13,14 @@
 
 namespace coord::service {
 
-// What a broken call to another member means. Nobody can say how far the request came.
+// The error for a failed RPC to the leader. The outcome is unknown unless the call is unsupported.
 Error broken_call(const kj::Exception& exception);
 Error no_answer_in_time();
 
-// The other member's answer, or an exception of type DISCONNECTED or OVERLOADED at the deadline.
+// Returns the promise's result, or throws OVERLOADED at the deadline.
 template <class T>
 kj::Promise<T> until(Context& api, Instant deadline, kj::Promise<T> promise) {
-  // A little later than the other side's own deadline, whose answer says more.
+  // Slightly after the peer's own deadline, because the peer's error is more specific.
   const auto left = api.remaining_ms(deadline) + 50;
   return promise.exclusiveJoin(
       api.deps.clock.timer.afterDelay(left * kj::MILLISECONDS).then([]() -> kj::Promise<T> {
@@ -28,7 +28,7 @@ kj::Promise<T> until(Context& api, Instant deadline, kj::Promise<T> promise) {
       }));
 }
 
-// The answer of another member, as our own.
+// Sends `request`, and uses the peer's response as the response to `call`.
 template <class Params, class Results>
 rpc::Task<Status> pass_on(Context& api, capnp::CallContext<Params, Results> call, Instant deadline,
                           capnp::Request<Params, Results> request) {

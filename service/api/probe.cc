@@ -9,12 +9,12 @@ namespace coord::service {
 namespace {
 
 constexpr std::size_t kProbesMax = 16;
-// How long somebody who may not be there is waited for.
+// How long to wait for a server that may not exist.
 constexpr milliseconds kProbeTimeout{2000};
 
-Error too_many() {
-  Error error = make_error(ErrorCode::kOverloaded,
-                           "{} addresses are being asked who is there already", kProbesMax);
+Error too_many_probes() {
+  Error error =
+      make_error(ErrorCode::kOverloaded, "{} addresses are already being probed", kProbesMax);
   error.retry_after = kProbeTimeout;
   return error;
 }
@@ -22,7 +22,7 @@ Error too_many() {
 }  // namespace
 
 rpc::Task<Result<FoundMember>> probe(Context& api, std::string address) {
-  if (api.probes >= kProbesMax) co_return too_many();
+  if (api.probes >= kProbesMax) co_return too_many_probes();
   ++api.probes;
   KJ_DEFER(--api.probes);
   auto asking = api.deps.identify(std::move(address), kProbeTimeout);

@@ -9,7 +9,8 @@
 
 namespace coord::service {
 
-// Errors: kUnreachable; kOverloaded.
+// Fetches the identity of the server at a peer address. Each probe takes a connection, so their
+// number is limited. Errors: kUnreachable, kOverloaded.
 rpc::Task<Result<FoundMember>> probe(Context& api, std::string address);
 
 }  // namespace coord::service

@@ -1,3 +1,4 @@
+// The Kv service's reads: ranges at each consistency level, a key's history, and revisions by time.
 #include <algorithm>
 #include <functional>
 #include <optional>
@@ -12,7 +13,7 @@ namespace coord::service {
 
 namespace {
 
-// What a call's answer is in truth.
+// The consistency that a response actually has.
 struct Got {
   schema::Consistency::Which which = schema::Consistency::LOCAL;
   std::uint64_t value = 0;
@@ -46,8 +47,8 @@ rpc::Task<Status> at_once() {
   co_return Status::success();
 }
 
-// Waits until this member may answer as it is asked to; `got` is filled then. Not a coroutine
-// itself: clang 14 destroys locals of such branches that were never reached.
+// Waits until this member can serve the requested consistency, and sets `got`. Not a coroutine
+// itself, because clang 14 destroys locals of branches that were never reached.
 rpc::Task<Status> become_consistent(Context& api, schema::Consistency::Reader wanted,
                                     Instant deadline, Got& got) {
   if (wanted.isLocal()) {
@@ -62,9 +63,9 @@ rpc::Task<Status> become_consistent(Context& api, schema::Consistency::Reader wa
       return at_once();
     }
   }
-  // Linearizable; too old, so that only asking the leader can tell how old it is, which serves
-  // those that come after this one too; or of a later version of the schema, for which the
-  // strongest cannot be wrong.
+  // Use the read barrier in three cases: a linearizable read; state that may be too stale (this
+  // also refreshes the bound for later reads); and an unknown level from a newer schema, for which
+  // the strongest level is always correct.
   got = {schema::Consistency::LINEARIZABLE, 0};
   return api.gate.pass(deadline);
 }
@@ -78,8 +79,8 @@ std::size_t bytes_of(const RangeResult& range) {
   return bytes;
 }
 
-// What the slice `next` adds to what earlier slices of the same read have found. Its count is of
-// all slices so far: a cursor carries it on.
+// Appends the slice `next` to the earlier slices of a read. Its count is already cumulative,
+// because the cursor carries it.
 void join(RangeResult& whole, RangeResult next) {
   whole.items.insert(whole.items.end(), std::make_move_iterator(next.items.begin()),
                      std::make_move_iterator(next.items.end()));
@@ -90,8 +91,8 @@ void join(RangeResult& whole, RangeResult next) {
   whole.resume = next.resume;
 }
 
-// The reads of one call. All of them see the state as of one revision: the one at which the first
-// of them began, if the loop gets its turn in between.
+// The reads of one call. All see the revision at which the first began, even if they take several
+// turns of the loop.
 class Reading {
  public:
   Reading(Context& api, capnp::List<schema::Read>::Reader reads, std::size_t bytes_max)
@@ -99,7 +100,7 @@ class Reading {
     results_.reserve(reads.size());
   }
 
-  // Reads about so many records.
+  // Reads about `records_max` records.
   Scheduler::Slice advance(std::size_t records_max) {
     const std::size_t bytes_before = bytes_;
     std::size_t records = 0;
@@ -125,8 +126,8 @@ class Reading {
     }
     if (full()) {
       results_.emplace_back(make_error(ErrorCode::kOverloaded,
-                                       "the answers before this one have filled the response: read "
-                                       "it in a call of its own"));
+                                       "earlier results have filled the response: send this read "
+                                       "in a call of its own"));
       return;
     }
     RangeResult empty;
@@ -143,7 +144,7 @@ class Reading {
     RangeQuery query;
     query.range = decode(read.getRange());
     query.revision = Revision(read.getRevision());
-    // A cursor says itself which revision it goes on at.
+    // A cursor carries its own revision.
     if (query.revision.is_zero() && cursor_.empty()) query.revision = revision_;
     query.limit = read.getLimit() == 0 ? 0 : read.getLimit() - whole.items.size();
     query.cursor = cursor_;
@@ -174,7 +175,7 @@ class Reading {
   std::size_t bytes_ = 0;
   Revision revision_;
   std::vector<Result<RangeResult>> results_;
-  // The last of results_ has been begun and needs another slice, from cursor_ on.
+  // The last element of results_ needs another slice, starting at cursor_.
   bool unfinished_ = false;
   std::string cursor_;
 };
@@ -195,8 +196,8 @@ void answer(const Context& api, ReadCall& call, const Reading& reading, const Go
   }
 }
 
-// `reading` is empty before the first slice, so that a read which is queued fixes no revision that
-// a compaction could overtake.
+// `reading` is empty before the first slice, so that a queued read does not pick a revision that
+// could be compacted while it waits.
 Scheduler::Slice read_slice(Context& api, capnp::List<schema::Read>::Reader reads, Lane lane,
                             std::optional<Reading>& reading) {
   const RequestLimits& limits = api.options.limits;

@@ -9,10 +9,12 @@
 
 namespace coord::service {
 
+// Limits on one request. Checked where a request enters and where a write is proposed, but never
+// when applying, because members may be configured differently.
 struct RequestLimits {
   std::size_t key_bytes_max = limits::kKeyBytesMax;
   std::size_t value_bytes_max = limits::kValueBytesMax;
-  // Of all writes of a call together: they become one entry of the log.
+  // Total of all writes in a call, which become one log entry.
   std::size_t request_bytes_max = limits::kRequestBytesMax;
   std::size_t transaction_operations_max = limits::kTransactionOperationsMax;
   std::size_t transaction_depth_max = limits::kTransactionDepthMax;
@@ -20,9 +22,9 @@ struct RequestLimits {
   std::size_t response_bytes_max = limits::kResponseBytesMax;
   std::size_t name_bytes_max = limits::kNameBytesMax;
   milliseconds lease_ttl_max = std::chrono::hours(24 * 366);
-  // Calls of one kind that may wait in this member at a time.
+  // Limit on the waiting calls of each kind.
   std::size_t waiting_calls_max = 64 * 1024;
-  // Keys that one slice of a scan looks at before the loop gets its turn again.
+  // Keys that one slice of a scan examines before it yields to the loop.
   std::size_t scan_keys_per_slice = 2000;
 };
 

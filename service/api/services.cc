@@ -1,3 +1,5 @@
+// The capabilities that the API hands out. Each method passes admission control, then calls its
+// handler (calls.h).
 #include "service/api/services.h"
 
 #include <kj/debug.h>

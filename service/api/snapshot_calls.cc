@@ -12,13 +12,14 @@ namespace coord::service {
 
 namespace {
 
-// Each takes as much of the disk as the state.
+// Each snapshot takes as much disk space as the state.
 constexpr std::size_t kReadersMax = 2;
 constexpr kj::Duration kIdleMax = 60 * kj::SECONDS;
-// A client that waits for the file to be written hears of it so often.
+// While the file is being written, a read returns empty after this long.
 constexpr kj::Duration kAnswerAfter = 500 * kj::MILLISECONDS;
 constexpr milliseconds kRetryAfter{1000};
 
+// A snapshot that a client reads at its own pace, for a backup.
 class ClientsSnapshot final : public schema::SnapshotReader::Server {
  public:
   explicit ClientsSnapshot(Context& api)
@@ -70,14 +71,14 @@ class ClientsSnapshot final : public schema::SnapshotReader::Server {
     api_.fail(error, call.getResults().initFailure());
   }
 
-  // Somebody reads: it is kept for another while.
+  // Restarts the idle timeout.
   void stay() {
     if (released_) return;
     idle_ = api_.deps.clock.timer.afterDelay(kIdleMax)
                 .then([this] {
                   snapshot_ =
                       make_error(ErrorCode::kCancelled,
-                                 "the snapshot was given up: nobody read from it for a minute");
+                                 "the snapshot was discarded: it was not read for a minute");
                   release();
                 })
                 .eagerlyEvaluate(nullptr);

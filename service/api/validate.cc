@@ -14,12 +14,12 @@ Status ok() {
 
 Status unknown_operation() {
   return make_error(ErrorCode::kUnsupported,
-                    "this server does not know the operation: it is older than the client");
+                    "this server does not support the operation: it is older than the client");
 }
 
 }  // namespace
 
-// The first failure of several checks ends the function; every check may be an expression.
+// Returns from the enclosing function if the check fails.
 #define RETURN_IF_FAILED(expression)                               \
   do {                                                             \
     if (Status status = (expression); !status.ok()) return status; \
@@ -108,9 +108,9 @@ Status Door::check_lock(schema::LockName::Reader lock) const {
 
 Status Door::check(schema::Read::Reader read) const {
   RETURN_IF_FAILED(check_range(read.getRange()));
-  // A cursor names a key, and what the state machine adds to it.
+  // A cursor is a key plus the state machine's own fields.
   if (read.getCursor().size() > limits_.key_bytes_max + 64) {
-    return make_error(ErrorCode::kInvalidArgument, "the cursor is none of this server's");
+    return make_error(ErrorCode::kInvalidArgument, "the cursor was not issued by this server");
   }
   return ok();
 }
@@ -184,7 +184,7 @@ Status Door::check_body(schema::Write::Reader write) const {
 Status Door::check_delete(schema::Delete::Reader remove) const {
   const auto range = remove.getRange();
   RETURN_IF_FAILED(check_range(range));
-  // A wider range passes over the reserved keys; one that can mean nothing else is an error.
+  // A wider range skips the reserved keys. A range of only reserved keys is an error.
   if (is_reserved(decode(range))) {
     return make_error(ErrorCode::kReservedKey, "keys under {} can only be read", kReservedPrefix);
   }
@@ -197,7 +197,7 @@ Status Door::check_txn(schema::Txn::Reader txn, std::size_t depth, std::size_t& 
                       "transactions are nested deeper than {} levels",
                       limits_.transaction_depth_max);
   }
-  // Summed before anything is looked at, so that a list of a million costs nothing.
+  // Count before visiting anything, so that a huge list is rejected at no cost.
   operations += txn.getCompares().size() + txn.getThen().size() + txn.getElse().size();
   if (operations > limits_.transaction_operations_max) {
     return make_error(ErrorCode::kTooManyOperations,
@@ -230,7 +230,7 @@ Status Door::check_operation(schema::Operation::Reader operation, std::size_t de
       return check_written_key(view(operation.getIncrement().getKey()));
     case schema::Operation::SEQUENTIAL_PUT: {
       const auto put = operation.getSequentialPut();
-      // Twenty digits are added to it.
+      // The server appends twenty digits.
       const std::string_view prefix = view(put.getPrefix());
       if (prefix.size() + 20 > limits_.key_bytes_max) {
         return make_error(ErrorCode::kKeyTooLarge, "the key would have {} bytes, {} are allowed",
@@ -294,7 +294,7 @@ Status Door::check_grant(schema::LeaseGrant::Reader grant) const {
 Status Door::check_acquire(schema::LockAcquire::Reader acquire) const {
   RETURN_IF_FAILED(check_lock(acquire.getLock()));
   if (acquire.getLease() == 0) {
-    return make_error(ErrorCode::kInvalidArgument, "a lock has to be acquired for a lease");
+    return make_error(ErrorCode::kInvalidArgument, "acquiring a lock requires a lease");
   }
   switch (acquire.getMode()) {
     case schema::LockAcquire::Mode::EXCLUSIVE:

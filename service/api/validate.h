@@ -1,9 +1,8 @@
-// The door for requests: whether what a client sent makes sense and keeps to the limits.
+// Request validation: checks that a request is well-formed and within the limits.
 //
-// Everything of a write that applying it will ever look at is read here once, so that a message
-// whose pointers are bent (a text without its end, a list in place of bytes) is refused here, by an
-// exception of Cap'n Proto's that the caller turns into kInvalidArgument, and never reaches the
-// log.
+// Validation reads every field of a write that applying it will read. A message with malformed
+// pointers (unterminated text, a list in place of bytes) therefore throws here and never reaches
+// the log. The caller turns Cap'n Proto's exception into kInvalidArgument.
 #pragma once
 
 #include <cstddef>
@@ -20,12 +19,12 @@ class Door {
  public:
   explicit Door(const RequestLimits& limits) : limits_(limits) {}
 
-  // A write by itself; the sum of a call's writes is checked with call_size().
+  // Checks one write. check_call_size() checks a call's total.
   [[nodiscard]] Status check(schema::Write::Reader write) const;
   [[nodiscard]] Status check(schema::Read::Reader read) const;
   [[nodiscard]] Status check_range(schema::KeyRange::Reader range) const;
   [[nodiscard]] Status check_lock(schema::LockName::Reader lock) const;
-  // How many operations a call carries and how many bytes they are.
+  // Checks a call's number of operations and its size.
   [[nodiscard]] Status call_size(std::size_t operations, std::size_t bytes) const;
 
  private:

@@ -1,3 +1,5 @@
+// The Kv service's write call: validates the writes, then proposes them or forwards them to the
+// leader.
 #include <capnp/message.h>
 
 #include <algorithm>
@@ -20,14 +22,14 @@ namespace coord::service {
 
 namespace {
 
-// What a call asks for, however often it is tried. Cap'n Proto lets only so much be read of one
-// message, the same again included, so every attempt after the first reads a copy.
+// A write call across its attempts. Cap'n Proto's traversal limit also counts repeated reads of a
+// message, so every attempt after the first reads a copy.
 class Request {
  public:
   explicit Request(WriteCall call) : call_(call) {}
 
   WriteCall& call() { return call_; }
-  // Once for each attempt. Throws, as all reading does, what is bent.
+  // Call once per attempt. Throws on malformed pointers, like any read of the message.
   schema::Kv::WriteParams::Reader params() {
     if (!std::exchange(tried_, true)) return call_.getParams();
     if (!copy_) {
@@ -43,7 +45,7 @@ class Request {
   std::optional<capnp::MallocMessageBuilder> copy_;
 };
 
-// The writes of a call, told apart: those that may be proposed, and those refused at the door.
+// The writes of a call, split into the valid and the rejected.
 struct Sorted {
   std::vector<schema::Write::Reader> valid;
   struct Refused {
@@ -54,8 +56,8 @@ struct Sorted {
   std::size_t bytes = 0;
 };
 
-// Whether a write takes more space than it gives back. A session does not count: without one a
-// client could not delete anything either, and it ends by itself.
+// Whether a write uses more space than it frees. Sessions are exempt: a client needs one even to
+// delete, and it expires by itself.
 bool adds_data(schema::Txn::Reader txn);
 bool adds_data(capnp::List<schema::Operation>::Reader operations) {
   for (const auto operation : operations) {
@@ -96,7 +98,7 @@ bool deletes_too_much(const State& state, const Room& room, schema::Write::Reade
   return range.ok() && range->more;
 }
 
-// Why that write is refused for want of space.
+// Rejects a write for which there is not enough disk space.
 Status find_room(const State& state, const Room& room, schema::Write::Reader write) {
   if (room.amount == Room::Amount::kNone && adds_data(write)) {
     return make_error(ErrorCode::kStorageFull,
@@ -104,7 +106,7 @@ Status find_room(const State& state, const Room& room, schema::Write::Reader wri
   }
   if (deletes_too_much(state, room, write)) {
     return make_error(ErrorCode::kStorageFull,
-                      "{}; that is too little to delete so much at once: delete it in parts",
+                      "{}; that is too little for such a large delete: delete it in parts",
                       room.reason);
   }
   return Status::success();
@@ -146,7 +148,7 @@ Result<Sorted> sort_out(const Context& api, Request& request) {
 
 using Writes = std::span<const schema::Write::Reader>;
 
-// What may look at very many keys gets an entry of its own: between two entries others have a turn.
+// Gives each write with a range an entry of its own, so that other requests can run in between.
 std::vector<Writes> to_entries(Writes writes) {
   std::vector<Writes> entries;
   std::size_t begun = 0;
@@ -163,26 +165,26 @@ std::vector<Writes> to_entries(Writes writes) {
 Result<Bytes> to_command(Context& api, Writes writes, std::size_t bytes_hint) {
   try {
     return encode_writes(writes, api.deps.applier.stamp(), bytes_hint, [&api] {
-      return api.random.between(1, INT64_MAX);  // so that it fits whatever a client keeps it in
+      return api.random.between(1, INT64_MAX);  // fits a client's signed 64-bit integer
     });
   } catch (const kj::Exception& bent) {
     return malformed(bent);
   }
 }
 
-// How large the answer will be, roughly; whatever is larger takes another segment.
+// The approximate response size. A larger response takes another segment.
 capnp::MessageSize answer_size(std::size_t writes) {
   return {writes * 16 + 64, 0};
 }
 
-// Of all results in one answer; the links that it crosses take little more.
+// Limit on all results in one response. Connections accept only slightly larger messages.
 constexpr std::size_t kAnswerBytesMax = 2 * limits::kConfigurableRequestBytesMax;
 
 Error too_large_to_answer() {
   Error error =
       make_error(ErrorCode::kRequestTooLarge,
-                 "this write was applied; the answers to all writes of the call take more "
-                 "than {} bytes, so this one is left out",
+                 "this write was applied, but its result is omitted: the results of the call "
+                 "exceed {} bytes",
                  kAnswerBytesMax);
   error.outcome = Outcome::kApplied;
   return error;
@@ -218,13 +220,13 @@ void answer(const Context& api, WriteCall& call, const Sorted& sorted,
   }
 }
 
-// A part of it is applied, and the rest will be.
+// Marks the error of a partly applied call: its outcome is unknown.
 Error under_way(Error error) {
   error.outcome = Outcome::kUnknown;
   return error;
 }
 
-// Proposes what is left of a large delete, part by part, until its answer is there.
+// Proposes the remaining parts of a large delete, one at a time, until it has a result.
 rpc::Task<Status> finish(Context& api, schema::Write::Reader write, WriteResult& result,
                          Instant deadline) {
   while (const auto* removal = std::get_if<Unfinished>(&result.value)) {
@@ -236,7 +238,7 @@ rpc::Task<Status> finish(Context& api, schema::Write::Reader write, WriteResult&
     const auto* error = std::get_if<Error>(&result.value);
     if (error == nullptr || error->code != ErrorCode::kReplyDiscarded) continue;
     if (write.getSession() == 0) continue;
-    // Another leader has finished it, and the session has the answer.
+    // Another leader finished the delete. Resending the write fetches the session's cached result.
     const Writes again(&write, 1);
     auto command = to_command(api, again, 0);
     if (!command) co_return under_way(command.error());
@@ -248,7 +250,7 @@ rpc::Task<Status> finish(Context& api, schema::Write::Reader write, WriteResult&
   co_return Status::success();
 }
 
-// Applying entries that read so many records takes about a millisecond.
+// Applying entries that read this many records takes about a millisecond.
 constexpr std::size_t kBulkRecords = 1000;
 
 using Committing = std::vector<kj::Promise<Result<CommandResults>>>;
@@ -264,8 +266,8 @@ rpc::Task<Status> estimate(Context& api, Flow& flow, Writes entry, Instant deadl
   });
 }
 
-// Proposes the writes in order, and ahead of what the connection sends next. An error is that
-// of the writes behind those in `committing`.
+// Proposes the writes in order, and before the connection's later writes. An error applies to the
+// writes after those in `committing`.
 rpc::Task<Status> propose(Context& api, Flow& flow, const Sorted& sorted, Committing& committing,
                           Instant deadline) {
   auto ordering = api.scheduler.order_writes(flow, deadline);
@@ -280,7 +282,7 @@ rpc::Task<Status> propose(Context& api, Flow& flow, const Sorted& sorted, Commit
   }
   for (std::size_t i = 0; i < entries.size(); ++i) {
     std::size_t records = 0;
-    // A member of the first release relies on what it forwards being proposed at once.
+    // A first-release member relies on its forwarded writes being proposed immediately.
     if (api.deps.state.level() >= 2 && std::ranges::any_of(entries[i], may_be_bulk)) {
       auto estimating = estimate(api, flow, entries[i], deadline, records);
       const Status estimated = co_await std::move(estimating);
@@ -371,7 +373,7 @@ rpc::Task<Status> write_there(Context& api, Flow& flow, Request& request,
   try {
     passed_on->setDeadlineMs(api.remaining_ms(deadline));
     auto sent = until<capnp::Response<schema::Kv::WriteResults>>(api, deadline, passed_on->send());
-    // At the leader, later calls would overtake one that is queued there.
+    // Hold the order guard only if the leader may queue this call, where later ones would overtake.
     if (!may_queue) in_order->reset();
     const auto response = co_await kj::mv(sent);
     if (response.hasFailure()) co_return decode(response.getFailure());
@@ -390,7 +392,7 @@ rpc::Task<void> serve_write(Context& api, Flow& flow, WriteCall call, Forwarding
   call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   Request request(call);
-  // Forwarded calls are of many clients. The member that forwards them keeps the order of each.
+  // Forwarded calls come from many clients. The forwarding member preserves each client's order.
   std::optional<Flow> own_flow;
   if (forwarding == Forwarding::kRefused) own_flow.emplace();
   auto here = [&] { return write_here(api, own_flow ? *own_flow : flow, request, deadline); };

@@ -19,10 +19,10 @@ struct Caller {
   // A member calls on the peer port, for itself or with a request that it admitted and forwards.
   enum class Kind : std::uint8_t { kClient, kMember };
   Kind kind = Kind::kClient;
-  std::string address = {};  // HOST:PORT of a client's end of the connection
+  std::string address = {};  // a client's HOST:PORT
 };
 
-// One thing that a request does. Views into the request.
+// One access that a request makes. Holds views into the request.
 struct Access {
   enum class Action : std::uint8_t {
     kReadKeys,  // also by a watch, a comparison, or a write that returns previous values

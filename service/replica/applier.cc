@@ -11,14 +11,13 @@ using Answer = Result<CommandResults>;
 
 Error replaced(raft::LogId place) {
   return make_error(ErrorCode::kNotLeader,
-                    "another leader's entry took the place {} that this one was proposed for",
-                    place);
+                    "proposed entry {} was overwritten by another leader's entry", place);
 }
 
 Error passed_over(raft::LogId place) {
   Error error = make_error(ErrorCode::kNotLeader,
-                           "this member received the state with entry {} from another leader, and "
-                           "not the entry that was proposed for it",
+                           "this member installed a snapshot from another leader that covers "
+                           "proposed entry {}, so the outcome is unknown",
                            place);
   error.outcome = Outcome::kUnknown;
   return error;
@@ -26,7 +25,7 @@ Error passed_over(raft::LogId place) {
 
 Error deadline_passed() {
   Error error = make_error(ErrorCode::kDeadlineExceeded,
-                           "the write was proposed, and not committed before its deadline");
+                           "the write was proposed but not committed before its deadline");
   error.outcome = Outcome::kUnknown;
   return error;
 }
@@ -34,7 +33,7 @@ Error deadline_passed() {
 Error not_reached(Revision wanted, Revision newest) {
   Error error =
       make_error(ErrorCode::kDeadlineExceeded,
-                 "this member has revision {}, and did not reach {} in time", newest, wanted);
+                 "this member is at revision {} and did not reach {} in time", newest, wanted);
   error.revision = newest;
   return error;
 }
@@ -56,7 +55,7 @@ void Applier::apply_one(const raft::Entry& entry) {
     apply_to_state(entry, nullptr);
     return;
   }
-  // Entries come without gaps, and each settles every proposal for its index.
+  // Entries arrive without gaps, and each one resolves every proposal for its index.
   CHECK_EQ(first->first.first, entry.id.index);
   const auto ours = pending_.find(Place(entry.id.index, entry.id.term));
   const bool wanted = ours != pending_.end() && ours->second.answer->isWaiting();
@@ -73,7 +72,7 @@ void Applier::apply_one(const raft::Entry& entry) {
 
 void Applier::apply_to_state(const raft::Entry& entry, CommandResults* results) {
   state_.apply(entry, results);
-  // Below that level members may have different records for the same content.
+  // Below level 2, members may store different records for the same content.
   if (state_.level() >= 2) digests_.note(state_.position());
 }
 
@@ -84,7 +83,7 @@ Stamp Applier::stamp() {
   const Instant now = clock_.now();
   const auto elapsed = std::chrono::duration_cast<milliseconds>(now - leader_clock_.at).count();
   stamp.clock_ms = leader_clock_.ms + static_cast<std::uint64_t>(elapsed);
-  // Another leadership, or one that began before everything was applied here.
+  // Resynchronize in a new term, or if the term began before this member had applied everything.
   if (leader_clock_.term != node_->term() || stamp.clock_ms < state_.clock_ms()) {
     stamp.clock_ms = state_.clock_ms();
     leader_clock_ = {.term = node_->term(), .at = now, .ms = stamp.clock_ms};
@@ -137,7 +136,7 @@ void Applier::on_reloaded() {
         Answer(passed_over({passed->first.second, passed->first.first})));
     pending_.erase(passed);
   }
-  // What this member had made of the log before says nothing of what it holds now.
+  // Digests from before the snapshot do not describe the new state.
   digests_ = DigestTrail();
   if (state_.level() >= 2) digests_.note(position);
   wake_readers();

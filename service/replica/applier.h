@@ -1,9 +1,9 @@
-// Between the log and the state: applies what is committed, and answers whoever proposed it.
+// Applies committed entries to the state, and returns the results to their proposers.
 //
-// An answer is exact. A proposal is known by its place in the log: when the entry applied there has
-// its term, the proposal was applied; when another has taken the place, it never will be (Raft §6.3
-// and Log Matching, §3.5). Until one of these two is seen its fate is open, whatever becomes of the
-// leadership, and what ends the waiting then is its deadline: outcome unknown.
+// Outcomes are exact. A proposal is identified by its index and term. If the entry applied at that
+// index has the same term, the proposal was applied; otherwise it never will be (Raft §6.3 and Log
+// Matching, §3.5). Until that index is applied the proposal stays pending, even across leader
+// changes. If its deadline passes first, the outcome is unknown.
 //
 // Loop thread.
 #pragma once
@@ -29,38 +29,37 @@ namespace coord::service {
 
 class Applier final : public raft::StateMachine, public Committer {
  public:
-  // Entries that may be proposed here and not yet applied; their bytes are the core's to bound.
+  // Limit on entries proposed here and not yet applied. The core limits their bytes.
   static constexpr std::size_t kPendingMax = 16 * 1024;
 
   Applier(State& state, Clock clock);
   Applier(const Applier&) = delete;
   Applier& operator=(const Applier&) = delete;
 
-  // The node that proposals go to; to be called once, before the first of them.
+  // Sets the node to propose to. Call once, before the first proposal.
   void attach(raft::Node& node) { node_ = &node; }
   // Called after every batch of entries, when the state may be read again.
   void after_apply(std::function<void()> hook) { hooks_.push_back(std::move(hook)); }
 
-  // Nothing is applied while that says so.
+  // Pauses applying while `busy` returns true.
   void wait_while(std::function<bool()> busy) { busy_ = std::move(busy); }
 
   void apply(std::span<const raft::Entry> entries) override;
   bool busy() const override { return busy_ && busy_(); }
   Stamp stamp() override;
   kj::Promise<Result<CommandResults>> commit(Bytes command, Instant deadline) override;
-  // Waits for what this member has appended there while it leads, as commit() does. To be called in
-  // the turn that appended it.
+  // Like commit(), for an entry that this leader has already appended. Must be called in the loop
+  // turn that appended it.
   kj::Promise<Result<CommandResults>> settled(raft::LogId place, Instant deadline);
 
-  // As StateObserver::on_reloaded. What was proposed here and lies in the part of the log that was
-  // not applied entry by entry: its outcome is unknown.
+  // See StateObserver::on_reloaded. Proposals that the snapshot covers fail with outcome unknown.
   void on_reloaded();
 
   // Resolves when that revision has been applied here, or with kDeadlineExceeded.
   kj::Promise<Status> reached(Revision revision, Instant deadline);
 
-  // Everything that waits, and whatever comes later, gets kShuttingDown: outcome unknown for what
-  // was proposed.
+  // Fails all pending and future calls with kShuttingDown. The outcome is unknown for entries that
+  // were already proposed.
   void shut_down();
 
   std::size_t pending() const { return pending_.size(); }
@@ -75,11 +74,11 @@ class Applier final : public raft::StateMachine, public Committer {
     kj::Own<kj::PromiseFulfiller<Status>> answer;
     Instant deadline;
   };
-  // In order of index. Several proposals can be pending for one index, of different terms: a member
-  // that lost its leadership and won it again has proposed there twice.
+  // Ordered by index. One index can have pending proposals from several terms, if this member lost
+  // leadership, regained it, and proposed at that index again.
   using Place = std::pair<Index, Term>;
 
-  // The state's clock while this member leads: as it was at `at`, and the time since.
+  // Base of the replicated clock while this member leads: the clock read `ms` at time `at`.
   struct LeaderClock {
     Term term;
     Instant at;

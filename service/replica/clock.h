@@ -1,4 +1,4 @@
-// The time as this member's service sees it: the loop's, or a simulation's.
+// The service's time sources (the event loop's, or a simulation's), and cheap deadline checks.
 #pragma once
 
 #include <kj/timer.h>
@@ -16,11 +16,11 @@ inline kj::Duration to_kj(Duration duration) {
 
 struct Clock {
   kj::Timer& timer;
-  // The loop's monotonic time; what deadlines are counted in.
+  // The loop's monotonic time. Deadlines use it.
   std::function<Instant()> now;
-  // The wall clock, in ms since 1970. For people only: nothing is decided by it.
+  // The wall clock, in ms since 1970. Informational only: no decision depends on it.
   std::function<std::uint64_t()> wall_ms;
-  // Monotonic, and counts the time in which the machine was suspended: for the age of data.
+  // Monotonic time that includes system suspend. Used to bound staleness.
   std::function<Instant()> boot_clock = now;
 };
 

@@ -9,7 +9,7 @@ namespace coord::service {
 
 Bytes to_flat_bytes(capnp::MessageBuilder& message) {
   const auto segments = message.getSegmentsForOutput();
-  // The table: number of segments less one, the size of each in words, padded to a word.
+  // Segment table: the segment count minus one, then each size in words, padded to a word.
   const std::size_t table_words = segments.size() / 2 + 1;
   std::size_t words = table_words;
   for (const auto segment : segments) words += segment.size();

@@ -1,5 +1,5 @@
-// Commands as they go into the log (schema/log.capnp): flat and aligned, so that the state machine
-// reads them in place.
+// Encoding and committing of log commands (schema/log.capnp). Commands are flat and aligned, so
+// that the state machine can read them in place.
 #pragma once
 
 #include <capnp/message.h>
@@ -17,19 +17,18 @@ namespace coord::service {
 
 struct LeaseExpiry {
   LeaseId lease;
-  Index renewed_at;  // as it was when this was decided
+  Index renewed_at;  // its value when the leader decided to expire the lease
 };
 
-// The message framed as capnp::FlatArrayMessageReader expects it.
+// Serializes the message in the framing that capnp::FlatArrayMessageReader expects.
 Bytes to_flat_bytes(capnp::MessageBuilder& message);
 
-// The fields that every command has. `level`: see Command.version.
+// Sets the fields common to all commands. For `level`, see Command.version.
 schema::Command::Builder begin_command(capnp::MessageBuilder& message, const Stamp& stamp,
                                        std::uint16_t level = 1);
 
-// One entry for the writes of a call. `leases` gives an id to every grant that leaves the choice to
-// the server: the state machine has no randomness of its own. `bytes_hint` is about how large the
-// result will be.
+// Encodes writes as one command. `lease_id` supplies an id for each grant that has none, because
+// the state machine has no randomness. `bytes_hint` is the approximate size of the result.
 Bytes encode_writes(std::span<const schema::Write::Reader> writes, const Stamp& stamp,
                     std::size_t bytes_hint, const std::function<std::uint64_t()>& lease_id);
 

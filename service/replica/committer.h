@@ -11,22 +11,22 @@
 
 namespace coord::service {
 
-// When a command was proposed, as it says itself: schema/log.capnp.
+// The time and feature level that the leader records in each command (schema/log.capnp).
 struct Stamp {
   std::uint64_t wall_ms = 0;
   std::uint64_t clock_ms = 0;
-  std::uint16_t level = 1;  // the feature level in force, whose rules it is to be applied by
+  std::uint16_t level = 1;  // the active feature level, which selects the rules for applying
 };
 
+// Proposes commands and reports their outcome.
 class Committer {
  public:
   virtual ~Committer() = default;
-  // For a command that is proposed now.
+  // Returns the stamp for a command that is proposed now.
   virtual Stamp stamp() = 0;
-  // Proposes the command (schema/log.capnp, flat) on this member. Resolves once it has been applied
-  // here, with its results; or with an Error whose outcome is exact: kNotApplied if it was never
-  // appended or another entry took its place, kUnknown if the deadline passed or this member is
-  // closing while its fate is open. Never rejects. Loop thread.
+  // Proposes a flat command on this member. Resolves with its results once it is applied here, or
+  // with an Error whose outcome is exact: kNotApplied if it was never appended or was overwritten,
+  // kUnknown if it was still pending at the deadline or at shutdown. Never rejects. Loop thread.
   virtual kj::Promise<Result<CommandResults>> commit(Bytes command, Instant deadline) = 0;
 };
 

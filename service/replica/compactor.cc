@@ -10,22 +10,21 @@ namespace coord::service {
 
 namespace {
 
-// So many times within `keep` it is looked at what is too old: history is kept for that fraction
-// longer.
+// Checks for old history per `keep` period. History may be kept one check interval too long.
 constexpr int kLooks = 128;
 constexpr Duration kIntervalMin = milliseconds(10);
-// In an idle cluster the clock is carried into the state so many times within `keep`: so much of it
-// a change of leader may lose.
+// Clock-only commands per `keep` period in an idle cluster. A leader change loses at most one such
+// interval of clock time.
 constexpr int kClockCommands = 16;
 
 Error not_leading() {
-  return make_error(ErrorCode::kNotLeader, "this member does not lead");
+  return make_error(ErrorCode::kNotLeader, "this member is not the leader");
 }
 
 Error already_compacted(Revision line, Revision oldest) {
   Error error = make_error(ErrorCode::kCompacted,
-                           "history before revision {} is gone already, the oldest revision kept "
-                           "is {}",
+                           "history before revision {} is already compacted; the oldest revision "
+                           "kept is {}",
                            line, oldest);
   error.revision = oldest;
   return error;
@@ -39,15 +38,16 @@ Error in_the_future(Revision line, Revision newest) {
 }
 
 Error too_many(std::size_t waiting) {
-  Error error = make_error(ErrorCode::kOverloaded, "{} requests to compact wait already", waiting);
+  Error error =
+      make_error(ErrorCode::kOverloaded, "{} compaction requests are already waiting", waiting);
   error.retry_after = milliseconds(100);
   return error;
 }
 
 Error goes_on(Revision line, Revision oldest) {
   Error error = make_error(ErrorCode::kDeadlineExceeded,
-                           "the oldest revision kept is {} by now; on the way to {} the leader "
-                           "goes on",
+                           "compaction has reached revision {}; the leader continues to {} in the "
+                           "background",
                            oldest, line);
   error.outcome = Outcome::kUnknown;
   return error;
@@ -67,7 +67,7 @@ Compactor::Compactor(const State& state, Committer& committer, Clock clock,
   running_ = run(interval());
 }
 
-// --- What is to be kept --------------------------------------------------------------------------
+// --- Retention -----------------------------------------------------------------------------------
 
 Duration Compactor::interval() const {
   return std::max<Duration>(options_.keep / kLooks, kIntervalMin);
@@ -85,7 +85,7 @@ void Compactor::look() {
   }
 }
 
-// What was the newest revision `keep` ago: it can still be read.
+// Returns the revision that was the newest `keep` ago. It must stay readable.
 Revision Compactor::older_than_kept() {
   if (state_.level() >= 2) {
     const Stamp stamp = committer_.stamp();
@@ -118,7 +118,7 @@ std::uint64_t Compactor::backlog() const {
   return target() > line ? target() - line : 0;
 }
 
-// --- Moving the line -----------------------------------------------------------------------------
+// --- Proposing compactions -----------------------------------------------------------------------
 
 rpc::Task<void> Compactor::run(Duration first_pause) {
   Duration pause = first_pause;
@@ -134,7 +134,7 @@ rpc::Task<void> Compactor::run(Duration first_pause) {
   }
 }
 
-// Once: whoever asks in every turn must not have it begin anew in every turn.
+// Restarts the task only once: a request in every turn would otherwise keep it from ever running.
 void Compactor::hurry() {
   if (!std::exchange(hurried_, true)) running_ = run(Duration(0));
 }
@@ -147,7 +147,7 @@ void Compactor::advance() {
   const Revision line = target();
   if (line <= proposed_ || !may_propose_()) {
     allowance_ = 0;
-    // The line is where it should be, and what one of the revisions before it deleted is left.
+    // The target is reached, but deletes of an already compacted revision remain to be purged.
     if (may_propose_() && in_flight_.empty() && state_.compacting()) {
       tasks_.add(propose(state_.compacted()));
     }
@@ -158,7 +158,7 @@ void Compactor::advance() {
   const double rate = std::clamp(wish, static_cast<double>(options_.rate_min),
                                  static_cast<double>(options_.rate_max));
   allowance_ += rate * seconds_of(since);
-  // The last part of a backlog goes at once.
+  // The allowance may go negative, so the last part of a backlog is not delayed.
   while (proposed_ < line && in_flight_.size() < limits::kCompactCommandsMax && allowance_ > 0) {
     const CompactionStep step = state_.compaction_step(proposed_, line, limits::kCompactDeletesMax,
                                                        limits::kCompactBytesMax);
@@ -179,7 +179,7 @@ rpc::Task<void> Compactor::propose(Revision line) {
   in_flight_.erase(number);
   const bool refused = !result.ok() && result.error().outcome == Outcome::kNotApplied;
   if (!refused) newest_settled_ = std::max(newest_settled_, number);
-  // What was not applied is proposed again, once nothing is in flight.
+  // A failed command is proposed again once nothing is in flight.
   if (!result.ok()) allowance_ = 0;
   if (in_flight_.empty()) proposed_ = state_.compacted();
 }
@@ -195,7 +195,7 @@ void Compactor::on_compacted(Revision oldest_kept) {
   }
 }
 
-// --- Being asked ---------------------------------------------------------------------------------
+// --- Explicit requests ---------------------------------------------------------------------------
 
 kj::Promise<Status> Compactor::compact(Revision line, Instant deadline) {
   if (shut_down_) return Status(shutting_down());
@@ -214,7 +214,7 @@ kj::Promise<Status> Compactor::compact(Revision line, Instant deadline) {
 void Compactor::on_fact(const raft::Fact& fact) {
   if (std::holds_alternative<raft::LeadershipConfirmed>(fact)) {
     leads_ = !shut_down_;
-    // What another leader has seen is not known here.
+    // Start from scratch: the previous leader's observations are not available here.
     due_ = {};
     aged_ = {};
     noted_ = {clock_.now(), state_.revision()};

@@ -1,15 +1,14 @@
-// Who decides how much history is kept. The leader moves the line (State::compacted()) behind what
-// is older than asked for, and behind whatever somebody wants gone, in small commands.
+// History retention. In small commands, the leader advances the compaction revision
+// (State::compacted()) past history that is too old or too large, and to explicit requests.
 //
-// How old a change is, is told by the clock in the replicated state: it counts the time for which
-// the cluster had a leader, so that neither a wall clock nor a restart makes history go too early
-// or stay for ever. In an idle cluster the leader proposes a command now and then that only carries
-// the clock. Below feature level 2 there is no such clock; then the leader notes a revision once
-// in `keep`, and history stays for up to twice that.
+// Age is measured by the clock in the replicated state, which counts the time for which the cluster
+// has had a leader. A wrong wall clock or a restart therefore neither drops history early nor keeps
+// it forever. In an idle cluster the leader periodically proposes a command that only advances the
+// clock. Feature level 1 has no such clock: there the leader samples the revision once per `keep`,
+// and history stays for up to twice that long.
 //
-// A backlog is worked off at a rate that grows with it: it is done in seconds if nothing is added,
-// and while writes go on it stays at a few seconds' worth of them. Between two commands there is
-// room for everybody else.
+// The compaction rate grows with the backlog. A backlog drains in seconds when idle, and stays at a
+// few seconds' worth of writes under load. Other requests run between the commands.
 //
 // Loop thread.
 #pragma once
@@ -34,35 +33,35 @@
 namespace coord::service {
 
 struct CompactorOptions {
-  // History is kept for so long, and so many revisions of it, whichever is more ...
+  // Keep history for this long, and at least this many revisions ...
   Duration keep = std::chrono::hours(1);
   std::uint64_t revisions_kept = 10'000;
-  // ... but no more than about so many bytes; 0: any number. The default is what an hour of 3,000
-  // small changes a second takes, and fits on the disks that members usually have.
+  // ... but at most about this many bytes (0: unlimited). The default holds an hour of 3,000 small
+  // changes a second, and fits on typical disks.
   std::uint64_t history_bytes = 8 * 1024 * std::uint64_t{limits::kMiB};
-  // While there is a backlog: how often a part of it is proposed, within which time it would be
-  // worked off, and at least and at most how many revisions a second; a delete counts as one more.
+  // Pacing of a backlog: the interval between proposals, the target time to drain it, and the
+  // bounds of the rate in revisions a second. A delete counts as one extra revision.
   Duration tick = milliseconds(5);
   Duration catch_up = seconds(5);
   std::uint64_t rate_min = 10'000;
   std::uint64_t rate_max = 250'000;
-  // After which the fate of a command is not waited for any longer.
+  // How long to wait for a command's outcome.
   Duration commit_patience = seconds(5);
-  std::size_t waiting_max = 1024;  // of those who have asked
+  std::size_t waiting_max = 1024;  // pending compact() calls
 };
 
 class Compactor final : private kj::TaskSet::ErrorHandler {
  public:
-  // `may_propose` says whether the state can take more work. Everything outlives the compactor.
+  // `may_propose` returns whether the state can take more work. References must outlive this.
   Compactor(const State& state, Committer& committer, Clock clock,
             std::function<bool()> may_propose, CompactorOptions options = {});
   Compactor(const Compactor&) = delete;
   Compactor& operator=(const Compactor&) = delete;
 
-  // Moves the line to that revision. Resolves when it is there, on this member. To be asked of the
-  // leader: kNotLeader, kFutureRevision, kCompacted (it is there already, or beyond),
-  // kDeadlineExceeded (outcome unknown: it goes on), kShuttingDown, kOverloaded. The outcome is
-  // unknown once anything was proposed meanwhile that may be applied, under whichever leader.
+  // Compacts up to `line`, and resolves once that is applied here. Leader only. Errors: kNotLeader,
+  // kFutureRevision, kCompacted (already compacted that far), kDeadlineExceeded (outcome unknown:
+  // compaction continues), kShuttingDown, kOverloaded. The outcome is also unknown once a command
+  // proposed after this call may still be applied, by any leader.
   kj::Promise<Status> compact(Revision line, Instant deadline);
 
   // As in NodeObserver and StateObserver.
@@ -71,7 +70,7 @@ class Compactor final : private kj::TaskSet::ErrorHandler {
 
   void shut_down();
 
-  // Revisions that should be gone and are not yet.
+  // The number of revisions that are due for compaction.
   std::uint64_t backlog() const;
 
  private:
@@ -82,10 +81,10 @@ class Compactor final : private kj::TaskSet::ErrorHandler {
   struct Waiting {
     kj::Own<kj::PromiseFulfiller<Status>> answer;
     Instant deadline;
-    std::uint64_t since;  // the newest proposal before it
+    std::uint64_t since;  // number of the last proposal before this request
   };
 
-  // How often it is looked at what is too old.
+  // The interval between retention checks.
   Duration interval() const;
   rpc::Task<void> run(Duration first_pause);
   void hurry();
@@ -106,31 +105,30 @@ class Compactor final : private kj::TaskSet::ErrorHandler {
   const std::function<bool()> may_propose_;
   const CompactorOptions options_;
 
-  // Up to where history is too old or too much, when that was last looked at.
+  // The target that the age and size limits gave at the last check.
   Revision due_;
   Instant looked_at_{};
-  // At level 1: what was the newest revision then, and the last one noted that is old enough.
+  // Level 1 only: the latest sample of the revision, and the last sample that is old enough.
   Noted noted_{};
   Revision aged_;
   bool leads_ = false;
   bool shut_down_ = false;
-  // What somebody has asked for.
+  // The highest explicitly requested target.
   Revision wanted_;
   std::multimap<Revision, Waiting> waiting_;
-  // Where the line will be once all that was proposed is applied.
+  // The compaction revision once all proposals are applied.
   Revision proposed_;
-  // Of this leadership: proposals are numbered, and these are in flight.
+  // Numbers of this term's proposals that are in flight.
   std::set<std::uint64_t> in_flight_;
   std::uint64_t newest_ = 0;
-  std::uint64_t newest_settled_ = 0;  // of those that were applied, or may be
-  std::uint64_t round_ = 0;  // one more for each leadership: what an older one has proposed is not
-                             // counted
+  std::uint64_t newest_settled_ = 0;  // the last proposal that was applied, or may have been
+  std::uint64_t round_ = 0;  // incremented per leadership, to ignore results from earlier ones
   // Revisions and deletes that may be proposed now.
   double allowance_ = 0;
   Instant allowed_at_{};
 
   std::optional<rpc::Task<void>> running_;
-  bool hurried_ = false;  // it goes on in this turn or the next
+  bool hurried_ = false;  // run() resumes in this turn or the next
   Sweeper sweeper_;
   kj::TaskSet tasks_;
 };

@@ -12,15 +12,17 @@
 
 namespace coord::service {
 
+// The state's running digest at recent log indexes. All members sample the same indexes, so any two
+// can compare their states.
 class DigestTrail {
  public:
-  // Every 64th entry, and of what is longer ago every 4096th: enough to compare a member that is
-  // some hundred thousand entries behind, and in a cluster that writes little every few minutes.
+  // Every 64th entry, and further back every 4096th. That covers a member that lags by a few
+  // hundred thousand entries, and gives a sample every few minutes in a cluster with few writes.
   static constexpr std::uint64_t kInterval = 64;
   static constexpr std::uint64_t kLongInterval = 4096;
-  static constexpr std::size_t kKept = 64;  // of each
+  static constexpr std::size_t kKept = 64;  // samples per interval
 
-  // To be called after every entry.
+  // Call after every entry.
   void note(const StatePosition& position) {
     const std::uint64_t index = position.applied.index.value();
     if (index % kInterval != 0) return;
@@ -35,7 +37,7 @@ class DigestTrail {
     return std::nullopt;
   }
 
-  // In order.
+  // Ordered by index.
   std::map<Index, std::uint64_t> all() const {
     Digests digests = older_;
     digests.insert(recent_.begin(), recent_.end());

@@ -32,7 +32,7 @@ rpc::Task<void> DigestWatch::watch(MemberId other) {
     co_await timer_.afterDelay(interval());
     auto service = service_(other);
     KJ_IF_MAYBE (capability, service) {
-      // It may be gone, or of a version that has no digests: then it proves nothing.
+      // A peer that is down, or too old to have digests, is ignored.
       auto request = capability->castAs<schema::Forward>().digestsRequest();
       request.setFormat(kDigestFormat);
       auto compared = timer_.timeoutAfter(interval(), request.send())
@@ -48,7 +48,7 @@ rpc::Task<void> DigestWatch::watch(MemberId other) {
 }
 
 void DigestWatch::compare(MemberId other, capnp::List<schema::StateDigest>::Reader theirs) {
-  // The last place that both remember: a digest that differs once differs for ever.
+  // Compare at the latest common index: digests that diverge once stay different.
   for (unsigned i = theirs.size(); i-- > 0;) {
     const Index index(theirs[i].getIndex());
     const auto ours = trail_.at(index);
@@ -60,8 +60,8 @@ void DigestWatch::compare(MemberId other, capnp::List<schema::StateDigest>::Read
     different_.insert(other);
     const Error error =
         make_error(ErrorCode::kCorrupt,
-                   "the state of this member is not that of member {}: at entry {} their digests "
-                   "are {:016x} and {:016x}",
+                   "the state of this member differs from that of member {}: at entry {} their "
+                   "digests are {:016x} and {:016x}",
                    other, index, *ours, theirs[i].getDigest());
     handlers_.differs(other, error);
     if (2 * different_.size() > watches_.size() + 1) handlers_.outvoted(error);

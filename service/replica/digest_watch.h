@@ -1,11 +1,11 @@
-// Members prove to each other that the same log has given them the same state: each asks the others
-// again and again for their digests, and compares them with its own at the same places of the log.
+// Detects state divergence. Each member periodically fetches its peers' state digests and compares
+// them with its own at the same log indexes.
 //
-// A difference means that a member's disk or memory, or its build, has changed what it holds, and
-// nobody can tell by the digests whose is right; but a majority that agrees against one member is
-// taken to be. That one must not answer anybody any more.
+// A mismatch means that some member's disk, memory or build has corrupted its state. Digests cannot
+// show which state is right, so the majority is assumed to be: a member that differs from a
+// majority must stop serving.
 //
-// Members whose digests are of another format prove nothing to each other.
+// Digests of different formats are not compared.
 //
 // Loop thread.
 #pragma once
@@ -30,19 +30,19 @@ class DigestWatch {
   static constexpr milliseconds kInterval{1000};
 
   struct Handlers {
-    // Another member holds another state. Told at every comparison that shows it.
+    // A peer's state differs. Called for every comparison that shows it.
     std::function<void(MemberId, const Error&)> differs;
-    // So does a majority of the members: it is this one's state that is wrong.
+    // A majority of the members differ, so this member's state is the wrong one.
     std::function<void(const Error&)> outvoted;
   };
-  // A member's Forward capability; nothing while it cannot be reached.
+  // Returns a peer's Forward capability, or null while the peer is unreachable.
   using Service = std::function<kj::Maybe<capnp::Capability::Client>(MemberId)>;
 
-  // Everything outlives this object.
+  // References must outlive this object.
   DigestWatch(const DigestTrail& trail, kj::Timer& timer, Service service, Handlers handlers);
   DigestWatch(const DigestWatch&) = delete;
 
-  // The other voters: a majority of them and this member decides.
+  // Sets the other voters. A majority is counted over them and this member.
   void set_others(const std::vector<MemberId>& others);
 
  private:
@@ -53,9 +53,9 @@ class DigestWatch {
   kj::Timer& timer_;
   const Service service_;
   const Handlers handlers_;
-  // Whose state was another one when it was last compared.
+  // Peers whose state differed at the last comparison.
   std::set<MemberId> different_;
-  // One for each of the others.
+  // One polling task per peer.
   std::map<MemberId, rpc::Task<void>> watches_;
 };
 

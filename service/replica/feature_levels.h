@@ -1,7 +1,7 @@
-// What the leader knows of the other members' condition: it asks them for it all the time.
+// The leader's poll of each member's supported feature level and free disk space.
 //
-// Raises the feature level (service/state/state.h) once all members know a higher one, and proposes
-// what all of them know. A member that does not answer keeps the level where it is.
+// The leader raises the cluster's feature level (service/state/state.h) to the highest one that all
+// members support. An unresponsive member blocks the raise.
 //
 // Writes need room on the disks of the leader and of a majority.
 //
@@ -27,17 +27,17 @@
 
 namespace coord::service {
 
-// For new data, on a member's disk.
+// The room for new data on a member's disk.
 struct Room {
-  enum class Amount : std::uint8_t { kNone, kShort, kEnough };  // short: history must go
+  enum class Amount : std::uint8_t { kNone, kShort, kEnough };  // short: history must be compacted
 
   Amount amount = Amount::kEnough;
-  std::string reason;  // if it is not enough: which disk, and how much is left, for people
-  // What is deleted is added to the history first: so much may go at a time.
+  std::string reason;  // for messages, unless kEnough: which disk, and how much is left
+  // Limit on one delete: deleted data is copied to the history before any space is freed.
   std::uint64_t delete_bytes_max = UINT64_MAX;
-  // And for now nothing: history must be compacted first.
+  // No deletes are accepted until more history is compacted.
   bool deletes_wait = false;
-  // Always: more than a client reads at a time.
+  // Lower bound of delete_bytes_max: more than one page of a client's read.
   static constexpr std::uint64_t kDeleteBytesMin = 2 * limits::kResponseBytesMax;
 };
 
@@ -48,10 +48,10 @@ class FeatureLevels {
     const State& state;
     Committer& committer;
     Clock clock;
-    // A member's Forward capability; nothing while it cannot be reached.
+    // Returns a peer's Forward capability, or null while the peer is unreachable.
     std::function<kj::Maybe<capnp::Capability::Client>(MemberId)> peer_service;
     std::function<std::string(MemberId)> name_of;
-    // On this member's disk; null: always enough.
+    // The room on this member's disk. Null: always enough.
     std::function<const Room&()> room = {};
   };
 
@@ -59,24 +59,24 @@ class FeatureLevels {
   FeatureLevels(const FeatureLevels&) = delete;
   FeatureLevels& operator=(const FeatureLevels&) = delete;
 
-  // kUnsupported if that level is not in force yet; the message names the members that are behind,
-  // as far as this member knows them: ask the leader. `what` is the subject of its sentence.
+  // Fails with kUnsupported if `level` is not active yet. On the leader, the message names the
+  // members that are behind. `what` is the subject of the message.
   Status require(std::uint16_t level, std::string_view what) const;
-  // What a new member must know: the level in force, or the one that it is being raised to.
+  // The level that a new member must support: the active one, or the one being proposed.
   std::uint16_t needed() const;
-  // Which members keep the leader from raising the level, and why; empty: none, or another leads.
+  // Describes the members that block raising the level. Empty if none do, or if not the leader.
   std::string behind() const;
 
-  // An older version has another format: its member waits for its upgrade. kUnsupported also as
-  // long as the member has not said what it knows. At the leader.
+  // Fails with kUnsupported if the member is too old for the current snapshot format, or has not
+  // reported its level yet. Leader only.
   Status may_be_sent_state(MemberId member) const;
 
-  // The first write of a new cluster waits for this, at the leader, so that its revision does not
-  // depend on how soon the members have answered. A second at most, once in a leadership.
+  // The leader delays a new cluster's first write until the level is decided, so that its revision
+  // does not depend on how fast the members respond. Waits at most a second, once per term.
   bool undecided() const;
   rpc::Task<void> decided();
 
-  // At the leader: of this member and a majority, whichever has less. Elsewhere this member's.
+  // This member's room. On the leader, the room of a majority if that is less.
   const Room& room() const;
 
   void on_fact(const raft::Fact& fact);
@@ -88,14 +88,14 @@ class FeatureLevels {
   kj::Promise<void> ask(MemberId member);
   void judge_rooms();
   void forget(MemberId member);
-  // The highest level that every member knows; nothing while one has not answered.
+  // The highest level that all members support. Nullopt until all have responded.
   std::optional<std::uint16_t> known_by_all() const;
   void stop();
 
   const Dependencies deps_;
-  // Of this leadership. Members that do not answer are left out.
+  // Levels reported in this term. Unresponsive members have no entry.
   std::map<MemberId, std::uint16_t> known_;
-  // Of those who were asked; none without a reason: it did not answer.
+  // Room of each polled member. kNone with an empty reason means no response.
   std::map<MemberId, Room> rooms_;
   Room room_of_majority_;
   std::uint16_t raising_to_ = 0;

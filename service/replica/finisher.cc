@@ -42,7 +42,7 @@ rpc::Task<void> Finisher::finish(Unfinished removal) {
     auto committing = scheduler_.commit_bulk(encode_go_on(removal, committer_.stamp()),
                                              clock_.now() + kCommitTime);
     const auto result = co_await kj::mv(committing);
-    if (!result.ok() || result->writes.empty()) co_return;  // it is looked at again
+    if (!result.ok() || result->writes.empty()) co_return;  // run() retries it
     if (!std::holds_alternative<Unfinished>(result->writes.front().value)) co_return;
   }
 }

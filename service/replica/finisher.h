@@ -1,5 +1,5 @@
-// Goes on with large deletes that nobody goes on with: of what ended leases had, and of clients
-// that were served by an earlier leader. See service/state/removals.h.
+// Finishes large deletes that no request is driving: the keys of ended leases, and deletes that
+// clients started under an earlier leader. See service/state/removals.h.
 //
 // Loop thread.
 #pragma once
@@ -17,10 +17,10 @@ namespace coord::service {
 
 class Finisher {
  public:
-  // A delete is taken over if there was no progress for so long.
+  // A delete is taken over after this long without progress.
   static constexpr milliseconds kInterval{500};
 
-  // Everything outlives this object.
+  // References must outlive this object.
   Finisher(const State& state, Committer& committer, Scheduler& scheduler, Clock clock)
       : state_(state), committer_(committer), scheduler_(scheduler), clock_(std::move(clock)) {}
   Finisher(const Finisher&) = delete;

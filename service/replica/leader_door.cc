@@ -65,7 +65,7 @@ std::optional<Error> LeaderDoor::refusal(Instant deadline) {
 std::string LeaderDoor::why_not() const {
   if (leaderless_since_) {
     return deps_.why_no_leader ? deps_.why_no_leader()
-                               : "no leader is known: a majority of the members is out of reach";
+                               : "no leader is known: a majority of the members is unreachable";
   }
   const MemberId leader = deps_.node.leader();
   return fmt::format("the leader cannot be reached: {}",
@@ -99,8 +99,8 @@ kj::Promise<Result<LeaderDoor::Place>> LeaderDoor::find(Instant deadline) {
     KJ_IF_MAYBE (service, deps_.peer_service(leader)) {
       return Place(There{leader, service->castAs<schema::Forward>()});
     }
-    // Gone within the turn that found it.
-    return make_error(ErrorCode::kNotLeader, "the leader changed while the request was under way");
+    // The leader disconnected in the turn in which it was found.
+    return make_error(ErrorCode::kNotLeader, "the leader changed during the request");
   });
 }
 

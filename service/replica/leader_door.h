@@ -1,7 +1,7 @@
-// Where the leader is: this member, another one that requests can be passed on to, or nowhere.
+// Tracks where the leader is: this member, a peer to forward requests to, or unknown.
 //
-// A request that needs the leader waits for one while an election may be going on; but once there
-// has been none for `patience`, there is no quorum, and requests are refused at once.
+// A request that needs the leader waits while an election may be in progress. Once there has been
+// no leader for `timeout`, quorum is considered lost and requests fail immediately.
 //
 // Loop thread.
 #pragma once
@@ -33,7 +33,7 @@ class LeaderDoor {
   struct Dependencies {
     raft::Node& node;
     Clock clock;
-    // The service capability of a member that is connected (Transport::service_of).
+    // The service capability of a connected peer (Transport::service_of).
     std::function<kj::Maybe<capnp::Capability::Client>(MemberId)> peer_service;
     // See ApiDependencies; both may be null.
     std::function<std::string()> why_no_leader = {};
@@ -46,22 +46,22 @@ class LeaderDoor {
 
   // Errors: kNoQuorum, kOverloaded, kShuttingDown; never applied.
   kj::Promise<Result<Place>> find(Instant deadline);
-  // Resolves as soon as this member knows who leads, reachable or not; errors as find().
+  // Resolves as soon as a leader is known, reachable or not. Errors as for find().
   kj::Promise<Status> known(Instant deadline);
 
-  // Resolves when something about the leadership changes here: who has it, or that it may be used.
+  // Resolves at the next leadership event: a new leader, its confirmation, or a failed transfer.
   kj::Promise<void> moved() { return moved_.addBranch(); }
 
   bool here() const { return deps_.node.role() == raft::RoleName::kLeader; }
 
-  // To be told of every fact of the node.
+  // Must be called for every fact that the node reports.
   void on_fact(const raft::Fact& fact);
   void shut_down();
 
  private:
   struct Waiting {
     kj::Own<kj::PromiseFulfiller<Status>> answer;
-    bool reachable;  // has to be in reach, not just known
+    bool reachable;  // the leader must be reachable, not just known
     Instant deadline;
   };
 
@@ -77,10 +77,10 @@ class LeaderDoor {
   MemberId self_;
   Duration patience_;
   std::size_t waiting_max_;
-  // Since when no leader is known; nothing while one is.
+  // Unset while a leader is known.
   std::optional<Instant> leaderless_since_;
   std::list<Waiting> waiting_;
-  kj::Own<kj::PromiseFulfiller<void>> moving_;  // of moved_; kept before it, as it is made first
+  kj::Own<kj::PromiseFulfiller<void>> moving_;  // fulfills moved_; must be declared before it
   kj::ForkedPromise<void> moved_;
   bool shut_down_ = false;
   Sweeper sweeper_;

@@ -34,7 +34,7 @@ void LeaseBook::begin(Instant confirmed) {
     note.queued = deadline_of(note);
     heap_.push_back({*note.queued, lease});
   }
-  // Due is totally ordered, so that the order of the map above shows nowhere.
+  // Due is totally ordered, so the hash map's iteration order has no visible effect.
   std::make_heap(heap_.begin(), heap_.end());
 }
 
@@ -62,7 +62,7 @@ void LeaseBook::hold(LeaseId lease) {
 
 void LeaseBook::release(LeaseId lease) {
   const auto found = notes_.find(lease);
-  // It may have ended, and been granted anew, since it was held.
+  // The lease may have ended and been granted again since hold().
   if (found != notes_.end() && found->second.held > 0) --found->second.held;
 }
 
@@ -108,7 +108,7 @@ void LeaseBook::queue(LeaseId lease, Note& note, Instant at) {
   if (heap_.size() > 2 * notes_.size() + kLeftOversMin) drop_left_overs();
 }
 
-// Leases that come and go long before they are due must not fill the heap.
+// Keeps leases that are revoked long before their deadline from filling the heap.
 void LeaseBook::drop_left_overs() {
   std::erase_if(heap_, [this](const Due& due) {
     const auto found = notes_.find(due.lease);

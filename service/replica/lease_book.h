@@ -1,7 +1,7 @@
-// What this member has noted of every lease, and in which order they are due.
+// This member's record of when each lease was last renewed, and a heap of the deadlines.
 //
-// All times are the leases' own (lease_clock.h). A renewal costs a look-up: the heap of deadlines
-// is not touched, and an entry that has become too early is put back when it comes up.
+// All times are lease time (lease_clock.h). A renewal costs one hash lookup and leaves the heap
+// alone: an entry whose deadline has moved is requeued when it reaches the top.
 #pragma once
 
 #include <cstdint>
@@ -15,49 +15,49 @@ namespace coord::service {
 
 class LeaseBook {
  public:
-  // `noted`: when it was granted or renewed, as far as this process knows.
+  // `renewed`: when the lease was granted or last renewed, if this process saw that.
   void add(LeaseId lease, milliseconds ttl, std::optional<Instant> noted);
   void note(LeaseId lease, Instant now);
   void remove(LeaseId lease);
 
-  // This member decides from now on: leases without a note live for a TTL from here.
+  // Starts tracking deadlines, as leader. Leases with no renewal time get a TTL from `confirmed`.
   void begin(Instant confirmed);
   void end();
 
   std::size_t size() const { return notes_.size(); }
-  // Memory: a small multiple of the number of leases.
+  // The heap's size, which stays within a small multiple of the number of leases.
   std::size_t queued() const { return heap_.size(); }
   std::optional<milliseconds> ttl(LeaseId lease) const;
-  // While this member decides; nothing for an unknown lease.
+  // Nullopt for an unknown lease, and outside begin() and end().
   std::optional<Instant> deadline(LeaseId lease) const;
 
-  // A renewal of it is on its way: it is not due until release(). Counted.
+  // Keeps the lease from becoming due while a renewal is in flight. Calls nest.
   void hold(LeaseId lease);
   void release(LeaseId lease);
 
-  // None is due before that time.
+  // No lease is due before this time.
   std::optional<Instant> next() const;
-  // Takes the one that has been due for longest; it will not come up again until put_back().
-  // `later`: when to look again at those that are held.
+  // Pops the most overdue lease, which stays out of the heap until put_back(). Held leases are
+  // requeued for `later`.
   std::optional<LeaseId> take_due(Instant now, Instant later);
-  // It comes up at its deadline, or at `earliest` if that is later. Without effect if it is gone.
+  // Requeues the lease for its deadline, but not before `earliest`. No effect if it has ended.
   void put_back(LeaseId lease, Instant earliest);
 
  private:
   struct Note {
     milliseconds ttl{0};
-    // When the last grant or renewal was applied here. Never before the renewal was received.
+    // When the last grant or renewal was applied here, which is never before it was received.
     std::optional<Instant> noted = {};
-    // Renewals on their way to the log, or not yet applied.
+    // Renewals that are not yet applied.
     std::uint32_t held = 0;
-    // Of its one valid entry in the heap. Others of that lease are left over and mean nothing.
+    // The time of the lease's one valid heap entry. Its other entries are stale.
     std::optional<Instant> queued = {};
   };
   struct Due {
     Instant at;
     LeaseId lease;
 
-    // std::push_heap puts the greatest first; the earliest is wanted, by id where times are equal.
+    // Reversed, because std::push_heap builds a max-heap. Ties are broken by id.
     friend bool operator<(const Due& a, const Due& b) {
       return a.at != b.at ? a.at > b.at : a.lease > b.lease;
     }
@@ -69,7 +69,7 @@ class LeaseBook {
 
   std::unordered_map<LeaseId, Note> notes_;
   std::vector<Due> heap_;
-  std::optional<Instant> confirmed_;  // while this member decides
+  std::optional<Instant> confirmed_;  // set between begin() and end()
 };
 
 }  // namespace coord::service

@@ -1,10 +1,10 @@
-// The time that leases live by: monotonic time, less the time in which this process stood still.
+// Lease time: monotonic time minus the time for which this process was stalled.
 //
-// A process that was stopped, or whose loop was starved, finds the renewals of that time waiting in
-// its sockets when it goes on. Were that time to count, leases would end for want of renewals that
-// had long arrived. So of a gap between two looks at the time only `gap_max` counts, and after it
-// nothing ends for a while. A process that is starved all the time still gets on: its leases' time
-// runs at a rate of at least gap_max to the usual gap, and for half of it leases may end.
+// When a stopped or starved process resumes, the renewals sent meanwhile are still in its sockets.
+// Counting the stall would expire leases that were renewed in time. So at most `gap_max` of the gap
+// between two clock samples counts, and a grace period without expiry follows. A permanently
+// starved process still expires leases: lease time advances by gap_max per sample, and grace
+// periods cover at most half of it.
 #pragma once
 
 #include "raft/base/types.h"
@@ -14,12 +14,12 @@ namespace coord::service {
 class LeaseClock {
  public:
   struct Options {
-    Duration gap_max;  // between two looks at the time; a longer one is a stall
+    Duration gap_max;  // between two samples; a longer gap is a stall
     Duration grace;
   };
   explicit LeaseClock(Options options) : options_(options) {}
 
-  // From now on the time is looked at regularly.
+  // Starts stall detection. The caller must call observe() regularly from now on.
   void begin(Instant monotonic) {
     regular_ = true;
     seen_ = monotonic;
@@ -27,7 +27,7 @@ class LeaseClock {
   }
   void end() { regular_ = false; }
 
-  // A look at the time: the leases' time now.
+  // Takes a sample and returns the current lease time.
   Instant observe(Instant monotonic) {
     if (regular_) {
       const Duration gap = monotonic - seen_;
@@ -42,7 +42,7 @@ class LeaseClock {
     return monotonic - stalled_;
   }
 
-  // Nothing may end before that time of the leases.
+  // No lease may expire before this lease time.
   Instant quiet_until() const { return quiet_until_; }
   Instant monotonic(Instant lease_time) const { return lease_time + stalled_; }
   std::uint64_t stalls() const { return stalls_; }

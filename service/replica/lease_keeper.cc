@@ -17,7 +17,7 @@ namespace coord::service {
 
 namespace {
 
-// The timer counts from Instant's own beginning, as that of rpc::Loop does.
+// The timer has the same epoch as Instant, like that of rpc::Loop.
 kj::TimePoint to_kj(Instant time) {
   return kj::origin<kj::TimePoint>() + time.time_since_epoch().count() * kj::NANOSECONDS;
 }
@@ -44,7 +44,7 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     fill_book();
   }
 
-  // --- What is applied ---------------------------------------------------------------------------
+  // --- Applied entries ---------------------------------------------------------------------------
 
   void on_lease_granted(LeaseId lease, milliseconds ttl) { book_.add(lease, ttl, observe()); }
   void on_lease_renewed(LeaseId lease) { book_.note(lease, observe()); }
@@ -131,7 +131,7 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     std::vector<LeaseId> leases;
     kj::Own<kj::PromiseFulfiller<Result<std::vector<Renewal>>>> answer;
   };
-  // Renewals that wait for others.
+  // A batch of renewals that is being collected.
   struct Gather {
     std::uint64_t number = 0;
     std::set<LeaseId> leases = {};
@@ -155,7 +155,7 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     expiring_ = expire();
   }
 
-  // Looks at the time, also while a command is waited for, so that only a stall looks like one.
+  // Samples the clock even while expire() awaits a commit, so that the wait is not seen as a stall.
   rpc::Task<void> tick() {
     while (true) {
       co_await timer_.afterDelay(to_kj(options_.tick));
@@ -192,14 +192,14 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
       const auto lease = book_.take_due(now, now + options_.tick);
       if (!lease) break;
       const auto terms = source_.terms(*lease);
-      CHECK(terms, "lease {} is in the book and not in the state", *lease);
+      CHECK(terms, "lease {} has a deadline but is not in the state", *lease);
       batch.push_back({*lease, terms->renewed_at});
       cost += 1 + terms->attached_keys;
     }
     return batch;
   }
 
-  // A lease that is still there was renewed meanwhile, or the command was refused.
+  // A lease that still exists was renewed meanwhile, or the command was rejected.
   void settle(const std::vector<LeaseExpiry>& batch, const Result<CommandResults>& result) {
     const Duration retry_after = result.ok() ? Duration(0) : Duration(result.error().retry_after);
     const Instant again = observe() + std::max(options_.tick, retry_after);

@@ -1,19 +1,19 @@
-// The time of leases: when each one ends, who asks for that, and renewals on their way to the log.
+// Lease timing: batches renewals into the log, and proposes expiry on the leader.
 //
-// The promise (DESIGN: P6). A lease never expires earlier than its TTL after the last renewal that
-// was acknowledged, through any change of leader:
-//   - A renewal is acknowledged when its entry has committed, so every later leader has it.
-//   - Every member notes its own monotonic time when it applies a grant or a renewal, beside the
-//     state and not in it. That is never before the renewal was received.
-//   - The leader lets a lease live until its note + TTL, or for a full TTL from when its leadership
-//     was confirmed where it has no note (after a restart).
-//   - It proposes nothing before its leadership is confirmed. What it proposes says how often the
-//     lease had been renewed, and applies only if that is still so: a renewal that is ahead in the
-//     log, applied here or not, keeps the lease.
-//   - Time in which this process stood still (stopped, starved) does not count: meanwhile renewals
-//     waited in its sockets. Nothing expires until it has had time to read them.
-// It lives on for at most B = min(TTL/10, 100 ms) for gathering, the time to commit, the stalls,
-// and the time without a leader (a full TTL where there was no note).
+// Promise P6: a lease never expires earlier than its TTL after the last acknowledged renewal,
+// through any change of leader.
+//   - A renewal is acknowledged only after it commits, so every later leader has it.
+//   - Each member records its own monotonic time when it applies a grant or renewal, outside the
+//     replicated state. That time is never before the renewal was received.
+//   - The leader keeps a lease until that time + TTL. With no recorded time (after a restart), it
+//     keeps the lease for a full TTL from when its leadership was confirmed.
+//   - The leader proposes nothing before that confirmation. An expire command names the lease's
+//     last renewal and applies only if there has been none since, so a renewal earlier in the log
+//     keeps the lease, even one that the leader had not applied yet.
+//   - Time for which the process was stalled (stopped, starved) does not count, because renewals
+//     were waiting in its sockets. Nothing expires until it has had time to read them.
+// A lease outlives its TTL by at most the batching delay (min(TTL/10, 100 ms)), the commit latency,
+// the stalls, and the time without a leader (plus a full TTL if no time was recorded).
 //
 // Loop thread.
 #pragma once
@@ -34,22 +34,22 @@
 namespace coord::service {
 
 struct LeaseKeeperOptions {
-  // Renewals wait for others for at most min(TTL/10, this).
+  // Renewals are batched for at most min(TTL/10, this).
   Duration gather_max = milliseconds(100);
-  // How often the leader looks at the time. A gap longer than this and `stall_min` is a stall.
+  // The leader's clock sampling interval. A gap longer than tick + stall_min is a stall.
   Duration tick = milliseconds(50);
   Duration stall_min = milliseconds(100);
-  // After a stall, or when leadership begins: time to read what waits in the sockets.
+  // Time to read pending renewals from the sockets, after a stall or on becoming leader.
   Duration grace = milliseconds(250);
-  // Between two commands that expire leases, so that a mass expiry starves nobody.
+  // Pause between expire commands, so that a mass expiry does not starve other requests.
   Duration expire_pause = milliseconds(2);
-  // Leases and their attached keys that one such command may end.
+  // Limit on leases plus attached keys in one expire command.
   std::size_t expire_batch_max = limits::kExpireBatchMax;
-  // After which the fate of a command is not waited for any longer.
+  // How long to wait for a command's outcome.
   Duration commit_patience = seconds(5);
 };
 
-// What the keeper has to know of leases; the state, or a test's twin of it.
+// The keeper's view of the leases: the state, or a fake in tests.
 class LeaseSource {
  public:
   struct Terms {
@@ -59,7 +59,7 @@ class LeaseSource {
   };
   virtual ~LeaseSource() = default;
   virtual std::optional<Terms> terms(LeaseId lease) const = 0;
-  // Every lease there is, in order of ids.
+  // Visits all leases in id order.
   virtual void each(const std::function<void(LeaseId, milliseconds ttl)>& visit) const = 0;
 };
 
@@ -78,7 +78,7 @@ class LeaseKeeper {
   // A TTL, or kLeaseNotFound.
   using Renewal = Result<milliseconds>;
 
-  // All that is passed in must outlive the keeper. Leases that are there already have no note.
+  // References must outlive the keeper. Existing leases start with no renewal time.
   LeaseKeeper(const LeaseSource& source, Committer& committer, kj::Timer& timer,
               LeaseKeeperOptions options = {});
   ~LeaseKeeper();
@@ -89,20 +89,20 @@ class LeaseKeeper {
   void on_lease_granted(LeaseId lease, milliseconds ttl);
   void on_lease_renewed(LeaseId lease);
   void on_lease_ended(LeaseId lease);
-  // Of renewals in between nothing is known: no lease has a note now, as after a restart.
+  // Forgets all renewal times, as after a restart: the snapshot may cover unseen renewals.
   void on_reloaded();
 
-  // As in NodeObserver: leadership confirmed, lost; others are ignored.
+  // As in NodeObserver. Only gaining and losing leadership matter.
   void on_fact(const raft::Fact& fact);
 
-  // Resolves when the renewals have been committed and applied here: one answer for each id, in
-  // order. Or fails as a whole, as Committer::commit does. To be asked of the leader.
+  // Resolves once the renewals are applied here, with one result per id, in order; or fails as a
+  // whole, like Committer::commit. Leader only.
   kj::Promise<Result<std::vector<Renewal>>> renew(std::vector<LeaseId> leases);
 
-  // Until the leader may end it; nothing for an unknown lease, and where this is not the leader.
+  // Time until the lease may expire. Nullopt for an unknown lease, or if not the leader.
   std::optional<milliseconds> remaining(LeaseId lease) const;
 
-  // Nothing is proposed any more; what waits for a renewal gets kShuttingDown.
+  // Stops proposing. Renewals that are not yet proposed fail with kShuttingDown.
   void shut_down();
 
   struct Stats {

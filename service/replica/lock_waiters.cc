@@ -32,7 +32,7 @@ class LockWaiters::Waiting {
 
   kj::PromiseFulfiller<Result<LockStanding>>& answer_;
   const LockToken held_;
-  LockWaiters* all_;  // null: it has been answered
+  LockWaiters* all_;  // null once answered
   std::multimap<Place, Waiting*>::iterator place_;
   std::multimap<Instant, Waiting*>::iterator deadline_;
 };

@@ -1,5 +1,5 @@
-// Requests that wait for a lock: each is answered when its lease holds the lock, or has no place in
-// the queue any more, or when its deadline has passed. A holder can wait for the end of its hold.
+// Requests that wait for a lock. Each completes when its lease acquires the lock or leaves the
+// queue, or at its deadline. A holder can also wait until it loses the lock.
 //
 // Loop thread.
 #pragma once
@@ -23,17 +23,17 @@ class LockWaiters {
   LockWaiters(const LockWaiters&) = delete;
   LockWaiters& operator=(const LockWaiters&) = delete;
 
-  // What the lease's standing is: granted or absent, or queued if it still is at the deadline.
-  // A hold with the token `held` is waited out like a place in the queue, if there is room.
-  // Errors: kOverloaded, kShuttingDown. Whoever drops the promise waits no more.
+  // Resolves with the lease's standing: granted, absent, or still queued at the deadline. While the
+  // lease holds the lock with token `held`, the call keeps waiting, if there is capacity.
+  // Errors: kOverloaded, kShuttingDown. Dropping the promise cancels the wait.
   kj::Promise<Result<LockStanding>> wait(const LockName& name, LeaseId lease, LockToken held,
                                          Instant deadline);
 
-  // Within apply(), see StateObserver.
+  // Called during apply(); see StateObserver.
   void on_lock_changed(const LockName& name, LeaseId lease);
-  // Everybody's lock may have changed.
+  // Rechecks all waiters, because any lock may have changed.
   void on_reloaded();
-  // When the state may be read again.
+  // Called when the state may be read again.
   void after_apply();
   void shut_down();
 
@@ -49,8 +49,8 @@ class LockWaiters {
   Clock clock_;
   std::size_t waiting_max_;
   std::multimap<Place, Waiting*> waiting_;
-  std::multimap<Instant, Waiting*> deadlines_;  // of the same
-  // Changed since the last look, and waited for.
+  std::multimap<Instant, Waiting*> deadlines_;  // the same waiters, by deadline
+  // Keys of waiting_ that changed since the last after_apply().
   std::set<Place> changed_;
   bool shut_down_ = false;
   Sweeper sweeper_;

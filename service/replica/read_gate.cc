@@ -15,13 +15,13 @@ Error no_round() {
   return error;
 }
 
-// Refusals that another leader, or the same one a little later, may take back.
+// Errors that a retry may resolve, at another leader or at the same one.
 bool passing(ErrorCode code) {
   return code == ErrorCode::kNotLeader || code == ErrorCode::kNoQuorum ||
          code == ErrorCode::kCancelled;
 }
 
-// Between two questions to a leader that is known and does not answer for reads yet.
+// Retry interval while the leader is known but does not serve reads yet.
 constexpr milliseconds kAskAgain{2};
 
 }  // namespace
@@ -59,7 +59,7 @@ rpc::Task<Status> ReadGate::pass(Instant deadline, Index* index) {
       co_return make_error(ErrorCode::kOverloaded, "{} reads are waiting", table_->waiting.size());
     }
     if (node_.leader().is_zero()) {
-      // The node would wait for one, too, but does not know when to give up.
+      // The node would also wait for a leader, but without a timeout.
       auto waiting = leader_.known(deadline);
       const Status known = co_await kj::mv(waiting);
       if (!known.ok()) co_return known;

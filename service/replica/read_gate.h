@@ -1,6 +1,6 @@
-// The way to a linearizable read: opens once this member has applied all that such a read must see
-// (Raft §6.4). A gate that was refused because leadership was changing is tried again, until the
-// deadline or until it is clear that there is no leader to be had.
+// The barrier before a linearizable read: waits until this member has applied everything that the
+// read must see (ReadIndex, Raft §6.4). Retries across leader changes, until the deadline or until
+// quorum is considered lost.
 //
 // Loop thread.
 #pragma once
@@ -26,13 +26,13 @@ class ReadGate {
   ReadGate(const ReadGate&) = delete;
   ReadGate& operator=(const ReadGate&) = delete;
 
-  // Errors: kNoQuorum (also where the deadline passes), kOverloaded, kShuttingDown. `index`, if it
-  // is not null, is set to the newest entry that the read has to see; it must outlive the task.
+  // Errors: kNoQuorum (also at the deadline), kOverloaded, kShuttingDown. If `index` is not null,
+  // it receives the read index, and must outlive the task.
   rpc::Task<Status> pass(Instant deadline, Index* index = nullptr);
 
-  // An upper bound on the age of the local state: the time since the newest read that passed was
-  // started. Nothing if none has passed. Heartbeats prove nothing about it: a member that catches
-  // up receives them all the time.
+  // An upper bound on the age of the local state: the time since the start of the latest successful
+  // wait(), or nullopt if there was none. Heartbeats give no such bound, because a lagging member
+  // receives them too.
   std::optional<milliseconds> staleness() const;
 
   void shut_down();
@@ -42,7 +42,7 @@ class ReadGate {
     kj::Own<kj::PromiseFulfiller<Result<Index>>> answer;
     Instant deadline;
   };
-  // Shared with the node's callbacks, which may come when nobody waits any more.
+  // Shared with the node's callbacks, which may run after the waiter is gone.
   struct Table {
     std::map<std::uint64_t, Waiting> waiting;
     std::uint64_t last = 0;

@@ -8,19 +8,19 @@ namespace coord::service {
 
 namespace {
 
-// Encoding and sending so many bytes costs about as much as reading one record.
+// Encoding and sending this many bytes costs about as much as reading one record.
 constexpr std::size_t kBytesPerRecord = 512;
 // The same for bytes that were only copied, by a read that turned out not to be small.
 constexpr std::size_t kDiscardedBytesPerRecord = 32 * kBytesPerRecord;
-// Of one connection, or of all connections together in a lane.
+// Limit per queue: one connection's, or a whole lane's.
 constexpr std::size_t kQueuedCallsMax = 16 * 1024;
-// An entry that was lost with a leadership may stay undecided until its deadline.
+// An entry lost in a leader change may stay pending until its deadline; do not wait that long.
 constexpr Duration kBulkWaitMax = seconds(1);
-// A bulk entry that takes longer has found the members busy. They get twice the excess to serve
-// what arrived meanwhile, before the next one blocks them again.
+// A slower bulk entry has blocked the members. They get a pause of twice the excess, to serve what
+// arrived meanwhile, before the next one blocks them again.
 constexpr Duration kBulkTimeUsual = milliseconds(50);
 constexpr Duration kBulkPauseMax = milliseconds(300);
-// Reads that take turns would all miss their deadlines together: one that has started may finish.
+// Interleaved reads would all miss their deadlines together, so a started read may finish.
 constexpr Duration kStartedReadMax = std::chrono::hours(1);
 
 std::size_t index_of(Lane lane) {
@@ -56,7 +56,7 @@ struct FifoMutex::Queue {
     }
 
     kj::PromiseFulfiller<Guard>& fulfiller;
-    std::shared_ptr<Queue> queue;  // null: it has left
+    std::shared_ptr<Queue> queue;  // null once dequeued
     std::list<Waiter*>::iterator place;
   };
 

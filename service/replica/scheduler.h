@@ -50,14 +50,14 @@ enum class Lane {
   // slice here, and queue with the large reads only if that was not enough.
   kSmall,
   kLarge,
-  kListings,   // of locks, leases and versions of a key
-  kEstimates,  // of what writes will cost: this also paces their proposals
+  kListings,   // locks, leases and the versions of a key
+  kEstimates,  // cost estimates of writes; this also paces their proposals
 };
 inline constexpr std::size_t kLanes = 4;
 
 // The scheduling state of one connection.
 struct Flow {
-  // Nothing if the client has taken nearly all answers so far; else a promise for that.
+  // Returns null if the client has read nearly all responses, else a promise for when it has.
   using Backlog = std::function<kj::Maybe<kj::Promise<void>>()>;
   Backlog backlog = {};
   std::array<FifoMutex, kLanes> reads = {};
@@ -94,7 +94,7 @@ class Scheduler final {
   struct Budget {
     FifoMutex queue;
     std::size_t spent = 0;  // in records; what exceeds the budget is charged to the next turns
-    Instant turn{};         // the loop's time stands still within a turn
+    Instant turn{};         // the loop's time is constant within a turn
   };
   struct Place {
     FifoMutex::Guard in_flow;
@@ -105,7 +105,7 @@ class Scheduler final {
   bool is_left(Budget& budget);
   void refill(Budget& budget);
   rpc::Task<Status> enter(Flow& flow, Lane lane, Instant deadline, Place& place);
-  // Gives T() at the deadline.
+  // Resolves with T() at the deadline.
   template <class T>
   kj::Promise<T> until(Instant deadline, kj::Promise<T> promise);
   rpc::Task<Result<FifoMutex::Guard>> lock(FifoMutex& mutex, Instant deadline);

@@ -15,22 +15,24 @@
 
 namespace coord::service {
 
-// The answer to everything that still waits when this member ends.
+// The error for requests that are pending when this member shuts down.
 inline Error shutting_down(Outcome outcome = Outcome::kNotApplied) {
   Error error = make_error(ErrorCode::kShuttingDown, "this member is shutting down");
   error.outcome = outcome;
   return error;
 }
 
+// Calls its owner every few milliseconds while any request is waiting, to check deadlines. This
+// makes deadlines coarse but waiting cheap: a request that completes in time needs no timer.
 class Sweeper {
  public:
   static constexpr milliseconds kInterval{10};
 
-  // `sweep` says whether anything is still waiting. The Sweeper must not outlive what it refers to.
+  // `sweep` returns whether anything is still waiting. What it captures must outlive this object.
   Sweeper(kj::Timer& timer, std::function<bool()> sweep)
       : timer_(timer), sweep_(std::move(sweep)) {}
 
-  // Something waits now.
+  // Call when a request starts to wait.
   void wake() {
     if (awake_) return;
     awake_ = true;

@@ -6,7 +6,7 @@ namespace coord::service {
 
 namespace {
 
-// Of a KeyValue or an event in a message, beside its key and value: structs, pointers, padding.
+// Overhead of a KeyValue or an event in a message: structs, pointers, padding.
 constexpr std::size_t kRecordWords = 12;
 
 capnp::Data::Reader data_of(std::string_view text) {
@@ -75,14 +75,14 @@ struct Measure {
   std::size_t operator()(const WatchProgress&) const { return 0; }
 };
 
-// A key changes at most once in a revision, so the two say which change it is.
+// A key changes at most once per revision, so key and revision identify a change.
 bool same_event(const WatchEvents::Event& a, const WatchEvents::Event& b) {
   return a.change.mod_revision == b.change.mod_revision && a.change.key == b.change.key &&
          a.previous.has_value() == b.previous.has_value();
 }
 
 struct Same {
-  // Lists are long, and seldom read at the same moment.
+  // Listings are long and rarely coincide, so they are not compared.
   bool operator()(const WatchListed&, const WatchListed&) const { return false; }
   bool operator()(const WatchListEnd& a, const WatchListEnd& b) const {
     return a.revision == b.revision;

@@ -1,4 +1,4 @@
-// One message to a watching client, as a value, and on its way into a message.
+// One message to a watching client, and its encoding.
 #pragma once
 
 #include <deque>
@@ -34,15 +34,15 @@ struct WatchProgress {
   Revision through;
 };
 
-// To be sent before anything else happens: events may point into the ring.
+// Must be sent before the ring changes: events may point into it.
 using WatchBatch = std::variant<WatchListed, WatchListEnd, WatchEvents, WatchProgress, Error>;
 
-// Whether both tell a watch the same.
+// Whether both batches have the same content.
 bool same(const WatchBatch& a, const WatchBatch& b);
 
 void encode_batch(const WatchBatch& batch, schema::WatchBatch::Builder out);
 void encode_failure(const Error& error, schema::Failure::Builder out);
-// About how large the message will be.
+// The approximate size of the encoded message.
 std::size_t words_of(const WatchBatch& batch);
 
 }  // namespace coord::service

@@ -1,5 +1,5 @@
-// The newest changes, copied once for all watches that keep up. Only revisions that concern some
-// watch are kept, so that what nobody watches costs nothing.
+// A buffer of recent changes, shared by all watches that keep up. It holds only revisions that
+// match some watch, so unwatched changes cost nothing.
 //
 // Loop thread.
 #pragma once
@@ -26,16 +26,16 @@ class ChangeRing {
 
   void push(Revision revision, std::span<const Change> changes);
   void pop();
-  // Drops all, when nobody watches.
+  // Drops all entries.
   void reset(Revision complete_from);
 
   bool empty() const { return entries_.empty(); }
   const Entry& front() const { return entries_.front(); }
   std::size_t bytes() const { return bytes_; }
 
-  // From that revision on nothing was dropped.
+  // No matching revision at or after this one has been dropped.
   Revision complete_from() const { return complete_from_; }
-  // The first one at or after that revision; null if there is none.
+  // The first entry at or after `revision`, or null.
   const Entry* find(Revision revision) const;
 
  private:

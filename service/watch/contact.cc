@@ -8,7 +8,7 @@ namespace {
 
 constexpr kj::Duration kAskInterval = 300 * kj::MILLISECONDS;
 constexpr kj::Duration kFresh = 100 * kj::MILLISECONDS;
-// Clients give up an attempt to open a watch after two seconds, and learn nothing then.
+// Clients abandon an attempt to open a watch after two seconds, and would then miss the error.
 constexpr Duration kOpeningPatience = seconds(1);
 constexpr std::size_t kTrailMax = std::size_t{64} << 10;
 
@@ -23,7 +23,7 @@ void Contact::Trail::restart(Index applied, Revision revision) {
   steps_.assign(1, {applied, revision});
 }
 
-// Of an entry before the first step that is kept: what came after it may be called old, too.
+// For an index before the oldest step kept, returns that step's revision, which may be newer.
 Revision Contact::Trail::newest_at(Index index) const {
   const auto after = std::upper_bound(steps_.begin(), steps_.end(), index,
                                       [](Index i, const auto& step) { return i < step.first; });
@@ -58,7 +58,7 @@ void Contact::ask() {
       confirmed_at_ = asked;
       return handlers_.confirmed();
     }
-    // One that has too much to do just now is asked again.
+    // Overload is not loss of quorum: the next check retries.
     if (index.error().code == ErrorCode::kOverloaded) return;
     Error error = std::move(index).error();
     error.code = ErrorCode::kNoQuorum;
@@ -94,7 +94,7 @@ void Contact::on_reloaded() {
 }
 
 void Contact::taskFailed(kj::Exception&&) {
-  // The API closes, and with it this member's watches.
+  // The API is shutting down, and this member's watches with it.
 }
 
 }  // namespace coord::service

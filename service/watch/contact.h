@@ -1,8 +1,8 @@
-// Whether this member is still in touch with the majority of the cluster.
+// Checks that this member is still in contact with a majority of the cluster.
 //
-// The state of a member that is cut off looks like that of a quiet cluster. So while there are
-// watches, the read gate (Raft §6.4) is passed every now and then: it opens only if a majority
-// confirms the leader and this member can hear it, which covers one-way cuts too.
+// To a watch, a partitioned member looks like an idle cluster. So while there are watches, the
+// member periodically runs a read barrier (Raft §6.4). That succeeds only if a majority confirms
+// the leader and the leader's reply arrives here, so it also detects one-way partitions.
 //
 // Loop thread. Owned by the hub.
 #pragma once
@@ -21,41 +21,40 @@ namespace coord::service {
 
 class Contact final : private kj::TaskSet::ErrorHandler {
  public:
-  // Passes the read gate: when this member has applied all that had been committed before the call,
-  // the newest entry of that. Fails after `patience` at the latest.
+  // Runs a read barrier. Resolves with the read index once this member has applied everything
+  // committed before the call. Fails after `timeout` at the latest.
   using ReadIndex = std::function<kj::Promise<Result<Index>>(Duration patience)>;
   struct Handlers {
-    // Somebody watches, and so has to know.
+    // Whether there are any watches.
     std::function<bool()> needed;
     std::function<void()> confirmed;
-    // kNoQuorum. What is needed is asked all the same, for contact to come back.
+    // Called with kNoQuorum. Checks continue while needed, so contact can be regained.
     std::function<void(const Error&)> lost;
   };
 
   Contact(const WatchSource& source, kj::Timer& timer, ReadIndex read_index, Duration patience,
           Handlers handlers);
 
-  // Asks again and again from now on, as long as it is needed.
+  // Checks periodically, for as long as needed() returns true.
   void keep();
-  // Asks once, unless a question is under way.
+  // Checks once, unless a check is in flight.
   void ask();
 
-  // What is said now of the revision confirmed() is as good as new.
+  // Whether confirmed() is recent enough to report without another check.
   bool fresh() const;
-  // A majority has confirmed that everything up to there is committed, and that was lately all.
+  // This member's revision at the last successful check: nothing newer was committed before it.
   Revision confirmed() const { return confirmed_; }
 
-  // The newest revision of the cluster, once this member has it: nothing that was acknowledged
-  // before the call is newer, and whatever is written after the answer is. Errors as the read gate.
+  // Resolves with the cluster's current revision, once applied here. No write acknowledged before
+  // the call is newer, and every write made after the result is. Errors as for the read barrier.
   kj::Promise<Result<Revision>> now();
 
-  // As WatchHub's.
+  // See WatchHub.
   void on_changes(Revision revision);
   void on_reloaded();
 
  private:
-  // Which revision belongs to which entry, of those that are applied while somebody waits for
-  // now().
+  // Maps log indexes to revisions, for the entries applied while a current_revision() is pending.
   class Trail {
    public:
     void add(Index applied, Revision revision);
@@ -76,7 +75,7 @@ class Contact final : private kj::TaskSet::ErrorHandler {
 
   std::weak_ptr<Trail> trail_;
   Revision confirmed_;
-  kj::Maybe<kj::TimePoint> confirmed_at_;  // when that was asked
+  kj::Maybe<kj::TimePoint> confirmed_at_;  // when that check started
   bool asking_ = false;
   bool keeping_ = false;
   kj::TaskSet tasks_;  // last: its tasks use everything above

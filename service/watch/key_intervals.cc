@@ -19,7 +19,7 @@ std::string successor(std::string key) {
   return key;
 }
 
-// The first key behind all that start with `prefix`; nothing if there is none.
+// The first key after all keys that start with `prefix`, if there is one.
 std::optional<std::string> end_of_prefix(std::string prefix) {
   while (!prefix.empty() && prefix.back() == '\xff') prefix.pop_back();
   if (prefix.empty()) return std::nullopt;
@@ -49,7 +49,7 @@ Result<KeyInterval> parse_one(schema::KeyRange::Reader range) {
     case schema::KeyRange::TO_END:
       return KeyInterval{std::move(begin), std::nullopt};
   }
-  return make_error(ErrorCode::kUnsupported, "a kind of range that this member does not know");
+  return make_error(ErrorCode::kUnsupported, "this member does not support that kind of range");
 }
 
 }  // namespace
@@ -103,7 +103,7 @@ KeyIntervals::KeyIntervals(std::vector<KeyInterval> intervals) {
 }
 
 bool KeyIntervals::contains(std::string_view key) const {
-  // The last one that begins at or before the key.
+  // Only the last interval that begins at or before the key can contain it.
   auto after = std::upper_bound(
       intervals_.begin(), intervals_.end(), key,
       [](std::string_view sought, const KeyInterval& i) { return sought < i.begin; });

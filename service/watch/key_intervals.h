@@ -1,4 +1,4 @@
-// Which keys a watch is about: its ranges, made disjoint and brought in order.
+// The keys that a watch covers, as sorted, disjoint intervals.
 #pragma once
 
 #include <capnp/list.h>
@@ -17,12 +17,12 @@ namespace coord::service {
 // begin <= key < end
 struct KeyInterval {
   std::string begin;
-  std::optional<std::string> end;  // nothing: to the end of all keys
+  std::optional<std::string> end;  // nullopt: unbounded
 
   bool contains(std::string_view key) const { return begin <= key && (!end || key < *end); }
-  // Exactly one key is in it.
+  // Whether it contains exactly one key.
   bool is_single() const;
-  // Views into this.
+  // The result holds views into this object.
   KeyRange range() const;
 
   friend bool operator==(const KeyInterval&, const KeyInterval&) = default;
@@ -33,7 +33,7 @@ class KeyIntervals {
   // kInvalidArgument (no range, or too many), kEmptyKey, kReversedRange.
   static Result<KeyIntervals> parse(capnp::List<schema::KeyRange>::Reader ranges,
                                     std::size_t key_bytes_max);
-  // Overlapping and touching ones become one; empty ones go.
+  // Merges overlapping and adjacent intervals, and drops empty ones.
   explicit KeyIntervals(std::vector<KeyInterval> intervals);
 
   bool contains(std::string_view key) const;

@@ -8,7 +8,7 @@ namespace coord::service {
 
 namespace {
 
-// The order of ends: no end is the last one.
+// Orders by end. An unbounded interval sorts last.
 bool ends_before(const KeyInterval& a, const KeyInterval& b) {
   return a.end && (!b.end || *a.end < *b.end);
 }
@@ -20,7 +20,7 @@ bool comes_before(const KeyInterval& a, const KeyInterval& b) {
 
 }  // namespace
 
-// Any constant seed will do: nobody chooses priorities but we.
+// A constant seed is enough: clients do not choose the priorities.
 RangeIndex::RangeIndex() : priorities_(0x7261'6e67'6573) {}
 RangeIndex::~RangeIndex() = default;
 

@@ -1,7 +1,7 @@
-// Whom a changed key concerns, out of any number of watches: single keys are looked up in a hash
-// map, ranges in a balanced tree of intervals. A look-up costs O(log n) and what it finds.
+// Finds the watches that match a changed key. Single keys are in a hash map, ranges in a balanced
+// interval tree. A lookup costs O(log n) plus the number of matches.
 //
-// Loop thread. Watches that look at the same range are visited in the order of their ids.
+// Loop thread. Watches on the same range are visited in id order.
 #pragma once
 
 #include <cstdint>
@@ -31,7 +31,7 @@ class RangeIndex {
   void remove(const KeyInterval& interval, WatchId id);
 
   bool concerns_any(std::string_view key) const;
-  // visit(Watcher&); once for each interval that holds the key.
+  // Calls visit(Watcher&) once for each interval that contains the key.
   template <class Visit>
   void visit(std::string_view key, Visit&& visit) const {
     const auto single = singles_.find(key);
@@ -41,13 +41,12 @@ class RangeIndex {
 
  private:
   using Watchers = std::map<WatchId, Watcher*>;
-  // A treap: ordered by interval, heaped by random priority, which keeps it balanced whatever
-  // comes.
+  // A treap: a search tree by interval and a heap by random priority, which keeps it balanced.
   struct Node {
     KeyInterval interval;
     std::uint64_t priority = 0;
     Watchers watchers = {};
-    // Whose interval ends last, in this node and below it.
+    // The node in this subtree whose interval ends last.
     const Node* farthest = nullptr;
     std::unique_ptr<Node> left = nullptr;
     std::unique_ptr<Node> right = nullptr;

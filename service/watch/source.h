@@ -1,4 +1,4 @@
-// Where watches read the past and the present from: the state, or a test's twin of it.
+// The watches' view of current data and history: the state, or a fake in tests.
 #pragma once
 
 #include <functional>
@@ -14,10 +14,10 @@ class WatchSource {
  public:
   virtual ~WatchSource() = default;
   virtual Revision revision() const = 0;
-  // The newest entry of the log that is in it; during apply(), the one that is being applied.
+  // The last applied index. During apply(), that of the entry being applied.
   virtual Index applied() const = 0;
   virtual Revision compacted() const = 0;
-  // As State::changes_since that hands over parts of large revisions.
+  // As the State::changes_since overload that splits large revisions.
   virtual Result<ChangeId> changes_since(
       ChangeId from, std::size_t bytes_max,
       const std::function<void(Revision, std::span<const Change>)>& visit) const = 0;

@@ -9,10 +9,10 @@
 namespace coord::service {
 
 namespace {
-// A message costs about as much as looking at so many changes.
+// Sending a message costs about as much as examining this many changes.
 constexpr std::size_t kSendCost = 16;
 constexpr Duration kProgressIntervalMin = milliseconds(100);
-// Whoever wants to be told less often is told that often.
+// Longer requested intervals are clamped to this.
 constexpr Duration kProgressIntervalMax = seconds(60);
 }  // namespace
 
@@ -30,7 +30,7 @@ WatchHub::Impl::Impl(const WatchSource& source, kj::Timer& timer, FillHeader fil
                 .lost = [this](const Error& error) { end_all(error); }}),
       tasks_(*this) {}
 
-// --- What happens -------------------------------------------------------------------------------
+// --- State changes ------------------------------------------------------------------------------
 
 void WatchHub::Impl::on_changes(Revision revision, std::span<const Change> changes) {
   CHECK_LT(revision_, revision);
@@ -60,7 +60,7 @@ void WatchHub::Impl::on_reloaded() {
     entry.watcher.rescan();
     if (!entry.sending) enqueue(entry);
   }
-  // The ring lacks what came in between.
+  // The ring lacks the changes that the snapshot covers.
   revision_ = source_.revision();
   contact_.on_reloaded();
   shared_.ring.reset(revision_.next());
@@ -68,7 +68,7 @@ void WatchHub::Impl::on_reloaded() {
   schedule();
 }
 
-// Outside of apply() all that there is has been told.
+// Outside apply(), on_changes() has reported every change, so the source's revision is safe to use.
 void WatchHub::Impl::note_revision() {
   const bool all_offered = shared_.offered == revision_;
   revision_ = source_.revision();
@@ -77,7 +77,7 @@ void WatchHub::Impl::note_revision() {
 
 void WatchHub::Impl::make_room() {
   while (shared_.ring.bytes() > options_.ring_bytes_max) {
-    // What leaves the ring must have been offered, or a live watch would miss it.
+    // An entry must be offered before it is evicted, or a live watch would miss it.
     const ChangeRing::Entry& front = shared_.ring.front();
     WatchBudget any;
     if (front.revision > shared_.offered) offer(front, any);
@@ -121,7 +121,7 @@ void WatchHub::Impl::enqueue(Entry& entry) {
 
 void WatchHub::Impl::schedule() {
   if (std::exchange(scheduled_, true)) return;
-  // The timer's time stands still within a turn of the loop, and what is spent in a turn is spent.
+  // The timer's time is constant within a turn. If this turn's budget is spent, wait for the next.
   if (timer_.now() == budget_turn_ && !budget_.left()) {
     tasks_.add(timer_.afterDelay(0 * kj::SECONDS).then([this] {
       budget_ = WatchBudget();
@@ -210,11 +210,11 @@ void WatchHub::Impl::send(WatchOutlet& outlet) {
       [this, watches] {
         for (const WatchId id : *watches) on_sent(id);
       },
-      // The client is gone, or wants no more.
+      // The client has disconnected or cancelled.
       [this, watches](kj::Exception&&) {
         for (const WatchId id : *watches) remove(id);
       }));
-  // It does not wait for the batches before it to be taken.
+  // done() does not wait until the earlier batches are acknowledged.
   if (std::holds_alternative<Error>(batch) && !outlet.shared) {
     tasks_.add(outlet.sink.doneRequest().send().ignoreResult());
   }
@@ -229,7 +229,7 @@ void WatchHub::Impl::on_sent(WatchId id) {
   schedule();
 }
 
-// The last word to a watch.
+// Sends a final error and removes the watch.
 void WatchHub::Impl::fail(Entry& entry, const Error& error) {
   tell(entry, error);
   remove(entry.watcher.id());
@@ -256,17 +256,17 @@ void WatchHub::Impl::arm_progress() {
   progress_armed_ = first;
   tasks_.add(timer_.atTime(first).then([this, first] {
     KJ_IF_MAYBE (armed, progress_armed_) {
-      // Another one was armed for an earlier time, and has seen to everything.
+      // Superseded by a timer that was armed for an earlier time.
       if (*armed != first) return;
     }
     progress_armed_ = nullptr;
-    // To be told something is to be told that this member would know: only right after it asked.
+    // A progress notification implies that this member is current, so it needs a recent check.
     if (contact_.fresh()) return send_progress();
     contact_.ask();
   }));
 }
 
-// Called again with every confirmation: what is due stays so until there is one.
+// Also called after every successful quorum check. Due notifications stay due until then.
 void WatchHub::Impl::send_progress() {
   note_revision();
   const kj::TimePoint now = timer_.now();
@@ -274,7 +274,7 @@ void WatchHub::Impl::send_progress() {
     Entry& entry = watches_.find(progress_.begin()->second)->second;
     progress_.erase(progress_.begin());
     const kj::Duration interval = entry.watcher.spec().progress_interval;
-    // Being told something is progress too; to ask for the time only here keeps sending cheap.
+    // Any batch counts as progress. Rescheduling only here keeps sending cheap.
     const kj::TimePoint due = entry.told_at + interval;
     await_progress(entry, due > now ? due : now + interval);
     if (due > now) continue;
@@ -287,7 +287,7 @@ void WatchHub::Impl::send_progress() {
   arm_progress();
 }
 
-// --- Coming and going ---------------------------------------------------------------------------
+// --- Adding and removing watches ----------------------------------------------------------------
 
 Result<WatchSpec> WatchHub::Impl::parse(schema::WatchRequest::Reader request) const {
   auto keys = KeyIntervals::parse(request.getRanges(), options_.key_bytes_max);
@@ -331,7 +331,7 @@ Result<WatchId> WatchHub::Impl::add(WatchSpec spec, std::shared_ptr<WatchOutlet>
                                     std::uint32_t number) {
   if (shut_down_) return make_error(ErrorCode::kShuttingDown, "this member is shutting down");
   if (watches_.size() >= options_.watches_max) {
-    return make_error(ErrorCode::kOverloaded, "this member has {} watches, and takes no more",
+    return make_error(ErrorCode::kOverloaded, "this member has reached its limit of {} watches",
                       watches_.size());
   }
   const Revision newest = source_.revision();
@@ -341,7 +341,7 @@ Result<WatchId> WatchHub::Impl::add(WatchSpec spec, std::shared_ptr<WatchOutlet>
     error.revision = newest;
     return error;
   }
-  // A watch that cannot begin is refused now, and not by its first batch.
+  // Reject a compacted start revision now rather than in the first batch.
   if (const Revision oldest = source_.compacted(); spec.from < oldest) {
     Error error = make_error(ErrorCode::kCompacted, "revision {} is gone, the oldest kept is {}",
                              spec.from, oldest);
@@ -401,7 +401,7 @@ WatchHub::Stats WatchHub::Impl::stats() const {
 }
 
 void WatchHub::Impl::taskFailed(kj::Exception&&) {
-  // A client that went away; its watch ends with the batch that could not be sent.
+  // The client has disconnected. The failed send removes its watch.
 }
 
 WatchHub::WatchHub(const WatchSource& source, kj::Timer& timer, FillHeader fill_header,

@@ -1,22 +1,21 @@
 // All watches of one member (schema/coord.capnp: Watch).
 //
-// One mechanism serves every watch: it has a position, the next revision to look at, and moves it
-// forward at its own pace. As long as it keeps up it is live: new changes are looked up in an index
-// of all ranges, and only those whom they concern are woken, and read them from a ring that all
-// watches share. One that falls behind the ring reads the state's history in slices until it has
-// caught up. So nothing is ever queued for a slow watch, and none costs anything while nothing
-// happens in its ranges.
+// Each watch has a position, the next revision to examine, and advances it at its own pace. A watch
+// that keeps up is live: new changes are looked up in an index of all ranges, and only matching
+// watches wake up and read them from a shared ring. A watch that falls behind the ring reads the
+// state's history in slices until it catches up. So nothing is queued for a slow watch, and a watch
+// costs nothing while its ranges are idle.
 //
-// A watch is only as good as its member's contact with the majority (contact.h). Before one begins,
-// the read gate is passed, so that "from now on" is not the past; when contact is lost, all watches
-// end with kNoQuorum, and clients resume elsewhere.
+// Watches need contact with a majority (contact.h). A read barrier runs before a watch starts, so
+// that "from now on" does not start in the past. When contact is lost, all watches fail with
+// kNoQuorum, and clients resume on another member.
 //
-// A watch has one batch on its way at a time; the next is made when Cap'n Proto's flow control
-// says that the client keeps up.
+// A watch has one batch in flight at a time. The next is built when Cap'n Proto's flow control
+// allows it.
 //
-// Loop thread. The observer's call during apply() only takes the changes into the ring; delivery
-// happens in KJ tasks, for at most about a millisecond a turn. Dropping the handle, or losing the
-// connection, ends a watch.
+// Loop thread. During apply(), on_changes() only copies changes into the ring. Delivery runs in KJ
+// tasks, for at most about a millisecond per turn. Dropping the handle or losing the connection
+// cancels a watch.
 #pragma once
 
 #include <kj/timer.h>
@@ -33,37 +32,37 @@
 namespace coord::service {
 
 struct WatchOptions {
-  // A watch that has been told nothing for so long is told how far it has come.
+  // A watch that has been idle this long is sent a progress notification.
   Duration progress_interval = seconds(10);
-  // How long a watch that begins beyond the next revision waits for this member to get there, as
-  // one does that was served by a member a little ahead.
+  // How long a watch that starts beyond the next revision waits for this member to catch up. That
+  // happens when the client resumes from a member that was slightly ahead.
   Duration future_patience = seconds(1);
-  // A member that has not passed the read gate for so long has lost contact.
+  // Quorum is considered lost when a read barrier does not succeed within this time.
   Duration contact_patience = seconds(3);
   std::size_t ring_bytes_max = limits::kWatchRingBytesMax;
   std::size_t batch_bytes_max = limits::kWatchBatchBytesMax;
   std::size_t watches_max = limits::kWatchesMax;
-  std::size_t key_bytes_max = limits::kKeyBytesMax;  // no key can be longer: it would wait for ever
+  std::size_t key_bytes_max = limits::kKeyBytesMax;  // a longer key could never match
 };
 
 class WatchHub {
  public:
   using FillHeader = std::function<void(schema::Header::Builder)>;
 
-  // `source`, the timer and what `fill_header` uses must outlive the hub; what `read_index` uses
-  // need not outlive its last call. Clients' capabilities need not be gone when the hub goes.
+  // `source`, the timer and what `fill_header` uses must outlive the hub. What `read_index` uses
+  // need only outlive its last call. Clients' capabilities may outlive the hub.
   WatchHub(const WatchSource& source, kj::Timer& timer, FillHeader fill_header,
            Contact::ReadIndex read_index, WatchOptions options = {});
   ~WatchHub();
   WatchHub(const WatchHub&) = delete;
   WatchHub& operator=(const WatchHub&) = delete;
 
-  // As StateObserver::on_changes; to be called for every revision that changed a key, in order,
-  // from the one after that which the source had when the hub was made.
+  // As StateObserver::on_changes. Must be called in order for every revision that changes a key
+  // after the hub is constructed.
   void on_changes(Revision revision, std::span<const Change> changes);
 
-  // As StateObserver::on_reloaded: every watch goes on from where it is, by reading the history;
-  // one whose place is gone from that is told so (kCompacted).
+  // As StateObserver::on_reloaded. Each watch continues from its position by reading the history,
+  // or fails with kCompacted if that position is compacted.
   void on_reloaded();
 
   // The service to hand out to a client. `admit`, if set, may refuse each call; for share() it is
@@ -71,7 +70,7 @@ class WatchHub {
   using AdmitWatch = std::function<Status(schema::WatchRequest::Reader)>;
   schema::Watch::Client service(AdmitWatch admit = {});
 
-  // Ends every watch with kShuttingDown and refuses new ones, so that clients resume elsewhere.
+  // Fails all watches with kShuttingDown and rejects new ones, so that clients resume elsewhere.
   void shut_down();
 
   struct Stats {

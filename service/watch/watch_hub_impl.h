@@ -1,4 +1,4 @@
-// The inside of WatchHub.
+// WatchHub's implementation, shared by watch_hub.cc and watch_service.cc.
 #pragma once
 
 #include <kj/async.h>
@@ -15,13 +15,13 @@
 
 namespace coord::service {
 
-// Where batches go: the sink of one watch, or one that many watches of a client share. What several
-// of those are to be told in one turn, and is the same, is one message.
+// The destination of batches: one watch's sink, or a sink shared by a client's watches. Identical
+// batches for several watches in one turn are sent as one message.
 struct WatchOutlet {
   schema::WatchSink::Client sink;
   bool shared;
 
-  // Not sent yet, and for whom it is.
+  // The unsent batch, and the watches that it is for.
   std::optional<WatchBatch> batch = {};
   std::vector<WatchId> watches = {};
   std::vector<std::uint32_t> numbers = {};
@@ -40,14 +40,14 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   // For the service.
   Result<WatchSpec> parse(schema::WatchRequest::Reader request) const;
   Contact& contact() { return contact_; }
-  // Whether a watch that begins at `from` can be registered now, or would have to wait, or why not.
+  // Whether the watch starts beyond this member's next revision, and so must wait.
   bool is_future(const WatchSpec& spec) const;
   kj::Promise<void> wait_for(Revision revision);
-  // `number`: what the client calls it, at a shared outlet.
+  // `number`: the client's id for the watch on a shared outlet.
   Result<WatchId> add(WatchSpec spec, std::shared_ptr<WatchOutlet> outlet, std::uint32_t number);
-  // The handle was dropped, or the connection lost. Without effect if it is gone already.
+  // Called when the handle is dropped or the connection lost. Idempotent.
   void remove(WatchId id);
-  // Its client cannot take more of it just now; or can again.
+  // Pauses or resumes delivery, at the client's request.
   void hold(WatchId id, bool held);
   void fill_header(schema::Header::Builder header) const { fill_header_(header); }
 
@@ -61,11 +61,11 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
     Watcher watcher;
     const std::shared_ptr<WatchOutlet> outlet;
     const std::uint32_t number;
-    bool sending = false;                                      // a batch is on its way
+    bool sending = false;                                      // a batch is in flight
     bool held = false;                                         // see hold()
     bool queued = false;                                       // in ready_
     kj::TimePoint told_at = kj::origin<kj::TimePoint>();       // when it was last sent something
-    kj::TimePoint progress_due = kj::origin<kj::TimePoint>();  // its place in progress_
+    kj::TimePoint progress_due = kj::origin<kj::TimePoint>();  // its key in progress_
   };
 
   void note_revision();
@@ -77,7 +77,7 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   // One turn's work.
   void run();
   void step(Entry& entry, WatchBudget& budget);
-  // To be followed by send_all() in the same turn. False: it joined a message that there was.
+  // Returns false if the batch joined a pending message. Call send_all() in the same turn.
   bool tell(Entry& entry, WatchBatch batch);
   void send(WatchOutlet& outlet);
   void send_all();
@@ -96,24 +96,23 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   const FillHeader fill_header_;
   const WatchOptions options_;
 
-  Revision revision_;  // the newest that on_changes() has told
+  Revision revision_;  // the newest revision seen
   WatchShared shared_;
   RangeIndex index_;
   std::map<WatchId, Entry> watches_;
   WatchId last_id_;
-  // Watches that have something to do and nothing on its way. Ids of watches that are gone are
-  // passed over.
+  // Watches with work to do and no batch in flight. Ids of removed watches are skipped.
   std::deque<WatchId> ready_;
   std::vector<std::shared_ptr<WatchOutlet>> unsent_;
   std::multimap<Revision, kj::Own<kj::PromiseFulfiller<void>>> waiting_;
-  // When each watch is to be looked at again for progress; each is there once.
+  // The time of each watch's next progress check. One element per watch.
   std::set<std::pair<kj::TimePoint, WatchId>> progress_;
   kj::Maybe<kj::TimePoint> progress_armed_;
 
   Contact contact_;
   bool scheduled_ = false;
   bool shut_down_ = false;
-  // What is left for the current turn, and which one that is.
+  // The remaining budget, and the turn that it belongs to.
   WatchBudget budget_;
   kj::TimePoint budget_turn_ = kj::origin<kj::TimePoint>();
   std::uint64_t batches_ = 0;

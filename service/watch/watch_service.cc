@@ -1,4 +1,4 @@
-// The capabilities: what a client calls, and the handle whose end is the end of a watch.
+// The Watch capability, and the handle whose release cancels a watch.
 #include <utility>
 
 #include "service/watch/batch.h"
@@ -37,10 +37,10 @@ Error no_sink() {
 
 }  // namespace
 
-// Clients may keep these capabilities for longer than the hub lives.
+// Clients may hold these capabilities after the hub is destroyed.
 class WatchHub::Service final : public schema::Watch::Server {
  public:
-  // `outlet`: where all watches that are opened by this deliver to; null: each has a sink.
+  // `outlet` is shared by all watches opened through this service. Null: each has its own sink.
   Service(std::weak_ptr<Impl> hub, std::shared_ptr<WatchOutlet> outlet, AdmitWatch admit)
       : hub_(std::move(hub)), outlet_(std::move(outlet)), admit_(std::move(admit)) {}
 

@@ -9,18 +9,18 @@ namespace coord::service {
 
 namespace {
 
-// How much history is read in one go, and how many keys are looked at for a list.
+// Slice sizes for reading history and for listing.
 constexpr std::size_t kHistorySliceBytes = std::size_t{64} << 10;
 constexpr std::size_t kListSliceKeys = 1024;
-// A look-up costs about as much as looking at so many changes.
+// A lookup costs about as much as examining this many changes.
 constexpr std::size_t kLookUpCost = 8;
-// What a change that is not new replaced may lie anywhere in the history.
+// The previous value of an old change may be anywhere in the history.
 constexpr std::size_t kOldLookUpCost = 128;
 
 std::size_t size_of(const WatchEvents::Event& event) {
   std::size_t size = event.change.key.size() + event.change.value.size();
   if (event.previous) size += event.previous->key.size() + event.previous->value.size();
-  // So that many small events do not make a message of any size either.
+  // Counted so that a batch of many small events is bounded too.
   constexpr std::size_t kOverhead = 100;
   return size + kOverhead;
 }
@@ -36,7 +36,7 @@ Watcher::Watcher(WatchId id, WatchSpec spec, const WatchShared& shared, Revision
       next_(spec_.from) {}
 
 bool Watcher::offer(Revision revision) {
-  // Who is not live will come there by itself; who read the history may have been there already.
+  // A watch that is not live finds the revision by scanning, and one that scanned may be past it.
   if (!live() || revision < next_) return false;
   if (!hits_.empty() && hits_.back() == revision) return false;
   const bool was_idle = hits_.empty();
@@ -66,13 +66,13 @@ std::optional<WatchBatch> Watcher::next_batch(WatchBudget& budget) {
     if (live()) {
       room = follow_hits(batch, budget);
     } else if (next_ > shared_.offered) {
-      // From here on it is offered whatever concerns it.
+      // From here on, offer() reports every matching revision.
       mode_ = Mode::kLive;
     } else if (next_ >= ring_from_ && next_ >= shared_.ring.complete_from() &&
                previous_is_known(next_)) {
       room = scan_ring(batch, budget);
     } else if (batch.kept.size() < batch.events.size()) {
-      break;  // what is in the ring may not wait for the next turn
+      break;  // events that point into the ring must be sent in this turn
     } else {
       room = scan_history(batch, budget, failure);
     }
@@ -81,7 +81,7 @@ std::optional<WatchBatch> Watcher::next_batch(WatchBudget& budget) {
     begun_ = std::move(batch);
     return std::nullopt;
   }
-  // What was found before a failure goes first; asked again, it fails again.
+  // Deliver the events found before a failure first. The next call hits the failure again.
   if (failure) batch.partial = within_last(batch);
   if (!batch.events.empty()) return batch;
   if (failure) return *std::move(failure);
@@ -98,7 +98,7 @@ std::optional<Revision> Watcher::progress() const {
 std::optional<WatchBatch> Watcher::list(WatchBudget& budget) {
   const Revision as_of = next_.prev();
   const auto& intervals = spec_.keys.list();
-  // Revision 0 is the empty state, and for a query it would mean the newest one.
+  // Revision 0 is the empty state, but in a query it would mean the newest revision.
   while (list_interval_ < intervals.size() && !as_of.is_zero()) {
     if (!budget.left()) return std::nullopt;
     auto found = shared_.source.range({.range = intervals[list_interval_].range(),
@@ -126,7 +126,7 @@ bool Watcher::follow_hits(WatchEvents& batch, WatchBudget& budget) {
   const Revision revision = hits_.front();
   const ChangeRing::Entry* entry = shared_.ring.find(revision);
   if (entry == nullptr || entry->revision != revision || !previous_is_known(revision)) {
-    // It has fallen out of the ring meanwhile, or was compacted.
+    // The revision has been evicted from the ring, or compacted.
     next_ = revision;
     hits_.clear();
     mode_ = Mode::kScanning;
@@ -144,7 +144,7 @@ bool Watcher::follow_hits(WatchEvents& batch, WatchBudget& budget) {
 bool Watcher::scan_ring(WatchEvents& batch, WatchBudget& budget) {
   const ChangeRing::Entry* entry = shared_.ring.find(next_);
   if (entry == nullptr || entry->revision > shared_.offered) {
-    // The rest, up to what has been offered, concerns nobody.
+    // The remaining offered revisions match no watch.
     next_ = shared_.offered.next();
     return true;
   }
@@ -177,9 +177,9 @@ bool Watcher::within_last(const WatchEvents& batch) const {
   return offset_ > 0 && !batch.events.empty() && batch.events.back().change.mod_revision == next_;
 }
 
-// Adds what is wanted of a revision, from `offset_` on, and moves the position behind the revision;
-// or, if the batch is full, leaves it there. A revision is cut only if it fills a batch alone.
-// `changes`: all of the revision, or a part that has the change at `offset_`.
+// Adds a revision's matching changes from `offset_` on, and advances the position past it. If the
+// batch fills up, the position stays in the revision. A revision is split only if it fills a batch
+// by itself. `changes` is the whole revision, or a part that includes the change at `offset_`.
 bool Watcher::take(Revision revision, std::span<const Change> changes, bool keep,
                    WatchEvents& batch, WatchBudget& budget) {
   const std::size_t events_before = batch.events.size();
@@ -223,7 +223,7 @@ bool Watcher::take(Revision revision, std::span<const Change> changes, bool keep
   return true;
 }
 
-// The ring may hold what is before the compaction line by now; what that replaced nobody tells.
+// The ring may still hold compacted revisions, whose previous values are no longer available.
 bool Watcher::previous_is_known(Revision revision) const {
   return !spec_.want_previous || revision >= shared_.source.compacted();
 }

@@ -1,12 +1,11 @@
-// One watch: what it wants, how far it has come, and how it makes its next batch.
+// One watch: its filter, its position, and the building of its next batch.
 //
-// A watch lists (if asked to), then scans: it looks at every revision from its position on, in the
-// ring as far as that reaches back, else in the state's history. When it has seen all there is, it
-// is live: from then on it is told which revisions concern it, and looks at those alone. One that
-// is told of more than it keeps in mind scans again.
+// A watch first lists, if requested. Then it scans every revision from its position on, in the ring
+// if that reaches back far enough, else in the state's history. Once caught up it is live: it
+// examines only the revisions that the hub offers. If too many offers pile up, it scans again.
 //
-// Loop thread. Nothing of a revision is delivered twice or left out: all that moves the position is
-// in take().
+// Loop thread. No change is delivered twice or skipped: only take() adds events, and it advances
+// the position with them.
 #pragma once
 
 #include <kj/time.h>
@@ -25,7 +24,7 @@ namespace coord::service {
 struct WatchSpec {
   KeyIntervals keys;
   Revision from;  // the first revision wanted
-  // First the state as of the revision before `from`.
+  // First list the state as of the revision before `from`.
   bool list = false;
   bool want_previous = false;
   bool no_put = false;
@@ -33,7 +32,7 @@ struct WatchSpec {
   kj::Duration progress_interval = 0 * kj::SECONDS;
 };
 
-// What may still be done in this turn of the loop.
+// The work that is still allowed in this turn of the loop.
 class WatchBudget {
  public:
   static constexpr std::size_t kChanges = 4096;
@@ -50,7 +49,7 @@ class WatchBudget {
   std::size_t bytes_ = kBytes;
 };
 
-// What all watches of a hub share.
+// State shared by all watches of a hub.
 struct WatchShared {
   const WatchSource& source;
   ChangeRing ring;
@@ -61,8 +60,8 @@ struct WatchShared {
 
 class Watcher {
  public:
-  // `registered`: the newest revision there was when it came into the index; the ring may lack
-  // changes of it and before that concern nobody else.
+  // `registered`: the newest revision when the watch was indexed. Up to that revision, the ring may
+  // lack changes that match only this watch.
   Watcher(WatchId id, WatchSpec spec, const WatchShared& shared, Revision registered);
   Watcher(const Watcher&) = delete;
   Watcher& operator=(const Watcher&) = delete;
@@ -71,21 +70,21 @@ class Watcher {
   const WatchSpec& spec() const { return spec_; }
   bool live() const { return mode_ == Mode::kLive; }
 
-  // A revision that concerns it, in order. True if it has become busy with that.
+  // Reports a matching revision, in order. Returns true if the watch was idle and now has work.
   bool offer(Revision revision);
-  // There is more behind what has been offered than will be: it has to look for itself.
+  // Switches to scanning, because there are revisions that will never be offered.
   void rescan();
   // There is nothing to do until an offer comes.
   bool idle() const { return live() && hits_.empty(); }
-  // The next thing to send, if anything is found before the budget ends. An Error is the last one.
+  // The next batch, if one is found within the budget. An Error is the last batch.
   std::optional<WatchBatch> next_batch(WatchBudget& budget);
 
-  // Everything up to there was delivered. Nothing while it lists.
+  // The revision up to which everything was delivered. Nullopt while listing.
   std::optional<Revision> progress() const;
 
  private:
   enum class Mode : std::uint8_t { kListing, kScanning, kLive };
-  // More than a watch that keeps up ever has.
+  // A watch that keeps up never has this many pending revisions.
   static constexpr std::size_t kHitsMax = 64;
 
   std::optional<WatchBatch> list(WatchBudget& budget);
@@ -95,7 +94,7 @@ class Watcher {
   bool scan_history(WatchEvents& batch, WatchBudget& budget, std::optional<Error>& failure);
   bool take(Revision revision, std::span<const Change> changes, bool keep, WatchEvents& batch,
             WatchBudget& budget);
-  // The batch ends with events of the revision that is being looked at.
+  // Whether the batch ends with events of a partly examined revision.
   bool within_last(const WatchEvents& batch) const;
   bool wants(const Change& change) const;
   bool previous_is_known(Revision revision) const;
@@ -103,19 +102,19 @@ class Watcher {
   const WatchId id_;
   const WatchSpec spec_;
   const WatchShared& shared_;
-  const Revision ring_from_;  // not before that, whatever the ring holds
+  const Revision ring_from_;  // the ring is not used for earlier revisions
 
   Mode mode_;
-  // The next revision to look at: all before it has been delivered, or is in `begun_`. So have the
-  // first `offset_` changes of that revision.
+  // The next revision to examine. All earlier ones, and the first `offset_` changes of this one,
+  // have been delivered or are in `begun_`.
   Revision next_;
   std::uint32_t offset_ = 0;
-  // Of a revision whose end was not reached within the turn. It waits, because a batch says whether
-  // more of its last revision follows.
+  // Events of a revision that was not finished within the turn. They wait, because a batch must
+  // state whether its last revision continues.
   WatchEvents begun_;
-  // Live: revisions that concern it and were not delivered, in order.
+  // While live: matching revisions that are not yet delivered, in order.
   std::deque<Revision> hits_;
-  // Listing: which interval, and where in it.
+  // While listing: the current interval, and the position in it.
   std::size_t list_interval_ = 0;
   std::string list_cursor_;
   ChangeId list_resume_;

@@ -70,7 +70,7 @@ class Admission : public testing::Test {
   int methods_ = 0;
 };
 
-TEST_F(Admission, ThatRefuses_StopsEveryMethodOfEveryService) {
+TEST_F(Admission, Refusal_StopsEveryMethodOfEveryService) {
   auto door = member_.api().client_door({.address = "client:2"});
   expect_all_refused(kj::cp(door), capnp::Schema::from<schema::Coord>());
   const Admit refusing = std::exchange(member_.admit, admit_all);
@@ -88,7 +88,7 @@ TEST_F(Admission, ThatRefuses_StopsEveryMethodOfEveryService) {
   EXPECT_GE(methods_, 36);
 }
 
-TEST_F(Admission, OfAWrite_SeesEverythingThatItTouches) {
+TEST_F(Admission, Write_ListsEverythingItTouches) {
   namespace c = commands;
   const Revision before = member_.state().revision();
   EXPECT_EQ(write(c::put("a", "1")), "write a");
@@ -109,7 +109,7 @@ TEST_F(Admission, OfAWrite_SeesEverythingThatItTouches) {
   EXPECT_EQ(member_.state().revision(), before);
 }
 
-TEST_F(Admission, OfReadsAndWatches_SeesTheirRanges) {
+TEST_F(Admission, ReadsAndWatches_ListTheirRanges) {
   auto read = member_.kv().readRequest();
   commands::single("a")(read.initReads(1)[0].initRange());
   EXPECT_EQ(accesses_of(read), "read a");

@@ -27,7 +27,7 @@ std::uint64_t wall_ms_of(Instant now) {
 
 // --- The cluster -------------------------------------------------------------------------------
 
-// What a broken connection does to the calls on it.
+// Simulates a peer connection that can break, or that leads to an old version.
 struct TestCluster::Cut final : public capnp::MembranePolicy, public kj::Refcounted {
   explicit Cut(std::function<bool()> old) : Cut(kj::newPromiseAndFulfiller<void>()) {
     is_old = std::move(old);
@@ -110,7 +110,7 @@ void TestCluster::step() {
   }
   for (const auto& member : members_) member->turn(now_);
   scope_.poll();
-  // What the turn's effects have made runnable may have given the nodes more to do.
+  // Callbacks that ran in this turn may have given the nodes more work.
   for (const auto& member : members_) member->node().pump(now_);
   scope_.poll();
 }

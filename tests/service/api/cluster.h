@@ -1,5 +1,5 @@
-// A whole cluster's consensus, state and API in one thread and in virtual time: real nodes, states
-// and services; a log in memory, messages and capabilities by hand.
+// A cluster in one thread and in virtual time. Nodes, states and services are real; the log and the
+// network are in-memory fakes.
 #pragma once
 
 #include <capnp/membrane.h>
@@ -25,13 +25,13 @@ namespace coord::service {
 
 class TestCluster;
 
-// Everything that is written is on disk a step later, unless the disk is held.
+// A log whose writes become durable one step later, unless it is held.
 class TestLog final : public raft::DurableLog {
  public:
   void submit(raft::Durable batch) override { submitted_.push_back(batch.ticket); }
   void load(raft::Load) override {}
   void cut(Index) override {}
-  // What has been written meanwhile.
+  // Returns the writes that have become durable since the last call.
   std::vector<raft::Ticket> take() {
     return held ? std::vector<raft::Ticket>{} : std::exchange(submitted_, {});
   }
@@ -56,7 +56,7 @@ class TestMember final : public StateObserver, public raft::NodeObserver, public
   TestLog& log() { return log_; }
   MemberId id() const { return self_; }
 
-  // As a client gets them.
+  // The capabilities that a client gets.
   schema::Kv::Client kv() { return services_->getServices().getKv(); }
   schema::Lease::Client lease() { return services_->getServices().getLease(); }
   schema::Lock::Client lock() { return services_->getServices().getLock(); }
@@ -64,19 +64,19 @@ class TestMember final : public StateObserver, public raft::NodeObserver, public
   schema::Watch::Client watch() { return services_->getServices().getWatch(); }
   schema::Maintenance::Client maintenance() { return services_->getServices().getMaintenance(); }
   schema::Membership::Client membership() { return services_->getServices().getMembership(); }
-  // As another member gets it.
+  // The capability that a peer gets.
   schema::Forward::Client forward() { return api_->member_door().castAs<schema::Forward>(); }
 
-  // Receives the other one's state as a snapshot. Its node knows nothing of it: to be isolated.
+  // Installs the other member's state as a snapshot. The node is bypassed, so isolate this member.
   void become(TestMember& other);
   void turn(Instant now);
   void receive(raft::Message message);
-  // Why the member takes no writes; nothing: it does.
+  // If set, the member rejects writes with this error.
   std::optional<Error> refuse_writes;
   Admit admit = admit_all;
-  // On its disk.
+  // The room on its disk.
   Room room;
-  // What a snapshot of the member has, once it is written.
+  // The contents of the member's snapshot, and the time that writing it takes.
   std::string snapshot;
   milliseconds snapshot_takes{0};
 
@@ -117,39 +117,39 @@ class TestCluster {
   ~TestCluster() noexcept;
 
   TestMember& member(std::size_t number) { return *members_.at(number - 1); }
-  // Waits until there is one that has the others' confirmation, and until the feature level is the
-  // newest if nothing is in the way: the first write gets revision 2 then.
+  // Waits for a confirmed leader and, unless a member is old or isolated, for the newest feature
+  // level. The first write then gets revision 2.
   TestMember& leader();
   TestMember& follower();
 
-  // One millisecond.
+  // Advances time by one millisecond.
   void step();
   void run(milliseconds time);
-  // Until the promise is there; at most a minute.
+  // Runs until the promise resolves, for at most a minute.
   template <class T>
   auto wait(T promise) {
     for (int i = 0; i < 60'000 && !promise.poll(scope_); ++i) step();
     return promise.wait(scope_);
   }
 
-  // One that waits to be added, at the peer address of its own: see address_of().
+  // Starts a server that waits to be added. Its peer address is address_of() its id.
   TestMember& add_waiting();
   static std::string address_of(MemberId member);
-  // What it says that it is named, instead of "n" and its number.
+  // Overrides the name that the member reports, which is "n" and its id by default.
   void rename(MemberId member, const std::string& name) { names_[member] = name; }
 
-  // It behaves as a member of the first release, as far as the others see.
+  // Makes the member look like one of the first release to its peers.
   void make_old(MemberId member) { old_.insert(member); }
   void upgrade(MemberId member) { old_.erase(member); }
 
-  // Whoever is asked who it is does not answer.
+  // If set, identity probes never complete.
   bool nobody_answers = false;
-  // Time that the machines spent suspended: only their boot clocks count it.
+  // Time that the machines spent suspended. Only their boot clocks count it.
   Duration suspended{0};
 
-  // No message and no call gets from or to that member any more; calls under way break.
+  // Drops all messages and calls from and to the member. Calls in flight fail.
   void isolate(MemberId member);
-  // That member receives everything, and nothing that it sends arrives anywhere.
+  // Drops all messages from the member. It still receives.
   void mute(MemberId member) { muted_.insert(member); }
   void heal() {
     isolated_.clear();
@@ -183,12 +183,12 @@ class TestCluster {
   std::set<MemberId> old_;
   std::map<MemberId, std::string> names_;
   std::deque<raft::Message> messages_;
-  // Breaks what passes between members once one of them is isolated.
+  // Breaks the calls to a member when it is isolated.
   std::map<MemberId, kj::Own<Cut>> cuts_;
   std::vector<std::unique_ptr<TestMember>> members_;
 };
 
-// Puts these together into a call.
+// Helpers for building requests.
 capnp::Data::Reader bytes(std::string_view text);
 void fill_put(schema::Write::Builder write, std::string_view key, std::string_view value);
 void fill_acquire(schema::Write::Builder write, std::string_view lock, std::uint64_t lease,

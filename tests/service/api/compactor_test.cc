@@ -1,4 +1,4 @@
-// How much history is kept, and how what is too much goes.
+// History retention and compaction.
 #include "service/replica/compactor.h"
 
 #include <fmt/format.h>
@@ -56,7 +56,7 @@ class CompactorTest : public testing::Test, private Committer {
     }
     scope.poll();
   }
-  // Revisions are counted from the first write here: before it there is revision 1.
+  // These count revisions from the first write, which is revision 2 in the state.
   std::uint64_t line() {
     return std::max<std::uint64_t>(machine.state().compacted().value(), 1) - 1;
   }
@@ -86,12 +86,12 @@ class CompactorTest : public testing::Test, private Committer {
   kj::TimerImpl timer{kj::origin<kj::TimePoint>()};
   Instant now{};
   Machine machine;
-  // As Applier::stamp() counts.
+  // The clock, computed as in Applier::stamp().
   Instant led_from{};
   std::uint64_t clock_then = 0;
   bool may_propose = true;
   std::vector<Proposal> proposals;
-  std::vector<std::size_t> taken;  // changes, by each command
+  std::vector<std::size_t> taken;  // changes removed by each command
   std::optional<Compactor> compactor;
   NoErrors errors;
   std::vector<std::unique_ptr<std::optional<Status>>> answers;
@@ -109,7 +109,7 @@ class CompactorTest : public testing::Test, private Committer {
   }
 };
 
-TEST_F(CompactorTest, WhatIsOlderThanAsked_Goes_AndNothingYounger) {
+TEST_F(CompactorTest, History_IsCompacted_OnlyWhenOlderThanTheRetention) {
   make({.keep = seconds(10), .revisions_kept = 0});
   lead();
   write(100);
@@ -125,7 +125,7 @@ TEST_F(CompactorTest, WhatIsOlderThanAsked_Goes_AndNothingYounger) {
   EXPECT_EQ(line(), 200u);
 }
 
-TEST_F(CompactorTest, SoManyRevisions_AreKept_HoweverOld) {
+TEST_F(CompactorTest, MinimumRevisions_AreKept_RegardlessOfAge) {
   make({.keep = seconds(1), .revisions_kept = 150});
   lead();
   write(100);
@@ -136,7 +136,7 @@ TEST_F(CompactorTest, SoManyRevisions_AreKept_HoweverOld) {
   EXPECT_EQ(line(), 50u);
 }
 
-TEST_F(CompactorTest, TooManyBytes_Go_HoweverYoungAndFew) {
+TEST_F(CompactorTest, ByteLimit_OverridesAgeAndMinimumRevisions) {
   make(
       {.keep = seconds(10), .revisions_kept = 150, .history_bytes = 100 * limits::kChangeBytesMin});
   lead();
@@ -148,8 +148,8 @@ TEST_F(CompactorTest, TooManyBytes_Go_HoweverYoungAndFew) {
   EXPECT_EQ(line(), 201u) << "the newest 100 are left";
 }
 
-// Nobody writes, so that only the leaders can say how much time has passed.
-TEST_F(CompactorTest, IdleCluster_WhoseLeadersChange_LosesItsHistoryAllTheSame) {
+// Without writes, only the leaders' clock commands record the passing of time.
+TEST_F(CompactorTest, IdleCluster_CompactsHistory_AcrossLeaderChanges) {
   make({.keep = seconds(10), .revisions_kept = 0});
   write(100);
   for (int i = 0; i < 8; ++i) {
@@ -167,8 +167,8 @@ TEST_F(CompactorTest, IdleCluster_WhoseLeadersChange_LosesItsHistoryAllTheSame) 
       << "nothing is left to age";
 }
 
-// There is no clock in the state then.
-TEST_F(CompactorTest, AtLevelOne_HistoryGoesLaterRatherThanTooEarly) {
+// Level 1 has no clock in the state.
+TEST_F(CompactorTest, LevelOne_CompactsLateRatherThanEarly) {
   machine.tables().replace({});
   machine.state().reload();
   ASSERT_EQ(machine.state().level(), 1);
@@ -182,7 +182,7 @@ TEST_F(CompactorTest, AtLevelOne_HistoryGoesLaterRatherThanTooEarly) {
   EXPECT_EQ(line(), 100u);
 }
 
-TEST_F(CompactorTest, WhoDoesNotLead_ProposesNothing_ButKnowsWhatIsOldOnceItDoes) {
+TEST_F(CompactorTest, Follower_ProposesNothing_ButKnowsTheAgeOnceItLeads) {
   make({.keep = seconds(1), .revisions_kept = 0});
   write(100);
   run(seconds(5));
@@ -196,7 +196,7 @@ TEST_F(CompactorTest, WhoDoesNotLead_ProposesNothing_ButKnowsWhatIsOldOnceItDoes
   EXPECT_EQ(line(), 100u);
 }
 
-TEST_F(CompactorTest, Backlog_GoesInSmallCommands_WithPauses) {
+TEST_F(CompactorTest, Backlog_IsCompactedInSmallCommands_WithPauses) {
   make({.keep = seconds(1), .revisions_kept = 0, .catch_up = seconds(2)});
   write(20'000);
   for (int i = 0; i < 5; ++i) {
@@ -225,8 +225,8 @@ TEST_F(CompactorTest, Backlog_GoesInSmallCommands_WithPauses) {
   EXPECT_LT(steps, 5000);
 }
 
-// Of large values a command takes few, so that there have to be more commands.
-TEST_F(CompactorTest, LargeValues_GoByTheirBytes_AndNoSlower) {
+// A command covers only a few large values, so it takes more commands.
+TEST_F(CompactorTest, LargeValues_AreBatchedByBytes_AtTheSameRate) {
   make({.keep = seconds(1), .revisions_kept = 0, .catch_up = seconds(2)});
   const std::size_t large = limits::kCompactBytesMax / 4;
   for (int i = 0; i < 400; ++i) machine.write(commands::put("k", std::string(large, 'x')));
@@ -238,8 +238,8 @@ TEST_F(CompactorTest, LargeValues_GoByTheirBytes_AndNoSlower) {
   EXPECT_GE(taken.size(), 100u);
 }
 
-// Each is a look-up, wherever its key lies.
-TEST_F(CompactorTest, Deletes_TakeTheirTime) {
+// Each delete costs a random lookup.
+TEST_F(CompactorTest, Deletes_CountTowardsTheRate) {
   make({.keep = seconds(1), .revisions_kept = 0, .rate_min = 10'000});
   std::vector<commands::OperationFill> puts;
   for (int i = 0; i < 100; ++i) puts.push_back(commands::op_put(fmt::format("k{}", i), "v"));
@@ -256,10 +256,10 @@ TEST_F(CompactorTest, Deletes_TakeTheirTime) {
   EXPECT_EQ(compactor->backlog(), 0u);
 }
 
-TEST_F(CompactorTest, LargeBacklog_GoesFaster_ThanWritesCome) {
+TEST_F(CompactorTest, LargeBacklog_DrainsFasterThanWritesArrive) {
   make({.keep = seconds(1), .revisions_kept = 0, .catch_up = seconds(1)});
   lead();
-  // 40,000 revisions a second, twice what the slowest rate would get rid of.
+  // 40,000 revisions a second, which is more than the minimum rate can compact.
   for (int i = 0; i < 4000; ++i) {
     write(40);
     step();
@@ -268,7 +268,7 @@ TEST_F(CompactorTest, LargeBacklog_GoesFaster_ThanWritesCome) {
   EXPECT_LT(newest() - line(), 2.5 * 40'000);
 }
 
-TEST_F(CompactorTest, StateThatIsBehindWithItsFlushes_IsSpared) {
+TEST_F(CompactorTest, Compaction_Pauses_WhileCheckpointsAreBehind) {
   make({.keep = seconds(1), .revisions_kept = 0});
   lead();
   write(1000);
@@ -280,7 +280,7 @@ TEST_F(CompactorTest, StateThatIsBehindWithItsFlushes_IsSpared) {
   EXPECT_EQ(line(), 1000u);
 }
 
-TEST_F(CompactorTest, CommandThatFails_IsProposedAgain) {
+TEST_F(CompactorTest, FailedCommand_IsProposedAgain) {
   make({.keep = seconds(1), .revisions_kept = 0});
   lead();
   write(1000);
@@ -293,7 +293,7 @@ TEST_F(CompactorTest, CommandThatFails_IsProposedAgain) {
   EXPECT_EQ(line(), 1000u);
 }
 
-TEST_F(CompactorTest, Asked_IsAnsweredWhenTheLineIsThere) {
+TEST_F(CompactorTest, Request_Completes_WhenTheRevisionIsCompacted) {
   make({});
   lead();
   write(5000);
@@ -307,7 +307,7 @@ TEST_F(CompactorTest, Asked_IsAnsweredWhenTheLineIsThere) {
   EXPECT_EQ(line(), 3000u) << "and no further";
 }
 
-TEST_F(CompactorTest, AskedForTheFutureOrThePast_Refuses) {
+TEST_F(CompactorTest, Request_IsRejected_ForAFutureOrCompactedRevision) {
   make({});
   lead();
   write(100);
@@ -321,7 +321,7 @@ TEST_F(CompactorTest, AskedForTheFutureOrThePast_Refuses) {
   EXPECT_EQ(ask(50)->error().revision, Revision(101));
 }
 
-TEST_F(CompactorTest, AskedWhoDoesNotLead_OrLeadsNoLonger_Refuses) {
+TEST_F(CompactorTest, Request_IsRejected_ByAFollowerOrAFormerLeader) {
   make({});
   write(5000);
   EXPECT_EQ(ask(100)->error().code, ErrorCode::kNotLeader);
@@ -335,7 +335,7 @@ TEST_F(CompactorTest, AskedWhoDoesNotLead_OrLeadsNoLonger_Refuses) {
   EXPECT_EQ(answer->error().outcome, Outcome::kNotApplied) << "the next leader may be asked";
 }
 
-TEST_F(CompactorTest, LeadershipThatEnds_LeavesOpenWhatBecomesOfTheCommands) {
+TEST_F(CompactorTest, Outcome_IsUnknown_WhenLeadershipEndsWithCommandsInFlight) {
   make({});
   lead();
   write(5000);
@@ -350,7 +350,7 @@ TEST_F(CompactorTest, LeadershipThatEnds_LeavesOpenWhatBecomesOfTheCommands) {
   EXPECT_EQ(later->error().outcome, Outcome::kNotApplied) << "nothing was proposed for that one";
 }
 
-TEST_F(CompactorTest, LeadershipThatEnds_AfterSomeCommandsWereApplied_IsUnknown) {
+TEST_F(CompactorTest, Outcome_IsUnknown_WhenLeadershipEndsAfterSomeCommandsApplied) {
   make({});
   lead();
   write(5000);
@@ -362,7 +362,7 @@ TEST_F(CompactorTest, LeadershipThatEnds_AfterSomeCommandsWereApplied_IsUnknown)
   EXPECT_EQ(answer->error().outcome, Outcome::kUnknown);
 }
 
-TEST_F(CompactorTest, LeadershipThatEnds_WhenAllCommandsWereRefused_HasAppliedNothing) {
+TEST_F(CompactorTest, Outcome_IsNotApplied_WhenLeadershipEndsAndAllCommandsWereRejected) {
   make({});
   lead();
   write(5000);
@@ -378,7 +378,7 @@ TEST_F(CompactorTest, LeadershipThatEnds_WhenAllCommandsWereRefused_HasAppliedNo
   EXPECT_EQ(answer->error().outcome, Outcome::kNotApplied);
 }
 
-TEST_F(CompactorTest, AskedInEveryTurn_BeginsAllTheSame) {
+TEST_F(CompactorTest, Compaction_Starts_EvenWhenRequestedInEveryTurn) {
   make({});
   lead();
   write(5000);
@@ -390,7 +390,7 @@ TEST_F(CompactorTest, AskedInEveryTurn_BeginsAllTheSame) {
   EXPECT_FALSE(proposals.empty());
 }
 
-TEST_F(CompactorTest, AskedByTooMany_RefusesMore) {
+TEST_F(CompactorTest, Request_IsRejected_WhenTooManyAreWaiting) {
   make({.waiting_max = 2});
   lead();
   write(5000);
@@ -400,7 +400,7 @@ TEST_F(CompactorTest, AskedByTooMany_RefusesMore) {
   EXPECT_EQ(ask(5000)->error().outcome, Outcome::kNotApplied);
 }
 
-TEST_F(CompactorTest, DeadlineThatPasses_IsUnknown_AndItGoesOn) {
+TEST_F(CompactorTest, Outcome_IsUnknownAtTheDeadline_AndCompactionContinues) {
   make({});
   lead();
   write(20'000);
@@ -413,7 +413,7 @@ TEST_F(CompactorTest, DeadlineThatPasses_IsUnknown_AndItGoesOn) {
   EXPECT_EQ(line(), 20'000u);
 }
 
-TEST_F(CompactorTest, ShutDown_AnswersWhoWaits) {
+TEST_F(CompactorTest, ShutDown_FailsWaitingRequests) {
   make({});
   lead();
   write(5000);
@@ -425,7 +425,7 @@ TEST_F(CompactorTest, ShutDown_AnswersWhoWaits) {
   EXPECT_EQ(ask(5000)->error().code, ErrorCode::kShuttingDown);
 }
 
-TEST_F(CompactorTest, ShutDown_WithCommandsUnderWay_DoesNotKnowWhatBecomesOfThem) {
+TEST_F(CompactorTest, ShutDown_ReportsUnknown_WithCommandsInFlight) {
   make({});
   lead();
   write(5000);
@@ -438,8 +438,7 @@ TEST_F(CompactorTest, ShutDown_WithCommandsUnderWay_DoesNotKnowWhatBecomesOfThem
   EXPECT_EQ(answer->error().outcome, Outcome::kUnknown);
 }
 
-// --- Through the API
-// -------------------------------------------------------------------------------------------------
+// --- Through the API -----------------------------------------------------------------------------
 
 ErrorCode code_of(schema::Failure::Reader failure) {
   return static_cast<ErrorCode>(failure.getCode());
@@ -470,7 +469,7 @@ class CompactedCluster : public testing::Test {
   TestCluster cluster_{3, {}, {.keep = seconds(2), .revisions_kept = 5}};
 };
 
-TEST_F(CompactedCluster, EveryMember_HasTheSameLine_ThroughAChangeOfLeader) {
+TEST_F(CompactedCluster, Members_AgreeOnTheCompactionRevision_AcrossALeaderChange) {
   write(50);
   cluster_.run(seconds(3));
   for (const std::size_t i : {1, 2, 3}) {
@@ -482,7 +481,7 @@ TEST_F(CompactedCluster, EveryMember_HasTheSameLine_ThroughAChangeOfLeader) {
   EXPECT_EQ(cluster_.leader().state().compacted(), Revision(66));
 }
 
-TEST_F(CompactedCluster, AnyMember_TakesTheRequest) {
+TEST_F(CompactedCluster, AnyMember_AcceptsTheRequest) {
   write(50);
   const auto done = compact(cluster_.follower(), 30);
   ASSERT_FALSE(done.hasFailure());
@@ -494,7 +493,7 @@ TEST_F(CompactedCluster, AnyMember_TakesTheRequest) {
   EXPECT_EQ(code_of(compact(cluster_.leader(), 0).getFailure()), ErrorCode::kInvalidArgument);
 }
 
-TEST_F(CompactedCluster, ReadsBelowTheLine_AreToldWhereItIs) {
+TEST_F(CompactedCluster, CompactedRead_ReportsTheCompactionRevision) {
   write(50);
   compact(cluster_.leader(), 30);
   for (TestMember* member : {&cluster_.leader(), &cluster_.follower()}) {
@@ -508,7 +507,7 @@ TEST_F(CompactedCluster, ReadsBelowTheLine_AreToldWhereItIs) {
   }
 }
 
-TEST_F(CompactedCluster, WatchesBelowTheLine_AreToldWhereItIs) {
+TEST_F(CompactedCluster, CompactedWatch_ReportsTheCompactionRevision) {
   class Sink final : public schema::WatchSink::Server {
     kj::Promise<void> deliver(DeliverContext) override { return kj::READY_NOW; }
     kj::Promise<void> done(DoneContext) override { return kj::READY_NOW; }

@@ -1,4 +1,4 @@
-// Members that compare their digests: who is told, and who has to go.
+// Digest comparison: when a mismatch is reported, and when a member must stop.
 #include "service/replica/digest_watch.h"
 
 #include <gtest/gtest.h>
@@ -18,7 +18,7 @@ StatePosition at(std::uint64_t index, std::uint64_t digest) {
   return {.applied = {.term = Term(1), .index = Index(index)}, .digest = digest};
 }
 
-TEST(DigestTrail, Remembers_TheSamePlacesOnEveryMember) {
+TEST(DigestTrail, Samples_AreAtTheSameIndexesOnEveryMember) {
   DigestTrail trail;
   constexpr std::uint64_t kEntries = 100 * DigestTrail::kLongInterval;
   for (std::uint64_t i = 1; i <= kEntries; ++i) trail.note(at(i, i * 3));
@@ -105,7 +105,7 @@ class DigestWatchTest : public testing::Test {
   std::optional<DigestWatch> watch_;
 };
 
-TEST_F(DigestWatchTest, StatesThatAgree_AlsoOfAMemberThatIsBehind_AreWell) {
+TEST_F(DigestWatchTest, EqualStates_ReportNothing_EvenWhenAPeerLags) {
   add(kSecond, trail_to(1000));
   add(kThird, trail_to(300));
   watch(trail_to(900));
@@ -113,7 +113,7 @@ TEST_F(DigestWatchTest, StatesThatAgree_AlsoOfAMemberThatIsBehind_AreWell) {
   EXPECT_EQ(differs_, 0);
 }
 
-TEST_F(DigestWatchTest, OneOtherThatDiffers_IsTold_AndNoReasonToGo) {
+TEST_F(DigestWatchTest, OneDifferingPeer_IsReported_ButDoesNotOutvote) {
   add(kSecond, trail_to(1000, 500));
   add(kThird, trail_to(1000));
   watch(trail_to(900));
@@ -122,7 +122,7 @@ TEST_F(DigestWatchTest, OneOtherThatDiffers_IsTold_AndNoReasonToGo) {
   EXPECT_EQ(outvoted_, 0);
 }
 
-TEST_F(DigestWatchTest, MajorityThatDiffers_OutvotesThisMember) {
+TEST_F(DigestWatchTest, DifferingMajority_OutvotesThisMember) {
   add(kSecond, trail_to(1000));
   add(kThird, trail_to(2000));
   watch(trail_to(900, 500));
@@ -130,7 +130,7 @@ TEST_F(DigestWatchTest, MajorityThatDiffers_OutvotesThisMember) {
   EXPECT_EQ(outvoted_, 1);
 }
 
-TEST_F(DigestWatchTest, DifferenceBehindWhatTheOtherHas_IsNotSeenYet) {
+TEST_F(DigestWatchTest, Difference_IsNotSeen_UntilThePeerReachesIt) {
   add(kSecond, trail_to(400));
   add(kThird, trail_to(400));
   watch(trail_to(900, 500));
@@ -138,7 +138,7 @@ TEST_F(DigestWatchTest, DifferenceBehindWhatTheOtherHas_IsNotSeenYet) {
   EXPECT_EQ(differs_, 0);
 }
 
-TEST_F(DigestWatchTest, MemberThatHangsOrCannotBeReached_DoesNotKeepFromAskingTheOther) {
+TEST_F(DigestWatchTest, UnresponsivePeer_DoesNotBlockOtherComparisons) {
   add(kSecond, trail_to(1000)).hangs = true;
   watch(trail_to(900, 500));
   pass(milliseconds(3000));
@@ -146,11 +146,11 @@ TEST_F(DigestWatchTest, MemberThatHangsOrCannotBeReached_DoesNotKeepFromAskingTh
   add(kThird, trail_to(1000));
   pass(milliseconds(3000));
   EXPECT_GE(differs_, 1);
-  EXPECT_EQ(outvoted_, 0) << "one other is no majority";
+  EXPECT_EQ(outvoted_, 0) << "one peer is not a majority";
 }
 
 // The first release answers without a format.
-TEST_F(DigestWatchTest, DigestsOfAnotherFormat_ProveNothing) {
+TEST_F(DigestWatchTest, DigestsOfAnotherFormat_AreIgnored) {
   add(kSecond, trail_to(1000)).format = 0;
   add(kThird, trail_to(1000)).format = kDigestFormat + 1;
   watch(trail_to(900, 500));
@@ -159,7 +159,7 @@ TEST_F(DigestWatchTest, DigestsOfAnotherFormat_ProveNothing) {
   EXPECT_EQ(outvoted_, 0);
 }
 
-TEST(DigestCall, OfAMember_TellsWhatItsStateWas) {
+TEST(DigestCall, Member_ReturnsItsRecentDigests) {
   TestCluster cluster(3);
   auto& leader = cluster.leader();
   const std::uint64_t wanted = 3 * DigestTrail::kInterval;
@@ -173,7 +173,7 @@ TEST(DigestCall, OfAMember_TellsWhatItsStateWas) {
   std::vector<std::uint64_t> digests;
   for (std::size_t number = 1; number <= 3; ++number) {
     auto request = cluster.member(number).forward().digestsRequest();
-    // As the first release asks, which would compare whatever it gets.
+    // The first release sends no format, and would compare any digests that it got.
     EXPECT_EQ(cluster.wait(request.send()).getDigests().size(), 0u);
     request = cluster.member(number).forward().digestsRequest();
     request.setFormat(kDigestFormat);

@@ -1,4 +1,4 @@
-// The feature level of a cluster whose members are upgraded one after the other.
+// The cluster's feature level during a rolling upgrade.
 #include "service/replica/feature_levels.h"
 
 #include <gmock/gmock.h>
@@ -27,8 +27,8 @@ class Levels : public testing::Test {
   TestCluster cluster_{3};
 };
 
-TEST_F(Levels, NewCluster_IsAtTheNewest_BeforeItsFirstWrite) {
-  // As soon as anybody leads.
+TEST_F(Levels, NewCluster_ReachesTheNewestLevel_BeforeItsFirstWrite) {
+  // Write as soon as there is a leader.
   while (cluster_.member(1).node().leader().is_zero()) cluster_.step();
   EXPECT_EQ(revision_of_a_write(cluster_.member(1)), 2u);
   cluster_.run(milliseconds(200));
@@ -39,7 +39,7 @@ TEST_F(Levels, NewCluster_IsAtTheNewest_BeforeItsFirstWrite) {
   EXPECT_EQ(answer.getStatus().getLevelWaitsFor(), "");
 }
 
-TEST_F(Levels, MemberThatIsBehind_KeepsTheLevel_AndIsNamed_UntilItIsUpgraded) {
+TEST_F(Levels, OldMember_BlocksTheRaise_AndIsNamed_UntilUpgraded) {
   cluster_.make_old(MemberId(3));
   while (cluster_.leader().id() == MemberId(3)) {
     cluster_.isolate(MemberId(3));
@@ -51,14 +51,14 @@ TEST_F(Levels, MemberThatIsBehind_KeepsTheLevel_AndIsNamed_UntilItIsUpgraded) {
   cluster_.run(seconds(5));
   EXPECT_EQ(leader.state().level(), 1);
   EXPECT_EQ(status(leader).getStatus().getLevelWaitsFor(),
-            "n3 knows level 1 only, and cannot be sent a snapshot before its upgrade");
+            "n3 supports only level 1, and cannot be sent a snapshot before its upgrade");
   cluster_.upgrade(MemberId(3));
   cluster_.run(seconds(3));
   for (std::size_t member = 1; member <= 3; ++member) EXPECT_EQ(level(member), kFeatureLevel);
-  EXPECT_EQ(revision_of_a_write(leader), 2u) << "an old cluster's revisions go on";
+  EXPECT_EQ(revision_of_a_write(leader), 2u) << "an old cluster's revisions continue";
 }
 
-TEST_F(Levels, MemberThatDoesNotAnswer_KeepsTheLevel_AndHoldsUpTheFirstWriteForASecond) {
+TEST_F(Levels, UnresponsiveMember_BlocksTheRaise_AndDelaysTheFirstWriteByASecond) {
   cluster_.isolate(MemberId(3));
   TestMember& leader = cluster_.leader();
   const Instant begun = cluster_.now();
@@ -87,7 +87,7 @@ TEST_F(Levels, LeaderAtLevel1_MaySendASnapshot_BeforeItsFirstCommit) {
   EXPECT_TRUE(leader.api().may_be_sent_state(follower.id()).ok());
 }
 
-TEST_F(Levels, NewMemberThatKnowsLess_IsRefused_WithBothVersions) {
+TEST_F(Levels, OlderNewMember_IsRejected_NamingBothVersions) {
   TestMember& leader = cluster_.leader();
   ASSERT_EQ(leader.state().level(), kFeatureLevel);
   TestMember& late = cluster_.add_waiting();
@@ -103,13 +103,13 @@ TEST_F(Levels, NewMemberThatKnowsLess_IsRefused_WithBothVersions) {
   ASSERT_TRUE(refused.hasFailure());
   EXPECT_EQ(static_cast<ErrorCode>(refused.getFailure().getCode()), ErrorCode::kUnsupported);
   EXPECT_THAT(refused.getFailure().getMessage().cStr(),
-              HasSubstr("runs version test, which knows feature level 1, and this cluster is at "
+              HasSubstr("runs version test, which supports feature level 1, and this cluster is at "
                         "level 2: start it with version this-one"));
   cluster_.upgrade(late.id());
   EXPECT_FALSE(add().hasFailure());
 }
 
-TEST_F(Levels, History_IsReadByKeyAndByTime_OnceAllMembersKnowHow) {
+TEST_F(Levels, History_IsReadableByKeyAndByTime_OnceAllMembersSupportIt) {
   cluster_.make_old(MemberId(3));
   while (cluster_.leader().id() == MemberId(3)) {
     cluster_.isolate(MemberId(3));
@@ -126,7 +126,7 @@ TEST_F(Levels, History_IsReadByKeyAndByTime_OnceAllMembersKnowHow) {
   };
   const auto refused = revision_ago(0);
   EXPECT_EQ(static_cast<ErrorCode>(refused.getFailure().getCode()), ErrorCode::kUnsupported);
-  EXPECT_THAT(refused.getFailure().getMessage().cStr(), HasSubstr("n3 knows level 1 only"));
+  EXPECT_THAT(refused.getFailure().getMessage().cStr(), HasSubstr("n3 supports only level 1"));
   cluster_.upgrade(MemberId(3));
   cluster_.run(seconds(3));
   write(leader);
@@ -155,7 +155,7 @@ TEST_F(Levels, History_IsReadByKeyAndByTime_OnceAllMembersKnowHow) {
   EXPECT_EQ(rest.getCursor().size(), 0u);
 }
 
-// The clock that history ages by goes on where the last leader's ended.
+// The replicated clock continues from where the previous leader left it.
 TEST_F(Levels, Clock_CountsTheTimeWithALeader) {
   const auto clock = [&] { return cluster_.leader().state().clock_ms(); };
   write(cluster_.leader());

@@ -1,4 +1,4 @@
-// What is refused while there is no room for new data, and whose disks count.
+// Which writes are rejected when disks are full, and which disks count.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -58,14 +58,14 @@ class FullDisk : public testing::Test {
     });
   }
   void fill_disk(std::size_t member) { cluster_.member(member).room = full(); }
-  // The leader learns of the others' disks once a second.
+  // The leader polls the other members' disks once a second.
   void let_it_be_known() { cluster_.run(milliseconds(2500)); }
 
   TestCluster cluster_{3};
   std::string message_;
 };
 
-TEST_F(FullDisk, OfTheLeader_RefusesNewData_AndTakesWhatFreesSpace) {
+TEST_F(FullDisk, Leader_RejectsNewData_AndAcceptsWritesThatFreeSpace) {
   TestMember& leader = cluster_.leader();
   ASSERT_EQ(put("k"), kDone);
   const auto grant = [](bool session) {
@@ -84,7 +84,7 @@ TEST_F(FullDisk, OfTheLeader_RefusesNewData_AndTakesWhatFreesSpace) {
   EXPECT_EQ(code_of(grant(false)), ErrorCode::kStorageFull);
   EXPECT_EQ(code_of(lock), ErrorCode::kStorageFull);
 
-  EXPECT_EQ(code_of(grant(true)), kDone) << "no client could do anything";
+  EXPECT_EQ(code_of(grant(true)), kDone) << "clients need a session even to delete";
   EXPECT_EQ(transact(false), kDone);
   EXPECT_EQ(del("k"), kDone);
   EXPECT_EQ(code_of([](schema::Write::Builder write) { write.setLeaseRevoke(7); }), kDone);
@@ -92,7 +92,7 @@ TEST_F(FullDisk, OfTheLeader_RefusesNewData_AndTakesWhatFreesSpace) {
   EXPECT_EQ(put("k"), kDone);
 }
 
-TEST_F(FullDisk, WithAWriteAndADeleteInOneCall_RefusesTheWriteAlone) {
+TEST_F(FullDisk, CallWithAPutAndADelete_RejectsOnlyThePut) {
   cluster_.leader().room = full();
   auto request = cluster_.leader().kv().writeRequest();
   auto writes = request.initWrites(2);
@@ -103,7 +103,7 @@ TEST_F(FullDisk, WithAWriteAndADeleteInOneCall_RefusesTheWriteAlone) {
   EXPECT_TRUE(response.getResults()[1].isDelete());
 }
 
-TEST_F(FullDisk, TakesDeletesOnlyInParts) {
+TEST_F(FullDisk, LargeDelete_IsAcceptedOnlyInParts) {
   for (char c = 'a'; c < 'g'; ++c) ASSERT_EQ(put({'k', c}, std::string(1'000'000, 'v')), kDone);
   cluster_.leader().room = full();
   EXPECT_EQ(del("k"), ErrorCode::kStorageFull);
@@ -111,7 +111,7 @@ TEST_F(FullDisk, TakesDeletesOnlyInParts) {
   EXPECT_EQ(del("ka"), kDone);
 }
 
-TEST_F(FullDisk, WithMuchHistory_HasDeletesComeBackLater) {
+TEST_F(FullDisk, Deletes_MustRetry_WhileHistoryIsCompacted) {
   Room& room = cluster_.leader().room;
   room = full();
   room.deletes_wait = true;
@@ -122,7 +122,7 @@ TEST_F(FullDisk, WithMuchHistory_HasDeletesComeBackLater) {
   EXPECT_GT(response.getFailure().getRetryAfterMs(), 0u);
 }
 
-TEST_F(FullDisk, OfOneFollower_IsNoReasonToRefuse_ButThoseOfTwoAre) {
+TEST_F(FullDisk, Writes_AreRejected_ForTwoFullFollowersButNotOne) {
   const std::size_t leader = cluster_.leader().id().value();
   fill_disk(leader % 3 + 1);
   let_it_be_known();
@@ -136,7 +136,7 @@ TEST_F(FullDisk, OfOneFollower_IsNoReasonToRefuse_ButThoseOfTwoAre) {
   EXPECT_EQ(put("k"), kDone);
 }
 
-TEST_F(FullDisk, OfTheOnlyFollowerThatAnswers_IsAReason) {
+TEST_F(FullDisk, Writes_AreRejected_WhenTheOnlyReachableFollowerIsFull) {
   const std::size_t leader = cluster_.leader().id().value();
   fill_disk(leader % 3 + 1);
   cluster_.isolate(MemberId((leader + 1) % 3 + 1));

@@ -1,4 +1,4 @@
-// Writes and reads on members that agree, disagree and are cut off.
+// Writes and reads on current, lagging and partitioned members.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
 
@@ -50,7 +50,7 @@ ErrorCode code_of(const Reader& failure) {
   return static_cast<ErrorCode>(failure.getCode());
 }
 
-TEST(Write, OfSeveral_AnswersEachByItself) {
+TEST(Write, Batch_HasOneResultPerWrite) {
   TestCluster cluster(1);
   auto request = cluster.leader().kv().writeRequest();
   auto writes = request.initWrites(4);
@@ -71,7 +71,7 @@ TEST(Write, OfSeveral_AnswersEachByItself) {
   EXPECT_EQ(response.getHeader().getRevision(), results[3].getRevision());
 }
 
-TEST(Write, WithoutAnythingValid_IsAnsweredWithoutTheLog) {
+TEST(Write, InvalidBatch_IsAnsweredWithoutTheLog) {
   TestCluster cluster(1);
   TestMember& leader = cluster.leader();
   leader.log().held = true;
@@ -79,7 +79,7 @@ TEST(Write, WithoutAnythingValid_IsAnsweredWithoutTheLog) {
   EXPECT_EQ(code_of(response.getResults()[0].getFailure()), ErrorCode::kEmptyKey);
 }
 
-TEST(Write, LargerThanARequestMayBe_IsRefusedAsAWhole) {
+TEST(Write, OversizedRequest_IsRejectedAsAWhole) {
   TestCluster cluster(1);
   auto request = cluster.leader().kv().writeRequest();
   auto writes = request.initWrites(2);
@@ -91,7 +91,7 @@ TEST(Write, LargerThanARequestMayBe_IsRefusedAsAWhole) {
   EXPECT_EQ(response.getFailure().getOutcome(), schema::Outcome::NOT_APPLIED);
 }
 
-TEST(Write, WhileTheServerIsOverloaded_IsRefusedAndToldWhenToComeBack) {
+TEST(Write, OverloadedServer_RejectsWithRetryAfter) {
   TestCluster cluster(1);
   TestMember& leader = cluster.leader();
   Error overloaded = make_error(ErrorCode::kOverloaded, "too much");
@@ -102,7 +102,7 @@ TEST(Write, WhileTheServerIsOverloaded_IsRefusedAndToldWhenToComeBack) {
   EXPECT_EQ(response.getFailure().getRetryAfterMs(), 70u);
 }
 
-TEST(Follower, WithAWrite_PassesItOn) {
+TEST(Follower, Write_IsForwarded) {
   TestCluster cluster(3);
   TestMember& follower = cluster.follower();
   const auto written = cluster.wait(put(follower.kv(), "a", "1"));
@@ -112,7 +112,7 @@ TEST(Follower, WithAWrite_PassesItOn) {
   EXPECT_EQ(value_of(cluster.wait(get(cluster.leader().kv(), "a"))), "1");
 }
 
-TEST(Follower, WithAWriteThatWasPassedOn_RefusesIt) {
+TEST(Follower, ForwardedWrite_IsNotForwardedAgain) {
   TestCluster cluster(3);
   auto request = cluster.follower().forward().writeRequest();
   fill_put(request.initWrites(1)[0], "a", "1");
@@ -121,7 +121,7 @@ TEST(Follower, WithAWriteThatWasPassedOn_RefusesIt) {
   EXPECT_EQ(response.getFailure().getOutcome(), schema::Outcome::NOT_APPLIED);
 }
 
-TEST(Follower, WhoseLeaderIsLostWithAWrite_DoesNotKnowWhatBecameOfIt) {
+TEST(Follower, Outcome_IsUnknown_WhenTheLeaderIsLostDuringAWrite) {
   TestCluster cluster(3);
   TestMember& follower = cluster.follower();
   TestMember& leader = cluster.leader();
@@ -145,7 +145,7 @@ TEST(Write, DuringAnElection_WaitsForTheNewLeader) {
   EXPECT_EQ(response.getResults()[0].which(), WriteResult::PUT);
 }
 
-TEST(Leader, ThatLosesItsQuorum_SaysUnknownForWhatItProposedAndRefusesTheRest) {
+TEST(Leader, QuorumLoss_MakesProposalsUnknown_AndRejectsNewWrites) {
   TestCluster cluster(3);
   TestMember& leader = cluster.leader();
   cluster.wait(put(leader.kv(), "a", "1"));
@@ -163,11 +163,11 @@ TEST(Leader, ThatLosesItsQuorum_SaysUnknownForWhatItProposedAndRefusesTheRest) {
   EXPECT_EQ(value_of(cluster.wait(get(leader.kv(), "a", Ask::kLocal))), "1");
 }
 
-TEST(Proposal, WhosePlaceAnotherTermTakes_WasNeverApplied) {
+TEST(Proposal, OverwrittenByAnotherTerm_IsNotApplied) {
   TestCluster cluster(3);
   TestMember& old = cluster.leader();
   cluster.isolate(old.id());
-  // Not through the API, which would try again elsewhere.
+  // Bypasses the API, which would retry at the new leader.
   capnp::MallocMessageBuilder message;
   auto write = message.initRoot<schema::Write>();
   fill_put(write, "a", "old");
@@ -185,7 +185,7 @@ TEST(Proposal, WhosePlaceAnotherTermTakes_WasNeverApplied) {
   EXPECT_EQ(value_of(cluster.wait(get(old.kv(), "a"))), "new");
 }
 
-TEST(Write, WhoseAnswersTakeTooMuchTogether_SaysThatItWasApplied) {
+TEST(Write, OversizedResults_AreOmitted_WithOutcomeApplied) {
   TestCluster cluster(1);
   const std::string value(900'000, 'x');
   cluster.wait(put(cluster.leader().kv(), "a", value));
@@ -193,7 +193,7 @@ TEST(Write, WhoseAnswersTakeTooMuchTogether_SaysThatItWasApplied) {
   auto request = cluster.leader().kv().writeRequest();
   auto writes = request.initWrites(kWrites);
   for (unsigned i = 0; i < kWrites; ++i) {
-    // Each fails, and tells the value that it met.
+    // Each fails, and returns the current value.
     auto swap = writes[i].initCompareAndSwap();
     swap.setKey(bytes("a"));
     swap.setExpectAbsent();
@@ -245,7 +245,7 @@ TEST(Write, LargeDelete_IsAnsweredAsAWhole) {
   EXPECT_EQ(value_of(cluster.wait(get(cluster.leader().kv(), "many/7"))), "-");
 }
 
-// The client is gone and its leader, too.
+// Both the client and its leader are gone.
 TEST(Write, LargeDelete_IsFinishedByTheNextLeader) {
   TestCluster cluster(3);
   put_many(cluster);
@@ -265,7 +265,7 @@ TEST(Write, LargeDelete_IsFinishedByTheNextLeader) {
   EXPECT_EQ(state.range({.range = all})->items.size(), 0u);
 }
 
-TEST(Write, WhosePlaceAnotherTermTakes_IsTriedAgainAndAppliedOnce) {
+TEST(Write, OverwrittenByAnotherTerm_IsRetriedAndAppliedOnce) {
   TestCluster cluster(3);
   TestMember& old = cluster.leader();
   cluster.isolate(old.id());
@@ -279,7 +279,7 @@ TEST(Write, WhosePlaceAnotherTermTakes_IsTriedAgainAndAppliedOnce) {
   EXPECT_EQ(read.getResults()[0].getRange().getItems()[0].getVersion(), 1u);
 }
 
-TEST(Read, OfSeveral_AnswersEachByItselfAtOneRevision) {
+TEST(Read, Batch_HasOneResultPerRead_AtOneRevision) {
   TestCluster cluster(1);
   TestMember& leader = cluster.leader();
   cluster.wait(put(leader.kv(), "a", "1"));
@@ -300,7 +300,7 @@ TEST(Read, OfSeveral_AnswersEachByItselfAtOneRevision) {
   EXPECT_TRUE(response.getGot().isLinearizable());
 }
 
-TEST(Read, OfMoreThanATurnMayHold_SeesOneRevisionWhileWritesGoOn) {
+TEST(Read, MultiTurnScan_SeesOneRevision_DuringWrites) {
   RequestLimits limits;
   limits.scan_keys_per_slice = 10;
   TestCluster cluster(1, limits);
@@ -331,11 +331,11 @@ TEST(Read, OfMoreThanATurnMayHold_SeesOneRevisionWhileWritesGoOn) {
   }
   EXPECT_EQ(response.getResults()[1].getRange().getCount(), 100u);
   EXPECT_EQ(response.getResults()[1].getRange().getRevision(), whole.getRevision());
-  // It took turns: the writes behind it have been applied meanwhile.
+  // The read yielded: the later writes were applied meanwhile.
   EXPECT_GT(response.getHeader().getRevision(), whole.getRevision());
 }
 
-TEST(Read, OfMoreThanAResponseMayHold_GoesOnAtItsCursor) {
+TEST(Read, OversizedRange_ContinuesAtItsCursor) {
   RequestLimits limits;
   limits.response_bytes_max = 4096;
   TestCluster cluster(1, limits);
@@ -392,12 +392,12 @@ auto read_with_staleness(TestCluster& cluster, TestMember& member, std::uint32_t
   return cluster.wait(request.send());
 }
 
-TEST(Read, OfBoundedStaleness_IsServedByWhoKnowsHowOldItsStateIs) {
+TEST(Read, BoundedStaleness_IsServedLocally_WhenTheAgeIsKnown) {
   TestCluster cluster(3);
   for (TestMember* member : {&cluster.leader(), &cluster.follower()}) {
     cluster.run(milliseconds(200));
     EXPECT_TRUE(read_with_staleness(cluster, *member, 1000).getGot().isLinearizable())
-        << "nobody has asked the leader yet";
+        << "no read barrier has run yet";
     cluster.run(milliseconds(200));
     const auto fresh = read_with_staleness(cluster, *member, 1000);
     ASSERT_FALSE(fresh.hasFailure());
@@ -415,7 +415,7 @@ TEST(Read, OfBoundedStaleness_IsServedByWhoKnowsHowOldItsStateIs) {
   EXPECT_GE(old.getGot().getMaxStalenessMs(), 1700u);
 }
 
-TEST(Read, OfBoundedStaleness_CountsTheTimeInSuspend) {
+TEST(Read, BoundedStaleness_CountsTimeInSuspend) {
   TestCluster cluster(3);
   TestMember& follower = cluster.follower();
   read_with_staleness(cluster, follower, 1000);
@@ -424,7 +424,7 @@ TEST(Read, OfBoundedStaleness_CountsTheTimeInSuspend) {
   EXPECT_TRUE(read_with_staleness(cluster, follower, 1000).getGot().isLinearizable());
 }
 
-TEST(Read, OfBoundedStaleness_IsNotServedByWhoHearsTheLeaderAndLagsBehind) {
+TEST(Read, BoundedStaleness_IsNotServedByALaggingMemberThatGetsHeartbeats) {
   TestCluster cluster(3);
   TestMember& follower = cluster.follower();
   ASSERT_FALSE(read_with_staleness(cluster, follower, 100).hasFailure());
@@ -432,13 +432,13 @@ TEST(Read, OfBoundedStaleness_IsNotServedByWhoHearsTheLeaderAndLagsBehind) {
   cluster.wait(put(cluster.leader().kv(), "a", "new"));
   cluster.run(milliseconds(500));
   EXPECT_TRUE(read_with_staleness(cluster, follower, 100).hasFailure())
-      << "it has an older state, though it has heard from the leader just now";
+      << "its state is old, despite a recent heartbeat";
   follower.log().held = false;
   cluster.run(milliseconds(500));
   EXPECT_EQ(value_of(read_with_staleness(cluster, follower, 100)), "new");
 }
 
-TEST(ShuttingDown, WithRequestsThatWait_AnswersThem) {
+TEST(ShuttingDown, WaitingRequests_AreAnswered) {
   TestCluster cluster(3);
   TestMember& leader = cluster.leader();
   cluster.isolate(leader.id());

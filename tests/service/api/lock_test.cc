@@ -1,4 +1,4 @@
-// Waiting for locks, and what only the leader knows of leases.
+// Waiting for locks, leader-only lease calls, and the member list and health.
 #include <gtest/gtest.h>
 
 #include <string_view>
@@ -38,7 +38,7 @@ class Locks : public testing::Test {
   TestCluster cluster_{3};
 };
 
-TEST_F(Locks, WaitedForAnywhere_AreAnsweredInOrderOfTheQueue) {
+TEST_F(Locks, Waiters_AreAnsweredInQueueOrder_OnAnyMember) {
   for (const std::uint64_t lease : {1u, 2u, 3u}) grant(lease);
   for (const std::uint64_t lease : {1u, 2u, 3u}) acquire(lease);
   auto second = await(cluster_.follower(), 2);
@@ -54,14 +54,14 @@ TEST_F(Locks, WaitedForAnywhere_AreAnsweredInOrderOfTheQueue) {
   EXPECT_TRUE(cluster_.wait(kj::mv(third)).getResult().isGranted());
 }
 
-TEST_F(Locks, WaitedForUntilTheDeadline_AreStillQueued) {
+TEST_F(Locks, Waiter_IsStillQueued_AfterItsDeadline) {
   for (const std::uint64_t lease : {1u, 2u}) grant(lease);
   for (const std::uint64_t lease : {1u, 2u}) acquire(lease);
   const auto response = cluster_.wait(await(cluster_.follower(), 2, 100));
   EXPECT_TRUE(response.getResult().isQueued());
 }
 
-TEST_F(Locks, AwaitedByTheirHolder_AreAnsweredWhenTheHoldEnds) {
+TEST_F(Locks, Holder_IsAnswered_WhenItLosesTheLock) {
   grant(1);
   acquire(1);
   auto request = cluster_.follower().lock().awaitRequest();
@@ -77,7 +77,7 @@ TEST_F(Locks, AwaitedByTheirHolder_AreAnsweredWhenTheHoldEnds) {
   EXPECT_TRUE(cluster_.wait(kj::mv(holding)).getResult().isAbsent());
 }
 
-TEST_F(Locks, WhoseWaiterIsGone_SaySo) {
+TEST_F(Locks, Waiter_IsAnswered_WhenItLeavesTheQueue) {
   for (const std::uint64_t lease : {1u, 2u}) grant(lease);
   for (const std::uint64_t lease : {1u, 2u}) acquire(lease);
   auto waiting = await(cluster_.follower(), 2);
@@ -89,7 +89,7 @@ TEST_F(Locks, WhoseWaiterIsGone_SaySo) {
   EXPECT_TRUE(cluster_.wait(await(cluster_.leader(), 99)).getResult().isAbsent());
 }
 
-TEST_F(Locks, Shown_TellHoldersAndWaiters) {
+TEST_F(Locks, Show_ListsHoldersAndWaiters) {
   auto nothing = cluster_.follower().lock().showRequest();
   nothing.initLock().setName(bytes("l"));
   EXPECT_EQ(static_cast<ErrorCode>(cluster_.wait(nothing.send()).getFailure().getCode()),
@@ -107,14 +107,14 @@ TEST_F(Locks, Shown_TellHoldersAndWaiters) {
   EXPECT_EQ(listed.getLocks().size(), 1u);
 }
 
-TEST_F(Locks, OfALeaseThatExpires_GoToTheNext) {
+TEST_F(Locks, Lock_GoesToTheNextWaiter_WhenTheLeaseExpires) {
   grant(1, 500);
   grant(2);
   for (const std::uint64_t lease : {1u, 2u}) acquire(lease);
   EXPECT_TRUE(cluster_.wait(await(cluster_.follower(), 2)).getResult().isGranted());
 }
 
-TEST_F(Locks, RenewedThroughAFollower_KeepTheirLease) {
+TEST_F(Locks, Lease_IsKept_WhenRenewedThroughAFollower) {
   grant(1, 1000);
   for (int i = 0; i < 5; ++i) {
     cluster_.run(milliseconds(600));
@@ -136,7 +136,7 @@ TEST_F(Locks, RenewedThroughAFollower_KeepTheirLease) {
   EXPECT_EQ(listed.getLeases().size(), 1u);
 }
 
-TEST(Members, AskedAnywhere_AreAllNamed) {
+TEST(Members, List_NamesAllMembers_OnAnyMember) {
   TestCluster cluster(3);
   TestMember& follower = cluster.follower();
   MemberRecord self;
@@ -150,13 +150,13 @@ TEST(Members, AskedAnywhere_AreAllNamed) {
   EXPECT_EQ(response.getLeader(), cluster.leader().id().value());
   const auto published = response.getMembers()[static_cast<unsigned>(self.id.value() - 1)];
   EXPECT_EQ(std::string_view(published.getClientAddress().cStr()), "127.0.0.1:1");
-  // A client of the follower is told where the leader is once that is known.
+  // A follower's errors include the leader's address once that is known.
   const auto status = cluster.wait(follower.cluster().statusRequest().send());
   EXPECT_EQ(status.getStatus().getRole(), schema::Role::FOLLOWER);
   EXPECT_EQ(status.getStatus().getLeader(), cluster.leader().id().value());
 }
 
-TEST(Health, WithoutAQuorum_IsNotWellAndSaysWhy) {
+TEST(Health, Member_IsUnhealthyWithAReason_WithoutQuorum) {
   TestCluster cluster(3);
   TestMember& follower = cluster.follower();
   const auto ask = [&] {

@@ -40,7 +40,7 @@ void expect_refused(const Result<MemberPlan>& plan, ErrorCode code) {
   EXPECT_EQ(plan.error().code, code) << plan.error().message;
 }
 
-TEST(MemberPlan, OfALearner) {
+TEST(MemberPlan, AddLearner) {
   Configuration target = three_and_a_learner();
   target.learners = {kD, MemberId(9)};
   target.addresses.emplace(MemberId(9), "e:1");
@@ -52,7 +52,7 @@ TEST(MemberPlan, OfALearner) {
                  ErrorCode::kMemberExists);
 }
 
-TEST(MemberPlan, OfAPromotion) {
+TEST(MemberPlan, Promote) {
   Configuration target = three_and_a_learner();
   target.voters.push_back(kD);
   target.learners.clear();
@@ -62,7 +62,7 @@ TEST(MemberPlan, OfAPromotion) {
                  ErrorCode::kMemberNotFound);
 }
 
-TEST(MemberPlan, OfARemoval) {
+TEST(MemberPlan, Remove) {
   Configuration target = three_and_a_learner();
   target.voters = {kA, kC};
   target.addresses.erase(kB);
@@ -73,7 +73,7 @@ TEST(MemberPlan, OfARemoval) {
   expect_refused(plan_removal(one, kA, name), ErrorCode::kWouldLoseQuorum);
 }
 
-TEST(MemberPlan, OfAReplacement) {
+TEST(MemberPlan, Replace) {
   Configuration target = three_and_a_learner();
   target.voters = {kA, kC, kD};
   target.learners.clear();
@@ -88,7 +88,7 @@ TEST(MemberPlan, OfAReplacement) {
                  ErrorCode::kInvalidArgument);
 }
 
-TEST(MemberPlan, OfAReplacedLearner_DoesNotMakeAVoter) {
+TEST(MemberPlan, Replace_AddsNoVoter_WhenReplacingALearner) {
   Configuration two = three_and_a_learner();
   two.learners.push_back(MemberId(5));
   Configuration target = two;
@@ -97,7 +97,7 @@ TEST(MemberPlan, OfAReplacedLearner_DoesNotMakeAVoter) {
   expect_target(plan_replacement(two, {kD, MemberId(5)}, name), target);
 }
 
-TEST(MemberPlan, OfAnAddress) {
+TEST(MemberPlan, UpdateAddress) {
   Configuration target = three_and_a_learner();
   target.addresses[kB] = "b:2";
   expect_target(plan_address(three_and_a_learner(), kB, "b:2", name), target);

@@ -1,5 +1,4 @@
-// Members that change, at whichever of them it is asked for; leadership that is handed over; and
-// what becomes of writes meanwhile.
+// Membership changes and leadership transfers requested at any member, and writes during them.
 #include <gtest/gtest.h>
 #include <kj/async-io.h>
 
@@ -51,7 +50,7 @@ class MembershipCalls : public testing::Test {
   std::string remove(TestMember& at, MemberId id) {
     return change(at, [&](schema::MemberChange::Builder change) { change.setRemove(id.value()); });
   }
-  // Adds one more, and makes it a voter.
+  // Adds a member and promotes it.
   TestMember& grow() {
     TestMember& fresh = cluster_.add_waiting();
     EXPECT_EQ(add(cluster_.leader(), "n" + std::to_string(fresh.id().value()),
@@ -98,7 +97,7 @@ class MembershipCalls : public testing::Test {
   static bool has_member(TestMember& at, MemberId id) {
     return at.node().status().configuration.contains(id);
   }
-  // Cuts the leader off in the moment at which it has appended a change and nobody else has it.
+  // Isolates the leader just after it has appended a change, before any peer has it.
   void cut_off_when(TestMember& leader, const std::function<bool()>& appended) {
     for (int i = 0; i < 1000 && !appended(); ++i) cluster_.step();
     const raft::CoreStatus core = leader.node().status();
@@ -110,7 +109,7 @@ class MembershipCalls : public testing::Test {
   TestCluster cluster_{3};
 };
 
-TEST_F(MembershipCalls, AreAddedPromotedAndRemoved_AtAnyMember) {
+TEST_F(MembershipCalls, AddPromoteAndRemove_WorkAtAnyMember) {
   TestMember& fresh = cluster_.add_waiting();
   const auto version = [&](TestMember& at) {
     return cluster_.wait(at.cluster().membersRequest().send()).getHeader().getMembers();
@@ -119,7 +118,7 @@ TEST_F(MembershipCalls, AreAddedPromotedAndRemoved_AtAnyMember) {
   EXPECT_EQ(add(cluster_.follower(), "n4", TestCluster::address_of(fresh.id())), "");
   EXPECT_EQ(names(cluster_.leader()), (std::vector<std::string>{"n1", "n2", "n3", "n4?"}));
   EXPECT_GT(version(cluster_.leader()), before);
-  // Again: it is so already.
+  // Repeating it is a no-op.
   EXPECT_EQ(add(cluster_.leader(), "n4", TestCluster::address_of(fresh.id())), "");
   cluster_.run(milliseconds(500));
   EXPECT_EQ(promote(cluster_.follower(), fresh.id()), "");
@@ -129,12 +128,12 @@ TEST_F(MembershipCalls, AreAddedPromotedAndRemoved_AtAnyMember) {
   EXPECT_EQ(remove(cluster_.leader(), gone), "");
   EXPECT_TRUE(has(remove(cluster_.leader(), gone), "memberNotFound"));
   EXPECT_EQ(names(cluster_.leader()).size(), 3u);
-  // It has learned where the new one's clients go, before that could say so itself.
+  // The new member's client address is known before that member has published it.
   const auto members = cluster_.wait(cluster_.leader().cluster().membersRequest().send());
   EXPECT_EQ(members.getMembers()[2].getClientAddress(), "client-of-n4:1");
 }
 
-TEST_F(MembershipCalls, ThatCannotBeAdded_AreRefusedWithTheReason) {
+TEST_F(MembershipCalls, InvalidNewMember_IsRejectedWithTheReason) {
   TestMember& fresh = cluster_.add_waiting();
   TestMember& leader = cluster_.leader();
   const std::string address = TestCluster::address_of(fresh.id());
@@ -147,7 +146,7 @@ TEST_F(MembershipCalls, ThatCannotBeAdded_AreRefusedWithTheReason) {
   EXPECT_EQ(names(leader).size(), 3u);
 }
 
-TEST_F(MembershipCalls, LearnerThatIsBehind_IsNotPromoted_AndItIsToldHowFar) {
+TEST_F(MembershipCalls, LaggingLearner_IsNotPromoted_AndTheErrorSaysHowFarBehind) {
   TestMember& fresh = cluster_.add_waiting();
   cluster_.isolate(fresh.id());
   EXPECT_EQ(add(cluster_.leader(), "n4", TestCluster::address_of(fresh.id())), "");
@@ -156,7 +155,7 @@ TEST_F(MembershipCalls, LearnerThatIsBehind_IsNotPromoted_AndItIsToldHowFar) {
       << refused;
 }
 
-TEST_F(MembershipCalls, RemovalThatWouldLoseTheQuorum_IsRefused_NamingWhoIsSilent) {
+TEST_F(MembershipCalls, RemovalThatWouldLoseQuorum_IsRejected_NamingUnreachableMembers) {
   TestMember& leader = cluster_.leader();
   TestMember& silent = cluster_.follower();
   cluster_.isolate(silent.id());
@@ -164,7 +163,7 @@ TEST_F(MembershipCalls, RemovalThatWouldLoseTheQuorum_IsRefused_NamingWhoIsSilen
   cluster_.run(milliseconds(600));
   const std::string refused = remove(leader, other);
   EXPECT_TRUE(has(refused, "wouldLoseQuorum")) << refused;
-  EXPECT_TRUE(has(refused, "n" + std::to_string(silent.id().value()) + " cannot be heard"))
+  EXPECT_TRUE(has(refused, "n" + std::to_string(silent.id().value()) + " cannot be reached"))
       << refused;
   EXPECT_EQ(remove(leader, silent.id()), "");
 }
@@ -179,7 +178,7 @@ TEST_F(MembershipCalls, LeaderThatRemovesItself_AnswersAndAnotherLeads) {
   EXPECT_EQ(names(next).size(), 3u);
 }
 
-TEST_F(MembershipCalls, Progress_IsToldByEveryMember) {
+TEST_F(MembershipCalls, Progress_IsAvailableAtEveryMember) {
   TestMember& silent = cluster_.follower();
   cluster_.isolate(silent.id());
   cluster_.wait(put(cluster_.leader(), "a"));
@@ -194,7 +193,7 @@ TEST_F(MembershipCalls, Progress_IsToldByEveryMember) {
   }
 }
 
-TEST_F(MembershipCalls, Leadership_IsHandedOver_AndWritesWait) {
+TEST_F(MembershipCalls, Transfer_MovesLeadership_AndWritesWait) {
   for (int round = 0; round < 5; ++round) {
     TestMember& leader = cluster_.leader();
     TestMember& follower = cluster_.follower();
@@ -214,7 +213,7 @@ TEST_F(MembershipCalls, Leadership_IsHandedOver_AndWritesWait) {
   }
 }
 
-TEST_F(MembershipCalls, LeadershipThatIsNotTaken_StaysAndWritesGoOn) {
+TEST_F(MembershipCalls, FailedTransfer_KeepsTheLeader_AndWritesResume) {
   TestMember& leader = cluster_.leader();
   TestMember& target = cluster_.follower();
   cluster_.isolate(target.id());
@@ -230,9 +229,9 @@ TEST_F(MembershipCalls, LeadershipThatIsNotTaken_StaysAndWritesGoOn) {
   cluster_.run(milliseconds(200));
   EXPECT_FALSE(at_leader.poll(cluster_.scope())) << "it waits";
   const auto answer = cluster_.wait(kj::mv(transferring));
-  EXPECT_TRUE(has(error_of(answer), "has not taken the leadership over")) << error_of(answer);
+  EXPECT_TRUE(has(error_of(answer), "did not take over leadership")) << error_of(answer);
   EXPECT_EQ(answer.getFailure().getOutcome(), schema::Outcome::UNKNOWN)
-      << "that it shall take it may yet reach it";
+      << "a late message may still make the target campaign";
   EXPECT_EQ(error_of(cluster_.wait(kj::mv(at_leader))), "");
   EXPECT_EQ(error_of(cluster_.wait(kj::mv(passed_on))), "");
   EXPECT_EQ(error_of(cluster_.wait(kj::mv(granted))), "");
@@ -240,7 +239,7 @@ TEST_F(MembershipCalls, LeadershipThatIsNotTaken_StaysAndWritesGoOn) {
   EXPECT_EQ(cluster_.leader().id(), leader.id());
 }
 
-TEST_F(MembershipCalls, AddressesAreAsked_OnlySoManyAtATime) {
+TEST_F(MembershipCalls, ConcurrentProbes_AreLimited) {
   TestMember& leader = cluster_.leader();
   const auto probe = [&] {
     auto request = leader.membership().probeRequest();
@@ -257,11 +256,11 @@ TEST_F(MembershipCalls, AddressesAreAsked_OnlySoManyAtATime) {
     EXPECT_TRUE(has(error_of(cluster_.wait(learner(leader, MemberId(4)).send())), "overloaded"));
   }
   cluster_.nobody_answers = false;
-  EXPECT_EQ(error_of(cluster_.wait(probe())), "") << "they are gone";
+  EXPECT_EQ(error_of(cluster_.wait(probe())), "") << "the earlier probes are gone";
 }
 
-// A client's connection as the server makes it: what a message may be read is bounded there, and
-// is not in a call within this process.
+// A client connection configured as in the server. It has a traversal limit, which in-process calls
+// do not.
 class ClientConnection {
  public:
   ClientConnection(TestCluster& cluster, TestMember& member) {
@@ -282,7 +281,7 @@ class ClientConnection {
   kj::Own<rpc::Connection> client_;
 };
 
-TEST_F(MembershipCalls, LargeWrites_WaitForALeadershipThatIsNotTaken) {
+TEST_F(MembershipCalls, LargeWrites_SurviveRetries_DuringAFailedTransfer) {
   TestMember& leader = cluster_.leader();
   TestMember& target = cluster_.follower();
   cluster_.isolate(target.id());
@@ -303,12 +302,12 @@ TEST_F(MembershipCalls, LargeWrites_WaitForALeadershipThatIsNotTaken) {
   cluster_.run(milliseconds(400));
   EXPECT_FALSE(at_leader.poll(cluster_.scope())) << "it waits";
   EXPECT_FALSE(passed_on.poll(cluster_.scope())) << "it waits";
-  EXPECT_TRUE(has(error_of(cluster_.wait(kj::mv(transferring))), "has not taken"));
+  EXPECT_TRUE(has(error_of(cluster_.wait(kj::mv(transferring))), "did not take over"));
   EXPECT_EQ(error_of(cluster_.wait(kj::mv(at_leader))), "");
   EXPECT_EQ(error_of(cluster_.wait(kj::mv(passed_on))), "");
 }
 
-TEST_F(MembershipCalls, LeadershipForWhoCannotLead_IsRefusedWithTheReason) {
+TEST_F(MembershipCalls, Transfer_IsRejectedWithTheReason_WhenTheTargetCannotLead) {
   TestMember& fresh = cluster_.add_waiting();
   TestMember& leader = cluster_.leader();
   const auto refused = [&](MemberId target) {
@@ -321,10 +320,10 @@ TEST_F(MembershipCalls, LeadershipForWhoCannotLead_IsRefusedWithTheReason) {
   TestMember& silent = cluster_.follower();
   cluster_.isolate(silent.id());
   cluster_.run(milliseconds(600));
-  EXPECT_TRUE(has(refused(silent.id()), "does not hear"));
+  EXPECT_TRUE(has(refused(silent.id()), "cannot reach"));
 }
 
-TEST_F(MembershipCalls, Change_TellsWhetherItWasMadeByThisCall) {
+TEST_F(MembershipCalls, Change_ReportsWhetherThisCallMadeIt) {
   TestMember& fresh = cluster_.add_waiting();
   for (TestMember* at : {&cluster_.leader(), &cluster_.follower()}) {
     const auto answer = cluster_.wait(learner(*at, fresh.id()).send());
@@ -341,17 +340,17 @@ TEST_F(MembershipCalls, RepeatedChange_IsNotAcknowledged_WhileItIsNotCommitted) 
   cut_off_when(deposed, [&] { return has_member(deposed, fresh.id()); });
   auto second = learner(deposed, fresh.id()).send();
   cluster_.run(milliseconds(50));
-  EXPECT_FALSE(second.poll(cluster_.scope())) << "nobody else knows of it";
+  EXPECT_FALSE(second.poll(cluster_.scope())) << "no peer has the change";
   TestMember& next = cluster_.leader();
   EXPECT_FALSE(has_member(next, fresh.id()));
-  // Nothing of the next leader's gets to the other one before the answers could leave.
+  // Keep the next leader's messages from the old one until its responses could have been sent.
   cluster_.heal();
   EXPECT_EQ(error_of(cluster_.wait(kj::mv(second))), "");
   EXPECT_TRUE(has_member(cluster_.leader(), fresh.id()));
   EXPECT_EQ(error_of(cluster_.wait(kj::mv(first))), "");
 }
 
-TEST_F(MembershipCalls, RepeatedRemoval_IsNotToldNotFound_WhileItIsNotCommitted) {
+TEST_F(MembershipCalls, RepeatedRemoval_DoesNotReportNotFound_WhileItIsNotCommitted) {
   TestMember& fresh = cluster_.add_waiting();
   TestMember& deposed = cluster_.leader();
   EXPECT_EQ(error_of(cluster_.wait(learner(deposed, fresh.id()).send())), "");
@@ -368,7 +367,7 @@ TEST_F(MembershipCalls, RepeatedRemoval_IsNotToldNotFound_WhileItIsNotCommitted)
   EXPECT_FALSE(has_member(cluster_.leader(), fresh.id()));
 }
 
-TEST_F(MembershipCalls, DeposedLeader_DoesNotTellThatItIsSoAlready) {
+TEST_F(MembershipCalls, DeposedLeader_DoesNotReportANoOp) {
   TestMember& fresh = grow();
   TestMember& deposed = cluster_.leader();
   cluster_.isolate(deposed.id());
@@ -380,7 +379,7 @@ TEST_F(MembershipCalls, DeposedLeader_DoesNotTellThatItIsSoAlready) {
   EXPECT_TRUE(has(error_of(cluster_.wait(request.send())), "noQuorum"));
 }
 
-TEST_F(MembershipCalls, Progress_IsNotToldByADeposedLeader) {
+TEST_F(MembershipCalls, DeposedLeader_DoesNotReportProgress) {
   TestMember& deposed = cluster_.leader();
   cluster_.isolate(deposed.id());
   auto request = deposed.membership().progressRequest();
@@ -392,8 +391,8 @@ TEST_F(MembershipCalls, Progress_IsNotToldByADeposedLeader) {
   EXPECT_TRUE(has(error_of(cluster_.wait(kj::mv(asked))), "noQuorum"));
 }
 
-TEST_F(MembershipCalls, TwoOfOneName_AreNeverBothAdded) {
-  // The second one comes at every moment of the first one's way.
+TEST_F(MembershipCalls, TwoMembersWithOneName_AreNeverBothAdded) {
+  // Start the second request at each point in time during the first.
   for (int later = 0; later < 12; ++later) {
     TestMember& one = cluster_.add_waiting();
     TestMember& other = cluster_.add_waiting();
@@ -412,7 +411,7 @@ TEST_F(MembershipCalls, TwoOfOneName_AreNeverBothAdded) {
   }
 }
 
-TEST_F(MembershipCalls, LeadershipThatAnotherOneHasAlready_IsNotHandedOverAgain) {
+TEST_F(MembershipCalls, RepeatedTransfer_IsANoOp_OnceLeadershipHasMoved) {
   const MemberId first = cluster_.leader().id();
   const auto answer = cluster_.wait(transfer(cluster_.follower(), MemberId(), first));
   EXPECT_EQ(error_of(answer), "");
@@ -425,7 +424,7 @@ TEST_F(MembershipCalls, LeadershipThatAnotherOneHasAlready_IsNotHandedOverAgain)
   EXPECT_EQ(cluster_.leader().id(), second);
 }
 
-TEST_F(MembershipCalls, RenewalDuringAHandover_IsAcknowledged) {
+TEST_F(MembershipCalls, Renewal_IsAcknowledged_DuringALeadershipTransfer) {
   TestMember& leader = cluster_.leader();
   TestMember& follower = cluster_.follower();
   auto grant = leader.kv().writeRequest();

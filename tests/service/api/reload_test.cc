@@ -1,4 +1,4 @@
-// What waits at a member whose state becomes that of a snapshot.
+// Requests that are pending when a member installs a snapshot.
 #include <gtest/gtest.h>
 
 #include "tests/service/api/cluster.h"
@@ -13,7 +13,7 @@ auto put(schema::Kv::Client kv, std::string_view key, std::uint32_t deadline_ms 
   return request.send();
 }
 
-// A member that stays behind, while the others go on.
+// A member that falls behind the others.
 class Reloaded : public testing::Test {
  protected:
   void leave_behind(TestMember& member) {
@@ -29,7 +29,7 @@ class Reloaded : public testing::Test {
   TestMember* behind_ = nullptr;
 };
 
-TEST_F(Reloaded, WriteInThePartOfTheLogThatWasPassedOver_IsUnknown) {
+TEST_F(Reloaded, WriteCoveredByTheSnapshot_HasUnknownOutcome) {
   leave_behind(cluster_.leader());
   auto passed_over = put(behind_->kv(), "a");
   others_write(20);
@@ -40,7 +40,7 @@ TEST_F(Reloaded, WriteInThePartOfTheLogThatWasPassedOver_IsUnknown) {
   EXPECT_EQ(behind_->applier().pending(), 0u);
 }
 
-TEST_F(Reloaded, WriteBehindTheSnapshot_GoesOnWaiting) {
+TEST_F(Reloaded, WriteAfterTheSnapshot_KeepsWaiting) {
   leave_behind(cluster_.leader());
   std::vector<decltype(put(behind_->kv(), "a"))> writes;
   for (int i = 0; i < 40; ++i) writes.push_back(put(behind_->kv(), "a", 5000));
@@ -52,7 +52,7 @@ TEST_F(Reloaded, WriteBehindTheSnapshot_GoesOnWaiting) {
   EXPECT_GT(behind_->applier().pending(), 30u);
 }
 
-TEST_F(Reloaded, ReadOfARevisionThatIsThereNow_IsAnswered) {
+TEST_F(Reloaded, ReadOfARevisionInTheSnapshot_IsAnswered) {
   leave_behind(cluster_.follower());
   others_write(20);
   auto request = behind_->kv().readRequest();
@@ -65,7 +65,7 @@ TEST_F(Reloaded, ReadOfARevisionThatIsThereNow_IsAnswered) {
   EXPECT_EQ(answer.getResults()[0].getRange().getItems().size(), 1u);
 }
 
-TEST_F(Reloaded, WhoWaitsForALock_LooksAgain) {
+TEST_F(Reloaded, LockWaiters_AreRechecked) {
   const auto write = [&](auto&& fill) {
     auto request = cluster_.leader().kv().writeRequest();
     fill(request.initWrites(1)[0]);
@@ -100,7 +100,7 @@ TEST_F(Reloaded, WhoWaitsForALock_LooksAgain) {
   EXPECT_FALSE(third.poll(cluster_.scope()));
 }
 
-TEST_F(Reloaded, DigestsOfBefore_AreForgotten) {
+TEST_F(Reloaded, EarlierDigests_AreDropped) {
   others_write(200);
   cluster_.run(milliseconds(100));
   leave_behind(cluster_.follower());

@@ -50,7 +50,7 @@ class Scheduling : public testing::TestWithParam<unsigned> {
     range(request.initReads(1)[0].initRange());
     return request.send();
   }
-  // Starts a read that must find so many keys.
+  // Starts a read that must find that many keys.
   void start_read(schema::Kv::Client kv, const commands::RangeFill& range, unsigned keys) {
     start(read(kv, range).then([keys](auto&& answer) {
       ASSERT_FALSE(answer.hasFailure());

@@ -1,4 +1,4 @@
-// Clients that read a member's state as a file: few at a time, and none for ever.
+// Snapshot downloads by clients: chunks, the limit on readers, and the idle timeout.
 #include <gtest/gtest.h>
 
 #include <optional>
@@ -34,7 +34,7 @@ class SnapshotCalls : public ::testing::Test {
   std::vector<schema::SnapshotReader::Client> readers_;
 };
 
-TEST_F(SnapshotCalls, GiveTheFileInPieces_OnceItIsWritten) {
+TEST_F(SnapshotCalls, File_IsReadInChunks_OnceWritten) {
   cluster_.leader().snapshot_takes = seconds(2);
   ASSERT_EQ(open(cluster_.leader()), std::nullopt);
   EXPECT_EQ(read(0, 0).getSize(), 0u) << "answered before it is written";
@@ -50,15 +50,15 @@ TEST_F(SnapshotCalls, GiveTheFileInPieces_OnceItIsWritten) {
   EXPECT_EQ(read(0, 10).getData().size(), 0u);
 }
 
-TEST_F(SnapshotCalls, AreTwoAtATime_AndGiveTheirPlaceBack) {
+TEST_F(SnapshotCalls, Readers_AreLimitedToTwo_AndFreeTheirSlots) {
   TestMember& member = cluster_.leader();
   ASSERT_EQ(open(member), std::nullopt);
   ASSERT_EQ(open(member), std::nullopt);
   EXPECT_EQ(open(member), ErrorCode::kOverloaded);
   readers_.pop_back();
   cluster_.run(milliseconds(5));
-  ASSERT_EQ(open(member), std::nullopt) << "one has gone";
-  // One goes on reading, slowly; the other has stopped.
+  ASSERT_EQ(open(member), std::nullopt) << "one was released";
+  // One reader continues slowly; the other has stopped.
   for (int i = 0; i < 4; ++i) {
     cluster_.run(seconds(30));
     EXPECT_FALSE(read(0, 0).hasFailure());
@@ -68,7 +68,7 @@ TEST_F(SnapshotCalls, AreTwoAtATime_AndGiveTheirPlaceBack) {
   EXPECT_EQ(open(member), ErrorCode::kOverloaded);
 }
 
-TEST_F(SnapshotCalls, NeedAMajority_UnlessTheyTakeWhatThereIs) {
+TEST_F(SnapshotCalls, Snapshot_NeedsAMajority_UnlessLocal) {
   TestMember& member = cluster_.follower();
   cluster_.isolate(member.id());
   cluster_.run(seconds(5));

@@ -1,5 +1,4 @@
-// Every error at the door, each with the smallest request that earns it and the largest that does
-// not.
+// Every validation error, with the smallest request that triggers it and the largest that passes.
 #include "service/api/validate.h"
 
 #include <capnp/message.h>
@@ -19,7 +18,7 @@ using Fill = std::function<void(schema::Write::Builder)>;
 struct Case {
   std::string name;
   Fill fill;
-  // Nothing: the write passes.
+  // Nullopt: the write is valid.
   std::optional<ErrorCode> refused;
 };
 std::ostream& operator<<(std::ostream& out, const Case& test) {
@@ -189,7 +188,7 @@ std::vector<Case> cases() {
 
 class Writes : public testing::TestWithParam<Case> {};
 
-TEST_P(Writes, AtTheDoor_GetTheirOwnError) {
+TEST_P(Writes, Validation_ReturnsTheExpectedError) {
   const RequestLimits limits;
   const Door door(limits);
   capnp::MallocMessageBuilder message;
@@ -208,7 +207,7 @@ TEST_P(Writes, AtTheDoor_GetTheirOwnError) {
 INSTANTIATE_TEST_SUITE_P(Door, Writes, testing::ValuesIn(cases()),
                          [](const auto& info) { return info.param.name; });
 
-TEST(Calls, AtTheDoor_AreBoundedInOperationsAndBytes) {
+TEST(Calls, Validation_LimitsOperationsAndBytes) {
   const RequestLimits limits;
   const Door door(limits);
   EXPECT_TRUE(door.call_size(limits.call_operations_max, limits.request_bytes_max).ok());
@@ -218,7 +217,7 @@ TEST(Calls, AtTheDoor_AreBoundedInOperationsAndBytes) {
             ErrorCode::kRequestTooLarge);
 }
 
-TEST(Reads, AtTheDoor_MayLookAtReservedKeysButNotAtNothing) {
+TEST(Reads, Validation_AllowsReservedKeys_ButNotEmptyOnes) {
   const RequestLimits limits;
   const Door door(limits);
   capnp::MallocMessageBuilder message;
@@ -230,9 +229,9 @@ TEST(Reads, AtTheDoor_MayLookAtReservedKeysButNotAtNothing) {
   EXPECT_EQ(door.check(read.asReader()).error().code, ErrorCode::kInvalidArgument);
 }
 
-// A text that does not end in a zero would be refused by whoever reads it when it is applied, on
-// every member and for ever: it has to be found here.
-TEST(Writes, WithABentPointer_NeverPassTheDoor) {
+// Unterminated text would make applying the entry fail on every member and at every replay, so
+// validation must catch it.
+TEST(Writes, MalformedPointer_NeverPassesValidation) {
   const RequestLimits limits;
   const Door door(limits);
   capnp::MallocMessageBuilder message;

@@ -1,4 +1,4 @@
-// Watches in a cluster whose members lose each other.
+// Watches in a partitioned cluster.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -42,7 +42,7 @@ class Sink final : public schema::WatchSink::Server {
 
 class WatchInACluster : public testing::Test {
  protected:
-  // Waits until the watch has begun or was refused.
+  // Waits until the watch has started or was rejected.
   kj::Maybe<schema::WatchHandle::Client> watch(TestMember& at, Seen& seen) {
     auto request = at.watch().watchRequest();
     auto range = request.initRequest().initRanges(1)[0];
@@ -62,8 +62,8 @@ class WatchInACluster : public testing::Test {
     fill_put(request.initWrites(1)[0], "config", value);
     EXPECT_FALSE(cluster.wait(request.send()).hasFailure());
   }
-  // Takes a member away from the others in some way, with watches on each: those of the member end,
-  // and it takes no new ones until all is well again.
+  // Partitions one member while all have watches. That member's watches must fail, and it must
+  // reject new ones until the partition heals.
   template <class Part>
   void lose(TestMember& lost, Part&& part) {
     std::vector<Seen> seen(3);
@@ -104,18 +104,18 @@ class WatchInACluster : public testing::Test {
   TestCluster cluster{3};
 };
 
-TEST_F(WatchInACluster, AtAFollowerThatIsCutOff_EndsAndIsRefused) {
+TEST_F(WatchInACluster, IsolatedFollower_FailsAndRejectsWatches) {
   TestMember& follower = cluster.follower();
   lose(follower, [&] { cluster.isolate(follower.id()); });
 }
 
-TEST_F(WatchInACluster, AtALeaderThatIsCutOff_EndsAndIsRefused) {
+TEST_F(WatchInACluster, IsolatedLeader_FailsAndRejectsWatches) {
   TestMember& leader = cluster.leader();
   lose(leader, [&] { cluster.isolate(leader.id()); });
 }
 
-// It hears its leader all the time.
-TEST_F(WatchInACluster, AtAFollowerWhomNobodyHears_EndsAndIsRefused) {
+// The follower still receives the leader's messages.
+TEST_F(WatchInACluster, FollowerThatCannotSend_FailsAndRejectsWatches) {
   TestMember& follower = cluster.follower();
   lose(follower, [&] { cluster.mute(follower.id()); });
 }

@@ -17,7 +17,7 @@ kj::ArrayPtr<const capnp::word> words(const Bytes& bytes) {
   return {reinterpret_cast<const capnp::word*>(bytes.data()), bytes.size() / sizeof(capnp::word)};
 }
 
-TEST(Command, OfAnySize_ReadsBackAsItWasWritten) {
+TEST(Command, Writes_RoundTrip_AtAnySize) {
   // From one segment to several: the hint is wrong on purpose.
   for (const std::size_t size : {0u, 1u, 100u, 10'000u, 300'000u}) {
     capnp::MallocMessageBuilder message;
@@ -39,7 +39,7 @@ TEST(Command, OfAnySize_ReadsBackAsItWasWritten) {
   }
 }
 
-TEST(Command, WithAGrantThatLeavesItsIdOpen_GetsOneFromTheServer) {
+TEST(Command, GrantWithoutAnId_GetsOneFromTheServer) {
   capnp::MallocMessageBuilder message;
   auto list = message.initRoot<schema::Command>().initWrites(2);
   list[0].initLeaseGrant().setTtlMs(5);

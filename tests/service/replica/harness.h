@@ -1,6 +1,5 @@
-// Members that keep leases in virtual time: each applies a log of its own pace, and the one that
-// leads may propose. The log is as simple as a log can be: what is proposed is committed when the
-// test says so.
+// Members with lease keepers, in virtual time. Each applies the log at its own pace, and the leader
+// may propose. The log is a fake: a proposal commits when the test says so.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -23,7 +22,7 @@ struct Grant {
 };
 using LogEntry = std::variant<Grant, Bytes>;
 
-// One member's state, as far as leases go.
+// The lease part of one member's state.
 class LeaseTwin final : public LeaseSource {
  public:
   std::optional<Terms> terms(LeaseId lease) const override {
@@ -37,7 +36,7 @@ class LeaseTwin final : public LeaseSource {
   bool has(std::uint64_t lease) const { return leases_.contains(LeaseId(lease)); }
   std::size_t size() const { return leases_.size(); }
 
-  // `keeper` may be null: a restart replays what it had before.
+  // `keeper` is null while a restart replays the log.
   CommandResults apply(const LogEntry& entry, LeaseKeeper* keeper) {
     CommandResults results;
     applied_ = applied_.next();
@@ -96,7 +95,7 @@ class LeaseMember final : private Committer {
     restart();
   }
 
-  // A process that begins anew, with the state that it had.
+  // Restarts the process, keeping its state.
   void restart() {
     proposals.clear();
     keeper = nullptr;
@@ -143,7 +142,7 @@ class LeaseMember final : private Committer {
   LeaseKeeperOptions options_;
 };
 
-// Virtual time. A step is a turn of the loop: it never takes longer, unless the test lets it stall.
+// Virtual time. A step is one turn of the loop, and never runs long unless the test stalls it.
 class VirtualTime {
  public:
   VirtualTime() : scope(loop), timer(kj::origin<kj::TimePoint>() + 100 * kj::SECONDS) {}
@@ -158,7 +157,7 @@ class VirtualTime {
       scope.poll();
     }
   }
-  // The process was stopped for so long.
+  // Simulates a process that was stopped for that long.
   void stall(milliseconds by) {
     timer.advanceTo(timer.now() + by.count() * kj::MILLISECONDS);
     scope.poll();
@@ -172,7 +171,7 @@ class VirtualTime {
   kj::TimerImpl timer;
 };
 
-// What a call of renew() was told.
+// The result of a renew() call.
 class RenewCall {
  public:
   RenewCall(LeaseMember& member, std::vector<std::uint64_t> leases)

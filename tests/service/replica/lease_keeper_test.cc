@@ -9,7 +9,7 @@
 namespace coord::service {
 namespace {
 
-// Expiry may be this late: the keeper looks at the time so often.
+// Expiry may be this late, because the keeper samples the clock at this interval.
 constexpr milliseconds kLate(60);
 
 class LeaseKeeperTest : public testing::Test {
@@ -19,7 +19,7 @@ class LeaseKeeperTest : public testing::Test {
   ~LeaseKeeperTest() noexcept override {}
 
   void grant(std::uint64_t lease, milliseconds ttl) { member.apply(Grant{LeaseId(lease), ttl}); }
-  // Applied as if another member's leadership had committed it.
+  // Applied as if another leader had committed it.
   void renewed(std::uint64_t lease) { member.apply(Bytes(encode({lease}))); }
   static Bytes encode(const std::vector<std::uint64_t>& leases) {
     capnp::MallocMessageBuilder message;
@@ -32,7 +32,7 @@ class LeaseKeeperTest : public testing::Test {
     return Bytes::copy_of(
         std::string_view(reinterpret_cast<const char*>(words.begin()), words.asBytes().size()));
   }
-  // Past the time that a new leadership leaves for what waits in the sockets.
+  // Runs past a new leader's grace period.
   void lead() {
     member.confirm();
     time.advance(milliseconds(250));
@@ -42,10 +42,9 @@ class LeaseKeeperTest : public testing::Test {
   LeaseMember member;
 };
 
-// --- When a lease ends
-// ----------------------------------------------------------------------------
+// --- Expiry --------------------------------------------------------------------------------------
 
-TEST_F(LeaseKeeperTest, Lease_EndsItsTtlAfterTheGrant_AndNotBefore) {
+TEST_F(LeaseKeeperTest, Lease_ExpiresOneTtlAfterTheGrant_AndNotBefore) {
   lead();
   grant(1, milliseconds(1000));
   time.advance(milliseconds(999));
@@ -55,7 +54,7 @@ TEST_F(LeaseKeeperTest, Lease_EndsItsTtlAfterTheGrant_AndNotBefore) {
   EXPECT_EQ(member.keeper->stats().expired, 1u);
 }
 
-TEST_F(LeaseKeeperTest, Renewal_MovesTheEnd_ByAFullTtlFromWhenItWasApplied) {
+TEST_F(LeaseKeeperTest, Renewal_ExtendsByAFullTtl_FromWhenItWasApplied) {
   lead();
   grant(1, milliseconds(1000));
   time.advance(milliseconds(900));
@@ -79,12 +78,12 @@ TEST_F(LeaseKeeperTest, Leader_ProposesNothing_BeforeItsLeadershipIsConfirmed) {
   EXPECT_TRUE(member.leases.has(1));
   member.confirm();
   time.advance(milliseconds(249));
-  EXPECT_TRUE(member.leases.has(1)) << "what waits in the sockets is read first";
+  EXPECT_TRUE(member.leases.has(1)) << "pending renewals are read first";
   time.advance(kLate);
   EXPECT_FALSE(member.leases.has(1));
 }
 
-TEST_F(LeaseKeeperTest, NewLeader_CountsFromWhatItNotedAsAFollower) {
+TEST_F(LeaseKeeperTest, NewLeader_CountsFromTheRenewalItSawAsAFollower) {
   grant(1, milliseconds(2000));
   time.advance(milliseconds(1000));
   renewed(1);
@@ -96,7 +95,7 @@ TEST_F(LeaseKeeperTest, NewLeader_CountsFromWhatItNotedAsAFollower) {
   EXPECT_FALSE(member.leases.has(1));
 }
 
-TEST_F(LeaseKeeperTest, NewLeader_GivesAFullTtl_WhereItHasNoNote) {
+TEST_F(LeaseKeeperTest, NewLeader_GivesAFullTtl_WhenItSawNoRenewal) {
   grant(1, milliseconds(2000));
   time.advance(milliseconds(1900));
   member.restart();
@@ -108,7 +107,7 @@ TEST_F(LeaseKeeperTest, NewLeader_GivesAFullTtl_WhereItHasNoNote) {
   EXPECT_FALSE(member.leases.has(1));
 }
 
-TEST_F(LeaseKeeperTest, LeaderThatWasReplaced_ProposesNothingMore) {
+TEST_F(LeaseKeeperTest, DeposedLeader_ProposesNothingMore) {
   lead();
   grant(1, milliseconds(1000));
   time.advance(milliseconds(500));
@@ -120,7 +119,7 @@ TEST_F(LeaseKeeperTest, LeaderThatWasReplaced_ProposesNothingMore) {
   EXPECT_FALSE(member.leases.has(1));
 }
 
-TEST_F(LeaseKeeperTest, RenewalAheadInTheLog_KeepsALeaseWhoseEndIsProposedAlready) {
+TEST_F(LeaseKeeperTest, RenewalEarlierInTheLog_OverridesAProposedExpiry) {
   lead();
   member.commit_at_once = false;
   grant(1, milliseconds(1000));
@@ -137,7 +136,7 @@ TEST_F(LeaseKeeperTest, RenewalAheadInTheLog_KeepsALeaseWhoseEndIsProposedAlread
   EXPECT_FALSE(member.leases.has(1));
 }
 
-TEST_F(LeaseKeeperTest, EndOfALease_IsProposedOnce_WhileItsFateIsOpen) {
+TEST_F(LeaseKeeperTest, Expiry_IsProposedOnce_WhileItIsPending) {
   lead();
   member.commit_at_once = false;
   grant(1, milliseconds(100));
@@ -145,7 +144,7 @@ TEST_F(LeaseKeeperTest, EndOfALease_IsProposedOnce_WhileItsFateIsOpen) {
   ASSERT_EQ(member.proposals.size(), 1u);
   member.commit_one();
   time.advance(milliseconds(100));
-  EXPECT_EQ(member.keeper->stats().stalls, 0u) << "waiting for a commit is no stall";
+  EXPECT_EQ(member.keeper->stats().stalls, 0u) << "waiting for a commit is not a stall";
 }
 
 TEST_F(LeaseKeeperTest, RefusedExpiry_IsProposedAgain) {
@@ -161,7 +160,7 @@ TEST_F(LeaseKeeperTest, RefusedExpiry_IsProposedAgain) {
   EXPECT_FALSE(member.leases.has(1));
 }
 
-TEST_F(LeaseKeeperTest, RevokedLease_IsForgotten_AndItsIdMayComeAgain) {
+TEST_F(LeaseKeeperTest, RevokedLease_IsForgotten_AndItsIdCanBeReused) {
   lead();
   grant(1, milliseconds(1000));
   time.advance(milliseconds(900));
@@ -173,7 +172,7 @@ TEST_F(LeaseKeeperTest, RevokedLease_IsForgotten_AndItsIdMayComeAgain) {
   EXPECT_FALSE(member.leases.has(1));
 }
 
-TEST(LeaseBook, LeasesThatComeAndGo_LeaveNoMemoryBehind) {
+TEST(LeaseBook, ShortLivedLeases_DoNotLeakMemory) {
   LeaseBook book;
   book.begin(Instant());
   book.add(LeaseId(1), seconds(3600), Instant());
@@ -200,7 +199,7 @@ TEST_F(LeaseKeeperTest, MassExpiry_ComesInBoundedBatches_OneAtATime) {
     ended += reader.get().getExpire().size();
     member.commit_one();
     time.scope.poll();
-    EXPECT_TRUE(member.proposals.empty()) << "others have their turn first";
+    EXPECT_TRUE(member.proposals.empty()) << "other requests run first";
     time.advance(milliseconds(3));
   }
   EXPECT_EQ(ended, 1001u);
@@ -218,16 +217,15 @@ TEST_F(LeaseKeeperTest, AttachedKeys_CountInABatch) {
   EXPECT_EQ(reader.get().getExpire().size(), 3u);
 }
 
-// --- Stalls
-// ---------------------------------------------------------------------------------------
+// --- Stalls --------------------------------------------------------------------------------------
 
-TEST_F(LeaseKeeperTest, ProcessThatWasStopped_EndsNothingWhenItWakes) {
+TEST_F(LeaseKeeperTest, StoppedProcess_ExpiresNothing_WhenItResumes) {
   lead();
   grant(1, milliseconds(1000));
   time.advance(milliseconds(300));
   time.stall(seconds(60));
   EXPECT_TRUE(member.leases.has(1));
-  // The renewal that had waited in the socket all the time.
+  // The renewal that was waiting in the socket.
   RenewCall call(member, {1});
   time.advance(milliseconds(900));
   EXPECT_TRUE(call.answered());
@@ -235,7 +233,7 @@ TEST_F(LeaseKeeperTest, ProcessThatWasStopped_EndsNothingWhenItWakes) {
   EXPECT_EQ(member.keeper->stats().stalls, 1u);
 }
 
-TEST_F(LeaseKeeperTest, LeaseThatWasNearlyOver_SurvivesAStall_ForTheGrace) {
+TEST_F(LeaseKeeperTest, NearlyExpiredLease_SurvivesAStall_ForTheGracePeriod) {
   lead();
   grant(1, milliseconds(1000));
   time.advance(milliseconds(999));
@@ -243,7 +241,7 @@ TEST_F(LeaseKeeperTest, LeaseThatWasNearlyOver_SurvivesAStall_ForTheGrace) {
   time.advance(milliseconds(249));
   EXPECT_TRUE(member.leases.has(1));
   time.advance(kLate);
-  EXPECT_FALSE(member.leases.has(1)) << "a stall does not keep a lease for ever";
+  EXPECT_FALSE(member.leases.has(1)) << "a stall does not keep a lease forever";
 }
 
 TEST_F(LeaseKeeperTest, StalledTime_DoesNotCount_AndTheRestDoes) {
@@ -251,14 +249,14 @@ TEST_F(LeaseKeeperTest, StalledTime_DoesNotCount_AndTheRestDoes) {
   grant(1, milliseconds(1000));
   time.advance(milliseconds(400));
   time.stall(seconds(2));
-  // Of the stall as much has counted as may lie between two looks at the time: 150 ms.
+  // Only the maximum gap between two clock samples counts: 150 ms of the stall.
   time.advance(milliseconds(449));
   EXPECT_TRUE(member.leases.has(1));
   time.advance(kLate);
   EXPECT_FALSE(member.leases.has(1));
 }
 
-TEST_F(LeaseKeeperTest, ProcessThatIsStarvedAllTheTime_EndsLeasesAllTheSame) {
+TEST_F(LeaseKeeperTest, PermanentlyStarvedProcess_StillExpiresLeases) {
   lead();
   grant(1, milliseconds(1000));
   for (int i = 0; i < 6; ++i) time.stall(milliseconds(200));
@@ -267,10 +265,9 @@ TEST_F(LeaseKeeperTest, ProcessThatIsStarvedAllTheTime_EndsLeasesAllTheSame) {
   EXPECT_FALSE(member.leases.has(1));
 }
 
-// --- Renewals
-// -------------------------------------------------------------------------------------
+// --- Renewals ------------------------------------------------------------------------------------
 
-TEST_F(LeaseKeeperTest, Renewals_AreGatheredIntoOneCommand_ForATenthOfTheSmallestTtl) {
+TEST_F(LeaseKeeperTest, Renewals_AreBatched_ForATenthOfTheSmallestTtl) {
   lead();
   member.commit_at_once = false;
   grant(1, milliseconds(10'000));
@@ -329,7 +326,7 @@ TEST_F(LeaseKeeperTest, RefusedRenewals_FailAsTheCommitDid) {
   EXPECT_EQ(b.answer->error().code, ErrorCode::kNotLeader);
 }
 
-TEST_F(LeaseKeeperTest, LeaseWhoseRenewalIsOnItsWay_IsNotEnded) {
+TEST_F(LeaseKeeperTest, Lease_DoesNotExpire_WhileItsRenewalIsInFlight) {
   lead();
   member.commit_at_once = false;
   grant(1, milliseconds(1000));
@@ -339,12 +336,12 @@ TEST_F(LeaseKeeperTest, LeaseWhoseRenewalIsOnItsWay_IsNotEnded) {
   ASSERT_EQ(member.proposals.size(), 1u) << "the renewal alone";
   member.refuse_one(ErrorCode::kOverloaded);
   time.advance(kLate);
-  ASSERT_EQ(member.proposals.size(), 1u) << "now its end";
+  ASSERT_EQ(member.proposals.size(), 1u) << "now the expiry";
   member.commit_one();
   EXPECT_FALSE(member.leases.has(1));
 }
 
-TEST_F(LeaseKeeperTest, MoreRenewalsThanACommandTakes_MakeSeveral) {
+TEST_F(LeaseKeeperTest, TooManyRenewalsForOneCommand_AreSplit) {
   lead();
   std::vector<std::uint64_t> ids;
   for (std::uint64_t i = 1; i <= limits::kRenewalsMax; ++i) ids.push_back(i);
@@ -359,7 +356,7 @@ TEST_F(LeaseKeeperTest, MoreRenewalsThanACommandTakes_MakeSeveral) {
   EXPECT_EQ(c.answer->error().code, ErrorCode::kTooManyOperations);
 }
 
-TEST_F(LeaseKeeperTest, Remaining_IsWhatTheLeaderWouldLeaveIt) {
+TEST_F(LeaseKeeperTest, Remaining_IsTheTimeUntilExpiry_OnTheLeader) {
   grant(1, milliseconds(1000));
   EXPECT_EQ(member.keeper->remaining(LeaseId(1)), std::nullopt) << "this is not the leader";
   lead();
@@ -370,7 +367,7 @@ TEST_F(LeaseKeeperTest, Remaining_IsWhatTheLeaderWouldLeaveIt) {
   EXPECT_EQ(member.keeper->remaining(LeaseId(2)), std::nullopt);
 }
 
-TEST_F(LeaseKeeperTest, ShutDown_AnswersWhatWaits_AndProposesNothing) {
+TEST_F(LeaseKeeperTest, ShutDown_FailsPendingRenewals_AndProposesNothing) {
   lead();
   grant(1, milliseconds(1000));
   RenewCall waiting(member, {1});
@@ -382,13 +379,12 @@ TEST_F(LeaseKeeperTest, ShutDown_AnswersWhatWaits_AndProposesNothing) {
   EXPECT_TRUE(member.leases.has(1));
 }
 
-// --- A state that was received as a snapshot
-// ------------------------------------------------------
+// --- After installing a snapshot -----------------------------------------------------------------
 
-TEST_F(LeaseKeeperTest, Reloaded_GivesEveryLeaseAFullTtlFromTheNextLeadershipOn) {
+TEST_F(LeaseKeeperTest, Reloaded_GivesEveryLeaseAFullTtl_FromTheNextLeadership) {
   grant(1, milliseconds(1000));
   time.advance(milliseconds(900));
-  // Of the renewals in the part of the log that was passed over nothing is known here.
+  // This member has not seen the renewals that the snapshot covers.
   member.keeper->on_reloaded();
   time.advance(milliseconds(5000));
   member.confirm();
@@ -416,7 +412,7 @@ TEST_F(LeaseKeeperTest, Reloaded_KnowsTheLeasesOfTheNewState_AndNoOthers) {
   EXPECT_TRUE(member.leases.has(3));
 }
 
-TEST_F(LeaseKeeperTest, Reloaded_RenewalThatIsBeingGathered_KeepsItsLease) {
+TEST_F(LeaseKeeperTest, Reloaded_KeepsALease_WhoseRenewalIsBeingBatched) {
   grant(1, milliseconds(1000));
   member.commit_at_once = false;
   RenewCall call(member, {1});

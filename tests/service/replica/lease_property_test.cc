@@ -1,5 +1,5 @@
-// Three members, random renewals, delays, changes of leader, restarts and stalls: no lease ends
-// earlier than its TTL after an acknowledged renewal was received, and each one ends at last.
+// Three members with random renewals, delays, leader changes, restarts and stalls. No lease expires
+// earlier than its TTL after an acknowledged renewal was received, and all expire eventually.
 #include <gtest/gtest.h>
 #include <rapidcheck/gtest.h>
 
@@ -21,7 +21,7 @@ class Cluster {
 
   void run(int steps) {
     for (int i = 0; i < steps; ++i) step();
-    // Nobody renews any more: what is left ends within a TTL, the graces and a look at the time.
+    // Renewals stop. The remaining leases expire within a TTL, the grace periods and one tick.
     calls_.clear();
     for (int i = 0; i < 600; ++i) {
       time_.advance(milliseconds(10));
@@ -86,7 +86,7 @@ class Cluster {
     });
   }
 
-  // What the leader has proposed gets into the log, and is applied there at once.
+  // Commits the leader's proposal, and applies it on the leader immediately.
   void commit_some() {
     if (leader().proposals.empty()) return;
     auto proposal = std::move(leader().proposals.front());
@@ -118,7 +118,7 @@ class Cluster {
       LeaseMember& m = *members_[member];
       const auto before = holdings(m);
       last = m.apply(log_[applied_[member]]);
-      // The promise is about what the log says, so it is judged where it is applied first.
+      // P6 is about the log, so it is checked on the member that applies the entry first.
       if (++applied_[member] > judged_) {
         judged_ = applied_[member];
         for (const std::uint64_t lease : before) {
@@ -137,8 +137,8 @@ class Cluster {
     return held;
   }
 
-  // A new leader has all that was committed. What the old one had proposed may be in its log too,
-  // and then commits after the change; or it is gone.
+  // A new leader has all committed entries. The old leader's proposals either are in its log too,
+  // and commit after the change, or are lost.
   void change_leader() {
     const std::size_t next = random_.below(3);
     LeaseMember& old = leader();
@@ -180,7 +180,7 @@ class Cluster {
   std::vector<Call> calls_;
 };
 
-RC_GTEST_PROP(LeaseProperty, NoLease_EndsBeforeItsTtl_AfterAnAcknowledgedRenewal,
+RC_GTEST_PROP(LeaseProperty, NoLease_ExpiresBeforeItsTtl_AfterAnAcknowledgedRenewal,
               (std::uint64_t seed)) {
   Cluster(seed).run(200);
 }

@@ -1,4 +1,4 @@
-// A hub on a KJ loop in virtual time, and clients that watch and check what they are told.
+// A hub on a KJ loop in virtual time, and watching clients that check what they receive.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -15,7 +15,7 @@
 
 namespace coord::service {
 
-// What a client was told, in order.
+// What a client has received, in order.
 struct Told {
   struct Event {
     bool deleted = false;
@@ -34,7 +34,7 @@ struct Told {
   std::vector<std::uint64_t> progress;
   std::optional<ErrorCode> failure;
   bool done = false;
-  bool partial = false;  // the last batch of events was
+  bool partial = false;  // whether the last batch of events was partial
   std::size_t batches = 0;
 };
 
@@ -42,7 +42,7 @@ class TestSink final : public schema::WatchSink::Server {
  public:
   explicit TestSink(Told& told) : told_(told) {}
 
-  // While it is slow, it takes batches and does not say so.
+  // While slow, the sink accepts batches without acknowledging them.
   void set_slow(bool slow) {
     slow_ = slow;
     if (!slow) release();
@@ -109,7 +109,7 @@ class TestSink final : public schema::WatchSink::Server {
                        std::nullopt};
       if (event.hasPrevious()) told.previous = text(event.getPrevious().getValue());
       if (first && !told_.events.empty()) {
-        // A revision goes on in another batch only where that was said.
+        // A revision continues in another batch only after a batch that is marked partial.
         EXPECT_EQ(told_.partial, told_.events.back().mod_revision == told.mod_revision);
       }
       first = false;
@@ -156,7 +156,7 @@ class HubHarness {
         [this](Duration patience) { return read_index(patience); }, options);
   }
 
-  // No majority confirms anything from now on.
+  // Read barriers no longer succeed.
   void cut_off() {
     read_index = [this](Duration patience) {
       return timer.afterDelay(patience.count() * kj::NANOSECONDS).then([]() -> Result<Index> {
@@ -165,7 +165,7 @@ class HubHarness {
     };
   }
 
-  // Until nothing moves any more at this time.
+  // Runs until idle at the current time.
   void run() {
     for (int i = 0; i < 100'000; ++i) {
       scope.poll();
@@ -177,13 +177,13 @@ class HubHarness {
       }
       return;
     }
-    FAIL() << "it never comes to rest";
+    FAIL() << "the hub never becomes idle";
   }
   void advance(milliseconds by) {
     timer.advanceTo(timer.now() + by.count() * kj::MILLISECONDS);
     run();
   }
-  // Asks, and does not wait for the answer: see run().
+  // Sends the request without waiting for the response; see run().
   Client& watch(WatchWish wish) {
     Client& client = *clients.emplace_back(std::make_unique<Client>());
     client.wish = wish;
@@ -239,12 +239,12 @@ class HubHarness {
   kj::TimerImpl timer;
   NoErrors errors;
   std::vector<std::unique_ptr<Client>> clients;
-  Contact::ReadIndex read_index;  // at first, this member has everything
+  Contact::ReadIndex read_index;  // by default, this member is up to date
   std::unique_ptr<WatchHub> hub;
   kj::TaskSet calls{errors};
 };
 
-// So that it is made before the hub that reads it.
+// A base class, so that the source is constructed before the hub.
 struct TwinHolder {
   TwinSource source;
 };

@@ -44,7 +44,7 @@ std::vector<std::string> show(const Told& told) {
   return lines;
 }
 
-TEST(StateWatch, HistoryAndLiveChanges_CarryWhatWasBefore) {
+TEST(StateWatch, HistoryAndLiveChanges_CarryPreviousValues) {
   StateHarness h;
   h.write(commands::put("a", "1"));
   h.write(commands::put("a", "2"));
@@ -58,7 +58,7 @@ TEST(StateWatch, HistoryAndLiveChanges_CarryWhatWasBefore) {
                                         "4 put a=3", "5 put a=4 was 3"));
 }
 
-TEST(StateWatch, FirstRevisionKept_StillKnowsWhatWasBeforeTheLine) {
+TEST(StateWatch, OldestRevisionKept_StillHasPreviousValues) {
   StateHarness h;
   for (int i = 1; i <= 5; ++i) h.write(commands::put("a", std::to_string(i)));
   h.apply(commands::compact(4));
@@ -70,8 +70,8 @@ TEST(StateWatch, FirstRevisionKept_StillKnowsWhatWasBeforeTheLine) {
   EXPECT_EQ(too_old.refused_revision, 4u);
 }
 
-// More than is read of the history in one step.
-TEST(StateWatch, LargeRevisionOfThePast_ComesWholeAndOnce) {
+// Larger than one slice of history.
+TEST(StateWatch, LargeOldRevision_IsDeliveredCompletelyAndOnce) {
   StateHarness h;
   const auto key = [](int i) { return "key" + std::to_string(10'000 + i); };
   for (int i = 0; i < 3000; ++i) h.write(commands::put(key(i), std::string(100, 'x')));
@@ -86,7 +86,7 @@ TEST(StateWatch, LargeRevisionOfThePast_ComesWholeAndOnce) {
               ElementsAre("3001 delete " + key(2999) + " was " + std::string(100, 'x')));
 }
 
-TEST(StateWatch, ChangesOfOneRevision_EachHaveTheirOwnPast) {
+TEST(StateWatch, ChangesOfOneRevision_EachHaveTheirOwnPreviousValue) {
   StateHarness h;
   h.write(commands::put("a", "1"));
   h.write(commands::put("b", "2"));
@@ -98,8 +98,8 @@ TEST(StateWatch, ChangesOfOneRevision_EachHaveTheirOwnPast) {
   EXPECT_THAT(show(c.told), ElementsAre("3 put c=3", "3 put b=4 was 2", "3 delete a was 1"));
 }
 
-// What happened is in memory still, but not what was before.
-TEST(StateWatch, CompactionThatComesBeforeAnEventLeft_IsToldToWhoWantsWhatWasBefore) {
+// The event is still in the ring, but its previous value is compacted.
+TEST(StateWatch, CompactionBeforeDelivery_FailsWatchesThatWantPreviousValues) {
   StateHarness h;
   h.write(commands::put("a", "1"));
   Client& with_previous = h.watch({.intervals = {everything()}, .want_previous = true});
@@ -114,7 +114,7 @@ TEST(StateWatch, CompactionThatComesBeforeAnEventLeft_IsToldToWhoWantsWhatWasBef
   EXPECT_EQ(with_previous.told.failure, ErrorCode::kCompacted);
 }
 
-TEST(StateWatch, ListOfAnOldRevision_IsFollowedByAllThatCameAfterIt) {
+TEST(StateWatch, ListOfAnOldRevision_IsFollowedByAllLaterChanges) {
   StateHarness h({.batch_bytes_max = 50});
   for (int i = 0; i < 10; ++i) h.write(commands::put("k" + std::to_string(i), "old"));
   h.write(commands::put("k3", "new"));
@@ -144,7 +144,7 @@ TEST(StateWatch, LocksAndLeases_ShowInTheirKeys) {
   EXPECT_THAT(deleted, ElementsAre("_coord/lock/l", "mine"));
 }
 
-TEST(StateWatch, RevisionsThatConcernNoWatch_CountAsProgress) {
+TEST(StateWatch, RevisionsThatMatchNoWatch_CountAsProgress) {
   StateHarness h;
   for (std::uint64_t lease : {1, 2, 3}) h.write(commands::grant(lease));
   h.write(commands::acquire(commands::lock("l"), 1));

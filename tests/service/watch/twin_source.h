@@ -1,4 +1,4 @@
-// A history of changes as a naive twin keeps it: everything, in a list.
+// A naive reference implementation of WatchSource that keeps every change in a list.
 #pragma once
 
 #include <algorithm>
@@ -37,9 +37,9 @@ class TwinSource final : public WatchSource {
   // One revision. Each key at most once; deleting what is not there changes nothing.
   struct Edit {
     std::string key;
-    std::optional<std::string> value;  // nothing: delete
+    std::optional<std::string> value;  // nullopt: delete
   };
-  // Returns the changes, which is nothing if there were none.
+  // Returns the changes, if any.
   std::vector<Change> apply(const std::vector<Edit>& edits) {
     State state = states_.back();
     std::vector<Stored> stored;
@@ -78,7 +78,7 @@ class TwinSource final : public WatchSource {
   const State& state_at(Revision revision) const { return states_.at(revision.value()); }
 
   Revision revision() const override { return Revision(states_.size() - 1); }
-  // As if each revision had been an entry.
+  // As if each revision were one entry.
   Index applied() const override { return Index(revision().value()); }
   Result<ChangeId> changes_since(
       ChangeId from, std::size_t bytes_max,
@@ -160,7 +160,7 @@ class TwinSource final : public WatchSource {
   }
 
   std::vector<State> states_ = {{}};          // by revision
-  std::vector<std::vector<Stored>> history_;  // of revision 1 and on
+  std::vector<std::vector<Stored>> history_;  // from revision 1
   Revision compacted_;
 };
 

@@ -51,7 +51,7 @@ TEST(WatchHub, Watch_FromThePast_SeesHistoryThenTheLiveChanges) {
   for (int i = 0; i < 60; ++i) EXPECT_EQ(c.told.events[i].mod_revision, 51u + i);
 }
 
-TEST(WatchHub, Previous_IsToldWhereThereWasOne) {
+TEST(WatchHub, PreviousValue_IsSent_WhenThereIsOne) {
   Harness h;
   h.put("a", "1");
   Client& c = h.watch({.intervals = {single("a")}, .from = 1, .want_previous = true});
@@ -66,8 +66,8 @@ TEST(WatchHub, Previous_IsToldWhereThereWasOne) {
   EXPECT_EQ(c.told.events[3].previous, std::nullopt);
 }
 
-// To look one up takes long, and others wait meanwhile.
-TEST(WatchHub, PreviousOfThePast_AreLookedUpAFewAtATime) {
+// These lookups are slow, and block other requests.
+TEST(WatchHub, OldPreviousValues_AreLookedUpAFewAtATime) {
   Harness h;
   for (int i = 0; i <= 200; ++i) h.put("a", std::to_string(i));
   Client& c = h.watch({.intervals = {everything()}, .from = 2, .want_previous = true});
@@ -125,7 +125,7 @@ TEST(WatchHub, List_OfTheEmptyState_EndsAtOnce) {
   EXPECT_THAT(keys_of(from_one.told), ElementsAre("a"));
 }
 
-TEST(WatchHub, SlowWatch_HasOneBatchOnItsWay_AndMissesNothing) {
+TEST(WatchHub, SlowWatch_HasOneBatchInFlight_AndMissesNothing) {
   Harness h({.ring_bytes_max = 2000, .batch_bytes_max = 1000});
   Client& slow = h.watch({.intervals = {everything()}});
   Client& fast = h.watch({.intervals = {everything()}});
@@ -147,7 +147,7 @@ TEST(WatchHub, SlowWatch_HasOneBatchOnItsWay_AndMissesNothing) {
   EXPECT_EQ(h.hub->stats().behind, 0u);
 }
 
-TEST(WatchHub, RevisionLargerThanABatch_ComesInPartsThatSaySo) {
+TEST(WatchHub, RevisionLargerThanABatch_IsSentInPartialBatches) {
   Harness h({.batch_bytes_max = 1000});
   Client& c = h.watch({.intervals = {everything()}});
   h.run();
@@ -162,7 +162,7 @@ TEST(WatchHub, RevisionLargerThanABatch_ComesInPartsThatSaySo) {
   EXPECT_FALSE(c.told.partial);
 }
 
-// Ten times the changes are ten times the work, and a turn reads no more of them.
+// The work is linear in the number of changes, and bounded per turn.
 TEST(WatchHub, RevisionTooLargeForTheRing_IsReadOnce_InSteps) {
   const auto work = [](int size) {
     Harness h({.ring_bytes_max = 1000});
@@ -188,7 +188,7 @@ TEST(WatchHub, RevisionTooLargeForTheRing_IsReadOnce_InSteps) {
   EXPECT_LT(work(200'000), 12 * usual);
 }
 
-TEST(WatchHub, IdleWatch_IsToldHowFarItHasCome) {
+TEST(WatchHub, IdleWatch_GetsProgressNotifications) {
   Harness h;
   Client& c = h.watch({.intervals = {single("a")}, .progress_ms = 500});
   Client& by_default = h.watch({.intervals = {single("a")}});
@@ -205,7 +205,7 @@ TEST(WatchHub, IdleWatch_IsToldHowFarItHasCome) {
   h.put("a", "1");
   h.run();
   h.advance(milliseconds(400));
-  EXPECT_THAT(c.told.progress, ElementsAre(20)) << "it has just been told something else";
+  EXPECT_THAT(c.told.progress, ElementsAre(20)) << "it has just received another batch";
   h.advance(milliseconds(100));
   EXPECT_THAT(c.told.progress, ElementsAre(20, 21));
   EXPECT_THAT(by_default.told.progress, IsEmpty());
@@ -213,7 +213,7 @@ TEST(WatchHub, IdleWatch_IsToldHowFarItHasCome) {
   EXPECT_EQ(by_default.told.progress.size(), 1u);
 }
 
-TEST(WatchHub, IdleWatch_IsToldOnceAMinute_HoweverSeldomItWantsToBe) {
+TEST(WatchHub, IdleWatch_GetsProgressAtLeastOnceAMinute) {
   Harness h;
   h.put("b", "1");
   Client& c = h.watch({.intervals = {single("a")}, .progress_ms = UINT32_MAX});
@@ -236,7 +236,7 @@ TEST(WatchHub, CompactedStart_IsRefused_WithTheOldestRevisionKept) {
   EXPECT_EQ(edge.told.events.size(), 6u);
 }
 
-TEST(WatchHub, WatchThatFellBehindTheCompaction_IsTold_AfterWhatWasFound) {
+TEST(WatchHub, WatchOvertakenByCompaction_Fails_AfterTheEventsAlreadyFound) {
   Harness h({.ring_bytes_max = 500, .batch_bytes_max = 500});
   Client& c = h.watch({.intervals = {everything()}});
   h.run();
@@ -254,7 +254,7 @@ TEST(WatchHub, WatchThatFellBehindTheCompaction_IsTold_AfterWhatWasFound) {
   }
 }
 
-TEST(WatchHub, NextRevision_MayBeWatched_AndOneBeyondIsWaitedForInVain) {
+TEST(WatchHub, NextRevision_CanBeWatched_AndALaterOneTimesOut) {
   Harness h;
   h.put("a", "1");
   Client& next = h.watch({.intervals = {single("a")}, .from = 2});
@@ -267,7 +267,7 @@ TEST(WatchHub, NextRevision_MayBeWatched_AndOneBeyondIsWaitedForInVain) {
   EXPECT_EQ(beyond.refused_revision, 1u);
 }
 
-TEST(WatchHub, WatchAheadOfThisMember_BeginsWhenTheMemberGetsThere) {
+TEST(WatchHub, WatchAheadOfThisMember_Starts_WhenTheMemberCatchesUp) {
   Harness h;
   h.put("a", "1");
   Client& ahead = h.watch({.intervals = {single("a")}, .from = 4});
@@ -279,7 +279,7 @@ TEST(WatchHub, WatchAheadOfThisMember_BeginsWhenTheMemberGetsThere) {
   EXPECT_EQ(ahead.told.events[0].mod_revision, 4u);
 }
 
-TEST(WatchHub, WrongRequests_GetTheirOwnErrors) {
+TEST(WatchHub, InvalidRequests_GetSpecificErrors) {
   Harness h;
   Client& nothing = h.watch({});
   Client& empty = h.watch({.intervals = {single("")}});
@@ -320,7 +320,7 @@ TEST(WatchHub, ClientThatFails_LosesItsWatch) {
   EXPECT_EQ(h.hub->stats().watches, 0u);
 }
 
-TEST(WatchHub, ShutDown_TellsEveryWatch_AndRefusesNewOnes) {
+TEST(WatchHub, ShutDown_FailsEveryWatch_AndRejectsNewOnes) {
   Harness h;
   Client& idle = h.watch({.intervals = {single("a")}});
   Client& slow = h.watch({.intervals = {single("a")}});
@@ -330,7 +330,7 @@ TEST(WatchHub, ShutDown_TellsEveryWatch_AndRefusesNewOnes) {
   h.put("a", "1");
   h.run();
   h.hub->shut_down();
-  // It takes what was on its way to it before.
+  // The client first accepts the batch that was in flight.
   slow.sink->set_slow(false);
   h.run();
   for (const Client* c : {&idle, &slow}) {
@@ -366,8 +366,8 @@ TEST(WatchHub, TooManyWatches_AreRefused) {
   EXPECT_EQ(third.refused, ErrorCode::kOverloaded);
 }
 
-// What nobody watches is not even copied, and costs a watch of other keys nothing.
-TEST(WatchHub, ChangesThatConcernNobody_DoNotTakeMemory) {
+// Unwatched changes are not copied, and cost watches of other keys nothing.
+TEST(WatchHub, UnwatchedChanges_UseNoMemory) {
   Harness h;
   Client& c = h.watch({.intervals = {single("a"), from_to("m", "n")}});
   h.run();
@@ -383,7 +383,7 @@ TEST(WatchHub, WorkOfATurn_IsBounded) {
   Harness h({.batch_bytes_max = 1000});
   for (int i = 0; i < 50'000; ++i) h.put("b", "x");
   h.watch({.intervals = {single("a")}, .from = 1});
-  // All that can be done without the loop's time moving on.
+  // Runs everything that can run without advancing time.
   h.scope.poll();
   EXPECT_EQ(h.hub->stats().behind, 1u);
   h.run();
@@ -392,7 +392,7 @@ TEST(WatchHub, WorkOfATurn_IsBounded) {
 
 // --- Contact with the majority ------------------------------------------------------------------
 
-TEST(WatchContact, MemberThatIsCutOff_EndsItsWatches_AndTakesNoNewOnes) {
+TEST(WatchContact, IsolatedMember_FailsItsWatches_AndRejectsNewOnes) {
   Harness h;
   Client& idle = h.watch({.intervals = {single("a")}, .progress_ms = 100});
   Client& busy = h.watch({.intervals = {single("b")}});
@@ -410,7 +410,8 @@ TEST(WatchContact, MemberThatIsCutOff_EndsItsWatches_AndTakesNoNewOnes) {
   EXPECT_EQ(idle.told.failure, ErrorCode::kNoQuorum);
   EXPECT_EQ(busy.told.failure, ErrorCode::kNoQuorum);
   EXPECT_THAT(revisions_of(busy.told), ElementsAre(1, 2));
-  EXPECT_EQ(idle.told.progress.size(), told) << "nobody confirmed that this was the newest";
+  EXPECT_EQ(idle.told.progress.size(), told)
+      << "no majority confirmed that this was the newest revision";
   EXPECT_EQ(h.hub->stats().watches, 0u);
 
   Client& from_now = h.watch({.intervals = {single("a")}});
@@ -427,7 +428,7 @@ TEST(WatchContact, MemberThatIsCutOff_EndsItsWatches_AndTakesNoNewOnes) {
   EXPECT_FALSE(healed.told.failure);
 }
 
-TEST(WatchContact, ShortInterruption_EndsNothing) {
+TEST(WatchContact, ShortInterruption_FailsNoWatch) {
   Harness h;
   Client& c = h.watch({.intervals = {single("a")}, .progress_ms = 100});
   h.run();
@@ -447,8 +448,8 @@ TEST(WatchContact, ShortInterruption_EndsNothing) {
   EXPECT_EQ(c.told.progress.back(), 1u);
 }
 
-// What a member that lags behind has yet to apply is old news for whoever comes now.
-TEST(WatchContact, FromNow_IsTheClustersNow) {
+// Changes that a lagging member has yet to apply are in the past for a new watch.
+TEST(WatchContact, FromNow_StartsAtTheClustersRevision) {
   Harness h;
   h.put("a", "1");
   std::vector<kj::Own<kj::PromiseFulfiller<Result<Index>>>> gates;
@@ -474,7 +475,7 @@ TEST(WatchContact, FromNow_IsTheClustersNow) {
   EXPECT_THAT(revisions_of(list.told), ElementsAre(4, 5));
 }
 
-TEST(WatchContact, FromNow_HasWhatIsWrittenWhileTheGateIsPassed) {
+TEST(WatchContact, FromNow_IncludesWritesDuringTheReadBarrier) {
   Harness h;
   h.put("a", "1");
   Client* c = nullptr;
@@ -491,7 +492,7 @@ TEST(WatchContact, FromNow_HasWhatIsWrittenWhileTheGateIsPassed) {
   EXPECT_THAT(revisions_of(c->told), ElementsAre(2));
 }
 
-TEST(WatchContact, FromNow_AtAMemberThatReceivesASnapshotFirst_IsNotBeforeThat) {
+TEST(WatchContact, FromNow_DoesNotStartBeforeASnapshotInstalledMeanwhile) {
   Harness h;
   h.put("a", "1");
   h.read_index = [&](Duration) {
@@ -511,7 +512,7 @@ TEST(WatchContact, FromNow_AtAMemberThatReceivesASnapshotFirst_IsNotBeforeThat) 
 
 // --- Watches that share a sink ------------------------------------------------------------------
 
-// Each message in a line: "1 2: a@3 b@3", for watches 1 and 2.
+// One line per message: "1 2: a@3 b@3" is for watches 1 and 2.
 class SharedSink final : public schema::WatchSink::Server {
  public:
   explicit SharedSink(std::vector<std::string>& told) : told_(told) {}
@@ -571,7 +572,7 @@ class WatchesThatShare : public testing::Test {
   std::optional<schema::Watch::Client> door;
 };
 
-TEST_F(WatchesThatShare, AreToldTheSameInOneMessage) {
+TEST_F(WatchesThatShare, IdenticalBatches_AreSentAsOneMessage) {
   const auto first = watch(1, single("a"));
   const auto second = watch(2, single("a"));
   const auto all = watch(3, everything());
@@ -587,7 +588,7 @@ TEST_F(WatchesThatShare, AreToldTheSameInOneMessage) {
   EXPECT_EQ(h.hub->stats().watches, 4u);
 }
 
-TEST_F(WatchesThatShare, OneThatHasToCatchUp_JoinsTheOthers) {
+TEST_F(WatchesThatShare, LaggingWatch_JoinsTheOthers_OnceCaughtUp) {
   const auto first = watch(1, single("a"));
   for (int i = 1; i <= 3; ++i) h.put("a", "x");
   h.run();
@@ -600,7 +601,7 @@ TEST_F(WatchesThatShare, OneThatHasToCatchUp_JoinsTheOthers) {
   EXPECT_THAT(take(), ElementsAre("1 2: a@4"));
 }
 
-TEST_F(WatchesThatShare, OneThatIsHeld_WaitsAlone_AndMissesNothing) {
+TEST_F(WatchesThatShare, HeldWatch_BlocksNoOthers_AndMissesNothing) {
   const auto first = watch(1, single("a"));
   auto second = watch(2, single("a"));
   const auto hold = [&](bool held) {
@@ -624,7 +625,7 @@ TEST_F(WatchesThatShare, OneThatIsHeld_WaitsAlone_AndMissesNothing) {
   EXPECT_TRUE(late[0].ends_with(" a@100")) << late[0];
 }
 
-TEST_F(WatchesThatShare, AreEndedEachByItself_AndAllTogether) {
+TEST_F(WatchesThatShare, Watches_CanEndIndividuallyOrTogether) {
   const auto first = watch(1, single("a"));
   {
     const auto second = watch(2, single("a"));
@@ -641,10 +642,9 @@ TEST_F(WatchesThatShare, AreEndedEachByItself_AndAllTogether) {
   EXPECT_THAT(take(), ElementsAre(testing::StartsWith("1 3: failure")));
 }
 
-// --- A state that was received as a snapshot
-// ------------------------------------------------------
+// --- After installing a snapshot ----------------------------------------------------------------
 
-TEST(WatchHubReloaded, LiveWatch_SeesWhatCameInBetween_Once) {
+TEST(WatchHubReloaded, LiveWatch_SeesTheSnapshotsChanges_Once) {
   Harness h;
   Client& all = h.watch({.intervals = {everything()}});
   Client& b = h.watch({.intervals = {single("b")}});
@@ -660,7 +660,7 @@ TEST(WatchHubReloaded, LiveWatch_SeesWhatCameInBetween_Once) {
   EXPECT_THAT(revisions_of(b.told), ElementsAre(2, 4, 5));
 }
 
-TEST(WatchHubReloaded, WatchWithABatchOnItsWay_GoesOnBehindIt) {
+TEST(WatchHubReloaded, WatchWithABatchInFlight_ContinuesAfterIt) {
   Harness h;
   Client& c = h.watch({.intervals = {everything()}});
   h.run();
@@ -680,8 +680,8 @@ TEST(WatchHubReloaded, WatchWithABatchOnItsWay_GoesOnBehindIt) {
   for (std::size_t i = 0; i < 602; ++i) EXPECT_EQ(c.told.events[i].mod_revision, i + 1);
 }
 
-// Of a few it was told, and has not read them: what comes in between must not push them out.
-TEST(WatchHubReloaded, WatchThatHasSomeToRead_ReadsThemAll) {
+// The watch has unread offers. The snapshot's changes must not displace them.
+TEST(WatchHubReloaded, WatchWithPendingRevisions_ReadsThemAll) {
   Harness h;
   Client& c = h.watch({.intervals = {everything()}});
   h.run();
@@ -700,8 +700,8 @@ TEST(WatchHubReloaded, WatchThatHasSomeToRead_ReadsThemAll) {
   for (std::size_t i = 0; i < 21; ++i) EXPECT_EQ(c.told.events[i].mod_revision, i + 1);
 }
 
-// What was not yet offered when the state was exchanged must not be left out.
-TEST(WatchHubReloaded, ChangesThatWereNotYetDelivered_AreDelivered) {
+// Changes that were not yet offered when the snapshot was installed must not be skipped.
+TEST(WatchHubReloaded, UndeliveredChanges_AreDelivered) {
   Harness h;
   Client& c = h.watch({.intervals = {everything()}});
   h.run();
@@ -713,7 +713,7 @@ TEST(WatchHubReloaded, ChangesThatWereNotYetDelivered_AreDelivered) {
   EXPECT_THAT(revisions_of(c.told), ElementsAre(1, 2, 3));
 }
 
-TEST(WatchHubReloaded, WatchWhosePlaceIsGone_IsToldSo) {
+TEST(WatchHubReloaded, WatchAtACompactedPosition_Fails) {
   Harness h;
   Client& live = h.watch({.intervals = {everything()}});
   Client& ahead = h.watch({.intervals = {everything()}, .progress_ms = 1000});
@@ -730,7 +730,7 @@ TEST(WatchHubReloaded, WatchWhosePlaceIsGone_IsToldSo) {
   EXPECT_EQ(h.hub->stats().watches, 0u);
 }
 
-TEST(WatchHubReloaded, WatchThatIsWaitedFor_BeginsOnceTheRevisionIsThere) {
+TEST(WatchHubReloaded, WatchOfAFutureRevision_Starts_WhenTheSnapshotReachesIt) {
   Harness h;
   Client& c = h.watch({.intervals = {everything()}, .from = 4});
   h.run();
@@ -742,7 +742,7 @@ TEST(WatchHubReloaded, WatchThatIsWaitedFor_BeginsOnceTheRevisionIsThere) {
   EXPECT_THAT(revisions_of(c.told), ElementsAre(4, 5));
 }
 
-TEST(WatchHubReloaded, Progress_IsOfTheNewState) {
+TEST(WatchHubReloaded, Progress_ReflectsTheNewState) {
   Harness h;
   Client& c = h.watch({.intervals = {single("a")}, .progress_ms = 1000});
   h.run();

@@ -1,4 +1,4 @@
-// Random histories, watches, delays and compactions, against what a list of all changes says.
+// Random histories, watches, delays and compactions, checked against a list of all changes.
 #include <gtest/gtest.h>
 #include <rapidcheck/gtest.h>
 
@@ -74,7 +74,7 @@ class Machine {
       const Revision newest = h_.source.revision();
       const Revision line =
           Revision(random_.between(h_.source.compacted().value(), newest.value()));
-      // Mostly near the line that there is, so that not every slow watch is lost.
+      // Usually compact only a little, so that some slow watches survive.
       if (line > h_.source.compacted() && random_.chance(1, 3)) h_.source.compact(line);
     } else {
       h_.advance(milliseconds(random_.below(700)));
@@ -124,7 +124,7 @@ class Machine {
     return false;
   }
 
-  // All that the client should be told of revisions `start` to `end`.
+  // All events that the client should receive for revisions `start` to `end`.
   std::vector<Told::Event> expected(const Client& client, std::uint64_t end) const {
     std::vector<Told::Event> events;
     for (std::uint64_t at = client.start; at <= end; ++at) {
@@ -144,13 +144,13 @@ class Machine {
   void check(const Client& client, bool at_rest) const {
     const Told& told = client.told;
     if (!client.answered || client.refused) {
-      // A list of the revision before the compaction line cannot be had.
+      // The revision before the compaction revision cannot be listed.
       if (client.refused) RC_ASSERT(*client.refused == ErrorCode::kCompacted);
       return;
     }
     const std::uint64_t newest = h_.source.revision().value();
     const auto all = expected(client, newest);
-    // Everything once, in order: what was told is the beginning of what there is.
+    // Exactly once and in order: the received events are a prefix of the expected ones.
     RC_ASSERT(told.events.size() <= all.size());
     RC_ASSERT(std::equal(told.events.begin(), told.events.end(), all.begin()));
     if (!told.progress.empty()) {

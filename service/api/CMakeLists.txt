@@ -3,25 +3,20 @@ coord_library(
   SOURCES
     accesses.cc
     api.cc
-    cluster_calls.cc
+    codec.cc
     context.cc
-    decode.cc
-    encode.cc
-    history_calls.cc
+    forward.cc
+    leadership_transfer.cc
     lease_calls.cc
     lock_calls.cc
     maintenance_calls.cc
-    member_calls.cc
-    member_change.cc
-    member_plan.cc
     membership_calls.cc
-    passing.cc
-    probe.cc
+    peer_calls.cc
     reads.cc
+    reconfigure.cc
     services.cc
-    snapshot_calls.cc
-    transfer.cc
+    status_calls.cc
+    target_configuration.cc
     validate.cc
-    write_cost.cc
     writes.cc
   DEPS service_state service_watch service_replica raft_node schema schema_rpc)

@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "schema/coord.capnp.h"
-#include "service/api/decode.h"
+#include "service/api/codec.h"
 #include "service/replica/admission.h"
 
 namespace coord::service {

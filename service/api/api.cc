@@ -2,7 +2,7 @@
 
 #include <utility>
 
-#include "service/api/member_calls.h"
+#include "service/api/calls.h"
 
 namespace coord::service {
 

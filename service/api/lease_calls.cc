@@ -1,12 +1,12 @@
 // The Lease service: renew, get and list. These run on the leader, because only the leader knows a
 // lease's remaining time.
-#include "service/api/lease_calls.h"
+#include "service/api/calls.h"
 
 #include <utility>
 #include <vector>
 
-#include "service/api/answers.h"
-#include "service/api/decode.h"
+#include "service/api/codec.h"
+#include "service/api/forward.h"
 #include "service/replica/lease_keeper.h"
 
 namespace coord::service {

@@ -1,12 +1,11 @@
 // The Lock service: await, show and list. Acquire and release are writes (writes.cc).
-#include "service/api/lock_calls.h"
+#include "service/api/calls.h"
 
 #include <string>
 #include <utility>
 #include <vector>
 
-#include "service/api/answers.h"
-#include "service/api/decode.h"
+#include "service/api/codec.h"
 
 namespace coord::service {
 

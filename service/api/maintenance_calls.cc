@@ -1,9 +1,13 @@
-#include "service/api/maintenance_calls.h"
+// The Maintenance service: compaction on request, and snapshots for backups.
+#include "service/api/calls.h"
 
 #include <utility>
 
-#include "service/api/answers.h"
-#include "service/api/decode.h"
+#include <memory>
+#include <optional>
+#include "raft/base/limits.h"
+#include "service/api/codec.h"
+#include "service/api/forward.h"
 #include "service/replica/compactor.h"
 
 namespace coord::service {
@@ -20,6 +24,88 @@ rpc::Task<Status> compact_here(Context& api, CompactCall call, Instant deadline)
   out.setCompactRevision(api.deps.state.compacted().value());
   co_return Status::success();
 }
+
+// Each snapshot takes as much disk space as the state.
+constexpr std::size_t kReadersMax = 2;
+constexpr kj::Duration kIdleMax = 60 * kj::SECONDS;
+// While the file is being written, a read returns empty after this long.
+constexpr kj::Duration kAnswerAfter = 500 * kj::MILLISECONDS;
+constexpr milliseconds kRetryAfter{1000};
+
+// A snapshot that a client reads at its own pace, for a backup.
+class ClientsSnapshot final : public schema::SnapshotReader::Server {
+ public:
+  explicit ClientsSnapshot(Context& api)
+      : api_(api),
+        taking_(api.deps.take_snapshot()
+                    .then([this](Opened snapshot) {
+                      if (!released_) snapshot_ = std::move(snapshot);
+                    })
+                    .fork()),
+        idle_(kj::READY_NOW) {
+    ++api_.snapshots;
+    stay();
+  }
+  ~ClientsSnapshot() noexcept { release(); }
+
+  kj::Promise<void> read(ReadContext call) override { return serve(call); }
+
+ private:
+  using Opened = Result<std::shared_ptr<raft::Snapshot>>;
+
+  rpc::Task<void> serve(ReadContext call) {
+    stay();
+    if (!snapshot_) {
+      co_await taking_.addBranch().exclusiveJoin(api_.deps.clock.timer.afterDelay(kAnswerAfter));
+    }
+    if (!snapshot_) co_return;
+    if (!snapshot_->ok()) co_return fail(call, snapshot_->error());
+    const std::shared_ptr<raft::Snapshot> snapshot = **snapshot_;
+    const std::uint64_t offset = call.getParams().getOffset();
+    call.getResults().setSize(snapshot->size());
+    if (offset >= snapshot->size()) co_return;
+    auto reading = piece(*snapshot, offset);
+    const Result<Bytes> data = co_await kj::mv(reading);
+    if (!data.ok()) co_return fail(call, data.error());
+    call.getResults().setData(to_data(data->view()));
+  }
+
+  static kj::Promise<Result<Bytes>> piece(raft::Snapshot& snapshot, std::uint64_t offset) {
+    auto read = kj::newPromiseAndFulfiller<Result<Bytes>>();
+    // Copyable, as the callback must be.
+    const auto fulfiller =
+        std::make_shared<kj::Own<kj::PromiseFulfiller<Result<Bytes>>>>(kj::mv(read.fulfiller));
+    snapshot.read(offset, limits::kSnapshotChunkBytes,
+                  [fulfiller](Result<Bytes> data) { (*fulfiller)->fulfill(std::move(data)); });
+    return kj::mv(read.promise);
+  }
+
+  void fail(ReadContext& call, const Error& error) const {
+    api_.fail(error, call.getResults().initFailure());
+  }
+
+  // Restarts the idle timeout.
+  void stay() {
+    if (released_) return;
+    idle_ = api_.deps.clock.timer.afterDelay(kIdleMax)
+                .then([this] {
+                  snapshot_ =
+                      make_error(ErrorCode::kCancelled,
+                                 "the snapshot was discarded: it was not read for a minute");
+                  release();
+                })
+                .eagerlyEvaluate(nullptr);
+  }
+  void release() {
+    if (!std::exchange(released_, true)) --api_.snapshots;
+  }
+
+  Context& api_;
+  std::optional<Opened> snapshot_;
+  bool released_ = false;
+  kj::ForkedPromise<void> taking_;
+  kj::Promise<void> idle_;
+};
 
 }  // namespace
 
@@ -41,6 +127,28 @@ rpc::Task<void> serve_compact(Context& api, CompactCall call, Forwarding forward
     status = co_await std::move(done);
   }
   if (!status.ok()) refuse(api, call, status.error());
+}
+
+rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call) {
+  call.allowCancellation();
+  if (!api.deps.take_snapshot) {
+    co_return refuse(api, call,
+                     make_error(ErrorCode::kUnsupported, "this member takes no snapshots"));
+  }
+  if (!call.getParams().getLocal()) {
+    auto gate = api.gate.pass(api.deadline(call.getParams().getDeadlineMs()));
+    const Status status = co_await std::move(gate);
+    if (!status.ok()) co_return refuse(api, call, status.error());
+  }
+  if (api.snapshots >= kReadersMax) {
+    Error error = make_error(ErrorCode::kOverloaded, "{} snapshots are being read from {} already",
+                             api.snapshots, api.name_of(api.options.self));
+    error.retry_after = kRetryAfter;
+    co_return refuse(api, call, error);
+  }
+  auto out = call.getResults();
+  api.fill(out.initHeader());
+  out.setSnapshot(kj::heap<ClientsSnapshot>(api));
 }
 
 }  // namespace coord::service

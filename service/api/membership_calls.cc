@@ -1,12 +1,12 @@
-#include "service/api/membership_calls.h"
+// The Membership service: probe, change and progress. Any member accepts these calls and forwards
+// them to the leader.
+#include "service/api/calls.h"
 
 #include <utility>
 
-#include "service/api/answers.h"
+#include "service/api/forward.h"
 #include "service/api/host_port.h"
-#include "service/api/member_change.h"
-#include "service/api/probe.h"
-#include "service/api/transfer.h"
+#include "service/api/reconfigure.h"
 
 namespace coord::service {
 
@@ -48,7 +48,7 @@ schema::MemberProgress::Replication replication_of(const raft::PeerProgress& pee
 }
 
 rpc::Task<Status> progress_here(Context& api, ProgressCall call, Instant deadline) {
-  // One that was deposed and does not know it yet would tell of who took part then.
+  // Without the barrier, a deposed leader would report an outdated membership.
   auto passing = api.gate.pass(deadline);
   const Status confirmed = co_await std::move(passing);
   if (!confirmed.ok()) co_return confirmed.error();
@@ -75,18 +75,6 @@ rpc::Task<Status> progress_here(Context& api, ProgressCall call, Instant deadlin
     list[i].setCaughtUp(peer->second.caught_up);
     list[i].setRecentlyActive(peer->second.recently_active);
   }
-  co_return Status::success();
-}
-
-rpc::Task<Status> transfer_here(Context& api, TransferCall call, Instant deadline) {
-  const Handover wanted{.from = MemberId(call.getParams().getFrom()),
-                        .target = MemberId(call.getParams().getTarget())};
-  auto transferring = transfer_leadership(api, wanted, deadline);
-  const auto leader = co_await std::move(transferring);
-  if (!leader) co_return leader.error();
-  auto out = call.getResults();
-  api.fill(out.initHeader());
-  out.setLeader(leader->value());
   co_return Status::success();
 }
 
@@ -128,22 +116,6 @@ rpc::Task<void> serve_progress(Context& api, ProgressCall call, Forwarding forwa
   auto here = [&] { return progress_here(api, call, deadline); };
   auto there = [&](schema::Forward::Client leader) {
     auto request = leader.progressRequest();
-    request.setDeadlineMs(api.remaining_ms(deadline));
-    return pass_on(api, call, deadline, kj::mv(request));
-  };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
-  const Status status = co_await std::move(done);
-  if (!status.ok()) refuse(api, call, status.error());
-}
-
-rpc::Task<void> serve_transfer(Context& api, TransferCall call, Forwarding forwarding) {
-  call.allowCancellation();
-  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  auto here = [&] { return transfer_here(api, call, deadline); };
-  auto there = [&](schema::Forward::Client leader) {
-    auto request = leader.transferRequest();
-    request.setTarget(call.getParams().getTarget());
-    request.setFrom(call.getParams().getFrom());
     request.setDeadlineMs(api.remaining_ms(deadline));
     return pass_on(api, call, deadline, kj::mv(request));
   };

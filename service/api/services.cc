@@ -1,6 +1,6 @@
 // The capabilities that the API hands out. Each method passes admission control, then calls its
 // handler (calls.h).
-#include "service/api/services.h"
+#include "service/api/api.h"
 
 #include <kj/debug.h>
 
@@ -8,14 +8,7 @@
 #include <utility>
 
 #include "service/api/accesses.h"
-#include "service/api/cluster_calls.h"
-#include "service/api/kv_calls.h"
-#include "service/api/lease_calls.h"
-#include "service/api/lock_calls.h"
-#include "service/api/maintenance_calls.h"
-#include "service/api/member_calls.h"
-#include "service/api/membership_calls.h"
-#include "service/api/snapshot_calls.h"
+#include "service/api/calls.h"
 #include "service/watch/watch_hub.h"
 
 namespace coord::service {

@@ -2,7 +2,7 @@
 
 #include <capnp/schema.h>
 
-#include "service/api/decode.h"
+#include "service/api/codec.h"
 
 namespace coord::service {
 

@@ -10,11 +10,9 @@
 #include <variant>
 #include <vector>
 
-#include "service/api/answers.h"
-#include "service/api/decode.h"
-#include "service/api/kv_calls.h"
-#include "service/api/passing.h"
-#include "service/api/write_cost.h"
+#include "service/api/calls.h"
+#include "service/api/codec.h"
+#include "service/api/forward.h"
 #include "service/replica/commands.h"
 #include "service/state/reply_codec.h"
 
@@ -147,6 +145,69 @@ Result<Sorted> sort_out(const Context& api, Request& request) {
 }
 
 using Writes = std::span<const schema::Write::Reader>;
+
+// --- Estimating how many records a write reads, to keep bulk entries apart (scheduler.h) ---------
+
+using RangeQueries = std::vector<RangeQuery>;
+
+void add_range(schema::KeyRange::Reader range, std::size_t limit, RangeQueries& queries) {
+  if (range.isSingle()) return;
+  queries.push_back(
+      {.range = decode(range), .limit = limit, .keys_only = true, .count_only = limit == 0});
+}
+
+void add_ranges(schema::Txn::Reader txn, RangeQueries& queries) {
+  for (const auto compare : txn.getCompares()) {
+    // Reading one key more than the operand decides the comparison.
+    if (compare.isCount()) {
+      add_range(compare.getCount().getRange(), compare.getCount().getCount() + 1, queries);
+    }
+  }
+  for (const auto branch : {txn.getThen(), txn.getElse()}) {
+    for (const auto operation : branch) {
+      if (operation.isGet()) {
+        const auto get = operation.getGet();
+        add_range(get.getRange(), get.getCountOnly() ? 0 : get.getLimit(), queries);
+      }
+      if (operation.isDelete()) add_range(operation.getDelete().getRange(), 0, queries);
+      if (operation.isTxn()) add_ranges(operation.getTxn(), queries);
+    }
+  }
+}
+
+RangeQueries ranges_of(schema::Write::Reader write) {
+  RangeQueries queries;
+  if (write.isDelete()) add_range(write.getDelete().getRange(), 0, queries);
+  if (write.isTxn()) add_ranges(write.getTxn(), queries);
+  return queries;
+}
+
+// Whether the write reads, counts or deletes a range of keys.
+bool has_range(schema::Write::Reader write) {
+  return !ranges_of(write).empty();
+}
+
+// Whether the write's cost depends on the amount of data: it has a range, or revokes a lease.
+bool may_be_bulk(schema::Write::Reader write) {
+  return write.isLeaseRevoke() || has_range(write);
+}
+
+// The number of records now in those ranges or that lease, counted up to about `max`.
+std::size_t estimate_records(const State& state, schema::Write::Reader write, std::size_t max) {
+  if (write.isLeaseRevoke()) {
+    const auto lease = state.lease_without_locks(LeaseId(write.getLeaseRevoke()));
+    return lease ? std::min<std::size_t>(lease->attached_keys, max) : 0;
+  }
+  std::size_t records = 0;
+  for (RangeQuery& query : ranges_of(write)) {
+    if (records >= max) break;
+    query.scan_max = max - records;
+    if (const auto found = state.range(query)) records += 1 + found->scanned;
+  }
+  return records;
+}
+
+// --- Proposing -----------------------------------------------------------------------------------
 
 // Gives each write with a range an entry of its own, so that other requests can run in between.
 std::vector<Writes> to_entries(Writes writes) {

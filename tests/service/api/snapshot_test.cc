@@ -4,7 +4,7 @@
 #include <optional>
 #include <string>
 
-#include "service/api/decode.h"
+#include "service/api/codec.h"
 #include "tests/service/api/cluster.h"
 
 namespace coord::service {

@@ -2,6 +2,7 @@
 // and waits until it is committed.
 #pragma once
 
+#include <string>
 #include "raft/base/result.h"
 #include "schema/coord.capnp.h"
 #include "schema/rpc/task.h"
@@ -21,5 +22,9 @@ struct ChangedMembers {
 // kWouldLoseQuorum, kDeadlineExceeded. The last can also have outcome unknown.
 rpc::Task<Result<ChangedMembers>> change_members(Context& api, schema::MemberChange::Reader change,
                                                  Instant deadline);
+
+// Fetches the identity of the server at a peer address. Each probe takes a connection, so their
+// number is limited. Errors: kUnreachable, kOverloaded.
+rpc::Task<Result<FoundMember>> probe(Context& api, std::string address);
 
 }  // namespace coord::service

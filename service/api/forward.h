@@ -8,8 +8,8 @@
 #include <utility>
 
 #include "schema/rpc/task.h"
+#include "service/api/codec.h"
 #include "service/api/context.h"
-#include "service/api/decode.h"
 
 namespace coord::service {
 

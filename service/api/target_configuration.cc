@@ -1,4 +1,4 @@
-#include "service/api/member_plan.h"
+#include "service/api/target_configuration.h"
 
 #include <algorithm>
 #include <utility>

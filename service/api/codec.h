@@ -4,6 +4,7 @@
 #include <string_view>
 #include <vector>
 
+#include <capnp/blob.h>
 #include "raft/base/error.h"
 #include "raft/core/types.h"
 #include "schema/coord.capnp.h"
@@ -31,5 +32,23 @@ void encode(const MemberRecord& member, schema::MemberInfo::Builder out);
 void encode(const LeaseRecord& lease, milliseconds remaining, schema::LeaseInfo::Builder out);
 // Reads the details of each holder's lease from `state`.
 void encode(const LockRecord& lock, const State& state, schema::LockInfo::Builder out);
+
+inline std::string_view view(capnp::Data::Reader bytes) {
+  return {reinterpret_cast<const char*>(bytes.begin()), bytes.size()};
+}
+inline std::string_view view(capnp::Text::Reader text) {
+  return {text.begin(), text.size()};
+}
+
+// Ranges and names must have passed validation. A KeyRange holds views into the message.
+KeyRange decode(schema::KeyRange::Reader range);
+LockName decode(schema::LockName::Reader lock);
+MemberRecord decode(schema::MemberInfo::Reader member);
+
+// Decodes a peer's failure. An unknown error code becomes kInternal; the outcome is kept.
+Error decode(schema::Failure::Reader failure);
+
+// The error for a request with malformed pointers.
+Error malformed(const kj::Exception& exception);
 
 }  // namespace coord::service

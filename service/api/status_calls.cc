@@ -1,9 +1,9 @@
 // The Cluster service: member list, status and health.
-#include "service/api/cluster_calls.h"
+#include "service/api/calls.h"
 
 #include <utility>
 
-#include "service/api/member_plan.h"
+#include "service/api/target_configuration.h"
 
 namespace coord::service {
 

@@ -1,4 +1,4 @@
-#include "service/api/member_change.h"
+#include "service/api/reconfigure.h"
 
 #include <capnp/message.h>
 #include <fmt/ranges.h>
@@ -8,10 +8,10 @@
 #include <utility>
 #include <vector>
 
+#include <kj/common.h>
+#include "service/api/calls.h"
 #include "service/api/host_port.h"
-#include "service/api/member_calls.h"
-#include "service/api/member_plan.h"
-#include "service/api/probe.h"
+#include "service/api/target_configuration.h"
 
 namespace coord::service {
 
@@ -239,6 +239,17 @@ rpc::Task<Status> joint_configuration_left(Context& api, Instant deadline) {
   co_return error;
 }
 
+constexpr std::size_t kProbesMax = 16;
+// How long to wait for a server that may not exist.
+constexpr milliseconds kProbeTimeout{2000};
+
+Error too_many_probes() {
+  Error error =
+      make_error(ErrorCode::kOverloaded, "{} addresses are already being probed", kProbesMax);
+  error.retry_after = kProbeTimeout;
+  return error;
+}
+
 }  // namespace
 
 rpc::Task<Result<ChangedMembers>> change_members(Context& api, schema::MemberChange::Reader change,
@@ -281,6 +292,14 @@ rpc::Task<Result<ChangedMembers>> change_members(Context& api, schema::MemberCha
     if (!left.ok()) co_return left.error();
     co_return ChangedMembers{.member = plan->member, .made = true};
   }
+}
+
+rpc::Task<Result<FoundMember>> probe(Context& api, std::string address) {
+  if (api.probes >= kProbesMax) co_return too_many_probes();
+  ++api.probes;
+  KJ_DEFER(--api.probes);
+  auto asking = api.deps.identify(std::move(address), kProbeTimeout);
+  co_return co_await kj::mv(asking);
 }
 
 }  // namespace coord::service

@@ -1,4 +1,4 @@
-#include "service/api/passing.h"
+#include "service/api/forward.h"
 
 namespace coord::service {
 

@@ -1,12 +1,13 @@
 // Calls between members other than forwarded requests: publishing a member's record (its name and
 // addresses), and fetching state digests.
-#include "service/api/member_calls.h"
+#include "service/api/calls.h"
 
 #include <capnp/message.h>
 
 #include <utility>
 
-#include "service/api/decode.h"
+#include "service/api/codec.h"
+#include "service/api/forward.h"
 #include "service/replica/commands.h"
 
 namespace coord::service {

@@ -1,0 +1,116 @@
+// Leadership transfer (Raft §3.10) at a client's request.
+#include <optional>
+#include <utility>
+
+#include "service/api/calls.h"
+#include "service/api/forward.h"
+
+namespace coord::service {
+
+namespace {
+
+constexpr milliseconds kTransferPoll{1};
+
+struct TransferRequest {
+  // Makes a request without a target idempotent: it is done once another member than `from` leads.
+  // Zero: the current leader.
+  MemberId from;
+  MemberId target;  // zero: the best candidate
+};
+
+Status check_target(const Context& api, const raft::CoreStatus& core, MemberId target) {
+  if (!target.is_zero() && !core.configuration.contains(target)) {
+    return make_error(ErrorCode::kMemberNotFound, "the cluster has no member {}", target);
+  }
+  if (!target.is_zero() && !core.configuration.is_voter(target)) {
+    return make_error(ErrorCode::kInvalidArgument, "{} is a learner: promote it first",
+                      api.name_of(target));
+  }
+  if (core.configuration.voters.size() == 1 && core.configuration.is_voter(core.self)) {
+    return make_error(ErrorCode::kInvalidArgument, "{} is the only voter", api.name_of(core.self));
+  }
+  return {};
+}
+
+Error nobody_to_lead(const Context& api, MemberId target) {
+  if (target.is_zero()) {
+    return make_error(ErrorCode::kUnreachable, "the leader cannot reach any other voter");
+  }
+  return make_error(ErrorCode::kUnreachable, "the leader cannot reach {}", api.name_of(target));
+}
+
+// Returns nullopt while the transfer is in progress.
+std::optional<Result<MemberId>> end_of_transfer(const Context& api, MemberId target, Term begun) {
+  const raft::CoreStatus core = api.deps.node.status();
+  if (!core.leader.is_zero() && core.leader != core.self) return core.leader;
+  const bool leads_on = core.role == raft::RoleName::kLeader && core.transferring_to.is_zero();
+  if (!leads_on) return std::nullopt;
+  if (core.term > begun) return core.self;
+  Error error = make_error(ErrorCode::kDeadlineExceeded,
+                           "{} did not take over leadership in time; {} is still the leader",
+                           api.name_of(target), api.name_of(core.self));
+  // The message that makes the target campaign may still be in flight.
+  error.outcome = Outcome::kUnknown;
+  return error;
+}
+
+// Returns the new leader. Errors: kNotLeader; kMemberNotFound, kInvalidArgument, kUnreachable
+// (nothing was started); kDeadlineExceeded with outcome unknown (the transfer is unfinished or has
+// failed, but a late message may still make the target campaign).
+rpc::Task<Result<MemberId>> transfer_leadership(Context& api, TransferRequest wanted,
+                                                Instant deadline) {
+  MemberId target = wanted.target;
+  const raft::CoreStatus core = api.deps.node.status();
+  if (core.role != raft::RoleName::kLeader) co_return api.not_leader();
+  const bool done_before = !wanted.from.is_zero() && wanted.from != core.self;
+  if (target.is_zero() ? done_before : target == core.self) co_return core.self;
+  if (Status status = check_target(api, core, target); !status.ok()) co_return status.error();
+  const Status begun = api.deps.node.transfer_leadership(target);
+  if (!begun.ok()) {
+    if (begun.error().code != ErrorCode::kInvalidArgument) co_return begun.error();
+    co_return nobody_to_lead(api, target);
+  }
+  target = api.deps.node.status().transferring_to;
+  for (;;) {
+    co_await api.deps.clock.timer.afterDelay(kTransferPoll.count() * kj::MILLISECONDS);
+    if (auto end = end_of_transfer(api, target, core.term)) co_return std::move(*end);
+    if (api.deps.clock.now() < deadline) continue;
+    Error error =
+        make_error(ErrorCode::kDeadlineExceeded,
+                   "the leadership transfer to {} did not finish in time", api.name_of(target));
+    error.outcome = Outcome::kUnknown;
+    co_return error;
+  }
+}
+
+rpc::Task<Status> transfer_here(Context& api, TransferCall call, Instant deadline) {
+  const TransferRequest wanted{.from = MemberId(call.getParams().getFrom()),
+                               .target = MemberId(call.getParams().getTarget())};
+  auto transferring = transfer_leadership(api, wanted, deadline);
+  const auto leader = co_await std::move(transferring);
+  if (!leader) co_return leader.error();
+  auto out = call.getResults();
+  api.fill(out.initHeader());
+  out.setLeader(leader->value());
+  co_return Status::success();
+}
+
+}  // namespace
+
+rpc::Task<void> serve_transfer(Context& api, TransferCall call, Forwarding forwarding) {
+  call.allowCancellation();
+  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
+  auto here = [&] { return transfer_here(api, call, deadline); };
+  auto there = [&](schema::Forward::Client leader) {
+    auto request = leader.transferRequest();
+    request.setTarget(call.getParams().getTarget());
+    request.setFrom(call.getParams().getFrom());
+    request.setDeadlineMs(api.remaining_ms(deadline));
+    return pass_on(api, call, deadline, kj::mv(request));
+  };
+  auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
+  const Status status = co_await std::move(done);
+  if (!status.ok()) refuse(api, call, status.error());
+}
+
+}  // namespace coord::service

@@ -4,13 +4,13 @@ coord_library(
     applier.cc
     commands.cc
     compactor.cc
-    digest_watch.cc
+    delete_finisher.cc
+    digest_checker.cc
     feature_levels.cc
-    finisher.cc
-    leader_door.cc
-    lease_book.cc
+    leader_tracker.cc
+    lease_deadlines.cc
     lease_keeper.cc
     lock_waiters.cc
-    read_gate.cc
+    read_barrier.cc
     scheduler.cc
   DEPS service_state raft_node schema schema_rpc)

@@ -20,9 +20,8 @@
 
 #include "raft/node/node.h"
 #include "service/replica/clock.h"
-#include "service/replica/committer.h"
-#include "service/replica/digest_trail.h"
-#include "service/replica/sweeper.h"
+#include "service/replica/commands.h"
+#include "service/replica/digest_checker.h"
 #include "service/state/state.h"
 
 namespace coord::service {

@@ -26,8 +26,7 @@
 #include "raft/core/output.h"
 #include "schema/rpc/task.h"
 #include "service/replica/clock.h"
-#include "service/replica/committer.h"
-#include "service/replica/sweeper.h"
+#include "service/replica/commands.h"
 #include "service/state/state.h"
 
 namespace coord::service {

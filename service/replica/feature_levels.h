@@ -22,7 +22,7 @@
 #include "raft/node/node.h"
 #include "schema/rpc/task.h"
 #include "service/replica/clock.h"
-#include "service/replica/committer.h"
+#include "service/replica/commands.h"
 #include "service/state/state.h"
 
 namespace coord::service {

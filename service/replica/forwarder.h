@@ -12,7 +12,7 @@
 #include "raft/base/backoff.h"
 #include "schema/rpc/task.h"
 #include "service/replica/clock.h"
-#include "service/replica/leader_door.h"
+#include "service/replica/leader_tracker.h"
 
 namespace coord::service {
 

@@ -9,9 +9,8 @@
 #include "schema/rpc/task.h"
 #include "service/replica/clock.h"
 #include "service/replica/commands.h"
-#include "service/replica/lease_book.h"
 #include "service/replica/lease_clock.h"
-#include "service/replica/sweeper.h"
+#include "service/replica/lease_deadlines.h"
 
 namespace coord::service {
 

@@ -29,7 +29,7 @@
 
 #include "raft/base/limits.h"
 #include "raft/core/output.h"
-#include "service/replica/committer.h"
+#include "service/replica/commands.h"
 
 namespace coord::service {
 

@@ -11,7 +11,6 @@
 #include <utility>
 
 #include "service/replica/clock.h"
-#include "service/replica/sweeper.h"
 #include "service/state/state.h"
 
 namespace coord::service {

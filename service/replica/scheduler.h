@@ -19,7 +19,7 @@
 
 #include "schema/rpc/task.h"
 #include "service/replica/clock.h"
-#include "service/replica/committer.h"
+#include "service/replica/commands.h"
 
 namespace coord::service {
 

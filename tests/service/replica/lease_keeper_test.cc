@@ -3,7 +3,7 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "service/replica/lease_book.h"
+#include "service/replica/lease_deadlines.h"
 #include "tests/service/replica/harness.h"
 
 namespace coord::service {

@@ -1,4 +1,4 @@
-#include "service/replica/lease_book.h"
+#include "service/replica/lease_deadlines.h"
 
 #include <algorithm>
 

@@ -1,4 +1,4 @@
-#include "service/replica/finisher.h"
+#include "service/replica/delete_finisher.h"
 
 #include <map>
 #include <utility>

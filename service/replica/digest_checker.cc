@@ -1,4 +1,4 @@
-#include "service/replica/digest_watch.h"
+#include "service/replica/digest_checker.h"
 
 #include <utility>
 

@@ -17,7 +17,6 @@
 #include "raft/node/node.h"
 #include "schema/peer.capnp.h"
 #include "service/replica/clock.h"
-#include "service/replica/sweeper.h"
 
 namespace coord::service {
 

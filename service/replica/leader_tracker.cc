@@ -1,4 +1,4 @@
-#include "service/replica/leader_door.h"
+#include "service/replica/leader_tracker.h"
 
 #include <fmt/format.h>
 

@@ -1,4 +1,4 @@
-#include "service/replica/read_gate.h"
+#include "service/replica/read_barrier.h"
 
 #include <algorithm>
 #include <iterator>

@@ -9,7 +9,7 @@
 #include "raft/core/output.h"
 #include "schema/rpc/task.h"
 #include "service/replica/clock.h"
-#include "service/replica/committer.h"
+#include "service/replica/commands.h"
 #include "service/replica/scheduler.h"
 #include "service/state/state.h"
 

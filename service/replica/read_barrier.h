@@ -15,8 +15,7 @@
 #include "raft/node/node.h"
 #include "schema/rpc/task.h"
 #include "service/replica/clock.h"
-#include "service/replica/leader_door.h"
-#include "service/replica/sweeper.h"
+#include "service/replica/leader_tracker.h"
 
 namespace coord::service {
 

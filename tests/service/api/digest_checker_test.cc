@@ -1,5 +1,5 @@
 // Digest comparison: when a mismatch is reported, and when a member must stop.
-#include "service/replica/digest_watch.h"
+#include "service/replica/digest_checker.h"
 
 #include <gtest/gtest.h>
 

@@ -34,7 +34,6 @@ class LeaseClock {
       seen_ = monotonic;
       if (gap > options_.gap_max) {
         stalled_ += gap - options_.gap_max;
-        ++stalls_;
         const Instant now = monotonic - stalled_;
         if (now >= quiet_until_ + options_.grace) quiet_until_ = now + options_.grace;
       }
@@ -45,7 +44,6 @@ class LeaseClock {
   // No lease may expire before this lease time.
   Instant quiet_until() const { return quiet_until_; }
   Instant monotonic(Instant lease_time) const { return lease_time + stalled_; }
-  std::uint64_t stalls() const { return stalls_; }
 
  private:
   const Options options_;
@@ -53,7 +51,6 @@ class LeaseClock {
   Instant seen_{};
   Duration stalled_{0};
   Instant quiet_until_{};
-  std::uint64_t stalls_ = 0;
 };
 
 }  // namespace coord::service

@@ -118,13 +118,6 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     answer(gather, shutting_down());
   }
 
-  Stats stats() const {
-    Stats stats = stats_;
-    stats.leases = book_.size();
-    stats.stalls = clock_.stalls();
-    return stats;
-  }
-
  private:
   struct Waiting {
     std::vector<LeaseId> leases;
@@ -169,7 +162,6 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
       if (now < clock_.quiet_until()) continue;
       const std::vector<LeaseExpiry> batch = take_batch(now);
       if (batch.empty()) continue;
-      ++stats_.expire_commands;
       const auto result =
           co_await committer_.commit(encode_expire(batch, committer_.stamp()), patience());
       settle(batch, result);
@@ -202,10 +194,7 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
   void settle(const std::vector<LeaseExpiry>& batch, const Result<CommandResults>& result) {
     const Duration retry_after = result.ok() ? Duration(0) : Duration(result.error().retry_after);
     const Instant again = observe() + std::max(options_.tick, retry_after);
-    for (const LeaseExpiry& expiry : batch) {
-      if (!book_.ttl(expiry.lease)) ++stats_.expired;
-      book_.put_back(expiry.lease, again);
-    }
+    for (const LeaseExpiry& expiry : batch) book_.put_back(expiry.lease, again);
   }
 
   Gather take_gathered() {
@@ -217,8 +206,6 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
 
   rpc::Task<void> commit(Gather gather) {
     const std::vector<LeaseId> leases(gather.leases.begin(), gather.leases.end());
-    ++stats_.renew_commands;
-    stats_.renewals += leases.size();
     auto result = co_await committer_.commit(encode_renew(leases, committer_.stamp()), patience());
     if (result.ok() && result->failure) result = *std::move(result->failure);
     answer(gather, result);
@@ -259,7 +246,6 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
   LeaseBook book_;
   Gather gather_;
   bool shut_down_ = false;
-  Stats stats_;
 
   // While this member leads.
   std::optional<rpc::Task<void>> ticking_;
@@ -296,9 +282,6 @@ std::optional<milliseconds> LeaseKeeper::remaining(LeaseId lease) const {
 }
 void LeaseKeeper::shut_down() {
   impl_->shut_down();
-}
-LeaseKeeper::Stats LeaseKeeper::stats() const {
-  return impl_->stats();
 }
 
 std::optional<LeaseSource::Terms> StateLeaseSource::terms(LeaseId lease) const {

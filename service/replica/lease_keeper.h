@@ -105,16 +105,6 @@ class LeaseKeeper {
   // Stops proposing. Renewals that are not yet proposed fail with kShuttingDown.
   void shut_down();
 
-  struct Stats {
-    std::uint64_t leases = 0;
-    std::uint64_t renew_commands = 0;
-    std::uint64_t renewals = 0;
-    std::uint64_t expire_commands = 0;
-    std::uint64_t expired = 0;  // proposed by this member and ended
-    std::uint64_t stalls = 0;
-  };
-  Stats stats() const;
-
  private:
   class Impl;
   std::unique_ptr<Impl> impl_;

@@ -202,10 +202,6 @@ void WatchHub::Impl::send(WatchOutlet& outlet) {
   }
   encode_batch(batch, out);
 
-  ++batches_;
-  if (const auto* events = std::get_if<WatchEvents>(&batch)) {
-    events_ += events->events.size() * watches->size();
-  }
   tasks_.add(request.send().then(
       [this, watches] {
         for (const WatchId id : *watches) on_sent(id);
@@ -392,10 +388,7 @@ void WatchHub::Impl::shut_down() {
 }
 
 WatchHub::Stats WatchHub::Impl::stats() const {
-  Stats stats{.watches = watches_.size(),
-              .batches = batches_,
-              .events = events_,
-              .ring_bytes = shared_.ring.bytes()};
+  Stats stats{.watches = watches_.size(), .ring_bytes = shared_.ring.bytes()};
   for (const auto& [id, entry] : watches_) stats.behind += entry.watcher.live() ? 0 : 1;
   return stats;
 }

@@ -76,8 +76,6 @@ class WatchHub {
   struct Stats {
     std::uint64_t watches = 0;
     std::uint64_t behind = 0;  // not live: listing, or reading history
-    std::uint64_t batches = 0;
-    std::uint64_t events = 0;
     std::uint64_t ring_bytes = 0;
   };
   Stats stats() const;

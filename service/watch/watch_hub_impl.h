@@ -115,8 +115,6 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   // The remaining budget, and the turn that it belongs to.
   WatchBudget budget_;
   kj::TimePoint budget_turn_ = kj::origin<kj::TimePoint>();
-  std::uint64_t batches_ = 0;
-  std::uint64_t events_ = 0;
 
   kj::TaskSet tasks_;  // last: its tasks use everything above
 };

@@ -51,7 +51,6 @@ TEST_F(LeaseKeeperTest, Lease_ExpiresOneTtlAfterTheGrant_AndNotBefore) {
   EXPECT_TRUE(member.leases.has(1));
   time.advance(kLate);
   EXPECT_FALSE(member.leases.has(1));
-  EXPECT_EQ(member.keeper->stats().expired, 1u);
 }
 
 TEST_F(LeaseKeeperTest, Renewal_ExtendsByAFullTtl_FromWhenItWasApplied) {
@@ -140,11 +139,13 @@ TEST_F(LeaseKeeperTest, Expiry_IsProposedOnce_WhileItIsPending) {
   lead();
   member.commit_at_once = false;
   grant(1, milliseconds(100));
+  grant(2, seconds(5));
   time.advance(seconds(4));
   ASSERT_EQ(member.proposals.size(), 1u);
   member.commit_one();
   time.advance(milliseconds(100));
-  EXPECT_EQ(member.keeper->stats().stalls, 0u) << "waiting for a commit is not a stall";
+  EXPECT_LE(member.keeper->remaining(LeaseId(2)).value(), seconds(1))
+      << "waiting for a commit is not a stall";
 }
 
 TEST_F(LeaseKeeperTest, RefusedExpiry_IsProposedAgain) {
@@ -230,7 +231,6 @@ TEST_F(LeaseKeeperTest, StoppedProcess_ExpiresNothing_WhenItResumes) {
   time.advance(milliseconds(900));
   EXPECT_TRUE(call.answered());
   EXPECT_TRUE(member.leases.has(1));
-  EXPECT_EQ(member.keeper->stats().stalls, 1u);
 }
 
 TEST_F(LeaseKeeperTest, NearlyExpiredLease_SurvivesAStall_ForTheGracePeriod) {
@@ -402,7 +402,6 @@ TEST_F(LeaseKeeperTest, Reloaded_KnowsTheLeasesOfTheNewState_AndNoOthers) {
   received.apply(Grant{LeaseId(3), milliseconds(1000)}, nullptr);
   member.leases = received;
   member.keeper->on_reloaded();
-  EXPECT_EQ(member.keeper->stats().leases, 2u);
   member.confirm();
   time.advance(milliseconds(490));
   EXPECT_EQ(member.keeper->remaining(LeaseId(1)), std::nullopt);

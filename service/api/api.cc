@@ -7,10 +7,10 @@
 namespace coord::service {
 
 namespace {
-rpc::Task<Result<Index>> pass_gate(Context& api, Instant deadline) {
+rpc::Task<Result<Index>> run_read_barrier(Context& api, Instant deadline) {
   Index index;
-  auto gate = api.gate.pass(deadline, &index);
-  const Status status = co_await std::move(gate);
+  auto barrier = api.barrier.wait(deadline, &index);
+  const Status status = co_await std::move(barrier);
   if (!status.ok()) co_return status.error();
   co_return index;
 }
@@ -29,11 +29,11 @@ Api::Api(ApiOptions options, ApiDependencies dependencies)
 Api::~Api() = default;
 
 schema::Coord::Client Api::client_door(ClientPeer peer) {
-  return make_client_door(*context_, std::move(peer));
+  return make_client_capability(*context_, std::move(peer));
 }
 
 capnp::Capability::Client Api::member_door() {
-  return make_member_door(*context_);
+  return make_peer_capability(*context_);
 }
 
 std::string Api::name_of(MemberId member) const {
@@ -43,8 +43,8 @@ std::string Api::name_of(MemberId member) const {
 const Room& Api::room() const {
   return context_->levels.room();
 }
-kj::Promise<Result<Index>> Api::read_index(Duration patience) {
-  return pass_gate(*context_, context_->deps.clock.now() + patience);
+kj::Promise<Result<Index>> Api::read_index(Duration timeout) {
+  return run_read_barrier(*context_, context_->deps.clock.now() + timeout);
 }
 void Api::fill(schema::Header::Builder header) const {
   context_->fill(header);
@@ -78,7 +78,7 @@ void Api::shut_down() {
   context_->leader.shut_down();
   context_->levels.shut_down();
   context_->finisher.shut_down();
-  context_->gate.shut_down();
+  context_->barrier.shut_down();
   context_->locks.shut_down();
   context_->deps.applier.shut_down();
 }

@@ -23,8 +23,8 @@ struct ClientPeer {
 };
 
 // The bootstrap capabilities of one connection. The context must outlive them.
-schema::Coord::Client make_client_door(Context& api, ClientPeer peer);
-schema::Forward::Client make_member_door(Context& api);
+schema::Coord::Client make_client_capability(Context& api, ClientPeer peer);
+schema::Forward::Client make_peer_capability(Context& api);
 
 class Api {
  public:
@@ -44,7 +44,7 @@ class Api {
   const Room& room() const;
   // Runs a read barrier. Resolves with the read index once this member has applied everything
   // committed before the call. Errors as for ReadBarrier::wait().
-  kj::Promise<Result<Index>> read_index(Duration patience);
+  kj::Promise<Result<Index>> read_index(Duration timeout);
   // Fills in a response header with the current values.
   void fill(schema::Header::Builder header) const;
 

@@ -104,7 +104,8 @@ using DigestsCall =
 void serve_digests(const Context& api, DigestsCall call);
 
 // Proposes a member's record. Fails with kNotLeader unless this member is the leader.
-rpc::Task<Status> publish_here(Context& api, schema::MemberInfo::Reader member, Instant deadline);
+rpc::Task<Status> publish_locally(Context& api, schema::MemberInfo::Reader member,
+                                  Instant deadline);
 
 // Stores this member's own record in the state, through the leader.
 rpc::Task<Status> publish_self(Context& api, MemberRecord record, Instant deadline);
@@ -123,8 +124,8 @@ void refuse(const Context& api, Call& call, const Error& error) {
 template <class Read>
 rpc::Task<Status> read_linearizably(Context& api, Flow& flow, Instant deadline, Lane lane,
                                     Read read) {
-  auto gate = api.gate.pass(deadline);
-  const Status status = co_await std::move(gate);
+  auto barrier = api.barrier.wait(deadline);
+  const Status status = co_await std::move(barrier);
   if (!status.ok()) co_return status;
   auto scheduled = api.scheduler.read(flow, lane, deadline, [&](Lane) { return read(); });
   co_return co_await std::move(scheduled);

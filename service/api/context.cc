@@ -11,11 +11,11 @@ namespace coord::service {
 Context::Context(ApiOptions options_in, ApiDependencies deps_in)
     : options(std::move(options_in)),
       deps(std::move(deps_in)),
-      door(options.limits),
+      validator(options.limits),
       leader({deps.node, deps.clock, deps.peer_service, deps.why_no_leader, deps.describe},
              options.self, options.leader_patience, options.limits.waiting_calls_max),
       forwarder(leader, deps.clock, [this] { return not_leader(); }),
-      gate(deps.node, leader, deps.clock, options.limits.waiting_calls_max),
+      barrier(deps.node, leader, deps.clock, options.limits.waiting_calls_max),
       scheduler(deps.applier, deps.clock, options.limits.scan_keys_per_slice),
       locks(deps.state, deps.clock, options.limits.waiting_calls_max),
       levels({deps.node, deps.state, deps.applier, deps.clock, deps.peer_service,

@@ -125,14 +125,14 @@ struct Context {
 
   ApiOptions options;
   ApiDependencies deps;
-  Door door;
-  LeaderDoor leader;
+  RequestValidator validator;
+  LeaderTracker leader;
   Forwarder forwarder;
-  ReadGate gate;
+  ReadBarrier barrier;
   Scheduler scheduler;
   LockWaiters locks;
   FeatureLevels levels;
-  Finisher finisher;
+  DeleteFinisher finisher;
   Prng random;
   std::size_t probes = 0;     // in flight
   std::size_t snapshots = 0;  // open for reading by clients

@@ -2,7 +2,7 @@
 
 namespace coord::service {
 
-Error broken_call(const kj::Exception& exception) {
+Error rpc_failure(const kj::Exception& exception) {
   Error error;
   switch (exception.getType()) {
     case kj::Exception::Type::DISCONNECTED:
@@ -10,7 +10,7 @@ Error broken_call(const kj::Exception& exception) {
                          "the connection to the leader was lost during the request");
       break;
     case kj::Exception::Type::OVERLOADED:
-      error = no_answer_in_time();
+      error = leader_timed_out();
       break;
     case kj::Exception::Type::UNIMPLEMENTED:
       return make_error(ErrorCode::kUnsupported,
@@ -24,7 +24,7 @@ Error broken_call(const kj::Exception& exception) {
   return error;
 }
 
-Error no_answer_in_time() {
+Error leader_timed_out() {
   Error error = make_error(ErrorCode::kDeadlineExceeded, "the leader did not answer in time");
   error.outcome = Outcome::kUnknown;
   return error;

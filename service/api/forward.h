@@ -14,8 +14,8 @@
 namespace coord::service {
 
 // The error for a failed RPC to the leader. The outcome is unknown unless the call is unsupported.
-Error broken_call(const kj::Exception& exception);
-Error no_answer_in_time();
+Error rpc_failure(const kj::Exception& exception);
+Error leader_timed_out();
 
 // Returns the promise's result, or throws OVERLOADED at the deadline.
 template <class T>
@@ -30,16 +30,16 @@ kj::Promise<T> until(Context& api, Instant deadline, kj::Promise<T> promise) {
 
 // Sends `request`, and uses the peer's response as the response to `call`.
 template <class Params, class Results>
-rpc::Task<Status> pass_on(Context& api, capnp::CallContext<Params, Results> call, Instant deadline,
-                          capnp::Request<Params, Results> request) {
+rpc::Task<Status> forward_call(Context& api, capnp::CallContext<Params, Results> call,
+                               Instant deadline, capnp::Request<Params, Results> request) {
   try {
     auto sent = until<capnp::Response<Results>>(api, deadline, request.send());
     const auto response = co_await kj::mv(sent);
     if (response.hasFailure()) co_return decode(response.getFailure());
     call.setResults(response);
     co_return Status::success();
-  } catch (const kj::Exception& broken) {
-    co_return broken_call(broken);
+  } catch (const kj::Exception& exception) {
+    co_return rpc_failure(exception);
   }
 }
 

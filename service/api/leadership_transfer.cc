@@ -32,7 +32,7 @@ Status check_target(const Context& api, const raft::CoreStatus& core, MemberId t
   return {};
 }
 
-Error nobody_to_lead(const Context& api, MemberId target) {
+Error no_reachable_target(const Context& api, MemberId target) {
   if (target.is_zero()) {
     return make_error(ErrorCode::kUnreachable, "the leader cannot reach any other voter");
   }
@@ -43,8 +43,8 @@ Error nobody_to_lead(const Context& api, MemberId target) {
 std::optional<Result<MemberId>> end_of_transfer(const Context& api, MemberId target, Term begun) {
   const raft::CoreStatus core = api.deps.node.status();
   if (!core.leader.is_zero() && core.leader != core.self) return core.leader;
-  const bool leads_on = core.role == raft::RoleName::kLeader && core.transferring_to.is_zero();
-  if (!leads_on) return std::nullopt;
+  const bool still_leader = core.role == raft::RoleName::kLeader && core.transferring_to.is_zero();
+  if (!still_leader) return std::nullopt;
   if (core.term > begun) return core.self;
   Error error = make_error(ErrorCode::kDeadlineExceeded,
                            "{} did not take over leadership in time; {} is still the leader",
@@ -68,7 +68,7 @@ rpc::Task<Result<MemberId>> transfer_leadership(Context& api, TransferRequest wa
   const Status begun = api.deps.node.transfer_leadership(target);
   if (!begun.ok()) {
     if (begun.error().code != ErrorCode::kInvalidArgument) co_return begun.error();
-    co_return nobody_to_lead(api, target);
+    co_return no_reachable_target(api, target);
   }
   target = api.deps.node.status().transferring_to;
   for (;;) {
@@ -83,7 +83,7 @@ rpc::Task<Result<MemberId>> transfer_leadership(Context& api, TransferRequest wa
   }
 }
 
-rpc::Task<Status> transfer_here(Context& api, TransferCall call, Instant deadline) {
+rpc::Task<Status> transfer_locally(Context& api, TransferCall call, Instant deadline) {
   const TransferRequest wanted{.from = MemberId(call.getParams().getFrom()),
                                .target = MemberId(call.getParams().getTarget())};
   auto transferring = transfer_leadership(api, wanted, deadline);
@@ -100,15 +100,15 @@ rpc::Task<Status> transfer_here(Context& api, TransferCall call, Instant deadlin
 rpc::Task<void> serve_transfer(Context& api, TransferCall call, Forwarding forwarding) {
   call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  auto here = [&] { return transfer_here(api, call, deadline); };
-  auto there = [&](schema::Forward::Client leader) {
+  auto local = [&] { return transfer_locally(api, call, deadline); };
+  auto remote = [&](schema::Forward::Client leader) {
     auto request = leader.transferRequest();
     request.setTarget(call.getParams().getTarget());
     request.setFrom(call.getParams().getFrom());
     request.setDeadlineMs(api.remaining_ms(deadline));
-    return pass_on(api, call, deadline, kj::mv(request));
+    return forward_call(api, call, deadline, kj::mv(request));
   };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
+  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
   const Status status = co_await std::move(done);
   if (!status.ok()) refuse(api, call, status.error());
 }

@@ -19,7 +19,7 @@ constexpr std::size_t kRecordsPerLease = 2;  // seeking the next lease also read
 // Limit on the keys listed for one lease. The key count is always exact.
 constexpr std::size_t kLeaseKeysMax = 10'000;
 
-rpc::Task<Status> renew_here(Context& api, RenewCall call) {
+rpc::Task<Status> renew_locally(Context& api, RenewCall call) {
   std::vector<LeaseId> leases;
   leases.reserve(call.getParams().getIds().size());
   for (const std::uint64_t id : call.getParams().getIds()) leases.emplace_back(id);
@@ -63,7 +63,7 @@ Result<std::size_t> answer_get(const Context& api, LeaseGetCall& call) {
   return 1 + keys.size() + lease->held.size();
 }
 
-rpc::Task<Status> get_here(Context& api, Flow& flow, LeaseGetCall call, Instant deadline) {
+rpc::Task<Status> get_locally(Context& api, Flow& flow, LeaseGetCall call, Instant deadline) {
   Status found;
   auto reading = read_linearizably(api, flow, deadline, Lane::kListings, [&] {
     const auto records = answer_get(api, call);
@@ -104,7 +104,7 @@ struct LeasePage {
   }
 };
 
-rpc::Task<Status> list_here(Context& api, Flow& flow, LeaseListCall call, Instant deadline) {
+rpc::Task<Status> list_locally(Context& api, Flow& flow, LeaseListCall call, Instant deadline) {
   LeasePage page{.after = LeaseId(call.getParams().getAfter()),
                  .sessions_only = call.getParams().getSessionsOnly()};
   auto reading =
@@ -126,15 +126,15 @@ rpc::Task<Status> list_here(Context& api, Flow& flow, LeaseListCall call, Instan
 rpc::Task<void> serve_renew(Context& api, RenewCall call, Forwarding forwarding) {
   call.allowCancellation();
   const Instant deadline = api.deadline(0);
-  Status status = api.door.call_size(call.getParams().getIds().size(), 0);
+  Status status = api.validator.check_call_size(call.getParams().getIds().size(), 0);
   if (status.ok()) {
-    auto here = [&] { return renew_here(api, call); };
-    auto there = [&](schema::Forward::Client leader) {
+    auto local = [&] { return renew_locally(api, call); };
+    auto remote = [&](schema::Forward::Client leader) {
       auto request = leader.renewRequest();
       request.setIds(call.getParams().getIds());
-      return pass_on(api, call, deadline, kj::mv(request));
+      return forward_call(api, call, deadline, kj::mv(request));
     };
-    auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
+    auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
     status = co_await std::move(done);
   }
   if (!status.ok()) refuse(api, call, status.error());
@@ -144,13 +144,13 @@ rpc::Task<void> serve_lease_get(Context& api, Flow& flow, LeaseGetCall call,
                                 Forwarding forwarding) {
   call.allowCancellation();
   const Instant deadline = api.deadline(0);
-  auto here = [&] { return get_here(api, flow, call, deadline); };
-  auto there = [&](schema::Forward::Client leader) {
+  auto local = [&] { return get_locally(api, flow, call, deadline); };
+  auto remote = [&](schema::Forward::Client leader) {
     auto request = leader.getRequest();
     request.setId(call.getParams().getId());
-    return pass_on(api, call, deadline, kj::mv(request));
+    return forward_call(api, call, deadline, kj::mv(request));
   };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
+  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
   const Status status = co_await std::move(done);
   if (!status.ok()) refuse(api, call, status.error());
 }
@@ -159,14 +159,14 @@ rpc::Task<void> serve_lease_list(Context& api, Flow& flow, LeaseListCall call,
                                  Forwarding forwarding) {
   call.allowCancellation();
   const Instant deadline = api.deadline(0);
-  auto here = [&] { return list_here(api, flow, call, deadline); };
-  auto there = [&](schema::Forward::Client leader) {
+  auto local = [&] { return list_locally(api, flow, call, deadline); };
+  auto remote = [&](schema::Forward::Client leader) {
     auto request = leader.listRequest();
     request.setSessionsOnly(call.getParams().getSessionsOnly());
     request.setAfter(call.getParams().getAfter());
-    return pass_on(api, call, deadline, kj::mv(request));
+    return forward_call(api, call, deadline, kj::mv(request));
   };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
+  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
   const Status status = co_await std::move(done);
   if (!status.ok()) refuse(api, call, status.error());
 }

@@ -13,9 +13,9 @@ namespace {
 
 // Limits on one page: locks, and holders plus waiters. The lock that reaches a limit is included.
 constexpr std::size_t kLocksPerPage = 256;
-constexpr std::size_t kPlacesPerPage = 4096;
+constexpr std::size_t kQueueEntriesPerPage = 4096;
 
-Error not_there(const LockName& name) {
+Error lock_not_found(const LockName& name) {
   if (name.election) {
     return make_error(ErrorCode::kNoLeaderElected, "nobody leads {} or wants to", name.name);
   }
@@ -30,7 +30,7 @@ std::size_t answer_show(const Context& api, LockShowCall& call) {
   const auto lock =
       call.getParams().getHoldersOnly() ? state.lock_without_waiters(name) : state.lock(name);
   if (!lock) {
-    refuse(api, call, not_there(name));
+    refuse(api, call, lock_not_found(name));
     return 1;
   }
   auto out = call.getResults();
@@ -42,16 +42,16 @@ std::size_t answer_show(const Context& api, LockShowCall& call) {
 std::size_t answer_list(const Context& api, LockListCall& call) {
   const auto params = call.getParams();
   std::vector<LockRecord> locks;
-  std::size_t places = 0;
+  std::size_t queue_entries = 0;
   std::size_t value_bytes = 0;
   bool more = false;
   for (std::string cursor(view(params.getCursor()));; cursor = locks.back().name.name) {
     auto next = api.deps.state.locks(params.getElections(), view(params.getPrefix()), cursor, 1);
     if (next.empty()) break;
-    more = locks.size() == kLocksPerPage || places >= kPlacesPerPage ||
+    more = locks.size() == kLocksPerPage || queue_entries >= kQueueEntriesPerPage ||
            value_bytes >= limits::kResponseBytesMax;
     if (more) break;
-    places += next.front().holders.size() + next.front().waiters.size();
+    queue_entries += next.front().holders.size() + next.front().waiters.size();
     value_bytes += next.front().value.size();
     locks.push_back(std::move(next.front()));
   }
@@ -61,7 +61,7 @@ std::size_t answer_list(const Context& api, LockListCall& call) {
   if (more) out.setCursor(to_data(locks.back().name.name));
   auto list = out.initLocks(static_cast<unsigned>(locks.size()));
   for (unsigned i = 0; i < locks.size(); ++i) encode(locks[i], api.deps.state, list[i]);
-  return 2 * places;
+  return 2 * queue_entries;
 }
 
 }  // namespace
@@ -70,7 +70,7 @@ rpc::Task<void> serve_lock_await(Context& api, LockAwaitCall call) {
   call.allowCancellation();
   const auto params = call.getParams();
   const Instant deadline = api.deadline(params.getDeadlineMs());
-  Status status = api.door.check_lock(params.getLock());
+  Status status = api.validator.check_lock(params.getLock());
   if (status.ok() && params.getLease() == 0) {
     status = make_error(ErrorCode::kInvalidArgument, "waiting for a lock requires a lease");
   }
@@ -78,8 +78,8 @@ rpc::Task<void> serve_lock_await(Context& api, LockAwaitCall call) {
   const LockName name = decode(params.getLock());
   const LeaseId lease(params.getLease());
   // The leader acknowledged the acquire, but this member may not have applied it yet.
-  auto gate = api.gate.pass(deadline);
-  status = co_await std::move(gate);
+  auto barrier = api.barrier.wait(deadline);
+  status = co_await std::move(barrier);
   if (!status.ok()) co_return refuse(api, call, status.error());
   auto waiting = api.locks.wait(name, lease, LockToken(params.getHeldToken()), deadline);
   const auto standing = co_await kj::mv(waiting);
@@ -91,7 +91,7 @@ rpc::Task<void> serve_lock_await(Context& api, LockAwaitCall call) {
 
 rpc::Task<void> serve_lock_show(Context& api, Flow& flow, LockShowCall call) {
   call.allowCancellation();
-  Status status = api.door.check_lock(call.getParams().getLock());
+  Status status = api.validator.check_lock(call.getParams().getLock());
   if (!status.ok()) co_return refuse(api, call, status.error());
   const Lane lane = call.getParams().getHoldersOnly() ? Lane::kSmall : Lane::kListings;
   auto reading = read_linearizably(api, flow, api.deadline(0), lane,

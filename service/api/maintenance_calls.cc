@@ -14,9 +14,9 @@ namespace coord::service {
 
 namespace {
 
-rpc::Task<Status> compact_here(Context& api, CompactCall call, Instant deadline) {
-  const Revision line(call.getParams().getRevision());
-  auto compacting = api.deps.compactor.compact(line, deadline);
+rpc::Task<Status> compact_locally(Context& api, CompactCall call, Instant deadline) {
+  const Revision compact_to(call.getParams().getRevision());
+  auto compacting = api.deps.compactor.compact(compact_to, deadline);
   const Status status = co_await kj::mv(compacting);
   if (!status.ok()) co_return status;
   auto out = call.getResults();
@@ -33,9 +33,9 @@ constexpr kj::Duration kAnswerAfter = 500 * kj::MILLISECONDS;
 constexpr milliseconds kRetryAfter{1000};
 
 // A snapshot that a client reads at its own pace, for a backup.
-class ClientsSnapshot final : public schema::SnapshotReader::Server {
+class SnapshotDownload final : public schema::SnapshotReader::Server {
  public:
-  explicit ClientsSnapshot(Context& api)
+  explicit SnapshotDownload(Context& api)
       : api_(api),
         taking_(api.deps.take_snapshot()
                     .then([this](Opened snapshot) {
@@ -44,9 +44,9 @@ class ClientsSnapshot final : public schema::SnapshotReader::Server {
                     .fork()),
         idle_(kj::READY_NOW) {
     ++api_.snapshots;
-    stay();
+    reset_idle_timer();
   }
-  ~ClientsSnapshot() noexcept { release(); }
+  ~SnapshotDownload() noexcept { release(); }
 
   kj::Promise<void> read(ReadContext call) override { return serve(call); }
 
@@ -54,7 +54,7 @@ class ClientsSnapshot final : public schema::SnapshotReader::Server {
   using Opened = Result<std::shared_ptr<raft::Snapshot>>;
 
   rpc::Task<void> serve(ReadContext call) {
-    stay();
+    reset_idle_timer();
     if (!snapshot_) {
       co_await taking_.addBranch().exclusiveJoin(api_.deps.clock.timer.afterDelay(kAnswerAfter));
     }
@@ -85,7 +85,7 @@ class ClientsSnapshot final : public schema::SnapshotReader::Server {
   }
 
   // Restarts the idle timeout.
-  void stay() {
+  void reset_idle_timer() {
     if (released_) return;
     idle_ = api_.deps.clock.timer.afterDelay(kIdleMax)
                 .then([this] {
@@ -116,14 +116,14 @@ rpc::Task<void> serve_compact(Context& api, CompactCall call, Forwarding forward
   if (call.getParams().getRevision() == 0) {
     status = make_error(ErrorCode::kInvalidArgument, "there is no revision 0");
   } else {
-    auto here = [&] { return compact_here(api, call, deadline); };
-    auto there = [&](schema::Forward::Client leader) {
+    auto local = [&] { return compact_locally(api, call, deadline); };
+    auto remote = [&](schema::Forward::Client leader) {
       auto request = leader.compactRequest();
       request.setRevision(call.getParams().getRevision());
       request.setDeadlineMs(api.remaining_ms(deadline));
-      return pass_on(api, call, deadline, kj::mv(request));
+      return forward_call(api, call, deadline, kj::mv(request));
     };
-    auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
+    auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
     status = co_await std::move(done);
   }
   if (!status.ok()) refuse(api, call, status.error());
@@ -136,8 +136,8 @@ rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call) {
                      make_error(ErrorCode::kUnsupported, "this member takes no snapshots"));
   }
   if (!call.getParams().getLocal()) {
-    auto gate = api.gate.pass(api.deadline(call.getParams().getDeadlineMs()));
-    const Status status = co_await std::move(gate);
+    auto barrier = api.barrier.wait(api.deadline(call.getParams().getDeadlineMs()));
+    const Status status = co_await std::move(barrier);
     if (!status.ok()) co_return refuse(api, call, status.error());
   }
   if (api.snapshots >= kReadersMax) {
@@ -148,7 +148,7 @@ rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call) {
   }
   auto out = call.getResults();
   api.fill(out.initHeader());
-  out.setSnapshot(kj::heap<ClientsSnapshot>(api));
+  out.setSnapshot(kj::heap<SnapshotDownload>(api));
 }
 
 }  // namespace coord::service

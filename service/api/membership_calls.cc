@@ -12,7 +12,7 @@ namespace coord::service {
 
 namespace {
 
-rpc::Task<Status> probe_here(Context& api, ProbeCall call) {
+rpc::Task<Status> probe_locally(Context& api, ProbeCall call) {
   const std::string address = call.getParams().getPeerAddress();
   if (Status status = check_peer_address(address); !status.ok()) co_return status;
   auto asking = probe(api, address);
@@ -30,7 +30,7 @@ rpc::Task<Status> probe_here(Context& api, ProbeCall call) {
   co_return Status::success();
 }
 
-rpc::Task<Status> change_here(Context& api, ChangeCall call, Instant deadline) {
+rpc::Task<Status> change_locally(Context& api, ChangeCall call, Instant deadline) {
   auto changing = change_members(api, call.getParams().getChange(), deadline);
   const auto changed = co_await std::move(changing);
   if (!changed) co_return changed.error();
@@ -47,10 +47,10 @@ schema::MemberProgress::Replication replication_of(const raft::PeerProgress& pee
                       : schema::MemberProgress::Replication::REPLICATE;
 }
 
-rpc::Task<Status> progress_here(Context& api, ProgressCall call, Instant deadline) {
+rpc::Task<Status> progress_locally(Context& api, ProgressCall call, Instant deadline) {
   // Without the barrier, a deposed leader would report an outdated membership.
-  auto passing = api.gate.pass(deadline);
-  const Status confirmed = co_await std::move(passing);
+  auto barrier = api.barrier.wait(deadline);
+  const Status confirmed = co_await std::move(barrier);
   if (!confirmed.ok()) co_return confirmed.error();
   const raft::CoreStatus core = api.deps.node.status();
   if (core.role != raft::RoleName::kLeader) co_return api.not_leader();
@@ -83,14 +83,14 @@ rpc::Task<Status> progress_here(Context& api, ProgressCall call, Instant deadlin
 rpc::Task<void> serve_probe(Context& api, ProbeCall call, Forwarding forwarding) {
   call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  auto here = [&] { return probe_here(api, call); };
-  auto there = [&](schema::Forward::Client leader) {
+  auto local = [&] { return probe_locally(api, call); };
+  auto remote = [&](schema::Forward::Client leader) {
     auto request = leader.probeRequest();
     request.setPeerAddress(call.getParams().getPeerAddress());
     request.setDeadlineMs(api.remaining_ms(deadline));
-    return pass_on(api, call, deadline, kj::mv(request));
+    return forward_call(api, call, deadline, kj::mv(request));
   };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
+  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
   const Status status = co_await std::move(done);
   if (!status.ok()) refuse(api, call, status.error());
 }
@@ -98,14 +98,14 @@ rpc::Task<void> serve_probe(Context& api, ProbeCall call, Forwarding forwarding)
 rpc::Task<void> serve_change(Context& api, ChangeCall call, Forwarding forwarding) {
   call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  auto here = [&] { return change_here(api, call, deadline); };
-  auto there = [&](schema::Forward::Client leader) {
+  auto local = [&] { return change_locally(api, call, deadline); };
+  auto remote = [&](schema::Forward::Client leader) {
     auto request = leader.changeRequest();
     request.setChange(call.getParams().getChange());
     request.setDeadlineMs(api.remaining_ms(deadline));
-    return pass_on(api, call, deadline, kj::mv(request));
+    return forward_call(api, call, deadline, kj::mv(request));
   };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
+  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
   const Status status = co_await std::move(done);
   if (!status.ok()) refuse(api, call, status.error());
 }
@@ -113,13 +113,13 @@ rpc::Task<void> serve_change(Context& api, ChangeCall call, Forwarding forwardin
 rpc::Task<void> serve_progress(Context& api, ProgressCall call, Forwarding forwarding) {
   call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  auto here = [&] { return progress_here(api, call, deadline); };
-  auto there = [&](schema::Forward::Client leader) {
+  auto local = [&] { return progress_locally(api, call, deadline); };
+  auto remote = [&](schema::Forward::Client leader) {
     auto request = leader.progressRequest();
     request.setDeadlineMs(api.remaining_ms(deadline));
-    return pass_on(api, call, deadline, kj::mv(request));
+    return forward_call(api, call, deadline, kj::mv(request));
   };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
+  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
   const Status status = co_await std::move(done);
   if (!status.ok()) refuse(api, call, status.error());
 }

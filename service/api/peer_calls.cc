@@ -14,8 +14,8 @@ namespace coord::service {
 
 namespace {
 
-rpc::Task<Status> publish_there(Context& api, schema::MemberInfo::Reader member,
-                                schema::Forward::Client leader, Instant deadline) {
+rpc::Task<Status> forward_publish(Context& api, schema::MemberInfo::Reader member,
+                                  schema::Forward::Client leader, Instant deadline) {
   try {
     auto request = leader.publishMemberRequest();
     request.setMember(member);
@@ -24,8 +24,8 @@ rpc::Task<Status> publish_there(Context& api, schema::MemberInfo::Reader member,
     const auto response = co_await kj::mv(sent);
     if (response.hasFailure()) co_return decode(response.getFailure());
     co_return Status::success();
-  } catch (const kj::Exception& broken) {
-    co_return broken_call(broken);
+  } catch (const kj::Exception& exception) {
+    co_return rpc_failure(exception);
   }
 }
 
@@ -44,7 +44,8 @@ Status check(const Context& api, schema::MemberInfo::Reader member) {
 
 }  // namespace
 
-rpc::Task<Status> publish_here(Context& api, schema::MemberInfo::Reader member, Instant deadline) {
+rpc::Task<Status> publish_locally(Context& api, schema::MemberInfo::Reader member,
+                                  Instant deadline) {
   Bytes command = encode_member(member, api.deps.applier.stamp());
   auto committed = api.deps.applier.commit(std::move(command), deadline);
   const auto applied = co_await kj::mv(committed);
@@ -57,9 +58,9 @@ rpc::Task<void> serve_publish(Context& api, PublishCall call) {
   call.allowCancellation();
   const auto member = call.getParams().getMember();
   Status status = check(api, member);
-  if (status.ok() && !api.leader.here()) status = api.not_leader();
+  if (status.ok() && !api.leader.is_local()) status = api.not_leader();
   if (status.ok()) {
-    auto published = publish_here(api, member, api.deadline(0));
+    auto published = publish_locally(api, member, api.deadline(0));
     status = co_await std::move(published);
   }
   if (!status.ok()) api.fail(status.error(), call.getResults().initFailure());
@@ -82,11 +83,11 @@ rpc::Task<Status> publish_self(Context& api, MemberRecord record, Instant deadli
   capnp::MallocMessageBuilder message;
   auto member = message.initRoot<schema::MemberInfo>();
   encode(record, member);
-  auto here = [&] { return publish_here(api, member.asReader(), deadline); };
-  auto there = [&](schema::Forward::Client leader) {
-    return publish_there(api, member.asReader(), kj::mv(leader), deadline);
+  auto local = [&] { return publish_locally(api, member.asReader(), deadline); };
+  auto remote = [&](schema::Forward::Client leader) {
+    return forward_publish(api, member.asReader(), kj::mv(leader), deadline);
   };
-  auto done = api.forwarder.run_on_leader(deadline, Forwarding::kAllowed, here, there);
+  auto done = api.forwarder.run_on_leader(deadline, Forwarding::kAllowed, local, remote);
   co_return co_await std::move(done);
 }
 

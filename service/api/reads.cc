@@ -48,15 +48,15 @@ rpc::Task<Status> at_once() {
 
 // Waits until this member can serve the requested consistency, and sets `got`. Not a coroutine
 // itself, because clang 14 destroys locals of branches that were never reached.
-rpc::Task<Status> become_consistent(Context& api, schema::Consistency::Reader wanted,
-                                    Instant deadline, Got& got) {
+rpc::Task<Status> wait_for_consistency(Context& api, schema::Consistency::Reader wanted,
+                                       Instant deadline, Got& got) {
   if (wanted.isLocal()) {
     got = {};
     return at_once();
   }
   if (wanted.isAtLeast()) return reach(api, Revision(wanted.getAtLeast()), deadline, got);
   if (wanted.isMaxStalenessMs()) {
-    const auto age = api.gate.staleness();
+    const auto age = api.barrier.staleness();
     if (age && age->count() <= wanted.getMaxStalenessMs()) {
       got = {schema::Consistency::MAX_STALENESS_MS, static_cast<std::uint64_t>(age->count())};
       return at_once();
@@ -66,7 +66,7 @@ rpc::Task<Status> become_consistent(Context& api, schema::Consistency::Reader wa
   // also refreshes the bound for later reads); and an unknown level from a newer schema, for which
   // the strongest level is always correct.
   got = {schema::Consistency::LINEARIZABLE, 0};
-  return api.gate.pass(deadline);
+  return api.barrier.wait(deadline);
 }
 
 std::size_t bytes_of(const RangeResult& range) {
@@ -105,7 +105,7 @@ class Reading {
     std::size_t records = 0;
     while (!done() && records < records_max) {
       if (!unfinished_) begin();
-      if (unfinished_) records += go_on(records_max - records);
+      if (unfinished_) records += read_more(records_max - records);
     }
     return {.done = done(), .records = records, .bytes = bytes_ - bytes_before};
   }
@@ -119,7 +119,7 @@ class Reading {
 
   void begin() {
     const auto read = reads_[static_cast<unsigned>(results_.size())];
-    if (Status status = api_.door.check(read); !status.ok()) {
+    if (Status status = api_.validator.check(read); !status.ok()) {
       results_.emplace_back(status.error());
       return;
     }
@@ -137,7 +137,7 @@ class Reading {
   }
 
   // Returns how many records were read.
-  std::size_t go_on(std::size_t records_max) {
+  std::size_t read_more(std::size_t records_max) {
     const auto read = reads_[static_cast<unsigned>(results_.size() - 1)];
     RangeResult& whole = *results_.back();
     RangeQuery query;
@@ -247,13 +247,13 @@ rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call) {
   call.allowCancellation();
   const auto params = call.getParams();
   const auto reads = params.getReads();
-  if (Status status = api.door.call_size(reads.size(), 0); !status.ok()) {
+  if (Status status = api.validator.check_call_size(reads.size(), 0); !status.ok()) {
     co_return refuse(api, call, status.error());
   }
   Got got;
   const Instant deadline = api.deadline(params.getDeadlineMs());
-  auto gate = become_consistent(api, params.getConsistency(), deadline, got);
-  const Status status = co_await std::move(gate);
+  auto barrier = wait_for_consistency(api, params.getConsistency(), deadline, got);
+  const Status status = co_await std::move(barrier);
   if (!status.ok()) {
     co_return refuse(api, call, status.error());
   }
@@ -276,8 +276,8 @@ rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call) {
 
 rpc::Task<void> serve_revision_at(Context& api, RevisionAtCall call) {
   call.allowCancellation();
-  auto gate = api.gate.pass(api.deadline(call.getParams().getDeadlineMs()));
-  const Status status = co_await std::move(gate);
+  auto barrier = api.barrier.wait(api.deadline(call.getParams().getDeadlineMs()));
+  const Status status = co_await std::move(barrier);
   if (!status.ok()) co_return refuse(api, call, status.error());
   if (Status known = api.levels.require(2, "reading by time"); !known.ok()) {
     co_return refuse(api, call, known.error());

@@ -17,7 +17,7 @@ namespace coord::service {
 
 namespace {
 
-constexpr milliseconds kLookAgain{1};
+constexpr milliseconds kConfigurationPoll{1};
 
 // The active configuration, or an error if this member cannot change it now.
 Result<raft::Configuration> configuration_of_leader(const Context& api) {
@@ -94,7 +94,7 @@ rpc::Task<Status> publish(Context& api, const FoundMember& found, const std::str
   record.setName(to_text(found.name));
   record.setPeerAddress(to_text(address));
   record.setClientAddress(to_text(found.client_address));
-  auto publishing = publish_here(api, record.asReader(), deadline);
+  auto publishing = publish_locally(api, record.asReader(), deadline);
   co_return co_await std::move(publishing);
 }
 
@@ -110,8 +110,8 @@ Result<MemberPlan> plan_new_member(const Context& api, const raft::Configuration
 // --- Making a change -----------------------------------------------------------------------------
 
 // Probes the address in the change, if it has one. Planning needs the result.
-rpc::Task<Result<std::optional<FoundMember>>> look_around(Context& api,
-                                                          schema::MemberChange::Reader change) {
+rpc::Task<Result<std::optional<FoundMember>>> probe_address(Context& api,
+                                                            schema::MemberChange::Reader change) {
   if (change.isAddLearner()) {
     const auto wanted = change.getAddLearner();
     if (Status status = check(api, wanted); !status.ok()) co_return status.error();
@@ -157,7 +157,7 @@ Result<MemberPlan> plan_change(const Context& api, schema::MemberChange::Reader 
 }
 
 // Whether the result only reports the current membership (no-op, not found, already exists).
-bool tells_of_members(const Result<MemberPlan>& plan) {
+bool only_reports_membership(const Result<MemberPlan>& plan) {
   if (plan.ok()) return !plan->target;
   return plan.error().code == ErrorCode::kMemberNotFound ||
          plan.error().code == ErrorCode::kMemberExists;
@@ -167,15 +167,15 @@ bool tells_of_members(const Result<MemberPlan>& plan) {
 // that no other leader replaced it before this call. Otherwise it could still be rolled back: a
 // deposed leader keeps using the configuration that it appended last.
 rpc::Task<Result<Index>> committed_configuration(Context& api, Instant deadline) {
-  auto passing = api.gate.pass(deadline);
-  const Status confirmed = co_await std::move(passing);
+  auto barrier = api.barrier.wait(deadline);
+  const Status confirmed = co_await std::move(barrier);
   if (!confirmed.ok()) co_return confirmed.error();
   for (;;) {
     const raft::CoreStatus core = api.deps.node.status();
     if (core.role != raft::RoleName::kLeader) co_return api.not_leader();
     if (api.deps.node.applied() >= core.configuration_index) co_return core.configuration_index;
     if (api.deps.clock.now() >= deadline) break;
-    co_await api.deps.clock.timer.afterDelay(kLookAgain.count() * kj::MILLISECONDS);
+    co_await api.deps.clock.timer.afterDelay(kConfigurationPoll.count() * kj::MILLISECONDS);
   }
   co_return make_error(ErrorCode::kDeadlineExceeded,
                        "the current configuration was not committed in time");
@@ -203,16 +203,16 @@ Error not_caught_up(const Context& api, const raft::CoreStatus& core,
 
 Error would_lose_quorum(const Context& api, const raft::CoreStatus& core,
                         const raft::Configuration& target) {
-  std::vector<MemberId> silent;
+  std::vector<MemberId> unreachable;
   for (const MemberId id : target.voters) {
     const auto peer = core.peers.find(id);
-    if (peer != core.peers.end() && !peer->second.recently_active) silent.push_back(id);
+    if (peer != core.peers.end() && !peer->second.recently_active) unreachable.push_back(id);
   }
   return make_error(ErrorCode::kWouldLoseQuorum,
                     "the voters would be {}, and of these {} cannot be reached: the cluster would "
                     "lose its quorum",
                     fmt::join(names_of(api, target.voters), ", "),
-                    fmt::join(names_of(api, silent), ", "));
+                    fmt::join(names_of(api, unreachable), ", "));
 }
 
 // Adds member names and details to an error from the core.
@@ -231,7 +231,7 @@ rpc::Task<Status> joint_configuration_left(Context& api, Instant deadline) {
       co_return Status::success();
     }
     if (api.deps.clock.now() >= deadline) break;
-    co_await api.deps.clock.timer.afterDelay(kLookAgain.count() * kj::MILLISECONDS);
+    co_await api.deps.clock.timer.afterDelay(kConfigurationPoll.count() * kj::MILLISECONDS);
   }
   Error error = make_error(ErrorCode::kDeadlineExceeded,
                            "the change is committed, but the joint configuration is still active");
@@ -254,15 +254,15 @@ Error too_many_probes() {
 
 rpc::Task<Result<ChangedMembers>> change_members(Context& api, schema::MemberChange::Reader change,
                                                  Instant deadline) {
-  auto looking = look_around(api, change);
-  const auto found = co_await std::move(looking);
+  auto probing = probe_address(api, change);
+  const auto found = co_await std::move(probing);
   if (!found) co_return found.error();
   bool published = !change.isAddLearner();
   std::optional<Index> committed;
   // Plan again after every wait, because the configuration may have changed.
   for (;;) {
     const auto plan = plan_change(api, change, *found);
-    if (tells_of_members(plan)) {
+    if (only_reports_membership(plan)) {
       if (committed == api.deps.node.status().configuration_index) {
         if (!plan) co_return plan.error();
         co_return ChangedMembers{.member = plan->member, .made = false};

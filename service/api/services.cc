@@ -258,14 +258,14 @@ class LoginService final : public Service<schema::Coord> {
 
 }  // namespace
 
-schema::Coord::Client make_client_door(Context& api, ClientPeer peer) {
+schema::Coord::Client make_client_capability(Context& api, ClientPeer peer) {
   ApiConnection connection{
       api, {.address = std::move(peer.address)}, {.backlog = std::move(peer.backlog)}};
   return kj::heap<LoginService>(std::make_shared<ApiConnection>(std::move(connection)),
                                 std::move(peer.logged_in));
 }
 
-schema::Forward::Client make_member_door(Context& api) {
+schema::Forward::Client make_peer_capability(Context& api) {
   ApiConnection connection{api, {.kind = Caller::Kind::kMember}};
   return kj::heap<ForwardService>(std::make_shared<ApiConnection>(std::move(connection)));
 }

@@ -102,8 +102,8 @@ rpc::Task<void> serve_health(Context& api, HealthCall call) {
   if (idle) {
     status = make_error(ErrorCode::kNoQuorum, "{}", *idle);
   } else if (call.getParams().getLinearizable()) {
-    auto gate = api.gate.pass(deadline);
-    status = co_await std::move(gate);
+    auto barrier = api.barrier.wait(deadline);
+    status = co_await std::move(barrier);
   } else if (api.deps.node.leader().is_zero()) {
     status = make_error(
         ErrorCode::kNoQuorum, "{}",

@@ -25,7 +25,7 @@ Status unknown_operation() {
     if (Status status = (expression); !status.ok()) return status; \
   } while (false)
 
-Status Door::call_size(std::size_t operations, std::size_t bytes) const {
+Status RequestValidator::check_call_size(std::size_t operations, std::size_t bytes) const {
   if (operations > limits_.call_operations_max) {
     return make_error(ErrorCode::kTooManyOperations, "the call has {} operations, {} are allowed",
                       operations, limits_.call_operations_max);
@@ -37,7 +37,7 @@ Status Door::call_size(std::size_t operations, std::size_t bytes) const {
   return ok();
 }
 
-Status Door::check_key(std::string_view key) const {
+Status RequestValidator::check_key(std::string_view key) const {
   if (key.empty()) return make_error(ErrorCode::kEmptyKey, "the key is empty");
   if (key.size() > limits_.key_bytes_max) {
     return make_error(ErrorCode::kKeyTooLarge, "the key has {} bytes, {} are allowed", key.size(),
@@ -46,7 +46,7 @@ Status Door::check_key(std::string_view key) const {
   return ok();
 }
 
-Status Door::check_written_key(std::string_view key) const {
+Status RequestValidator::check_written_key(std::string_view key) const {
   RETURN_IF_FAILED(check_key(key));
   if (key.starts_with(kReservedPrefix)) {
     return make_error(ErrorCode::kReservedKey, "keys under {} can only be read", kReservedPrefix);
@@ -54,7 +54,7 @@ Status Door::check_written_key(std::string_view key) const {
   return ok();
 }
 
-Status Door::check_value(std::string_view value) const {
+Status RequestValidator::check_value(std::string_view value) const {
   if (value.size() > limits_.value_bytes_max) {
     return make_error(ErrorCode::kValueTooLarge, "the value has {} bytes, {} are allowed",
                       value.size(), limits_.value_bytes_max);
@@ -62,12 +62,12 @@ Status Door::check_value(std::string_view value) const {
   return ok();
 }
 
-Status Door::check_put(std::string_view key, std::string_view value) const {
+Status RequestValidator::check_put(std::string_view key, std::string_view value) const {
   RETURN_IF_FAILED(check_written_key(key));
   return check_value(value);
 }
 
-Status Door::check_range(schema::KeyRange::Reader range) const {
+Status RequestValidator::check_range(schema::KeyRange::Reader range) const {
   const std::string_view begin = view(range.getBegin());
   if (range.isSingle()) return check_key(begin);
   const std::string_view end = range.isEnd() ? view(range.getEnd()) : std::string_view();
@@ -89,7 +89,7 @@ Status Door::check_range(schema::KeyRange::Reader range) const {
   return unknown_operation();
 }
 
-Status Door::check_name(std::string_view name, std::string_view what) const {
+Status RequestValidator::check_name(std::string_view name, std::string_view what) const {
   if (name.size() > limits_.name_bytes_max) {
     return make_error(ErrorCode::kKeyTooLarge, "the {} has {} bytes, {} are allowed", what,
                       name.size(), limits_.name_bytes_max);
@@ -97,7 +97,7 @@ Status Door::check_name(std::string_view name, std::string_view what) const {
   return ok();
 }
 
-Status Door::check_lock(schema::LockName::Reader lock) const {
+Status RequestValidator::check_lock(schema::LockName::Reader lock) const {
   const std::string_view name = view(lock.getName());
   if (name.empty()) {
     return make_error(ErrorCode::kEmptyKey, "the name of the {} is empty",
@@ -106,7 +106,7 @@ Status Door::check_lock(schema::LockName::Reader lock) const {
   return check_name(name, lock.getElection() ? "election's name" : "lock's name");
 }
 
-Status Door::check(schema::Read::Reader read) const {
+Status RequestValidator::check(schema::Read::Reader read) const {
   RETURN_IF_FAILED(check_range(read.getRange()));
   // A cursor is a key plus the state machine's own fields.
   if (read.getCursor().size() > limits_.key_bytes_max + 64) {
@@ -115,13 +115,13 @@ Status Door::check(schema::Read::Reader read) const {
   return ok();
 }
 
-Status Door::check(schema::Write::Reader write) const {
+Status RequestValidator::check(schema::Write::Reader write) const {
   RETURN_IF_FAILED(check_numbers(write));
   if (write.hasGuard()) RETURN_IF_FAILED(check_lock(write.getGuard().getLock()));
   return check_body(write);
 }
 
-Status Door::check_numbers(schema::Write::Reader write) const {
+Status RequestValidator::check_numbers(schema::Write::Reader write) const {
   if (write.getSession() == 0) return ok();
   if (write.getSequence() == 0) {
     return make_error(ErrorCode::kInvalidArgument,
@@ -135,7 +135,7 @@ Status Door::check_numbers(schema::Write::Reader write) const {
   return ok();
 }
 
-Status Door::check_body(schema::Write::Reader write) const {
+Status RequestValidator::check_body(schema::Write::Reader write) const {
   switch (write.which()) {
     case schema::Write::PUT:
       return check_put(view(write.getPut().getKey()), view(write.getPut().getValue()));
@@ -181,7 +181,7 @@ Status Door::check_body(schema::Write::Reader write) const {
   return unknown_operation();
 }
 
-Status Door::check_delete(schema::Delete::Reader remove) const {
+Status RequestValidator::check_delete(schema::Delete::Reader remove) const {
   const auto range = remove.getRange();
   RETURN_IF_FAILED(check_range(range));
   // A wider range skips the reserved keys. A range of only reserved keys is an error.
@@ -191,7 +191,8 @@ Status Door::check_delete(schema::Delete::Reader remove) const {
   return ok();
 }
 
-Status Door::check_txn(schema::Txn::Reader txn, std::size_t depth, std::size_t& operations) const {
+Status RequestValidator::check_txn(schema::Txn::Reader txn, std::size_t depth,
+                                   std::size_t& operations) const {
   if (depth > limits_.transaction_depth_max) {
     return make_error(ErrorCode::kTooManyOperations,
                       "transactions are nested deeper than {} levels",
@@ -209,16 +210,16 @@ Status Door::check_txn(schema::Txn::Reader txn, std::size_t depth, std::size_t& 
   return check_branch(txn.getElse(), depth, operations);
 }
 
-Status Door::check_branch(capnp::List<schema::Operation>::Reader branch, std::size_t depth,
-                          std::size_t& operations) const {
+Status RequestValidator::check_branch(capnp::List<schema::Operation>::Reader branch,
+                                      std::size_t depth, std::size_t& operations) const {
   for (const auto operation : branch) {
     RETURN_IF_FAILED(check_operation(operation, depth, operations));
   }
   return ok();
 }
 
-Status Door::check_operation(schema::Operation::Reader operation, std::size_t depth,
-                             std::size_t& operations) const {
+Status RequestValidator::check_operation(schema::Operation::Reader operation, std::size_t depth,
+                                         std::size_t& operations) const {
   switch (operation.which()) {
     case schema::Operation::GET:
       return check_range(operation.getGet().getRange());
@@ -244,7 +245,7 @@ Status Door::check_operation(schema::Operation::Reader operation, std::size_t de
   return unknown_operation();
 }
 
-Status Door::check_compare(schema::Compare::Reader compare) const {
+Status RequestValidator::check_compare(schema::Compare::Reader compare) const {
   switch (compare.getOperator()) {
     case schema::Compare::Operator::EQUAL:
     case schema::Compare::Operator::NOT_EQUAL:
@@ -279,7 +280,7 @@ Status Door::check_compare(schema::Compare::Reader compare) const {
   return check_key(view(compare.getKey()));
 }
 
-Status Door::check_grant(schema::LeaseGrant::Reader grant) const {
+Status RequestValidator::check_grant(schema::LeaseGrant::Reader grant) const {
   if (grant.getTtlMs() == 0) return make_error(ErrorCode::kZeroTtl, "the lease's TTL is zero");
   const auto longest = static_cast<std::uint64_t>(limits_.lease_ttl_max.count());
   if (grant.getTtlMs() > longest) {
@@ -291,7 +292,7 @@ Status Door::check_grant(schema::LeaseGrant::Reader grant) const {
   return check_name(view(grant.getHost()), "lease's host");
 }
 
-Status Door::check_acquire(schema::LockAcquire::Reader acquire) const {
+Status RequestValidator::check_acquire(schema::LockAcquire::Reader acquire) const {
   RETURN_IF_FAILED(check_lock(acquire.getLock()));
   if (acquire.getLease() == 0) {
     return make_error(ErrorCode::kInvalidArgument, "acquiring a lock requires a lease");

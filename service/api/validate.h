@@ -35,9 +35,9 @@ struct RequestLimits {
   std::size_t scan_keys_per_slice = 2000;
 };
 
-class Door {
+class RequestValidator {
  public:
-  explicit Door(const RequestLimits& limits) : limits_(limits) {}
+  explicit RequestValidator(const RequestLimits& limits) : limits_(limits) {}
 
   // Checks one write. check_call_size() checks a call's total.
   [[nodiscard]] Status check(schema::Write::Reader write) const;
@@ -45,7 +45,7 @@ class Door {
   [[nodiscard]] Status check_range(schema::KeyRange::Reader range) const;
   [[nodiscard]] Status check_lock(schema::LockName::Reader lock) const;
   // Checks a call's number of operations and its size.
-  [[nodiscard]] Status call_size(std::size_t operations, std::size_t bytes) const;
+  [[nodiscard]] Status check_call_size(std::size_t operations, std::size_t bytes) const;
 
  private:
   Status check_body(schema::Write::Reader write) const;

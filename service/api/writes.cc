@@ -44,7 +44,7 @@ class Request {
 };
 
 // The writes of a call, split into the valid and the rejected.
-struct Sorted {
+struct Validated {
   std::vector<schema::Write::Reader> valid;
   struct Refused {
     unsigned position;
@@ -97,7 +97,7 @@ bool deletes_too_much(const State& state, const Room& room, schema::Write::Reade
 }
 
 // Rejects a write for which there is not enough disk space.
-Status find_room(const State& state, const Room& room, schema::Write::Reader write) {
+Status check_room(const State& state, const Room& room, schema::Write::Reader write) {
   if (room.amount == Room::Amount::kNone && adds_data(write)) {
     return make_error(ErrorCode::kStorageFull,
                       "{}; delete or compact something, or free space there", room.reason);
@@ -117,30 +117,31 @@ Error compacting_first(const Room& room) {
   return error;
 }
 
-Result<Sorted> sort_out(const Context& api, Request& request) {
+Result<Validated> validate_writes(const Context& api, Request& request) {
   const Room& room = api.levels.room();
   try {
     const auto params = request.params();
     const auto writes = params.getWrites();
-    Sorted sorted;
-    sorted.bytes = params.totalSize().wordCount * sizeof(capnp::word);
-    if (Status status = api.door.call_size(writes.size(), sorted.bytes); !status.ok()) {
+    Validated validated;
+    validated.bytes = params.totalSize().wordCount * sizeof(capnp::word);
+    if (Status status = api.validator.check_call_size(writes.size(), validated.bytes);
+        !status.ok()) {
       return status.error();
     }
-    sorted.valid.reserve(writes.size());
+    validated.valid.reserve(writes.size());
     for (unsigned i = 0; i < writes.size(); ++i) {
-      Status status = api.door.check(writes[i]);
+      Status status = api.validator.check(writes[i]);
       if (status.ok() && room.deletes_wait && writes[i].isDelete()) return compacting_first(room);
-      if (status.ok()) status = find_room(api.deps.state, room, writes[i]);
+      if (status.ok()) status = check_room(api.deps.state, room, writes[i]);
       if (!status.ok()) {
-        sorted.refused.push_back({i, status.error()});
+        validated.refused.push_back({i, status.error()});
       } else {
-        sorted.valid.push_back(writes[i]);
+        validated.valid.push_back(writes[i]);
       }
     }
-    return sorted;
-  } catch (const kj::Exception& bent) {
-    return malformed(bent);
+    return validated;
+  } catch (const kj::Exception& exception) {
+    return malformed(exception);
   }
 }
 
@@ -228,8 +229,8 @@ Result<Bytes> to_command(Context& api, Writes writes, std::size_t bytes_hint) {
     return encode_writes(writes, api.deps.applier.stamp(), bytes_hint, [&api] {
       return api.random.between(1, INT64_MAX);  // fits a client's signed 64-bit integer
     });
-  } catch (const kj::Exception& bent) {
-    return malformed(bent);
+  } catch (const kj::Exception& exception) {
+    return malformed(exception);
   }
 }
 
@@ -251,10 +252,10 @@ Error too_large_to_answer() {
   return error;
 }
 
-void answer(const Context& api, WriteCall& call, const Sorted& sorted,
+void answer(const Context& api, WriteCall& call, const Validated& validated,
             std::span<const WriteResult> applied) {
-  CHECK_EQ(applied.size(), sorted.valid.size());
-  const std::size_t total = sorted.valid.size() + sorted.refused.size();
+  CHECK_EQ(applied.size(), validated.valid.size());
+  const std::size_t total = validated.valid.size() + validated.refused.size();
   auto out = call.getResults(answer_size(total));
   api.fill(out.initHeader());
   auto results = out.initResults(static_cast<unsigned>(total));
@@ -263,10 +264,10 @@ void answer(const Context& api, WriteCall& call, const Sorted& sorted,
   std::size_t bytes = 0;
   for (unsigned i = 0; i < total; ++i) {
     const bool refused =
-        next_refused < sorted.refused.size() && sorted.refused[next_refused].position == i;
+        next_refused < validated.refused.size() && validated.refused[next_refused].position == i;
     if (refused) {
       results[i].setRevision(api.deps.state.revision().value());
-      api.fail(sorted.refused[next_refused++].error, results[i].initFailure());
+      api.fail(validated.refused[next_refused++].error, results[i].initFailure());
       continue;
     }
     const WriteResult& result = applied[next_applied++];
@@ -282,7 +283,7 @@ void answer(const Context& api, WriteCall& call, const Sorted& sorted,
 }
 
 // Marks the error of a partly applied call: its outcome is unknown.
-Error under_way(Error error) {
+Error with_unknown_outcome(Error error) {
   error.outcome = Outcome::kUnknown;
   return error;
 }
@@ -291,10 +292,10 @@ Error under_way(Error error) {
 rpc::Task<Status> finish(Context& api, schema::Write::Reader write, WriteResult& result,
                          Instant deadline) {
   while (const auto* removal = std::get_if<Unfinished>(&result.value)) {
-    auto committing =
-        api.scheduler.commit_bulk(encode_go_on(*removal, api.deps.applier.stamp()), deadline);
+    auto committing = api.scheduler.commit_bulk(
+        encode_continue_delete(*removal, api.deps.applier.stamp()), deadline);
     auto next = co_await kj::mv(committing);
-    if (!next) co_return under_way(next.error());
+    if (!next) co_return with_unknown_outcome(next.error());
     result = std::move(next->writes.at(0));
     const auto* error = std::get_if<Error>(&result.value);
     if (error == nullptr || error->code != ErrorCode::kReplyDiscarded) continue;
@@ -302,10 +303,10 @@ rpc::Task<Status> finish(Context& api, schema::Write::Reader write, WriteResult&
     // Another leader finished the delete. Resending the write fetches the session's cached result.
     const Writes again(&write, 1);
     auto command = to_command(api, again, 0);
-    if (!command) co_return under_way(command.error());
+    if (!command) co_return with_unknown_outcome(command.error());
     auto asking = api.deps.applier.commit(std::move(*command), deadline);
     next = co_await kj::mv(asking);
-    if (!next) co_return under_way(next.error());
+    if (!next) co_return with_unknown_outcome(next.error());
     result = std::move(next->writes.at(0));
   }
   co_return Status::success();
@@ -329,15 +330,15 @@ rpc::Task<Status> estimate(Context& api, Flow& flow, Writes entry, Instant deadl
 
 // Proposes the writes in order, and before the connection's later writes. An error applies to the
 // writes after those in `committing`.
-rpc::Task<Status> propose(Context& api, Flow& flow, const Sorted& sorted, Committing& committing,
-                          Instant deadline) {
+rpc::Task<Status> propose(Context& api, Flow& flow, const Validated& validated,
+                          Committing& committing, Instant deadline) {
   auto ordering = api.scheduler.order_writes(flow, deadline);
   const auto in_order = co_await std::move(ordering);
   if (!in_order) co_return in_order.error();
-  const std::vector<Writes> entries = to_entries(sorted.valid);
+  const std::vector<Writes> entries = to_entries(validated.valid);
   std::vector<Bytes> commands;
   for (const Writes writes : entries) {
-    Result<Bytes> command = to_command(api, writes, entries.size() == 1 ? sorted.bytes : 0);
+    Result<Bytes> command = to_command(api, writes, entries.size() == 1 ? validated.bytes : 0);
     if (!command) co_return command.error();
     commands.push_back(std::move(*command));
   }
@@ -362,10 +363,10 @@ rpc::Task<Status> propose(Context& api, Flow& flow, const Sorted& sorted, Commit
 }
 
 // One result for each valid write, in order.
-rpc::Task<Status> commit(Context& api, Flow& flow, const Sorted& sorted,
+rpc::Task<Status> commit(Context& api, Flow& flow, const Validated& validated,
                          std::vector<WriteResult>& results, Instant deadline) {
   Committing committing;
-  auto proposing = propose(api, flow, sorted, committing, deadline);
+  auto proposing = propose(api, flow, validated, committing, deadline);
   const Status proposed = co_await std::move(proposing);
   std::optional<Error> failure;
   if (!proposed.ok()) failure = proposed.error();
@@ -380,21 +381,21 @@ rpc::Task<Status> commit(Context& api, Flow& flow, const Sorted& sorted,
       failure = applied.error();
     }
   }
-  if (failure) co_return results.empty() ? *failure : under_way(*failure);
+  if (failure) co_return results.empty() ? *failure : with_unknown_outcome(*failure);
   for (std::size_t i = 0; i < results.size(); ++i) {
     if (!std::holds_alternative<Unfinished>(results[i].value)) continue;
-    auto finishing = finish(api, sorted.valid[i], results[i], deadline);
+    auto finishing = finish(api, validated.valid[i], results[i], deadline);
     Status status = co_await std::move(finishing);
     if (!status.ok()) co_return status;
   }
   co_return Status::success();
 }
 
-rpc::Task<Status> write_here(Context& api, Flow& flow, Request& request, Instant deadline) {
-  const Result<Sorted> sorted = sort_out(api, request);
-  if (!sorted) co_return sorted.error();
-  if (sorted->valid.empty()) {
-    answer(api, request.call(), *sorted, {});
+rpc::Task<Status> write_locally(Context& api, Flow& flow, Request& request, Instant deadline) {
+  const Result<Validated> validated = validate_writes(api, request);
+  if (!validated) co_return validated.error();
+  if (validated->valid.empty()) {
+    answer(api, request.call(), *validated, {});
     co_return Status::success();
   }
   if (auto refusal = api.deps.refuse_writes()) co_return std::move(*refusal);
@@ -403,37 +404,38 @@ rpc::Task<Status> write_here(Context& api, Flow& flow, Request& request, Instant
     co_await std::move(deciding);
   }
   std::vector<WriteResult> results;
-  auto committed = commit(api, flow, *sorted, results, deadline);
+  auto committed = commit(api, flow, *validated, results, deadline);
   const Status status = co_await std::move(committed);
-  if (status.ok()) answer(api, request.call(), *sorted, results);
+  if (status.ok()) answer(api, request.call(), *validated, results);
   co_return status;
 }
 
-using PassedOn = capnp::Request<schema::Kv::WriteParams, schema::Kv::WriteResults>;
+using ForwardedWrite = capnp::Request<schema::Kv::WriteParams, schema::Kv::WriteResults>;
 
-Result<PassedOn> to_pass_on(Request& request, schema::Forward::Client& leader, bool& may_queue) {
+Result<ForwardedWrite> make_forwarded_write(Request& request, schema::Forward::Client& leader,
+                                            bool& may_queue) {
   try {
     const auto params = request.params();
-    PassedOn passed_on = leader.writeRequest(params.totalSize());
-    passed_on.setWrites(params.getWrites());
+    ForwardedWrite forwarded = leader.writeRequest(params.totalSize());
+    forwarded.setWrites(params.getWrites());
     for (const auto write : params.getWrites()) may_queue = may_queue || may_be_bulk(write);
-    return passed_on;
-  } catch (const kj::Exception& bent) {
-    return malformed(bent);
+    return forwarded;
+  } catch (const kj::Exception& exception) {
+    return malformed(exception);
   }
 }
 
-rpc::Task<Status> write_there(Context& api, Flow& flow, Request& request,
-                              schema::Forward::Client leader, Instant deadline) {
+rpc::Task<Status> forward_write(Context& api, Flow& flow, Request& request,
+                                schema::Forward::Client leader, Instant deadline) {
   auto ordering = api.scheduler.order_writes(flow, deadline);
   auto in_order = co_await std::move(ordering);
   if (!in_order) co_return in_order.error();
   bool may_queue = false;
-  Result<PassedOn> passed_on = to_pass_on(request, leader, may_queue);
-  if (!passed_on) co_return passed_on.error();
+  Result<ForwardedWrite> forwarded = make_forwarded_write(request, leader, may_queue);
+  if (!forwarded) co_return forwarded.error();
   try {
-    passed_on->setDeadlineMs(api.remaining_ms(deadline));
-    auto sent = until<capnp::Response<schema::Kv::WriteResults>>(api, deadline, passed_on->send());
+    forwarded->setDeadlineMs(api.remaining_ms(deadline));
+    auto sent = until<capnp::Response<schema::Kv::WriteResults>>(api, deadline, forwarded->send());
     // Hold the order guard only if the leader may queue this call, where later ones would overtake.
     if (!may_queue) in_order->reset();
     const auto response = co_await kj::mv(sent);
@@ -442,8 +444,8 @@ rpc::Task<Status> write_there(Context& api, Flow& flow, Request& request,
     out.setHeader(response.getHeader());
     out.setResults(response.getResults());
     co_return Status::success();
-  } catch (const kj::Exception& broken) {
-    co_return broken_call(broken);
+  } catch (const kj::Exception& exception) {
+    co_return rpc_failure(exception);
   }
 }
 
@@ -456,11 +458,11 @@ rpc::Task<void> serve_write(Context& api, Flow& flow, WriteCall call, Forwarding
   // Forwarded calls come from many clients. The forwarding member preserves each client's order.
   std::optional<Flow> own_flow;
   if (forwarding == Forwarding::kRefused) own_flow.emplace();
-  auto here = [&] { return write_here(api, own_flow ? *own_flow : flow, request, deadline); };
-  auto there = [&](schema::Forward::Client leader) {
-    return write_there(api, flow, request, kj::mv(leader), deadline);
+  auto local = [&] { return write_locally(api, own_flow ? *own_flow : flow, request, deadline); };
+  auto remote = [&](schema::Forward::Client leader) {
+    return forward_write(api, flow, request, kj::mv(leader), deadline);
   };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, here, there);
+  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
   const Status status = co_await std::move(done);
   if (!status.ok()) refuse(api, call, status.error());
 }

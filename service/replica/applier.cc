@@ -9,16 +9,16 @@ namespace {
 
 using Answer = Result<CommandResults>;
 
-Error replaced(raft::LogId place) {
+Error overwritten(raft::LogId id) {
   return make_error(ErrorCode::kNotLeader,
-                    "proposed entry {} was overwritten by another leader's entry", place);
+                    "proposed entry {} was overwritten by another leader's entry", id);
 }
 
-Error passed_over(raft::LogId place) {
+Error covered_by_snapshot(raft::LogId id) {
   Error error = make_error(ErrorCode::kNotLeader,
                            "this member installed a snapshot from another leader that covers "
                            "proposed entry {}, so the outcome is unknown",
-                           place);
+                           id);
   error.outcome = Outcome::kUnknown;
   return error;
 }
@@ -57,7 +57,7 @@ void Applier::apply_one(const raft::Entry& entry) {
   }
   // Entries arrive without gaps, and each one resolves every proposal for its index.
   CHECK_EQ(first->first.first, entry.id.index);
-  const auto ours = pending_.find(Place(entry.id.index, entry.id.term));
+  const auto ours = pending_.find(ProposalKey(entry.id.index, entry.id.term));
   const bool wanted = ours != pending_.end() && ours->second.answer->isWaiting();
   CommandResults results;
   apply_to_state(entry, wanted ? &results : nullptr);
@@ -65,7 +65,7 @@ void Applier::apply_one(const raft::Entry& entry) {
   if (ours != pending_.end()) pending_.erase(ours);
   while (!pending_.empty() && pending_.begin()->first.first == entry.id.index) {
     const auto lost = pending_.begin();
-    lost->second.answer->fulfill(Answer(replaced({lost->first.second, lost->first.first})));
+    lost->second.answer->fulfill(Answer(overwritten({lost->first.second, lost->first.first})));
     pending_.erase(lost);
   }
 }
@@ -73,7 +73,7 @@ void Applier::apply_one(const raft::Entry& entry) {
 void Applier::apply_to_state(const raft::Entry& entry, CommandResults* results) {
   state_.apply(entry, results);
   // Below level 2, members may store different records for the same content.
-  if (state_.level() >= 2) digests_.note(state_.position());
+  if (state_.level() >= 2) digests_.record(state_.position());
 }
 
 Stamp Applier::stamp() {
@@ -100,17 +100,17 @@ kj::Promise<Result<CommandResults>> Applier::commit(Bytes command, Instant deadl
     error.retry_after = milliseconds(20);
     return Answer(std::move(error));
   }
-  Result<raft::LogId> place = node_->propose(std::move(command));
-  if (!place) return Answer(std::move(place).error());
-  return settled(*place, deadline);
+  Result<raft::LogId> id = node_->propose(std::move(command));
+  if (!id) return Answer(std::move(id).error());
+  return settled(*id, deadline);
 }
 
-kj::Promise<Result<CommandResults>> Applier::settled(raft::LogId place, Instant deadline) {
+kj::Promise<Result<CommandResults>> Applier::settled(raft::LogId id, Instant deadline) {
   if (shut_down_) return Answer(shutting_down(Outcome::kUnknown));
   auto waiter = kj::newPromiseAndFulfiller<Answer>();
   const auto [at, added] =
-      pending_.emplace(Place(place.index, place.term), Pending{kj::mv(waiter.fulfiller), deadline});
-  CHECK(added, "two proposals at {}", place);
+      pending_.emplace(ProposalKey(id.index, id.term), Pending{kj::mv(waiter.fulfiller), deadline});
+  CHECK(added, "two proposals at {}", id);
   sweeper_.wake();
   return kj::mv(waiter.promise);
 }
@@ -133,12 +133,12 @@ void Applier::on_reloaded() {
   while (!pending_.empty() && pending_.begin()->first.first <= position.applied.index) {
     const auto passed = pending_.begin();
     passed->second.answer->fulfill(
-        Answer(passed_over({passed->first.second, passed->first.first})));
+        Answer(covered_by_snapshot({passed->first.second, passed->first.first})));
     pending_.erase(passed);
   }
   // Digests from before the snapshot do not describe the new state.
-  digests_ = DigestTrail();
-  if (state_.level() >= 2) digests_.note(position);
+  digests_ = DigestHistory();
+  if (state_.level() >= 2) digests_.record(position);
   wake_readers();
 }
 
@@ -166,7 +166,7 @@ bool Applier::sweep() {
 
 void Applier::shut_down() {
   shut_down_ = true;
-  for (auto& [place, pending] : pending_) {
+  for (auto& [id, pending] : pending_) {
     pending.answer->fulfill(Answer(shutting_down(Outcome::kUnknown)));
   }
   pending_.clear();

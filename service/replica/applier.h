@@ -49,7 +49,7 @@ class Applier final : public raft::StateMachine, public Committer {
   kj::Promise<Result<CommandResults>> commit(Bytes command, Instant deadline) override;
   // Like commit(), for an entry that this leader has already appended. Must be called in the loop
   // turn that appended it.
-  kj::Promise<Result<CommandResults>> settled(raft::LogId place, Instant deadline);
+  kj::Promise<Result<CommandResults>> settled(raft::LogId id, Instant deadline);
 
   // See StateObserver::on_reloaded. Proposals that the snapshot covers fail with outcome unknown.
   void on_reloaded();
@@ -62,7 +62,7 @@ class Applier final : public raft::StateMachine, public Committer {
   void shut_down();
 
   std::size_t pending() const { return pending_.size(); }
-  const DigestTrail& digests() const { return digests_; }
+  const DigestHistory& digests() const { return digests_; }
 
  private:
   struct Pending {
@@ -75,7 +75,7 @@ class Applier final : public raft::StateMachine, public Committer {
   };
   // Ordered by index. One index can have pending proposals from several terms, if this member lost
   // leadership, regained it, and proposed at that index again.
-  using Place = std::pair<Index, Term>;
+  using ProposalKey = std::pair<Index, Term>;
 
   // Base of the replicated clock while this member leads: the clock read `ms` at time `at`.
   struct LeaderClock {
@@ -90,16 +90,16 @@ class Applier final : public raft::StateMachine, public Committer {
   bool sweep();
 
   State& state_;
-  DigestTrail digests_;
+  DigestHistory digests_;
   Clock clock_;
   LeaderClock leader_clock_;
   raft::Node* node_ = nullptr;
   std::vector<std::function<void()>> hooks_;
   std::function<bool()> busy_;
-  std::map<Place, Pending> pending_;
+  std::map<ProposalKey, Pending> pending_;
   std::multimap<Revision, Waiting> readers_;
   bool shut_down_ = false;
-  Sweeper sweeper_;
+  DeadlineSweeper sweeper_;
 };
 
 }  // namespace coord::service

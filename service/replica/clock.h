@@ -37,12 +37,12 @@ inline Error shutting_down(Outcome outcome = Outcome::kNotApplied) {
 
 // Calls its owner every few milliseconds while any request is waiting, to check deadlines. This
 // makes deadlines coarse but waiting cheap: a request that completes in time needs no timer.
-class Sweeper {
+class DeadlineSweeper {
  public:
   static constexpr milliseconds kInterval{10};
 
   // `sweep` returns whether anything is still waiting. What it captures must outlive this object.
-  Sweeper(kj::Timer& timer, std::function<bool()> sweep)
+  DeadlineSweeper(kj::Timer& timer, std::function<bool()> sweep)
       : timer_(timer), sweep_(std::move(sweep)) {}
 
   // Call when a request starts to wait.

@@ -67,15 +67,15 @@ Bytes encode_expire(std::span<const LeaseExpiry> leases, const Stamp& stamp) {
   return to_flat_bytes(message);
 }
 
-Bytes encode_go_on(const Unfinished& removal, const Stamp& stamp) {
+Bytes encode_continue_delete(const Unfinished& removal, const Stamp& stamp) {
   capnp::MallocMessageBuilder message;
   begin_command(message, stamp).setGoOn(removal.number);
   return to_flat_bytes(message);
 }
 
-Bytes encode_compact(Revision line, const Stamp& stamp) {
+Bytes encode_compact(Revision compact_to, const Stamp& stamp) {
   capnp::MallocMessageBuilder message;
-  begin_command(message, stamp).setCompact(line.value());
+  begin_command(message, stamp).setCompact(compact_to.value());
   return to_flat_bytes(message);
 }
 

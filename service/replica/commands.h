@@ -56,9 +56,9 @@ Bytes encode_writes(std::span<const schema::Write::Reader> writes, const Stamp& 
 Bytes encode_renew(std::span<const LeaseId> leases, const Stamp& stamp);
 Bytes encode_expire(std::span<const LeaseExpiry> leases, const Stamp& stamp);
 // The next part of a large delete.
-Bytes encode_go_on(const Unfinished& removal, const Stamp& stamp);
+Bytes encode_continue_delete(const Unfinished& removal, const Stamp& stamp);
 // Revision 0 compacts nothing: the command only carries the clock.
-Bytes encode_compact(Revision line, const Stamp& stamp);
+Bytes encode_compact(Revision compact_to, const Stamp& stamp);
 Bytes encode_member(schema::MemberInfo::Reader member, const Stamp& stamp);
 Bytes encode_raise_level(std::uint16_t level, const Stamp& stamp);
 

@@ -11,7 +11,7 @@ namespace coord::service {
 namespace {
 
 // Checks for old history per `keep` period. History may be kept one check interval too long.
-constexpr int kLooks = 128;
+constexpr int kChecksPerKeep = 128;
 constexpr Duration kIntervalMin = milliseconds(10);
 // Clock-only commands per `keep` period in an idle cluster. A leader change loses at most one such
 // interval of clock time.
@@ -44,7 +44,7 @@ Error too_many(std::size_t waiting) {
   return error;
 }
 
-Error goes_on(Revision line, Revision oldest) {
+Error still_compacting(Revision line, Revision oldest) {
   Error error = make_error(ErrorCode::kDeadlineExceeded,
                            "compaction has reached revision {}; the leader continues to {} in the "
                            "background",
@@ -70,45 +70,44 @@ Compactor::Compactor(const State& state, Committer& committer, Clock clock,
 // --- Retention -----------------------------------------------------------------------------------
 
 Duration Compactor::interval() const {
-  return std::max<Duration>(options_.keep / kLooks, kIntervalMin);
+  return std::max<Duration>(options_.keep / kChecksPerKeep, kIntervalMin);
 }
 
-void Compactor::look() {
+void Compactor::check_retention() {
   const Instant now = clock_.now();
-  if (now - looked_at_ < interval()) return;
-  looked_at_ = now;
+  if (now - checked_at_ < interval()) return;
+  checked_at_ = now;
   const std::uint64_t newest = state_.revision().value();
   const std::uint64_t kept = std::min(newest, options_.revisions_kept);
-  due_ = std::min(older_than_kept(), Revision(newest - kept));
+  due_ = std::min(revision_at_retention_limit(), Revision(newest - kept));
   if (options_.history_bytes != 0) {
     due_ = std::max(due_, state_.oldest_within(options_.history_bytes));
   }
 }
 
 // Returns the revision that was the newest `keep` ago. It must stay readable.
-Revision Compactor::older_than_kept() {
+Revision Compactor::revision_at_retention_limit() {
   if (state_.level() >= 2) {
     const Stamp stamp = committer_.stamp();
-    carry_clock(stamp);
+    advance_idle_clock(stamp);
     const auto keep =
         static_cast<std::uint64_t>(std::chrono::duration_cast<milliseconds>(options_.keep).count());
     return stamp.clock_ms < keep ? Revision() : state_.newest_by_clock(stamp.clock_ms - keep);
   }
   const Instant now = clock_.now();
-  if (now - noted_.at >= options_.keep) {
-    aged_ = noted_.revision;
-    noted_ = {now, state_.revision()};
+  if (now - sample_.at >= options_.keep) {
+    aged_ = sample_.revision;
+    sample_ = {now, state_.revision()};
   }
   return aged_;
 }
 
-void Compactor::carry_clock(const Stamp& stamp) {
+void Compactor::advance_idle_clock(const Stamp& stamp) {
   const Duration behind = milliseconds(stamp.clock_ms - state_.clock_ms());
   const bool may_age = state_.revision() - state_.compacted() > options_.revisions_kept;
   if (may_age && behind >= options_.keep / kClockCommands) {
     tasks_.add(
-        committer_
-            .commit(encode_compact(Revision(), stamp), clock_.now() + options_.commit_patience)
+        committer_.commit(encode_compact(Revision(), stamp), clock_.now() + options_.commit_timeout)
             .ignoreResult());
   }
 }
@@ -124,9 +123,9 @@ rpc::Task<void> Compactor::run(Duration first_pause) {
   Duration pause = first_pause;
   while (true) {
     co_await clock_.timer.afterDelay(to_kj(pause));
-    hurried_ = false;
+    run_requested_ = false;
     if (leads_) {
-      look();
+      check_retention();
       advance();
     }
     const bool busy = leads_ && (backlog() > 0 || state_.compacting());
@@ -135,8 +134,8 @@ rpc::Task<void> Compactor::run(Duration first_pause) {
 }
 
 // Restarts the task only once: a request in every turn would otherwise keep it from ever running.
-void Compactor::hurry() {
-  if (!std::exchange(hurried_, true)) running_ = run(Duration(0));
+void Compactor::run_now() {
+  if (!std::exchange(run_requested_, true)) running_ = run(Duration(0));
 }
 
 void Compactor::advance() {
@@ -154,8 +153,8 @@ void Compactor::advance() {
     return;
   }
   const auto seconds_of = [](Duration time) { return std::chrono::duration<double>(time).count(); };
-  const double wish = static_cast<double>(line - proposed_) / seconds_of(options_.catch_up);
-  const double rate = std::clamp(wish, static_cast<double>(options_.rate_min),
+  const double wanted_rate = static_cast<double>(line - proposed_) / seconds_of(options_.catch_up);
+  const double rate = std::clamp(wanted_rate, static_cast<double>(options_.rate_min),
                                  static_cast<double>(options_.rate_max));
   allowance_ += rate * seconds_of(since);
   // The allowance may go negative, so the last part of a backlog is not delayed.
@@ -173,7 +172,7 @@ rpc::Task<void> Compactor::propose(Revision line) {
   const std::uint64_t number = ++newest_;
   in_flight_.insert(number);
   Bytes command = encode_compact(line, committer_.stamp());
-  auto committing = committer_.commit(std::move(command), clock_.now() + options_.commit_patience);
+  auto committing = committer_.commit(std::move(command), clock_.now() + options_.commit_timeout);
   const auto result = co_await kj::mv(committing);
   if (round != round_) co_return;
   in_flight_.erase(number);
@@ -207,7 +206,7 @@ kj::Promise<Status> Compactor::compact(Revision line, Instant deadline) {
   auto waiter = kj::newPromiseAndFulfiller<Status>();
   waiting_.emplace(line, Waiting{kj::mv(waiter.fulfiller), deadline, newest_});
   sweeper_.wake();
-  hurry();
+  run_now();
   return kj::mv(waiter.promise);
 }
 
@@ -217,12 +216,12 @@ void Compactor::on_fact(const raft::Fact& fact) {
     // Start from scratch: the previous leader's observations are not available here.
     due_ = {};
     aged_ = {};
-    noted_ = {clock_.now(), state_.revision()};
-    looked_at_ = clock_.now();
+    sample_ = {clock_.now(), state_.revision()};
+    checked_at_ = clock_.now();
     ++round_;
     in_flight_.clear();
     proposed_ = state_.compacted();
-    hurried_ = false;
+    run_requested_ = false;
     running_ = run(options_.tick);
   } else if (std::holds_alternative<raft::SteppedDown>(fact) ||
              std::holds_alternative<raft::BecameFollower>(fact)) {
@@ -245,7 +244,7 @@ bool Compactor::sweep() {
   const Instant now = clock_.now();
   for (auto it = waiting_.begin(); it != waiting_.end();) {
     const bool over = it->second.deadline <= now || !it->second.answer->isWaiting();
-    if (over) it->second.answer->fulfill(Status(goes_on(it->first, state_.compacted())));
+    if (over) it->second.answer->fulfill(Status(still_compacting(it->first, state_.compacted())));
     it = over ? waiting_.erase(it) : std::next(it);
   }
   return !waiting_.empty();

@@ -45,7 +45,7 @@ struct CompactorOptions {
   std::uint64_t rate_min = 10'000;
   std::uint64_t rate_max = 250'000;
   // How long to wait for a command's outcome.
-  Duration commit_patience = seconds(5);
+  Duration commit_timeout = seconds(5);
   std::size_t waiting_max = 1024;  // pending compact() calls
 };
 
@@ -73,7 +73,7 @@ class Compactor final : private kj::TaskSet::ErrorHandler {
   std::uint64_t backlog() const;
 
  private:
-  struct Noted {
+  struct Sample {
     Instant at;
     Revision revision;
   };
@@ -86,10 +86,10 @@ class Compactor final : private kj::TaskSet::ErrorHandler {
   // The interval between retention checks.
   Duration interval() const;
   rpc::Task<void> run(Duration first_pause);
-  void hurry();
-  void look();
-  Revision older_than_kept();
-  void carry_clock(const Stamp& stamp);
+  void run_now();
+  void check_retention();
+  Revision revision_at_retention_limit();
+  void advance_idle_clock(const Stamp& stamp);
   Revision target() const { return std::max(due_, wanted_); }
   void advance();
   rpc::Task<void> propose(Revision line);
@@ -106,9 +106,9 @@ class Compactor final : private kj::TaskSet::ErrorHandler {
 
   // The target that the age and size limits gave at the last check.
   Revision due_;
-  Instant looked_at_{};
+  Instant checked_at_{};
   // Level 1 only: the latest sample of the revision, and the last sample that is old enough.
-  Noted noted_{};
+  Sample sample_{};
   Revision aged_;
   bool leads_ = false;
   bool shut_down_ = false;
@@ -127,8 +127,8 @@ class Compactor final : private kj::TaskSet::ErrorHandler {
   Instant allowed_at_{};
 
   std::optional<rpc::Task<void>> running_;
-  bool hurried_ = false;  // run() resumes in this turn or the next
-  Sweeper sweeper_;
+  bool run_requested_ = false;  // run() resumes in this turn or the next
+  DeadlineSweeper sweeper_;
   kj::TaskSet tasks_;
 };
 

@@ -8,7 +8,7 @@
 
 namespace coord::service {
 
-void Finisher::on_fact(const raft::Fact& fact) {
+void DeleteFinisher::on_fact(const raft::Fact& fact) {
   if (std::holds_alternative<raft::LeadershipConfirmed>(fact)) {
     running_ = run();
   } else if (std::holds_alternative<raft::SteppedDown>(fact) ||
@@ -17,7 +17,7 @@ void Finisher::on_fact(const raft::Fact& fact) {
   }
 }
 
-rpc::Task<void> Finisher::run() {
+rpc::Task<void> DeleteFinisher::run() {
   std::map<std::uint64_t, Index> seen;
   while (true) {
     co_await clock_.timer.afterDelay(kInterval.count() * kj::MILLISECONDS);
@@ -36,10 +36,10 @@ rpc::Task<void> Finisher::run() {
   }
 }
 
-rpc::Task<void> Finisher::finish(Unfinished removal) {
+rpc::Task<void> DeleteFinisher::finish(Unfinished removal) {
   constexpr seconds kCommitTime{5};
   while (true) {
-    auto committing = scheduler_.commit_bulk(encode_go_on(removal, committer_.stamp()),
+    auto committing = scheduler_.commit_bulk(encode_continue_delete(removal, committer_.stamp()),
                                              clock_.now() + kCommitTime);
     const auto result = co_await kj::mv(committing);
     if (!result.ok() || result->writes.empty()) co_return;  // run() retries it

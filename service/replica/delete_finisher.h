@@ -15,16 +15,16 @@
 
 namespace coord::service {
 
-class Finisher {
+class DeleteFinisher {
  public:
   // A delete is taken over after this long without progress.
   static constexpr milliseconds kInterval{500};
 
   // References must outlive this object.
-  Finisher(const State& state, Committer& committer, Scheduler& scheduler, Clock clock)
+  DeleteFinisher(const State& state, Committer& committer, Scheduler& scheduler, Clock clock)
       : state_(state), committer_(committer), scheduler_(scheduler), clock_(std::move(clock)) {}
-  Finisher(const Finisher&) = delete;
-  Finisher& operator=(const Finisher&) = delete;
+  DeleteFinisher(const DeleteFinisher&) = delete;
+  DeleteFinisher& operator=(const DeleteFinisher&) = delete;
 
   void on_fact(const raft::Fact& fact);
   void shut_down() { running_.reset(); }

@@ -14,20 +14,23 @@ kj::Duration interval() {
 
 }  // namespace
 
-DigestWatch::DigestWatch(const DigestTrail& trail, kj::Timer& timer, Service service,
+DigestWatch::DigestWatch(const DigestHistory& history, kj::Timer& timer, Service service,
                          Handlers handlers)
-    : trail_(trail), timer_(timer), service_(std::move(service)), handlers_(std::move(handlers)) {}
+    : history_(history),
+      timer_(timer),
+      service_(std::move(service)),
+      handlers_(std::move(handlers)) {}
 
 void DigestWatch::set_others(const std::vector<MemberId>& others) {
   const std::set<MemberId> now(others.begin(), others.end());
-  std::erase_if(watches_, [&](const auto& entry) { return !now.contains(entry.first); });
+  std::erase_if(polls_, [&](const auto& entry) { return !now.contains(entry.first); });
   std::erase_if(different_, [&](MemberId other) { return !now.contains(other); });
   for (const MemberId other : now) {
-    if (!watches_.contains(other)) watches_.emplace(other, watch(other));
+    if (!polls_.contains(other)) polls_.emplace(other, poll(other));
   }
 }
 
-rpc::Task<void> DigestWatch::watch(MemberId other) {
+rpc::Task<void> DigestWatch::poll(MemberId other) {
   while (true) {
     co_await timer_.afterDelay(interval());
     auto service = service_(other);
@@ -51,7 +54,7 @@ void DigestWatch::compare(MemberId other, capnp::List<schema::StateDigest>::Read
   // Compare at the latest common index: digests that diverge once stay different.
   for (unsigned i = theirs.size(); i-- > 0;) {
     const Index index(theirs[i].getIndex());
-    const auto ours = trail_.at(index);
+    const auto ours = history_.at(index);
     if (!ours) continue;
     if (*ours == theirs[i].getDigest()) {
       different_.erase(other);
@@ -64,7 +67,7 @@ void DigestWatch::compare(MemberId other, capnp::List<schema::StateDigest>::Read
                    "digests are {:016x} and {:016x}",
                    other, index, *ours, theirs[i].getDigest());
     handlers_.differs(other, error);
-    if (2 * different_.size() > watches_.size() + 1) handlers_.outvoted(error);
+    if (2 * different_.size() > polls_.size() + 1) handlers_.outvoted(error);
     return;
   }
 }

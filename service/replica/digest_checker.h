@@ -31,7 +31,7 @@ namespace coord::service {
 
 // The state's running digest at recent log indexes. All members sample the same indexes, so any two
 // can compare their states.
-class DigestTrail {
+class DigestHistory {
  public:
   // Every 64th entry, and further back every 4096th. That covers a member that lags by a few
   // hundred thousand entries, and gives a sample every few minutes in a cluster with few writes.
@@ -40,7 +40,7 @@ class DigestTrail {
   static constexpr std::size_t kKept = 64;  // samples per interval
 
   // Call after every entry.
-  void note(const StatePosition& position) {
+  void record(const StatePosition& position) {
     const std::uint64_t index = position.applied.index.value();
     if (index % kInterval != 0) return;
     keep(recent_, position);
@@ -87,24 +87,24 @@ class DigestWatch {
   using Service = std::function<kj::Maybe<capnp::Capability::Client>(MemberId)>;
 
   // References must outlive this object.
-  DigestWatch(const DigestTrail& trail, kj::Timer& timer, Service service, Handlers handlers);
+  DigestWatch(const DigestHistory& history, kj::Timer& timer, Service service, Handlers handlers);
   DigestWatch(const DigestWatch&) = delete;
 
   // Sets the other voters. A majority is counted over them and this member.
   void set_others(const std::vector<MemberId>& others);
 
  private:
-  rpc::Task<void> watch(MemberId other);
+  rpc::Task<void> poll(MemberId other);
   void compare(MemberId other, capnp::List<schema::StateDigest>::Reader theirs);
 
-  const DigestTrail& trail_;
+  const DigestHistory& history_;
   kj::Timer& timer_;
   const Service service_;
   const Handlers handlers_;
   // Peers whose state differed at the last comparison.
   std::set<MemberId> different_;
   // One polling task per peer.
-  std::map<MemberId, rpc::Task<void>> watches_;
+  std::map<MemberId, rpc::Task<void>> polls_;
 };
 
 }  // namespace coord::service

@@ -16,10 +16,10 @@ namespace {
 
 // Members that support this level understand the current snapshot format.
 constexpr std::uint16_t kStateFormatLevel = 2;
-constexpr milliseconds kAnswerTime{1000};
-constexpr milliseconds kFirstPause{10};
-constexpr milliseconds kLongestPause{1000};
-constexpr milliseconds kWriteWaits{1000};
+constexpr milliseconds kPollTimeout{1000};
+constexpr milliseconds kPollBackoffMin{10};
+constexpr milliseconds kPollBackoffMax{1000};
+constexpr milliseconds kFirstWriteWaitMax{1000};
 constexpr seconds kCommitTime{5};
 
 Room decode(schema::MemberCondition::Reader condition) {
@@ -82,7 +82,7 @@ bool FeatureLevels::undecided() const {
 }
 
 rpc::Task<void> FeatureLevels::decided() {
-  const Instant end = deps_.clock.now() + kWriteWaits;
+  const Instant end = deps_.clock.now() + kFirstWriteWaitMax;
   while (undecided() && deps_.clock.now() < end) {
     co_await deps_.clock.timer.afterDelay(1 * kj::MILLISECONDS);
   }
@@ -113,29 +113,29 @@ void FeatureLevels::stop() {
 }
 
 rpc::Task<void> FeatureLevels::run() {
-  for (Backoff backoff(kFirstPause, kLongestPause);;) {
+  for (Backoff backoff(kPollBackoffMin, kPollBackoffMax);;) {
     const Duration pause = backoff.next();
     // Yield first: run() is started from within the node's leadership callback.
     co_await deps_.clock.timer.afterDelay(to_kj(milliseconds(1)));
     kj::Vector<kj::Promise<void>> answers;
     const raft::CoreStatus core = deps_.node.status();
     for (const MemberId member : core.configuration.members()) {
-      if (member != core.self) answers.add(ask(member));
+      if (member != core.self) answers.add(poll(member));
     }
     co_await kj::joinPromises(answers.releaseAsArray());
-    judge_rooms();
+    update_majority_room();
     if (deps_.state.level() < kFeatureLevel && deps_.node.confirmed_leader()) {
       auto raising = raise_level();
       co_await std::move(raising);
     }
     co_await deps_.clock.timer.afterDelay(
-        to_kj(deps_.state.level() < kFeatureLevel ? pause : Duration(kLongestPause)));
+        to_kj(deps_.state.level() < kFeatureLevel ? pause : Duration(kPollBackoffMax)));
   }
 }
 
 rpc::Task<void> FeatureLevels::raise_level() {
   // Use the current configuration: a member may have joined during the poll.
-  const auto known = known_by_all();
+  const auto known = lowest_supported_level();
   if (known && *known > deps_.state.level()) {
     raising_to_ = *known;
     auto raising = deps_.committer.commit(encode_raise_level(*known, deps_.committer.stamp()),
@@ -153,7 +153,7 @@ const Room& FeatureLevels::room() const {
 }
 
 // Counts this member as having enough room, because room() checks the local disk on every call.
-void FeatureLevels::judge_rooms() {
+void FeatureLevels::update_majority_room() {
   const raft::CoreStatus core = deps_.node.status();
   Room majority;
   majority.amount =
@@ -172,11 +172,11 @@ void FeatureLevels::judge_rooms() {
   room_of_majority_ = std::move(majority);
 }
 
-kj::Promise<void> FeatureLevels::ask(MemberId member) {
+kj::Promise<void> FeatureLevels::poll(MemberId member) {
   auto service = deps_.peer_service(member);
   KJ_IF_MAYBE (capability, service) {
     return deps_.clock.timer
-        .timeoutAfter(to_kj(kAnswerTime),
+        .timeoutAfter(to_kj(kPollTimeout),
                       capability->castAs<schema::Forward>().conditionRequest().send())
         .then(
             [this, member](capnp::Response<schema::Forward::ConditionResults>&& answer) {
@@ -184,24 +184,24 @@ kj::Promise<void> FeatureLevels::ask(MemberId member) {
               rooms_[member] = decode(answer.getCondition());
             },
             [this, member](kj::Exception&& broken) {
-              forget(member);
+              mark_unresponsive(member);
               // The first release does not implement this call.
               if (broken.getType() != kj::Exception::Type::UNIMPLEMENTED) return;
               known_[member] = 1;
               rooms_.erase(member);
             });
   }
-  forget(member);
+  mark_unresponsive(member);
   return kj::READY_NOW;
 }
 
 // Records that the member did not respond.
-void FeatureLevels::forget(MemberId member) {
+void FeatureLevels::mark_unresponsive(MemberId member) {
   known_.erase(member);
   rooms_[member] = {.amount = Room::Amount::kNone, .reason = {}};
 }
 
-std::optional<std::uint16_t> FeatureLevels::known_by_all() const {
+std::optional<std::uint16_t> FeatureLevels::lowest_supported_level() const {
   std::uint16_t lowest = kFeatureLevel;
   const raft::CoreStatus core = deps_.node.status();
   for (const MemberId member : core.configuration.members()) {

@@ -85,11 +85,11 @@ class FeatureLevels {
  private:
   rpc::Task<void> run();
   rpc::Task<void> raise_level();
-  kj::Promise<void> ask(MemberId member);
-  void judge_rooms();
-  void forget(MemberId member);
+  kj::Promise<void> poll(MemberId member);
+  void update_majority_room();
+  void mark_unresponsive(MemberId member);
   // The highest level that all members support. Nullopt until all have responded.
-  std::optional<std::uint16_t> known_by_all() const;
+  std::optional<std::uint16_t> lowest_supported_level() const;
   void stop();
 
   const Dependencies deps_;

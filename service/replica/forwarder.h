@@ -23,30 +23,30 @@ enum class Forwarding { kAllowed, kRefused };
 class Forwarder final {
  public:
   // `not_leader` builds the error for a request that must not be forwarded.
-  Forwarder(LeaderDoor& leader, Clock clock, std::function<Error()> not_leader)
+  Forwarder(LeaderTracker& leader, Clock clock, std::function<Error()> not_leader)
       : leader_(leader), clock_(std::move(clock)), not_leader_(std::move(not_leader)) {}
 
   // `local()` and `remote(service)` return Task<Status>, and live in the caller's frame. An attempt
   // that fails with kNotLeader and had no effect is retried until the deadline.
-  template <class Here, class There>
-  rpc::Task<Status> run_on_leader(Instant deadline, Forwarding forwarding, Here& here,
-                                  There& there) {
+  template <class Local, class Remote>
+  rpc::Task<Status> run_on_leader(Instant deadline, Forwarding forwarding, Local& local,
+                                  Remote& remote) {
     Backoff backoff(kBackoffMin, kBackoffMax);
     for (;;) {
       Status status;
-      if (leader_.here()) {
-        status = co_await here();
+      if (leader_.is_local()) {
+        status = co_await local();
       } else if (forwarding == Forwarding::kRefused) {
         co_return not_leader_();
       } else {
         auto found = leader_.find(deadline);
-        auto place = co_await kj::mv(found);
-        if (!place) {
-          status = place.error();
-        } else if (std::holds_alternative<LeaderDoor::Here>(*place)) {
-          status = co_await here();
+        auto location = co_await kj::mv(found);
+        if (!location) {
+          status = location.error();
+        } else if (std::holds_alternative<LeaderTracker::Local>(*location)) {
+          status = co_await local();
         } else {
-          auto forwarded = there(std::get<LeaderDoor::There>(*place).service);
+          auto forwarded = remote(std::get<LeaderTracker::Remote>(*location).service);
           status = co_await std::move(forwarded);
         }
       }
@@ -70,12 +70,12 @@ class Forwarder final {
   // Ends early, and resets the backoff, when leadership changes.
   kj::Promise<void> pause(Backoff& backoff, Instant deadline) {
     const Duration length = std::min(backoff.next(), deadline - clock_.now());
-    return clock_.timer.afterDelay(to_kj(length)).exclusiveJoin(leader_.moved().then([&backoff] {
+    return clock_.timer.afterDelay(to_kj(length)).exclusiveJoin(leader_.changed().then([&backoff] {
       backoff.reset();
     }));
   }
 
-  LeaderDoor& leader_;
+  LeaderTracker& leader_;
   const Clock clock_;
   const std::function<Error()> not_leader_;
 };

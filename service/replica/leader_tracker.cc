@@ -10,7 +10,7 @@ namespace coord::service {
 namespace {
 constexpr milliseconds kRetryAfter{200};
 
-bool moves_leadership(const raft::Fact& fact) {
+bool changes_leadership(const raft::Fact& fact) {
   return std::holds_alternative<raft::BecameFollower>(fact) ||
          std::holds_alternative<raft::BecameLeader>(fact) ||
          std::holds_alternative<raft::LeadershipConfirmed>(fact) ||
@@ -20,18 +20,18 @@ bool moves_leadership(const raft::Fact& fact) {
 }
 }  // namespace
 
-LeaderDoor::LeaderDoor(Dependencies dependencies, MemberId self, Duration patience,
-                       std::size_t waiting_max)
+LeaderTracker::LeaderTracker(Dependencies dependencies, MemberId self, Duration timeout,
+                             std::size_t waiting_max)
     : deps_(std::move(dependencies)),
       self_(self),
-      patience_(patience),
+      timeout_(timeout),
       waiting_max_(waiting_max),
-      moved_(next_move()),
+      changed_(next_change()),
       sweeper_(deps_.clock.timer, [this] { return sweep(); }) {
-  note_leader();
+  update_leaderless_since();
 }
 
-void LeaderDoor::note_leader() {
+void LeaderTracker::update_leaderless_since() {
   if (!deps_.node.leader().is_zero()) {
     leaderless_since_.reset();
   } else if (!leaderless_since_) {
@@ -39,30 +39,30 @@ void LeaderDoor::note_leader() {
   }
 }
 
-kj::ForkedPromise<void> LeaderDoor::next_move() {
+kj::ForkedPromise<void> LeaderTracker::next_change() {
   auto pair = kj::newPromiseAndFulfiller<void>();
-  moving_ = kj::mv(pair.fulfiller);
+  change_fulfiller_ = kj::mv(pair.fulfiller);
   return pair.promise.fork();
 }
 
-bool LeaderDoor::satisfied(bool reachable) {
+bool LeaderTracker::satisfied(bool reachable) {
   const MemberId leader = deps_.node.leader();
   if (leader.is_zero()) return false;
   if (!reachable || leader == self_) return true;
   return deps_.peer_service(leader) != nullptr;
 }
 
-std::optional<Error> LeaderDoor::refusal(Instant deadline) {
+std::optional<Error> LeaderTracker::refusal(Instant deadline) {
   if (shut_down_) return shutting_down();
   const Instant now = deps_.clock.now();
-  const bool hopeless = leaderless_since_ && now - *leaderless_since_ >= patience_;
-  if (!hopeless && now < deadline) return std::nullopt;
-  Error error = make_error(ErrorCode::kNoQuorum, "{}", why_not());
+  const bool timed_out = leaderless_since_ && now - *leaderless_since_ >= timeout_;
+  if (!timed_out && now < deadline) return std::nullopt;
+  Error error = make_error(ErrorCode::kNoQuorum, "{}", failure_reason());
   error.retry_after = kRetryAfter;
   return error;
 }
 
-std::string LeaderDoor::why_not() const {
+std::string LeaderTracker::failure_reason() const {
   if (leaderless_since_) {
     return deps_.why_no_leader ? deps_.why_no_leader()
                                : "no leader is known: a majority of the members is unreachable";
@@ -72,8 +72,8 @@ std::string LeaderDoor::why_not() const {
                      deps_.describe ? deps_.describe(leader) : fmt::format("member {}", leader));
 }
 
-kj::Promise<Status> LeaderDoor::wait(bool reachable, Instant deadline) {
-  note_leader();
+kj::Promise<Status> LeaderTracker::wait(bool reachable, Instant deadline) {
+  update_leaderless_since();
   if (satisfied(reachable) && !shut_down_) return Status::success();
   if (auto error = refusal(deadline)) return Status(std::move(*error));
   if (waiting_.size() >= waiting_max_) {
@@ -86,35 +86,35 @@ kj::Promise<Status> LeaderDoor::wait(bool reachable, Instant deadline) {
   return kj::mv(waiter.promise);
 }
 
-kj::Promise<Status> LeaderDoor::known(Instant deadline) {
+kj::Promise<Status> LeaderTracker::known(Instant deadline) {
   return wait(false, deadline);
 }
 
-kj::Promise<Result<LeaderDoor::Place>> LeaderDoor::find(Instant deadline) {
-  if (here() && !shut_down_) return Result<Place>(Place(Here{}));
-  return wait(true, deadline).then([this](Status status) -> Result<Place> {
+kj::Promise<Result<LeaderTracker::Location>> LeaderTracker::find(Instant deadline) {
+  if (is_local() && !shut_down_) return Result<Location>(Location(Local{}));
+  return wait(true, deadline).then([this](Status status) -> Result<Location> {
     if (!status.ok()) return status.error();
-    if (here()) return Place(Here{});
+    if (is_local()) return Location(Local{});
     const MemberId leader = deps_.node.leader();
     KJ_IF_MAYBE (service, deps_.peer_service(leader)) {
-      return Place(There{leader, service->castAs<schema::Forward>()});
+      return Location(Remote{leader, service->castAs<schema::Forward>()});
     }
     // The leader disconnected in the turn in which it was found.
     return make_error(ErrorCode::kNotLeader, "the leader changed during the request");
   });
 }
 
-void LeaderDoor::on_fact(const raft::Fact& fact) {
-  note_leader();
-  if (moves_leadership(fact)) {
-    moving_->fulfill();
-    moved_ = next_move();
+void LeaderTracker::on_fact(const raft::Fact& fact) {
+  update_leaderless_since();
+  if (changes_leadership(fact)) {
+    change_fulfiller_->fulfill();
+    changed_ = next_change();
   }
   if (!waiting_.empty()) sweep();
 }
 
-bool LeaderDoor::sweep() {
-  note_leader();
+bool LeaderTracker::sweep() {
+  update_leaderless_since();
   const bool known = satisfied(false);
   const bool reachable = satisfied(true);
   for (auto it = waiting_.begin(); it != waiting_.end();) {
@@ -132,7 +132,7 @@ bool LeaderDoor::sweep() {
   return !waiting_.empty();
 }
 
-void LeaderDoor::shut_down() {
+void LeaderTracker::shut_down() {
   shut_down_ = true;
   sweep();
 }

@@ -20,14 +20,14 @@
 
 namespace coord::service {
 
-class LeaderDoor {
+class LeaderTracker {
  public:
-  struct Here {};
-  struct There {
+  struct Local {};
+  struct Remote {
     MemberId member;
     schema::Forward::Client service;
   };
-  using Place = std::variant<Here, There>;
+  using Location = std::variant<Local, Remote>;
 
   struct Dependencies {
     raft::Node& node;
@@ -39,19 +39,20 @@ class LeaderDoor {
     std::function<std::string(MemberId)> describe = {};
   };
 
-  LeaderDoor(Dependencies dependencies, MemberId self, Duration patience, std::size_t waiting_max);
-  LeaderDoor(const LeaderDoor&) = delete;
-  LeaderDoor& operator=(const LeaderDoor&) = delete;
+  LeaderTracker(Dependencies dependencies, MemberId self, Duration timeout,
+                std::size_t waiting_max);
+  LeaderTracker(const LeaderTracker&) = delete;
+  LeaderTracker& operator=(const LeaderTracker&) = delete;
 
   // Errors: kNoQuorum, kOverloaded, kShuttingDown; never applied.
-  kj::Promise<Result<Place>> find(Instant deadline);
+  kj::Promise<Result<Location>> find(Instant deadline);
   // Resolves as soon as a leader is known, reachable or not. Errors as for find().
   kj::Promise<Status> known(Instant deadline);
 
   // Resolves at the next leadership event: a new leader, its confirmation, or a failed transfer.
-  kj::Promise<void> moved() { return moved_.addBranch(); }
+  kj::Promise<void> changed() { return changed_.addBranch(); }
 
-  bool here() const { return deps_.node.role() == raft::RoleName::kLeader; }
+  bool is_local() const { return deps_.node.role() == raft::RoleName::kLeader; }
 
   // Must be called for every fact that the node reports.
   void on_fact(const raft::Fact& fact);
@@ -64,25 +65,26 @@ class LeaderDoor {
     Instant deadline;
   };
 
-  kj::ForkedPromise<void> next_move();
+  kj::ForkedPromise<void> next_change();
   bool satisfied(bool reachable);
   std::optional<Error> refusal(Instant deadline);
-  std::string why_not() const;
+  std::string failure_reason() const;
   kj::Promise<Status> wait(bool reachable, Instant deadline);
-  void note_leader();
+  void update_leaderless_since();
   bool sweep();
 
   Dependencies deps_;
   MemberId self_;
-  Duration patience_;
+  Duration timeout_;
   std::size_t waiting_max_;
   // Unset while a leader is known.
   std::optional<Instant> leaderless_since_;
   std::list<Waiting> waiting_;
-  kj::Own<kj::PromiseFulfiller<void>> moving_;  // fulfills moved_; must be declared before it
-  kj::ForkedPromise<void> moved_;
+  kj::Own<kj::PromiseFulfiller<void>>
+      change_fulfiller_;  // fulfills changed_; must be declared before it
+  kj::ForkedPromise<void> changed_;
   bool shut_down_ = false;
-  Sweeper sweeper_;
+  DeadlineSweeper sweeper_;
 };
 
 }  // namespace coord::service

@@ -13,18 +13,18 @@
 
 namespace coord::service {
 
-class LeaseBook {
+class LeaseDeadlines {
  public:
   // `renewed`: when the lease was granted or last renewed, if this process saw that.
-  void add(LeaseId lease, milliseconds ttl, std::optional<Instant> noted);
-  void note(LeaseId lease, Instant now);
+  void add(LeaseId lease, milliseconds ttl, std::optional<Instant> renewed);
+  void renew(LeaseId lease, Instant now);
   void remove(LeaseId lease);
 
   // Starts tracking deadlines, as leader. Leases with no renewal time get a TTL from `confirmed`.
   void begin(Instant confirmed);
   void end();
 
-  std::size_t size() const { return notes_.size(); }
+  std::size_t size() const { return records_.size(); }
   // The heap's size, which stays within a small multiple of the number of leases.
   std::size_t queued() const { return heap_.size(); }
   std::optional<milliseconds> ttl(LeaseId lease) const;
@@ -44,10 +44,10 @@ class LeaseBook {
   void put_back(LeaseId lease, Instant earliest);
 
  private:
-  struct Note {
+  struct Record {
     milliseconds ttl{0};
     // When the last grant or renewal was applied here, which is never before it was received.
-    std::optional<Instant> noted = {};
+    std::optional<Instant> renewed = {};
     // Renewals that are not yet applied.
     std::uint32_t held = 0;
     // The time of the lease's one valid heap entry. Its other entries are stale.
@@ -63,11 +63,11 @@ class LeaseBook {
     }
   };
 
-  Instant deadline_of(const Note& note) const;
-  void queue(LeaseId lease, Note& note, Instant at);
-  void drop_left_overs();
+  Instant deadline_of(const Record& record) const;
+  void queue(LeaseId lease, Record& record, Instant at);
+  void drop_stale_entries();
 
-  std::unordered_map<LeaseId, Note> notes_;
+  std::unordered_map<LeaseId, Record> records_;
   std::vector<Due> heap_;
   std::optional<Instant> confirmed_;  // set between begin() and end()
 };

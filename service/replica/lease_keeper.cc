@@ -40,21 +40,21 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
         options_(options),
         clock_({.gap_max = options.tick + options.stall_min, .grace = options.grace}),
         tasks_(*this) {
-    fill_book();
+    load_leases();
   }
 
   // --- Applied entries ---------------------------------------------------------------------------
 
-  void on_lease_granted(LeaseId lease, milliseconds ttl) { book_.add(lease, ttl, observe()); }
-  void on_lease_renewed(LeaseId lease) { book_.note(lease, observe()); }
-  void on_lease_ended(LeaseId lease) { book_.remove(lease); }
+  void on_lease_granted(LeaseId lease, milliseconds ttl) { deadlines_.add(lease, ttl, observe()); }
+  void on_lease_renewed(LeaseId lease) { deadlines_.renew(lease, observe()); }
+  void on_lease_ended(LeaseId lease) { deadlines_.remove(lease); }
 
   void on_reloaded() {
     const bool leads = ticking_.has_value();
     stop_leading();
-    book_ = LeaseBook();
-    fill_book();
-    for (const LeaseId lease : gather_.leases) book_.hold(lease);
+    deadlines_ = LeaseDeadlines();
+    load_leases();
+    for (const LeaseId lease : batch_.leases) deadlines_.hold(lease);
     if (leads) lead();
   }
 
@@ -73,11 +73,11 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     ticking_.reset();
     expiring_.reset();
     clock_.end();
-    book_.end();
+    deadlines_.end();
   }
 
   std::optional<milliseconds> remaining(LeaseId lease) const {
-    const auto deadline = book_.deadline(lease);
+    const auto deadline = deadlines_.deadline(lease);
     if (!deadline) return std::nullopt;
     const Duration left = clock_.monotonic(*deadline) - from_kj(timer_.now());
     return std::max(milliseconds(0), std::chrono::ceil<milliseconds>(left));
@@ -93,19 +93,19 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
                                                      "{} renewals in one call, {} are allowed",
                                                      leases.size(), limits::kRenewalsMax));
     }
-    if (gather_.leases.size() + leases.size() > limits::kRenewalsMax) send_gathered();
+    if (batch_.leases.size() + leases.size() > limits::kRenewalsMax) send_renewals();
     const Instant now = from_kj(timer_.now());
-    Instant due = now + options_.gather_max;
+    Instant due = now + options_.batch_delay_max;
     for (const LeaseId lease : leases) {
-      if (gather_.leases.insert(lease).second) book_.hold(lease);
-      if (const auto ttl = book_.ttl(lease)) due = std::min(due, now + Duration(*ttl) / 10);
+      if (batch_.leases.insert(lease).second) deadlines_.hold(lease);
+      if (const auto ttl = deadlines_.ttl(lease)) due = std::min(due, now + Duration(*ttl) / 10);
     }
     auto paf = kj::newPromiseAndFulfiller<Result<std::vector<Renewal>>>();
-    gather_.waiting.push_back({std::move(leases), kj::mv(paf.fulfiller)});
-    if (!gather_.due || due < *gather_.due) {
-      gather_.due = due;
-      tasks_.add(timer_.atTime(to_kj(due)).then([this, number = gather_.number] {
-        if (gather_.number == number) send_gathered();
+    batch_.waiting.push_back({std::move(leases), kj::mv(paf.fulfiller)});
+    if (!batch_.due || due < *batch_.due) {
+      batch_.due = due;
+      tasks_.add(timer_.atTime(to_kj(due)).then([this, number = batch_.number] {
+        if (batch_.number == number) send_renewals();
       }));
     }
     return kj::mv(paf.promise);
@@ -114,8 +114,8 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
   void shut_down() {
     shut_down_ = true;
     stop_leading();
-    Gather gather = take_gathered();
-    answer(gather, shutting_down());
+    RenewalBatch batch = take_renewals();
+    answer(batch, shutting_down());
   }
 
  private:
@@ -124,25 +124,25 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     kj::Own<kj::PromiseFulfiller<Result<std::vector<Renewal>>>> answer;
   };
   // A batch of renewals that is being collected.
-  struct Gather {
+  struct RenewalBatch {
     std::uint64_t number = 0;
     std::set<LeaseId> leases = {};
     std::vector<Waiting> waiting = {};
     std::optional<Instant> due = {};
   };
 
-  void fill_book() {
-    source_.each([this](LeaseId lease, milliseconds ttl) { book_.add(lease, ttl, {}); });
+  void load_leases() {
+    source_.each([this](LeaseId lease, milliseconds ttl) { deadlines_.add(lease, ttl, {}); });
   }
   Instant observe() { return clock_.observe(from_kj(timer_.now())); }
-  Instant patience() const { return from_kj(timer_.now()) + options_.commit_patience; }
+  Instant commit_deadline() const { return from_kj(timer_.now()) + options_.commit_timeout; }
 
   void lead() {
     if (shut_down_) return;
     stop_leading();
     const Instant now = from_kj(timer_.now());
     clock_.begin(now);
-    book_.begin(clock_.observe(now));
+    deadlines_.begin(clock_.observe(now));
     ticking_ = tick();
     expiring_ = expire();
   }
@@ -157,30 +157,30 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
 
   rpc::Task<void> expire() {
     while (true) {
-      co_await timer_.atTime(to_kj(next_look()));
+      co_await timer_.atTime(to_kj(next_check()));
       const Instant now = observe();
       if (now < clock_.quiet_until()) continue;
-      const std::vector<LeaseExpiry> batch = take_batch(now);
+      const std::vector<LeaseExpiry> batch = take_expired(now);
       if (batch.empty()) continue;
       const auto result =
-          co_await committer_.commit(encode_expire(batch, committer_.stamp()), patience());
+          co_await committer_.commit(encode_expire(batch, committer_.stamp()), commit_deadline());
       settle(batch, result);
       co_await timer_.afterDelay(to_kj(options_.expire_pause));
     }
   }
 
-  Instant next_look() {
+  Instant next_check() {
     const Instant now = observe();
     const Instant soon = now + options_.tick;
-    const Instant due = std::max(book_.next().value_or(soon), clock_.quiet_until());
+    const Instant due = std::max(deadlines_.next().value_or(soon), clock_.quiet_until());
     return clock_.monotonic(std::min(due, soon));
   }
 
-  std::vector<LeaseExpiry> take_batch(Instant now) {
+  std::vector<LeaseExpiry> take_expired(Instant now) {
     std::vector<LeaseExpiry> batch;
     std::uint64_t cost = 0;
     while (cost < options_.expire_batch_max) {
-      const auto lease = book_.take_due(now, now + options_.tick);
+      const auto lease = deadlines_.take_due(now, now + options_.tick);
       if (!lease) break;
       const auto terms = source_.terms(*lease);
       CHECK(terms, "lease {} has a deadline but is not in the state", *lease);
@@ -194,33 +194,34 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
   void settle(const std::vector<LeaseExpiry>& batch, const Result<CommandResults>& result) {
     const Duration retry_after = result.ok() ? Duration(0) : Duration(result.error().retry_after);
     const Instant again = observe() + std::max(options_.tick, retry_after);
-    for (const LeaseExpiry& expiry : batch) book_.put_back(expiry.lease, again);
+    for (const LeaseExpiry& expiry : batch) deadlines_.put_back(expiry.lease, again);
   }
 
-  Gather take_gathered() {
-    Gather next{.number = gather_.number + 1};
-    return std::exchange(gather_, std::move(next));
+  RenewalBatch take_renewals() {
+    RenewalBatch next{.number = batch_.number + 1};
+    return std::exchange(batch_, std::move(next));
   }
 
-  void send_gathered() { tasks_.add(commit(take_gathered())); }
+  void send_renewals() { tasks_.add(commit(take_renewals())); }
 
-  rpc::Task<void> commit(Gather gather) {
-    const std::vector<LeaseId> leases(gather.leases.begin(), gather.leases.end());
-    auto result = co_await committer_.commit(encode_renew(leases, committer_.stamp()), patience());
+  rpc::Task<void> commit(RenewalBatch batch) {
+    const std::vector<LeaseId> leases(batch.leases.begin(), batch.leases.end());
+    auto result =
+        co_await committer_.commit(encode_renew(leases, committer_.stamp()), commit_deadline());
     if (result.ok() && result->failure) result = *std::move(result->failure);
-    answer(gather, result);
+    answer(batch, result);
   }
 
-  void answer(Gather& gather, const Result<CommandResults>& result) {
+  void answer(RenewalBatch& batch, const Result<CommandResults>& result) {
     std::map<LeaseId, Renewal> renewals;
     std::size_t i = 0;
-    for (const LeaseId lease : gather.leases) {
-      book_.release(lease);
+    for (const LeaseId lease : batch.leases) {
+      deadlines_.release(lease);
       if (!result.ok()) continue;
       const std::optional<milliseconds>& ttl = result->renewed.at(i++);
       renewals.emplace(lease, ttl ? Renewal(*ttl) : Renewal(not_found(lease)));
     }
-    for (Waiting& waiting : gather.waiting) {
+    for (Waiting& waiting : batch.waiting) {
       if (!result.ok()) {
         waiting.answer->fulfill(result.error());
         continue;
@@ -243,8 +244,8 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
   const LeaseKeeperOptions options_;
 
   LeaseClock clock_;
-  LeaseBook book_;
-  Gather gather_;
+  LeaseDeadlines deadlines_;
+  RenewalBatch batch_;
   bool shut_down_ = false;
 
   // While this member leads.

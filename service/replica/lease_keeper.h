@@ -35,7 +35,7 @@ namespace coord::service {
 
 struct LeaseKeeperOptions {
   // Renewals are batched for at most min(TTL/10, this).
-  Duration gather_max = milliseconds(100);
+  Duration batch_delay_max = milliseconds(100);
   // The leader's clock sampling interval. A gap longer than tick + stall_min is a stall.
   Duration tick = milliseconds(50);
   Duration stall_min = milliseconds(100);
@@ -46,7 +46,7 @@ struct LeaseKeeperOptions {
   // Limit on leases plus attached keys in one expire command.
   std::size_t expire_batch_max = limits::kExpireBatchMax;
   // How long to wait for a command's outcome.
-  Duration commit_patience = seconds(5);
+  Duration commit_timeout = seconds(5);
 };
 
 // The keeper's view of the leases: the state, or a fake in tests.

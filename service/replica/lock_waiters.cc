@@ -15,12 +15,12 @@ bool settled(const LockStanding& standing, LockToken held) {
 
 class LockWaiters::Waiting {
  public:
-  Waiting(kj::PromiseFulfiller<Result<LockStanding>>& answer, LockWaiters& all, Place place,
+  Waiting(kj::PromiseFulfiller<Result<LockStanding>>& answer, LockWaiters& all, Key key,
           LockToken held, Instant deadline)
       : answer_(answer),
         held_(held),
         all_(&all),
-        place_(all.waiting_.emplace(std::move(place), this)),
+        key_(all.waiting_.emplace(std::move(key), this)),
         deadline_(all.deadlines_.emplace(deadline, this)) {}
   ~Waiting() {
     if (all_ != nullptr) all_->forget(*this);
@@ -33,7 +33,7 @@ class LockWaiters::Waiting {
   kj::PromiseFulfiller<Result<LockStanding>>& answer_;
   const LockToken held_;
   LockWaiters* all_;  // null once answered
-  std::multimap<Place, Waiting*>::iterator place_;
+  std::multimap<Key, Waiting*>::iterator key_;
   std::multimap<Instant, Waiting*>::iterator deadline_;
 };
 
@@ -59,7 +59,7 @@ kj::Promise<Result<LockStanding>> LockWaiters::wait(const LockName& name, LeaseI
         make_error(ErrorCode::kOverloaded, "{} requests are waiting for locks", waiting_.size()));
   }
   sweeper_.wake();
-  return kj::newAdaptedPromise<Result<LockStanding>, Waiting>(*this, Place(name, lease), held,
+  return kj::newAdaptedPromise<Result<LockStanding>, Waiting>(*this, Key(name, lease), held,
                                                               deadline);
 }
 
@@ -70,19 +70,19 @@ void LockWaiters::answer(Waiting& waiting, Result<LockStanding> answer) {
 
 void LockWaiters::forget(Waiting& waiting) {
   waiting.all_ = nullptr;
-  waiting_.erase(waiting.place_);
+  waiting_.erase(waiting.key_);
   deadlines_.erase(waiting.deadline_);
 }
 
 void LockWaiters::on_lock_changed(const LockName& name, LeaseId lease) {
-  Place place(name, lease);
-  if (waiting_.contains(place)) changed_.insert(std::move(place));
+  Key key(name, lease);
+  if (waiting_.contains(key)) changed_.insert(std::move(key));
 }
 
 void LockWaiters::after_apply() {
-  for (const Place& place : std::exchange(changed_, {})) {
-    const LockStanding standing = state_.lock_standing(place.first, place.second);
-    for (auto [at, end] = waiting_.equal_range(place); at != end;) {
+  for (const Key& key : std::exchange(changed_, {})) {
+    const LockStanding standing = state_.lock_standing(key.first, key.second);
+    for (auto [at, end] = waiting_.equal_range(key); at != end;) {
       Waiting& waiting = *(at++)->second;
       if (settled(standing, waiting.held_)) answer(waiting, Result<LockStanding>(standing));
     }
@@ -90,7 +90,7 @@ void LockWaiters::after_apply() {
 }
 
 void LockWaiters::on_reloaded() {
-  for (const auto& [place, waiting] : waiting_) changed_.insert(place);
+  for (const auto& [key, waiting] : waiting_) changed_.insert(key);
   after_apply();
 }
 
@@ -98,8 +98,8 @@ bool LockWaiters::sweep() {
   const Instant now = clock_.now();
   while (!deadlines_.empty() && deadlines_.begin()->first <= now) {
     Waiting& waiting = *deadlines_.begin()->second;
-    const Place& place = waiting.place_->first;
-    answer(waiting, Result<LockStanding>(state_.lock_standing(place.first, place.second)));
+    const Key& key = waiting.key_->first;
+    answer(waiting, Result<LockStanding>(state_.lock_standing(key.first, key.second)));
   }
   return !waiting_.empty();
 }

@@ -37,7 +37,7 @@ class LockWaiters {
   void shut_down();
 
  private:
-  using Place = std::pair<LockName, LeaseId>;
+  using Key = std::pair<LockName, LeaseId>;
   class Waiting;  // lives in the promise
 
   void answer(Waiting& waiting, Result<LockStanding> answer);
@@ -47,12 +47,12 @@ class LockWaiters {
   const State& state_;
   Clock clock_;
   std::size_t waiting_max_;
-  std::multimap<Place, Waiting*> waiting_;
+  std::multimap<Key, Waiting*> waiting_;
   std::multimap<Instant, Waiting*> deadlines_;  // the same waiters, by deadline
   // Keys of waiting_ that changed since the last after_apply().
-  std::set<Place> changed_;
+  std::set<Key> changed_;
   bool shut_down_ = false;
-  Sweeper sweeper_;
+  DeadlineSweeper sweeper_;
 };
 
 }  // namespace coord::service

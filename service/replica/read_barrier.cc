@@ -8,7 +8,7 @@ namespace coord::service {
 
 namespace {
 
-Error no_round() {
+Error not_confirmed() {
   Error error = make_error(ErrorCode::kNoQuorum,
                            "no majority of the members confirmed the read before its deadline");
   error.retry_after = milliseconds(100);
@@ -16,17 +16,18 @@ Error no_round() {
 }
 
 // Errors that a retry may resolve, at another leader or at the same one.
-bool passing(ErrorCode code) {
+bool is_transient(ErrorCode code) {
   return code == ErrorCode::kNotLeader || code == ErrorCode::kNoQuorum ||
          code == ErrorCode::kCancelled;
 }
 
 // Retry interval while the leader is known but does not serve reads yet.
-constexpr milliseconds kAskAgain{2};
+constexpr milliseconds kRetryInterval{2};
 
 }  // namespace
 
-ReadGate::ReadGate(raft::Node& node, LeaderDoor& leader, Clock clock, std::size_t waiting_max)
+ReadBarrier::ReadBarrier(raft::Node& node, LeaderTracker& leader, Clock clock,
+                         std::size_t waiting_max)
     : node_(node),
       leader_(leader),
       clock_(std::move(clock)),
@@ -34,14 +35,14 @@ ReadGate::ReadGate(raft::Node& node, LeaderDoor& leader, Clock clock, std::size_
       table_(std::make_shared<Table>()),
       sweeper_(clock_.timer, [this] { return sweep(); }) {}
 
-void ReadGate::Table::settle(std::uint64_t id, Result<Index> answer) {
+void ReadBarrier::Table::settle(std::uint64_t id, Result<Index> answer) {
   const auto it = waiting.find(id);
   if (it == waiting.end()) return;
   it->second.answer->fulfill(std::move(answer));
   waiting.erase(it);
 }
 
-kj::Promise<Result<Index>> ReadGate::ask(Instant deadline) {
+kj::Promise<Result<Index>> ReadBarrier::request_index(Instant deadline) {
   auto waiter = kj::newPromiseAndFulfiller<Result<Index>>();
   const std::uint64_t id = ++table_->last;
   table_->waiting.emplace(id, Waiting{kj::mv(waiter.fulfiller), deadline});
@@ -52,7 +53,7 @@ kj::Promise<Result<Index>> ReadGate::ask(Instant deadline) {
   return kj::mv(waiter.promise);
 }
 
-rpc::Task<Status> ReadGate::pass(Instant deadline, Index* index) {
+rpc::Task<Status> ReadBarrier::wait(Instant deadline, Index* index) {
   for (;;) {
     if (shut_down_) co_return shutting_down();
     if (table_->waiting.size() >= waiting_max_) {
@@ -64,35 +65,35 @@ rpc::Task<Status> ReadGate::pass(Instant deadline, Index* index) {
       const Status known = co_await kj::mv(waiting);
       if (!known.ok()) co_return known;
     }
-    const Instant asked = clock_.boot_clock();
-    const Result<Index> answer = co_await ask(deadline);
+    const Instant started = clock_.boot_clock();
+    const Result<Index> answer = co_await request_index(deadline);
     if (answer.ok()) {
-      fresh_as_of_ = std::max(fresh_as_of_.value_or(asked), asked);
+      fresh_as_of_ = std::max(fresh_as_of_.value_or(started), started);
       if (index != nullptr) *index = *answer;
       co_return Status::success();
     }
-    if (!passing(answer.error().code) || clock_.now() >= deadline) co_return answer.error();
-    co_await clock_.timer.afterDelay(kAskAgain.count() * kj::MILLISECONDS);
+    if (!is_transient(answer.error().code) || clock_.now() >= deadline) co_return answer.error();
+    co_await clock_.timer.afterDelay(kRetryInterval.count() * kj::MILLISECONDS);
   }
 }
 
-std::optional<milliseconds> ReadGate::staleness() const {
+std::optional<milliseconds> ReadBarrier::staleness() const {
   if (!fresh_as_of_) return std::nullopt;
   return std::chrono::ceil<milliseconds>(clock_.boot_clock() - *fresh_as_of_);
 }
 
-bool ReadGate::sweep() {
+bool ReadBarrier::sweep() {
   const Instant now = clock_.now();
   auto& waiting = table_->waiting;
   for (auto it = waiting.begin(); it != waiting.end();) {
     const bool over = it->second.deadline <= now || !it->second.answer->isWaiting();
-    if (over) it->second.answer->fulfill(Result<Index>(no_round()));
+    if (over) it->second.answer->fulfill(Result<Index>(not_confirmed()));
     it = over ? waiting.erase(it) : std::next(it);
   }
   return !waiting.empty();
 }
 
-void ReadGate::shut_down() {
+void ReadBarrier::shut_down() {
   shut_down_ = true;
   for (auto& [id, waiting] : table_->waiting) {
     waiting.answer->fulfill(Result<Index>(shutting_down()));

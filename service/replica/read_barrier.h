@@ -19,15 +19,15 @@
 
 namespace coord::service {
 
-class ReadGate {
+class ReadBarrier {
  public:
-  ReadGate(raft::Node& node, LeaderDoor& leader, Clock clock, std::size_t waiting_max);
-  ReadGate(const ReadGate&) = delete;
-  ReadGate& operator=(const ReadGate&) = delete;
+  ReadBarrier(raft::Node& node, LeaderTracker& leader, Clock clock, std::size_t waiting_max);
+  ReadBarrier(const ReadBarrier&) = delete;
+  ReadBarrier& operator=(const ReadBarrier&) = delete;
 
   // Errors: kNoQuorum (also at the deadline), kOverloaded, kShuttingDown. If `index` is not null,
   // it receives the read index, and must outlive the task.
-  rpc::Task<Status> pass(Instant deadline, Index* index = nullptr);
+  rpc::Task<Status> wait(Instant deadline, Index* index = nullptr);
 
   // An upper bound on the age of the local state: the time since the start of the latest successful
   // wait(), or nullopt if there was none. Heartbeats give no such bound, because a lagging member
@@ -48,17 +48,17 @@ class ReadGate {
     void settle(std::uint64_t id, Result<Index> answer);
   };
 
-  kj::Promise<Result<Index>> ask(Instant deadline);
+  kj::Promise<Result<Index>> request_index(Instant deadline);
   bool sweep();
 
   raft::Node& node_;
-  LeaderDoor& leader_;
+  LeaderTracker& leader_;
   Clock clock_;
   std::size_t waiting_max_;
   bool shut_down_ = false;
   std::optional<Instant> fresh_as_of_;  // by the boot clock
   std::shared_ptr<Table> table_;
-  Sweeper sweeper_;
+  DeadlineSweeper sweeper_;
 };
 
 }  // namespace coord::service

@@ -6,56 +6,56 @@ namespace coord::service {
 
 namespace {
 
-constexpr kj::Duration kAskInterval = 300 * kj::MILLISECONDS;
+constexpr kj::Duration kCheckInterval = 300 * kj::MILLISECONDS;
 constexpr kj::Duration kFresh = 100 * kj::MILLISECONDS;
 // Clients abandon an attempt to open a watch after two seconds, and would then miss the error.
-constexpr Duration kOpeningPatience = seconds(1);
-constexpr std::size_t kTrailMax = std::size_t{64} << 10;
+constexpr Duration kOpenTimeout = seconds(1);
+constexpr std::size_t kRevisionLogMax = std::size_t{64} << 10;
 
 }  // namespace
 
-void Contact::Trail::add(Index applied, Revision revision) {
+void QuorumMonitor::RevisionLog::add(Index applied, Revision revision) {
   steps_.emplace_back(applied, revision);
-  if (steps_.size() > kTrailMax) steps_.pop_front();
+  if (steps_.size() > kRevisionLogMax) steps_.pop_front();
 }
 
-void Contact::Trail::restart(Index applied, Revision revision) {
+void QuorumMonitor::RevisionLog::restart(Index applied, Revision revision) {
   steps_.assign(1, {applied, revision});
 }
 
 // For an index before the oldest step kept, returns that step's revision, which may be newer.
-Revision Contact::Trail::newest_at(Index index) const {
+Revision QuorumMonitor::RevisionLog::newest_at(Index index) const {
   const auto after = std::upper_bound(steps_.begin(), steps_.end(), index,
                                       [](Index i, const auto& step) { return i < step.first; });
   return after == steps_.begin() ? after->second : std::prev(after)->second;
 }
 
-Contact::Contact(const WatchSource& source, kj::Timer& timer, ReadIndex read_index,
-                 Duration patience, Handlers handlers)
+QuorumMonitor::QuorumMonitor(const WatchSource& source, kj::Timer& timer, ReadIndex read_index,
+                             Duration timeout, Handlers handlers)
     : source_(source),
       timer_(timer),
       read_index_(std::move(read_index)),
-      patience_(patience),
+      timeout_(timeout),
       handlers_(std::move(handlers)),
       tasks_(*this) {}
 
-void Contact::keep() {
-  if (keeping_ || !handlers_.needed()) return;
-  keeping_ = true;
-  ask();
-  tasks_.add(timer_.afterDelay(kAskInterval).then([this] {
-    keeping_ = false;
-    keep();
+void QuorumMonitor::start() {
+  if (running_ || !handlers_.needed()) return;
+  running_ = true;
+  check();
+  tasks_.add(timer_.afterDelay(kCheckInterval).then([this] {
+    running_ = false;
+    start();
   }));
 }
 
-void Contact::ask() {
-  if (std::exchange(asking_, true)) return;
-  tasks_.add(read_index_(patience_).then([this, asked = timer_.now()](Result<Index> index) {
-    asking_ = false;
+void QuorumMonitor::check() {
+  if (std::exchange(checking_, true)) return;
+  tasks_.add(read_index_(timeout_).then([this, started = timer_.now()](Result<Index> index) {
+    checking_ = false;
     if (index.ok()) {
       confirmed_ = source_.revision();
-      confirmed_at_ = asked;
+      confirmed_at_ = started;
       return handlers_.confirmed();
     }
     // Overload is not loss of quorum: the next check retries.
@@ -66,34 +66,35 @@ void Contact::ask() {
   }));
 }
 
-bool Contact::fresh() const {
+bool QuorumMonitor::fresh() const {
   KJ_IF_MAYBE (at, confirmed_at_) return timer_.now() - *at < kFresh;
   return false;
 }
 
-kj::Promise<Result<Revision>> Contact::now() {
-  auto trail = trail_.lock();
-  if (trail == nullptr) {
-    trail = std::make_shared<Trail>();
-    trail->restart(source_.applied(), source_.revision());
-    trail_ = trail;
+kj::Promise<Result<Revision>> QuorumMonitor::current_revision() {
+  auto revisions = revisions_.lock();
+  if (revisions == nullptr) {
+    revisions = std::make_shared<RevisionLog>();
+    revisions->restart(source_.applied(), source_.revision());
+    revisions_ = revisions;
   }
-  return read_index_(kOpeningPatience)
-      .then([trail = std::move(trail)](Result<Index> index) -> Result<Revision> {
+  return read_index_(kOpenTimeout)
+      .then([revisions = std::move(revisions)](Result<Index> index) -> Result<Revision> {
         if (!index.ok()) return std::move(index).error();
-        return trail->newest_at(*index);
+        return revisions->newest_at(*index);
       });
 }
 
-void Contact::on_changes(Revision revision) {
-  if (const auto trail = trail_.lock()) trail->add(source_.applied(), revision);
+void QuorumMonitor::on_changes(Revision revision) {
+  if (const auto revisions = revisions_.lock()) revisions->add(source_.applied(), revision);
 }
 
-void Contact::on_reloaded() {
-  if (const auto trail = trail_.lock()) trail->restart(source_.applied(), source_.revision());
+void QuorumMonitor::on_reloaded() {
+  if (const auto revisions = revisions_.lock())
+    revisions->restart(source_.applied(), source_.revision());
 }
 
-void Contact::taskFailed(kj::Exception&&) {
+void QuorumMonitor::taskFailed(kj::Exception&&) {
   // The API is shutting down, and this member's watches with it.
 }
 

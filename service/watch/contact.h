@@ -19,11 +19,11 @@
 
 namespace coord::service {
 
-class Contact final : private kj::TaskSet::ErrorHandler {
+class QuorumMonitor final : private kj::TaskSet::ErrorHandler {
  public:
   // Runs a read barrier. Resolves with the read index once this member has applied everything
   // committed before the call. Fails after `timeout` at the latest.
-  using ReadIndex = std::function<kj::Promise<Result<Index>>(Duration patience)>;
+  using ReadIndex = std::function<kj::Promise<Result<Index>>(Duration timeout)>;
   struct Handlers {
     // Whether there are any watches.
     std::function<bool()> needed;
@@ -32,13 +32,13 @@ class Contact final : private kj::TaskSet::ErrorHandler {
     std::function<void(const Error&)> lost;
   };
 
-  Contact(const WatchSource& source, kj::Timer& timer, ReadIndex read_index, Duration patience,
-          Handlers handlers);
+  QuorumMonitor(const WatchSource& source, kj::Timer& timer, ReadIndex read_index, Duration timeout,
+                Handlers handlers);
 
   // Checks periodically, for as long as needed() returns true.
-  void keep();
+  void start();
   // Checks once, unless a check is in flight.
-  void ask();
+  void check();
 
   // Whether confirmed() is recent enough to report without another check.
   bool fresh() const;
@@ -47,7 +47,7 @@ class Contact final : private kj::TaskSet::ErrorHandler {
 
   // Resolves with the cluster's current revision, once applied here. No write acknowledged before
   // the call is newer, and every write made after the result is. Errors as for the read barrier.
-  kj::Promise<Result<Revision>> now();
+  kj::Promise<Result<Revision>> current_revision();
 
   // See WatchHub.
   void on_changes(Revision revision);
@@ -55,7 +55,7 @@ class Contact final : private kj::TaskSet::ErrorHandler {
 
  private:
   // Maps log indexes to revisions, for the entries applied while a current_revision() is pending.
-  class Trail {
+  class RevisionLog {
    public:
     void add(Index applied, Revision revision);
     void restart(Index applied, Revision revision);
@@ -70,14 +70,14 @@ class Contact final : private kj::TaskSet::ErrorHandler {
   const WatchSource& source_;
   kj::Timer& timer_;
   const ReadIndex read_index_;
-  const Duration patience_;
+  const Duration timeout_;
   const Handlers handlers_;
 
-  std::weak_ptr<Trail> trail_;
+  std::weak_ptr<RevisionLog> revisions_;
   Revision confirmed_;
   kj::Maybe<kj::TimePoint> confirmed_at_;  // when that check started
-  bool asking_ = false;
-  bool keeping_ = false;
+  bool checking_ = false;
+  bool running_ = false;
   kj::TaskSet tasks_;  // last: its tasks use everything above
 };
 

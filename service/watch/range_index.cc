@@ -37,7 +37,7 @@ void RangeIndex::remove(const KeyInterval& interval, WatchId id) {
   if (single->second.empty()) singles_.erase(single);
 }
 
-bool RangeIndex::concerns_any(std::string_view key) const {
+bool RangeIndex::matches_any(std::string_view key) const {
   return singles_.find(key) != singles_.end() || any_below(root_.get(), key);
 }
 

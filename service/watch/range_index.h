@@ -30,7 +30,7 @@ class RangeIndex {
   void add(const KeyInterval& interval, WatchId id, Watcher& watcher);
   void remove(const KeyInterval& interval, WatchId id);
 
-  bool concerns_any(std::string_view key) const;
+  bool matches_any(std::string_view key) const;
   // Calls visit(Watcher&) once for each interval that contains the key.
   template <class Visit>
   void visit(std::string_view key, Visit&& visit) const {

@@ -17,17 +17,17 @@ constexpr Duration kProgressIntervalMax = seconds(60);
 }  // namespace
 
 WatchHub::Impl::Impl(const WatchSource& source, kj::Timer& timer, FillHeader fill_header,
-                     Contact::ReadIndex read_index, WatchOptions options)
+                     QuorumMonitor::ReadIndex read_index, WatchOptions options)
     : source_(source),
       timer_(timer),
       fill_header_(std::move(fill_header)),
       options_(options),
       revision_(source.revision()),
       shared_{source, ChangeRing(revision_.next()), revision_, options.batch_bytes_max},
-      contact_(source, timer, std::move(read_index), options.contact_patience,
-               {.needed = [this] { return !watches_.empty(); },
-                .confirmed = [this] { send_progress(); },
-                .lost = [this](const Error& error) { end_all(error); }}),
+      quorum_(source, timer, std::move(read_index), options.contact_patience,
+              {.needed = [this] { return !watches_.empty(); },
+               .confirmed = [this] { send_progress(); },
+               .lost = [this](const Error& error) { fail_all(error); }}),
       tasks_(*this) {}
 
 // --- State changes ------------------------------------------------------------------------------
@@ -36,22 +36,22 @@ void WatchHub::Impl::on_changes(Revision revision, std::span<const Change> chang
   CHECK_LT(revision_, revision);
   const bool all_offered = shared_.offered == revision_;
   revision_ = revision;
-  contact_.on_changes(revision);
+  quorum_.on_changes(revision);
   if (!waiting_.empty() && waiting_.begin()->first <= revision) schedule();
   if (watches_.empty()) {
     shared_.ring.reset(revision.next());
     shared_.offered = revision;
     return;
   }
-  const bool concerns = std::any_of(changes.begin(), changes.end(), [this](const Change& change) {
-    return index_.concerns_any(change.key);
+  const bool matches = std::any_of(changes.begin(), changes.end(), [this](const Change& change) {
+    return index_.matches_any(change.key);
   });
-  if (!concerns) {
+  if (!matches) {
     if (all_offered) shared_.offered = revision;
     return;
   }
   shared_.ring.push(revision, changes);
-  make_room();
+  evict_oldest();
   schedule();
 }
 
@@ -62,20 +62,20 @@ void WatchHub::Impl::on_reloaded() {
   }
   // The ring lacks the changes that the snapshot covers.
   revision_ = source_.revision();
-  contact_.on_reloaded();
+  quorum_.on_reloaded();
   shared_.ring.reset(revision_.next());
   shared_.offered = revision_;
   schedule();
 }
 
 // Outside apply(), on_changes() has reported every change, so the source's revision is safe to use.
-void WatchHub::Impl::note_revision() {
+void WatchHub::Impl::sync_revision() {
   const bool all_offered = shared_.offered == revision_;
   revision_ = source_.revision();
   if (all_offered) shared_.offered = revision_;
 }
 
-void WatchHub::Impl::make_room() {
+void WatchHub::Impl::evict_oldest() {
   while (shared_.ring.bytes() > options_.ring_bytes_max) {
     // An entry must be offered before it is evicted, or a live watch would miss it.
     const ChangeRing::Entry& front = shared_.ring.front();
@@ -134,7 +134,7 @@ void WatchHub::Impl::schedule() {
 
 void WatchHub::Impl::run() {
   scheduled_ = false;
-  note_revision();
+  sync_revision();
   if (timer_.now() != budget_turn_) {
     budget_turn_ = timer_.now();
     budget_ = WatchBudget();
@@ -159,13 +159,13 @@ void WatchHub::Impl::step(Entry& entry, WatchBudget& budget) {
   if (batch) {
     if (const Error* error = std::get_if<Error>(&*batch)) return fail(entry, *error);
     const std::size_t bytes = words_of(*batch) * sizeof(capnp::word);
-    if (tell(entry, *std::move(batch))) budget.spend(kSendCost, bytes);
+    if (add_to_message(entry, *std::move(batch))) budget.spend(kSendCost, bytes);
   } else if (!entry.watcher.idle()) {
     enqueue(entry);
   }
 }
 
-bool WatchHub::Impl::tell(Entry& entry, WatchBatch batch) {
+bool WatchHub::Impl::add_to_message(Entry& entry, WatchBatch batch) {
   WatchOutlet& outlet = *entry.outlet;
   if (outlet.batch && !same(*outlet.batch, batch)) send(outlet);
   const bool first = !outlet.batch;
@@ -176,7 +176,7 @@ bool WatchHub::Impl::tell(Entry& entry, WatchBatch batch) {
   outlet.watches.push_back(entry.watcher.id());
   outlet.numbers.push_back(entry.number);
   entry.sending = true;
-  entry.told_at = timer_.now();
+  entry.sent_at = timer_.now();
   return first;
 }
 
@@ -197,8 +197,8 @@ void WatchHub::Impl::send(WatchOutlet& outlet) {
   auto out = request.initBatch();
   fill_header_(out.initHeader());
   if (outlet.shared) {
-    auto whom = out.initWatches(static_cast<unsigned>(numbers.size()));
-    for (unsigned i = 0; i < whom.size(); ++i) whom.set(i, numbers[i]);
+    auto recipients = out.initWatches(static_cast<unsigned>(numbers.size()));
+    for (unsigned i = 0; i < recipients.size(); ++i) recipients.set(i, numbers[i]);
   }
   encode_batch(batch, out);
 
@@ -227,11 +227,11 @@ void WatchHub::Impl::on_sent(WatchId id) {
 
 // Sends a final error and removes the watch.
 void WatchHub::Impl::fail(Entry& entry, const Error& error) {
-  tell(entry, error);
+  add_to_message(entry, error);
   remove(entry.watcher.id());
 }
 
-void WatchHub::Impl::end_all(const Error& error) {
+void WatchHub::Impl::fail_all(const Error& error) {
   while (!watches_.empty()) fail(watches_.begin()->second, error);
   send_all();
 }
@@ -257,26 +257,26 @@ void WatchHub::Impl::arm_progress() {
     }
     progress_armed_ = nullptr;
     // A progress notification implies that this member is current, so it needs a recent check.
-    if (contact_.fresh()) return send_progress();
-    contact_.ask();
+    if (quorum_.fresh()) return send_progress();
+    quorum_.check();
   }));
 }
 
 // Also called after every successful quorum check. Due notifications stay due until then.
 void WatchHub::Impl::send_progress() {
-  note_revision();
+  sync_revision();
   const kj::TimePoint now = timer_.now();
   while (!progress_.empty() && progress_.begin()->first <= now) {
     Entry& entry = watches_.find(progress_.begin()->second)->second;
     progress_.erase(progress_.begin());
     const kj::Duration interval = entry.watcher.spec().progress_interval;
     // Any batch counts as progress. Rescheduling only here keeps sending cheap.
-    const kj::TimePoint due = entry.told_at + interval;
+    const kj::TimePoint due = entry.sent_at + interval;
     await_progress(entry, due > now ? due : now + interval);
     if (due > now) continue;
     const auto through = entry.watcher.progress();
     if (!entry.sending && through) {
-      tell(entry, WatchProgress{std::min(*through, contact_.confirmed())});
+      add_to_message(entry, WatchProgress{std::min(*through, quorum_.confirmed())});
     }
   }
   send_all();
@@ -312,8 +312,8 @@ kj::Promise<void> WatchHub::Impl::wait_for(Revision revision) {
   }
   auto paf = kj::newPromiseAndFulfiller<void>();
   waiting_.emplace(revision, kj::mv(paf.fulfiller));
-  const kj::Duration patience = options_.future_patience.count() * kj::NANOSECONDS;
-  return paf.promise.exclusiveJoin(timer_.afterDelay(patience));
+  const kj::Duration timeout = options_.future_revision_timeout.count() * kj::NANOSECONDS;
+  return paf.promise.exclusiveJoin(timer_.afterDelay(timeout));
 }
 
 void WatchHub::Impl::wake_waiting() {
@@ -352,12 +352,12 @@ Result<WatchId> WatchHub::Impl::add(WatchSpec spec, std::shared_ptr<WatchOutlet>
   for (const KeyInterval& interval : entry.watcher.spec().keys.list()) {
     index_.add(interval, last_id_, entry.watcher);
   }
-  entry.told_at = timer_.now();
-  await_progress(entry, entry.told_at + entry.watcher.spec().progress_interval);
+  entry.sent_at = timer_.now();
+  await_progress(entry, entry.sent_at + entry.watcher.spec().progress_interval);
   arm_progress();
   enqueue(entry);
   schedule();
-  contact_.keep();
+  quorum_.start();
   return last_id_;
 }
 
@@ -382,7 +382,7 @@ void WatchHub::Impl::hold(WatchId id, bool held) {
 
 void WatchHub::Impl::shut_down() {
   shut_down_ = true;
-  end_all(make_error(ErrorCode::kShuttingDown, "this member is shutting down"));
+  fail_all(make_error(ErrorCode::kShuttingDown, "this member is shutting down"));
   for (auto& [revision, fulfiller] : waiting_) fulfiller->fulfill();
   waiting_.clear();
 }
@@ -398,7 +398,7 @@ void WatchHub::Impl::taskFailed(kj::Exception&&) {
 }
 
 WatchHub::WatchHub(const WatchSource& source, kj::Timer& timer, FillHeader fill_header,
-                   Contact::ReadIndex read_index, WatchOptions options)
+                   QuorumMonitor::ReadIndex read_index, WatchOptions options)
     : impl_(std::make_shared<Impl>(source, timer, std::move(fill_header), std::move(read_index),
                                    options)) {}
 WatchHub::~WatchHub() = default;

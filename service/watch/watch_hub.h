@@ -36,7 +36,7 @@ struct WatchOptions {
   Duration progress_interval = seconds(10);
   // How long a watch that starts beyond the next revision waits for this member to catch up. That
   // happens when the client resumes from a member that was slightly ahead.
-  Duration future_patience = seconds(1);
+  Duration future_revision_timeout = seconds(1);
   // Quorum is considered lost when a read barrier does not succeed within this time.
   Duration contact_patience = seconds(3);
   std::size_t ring_bytes_max = limits::kWatchRingBytesMax;
@@ -52,7 +52,7 @@ class WatchHub {
   // `source`, the timer and what `fill_header` uses must outlive the hub. What `read_index` uses
   // need only outlive its last call. Clients' capabilities may outlive the hub.
   WatchHub(const WatchSource& source, kj::Timer& timer, FillHeader fill_header,
-           Contact::ReadIndex read_index, WatchOptions options = {});
+           QuorumMonitor::ReadIndex read_index, WatchOptions options = {});
   ~WatchHub();
   WatchHub(const WatchHub&) = delete;
   WatchHub& operator=(const WatchHub&) = delete;

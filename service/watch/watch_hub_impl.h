@@ -30,7 +30,7 @@ struct WatchOutlet {
 class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
  public:
   Impl(const WatchSource& source, kj::Timer& timer, FillHeader fill_header,
-       Contact::ReadIndex read_index, WatchOptions options);
+       QuorumMonitor::ReadIndex read_index, WatchOptions options);
 
   void on_changes(Revision revision, std::span<const Change> changes);
   void on_reloaded();
@@ -39,7 +39,7 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
 
   // For the service.
   Result<WatchSpec> parse(schema::WatchRequest::Reader request) const;
-  Contact& contact() { return contact_; }
+  QuorumMonitor& quorum() { return quorum_; }
   // Whether the watch starts beyond this member's next revision, and so must wait.
   bool is_future(const WatchSpec& spec) const;
   kj::Promise<void> wait_for(Revision revision);
@@ -64,12 +64,12 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
     bool sending = false;                                      // a batch is in flight
     bool held = false;                                         // see hold()
     bool queued = false;                                       // in ready_
-    kj::TimePoint told_at = kj::origin<kj::TimePoint>();       // when it was last sent something
+    kj::TimePoint sent_at = kj::origin<kj::TimePoint>();       // when it was last sent something
     kj::TimePoint progress_due = kj::origin<kj::TimePoint>();  // its key in progress_
   };
 
-  void note_revision();
-  void make_room();
+  void sync_revision();
+  void evict_oldest();
   void offer(const ChangeRing::Entry& entry, WatchBudget& budget);
   void offer_all(WatchBudget& budget);
   void enqueue(Entry& entry);
@@ -78,12 +78,12 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   void run();
   void step(Entry& entry, WatchBudget& budget);
   // Returns false if the batch joined a pending message. Call send_all() in the same turn.
-  bool tell(Entry& entry, WatchBatch batch);
+  bool add_to_message(Entry& entry, WatchBatch batch);
   void send(WatchOutlet& outlet);
   void send_all();
   void on_sent(WatchId id);
   void fail(Entry& entry, const Error& error);
-  void end_all(const Error& error);
+  void fail_all(const Error& error);
 
   void await_progress(Entry& entry, kj::TimePoint due);
   void arm_progress();
@@ -109,7 +109,7 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   std::set<std::pair<kj::TimePoint, WatchId>> progress_;
   kj::Maybe<kj::TimePoint> progress_armed_;
 
-  Contact contact_;
+  QuorumMonitor quorum_;
   bool scheduled_ = false;
   bool shut_down_ = false;
   // The remaining budget, and the turn that it belongs to.

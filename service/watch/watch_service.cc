@@ -61,7 +61,7 @@ class WatchHub::Service final : public schema::Watch::Server {
     if (!spec.ok()) return fail(context, spec.error());
     opening.spec = *std::move(spec);
     context.releaseParams();
-    return hub->contact().now().then(
+    return hub->quorum().current_revision().then(
         [this, context, opening = std::move(opening)](Result<Revision> now) mutable {
           return begin(context, std::move(opening), now);
         });

@@ -77,12 +77,12 @@ std::optional<WatchBatch> Watcher::next_batch(WatchBudget& budget) {
       room = scan_history(batch, budget, failure);
     }
   }
-  if (room && !failure && within_last(batch)) {
+  if (room && !failure && ends_mid_revision(batch)) {
     begun_ = std::move(batch);
     return std::nullopt;
   }
   // Deliver the events found before a failure first. The next call hits the failure again.
-  if (failure) batch.partial = within_last(batch);
+  if (failure) batch.partial = ends_mid_revision(batch);
   if (!batch.events.empty()) return batch;
   if (failure) return *std::move(failure);
   return std::nullopt;
@@ -173,7 +173,7 @@ bool Watcher::scan_history(WatchEvents& batch, WatchBudget& budget, std::optiona
   return room;
 }
 
-bool Watcher::within_last(const WatchEvents& batch) const {
+bool Watcher::ends_mid_revision(const WatchEvents& batch) const {
   return offset_ > 0 && !batch.events.empty() && batch.events.back().change.mod_revision == next_;
 }
 

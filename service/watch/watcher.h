@@ -95,7 +95,7 @@ class Watcher {
   bool take(Revision revision, std::span<const Change> changes, bool keep, WatchEvents& batch,
             WatchBudget& budget);
   // Whether the batch ends with events of a partly examined revision.
-  bool within_last(const WatchEvents& batch) const;
+  bool ends_mid_revision(const WatchEvents& batch) const;
   bool wants(const Change& change) const;
   bool previous_is_known(Revision revision) const;
 

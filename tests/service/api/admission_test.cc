@@ -71,10 +71,10 @@ class Admission : public testing::Test {
 };
 
 TEST_F(Admission, Refusal_StopsEveryMethodOfEveryService) {
-  auto door = member_.api().client_door({.address = "client:2"});
-  expect_all_refused(kj::cp(door), capnp::Schema::from<schema::Coord>());
+  auto bootstrap = member_.api().client_door({.address = "client:2"});
+  expect_all_refused(kj::cp(bootstrap), capnp::Schema::from<schema::Coord>());
   const Admit refusing = std::exchange(member_.admit, admit_all);
-  const auto login = cluster_.wait(door.loginRequest().send());
+  const auto login = cluster_.wait(bootstrap.loginRequest().send());
   member_.admit = refusing;
   const capnp::DynamicStruct::Reader services = login.getServices();
   for (const auto field : services.getSchema().getFields()) {

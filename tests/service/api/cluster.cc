@@ -205,7 +205,7 @@ TestMember::TestMember(TestCluster& cluster, MemberId self,
   watch_source_ = std::make_unique<StateWatchSource>(*state_);
   watches_ = std::make_unique<WatchHub>(
       *watch_source_, clock.timer, [this](schema::Header::Builder out) { api_->fill(out); },
-      [this](Duration patience) { return api_->read_index(patience); });
+      [this](Duration timeout) { return api_->read_index(timeout); });
   compactor_ = std::make_unique<Compactor>(
       *state_, *applier_, clock, [] { return true; }, cluster.history());
   ApiOptions options;
@@ -229,7 +229,7 @@ TestMember::TestMember(TestCluster& cluster, MemberId self,
           .refuse_writes = [this] { return refuse_writes; },
           .stats = [] { return ServerStats{.version = "this-one"}; },
           .identify = [this](std::string address, Duration) -> kj::Promise<Result<FoundMember>> {
-            if (cluster_.nobody_answers) return kj::NEVER_DONE;
+            if (cluster_.probes_hang) return kj::NEVER_DONE;
             return cluster_.identify(address);
           },
           .room = [this]() -> const Room& { return room; },
@@ -248,7 +248,7 @@ TestMember::TestMember(TestCluster& cluster, MemberId self,
 
 TestMember::~TestMember() noexcept = default;
 
-void TestMember::become(TestMember& other) {
+void TestMember::install_snapshot_of(TestMember& other) {
   other.state_->save();
   tables_.replace(other.tables_.contents());
   state_->reload();

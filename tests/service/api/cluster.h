@@ -68,7 +68,7 @@ class TestMember final : public StateObserver, public raft::NodeObserver, public
   schema::Forward::Client forward() { return api_->member_door().castAs<schema::Forward>(); }
 
   // Installs the other member's state as a snapshot. The node is bypassed, so isolate this member.
-  void become(TestMember& other);
+  void install_snapshot_of(TestMember& other);
   void turn(Instant now);
   void receive(raft::Message message);
   // If set, the member rejects writes with this error.
@@ -143,7 +143,7 @@ class TestCluster {
   void upgrade(MemberId member) { old_.erase(member); }
 
   // If set, identity probes never complete.
-  bool nobody_answers = false;
+  bool probes_hang = false;
   // Time that the machines spent suspended. Only their boot clocks count it.
   Duration suspended{0};
 

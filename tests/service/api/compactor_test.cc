@@ -57,14 +57,14 @@ class CompactorTest : public testing::Test, private Committer {
     scope.poll();
   }
   // These count revisions from the first write, which is revision 2 in the state.
-  std::uint64_t line() {
+  std::uint64_t compacted() {
     return std::max<std::uint64_t>(machine.state().compacted().value(), 1) - 1;
   }
   std::uint64_t newest() { return machine.state().revision().value() - 1; }
-  std::optional<Status>& ask(std::uint64_t revision, milliseconds patience = seconds(60)) {
+  std::optional<Status>& ask(std::uint64_t revision, milliseconds timeout = seconds(60)) {
     auto& answer = *answers.emplace_back(std::make_unique<std::optional<Status>>());
     asking.add(
-        compactor->compact(Revision(revision + 1), now + patience).then([&answer](Status status) {
+        compactor->compact(Revision(revision + 1), now + timeout).then([&answer](Status status) {
           answer = std::move(status);
         }));
     scope.poll();
@@ -116,13 +116,13 @@ TEST_F(CompactorTest, History_IsCompacted_OnlyWhenOlderThanTheRetention) {
   run(seconds(5));
   write(100);
   run(milliseconds(4900));
-  EXPECT_EQ(line(), 0u);
+  EXPECT_EQ(compacted(), 0u);
   run(milliseconds(400));
-  EXPECT_EQ(line(), 100u) << "what was the newest ten seconds ago can still be read";
+  EXPECT_EQ(compacted(), 100u) << "what was the newest ten seconds ago can still be read";
   run(seconds(4));
-  EXPECT_EQ(line(), 100u);
+  EXPECT_EQ(compacted(), 100u);
   run(seconds(2));
-  EXPECT_EQ(line(), 200u);
+  EXPECT_EQ(compacted(), 200u);
 }
 
 TEST_F(CompactorTest, MinimumRevisions_AreKept_RegardlessOfAge) {
@@ -130,10 +130,10 @@ TEST_F(CompactorTest, MinimumRevisions_AreKept_RegardlessOfAge) {
   lead();
   write(100);
   run(seconds(10));
-  EXPECT_EQ(line(), 0u);
+  EXPECT_EQ(compacted(), 0u);
   write(100);
   run(seconds(10));
-  EXPECT_EQ(line(), 50u);
+  EXPECT_EQ(compacted(), 50u);
 }
 
 TEST_F(CompactorTest, ByteLimit_OverridesAgeAndMinimumRevisions) {
@@ -142,10 +142,10 @@ TEST_F(CompactorTest, ByteLimit_OverridesAgeAndMinimumRevisions) {
   lead();
   write(90);
   run(seconds(1));
-  EXPECT_EQ(line(), 0u);
+  EXPECT_EQ(compacted(), 0u);
   write(210);
   run(seconds(1));
-  EXPECT_EQ(line(), 201u) << "the newest 100 are left";
+  EXPECT_EQ(compacted(), 201u) << "the newest 100 are left";
 }
 
 // Without writes, only the leaders' clock commands record the passing of time.
@@ -159,7 +159,7 @@ TEST_F(CompactorTest, IdleCluster_CompactsHistory_AcrossLeaderChanges) {
     run(seconds(2));
     compactor->on_fact(raft::SteppedDown{Term(1), true});
   }
-  EXPECT_EQ(line(), 100u);
+  EXPECT_EQ(compacted(), 100u);
   const std::uint64_t applied = machine.state().position().applied.index.value();
   lead();
   run(seconds(20));
@@ -177,23 +177,23 @@ TEST_F(CompactorTest, LevelOne_CompactsLateRatherThanEarly) {
   run(seconds(5));
   write(101);
   run(milliseconds(9900));
-  EXPECT_EQ(line(), 0u);
+  EXPECT_EQ(compacted(), 0u);
   run(seconds(10));
-  EXPECT_EQ(line(), 100u);
+  EXPECT_EQ(compacted(), 100u);
 }
 
 TEST_F(CompactorTest, Follower_ProposesNothing_ButKnowsTheAgeOnceItLeads) {
   make({.keep = seconds(1), .revisions_kept = 0});
   write(100);
   run(seconds(5));
-  EXPECT_EQ(line(), 0u);
+  EXPECT_EQ(compacted(), 0u);
   write(100);
   lead();
   run(milliseconds(100));
-  EXPECT_EQ(line(), 100u);
+  EXPECT_EQ(compacted(), 100u);
   compactor->on_fact(raft::SteppedDown{Term(1), true});
   run(seconds(5));
-  EXPECT_EQ(line(), 100u);
+  EXPECT_EQ(compacted(), 100u);
 }
 
 TEST_F(CompactorTest, Backlog_IsCompactedInSmallCommands_WithPauses) {
@@ -214,7 +214,7 @@ TEST_F(CompactorTest, Backlog_IsCompactedInSmallCommands_WithPauses) {
     EXPECT_LE(proposals.size(), 2u) << "in one turn of the loop";
     commit_all();
   }
-  EXPECT_EQ(line(), newest());
+  EXPECT_EQ(compacted(), newest());
   std::size_t all = 0;
   for (const std::size_t changes : taken) {
     EXPECT_LE(changes, limits::kCompactBytesMax / limits::kChangeBytesMin + 1);
@@ -233,7 +233,7 @@ TEST_F(CompactorTest, LargeValues_AreBatchedByBytes_AtTheSameRate) {
   run(seconds(2));
   lead();
   run(milliseconds(500));
-  EXPECT_EQ(line(), 400u);
+  EXPECT_EQ(compacted(), 400u);
   EXPECT_THAT(taken, testing::Each(testing::Le(4u)));
   EXPECT_GE(taken.size(), 100u);
 }
@@ -250,8 +250,8 @@ TEST_F(CompactorTest, Deletes_CountTowardsTheRate) {
   run(seconds(2));
   lead();
   run(milliseconds(500));
-  EXPECT_GT(line(), 50u);
-  EXPECT_LT(line(), 150u) << "5000 deletes, two of them to a revision in a hundred";
+  EXPECT_GT(compacted(), 50u);
+  EXPECT_LT(compacted(), 150u) << "5000 deletes, two of them to a revision in a hundred";
   run(milliseconds(2500));
   EXPECT_EQ(compactor->backlog(), 0u);
 }
@@ -265,7 +265,7 @@ TEST_F(CompactorTest, LargeBacklog_DrainsFasterThanWritesArrive) {
     step();
     commit_all();
   }
-  EXPECT_LT(newest() - line(), 2.5 * 40'000);
+  EXPECT_LT(newest() - compacted(), 2.5 * 40'000);
 }
 
 TEST_F(CompactorTest, Compaction_Pauses_WhileCheckpointsAreBehind) {
@@ -274,10 +274,10 @@ TEST_F(CompactorTest, Compaction_Pauses_WhileCheckpointsAreBehind) {
   write(1000);
   may_propose = false;
   run(seconds(5));
-  EXPECT_EQ(line(), 0u);
+  EXPECT_EQ(compacted(), 0u);
   may_propose = true;
   run(seconds(1));
-  EXPECT_EQ(line(), 1000u);
+  EXPECT_EQ(compacted(), 1000u);
 }
 
 TEST_F(CompactorTest, FailedCommand_IsProposedAgain) {
@@ -290,7 +290,7 @@ TEST_F(CompactorTest, FailedCommand_IsProposedAgain) {
     proposal.answer->fulfill(Result<CommandResults>(make_error(ErrorCode::kOverloaded, "not now")));
   }
   run(seconds(1));
-  EXPECT_EQ(line(), 1000u);
+  EXPECT_EQ(compacted(), 1000u);
 }
 
 TEST_F(CompactorTest, Request_Completes_WhenTheRevisionIsCompacted) {
@@ -304,7 +304,7 @@ TEST_F(CompactorTest, Request_Completes_WhenTheRevisionIsCompacted) {
   run(seconds(5));
   ASSERT_TRUE(answer);
   EXPECT_TRUE(answer->ok());
-  EXPECT_EQ(line(), 3000u) << "and no further";
+  EXPECT_EQ(compacted(), 3000u) << "and no further";
 }
 
 TEST_F(CompactorTest, Request_IsRejected_ForAFutureOrCompactedRevision) {
@@ -355,7 +355,7 @@ TEST_F(CompactorTest, Outcome_IsUnknown_WhenLeadershipEndsAfterSomeCommandsAppli
   lead();
   write(5000);
   auto& answer = ask(5000);
-  while (line() == 0) run(milliseconds(1));
+  while (compacted() == 0) run(milliseconds(1));
   EXPECT_TRUE(proposals.empty());
   compactor->on_fact(raft::SteppedDown{Term(1), true});
   scope.poll();
@@ -410,7 +410,7 @@ TEST_F(CompactorTest, Outcome_IsUnknownAtTheDeadline_AndCompactionContinues) {
   EXPECT_EQ(answer->error().code, ErrorCode::kDeadlineExceeded);
   EXPECT_EQ(answer->error().outcome, Outcome::kUnknown);
   run(seconds(10));
-  EXPECT_EQ(line(), 20'000u);
+  EXPECT_EQ(compacted(), 20'000u);
 }
 
 TEST_F(CompactorTest, ShutDown_FailsWaitingRequests) {

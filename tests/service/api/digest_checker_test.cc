@@ -18,28 +18,28 @@ StatePosition at(std::uint64_t index, std::uint64_t digest) {
   return {.applied = {.term = Term(1), .index = Index(index)}, .digest = digest};
 }
 
-TEST(DigestTrail, Samples_AreAtTheSameIndexesOnEveryMember) {
-  DigestTrail trail;
-  constexpr std::uint64_t kEntries = 100 * DigestTrail::kLongInterval;
-  for (std::uint64_t i = 1; i <= kEntries; ++i) trail.note(at(i, i * 3));
-  EXPECT_EQ(trail.at(Index(kEntries)), kEntries * 3);
-  EXPECT_EQ(trail.at(Index(kEntries - DigestTrail::kInterval)),
-            (kEntries - DigestTrail::kInterval) * 3);
-  EXPECT_EQ(trail.at(Index(kEntries - 1)), std::nullopt);
-  EXPECT_EQ(trail.at(Index(kEntries - 60 * DigestTrail::kLongInterval)),
-            (kEntries - 60 * DigestTrail::kLongInterval) * 3);
-  EXPECT_EQ(trail.at(Index(DigestTrail::kLongInterval)), std::nullopt) << "too long ago";
-  EXPECT_LE(trail.all().size(), 2 * DigestTrail::kKept);
+TEST(DigestHistory, Samples_AreAtTheSameIndexesOnEveryMember) {
+  DigestHistory history;
+  constexpr std::uint64_t kEntries = 100 * DigestHistory::kLongInterval;
+  for (std::uint64_t i = 1; i <= kEntries; ++i) history.record(at(i, i * 3));
+  EXPECT_EQ(history.at(Index(kEntries)), kEntries * 3);
+  EXPECT_EQ(history.at(Index(kEntries - DigestHistory::kInterval)),
+            (kEntries - DigestHistory::kInterval) * 3);
+  EXPECT_EQ(history.at(Index(kEntries - 1)), std::nullopt);
+  EXPECT_EQ(history.at(Index(kEntries - 60 * DigestHistory::kLongInterval)),
+            (kEntries - 60 * DigestHistory::kLongInterval) * 3);
+  EXPECT_EQ(history.at(Index(DigestHistory::kLongInterval)), std::nullopt) << "too long ago";
+  EXPECT_LE(history.all().size(), 2 * DigestHistory::kKept);
 }
 
 class FakeMember final : public schema::Forward::Server {
  public:
-  explicit FakeMember(DigestTrail trail) : trail_(std::move(trail)) {}
+  explicit FakeMember(DigestHistory history) : history_(std::move(history)) {}
   kj::Promise<void> digests(DigestsContext call) override {
     if (hangs) return kj::NEVER_DONE;
     EXPECT_EQ(call.getParams().getFormat(), kDigestFormat);
     call.getResults().setFormat(format);
-    const auto all = trail_.all();
+    const auto all = history_.all();
     auto list = call.getResults().initDigests(static_cast<unsigned>(all.size()));
     unsigned next = 0;
     for (const auto& [index, digest] : all) {
@@ -52,27 +52,27 @@ class FakeMember final : public schema::Forward::Server {
   std::uint16_t format = kDigestFormat;
 
  private:
-  DigestTrail trail_;
+  DigestHistory history_;
 };
 
-class DigestWatchTest : public testing::Test {
+class DigestCheckerTest : public testing::Test {
  protected:
-  ~DigestWatchTest() noexcept override {}
+  ~DigestCheckerTest() noexcept override {}
 
-  static DigestTrail trail_to(std::uint64_t last, std::uint64_t spoilt_from = UINT64_MAX) {
-    DigestTrail trail;
-    for (std::uint64_t i = 1; i <= last; ++i) trail.note(at(i, i >= spoilt_from ? i + 1 : i));
-    return trail;
+  static DigestHistory trail_to(std::uint64_t last, std::uint64_t spoilt_from = UINT64_MAX) {
+    DigestHistory history;
+    for (std::uint64_t i = 1; i <= last; ++i) history.record(at(i, i >= spoilt_from ? i + 1 : i));
+    return history;
   }
 
-  FakeMember& add(MemberId id, DigestTrail trail) {
-    auto member = kj::heap<FakeMember>(std::move(trail));
+  FakeMember& add(MemberId id, DigestHistory history) {
+    auto member = kj::heap<FakeMember>(std::move(history));
     FakeMember& added = *member;
     members_.emplace(id, schema::Forward::Client(kj::mv(member)));
     return added;
   }
 
-  void watch(DigestTrail own) {
+  void watch(DigestHistory own) {
     own_ = std::move(own);
     watch_.emplace(
         own_, timer_,
@@ -98,14 +98,14 @@ class DigestWatchTest : public testing::Test {
   kj::WaitScope scope_{loop_};
   kj::TimePoint now_ = kj::origin<kj::TimePoint>();
   kj::TimerImpl timer_{now_};
-  DigestTrail own_;
+  DigestHistory own_;
   std::map<MemberId, schema::Forward::Client> members_;
   int differs_ = 0;
   int outvoted_ = 0;
   std::optional<DigestWatch> watch_;
 };
 
-TEST_F(DigestWatchTest, EqualStates_ReportNothing_EvenWhenAPeerLags) {
+TEST_F(DigestCheckerTest, EqualStates_ReportNothing_EvenWhenAPeerLags) {
   add(kSecond, trail_to(1000));
   add(kThird, trail_to(300));
   watch(trail_to(900));
@@ -113,7 +113,7 @@ TEST_F(DigestWatchTest, EqualStates_ReportNothing_EvenWhenAPeerLags) {
   EXPECT_EQ(differs_, 0);
 }
 
-TEST_F(DigestWatchTest, OneDifferingPeer_IsReported_ButDoesNotOutvote) {
+TEST_F(DigestCheckerTest, OneDifferingPeer_IsReported_ButDoesNotOutvote) {
   add(kSecond, trail_to(1000, 500));
   add(kThird, trail_to(1000));
   watch(trail_to(900));
@@ -122,7 +122,7 @@ TEST_F(DigestWatchTest, OneDifferingPeer_IsReported_ButDoesNotOutvote) {
   EXPECT_EQ(outvoted_, 0);
 }
 
-TEST_F(DigestWatchTest, DifferingMajority_OutvotesThisMember) {
+TEST_F(DigestCheckerTest, DifferingMajority_OutvotesThisMember) {
   add(kSecond, trail_to(1000));
   add(kThird, trail_to(2000));
   watch(trail_to(900, 500));
@@ -130,7 +130,7 @@ TEST_F(DigestWatchTest, DifferingMajority_OutvotesThisMember) {
   EXPECT_EQ(outvoted_, 1);
 }
 
-TEST_F(DigestWatchTest, Difference_IsNotSeen_UntilThePeerReachesIt) {
+TEST_F(DigestCheckerTest, Difference_IsNotSeen_UntilThePeerReachesIt) {
   add(kSecond, trail_to(400));
   add(kThird, trail_to(400));
   watch(trail_to(900, 500));
@@ -138,7 +138,7 @@ TEST_F(DigestWatchTest, Difference_IsNotSeen_UntilThePeerReachesIt) {
   EXPECT_EQ(differs_, 0);
 }
 
-TEST_F(DigestWatchTest, UnresponsivePeer_DoesNotBlockOtherComparisons) {
+TEST_F(DigestCheckerTest, UnresponsivePeer_DoesNotBlockOtherComparisons) {
   add(kSecond, trail_to(1000)).hangs = true;
   watch(trail_to(900, 500));
   pass(milliseconds(3000));
@@ -150,7 +150,7 @@ TEST_F(DigestWatchTest, UnresponsivePeer_DoesNotBlockOtherComparisons) {
 }
 
 // The first release answers without a format.
-TEST_F(DigestWatchTest, DigestsOfAnotherFormat_AreIgnored) {
+TEST_F(DigestCheckerTest, DigestsOfAnotherFormat_AreIgnored) {
   add(kSecond, trail_to(1000)).format = 0;
   add(kThird, trail_to(1000)).format = kDigestFormat + 1;
   watch(trail_to(900, 500));
@@ -162,7 +162,7 @@ TEST_F(DigestWatchTest, DigestsOfAnotherFormat_AreIgnored) {
 TEST(DigestCall, Member_ReturnsItsRecentDigests) {
   TestCluster cluster(3);
   auto& leader = cluster.leader();
-  const std::uint64_t wanted = 3 * DigestTrail::kInterval;
+  const std::uint64_t wanted = 3 * DigestHistory::kInterval;
   while (leader.state().position().applied.index.value() < wanted) {
     auto request = leader.kv().writeRequest();
     auto put = request.initWrites(1)[0].initPut();

@@ -200,11 +200,11 @@ TEST_F(MembershipCalls, Transfer_MovesLeadership_AndWritesWait) {
     auto transferring = transfer(round % 2 == 0 ? leader : follower, follower.id());
     cluster_.step();
     auto at_leader = put(leader, "a");
-    auto passed_on = put(follower, "b");
+    auto forwarded = put(follower, "b");
     const auto answer = cluster_.wait(kj::mv(transferring));
     EXPECT_EQ(error_of(answer), "");
     EXPECT_EQ(answer.getLeader(), follower.id().value());
-    for (auto* write : {&at_leader, &passed_on}) {
+    for (auto* write : {&at_leader, &forwarded}) {
       const auto written = cluster_.wait(kj::mv(*write));
       EXPECT_EQ(error_of(written), "");
       ASSERT_EQ(written.getResults().size(), 1u);
@@ -222,7 +222,7 @@ TEST_F(MembershipCalls, FailedTransfer_KeepsTheLeader_AndWritesResume) {
   cluster_.step();
   const Instant begun = cluster_.now();
   auto at_leader = put(leader, "a");
-  auto passed_on = put(other, "b");
+  auto forwarded = put(other, "b");
   auto grant = leader.kv().writeRequest();
   fill_grant(grant.initWrites(1)[0], 7, 10'000);
   auto granted = grant.send();
@@ -233,7 +233,7 @@ TEST_F(MembershipCalls, FailedTransfer_KeepsTheLeader_AndWritesResume) {
   EXPECT_EQ(answer.getFailure().getOutcome(), schema::Outcome::UNKNOWN)
       << "a late message may still make the target campaign";
   EXPECT_EQ(error_of(cluster_.wait(kj::mv(at_leader))), "");
-  EXPECT_EQ(error_of(cluster_.wait(kj::mv(passed_on))), "");
+  EXPECT_EQ(error_of(cluster_.wait(kj::mv(forwarded))), "");
   EXPECT_EQ(error_of(cluster_.wait(kj::mv(granted))), "");
   EXPECT_LT(cluster_.now() - begun, milliseconds(1000));
   EXPECT_EQ(cluster_.leader().id(), leader.id());
@@ -246,7 +246,7 @@ TEST_F(MembershipCalls, ConcurrentProbes_AreLimited) {
     request.setPeerAddress(TestCluster::address_of(MemberId(1)).c_str());
     return request.send();
   };
-  cluster_.nobody_answers = true;
+  cluster_.probes_hang = true;
   {
     std::vector<decltype(probe())> probes;
     for (int i = 0; i < 16; ++i) probes.push_back(probe());
@@ -255,7 +255,7 @@ TEST_F(MembershipCalls, ConcurrentProbes_AreLimited) {
     EXPECT_TRUE(has(error_of(cluster_.wait(probe())), "overloaded"));
     EXPECT_TRUE(has(error_of(cluster_.wait(learner(leader, MemberId(4)).send())), "overloaded"));
   }
-  cluster_.nobody_answers = false;
+  cluster_.probes_hang = false;
   EXPECT_EQ(error_of(cluster_.wait(probe())), "") << "the earlier probes are gone";
 }
 
@@ -298,13 +298,13 @@ TEST_F(MembershipCalls, LargeWrites_SurviveRetries_DuringAFailedTransfer) {
   auto transferring = transfer(leader, target.id());
   cluster_.step();
   auto at_leader = put_large(to_leader, "a");
-  auto passed_on = put_large(to_other, "b");
+  auto forwarded = put_large(to_other, "b");
   cluster_.run(milliseconds(400));
   EXPECT_FALSE(at_leader.poll(cluster_.scope())) << "it waits";
-  EXPECT_FALSE(passed_on.poll(cluster_.scope())) << "it waits";
+  EXPECT_FALSE(forwarded.poll(cluster_.scope())) << "it waits";
   EXPECT_TRUE(has(error_of(cluster_.wait(kj::mv(transferring))), "did not take over"));
   EXPECT_EQ(error_of(cluster_.wait(kj::mv(at_leader))), "");
-  EXPECT_EQ(error_of(cluster_.wait(kj::mv(passed_on))), "");
+  EXPECT_EQ(error_of(cluster_.wait(kj::mv(forwarded))), "");
 }
 
 TEST_F(MembershipCalls, Transfer_IsRejectedWithTheReason_WhenTheTargetCannotLead) {

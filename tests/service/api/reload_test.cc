@@ -23,7 +23,7 @@ class Reloaded : public testing::Test {
   void others_write(int writes) {
     for (int i = 0; i < writes; ++i) cluster_.wait(put(cluster_.leader().kv(), "k"));
   }
-  void receive_snapshot() { behind_->become(cluster_.leader()); }
+  void receive_snapshot() { behind_->install_snapshot_of(cluster_.leader()); }
 
   TestCluster cluster_{3};
   TestMember* behind_ = nullptr;

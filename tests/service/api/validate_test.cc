@@ -190,11 +190,11 @@ class Writes : public testing::TestWithParam<Case> {};
 
 TEST_P(Writes, Validation_ReturnsTheExpectedError) {
   const RequestLimits limits;
-  const Door door(limits);
+  const RequestValidator validator(limits);
   capnp::MallocMessageBuilder message;
   auto write = message.initRoot<schema::Write>();
   GetParam().fill(write);
-  const Status status = door.check(write.asReader());
+  const Status status = validator.check(write.asReader());
   if (!GetParam().refused) {
     EXPECT_TRUE(status.ok()) << status.error().message;
     return;
@@ -204,36 +204,36 @@ TEST_P(Writes, Validation_ReturnsTheExpectedError) {
   EXPECT_EQ(status.error().outcome, Outcome::kNotApplied);
 }
 
-INSTANTIATE_TEST_SUITE_P(Door, Writes, testing::ValuesIn(cases()),
+INSTANTIATE_TEST_SUITE_P(RequestValidator, Writes, testing::ValuesIn(cases()),
                          [](const auto& info) { return info.param.name; });
 
 TEST(Calls, Validation_LimitsOperationsAndBytes) {
   const RequestLimits limits;
-  const Door door(limits);
-  EXPECT_TRUE(door.call_size(limits.call_operations_max, limits.request_bytes_max).ok());
-  EXPECT_EQ(door.call_size(limits.call_operations_max + 1, 0).error().code,
+  const RequestValidator validator(limits);
+  EXPECT_TRUE(validator.check_call_size(limits.call_operations_max, limits.request_bytes_max).ok());
+  EXPECT_EQ(validator.check_call_size(limits.call_operations_max + 1, 0).error().code,
             ErrorCode::kTooManyOperations);
-  EXPECT_EQ(door.call_size(1, limits.request_bytes_max + 1).error().code,
+  EXPECT_EQ(validator.check_call_size(1, limits.request_bytes_max + 1).error().code,
             ErrorCode::kRequestTooLarge);
 }
 
 TEST(Reads, Validation_AllowsReservedKeys_ButNotEmptyOnes) {
   const RequestLimits limits;
-  const Door door(limits);
+  const RequestValidator validator(limits);
   capnp::MallocMessageBuilder message;
   auto read = message.initRoot<schema::Read>();
-  EXPECT_EQ(door.check(read.asReader()).error().code, ErrorCode::kEmptyKey);
+  EXPECT_EQ(validator.check(read.asReader()).error().code, ErrorCode::kEmptyKey);
   read.initRange().setBegin(bytes("_coord/election/x"));
-  EXPECT_TRUE(door.check(read.asReader()).ok());
+  EXPECT_TRUE(validator.check(read.asReader()).ok());
   read.setCursor(bytes(kLongestKey + kLongestKey));
-  EXPECT_EQ(door.check(read.asReader()).error().code, ErrorCode::kInvalidArgument);
+  EXPECT_EQ(validator.check(read.asReader()).error().code, ErrorCode::kInvalidArgument);
 }
 
 // Unterminated text would make applying the entry fail on every member and at every replay, so
 // validation must catch it.
 TEST(Writes, MalformedPointer_NeverPassesValidation) {
   const RequestLimits limits;
-  const Door door(limits);
+  const RequestValidator validator(limits);
   capnp::MallocMessageBuilder message;
   auto write = message.initRoot<schema::Write>();
   write.initLeaseGrant().setTtlMs(1000);
@@ -243,7 +243,7 @@ TEST(Writes, MalformedPointer_NeverPassesValidation) {
   const std::string_view text = "abcdefg";
   char* name = std::search(raw, raw + segment.asBytes().size(), text.begin(), text.end());
   name[7] = 'h';
-  EXPECT_THROW((void)door.check(write.asReader()), kj::Exception);
+  EXPECT_THROW((void)validator.check(write.asReader()), kj::Exception);
 }
 
 }  // namespace

@@ -173,17 +173,17 @@ TEST_F(LeaseKeeperTest, RevokedLease_IsForgotten_AndItsIdCanBeReused) {
   EXPECT_FALSE(member.leases.has(1));
 }
 
-TEST(LeaseBook, ShortLivedLeases_DoNotLeakMemory) {
-  LeaseBook book;
-  book.begin(Instant());
-  book.add(LeaseId(1), seconds(3600), Instant());
+TEST(LeaseDeadlines, ShortLivedLeases_DoNotLeakMemory) {
+  LeaseDeadlines deadlines;
+  deadlines.begin(Instant());
+  deadlines.add(LeaseId(1), seconds(3600), Instant());
   for (int i = 0; i < 100'000; ++i) {
-    book.add(LeaseId(2), seconds(3600), Instant(milliseconds(i)));
-    book.remove(LeaseId(2));
+    deadlines.add(LeaseId(2), seconds(3600), Instant(milliseconds(i)));
+    deadlines.remove(LeaseId(2));
   }
-  EXPECT_LT(book.queued(), 2000u);
-  EXPECT_EQ(book.take_due(Instant(seconds(3600)), Instant()), LeaseId(1));
-  EXPECT_EQ(book.take_due(Instant(seconds(9000)), Instant()), std::nullopt);
+  EXPECT_LT(deadlines.queued(), 2000u);
+  EXPECT_EQ(deadlines.take_due(Instant(seconds(3600)), Instant()), LeaseId(1));
+  EXPECT_EQ(deadlines.take_due(Instant(seconds(9000)), Instant()), std::nullopt);
 }
 
 TEST_F(LeaseKeeperTest, MassExpiry_ComesInBoundedBatches_OneAtATime) {

@@ -16,7 +16,7 @@
 namespace coord::service {
 
 // What a client has received, in order.
-struct Told {
+struct Received {
   struct Event {
     bool deleted = false;
     std::string key;
@@ -40,7 +40,7 @@ struct Told {
 
 class TestSink final : public schema::WatchSink::Server {
  public:
-  explicit TestSink(Told& told) : told_(told) {}
+  explicit TestSink(Received& received) : received_(received) {}
 
   // While slow, the sink accepts batches without acknowledging them.
   void set_slow(bool slow) {
@@ -62,7 +62,7 @@ class TestSink final : public schema::WatchSink::Server {
     return kj::mv(paf.promise);
   }
   kj::Promise<void> done(DoneContext) override {
-    told_.done = true;
+    received_.done = true;
     return kj::READY_NOW;
   }
 
@@ -71,27 +71,28 @@ class TestSink final : public schema::WatchSink::Server {
     return {reinterpret_cast<const char*>(data.begin()), data.size()};
   }
   void take(schema::WatchBatch::Reader batch) {
-    ++told_.batches;
-    EXPECT_FALSE(told_.failure) << "nothing comes after a failure";
+    ++received_.batches;
+    EXPECT_FALSE(received_.failure) << "nothing comes after a failure";
     switch (batch.which()) {
       case schema::WatchBatch::LISTED:
-        EXPECT_FALSE(told_.list_end);
+        EXPECT_FALSE(received_.list_end);
         for (const auto item : batch.getListed()) {
-          told_.listed.emplace_back(text(item.getKey()), text(item.getValue()));
+          received_.listed.emplace_back(text(item.getKey()), text(item.getValue()));
         }
         break;
       case schema::WatchBatch::LIST_END:
-        told_.list_end = batch.getListEnd();
+        received_.list_end = batch.getListEnd();
         break;
       case schema::WatchBatch::EVENTS:
         take_events(batch);
         break;
       case schema::WatchBatch::PROGRESS:
-        EXPECT_FALSE(told_.partial && told_.events.back().mod_revision <= batch.getProgress());
-        told_.progress.push_back(batch.getProgress());
+        EXPECT_FALSE(received_.partial &&
+                     received_.events.back().mod_revision <= batch.getProgress());
+        received_.progress.push_back(batch.getProgress());
         break;
       case schema::WatchBatch::FAILURE:
-        told_.failure = static_cast<ErrorCode>(batch.getFailure().getCode());
+        received_.failure = static_cast<ErrorCode>(batch.getFailure().getCode());
         break;
     }
   }
@@ -100,25 +101,25 @@ class TestSink final : public schema::WatchSink::Server {
     bool first = true;
     for (const auto event : batch.getEvents()) {
       const auto current = event.getCurrent();
-      Told::Event told{event.getDeleted(),
-                       text(current.getKey()),
-                       text(current.getValue()),
-                       current.getModRevision(),
-                       current.getCreateRevision(),
-                       current.getVersion(),
-                       std::nullopt};
-      if (event.hasPrevious()) told.previous = text(event.getPrevious().getValue());
-      if (first && !told_.events.empty()) {
+      Received::Event received{event.getDeleted(),
+                               text(current.getKey()),
+                               text(current.getValue()),
+                               current.getModRevision(),
+                               current.getCreateRevision(),
+                               current.getVersion(),
+                               std::nullopt};
+      if (event.hasPrevious()) received.previous = text(event.getPrevious().getValue());
+      if (first && !received_.events.empty()) {
         // A revision continues in another batch only after a batch that is marked partial.
-        EXPECT_EQ(told_.partial, told_.events.back().mod_revision == told.mod_revision);
+        EXPECT_EQ(received_.partial, received_.events.back().mod_revision == received.mod_revision);
       }
       first = false;
-      told_.events.push_back(std::move(told));
+      received_.events.push_back(std::move(received));
     }
-    told_.partial = batch.getPartial();
+    received_.partial = batch.getPartial();
   }
 
-  Told& told_;
+  Received& received_;
   bool slow_ = false;
   std::vector<kj::Own<kj::PromiseFulfiller<void>>> held_;
 };
@@ -135,7 +136,7 @@ struct WatchWish {
 
 struct Client {
   WatchWish wish;
-  Told told;
+  Received received;
   TestSink* sink = nullptr;
   kj::Maybe<schema::WatchSink::Client> sink_capability;
   kj::Maybe<schema::WatchHandle::Client> handle;
@@ -153,13 +154,13 @@ class HubHarness {
         read_index([&source](Duration) { return Result<Index>(source.applied()); }) {
     hub = std::make_unique<WatchHub>(
         source, timer, [](schema::Header::Builder header) { header.setMemberId(7); },
-        [this](Duration patience) { return read_index(patience); }, options);
+        [this](Duration timeout) { return read_index(timeout); }, options);
   }
 
   // Read barriers no longer succeed.
   void cut_off() {
-    read_index = [this](Duration patience) {
-      return timer.afterDelay(patience.count() * kj::NANOSECONDS).then([]() -> Result<Index> {
+    read_index = [this](Duration timeout) {
+      return timer.afterDelay(timeout.count() * kj::NANOSECONDS).then([]() -> Result<Index> {
         return make_error(ErrorCode::kNoQuorum, "nobody answers");
       });
     };
@@ -206,7 +207,7 @@ class HubHarness {
     out.setNoPut(wish.no_put);
     out.setNoDelete(wish.no_delete);
     out.setProgressMs(wish.progress_ms);
-    auto sink = kj::heap<TestSink>(client.told);
+    auto sink = kj::heap<TestSink>(client.received);
     client.sink = sink.get();
     schema::WatchSink::Client capability = kj::mv(sink);
     request.setSink(capability);
@@ -239,7 +240,7 @@ class HubHarness {
   kj::TimerImpl timer;
   NoErrors errors;
   std::vector<std::unique_ptr<Client>> clients;
-  Contact::ReadIndex read_index;  // by default, this member is up to date
+  QuorumMonitor::ReadIndex read_index;  // by default, this member is up to date
   std::unique_ptr<WatchHub> hub;
   kj::TaskSet calls{errors};
 };

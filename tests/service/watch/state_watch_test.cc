@@ -22,7 +22,7 @@ struct StateHolder {
 class StateHarness : private StateHolder, public HubHarness {
  public:
   explicit StateHarness(WatchOptions options = {}) : HubHarness(StateHolder::source, options) {
-    machine.observer().tell([this](Revision revision, std::span<const Change> changes) {
+    machine.observer().add_to_message([this](Revision revision, std::span<const Change> changes) {
       hub->on_changes(revision, changes);
     });
   }
@@ -33,14 +33,14 @@ class StateHarness : private StateHolder, public HubHarness {
   using StateHolder::machine;
 };
 
-std::string show(const Told::Event& event) {
+std::string show(const Received::Event& event) {
   return std::to_string(event.mod_revision) + (event.deleted ? " delete " : " put ") + event.key +
          (event.deleted ? "" : "=" + event.value) +
          (event.previous ? " was " + *event.previous : "");
 }
-std::vector<std::string> show(const Told& told) {
+std::vector<std::string> show(const Received& received) {
   std::vector<std::string> lines;
-  for (const Told::Event& event : told.events) lines.push_back(show(event));
+  for (const Received::Event& event : received.events) lines.push_back(show(event));
   return lines;
 }
 
@@ -54,8 +54,8 @@ TEST(StateWatch, HistoryAndLiveChanges_CarryPreviousValues) {
   h.write(commands::put("a", "3"));
   h.write(commands::put("a", "4"));
   h.run();
-  EXPECT_THAT(show(c.told), ElementsAre("1 put a=1", "2 put a=2 was 1", "3 delete a was 2",
-                                        "4 put a=3", "5 put a=4 was 3"));
+  EXPECT_THAT(show(c.received), ElementsAre("1 put a=1", "2 put a=2 was 1", "3 delete a was 2",
+                                            "4 put a=3", "5 put a=4 was 3"));
 }
 
 TEST(StateWatch, OldestRevisionKept_StillHasPreviousValues) {
@@ -65,7 +65,7 @@ TEST(StateWatch, OldestRevisionKept_StillHasPreviousValues) {
   Client& c = h.watch({.intervals = {everything()}, .from = 4, .want_previous = true});
   Client& too_old = h.watch({.intervals = {everything()}, .from = 3});
   h.run();
-  EXPECT_THAT(show(c.told), ElementsAre("4 put a=4 was 3", "5 put a=5 was 4"));
+  EXPECT_THAT(show(c.received), ElementsAre("4 put a=4 was 3", "5 put a=5 was 4"));
   EXPECT_EQ(too_old.refused, ErrorCode::kCompacted);
   EXPECT_EQ(too_old.refused_revision, 4u);
 }
@@ -79,10 +79,10 @@ TEST(StateWatch, LargeOldRevision_IsDeliveredCompletelyAndOnce) {
   Client& all = h.watch({.intervals = {everything()}, .from = 3001});
   Client& last = h.watch({.intervals = {single(key(2999))}, .from = 3001, .want_previous = true});
   h.run();
-  ASSERT_EQ(all.told.events.size(), 3000u);
-  for (int i = 0; i < 3000; ++i) ASSERT_EQ(all.told.events[i].key, key(i));
-  EXPECT_FALSE(all.told.partial);
-  EXPECT_THAT(show(last.told),
+  ASSERT_EQ(all.received.events.size(), 3000u);
+  for (int i = 0; i < 3000; ++i) ASSERT_EQ(all.received.events[i].key, key(i));
+  EXPECT_FALSE(all.received.partial);
+  EXPECT_THAT(show(last.received),
               ElementsAre("3001 delete " + key(2999) + " was " + std::string(100, 'x')));
 }
 
@@ -95,7 +95,7 @@ TEST(StateWatch, ChangesOfOneRevision_EachHaveTheirOwnPreviousValue) {
   h.write(commands::txn({.then = {commands::op_put("c", "3"), commands::op_put("b", "4"),
                                   commands::op_erase(commands::single("a"))}}));
   h.run();
-  EXPECT_THAT(show(c.told), ElementsAre("3 put c=3", "3 put b=4 was 2", "3 delete a was 1"));
+  EXPECT_THAT(show(c.received), ElementsAre("3 put c=3", "3 put b=4 was 2", "3 delete a was 1"));
 }
 
 // The event is still in the ring, but its previous value is compacted.
@@ -109,9 +109,9 @@ TEST(StateWatch, CompactionBeforeDelivery_FailsWatchesThatWantPreviousValues) {
   h.write(commands::put("a", "3"));
   h.apply(commands::compact(3));
   h.run();
-  EXPECT_THAT(show(without.told), ElementsAre("2 put a=2", "3 put a=3"));
-  EXPECT_THAT(show(with_previous.told), ElementsAre());
-  EXPECT_EQ(with_previous.told.failure, ErrorCode::kCompacted);
+  EXPECT_THAT(show(without.received), ElementsAre("2 put a=2", "3 put a=3"));
+  EXPECT_THAT(show(with_previous.received), ElementsAre());
+  EXPECT_EQ(with_previous.received.failure, ErrorCode::kCompacted);
 }
 
 TEST(StateWatch, ListOfAnOldRevision_IsFollowedByAllLaterChanges) {
@@ -121,10 +121,10 @@ TEST(StateWatch, ListOfAnOldRevision_IsFollowedByAllLaterChanges) {
   h.write(commands::erase(commands::single("k4")));
   Client& c = h.watch({.intervals = {from_to("k2", "k6")}, .from = 11, .list = true});
   h.run();
-  EXPECT_THAT(c.told.listed, ElementsAre(Pair("k2", "old"), Pair("k3", "old"), Pair("k4", "old"),
-                                         Pair("k5", "old")));
-  EXPECT_EQ(c.told.list_end, 10u);
-  EXPECT_THAT(show(c.told), ElementsAre("11 put k3=new", "12 delete k4"));
+  EXPECT_THAT(c.received.listed, ElementsAre(Pair("k2", "old"), Pair("k3", "old"),
+                                             Pair("k4", "old"), Pair("k5", "old")));
+  EXPECT_EQ(c.received.list_end, 10u);
+  EXPECT_THAT(show(c.received), ElementsAre("11 put k3=new", "12 delete k4"));
 }
 
 TEST(StateWatch, LocksAndLeases_ShowInTheirKeys) {
@@ -136,9 +136,9 @@ TEST(StateWatch, LocksAndLeases_ShowInTheirKeys) {
   h.write(commands::acquire(commands::lock("l"), 7));
   h.apply(commands::expire({h.machine.expiry(7)}));
   h.run();
-  ASSERT_GE(c.told.events.size(), 4u);
+  ASSERT_GE(c.received.events.size(), 4u);
   std::set<std::string> deleted;
-  for (const Told::Event& event : c.told.events) {
+  for (const Received::Event& event : c.received.events) {
     if (event.deleted) deleted.insert(event.key);
   }
   EXPECT_THAT(deleted, ElementsAre("_coord/lock/l", "mine"));
@@ -154,10 +154,10 @@ TEST(StateWatch, RevisionsThatMatchNoWatch_CountAsProgress) {
   h.write(commands::acquire(commands::lock("l"), 3, {.shared = true}));
   h.write(commands::release(commands::lock("l"), 1));
   h.advance(seconds(10));
-  EXPECT_THAT(c.told.progress, ElementsAre(h.machine.state().revision().value()));
+  EXPECT_THAT(c.received.progress, ElementsAre(h.machine.state().revision().value()));
   h.write(commands::put("a", "1"));
   h.run();
-  EXPECT_EQ(c.told.events.size(), 1u);
+  EXPECT_EQ(c.received.events.size(), 1u);
 }
 
 }  // namespace

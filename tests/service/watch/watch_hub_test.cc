@@ -13,15 +13,15 @@ using testing::ElementsAre;
 using testing::IsEmpty;
 using testing::Pair;
 
-std::vector<std::string> keys_of(const Told& told) {
+std::vector<std::string> keys_of(const Received& received) {
   std::vector<std::string> keys;
-  for (const Told::Event& event : told.events) keys.push_back(event.key);
+  for (const Received::Event& event : received.events) keys.push_back(event.key);
   return keys;
 }
 
-std::vector<std::uint64_t> revisions_of(const Told& told) {
+std::vector<std::uint64_t> revisions_of(const Received& received) {
   std::vector<std::uint64_t> revisions;
-  for (const Told::Event& event : told.events) revisions.push_back(event.mod_revision);
+  for (const Received::Event& event : received.events) revisions.push_back(event.mod_revision);
   return revisions;
 }
 
@@ -35,9 +35,9 @@ TEST(WatchHub, Watch_FromNow_SeesLaterChangesOfItsKeysOnly) {
   h.change({{"p", "2"}});
   h.change({{"a", std::nullopt}});
   h.run();
-  ASSERT_THAT(keys_of(c.told), ElementsAre("a", "m", "a"));
-  EXPECT_EQ(c.told.events[0], (Told::Event{false, "a", "1", 2, 1, 2, std::nullopt}));
-  EXPECT_EQ(c.told.events[2], (Told::Event{true, "a", "", 4, 0, 0, std::nullopt}));
+  ASSERT_THAT(keys_of(c.received), ElementsAre("a", "m", "a"));
+  EXPECT_EQ(c.received.events[0], (Received::Event{false, "a", "1", 2, 1, 2, std::nullopt}));
+  EXPECT_EQ(c.received.events[2], (Received::Event{true, "a", "", 4, 0, 0, std::nullopt}));
 }
 
 TEST(WatchHub, Watch_FromThePast_SeesHistoryThenTheLiveChanges) {
@@ -47,8 +47,8 @@ TEST(WatchHub, Watch_FromThePast_SeesHistoryThenTheLiveChanges) {
   h.run();
   for (int i = 100; i < 110; ++i) h.put("k", std::to_string(i));
   h.run();
-  ASSERT_EQ(c.told.events.size(), 60u);
-  for (int i = 0; i < 60; ++i) EXPECT_EQ(c.told.events[i].mod_revision, 51u + i);
+  ASSERT_EQ(c.received.events.size(), 60u);
+  for (int i = 0; i < 60; ++i) EXPECT_EQ(c.received.events[i].mod_revision, 51u + i);
 }
 
 TEST(WatchHub, PreviousValue_IsSent_WhenThereIsOne) {
@@ -59,11 +59,11 @@ TEST(WatchHub, PreviousValue_IsSent_WhenThereIsOne) {
   h.change({{"a", std::nullopt}});
   h.put("a", "3");
   h.run();
-  ASSERT_EQ(c.told.events.size(), 4u);
-  EXPECT_EQ(c.told.events[0].previous, std::nullopt);
-  EXPECT_EQ(c.told.events[1].previous, "1");
-  EXPECT_EQ(c.told.events[2].previous, "2");
-  EXPECT_EQ(c.told.events[3].previous, std::nullopt);
+  ASSERT_EQ(c.received.events.size(), 4u);
+  EXPECT_EQ(c.received.events[0].previous, std::nullopt);
+  EXPECT_EQ(c.received.events[1].previous, "1");
+  EXPECT_EQ(c.received.events[2].previous, "2");
+  EXPECT_EQ(c.received.events[3].previous, std::nullopt);
 }
 
 // These lookups are slow, and block other requests.
@@ -72,9 +72,9 @@ TEST(WatchHub, OldPreviousValues_AreLookedUpAFewAtATime) {
   for (int i = 0; i <= 200; ++i) h.put("a", std::to_string(i));
   Client& c = h.watch({.intervals = {everything()}, .from = 2, .want_previous = true});
   h.run();
-  ASSERT_EQ(c.told.events.size(), 200u);
-  for (int i = 0; i < 200; ++i) EXPECT_EQ(c.told.events[i].previous, std::to_string(i));
-  EXPECT_GE(c.told.batches, 200u / 40);
+  ASSERT_EQ(c.received.events.size(), 200u);
+  for (int i = 0; i < 200; ++i) EXPECT_EQ(c.received.events[i].previous, std::to_string(i));
+  EXPECT_GE(c.received.batches, 200u / 40);
 }
 
 TEST(WatchHub, Filters_LeaveOutPutsOrDeletes) {
@@ -85,8 +85,8 @@ TEST(WatchHub, Filters_LeaveOutPutsOrDeletes) {
   h.put("a", "1");
   h.change({{"a", std::nullopt}, {"b", "1"}});
   h.run();
-  EXPECT_THAT(keys_of(puts.told), ElementsAre("a", "b"));
-  EXPECT_THAT(keys_of(deletes.told), ElementsAre("a"));
+  EXPECT_THAT(keys_of(puts.received), ElementsAre("a", "b"));
+  EXPECT_THAT(keys_of(deletes.received), ElementsAre("a"));
 }
 
 TEST(WatchHub, ListThenWatch_GivesTheStateOnce_AndThenEverythingAfterIt) {
@@ -98,16 +98,16 @@ TEST(WatchHub, ListThenWatch_GivesTheStateOnce_AndThenEverythingAfterIt) {
   h.run();
   h.put("c", "new");
   h.run();
-  ASSERT_TRUE(c.told.list_end);
-  EXPECT_EQ(*c.told.list_end + 1, c.start);
+  ASSERT_TRUE(c.received.list_end);
+  EXPECT_EQ(*c.received.list_end + 1, c.start);
   if (c.start == 6) {
-    EXPECT_THAT(c.told.listed, ElementsAre(Pair("a", "old"), Pair("b", "old"), Pair("c", "old"),
-                                           Pair("d", "old")));
-    EXPECT_THAT(keys_of(c.told), ElementsAre("b", "c"));
+    EXPECT_THAT(c.received.listed, ElementsAre(Pair("a", "old"), Pair("b", "old"), Pair("c", "old"),
+                                               Pair("d", "old")));
+    EXPECT_THAT(keys_of(c.received), ElementsAre("b", "c"));
   } else {
-    EXPECT_THAT(c.told.listed, ElementsAre(Pair("a", "old"), Pair("b", "new"), Pair("c", "old"),
-                                           Pair("d", "old")));
-    EXPECT_THAT(keys_of(c.told), ElementsAre("c"));
+    EXPECT_THAT(c.received.listed, ElementsAre(Pair("a", "old"), Pair("b", "new"), Pair("c", "old"),
+                                               Pair("d", "old")));
+    EXPECT_THAT(keys_of(c.received), ElementsAre("c"));
   }
 }
 
@@ -115,14 +115,14 @@ TEST(WatchHub, List_OfTheEmptyState_EndsAtOnce) {
   Harness h;
   Client& c = h.watch({.intervals = {everything()}, .list = true});
   h.run();
-  EXPECT_EQ(c.told.list_end, 0u);
+  EXPECT_EQ(c.received.list_end, 0u);
   h.put("a", "1");
   Client& from_one = h.watch({.intervals = {everything()}, .from = 1, .list = true});
   h.run();
-  EXPECT_THAT(keys_of(c.told), ElementsAre("a"));
-  EXPECT_EQ(from_one.told.list_end, 0u);
-  EXPECT_THAT(from_one.told.listed, IsEmpty());
-  EXPECT_THAT(keys_of(from_one.told), ElementsAre("a"));
+  EXPECT_THAT(keys_of(c.received), ElementsAre("a"));
+  EXPECT_EQ(from_one.received.list_end, 0u);
+  EXPECT_THAT(from_one.received.listed, IsEmpty());
+  EXPECT_THAT(keys_of(from_one.received), ElementsAre("a"));
 }
 
 TEST(WatchHub, SlowWatch_HasOneBatchInFlight_AndMissesNothing) {
@@ -137,13 +137,13 @@ TEST(WatchHub, SlowWatch_HasOneBatchInFlight_AndMissesNothing) {
     ASSERT_LE(slow.sink->outstanding(), 1u);
     ASSERT_LE(h.hub->stats().ring_bytes, 2000u);
   }
-  EXPECT_EQ(fast.told.events.size(), 1000u);
-  EXPECT_LT(slow.told.events.size(), 20u);
+  EXPECT_EQ(fast.received.events.size(), 1000u);
+  EXPECT_LT(slow.received.events.size(), 20u);
   EXPECT_EQ(h.hub->stats().behind, 1u);
   slow.sink->set_slow(false);
   h.run();
-  ASSERT_EQ(slow.told.events.size(), 1000u);
-  EXPECT_EQ(slow.told.events, fast.told.events);
+  ASSERT_EQ(slow.received.events.size(), 1000u);
+  EXPECT_EQ(slow.received.events, fast.received.events);
   EXPECT_EQ(h.hub->stats().behind, 0u);
 }
 
@@ -157,9 +157,9 @@ TEST(WatchHub, RevisionLargerThanABatch_IsSentInPartialBatches) {
   h.change(edits);
   h.put("after", "x");
   h.run();
-  EXPECT_EQ(c.told.events.size(), 102u);
-  EXPECT_GT(c.told.batches, 10u);
-  EXPECT_FALSE(c.told.partial);
+  EXPECT_EQ(c.received.events.size(), 102u);
+  EXPECT_GT(c.received.batches, 10u);
+  EXPECT_FALSE(c.received.partial);
 }
 
 // The work is linear in the number of changes, and bounded per turn.
@@ -177,10 +177,10 @@ TEST(WatchHub, RevisionTooLargeForTheRing_IsReadOnce_InSteps) {
     h.scope.poll();
     EXPECT_LT(h.source.changes_read, 25'000u) << "in one turn";
     h.run();
-    EXPECT_EQ(all.told.events.size(), edits.size());
-    EXPECT_EQ(last.told.events.size(), 1u);
-    EXPECT_FALSE(all.told.partial);
-    EXPECT_FALSE(last.told.partial);
+    EXPECT_EQ(all.received.events.size(), edits.size());
+    EXPECT_EQ(last.received.events.size(), 1u);
+    EXPECT_FALSE(all.received.partial);
+    EXPECT_FALSE(last.received.partial);
     return h.source.changes_read;
   };
   const std::size_t usual = work(20'000);
@@ -197,20 +197,20 @@ TEST(WatchHub, IdleWatch_GetsProgressNotifications) {
   for (int i = 0; i < 20; ++i) h.put("b", std::to_string(i));
   h.run();
   h.advance(milliseconds(499));
-  EXPECT_THAT(c.told.progress, IsEmpty());
+  EXPECT_THAT(c.received.progress, IsEmpty());
   h.advance(milliseconds(1));
-  EXPECT_THAT(c.told.progress, ElementsAre(20));
-  EXPECT_THAT(filtered.told.progress, ElementsAre(20));
+  EXPECT_THAT(c.received.progress, ElementsAre(20));
+  EXPECT_THAT(filtered.received.progress, ElementsAre(20));
   h.advance(milliseconds(400));
   h.put("a", "1");
   h.run();
   h.advance(milliseconds(400));
-  EXPECT_THAT(c.told.progress, ElementsAre(20)) << "it has just received another batch";
+  EXPECT_THAT(c.received.progress, ElementsAre(20)) << "it has just received another batch";
   h.advance(milliseconds(100));
-  EXPECT_THAT(c.told.progress, ElementsAre(20, 21));
-  EXPECT_THAT(by_default.told.progress, IsEmpty());
+  EXPECT_THAT(c.received.progress, ElementsAre(20, 21));
+  EXPECT_THAT(by_default.received.progress, IsEmpty());
   h.advance(seconds(10));
-  EXPECT_EQ(by_default.told.progress.size(), 1u);
+  EXPECT_EQ(by_default.received.progress.size(), 1u);
 }
 
 TEST(WatchHub, IdleWatch_GetsProgressAtLeastOnceAMinute) {
@@ -219,9 +219,9 @@ TEST(WatchHub, IdleWatch_GetsProgressAtLeastOnceAMinute) {
   Client& c = h.watch({.intervals = {single("a")}, .progress_ms = UINT32_MAX});
   h.run();
   h.advance(seconds(59));
-  EXPECT_THAT(c.told.progress, IsEmpty());
+  EXPECT_THAT(c.received.progress, IsEmpty());
   h.advance(seconds(1));
-  EXPECT_THAT(c.told.progress, ElementsAre(1));
+  EXPECT_THAT(c.received.progress, ElementsAre(1));
 }
 
 TEST(WatchHub, CompactedStart_IsRefused_WithTheOldestRevisionKept) {
@@ -233,7 +233,7 @@ TEST(WatchHub, CompactedStart_IsRefused_WithTheOldestRevisionKept) {
   h.run();
   EXPECT_EQ(c.refused, ErrorCode::kCompacted);
   EXPECT_EQ(c.refused_revision, 5u);
-  EXPECT_EQ(edge.told.events.size(), 6u);
+  EXPECT_EQ(edge.received.events.size(), 6u);
 }
 
 TEST(WatchHub, WatchOvertakenByCompaction_Fails_AfterTheEventsAlreadyFound) {
@@ -246,11 +246,11 @@ TEST(WatchHub, WatchOvertakenByCompaction_Fails_AfterTheEventsAlreadyFound) {
   h.source.compact(Revision(90));
   c.sink->set_slow(false);
   h.run();
-  EXPECT_EQ(c.told.failure, ErrorCode::kCompacted);
-  EXPECT_TRUE(c.told.done);
+  EXPECT_EQ(c.received.failure, ErrorCode::kCompacted);
+  EXPECT_TRUE(c.received.done);
   EXPECT_EQ(h.hub->stats().watches, 0u);
-  for (std::size_t i = 0; i < c.told.events.size(); ++i) {
-    EXPECT_EQ(c.told.events[i].mod_revision, i + 1);
+  for (std::size_t i = 0; i < c.received.events.size(); ++i) {
+    EXPECT_EQ(c.received.events[i].mod_revision, i + 1);
   }
 }
 
@@ -275,8 +275,8 @@ TEST(WatchHub, WatchAheadOfThisMember_Starts_WhenTheMemberCatchesUp) {
   for (int i = 2; i < 6; ++i) h.put("a", std::to_string(i));
   h.run();
   EXPECT_EQ(ahead.start, 4u);
-  ASSERT_EQ(ahead.told.events.size(), 2u);
-  EXPECT_EQ(ahead.told.events[0].mod_revision, 4u);
+  ASSERT_EQ(ahead.received.events.size(), 2u);
+  EXPECT_EQ(ahead.received.events[0].mod_revision, 4u);
 }
 
 TEST(WatchHub, InvalidRequests_GetSpecificErrors) {
@@ -300,7 +300,7 @@ TEST(WatchHub, DroppingTheHandle_EndsTheWatch) {
   EXPECT_EQ(h.hub->stats().watches, 0u);
   h.put("a", "1");
   h.run();
-  EXPECT_THAT(c.told.events, IsEmpty());
+  EXPECT_THAT(c.received.events, IsEmpty());
 }
 
 TEST(WatchHub, ClientThatFails_LosesItsWatch) {
@@ -334,8 +334,8 @@ TEST(WatchHub, ShutDown_FailsEveryWatch_AndRejectsNewOnes) {
   slow.sink->set_slow(false);
   h.run();
   for (const Client* c : {&idle, &slow}) {
-    EXPECT_EQ(c->told.failure, ErrorCode::kShuttingDown);
-    EXPECT_EQ(c->told.events.size(), 1u);
+    EXPECT_EQ(c->received.failure, ErrorCode::kShuttingDown);
+    EXPECT_EQ(c->received.events.size(), 1u);
   }
   EXPECT_EQ(waiting.refused, ErrorCode::kShuttingDown);
   Client& late = h.watch({.intervals = {single("a")}});
@@ -376,7 +376,7 @@ TEST(WatchHub, UnwatchedChanges_UseNoMemory) {
   h.put("m1", "x");
   EXPECT_GT(h.hub->stats().ring_bytes, 0u);
   h.run();
-  EXPECT_THAT(keys_of(c.told), ElementsAre("m1"));
+  EXPECT_THAT(keys_of(c.received), ElementsAre("m1"));
 }
 
 TEST(WatchHub, WorkOfATurn_IsBounded) {
@@ -392,7 +392,7 @@ TEST(WatchHub, WorkOfATurn_IsBounded) {
 
 // --- Contact with the majority ------------------------------------------------------------------
 
-TEST(WatchContact, IsolatedMember_FailsItsWatches_AndRejectsNewOnes) {
+TEST(WatchQuorum, IsolatedMember_FailsItsWatches_AndRejectsNewOnes) {
   Harness h;
   Client& idle = h.watch({.intervals = {single("a")}, .progress_ms = 100});
   Client& busy = h.watch({.intervals = {single("b")}});
@@ -400,17 +400,17 @@ TEST(WatchContact, IsolatedMember_FailsItsWatches_AndRejectsNewOnes) {
   h.put("b", "1");
   h.run();
   h.advance(milliseconds(200));
-  const auto told = idle.told.progress.size();
-  EXPECT_GT(told, 0u);
+  const auto received = idle.received.progress.size();
+  EXPECT_GT(received, 0u);
 
   const auto reachable = h.read_index;
   h.cut_off();
   h.put("b", "2");
   for (int i = 0; i < 35; ++i) h.advance(milliseconds(100));
-  EXPECT_EQ(idle.told.failure, ErrorCode::kNoQuorum);
-  EXPECT_EQ(busy.told.failure, ErrorCode::kNoQuorum);
-  EXPECT_THAT(revisions_of(busy.told), ElementsAre(1, 2));
-  EXPECT_EQ(idle.told.progress.size(), told)
+  EXPECT_EQ(idle.received.failure, ErrorCode::kNoQuorum);
+  EXPECT_EQ(busy.received.failure, ErrorCode::kNoQuorum);
+  EXPECT_THAT(revisions_of(busy.received), ElementsAre(1, 2));
+  EXPECT_EQ(idle.received.progress.size(), received)
       << "no majority confirmed that this was the newest revision";
   EXPECT_EQ(h.hub->stats().watches, 0u);
 
@@ -423,12 +423,12 @@ TEST(WatchContact, IsolatedMember_FailsItsWatches_AndRejectsNewOnes) {
   h.read_index = reachable;
   Client& healed = h.watch({.intervals = {single("b")}, .from = 2});
   h.run();
-  EXPECT_THAT(revisions_of(healed.told), ElementsAre(2));
+  EXPECT_THAT(revisions_of(healed.received), ElementsAre(2));
   for (int i = 0; i < 100; ++i) h.advance(milliseconds(100));
-  EXPECT_FALSE(healed.told.failure);
+  EXPECT_FALSE(healed.received.failure);
 }
 
-TEST(WatchContact, ShortInterruption_FailsNoWatch) {
+TEST(WatchQuorum, ShortInterruption_FailsNoWatch) {
   Harness h;
   Client& c = h.watch({.intervals = {single("a")}, .progress_ms = 100});
   h.run();
@@ -437,19 +437,19 @@ TEST(WatchContact, ShortInterruption_FailsNoWatch) {
     return h.timer.afterDelay(2 * kj::SECONDS).then([]() -> Result<Index> { return Index(1); });
   };
   h.advance(milliseconds(300));
-  const auto told = c.told.progress.size();
+  const auto received = c.received.progress.size();
   h.read_index = reachable;
   h.advance(milliseconds(1000));
-  EXPECT_EQ(c.told.progress.size(), told);
+  EXPECT_EQ(c.received.progress.size(), received);
   h.put("b", "1");
   h.advance(milliseconds(1000));
-  EXPECT_FALSE(c.told.failure);
-  ASSERT_GT(c.told.progress.size(), told);
-  EXPECT_EQ(c.told.progress.back(), 1u);
+  EXPECT_FALSE(c.received.failure);
+  ASSERT_GT(c.received.progress.size(), received);
+  EXPECT_EQ(c.received.progress.back(), 1u);
 }
 
 // Changes that a lagging member has yet to apply are in the past for a new watch.
-TEST(WatchContact, FromNow_StartsAtTheClustersRevision) {
+TEST(WatchQuorum, FromNow_StartsAtTheClustersRevision) {
   Harness h;
   h.put("a", "1");
   std::vector<kj::Own<kj::PromiseFulfiller<Result<Index>>>> gates;
@@ -469,13 +469,13 @@ TEST(WatchContact, FromNow_StartsAtTheClustersRevision) {
   gates[1]->fulfill(Index(3));
   h.run();
   EXPECT_EQ(c.start, 2u);
-  EXPECT_THAT(revisions_of(c.told), ElementsAre(2, 3, 4, 5));
+  EXPECT_THAT(revisions_of(c.received), ElementsAre(2, 3, 4, 5));
   EXPECT_EQ(list.start, 4u);
-  EXPECT_THAT(list.told.listed, ElementsAre(Pair("a", "3")));
-  EXPECT_THAT(revisions_of(list.told), ElementsAre(4, 5));
+  EXPECT_THAT(list.received.listed, ElementsAre(Pair("a", "3")));
+  EXPECT_THAT(revisions_of(list.received), ElementsAre(4, 5));
 }
 
-TEST(WatchContact, FromNow_IncludesWritesDuringTheReadBarrier) {
+TEST(WatchQuorum, FromNow_IncludesWritesDuringTheReadBarrier) {
   Harness h;
   h.put("a", "1");
   Client* c = nullptr;
@@ -489,10 +489,10 @@ TEST(WatchContact, FromNow_IncludesWritesDuringTheReadBarrier) {
   h.put("a", "2");
   h.advance(milliseconds(10));
   EXPECT_EQ(c->start, 2u);
-  EXPECT_THAT(revisions_of(c->told), ElementsAre(2));
+  EXPECT_THAT(revisions_of(c->received), ElementsAre(2));
 }
 
-TEST(WatchContact, FromNow_DoesNotStartBeforeASnapshotInstalledMeanwhile) {
+TEST(WatchQuorum, FromNow_DoesNotStartBeforeASnapshotInstalledMeanwhile) {
   Harness h;
   h.put("a", "1");
   h.read_index = [&](Duration) {
@@ -515,7 +515,7 @@ TEST(WatchContact, FromNow_DoesNotStartBeforeASnapshotInstalledMeanwhile) {
 // One line per message: "1 2: a@3 b@3" is for watches 1 and 2.
 class SharedSink final : public schema::WatchSink::Server {
  public:
-  explicit SharedSink(std::vector<std::string>& told) : told_(told) {}
+  explicit SharedSink(std::vector<std::string>& received) : received_(received) {}
   kj::Promise<void> deliver(DeliverContext context) override {
     const auto batch = context.getParams().getBatch();
     std::string line;
@@ -531,19 +531,19 @@ class SharedSink final : public schema::WatchSink::Server {
                 std::to_string(event.getCurrent().getModRevision());
       }
     }
-    told_.push_back(std::move(line));
+    received_.push_back(std::move(line));
     return kj::READY_NOW;
   }
 
  private:
-  std::vector<std::string>& told_;
+  std::vector<std::string>& received_;
 };
 
 class WatchesThatShare : public testing::Test {
  protected:
   WatchesThatShare() {
     auto request = h.hub->service().shareRequest();
-    request.setSink(kj::heap<SharedSink>(told));
+    request.setSink(kj::heap<SharedSink>(received));
     door = request.send().wait(h.scope).getWatch();
   }
   ~WatchesThatShare() noexcept override {}
@@ -565,9 +565,9 @@ class WatchesThatShare : public testing::Test {
     EXPECT_FALSE(answer.hasFailure());
     return answer.getHandle();
   }
-  std::vector<std::string> take() { return std::exchange(told, {}); }
+  std::vector<std::string> take() { return std::exchange(received, {}); }
 
-  std::vector<std::string> told;
+  std::vector<std::string> received;
   Harness h;
   std::optional<schema::Watch::Client> door;
 };
@@ -656,8 +656,8 @@ TEST(WatchHubReloaded, LiveWatch_SeesTheSnapshotsChanges_Once) {
   h.run();
   h.put("b", "5");
   h.run();
-  EXPECT_THAT(revisions_of(all.told), ElementsAre(1, 2, 3, 4, 5));
-  EXPECT_THAT(revisions_of(b.told), ElementsAre(2, 4, 5));
+  EXPECT_THAT(revisions_of(all.received), ElementsAre(1, 2, 3, 4, 5));
+  EXPECT_THAT(revisions_of(b.received), ElementsAre(2, 4, 5));
 }
 
 TEST(WatchHubReloaded, WatchWithABatchInFlight_ContinuesAfterIt) {
@@ -667,7 +667,7 @@ TEST(WatchHubReloaded, WatchWithABatchInFlight_ContinuesAfterIt) {
   c.sink->set_slow(true);
   for (int i = 1; i <= 600; ++i) h.put("k", std::string(4000, 'x'));
   h.run();
-  const std::size_t before = c.told.events.size();
+  const std::size_t before = c.received.events.size();
   EXPECT_GT(before, 0u);
   EXPECT_LT(before, 600u);
   h.source.apply({{"untold", "601"}});
@@ -676,8 +676,8 @@ TEST(WatchHubReloaded, WatchWithABatchInFlight_ContinuesAfterIt) {
   h.run();
   c.sink->set_slow(false);
   h.run();
-  ASSERT_EQ(c.told.events.size(), 602u);
-  for (std::size_t i = 0; i < 602; ++i) EXPECT_EQ(c.told.events[i].mod_revision, i + 1);
+  ASSERT_EQ(c.received.events.size(), 602u);
+  for (std::size_t i = 0; i < 602; ++i) EXPECT_EQ(c.received.events[i].mod_revision, i + 1);
 }
 
 // The watch has unread offers. The snapshot's changes must not displace them.
@@ -690,14 +690,14 @@ TEST(WatchHubReloaded, WatchWithPendingRevisions_ReadsThemAll) {
     h.put("k", std::string(50'000, 'x'));
     h.run();
   }
-  EXPECT_LT(c.told.events.size(), 20u);
+  EXPECT_LT(c.received.events.size(), 20u);
   EXPECT_EQ(h.hub->stats().behind, 0u);
   h.source.apply({{"untold", "21"}});
   h.hub->on_reloaded();
   c.sink->set_slow(false);
   h.run();
-  ASSERT_EQ(c.told.events.size(), 21u);
-  for (std::size_t i = 0; i < 21; ++i) EXPECT_EQ(c.told.events[i].mod_revision, i + 1);
+  ASSERT_EQ(c.received.events.size(), 21u);
+  for (std::size_t i = 0; i < 21; ++i) EXPECT_EQ(c.received.events[i].mod_revision, i + 1);
 }
 
 // Changes that were not yet offered when the snapshot was installed must not be skipped.
@@ -710,7 +710,7 @@ TEST(WatchHubReloaded, UndeliveredChanges_AreDelivered) {
   h.source.apply({{"untold", "3"}});
   h.hub->on_reloaded();
   h.run();
-  EXPECT_THAT(revisions_of(c.told), ElementsAre(1, 2, 3));
+  EXPECT_THAT(revisions_of(c.received), ElementsAre(1, 2, 3));
 }
 
 TEST(WatchHubReloaded, WatchAtACompactedPosition_Fails) {
@@ -724,9 +724,9 @@ TEST(WatchHubReloaded, WatchAtACompactedPosition_Fails) {
   h.source.compact(Revision(5));
   h.hub->on_reloaded();
   h.run();
-  EXPECT_EQ(live.told.failure, ErrorCode::kCompacted);
-  EXPECT_TRUE(live.told.done);
-  EXPECT_EQ(ahead.told.failure, ErrorCode::kCompacted);
+  EXPECT_EQ(live.received.failure, ErrorCode::kCompacted);
+  EXPECT_TRUE(live.received.done);
+  EXPECT_EQ(ahead.received.failure, ErrorCode::kCompacted);
   EXPECT_EQ(h.hub->stats().watches, 0u);
 }
 
@@ -739,7 +739,7 @@ TEST(WatchHubReloaded, WatchOfAFutureRevision_Starts_WhenTheSnapshotReachesIt) {
   h.hub->on_reloaded();
   h.run();
   EXPECT_TRUE(c.answered);
-  EXPECT_THAT(revisions_of(c.told), ElementsAre(4, 5));
+  EXPECT_THAT(revisions_of(c.received), ElementsAre(4, 5));
 }
 
 TEST(WatchHubReloaded, Progress_ReflectsTheNewState) {
@@ -750,7 +750,7 @@ TEST(WatchHubReloaded, Progress_ReflectsTheNewState) {
   h.hub->on_reloaded();
   h.run();
   h.advance(milliseconds(1000));
-  EXPECT_THAT(c.told.progress, ElementsAre(5));
+  EXPECT_THAT(c.received.progress, ElementsAre(5));
 }
 
 }  // namespace

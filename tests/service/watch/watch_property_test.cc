@@ -125,13 +125,13 @@ class Machine {
   }
 
   // All events that the client should receive for revisions `start` to `end`.
-  std::vector<Told::Event> expected(const Client& client, std::uint64_t end) const {
-    std::vector<Told::Event> events;
+  std::vector<Received::Event> expected(const Client& client, std::uint64_t end) const {
+    std::vector<Received::Event> events;
     for (std::uint64_t at = client.start; at <= end; ++at) {
       for (const TwinSource::Stored& stored : h_.source.stored(Revision(at))) {
         if (!wants(client.wish, stored.key)) continue;
         if (stored.deleted ? client.wish.no_delete : client.wish.no_put) continue;
-        Told::Event event{
+        Received::Event event{
             stored.deleted, stored.key,  stored.value, at, stored.create_revision.value(),
             stored.version, std::nullopt};
         if (client.wish.want_previous && stored.previous) event.previous = stored.previous->value;
@@ -142,7 +142,7 @@ class Machine {
   }
 
   void check(const Client& client, bool at_rest) const {
-    const Told& told = client.told;
+    const Received& received = client.received;
     if (!client.answered || client.refused) {
       // The revision before the compaction revision cannot be listed.
       if (client.refused) RC_ASSERT(*client.refused == ErrorCode::kCompacted);
@@ -151,33 +151,33 @@ class Machine {
     const std::uint64_t newest = h_.source.revision().value();
     const auto all = expected(client, newest);
     // Exactly once and in order: the received events are a prefix of the expected ones.
-    RC_ASSERT(told.events.size() <= all.size());
-    RC_ASSERT(std::equal(told.events.begin(), told.events.end(), all.begin()));
-    if (!told.progress.empty()) {
-      RC_ASSERT(std::is_sorted(told.progress.begin(), told.progress.end()));
-      RC_ASSERT(expected(client, told.progress.back()).size() <= told.events.size());
+    RC_ASSERT(received.events.size() <= all.size());
+    RC_ASSERT(std::equal(received.events.begin(), received.events.end(), all.begin()));
+    if (!received.progress.empty()) {
+      RC_ASSERT(std::is_sorted(received.progress.begin(), received.progress.end()));
+      RC_ASSERT(expected(client, received.progress.back()).size() <= received.events.size());
     }
     RC_ASSERT(client.sink->outstanding() <= 1u);
-    if (told.list_end) check_list(client);
-    if (!told.events.empty() && client.wish.list) RC_ASSERT(told.list_end.has_value());
-    if (told.failure) {
-      RC_ASSERT(*told.failure == ErrorCode::kCompacted);
+    if (received.list_end) check_list(client);
+    if (!received.events.empty() && client.wish.list) RC_ASSERT(received.list_end.has_value());
+    if (received.failure) {
+      RC_ASSERT(*received.failure == ErrorCode::kCompacted);
       RC_ASSERT(h_.source.compacted().value() > client.start - 1);
       return;
     }
     if (!at_rest || client.handle == nullptr) return;
-    RC_ASSERT(told.events.size() == all.size());
-    RC_ASSERT(!told.partial);
-    RC_ASSERT(told.progress.back() == newest);
+    RC_ASSERT(received.events.size() == all.size());
+    RC_ASSERT(!received.partial);
+    RC_ASSERT(received.progress.back() == newest);
   }
 
   void check_list(const Client& client) const {
-    RC_ASSERT(*client.told.list_end + 1 == client.start);
+    RC_ASSERT(*client.received.list_end + 1 == client.start);
     std::vector<std::pair<std::string, std::string>> listed;
-    for (const auto& [key, record] : h_.source.state_at(Revision(*client.told.list_end))) {
+    for (const auto& [key, record] : h_.source.state_at(Revision(*client.received.list_end))) {
       if (wants(client.wish, key)) listed.emplace_back(key, record.value);
     }
-    RC_ASSERT(client.told.listed == listed);
+    RC_ASSERT(client.received.listed == listed);
   }
 
   Prng random_;
@@ -216,7 +216,7 @@ RC_GTEST_PROP(WatchProperty, RangeIndex_FindsWhatAScanFinds, (std::uint64_t seed
       if (entry.first.contains(key)) expected.push_back(id);
     }
     RC_ASSERT(found == expected);
-    RC_ASSERT(index.concerns_any(key) == !expected.empty());
+    RC_ASSERT(index.matches_any(key) == !expected.empty());
   }
 }
 

@@ -1,10 +1,11 @@
 // Conversions between the service's types and Cap'n Proto messages.
 #pragma once
 
+#include <capnp/blob.h>
+
 #include <string_view>
 #include <vector>
 
-#include <capnp/blob.h>
 #include "raft/base/error.h"
 #include "raft/core/types.h"
 #include "schema/coord.capnp.h"

@@ -1,10 +1,9 @@
 // The Lease service: renew, get and list. These run on the leader, because only the leader knows a
 // lease's remaining time.
-#include "service/api/calls.h"
-
 #include <utility>
 #include <vector>
 
+#include "service/api/calls.h"
 #include "service/api/codec.h"
 #include "service/api/forward.h"
 #include "service/replica/lease_keeper.h"

@@ -1,10 +1,9 @@
 // The Lock service: await, show and list. Acquire and release are writes (writes.cc).
-#include "service/api/calls.h"
-
 #include <string>
 #include <utility>
 #include <vector>
 
+#include "service/api/calls.h"
 #include "service/api/codec.h"
 
 namespace coord::service {

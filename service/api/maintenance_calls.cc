@@ -1,11 +1,10 @@
 // The Maintenance service: compaction on request, and snapshots for backups.
-#include "service/api/calls.h"
-
-#include <utility>
-
 #include <memory>
 #include <optional>
+#include <utility>
+
 #include "raft/base/limits.h"
+#include "service/api/calls.h"
 #include "service/api/codec.h"
 #include "service/api/forward.h"
 #include "service/replica/compactor.h"

@@ -1,9 +1,8 @@
 // The Membership service: probe, change and progress. Any member accepts these calls and forwards
 // them to the leader.
-#include "service/api/calls.h"
-
 #include <utility>
 
+#include "service/api/calls.h"
 #include "service/api/forward.h"
 #include "service/api/host_port.h"
 #include "service/api/reconfigure.h"

@@ -1,11 +1,10 @@
 // Calls between members other than forwarded requests: publishing a member's record (its name and
 // addresses), and fetching state digests.
-#include "service/api/calls.h"
-
 #include <capnp/message.h>
 
 #include <utility>
 
+#include "service/api/calls.h"
 #include "service/api/codec.h"
 #include "service/api/forward.h"
 #include "service/replica/commands.h"

@@ -2,13 +2,13 @@
 
 #include <capnp/message.h>
 #include <fmt/ranges.h>
+#include <kj/common.h>
 
 #include <optional>
 #include <string>
 #include <utility>
 #include <vector>
 
-#include <kj/common.h>
 #include "service/api/calls.h"
 #include "service/api/host_port.h"
 #include "service/api/target_configuration.h"

@@ -3,6 +3,7 @@
 #pragma once
 
 #include <string>
+
 #include "raft/base/result.h"
 #include "schema/coord.capnp.h"
 #include "schema/rpc/task.h"

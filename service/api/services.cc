@@ -1,13 +1,12 @@
 // The capabilities that the API hands out. Each method passes admission control, then calls its
 // handler (calls.h).
-#include "service/api/api.h"
-
 #include <kj/debug.h>
 
 #include <memory>
 #include <utility>
 
 #include "service/api/accesses.h"
+#include "service/api/api.h"
 #include "service/api/calls.h"
 #include "service/watch/watch_hub.h"
 

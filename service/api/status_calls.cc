@@ -1,8 +1,7 @@
 // The Cluster service: member list, status and health.
-#include "service/api/calls.h"
-
 #include <utility>
 
+#include "service/api/calls.h"
 #include "service/api/target_configuration.h"
 
 namespace coord::service {

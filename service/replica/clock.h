@@ -5,9 +5,9 @@
 
 #include <cstdint>
 #include <functional>
-
 #include <optional>
 #include <utility>
+
 #include "raft/base/result.h"
 #include "raft/base/types.h"
 #include "schema/rpc/task.h"

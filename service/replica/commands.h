@@ -3,12 +3,12 @@
 #pragma once
 
 #include <capnp/message.h>
+#include <kj/async.h>
 
 #include <cstdint>
 #include <functional>
 #include <span>
 
-#include <kj/async.h>
 #include "raft/base/bytes.h"
 #include "raft/base/result.h"
 #include "raft/base/types.h"

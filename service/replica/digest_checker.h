@@ -14,14 +14,14 @@
 #include <kj/async.h>
 #include <kj/timer.h>
 
+#include <cstddef>
+#include <cstdint>
 #include <functional>
 #include <map>
+#include <optional>
 #include <set>
 #include <vector>
 
-#include <cstddef>
-#include <cstdint>
-#include <optional>
 #include "schema/peer.capnp.h"
 #include "schema/rpc/task.h"
 #include "service/state/digest.h"

@@ -55,7 +55,7 @@ TEST(Write, Batch_HasOneResultPerWrite) {
   auto request = cluster.leader().kv().writeRequest();
   auto writes = request.initWrites(4);
   fill_put(writes[0], "a", "1");
-  fill_put(writes[1], "", "refused at the door");
+  fill_put(writes[1], "", "rejected by validation");
   fill_put(writes[2], "b", "2");
   writes[2].getPut().setLease(99);  // refused by the state machine
   fill_put(writes[3], "c", "3");

@@ -22,7 +22,7 @@ struct StateHolder {
 class StateHarness : private StateHolder, public HubHarness {
  public:
   explicit StateHarness(WatchOptions options = {}) : HubHarness(StateHolder::source, options) {
-    machine.observer().add_to_message([this](Revision revision, std::span<const Change> changes) {
+    machine.observer().tell([this](Revision revision, std::span<const Change> changes) {
       hub->on_changes(revision, changes);
     });
   }

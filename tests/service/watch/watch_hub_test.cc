@@ -544,12 +544,12 @@ class WatchesThatShare : public testing::Test {
   WatchesThatShare() {
     auto request = h.hub->service().shareRequest();
     request.setSink(kj::heap<SharedSink>(received));
-    door = request.send().wait(h.scope).getWatch();
+    service = request.send().wait(h.scope).getWatch();
   }
   ~WatchesThatShare() noexcept override {}
   schema::WatchHandle::Client watch(std::uint32_t number, const KeyInterval& keys,
                                     std::uint64_t from = 0) {
-    auto request = door->watchRequest();
+    auto request = service->watchRequest();
     auto wanted = request.initRequest();
     wanted.setNumber(number);
     wanted.setFromRevision(from);
@@ -569,7 +569,7 @@ class WatchesThatShare : public testing::Test {
 
   std::vector<std::string> received;
   Harness h;
-  std::optional<schema::Watch::Client> door;
+  std::optional<schema::Watch::Client> service;
 };
 
 TEST_F(WatchesThatShare, IdenticalBatches_AreSentAsOneMessage) {

@@ -1,5 +1,5 @@
-# Included by cpack before it makes the packages: their version, which grows with every commit, so that
-# apt takes a later build for an upgrade, and their changelog.
+# Included by cpack before it builds the packages. Sets their changelog and their version, which
+# increases with every commit so that apt treats a later build as an upgrade.
 function(coord_commit result format)
   execute_process(
     COMMAND ${CMAKE_COMMAND} -E env TZ=UTC

@@ -1,6 +1,6 @@
 find_package(CLI11 REQUIRED)
 
-# What tools need that work on the data directory of a member that does not run.
+# The part that offline tools need to work on the data directory of a stopped member.
 coord_library(service_data_directory
   SOURCES addresses.cc data_directory.cc durable_file.cc
   DEPS service_store service_state schema_rpc raft_base)

@@ -32,10 +32,9 @@ std::vector<std::string> split(std::string_view text) {
   return parts;
 }
 
-// Not skipped: where it comes from an empty variable, a member would be missing silently.
+// Empty items are not skipped: one that comes from an unset variable would silently drop a member.
 Error empty_part(std::string_view list) {
-  return make_error(ErrorCode::kInvalidArgument,
-                    "there is nothing between two commas, or at an end, of {}", printable(list));
+  return make_error(ErrorCode::kInvalidArgument, "the list {} has an empty item", printable(list));
 }
 
 }  // namespace
@@ -45,10 +44,10 @@ Status check_address(std::string_view address) {
     return wrong(address, "leave out " + printable(address.substr(0, scheme + 3)));
   }
   if (address.starts_with(':')) {
-    return wrong(address, "the host is missing (0.0.0.0 to listen on all of this machine's)");
+    return wrong(address, "the host is missing (use 0.0.0.0 to listen on all interfaces)");
   }
   if (address.find(':') == std::string_view::npos) {
-    return wrong(address, "it needs a host and a port, as 10.0.0.1:4701 has");
+    return wrong(address, "it needs a host and a port, as in 10.0.0.1:4701");
   }
   if (!is_host_port(address)) return wrong(address, "10.0.0.1:4701 is an example");
   if (auto parsed = rpc::parse_host_and_port(address); !parsed) return parsed.error();
@@ -95,15 +94,15 @@ Result<std::map<std::string, std::string>> parse_cluster(std::string_view text) 
     if (Status status = check_address(address); !status.ok()) return status.error();
     if (reach_of(address) == Reach::kNowhere) {
       return make_error(ErrorCode::kInvalidArgument,
-                        "nobody can dial {}, the address of {}: give one of that machine's own "
-                        "addresses here, and --listen-peer {} there",
+                        "{} is a wildcard and cannot be the address of {}: use one of that "
+                        "machine's own addresses here, and --listen-peer {} there",
                         address, name, address);
     }
     if (!cluster.emplace(name, address).second) {
-      return make_error(ErrorCode::kInvalidArgument, "it names {} twice", name);
+      return make_error(ErrorCode::kInvalidArgument, "{} is listed twice", name);
     }
     if (const auto [other, added] = by_address.emplace(address, name); !added) {
-      return make_error(ErrorCode::kInvalidArgument, "it gives {} and {} the same address, {}",
+      return make_error(ErrorCode::kInvalidArgument, "{} and {} have the same address, {}",
                         other->second, name, address);
     }
   }

@@ -1,4 +1,4 @@
-// Addresses in coordd's settings: HOST:PORT, and lists of them.
+// Parses and validates the addresses in coordd's settings: HOST:PORT, and lists of them.
 #pragma once
 
 #include <map>
@@ -12,20 +12,21 @@ namespace coord::service {
 
 // From where an address can be dialled.
 enum class Reach {
-  kNowhere,      // a wildcard (0.0.0.0, [::], *): to listen on every address of the machine
+  kNowhere,      // a wildcard (0.0.0.0, [::], *), valid only for listening
   kThisMachine,  // loopback
   kNetwork,
 };
 
 Status check_address(std::string_view address);
-// kNowhere for what is no address.
+// Returns kNowhere for a malformed address.
 Reach reach_of(std::string_view address);
-// "10.0.0.1" and "10.0.0.2:4702" make "10.0.0.1:4702".
+// Combines a host and a port: "10.0.0.1:1" and "10.0.0.2:4702" give "10.0.0.1:4702".
 std::string with_host_of(std::string_view host_from, std::string_view port_from);
 
-// "HOST:PORT,HOST:PORT", with blanks around the commas if need be.
+// Parses "HOST:PORT,HOST:PORT". Spaces around the commas are allowed.
 Result<std::vector<std::string>> parse_addresses(std::string_view text);
-// "NAME=HOST:PORT,NAME=HOST:PORT": names and addresses are different ones, and none is a wildcard.
+// Parses "NAME=HOST:PORT,NAME=HOST:PORT". Rejects duplicate names, duplicate addresses and
+// wildcards.
 Result<std::map<std::string, std::string>> parse_cluster(std::string_view text);
 
 Status check_member_name(std::string_view name);

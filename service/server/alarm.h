@@ -1,4 +1,4 @@
-// Makes sure that a turn of the loop happens at a given time at the latest.
+// Ensures that the event loop runs a turn no later than a given time.
 #pragma once
 
 #include <kj/timer.h>
@@ -15,8 +15,8 @@ class Alarm {
  public:
   explicit Alarm(kj::Timer& timer) : timer_(timer) {}
 
-  // A turn that comes too early does no harm, so a timer that is set already is kept when the time
-  // moves back, as it does with every heartbeat. Not from within the turn's own KJ events.
+  // An early turn is harmless, so a pending timer is kept when the deadline moves later, as it does
+  // with every heartbeat. Must not be called from within the turn's own KJ events.
   void set(Instant now, Instant when) {
     if (set_for_ && *set_for_ <= when && *set_for_ > now) return;
     set_for_ = when;

@@ -31,7 +31,7 @@ void Checkpoints::save_space(bool space_is_short) {
 }
 
 void Checkpoints::write() {
-  // The position goes to the disk together with what was applied up to it.
+  // The position must reach the disk together with the changes applied up to it.
   state_.save();
   const raft::LogId through = state_.position().applied;
   written_ = through.index;

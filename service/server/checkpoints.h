@@ -1,5 +1,5 @@
-// When the state is written to disk: once what was applied since the last time has grown large or
-// old.
+// Schedules checkpoints: writes the state to disk once the changes since the last checkpoint are
+// large enough or old enough.
 //
 // Loop thread.
 #pragma once
@@ -14,10 +14,10 @@
 namespace coord::service {
 
 struct CheckpointOptions {
-  // A restart applies the log from the last checkpoint on.
+  // Bounds how much of the log a restart must replay.
   Duration age = seconds(10);
   Duration age_in_short_space = milliseconds(500);
-  // Entries that change nothing must be covered some time too, or the log could never be cut.
+  // Entries that change nothing need a checkpoint too, or the log could never be truncated.
   std::uint64_t entries = 100'000;
   std::size_t bytes = limits::kCheckpointBytes;
   std::size_t bytes_in_short_space = 3 * limits::kMiB;
@@ -27,14 +27,14 @@ class Checkpoints {
  public:
   Checkpoints(State& state, Store& store, raft::Node& node, CheckpointOptions options = {});
 
-  // Looks whether it is time; cheap.
+  // Starts a checkpoint if one is due, or continues the current one. Cheap.
   void look(Instant now);
-  // Writes everything that was applied so far. Not while another checkpoint is under way.
+  // Writes everything applied so far. No other checkpoint may be in progress.
   void write();
-  // While space is short checkpoints are so small that they need no journal, and so frequent that
-  // what a compaction frees can soon be used.
+  // When disk space is short, checkpoints are small enough to need no journal, and frequent enough
+  // that space freed by compaction soon becomes reusable.
   void save_space(bool space_is_short);
-  // The last one, complete or under way, has everything up to that entry.
+  // The last entry covered by the latest checkpoint, whether complete or in progress.
   Index written() const { return written_; }
 
  private:
@@ -46,7 +46,7 @@ class Checkpoints {
   const CheckpointOptions options_;
   Duration age_ = options_.age;
   Index written_;
-  // Since when there is something to write.
+  // When the first change after the last checkpoint was seen.
   std::optional<Instant> dirty_since_;
 };
 

@@ -41,7 +41,7 @@ PrintAndExit usage_error(const Error& error) {
   return {"coordd: " + error.message + " (see coordd --help)\n", kUsageError};
 }
 
-// A value, and where it was given.
+// A setting's value and its source.
 struct Value {
   std::string text;
   std::string source = "default";  // or "--name", "COORD_NAME", "coord.conf:3"
@@ -71,13 +71,13 @@ class Values {
   std::map<std::string, Value> values_;
 };
 
-// What an error begins with: where its reader finds the setting.
+// The prefix of an error message: where the user finds the setting.
 std::string place_of(const std::string& name, const Value& value) {
   if (value.in_file) return value.source + ": " + name;
   return value.source == "default" ? "--" + name : value.source;
 }
 
-// The same for an error of several settings: the first that was given.
+// For an error that involves several settings: the location of the first one that was set.
 std::string place_of(const Values& values, std::initializer_list<const char*> names) {
   for (const char* name : names) {
     if (values[name].source != "default") return place_of(name, values[name]);
@@ -85,9 +85,9 @@ std::string place_of(const Values& values, std::initializer_list<const char*> na
   return place_of(*names.begin(), values[*names.begin()]);
 }
 
-// ---- Reading what was given
+// ---- Reading flags, environment and file
 
-// `what` is "setting" or "flag"; `prefix` is that of its right names.
+// `what` is "setting" or "flag". `prefix` goes before the suggested name.
 std::string unknown(std::string_view what, std::string_view prefix, std::string_view written) {
   const std::string meant = name_meant(written);
   const std::string advice =
@@ -95,7 +95,7 @@ std::string unknown(std::string_view what, std::string_view prefix, std::string_
   return fmt::format("there is no {} {}{}", what, printable(written), advice);
 }
 
-// The settings in a file, by the names that the table has.
+// Returns the settings in a file, keyed by their canonical names.
 Result<std::map<std::string, Value>> read_settings(const std::string& path) {
   const auto text = read_file(path);
   if (!text) return text.error();
@@ -117,15 +117,15 @@ Result<std::map<std::string, Value>> read_settings(const std::string& path) {
     const std::string value = fmt::format("{}", fmt::join(line.values, ","));
     const auto [earlier, added] = values.try_emplace(setting->name, Value{value, place, true});
     if (!added && earlier->second.text != value) {
-      return invalid("{}: {} was set to something else before, at {}", place, setting->name,
+      return invalid("{}: {} was already set to a different value at {}", place, setting->name,
                      earlier->second.source);
     }
   }
   return values;
 }
 
-// Quotes that no shell has taken off, as in a file for `docker run --env-file`, and the newline
-// behind a secret in a file.
+// Strips quotes that no shell has removed (`docker run --env-file` keeps them) and surrounding
+// whitespace, such as the trailing newline of a secret read from a file.
 std::string without_wrapping(std::string_view text) {
   constexpr std::string_view kBlanks = " \t\r\n";
   text.remove_prefix(std::min(text.find_first_not_of(kBlanks), text.size()));
@@ -139,7 +139,7 @@ Error needs_value(const std::string& flag) {
   return invalid("{} needs a value", flag);
 }
 
-// From the command line or, if it is not there, the environment.
+// Looks up a setting on the command line, then in the environment.
 Result<std::optional<Value>> find_outside_file(const std::string& name, const CLI::App& flags,
                                                Environment environment) {
   const std::string flag = "--" + name;
@@ -152,7 +152,7 @@ Result<std::optional<Value>> find_outside_file(const std::string& name, const CL
   }
   const std::string variable = variable_of(name);
   const char* value = environment(variable.c_str());
-  // An empty variable is as good as none.
+  // An empty variable counts as unset.
   if (value == nullptr || *value == '\0') return std::optional<Value>();
   return std::optional(Value{without_wrapping(value), variable});
 }
@@ -190,9 +190,9 @@ Result<Values> read_all(const CLI::App& flags, Environment environment,
   return values;
 }
 
-// ---- What follows from it
+// ---- Deriving the configuration
 
-// Which cluster this member belongs to, and where its peer port is.
+// Determines this member's cluster and its peer port.
 Status understand_cluster(const Values& values, ServerConfig& config) {
   if (values.has("initial-cluster") && values.has("join")) {
     return invalid(
@@ -206,7 +206,7 @@ Status understand_cluster(const Values& values, ServerConfig& config) {
     config.initial_cluster_given = true;
     const auto self = config.initial_cluster.find(config.name);
     if (self == config.initial_cluster.end()) {
-      return invalid("{}: there is no member named '{}', as --name says of this one",
+      return invalid("{}: there is no member named '{}', which is this member's --name",
                      place_of(values, {"initial-cluster"}), config.name);
     }
     config.listen_peer = config.advertise_peer = self->second;
@@ -216,17 +216,18 @@ Status understand_cluster(const Values& values, ServerConfig& config) {
   return {};
 }
 
-// Where others reach this member. An address to listen on that is a wildcard does not say it; then
-// the host is taken from the other port's address.
+// Determines the advertised addresses. If a listen address is a wildcard, the host is taken from
+// the other port's address.
 Status understand_addresses(const Values& values, ServerConfig& config) {
   for (const char* name : {"advertise-client", "advertise-peer"}) {
     if (!values.has(name) || reach_of(values.text(name)) != Reach::kNowhere) continue;
-    return invalid("{}: nobody can dial {}: give this machine's own address or name, HOST:PORT",
-                   place_of(values, {name}), values.text(name));
+    return invalid(
+        "{}: {} is a wildcard and cannot be advertised: use this machine's own address or name",
+        place_of(values, {name}), values.text(name));
   }
   const std::string& given_peer = values.text("advertise-peer");
   if (config.initial_cluster_given && !given_peer.empty() && given_peer != config.advertise_peer) {
-    return invalid("{}: {} is not the address that initial-cluster has for '{}', {}",
+    return invalid("{}: {} differs from the address of '{}' in initial-cluster, {}",
                    place_of(values, {"advertise-peer"}), given_peer, config.name,
                    config.advertise_peer);
   }
@@ -243,10 +244,10 @@ Status understand_addresses(const Values& values, ServerConfig& config) {
     config.advertise_peer =
         with_host_of(known ? config.advertise_client : kDefaultPeerAddress, config.listen_peer);
     if (reach_of(config.advertise_peer) == Reach::kThisMachine) {
-      config.warnings.push_back(fmt::format(
-          "other members are told to reach this one at {}, which works on this machine only: add "
-          "--advertise-peer HOST:PORT",
-          config.advertise_peer));
+      config.warnings.push_back(
+          fmt::format("the advertised peer address {} is reachable from this machine only: add "
+                      "--advertise-peer HOST:PORT",
+                      config.advertise_peer));
     }
   }
   if (reach_of(config.advertise_client) == Reach::kNowhere) {
@@ -254,15 +255,15 @@ Status understand_addresses(const Values& values, ServerConfig& config) {
     config.advertise_client =
         known ? with_host_of(config.advertise_peer, config.listen_client) : "";
     if (!known) {
-      config.warnings.push_back(fmt::format(
-          "clients are not told where to reach this member, because {} names no host: add "
-          "--advertise-client HOST:PORT",
-          config.listen_client));
+      config.warnings.push_back(
+          fmt::format("no client address is advertised, because {} names no host: add "
+                      "--advertise-client HOST:PORT",
+                      config.listen_client));
     } else if (reach_of(config.advertise_client) == Reach::kThisMachine) {
-      config.warnings.push_back(fmt::format(
-          "clients are told to reach this member at {}, which works on this machine only: add "
-          "--advertise-client HOST:PORT",
-          config.advertise_client));
+      config.warnings.push_back(
+          fmt::format("the advertised client address {} is reachable from this machine only: add "
+                      "--advertise-client HOST:PORT",
+                      config.advertise_client));
     }
   }
   return {};
@@ -315,9 +316,9 @@ Result<ServerConfig> understand(const Values& values) {
   return config;
 }
 
-// Names in the environment that are nearly those of settings, and have no effect.
+// Returns a warning for each environment variable that looks like a misspelled setting.
 std::vector<std::string> mistyped(const std::vector<std::string>& variables) {
-  // What Kubernetes sets for a service that is called coord, and coordctl for a command.
+  // Set by Kubernetes for a service named coord, or by coordctl for a child process.
   const auto is_of_others = [](const std::string& variable) {
     return variable.find("_PORT") != std::string::npos ||
            variable.find("_SERVICE_") != std::string::npos || variable.starts_with("COORD_LOCK_") ||
@@ -334,7 +335,7 @@ std::vector<std::string> mistyped(const std::vector<std::string>& variables) {
   return warnings;
 }
 
-// A settings file that has the same effect, with the source of each value behind it.
+// Formats the effective settings as a settings file, with each value's source in a comment.
 std::string show(const Values& values, const ServerConfig& config) {
   const std::map<std::string, std::string> derived = {
       {"data-dir", config.data_dir.string()},
@@ -357,7 +358,7 @@ std::string show(const Values& values, const ServerConfig& config) {
   return text;
 }
 
-// The same for another member to begin with.
+// Formats a sample settings file that includes the explicitly set values.
 std::string sample(const Values& values) {
   std::map<std::string, std::string> given;
   for (const Setting& setting : settings()) {
@@ -369,7 +370,7 @@ std::string sample(const Values& values) {
 
 // ---- The command line
 
-// CLI11 takes the next argument for the value of "--join=".
+// Without this, CLI11 would take the next argument as the value of "--join=".
 std::vector<std::string> with_empty_values(std::vector<std::string> arguments,
                                            const CLI::App& flags) {
   for (auto it = arguments.begin(); it != arguments.end(); ++it) {
@@ -381,7 +382,7 @@ std::vector<std::string> with_empty_values(std::vector<std::string> arguments,
   return arguments;
 }
 
-// What is wrong with the command line, in other words than CLI11's where those are its own.
+// Translates a CLI11 parse error into a clearer message where possible.
 Error explain(const CLI::ParseError& error, const CLI::App& flags, const std::string& last) {
   // `--join $NOTHING --name n1`
   for (const CLI::Option* flag : flags.get_options()) {
@@ -408,15 +409,15 @@ std::string version_text() {
 }
 
 double processors_allowed() {
-  // std::thread::hardware_concurrency() counts those of the machine.
+  // std::thread::hardware_concurrency() ignores the affinity mask.
   cpu_set_t allowed;
   const bool known = ::sched_getaffinity(0, sizeof(allowed), &allowed) == 0;
   const double count = known ? CPU_COUNT(&allowed) : std::thread::hardware_concurrency();
   return std::min(count, ControlGroups().processors());
 }
 
-// A process that has used up what its control group allows stands still for the rest of a period,
-// which is as long as two heartbeats: nothing to risk for a sooner answer.
+// A process that exhausts its cgroup CPU quota is throttled for the rest of the period, which is as
+// long as two heartbeats. Lower latency is not worth that risk.
 Duration ServerConfig::busy_poll_with(double processors) const {
   constexpr double kProcessorsWanted = 2;
   if (busy_poll) return *busy_poll;
@@ -441,7 +442,7 @@ ParsedConfig parse_config(std::vector<std::string> arguments, Environment enviro
   const auto flags = command_line();
   const std::string last = arguments.empty() ? "" : arguments.back();
   arguments = with_empty_values(std::move(arguments), *flags);
-  std::reverse(arguments.begin(), arguments.end());  // as CLI11 wants a vector
+  std::reverse(arguments.begin(), arguments.end());  // CLI11 expects reverse order
   try {
     flags->parse(std::move(arguments));
   } catch (const CLI::CallForHelp&) {

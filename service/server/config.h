@@ -1,5 +1,5 @@
-// coordd's configuration, from flags, COORD_... in the environment and a settings file, in this
-// order of precedence, and what follows from them. settings.h has the table of settings.
+// coordd's effective configuration, derived from flags, COORD_... environment variables and a
+// settings file, in that order of precedence. The table of settings is in settings.cc.
 #pragma once
 
 #include <cstdint>
@@ -24,61 +24,60 @@ struct ServerConfig {
   std::filesystem::path data_dir;
   std::string listen_client;
   std::string listen_peer;
-  // Told to clients and to the other members; never a wildcard. For clients it may be empty: then
-  // they are told the host at which the other members dial this one, once there are others.
+  // Advertised to clients and to peers; never a wildcard. The client address may be empty: clients
+  // then get the host of this member's peer address, once the cluster has other members.
   std::string advertise_client;
   std::string advertise_peer;
-  // Name to HOST:PORT of its peer port, of every member that the cluster begins with; this one is
-  // among them. Empty if it joins.
+  // Name to peer address of every initial member, including this one. Empty if this member joins.
   std::map<std::string, std::string> initial_cluster;
   bool initial_cluster_given = false;
-  // HOST:PORT of the client ports of members of the cluster that this one is to join.
+  // Client addresses of members of the cluster to join.
   std::vector<std::string> join;
   bool rebuild = false;  // see rebuild.h
   milliseconds heartbeat{50};
   // Timeouts are drawn from [election, 2 * election).
   milliseconds election{500};
-  // What was said of it: see busy_poll_with().
+  // Unset: the default applies, see busy_poll_with().
   std::optional<microseconds> busy_poll;
   std::string log_level = "info";
   LogFormat log_format = LogFormat::kText;
-  // What of the past can be read and watched: at least so long, and so many revisions. Decided by
-  // the leader.
+  // History retention: at least this long, and at least this many revisions. The leader's values
+  // apply.
   milliseconds history_keep{std::chrono::hours(1)};
   std::uint64_t history_revisions = 10'000;
-  std::uint64_t history_bytes = 8 * 1024 * std::uint64_t{limits::kMiB};  // at most; 0: any number
-  // What is kept free on the disk; nothing: what DiskShares says.
+  std::uint64_t history_bytes = 8 * 1024 * std::uint64_t{limits::kMiB};  // upper bound; 0: none
+  // Disk space to keep free. Unset: DiskBudget::reserve.
   std::optional<std::uint64_t> storage_reserve;
   std::uint64_t log_bytes_kept = limits::kLogBytesKept;  // see raft::NodeOptions
-  // What this member takes into the log while it leads. What others have taken it takes as well.
+  // Enforced only while this member leads. Entries that another leader accepted are never rejected.
   RequestLimits limits;
-  // For the log, which is not set up while the configuration is read.
+  // To be logged later: logging is not set up yet while the configuration is parsed.
   std::vector<std::string> warnings;
 
-  // Both follow from the initial cluster, which has to be there, so that every member comes to the
-  // same. (A cluster of one draws its id at random.)
+  // Both are derived from `initial_cluster`, which must be set, so that all members compute the
+  // same ids. (A cluster of one uses a random cluster id instead.)
   ClusterId cluster_id() const;
   MemberId member_id(const std::string& member) const;
 
-  // For rpc::Loop, in a process that may use so many processors.
+  // The busy-poll time for rpc::Loop in a process that may use this many processors.
   Duration busy_poll_with(double processors) const;
 };
 
-// What a command line comes to.
+// The result of a command line that does not start a server: help, version or a usage error.
 struct PrintAndExit {
   std::string text;
-  int exit_code = 0;  // 0: for standard output; else for standard error
+  int exit_code = 0;  // 0: print to standard output; otherwise to standard error
 };
 using ParsedConfig = std::variant<ServerConfig, PrintAndExit>;
 
-// `environment` looks a variable up; null if it is not set. `variables` are the names of those that
-// are set: what looks like a mistyped name of a setting gets a warning.
+// `environment` returns a variable's value, or null if it is unset. `variables` lists the names of
+// all set variables, to warn about those that look like misspelled settings.
 using Environment = const char* (*)(const char* variable);
 ParsedConfig parse_config(std::vector<std::string> arguments, Environment environment,
                           const std::vector<std::string>& variables = {});
 
-// Processors that this process may use, by its affinity and its control groups; 0.5 is half of the
-// time of one.
+// The number of processors that this process may use, given its affinity mask and cgroup quotas.
+// 0.5 means half of one processor's time.
 double processors_allowed();
 
 std::string version_text();

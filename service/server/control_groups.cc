@@ -34,7 +34,7 @@ void ControlGroups::for_each(const std::string& name,
                              const std::function<void(std::ifstream&)>& take) const {
   std::ifstream groups(membership_);
   for (std::string line; std::getline(groups, line);) {
-    if (!line.starts_with("0::/")) continue;  // of the hierarchy that has them all
+    if (!line.starts_with("0::/")) continue;  // the unified (v2) hierarchy
     for (std::filesystem::path group = line.substr(4);; group = group.parent_path()) {
       if (std::ifstream file(root_ / group / name); file) take(file);
       if (group.empty()) break;

@@ -43,13 +43,13 @@ Status same_identity(const fs::path& path, const Identity& found, const Identity
   if (found != wanted) {
     return make_error(ErrorCode::kWrongMember,
                       "the data directory {} belongs to the member '{}', this is '{}': was a disk "
-                      "swapped, or --name changed? Each member needs a data directory of its own",
+                      "swapped, or --name changed? Each member needs its own data directory",
                       path.string(), found.name, wanted.name);
   }
   return Status::success();
 }
 
-// True if it is new.
+// Verifies the identity file, or creates it. Returns true if it was created.
 Result<bool> establish_identity(const fs::path& path, const Identity& wanted) {
   const auto found = DataDirectory::look(path);
   if (!found) return found.error();
@@ -59,11 +59,10 @@ Result<bool> establish_identity(const fs::path& path, const Identity& wanted) {
   }
   std::error_code error;
   if (fs::exists(path / "log", error) || fs::exists(path / "state", error)) {
-    return make_error(
-        ErrorCode::kCorrupt,
-        "the data directory {} has a log or a state but no identity: it cannot be told "
-        "whose they are",
-        path.string());
+    return make_error(ErrorCode::kCorrupt,
+                      "the data directory {} has a log or a state but no identity file, so their "
+                      "owner is unknown",
+                      path.string());
   }
   if (Status written = replace_file(path / "identity", to_text(wanted)); !written.ok()) {
     return written.error();
@@ -71,7 +70,7 @@ Result<bool> establish_identity(const fs::path& path, const Identity& wanted) {
   return true;
 }
 
-// Whom this member has met under another identity, which has this cluster.
+// The incarnations that this member recorded while it had an identity in `cluster`.
 fs::path met_in(const fs::path& path, ClusterId cluster) {
   return path / fmt::format("met-{:016x}", cluster.value());
 }
@@ -110,11 +109,12 @@ Result<Identity> parse_identity(const std::string& text) {
   Identity identity;
   in >> magic >> version;
   if (!in || magic != "coord-data") {
-    return make_error(ErrorCode::kCorrupt, "it is not the identity of a member");
+    return make_error(ErrorCode::kCorrupt, "not a member identity file");
   }
   if (version != kFormatVersion) {
-    return make_error(ErrorCode::kUnsupported, "it has format {}, this version of coordd knows {}",
-                      version, kFormatVersion);
+    return make_error(ErrorCode::kUnsupported,
+                      "it has format {}, but this version of coordd supports {}", version,
+                      kFormatVersion);
   }
   in >> cluster >> std::hex >> cluster_id >> member >> member_id >> name >> identity.name >>
       incarnation >> incarnation_id;
@@ -128,7 +128,7 @@ Result<Identity> parse_identity(const std::string& text) {
     identity.initial.emplace(MemberId(id), std::move(initial));
   }
   if (to_text(identity) != text) {
-    return make_error(ErrorCode::kCorrupt, "its checksum is wrong: it was damaged or edited");
+    return make_error(ErrorCode::kCorrupt, "checksum mismatch: the file is corrupt or was edited");
   }
   return identity;
 }
@@ -163,8 +163,8 @@ Result<DataDirectory> DataDirectory::open(const fs::path& given, const Identity&
   if (!locked) return locked.error();
   DataDirectory directory = std::move(*locked);
   const fs::path& path = directory.path_;
-  // A process that was killed may have left names here that a power failure would still undo. What
-  // follows from them has to last as long as they do.
+  // A killed process may have left directory entries that are not durable yet. Sync them before
+  // anything durable comes to depend on them.
   if (Status synced = sync_directory(path); !synced.ok()) return synced.error();
   const auto plan = directory.rebuild_plan();
   if (!plan) return plan.error();
@@ -176,7 +176,7 @@ Result<DataDirectory> DataDirectory::open(const fs::path& given, const Identity&
   const auto is_new = establish_identity(path, identity);
   if (!is_new) return is_new.error();
   directory.is_new_ = *is_new;
-  // Left by start_over(), which was interrupted or has come back to this cluster.
+  // Left by a start_over() that was interrupted, or that returned to this cluster.
   if (Status found = rename_if_there(met_in(path, identity.cluster), directory.met());
       !found.ok()) {
     return found.error();
@@ -189,8 +189,8 @@ Result<DataDirectory> DataDirectory::open(const fs::path& given, const Identity&
   if (directory.begun_ &&
       (!fs::exists(directory.log(), error) || fs::is_empty(directory.log(), error))) {
     return make_error(ErrorCode::kCorrupt,
-                      "the data directory {} has lost its log, and with it what this member has "
-                      "promised: it must not take part any more",
+                      "the data directory {} has lost its log, and with it this member's vote and "
+                      "acknowledged entries: it must not take part in consensus",
                       path.string());
   }
   return directory;
@@ -203,15 +203,15 @@ Status DataDirectory::mark_begun() {
   return marked;
 }
 
-// Interrupted at any point, it leaves a directory of the old identity that has promised nothing, or
-// one of the new. Whom it has met is never forgotten: the old list may come back, and then others
-// may count on it to know a member that has lost its disk (probation.h).
+// A crash at any point leaves either the old identity, with no vote and no entries, or the new one.
+// Recorded incarnations are never deleted: the old list may be used again, and peers then rely on
+// this member to recognize one that has lost its disk (first_start_quorum.h).
 Status DataDirectory::start_over(const Identity& identity) {
   const auto found = look(path_);
   if (!found) return found.error();
   CHECK(*found && (*found)->incarnation == identity.incarnation, "not of this directory");
   std::error_code error;
-  // First: a member that has begun and has no log is taken for damaged.
+  // This must come first: `begun` without a log is treated as corruption.
   fs::remove(path_ / "begun", error);
   if (!error) {
     if (Status synced = sync_directory(path_); !synced.ok()) return synced;
@@ -283,7 +283,7 @@ Status DataDirectory::begin_anew(const Identity& identity, const RebuildPlan& pl
     return make_error(ErrorCode::kIo, "cannot empty the data directory {}: {}", path_.string(),
                       error.message());
   }
-  // Or an old mark might be back after a power failure, beside the new identity.
+  // Otherwise a power failure could bring back an old marker file next to the new identity.
   if (Status synced = sync_directory(path_); !synced.ok()) return synced;
   return replace_file(path_ / "identity", to_text(identity));
 }

@@ -1,21 +1,21 @@
-// The directory that a member keeps its data in, and whose it is.
+// A member's data directory: its layout, lock, identity and marker files.
 //
-//   identity   which member of which cluster this is; written once
+//   identity   cluster id, member id, name, incarnation and initial members; written once
 //   lock       held by the process that uses the directory
-//   met        the other members' incarnations (incarnations.h)
-//   met-...    those that were met under another identity: start_over()
-//   begun      there, once the member takes part in consensus: from then on it has a log
-//   removed    there, once the member was removed from its cluster: why it does not start any more
-//   damaged    there, once the member found that its data must not be used: why it does not start
-//   rebuild    there, while the member is rebuilt from the others (rebuild.h): the plan
+//   met        the peers' incarnations (incarnations.h)
+//   met-...    the same, recorded under another identity: see start_over()
+//   begun      marker: the member takes part in consensus, so its log must exist
+//   removed    marker: the member was removed from its cluster; holds the error message
+//   damaged    marker: the data must not be used; holds the error message
+//   rebuild    the plan of a rebuild in progress (rebuild.h)
 //   log/       raft/storage
 //   state/     service/store
-//   snapshot/  snapshots on their way, out and in; nothing in it outlives a process
+//   snapshot/  snapshots being sent or received; emptied at startup
 //
-// The identity is what keeps a member from continuing with another one's vote and log (a disk that
-// was swapped, a flag that was mistyped): both would break consensus silently. It also holds what a
-// start with other flags must not change: the cluster's first members, from which the log begins.
-// (What --initial-cluster may say then: member_list.h.)
+// The identity prevents a member from running on another member's vote and log after a swapped
+// disk or a mistyped flag, which would silently break consensus. It also records what later flags
+// must not change: the initial members, the configuration from which the log starts. For what
+// --initial-cluster may contain on later starts, see initial_cluster.h.
 #pragma once
 
 #include <filesystem>
@@ -42,8 +42,8 @@ struct Identity {
   MemberId member;
   std::string name;
   Incarnation incarnation;
-  // The members that the cluster began with. Empty for one that joined it later: it learns from the
-  // log who takes part.
+  // The cluster's initial members. Empty for a member that joined later: it gets the configuration
+  // from the log.
   std::map<MemberId, InitialMember> initial = {};
 
   bool joined() const { return initial.empty(); }
@@ -51,30 +51,30 @@ struct Identity {
   friend bool operator==(const Identity&, const Identity&) = default;
 };
 
-// What is left to do of a rebuild.
+// What is needed to resume a rebuild.
 struct RebuildPlan {
-  MemberId member;                  // the new one
-  bool learner;                     // and so was the old one
+  MemberId member;                  // the new id
+  bool learner;                     // the old member was a learner, so the new one stays one
   std::vector<std::string> others;  // client addresses
 };
 
-// As the file has it, and back; an error of code kCorrupt if it is not one.
+// Encode and decode the identity file. Errors: kCorrupt, kUnsupported.
 std::string to_text(const Identity& identity);
 Result<Identity> parse_identity(const std::string& text);
 
-// Holds the directory's lock for as long as it lives.
+// Holds the directory's lock for its lifetime.
 class DataDirectory {
  public:
-  // Whose it is, without touching it; nothing if it is nobody's yet. Errors: kCorrupt, kIo,
-  // kUnsupported.
+  // Reads the identity without locking or modifying the directory; nullopt if it has none yet.
+  // Errors: kCorrupt, kIo, kUnsupported.
   static Result<std::optional<Identity>> look(const std::filesystem::path& path);
-  // Creates what is not there. Errors: kInUse, kWrongCluster, kWrongMember, kCorrupt, kIo; and
-  // kMemberRemoved, with what was given to mark_removed(), or kCorrupt, with what was given to
-  // mark_damaged(). kCorrupt, too, if the member has begun and its log is gone: it has forgotten
-  // its vote and what it acknowledged.
+  // Locks the directory and creates whatever is missing. Errors: kInUse, kWrongCluster,
+  // kWrongMember, kCorrupt, kIo. After mark_removed() or mark_damaged() it fails with
+  // kMemberRemoved or kCorrupt and the stored message. It also fails with kCorrupt if the member
+  // has begun and its log is missing, because its vote and acknowledged entries are lost.
   static Result<DataDirectory> open(const std::filesystem::path& path, const Identity& identity);
 
-  // Only that nobody else may use it: it may be anybody's, and in any state. Errors: kInUse, kIo.
+  // Only takes the lock; checks neither owner nor contents. Errors: kInUse, kIo.
   static Result<DataDirectory> lock(const std::filesystem::path& path);
 
   DataDirectory(DataDirectory&& other) noexcept;
@@ -86,32 +86,32 @@ class DataDirectory {
   std::filesystem::path state() const { return path_ / "state"; }
   std::filesystem::path snapshot() const { return path_ / "snapshot"; }
   std::filesystem::path met() const { return path_ / "met"; }
-  // The directory was nobody's before open().
+  // The directory had no identity before open().
   bool is_new() const { return is_new_; }
-  // This member takes part in consensus, or may from now on.
+  // This member has been allowed to take part in consensus.
   bool begun() const { return begun_; }
   [[nodiscard]] Status mark_begun();
-  // Gives the directory, whose member has promised nothing yet, to a member of another cluster: the
-  // list of members was corrected before the first start came to anything. Log and state go. The
-  // incarnation has to stay, because others may have met it.
+  // Replaces the identity with one of another cluster, and deletes log and state. Used when the
+  // member list is corrected before the member has voted or stored an entry. The incarnation must
+  // stay the same, because peers may have recorded it.
   [[nodiscard]] Status start_over(const Identity& identity);
-  // This member has no part in its cluster any more, for good.
+  // Permanently marks this member as removed from its cluster.
   [[nodiscard]] Status mark_removed(const std::string& why) const;
-  // The data must not be used any more, for good: `why` names the file, or what shows it.
+  // Permanently marks the data as unusable. `why` names the corrupt file or the evidence.
   [[nodiscard]] Status mark_damaged(const std::string& why) const;
-  // The same of a directory that is open somewhere in this process.
+  // The same for a directory that is open elsewhere in this process.
   [[nodiscard]] static Status mark_damaged(const std::filesystem::path& path,
                                            const std::string& why);
 
-  // kMemberRemoved or kCorrupt, if it was marked so.
+  // Returns kMemberRemoved or kCorrupt if the directory has the corresponding marker.
   std::optional<Error> why_unusable() const;
 
-  // As long as there is a plan.
+  // True while a rebuild plan exists.
   bool is_being_rebuilt() const { return is_being_rebuilt_; }
-  // Nothing, if there is none.
+  // Returns nullopt if there is no plan.
   Result<std::optional<RebuildPlan>> rebuild_plan() const;
-  // All that is in the directory goes, and it is the new member's. Interrupted, it leaves one that
-  // open() refuses.
+  // Deletes all contents and writes the new identity. If it is interrupted, open() rejects the
+  // directory.
   [[nodiscard]] Status begin_anew(const Identity& identity, const RebuildPlan& plan);
   [[nodiscard]] Status end_rebuild();
 

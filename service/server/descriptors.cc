@@ -17,7 +17,7 @@ void raise_descriptor_limit() {
   rlimit limit{};
   if (::getrlimit(RLIMIT_NOFILE, &limit) != 0) return;
   limit.rlim_cur = limit.rlim_max;
-  // Where it is refused, fewer connections are taken.
+  // If this fails, fewer connections are accepted.
   static_cast<void>(::setrlimit(RLIMIT_NOFILE, &limit));
 }
 

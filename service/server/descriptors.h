@@ -8,18 +8,18 @@
 
 namespace coord::service {
 
-// Connections that are accepted.
+// Maximum numbers of accepted connections.
 struct ConnectionShares {
   std::uint64_t clients;
   std::uint64_t members;
 };
 
-// For the log, the store and snapshots, for dialling members, guests and probes, and for a
-// connection more on each port, which is accepted to be refused.
+// For the log, the store, snapshots, outgoing connections (to peers, guests and probed addresses),
+// and one extra connection per port, which is accepted only to be closed.
 inline constexpr std::uint64_t kDescriptorReserve = 256;
 inline constexpr std::uint64_t kClientConnectionsMax = 10'000;
-// Far more than members, so that strangers who connect and say nothing do not keep members out for
-// the time that they are given.
+// Far more than any cluster has members, so that idle connections from non-members cannot lock
+// peers out until their handshakes time out.
 inline constexpr std::uint64_t kMemberConnectionsMax = 1024;
 
 constexpr ConnectionShares share_out(std::uint64_t limit) {
@@ -28,9 +28,9 @@ constexpr ConnectionShares share_out(std::uint64_t limit) {
   return {.clients = std::min(kClientConnectionsMax, rest - members), .members = members};
 }
 
-// The limit in force.
+// The current soft limit on open files.
 std::uint64_t descriptor_limit();
-// Raises it as far as this process may: the usual one is made for programs that use select().
+// Raises the soft limit to the hard limit. The default is low only for the sake of select().
 void raise_descriptor_limit();
 
 }  // namespace coord::service

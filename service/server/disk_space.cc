@@ -16,8 +16,8 @@ namespace coord::service {
 
 namespace {
 
-// What the file system has is left to the log, and to what finds no room within the state's file,
-// when it is less than that and less than an eighth of the reserve.
+// Once the file system has less free space than both this and an eighth of the reserve, the rest is
+// left to the log and to records that do not fit inside the state file.
 constexpr std::uint64_t kLogNeeds = 2 * limits::kSegmentBytes;
 
 std::uint64_t part_of(std::uint64_t disk_bytes, std::uint64_t part, std::uint64_t least,
@@ -39,7 +39,7 @@ Result<DiskUsage> read_disk_usage(const std::filesystem::path& directory) {
     code = ::statvfs(directory.c_str(), &system);
   } while (code != 0 && errno == EINTR);
   if (code != 0) {
-    return make_error(ErrorCode::kIo, "cannot tell the free space in {}: {}", directory.string(),
+    return make_error(ErrorCode::kIo, "cannot get the free space in {}: {}", directory.string(),
                       std::generic_category().message(errno));
   }
   return DiskUsage{.total = std::uint64_t{system.f_blocks} * system.f_frsize,
@@ -47,7 +47,7 @@ Result<DiskUsage> read_disk_usage(const std::filesystem::path& directory) {
 }
 
 DiskShares shares_of(std::uint64_t disk_bytes) {
-  // A file system that does not say how large it is has no bounds that we know.
+  // A file system that does not report its size is treated as unlimited.
   if (disk_bytes == 0) return {.log_bytes_kept = UINT64_MAX};
   constexpr std::uint64_t kLeast = 4 * limits::kMiB;
   constexpr std::uint64_t kWanted = 4 * limits::kCheckpointBytes + 2 * limits::kSegmentBytes;
@@ -79,7 +79,7 @@ DiskLevel disk_level(const DiskUsage& usage, std::uint64_t reserve, bool has_his
       (before >= DiskLevel::kFull && is_below(reserve, DiskLevel::kFull, step)) ||
       is_used_up(usage.available, DiskLevel::kFull) || usage.is_waited_for;
   if (begins_to_refuse || goes_on_refusing) return DiskLevel::kFull;
-  // So that history is not compacted anew every few seconds.
+  // Hysteresis, so that history is not compacted again every few seconds.
   if (is_below(reserve, DiskLevel::kShort, reserve / 2)) return DiskLevel::kShort;
   return is_below(2 * reserve, DiskLevel::kLow, step) ? DiskLevel::kLow : DiskLevel::kEnough;
 }
@@ -90,7 +90,7 @@ DiskSpace::DiskSpace(std::filesystem::path directory, std::string member,
 
 void DiskSpace::look(const DiskUsage& inside, bool has_history_to_compact) {
   const auto usage = read_disk_usage(directory_);
-  if (!usage.ok() || usage->total == 0) return;  // what was known last remains
+  if (!usage.ok() || usage->total == 0) return;  // keep the last known values
   usage_ = inside;
   usage_.total = usage->total;
   usage_.available = usage->available;
@@ -100,7 +100,7 @@ void DiskSpace::look(const DiskUsage& inside, bool has_history_to_compact) {
   room_ = {.amount = amount_at(level_), .reason = {}};
   if (level_ >= DiskLevel::kLow) {
     room_.reason = fmt::format("the disk of {} {} full: {}", member_,
-                               level_ >= DiskLevel::kFull ? "is" : "runs", numbers());
+                               level_ >= DiskLevel::kFull ? "is" : "is almost", numbers());
     room_.deletes_wait = usage_.free() < reserve_ / 2 && has_history_to_compact;
     room_.delete_bytes_max = std::max(Room::kDeleteBytesMin, usage_.free() / 8);
   }
@@ -114,7 +114,8 @@ bool DiskSpace::may_receive(const raft::Message& message) const {
 bool fits_log(const DiskUsage& usage, const raft::Message& message) {
   const auto* append = std::get_if<raft::AppendRequest>(&message.body);
   if (append == nullptr) return true;
-  // The less room, the smaller. What frees space is small, and so is what a new leader begins with.
+  // The limit shrinks with the free space. Commands that free space are small, and so is a new
+  // leader's first entry.
   constexpr std::uint64_t kPartAtOnce = 64;
   std::uint64_t bytes = 0;
   for (const raft::Entry& entry : append->entries) bytes += entry.payload.size();
@@ -129,7 +130,7 @@ std::uint64_t DiskSpace::passing_bytes() const {
 
 std::string DiskSpace::numbers() const {
   return fmt::format(
-      "{} are free in {} ({} of them within the state's file), and {} are kept in reserve",
+      "{} are free in {} ({} of them inside the state file), and {} are kept in reserve",
       format_size(usage_.free()), directory_.string(), format_size(usage_.reusable),
       format_size(reserve_));
 }
@@ -139,19 +140,19 @@ void DiskSpace::note(DiskLevel before) const {
   const auto begins = [&](DiskLevel level) { return before < level && level_ >= level; };
   const auto ends = [&](DiskLevel level) { return before >= level && level_ < level; };
   if (begins(DiskLevel::kExhausted)) {
-    spdlog::error("the disk is full: this member takes no more data into its log; {}", numbers);
+    spdlog::error("the disk is full: this member stops appending data to its log; {}", numbers);
   } else if (begins(DiskLevel::kFull)) {
     spdlog::error("the disk is full: this member has no room for new data; {}", numbers);
   } else if (begins(DiskLevel::kShort)) {
-    spdlog::warn("disk space is short, so that history is compacted; {}", numbers);
+    spdlog::warn("disk space is below the reserve: compacting history; {}", numbers);
   } else if (begins(DiskLevel::kLow)) {
-    spdlog::warn("disk space runs low; {}", numbers);
+    spdlog::warn("disk space is low; {}", numbers);
   } else if (ends(DiskLevel::kFull)) {
     spdlog::info("there is room for new data again; {}", numbers);
   } else if (ends(DiskLevel::kExhausted)) {
-    spdlog::info("this member takes data into its log again; {}", numbers);
+    spdlog::info("this member resumes appending data to its log; {}", numbers);
   } else if (ends(DiskLevel::kShort)) {
-    spdlog::info("history is not compacted for want of space any more; {}", numbers);
+    spdlog::info("disk space is above the reserve again: no more early compaction; {}", numbers);
   } else if (ends(DiskLevel::kLow)) {
     spdlog::info("there is enough disk space again; {}", numbers);
   }

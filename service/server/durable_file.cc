@@ -28,13 +28,13 @@ Result<std::optional<std::string>> read_file(const fs::path& path) {
   std::error_code error;
   const bool there = fs::exists(path, error);
   if (error) {
-    return make_error(ErrorCode::kIo, "cannot look for {}: {}", path.string(), error.message());
+    return make_error(ErrorCode::kIo, "cannot access {}: {}", path.string(), error.message());
   }
   if (!there) return std::optional<std::string>();
   std::ifstream in(path, std::ios::binary);
   std::ostringstream text;
   text << in.rdbuf();
-  // An empty file leaves `text` failed, and is no failure.
+  // An empty file sets the failbit of `text`, which is not an error.
   if (!in.is_open() || in.bad()) return file_error("read", path);
   return std::optional<std::string>(text.str());
 }
@@ -63,7 +63,7 @@ Result<std::string> without_checksum(const std::string& text) {
     std::string bare = text.substr(0, text.size() - line);
     if (with_checksum(bare) == text) return bare;
   }
-  return make_error(ErrorCode::kCorrupt, "its checksum is wrong: it was damaged or edited");
+  return make_error(ErrorCode::kCorrupt, "checksum mismatch: the file is corrupt or was edited");
 }
 
 }  // namespace coord::service

@@ -10,14 +10,13 @@
 
 namespace coord::service {
 
-// Nothing, if there is no such file.
+// Returns nullopt if the file does not exist.
 Result<std::optional<std::string>> read_file(const std::filesystem::path& path);
 
-// A crash leaves the old file or the new one, whole; when this has returned, the new one.
+// Atomic and durable: a crash leaves the old file or the new one, and the new one after return.
 Status replace_file(const std::filesystem::path& path, const std::string& text);
 
-// The text with a last line that has its checksum; and the text without it again, kCorrupt if it
-// was damaged or edited.
+// Append a checksum line, and verify and strip it (kCorrupt on a mismatch).
 std::string with_checksum(const std::string& text);
 Result<std::string> without_checksum(const std::string& text);
 

@@ -18,19 +18,19 @@ namespace coord::service {
 struct MemberEnvironment {
   kj::Network& network;
   kj::Timer& timer;
-  // Monotonic: as of this turn of the loop, and at this very moment.
+  // Monotonic time: `now` is cached per loop turn, `clock` reads the clock.
   std::function<Instant()> now;
   std::function<Instant()> clock;
   std::function<Instant()> boot_clock = clock;  // see Clock
-  // In ms since 1970, for people only.
+  // Milliseconds since 1970, for display only.
   std::function<std::uint64_t()> wall_ms;
   std::function<std::uint64_t()> random;
-  // The longest turn of the loop since that was last asked.
+  // The longest loop turn since the previous call.
   std::function<Duration()> longest_turn;
   Worker::Post post;
-  // In place of threads; null: there are threads.
+  // Runs background jobs in place of threads; null: use threads.
   Worker::Run run = {};
-  // Ends the process: its disk has failed, or its data must not be used any more.
+  // Exits the process after a disk failure, or when the data is unusable.
   std::function<void(const Error&)> die;
 };
 

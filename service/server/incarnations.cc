@@ -30,7 +30,8 @@ Result<Incarnations::Known> parse_incarnations(const std::string& text) {
   std::istringstream in(*bare);
   std::string first;
   if (!std::getline(in, first) || first != kFirstLine) {
-    return make_error(ErrorCode::kUnsupported, "it has a format that this coordd does not know");
+    return make_error(ErrorCode::kUnsupported,
+                      "this version of coordd does not support its format");
   }
   Incarnations::Known known;
   std::uint64_t member = 0;
@@ -63,15 +64,15 @@ rpc::Task<Status> Incarnations::meet(MemberId member, Incarnation incarnation) {
   if (const auto known = known_.find(member); known != known_.end()) {
     if (known->second.incarnation != incarnation) {
       co_return make_error(ErrorCode::kWrongIncarnation,
-                           "member {} comes with a new disk under its old identity; remove it "
-                           "from the cluster and add it again",
+                           "member {} has a new disk but its old identity; remove it from the "
+                           "cluster and add it again",
                            member);
     }
     note = known->second.note;
   } else if (configuration_.contains(member)) {
     note = note_down(member, incarnation);
   } else {
-    // What a stranger says binds nobody: nothing of it counts until it is a member.
+    // A non-member's incarnation is not binding until it becomes a member.
     const bool full = strangers_.size() >= kStrangersMax && !strangers_.contains(member);
     if (full) strangers_.erase(strangers_.begin());
     strangers_[member] = incarnation;
@@ -107,7 +108,7 @@ kj::Promise<Status> Incarnations::written(std::uint64_t note) {
   return kj::mv(waiter.promise);
 }
 
-// All of them, also those that are noted while it is being written: they come next.
+// Writes all known incarnations. Those recorded during the write go into the next one.
 void Incarnations::write() {
   writing_ = true;
   Known known;

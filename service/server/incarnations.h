@@ -1,14 +1,13 @@
-// Which disk each member had when this one first met it.
+// Records each peer's incarnation (the random id of its disk) at first contact.
 //
-// A member whose disk was lost and that comes back under its old identity has forgotten its vote
-// and its log, on which others may rely: with it a majority could be made that knows nothing of
-// what an earlier majority has decided (Raft §3.8). So each disk has a random incarnation, both
-// sides of a connection tell theirs, and a member remembers the first one for ever: before it
-// listens to anything else of that connection, it is in a file, and the file on the disk. (What a
-// member does that finds itself alone with a new disk: probation.h.)
+// A member that loses its disk and returns under its old identity has lost its vote and its log,
+// which others may rely on. It could form a majority that contradicts an earlier one (Raft §3.8).
+// So both sides send their incarnation in the handshake, and a member keeps the first one that it
+// sees for each peer permanently. The record is durable before any other message of that
+// connection is processed. For peers that never saw the old disk, see first_start_quorum.h.
 //
-// Loop thread. The file is written when a member is met for the first time in its life, and not
-// again; beside the loop, which may not wait for a disk.
+// Loop thread. The file is written only on the first contact with a peer, and on a worker thread,
+// because the event loop must not block on the disk.
 #pragma once
 
 #include <kj/async.h>
@@ -32,29 +31,29 @@ class Incarnations {
  public:
   using Known = std::map<MemberId, Incarnation>;
 
-  // What the file has: `known`, to begin with. Errors: kCorrupt, kIo, kUnsupported.
+  // Reads the file, for the constructor's `known`. Errors: kCorrupt, kIo, kUnsupported.
   static Result<Known> read(const std::filesystem::path& file);
 
-  // `disk` has to outlive this. `failed`: the file could not be written.
+  // `disk` must outlive this object. `failed` is called if the file cannot be written.
   Incarnations(std::filesystem::path file, const Known& known, Worker& disk,
                std::function<void(const Error&)> failed);
   Incarnations(const Incarnations&) = delete;
   Incarnations& operator=(const Incarnations&) = delete;
 
-  // kWrongIncarnation, if that member had another one when it was first met. Otherwise when it is
-  // written down; kIo: it could not be, and must not be met.
+  // Fails with kWrongIncarnation if another incarnation is on record for `member`. Otherwise
+  // completes once the record is durable. On kIo the peer must be rejected.
   rpc::Task<Status> meet(MemberId member, Incarnation incarnation);
-  // Only members are written down, so that strangers cannot fill the disk; whoever was met before
-  // it was one is now.
+  // Only members are recorded, so that non-members cannot fill the disk. A peer that connected
+  // before it became a member is recorded now.
   void members_are(const raft::Configuration& configuration);
-  // Whether to listen to what it says: not to a member that is not written down yet, as one that
-  // was a stranger a moment ago.
+  // Whether to process messages from `member`. False for a member whose record is not durable yet,
+  // such as one that has just been added.
   bool hears(MemberId member) const;
 
  private:
   struct Met {
     Incarnation incarnation;
-    std::uint64_t note = 0;  // the file has it when so many are written
+    std::uint64_t note = 0;  // durable once written_sequence_ reaches this
   };
 
   std::uint64_t note_down(MemberId member, Incarnation incarnation);
@@ -66,7 +65,7 @@ class Incarnations {
   Worker& disk_;
   const std::function<void(const Error&)> failed_;
   std::map<MemberId, Met> known_;
-  std::map<MemberId, Incarnation> strangers_;  // met, and no members so far
+  std::map<MemberId, Incarnation> strangers_;  // seen in a handshake, but not members yet
   raft::Configuration configuration_;
   std::uint64_t notes_ = 0;
   std::uint64_t notes_written_ = 0;
@@ -74,7 +73,7 @@ class Incarnations {
   std::deque<std::pair<std::uint64_t, kj::Own<kj::PromiseFulfiller<Status>>>> waiting_;
 };
 
-// As the file has it, and back (kCorrupt, kUnsupported).
+// Encode and decode the file. Errors: kCorrupt, kUnsupported.
 std::string to_text(const Incarnations::Known& known);
 Result<Incarnations::Known> parse_incarnations(const std::string& text);
 

@@ -39,16 +39,15 @@ rpc::Task<FoundCluster> ask(rpc::Loop& loop, std::string address) {
 Status check_free(const FoundCluster& found, const ServerConfig& config) {
   for (const FoundCluster::Member& member : found.members) {
     if (member.name == config.name) {
-      return make_error(
-          ErrorCode::kMemberExists,
-          "the cluster has a member named '{}' already, at {}: choose another --name, "
-          "or remove that one first",
-          member.name, member.peer_address);
+      return make_error(ErrorCode::kMemberExists,
+                        "the cluster has a member named '{}' already, at {}: choose another "
+                        "--name, or remove that member first",
+                        member.name, member.peer_address);
     }
     if (member.peer_address == config.advertise_peer) {
       return make_error(ErrorCode::kMemberExists,
-                        "the cluster's member '{}' has the peer address {} already: choose another "
-                        "--listen-peer, or remove that one first",
+                        "the member '{}' already has the peer address {}: choose another "
+                        "--listen-peer, or remove that member first",
                         member.name, member.peer_address);
     }
   }
@@ -79,8 +78,8 @@ Result<FoundCluster> cluster_at(rpc::Loop& loop, const std::string& address) {
   } catch (const kj::Exception& exception) {
     const bool late = exception.getType() == kj::Exception::Type::OVERLOADED;
     const bool other = exception.getType() == kj::Exception::Type::UNIMPLEMENTED;
-    reason = late    ? "it does not answer in time"
-             : other ? "what answers there does not serve clients (is it a port for members?)"
+    reason = late    ? "timed out"
+             : other ? "not a client port (is it a peer port?)"
                      : exception.getDescription().cStr();
   }
   return make_error(ErrorCode::kUnreachable, "{}: {}", address, reason);
@@ -93,7 +92,7 @@ Identity new_identity(const FoundCluster& cluster, const std::string& name) {
     return std::any_of(cluster.members.begin(), cluster.members.end(),
                        [&](const auto& member) { return member.id == identity.member; });
   };
-  // Never that of another member, not even of one that was removed: 63 random bits.
+  // 63 random bits, so the id does not collide with that of a removed member either.
   while (identity.member.is_zero() || taken()) identity.member = random_id<MemberId>();
   return identity;
 }
@@ -109,7 +108,7 @@ Result<Identity> find_cluster(rpc::Loop& loop, const ServerConfig& config) {
     if (Status status = check_free(*found, config); !status.ok()) return status.error();
     return new_identity(*found, config.name);
   }
-  return make_error(ErrorCode::kUnreachable, "no member to join answers: {}", nobody);
+  return make_error(ErrorCode::kUnreachable, "cannot reach any member in --join: {}", nobody);
 }
 
 }  // namespace coord::service

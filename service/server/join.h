@@ -1,5 +1,6 @@
-// How a new member finds the cluster that it is to join: it asks members that people know, at their
-// client addresses. Loop thread; what is asked here waits on the loop.
+// Cluster discovery for --join and --rebuild: queries existing members at their client addresses,
+// which are the ones that operators know. Loop thread; the synchronous functions run the loop while
+// they wait.
 #pragma once
 
 #include <string>
@@ -16,7 +17,7 @@
 
 namespace coord::service {
 
-// A connection to a member's client address, logged in.
+// A logged-in connection to a member's client port.
 class ClusterDoor {
  public:
   using Login = capnp::Response<schema::Coord::LoginResults>;
@@ -37,19 +38,19 @@ struct FoundCluster {
     MemberId id;
     std::string name;
     std::string peer_address;
-    std::string client_address;  // empty if it has not said it yet
+    std::string client_address;  // empty until the member has published it
     bool learner = false;
   };
   ClusterId id;
   std::vector<Member> members;
 };
-// As the member at that client address describes it. Error: kUnreachable.
+// Fetches the cluster's id and members from a client address. Error: kUnreachable.
 Result<FoundCluster> cluster_at(rpc::Loop& loop, const std::string& address);
-// With an id that nobody has had, and a new incarnation.
+// Creates an identity with an unused member id and a new incarnation.
 Identity new_identity(const FoundCluster& cluster, const std::string& name);
 
-// A new identity in the cluster that one of `config.join` belongs to. Errors: kUnreachable (nobody
-// answers at any of them), kMemberExists (its name or its peer address is another member's).
+// Creates an identity in the cluster at `config.join`. Errors: kUnreachable (no address responds),
+// kMemberExists (the name or the peer address is taken).
 Result<Identity> find_cluster(rpc::Loop& loop, const ServerConfig& config);
 
 }  // namespace coord::service

@@ -24,7 +24,7 @@ bool LogFiles::wait_for_space() const {
 void LogFiles::listen() {
   finished_->async_wait(asio::posix::stream_descriptor::wait_read,
                         [this](const asio::error_code& error) {
-                          if (error) return;  // this is gone
+                          if (error) return;  // `this` was destroyed
                           background_->report();
                           listen();
                         });

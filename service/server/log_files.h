@@ -12,7 +12,8 @@
 
 namespace coord::service {
 
-// Loop thread, but for the file system. Has to outlive the log.
+// The log's file system. Delivers completions of its asynchronous writes to the event loop. Loop
+// thread, except for file_system(). Must outlive the log.
 class LogFiles {
  public:
   explicit LogFiles(rpc::Loop& loop);
@@ -22,15 +23,16 @@ class LogFiles {
 
   raft::FileSystem& file_system() { return file_system_; }
 
-  // As LogOptions::wait_for_space.
+  // See LogOptions::wait_for_space.
   bool wait_for_space() const;
-  // From now on it gives up: the process ends.
+  // Makes wait_for_space() give up, because the process is exiting.
   void stop_waiting() { stopping_ = true; }
 
  private:
   void listen();
 
-  const std::unique_ptr<raft::BackgroundWrite> background_;  // null: not to be had here
+  const std::unique_ptr<raft::BackgroundWrite>
+      background_;  // null if asynchronous I/O is unavailable
   std::optional<asio::posix::stream_descriptor> finished_;
   raft::PosixFileSystem file_system_;
   std::atomic<bool> stopping_ = false;

@@ -17,7 +17,7 @@ namespace coord::service {
 
 namespace {
 
-// The message as the inside of a JSON string.
+// Escapes the message for use inside a JSON string.
 class JsonMessage final : public spdlog::custom_flag_formatter {
  public:
   void format(const spdlog::details::log_msg& line, const std::tm&,
@@ -41,24 +41,23 @@ class JsonMessage final : public spdlog::custom_flag_formatter {
   }
 };
 
-// A member's name has no character that JSON would have to escape.
+// Member names never need JSON escaping.
 std::string json_pattern(const std::string& name) {
   return R"({"time":"%Y-%m-%dT%H:%M:%S.%eZ","level":"%l","member":")" + name +
          R"(","message":"%*"})";
 }
 
 constexpr const char* kRemedy =
-    "To get this member back under its name, with the data of the others, start it once with "
-    "--rebuild and its usual settings";
+    "To restore this member from the others, start it once with --rebuild and its usual settings";
 
-// Set once, before there are other threads.
+// Set once, before other threads start.
 std::filesystem::path data_directory;
-std::string last_line;  // for SIGBUS; complete, for nothing can be put together then
+std::string last_line;  // preformatted, because a signal handler cannot allocate
 
-// Only what is safe in a signal handler: write(), and raise(), which takes effect on return, when
-// the signal ends the process as it would have without this.
+// Uses only async-signal-safe calls. The raised signal is delivered on return and kills the process
+// with the default action.
 void on_bus_error(int signal) {
-  // Nothing could be done about an error.
+  // A failed write cannot be handled here.
   [[maybe_unused]] const ssize_t written =
       ::write(STDERR_FILENO, last_line.data(), last_line.size());
   ::raise(signal);
@@ -68,9 +67,9 @@ void prepare_last_words(const ServerConfig& config) {
   std::error_code error;
   data_directory = std::filesystem::absolute(config.data_dir, error);
   const std::string text = fmt::format(
-      "the disk does not serve a file in {}: the file was cut, or a part of it cannot be read "
-      "(SIGBUS). This process ends now. Check the disk; if the file is damaged, start this member "
-      "once with --rebuild and its usual settings",
+      "cannot read a memory-mapped file in {}: it was truncated, or the disk has failed (SIGBUS). "
+      "Exiting. Check the disk; if the file is damaged, start this member once with --rebuild and "
+      "its usual settings",
       data_directory.string());
   if (config.log_format == LogFormat::kJson) {
     spdlog::memory_buf_t escaped;
@@ -125,16 +124,16 @@ void die(const Error& error) {
   if (error.code == ErrorCode::kCorrupt) {
     spdlog::critical("{}", explain(error));
     spdlog::default_logger()->flush();
-    // A disk may be too broken to be written to, and then it may also take for ever.
+    // Writing the marker to a broken disk may hang, so bound the time.
     constexpr unsigned kSecondsMax = 5;
     std::signal(SIGALRM, [](int) { ::_exit(kExitDiskUnusable); });
     ::alarm(kSecondsMax);
     if (const Status marked = DataDirectory::mark_damaged(data_directory, error.message);
         !marked.ok()) {
-      spdlog::error("the data directory could not be marked: {}", marked.error().message);
+      spdlog::error("cannot mark the data directory as damaged: {}", marked.error().message);
     }
   } else {
-    spdlog::critical("{}; this process ends now, and can be started again", error.message);
+    spdlog::critical("{}; exiting (this member can be restarted)", error.message);
   }
   spdlog::default_logger()->flush();
   ::_exit(exit_code_of(error));

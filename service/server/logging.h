@@ -1,5 +1,5 @@
-// coordd's log: lines on standard error, for people or, with `json`, one object a line. And its
-// last words: how the process ends when its disk does not let it go on.
+// coordd's log (text or JSON lines on standard error), its exit codes, and its handling of fatal
+// disk errors.
 #pragma once
 
 #include <string>
@@ -9,24 +9,24 @@
 
 namespace coord::service {
 
-// Sets up what spdlog's free functions write to, and the last words.
+// Installs spdlog's default logger and the SIGBUS handler.
 void set_up_logging(const ServerConfig& config);
 
-// Beyond 0, 1 and 2: a supervisor can tell that to start it again will not help.
+// Exit codes beyond 0, 1 and 2. A supervisor should not restart the process after these.
 inline constexpr int kExitRemoved = 4;
 inline constexpr int kExitDiskUnusable = 5;
 int exit_code_of(const Error& error);
 
-// The error's message; of data that must not be used any more, with what to do.
+// Returns the error's message. For kCorrupt, appends the advice to rebuild.
 std::string explain(const Error& error);
 
-// One line and the end of the process, for what cannot be gone on with: a disk that failed, or data
-// that must not be used any more (kCorrupt; the message names the file and what is wrong with it).
-// In the second case the data directory is marked, so that the next start refuses at once. Nothing
-// is destroyed on the way: threads may be in the middle of the very write that failed. Any thread.
+// Logs one line and exits, after a disk failure or when the data is unusable (kCorrupt; the message
+// names the file and the defect). For kCorrupt it also marks the data directory, so that the next
+// start fails at once. Runs no destructors, because other threads may be inside the write that
+// failed. Any thread.
 //
-// What the disk cannot serve of a mapped file ends the process by SIGBUS, after a line that says
-// so.
+// An unreadable memory-mapped file does not come here: it logs a line and kills the process with
+// SIGBUS.
 [[noreturn]] void die(const Error& error);
 
 }  // namespace coord::service

@@ -26,16 +26,16 @@ rpc::Task<std::string> check_reach(kj::Network& network, std::string listen, std
     try {
       auto address = co_await network.parseAddress(kj::StringPtr(other.c_str(), other.size()));
       found = address->toString().cStr();
-      found.resize(std::min(found.find(','), found.size()));  // the first, where there are several
+      found.resize(std::min(found.find(','), found.size()));  // keep only the first address
     } catch (const kj::Exception&) {
-      continue;  // whoever dials it says why
+      continue;  // reported when the transport dials it
     }
     if (reach_of(found) == Reach::kThisMachine) continue;
     const std::string cause =
-        listen == bound ? "" : fmt::format(" ({} stands for that here: see /etc/hosts)", listen);
+        listen == bound ? "" : fmt::format(" ({} resolves to it: see /etc/hosts)", listen);
     co_return fmt::format(
-        "only this machine can reach {}, where this member listens for the others{}, and {} is on "
-        "another machine: give --listen-peer an address that the others reach, or 0.0.0.0:PORT",
+        "this member listens for peers on the loopback address {}{}, but {} is on another machine: "
+        "set --listen-peer to an address that peers can reach, or to 0.0.0.0:PORT",
         bound, cause, other);
   }
   co_return std::string();

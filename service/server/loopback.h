@@ -11,11 +11,13 @@
 
 namespace coord::service {
 
-// "127.0.1.1:4702"
+// Returns the numeric address that `receiver` is bound to, such as "127.0.1.1:4702".
 std::string bound_address(kj::ConnectionReceiver& receiver);
 
-// Looks up the other members' addresses: a warning if any of them is on another machine, for which
-// `bound` is out of reach; empty if all is well. `listen`: what was to be listened on.
+// Returns a warning if `bound` is a loopback address and one of `others` resolves to another
+// machine; otherwise an empty string. `listen` is the configured address. Debian's installer maps
+// the host name to 127.0.1.1 in /etc/hosts, so a member that listens on its own name is
+// unreachable.
 rpc::Task<std::string> check_reach(kj::Network& network, std::string listen, std::string bound,
                                    std::vector<std::string> others);
 

@@ -29,12 +29,12 @@ namespace {
 using namespace coord;
 using namespace coord::service;
 
-// From the signal to the end: long enough for the last answers to leave.
+// The delay between the signal and stopping the loop, so that the last responses are sent.
 constexpr auto kLeaveTime = 50 * kj::MILLISECONDS;
 
-// What a checkpoint gives back of memory the next one takes again, perhaps within a second. To
-// have the system bring in the pages anew costs as much as all that is done with them, so that they
-// go back to it ten seconds later only.
+// Memory that one checkpoint frees is needed again by the next, often within a second. Faulting the
+// pages in again costs as much as the work done on them, so freed memory is returned to the system
+// only after ten seconds.
 void keep_freed_memory() {
 #ifdef COORD_FAST_MALLOC
   constexpr long kMilliseconds = 10'000;
@@ -61,7 +61,7 @@ int print(const PrintAndExit& exit) {
   return exit.exit_code;
 }
 
-// An ioctl() on a terminal that was closed fails with EIO, and with ENOTTY on what never was one.
+// ioctl() fails with EIO on a closed terminal, and with ENOTTY on a file that is not a terminal.
 bool terminal_is_closed() {
   for (const int file : {STDIN_FILENO, STDOUT_FILENO, STDERR_FILENO}) {
     if (::isatty(file) == 0 && errno == EIO) return true;
@@ -69,8 +69,8 @@ bool terminal_is_closed() {
   return false;
 }
 
-// A stop writes what was applied to the disk. Where that takes too long the process ends without:
-// the log has it all, as after a crash.
+// A clean shutdown writes a checkpoint. If that takes too long, the process exits without it and
+// recovers from the log, as after a crash.
 constexpr unsigned kStopSecondsMax = 10;
 volatile std::sig_atomic_t exit_code = 0;
 
@@ -90,22 +90,22 @@ int run(const ServerConfig& config, bool ignores_hangup) {
     leaving =
         loop.timer().afterDelay(kLeaveTime).then([&loop] { loop.stop(); }).eagerlyEvaluate(nullptr);
   };
-  // Before anything is opened.
+  // Handle signals before anything is opened.
   asio::signal_set signals(loop.io(), SIGTERM, SIGINT);
   if (!ignores_hangup) signals.add(SIGHUP);
   const std::function<void()> wait_for_signal = [&] {
     signals.async_wait([&](const asio::error_code& error, int signal) {
       if (error) return;
-      // Many send SIGHUP to a server after they have rotated its logs.
+      // Log rotation tools often send SIGHUP.
       if (signal == SIGHUP && !terminal_is_closed()) {
         spdlog::info(
-            "SIGHUP has no effect: settings are read at the start only, and the log goes "
-            "to standard error");
+            "SIGHUP has no effect: settings are read at startup only, and the log goes to standard "
+            "error");
         return wait_for_signal();
       }
-      // While it looks for the cluster to join, which is before it has opened anything.
+      // Still looking for the cluster to join; nothing has been opened yet.
       if (!server) std::_Exit(0);
-      spdlog::info("signal {}: this member ends", signal);
+      spdlog::info("received signal {}: shutting down", signal);
       leave();
     });
   };
@@ -129,9 +129,9 @@ int run(const ServerConfig& config, bool ignores_hangup) {
 
 int main(int argc, char** argv) {
   keep_freed_memory();
-  // A client that closes its end is an error code of the write, not the end of the server.
+  // A write to a closed connection must return an error, not kill the server.
   std::signal(SIGPIPE, SIG_IGN);
-  // Ignored from the beginning: by nohup, say. Else only until run() takes it.
+  // If SIGHUP was already ignored (nohup), it stays so. Otherwise run() installs a handler.
   const bool ignores_hangup = std::signal(SIGHUP, SIG_IGN) == SIG_IGN;
   raise_descriptor_limit();
   const auto parsed = parse_config(

@@ -19,16 +19,17 @@ namespace {
 constexpr milliseconds kHouseInterval{200};
 constexpr milliseconds kPublishAgain{1000};
 constexpr milliseconds kAskInterval{1000};
-// While the disk is too slow for what is written, so many proposals may wait for it: half a
-// second's worth.
+// The number of proposals that may queue while the disk cannot keep up: about half a second's
+// worth.
 constexpr std::size_t kWritesWaitingMax = 8192;
-// Of the history, on a full disk.
+// The history that is kept even on a full disk.
 constexpr std::uint64_t kHistoryLeft = limits::kMiB;
 constexpr seconds kCompactTime{10};
-// A turn of the loop that took so long is worth a line.
+// Loop turns of at least this length are logged.
 constexpr milliseconds kStallToReport{100};
 
-// What any client may send, so that what is too large here is answered by an error that says so.
+// Accepts messages up to the largest configurable size, so that a request above this member's limit
+// gets a descriptive error.
 rpc::ServerOptions client_options() {
   rpc::ServerOptions options;
   options.connections_max = share_out(descriptor_limit()).clients;
@@ -37,9 +38,9 @@ rpc::ServerOptions client_options() {
   return options;
 }
 
-kj::Promise<void> keep_listening(kj::Promise<void> listening, const char* to_whom) {
-  return listening.eagerlyEvaluate([to_whom](kj::Exception&& error) {
-    spdlog::error("nothing listens for {} any more: {}", to_whom, error.getDescription().cStr());
+kj::Promise<void> keep_listening(kj::Promise<void> listening, const char* what) {
+  return listening.eagerlyEvaluate([what](kj::Exception&& error) {
+    spdlog::error("stopped listening for {}: {}", what, error.getDescription().cStr());
   });
 }
 
@@ -172,7 +173,7 @@ Member::~Member() {
 }
 
 void Member::finish(kj::WaitScope& scope) {
-  // They notice at once, and elect while this one still writes.
+  // Disconnect first, so that the peers can elect a leader while this member is still writing.
   leave_the_others();
   write_what_was_applied(scope);
 }
@@ -188,8 +189,8 @@ void Member::leave_the_others() {
   transport_.reset();
 }
 
-// What was applied is in the log too, but the next start may apply that again only when a leader
-// says that it is committed: until then it would read as if it had never been.
+// The log has these entries too, but after a restart they are replayed only once a leader confirms
+// that they are committed. Until then, stale reads would not see them.
 void Member::write_what_was_applied(kj::WaitScope& scope) {
   const auto wait_for_checkpoint = [&] {
     while (store_->checkpointing() && !store_->storage_full()) {
@@ -235,7 +236,7 @@ raft::TransportOptions Member::transport_options() const {
   options.incarnation = place_.identity().incarnation;
   options.address = config_.advertise_peer;
   options.silence_timeout = 2 * config_.election;
-  // Longer than a leader takes to tell whoever was removed that it was.
+  // Longer than a leader needs to notify a removed member of its removal.
   options.linger = 8 * config_.election;
   options.connections_max = share_out(descriptor_limit()).members;
   options.seed = environment_.random();
@@ -291,7 +292,7 @@ raft::Identification Member::identify() const {
           .feature_level = kFeatureLevel};
 }
 
-// An election that succeeds does so within a few timeouts; without one by then there is no quorum.
+// A successful election takes at most a few timeouts. With no leader by then, there is no quorum.
 Duration Member::leader_patience() const {
   return 4 * config_.election + seconds(1);
 }
@@ -318,13 +319,13 @@ ApiDependencies Member::api_dependencies() {
           .compactor = *compactor_,
           .clock = clock(),
           .peer_service = [this](MemberId peer) -> kj::Maybe<capnp::Capability::Client> {
-            if (transport_ == nullptr) return nullptr;  // this member closes
+            if (transport_ == nullptr) return nullptr;  // shutting down
             return transport_->service_of(peer);
           },
           .refuse_writes = [this]() -> std::optional<Error> {
             if (store_->has_room() || applier_->pending() < kWritesWaitingMax) return std::nullopt;
             Error error = make_error(ErrorCode::kOverloaded,
-                                     "the disk is too slow: too much waits to be written to it");
+                                     "the disk is too slow: the write backlog is full");
             error.retry_after = milliseconds(100);
             return error;
           },
@@ -345,8 +346,8 @@ std::string Member::why_no_leader() const {
   return peers_.why_no_leader(node_->status().configuration);
 }
 
-// A member that waits for the first start takes no part in elections. Those that do are asked why
-// there is no leader, too, and only it knows who is missing.
+// A member that is waiting for its first-start quorum does not vote, and only it knows which peer
+// is missing. Poll the voters, so that this member can also explain why there is no leader.
 rpc::Task<void> Member::ask_who_waits() {
   for (;;) {
     co_await environment_.timer.afterDelay(kAskInterval.count() * kj::MILLISECONDS);
@@ -355,7 +356,7 @@ rpc::Task<void> Member::ask_who_waits() {
     for (const MemberId voter : voters) {
       auto service = transport_->service_of(voter);
       KJ_IF_MAYBE (capability, service) {
-        // A member of an older version does not know the question.
+        // Older versions do not implement this call.
         auto asked = environment_.timer.timeoutAfter(
             kAskInterval.count() * kj::MILLISECONDS,
             capability->castAs<schema::Forward>().waitsForRequest().send());
@@ -401,7 +402,7 @@ rpc::Task<void> Member::keep_house() {
     const Duration longest = environment_.longest_turn();
     stalls_.note(environment_.now(), longest);
     if (longest >= kStallToReport) {
-      spdlog::warn("the loop stood still for {} ms",
+      spdlog::warn("event loop blocked for {} ms",
                    std::chrono::duration_cast<milliseconds>(longest).count());
     }
     look_at_disk();
@@ -424,9 +425,9 @@ void Member::look_at_disk() {
   const bool refuses = node_->confirmed_leader() && room.amount == Room::Amount::kNone;
   if (refuses != std::exchange(refuses_data_, refuses)) {
     if (refuses) {
-      spdlog::error("this member leads, and refuses new data: {}", room.reason);
+      spdlog::error("the leader refuses new data: {}", room.reason);
     } else {
-      spdlog::info("this member does not refuse new data any more");
+      spdlog::info("this member no longer refuses new data");
     }
   }
   if (room.amount == Room::Amount::kEnough) {
@@ -437,15 +438,15 @@ void Member::look_at_disk() {
   }
 }
 
-// By halves: what a compaction frees is known after the next checkpoint.
+// Halves the history once per checkpoint, because only a checkpoint shows how much space was freed.
 void Member::compact_for_space() {
   const std::uint64_t checkpoints = store_->stats().checkpoints;
   if (compactor_->backlog() > 0 || checkpoints == compacted_at_checkpoint_) return;
   compacted_at_checkpoint_ = checkpoints;
   history_bytes_ = std::max(history_bytes_ / 2, kHistoryLeft);
-  const Revision line = state_->oldest_within(history_bytes_);
-  if (line <= state_->compacted()) return;
-  compacting_ = compactor_->compact(line, environment_.now() + kCompactTime).ignoreResult();
+  const Revision revision = state_->oldest_within(history_bytes_);
+  if (revision <= state_->compacted()) return;
+  compacting_ = compactor_->compact(revision, environment_.now() + kCompactTime).ignoreResult();
 }
 
 MemberRecord Member::own_record() const {
@@ -456,7 +457,7 @@ MemberRecord Member::own_record() const {
   const auto address = addresses.find(record.id);
   record.peer_address = address == addresses.end() ? config_.advertise_peer : address->second;
   record.client_address = config_.advertise_client;
-  // Where the other members dial this one clients find it too.
+  // Assume that clients can reach this member on the same host as its peers do.
   if (record.client_address.empty() && addresses.size() > 1 &&
       reach_of(record.peer_address) != Reach::kNowhere) {
     record.client_address = with_host_of(record.peer_address, config_.listen_client);
@@ -476,7 +477,7 @@ rpc::Task<void> Member::publish_self() {
   publishing_ = false;
 }
 
-// A snapshot holds a checkpoint, and the last one may be of some time ago.
+// A snapshot is made from a checkpoint, so first bring the checkpoint up to date.
 rpc::Task<Result<std::shared_ptr<raft::Snapshot>>> Member::take_snapshot() {
   const Index wanted = state_->position().applied.index;
   if (wanted.is_zero()) {
@@ -494,7 +495,7 @@ rpc::Task<Result<std::shared_ptr<raft::Snapshot>>> Member::take_snapshot() {
   }
   using Opened = Result<std::shared_ptr<raft::Snapshot>>;
   auto opened = kj::newPromiseAndFulfiller<Opened>();
-  // Copyable, as the callback has to be.
+  // A shared_ptr, because the callback must be copyable.
   const auto fulfiller =
       std::make_shared<kj::Own<kj::PromiseFulfiller<Opened>>>(kj::mv(opened.fulfiller));
   snapshots_->open(wanted,

@@ -1,4 +1,4 @@
-// The parts of a running member and how they are joined.
+// A running member: owns all its components (Raft node, state, API, transport) and connects them.
 //
 // Loop thread.
 #pragma once
@@ -35,7 +35,7 @@
 
 namespace coord::service {
 
-// What can fail has been done before a Member is made of it.
+// The resources that a Member is constructed from. All steps that can fail happen before that.
 struct MemberParts {
   kj::Own<kj::ConnectionReceiver> clients;
   kj::Own<kj::ConnectionReceiver> peers;
@@ -44,14 +44,14 @@ struct MemberParts {
   std::filesystem::path state_directory;
   std::filesystem::path snapshot_directory;
 
-  // Builds a database of a snapshot that was received: see StateSnapshots::Options.
+  // Builds a database from a received snapshot: see StateSnapshots::Options.
   std::function<Result<std::unique_ptr<Database>>(const std::filesystem::path& file,
                                                   const std::filesystem::path& directory)>
       build_state;
-  // As MemberEnvironment::run, for the log.
+  // Like MemberEnvironment::run, for the log.
   raft::LogWriter::Run run_log = {};
 
-  std::unique_ptr<LogFiles> files;  // null: the log's files are somebody else's
+  std::unique_ptr<LogFiles> files;  // null if the caller owns the log's file system
   std::unique_ptr<raft::FileSystem> state_files;
   std::unique_ptr<raft::Log> log;
   std::unique_ptr<Store> store;
@@ -63,29 +63,29 @@ struct MemberParts {
   std::size_t cached_log_bytes = raft::CoreOptions().cached_log_bytes_max;
 };
 
-// Opens log and state, and sees whether they belong together.
+// Opens the log and the state, and checks that they are consistent.
 [[nodiscard]] Status open_storage(rpc::Loop& loop, ClusterId cluster, MemberId self,
                                   MemberParts& parts);
 
 class Member {
  public:
-  // `ended`: as Place::Handlers.
+  // For `ended`, see LocalMembership::Handlers.
   Member(MemberEnvironment environment, const ServerConfig& config, DataDirectory& data,
          Identity identity, MemberParts parts, std::function<void(const Error&)> ended);
-  // What is in memory only is lost, as in a crash: see finish().
+  // Discards unwritten state, like a crash. For a clean shutdown, call finish() first.
   ~Member();
   Member(const Member&) = delete;
   Member& operator=(const Member&) = delete;
 
-  // To be called at the end of each turn of the loop.
+  // Must be called at the end of every loop turn.
   void end_turn();
 
   void shut_down();
-  // Leaves the others, and waits until what was applied is on the disk. Nothing but the destructor
-  // may follow, no turn either.
+  // Disconnects from the peers and waits until the applied state is on disk. Afterwards only the
+  // destructor may be called, not even end_turn().
   void finish(kj::WaitScope& scope);
 
-  // To look at, for tests and simulations.
+  // For tests and simulations.
   const raft::Node& node() const { return *node_; }
   const State& state() const { return *state_; }
 
@@ -118,19 +118,20 @@ class Member {
   ServerConfig config_;
   const DiskShares shares_;
   DiskSpace space_;
-  // While space is short: how much history is left at most, and when that was last made less.
+  // While space is short: the current history limit, and the checkpoint at which it was last
+  // halved.
   std::uint64_t history_bytes_ = 0;
   std::optional<std::uint64_t> compacted_at_checkpoint_;
   bool refuses_data_ = false;
   Instant started_;
 
-  // In order of making; what is further down refers to what is above.
+  // In construction order: later components refer to earlier ones.
   std::unique_ptr<LogFiles> files_;
   std::unique_ptr<raft::FileSystem> state_files_;
   std::unique_ptr<Store> store_;
   std::unique_ptr<Observers> observers_;
   std::unique_ptr<State> state_;
-  Worker disk_;  // for what the loop may not wait for
+  Worker disk_;  // for disk writes that must not block the loop
   Peers peers_;
   Place place_;
   std::unique_ptr<Applier> applier_;

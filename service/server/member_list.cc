@@ -8,7 +8,7 @@ namespace coord::service {
 
 namespace {
 
-// In force where the log ends.
+// The configuration in effect at the end of the log.
 raft::Configuration newest_configuration(const raft::Restored& restored) {
   for (auto entry = restored.entries.rbegin(); entry != restored.entries.rend(); ++entry) {
     if (entry->type != raft::EntryType::kConfiguration) continue;
@@ -84,12 +84,11 @@ Status check_member_list(const MemberList& list, const std::string& self, const 
   });
   if (shared) return {};
   const MemberList& members = known.empty() ? initial : known;
-  return make_error(
-      ErrorCode::kWrongCluster,
-      "another cluster than --initial-cluster names ({}). To go on with that one, leave "
-      "--initial-cluster out: the data directory knows its members. To begin a new "
-      "cluster, give an empty --data-dir",
-      members.empty() ? "one that has not added this member yet" : to_text(members));
+  return make_error(ErrorCode::kWrongCluster,
+                    "another cluster than --initial-cluster names ({}). To stay in that cluster, "
+                    "omit --initial-cluster: the data directory records its members. To start a "
+                    "new cluster, use an empty --data-dir",
+                    members.empty() ? "one that has not added this member yet" : to_text(members));
 }
 
 }  // namespace coord::service

@@ -14,9 +14,10 @@
 
 namespace coord::service {
 
+// Forwards events from the state and the node to the components that need them.
 class Observers final : public StateObserver, public raft::NodeObserver {
  public:
-  // To be called once, before anything is applied.
+  // Must be called once, before any entry is applied.
   void attach(Place& place, Api& api, Compactor& compactor, LeaseKeeper& leases,
               WatchHub& watches) {
     place_ = &place;

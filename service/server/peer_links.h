@@ -10,13 +10,14 @@
 
 namespace coord::service {
 
+// Sends the node's messages through the transport.
 class PeerLinks final : public raft::PeerLinks {
  public:
   explicit PeerLinks(std::function<bool()> takes_part) : takes_part_(std::move(takes_part)) {}
 
   void attach(raft::Transport* transport) { transport_ = transport; }
-  // Without a transport, as while the member closes, messages are lost, as they may be; so they are
-  // while the member does not take part.
+  // Drops messages, which Raft tolerates, while there is no transport (during shutdown) or while
+  // this member does not take part in consensus.
   void send(std::vector<raft::Message> messages) override {
     if (transport_ != nullptr && takes_part_()) transport_->send(std::move(messages));
   }

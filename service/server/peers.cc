@@ -16,7 +16,7 @@ namespace {
 
 constexpr std::size_t kTextBytesMax = 1024;
 
-// Much of it comes from the other side: on one line, of bounded length, without control characters.
+// Makes text from a peer safe to log: one line, bounded length, no control characters.
 std::string plain(std::string_view text) {
   std::string result;
   for (const char c : text.substr(0, kTextBytesMax)) {
@@ -44,15 +44,15 @@ std::string explain(const raft::DialFailure& failure, const Identity& self,
   if (!theirs.ok()) return who + " belongs to another cluster";
   if (theirs->size() == 1) {
     return who +
-           " has begun a cluster of its own: was --initial-cluster forgotten there? Then empty its "
-           "data directory, and start it with the list that the others have";
+           " has started its own cluster: was --initial-cluster forgotten there? If so, empty its "
+           "data directory and start it with the same list as the others";
   }
   const MemberList ours = initial_members(self);
   if (ours.size() > 1 && ours != *theirs) {
-    return fmt::format("{} was started with another --initial-cluster than this member: {}", who,
-                       difference(ours, *theirs));
+    return fmt::format("{} was started with a different --initial-cluster than this member: {}",
+                       who, difference(ours, *theirs));
   }
-  return fmt::format("{} belongs to another cluster, that of {}", who, to_text(*theirs));
+  return fmt::format("{} belongs to another cluster, with the members {}", who, to_text(*theirs));
 }
 
 bool Peers::Budget::spend(Instant now) {
@@ -112,7 +112,7 @@ std::vector<Peers::Line> Peers::take_lines(Instant now) {
     peer.reported = peer.trouble;
     if (peer.budget.is_spent()) {
       line->text +=
-          fmt::format(" (this changes often: no more of it for up to {} minutes)",
+          fmt::format(" (flapping: further changes are not logged for up to {} minutes)",
                       std::chrono::duration_cast<std::chrono::minutes>(kLinesWindow).count());
     }
     lines.push_back(std::move(*line));
@@ -150,7 +150,7 @@ std::string Peers::why_no_leader(const raft::Configuration& configuration) const
     const Peer& peer = found->second;
     if (peer.trouble) missing += (missing.empty() ? "" : "; ") + describe(id);
     if (peer.connected && !peer.waits_for.empty()) {
-      waiting += fmt::format("; {} says: {}", plain(name_of_(id)), peer.waits_for);
+      waiting += fmt::format("; {} reports: {}", plain(name_of_(id)), peer.waits_for);
     }
   }
   const bool majority = 2 * in_reach > configuration.voters.size();

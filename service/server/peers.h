@@ -1,8 +1,7 @@
-// What this member knows of its connections to the others, for people: who cannot be reached and
-// why. The log gets a line when that changes; errors that a missing member causes name it.
+// Tracks which peers are unreachable and why, for log lines and error messages.
 //
-// Members fail and come back as often as they like, and anybody can connect and send nonsense, so
-// the lines about each member are limited, and those about all strangers together.
+// Peers can flap without limit, and any host can connect and send garbage, so log lines are
+// rate-limited: per member, and for all non-members together.
 //
 // Loop thread.
 #pragma once
@@ -22,16 +21,16 @@
 
 namespace coord::service {
 
-// Why a member could not be connected to, in words, with the likely cause. `self`: who has tried;
-// `peer`: the name of whom it was looking for.
+// Describes a failed connection attempt and its likely cause. `self` is the dialing member; `peer`
+// is the name of the member that it expected.
 std::string explain(const raft::DialFailure& failure, const Identity& self,
                     const std::string& peer);
 
 class Peers {
  public:
-  // A connection that is back within that time was never reported as lost.
+  // Outages shorter than this are not logged.
   static constexpr Duration kGrace = seconds(1);
-  // Per member, and for all who are no members.
+  // The rate limit: per member, and for all non-members together.
   static constexpr unsigned kLinesMax = 10;
   static constexpr Duration kLinesWindow = std::chrono::minutes(10);
 
@@ -43,30 +42,30 @@ class Peers {
   Peers(MemberId self, std::function<std::string(MemberId)> name_of)
       : self_(self), name_of_(std::move(name_of)) {}
 
-  // Every member's address, this one's may be among them.
+  // Sets the addresses of all members. They may include this member's own.
   void members_are(const std::map<MemberId, std::string>& addresses);
 
   void reached(MemberId peer);
-  // An attempt to connect failed.
+  // A connection attempt failed.
   void failed(Instant now, MemberId peer, const std::string& why);
-  // It is connected, or was, and does something wrong. kCorrupt: the data is in danger.
+  // The peer violated the protocol. kCorrupt (data is at risk) is logged as an error.
   void misbehaved(Instant now, MemberId peer, const Error& error);
-  // It does not take part in elections, for that reason; empty: it does.
+  // Records why the peer does not vote yet. An empty reason means that it does.
   void waits(MemberId peer, const std::string& reason);
 
-  // What there is to log; to be called some times a second.
+  // Returns the pending log lines. Call it a few times per second.
   std::vector<Line> take_lines(Instant now);
 
-  // "n3 at 127.0.0.1:24359", and why it cannot be reached if so: ": Connection refused"
+  // Returns "n3 at 127.0.0.1:24359", plus ": Connection refused" or similar if it is unreachable.
   std::string describe(MemberId peer) const;
-  // For the error of a request that needs a leader.
+  // The error message for a request that needs a leader when there is none.
   std::string why_no_leader(const raft::Configuration& configuration) const;
 
  private:
   class Budget {
    public:
     bool spend(Instant now);
-    // For some time.
+    // Until the current window ends.
     bool is_spent() const { return lines_ == kLinesMax; }
 
    private:
@@ -78,9 +77,9 @@ class Peers {
     bool connected = false;
     bool was_connected = false;
     std::optional<std::string> trouble;   // why it cannot be reached
-    Instant since{};                      // of the trouble
-    std::optional<std::string> reported;  // the trouble that the log has; it has no end of it yet
-    std::string misbehaviour;             // the last that the log has
+    Instant since{};                      // when the outage began
+    std::optional<std::string> reported;  // the logged cause, until recovery is logged
+    std::string misbehaviour;             // the last protocol error logged
     std::string waits_for;
     Budget budget;
   };

@@ -39,18 +39,18 @@ void Place::on_fact(const raft::Fact& fact) {
   }
   if (std::holds_alternative<raft::Removed>(fact)) removed();
   if (const auto* forgotten = std::get_if<raft::EntriesForgotten>(&fact)) {
-    is_outdated(fmt::format(
-        "was put back to an older copy: it ends with entry {}, and this member, {}, had "
-        "acknowledged entries up to {}. What it has promised since is lost, so it must not take "
-        "part any more",
-        forgotten->last.index, identity_.name, forgotten->acknowledged));
+    is_outdated(
+        fmt::format("was put back to an older copy: it ends with entry {}, and this member, {}, "
+                    "had acknowledged entries up to {}. Its later votes and entries are lost, so "
+                    "it must not take part in consensus",
+                    forgotten->last.index, identity_.name, forgotten->acknowledged));
   }
   if (const auto* contradicted = std::get_if<raft::StateContradicted>(&fact)) {
-    is_outdated(fmt::format(
-        "has entries that the cluster has lost: the disks of other members were put back to older "
-        "copies, and the cluster has gone on without what this member, {}, has from entry {} or "
-        "before up to entry {}",
-        identity_.name, contradicted->theirs.index, contradicted->committed.index));
+    is_outdated(
+        fmt::format("has entries that the cluster has lost: other members' disks were put back to "
+                    "older copies, and the cluster has continued without the entries that this "
+                    "member, {}, has from {} (or earlier) to {}",
+                    identity_.name, contradicted->theirs.index, contradicted->committed.index));
   }
 }
 
@@ -79,8 +79,9 @@ rpc::Task<Status> Place::meet(raft::Introduction other) {
 void Place::greeted(MemberId other) {
   if (!probation_.accepted_by(other)) return;
   if (probation_.over()) take_part();
-  spdlog::info("{}", probation_.over() ? "enough members have accepted this one: it takes part"
-                                       : probation_.text(handlers_.describe));
+  spdlog::info("{}", probation_.over()
+                         ? "enough peers have accepted this member: it takes part in consensus"
+                         : probation_.text(handlers_.describe));
 }
 
 void Place::refused(MemberId other, const Error& error) {
@@ -88,38 +89,37 @@ void Place::refused(MemberId other, const Error& error) {
   if (error.code != ErrorCode::kWrongIncarnation || std::exchange(ending_, true)) return;
   Error why = make_error(
       error.code,
-      "member {} knows this one, {}, with another disk: its data directory is not the one it had. "
-      "What it has promised is lost, so it must not take part. To get it back, with the data of "
-      "the others, start it once with --rebuild and its usual settings. (A cluster that has never "
-      "had a leader has nothing to lose: empty the data directories of all its members, and start "
-      "them again.)",
+      "member {} knows this member, {}, with a different disk: its data directory was lost or "
+      "replaced. Its votes and acknowledged entries are gone, so it must not take part in "
+      "consensus. To restore it from the others, start it once with --rebuild and its usual "
+      "settings. (A cluster that has never had a leader has nothing to lose: empty the data "
+      "directories of all its members and restart them.)",
       other, identity_.name);
   end(std::move(why));
 }
 
-// A cluster of one that has grown and whose first member has lost its disk: to itself, that member
-// is a new cluster of one. Only whoever is that new can be such a one. But anybody can say so, and
-// what somebody has entrusted to this cluster is worth more than his word.
+// If a cluster of one has grown and its first member loses its disk, that member starts a new
+// cluster of one, and the others still dial it. Only a brand-new, empty cluster can be in that
+// situation. The claim is unauthenticated, so a cluster that holds data only logs it.
 void Place::claimed(ClusterId other, const std::string& address) {
   if (!is_a_new_cluster_of_one()) return tell_of_claim(other, address);
   if (std::exchange(ending_, true)) return;
   Error error = make_error(
       ErrorCode::kWrongIncarnation,
-      "this member, {}, has begun a cluster of its own on an empty disk, but others know it as a "
-      "member of the cluster {:016x}. This data directory is not used any more. If that cluster is "
-      "new, --initial-cluster was forgotten here: empty the data directory, and start this member "
-      "with the list that the others have. If not, it has lost its disk, and with it what it has "
-      "promised: start it once with --rebuild and --join HOST:PORT,... (client addresses of that "
-      "cluster's members)",
+      "this member, {}, started its own cluster on an empty disk, but others know it as a member "
+      "of the cluster {:016x}. This data directory is now unusable. If that cluster is new, "
+      "--initial-cluster was forgotten here: empty the data directory and start this member with "
+      "the same list as the others. Otherwise this member has lost its disk: start it once with "
+      "--rebuild and --join HOST:PORT,... (client addresses of that cluster's members)",
       identity_.name, other.value());
-  // The loop waits for the disk, so that nothing is written to it meanwhile.
+  // Block the loop on purpose, so that no write is accepted in the meantime.
   if (Status status = data_.mark_removed(error.message); !status.ok()) {
     return handlers_.failed(status.error());
   }
   end(std::move(error));
 }
 
-// Nothing is lost with it: it has begun in this very process, and nobody has written anything.
+// True if abandoning this cluster loses nothing: this process created it, and it has had no writes.
 bool Place::is_a_new_cluster_of_one() const {
   return data_.is_new() && identity_.initial.size() == 1 && is_alone_ && !state_.configuration() &&
          state_.revision() == Revision() && state_.lease_count() == 0;
@@ -129,17 +129,17 @@ void Place::tell_of_claim(ClusterId other, const std::string& address) {
   if (claim_told_ && timer_.now() - *claim_told_ < kClaimAgain) return;
   claim_told_ = timer_.now();
   spdlog::error(
-      "the member at {} takes this one, {}, for a member of its cluster, {:016x}, but this one "
-      "belongs to another, {:016x}. {}",
+      "the member at {} expects this member, {}, to be in the cluster {:016x}, but it is in "
+      "{:016x}. {}",
       printable(address), identity_.name, other.value(), identity_.cluster.value(),
       identity_.initial.size() == 1
-          ? "This one has begun a cluster of its own. If that was not meant, empty its data "
-            "directory, and start it with the same --initial-cluster as the others, or with --join"
-          : "Most likely --initial-cluster is not the same on all members: compare them. Or one of "
+          ? "This member started its own cluster. If that was unintended, empty its data directory "
+            "and start it with the same --initial-cluster as the others, or with --join"
+          : "Most likely --initial-cluster differs between members: compare them. Otherwise one of "
             "the two has the data directory of an older cluster");
 }
 
-// Before the first message, vote or entry.
+// Must run before the first message, vote or entry.
 void Place::take_part() {
   if (Status status = data_.mark_begun(); !status.ok()) handlers_.failed(status.error());
 }
@@ -148,8 +148,8 @@ void Place::removed() {
   if (std::exchange(ending_, true)) return;
   Error error = make_error(
       ErrorCode::kMemberRemoved,
-      "this member, {}, was removed from the cluster. It does not start with this data directory "
-      "any more; to have it back, start it once with --rebuild and its usual settings",
+      "this member, {}, was removed from the cluster and cannot start with this data directory "
+      "again. To add it back, start it once with --rebuild and its usual settings",
       identity_.name);
   end_ = leave(std::move(error));
 }
@@ -189,7 +189,7 @@ std::optional<std::string> Place::why_it_does_not_serve() const {
   if (!probation_.over()) return probation_.text(handlers_.describe);
   if (is_member_) return std::nullopt;
   if (!identity_.joined()) return "this member is not in the cluster's configuration";
-  if (data_.is_being_rebuilt()) return "this member is being rebuilt: the others let it in again";
+  if (data_.is_being_rebuilt()) return "this member is being rebuilt and has not rejoined yet";
   return fmt::format(
       "this member waits to be added to the cluster: coordctl member add {} --peer {}",
       identity_.name, peer_address_);

@@ -1,5 +1,6 @@
-// This member's place among the others: whom it has to do with, whether it takes part, and its end
-// when it has no place any more.
+// This member's own membership: follows the configuration, decides whether the member takes part in
+// consensus and whose messages it accepts, and shuts it down when it is removed or its data is
+// stale.
 //
 // Loop thread.
 #pragma once
@@ -24,25 +25,25 @@ namespace coord::service {
 
 class Place {
  public:
-  // From the moment that this member knows of its removal: so that the answers to requests that it
-  // has, and its last messages, leave.
+  // The delay between detecting removal and shutting down, so that pending responses and the last
+  // messages are sent.
   static constexpr milliseconds kGrace{200};
 
   struct Handlers {
-    // Where every member of the configuration is to be dialled.
+    // Receives the peer address of every member in the configuration.
     std::function<void(const std::map<MemberId, std::string>&)> peers;
     std::function<void(std::vector<MemberId>)> other_voters;
-    // This member has no place in the cluster any more: kMemberRemoved, kWrongIncarnation, or
-    // kCorrupt where its data turned out to be an older copy. Once.
+    // This member must shut down: kMemberRemoved, kWrongIncarnation, or kCorrupt if its data is an
+    // older copy. Called at most once.
     std::function<void(const Error&)> ended;
     // The disk has failed.
     std::function<void(const Error&)> failed;
-    // Names another member for people, and says why it cannot be reached if so.
+    // Returns a peer's name for messages, with the cause if it is unreachable.
     std::function<std::string(MemberId)> describe;
   };
 
-  // `peer_address`: of this member, for others. `disk`, which has to outlive this, is for writing
-  // what the loop may not wait for.
+  // `peer_address` is this member's advertised address. `disk` runs writes that must not block the
+  // loop, and must outlive this object.
   Place(DataDirectory& data, Identity identity, std::string peer_address,
         const Incarnations::Known& met, Probation probation, const State& state, kj::Timer& timer,
         Worker& disk, Handlers handlers);
@@ -51,7 +52,7 @@ class Place {
 
   const Identity& identity() const { return identity_; }
 
-  // The configuration in force, as of the start; then it follows by itself.
+  // Sets the configuration at startup. Later changes arrive through on_fact().
   void begin(const raft::Configuration& configuration);
   void on_fact(const raft::Fact& fact);
 
@@ -61,11 +62,11 @@ class Place {
   void refused(MemberId other, const Error& error);
   void claimed(ClusterId other, const std::string& address);
 
-  // Consensus hears and says nothing before.
+  // While false, no Raft message is sent or received.
   bool takes_part() const { return probation_.over(); }
-  // Consensus hears what that member says; else it is as good as lost.
+  // Whether to pass a message from `member` to the core. If not, it is dropped as if lost.
   bool hears(MemberId member) const { return takes_part() && incarnations_.hears(member); }
-  // Nothing: it does.
+  // Returns nullopt if this member can serve requests.
   std::optional<std::string> why_it_does_not_serve() const;
 
  private:
@@ -74,8 +75,8 @@ class Place {
   bool is_a_new_cluster_of_one() const;
   void tell_of_claim(ClusterId other, const std::string& address);
   void removed();
-  // The data directory is an older copy of what it was, or older copies of others' have overtaken
-  // it (raft/core/old_copies.cc).
+  // The data directory is an older copy, or the cluster has continued from older copies of other
+  // members' directories (raft/core/old_copies.cc).
   void is_outdated(const std::string& what);
   void end(Error error);
   rpc::Task<void> leave(Error error);
@@ -93,7 +94,7 @@ class Place {
   bool is_alone_ = false;
   std::optional<kj::TimePoint> claim_told_;
   bool ending_ = false;
-  kj::Own<kj::PromiseFulfiller<Status>> marked_;  // by leave()
+  kj::Own<kj::PromiseFulfiller<Status>> marked_;  // fulfilled once the marker file is written
   kj::Promise<void> end_;
 };
 

@@ -1,33 +1,30 @@
-// A member of a cluster's beginning whose disk is new takes no part in consensus until enough of
-// the others have accepted it.
+// The first-start quorum: an initial member with an empty disk stays out of consensus until enough
+// peers have accepted its handshake.
 //
-// To itself, a member that starts for the first time and one that has lost its disk look the same:
-// the flags name it, the disk is empty. In the second case its former life may have voted, and
-// acknowledged entries that were committed because of it. The others remember former lives
-// (incarnations.h), but whoever happens not to have met the former one would take the new one for
-// the first.
+// A member cannot distinguish its first start from a start after losing its disk: in both cases
+// the flags name it and the disk is empty. In the second case its previous incarnation may have
+// voted, and acknowledged entries that were committed as a result. Peers record incarnations
+// (incarnations.h), but a peer that never saw the previous one would accept the new one.
 //
-// So: of n members, one with a new disk sends and hears nothing until g of the others have accepted
-// its greeting, where g is the smallest number with 2 g > n - 1. The former life had to wait for
-// that as well. Any two sets of g among the n - 1 others have one in common; that one has met the
-// former life, remembers it, and refuses the new one. A former life that never got so far has never
-// promised anything.
+// So in a cluster of n, a member with an empty disk sends and receives no Raft messages until g
+// peers have accepted its handshake, where g is the smallest number with 2 g > n - 1. The previous
+// incarnation had to do the same. Any two sets of g among the n - 1 peers intersect, so at least
+// one peer has recorded the previous incarnation and rejects the new one. A previous incarnation
+// that never reached its quorum never voted or acknowledged anything.
 //
-//   n       2  3  4  5  7
-//   others  1  2  2  3  4   = n - majority + 1
+//   n  2  3  4  5  7
+//   g  1  2  2  3  4   = n - majority + 1
 //
-// The price: a cluster's very first start needs these members to be there, where later a majority
-// is enough. That it is over is kept (DataDirectory::mark_begun()), so that a member that is
-// restarted waits for nobody again. The order of starting does not matter: to accept a greeting a
-// member need not have been accepted itself.
+// The cost: a cluster's first start needs more than a majority. Reaching the quorum is persisted
+// (DataDirectory::mark_begun()), so a restart does not wait again. The start order does not
+// matter, because a member accepts handshakes before it has been accepted itself.
 //
-// Limit: the one that remembers must not have lost its disk in the same moment. Two members that
-// come back empty together are refused as long as each is known to one of those that it needs,
-// which members that were ever connected to each other are.
+// Limitation: the peer that holds the record must not lose its disk at the same time. Two members
+// that both return empty are rejected as long as each is known to one of the peers that it needs,
+// which holds for members that have ever been connected to each other.
 //
-// A member that joins later draws a new identity and has promised nothing: no probation. Nor for a
-// cluster of one, which no one relies on but its clients: whoever empties its disk has emptied the
-// cluster.
+// A member that joins later gets a new id with no history, so it does not wait. Neither does a
+// cluster of one: only its clients rely on it, and emptying its disk empties the cluster.
 #pragma once
 
 #include <fmt/format.h>
@@ -44,7 +41,7 @@ namespace coord::service {
 
 class Probation {
  public:
-  // `begun`: it was over once, with this very disk.
+  // `begun`: the quorum was already reached with this disk.
   Probation(const Identity& identity, const raft::Restored& restored, bool begun) {
     const bool new_disk = restored.hard_state == raft::HardState{} && restored.entries.empty() &&
                           restored.applied == raft::LogId{};
@@ -56,11 +53,12 @@ class Probation {
   }
 
   bool over() const { return accepted_.size() >= needed_; }
-  // True: that is one more than before.
+  // Returns true if this acceptance counts and is new.
   bool accepted_by(MemberId member) {
     return !over() && others_.contains(member) && accepted_.insert(member).second;
   }
-  // For people. `describe`: a member, and why it cannot be reached if so.
+  // A message that lists the missing peers. `describe` returns a peer's name, with the cause if it
+  // is unreachable.
   std::string text(const std::function<std::string(MemberId)>& describe) const {
     std::string missing;
     for (const MemberId other : others_) {

@@ -1,5 +1,5 @@
-// Numbers that nobody can foresee, from the system: seeds and names. The rest of the process draws
-// from generators that are given a seed.
+// Unpredictable numbers from the operating system, for seeds and ids. All other code uses seeded
+// generators.
 #pragma once
 
 #include <cstdint>
@@ -12,7 +12,7 @@ inline std::uint64_t random_seed() {
   return (std::uint64_t{device()} << 32) | device();
 }
 
-// Not zero, and small enough for whatever somebody may keep it in.
+// Nonzero, and 63 bits so that it also fits a signed integer.
 template <class Id>
 Id random_id() {
   std::uint64_t id = 0;

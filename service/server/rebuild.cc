@@ -26,11 +26,11 @@ namespace coord::service {
 namespace {
 
 constexpr milliseconds kIdentifyTimeout{2000};
-// Of one question; an election fits into it.
+// Per request; long enough for an election.
 constexpr std::uint32_t kDeadlineMs = 5000;
 constexpr auto kAnswerTimeout = (kDeadlineMs + 1000) * kj::MILLISECONDS;
 constexpr auto kDialTimeout = 2 * kj::SECONDS;
-// What may pass, such as an election or another change of the members, is waited for.
+// Transient errors, such as an election or a concurrent membership change, are retried.
 constexpr int kTries = 6;
 constexpr auto kPause = 500 * kj::MILLISECONDS;
 
@@ -38,12 +38,12 @@ Error to_error(schema::Failure::Reader failure) {
   return make_error(static_cast<ErrorCode>(failure.getCode()), "{}", failure.getMessage().cStr());
 }
 
-// --- Questions to the others, at their client addresses ------------------------------------------
+// --- Requests to the other members' client ports -------------------------------------------------
 
 template <class T>
 using Ask = std::function<rpc::Task<Result<T>>(schema::Membership::Client)>;
 
-// The first answer of anybody there.
+// Tries the addresses in order and returns the first response.
 template <class T>
 rpc::Task<Result<T>> ask_any(rpc::Loop& loop, std::vector<std::string> addresses, Ask<T> ask) {
   std::string reasons;
@@ -60,7 +60,7 @@ rpc::Task<Result<T>> ask_any(rpc::Loop& loop, std::vector<std::string> addresses
           fmt::format("{}{}: {}", reasons.empty() ? "" : "; ", address, raft::reason_of(exception));
     }
   }
-  co_return make_error(ErrorCode::kUnreachable, "no other member answers: {}", reasons);
+  co_return make_error(ErrorCode::kUnreachable, "cannot reach any other member: {}", reasons);
 }
 
 struct NewcomerProgress {
@@ -94,9 +94,9 @@ rpc::Task<Result<MemberId>> ask_change(schema::Membership::Client members, FillC
   co_return MemberId(answer.getMember());
 }
 
-// --- Where the others are ------------------------------------------------------------------------
+// --- Finding the other members -------------------------------------------------------------------
 
-// The configuration that this member's log ends with, if the log can be read and has one.
+// The peer addresses in the log's last configuration. Empty if the log is unreadable or has none.
 std::set<std::string> peers_in_log(const DataDirectory& data, const Identity& identity) {
   raft::PosixFileSystem files;
   std::error_code error;
@@ -141,8 +141,8 @@ std::set<std::string> known_peers(const ServerConfig& config, const DataDirector
   return peers;
 }
 
-// The cluster as one of its members describes it, and that member's client address. `wanted`: which
-// cluster it has to be, if that is known.
+// The cluster's description, and the client address that returned it. `wanted` is the required
+// cluster id, if known.
 using DescribedAt = std::pair<FoundCluster, std::string>;
 Result<DescribedAt> find_others(rpc::Loop& loop, const ServerConfig& config,
                                 const std::set<std::string>& peers,
@@ -158,7 +158,7 @@ Result<DescribedAt> find_others(rpc::Loop& loop, const ServerConfig& config,
     if (!found.ok()) {
       note(found.error().message);
     } else if (found->client_address.empty()) {
-      note(fmt::format("{} does not say where it serves clients", peer));
+      note(fmt::format("{} advertises no client address", peer));
     } else {
       clients.push_back(found->client_address);
     }
@@ -175,14 +175,13 @@ Result<DescribedAt> find_others(rpc::Loop& loop, const ServerConfig& config,
     }
   }
   if (reasons.empty()) {
-    return make_error(
-        ErrorCode::kInvalidArgument,
-        "{} knows of no other member, so nobody has the data of this one. If there are others, add "
-        "--join HOST:PORT,... (their client addresses)",
-        config.data_dir.string());
+    return make_error(ErrorCode::kInvalidArgument,
+                      "{} lists no other member to rebuild from. If there are others, add --join "
+                      "HOST:PORT,... (their client addresses)",
+                      config.data_dir.string());
   }
   return make_error(ErrorCode::kUnreachable,
-                    "no other member can be asked for the data: {}. If they have moved, add --join "
+                    "cannot reach any member to rebuild from: {}. If they have moved, add --join "
                     "HOST:PORT,... (their client addresses)",
                     reasons);
 }
@@ -208,7 +207,7 @@ bool may_pass(const Error& error) {
   }
 }
 
-// Waits on the loop until the answer is good, or will not become so.
+// Retries transient errors up to kTries times, running the loop in between.
 template <class Try>
 auto insist(rpc::Loop& loop, const Try& attempt) {
   auto result = attempt();
@@ -219,14 +218,14 @@ auto insist(rpc::Loop& loop, const Try& attempt) {
   return result;
 }
 
-// Who stands for this directory in the cluster: by its id, or by its name, where its identity is
-// lost or a rebuild came as far as that.
+// The members that correspond to this directory: by id, or by name in case the identity file is
+// lost or an earlier rebuild already replaced it.
 std::vector<FoundCluster::Member> former_lives(const FoundCluster& cluster,
                                                const std::optional<Identity>& identity,
                                                const std::string& name) {
   std::vector<FoundCluster::Member> lives;
   for (const auto& member : cluster.members) {
-    // In another cluster the id is somebody else's.
+    // Member ids are unique only within a cluster.
     const bool has_id =
         identity && identity->cluster == cluster.id && identity->member == member.id;
     if (member.name == name || has_id) {
@@ -238,14 +237,14 @@ std::vector<FoundCluster::Member> former_lives(const FoundCluster& cluster,
 
 Status check_that_none_runs(rpc::Loop& loop, const std::vector<std::string>& others,
                             const std::vector<FoundCluster::Member>& lives) {
-  // A member that was stopped a moment ago counts as active for an election timeout.
+  // Retry, because a member that has just stopped counts as active for an election timeout.
   return insist(loop, [&]() -> Status {
     const auto progress =
         ask_any<AllProgress>(loop, others, ask_progress).promise().wait(loop.wait_scope());
     if (!progress.ok()) {
       return make_error(progress.error().code,
-                        "the other members are no majority that could go on without this one, so "
-                        "nothing was changed; start them first: {}",
+                        "the other members have no quorum without this one, so nothing was "
+                        "changed; start them first: {}",
                         progress.error().message);
     }
     for (const NewcomerProgress& member : *progress) {
@@ -294,11 +293,11 @@ Status begin_rebuild(rpc::Loop& loop, const ServerConfig& config) {
   if (!plan) return plan.error();
   const std::optional<Error> unusable = data->why_unusable();
   if (*plan && identity && identity->member == (*plan)->member && !unusable) {
-    spdlog::info("the rebuild of {} goes on where it was interrupted", config.data_dir.string());
+    spdlog::info("resuming the interrupted rebuild of {}", config.data_dir.string());
     return {};
   }
 
-  // A directory that was given up may have begun a cluster of its own by mistake.
+  // A directory marked as removed may hold a cluster of one that was started by mistake.
   const bool is_of_the_cluster =
       identity && !(unusable && unusable->code == ErrorCode::kMemberRemoved);
   std::vector<std::string> clients = config.join;
@@ -310,11 +309,12 @@ Status begin_rebuild(rpc::Loop& loop, const ServerConfig& config) {
   const auto& [cluster, asked_at] = *found;
   const std::vector<FoundCluster::Member> lives = former_lives(cluster, identity, config.name);
   if (lives.size() == cluster.members.size()) {
-    return make_error(ErrorCode::kInvalidArgument,
-                      "this member, {}, is the only one of its cluster: nobody else has its data",
-                      config.name);
+    return make_error(
+        ErrorCode::kInvalidArgument,
+        "this member, {}, is the only one in its cluster: there is no other member to rebuild from",
+        config.name);
   }
-  // The others may not know of each other's client addresses yet.
+  // Keep the address that worked: the members may not know each other's client addresses yet.
   RebuildPlan next{.member = {}, .learner = false, .others = {asked_at}};
   for (const auto& member : cluster.members) {
     const bool is_one = std::any_of(lives.begin(), lives.end(),
@@ -328,22 +328,22 @@ Status begin_rebuild(rpc::Loop& loop, const ServerConfig& config) {
   if (Status status = check_that_none_runs(loop, next.others, lives); !status.ok()) return status;
 
   spdlog::warn(
-      "rebuilding this member, {}: {}. Its place in the cluster goes to a new one of the same "
-      "name, "
-      "and the content of {} to what the others have",
+      "rebuilding this member, {}: {}. It is replaced by a new member of the same name, and the "
+      "contents of {} by the cluster's data",
       config.name, unusable ? unusable->message : "its data directory shows no damage",
       config.data_dir.string());
   for (const auto& life : lives) {
     if (Status status = remove_from_cluster(loop, next.others, life); !status.ok()) return status;
   }
-  const Identity anew = new_identity(cluster, config.name);
-  next.member = anew.member;
-  return data->begin_anew(anew, next);
+  const Identity fresh = new_identity(cluster, config.name);
+  next.member = fresh.member;
+  return data->begin_anew(fresh, next);
 }
 
 namespace {
 
-// Learner, then voter: the outcome of one attempt at what is next. True: all is done.
+// Attempts the next step: add as a learner, then promote. Returns true when the rebuild is
+// complete.
 rpc::Task<Result<bool>> advance(rpc::Loop& loop, const ServerConfig& config,
                                 const RebuildPlan& plan) {
   auto asking = ask_any<AllProgress>(loop, plan.others, ask_progress);
@@ -380,7 +380,7 @@ rpc::Task<void> finish(rpc::Loop& loop, const ServerConfig& config, DataDirector
     const std::string trouble =
         done.ok() || done.error().code == ErrorCode::kNotCaughtUp ? "" : done.error().message;
     if (!trouble.empty() && trouble != told) {
-      spdlog::warn("the rebuild goes on as soon as it can: {}", printable(trouble));
+      spdlog::warn("the rebuild is blocked and will retry: {}", printable(trouble));
     }
     told = trouble;
     co_await loop.timer().afterDelay(kPause);
@@ -389,8 +389,8 @@ rpc::Task<void> finish(rpc::Loop& loop, const ServerConfig& config, DataDirector
     spdlog::error("{}", ended.error().message);
     co_return;
   }
-  spdlog::info("this member, {}, is rebuilt: it has what the others have{}", config.name,
-               plan.learner ? "" : ", and votes");
+  spdlog::info("rebuild complete: this member, {}, has caught up{}", config.name,
+               plan.learner ? "" : " and is a voter");
 }
 
 }  // namespace
@@ -404,7 +404,7 @@ kj::Promise<void> finish_rebuild(rpc::Loop& loop, const ServerConfig& config, Da
   return finish(loop, config, data, std::move(next))
       .promise()
       .eagerlyEvaluate([](kj::Exception&& error) {
-        spdlog::error("the rebuild stops here, and goes on with the next start: {}",
+        spdlog::error("the rebuild failed and will resume at the next start: {}",
                       error.getDescription().cStr());
       });
 }

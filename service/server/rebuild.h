@@ -1,19 +1,19 @@
-// coordd --rebuild: a member whose data must not be used any more gets it back from the others,
-// under the same name and addresses.
+// coordd --rebuild: restores a member with unusable data from the others, keeping its name and
+// addresses.
 //
-// It has forgotten what it promised, if only perhaps, so it must not go on as who it was (Raft
-// §3.8, probation.h, raft/core/old_copies.cc). Its old id is removed from the cluster first: from
-// then on nobody counts on what that one has said. Then it enters like any new member, with an id
-// of its own, a learner until it has caught up.
+// The member may have lost votes and acknowledged entries, so it must not continue under its old
+// id (Raft §3.8, first_start_quorum.h, raft/core/old_copies.cc). The old id is removed from the
+// cluster first, so that nothing depends on it any more. Then the member joins like any new one:
+// with a new id, and as a learner until it has caught up.
 //
-//   what is on the disk                       interrupted there, a start without --rebuild
-//   the old directory                         is what it was before
-//   the same, and its id was removed          says so, and that --rebuild brings it back
-//   `rebuild` (the plan), and less and less   says that a rebuild was interrupted
-//   `rebuild`, and the new identity           goes on by itself, as with --rebuild
-//   no `rebuild` any more                     is that of an ordinary member
+//   on disk when interrupted                  a start without --rebuild then
+//   the old directory                         behaves as before
+//   the same, but its id was removed          reports the removal and suggests --rebuild
+//   `rebuild` (the plan), old files partly    reports an interrupted rebuild
+//   `rebuild` and the new identity            resumes the rebuild
+//   `rebuild` deleted                         is a normal start
 //
-// Wherever it is interrupted, running it again finishes the job.
+// Running --rebuild again completes the rebuild from any of these states.
 //
 // Loop thread.
 #pragma once
@@ -27,13 +27,13 @@
 
 namespace coord::service {
 
-// Up to the new identity; waits on the loop. Errors, each with nothing lost: kInUse (the member
-// runs), kUnreachable, kNoQuorum (the others are no majority), kInvalidArgument (there are no
-// others, or nobody knows where).
+// Performs the steps up to writing the new identity, running the loop while it waits. Errors, none
+// of which loses data: kInUse (the member is running), kUnreachable, kNoQuorum (the others are no
+// majority), kInvalidArgument (no other member is known).
 [[nodiscard]] Status begin_rebuild(rpc::Loop& loop, const ServerConfig& config);
 
-// The rest, beside the member that runs on `data`; nothing if there is no rebuild to finish. All
-// have to outlive the promise.
+// Performs the remaining steps while the member runs on `data`. Does nothing if no rebuild is in
+// progress. All arguments must outlive the promise.
 kj::Promise<void> finish_rebuild(rpc::Loop& loop, const ServerConfig& config, DataDirectory& data);
 
 }  // namespace coord::service

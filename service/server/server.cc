@@ -55,7 +55,7 @@ class Server::Impl {
     return addresses;
   }
 
-  DataDirectory data_;  // its lock is let go last
+  DataDirectory data_;  // declared first, so that its lock is released last
   kj::Promise<void> checking_;
   const ServerConfig config_;
   rpc::Loop& loop_;
@@ -73,14 +73,14 @@ Result<rpc::Listener> listen_on(rpc::Loop& loop, const char* what, const std::st
                     listener.error().message);
 }
 
-// As it was given and, where that is a name, what was bound: a name may stand for an address that
-// other machines do not reach.
+// The configured address and, for a host name, also the bound one: a name may resolve to an address
+// that other machines cannot reach.
 std::string with_bound_address(const std::string& address, kj::ConnectionReceiver& receiver) {
   const std::string bound = bound_address(receiver);
   return bound == address ? address : fmt::format("{} ({})", address, bound);
 }
 
-// With the port that was taken, where the system was left to choose one.
+// Replaces port 0 with the port that the system chose.
 std::string with_port(const std::string& address, std::uint16_t port) {
   const std::string free_port = ":0";
   if (!address.ends_with(free_port)) return address;
@@ -88,8 +88,8 @@ std::string with_port(const std::string& address, std::uint16_t port) {
 }
 
 Identity first_identity(const ServerConfig& config) {
-  // A cluster of one need not agree on its name with anybody, and may grow: one that begins anew in
-  // its place, on an empty disk, must not be taken for it.
+  // A cluster of one gets a random id: it need not agree with any peer, and if it grows, a new
+  // cluster started on an empty disk at the same address must not be mistaken for it.
   const bool alone = config.initial_cluster.size() == 1;
   Identity identity{.cluster = alone ? random_id<ClusterId>() : config.cluster_id(),
                     .member = config.member_id(config.name),
@@ -101,8 +101,8 @@ Identity first_identity(const ServerConfig& config) {
   return identity;
 }
 
-// The configuration that the log begins with; later ones are in the log. The only member of a
-// cluster may move: nobody else knows its address.
+// The configuration that precedes the log; later ones are log entries. A cluster's only member may
+// change its address, because no peer has recorded it.
 raft::Configuration initial_configuration(const Identity& identity, const std::string& address) {
   raft::Configuration configuration;
   for (const auto& [id, member] : identity.initial) {
@@ -113,18 +113,18 @@ raft::Configuration initial_configuration(const Identity& identity, const std::s
   return configuration;
 }
 
-// Who this member is: what its data directory says, if it has one that is someone's.
+// Returns the identity in the data directory, or a new one if there is none.
 Result<Identity> identity_of(rpc::Loop& loop, const ServerConfig& config) {
   auto found = DataDirectory::look(config.data_dir);
   if (!found) return found.error();
   if (!*found) return config.join.empty() ? first_identity(config) : find_cluster(loop, config);
   Identity identity = std::move(**found);
-  // The directory is opened as that of whom the flags name: another's is refused there.
+  // Use the configured name, so that DataDirectory::open() rejects another member's directory.
   identity.name = config.name;
   return identity;
 }
 
-// Neither voted nor stored an entry.
+// True if the member has neither voted nor stored an entry.
 bool has_promised_nothing(const raft::Restored& restored) {
   return restored.hard_state == raft::HardState{} && restored.entries.empty() &&
          restored.applied == raft::LogId{};
@@ -143,13 +143,13 @@ Result<std::optional<MemberParts>> open_parts(rpc::Loop& loop, const ServerConfi
   return parts;
 }
 
-// What --initial-cluster says to a member that has data already: see member_list.h.
+// Checks --initial-cluster against an existing data directory: see initial_cluster.h.
 Status heed_member_list(rpc::Loop& loop, const ServerConfig& config, DataDirectory& data,
                         Identity& identity, std::optional<MemberParts>& parts) {
   const MemberList& list = config.initial_cluster;
   const MemberList initial = initial_members(identity);
   if (!config.initial_cluster_given || data.is_new() || same_or_moved(list, initial)) return {};
-  // Who is rebuilt was a member a moment ago, and need not know the others yet.
+  // A member that is being rebuilt may not have received the configuration yet.
   const auto plan = data.rebuild_plan();
   if (!plan) return plan.error();
   if (*plan) return {};
@@ -159,8 +159,8 @@ Status heed_member_list(rpc::Loop& loop, const ServerConfig& config, DataDirecto
     corrected.incarnation = identity.incarnation;
     if (Status status = data.start_over(corrected); !status.ok()) return status;
     spdlog::info(
-        "--initial-cluster was changed before the first start came to anything ({}): this "
-        "member begins anew with it",
+        "--initial-cluster was changed before the cluster had started ({}): starting over with the "
+        "new list",
         difference(initial, list));
     identity = std::move(corrected);
     auto opened = open_parts(loop, config, data, identity);
@@ -175,10 +175,9 @@ Status heed_member_list(rpc::Loop& loop, const ServerConfig& config, DataDirecto
   }
   if (list != known) {
     spdlog::warn(
-        "--initial-cluster differs from the members that this one knows: {}. That does no harm, "
-        "the "
-        "list counts only when a cluster begins. If the cluster is still to be changed so, see "
-        "coordctl member --help",
+        "--initial-cluster differs from the members in the data directory: {}. This is harmless, "
+        "because the list is used only for the first start. To change the members, see coordctl "
+        "member --help",
         difference(known, list));
   }
   return {};
@@ -202,7 +201,7 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
   }
   auto identity = identity_of(loop, config);
   if (!identity) return identity.error();
-  // After the ports: a start that fails for one leaves no trace in the directory.
+  // Only after binding the ports, so that a failure to bind leaves no trace in the directory.
   auto data = DataDirectory::open(config.data_dir, *identity);
   if (!data) return data.error();
 
@@ -222,10 +221,9 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
       identity->cluster.value(), config.data_dir.string());
   if (data->is_new() && !config.initial_cluster_given && config.join.empty()) {
     spdlog::warn(
-        "this member begins a cluster of its own, with nobody else in it, because neither "
-        "--initial-cluster nor --join was given. If it was meant to be one of several, stop it, "
-        "empty {}, and start it with --initial-cluster (all members of a new cluster) or --join "
-        "(a cluster that is there)",
+        "starting a new cluster of one, because neither --initial-cluster nor --join was given. If "
+        "this member should be part of a larger cluster, stop it, empty {}, and start it with "
+        "--initial-cluster (all members of a new cluster) or --join (a running cluster)",
         config.data_dir.string());
   }
   (*parts)->clients = kj::mv(clients->receiver);

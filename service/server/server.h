@@ -1,4 +1,4 @@
-// One member of a cluster: the one place where its parts are made and joined.
+// Starts and stops a Member with real ports and a real data directory.
 //
 // Loop thread.
 #pragma once
@@ -14,20 +14,21 @@ namespace coord::service {
 
 class Server {
  public:
-  // Binds both ports, opens the data directory and takes up where the log ends; a member that joins
-  // asks the cluster who it is, which waits on the loop. An Error's message
-  // is one line that says what is wrong and, where it helps, what to do.
-  // `ended` is called once this member has no place in its cluster any more: kMemberRemoved, or
-  // kWrongIncarnation. It is to be shut down then.
+  // Binds both ports, opens the data directory and recovers from the log. A joining member first
+  // contacts its cluster, running the loop while it waits. An error's message is one line with the
+  // cause and, where possible, the next step.
+  //
+  // `ended` is called when the member must leave its cluster (see LocalMembership::Handlers). The
+  // caller must then shut the server down.
   static Result<std::unique_ptr<Server>> start(rpc::Loop& loop, const ServerConfig& given,
                                                std::function<void(const Error&)> ended);
-  // Closes what is open, and waits on the loop until what was applied is on the disk. To be called
-  // after shut_down() has had a few turns of the loop, so that the answers have left.
+  // Closes all connections and runs the loop until the applied state is on disk. Let the loop run a
+  // few turns after shut_down() first, so that the responses are sent.
   ~Server();
   Server(const Server&) = delete;
   Server& operator=(const Server&) = delete;
 
-  // Takes no more requests and answers those that wait.
+  // Stops accepting requests and answers the pending ones.
   void shut_down();
 
  private:

@@ -20,19 +20,18 @@ namespace {
 
 using Kind = Setting::Kind;
 
-// No bound that anybody could meet.
+// Stands for "no upper bound".
 constexpr std::uint64_t kUnbounded = std::uint64_t{1} << 62;
-// Far from what nanoseconds can count.
+// Well below the range of a 64-bit count of nanoseconds.
 constexpr std::chrono::hours kDurationMax{100 * 365 * 24};
 
 constexpr const char* kMember = "This member";
 constexpr const char* kAddresses = "Addresses";
-constexpr const char* kCluster =
-    "Cluster (for the first start; afterwards the data directory has it)";
+constexpr const char* kCluster = "Cluster (first start only; the data directory records it)";
 constexpr const char* kTiming = "Timing";
 constexpr const char* kLog = "Log";
-constexpr const char* kHistory = "History (give every member the same)";
-constexpr const char* kLimits = "Limits of requests (give every member the same)";
+constexpr const char* kHistory = "History (use the same values on all members)";
+constexpr const char* kLimits = "Request limits (use the same values on all members)";
 constexpr const char* kOther = "Other flags";
 
 std::vector<Setting> table() {
@@ -50,8 +49,8 @@ std::vector<Setting> table() {
       {.name = "storage-reserve",
        .kind = Kind::kBytes,
        .group = kMember,
-       .help = "Disk space to keep free: below it history is compacted, and then new data refused; "
-               "0 turns that off",
+       .help = "Disk space to keep free. Below it, history is compacted and then new data is "
+               "refused; 0 disables this",
        .otherwise = "288 MiB, at most a quarter of the disk",
        .min = 0,
        .max = kUnbounded},
@@ -59,12 +58,12 @@ std::vector<Setting> table() {
       {.name = "listen-client",
        .kind = Kind::kAddress,
        .group = kAddresses,
-       .help = "Address to serve clients on; 0.0.0.0:PORT listens on all addresses of the machine",
+       .help = "Address to listen on for clients; 0.0.0.0:PORT listens on all interfaces",
        .preset = "127.0.0.1:4701"},
       {.name = "listen-peer",
        .kind = Kind::kAddress,
        .group = kAddresses,
-       .help = "Address to serve the other members on",
+       .help = "Address to listen on for the other members",
        .otherwise = "this member's address in --initial-cluster, or 127.0.0.1:4702"},
       {.name = "advertise-client",
        .kind = Kind::kAddress,
@@ -81,35 +80,35 @@ std::vector<Setting> table() {
       {.name = "initial-cluster",
        .kind = Kind::kMembers,
        .group = kCluster,
-       .help = "Peer addresses of all members that a new cluster starts with, this one included; "
-               "the same on each",
+       .help = "Peer addresses of all members of a new cluster, including this one; must be the "
+               "same on each",
        .otherwise = "this member alone"},
       {.name = "join",
        .kind = Kind::kAddresses,
        .group = kCluster,
-       .help = "Client addresses of some members of a running cluster to join, with an empty data "
-               "directory; then run `coordctl member add`",
+       .help = "Client addresses of a running cluster to join. Start with an empty data directory, "
+               "then run `coordctl member add`",
        .otherwise = "none"},
 
       {.name = "heartbeat-ms",
        .kind = Kind::kMilliseconds,
        .group = kTiming,
-       .help = "Interval between heartbeats of the leader",
+       .help = "Interval between the leader's heartbeats",
        .preset = "50",
        .min = 1,
        .max = 60'000},
       {.name = "election-ms",
        .kind = Kind::kMilliseconds,
        .group = kTiming,
-       .help = "Election timeout, randomized between this and twice this; at least 5 heartbeats",
+       .help = "Election timeout, randomized between N and 2N; at least 5 heartbeats",
        .preset = "500",
        .min = 5,
        .max = 600'000},
       {.name = "busy-poll-us",
        .kind = Kind::kMicroseconds,
        .group = kTiming,
-       .help = "How long to poll for more work before sleeping, under load: lower latency for up "
-               "to one processor; 0 turns it off",
+       .help = "How long to poll for work before sleeping, under load. Lowers latency and uses up "
+               "to one processor; 0 disables it",
        .otherwise = "400, or 0 if this process may use less than two processors",
        .min = 0,
        .max = 10'000},
@@ -117,13 +116,13 @@ std::vector<Setting> table() {
       {.name = "log-level",
        .kind = Kind::kChoice,
        .group = kLog,
-       .help = "Least severe messages to log, on standard error",
+       .help = "Minimum level of the messages logged to standard error",
        .preset = "info",
        .choices = {"trace", "debug", "info", "warn", "error"}},
       {.name = "log-format",
        .kind = Kind::kChoice,
        .group = kLog,
-       .help = "Plain text, or one JSON object a line",
+       .help = "Plain text, or one JSON object per line",
        .preset = "text",
        .choices = {"text", "json"}},
 
@@ -142,16 +141,15 @@ std::vector<Setting> table() {
       {.name = "history-bytes",
        .kind = Kind::kBytes,
        .group = kHistory,
-       .help = "Most bytes of history to keep, whatever the two above say; 0: any number",
+       .help = "Maximum size of the history; overrides the two settings above. 0 means no limit",
        .preset = std::to_string(8 * 1024 * std::uint64_t{limits::kMiB}),
        .min = 0,
        .max = kUnbounded},
       {.name = "log-bytes-kept",
        .kind = Kind::kBytes,
        .group = kHistory,
-       .help =
-           "Size of the log that is kept for members that lag behind, at most a sixteenth of the "
-           "disk; one that needs more gets a snapshot",
+       .help = "Size of the Raft log to keep for lagging members, at most 1/16 of the disk. A "
+               "member that is further behind gets a snapshot",
        .preset = std::to_string(limits::kLogBytesKept),
        .min = 0,
        .max = kUnbounded},
@@ -159,28 +157,28 @@ std::vector<Setting> table() {
       {.name = "max-key-bytes",
        .kind = Kind::kBytes,
        .group = kLimits,
-       .help = "Largest key",
+       .help = "Maximum size of a key",
        .preset = std::to_string(limits::kKeyBytesMax),
        .min = 1,
        .max = limits::kConfigurableKeyBytesMax},
       {.name = "max-value-bytes",
        .kind = Kind::kBytes,
        .group = kLimits,
-       .help = "Largest value",
+       .help = "Maximum size of a value",
        .preset = std::to_string(limits::kValueBytesMax),
        .min = 1,
        .max = limits::kConfigurableRequestBytesMax},
       {.name = "max-request-bytes",
        .kind = Kind::kBytes,
        .group = kLimits,
-       .help = "Largest write or transaction",
+       .help = "Maximum size of a write or transaction",
        .preset = std::to_string(limits::kRequestBytesMax),
        .min = limits::kConfigurableRequestBytesMin,
        .max = limits::kConfigurableRequestBytesMax},
       {.name = "max-txn-operations",
        .kind = Kind::kCount,
        .group = kLimits,
-       .help = "Most comparisons and operations in a transaction",
+       .help = "Maximum number of comparisons and operations in a transaction",
        .preset = std::to_string(limits::kTransactionOperationsMax),
        .min = 1,
        .max = limits::kConfigurableTransactionOperationsMax},
@@ -218,7 +216,7 @@ std::vector<Unit> units_of(Kind kind) {
   return {};
 }
 
-// "1 to 60000 ms"; empty for what is no number.
+// Returns a range such as "1 to 60000 ms"; empty for a non-numeric setting.
 std::string range_of(const Setting& setting) {
   if (setting.max == 0) return "";
   const std::string unit = setting.kind == Kind::kMilliseconds   ? " ms"
@@ -229,7 +227,7 @@ std::string range_of(const Setting& setting) {
                                    : fmt::format("{} to {}{}", setting.min, setting.max, unit);
 }
 
-// Decimal, or hexadecimal with 0x; then a unit or nothing.
+// Parses a decimal or 0x-prefixed hexadecimal number with an optional unit.
 std::optional<std::uint64_t> parse_number(std::string_view text, const std::vector<Unit>& units) {
   const bool hexadecimal = text.starts_with("0x") || text.starts_with("0X");
   if (hexadecimal) text.remove_prefix(2);
@@ -280,7 +278,7 @@ Result<std::string> read_duration(std::string_view written) {
                     printable(text));
 }
 
-// Whether a shell would replace a part of it: ~, $HOME, ${HOME}, $(pwd).
+// Whether the path contains a shell expansion: ~, $HOME, ${HOME}, $(pwd).
 bool is_for_shell(std::string_view path) {
   if (path.starts_with('~')) return true;
   for (std::size_t at = 0; (at = path.find('$', at)) != std::string_view::npos; ++at) {
@@ -291,12 +289,12 @@ bool is_for_shell(std::string_view path) {
   return false;
 }
 
-// Nothing is ever created under a name that was meant for a shell; what exists is used.
+// Never creates a path with an unexpanded ~ or $, but accepts one that already exists.
 Result<std::string> read_path(std::string_view text) {
   std::error_code error;
   if (is_for_shell(text) && !std::filesystem::exists(text, error)) {
     return make_error(ErrorCode::kInvalidArgument,
-                      "{} has a ~ or a $ that only a shell replaces: write the whole path",
+                      "{} has a ~ or a $ that only a shell expands: write the full path",
                       printable(text));
   }
   const auto is_control = [](unsigned char c) { return c < ' ' || c == 0x7F; };
@@ -340,7 +338,7 @@ std::string description_of(const Setting& setting) {
                      setting.preset.empty() ? setting.otherwise : setting.preset);
 }
 
-// CLI11 indents the lines of a description, but does not break them.
+// Wraps text. CLI11 indents the lines of a description but does not wrap them.
 std::string in_lines(std::string text) {
   constexpr std::size_t kWidth = 70;
   for (std::size_t begin = 0; text.size() - begin > kWidth;) {
@@ -356,7 +354,7 @@ class Formatter final : public CLI::Formatter {
  public:
   Formatter() { column_width(30); }
 
-  // With one empty line between groups.
+  // Leaves only one empty line between groups.
   std::string make_help(const CLI::App* app, std::string name,
                         CLI::AppFormatMode mode) const override {
     return CLI::detail::find_and_replace(CLI::Formatter::make_help(app, std::move(name), mode),
@@ -369,14 +367,12 @@ class Formatter final : public CLI::Formatter {
 };
 
 constexpr const char* kFooter =
-    "Every setting can also come from the environment (COORD_NAME, COORD_DATA_DIR, ...) or from "
-    "the\n"
-    "file that --config names. A flag wins over the environment, and the environment over the "
-    "file.\n"
+    "Every setting can also come from the environment (COORD_NAME, COORD_DATA_DIR, ...) or from\n"
+    "the file that --config names. A flag overrides the environment, which overrides the file.\n"
     "Numbers may have a unit: 2s, 100ms, 4MiB.\n\n"
     "Exit codes: 0 stopped by a signal; 1 failed; 2 wrong usage or settings; 4 this member was\n"
-    "removed from its cluster; 5 its data must not be used any more (damaged, lost or an older\n"
-    "copy). Restarting does not help after 2, 4 and 5; after 4 and 5 --rebuild does.";
+    "removed from its cluster; 5 its data is unusable (corrupt, lost or an older copy).\n"
+    "Restarting does not help after 2, 4 and 5. After 4 and 5, use --rebuild.";
 
 }  // namespace
 
@@ -457,7 +453,7 @@ Result<std::string> read_value(const Setting& setting, std::string_view written)
 
 std::string sample_file(const std::map<std::string, std::string>& given) {
   std::string text =
-      "# Settings of coordd, one a line: NAME = VALUE. Those behind a # are defaults.\n";
+      "# coordd settings, one per line: NAME = VALUE. Commented-out lines show the defaults.\n";
   std::string group;
   for (const Setting& setting : settings()) {
     if (setting.group != group) text += fmt::format("\n# ---- {}\n", setting.group);
@@ -485,7 +481,7 @@ std::shared_ptr<CLI::App> command_line() {
         ->group(setting.group)
         ->default_str(setting.preset)
         ->option_text(placeholder_of(setting))
-        // Two are counted, and refused with the flag's name.
+        // Let CLI11 accept a repeated flag; parse_config() rejects it with a better message.
         ->multi_option_policy(CLI::MultiOptionPolicy::TakeLast);
   }
   app->add_option("--config", CLI::callback_t(),
@@ -495,19 +491,17 @@ std::shared_ptr<CLI::App> command_line() {
       ->multi_option_policy(CLI::MultiOptionPolicy::TakeLast);
   app->add_flag("--rebuild")
       ->description(
-          "Replace the data of this member by what the others have, and go on: for a damaged or "
-          "lost disk, or one that was put back to an older copy")
+          "Replace this member's data with the cluster's, and keep running. Use it after a disk "
+          "was damaged, lost, or put back to an older copy")
       ->group(kOther);
   app->add_flag("--check-config")
-      ->description("Print the settings in force, and where each comes from, and exit")
+      ->description("Print the effective settings and the source of each, and exit")
       ->group(kOther);
   app->add_flag("--sample-config")
-      ->description(
-          "Print a settings file with every setting, those that are given and the defaults, and "
-          "exit")
+      ->description("Print a settings file with the given values and all defaults, and exit")
       ->group(kOther);
   app->add_flag("--version")->description("Print the version and exit")->group(kOther);
-  // Anew, so that its group comes last.
+  // Redefined here so that its group comes last.
   app->set_help_flag("-h,--help", "Print this help and exit")->group(kOther);
   return app;
 }

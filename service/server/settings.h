@@ -1,6 +1,5 @@
-// The table of coordd's settings: the one source of its flags, its variables in the environment,
-// the names in its settings file, --help, the manual page and the sample configuration; and how the
-// values are read, the same wherever they come from.
+// The table of coordd's settings and the parsing of their values. Flags, environment variables,
+// settings file names, --help, the manual page and the sample configuration all derive from it.
 #pragma once
 
 #include <cstdint>
@@ -23,7 +22,7 @@ namespace coord::service {
 std::string variable_of(std::string_view name);
 
 struct Setting {
-  // What a value is.
+  // The value's type.
   enum class Kind {
     kName,
     kPath,
@@ -42,10 +41,11 @@ struct Setting {
   Kind kind;
   std::string group = {};  // the heading in --help
   std::string help = {};
-  // The default, as it would be written; empty where it depends on others: `otherwise` tells.
+  // The default, as a user would write it. Empty if it depends on other settings; `default_help`
+  // then describes it.
   std::string preset = {};
   std::string otherwise = {};
-  // Of numbers.
+  // The range of a numeric setting.
   std::uint64_t min = 0;
   std::uint64_t max = 0;
   std::vector<std::string> choices = {};
@@ -57,22 +57,23 @@ struct Setting {
 
 const std::vector<Setting>& settings();
 
-// By its name as people write it: data-dir, data_dir, DATA_DIR, COORD_DATA_DIR, --data-dir. Null if
-// there is none.
+// Looks up a setting by any spelling: data-dir, data_dir, DATA_DIR, COORD_DATA_DIR, --data-dir.
+// Returns null if there is none.
 const Setting* find_setting(std::string_view written);
-// The name that was probably meant, which may be "config" too; empty if none is near.
+// Returns the most similar setting name (or "config"); empty if none is close.
 std::string name_meant(std::string_view written);
 
-// The value in its plain form: numbers in the setting's own unit, without one; choices as the table
-// has them. Empty stands for the default where `preset` is. kInvalidArgument says what is wrong.
+// Validates and normalizes a value: numbers are converted to the setting's own unit, choices to the
+// table's spelling. An empty value is valid only if `default_value` is empty, and selects the
+// default. Error: kInvalidArgument.
 Result<std::string> read_value(const Setting& setting, std::string_view written);
 
-// A settings file with every setting and what it is for. Those that are `given`, by name, have that
-// value; the others are commented out.
+// Returns a settings file that lists and describes every setting. Those in `given` have that value;
+// the others are commented out.
 std::string sample_file(const std::map<std::string, std::string>& given);
 
-// coordd's command line, with help and defaults, for parsing and for documentation. An option's
-// default is in its get_default_str().
+// coordd's command line, for parsing and for documentation. An option's get_default_str() returns
+// its default.
 std::shared_ptr<CLI::App> command_line();
 
 }  // namespace coord::service

@@ -31,8 +31,8 @@ void replace_all(std::string& text, std::string_view from, std::string_view to) 
   }
 }
 
-// Leaves nothing that an editor would not show: what Windows puts before a text, the line ends of
-// other systems, and the blanks of web pages (U+00A0).
+// Normalizes what an editor does not show: the byte order mark, CR and CRLF line endings, and
+// non-breaking spaces (U+00A0) pasted from web pages.
 std::string as_seen(std::string_view bytes) {
   constexpr std::string_view kByteOrderMark = "\xEF\xBB\xBF";
   if (bytes.starts_with(kByteOrderMark)) bytes.remove_prefix(kByteOrderMark.size());
@@ -75,7 +75,7 @@ class Parser {
   }
 
   bool done() const { return at_ >= text_.size(); }
-  // The end of the text ends its last line.
+  // The end of the text counts as a newline.
   char peek() const { return done() ? '\n' : text_[at_]; }
   std::string_view rest_of_line() const {
     const std::string_view rest = std::string_view(text_).substr(std::min(at_, text_.size()));
@@ -98,7 +98,7 @@ class Parser {
     const std::string_view line = rest_of_line();
     if (line.starts_with('[')) return parse_section(line);
     if (list_is_open_ && line.starts_with("- ")) return parse_dash();
-    if (found_.empty() && trimmed(line) == "---") {  // begins a document in YAML
+    if (found_.empty() && trimmed(line) == "---") {  // YAML document start
       at_ += line.size();
       return {};
     }
@@ -124,7 +124,7 @@ class Parser {
     return std::string(text);
   }
 
-  // There is one program to configure; "default" is what CLI11 calls no section at all.
+  // Only [coordd] is valid, and [default], which is CLI11's name for the top level.
   Status parse_section(std::string_view line) {
     const std::size_t end = std::min(line.find(']'), line.size() - 1);
     std::string name(trimmed(line.substr(1, end - 1)));
@@ -159,7 +159,7 @@ class Parser {
       const bool more = skip_separator();
       if (!line_ends()) {
         if (more) continue;
-        return wrong("there is more after the closing quote: " + printable(rest_of_line()));
+        return wrong("unexpected text after the closing quote: " + printable(rest_of_line()));
       }
       if (!more) return values;
       skip_empty_lines();
@@ -186,12 +186,12 @@ class Parser {
       }
     }
     ++at_;
-    if (!line_ends()) return wrong("there is more after the ]: " + printable(rest_of_line()));
+    if (!line_ends()) return wrong("unexpected text after the ]: " + printable(rest_of_line()));
     if (values.empty()) values.emplace_back();
     return values;
   }
 
-  // "[::1]:4701" is no list.
+  // "[::1]:4701" is not a list.
   bool at_ipv6_address() const {
     const std::string_view line = rest_of_line();
     const std::size_t end = line.find(']');
@@ -199,7 +199,7 @@ class Parser {
            line.substr(1, end - 1).find_first_of(" \t\"'=,[") == std::string_view::npos;
   }
 
-  // Between values, or at the end of a line that the next one continues.
+  // Skips a separator between values, or a line continuation.
   bool skip_separator() {
     bool found = false;
     for (const char separator : {',', '\\'}) {
@@ -220,12 +220,13 @@ class Parser {
   Value parse_quoted() {
     const std::string_view line = rest_of_line();
     const std::size_t end = line.find(line.front(), 1);
-    if (end == std::string_view::npos) return wrong("the opening quote has no closing one");
+    if (end == std::string_view::npos) return wrong("the closing quote is missing");
     at_ += end + 1;
     return std::string(line.substr(1, end - 1));
   }
 
-  // Up to a comment, the end of the line or, in brackets, of the item; without a separator there.
+  // Reads up to a comment, the end of the line or, inside brackets, the end of the item. A trailing
+  // separator is not part of the value.
   Value parse_plain(Within within) {
     const std::string_view line = rest_of_line();
     std::size_t end = 0;
@@ -238,7 +239,7 @@ class Parser {
       }
       if (within == Within::kLine) continue;
       if (depth == 0 && (c == ',' || c == ']')) break;
-      depth += c == '[' ? 1 : c == ']' ? -1 : 0;  // of IPv6 addresses
+      depth += c == '[' ? 1 : c == ']' ? -1 : 0;  // brackets of IPv6 addresses
     }
     std::string_view value = trimmed(line.substr(0, end));
     if (within == Within::kLine) {
@@ -249,7 +250,7 @@ class Parser {
     if (value.starts_with('=') || value.starts_with('>')) {
       return wrong("expected NAME = VALUE, with one =");
     }
-    // The three bytes of every typographic quote in U+2018..U+201F begin so.
+    // All typographic quotes (U+2018..U+201F) start with these two bytes.
     if (value.find('"') != std::string_view::npos || value.starts_with("\xE2\x80")) {
       return wrong("put the quotes around the whole value, and write them as \" or '");
     }
@@ -261,7 +262,7 @@ class Parser {
   std::size_t at_ = 0;
   int line_ = 1;
   std::vector<FileSetting> found_;
-  // The last setting has no value yet, or only such as stand behind dashes.
+  // The last setting has no value yet, or only YAML list items, so more items may follow.
   bool list_is_open_ = false;
 };
 

@@ -1,15 +1,15 @@
 // The syntax of a settings file: lines of NAME = VALUE.
 //
-//   # A comment; also after a value, behind a blank.
+//   # A comment. After a value it needs a space before it.
 //   [coordd]                          optional
 //   name = n1                         or name: n1
-//   data-dir = "/srv/disk #1"         quotes keep everything between them as it is
+//   data-dir = "/srv/disk #1"         quotes keep their content verbatim
 //   join = 10.0.0.1:4701,             a comma or a backslash at the end continues a line
 //          10.0.0.2:4701
 //   join = ["10.0.0.1:4701",          a list in brackets, as in TOML
 //           "10.0.0.2:4701"]
 //
-// Which settings there are, and what their values mean, is settings.h's to say. Pure functions.
+// settings.h defines which settings exist and what their values mean. Pure functions.
 #pragma once
 
 #include <string>
@@ -22,19 +22,19 @@ namespace coord::service {
 
 struct FileSetting {
   std::string name;
-  // Never empty. More than one: the parts of a list that was not written as one text.
+  // Never empty. Several values are the items of a list that was not written as one string.
   std::vector<std::string> values;
-  int line = 0;  // where it begins, from 1
+  int line = 0;  // its first line, counted from 1
 
   friend bool operator==(const FileSetting&, const FileSetting&) = default;
 };
 
-// Line ends may be those of any system. Where a line can be read in two ways it is refused. An
-// error of code kInvalidArgument begins with the number of the line: "3: ...".
+// Accepts LF, CRLF and CR line endings, and rejects ambiguous lines. Errors are kInvalidArgument
+// and start with the line number: "3: ...".
 Result<std::vector<FileSetting>> parse_settings(std::string_view text);
 
-// The value as a file has to have it, in quotes where it needs them. (One that needs quotes and has
-// both kinds of them itself cannot be written.)
+// Formats a value for a settings file, with quotes if needed. A value that contains both kinds of
+// quotes cannot be represented.
 std::string to_file_value(const std::string& value);
 
 }  // namespace coord::service

@@ -7,6 +7,7 @@
 
 namespace coord::service {
 
+// Tracks the longest loop turn of the last 30 to 60 seconds: the worst delay that a request saw.
 class StallWatch {
  public:
   static constexpr Duration kWindow = seconds(30);

@@ -12,7 +12,7 @@
 namespace coord::service {
 
 namespace {
-// Received and not yet written; more is refused.
+// The limit on bytes received but not yet written. Further chunks are rejected.
 constexpr std::uint64_t kUnwrittenBytesMax = std::uint64_t{16} << 20;
 
 Error dropped() {
@@ -20,13 +20,13 @@ Error dropped() {
 }
 }  // namespace
 
-// A file without a name: its space is free when nobody is sent it any more.
+// An unlinked file, so its space is freed when the last snapshot transfer releases it.
 class SentSnapshot final : public raft::Snapshot {
  public:
   SentSnapshot(const Store::Saved& saved, std::uint64_t id, std::unique_ptr<raft::File> file,
                std::shared_ptr<Worker> worker)
       : saved_(saved), id_(id), file_(std::move(file)), worker_(std::move(worker)) {}
-  // To free the space of a large file takes longer than the loop may.
+  // Freeing a large file would block the loop, so the worker closes it.
   ~SentSnapshot() override {
     worker_->run([file = std::move(file_)] {});
   }
@@ -49,7 +49,7 @@ class SentSnapshot final : public raft::Snapshot {
     Bytes piece =
         Bytes::make(bytes, [&](std::span<std::byte> out) { got = file.read_at(offset, out); });
     if (!got.ok()) return got.error();
-    if (*got < bytes) return make_error(ErrorCode::kIo, "a snapshot ends before its end");
+    if (*got < bytes) return make_error(ErrorCode::kIo, "the snapshot file is truncated");
     return piece;
   }
 
@@ -68,7 +68,7 @@ StateSnapshots::StateSnapshots(Store& store, State& state, raft::FileSystem& fil
       options_(std::move(options)),
       incoming_file_(options_.directory / "in" / "state"),
       worker_(std::make_shared<Worker>(std::move(post), options_.run)) {
-  std::error_code error;  // whoever writes there says so if there is no directory
+  std::error_code error;  // a missing directory is reported by the first write
   std::filesystem::remove_all(options_.directory, error);
   std::filesystem::create_directories(options_.directory / "out", error);
 }
@@ -92,7 +92,7 @@ void StateSnapshots::open(Index at_least, Opened done) {
 
 Status StateSnapshots::find_room(std::uint64_t bytes) const {
   if (!options_.disk_bytes_max || bytes <= options_.disk_bytes_max()) return Status::success();
-  return make_error(ErrorCode::kStorageFull, "the disk has no room for it: it takes {} in {}",
+  return make_error(ErrorCode::kStorageFull, "not enough disk space: it needs {} in {}",
                     format_size(bytes), options_.directory.string());
 }
 
@@ -127,7 +127,7 @@ void StateSnapshots::saved(const Result<Store::Saved>& saved) {
     if (snapshot->last().index >= at_least) {
       done(std::shared_ptr<raft::Snapshot>(snapshot));
     } else {
-      // The log was cut further before this one was begun.
+      // The log was truncated past this snapshot, so that peer needs a newer one.
       waiting_.emplace_back(at_least, done);
     }
   }
@@ -166,14 +166,14 @@ void StateSnapshots::store(raft::SnapshotChunk chunk,
                            std::function<void(Result<std::uint64_t>)> done) {
   if (!incoming_ || incoming_->last != chunk.last || incoming_->size != chunk.size ||
       incoming_->id != chunk.id) {
-    // The file, and the state that is built of it.
+    // Room for the file and for the database built from it.
     if (Status room = find_room(2 * chunk.size); !room.ok()) {
       return worker_->run([room] { return Result<std::uint64_t>(room.error()); }, std::move(done));
     }
     begin_receiving(chunk);
   }
-  // One that is there already, or one after a gap: the leader learns where to go on, when all
-  // before that is written.
+  // A duplicate or out-of-order chunk is not stored. The reply gives the leader the offset to
+  // resume from, once everything before it is written.
   const bool next = chunk.offset == incoming_->received &&
                     chunk.data.size() <= incoming_->size - incoming_->received &&
                     incoming_->unwritten + chunk.data.size() <= kUnwrittenBytesMax;
@@ -204,7 +204,7 @@ void StateSnapshots::finish(raft::LogId last, std::function<void(Result<Received
   worker_->run(
       [this, incoming = incoming_, whole, last]() -> Built {
         if (!whole) {
-          return {nullptr, make_error(ErrorCode::kInvalidArgument, "no snapshot has come whole")};
+          return {nullptr, make_error(ErrorCode::kInvalidArgument, "the snapshot is incomplete")};
         }
         if (incoming->failure) return {nullptr, *incoming->failure};
         auto database = build(*incoming);
@@ -269,7 +269,7 @@ void StateSnapshots::discard() {
   incoming_.reset();
   worker_->run([this, staged = std::exchange(staged_, nullptr)]() mutable {
     staged.reset();
-    static_cast<void>(files_.remove(incoming_file_));  // perhaps there is none
+    static_cast<void>(files_.remove(incoming_file_));  // it may not exist
     std::error_code ignored;
     std::filesystem::remove_all(incoming_file_.parent_path(), ignored);
   });

@@ -1,10 +1,10 @@
-// The state machine's snapshots for the node (raft/node/snapshots.h): files that are sent to
-// members that lag behind, and the installation of what another member sends.
+// The node's snapshot store (raft/node/snapshots.h): creates snapshot files for lagging members,
+// and receives and installs those from the leader.
 //
-//   snapshot/out/   the file that is being written; once it is sent it has no name any more
-//   snapshot/in/    what is being received, and the database that is built of it
+//   snapshot/out/   the file being written; it is unlinked before it is sent
+//   snapshot/in/    the file being received, and the database built from it
 //
-// Loop thread; the disk is a worker's.
+// Loop thread; disk I/O runs on a worker.
 #pragma once
 
 #include <filesystem>
@@ -26,24 +26,24 @@ class SentSnapshot;
 class StateSnapshots final : public raft::SnapshotStore {
  public:
   struct Options {
-    std::filesystem::path directory;  // its own; it removes what is in it
-    // In force as long as the log has had no other: what a member was first started with.
+    std::filesystem::path directory;  // owned by this object, which empties it
+    // The member's initial configuration, for a snapshot that contains no later one.
     raft::Configuration initial;
-    // Whether a member understands a snapshot of this version; null: all do.
+    // Whether a member can read this version's snapshots; null: all can.
     std::function<Status(MemberId)> may_be_sent_to = {};
-    // What a snapshot may take of the disk; null: anything.
+    // The disk space available for a snapshot; null: unlimited.
     std::function<std::uint64_t()> disk_bytes_max = {};
-    // Builds a database of the snapshot in that file, in that directory.
+    // Builds a database in `directory` from the snapshot in `file`.
     std::function<Result<std::unique_ptr<Database>>(const std::filesystem::path& file,
                                                     const std::filesystem::path& directory)>
         build;
-    std::function<std::uint64_t()> random;  // tells snapshots of one entry apart
+    std::function<std::uint64_t()> random;  // for ids that distinguish snapshots of one entry
     Worker::Run run = {};
   };
 
   StateSnapshots(Store& store, State& state, raft::FileSystem& files, Worker::Post post,
                  Options options);
-  // Snapshots that were opened may be kept longer, but read nothing any more.
+  // Open snapshots may outlive this object, but their reads never complete.
   ~StateSnapshots() override;
   StateSnapshots(const StateSnapshots&) = delete;
   StateSnapshots& operator=(const StateSnapshots&) = delete;
@@ -54,7 +54,7 @@ class StateSnapshots final : public raft::SnapshotStore {
   void open(Index at_least, Opened done) override;
   void store(raft::SnapshotChunk chunk, std::function<void(Result<std::uint64_t>)> done) override;
   void finish(raft::LogId last, std::function<void(Result<Received>)> done) override;
-  // A failure ends the process.
+  // A failure exits the process.
   void install(raft::LogId last, std::function<void()> done) override;
   void discard() override;
 
@@ -65,9 +65,9 @@ class StateSnapshots final : public raft::SnapshotStore {
     std::uint64_t size = 0;
     std::uint64_t id = 0;
     std::uint64_t received = 0;
-    std::uint64_t unwritten = 0;        // of that, what the worker still has to write
-    std::shared_ptr<raft::File> file;   // the worker's, once it has made it
-    std::optional<Error> failure = {};  // the worker's too
+    std::uint64_t unwritten = 0;        // received, but not yet written by the worker
+    std::shared_ptr<raft::File> file;   // worker thread only
+    std::optional<Error> failure = {};  // worker thread only
   };
   using IncomingPtr = std::shared_ptr<Incoming>;
 
@@ -84,15 +84,15 @@ class StateSnapshots final : public raft::SnapshotStore {
   raft::FileSystem& files_;
   const Options options_;
   const std::filesystem::path incoming_file_;
-  // Whoever waits for a snapshot to be written.
+  // Callers waiting for a snapshot to be written.
   std::vector<std::pair<Index, Opened>> waiting_;
   bool saving_ = false;
-  // While somebody is being sent it, others can be sent the same.
+  // Concurrent snapshot transfers share this file.
   std::weak_ptr<SentSnapshot> newest_;
   IncomingPtr incoming_;
   std::shared_ptr<Database> staged_;
   const std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
-  const std::shared_ptr<Worker> worker_;  // last: its jobs use what is above
+  const std::shared_ptr<Worker> worker_;  // last, because its jobs use the fields above
 };
 
 }  // namespace coord::service

@@ -15,14 +15,15 @@ namespace coord::service {
 
 namespace {
 
-// Not the old file's failure: it passes through whoever reads that.
+// A failure to write the new database. A separate type, so that the reader of the old file does not
+// catch it as its own.
 struct CannotWrite {
   Error error;
 };
 
 using ReadFormat1 = Result<Format1State> (*)(const std::filesystem::path&, const PutRecord&);
 
-// A database of what `read` finds in a file of format 1.
+// Builds a database from the records that `read` finds in a file of format 1.
 Result<std::unique_ptr<Database>> build_from_format1(const std::filesystem::path& file,
                                                      const std::filesystem::path& directory,
                                                      ReadFormat1 read, bool is_snapshot) {
@@ -47,7 +48,7 @@ Result<std::unique_ptr<Database>> build_from_format1(const std::filesystem::path
   }
 }
 
-// In force where the state ends.
+// The configuration in effect at the state's last applied entry.
 Result<raft::Configuration> configuration_of(const State& state,
                                              const raft::Configuration& initial) {
   const auto applied = state.configuration();
@@ -97,7 +98,7 @@ Status open_storage(rpc::Loop& loop, ClusterId cluster, MemberId self, MemberPar
   parts.build_state = [&files = *parts.state_files](const auto& file, const auto& directory) {
     return build_state(files, file, directory);
   };
-  // A start takes as long as it takes to read both.
+  // Open the log and the state in parallel, to shorten startup.
   auto opening = std::async([&] {
     return raft::Log::open(
         parts.files->file_system(),

@@ -1,4 +1,4 @@
-// The state's files, in whichever format they are.
+// Opens a member's log and state on the real file system, and converts older state formats.
 #pragma once
 
 #include <filesystem>
@@ -9,16 +9,16 @@
 
 namespace coord::service {
 
-// Opens or creates the database in that directory: an OpenDatabase.
+// Opens or creates the database in `directory`. Usable as an OpenDatabase.
 Result<std::unique_ptr<Database>> open_state(const std::filesystem::path& directory);
 
-// Builds a database, in a directory of its own, of a snapshot as this version or 430f445 sends it.
+// Builds a database in `directory` from a snapshot of the current format or of format 1.
 Result<std::unique_ptr<Database>> build_state(raft::FileSystem& files,
                                               const std::filesystem::path& file,
                                               const std::filesystem::path& directory);
 
-// Converts the state in that directory if an older version wrote it. A crash leaves the old state
-// or the new one, whole.
+// Converts the state in `directory` if an older version wrote it. Atomic: a crash leaves either the
+// old state or the new one.
 [[nodiscard]] Status migrate_state(const std::filesystem::path& directory);
 
 }  // namespace coord::service

@@ -1,4 +1,4 @@
-// What stays true and what goes on while members are killed, stopped and brought back.
+// Durability and availability while members are killed, stopped and restarted.
 #include <gtest/gtest.h>
 
 #include <set>
@@ -15,7 +15,7 @@ class Availability : public testing::Test {
     cluster_.wait_until_serving();
   }
 
-  // Puts `count` keys "PREFIXn" = "n"; all of them have to be acknowledged.
+  // Puts `count` keys "PREFIXn" = "n". Every put must be acknowledged.
   void put_numbered(const std::string& prefix, int count) {
     for (int i = 0; i < count; ++i) {
       const RunResult put = cluster_.ctl({"put", prefix + std::to_string(i), std::to_string(i)});
@@ -34,7 +34,7 @@ class Availability : public testing::Test {
   Cluster cluster_;
 };
 
-TEST_F(Availability, LeaderKilled_WritesGoOnAndNothingAcknowledgedIsLost) {
+TEST_F(Availability, WritesContinueAndNoneIsLost_WhenTheLeaderIsKilled) {
   put_numbered("before", 20);
   for (int round = 0; round < 3; ++round) {
     const int leader = cluster_.leader();
@@ -49,7 +49,7 @@ TEST_F(Availability, LeaderKilled_WritesGoOnAndNothingAcknowledgedIsLost) {
   }
 }
 
-TEST_F(Availability, AllKilledAndRestarted_EverythingAcknowledgedIsThere) {
+TEST_F(Availability, AcknowledgedWritesSurvive_WhenAllMembersAreKilled) {
   put_numbered("key", 50);
   const std::string lease =
       json_field(cluster_.ctl({"-o", "json", "lease", "grant", "60s"}).out, "id");
@@ -62,7 +62,7 @@ TEST_F(Availability, AllKilledAndRestarted_EverythingAcknowledgedIsThere) {
   const RunResult leased = cluster_.ctl({"-o", "json", "get", "leased"});
   EXPECT_EQ(leased.exit_code, 0);
   EXPECT_EQ(json_field(leased.out, "lease"), lease);
-  // Revisions go on where they were: they are what fencing rests on.
+  // Revisions must keep increasing, because fencing depends on them.
   const std::string before = json_field(leased.out, "mod_revision");
   const std::string after =
       json_field(cluster_.ctl({"-o", "json", "put", "next", "x"}).out, "revision");
@@ -90,9 +90,9 @@ TEST_F(Availability, MemberThatWasDown_CatchesUp) {
   }));
 }
 
-TEST_F(Availability, TwoOfThreeDown_WritesAndLinearizableReadsAreRefusedAndStaleOnesAnswered) {
+TEST_F(Availability, OnlyStaleReadsSucceed_WhenTwoOfThreeAreDown) {
   put_numbered("key", 1);
-  // Every member has to have it for the stale read below, whichever is left.
+  // The stale read below needs the key on the survivor, which can be any member.
   for (int member = 0; member < 3; ++member) {
     ASSERT_EQ(cluster_.ctl({"--endpoints", cluster_.endpoint(member), "get", "key0"}).exit_code, 0);
   }
@@ -100,7 +100,7 @@ TEST_F(Availability, TwoOfThreeDown_WritesAndLinearizableReadsAreRefusedAndStale
   for (int member = 0; member < 3; ++member) {
     if (member != survivor) cluster_.kill(member);
   }
-  // The old leader may hold a write for as long as it has not noticed; its outcome is unknown then.
+  // Until the old leader notices that it has no quorum, it accepts writes with an unknown outcome.
   EXPECT_TRUE(eventually([&] {
     return cluster_.ctl({"--timeout", "2s", "put", "key0", "refused"}).exit_code == 7;
   }));
@@ -140,7 +140,7 @@ TEST_F(Availability, EveryMember_AcceptsEveryRequest) {
   }
 }
 
-TEST_F(Availability, SigTerm_EndsAMemberCleanlyWithinASecond) {
+TEST_F(Availability, SigTerm_StopsAMemberCleanlyWithinASecond) {
   const auto begin = std::chrono::steady_clock::now();
   EXPECT_EQ(cluster_.terminate(cluster_.leader()), 0);
   EXPECT_LT(std::chrono::steady_clock::now() - begin, std::chrono::milliseconds(1500));

@@ -1,4 +1,4 @@
-// Backups of a cluster under load, and new clusters that are made of them.
+// Backups of a cluster under load, and restoring them into new clusters.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -26,7 +26,7 @@ std::string list_of(const Cluster& cluster) {
   return list;
 }
 
-// Every key with its value, a line each.
+// Every key with its value, one per line.
 std::set<std::string> keys_of(Cluster& cluster, const std::vector<std::string>& more = {}) {
   std::vector<std::string> command = {"get", "", "--prefix"};
   command.insert(command.end(), more.begin(), more.end());
@@ -40,7 +40,7 @@ class Backup : public ::testing::Test {
  protected:
   std::string path(const std::string& name) const { return directory_.path() / name; }
 
-  // Makes the members' data directories, and starts them.
+  // Creates the members' data directories and starts the members.
   void restore(Cluster& cluster, const std::string& file) {
     for (int member = 0; member < cluster.size(); ++member) {
       const RunResult made =
@@ -55,7 +55,7 @@ class Backup : public ::testing::Test {
   TemporaryDirectory directory_;
 };
 
-TEST_F(Backup, TakenUnderLoad_BecomesThreeNewMembers) {
+TEST_F(Backup, TakenUnderLoad_RestoresIntoANewCluster) {
   Cluster old;
   old.start_all();
   old.wait_until_serving();
@@ -75,7 +75,7 @@ TEST_F(Backup, TakenUnderLoad_BecomesThreeNewMembers) {
     load.stop();
     EXPECT_THAT(load.failures(), testing::IsEmpty());
   }
-  // What there was at that revision, no more and no less.
+  // The backup must contain exactly the keys at that revision.
   const std::set<std::string> expected = keys_of(old, {"--rev", revision});
   EXPECT_GT(expected.size(), 50u);
   const RunResult status = old.ctl({"-o", "json", "snapshot", "status", path("backup")});
@@ -91,12 +91,12 @@ TEST_F(Backup, TakenUnderLoad_BecomesThreeNewMembers) {
   const RunResult put = restored.ctl({"-o", "json", "put", "after", "1"});
   EXPECT_EQ(put.exit_code, 0) << put.err;
   EXPECT_GT(std::stoull(json_field(put.out, "revision")), std::stoull(revision) + (1ull << 32));
-  // Whoever goes on with a watch of the old cluster learns that he has missed something.
+  // A watch resumed from the old cluster must report that it has missed events.
   const RunResult watch =
       restored.ctl({"watch", "before/", "--prefix", "--rev", revision, "--until-now"});
   EXPECT_EQ(watch.exit_code, kExitFailed);
   EXPECT_THAT(watch.err, HasSubstr("oldest kept is"));
-  // They are ordinary members: they start again, and one that is lost is replaced.
+  // Restored members are ordinary members: they restart, and the cluster can grow.
   restored.kill_all();
   restored.start_all();
   restored.wait_until_serving();
@@ -113,7 +113,7 @@ TEST_F(Backup, TakenUnderLoad_BecomesThreeNewMembers) {
   EXPECT_EQ(there.out, "value\n");
 }
 
-TEST_F(Backup, OfAMemberWithoutMajority_HasWhatItHas) {
+TEST_F(Backup, WithoutAQuorum_SucceedsOnlyWithStale) {
   Cluster cluster;
   cluster.start_all();
   cluster.wait_until_serving();
@@ -135,7 +135,7 @@ TEST_F(Backup, OfAMemberWithoutMajority_HasWhatItHas) {
   EXPECT_EQ(cluster.ctl({"snapshot", "status", path("backup")}).exit_code, 0);
 }
 
-TEST_F(Backup, OfOneDiskOfThree_BringsBackWhatItHas) {
+TEST_F(Backup, Recover_RestoresTheDataOfOneSurvivingDisk) {
   Cluster old;
   old.start_all();
   old.wait_until_serving();
@@ -143,7 +143,7 @@ TEST_F(Backup, OfOneDiskOfThree_BringsBackWhatItHas) {
     ASSERT_EQ(old.ctl({"put", "k/" + std::to_string(i), std::to_string(i)}).exit_code, 0);
   }
   const std::set<std::string> expected = keys_of(old);
-  // It has everything, in its log if not in its state.
+  // Wait until this member has every write, at least in its log.
   ASSERT_TRUE(eventually([&] {
     return old.ctl({"--endpoints", old.endpoint(1), "get", "k/29", "--stale"}).out == "29\n";
   }));
@@ -174,11 +174,11 @@ TEST_F(Backup, OfOneDiskOfThree_BringsBackWhatItHas) {
   restore(restored, path("backup"));
   EXPECT_EQ(keys_of(restored), expected);
   EXPECT_EQ(restored.ctl({"put", "k/0", "again"}).exit_code, 0);
-  // The disk is as it was: it can be asked again.
+  // Recovery does not modify the disk, so it can be repeated.
   EXPECT_EQ(agreed().exit_code, 0);
 }
 
-TEST_F(Backup, ThatIsDamaged_IsRefused) {
+TEST_F(Backup, DamagedFile_IsRejected) {
   Cluster cluster({.members = 1});
   cluster.start_all();
   cluster.wait_until_serving();

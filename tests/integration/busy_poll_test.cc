@@ -1,4 +1,4 @@
-// A member that has much to do looks for work before it sleeps, unless it is told not to.
+// A busy member polls for work before it sleeps, unless --busy-poll-us is 0.
 #include <coord/client.h>
 #include <gtest/gtest.h>
 
@@ -10,7 +10,7 @@
 namespace coord::test {
 namespace {
 
-// How often a member of a cluster of one slept while it answered a hundred reads, one by one.
+// Counts how often a lone member sleeps while it serves 100 sequential reads.
 class BusyPolling {
  public:
   explicit BusyPolling(const std::string& microseconds)
@@ -29,13 +29,13 @@ class BusyPolling {
   static constexpr int kReads = 100;
 
  private:
-  // Of the first thread, which is the loop's.
+  // Voluntary context switches of the main thread, which runs the event loop.
   long slept() {
     std::ifstream status("/proc/" + std::to_string(cluster_.process(0).pid()) + "/status");
     for (std::string name; status >> name;) {
       if (long times = 0; name == "voluntary_ctxt_switches:" && status >> times) return times;
     }
-    ADD_FAILURE() << "the kernel does not say how often it slept";
+    ADD_FAILURE() << "no voluntary_ctxt_switches in /proc";
     return 0;
   }
 
@@ -43,15 +43,15 @@ class BusyPolling {
   Client client_;
 };
 
-TEST(BusyPollOfAMember, KeepsItAwakeWhileRequestsCome) {
+TEST(BusyPollOfAMember, KeepsTheLoopAwake_WhileRequestsArrive) {
   BusyPolling member("10000");
-  // Not while this machine has no processor to spare.
+  // Retried, because polling backs off while the machine has no idle processor.
   EXPECT_TRUE(eventually([&] { return member.sleeps() < BusyPolling::kReads / 4; }));
 }
 
-TEST(BusyPollOfAMember, OfNoTime_LetsItSleepBetweenAnyTwo) {
+TEST(BusyPollOfAMember, LoopSleepsBetweenRequests_WhenDisabled) {
   BusyPolling member("0");
-  // Whoever asks may now and then have the processor until the next question stands there.
+  // The client sometimes keeps the processor until its next request is already queued.
   EXPECT_GE(member.sleeps() + member.sleeps() + member.sleeps(), BusyPolling::kReads);
 }
 

@@ -1,6 +1,6 @@
-// Increments a number by compare-and-swap, as many times as asked, and exits with 0 if every one of
-// the increments is known to have been applied once: one of the processes of the test of the same
-// name. usage: cas_counter ENDPOINTS KEY TIMES
+// A worker process for exactly_once_test.cc. Increments a counter TIMES times by compare-and-swap,
+// and exits with 0 if every increment is known to have been applied once. Usage: cas_counter
+// ENDPOINTS KEY TIMES
 #include <coord/client.h>
 
 #include <cstdio>

@@ -99,7 +99,7 @@ void Cluster::kill(int member) {
 }
 
 void Cluster::kill_all() {
-  // All signals first, so that nobody has time to notice.
+  // Send all signals first, so that no member has time to react.
   for (Member& member : members_) member.process.signal(SIGKILL);
   for (Member& member : members_) member.process.kill_now();
 }
@@ -125,7 +125,7 @@ RunResult Cluster::ctl(std::vector<std::string> arguments, const std::string& in
 int Cluster::leader() {
   int found = -1;
   const bool agreed = eventually([&] {
-    // Each member's line says whom it takes for the leader, by id.
+    // Each member's line has the id of the leader that it knows.
     const auto status = lines(ctl({"-o", "json", "--timeout", "1s", "status"}).out);
     std::map<std::string, std::string> names;
     std::map<std::string, int> votes;

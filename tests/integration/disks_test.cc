@@ -1,5 +1,5 @@
-// Disks that must not be used any more: put back to older copies, damaged or lost. The member says
-// so and ends, and --rebuild brings it back from the others.
+// Unusable disks: put back to an older copy, damaged or lost. The member reports it and exits, and
+// --rebuild restores it from the others.
 #include <gtest/gtest.h>
 #include <signal.h>
 
@@ -29,7 +29,7 @@ class Disks : public testing::Test {
     }
   }
   std::string read(const std::string& key) { return cluster_.ctl({"get", key}).out; }
-  // As the member itself has it.
+  // Reads the member's local copy.
   std::string read_at(int member, const std::string& key) {
     return cluster_
         .ctl({"--endpoints", cluster_.endpoint(member), "--timeout", "1s", "get", key, "--stale"})
@@ -57,7 +57,7 @@ class Disks : public testing::Test {
       if (start == 0) cluster_.start(member);  // refuses at once, for the same reason
     }
   }
-  // All vote, and nobody else does.
+  // Every member is a healthy voter, and there are no extra members.
   bool is_whole() {
     const std::vector<std::string> members = lines(cluster_.ctl({"-o", "json", "status"}).out);
     int voters = 0;
@@ -71,8 +71,7 @@ class Disks : public testing::Test {
   void rebuild(int member) {
     cluster_.start(member, {"--rebuild"});
     ASSERT_TRUE(eventually([&] {
-      return cluster_.log(member).find("is rebuilt: it has what the others have") !=
-             std::string::npos;
+      return cluster_.log(member).find("rebuild complete") != std::string::npos;
     })) << cluster_.log(member);
     EXPECT_TRUE(eventually([&] { return is_whole(); })) << cluster_.ctl({"status"}).out;
   }
@@ -80,7 +79,7 @@ class Disks : public testing::Test {
   Cluster cluster_;
 };
 
-TEST_F(Disks, OlderCopyOfOne_IsNoticed_AndRebuilt) {
+TEST_F(Disks, OlderCopy_IsDetectedAndRebuilt) {
   write("old");
   const int member = (cluster_.leader() + 1) % 3;
   cluster_.terminate(member);
@@ -97,16 +96,16 @@ TEST_F(Disks, OlderCopyOfOne_IsNoticed_AndRebuilt) {
 
   rebuild(member);
   EXPECT_TRUE(eventually([&] { return read_at(member, "key9") == "newer\n"; }));
-  // It goes on as the ordinary member.
+  // Afterwards it restarts like any other member.
   cluster_.terminate(member);
   cluster_.start(member);
   EXPECT_TRUE(eventually([&] { return is_whole(); }));
 }
 
-TEST_F(Disks, OlderCopyOfTheLeader_TakenWhileItRan_IsNoticedByTheNextOne) {
+TEST_F(Disks, OlderCopyOfARunningLeader_IsDetectedByTheNextLeader) {
   write("old");
   const int member = cluster_.leader();
-  cluster_.pause(member);  // as a snapshot of a machine is taken
+  cluster_.pause(member);  // like a virtual machine snapshot
   copy(member);
   cluster_.resume(member);
   cluster_.wait_until_serving();
@@ -119,7 +118,7 @@ TEST_F(Disks, OlderCopyOfTheLeader_TakenWhileItRan_IsNoticedByTheNextOne) {
   EXPECT_EQ(read("key19"), "new\n");
 }
 
-TEST_F(Disks, OlderCopiesOfTwo_AreNoticedByTheThird_AndWhatIsWrittenSinceStays) {
+TEST_F(Disks, OlderCopiesOfTwo_AreDetectedByTheThird_AndLaterWritesSurvive) {
   write("old");
   for (const int member : {0, 1, 2}) cluster_.terminate(member);
   copy(0);
@@ -186,13 +185,13 @@ TEST_F(Disks, LostDisk_IsRebuilt) {
   EXPECT_TRUE(eventually([&] { return read_at(member, "key9") == "x\n"; }));
 }
 
-TEST_F(Disks, RebuildThatIsInterrupted_IsFinishedByTheNext) {
+TEST_F(Disks, InterruptedRebuild_IsCompletedByTheNextRebuild) {
   write("x", 3);
   const int member = (cluster_.leader() + 1) % 3;
   cluster_.kill(member);
   for (int tries = 0; tries < 12; ++tries) {
     cluster_.start(member, {"--rebuild"});
-    // At whatever step it is by then.
+    // Kill it at a different step each time.
     cluster_.process(member).wait(Milliseconds(20 + 70 * tries));
     cluster_.kill(member);
   }
@@ -200,13 +199,13 @@ TEST_F(Disks, RebuildThatIsInterrupted_IsFinishedByTheNext) {
   EXPECT_TRUE(eventually([&] { return read_at(member, "key2") == "x\n"; }));
 }
 
-// The second start may be a supervisor's, which knows nothing of it.
-TEST_F(Disks, RebuildThatIsInterrupted_IsFinishedByAnOrdinaryStart) {
+// The second start may come from a supervisor, without --rebuild.
+TEST_F(Disks, InterruptedRebuild_IsCompletedByANormalStart) {
   const int member = (cluster_.leader() + 1) % 3;
   cluster_.kill(member);
   cluster_.start(member, {"--rebuild"});
   ASSERT_TRUE(eventually([&] {
-    // The new identity, of a member that joins.
+    // The new identity is that of a joining member: it lists no initial members.
     std::ifstream file(cluster_.data_directory(member) + "/identity");
     const std::string identity(std::istreambuf_iterator<char>(file), {});
     return !identity.empty() && identity.find("initial") == std::string::npos;
@@ -216,7 +215,7 @@ TEST_F(Disks, RebuildThatIsInterrupted_IsFinishedByAnOrdinaryStart) {
   EXPECT_TRUE(eventually([&] { return is_whole(); })) << cluster_.log(member);
 }
 
-TEST_F(Disks, RebuildWithoutAMajorityOfTheOthers_IsRefused_AndChangesNothing) {
+TEST_F(Disks, Rebuild_ChangesNothing_WhenTheOthersHaveNoQuorum) {
   write("x", 1);
   cluster_.kill_all();
   cluster_.start(1);
@@ -228,7 +227,7 @@ TEST_F(Disks, RebuildWithoutAMajorityOfTheOthers_IsRefused_AndChangesNothing) {
   EXPECT_EQ(read("key0"), "x\n");
 }
 
-TEST_F(Disks, RebuildOfAMemberThatRuns_IsRefused) {
+TEST_F(Disks, Rebuild_IsRefused_WhenTheMemberIsRunning) {
   const std::string directory = cluster_.data_directory(0);
   const RunResult second =
       run({program("coordd"), "--name", "n1", "--data-dir", directory, "--listen-client",
@@ -239,7 +238,7 @@ TEST_F(Disks, RebuildOfAMemberThatRuns_IsRefused) {
   EXPECT_TRUE(eventually([&] { return is_whole(); }));
 }
 
-TEST(DiskOfOne, CannotBeRebuilt_AndStays) {
+TEST(DiskOfOne, Rebuild_IsRefusedAndKeepsTheData) {
   Cluster cluster({.members = 1});
   cluster.start(0);
   cluster.wait_until_serving();
@@ -247,14 +246,14 @@ TEST(DiskOfOne, CannotBeRebuilt_AndStays) {
   cluster.terminate(0);
   cluster.start(0, {"--rebuild"});
   EXPECT_EQ(cluster.process(0).wait(Milliseconds(30000)), 1);
-  EXPECT_NE(cluster.log(0).find("nobody has the data of this one"), std::string::npos)
+  EXPECT_NE(cluster.log(0).find("no other member to rebuild from"), std::string::npos)
       << cluster.log(0);
   cluster.start(0);
   cluster.wait_until_serving();
   EXPECT_EQ(cluster.ctl({"get", "a"}).out, "1\n");
 }
 
-TEST(DiskOfOne, ThatDoesNotServeAMappedFile_LeavesALine) {
+TEST(DiskOfOne, Sigbus_IsLoggedBeforeTheProcessDies) {
   Cluster cluster({.members = 1});
   cluster.start(0);
   cluster.wait_until_serving();
@@ -262,7 +261,7 @@ TEST(DiskOfOne, ThatDoesNotServeAMappedFile_LeavesALine) {
   EXPECT_EQ(cluster.process(0).wait(Milliseconds(5000)), 128 + SIGBUS);
   const std::string log = cluster.log(0);
   const std::string end = log.substr(log.rfind('\n', log.size() - 2) + 1);
-  EXPECT_NE(end.find("does not serve a file in " + cluster.data_directory(0)), std::string::npos)
+  EXPECT_NE(end.find("memory-mapped file in " + cluster.data_directory(0)), std::string::npos)
       << end;
 }
 

@@ -1,5 +1,5 @@
-// Through the client library, under leader kills: retried writes apply once, watches miss nothing,
-// stale tokens are refused.
+// The client library's guarantees while leaders are killed: retried writes apply once, watches miss
+// nothing, and stale fencing tokens are rejected.
 #include <coord/client.h>
 #include <gtest/gtest.h>
 #include <signal.h>
@@ -27,7 +27,7 @@ class UnderKills : public testing::Test {
                    .name = std::move(name)});
   }
 
-  // Kills and restarts the leader, again and again, while `work` runs in threads of its own.
+  // Repeatedly kills and restarts the leader while `work` runs on `threads` threads.
   void kill_leaders_during(int threads, const std::function<void(int)>& work, int kills_min = 4) {
     std::atomic<int> running{threads};
     std::vector<std::thread> workers;
@@ -54,7 +54,7 @@ class UnderKills : public testing::Test {
   Cluster cluster_;
 };
 
-TEST_F(UnderKills, IncrementsOfManyThreads_ApplyExactlyOnceEach) {
+TEST_F(UnderKills, ConcurrentIncrements_ApplyExactlyOnce) {
   Client shared = client();
   std::atomic<std::int64_t> acknowledged{0};
   kill_leaders_during(4, [&](int thread) {
@@ -68,11 +68,11 @@ TEST_F(UnderKills, IncrementsOfManyThreads_ApplyExactlyOnceEach) {
   const auto total = shared.get("total");
   ASSERT_TRUE(total.ok() && total->found());
   EXPECT_EQ(total->record->value, std::to_string(acknowledged.load()));
-  // The number of changes agrees: nothing was applied twice and then overwritten.
+  // The version matches too, so no write was applied twice and then overwritten.
   EXPECT_EQ(total->record->version, static_cast<std::uint64_t>(acknowledged.load()));
 }
 
-TEST_F(UnderKills, TwoHundredIncrementsByCasFromEightProcesses_SumUpExactly) {
+TEST_F(UnderKills, CasIncrementsFromEightProcesses_AddUpExactly) {
   std::vector<Process> processes;
   for (int i = 0; i < 8; ++i) {
     processes.emplace_back(
@@ -159,19 +159,19 @@ TEST_F(UnderKills, LinearizableReads_NeverGoBack) {
       done = true;
       return;
     }
-    // Each reader asks one member, so that followers' reads are tried too.
+    // Each reader uses one member, so that reads on followers are covered too.
     Client reader({.endpoints = {cluster_.endpoint(thread)}, .timeout = milliseconds(30000)});
     while (!done) {
       const std::int64_t before = acknowledged;
       const auto read = reader.get("register");
-      if (!read) continue;  // that member is down just now
+      if (!read) continue;  // that member is down at the moment
       const std::int64_t value = read->found() ? std::stoll(read->record->value) : 0;
       EXPECT_GE(value, before) << "a read did not see a write that was acknowledged before it";
     }
   });
 }
 
-TEST_F(UnderKills, PausedLeader_DoesNotAnswerWithWhatIsOverWhenItResumes) {
+TEST_F(UnderKills, PausedLeader_ServesNoStaleRead_WhenItResumes) {
   Client writer = client("writer");
   ASSERT_TRUE(writer.put("register", "0").ok());
   for (int round = 1; round <= 3; ++round) {
@@ -179,7 +179,7 @@ TEST_F(UnderKills, PausedLeader_DoesNotAnswerWithWhatIsOverWhenItResumes) {
     cluster_.pause(leader);
     ASSERT_TRUE(writer.put("register", std::to_string(round)).ok());
     cluster_.resume(leader);
-    // Straight to the one that has slept and may still take itself for the leader.
+    // Read directly from the resumed member, which may still consider itself the leader.
     Client reader({.endpoints = {cluster_.endpoint(leader)}, .timeout = milliseconds(20000)});
     const auto read = reader.get("register");
     ASSERT_TRUE(read.ok()) << read.error().message;

@@ -1,5 +1,5 @@
-// Members whose disks become full stay, refuse new data and say so, and go on when there is space.
-// Each has a small file system of its own, which only root can give it.
+// Members with full disks keep running, refuse new data, and resume when there is space. Each
+// member gets its own small tmpfs, which requires root.
 #include <coord/client.h>
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
@@ -37,7 +37,7 @@ class SmallDisk {
 
   bool mounted() const { return mounted_; }
   const std::string& why_not() const { return why_not_; }
-  // With a file of somebody else, to the last byte.
+  // Fills the disk to the last byte with an unrelated file.
   void fill() {
     std::ofstream out(file(), std::ios::binary);
     const std::string block(1 << 16, 'x');
@@ -46,7 +46,7 @@ class SmallDisk {
   void free() { std::filesystem::remove(file()); }
 
  private:
-  std::string file() const { return directory_ + "/of-somebody-else"; }
+  std::string file() const { return directory_ + "/filler"; }
 
   std::string directory_;
   std::string why_not_;
@@ -78,7 +78,7 @@ class FullDisk : public testing::Test {
     return Client({.endpoints = cluster_.endpoint_list(), .timeout = seconds(20)});
   }
 
-  // Writes until that is refused; how many writes each writer had acknowledged.
+  // Writes until a put is refused. Returns the number of acknowledged writes per writer.
   std::vector<std::size_t> write_until_refused() {
     std::vector<std::size_t> acknowledged(8);
     std::vector<std::string> errors(acknowledged.size());
@@ -138,7 +138,7 @@ class FullDisk : public testing::Test {
   std::vector<std::unique_ptr<SmallDisk>> disks_;
 };
 
-TEST_F(FullDisk, OfAllMembers_IsFreedByDeleting_AndNothingIsLost) {
+TEST_F(FullDisk, OnAllMembers_IsFreedByDeletes_AndLosesNothing) {
   const auto acknowledged = write_until_refused();
   expect_all_running();
   expect_there(acknowledged, 0);
@@ -146,15 +146,16 @@ TEST_F(FullDisk, OfAllMembers_IsFreedByDeleting_AndNothingIsLost) {
   EXPECT_THAT(cluster_.ctl({"health", "--strict"}).err, HasSubstr("are kept in reserve"));
   EXPECT_THAT(cluster_.ctl({"status"}).err, HasSubstr("are kept in reserve"));
 
-  EXPECT_LE(count(cluster_.leader(), "refuses new data"), 3u) << "a line each time, not each write";
+  EXPECT_LE(count(cluster_.leader(), "refuses new data"), 3u)
+      << "one line per episode, not per write";
 
-  // It starts while it is full, too.
+  // Members also start on a full disk.
   cluster_.kill_all();
   cluster_.start_all();
   cluster_.wait_until_serving();
   expect_there(acknowledged, 7);
 
-  // Three quarters of it.
+  // Delete three quarters of the data.
   for (const char* prefix : {"load/0", "load/1", "load/2", "load/3", "load/4", "load/5"}) {
     const RunResult deleted =
         cluster_.ctl({"del", prefix, "--prefix", "--yes"}, {}, Milliseconds(60000));
@@ -165,7 +166,7 @@ TEST_F(FullDisk, OfAllMembers_IsFreedByDeleting_AndNothingIsLost) {
   expect_there(acknowledged, 6);
 }
 
-TEST_F(FullDisk, OfOneFollower_HoldsUpNobody_AndItCatchesUpLater) {
+TEST_F(FullDisk, OnOneFollower_BlocksNoWrites_AndItCatchesUpLater) {
   const int leader = cluster_.leader();
   const int full = (leader + 1) % 3;
   disks_[full]->fill();
@@ -174,7 +175,7 @@ TEST_F(FullDisk, OfOneFollower_HoldsUpNobody_AndItCatchesUpLater) {
     const auto put = writer.put(key(0, number), value(0, number));
     ASSERT_TRUE(put) << put.error().message;
   }
-  EXPECT_TRUE(eventually([&] { return count(full, "takes no more data") == 1; }))
+  EXPECT_TRUE(eventually([&] { return count(full, "stops appending data") == 1; }))
       << cluster_.log(full);
   EXPECT_EQ(cluster_.leader(), leader) << "it does not campaign";
   expect_all_running();
@@ -190,7 +191,7 @@ TEST_F(FullDisk, OfOneFollower_HoldsUpNobody_AndItCatchesUpLater) {
   expect_all_running();
 }
 
-TEST_F(FullDisk, WithFilesOfOthers_RefusesWrites_UntilTheseAreGone) {
+TEST_F(FullDisk, FilledByOtherFiles_RefusesWritesUntilTheyAreRemoved) {
   ASSERT_EQ(cluster_.ctl({"put", "k", "1"}).exit_code, 0);
   for (auto& disk : disks_) disk->fill();
   RunResult refused;

@@ -1,4 +1,4 @@
-// Bytes that are not ours: whatever a connection sends, the members live on, small and serving.
+// Malformed input on both ports: members must keep serving, with bounded memory.
 #include <gtest/gtest.h>
 
 #include <memory>
@@ -30,8 +30,8 @@ class Hostile : public testing::Test {
     }
   }
 
-  // A string of up to 200 bytes; half of them begin like a Cap'n Proto message, so that more than
-  // the first check is reached.
+  // Up to 200 random bytes. Half of the strings start like a Cap'n Proto message, to get past the
+  // first check.
   std::string random_bytes() {
     std::string bytes(random_() % 200, '\0');
     for (char& byte : bytes) byte = static_cast<char>(random_());
@@ -63,7 +63,7 @@ TEST_F(Hostile, TwentyThousandRandomStringsToEachPort_LeaveTheServersRunning) {
   expect_small();
 }
 
-TEST_F(Hostile, ConnectionsThatSayNothingOrStopHalfway_DoNotKeepOthersOut) {
+TEST_F(Hostile, IdleAndStalledConnections_DoNotBlockOthers) {
   cluster_.start_all();
   cluster_.wait_until_serving();
   std::vector<std::unique_ptr<RawConnection>> idle;
@@ -77,14 +77,14 @@ TEST_F(Hostile, ConnectionsThatSayNothingOrStopHalfway_DoNotKeepOthersOut) {
   expect_small();
 }
 
-TEST_F(Hostile, AMessageThatClaimsToBeHuge_TakesNoMemory) {
+TEST_F(Hostile, HugeDeclaredMessageSize_AllocatesNoMemory) {
   cluster_.start_all();
   cluster_.wait_until_serving();
   std::vector<std::unique_ptr<RawConnection>> connections;
   for (int i = 0; i < 64; ++i) {
     for (const int port : {cluster_.client_port(0), cluster_.peer_port(0)}) {
       connections.push_back(std::make_unique<RawConnection>(port));
-      // One segment of 128 MiB, of which only the beginning comes.
+      // Declares one segment of 128 MiB but sends only its start.
       connections.back()->send(std::string("\0\0\0\0\0\0\0\x01", 8) + std::string(4096, 'x'));
     }
   }

@@ -1,5 +1,5 @@
-// Disks that are not what they were: a member that comes back with an empty one under its old
-// identity never takes part, whoever of the others is there.
+// A member that returns with an empty disk under its old identity never takes part in consensus, no
+// matter which peers are up.
 #include <gtest/gtest.h>
 
 #include "tests/integration/cluster.h"
@@ -22,25 +22,25 @@ class WipedDisk : public testing::Test {
   void expect_refused(int member) {
     EXPECT_EQ(cluster_.process(member).wait(Milliseconds(10000)), kExitOtherDisk)
         << cluster_.log(member);
-    EXPECT_TRUE(says(member, "its data directory is not the one it had"));
+    EXPECT_TRUE(says(member, "its data directory was lost or replaced"));
   }
 
   Cluster cluster_;
 };
 
-TEST_F(WipedDisk, OfOneMember_IsRefused_AndTheOthersGoOn) {
+TEST_F(WipedDisk, IsRejected_AndTheOthersContinue) {
   const int wiped = (cluster_.leader() + 1) % 3;
   cluster_.kill(wiped);
   cluster_.wipe(wiped);
   cluster_.start(wiped);
   expect_refused(wiped);
   EXPECT_EQ(cluster_.ctl({"get", "a"}).exit_code, 0);
-  // Another try is no better.
+  // A second attempt is rejected too.
   cluster_.start(wiped);
   expect_refused(wiped);
 }
 
-TEST_F(WipedDisk, WithOneOtherMember_MakesNoMajority) {
+TEST_F(WipedDisk, DoesNotFormAMajorityWithOnePeer) {
   const int leader = cluster_.leader();
   const int wiped = (leader + 1) % 3;
   const int other = (leader + 2) % 3;
@@ -55,7 +55,7 @@ TEST_F(WipedDisk, WithOneOtherMember_MakesNoMajority) {
   EXPECT_EQ(cluster_.ctl({"get", "a"}).out, "1\n");
 }
 
-TEST(NewDisks, WaitForTheOthers_InAnyOrder_AndSaySo) {
+TEST(NewDisks, WaitForTheirPeersInAnyStartOrder_AndNameTheMissingOne) {
   Cluster cluster;
   cluster.start(2);
   cluster.start(0);
@@ -68,7 +68,7 @@ TEST(NewDisks, WaitForTheOthers_InAnyOrder_AndSaySo) {
       cluster.ctl({"--endpoints", cluster.endpoint(0), "--timeout", "2s", "health"});
   EXPECT_EQ(health.exit_code, 7);
   EXPECT_NE(health.err.find(missing + ": Connection refused"), std::string::npos) << health.err;
-  // Restarted before it has voted: it waits again, and is who it was.
+  // Restarted before it has voted, it keeps its identity and waits again.
   cluster.kill(0);
   cluster.start(0);
   cluster.start(1);

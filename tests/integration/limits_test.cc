@@ -1,5 +1,5 @@
-// What is too large is refused by an error that says so, at the defaults and as configured; and
-// what the configuration allows goes all the way through.
+// Requests above the default or configured limits get a descriptive error, and requests at the
+// limits work end to end.
 #include <gtest/gtest.h>
 
 #include "tests/integration/cluster.h"
@@ -23,7 +23,7 @@ class Limits : public testing::Test {
     cluster_->wait_until_serving();
   }
 
-  // By every member in turn: each of them forwards, and one of them leads.
+  // Tries every member, to cover both the leader and forwarding.
   void expect_refused(const std::vector<std::string>& arguments, const std::string& input,
                       const std::string& words) {
     for (int member = 0; member < cluster_->size(); ++member) {
@@ -39,7 +39,7 @@ class Limits : public testing::Test {
   std::optional<Cluster> cluster_;
 };
 
-TEST_F(Limits, AtTheirDefaults_AreRefusedBeyondAndTakenUpTo) {
+TEST_F(Limits, Defaults_AreEnforcedExactly) {
   start({});
   const std::string key(4096, 'k');
   EXPECT_EQ(cluster_->ctl({"put", key, "x"}).exit_code, 0);
@@ -53,7 +53,7 @@ TEST_F(Limits, AtTheirDefaults_AreRefusedBeyondAndTakenUpTo) {
   EXPECT_EQ(cluster_->ctl({"get", "value", "--value-only"}).out.size(), kMiB);
 }
 
-TEST_F(Limits, Raised_TakeWhatTheyAllowThroughLogRestartReadsAndWatches) {
+TEST_F(Limits, RaisedLimits_WorkThroughLogRestartReadsAndWatches) {
   start({"--max-key-bytes=8192", "--max-value-bytes=8000000", "--max-request-bytes=8388608",
          "--max-txn-operations=4096"});
   const std::string key(8192, 'k');

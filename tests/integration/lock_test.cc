@@ -47,7 +47,7 @@ TEST_F(Locks, HolderStoppedBeyondItsTtl_FindsItsLockLostWhenItResumes) {
   ASSERT_TRUE(eventually([&] { return !holder_token("stopped").empty(); }));
   const std::string first = holder_token("stopped");
   holder.signal(SIGSTOP);
-  // The next one gets it once the lease is over, with a greater token.
+  // The next waiter gets the lock when the lease expires, with a greater fencing token.
   const RunResult next = cluster_.ctl({"lock", "stopped", "--ttl", "5s", "--wait", "20s", "--",
                                        "/bin/sh", "-c", "echo $COORD_LOCK_TOKEN"});
   ASSERT_EQ(next.exit_code, 0) << next.err;
@@ -58,7 +58,7 @@ TEST_F(Locks, HolderStoppedBeyondItsTtl_FindsItsLockLostWhenItResumes) {
   EXPECT_EQ(output("holder").substr(0, first.size()), first);
 }
 
-TEST_F(Locks, HolderKilled_LockPassesOnWhenItsLeaseEnds) {
+TEST_F(Locks, KilledHolder_ReleasesTheLockWhenItsLeaseExpires) {
   Process holder =
       ctl_in_background({"lock", "killed", "--ttl", "1s", "--", "/bin/sleep", "60"}, "holder");
   ASSERT_TRUE(eventually([&] { return !holder_token("killed").empty(); }));
@@ -83,9 +83,9 @@ TEST_F(Locks, RaftLeaderKilled_HolderKeepsItsLock) {
   }
 }
 
-TEST_F(Locks, ManyWorkersUnderLeaderKills_NeverTwoAtATimeAndTokensGrow) {
-  // Each worker writes a line when it enters and one when it leaves; appends to one file are in
-  // order, whoever makes them.
+TEST_F(Locks, Workers_AreMutuallyExclusiveWithIncreasingTokens_UnderLeaderKills) {
+  // Each worker appends a line when it enters and when it leaves. Appends to one file are totally
+  // ordered across processes.
   const std::string journal = directory_.path() / "journal";
   const std::string script =
       "echo enter $COORD_LOCK_TOKEN >> " + journal + "; echo leave $COORD_LOCK_TOKEN >> " + journal;
@@ -132,7 +132,7 @@ TEST_F(Locks, ManyWorkersUnderLeaderKills_NeverTwoAtATimeAndTokensGrow) {
   EXPECT_GE(entered, kWorkers * kRounds);
 }
 
-TEST_F(Locks, SharedHolders_AreTogetherAndExcludeTheExclusive) {
+TEST_F(Locks, SharedHolders_CoexistAndBlockAnExclusiveLock) {
   Process one = ctl_in_background({"lock", "rw", "--shared", "--", "/bin/sleep", "60"}, "one");
   Process two = ctl_in_background({"lock", "rw", "--shared", "--", "/bin/sleep", "60"}, "two");
   ASSERT_TRUE(eventually([&] {
@@ -148,7 +148,7 @@ TEST_F(Locks, SharedHolders_AreTogetherAndExcludeTheExclusive) {
   EXPECT_EQ(cluster_.ctl({"lock", "rw", "--wait", "5s", "--", "/bin/true"}).exit_code, 0);
 }
 
-TEST_F(Locks, CommandsExitCode_IsPassedOn) {
+TEST_F(Locks, ExitCodeOfTheCommand_IsPropagated) {
   EXPECT_EQ(cluster_.ctl({"lock", "code", "--", "/bin/sh", "-c", "exit 42"}).exit_code, 42);
   EXPECT_EQ(cluster_.ctl({"elect", "code", "me", "--", "/bin/sh", "-c", "exit 43"}).exit_code, 43);
 }

@@ -57,7 +57,7 @@ void MachineWitness::watch_processor(std::size_t watcher, int processor) {
   ::sched_setaffinity(0, sizeof one, &one);
   while (!stopping_) {
     expect(watcher, Clock::now() + kInterval);
-    // Not a wait for something, but what is measured: how late the processor lets it end.
+    // This sleep is the measurement: how late the thread wakes up.
     std::this_thread::sleep_for(kInterval);
     note(watcher);
   }
@@ -72,7 +72,7 @@ void MachineWitness::watch_disk(std::size_t watcher, const std::filesystem::path
       throw std::runtime_error("cannot write " + file.string());
     }
     note(watcher);
-    // So that the disk is asked and not kept busy: its pace.
+    // Pace the probes, so that they do not load the disk.
     std::this_thread::sleep_for(kInterval);
   }
   ::close(descriptor);

@@ -1,4 +1,4 @@
-// Members come and go under a write load: nothing acknowledged is lost, and nobody waits for long.
+// Membership changes under write load: no acknowledged write is lost, and no write waits long.
 #include <gtest/gtest.h>
 #include <signal.h>
 
@@ -19,9 +19,9 @@ namespace {
 
 constexpr Milliseconds kSlowestWrite{1000};
 constexpr Milliseconds kTransferGapMedian{50};
-// Where the machine stood still, also a moment before, something may take longer by so many times
-// that: a write may have to wait for an election or two, and a transfer writes to disks one after
-// the other.
+// If the machine stalled during an operation or shortly before it, the bound grows by these
+// multiples of the stall: a write may wait for an election or two, and a leadership transfer syncs
+// several disks in sequence.
 constexpr Milliseconds kAftermath{1000};
 constexpr int kWritePerStall = 20;
 constexpr int kTransferPerStall = 5;
@@ -81,7 +81,7 @@ class Membership : public testing::Test {
     return names;
   }
 
-  // Who takes part, as that member says: names, ids, addresses, and whether they vote.
+  // The member list as `member` reports it: names, ids, addresses and learner flags.
   std::vector<std::string> list_at(int member) {
     std::vector<std::string> all;
     const auto list =
@@ -99,7 +99,7 @@ class Membership : public testing::Test {
                              WriteLoad::Clock::time_point to) const {
     return witness_.longest_stall(from - kAftermath, to);
   }
-  // Nothing is lost, whatever the machine does, and nobody waits for longer than it accounts for.
+  // No write may be lost, and none may be slower than the machine's stalls explain.
   void expect_unharmed(WriteLoad& load) {
     load.stop();
     EXPECT_EQ(load.failures(), std::vector<std::string>());
@@ -108,7 +108,7 @@ class Membership : public testing::Test {
     for (const WriteLoad::Write& slow : load.slower_than(kSlowestWrite)) {
       const Milliseconds stall = longest_stall(slow.begun, slow.ended);
       EXPECT_LT(slow.ended - slow.begun, kSlowestWrite + kWritePerStall * stall)
-          << "the machine stood still for " << stall.count() << " ms";
+          << "the machine stalled for " << stall.count() << " ms";
     }
     std::printf("%zu writes, the slowest took %lld ms\n", load.acknowledged(),
                 static_cast<long long>(load.slowest().count()));
@@ -122,7 +122,7 @@ class Membership : public testing::Test {
 
 TEST_F(Membership, GrowsFromOneToFiveAndShrinksToThreeOthers_UnderWrites) {
   start(1);
-  // It knows the first member, which is not among the last.
+  // The load knows only the first member, which is removed in the end.
   WriteLoad load(cluster_->endpoint_list(), 4);
   const int second = add_member();
   add_member();
@@ -148,13 +148,13 @@ TEST_F(Membership, CrashedMember_IsReplaced_UnderWrites) {
   EXPECT_EQ(members.size(), 3u);
   EXPECT_EQ(std::count(members.begin(), members.end(), cluster_->name(crashed)), 0);
   expect_unharmed(load);
-  // It comes back, and is told.
+  // When it restarts, its peers report that it was removed.
   cluster_->start(crashed);
   EXPECT_EQ(cluster_->process(crashed).wait(Milliseconds(30000)), kExitRemoved)
       << cluster_->log(crashed);
 }
 
-TEST_F(Membership, LeaderIsRemoved_AgainAndAgain_UnderWrites) {
+TEST_F(Membership, LeaderIsRemovedRepeatedly_UnderWrites) {
   start(3);
   WriteLoad load(cluster_->endpoint_list(), 4);
   for (int round = 0; round < 3; ++round) {
@@ -165,7 +165,7 @@ TEST_F(Membership, LeaderIsRemoved_AgainAndAgain_UnderWrites) {
   expect_unharmed(load);
 }
 
-TEST_F(Membership, TwentyTransfers_InterruptNobody) {
+TEST_F(Membership, LeadershipTransfers_BarelyDelayWrites) {
   constexpr int kTransfers = 20;
   start(3);
   WriteLoad load(cluster_->endpoint_list(), 1);
@@ -180,12 +180,12 @@ TEST_F(Membership, TwentyTransfers_InterruptNobody) {
     ASSERT_TRUE(before.ok()) << before.error().message;
     const auto begun = WriteLoad::Clock::now();
     const auto leader = client_->transfer_leadership(MemberId(1 + before->leader.value() % 3));
-    // As long as a client could notice it.
+    // Include the time in which a client could still be affected.
     const auto settled = WriteLoad::Clock::now() + Milliseconds(200);
     EXPECT_TRUE(eventually([&] { return WriteLoad::Clock::now() >= settled; }));
     const auto ended = WriteLoad::Clock::now();
     if (!leader.ok()) {
-      // Members that could not run or write for a while may refuse, and change nothing.
+      // After a machine stall the transfer may be refused, with no effect.
       ASSERT_GE(longest_stall(begun, ended), MachineWitness::kNotable) << leader.error().message;
       ASSERT_LT(++refused, 5 * kTransfers) << leader.error().message;
       continue;
@@ -195,7 +195,7 @@ TEST_F(Membership, TwentyTransfers_InterruptNobody) {
     transfers.push_back({begun, ended, longest_stall(begun, ended)});
   }
   expect_unharmed(load);
-  std::vector<Milliseconds> gaps;  // less what the machine accounts for
+  std::vector<Milliseconds> gaps;  // minus the part that machine stalls explain
   for (const Transfer& transfer : transfers) {
     gaps.push_back(load.longest_gap(0, transfer.begun, transfer.ended) -
                    kTransferPerStall * transfer.stall);
@@ -204,8 +204,8 @@ TEST_F(Membership, TwentyTransfers_InterruptNobody) {
   std::printf("gaps at a transfer: median %lld ms, longest %lld ms\n",
               static_cast<long long>(gaps[gaps.size() / 2].count()),
               static_cast<long long>(gaps.back().count()));
-  // A transfer takes about as long as a few writes: where the machine is so busy that each of those
-  // is slow, the bound is theirs.
+  // A leadership transfer takes about as long as a few writes, so on a busy machine the bound
+  // scales with the write latency.
   EXPECT_LT(gaps[gaps.size() / 2], std::max(kTransferGapMedian, 5 * load.median()));
 }
 
@@ -218,14 +218,14 @@ TEST_F(Membership, RemovedMember_DoesNotStartAgain) {
   EXPECT_EQ(names().size(), 2u);
 }
 
-TEST_F(Membership, RemovalThatWouldLoseTheQuorum_IsRefused_AndSaysWhy) {
+TEST_F(Membership, Removal_IsRefusedWithAReason_WhenItWouldLoseTheQuorum) {
   start(3);
   const int leader = cluster_->leader();
   const int silent = (leader + 1) % 3;
   const int other = (leader + 2) % 3;
   cluster_->kill(silent);
   RunResult refused;
-  // The leader has to have missed it for an election timeout.
+  // The leader marks it inactive after an election timeout.
   EXPECT_TRUE(eventually([&] {
     const auto list = ctl({"-o", "json", "member", "list"}).out;
     return list.find("\"active\":false") != std::string::npos;
@@ -235,23 +235,23 @@ TEST_F(Membership, RemovalThatWouldLoseTheQuorum_IsRefused_AndSaysWhy) {
   EXPECT_NE(refused.err.find(cluster_->name(silent) + " cannot be heard"), std::string::npos)
       << refused.err;
   EXPECT_EQ(names().size(), 3u);
-  // The one that is not there can go.
+  // The dead member can be removed.
   expect_done({"member", "remove", cluster_->name(silent)});
 }
 
-TEST_F(Membership, MembersThatRestart_AfterAChangeThatIsFlushed_KnowWhoTakesPart) {
+TEST_F(Membership, Configuration_SurvivesRestarts_AfterACheckpoint) {
   start(3);
   add_member();
   const auto expected = list_at(0);
   ASSERT_EQ(expected.size(), 4u);
-  // A flush that ends after a write may have begun before it; the next one has not.
+  // A checkpoint that finishes after a write may have started before it; the next one cannot.
   for (int flush = 0; flush < 2; ++flush) {
     ASSERT_TRUE(client_->put("a", std::to_string(flush)).ok());
     const auto written = std::filesystem::file_time_type::clock::now();
     for (int member = 0; member < cluster_->size(); ++member) {
       const std::string state = cluster_->data_directory(member) + "/state/data.mdb";
       EXPECT_TRUE(eventually([&] { return std::filesystem::last_write_time(state) > written; }))
-          << cluster_->name(member) << " has not flushed its state";
+          << cluster_->name(member) << " has not written a checkpoint";
     }
   }
   for (int member = 0; member < cluster_->size(); ++member) {
@@ -272,8 +272,7 @@ TEST_F(Membership, InterruptedAdd_IsUndone) {
   const int fresh = cluster_->add_joining();
   PeerNetwork network({cluster_->peer_port(0), cluster_->peer_port(fresh)},
                       [this](int member) { return cluster_->process(member).pid(); });
-  // It answers the question who it is, to coordctl and to the leader that adds it, and then nothing
-  // gets to it any more.
+  // Allow two connections, the identity probes of coordctl and of the leader, and block the rest.
   network.let_in(1, 2);
   cluster_->advertise_peer(fresh, network.address(1));
   cluster_->start(fresh);
@@ -294,7 +293,7 @@ TEST_F(Membership, InterruptedAdd_IsUndone) {
   EXPECT_EQ(names(), std::vector<std::string>{"n1"});
 }
 
-TEST_F(Membership, AddOfWhoMustNotBeAdded_IsRefused_AndSaysWhy) {
+TEST_F(Membership, InvalidChanges_AreRefusedWithAReason) {
   start(1);
   const int fresh = start_joining();
   const auto refused = [&](std::vector<std::string> arguments, const std::string& why) {
@@ -314,11 +313,11 @@ TEST_F(Membership, AddOfWhoMustNotBeAdded_IsRefused_AndSaysWhy) {
   refused({"member", "remove", "n1"}, "only member that votes");
   refused({"member", "promote", "n2"}, "no member named n2");
   EXPECT_EQ(names(), std::vector<std::string>{"n1"});
-  // A learner serves clients, and can be made to vote later.
+  // A learner serves clients and can be promoted later.
   expect_done({"member", "add", "n2", "--peer", cluster_->peer(fresh), "--learner"});
   EXPECT_EQ(ctl({"--endpoints", cluster_->endpoint(fresh), "put", "a", "1"}).exit_code, 0);
   EXPECT_TRUE(eventually([&] { return ctl({"member", "promote", "n2"}).exit_code == 0; }));
-  // A second one of that name finds the door closed.
+  // A second member of that name is rejected.
   Cluster other({.members = 1});
   const RunResult twin = run({program("coordd"), "--name", "n2", "--data-dir",
                               other.data_directory(0), "--listen-client", other.endpoint(0),
@@ -327,9 +326,9 @@ TEST_F(Membership, AddOfWhoMustNotBeAdded_IsRefused_AndSaysWhy) {
   EXPECT_NE(twin.err.find("has a member named 'n2' already"), std::string::npos) << twin.err;
 }
 
-TEST_F(Membership, OfWhoListensOnAllAddresses_TellsClientsTheHostThatMembersDial) {
+TEST_F(Membership, MemberListeningOnAWildcard_AdvertisesItsPeerHostToClients) {
   start(1);
-  const Cluster other({.members = 1});  // lends its ports and its directory
+  const Cluster other({.members = 1});  // only for its ports and its directory
   const std::string port = ":" + std::to_string(other.client_port(0));
   const Process joining(
       {program("coordd"), "--name", "n2", "--data-dir", other.data_directory(0), "--listen-client",

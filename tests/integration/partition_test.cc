@@ -1,5 +1,5 @@
-// A leader that is cut off together with clients of its: what they are told, and how soon the
-// cluster is whole again. COORD_PARTITION_SECONDS makes the partition longer (default: 3).
+// A leader that is partitioned away together with some clients: the results that they get, and how
+// soon the cluster recovers. COORD_PARTITION_SECONDS sets the partition's length (default: 3).
 #include <coord/client.h>
 #include <gtest/gtest.h>
 
@@ -29,7 +29,7 @@ std::chrono::seconds partition_time() {
 class Partition : public testing::Test {
  protected:
   Partition()
-      // Clients stay where they are: the addresses that they are told lead nowhere.
+      // Advertise a dead address, so that clients stay on their configured endpoints.
       : cluster_({.members = 3, .extra_flags = {"--advertise-client", "127.0.0.1:1"}}),
         network_({cluster_.peer_port(0), cluster_.peer_port(1), cluster_.peer_port(2)},
                  [this](int member) { return cluster_.process(member).pid(); }) {
@@ -46,7 +46,7 @@ class Partition : public testing::Test {
     return Client({.endpoints = std::move(endpoints), .timeout = milliseconds(1000)});
   }
 
-  // The member that all three take for their leader; none.
+  // The leader, if all three members agree on one.
   std::optional<int> leader_of_all(Client& client) {
     std::optional<MemberId> leader;
     for (int member = 0; member < 3; ++member) {
@@ -62,7 +62,7 @@ class Partition : public testing::Test {
   PeerNetwork network_;
 };
 
-TEST_F(Partition, OfALeaderWithItsClients_IsNeverStaleAndNeverLies) {
+TEST_F(Partition, IsolatedLeader_ServesNoStaleReadAndReportsNoWrongOutcome) {
   Client everywhere = client_of({0, 1, 2});
   std::optional<int> found;
   ASSERT_TRUE(eventually([&] { return (found = leader_of_all(everywhere)).has_value(); }));
@@ -106,16 +106,16 @@ TEST_F(Partition, OfALeaderWithItsClients_IsNeverStaleAndNeverLies) {
 
   network_.heal();
   const auto healed = Clock::now();
-  // Whole: all follow one leader, and whoever was inside can write again.
+  // Recovered: all members follow one leader, and the isolated clients can write again.
   EXPECT_TRUE(eventually([&] {
     return leader_of_all(everywhere).has_value() &&
            inside.put("z", "1", {.timeout = milliseconds(500)}).ok();
   }));
   const auto whole = std::chrono::duration_cast<Milliseconds>(Clock::now() - healed);
-  std::printf("whole %lld ms after a partition of %lld s; %llu writes outside, %zu tried inside\n",
-              static_cast<long long>(whole.count()),
-              static_cast<long long>(partition_time().count()),
-              static_cast<unsigned long long>(newest), written.size());
+  std::printf(
+      "recovered %lld ms after a partition of %lld s; %llu writes outside, %zu tried inside\n",
+      static_cast<long long>(whole.count()), static_cast<long long>(partition_time().count()),
+      static_cast<unsigned long long>(newest), written.size());
   EXPECT_LT(whole, kWholeAgain);
 
   const auto x = outside.get("x");
@@ -131,8 +131,8 @@ TEST_F(Partition, OfALeaderWithItsClients_IsNeverStaleAndNeverLies) {
   EXPECT_FALSE(written.empty());
 }
 
-// Watchers that reach all members learn of what happens outside, wherever they were when the
-// partition began, or where they came to during it.
+// Watchers that can reach all members must see the majority's writes, even if they were connected
+// to the isolated member or connect to it during the partition.
 class PartitionWatched : public Partition, public testing::WithParamInterface<bool> {};
 
 TEST_P(PartitionWatched, EveryWatcherGetsEachEventOnce_WithinFiveSeconds) {
@@ -158,7 +158,7 @@ TEST_P(PartitionWatched, EveryWatcherGetsEachEventOnce_WithinFiveSeconds) {
     }
     return "nothing";
   };
-  // All have begun.
+  // Wait until all watches have started.
   ASSERT_TRUE(eventually([&] {
     std::uint64_t watches = 0;
     for (int member = 0; member < 3; ++member) {
@@ -180,7 +180,7 @@ TEST_P(PartitionWatched, EveryWatcherGetsEachEventOnce_WithinFiveSeconds) {
     const auto took = std::chrono::duration_cast<Milliseconds>(Clock::now() - put);
     std::printf("event %d after %lld ms\n", i, static_cast<long long>(took.count()));
     EXPECT_LT(took, Milliseconds(5000));
-    // From what is the newest now, wherever that is asked.
+    // A new watch must list the current value, on any member.
     watchers.push_back(everywhere.watch(KeyRange::key("config"), {.list = true}));
     bool listed = false;
     while (!listed) {

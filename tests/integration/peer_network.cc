@@ -17,7 +17,7 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// The kernel's number of the socket that is bound to that local port, as a connection.
+// The inode of the connected socket that is bound to `local_port`.
 std::string inode_of(int local_port) {
   std::ifstream table("/proc/net/tcp");
   std::string line;
@@ -111,7 +111,7 @@ void PeerNetwork::accept_at(int target) {
   if (pair.near < 0) return;
   pair.source = member_with_socket(ntohs(from.sin_port));
   pair.cut = blocked(pair.source, target) || gate.accepted++ >= gate.accepted_max;
-  // A connection attempt into a partition hangs: it is accepted here, and leads nowhere.
+  // A connection attempt across a partition hangs: it is accepted here and never forwarded.
   if (!pair.cut) pair.far = connect_to(gate.target_port);
   if (!pair.cut && pair.far < 0) {
     ::close(pair.near);

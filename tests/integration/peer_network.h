@@ -1,9 +1,7 @@
-// The network between members, with partitions: a proxy before each member's peer port, through
-// which all others dial it. Who dials is known from the kernel's tables, so that one member can be
-// cut off while the others still reach each other.
-//
-// A connection that was cut once never passes another byte, not even after the heal: that is what a
-// long partition does to TCP, whose own attempts have become rare by then. New ones pass.
+// A partitionable network between members: a proxy in front of each peer port. The dialing member
+// is identified from /proc, so that one member can be isolated while the others stay connected. A
+// connection that was cut stays dead even after healing, like TCP deep in retransmission backoff
+// after a long partition. New connections work.
 #pragma once
 
 #include <sys/types.h>
@@ -28,14 +26,13 @@ class PeerNetwork {
   PeerNetwork(const PeerNetwork&) = delete;
   PeerNetwork& operator=(const PeerNetwork&) = delete;
 
-  // "127.0.0.1:PORT", what the others are told.
+  // The address to advertise: "127.0.0.1:PORT".
   std::string address(int member) const;
 
-  // Nothing passes between these and the rest any more, in either direction; what a member of the
-  // rest says to another one does.
+  // Blocks all traffic between `members` and the rest, in both directions.
   void isolate(std::set<int> members);
   void heal() { isolate({}); }
-  // Only so many connections to that member, from its beginning on; all others lead nowhere.
+  // Forwards only the first `connections` connections to `member`. Later ones hang.
   void let_in(int member, int connections);
 
  private:

@@ -47,8 +47,8 @@ std::vector<char*> pointers(std::vector<std::string>& strings) {
   return result;
 }
 
-// Everything that the child needs is made before fork(): between fork and exec only calls that are
-// safe there are made, because the test may have other threads.
+// Everything that the child needs is prepared before fork(). The test may have other threads, so
+// only async-signal-safe calls are allowed between fork and exec.
 pid_t spawn(std::vector<std::string> arguments, const std::map<std::string, std::string>& added,
             int in, int out, int err) {
   std::vector<std::string> environment = environment_with(added);
@@ -155,7 +155,7 @@ RunResult run(const std::vector<std::string>& arguments, const std::string& inpu
   out.close_end(1);
   err.close_end(1);
   ::fcntl(in.ends[1], F_SETFL, O_NONBLOCK);
-  ::signal(SIGPIPE, SIG_IGN);  // the child may end before it has read everything
+  ::signal(SIGPIPE, SIG_IGN);  // the child may exit before it has read everything
 
   RunResult result;
   std::size_t written = 0;

@@ -1,4 +1,4 @@
-// Child processes of a test: started, watched, and ended by their own pid and no other's.
+// Child processes of a test. Each is signalled only by its own pid.
 #pragma once
 
 #include <sys/types.h>
@@ -21,7 +21,7 @@ struct ProcessOptions {
   std::string output_file = {};  // standard output and error go there, appended; empty: discarded
 };
 
-// Ends the process with SIGKILL when it goes away.
+// The destructor kills the process with SIGKILL.
 class Process {
  public:
   Process() = default;
@@ -33,9 +33,9 @@ class Process {
   pid_t pid() const { return pid_; }
   bool running();
   void signal(int number);
-  // SIGKILL, and waits until it is gone.
+  // Sends SIGKILL and waits for the process to exit.
   void kill_now();
-  // The exit code (128 + signal if a signal ended it); nothing if it is still running by then.
+  // Returns the exit code (128 + signal if it was killed), or nullopt on timeout.
   std::optional<int> wait(Milliseconds timeout);
   // Resident memory.
   std::size_t resident_bytes() const;
@@ -50,8 +50,7 @@ struct RunResult {
   std::string out;
   std::string err;
 };
-// Runs a program to its end. One that takes longer than `timeout` is killed, and gives exit code
-// -1.
+// Runs a program to completion. After `timeout` it is killed, and the exit code is -1.
 RunResult run(const std::vector<std::string>& arguments, const std::string& input = {},
               Milliseconds timeout = Milliseconds(30000),
               const std::map<std::string, std::string>& environment = {});
@@ -59,8 +58,8 @@ RunResult run(const std::vector<std::string>& arguments, const std::string& inpu
 // The path of a program of this build.
 std::string program(const std::string& name);
 
-// A loopback port that nobody listens on, below the range that outgoing connections take theirs
-// from; no two calls in one process give the same.
+// An unused loopback port below the ephemeral range. Never returns the same port twice in one
+// process.
 int free_port();
 
 }  // namespace coord::test

@@ -1,9 +1,7 @@
-// Preloaded into coordd: a disk that is slow, and a list of who waited for it.
-//
-// Every sync, and every write that is one, takes COORD_TEST_SYNC_MS longer. Each one that a
-// process's first thread asks for, which runs its loop, is a line in the file
-// COORD_TEST_LOOP_SYNCS: the process's number and the call. While the file COORD_TEST_DISK_HANGS
-// contains the process id, none of them returns.
+// An LD_PRELOAD library for coordd that slows down syncs and logs those on the event loop. Every
+// sync or synchronous write takes COORD_TEST_SYNC_MS longer. Each one on the main thread, which
+// runs the loop, appends "pid call" to the file COORD_TEST_LOOP_SYNCS. While the file named by
+// COORD_TEST_DISK_HANGS contains the process id, all of them block.
 #include <fcntl.h>
 #include <sys/mman.h>
 #include <sys/syscall.h>
@@ -30,7 +28,7 @@ void take_long(const char* call) {
     ::close(file);
   }
   const timespec time{0, std::atol(std::getenv("COORD_TEST_SYNC_MS")) * 1'000'000};
-  ::nanosleep(&time, nullptr);  // not a wait for something: it is the slowness
+  ::nanosleep(&time, nullptr);  // the injected latency
   const char* hangs = std::getenv("COORD_TEST_DISK_HANGS");
   const timespec moment{0, 10'000'000};
   while (hangs != nullptr && names_this_process(hangs)) ::nanosleep(&moment, nullptr);
@@ -57,7 +55,7 @@ ssize_t pwrite(int file, const void* data, std::size_t bytes, off_t at) {
   if ((::fcntl(file, F_GETFL) & O_DSYNC) != 0) take_long("pwrite");
   return ::syscall(SYS_pwrite64, file, data, bytes, at);
 }
-// There is no asynchronous I/O here, which could not be made slow.
+// Disable asynchronous I/O, which this library cannot slow down.
 int io_setup(int, void*) {
   return -ENOSYS;
 }

@@ -1,5 +1,5 @@
-// A slow disk makes writes slow, and nothing else: no member's loop, which has to answer the others
-// in time, ever waits for it.
+// A slow disk slows down writes and nothing else: the event loop, which must answer peers in time,
+// never blocks on it.
 #include <gtest/gtest.h>
 
 #include <fstream>
@@ -35,7 +35,7 @@ class SlowDisk : public testing::Test {
     const RunResult result = cluster_.ctl(std::move(arguments), {}, Milliseconds(60000));
     EXPECT_EQ(result.exit_code, 0) << result.err;
   }
-  // What each process's loop has waited for so far, by process.
+  // The syncs made on event loops so far, by pid.
   std::multimap<std::string, std::string> syncs_on_loops() const {
     std::multimap<std::string, std::string> all;
     std::ifstream in(list_);
@@ -49,12 +49,12 @@ class SlowDisk : public testing::Test {
   Cluster cluster_;
 };
 
-TEST_F(SlowDisk, IsWaitedForByNobodysLoop_WhateverBecomesOfTheCluster) {
+TEST_F(SlowDisk, NeverBlocksTheEventLoop) {
   const int fresh = cluster_.add_joining();
   cluster_.start(fresh);
   await(fresh, "waits to be added");
   const auto of_the_starts = syncs_on_loops();
-  ASSERT_FALSE(of_the_starts.empty()) << "nobody takes note of them";
+  ASSERT_FALSE(of_the_starts.empty()) << "syncs are not being recorded";
 
   WriteLoad load(cluster_.endpoint_list(), 2);
   expect_done({"member", "add", cluster_.name(fresh), "--peer", cluster_.peer(fresh)});
@@ -63,7 +63,7 @@ TEST_F(SlowDisk, IsWaitedForByNobodysLoop_WhateverBecomesOfTheCluster) {
   expect_done({"member", "remove", cluster_.name(leader)});
   EXPECT_TRUE(cluster_.process(leader).wait(Milliseconds(30000))) << cluster_.log(leader);
   {
-    // More than the state is kept in memory for: it is flushed, and the log is cut.
+    // Write enough data to force a checkpoint and log truncation.
     Client client({.endpoints = cluster_.endpoint_list(), .timeout = milliseconds(20000)});
     const std::string value(512 << 10, 'v');
     for (int i = 0; i < 100; ++i) ASSERT_TRUE(client.put("large/" + std::to_string(i), value).ok());

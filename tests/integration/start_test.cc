@@ -1,5 +1,5 @@
-// Starts and stops as an operator meets them: a first start that waits for somebody, lists of
-// members that were corrected or have been overtaken, members that come and go, a clean stop.
+// Startup and shutdown from an operator's view: a first start with a missing member, corrected or
+// outdated member lists, members that leave and return, and a clean stop.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <signal.h>
@@ -43,8 +43,8 @@ void stop_all(Cluster& cluster) {
   }
 }
 
-// Whoever is asked names the missing member, also the missing one itself, which reaches all others.
-TEST(FirstStart, WithAMistypedAddress_SaysWhoIsMissing_AndGoesOnWhenItIsCorrected) {
+// Every member names the missing one, even that one itself, which can reach all the others.
+TEST(FirstStart, NamesTheMissingMember_UntilAMistypedAddressIsCorrected) {
   Cluster cluster;
   const std::string wrong = "127.0.0.1:" + std::to_string(free_port());
   cluster.advertise_peer(2, wrong);
@@ -72,7 +72,7 @@ TEST(FirstStart, WithAMistypedAddress_SaysWhoIsMissing_AndGoesOnWhenItIsCorrecte
   EXPECT_EQ(cluster.ctl({"put", "a", "1"}).exit_code, 0);
 }
 
-TEST(FirstStart, WithListsThatDiffer_SaysWhatDiffers) {
+TEST(FirstStart, ReportsTheDifference_WhenMemberListsDiffer) {
   Cluster cluster;
   cluster.start(1);
   cluster.start(2);
@@ -87,14 +87,14 @@ TEST(FirstStart, WithListsThatDiffer_SaysWhatDiffers) {
   EXPECT_THAT(health.err, HasSubstr(difference));
 }
 
-TEST(FirstStart, WithAPortForClients_SaysSo) {
+TEST(FirstStart, ReportsAClientPortUsedAsPeerAddress) {
   Cluster cluster;
   cluster.advertise_peer(2, cluster.endpoint(2));
   cluster.start_all();
   EXPECT_TRUE(logs(cluster, 0, "is it one for clients?")) << cluster.log(0);
 }
 
-TEST(Members, ThatGoAndComeBack_AreLoggedOnceEach) {
+TEST(Members, OutageAndRecovery_AreLoggedOnceEach) {
   Cluster cluster;
   cluster.start_all();
   cluster.wait_until_serving();
@@ -107,8 +107,8 @@ TEST(Members, ThatGoAndComeBack_AreLoggedOnceEach) {
   EXPECT_EQ(count(cluster.log(0), who + " is back"), 1u) << cluster.log(0);
 }
 
-// The list in everybody's configuration follows the changes that were made.
-TEST(ListsOfMembers, ThatChangesMadeTrue_AreTaken_AndThoseOfOtherClustersAreNot) {
+// The operator edits --initial-cluster to follow membership changes.
+TEST(ListsOfMembers, UpdatedListIsAccepted_AndThatOfAnotherClusterIsRejected) {
   Cluster cluster;
   cluster.start_all();
   cluster.wait_until_serving();
@@ -120,7 +120,7 @@ TEST(ListsOfMembers, ThatChangesMadeTrue_AreTaken_AndThoseOfOtherClustersAreNot)
   const std::string moved = "localhost:" + std::to_string(cluster.peer_port(2));
   ASSERT_EQ(cluster.ctl({"member", "update", "n3", "--peer", moved}).exit_code, 0);
   cluster.advertise_peer(2, moved);
-  // Every member has learned of it.
+  // Make sure that every member has applied the change.
   for (const std::string& endpoint : cluster.endpoint_list()) {
     EXPECT_EQ(cluster.ctl({"--endpoints", endpoint, "health"}).exit_code, 0);
   }
@@ -132,7 +132,7 @@ TEST(ListsOfMembers, ThatChangesMadeTrue_AreTaken_AndThoseOfOtherClustersAreNot)
     EXPECT_TRUE(cluster.process(member).running()) << cluster.log(member);
     EXPECT_THAT(cluster.log(member), Not(HasSubstr("--initial-cluster differs")));
   }
-  // Ahead of what was changed: a warning that names the difference.
+  // A list that is ahead of the changes gives a warning with the difference.
   cluster.kill(0);
   cluster.set_initial_cluster(list_of(cluster) + ",n5=127.0.0.1:1");
   cluster.start(0);
@@ -165,7 +165,7 @@ TEST(CleanStop, KeepsWhatWasApplied) {
   }
 }
 
-TEST(CleanStop, OnADiskThatHangs_EndsAllTheSame) {
+TEST(CleanStop, ExitsInTime_WhenTheDiskHangs) {
   const TemporaryDirectory directory;
   const std::string hangs = directory.path() / "hangs";
   Cluster cluster({.members = 1,

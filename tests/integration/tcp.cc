@@ -53,7 +53,7 @@ bool send_all(int fd, const char* data, std::size_t size) {
 }
 
 RawConnection::RawConnection(int port) : fd_(connect_to(port)) {
-  // A server that stops reading must not stop the test.
+  // A server that stops reading must not block the test.
   const timeval limit{2, 0};
   if (fd_ >= 0) ::setsockopt(fd_, SOL_SOCKET, SO_SNDTIMEO, &limit, sizeof limit);
 }

@@ -1,4 +1,4 @@
-// Raw TCP for tests that misbehave: a client that sends what it likes, and a proxy that records.
+// Raw TCP helpers: a client that sends arbitrary bytes, and a recording proxy.
 #pragma once
 
 #include <atomic>
@@ -9,8 +9,7 @@
 
 namespace coord::test {
 
-// A socket that listens on a loopback port of its own; whoever asks for it closes it. Throws if
-// there is none.
+// A socket that listens on a free loopback port. The caller closes it. Throws on failure.
 struct Listener {
   int fd = -1;
   int port = 0;
@@ -18,11 +17,10 @@ struct Listener {
 Listener listen_on_loopback();
 // A blocking connection to a loopback port, or -1.
 int connect_to(int port);
-// False once the other side takes no more.
+// Returns false if the connection is closed or stalled.
 bool send_all(int fd, const char* data, std::size_t size);
 
-// A blocking connection to a loopback port; every call fails softly, as a rude client does not
-// care.
+// A blocking connection to a loopback port. Errors are returned or ignored, never thrown.
 class RawConnection {
  public:
   explicit RawConnection(int port);
@@ -31,19 +29,19 @@ class RawConnection {
   RawConnection& operator=(const RawConnection&) = delete;
 
   bool connected() const { return fd_ >= 0; }
-  // False once the other side takes no more.
+  // Returns false if the connection is closed or stalled.
   bool send(const std::string& bytes);
-  // Closes with a reset instead of an orderly end.
+  // Closes with RST instead of FIN.
   void reset();
-  // True if the other side ends the connection within the time.
+  // True if the other side closes the connection within the timeout.
   bool closed_by_peer(int timeout_ms);
 
  private:
   int fd_ = -1;
 };
 
-// Listens on a port of its own, passes every connection on to `target_port` and back, and keeps
-// what the first connection sent towards the target.
+// Listens on a free port, forwards every connection to `target_port`, and records what the first
+// connection sends to the target.
 class RecordingProxy {
  public:
   explicit RecordingProxy(int target_port);

@@ -1,6 +1,6 @@
-// A member that finds the data directory of an older version: what the released programs wrote
-// (tests/service/migration) is served as they served it, and the cluster goes on from there. With
-// the old programs themselves, and under load, `rolling_upgrade` beside this file tries the same.
+// Starts a member on data directories written by released versions (tests/service/migration): it
+// must return the same results and continue from there. The `rolling_upgrade` script tests the same
+// under load, with the old binaries.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -36,7 +36,7 @@ class Written {
   std::string answer(const std::string& name) const {
     return read_file(directory_.path() / "answers" / name);
   }
-  // The newest revision of which there is an answer.
+  // The newest revision with a recorded answer.
   std::uint64_t revision() const {
     std::uint64_t newest = 0;
     for (const auto& file : std::filesystem::directory_iterator(directory_.path() / "answers")) {
@@ -46,7 +46,7 @@ class Written {
     }
     return newest;
   }
-  // By which the members know this one.
+  // The peer address in the identity file.
   std::string peer() const {
     const std::string identity = read_file(data() / "identity");
     std::smatch match;
@@ -74,7 +74,7 @@ class Upgrade : public testing::TestWithParam<const char*> {
     }
   }
 
-  // What the member says now is what was said then, to the byte.
+  // The member's output must match the recorded output byte for byte.
   void expect_answers(int member) {
     const auto ask = [&](std::vector<std::string> arguments) {
       arguments.insert(arguments.begin(), {"--endpoints", cluster_.endpoint(member), "-o", "json"});
@@ -95,11 +95,12 @@ class Upgrade : public testing::TestWithParam<const char*> {
   Cluster cluster_;
 };
 
-TEST_P(Upgrade, ServesWhatTheOldVersionWrote_AndGoesOn) {
+TEST_P(Upgrade, ServesTheOldData_AndAcceptsWrites) {
   expect_answers(0);
   ASSERT_EQ(cluster_.ctl({"put", "after", "the upgrade"}).exit_code, 0);
 
-  // Killed at once and after a while: from the old state and the log, then from its own state.
+  // The first restart recovers from the converted state and the log, the second from a new
+  // checkpoint.
   for (int restart = 0; restart < 2; ++restart) {
     cluster_.kill(0);
     cluster_.start(0);
@@ -112,8 +113,8 @@ TEST_P(Upgrade, ServesWhatTheOldVersionWrote_AndGoesOn) {
   }
 }
 
-TEST_P(Upgrade, PassesItsStateOn_ToANewMember) {
-  // It listens elsewhere now than when the directory was written.
+TEST_P(Upgrade, ReplicatesTheConvertedState_ToANewMember) {
+  // The member's port differs from the one in the archived directory.
   const std::string here = "127.0.0.1:" + std::to_string(cluster_.peer_port(0));
   ASSERT_EQ(cluster_.ctl({"member", "update", "n1", "--peer", here}).exit_code, 0);
   const int member = cluster_.add_joining();

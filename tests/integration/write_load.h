@@ -1,5 +1,5 @@
-// Clients that each have one write outstanding, all the time, and remember what was acknowledged
-// and how long they had to wait.
+// A write load: each client always has one write in flight, and records acknowledgements and
+// latencies.
 #pragma once
 
 #include <coord/client.h>
@@ -26,20 +26,19 @@ class WriteLoad {
   ~WriteLoad();
   WriteLoad(const WriteLoad&) = delete;
 
-  // Ends the load; then what follows may be asked.
+  // Stops the load. Call it before the accessors below.
   void stop();
 
-  // Messages of writes that failed: there must be none.
+  // The error messages of failed writes; expected to be empty.
   std::vector<std::string> failures() const { return failures_; }
   std::size_t acknowledged() const;
   std::chrono::milliseconds slowest() const;
   std::vector<Write> slower_than(std::chrono::milliseconds time) const;
   std::chrono::milliseconds median() const;
-  // The longest time without an acknowledgement, for one client, among the writes that were under
-  // way between the two moments.
+  // The highest latency of one client among the writes that overlap the interval.
   std::chrono::milliseconds longest_gap(int client, Clock::time_point from,
                                         Clock::time_point to) const;
-  // Reads everything back: what was acknowledged and is not there, or differs.
+  // Reads everything back and returns the acknowledged keys that are missing or differ.
   std::vector<std::string> lost(Client& client) const;
 
  private:

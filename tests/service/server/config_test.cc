@@ -33,7 +33,7 @@ ServerConfig good(std::vector<std::string> arguments, Environment environment = 
 PrintAndExit refused(std::vector<std::string> arguments, Environment environment = nothing) {
   auto parsed = parse_config(std::move(arguments), environment);
   if (std::holds_alternative<ServerConfig>(parsed)) {
-    ADD_FAILURE() << "taken";
+    ADD_FAILURE() << "accepted";
     return {};
   }
   return std::get<PrintAndExit>(parsed);
@@ -41,7 +41,7 @@ PrintAndExit refused(std::vector<std::string> arguments, Environment environment
 
 const char* kCluster = "b=127.0.0.1:2,a=127.0.0.1:1,c=127.0.0.1:3";
 
-TEST(Config, WithNoFlagAtAll_IsAClusterOfOneOnLoopback) {
+TEST(Config, DefaultsToAClusterOfOneOnLoopback) {
   const ServerConfig config = good({});
   EXPECT_EQ(config.listen_client, "127.0.0.1:4701");
   EXPECT_EQ(config.listen_peer, "127.0.0.1:4702");
@@ -51,7 +51,7 @@ TEST(Config, WithNoFlagAtAll_IsAClusterOfOneOnLoopback) {
   EXPECT_EQ(config.data_dir, "coord-data/n1");
 }
 
-TEST(Config, OfACluster_NumbersItsMembersTheSameInWhateverOrderTheyAreNamed) {
+TEST(Config, MemberIds_DoNotDependOnListOrder) {
   const ServerConfig one = good({"--name", "a", "--initial-cluster", kCluster});
   const ServerConfig other =
       good({"--name=b", "--initial-cluster", "c=127.0.0.1:3,b=127.0.0.1:2,a=127.0.0.1:1"});
@@ -62,14 +62,14 @@ TEST(Config, OfACluster_NumbersItsMembersTheSameInWhateverOrderTheyAreNamed) {
   EXPECT_NE(one.cluster_id(), good({}).cluster_id());
 }
 
-TEST(Config, BusyPoll_IsWhatWasSaid_OrNothingWithoutAProcessorToSpare) {
+TEST(Config, BusyPoll_DefaultsToOff_WithFewerThanTwoProcessors) {
   EXPECT_EQ(good({}).busy_poll_with(2), microseconds(400));
   EXPECT_EQ(good({}).busy_poll_with(1.9), microseconds(0));
   EXPECT_EQ(good({"--busy-poll-us", "0"}).busy_poll_with(8), microseconds(0));
   EXPECT_EQ(good({"--busy-poll-us", "100"}).busy_poll_with(1), microseconds(100));
 }
 
-TEST(Config, History_IsKeptForATimeAndForANumberOfRevisions) {
+TEST(Config, HistorySettings_AreParsed) {
   EXPECT_EQ(good({}).history_keep, std::chrono::hours(1));
   EXPECT_EQ(good({}).history_revisions, 10'000u);
   const ServerConfig config = good({"--history-keep", "1h30m", "--history-revisions", "7"});
@@ -89,15 +89,15 @@ TEST(Config, History_IsKeptForATimeAndForANumberOfRevisions) {
   refused({"--history-revisions", "-1"});
 }
 
-// In nanoseconds, as times are kept: three hundred years would be negative.
-TEST(Config, HistoryThatIsKeptForEver_CanBeReckonedWith) {
+// Durations are stored in nanoseconds, so 300 years would overflow.
+TEST(Config, HistoryKeep_IsLimitedToAHundredYears) {
   const Duration keep = good({"--history-keep", "36500d"}).history_keep;
   EXPECT_EQ(keep, std::chrono::hours(36500 * 24));
   EXPECT_NE(refused({"--history-keep", "365000d"}).text.find("hundred years"), std::string::npos);
   refused({"--history-keep", "36501d"});
 }
 
-TEST(Config, GivenInSeveralPlaces_PrefersFlagsThenEnvironmentThenFile) {
+TEST(Config, Precedence_IsFlagThenEnvironmentThenFile) {
   const std::string file = testing::TempDir() + "coordd-config-test.ini";
   std::ofstream(file) << "name = from-file\nlog-level = warn\nheartbeat-ms = 20\n";
   static std::string path;
@@ -115,7 +115,7 @@ TEST(Config, GivenInSeveralPlaces_PrefersFlagsThenEnvironmentThenFile) {
   std::filesystem::remove(file);
 }
 
-TEST(Config, OfLimits_IsTakenFromFlagsEnvironmentAndFile) {
+TEST(Config, Limits_ComeFromFlagsEnvironmentAndFile) {
   EXPECT_EQ(good({}).limits.key_bytes_max, 4096u);
   EXPECT_EQ(good({}).limits.value_bytes_max, 1'048'576u);
   EXPECT_EQ(good({}).limits.request_bytes_max, 1'572'864u);
@@ -134,7 +134,7 @@ TEST(Config, OfLimits_IsTakenFromFlagsEnvironmentAndFile) {
   std::filesystem::remove(file);
 }
 
-TEST(Config, ThatMakesNoSense_IsOneLineAndAUsageError) {
+TEST(Config, InvalidArguments_GiveAOneLineUsageError) {
   const std::vector<std::vector<std::string>> wrong = {
       {"--no-such-flag"},
       {"--name"},
@@ -181,7 +181,7 @@ TEST(Config, ThatMakesNoSense_IsOneLineAndAUsageError) {
 // One settings file, at the same path each time.
 class ConfigFile : public testing::Test {
  protected:
-  // The arguments that name a file with this text.
+  // Writes `text` to the file and returns the arguments that select it.
   std::vector<std::string> file(const std::string& text, std::vector<std::string> more = {}) const {
     std::ofstream(path_, std::ios::binary) << text;
     more.insert(more.end(), {"--config", path_});
@@ -199,7 +199,7 @@ class ConfigFile : public testing::Test {
   const std::string path_ = (temporary_.path() / "coord.conf").string();
 };
 
-TEST_F(ConfigFile, Lists_AreTakenHoweverTheyAreWritten) {
+TEST_F(ConfigFile, Lists_AreAcceptedInEverySyntax) {
   const auto members = good({"--name=a", "--initial-cluster", kCluster}).initial_cluster;
   const std::vector<std::string> joined = {"h1:1", "h2:2"};
   for (const char* text :
@@ -216,14 +216,14 @@ TEST_F(ConfigFile, Lists_AreTakenHoweverTheyAreWritten) {
   }
 }
 
-TEST_F(ConfigFile, Names_AreTakenHoweverTheyAreSpelled) {
+TEST_F(ConfigFile, Names_AreAcceptedInEverySpelling) {
   for (const char* text : {"data-dir = d", "data_dir = d", "DATA_DIR = d", "COORD_DATA_DIR=d",
                            "--data-dir = d", "Data-Dir: d", "data-dir = d\ndata_dir = \"d\""}) {
     EXPECT_EQ(good(file(text)).data_dir, "d") << text;
   }
 }
 
-TEST_F(ConfigFile, Values_AreTakenWithTheirUnitsAndInAnyCase) {
+TEST_F(ConfigFile, Values_AcceptUnitsAndIgnoreCase) {
   const ServerConfig config =
       good(file("log-level = WARNING\nlog-format = JSON\nheartbeat-ms = 100ms\nelection-ms = 2 s\n"
                 "busy-poll-us = 1ms\nhistory-keep = 1h 30m\nmax-value-bytes = "
@@ -240,7 +240,7 @@ TEST_F(ConfigFile, Values_AreTakenWithTheirUnitsAndInAnyCase) {
   EXPECT_EQ(config.limits.key_bytes_max, 8192u);
 }
 
-TEST_F(ConfigFile, WithAMistake_IsRefusedWithFileLineAndCause) {
+TEST_F(ConfigFile, Error_ReportsFileLineAndCause) {
   for (const auto& [text, error] : std::initializer_list<std::pair<const char*, const char*>>{
            {"\n\ndatadir = d", "3: there is no setting \"datadir\"; did you mean data-dir?"},
            {"config = other.conf", "1: there is no setting \"config\""},
@@ -249,7 +249,7 @@ TEST_F(ConfigFile, WithAMistake_IsRefusedWithFileLineAndCause) {
            {"data-dir = $HOME/d1", "1: data-dir: \"$HOME/d1\" has a ~ or a $"},
            {"data-dir = /srv/${USER}/d1", "1: data-dir: "},
            {"data-dir = $(pwd)/d1", "1: data-dir: "},
-           {"name = a\nname = b", "2: name was set to something else before, at "},
+           {"name = a\nname = b", "2: name was already set to a different value at "},
            {"name = a, b", "1: name: a member's name"},
            {"data-dir = /a,\nname = b", "1: data-dir takes one value, not 2"},
            {"name =", "1: name: the value is missing"},
@@ -262,17 +262,17 @@ TEST_F(ConfigFile, WithAMistake_IsRefusedWithFileLineAndCause) {
            {"name = x\ninitial-cluster = a=h:1",
             "2: initial-cluster: there is no member named 'x'"},
            {"initial-cluster = n1=h:1,", "1: a comma"},
-           {"initial-cluster = n1=h:1,,n2=h:2", "1: initial-cluster: there is nothing between"},
+           {"initial-cluster = n1=h:1,,n2=h:2", "1: initial-cluster: the list "},
            {"join = h:1\ninitial-cluster = n1=h:1", "1: join: initial-cluster starts a new"},
            {"\nelection-ms = 100", "2: election-ms: election-ms (100) must be at least 5 times"},
            {"max-request-bytes = 1MiB", "1: max-request-bytes: max-request-bytes (1048576) must"},
-           {"data-dir = \"d", "1: the opening quote has no closing one"},
+           {"data-dir = \"d", "1: the closing quote is missing"},
        }) {
     expect_refused(text, error);
   }
 }
 
-TEST_F(ConfigFile, ThatSetsNothing_GetsAWarning) {
+TEST_F(ConfigFile, EmptyFile_GivesAWarning) {
   for (const char* text : {"", "# name = a\n"}) {
     const ServerConfig config = good(file(text));
     EXPECT_EQ(config.name, "n1");
@@ -281,20 +281,20 @@ TEST_F(ConfigFile, ThatSetsNothing_GetsAWarning) {
   }
 }
 
-TEST_F(ConfigFile, WhatAFlagOverrides_NeedNotBeRight) {
+TEST_F(ConfigFile, InvalidValue_IsIgnored_WhenAFlagOverridesIt) {
   EXPECT_EQ(good(file("heartbeat-ms = soon", {"--heartbeat-ms", "20"})).heartbeat,
             milliseconds(20));
 }
 
-// A shell that does not replace a ~ must not cost anybody the data of an earlier version.
-TEST_F(ConfigFile, DirectoryWithATilde_IsUsedIfItExists) {
+// An earlier version may have created such a directory, and its data must stay usable.
+TEST_F(ConfigFile, UnexpandedPath_IsAccepted_WhenItExists) {
   const std::string path = temporary_.path() / "$HOME";
   refused({"--data-dir", path});
   std::filesystem::create_directory(path);
   EXPECT_EQ(good({"--data-dir", path}).data_dir, path);
 }
 
-TEST(Config, Address_IsHostAndPort_OrRefusedWithTheWayToWriteIt) {
+TEST(Config, MalformedAddress_IsRejectedWithAHint) {
   for (const char* flag : {"--listen-client", "--listen-peer", "--advertise-client",
                            "--advertise-peer", "--join", "--initial-cluster"}) {
     const std::string name = flag == std::string("--initial-cluster") ? "n1=" : "";
@@ -314,7 +314,7 @@ TEST(Config, Address_IsHostAndPort_OrRefusedWithTheWayToWriteIt) {
   }
 }
 
-// To clients, to members, and with how many warnings.
+// Client address, peer address, number of warnings.
 using Advertised = std::tuple<std::string, std::string, std::size_t>;
 
 Advertised advertised(std::vector<std::string> arguments) {
@@ -322,12 +322,12 @@ Advertised advertised(std::vector<std::string> arguments) {
   return {config.advertise_client, config.advertise_peer, config.warnings.size()};
 }
 
-TEST(Config, Wildcard_IsNeverToldToOthers) {
+TEST(Config, Wildcard_IsNeverAdvertised) {
   const std::string cluster = "n1=10.0.0.1:4702,n2=10.0.0.2:4702";
   for (const std::string any : {"0.0.0.0", "[::]", "*", "0", "[::ffff:0.0.0.0]"}) {
     const std::string client = "--listen-client=" + any + ":4701";
     const std::string peer = "--listen-peer=" + any + ":4702";
-    // With the host that the other port says.
+    // The host comes from the other port's address.
     EXPECT_EQ(advertised({client, "--initial-cluster", cluster}),
               (Advertised{"10.0.0.1:4701", "10.0.0.1:4702", 0}));
     EXPECT_EQ(advertised({client, "--advertise-peer=db1:7", "--join=h:1"}),
@@ -340,15 +340,15 @@ TEST(Config, Wildcard_IsNeverToldToOthers) {
               (Advertised{"db1:1", "db1:4702", 0}));
     EXPECT_EQ(advertised({client, "--initial-cluster=n1=127.0.0.1:9"}),
               (Advertised{"127.0.0.1:4701", "127.0.0.1:9", 1}));
-    // Nothing says it.
+    // Neither address has a host.
     EXPECT_EQ(advertised({client}), (Advertised{"", "127.0.0.1:4702", 1}));
     EXPECT_EQ(advertised({peer}), (Advertised{"127.0.0.1:4701", "127.0.0.1:4702", 1}));
     EXPECT_EQ(advertised({client, peer}), (Advertised{"", "127.0.0.1:4702", 2}));
-    // Said outright.
+    // An explicitly advertised wildcard.
     for (const std::string flag :
          {"--advertise-client=", "--advertise-peer=", "--initial-cluster=n1="}) {
       const PrintAndExit exit = refused({flag + any + ":4701"});
-      EXPECT_NE(exit.text.find("nobody can dial " + any + ":4701"), std::string::npos) << exit.text;
+      EXPECT_NE(exit.text.find(any + ":4701 is a wildcard"), std::string::npos) << exit.text;
     }
   }
 }
@@ -385,7 +385,7 @@ TEST(Config, WrongFlag_IsExplained) {
   }
 }
 
-TEST(Config, Environment_MayHaveQuotesThatNoShellHasTakenOff) {
+TEST(Config, EnvironmentValue_IsStrippedOfQuotesAndWhitespace) {
   const ServerConfig config = good({}, [](const char* variable) -> const char* {
     if (std::string(variable) == "COORD_DATA_DIR") return "\"/srv/my data\"";
     if (std::string(variable) == "COORD_NAME") return "alpha\n";
@@ -417,8 +417,8 @@ TEST(Config, MistypedVariable_GetsAWarning) {
     ASSERT_EQ(found.size(), 1u) << variable;
     EXPECT_TRUE(found.front().ends_with(std::string("did you mean ") + meant)) << found.front();
   }
-  // Right ones; what Kubernetes sets for services called coord, coord-name and coord-data; what
-  // coordctl has or sets.
+  // Valid names; variables that Kubernetes sets for services named coord, coord-name and
+  // coord-data; variables that coordctl reads or sets.
   EXPECT_TRUE(warnings({"COORD_DATA_DIR",
                         "COORD_CONFIG",
                         "COORD_PORT",
@@ -490,7 +490,7 @@ TEST_F(ConfigFile, SampleConfig_HasEverySettingWithItsDefault) {
   EXPECT_EQ(config.limits.request_bytes_max, usual.limits.request_bytes_max);
 }
 
-TEST(Config, Processors_AreThoseThatTheProcessMayUse) {
+TEST(Config, ProcessorsAllowed_RespectsTheAffinityMask) {
   cpu_set_t before;
   ASSERT_EQ(::sched_getaffinity(0, sizeof(before), &before), 0);
   int first = 0;
@@ -504,7 +504,7 @@ TEST(Config, Processors_AreThoseThatTheProcessMayUse) {
   EXPECT_LE(processors_allowed(), CPU_COUNT(&before));
 }
 
-TEST(Config, AskedForHelpOrVersion_SaysSoAndSucceeds) {
+TEST(Config, HelpAndVersion_PrintAndExitWith0) {
   EXPECT_EQ(refused({"--help"}).exit_code, 0);
   EXPECT_NE(refused({"--help"}).text.find("--initial-cluster"), std::string::npos);
   EXPECT_EQ(refused({"--version"}).exit_code, 0);

@@ -28,19 +28,19 @@ class ControlGroupsTest : public testing::Test {
   test::TemporaryDirectory directory_;
 };
 
-TEST_F(ControlGroupsTest, WhereNothingIsSaid_AllowAll) {
+TEST_F(ControlGroupsTest, Quota_IsUnlimited_WithoutFiles) {
   EXPECT_EQ(groups().memory_bytes(), std::numeric_limits<std::uint64_t>::max());
   EXPECT_EQ(groups().processors(), std::numeric_limits<double>::infinity());
 }
 
-TEST_F(ControlGroupsTest, WithNoLimit_AllowAll) {
+TEST_F(ControlGroupsTest, Quota_IsUnlimited_WhenTheFileSaysMax) {
   write("a/memory.max", "max\n");
   write("a/cpu.max", "max 100000\n");
   EXPECT_EQ(groups().memory_bytes(), std::numeric_limits<std::uint64_t>::max());
   EXPECT_EQ(groups().processors(), std::numeric_limits<double>::infinity());
 }
 
-TEST_F(ControlGroupsTest, AllowTheLeast_OfThisOneAndThoseAbove) {
+TEST_F(ControlGroupsTest, Quota_IsTheMinimumOfTheGroupAndItsAncestors) {
   write("memory.max", "3000\n");
   write("a/memory.max", "2000\n");
   write("a/b/memory.max", "max\n");
@@ -51,7 +51,7 @@ TEST_F(ControlGroupsTest, AllowTheLeast_OfThisOneAndThoseAbove) {
   EXPECT_EQ(groups().processors(), 1.5);
 }
 
-TEST_F(ControlGroupsTest, OfTheTopmostGroup_AreRead) {
+TEST_F(ControlGroupsTest, Quota_IsReadFromTheRootGroup) {
   write("self", "0::/\n");
   write("memory.max", "3000\n");
   EXPECT_EQ(groups().memory_bytes(), 3000u);

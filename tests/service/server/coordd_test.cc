@@ -1,5 +1,5 @@
-// The real binary: what it says and how it ends when it cannot serve, and that it ends when told
-// to.
+// Runs the real binary: its messages and exit codes when it cannot start, and its handling of
+// signals.
 #include <arpa/inet.h>
 #include <fcntl.h>
 #include <gtest/gtest.h>
@@ -31,11 +31,11 @@ using SteadyClock = std::chrono::steady_clock;
 
 constexpr std::chrono::seconds kPatience{30};
 
-// One coordd, killed at the end if need be.
+// One coordd process. The destructor kills it if it is still running.
 class Process {
  public:
   explicit Process(std::vector<std::string> arguments) : Process(COORDD, std::move(arguments)) {}
-  // With what `ulimit` is to say before.
+  // Runs the given `ulimit` command first.
   static Process limited(const std::string& ulimit, std::vector<std::string> arguments) {
     arguments.insert(arguments.begin(), {"-c", ulimit + "; exec \"$0\" \"$@\"", COORDD});
     return Process("/bin/sh", std::move(arguments));
@@ -67,7 +67,7 @@ class Process {
   void signal(int number) { ::kill(pid_, number); }
   fs::path proc() const { return fs::path("/proc") / std::to_string(pid_); }
 
-  // Reads until a line has `text`; the whole output so far, or all of it at the end.
+  // Reads until the output contains `text`, or to end of file. Returns all output so far.
   std::string until(const std::string& text) {
     const auto deadline = SteadyClock::now() + kPatience;
     while (text.empty() || said_.find(text) == std::string::npos) {
@@ -83,7 +83,7 @@ class Process {
   }
   std::string to_end() { return until(""); }
 
-  // -1: it did not exit by itself.
+  // Returns -1 if a signal killed the process.
   int exit_code() {
     if (pid_ <= 0) return code_;
     int status = 0;
@@ -110,7 +110,7 @@ class Coordd : public testing::Test {
     return all;
   }
 
-  // Starts it, waits for its end, and sees that it says one line with `text`.
+  // Runs coordd to completion and expects exactly one line of output, containing `text`.
   void expect_failure(const std::vector<std::string>& arguments, int code,
                       const std::string& text) {
     Process process(arguments);
@@ -124,31 +124,31 @@ class Coordd : public testing::Test {
   const fs::path& directory_ = temporary_.path();
 };
 
-// The address behind `what` in the line that says what is served.
+// The address that follows `what` in the startup log line.
 std::string address_after(const std::string& said, const std::string& what) {
   const auto begin = said.find(what) + what.size();
   return said.substr(begin, said.find(',', begin) - begin);
 }
 
-TEST_F(Coordd, WithAWrongFlag_SaysSoAndExitsWith2) {
+TEST_F(Coordd, ExitsWith2_WhenAFlagIsWrong) {
   expect_failure({"--no-such-flag"}, 2, "--no-such-flag");
   expect_failure({"--name", "x", "--initial-cluster", "a=127.0.0.1:1"}, 2, "no member named 'x'");
 }
 
-TEST_F(Coordd, OnAPortInUse_SaysSoAndExitsWith1) {
+TEST_F(Coordd, ExitsWith1_WhenThePortIsInUse) {
   Process first(arguments());
   const std::string address = address_after(first.until("serving clients"), "serving clients on ");
   auto second = arguments({}, "other");
   second[3] = address;
   expect_failure(second, 1, address);
-  // It has left nothing behind that the corrected start would stumble over.
+  // The failed start left nothing behind that would block a corrected one.
   second[3] = "127.0.0.1:0";
   second.insert(second.end(), {"--name", "n2"});
   Process corrected(second);
   EXPECT_NE(corrected.until("serving clients").find("serving clients"), std::string::npos);
 }
 
-TEST_F(Coordd, AloneInItsCluster_MayMoveToOtherPorts) {
+TEST_F(Coordd, OnlyMember_MayChangeItsAddress) {
   for (const char* peer : {"127.0.0.1:0", "127.0.0.2:0"}) {
     auto moved = arguments();
     moved[5] = peer;
@@ -159,13 +159,13 @@ TEST_F(Coordd, AloneInItsCluster_MayMoveToOtherPorts) {
   }
 }
 
-TEST_F(Coordd, OnADataDirectoryInUse_SaysSoAndExitsWith1) {
+TEST_F(Coordd, ExitsWith1_WhenTheDataDirectoryIsInUse) {
   Process first(arguments());
   first.until("serving clients");
   expect_failure(arguments(), 1, "in use by another process");
 }
 
-TEST_F(Coordd, OnADataDirectoryOfAnother_SaysSoAndExitsWith1) {
+TEST_F(Coordd, ExitsWith1_WhenTheDataDirectoryHasAnotherOwner) {
   {
     Process first(arguments());
     first.until("serving clients");
@@ -177,15 +177,15 @@ TEST_F(Coordd, OnADataDirectoryOfAnother_SaysSoAndExitsWith1) {
                  "belongs to another cluster");
 }
 
-TEST_F(Coordd, WithNobodyToJoin_SaysSoAndExitsWith1_AndLeavesNoTrace) {
-  expect_failure(arguments({"--join", "127.0.0.1:1,127.0.0.1:2"}), 1, "no member to join answers");
+TEST_F(Coordd, Join_FailsWithoutCreatingTheDirectory_WhenNoMemberIsReachable) {
+  expect_failure(arguments({"--join", "127.0.0.1:1,127.0.0.1:2"}), 1, "cannot reach any member");
   EXPECT_FALSE(fs::exists(directory_ / "data"));
   expect_failure(arguments({"--join", "nowhere"}), 2, "\"nowhere\" is not HOST:PORT");
   expect_failure(arguments({"--join", "127.0.0.1:1", "--initial-cluster", "n1=127.0.0.1:1"}), 2,
                  "give one of them");
 }
 
-TEST_F(Coordd, WithDataAlready_IgnoresWhomToJoin) {
+TEST_F(Coordd, Join_IsIgnored_WhenTheMemberHasData) {
   {
     Process first(arguments());
     first.until("serving clients");
@@ -196,7 +196,7 @@ TEST_F(Coordd, WithDataAlready_IgnoresWhomToJoin) {
   EXPECT_NE(again.until("serving clients").find("serving clients"), std::string::npos);
 }
 
-TEST_F(Coordd, WithACorruptLog_SaysSoAndExitsWith5) {
+TEST_F(Coordd, ExitsWith5_WhenTheLogIsCorrupt) {
   {
     Process first(arguments());
     first.until("serving clients");
@@ -213,12 +213,12 @@ TEST_F(Coordd, WithACorruptLog_SaysSoAndExitsWith5) {
   EXPECT_EQ(process.exit_code(), 5) << said;
 }
 
-TEST_F(Coordd, WithoutTheRightToItsDirectory_SaysSoAndExitsWith1) {
+TEST_F(Coordd, ExitsWith1_WhenTheDataDirectoryCannotBeCreated) {
   std::ofstream(directory_ / "file") << "x";
   expect_failure(arguments({}, "file/data"), 1, "cannot create the data directory");
 }
 
-TEST_F(Coordd, ToldToEnd_DoesWithinASecondAndStartsAgain) {
+TEST_F(Coordd, SigtermAndSigint_StopItWithinASecond) {
   for (const int signal : {SIGTERM, SIGINT}) {
     Process process(arguments());
     process.until("serving clients");
@@ -229,7 +229,7 @@ TEST_F(Coordd, ToldToEnd_DoesWithinASecondAndStartsAgain) {
   }
 }
 
-TEST_F(Coordd, SentSighup_GoesOn) {
+TEST_F(Coordd, Sighup_IsIgnored) {
   Process process(arguments());
   process.until("serving clients");
   for (int i = 0; i < 2; ++i) process.signal(SIGHUP);
@@ -238,12 +238,12 @@ TEST_F(Coordd, SentSighup_GoesOn) {
   EXPECT_EQ(process.exit_code(), 0);
 }
 
-TEST_F(Coordd, CheckingItsConfig_PrintsIt_AndTouchesNothing) {
+TEST_F(Coordd, CheckConfig_PrintsSettingsWithoutSideEffects) {
   std::ofstream(directory_ / "coord.conf") << "name = alpha\n";
   const std::string file = (directory_ / "coord.conf").string();
   Process first(arguments());
   const std::string address = address_after(first.until("serving clients"), "serving clients on ");
-  // Neither the address in use nor the directory in use is in its way.
+  // It succeeds although both the address and the directory are in use.
   auto all = arguments({"--config", file, "--check-config"});
   all[3] = address;
   Process check(all);
@@ -259,7 +259,7 @@ TEST_F(Coordd, CheckingItsConfig_PrintsIt_AndTouchesNothing) {
   expect_failure({"--config", file, "--check-config"}, 2, file + ":2: there is no setting");
 }
 
-TEST_F(Coordd, OnAllAddresses_StartsAndSaysWhatClientsAreNotTold) {
+TEST_F(Coordd, WarnsAboutAdvertising_WhenListeningOnAWildcard) {
   auto all = arguments();
   all[3] = "0.0.0.0:0";
   Process process(all);
@@ -268,7 +268,7 @@ TEST_F(Coordd, OnAllAddresses_StartsAndSaysWhatClientsAreNotTold) {
   EXPECT_NE(said.find("add --advertise-client HOST:PORT"), std::string::npos) << said;
 }
 
-TEST_F(Coordd, WithALowSoftLimitOfDescriptors_RaisesIt) {
+TEST_F(Coordd, RaisesItsSoftDescriptorLimit) {
   Process process = Process::limited("ulimit -Sn 100", arguments());
   process.until("serving clients");
   std::ifstream limits(process.proc() / "limits");
@@ -293,7 +293,7 @@ int connect_to(const std::string& address) {
   return stream;
 }
 
-TEST_F(Coordd, WithMoreConnectionsThanDescriptors_RefusesThem_AndKeepsSomeForItself) {
+TEST_F(Coordd, ClosesExcessConnections_AndKeepsADescriptorReserve) {
   constexpr long kLimit = 128;
   Process process = Process::limited("ulimit -n 128", arguments());
   const std::string said = process.until("serving clients");
@@ -313,7 +313,7 @@ TEST_F(Coordd, WithMoreConnectionsThanDescriptors_RefusesThem_AndKeepsSomeForIts
   EXPECT_EQ(process.exit_code(), 0);
 }
 
-TEST_F(Coordd, LoggingJson_WritesOneObjectALine) {
+TEST_F(Coordd, JsonLog_HasOneObjectPerLine) {
   Process process(arguments({"--log-format", "json"}));
   const std::string said = process.until("serving clients");
   EXPECT_EQ(said.front(), '{') << said;

@@ -33,12 +33,12 @@ class DataDirectories : public testing::Test {
                        .initial = {{MemberId(1), {"n1", "h:1"}}, {MemberId(2), {"n2", "h:2"}}}};
 };
 
-TEST_F(DataDirectories, OfTheSameMember_OpenAgain) {
+TEST_F(DataDirectories, Open_Succeeds_ForTheSameMember) {
   ASSERT_TRUE(DataDirectory::open(path_ / "deep" / "er", self_).ok());
   EXPECT_TRUE(DataDirectory::open(path_ / "deep" / "er", self_).ok());
 }
 
-TEST_F(DataDirectories, OfAnotherMemberOrCluster_AreRefused) {
+TEST_F(DataDirectories, Open_Fails_ForAnotherMemberOrCluster) {
   ASSERT_TRUE(DataDirectory::open(path_, self_).ok());
   Identity other = self_;
   other.cluster = ClusterId(0xabd);
@@ -51,7 +51,7 @@ TEST_F(DataDirectories, OfAnotherMemberOrCluster_AreRefused) {
   EXPECT_EQ(error(other), ErrorCode::kWrongMember);
 }
 
-TEST_F(DataDirectories, TellWhoseTheyAre_WithoutBeingTouched) {
+TEST_F(DataDirectories, ReadIdentity_NeitherLocksNorCreates) {
   const auto nobodys = DataDirectory::look(path_ / "none");
   ASSERT_TRUE(nobodys.ok());
   EXPECT_FALSE(nobodys->has_value());
@@ -65,7 +65,7 @@ TEST_F(DataDirectories, TellWhoseTheyAre_WithoutBeingTouched) {
   EXPECT_EQ(DataDirectory::look(path_).error().code, ErrorCode::kCorrupt);
 }
 
-TEST_F(DataDirectories, OfARemovedMember_AreRefusedForGood_AndSayWhy) {
+TEST_F(DataDirectories, Open_FailsWithTheStoredReason_WhenMarkedRemoved) {
   {
     auto holder = DataDirectory::open(path_, self_);
     ASSERT_TRUE(holder.ok());
@@ -77,7 +77,7 @@ TEST_F(DataDirectories, OfARemovedMember_AreRefusedForGood_AndSayWhy) {
   EXPECT_EQ(again.error().message, "gone for good");
 }
 
-TEST_F(DataDirectories, ThatWereFoundDamaged_AreRefusedForGood_AndSayWhy) {
+TEST_F(DataDirectories, Open_FailsWithTheStoredReason_WhenMarkedDamaged) {
   {
     auto holder = DataDirectory::open(path_, self_);
     ASSERT_TRUE(holder.ok());
@@ -90,7 +90,7 @@ TEST_F(DataDirectories, ThatWereFoundDamaged_AreRefusedForGood_AndSayWhy) {
   EXPECT_EQ(again.error().message, "a file is damaged");
 }
 
-TEST_F(DataDirectories, ThatBeginAnew_AreTheNewMembersAlone) {
+TEST_F(DataDirectories, ResetForRebuild_KeepsOnlyThePlanAndTheNewIdentity) {
   const RebuildPlan plan{.member = MemberId(9), .learner = true, .others = {"h:1", "h:2"}};
   Identity anew = self_;
   anew.member = plan.member;
@@ -119,7 +119,7 @@ TEST_F(DataDirectories, ThatBeginAnew_AreTheNewMembersAlone) {
 }
 
 // The plan is written first, and the new identity last.
-TEST_F(DataDirectories, WhoseRebuildWasInterrupted_AreRefused) {
+TEST_F(DataDirectories, Open_Fails_WhenTheResetForRebuildWasInterrupted) {
   {
     auto holder = DataDirectory::open(path_, self_);
     ASSERT_TRUE(
@@ -131,8 +131,8 @@ TEST_F(DataDirectories, WhoseRebuildWasInterrupted_AreRefused) {
   EXPECT_FALSE(fs::exists(path_ / "identity"));
 }
 
-// A list of members is corrected before the cluster has begun.
-TEST_F(DataDirectories, ThatStartOver_HaveAnotherCluster_AndForgetNobodyWhomTheyHaveMet) {
+// The member list is corrected before the cluster has started.
+TEST_F(DataDirectories, StartOver_ChangesTheCluster_AndKeepsRecordedIncarnations) {
   const auto met = [this] { return std::ifstream(path_ / "met").good(); };
   Identity corrected = self_;
   corrected.cluster = ClusterId(0xdef);
@@ -145,7 +145,7 @@ TEST_F(DataDirectories, ThatStartOver_HaveAnotherCluster_AndForgetNobodyWhomThey
     ASSERT_TRUE(directory->start_over(corrected).ok());
     EXPECT_FALSE(directory->begun());
     EXPECT_FALSE(fs::exists(directory->log()));
-    EXPECT_FALSE(met()) << "other members may have those numbers there";
+    EXPECT_FALSE(met()) << "member ids differ between clusters";
   }
   EXPECT_EQ(error(self_), ErrorCode::kWrongCluster);
   auto again = DataDirectory::open(path_, corrected);
@@ -155,14 +155,14 @@ TEST_F(DataDirectories, ThatStartOver_HaveAnotherCluster_AndForgetNobodyWhomThey
   EXPECT_TRUE(met());
 }
 
-TEST_F(DataDirectories, WhoseNewStartWasInterrupted_KnowWhomTheyHaveMet) {
+TEST_F(DataDirectories, Open_RestoresIncarnations_WhenStartOverWasInterrupted) {
   { ASSERT_TRUE(DataDirectory::open(path_, self_).ok()); }
   std::ofstream(path_ / "met-0000000000000abc") << "x";
   ASSERT_TRUE(DataDirectory::open(path_, self_).ok());
   EXPECT_TRUE(fs::exists(path_ / "met"));
 }
 
-TEST_F(DataDirectories, InUse_AreRefusedUntilTheyAreLetGo) {
+TEST_F(DataDirectories, Open_Fails_WhileLocked) {
   auto holder = DataDirectory::open(path_, self_);
   ASSERT_TRUE(holder.ok());
   EXPECT_EQ(error(self_), ErrorCode::kInUse);
@@ -170,7 +170,7 @@ TEST_F(DataDirectories, InUse_AreRefusedUntilTheyAreLetGo) {
   EXPECT_TRUE(DataDirectory::open(path_, self_).ok());
 }
 
-TEST_F(DataDirectories, WithADamagedIdentity_AreRefused) {
+TEST_F(DataDirectories, Open_Fails_WhenTheIdentityIsCorrupt) {
   ASSERT_TRUE(DataDirectory::open(path_, self_).ok());
   std::ofstream(path_ / "identity", std::ios::app) << "x";
   EXPECT_EQ(error(self_), ErrorCode::kCorrupt);
@@ -182,17 +182,17 @@ TEST_F(DataDirectories, WithADamagedIdentity_AreRefused) {
   EXPECT_EQ(error(self_), ErrorCode::kCorrupt);
 }
 
-TEST_F(DataDirectories, WithALogButNoIdentity_AreRefused) {
+TEST_F(DataDirectories, Open_Fails_WithALogButNoIdentity) {
   fs::create_directories(path_ / "log");
   EXPECT_EQ(error(self_), ErrorCode::kCorrupt);
 }
 
-TEST_F(DataDirectories, ThatCannotBeMade_AreRefused) {
+TEST_F(DataDirectories, Open_Fails_WhenTheDirectoryCannotBeCreated) {
   std::ofstream(path_ / "file") << "x";
   EXPECT_EQ(DataDirectory::open(path_ / "file" / "data", self_).error().code, ErrorCode::kIo);
 }
 
-TEST(Identities, OfAnotherFormat_SayWhichOne) {
+TEST(Identities, UnknownFormat_IsUnsupported) {
   const std::string text = to_text(
       Identity{.cluster = ClusterId(1), .member = MemberId(1), .name = "n1", .incarnation = {}});
   const auto found = parse_identity("coord-data 9" + text.substr(text.find('\n')));

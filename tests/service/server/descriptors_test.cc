@@ -6,7 +6,7 @@
 namespace coord::service {
 namespace {
 
-TEST(ConnectionShares, LeaveAReserve_WhateverTheLimit) {
+TEST(ConnectionShares, AlwaysLeaveAReserve) {
   for (const std::uint64_t limit : {0u, 1u, 64u, 256u, 1024u, 4096u, 20'000u, 1'048'576u}) {
     const ConnectionShares shares = share_out(limit);
     const std::uint64_t left = limit - shares.clients - shares.members;
@@ -15,7 +15,7 @@ TEST(ConnectionShares, LeaveAReserve_WhateverTheLimit) {
   }
 }
 
-TEST(ConnectionShares, OfTheUsualLimit_AreUsable_AndOfALargeOneBounded) {
+TEST(ConnectionShares, AreUsableAtTheDefaultLimit_AndCappedAtLargeOnes) {
   EXPECT_EQ(share_out(1024).clients, 576u);
   EXPECT_EQ(share_out(1024).members, 192u);
   EXPECT_EQ(share_out(1'048'576).clients, kClientConnectionsMax);

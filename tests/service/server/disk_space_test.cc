@@ -24,25 +24,25 @@ struct Row {
 // The reserve is 80 MiB.
 constexpr Row kTable[] = {
     {500, 0, 0, true, kEnough, kEnough, ""},
-    {20, 480, 0, true, kEnough, kEnough, "what is free in the state's file counts"},
+    {20, 480, 0, true, kEnough, kEnough, "space inside the state file counts"},
     {160, 0, 0, true, kEnough, kEnough, ""},
     {159, 0, 0, true, kEnough, kLow, "less than twice the reserve"},
-    {165, 0, 0, true, kLow, kLow, "a little more space does not end it"},
+    {165, 0, 0, true, kLow, kLow, "hysteresis"},
     {170, 0, 0, true, kLow, kEnough, ""},
     {80, 0, 0, true, kEnough, kLow, ""},
-    {79, 0, 0, true, kLow, kShort, "history goes first"},
-    {79, 0, 0, false, kLow, kFull, "there is none to go"},
+    {79, 0, 0, true, kLow, kShort, "history is compacted first"},
+    {79, 0, 0, false, kLow, kFull, "no history to compact"},
     {60, 0, 0, true, kShort, kShort, ""},
-    {59, 0, 0, true, kShort, kFull, "it does not go quickly enough"},
+    {59, 0, 0, true, kShort, kFull, "compaction is too slow"},
     {30, 29, 0, true, kShort, kFull, ""},
     {75, 0, 0, true, kFull, kFull, "writes do not resume at once"},
     {89, 0, 0, true, kFull, kFull, ""},
-    {90, 0, 0, true, kFull, kShort, "but when there is a little more than the reserve"},
-    {119, 0, 0, true, kShort, kShort, "history goes until there is half as much again"},
+    {90, 0, 0, true, kFull, kShort, "they resume just above the reserve"},
+    {119, 0, 0, true, kShort, kShort, "compacts up to 1.5 times the reserve"},
     {120, 0, 0, true, kShort, kLow, ""},
-    {9, 0, 0, true, kFull, kExhausted, "the log cannot go on for long"},
-    {9, 400, 0, true, kEnough, kExhausted, "it cannot use what is free in the state's file"},
-    {9, 400, 2, true, kEnough, kFull, "but what is free in its own"},
+    {9, 0, 0, true, kFull, kExhausted, "the log is about to run out of space"},
+    {9, 400, 0, true, kEnough, kExhausted, "the log cannot use the state file"},
+    {9, 400, 2, true, kEnough, kFull, "but it can use space in its own files"},
     {15, 400, 20, true, kFull, kFull, ""},
     {15, 400, 0, true, kExhausted, kExhausted, ""},
     {20, 0, 0, true, kExhausted, kFull, ""},
@@ -50,7 +50,7 @@ constexpr Row kTable[] = {
     {0, 0, 0, false, kEnough, kExhausted, ""},
 };
 
-TEST(DiskLevel, FollowsFromTheSpaceThatIsLeft) {
+TEST(DiskLevel, DependsOnFreeSpaceAndPreviousLevel) {
   for (const Row& row : kTable) {
     const DiskUsage usage{.total = 1000 * kMiB,
                           .available = row.available_mib * kMiB,
@@ -71,26 +71,26 @@ TEST(DiskLevel, WithoutAReserve_IsAlwaysEnough) {
   EXPECT_EQ(disk_level({.total = kMiB}, 0, false, kEnough), kEnough);
 }
 
-// A reserve that is larger than the disk refuses data, and nothing else.
-TEST(DiskLevel, WithAReserveBeyondTheDisk_StillTakesEntries) {
+// A reserve larger than the disk refuses new data but does not stop the log.
+TEST(DiskLevel, IsOnlyFull_WhenTheReserveExceedsTheDisk) {
   EXPECT_EQ(disk_level({.total = 100 * kMiB, .available = 64 * kMiB}, 4096 * kMiB, true, kEnough),
             kFull);
 }
 
-TEST(DiskShares, OfSmallDisks_LeaveMoreThanHalfForData) {
+TEST(DiskShares, LeavesMoreThanHalfForData_OnSmallDisks) {
   for (const std::uint64_t mib : {160, 500, 1000, 4000}) {
     const DiskShares shares = shares_of(mib * kMiB);
-    // The log: what is kept for everybody and for members that lag, the segment in use, two spares.
+    // The log: the tail, the part kept for lagging members, the current segment and two spares.
     const std::uint64_t log =
         shares.log_tail_bytes + shares.log_bytes_kept + 3 * shares.segment_bytes;
     EXPECT_LT(shares.reserve + log, mib * kMiB / 2) << mib;
-    // What is in memory when writes are refused: the one that is copied, and the next, which comes
-    // as a journal and as its copy.
+    // The changes in memory when writes are refused: the checkpoint being copied, and the next one,
+    // which is written both as a journal and as a copy.
     EXPECT_LE(3 * shares.checkpoint_bytes, shares.reserve * 3 / 4) << mib;
   }
 }
 
-TEST(DiskShares, OfUsualDisks_AreTheDefaults) {
+TEST(DiskShares, IsTheDefault_OnLargeDisks) {
   const DiskShares shares = shares_of(20'000 * kMiB);
   EXPECT_EQ(shares.checkpoint_bytes, limits::kCheckpointBytes);
   EXPECT_EQ(shares.segment_bytes, limits::kSegmentBytes);
@@ -100,7 +100,7 @@ TEST(DiskShares, OfUsualDisks_AreTheDefaults) {
   EXPECT_EQ(shares.reserve, 288 * kMiB);
 }
 
-TEST(DiskSpace, OfARealDirectory_HasItsNumbersInTheReason) {
+TEST(DiskSpace, Reason_NamesMemberDirectoryAndSizes) {
   const test::TemporaryDirectory directory;
   DiskSpace space(directory.path(), "n1", std::uint64_t{1} << 60);
   space.look({}, false);
@@ -110,7 +110,7 @@ TEST(DiskSpace, OfARealDirectory_HasItsNumbersInTheReason) {
   EXPECT_NE(space.room().reason.find("1.0 EiB"), std::string::npos) << space.room().reason;
 }
 
-TEST(DiskLevel, Exhausted_LeavesTheLogToSmallEntries) {
+TEST(DiskLevel, Exhausted_AcceptsOnlySmallEntries) {
   const auto message = [](std::size_t bytes) {
     raft::Entry entry;
     entry.payload = Bytes::copy_of(std::string(bytes, 'x'));
@@ -121,7 +121,7 @@ TEST(DiskLevel, Exhausted_LeavesTheLogToSmallEntries) {
   const DiskUsage usage{.reusable = 100 * kMiB, .log_room = kMiB};
   EXPECT_FALSE(fits_log(usage, message(20'000)));
   EXPECT_TRUE(fits_log(usage, message(10'000)));
-  EXPECT_TRUE(fits_log({}, message(0))) << "what a new leader begins with";
+  EXPECT_TRUE(fits_log({}, message(0))) << "a new leader's first entry";
   raft::Message heartbeat;
   heartbeat.body = raft::Heartbeat{};
   EXPECT_TRUE(fits_log({}, heartbeat));

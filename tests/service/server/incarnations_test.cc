@@ -29,7 +29,7 @@ class IncarnationsTest : public testing::Test {
     met->members_are(members_);
     return met;
   }
-  // With the disk's answer, if it has to wait for it.
+  // Runs the disk's completions until the call finishes.
   Status meet(Incarnations& met, MemberId member, Incarnation incarnation) {
     auto meeting = met.meet(member, incarnation).promise();
     while (!meeting.poll(scope_)) queue_.run_one();
@@ -47,7 +47,7 @@ class IncarnationsTest : public testing::Test {
       .voters = {MemberId(1), kMember}, .outgoing = {}, .learners = {}, .addresses = {}};
 };
 
-TEST_F(IncarnationsTest, FirstOne_IsRememberedForEver) {
+TEST_F(IncarnationsTest, FirstIncarnation_IsKeptAcrossRestarts) {
   {
     const auto met = open();
     EXPECT_TRUE(meet(*met, kMember, Incarnation(7)).ok());
@@ -60,14 +60,14 @@ TEST_F(IncarnationsTest, FirstOne_IsRememberedForEver) {
   EXPECT_TRUE(queue_.empty()) << "it was written again";
 }
 
-TEST_F(IncarnationsTest, OfAMember_IsOnTheDiskBeforeItIsLetIn) {
+TEST_F(IncarnationsTest, Record_IsDurableBeforeTheMemberIsAccepted) {
   const auto met = open();
   auto meeting = met->meet(kMember, Incarnation(7)).promise();
   queue_.await_one();
-  EXPECT_FALSE(meeting.poll(scope_)) << "it is not known yet that it is on the disk";
+  EXPECT_FALSE(meeting.poll(scope_)) << "the write has not been reported yet";
   EXPECT_FALSE(met->hears(kMember));
   auto again = met->meet(kMember, Incarnation(7)).promise();
-  EXPECT_FALSE(again.poll(scope_)) << "nor for who comes a second time";
+  EXPECT_FALSE(again.poll(scope_)) << "a second handshake must wait too";
   EXPECT_FALSE(meet(*met, kMember, Incarnation(8)).ok());
   queue_.run_one();
   EXPECT_TRUE(meeting.wait(scope_).ok());
@@ -78,7 +78,7 @@ TEST_F(IncarnationsTest, OfAMember_IsOnTheDiskBeforeItIsLetIn) {
   EXPECT_FALSE(meet(*after, kMember, Incarnation(8)).ok());
 }
 
-TEST_F(IncarnationsTest, ThatComeWhileTheFileIsWritten_AreInTheNextOne) {
+TEST_F(IncarnationsTest, Record_GoesIntoTheNextWrite_WhenOneIsInProgress) {
   members_.learners = {MemberId(3), MemberId(4)};
   const auto met = open();
   auto first = met->meet(kMember, Incarnation(7)).promise();
@@ -96,10 +96,10 @@ TEST_F(IncarnationsTest, ThatComeWhileTheFileIsWritten_AreInTheNextOne) {
                                                              {MemberId(4), Incarnation(7)}}));
 }
 
-TEST_F(IncarnationsTest, OfAStranger_CountsFromWhenItIsAMember) {
+TEST_F(IncarnationsTest, NonMember_IsRecordedOnceItBecomesAMember) {
   const auto met = open();
   EXPECT_TRUE(meet(*met, kStranger, Incarnation(7)).ok());
-  EXPECT_TRUE(meet(*met, kStranger, Incarnation(8)).ok()) << "it binds nobody";
+  EXPECT_TRUE(meet(*met, kStranger, Incarnation(8)).ok()) << "not binding yet";
   EXPECT_TRUE(met->hears(kStranger));
   EXPECT_FALSE(std::filesystem::exists(file_));
   members_.learners = {kStranger};
@@ -113,11 +113,11 @@ TEST_F(IncarnationsTest, OfAStranger_CountsFromWhenItIsAMember) {
   EXPECT_FALSE(meet(*after, kStranger, Incarnation(7)).ok());
 }
 
-TEST_F(IncarnationsTest, OfAMemberThatWasNeverMet_IsNotHeard) {
+TEST_F(IncarnationsTest, Messages_AreDropped_FromAnUnrecordedMember) {
   EXPECT_FALSE(open()->hears(kMember));
 }
 
-TEST_F(IncarnationsTest, OfOneThatWasRemoved_IsNotForgotten) {
+TEST_F(IncarnationsTest, Record_IsKept_WhenTheMemberIsRemoved) {
   const auto met = open();
   ASSERT_TRUE(meet(*met, kMember, Incarnation(7)).ok());
   members_.voters = {MemberId(1)};
@@ -133,7 +133,7 @@ TEST_F(IncarnationsTest, DamagedFile_IsRefused) {
   EXPECT_EQ(Incarnations::read(file_).error().code, ErrorCode::kCorrupt);
 }
 
-TEST_F(IncarnationsTest, ThatCannotBeWrittenDown_IsAnError) {
+TEST_F(IncarnationsTest, WriteFailure_RejectsTheMember) {
   const auto met = open(directory_.path() / "none" / "met");
   EXPECT_EQ(meet(*met, kMember, Incarnation(7)).error().code, ErrorCode::kIo);
   ASSERT_TRUE(failed_);

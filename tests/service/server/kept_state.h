@@ -7,7 +7,7 @@
 
 namespace coord::service {
 
-// A state over a store of its own.
+// A state on its own store, without the rest of a member.
 class Kept {
  public:
   Kept() {

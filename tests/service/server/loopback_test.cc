@@ -9,7 +9,7 @@
 namespace coord::service {
 namespace {
 
-// Has one answer for every name, as a hosts file might.
+// Resolves every name to the same address.
 class HostsFile final : public kj::Network {
  public:
   explicit HostsFile(std::string address) : address_(std::move(address)) {}
@@ -39,7 +39,7 @@ class HostsFile final : public kj::Network {
   std::string address_;
 };
 
-TEST(LoopbackAddresses, AreWarnedOf_WhereOthersAreOnOtherMachines) {
+TEST(LoopbackAddresses, GiveAWarning_WhenAPeerIsOnAnotherMachine) {
   rpc::Loop loop;
   const auto check = [&loop](const std::string& other, const std::string& bound) {
     HostsFile names(other);
@@ -47,13 +47,13 @@ TEST(LoopbackAddresses, AreWarnedOf_WhereOthersAreOnOtherMachines) {
   };
   const std::string warning = check("10.0.0.2:4702", "127.0.1.1:4702");
   EXPECT_NE(warning.find("127.0.1.1:4702"), std::string::npos) << warning;
-  EXPECT_NE(warning.find("h1:4702 stands for that here"), std::string::npos) << warning;
+  EXPECT_NE(warning.find("h1:4702 resolves to it"), std::string::npos) << warning;
   EXPECT_NE(check("10.0.0.2:4702,127.0.0.1:4702", "[::1]:4702"), "");
   EXPECT_EQ(check("127.0.0.1:4703", "127.0.1.1:4702"), "") << "all on one machine";
   EXPECT_EQ(check("10.0.0.2:4702", "10.0.0.1:4702"), "");
 }
 
-TEST(LoopbackAddresses, ThatANameStandsFor_AreFound) {
+TEST(LoopbackAddresses, BoundAddress_IsNumeric_WhenListeningOnAName) {
   rpc::Loop loop;
   auto listener = rpc::listen(loop, "localhost:0");
   ASSERT_TRUE(listener.ok());

@@ -1,4 +1,4 @@
-// --initial-cluster of a member that has data already.
+// Validation of --initial-cluster for a member that already has data.
 #include "service/server/member_list.h"
 
 #include <gtest/gtest.h>
@@ -18,13 +18,13 @@ bool taken(const MemberList& list, const MemberList& initial, const MemberList& 
   return check_member_list(list, "n1", initial, known).ok();
 }
 
-TEST(MemberLists, OfTheBeginning_AndOfNow_AreTaken) {
+TEST(MemberLists, InitialAndCurrentList_AreAccepted) {
   const MemberList now{{"n1", "h:1"}, {"n4", "h:4"}, {"n5", "h:5"}};
   EXPECT_TRUE(taken(kInitial, kInitial, now));
   EXPECT_TRUE(taken(now, kInitial, now));
 }
 
-TEST(MemberLists, ThatAreAheadOrBehind_AreTaken) {
+TEST(MemberLists, ListAheadOrBehind_IsAccepted) {
   EXPECT_TRUE(taken({{"n1", "h:1"}, {"n2", "h:2"}, {"n3", "h:33"}}, kInitial, kInitial)) << "moved";
   EXPECT_TRUE(taken({{"n1", "h:11"}, {"n2", "h:2"}, {"n3", "h:3"}}, kInitial, kInitial))
       << "itself";
@@ -33,18 +33,18 @@ TEST(MemberLists, ThatAreAheadOrBehind_AreTaken) {
       << "replaced";
 }
 
-TEST(MemberLists, OfAnotherCluster_AreRefused_AlsoOnAMachineThatWasUsedBefore) {
+TEST(MemberLists, ListOfAnotherCluster_IsRejected_EvenOnAReusedMachine) {
   EXPECT_EQ(refusal({{"n1", "g:1"}, {"n2", "g:2"}, {"n3", "g:3"}}, kInitial, kInitial),
             ErrorCode::kWrongCluster);
   EXPECT_EQ(refusal({{"n1", "h:1"}, {"n2", "g:2"}, {"n3", "g:3"}}, kInitial, kInitial),
             ErrorCode::kWrongCluster)
-      << "only its own place is the same";
+      << "only its own entry matches";
   EXPECT_EQ(refusal({{"n1", "h:1"}}, kInitial, kInitial), ErrorCode::kWrongCluster);
   EXPECT_EQ(refusal(kInitial, {}, {}), ErrorCode::kWrongCluster)
       << "it joined, and was never added";
 }
 
-TEST(MemberLists, OfAClusterOfOne_MayMove) {
+TEST(MemberLists, OnlyMember_MayChangeItsAddress) {
   EXPECT_TRUE(taken({{"n1", "h:11"}}, {{"n1", "h:1"}}, {{"n1", "h:1"}}));
   EXPECT_TRUE(taken({{"n1", "h:11"}}, kInitial, {{"n1", "h:1"}})) << "the others were removed";
   EXPECT_EQ(refusal(kInitial, {{"n1", "h:1"}}, {{"n1", "h:1"}}), ErrorCode::kWrongCluster);
@@ -56,7 +56,7 @@ TEST(MemberLists, AreComparedByName) {
             "n1 missing, n2=h:22 instead of n2=h:2, n4=h:4 added");
 }
 
-TEST(KnownMembers, AreThoseOfTheNewestConfiguration_WithTheNamesThatAreKnown) {
+TEST(KnownMembers, ComeFromTheNewestConfiguration) {
   Identity identity{
       .cluster = ClusterId(1), .member = MemberId(1), .name = "n1", .incarnation = {}};
   identity.initial = {{MemberId(1), {"n1", "h:1"}}, {MemberId(2), {"n2", "h:2"}}};
@@ -75,7 +75,7 @@ TEST(KnownMembers, AreThoseOfTheNewestConfiguration_WithTheNamesThatAreKnown) {
   restored.entries.push_back(
       {.id = {.term = Term(1), .index = Index(2)}, .type = raft::EntryType::kNoop, .payload = {}});
   Machine machine;
-  // The log has the name of the third, but nobody has applied it yet.
+  // The third member's name is in the log, but has not been applied yet.
   const MemberList list{{"n1", "h:1"}, {"n2", "h:22"}, {"n7", "h:7"}};
   EXPECT_EQ(known_members(identity, restored, machine.state(), list), list);
   EXPECT_EQ(known_members(identity, restored, machine.state(), {}),

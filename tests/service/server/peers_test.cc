@@ -1,4 +1,4 @@
-// What the log and the clients are told about members that are missing.
+// Log lines and error messages about unreachable peers.
 #include "service/server/peers.h"
 
 #include <gmock/gmock.h>
@@ -38,7 +38,7 @@ class PeersTest : public testing::Test {
 
 using Lines = std::vector<std::string>;
 
-TEST_F(PeersTest, OneThatIsLost_IsReportedOnce_AndOnceWhenItIsBack) {
+TEST_F(PeersTest, OutageAndRecovery_AreLoggedOnceEach) {
   peers_.reached(kSecond);
   EXPECT_EQ(lines(), Lines{});
   fail(kSecond);
@@ -54,7 +54,7 @@ TEST_F(PeersTest, OneThatIsLost_IsReportedOnce_AndOnceWhenItIsBack) {
   EXPECT_EQ(lines(), Lines{});
 }
 
-TEST_F(PeersTest, OneThatWasNeverThere_IsNotBack_ButThere) {
+TEST_F(PeersTest, FirstConnection_IsNotLoggedAsAReturn) {
   fail(kSecond);
   now_ += Peers::kGrace;
   EXPECT_EQ(lines().size(), 1u);
@@ -62,7 +62,7 @@ TEST_F(PeersTest, OneThatWasNeverThere_IsNotBack_ButThere) {
   EXPECT_EQ(lines(), Lines{"n2 (h:2) can be reached now"});
 }
 
-TEST_F(PeersTest, AQuickRestart_IsNoNews) {
+TEST_F(PeersTest, ShortOutage_IsNotLogged) {
   peers_.reached(kSecond);
   fail(kSecond);
   now_ += Peers::kGrace - milliseconds(1);
@@ -72,7 +72,7 @@ TEST_F(PeersTest, AQuickRestart_IsNoNews) {
   EXPECT_EQ(lines(), Lines{});
 }
 
-TEST_F(PeersTest, AnotherCause_IsReportedToo) {
+TEST_F(PeersTest, NewCause_IsLogged) {
   fail(kSecond);
   now_ += Peers::kGrace;
   lines();
@@ -80,7 +80,7 @@ TEST_F(PeersTest, AnotherCause_IsReportedToo) {
   EXPECT_EQ(lines(), Lines{"n2 (h:2) cannot be reached: No route to host"});
 }
 
-TEST_F(PeersTest, OneThatComesAndGoes_DoesNotFloodTheLog_WhichEndsWithTheTruth) {
+TEST_F(PeersTest, FlappingPeer_IsRateLimited_AndItsFinalStateIsLogged) {
   std::size_t told = 0;
   const Instant begin = now_;
   while (now_ - begin < Peers::kLinesWindow) {
@@ -97,7 +97,7 @@ TEST_F(PeersTest, OneThatComesAndGoes_DoesNotFloodTheLog_WhichEndsWithTheTruth) 
   EXPECT_EQ(lines(), Lines{"n2 (h:2) cannot be reached: Connection refused"});
 }
 
-TEST_F(PeersTest, OthersThatMisbehave_DoNotFloodTheLog_EachWithItsOwnLimit) {
+TEST_F(PeersTest, ProtocolErrors_AreRateLimitedPerPeer) {
   for (std::uint64_t id = 10; id < 1000; ++id) misbehave(MemberId(id), "nonsense");
   EXPECT_EQ(lines().size(), Peers::kLinesMax);
   for (int i = 0; i < 1000; ++i) misbehave(kSecond, "nonsense");
@@ -106,7 +106,7 @@ TEST_F(PeersTest, OthersThatMisbehave_DoNotFloodTheLog_EachWithItsOwnLimit) {
   EXPECT_EQ(lines().size(), Peers::kLinesMax - 1);
 }
 
-TEST_F(PeersTest, WhatTheOtherSideSays_StaysOnOneLine_AndShort) {
+TEST_F(PeersTest, TextFromAPeer_IsEscapedAndTruncated) {
   misbehave(kSecond, "a\nb\x1b[2J" + std::string(1'000'000, 'x'));
   const Lines told = lines();
   ASSERT_EQ(told.size(), 1u);
@@ -114,23 +114,22 @@ TEST_F(PeersTest, WhatTheOtherSideSays_StaysOnOneLine_AndShort) {
   EXPECT_LT(told[0].size(), 2000u);
 }
 
-TEST_F(PeersTest, WithoutALeader_WhoIsMissingIsNamed_WithAddressAndCause) {
+TEST_F(PeersTest, NoLeaderMessage_NamesMissingPeersWithAddressAndCause) {
   fail(kSecond);
-  fail(kThird, "nobody answers in time");
+  fail(kThird, "timed out");
   EXPECT_EQ(peers_.why_no_leader(configuration_),
             "no leader is known: a majority of the members is out of reach: n2 at h:2: Connection "
-            "refused; n3 at h:3: nobody answers in time");
+            "refused; n3 at h:3: timed out");
   peers_.reached(kSecond);
-  EXPECT_EQ(
-      peers_.why_no_leader(configuration_),
-      "no leader is known: none has been elected yet; out of reach: n3 at h:3: nobody answers "
-      "in time");
+  EXPECT_EQ(peers_.why_no_leader(configuration_),
+            "no leader is known: none has been elected yet; out of reach: n3 at h:3: timed "
+            "out");
   peers_.waits(kSecond, "the first start waits for n3 at h:3");
   EXPECT_THAT(peers_.why_no_leader(configuration_),
-              HasSubstr("; n2 says: the first start waits for n3 at h:3"));
+              HasSubstr("; n2 reports: the first start waits for n3 at h:3"));
 }
 
-TEST_F(PeersTest, AMemberThatWasRemoved_IsForgotten) {
+TEST_F(PeersTest, RemovedMember_IsNotLogged) {
   fail(kSecond);
   peers_.members_are({{kFirst, "h:1"}, {kThird, "h:3"}});
   now_ += Peers::kGrace;
@@ -159,25 +158,26 @@ class Explanations : public testing::Test {
                               .client_address = {}};
 };
 
-TEST_F(Explanations, NameWhereTwoListsDiffer) {
+TEST_F(Explanations, ShowsTheDifference_WhenMemberListsDiffer) {
   found_.initial_cluster = "n1=h:1,n2=h:2,n3=h:33";
-  EXPECT_EQ(of(found_),
-            "it was started with another --initial-cluster than this member: n3=h:33 instead of "
-            "n3=h:3");
+  EXPECT_EQ(
+      of(found_),
+      "it was started with a different --initial-cluster than this member: n3=h:33 instead of "
+      "n3=h:3");
 }
 
-TEST_F(Explanations, NameWhoAnswersInstead) {
+TEST_F(Explanations, NamesTheMemberThatAnswered) {
   found_.cluster = self_.cluster;
   found_.name = "n3";
   EXPECT_EQ(of(found_), "n3 answers there, not n2");
 }
 
-TEST_F(Explanations, SuspectAListThatWasForgotten) {
+TEST_F(Explanations, SuggestsAMissingList_WhenThePeerIsAlone) {
   found_.initial_cluster = "n2=h:2";
   EXPECT_THAT(of(found_), HasSubstr("was --initial-cluster forgotten there?"));
 }
 
-TEST_F(Explanations, OfAnOlderVersion_MakeDoWithTheCluster) {
+TEST_F(Explanations, IsGeneric_WhenAnOlderVersionSendsNoList) {
   EXPECT_EQ(of(found_), "it belongs to another cluster");
 }
 

@@ -1,4 +1,4 @@
-// What a member makes of what others say about its place.
+// How a member reacts to removal, stale data, and claims that it belongs to another cluster.
 #include "service/server/place.h"
 
 #include <gtest/gtest.h>
@@ -24,7 +24,7 @@ raft::Configuration configuration_of(std::vector<MemberId> voters) {
   return configuration;
 }
 
-// A cluster of one that has just begun.
+// A cluster of one on its first start.
 class NewClusterOfOne : public testing::Test {
  protected:
   explicit NewClusterOfOne(int starts = 1) : place_(make(starts)) {
@@ -70,31 +70,31 @@ class NewClusterOfOne : public testing::Test {
   Place place_;
 };
 
-// The same, started a second time.
+// The same on its second start.
 class ClusterOfOneOfBefore : public NewClusterOfOne {
  protected:
   ClusterOfOneOfBefore() : NewClusterOfOne(2) {}
 };
 
-TEST_F(NewClusterOfOne, WithNothingInIt_GivesWayToTheClusterThatKnowsItsMember) {
+TEST_F(NewClusterOfOne, ShutsDown_WhenEmptyAndClaimedByAnotherCluster) {
   claim();
   ASSERT_TRUE(ended_);
   EXPECT_EQ(ended_->code, ErrorCode::kWrongIncarnation);
   EXPECT_TRUE(marked());
 }
 
-TEST_F(NewClusterOfOne, ThatIsRemoved_EndsOnceItIsMarkedAndHasSaidWhatItHadToSay) {
+TEST_F(NewClusterOfOne, Removal_WritesTheMarkerThenShutsDownAfterADelay) {
   place_.on_fact(raft::Removed{Index(2)});
   queue_.run_one();
   scope_.poll();
   EXPECT_TRUE(marked());
-  EXPECT_FALSE(ended_) << "the answers that it has are to leave first";
+  EXPECT_FALSE(ended_) << "pending responses must be sent first";
   pass();
   ASSERT_TRUE(ended_);
   EXPECT_EQ(ended_->code, ErrorCode::kMemberRemoved);
 }
 
-TEST_F(NewClusterOfOne, WhoseDataIsAnOlderCopy_EndsOnceItIsMarked) {
+TEST_F(NewClusterOfOne, MarksDataDamagedAndShutsDown_WhenItIsAnOlderCopy) {
   place_.on_fact(raft::EntriesForgotten{Index(62), {Term(3), Index(50)}});
   queue_.run_one();
   scope_.poll();
@@ -111,7 +111,7 @@ TEST_F(NewClusterOfOne, WhoseDataIsAnOlderCopy_EndsOnceItIsMarked) {
       << ended_->message;
 }
 
-TEST_F(NewClusterOfOne, WhoseDataIsOvertakenByOlderCopies_EndsOnceItIsMarked) {
+TEST_F(NewClusterOfOne, MarksDataDamagedAndShutsDown_WhenTheClusterLostItsEntries) {
   place_.on_fact(raft::StateContradicted{{Term(9), Index(51)}, {Term(3), Index(62)}});
   queue_.run_one();
   scope_.poll();
@@ -121,13 +121,13 @@ TEST_F(NewClusterOfOne, WhoseDataIsOvertakenByOlderCopies_EndsOnceItIsMarked) {
   EXPECT_EQ(ended_->code, ErrorCode::kCorrupt);
 }
 
-TEST_F(ClusterOfOneOfBefore, WithNothingInIt_BelievesNobody) {
+TEST_F(ClusterOfOneOfBefore, IgnoresClaims_EvenWhenEmpty) {
   claim();
   EXPECT_FALSE(ended_);
   EXPECT_FALSE(marked());
 }
 
-TEST_F(NewClusterOfOne, ThatGrows_HearsTheNewMemberOnceItsDiskIsWrittenDown) {
+TEST_F(NewClusterOfOne, AcceptsANewMember_OnceItsIncarnationIsDurable) {
   const MemberId other(2);
   ASSERT_TRUE(place_.meet({other, Incarnation(7)}).promise().wait(scope_).ok());
   EXPECT_TRUE(place_.hears(other));
@@ -137,7 +137,7 @@ TEST_F(NewClusterOfOne, ThatGrows_HearsTheNewMemberOnceItsDiskIsWrittenDown) {
   EXPECT_TRUE(place_.hears(other));
 }
 
-TEST_F(NewClusterOfOne, ThatRemovesWhomItIsStillMeeting_DoesNotLetItIn) {
+TEST_F(NewClusterOfOne, RejectsAPeer_WhenItIsRemovedDuringTheHandshake) {
   const MemberId other(2);
   const auto both = configuration_of({kSelf, other});
   place_.on_fact(raft::ConfigurationChanged{Index(2), both});
@@ -148,28 +148,28 @@ TEST_F(NewClusterOfOne, ThatRemovesWhomItIsStillMeeting_DoesNotLetItIn) {
   EXPECT_EQ(meeting.wait(scope_).error().code, ErrorCode::kMemberRemoved);
 }
 
-TEST_F(NewClusterOfOne, WithDataInIt_BelievesNobody) {
+TEST_F(NewClusterOfOne, IgnoresClaims_WhenItHasKeys) {
   machine_.write(commands::put("k", "v"));
   claim();
   EXPECT_FALSE(ended_);
   EXPECT_FALSE(marked());
 }
 
-TEST_F(NewClusterOfOne, WithALease_BelievesNobody) {
+TEST_F(NewClusterOfOne, IgnoresClaims_WhenItHasALease) {
   machine_.write(commands::grant(1, {.ttl_ms = 60'000}));
   claim();
   EXPECT_FALSE(ended_);
   EXPECT_FALSE(marked());
 }
 
-TEST_F(NewClusterOfOne, ThatHasGrown_BelievesNobody) {
+TEST_F(NewClusterOfOne, IgnoresClaims_WhenItHasGrown) {
   place_.on_fact(raft::ConfigurationChanged{Index(2), configuration_of({kSelf, MemberId(2)})});
   claim();
   EXPECT_FALSE(ended_);
   EXPECT_FALSE(marked());
 }
 
-TEST_F(NewClusterOfOne, ThatHasGrownAndShrunk_BelievesNobody) {
+TEST_F(NewClusterOfOne, IgnoresClaims_WhenItHasGrownAndShrunk) {
   machine_.state().apply(machine_.next_configuration(configuration_of({kSelf})), nullptr);
   claim();
   EXPECT_FALSE(ended_);

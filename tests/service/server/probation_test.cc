@@ -16,20 +16,20 @@ Identity member_one_of(std::uint64_t members) {
   return identity;
 }
 
-// How many of the others have to accept it.
+// The number of peers that must accept the member.
 std::uint64_t needed(std::uint64_t members) {
   Probation probation(member_one_of(members), {}, false);
   std::uint64_t accepted = 0;
   for (std::uint64_t id = 2; !probation.over() && id <= members; ++id) {
     EXPECT_TRUE(probation.accepted_by(MemberId(id)));
-    EXPECT_FALSE(probation.accepted_by(MemberId(id))) << "one counts once";
+    EXPECT_FALSE(probation.accepted_by(MemberId(id))) << "each peer counts once";
     ++accepted;
   }
   EXPECT_TRUE(probation.over());
   return accepted;
 }
 
-TEST(Probation, EndsWithTheLeastNumber_OfWhichAnyTwoSetsHaveAMemberInCommon) {
+TEST(Probation, IsTheSmallestSizeAtWhichAnyTwoSetsIntersect) {
   EXPECT_EQ(needed(2), 1u);
   EXPECT_EQ(needed(3), 2u);
   EXPECT_EQ(needed(4), 2u);
@@ -52,12 +52,12 @@ TEST(Probation, EndsWithTheLeastNumber_OfWhichAnyTwoSetsHaveAMemberInCommon) {
   }
 }
 
-TEST(Probation, DoesNotConcern_WhoHasPromisedNothingUnderItsName) {
+TEST(Probation, IsNotNeeded_ForALoneOrJoiningMember) {
   EXPECT_TRUE(Probation(member_one_of(1), {}, false).over());
   EXPECT_TRUE(Probation(member_one_of(0), {}, false).over()) << "it joins later";
 }
 
-TEST(Probation, DoesNotConcern_WhoStillHasItsDisk) {
+TEST(Probation, IsNotNeeded_WhenTheDiskHasData) {
   raft::Restored voted;
   voted.hard_state.term = Term(1);
   EXPECT_TRUE(Probation(member_one_of(3), voted, false).over());
@@ -65,10 +65,10 @@ TEST(Probation, DoesNotConcern_WhoStillHasItsDisk) {
   flushed.applied = {.term = Term(1), .index = Index(5)};
   EXPECT_TRUE(Probation(member_one_of(3), flushed, false).over());
   EXPECT_FALSE(Probation(member_one_of(3), {}, false).over());
-  EXPECT_TRUE(Probation(member_one_of(3), {}, true).over()) << "it was over before";
+  EXPECT_TRUE(Probation(member_one_of(3), {}, true).over()) << "reached before";
 }
 
-TEST(Probation, IsNotEnded_ByStrangers) {
+TEST(Probation, IgnoresNonMembers) {
   Probation probation(member_one_of(3), {}, false);
   EXPECT_FALSE(probation.accepted_by(MemberId(1)));
   EXPECT_FALSE(probation.accepted_by(MemberId(8)));
@@ -76,7 +76,7 @@ TEST(Probation, IsNotEnded_ByStrangers) {
   EXPECT_FALSE(probation.over());
 }
 
-TEST(Probation, NamesThoseThatItWaitsFor) {
+TEST(Probation, Message_NamesTheMissingPeers) {
   const auto describe = [](MemberId member) { return fmt::format("n{} at h:{}", member, member); };
   Probation of_three(member_one_of(3), {}, false);
   EXPECT_EQ(of_three.text(describe), "the first start waits for n2 at h:2; n3 at h:3");

@@ -18,14 +18,14 @@ std::vector<FileSetting> parsed(const std::string& text) {
   return settings ? *settings : std::vector<FileSetting>();
 }
 
-// Of a text with one setting.
+// The values of the only setting in `text`.
 Strings values_in(const std::string& text) {
   const auto settings = parsed(text);
   EXPECT_EQ(settings.size(), 1u) << text;
   return settings.empty() ? Strings() : settings.front().values;
 }
 
-TEST(SettingsFile, Line_IsNameAndValue_HoweverTheyAreSet) {
+TEST(SettingsFile, Line_IsParsedInEverySyntax) {
   for (const std::string line :
        {"name = n1", "name=n1", "\tname\t=\tn1  ", "name: n1", "name = \"n1\"", "name = 'n1'",
         "\"name\" = \"n1\"", "name = n1 # the first", "name = n1\t; the first", "name = 'n1'#x",
@@ -39,7 +39,7 @@ TEST(SettingsFile, Line_IsNameAndValue_HoweverTheyAreSet) {
   }
 }
 
-TEST(SettingsFile, Value_IsWhatIsSeen) {
+TEST(SettingsFile, Value_ExcludesQuotesAndComments) {
   EXPECT_EQ(values_in("d = /srv/my data"), Strings{"/srv/my data"});
   EXPECT_EQ(values_in("d = /srv/my data  # the disk"), Strings{"/srv/my data"});
   EXPECT_EQ(values_in("d = \"d1 # the disk\""), Strings{"d1 # the disk"});
@@ -54,7 +54,7 @@ TEST(SettingsFile, Value_IsWhatIsSeen) {
   EXPECT_EQ(values_in("a = [::1]:4701"), Strings{"[::1]:4701"});
 }
 
-TEST(SettingsFile, List_MayGoOverSeveralLines) {
+TEST(SettingsFile, List_MaySpanSeveralLines) {
   EXPECT_EQ(values_in("m = a=h:1,b=h:2"), Strings{"a=h:1,b=h:2"});
   EXPECT_EQ(values_in("m = a=h:1, b=h:2 # two"), Strings{"a=h:1, b=h:2"});
   const Strings two = {"a=h:1", "b=h:2"};
@@ -70,7 +70,7 @@ TEST(SettingsFile, List_MayGoOverSeveralLines) {
   EXPECT_EQ(values_in("m = [[::1]:1, [::2]:2]"), (Strings{"[::1]:1", "[::2]:2"}));
 }
 
-TEST(SettingsFile, Lines_AreCounted_WhateverEndsThem) {
+TEST(SettingsFile, LineNumbers_AreRightForEveryLineEnding) {
   for (const std::string end : {"\n", "\r\n", "\r"}) {
     const auto settings =
         parsed("# one" + end + "a = 1" + end + "b = [" + end + "2]" + end + end + "c = 3");
@@ -87,7 +87,7 @@ TEST(SettingsFile, Empty_HasNoSettings) {
   }
 }
 
-TEST(SettingsFile, WhatCanBeReadInTwoWays_IsRefusedWithLineAndCause) {
+TEST(SettingsFile, AmbiguousLine_IsRejectedWithLineAndCause) {
   for (const auto& [text, reason] : std::initializer_list<std::pair<const char*, const char*>>{
            {"a = 1\nname n1", "2: expected NAME = VALUE, not \"name n1\""},
            {"name == n1", "1: expected NAME = VALUE"},
@@ -99,12 +99,12 @@ TEST(SettingsFile, WhatCanBeReadInTwoWays_IsRefusedWithLineAndCause) {
            {"d = d1;", "1: put quotes around the value if the ; belongs to it"},
            {"d = /srv/\"my data\"", "1: put the quotes around the whole value"},
            {"d = \xE2\x80\x9Cmy data\xE2\x80\x9D", "1: put the quotes around the whole value"},
-           {"\nd = \"d1", "2: the opening quote has no closing one"},
-           {"d = \"a\"b", "1: there is more after the closing quote"},
-           {"d = \"a\\\"b\"", "1: there is more after the closing quote"},
+           {"\nd = \"d1", "2: the closing quote is missing"},
+           {"d = \"a\"b", "1: unexpected text after the closing quote"},
+           {"d = \"a\\\"b\"", "1: unexpected text after the closing quote"},
            {"m = [a\n,b", "1: the list has no closing ]"},
            {"m = [\"a\" \"b\"]", "1: expected a comma or ]"},
-           {"m = [a] b", "1: there is more after the ]"},
+           {"m = [a] b", "1: unexpected text after the ]"},
            {"m = a,\n", "nothing follows"},
            {"m = a,\n# b", "nothing follows"},
            {"m = a \\", "nothing follows"},
@@ -114,7 +114,7 @@ TEST(SettingsFile, WhatCanBeReadInTwoWays_IsRefusedWithLineAndCause) {
            {"a = 1\nb = \x01", "2: there is a control character"},
            {"\xFF\xFEn\0a\0", "control character"},
        }) {
-    // The last one has a zero in it.
+    // The last case contains NUL bytes.
     const std::string whole = text[0] == '\xFF' ? std::string(text, 6) : std::string(text);
     const auto settings = parse_settings(whole);
     ASSERT_FALSE(settings.ok()) << text;
@@ -123,13 +123,13 @@ TEST(SettingsFile, WhatCanBeReadInTwoWays_IsRefusedWithLineAndCause) {
   }
 }
 
-// Blanks, quotes (one kind), comments, brackets, separators.
+// Spaces, one kind of quote, comment characters, brackets and separators.
 rc::Gen<std::string> any_value() {
   return rc::gen::container<std::string>(
       rc::gen::elementOf(std::string("ab1 #;=:,[]\\/-.'~$\xC3\xA9")));
 }
 
-RC_GTEST_PROP(SettingsFile, WhatIsWritten_IsReadBackTheSame, ()) {
+RC_GTEST_PROP(SettingsFile, Values_RoundTrip, ()) {
   const auto values = *rc::gen::container<Strings>(any_value());
   const std::string end = *rc::gen::element<std::string>("\n", "\r\n", "\r");
   std::string text = *rc::gen::element<std::string>("", "\xEF\xBB\xBF", "# first" + end);
@@ -145,7 +145,7 @@ RC_GTEST_PROP(SettingsFile, WhatIsWritten_IsReadBackTheSame, ()) {
   }
 }
 
-RC_GTEST_PROP(SettingsFile, AnyTextAtAll_IsReadOrRefusedWithItsLine, ()) {
+RC_GTEST_PROP(SettingsFile, AnyText_IsParsedOrRejectedWithALineNumber, ()) {
   const auto text = *rc::gen::container<std::string>(
       rc::gen::elementOf(std::string("ab  ==::\n\n\n\r[]\"'#;,\\-\t")));
   const auto settings = parse_settings(text);

@@ -1,4 +1,4 @@
-// A state from one store to another: saved, sent in pieces, received, installed, reloaded.
+// A state on a real store: snapshot transfer to another store, and reuse of freed space.
 #include <gtest/gtest.h>
 
 #include "service/server/random.h"
@@ -9,7 +9,7 @@
 namespace coord::service {
 namespace {
 
-using namespace commands;  // NOLINT: the language of these tests
+using namespace commands;  // NOLINT: the tests' command builders
 
 class Sender {
  public:
@@ -43,7 +43,7 @@ class Sender {
   StateSnapshots snapshots_;
 };
 
-// Takes in what a leader sends.
+// The follower's side of a snapshot transfer.
 class Receiver {
  public:
   explicit Receiver(Kept& kept) : kept_(kept), sender_(kept) {}
@@ -90,7 +90,7 @@ void fill(Kept& kept) {
   kept.checkpoint();
 }
 
-TEST(SnapshotOfAState, ArrivesAsTheSameState) {
+TEST(SnapshotOfAState, ReproducesTheState) {
   Kept ahead;
   fill(ahead);
   Sender sender(ahead);
@@ -105,7 +105,7 @@ TEST(SnapshotOfAState, ArrivesAsTheSameState) {
     const auto stored = receiver.store(*snapshot, offset, piece);
     ASSERT_TRUE(stored.ok()) << stored.error().message;
     EXPECT_EQ(*stored, offset + piece.size());
-    // One that comes again, and one after a gap: the leader learns where to go on.
+    // A duplicate chunk and one after a gap both return the offset to resume from.
     EXPECT_EQ(receiver.store(*snapshot, offset, piece).value(), *stored);
     EXPECT_EQ(receiver.store(*snapshot, *stored + 1, piece).value(), *stored);
     offset = *stored;
@@ -128,7 +128,7 @@ TEST(SnapshotOfAState, ArrivesAsTheSameState) {
   EXPECT_EQ(behind.everything(), ahead.everything());
 }
 
-TEST(SnapshotOfAState, ThatArrivesDamagedOrIncomplete_IsRefused) {
+TEST(SnapshotOfAState, IsRejected_WhenDamagedOrIncomplete) {
   Kept ahead;
   fill(ahead);
   Sender sender(ahead);
@@ -137,9 +137,9 @@ TEST(SnapshotOfAState, ThatArrivesDamagedOrIncomplete_IsRefused) {
   Kept behind;
   const std::string before = behind.everything();
   Receiver receiver(behind);
-  EXPECT_FALSE(receiver.finish(snapshot->last()).ok()) << "nothing has come";
+  EXPECT_FALSE(receiver.finish(snapshot->last()).ok()) << "nothing received";
   ASSERT_TRUE(receiver.store(*snapshot, 0, all.slice(0, 1000)).ok());
-  EXPECT_FALSE(receiver.finish(snapshot->last()).ok()) << "it is not whole";
+  EXPECT_FALSE(receiver.finish(snapshot->last()).ok()) << "incomplete";
 
   std::string damaged(all.view());
   damaged[damaged.size() / 2] ^= 1;
@@ -148,19 +148,19 @@ TEST(SnapshotOfAState, ThatArrivesDamagedOrIncomplete_IsRefused) {
   ASSERT_FALSE(finished.ok());
   EXPECT_EQ(finished.error().code, ErrorCode::kCorrupt);
   ASSERT_TRUE(receiver.store(*snapshot, 0, all).ok());
-  EXPECT_FALSE(receiver.finish({Term(9), Index(9)}).ok()) << "it is of another entry";
+  EXPECT_FALSE(receiver.finish({Term(9), Index(9)}).ok()) << "wrong last entry";
   ASSERT_TRUE(receiver.store(*snapshot, 0, all).ok());
   EXPECT_TRUE(receiver.finish(snapshot->last()).ok());
   EXPECT_EQ(behind.everything(), before) << "it was not installed";
 }
 
-TEST(StateSnapshots, GiveTheSameFileToSeveral_UnlessItIsOfNoUse) {
+TEST(StateSnapshots, ShareOneFile_UnlessItIsDamagedOrTooOld) {
   Kept kept;
   kept.write(put("k", "v"));
   kept.checkpoint();
   Sender sender(kept);
   const auto first = sender.open();
-  EXPECT_EQ(sender.open(), first) << "while somebody is sent it, others are too";
+  EXPECT_EQ(sender.open(), first) << "concurrent transfers share it";
   first->spoil();
   const auto second = sender.open();
   EXPECT_NE(second, first);
@@ -174,7 +174,7 @@ TEST(StateSnapshots, GiveTheSameFileToSeveral_UnlessItIsOfNoUse) {
       << "it is still there for its readers";
 }
 
-TEST(StateSnapshots, WhenTheyAreGone_NobodyIsCalled) {
+TEST(StateSnapshots, RunNoCallbacks_AfterDestruction) {
   Kept kept;
   kept.write(put("k", "v"));
   kept.checkpoint();
@@ -182,10 +182,10 @@ TEST(StateSnapshots, WhenTheyAreGone_NobodyIsCalled) {
   {
     Sender sender(kept);
     snapshot = sender.open();
-    snapshot->read(0, 100, [](const Result<Bytes>&) { ADD_FAILURE() << "nobody is told"; });
-    sender.snapshots().open(Index(1'000'000), [](auto) { ADD_FAILURE() << "nobody is told"; });
+    snapshot->read(0, 100, [](const Result<Bytes>&) { ADD_FAILURE() << "called back"; });
+    sender.snapshots().open(Index(1'000'000), [](auto) { ADD_FAILURE() << "called back"; });
   }
-  snapshot->read(0, 100, [](const Result<Bytes>&) { ADD_FAILURE() << "nor later"; });
+  snapshot->read(0, 100, [](const Result<Bytes>&) { ADD_FAILURE() << "called back later"; });
   kept.f.store.reset();
   while (!kept.f.queue.empty()) kept.f.queue.run_one();
 }

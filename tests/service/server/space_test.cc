@@ -8,9 +8,9 @@ namespace {
 
 using namespace commands;  // NOLINT: the language of these tests
 
-// In each round every key is written once, and the history goes behind them: from some time on the
-// data file does not grow any more.
-TEST(Space, OfOverwrittenKeys_IsUsedAgain) {
+// Each round overwrites every key and compacts the history. After a warm-up the data file must stop
+// growing.
+TEST(Space, IsReused_AfterCompaction) {
   constexpr int kKeys = 500;
   constexpr std::uint64_t kKept = 800;
   Kept kept;

@@ -12,12 +12,12 @@ namespace coord::service {
 
 namespace {
 
-Error wrong(std::string_view address, const std::string& why) {
+Error bad_address(std::string_view address, const std::string& why) {
   return make_error(ErrorCode::kInvalidArgument, "{} is not HOST:PORT: {}", printable(address),
                     why);
 }
 
-std::string without_blanks_around(std::string_view text) {
+std::string trim_blanks(std::string_view text) {
   text.remove_prefix(std::min(text.find_first_not_of(" \t"), text.size()));
   return std::string(text.substr(0, text.find_last_not_of(" \t") + 1));
 }
@@ -26,7 +26,7 @@ std::vector<std::string> split(std::string_view text) {
   std::vector<std::string> parts;
   for (std::size_t begin = 0; begin <= text.size();) {
     const std::size_t end = std::min(text.find(',', begin), text.size());
-    parts.push_back(without_blanks_around(text.substr(begin, end - begin)));
+    parts.push_back(trim_blanks(text.substr(begin, end - begin)));
     begin = end + 1;
   }
   return parts;
@@ -41,15 +41,15 @@ Error empty_part(std::string_view list) {
 
 Status check_address(std::string_view address) {
   if (const auto scheme = address.find("://"); scheme != std::string_view::npos) {
-    return wrong(address, "leave out " + printable(address.substr(0, scheme + 3)));
+    return bad_address(address, "leave out " + printable(address.substr(0, scheme + 3)));
   }
   if (address.starts_with(':')) {
-    return wrong(address, "the host is missing (use 0.0.0.0 to listen on all interfaces)");
+    return bad_address(address, "the host is missing (use 0.0.0.0 to listen on all interfaces)");
   }
   if (address.find(':') == std::string_view::npos) {
-    return wrong(address, "it needs a host and a port, as in 10.0.0.1:4701");
+    return bad_address(address, "it needs a host and a port, as in 10.0.0.1:4701");
   }
-  if (!is_host_port(address)) return wrong(address, "10.0.0.1:4701 is an example");
+  if (!is_host_port(address)) return bad_address(address, "10.0.0.1:4701 is an example");
   if (auto parsed = rpc::parse_host_and_port(address); !parsed) return parsed.error();
   return {};
 }
@@ -88,8 +88,8 @@ Result<std::map<std::string, std::string>> parse_cluster(std::string_view text) 
     if (equals == std::string::npos) {
       return make_error(ErrorCode::kInvalidArgument, "{} is not NAME=HOST:PORT", printable(part));
     }
-    const std::string name = without_blanks_around(part.substr(0, equals));
-    const std::string address = without_blanks_around(part.substr(equals + 1));
+    const std::string name = trim_blanks(part.substr(0, equals));
+    const std::string address = trim_blanks(part.substr(equals + 1));
     if (Status status = check_member_name(name); !status.ok()) return status.error();
     if (Status status = check_address(address); !status.ok()) return status.error();
     if (reach_of(address) == Reach::kNowhere) {

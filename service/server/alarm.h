@@ -11,9 +11,9 @@
 
 namespace coord::service {
 
-class Alarm {
+class WakeupTimer {
  public:
-  explicit Alarm(kj::Timer& timer) : timer_(timer) {}
+  explicit WakeupTimer(kj::Timer& timer) : timer_(timer) {}
 
   // An early turn is harmless, so a pending timer is kept when the deadline moves later, as it does
   // with every heartbeat. Must not be called from within the turn's own KJ events.
@@ -21,18 +21,18 @@ class Alarm {
     if (set_for_ && *set_for_ <= when && *set_for_ > now) return;
     set_for_ = when;
     const auto wait = std::max<std::int64_t>((when - now).count(), 0);
-    ringing_.emplace(ring(wait));
+    pending_.emplace(wait_for(wait));
   }
 
  private:
-  rpc::Task<void> ring(std::int64_t wait) {
+  rpc::Task<void> wait_for(std::int64_t wait) {
     co_await timer_.afterDelay(wait * kj::NANOSECONDS);
     set_for_.reset();
   }
 
   kj::Timer& timer_;
   std::optional<Instant> set_for_;
-  std::optional<rpc::Task<void>> ringing_;
+  std::optional<rpc::Task<void>> pending_;
 };
 
 }  // namespace coord::service

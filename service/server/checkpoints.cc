@@ -4,19 +4,20 @@
 
 namespace coord::service {
 
-Checkpoints::Checkpoints(State& state, Store& store, raft::Node& node, CheckpointOptions options)
+CheckpointScheduler::CheckpointScheduler(State& state, Store& store, raft::Node& node,
+                                         CheckpointOptions options)
     : state_(state),
       store_(store),
       node_(node),
       options_(options),
       written_(state.position().applied.index) {}
 
-void Checkpoints::look(Instant now) {
+void CheckpointScheduler::poll(Instant now) {
   if (store_.checkpointing()) return store_.go_on();
   if (due(now)) write();
 }
 
-bool Checkpoints::due(Instant now) {
+bool CheckpointScheduler::due(Instant now) {
   const Index applied = state_.position().applied.index;
   if (applied == written_) return false;
   if (!dirty_since_) dirty_since_ = now;
@@ -24,13 +25,13 @@ bool Checkpoints::due(Instant now) {
          applied - written_ >= options_.entries;
 }
 
-void Checkpoints::save_space(bool space_is_short) {
-  age_ = space_is_short ? options_.age_in_short_space : options_.age;
-  store_.set_checkpoint_bytes(
-      space_is_short ? std::min(options_.bytes, options_.bytes_in_short_space) : options_.bytes);
+void CheckpointScheduler::set_low_space(bool space_is_short) {
+  age_ = space_is_short ? options_.low_space_age : options_.age;
+  store_.set_checkpoint_bytes(space_is_short ? std::min(options_.bytes, options_.low_space_bytes)
+                                             : options_.bytes);
 }
 
-void Checkpoints::write() {
+void CheckpointScheduler::write() {
   // The position must reach the disk together with the changes applied up to it.
   state_.save();
   const raft::LogId through = state_.position().applied;

@@ -16,24 +16,24 @@ namespace coord::service {
 struct CheckpointOptions {
   // Bounds how much of the log a restart must replay.
   Duration age = seconds(10);
-  Duration age_in_short_space = milliseconds(500);
+  Duration low_space_age = milliseconds(500);
   // Entries that change nothing need a checkpoint too, or the log could never be truncated.
   std::uint64_t entries = 100'000;
   std::size_t bytes = limits::kCheckpointBytes;
-  std::size_t bytes_in_short_space = 3 * limits::kMiB;
+  std::size_t low_space_bytes = 3 * limits::kMiB;
 };
 
-class Checkpoints {
+class CheckpointScheduler {
  public:
-  Checkpoints(State& state, Store& store, raft::Node& node, CheckpointOptions options = {});
+  CheckpointScheduler(State& state, Store& store, raft::Node& node, CheckpointOptions options = {});
 
   // Starts a checkpoint if one is due, or continues the current one. Cheap.
-  void look(Instant now);
+  void poll(Instant now);
   // Writes everything applied so far. No other checkpoint may be in progress.
   void write();
   // When disk space is short, checkpoints are small enough to need no journal, and frequent enough
   // that space freed by compaction soon becomes reusable.
-  void save_space(bool space_is_short);
+  void set_low_space(bool space_is_short);
   // The last entry covered by the latest checkpoint, whether complete or in progress.
   Index written() const { return written_; }
 

@@ -72,24 +72,24 @@ class Values {
 };
 
 // The prefix of an error message: where the user finds the setting.
-std::string place_of(const std::string& name, const Value& value) {
+std::string location_of(const std::string& name, const Value& value) {
   if (value.in_file) return value.source + ": " + name;
   return value.source == "default" ? "--" + name : value.source;
 }
 
 // For an error that involves several settings: the location of the first one that was set.
-std::string place_of(const Values& values, std::initializer_list<const char*> names) {
+std::string location_of(const Values& values, std::initializer_list<const char*> names) {
   for (const char* name : names) {
-    if (values[name].source != "default") return place_of(name, values[name]);
+    if (values[name].source != "default") return location_of(name, values[name]);
   }
-  return place_of(*names.begin(), values[*names.begin()]);
+  return location_of(*names.begin(), values[*names.begin()]);
 }
 
 // ---- Reading flags, environment and file
 
 // `what` is "setting" or "flag". `prefix` goes before the suggested name.
 std::string unknown(std::string_view what, std::string_view prefix, std::string_view written) {
-  const std::string meant = name_meant(written);
+  const std::string meant = suggest_name(written);
   const std::string advice =
       meant.empty() || meant == written ? "" : fmt::format("; did you mean {}{}?", prefix, meant);
   return fmt::format("there is no {} {}{}", what, printable(written), advice);
@@ -107,17 +107,17 @@ Result<std::map<std::string, Value>> read_settings(const std::string& path) {
   if (!lines) return invalid("{}:{}", path, lines.error().message);
   std::map<std::string, Value> values;
   for (const FileSetting& line : *lines) {
-    const std::string place = fmt::format("{}:{}", path, line.line);
+    const std::string location = fmt::format("{}:{}", path, line.line);
     const Setting* setting = find_setting(line.name);
-    if (setting == nullptr) return invalid("{}: {}", place, unknown("setting", "", line.name));
+    if (setting == nullptr) return invalid("{}: {}", location, unknown("setting", "", line.name));
     if (line.values.size() > 1 && !setting->is_list()) {
       return invalid("{}: {} takes one value, not {} (a comma at the end of a line continues it)",
-                     place, setting->name, line.values.size());
+                     location, setting->name, line.values.size());
     }
     const std::string value = fmt::format("{}", fmt::join(line.values, ","));
-    const auto [earlier, added] = values.try_emplace(setting->name, Value{value, place, true});
+    const auto [earlier, added] = values.try_emplace(setting->name, Value{value, location, true});
     if (!added && earlier->second.text != value) {
-      return invalid("{}: {} was already set to a different value at {}", place, setting->name,
+      return invalid("{}: {} was already set to a different value at {}", location, setting->name,
                      earlier->second.source);
     }
   }
@@ -126,7 +126,7 @@ Result<std::map<std::string, Value>> read_settings(const std::string& path) {
 
 // Strips quotes that no shell has removed (`docker run --env-file` keeps them) and surrounding
 // whitespace, such as the trailing newline of a secret read from a file.
-std::string without_wrapping(std::string_view text) {
+std::string strip_quotes_and_space(std::string_view text) {
   constexpr std::string_view kBlanks = " \t\r\n";
   text.remove_prefix(std::min(text.find_first_not_of(kBlanks), text.size()));
   text = text.substr(0, text.find_last_not_of(kBlanks) + 1);
@@ -148,13 +148,13 @@ Result<std::optional<Value>> find_outside_file(const std::string& name, const CL
   if (!given.empty()) {
     // `--join $NOTHING --name=n1`
     if (given.front().starts_with("--")) return needs_value(flag);
-    return std::optional(Value{without_wrapping(given.front()), flag});
+    return std::optional(Value{strip_quotes_and_space(given.front()), flag});
   }
   const std::string variable = variable_of(name);
   const char* value = environment(variable.c_str());
   // An empty variable counts as unset.
   if (value == nullptr || *value == '\0') return std::optional<Value>();
-  return std::optional(Value{without_wrapping(value), variable});
+  return std::optional(Value{strip_quotes_and_space(value), variable});
 }
 
 Result<Values> read_all(const CLI::App& flags, Environment environment,
@@ -176,14 +176,14 @@ Result<Values> read_all(const CLI::App& flags, Environment environment,
   for (const Setting& setting : settings()) {
     auto outside = find_outside_file(setting.name, flags, environment);
     if (!outside) return outside.error();
-    Value value{setting.preset};
+    Value value{setting.default_value};
     if (*outside) {
       value = std::move(**outside);
     } else if (const auto found = in_file.find(setting.name); found != in_file.end()) {
       value = std::move(found->second);
     }
     auto text = read_value(setting, value.text);
-    if (!text) return invalid("{}: {}", place_of(setting.name, value), text.error().message);
+    if (!text) return invalid("{}: {}", location_of(setting.name, value), text.error().message);
     value.text = std::move(*text);
     values.set(setting.name, std::move(value));
   }
@@ -193,12 +193,12 @@ Result<Values> read_all(const CLI::App& flags, Environment environment,
 // ---- Deriving the configuration
 
 // Determines this member's cluster and its peer port.
-Status understand_cluster(const Values& values, ServerConfig& config) {
+Status derive_cluster(const Values& values, ServerConfig& config) {
   if (values.has("initial-cluster") && values.has("join")) {
     return invalid(
         "{}: initial-cluster starts a new cluster and join enters a running one: give "
         "one of them",
-        place_of(values, {"join", "initial-cluster"}));
+        location_of(values, {"join", "initial-cluster"}));
   }
   config.listen_peer = kDefaultPeerAddress;
   if (values.has("initial-cluster")) {
@@ -207,7 +207,7 @@ Status understand_cluster(const Values& values, ServerConfig& config) {
     const auto self = config.initial_cluster.find(config.name);
     if (self == config.initial_cluster.end()) {
       return invalid("{}: there is no member named '{}', which is this member's --name",
-                     place_of(values, {"initial-cluster"}), config.name);
+                     location_of(values, {"initial-cluster"}), config.name);
     }
     config.listen_peer = config.advertise_peer = self->second;
   }
@@ -218,17 +218,17 @@ Status understand_cluster(const Values& values, ServerConfig& config) {
 
 // Determines the advertised addresses. If a listen address is a wildcard, the host is taken from
 // the other port's address.
-Status understand_addresses(const Values& values, ServerConfig& config) {
+Status derive_addresses(const Values& values, ServerConfig& config) {
   for (const char* name : {"advertise-client", "advertise-peer"}) {
     if (!values.has(name) || reach_of(values.text(name)) != Reach::kNowhere) continue;
     return invalid(
         "{}: {} is a wildcard and cannot be advertised: use this machine's own address or name",
-        place_of(values, {name}), values.text(name));
+        location_of(values, {name}), values.text(name));
   }
   const std::string& given_peer = values.text("advertise-peer");
   if (config.initial_cluster_given && !given_peer.empty() && given_peer != config.advertise_peer) {
     return invalid("{}: {} differs from the address of '{}' in initial-cluster, {}",
-                   place_of(values, {"advertise-peer"}), given_peer, config.name,
+                   location_of(values, {"advertise-peer"}), given_peer, config.name,
                    config.advertise_peer);
   }
   config.listen_client = values.text("listen-client");
@@ -269,7 +269,7 @@ Status understand_addresses(const Values& values, ServerConfig& config) {
   return {};
 }
 
-Status understand_limits(const Values& values, ServerConfig& config) {
+Status derive_limits(const Values& values, ServerConfig& config) {
   config.limits.key_bytes_max = values.number("max-key-bytes");
   config.limits.value_bytes_max = values.number("max-value-bytes");
   config.limits.request_bytes_max = values.number("max-request-bytes");
@@ -281,26 +281,25 @@ Status understand_limits(const Values& values, ServerConfig& config) {
   return invalid(
       "{}: max-request-bytes ({}) must be more than max-key-bytes ({}) and "
       "max-value-bytes ({}) together",
-      place_of(values, {"max-request-bytes", "max-value-bytes", "max-key-bytes"}),
+      location_of(values, {"max-request-bytes", "max-value-bytes", "max-key-bytes"}),
       config.limits.request_bytes_max, config.limits.key_bytes_max, config.limits.value_bytes_max);
 }
 
-Status understand_timing(const Values& values, ServerConfig& config) {
+Status derive_timing(const Values& values, ServerConfig& config) {
   config.heartbeat = milliseconds(values.number("heartbeat-ms"));
   config.election = milliseconds(values.number("election-ms"));
   if (values.has("busy-poll-us")) config.busy_poll = microseconds(values.number("busy-poll-us"));
   if (config.election >= 5 * config.heartbeat) return {};
   return invalid("{}: election-ms ({}) must be at least 5 times heartbeat-ms ({})",
-                 place_of(values, {"election-ms", "heartbeat-ms"}), config.election.count(),
+                 location_of(values, {"election-ms", "heartbeat-ms"}), config.election.count(),
                  config.heartbeat.count());
 }
 
-Result<ServerConfig> understand(const Values& values) {
+Result<ServerConfig> derive_config(const Values& values) {
   ServerConfig config;
   config.name = values.text("name");
   config.data_dir = values.has("data-dir") ? values.text("data-dir") : "coord-data/" + config.name;
-  for (const auto part :
-       {understand_cluster, understand_addresses, understand_timing, understand_limits}) {
+  for (const auto part : {derive_cluster, derive_addresses, derive_timing, derive_limits}) {
     if (Status status = part(values, config); !status.ok()) return status.error();
   }
   if (!config.initial_cluster_given && config.join.empty()) {
@@ -317,9 +316,9 @@ Result<ServerConfig> understand(const Values& values) {
 }
 
 // Returns a warning for each environment variable that looks like a misspelled setting.
-std::vector<std::string> mistyped(const std::vector<std::string>& variables) {
+std::vector<std::string> misspelled_variables(const std::vector<std::string>& variables) {
   // Set by Kubernetes for a service named coord, or by coordctl for a child process.
-  const auto is_of_others = [](const std::string& variable) {
+  const auto is_unrelated = [](const std::string& variable) {
     return variable.find("_PORT") != std::string::npos ||
            variable.find("_SERVICE_") != std::string::npos || variable.starts_with("COORD_LOCK_") ||
            variable.starts_with("COORD_ELECTION_");
@@ -327,7 +326,7 @@ std::vector<std::string> mistyped(const std::vector<std::string>& variables) {
   std::vector<std::string> warnings;
   for (const std::string& variable : variables) {
     if (!variable.starts_with("COORD_") && !variable.starts_with("COORDD_")) continue;
-    const std::string meant = is_of_others(variable) ? "" : name_meant(variable);
+    const std::string meant = is_unrelated(variable) ? "" : suggest_name(variable);
     if (meant.empty() || variable_of(meant) == variable) continue;
     warnings.push_back(fmt::format("{} in the environment has no effect; did you mean {}?",
                                    printable(variable), variable_of(meant)));
@@ -336,7 +335,7 @@ std::vector<std::string> mistyped(const std::vector<std::string>& variables) {
 }
 
 // Formats the effective settings as a settings file, with each value's source in a comment.
-std::string show(const Values& values, const ServerConfig& config) {
+std::string format_effective_settings(const Values& values, const ServerConfig& config) {
   const std::map<std::string, std::string> derived = {
       {"data-dir", config.data_dir.string()},
       {"listen-peer", config.listen_peer},
@@ -451,14 +450,15 @@ ParsedConfig parse_config(std::vector<std::string> arguments, Environment enviro
     return usage_error(explain(error, *flags, last));
   }
   if (flags->count("--version") > 0) return PrintAndExit{"coordd " + version_text() + "\n", 0};
-  std::vector<std::string> warnings = mistyped(variables);
+  std::vector<std::string> warnings = misspelled_variables(variables);
   const auto values = read_all(*flags, environment, warnings);
   if (!values) return usage_error(values.error());
-  auto config = understand(*values);
+  auto config = derive_config(*values);
   if (!config) return usage_error(config.error());
   config->warnings.insert(config->warnings.begin(), warnings.begin(), warnings.end());
   config->rebuild = flags->count("--rebuild") > 0;
-  if (flags->count("--check-config") > 0) return PrintAndExit{show(*values, *config), 0};
+  if (flags->count("--check-config") > 0)
+    return PrintAndExit{format_effective_settings(*values, *config), 0};
   if (flags->count("--sample-config") > 0) return PrintAndExit{sample(*values), 0};
   return std::move(*config);
 }

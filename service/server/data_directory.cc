@@ -71,16 +71,16 @@ Result<bool> establish_identity(const fs::path& path, const Identity& wanted) {
 }
 
 // The incarnations that this member recorded while it had an identity in `cluster`.
-fs::path met_in(const fs::path& path, ClusterId cluster) {
+fs::path met_path_for(const fs::path& path, ClusterId cluster) {
   return path / fmt::format("met-{:016x}", cluster.value());
 }
 
-Status rename_if_there(const fs::path& from, const fs::path& to) {
+Status rename_if_exists(const fs::path& from, const fs::path& to) {
   std::error_code error;
   return fs::exists(from, error) ? rename_durably(from, to) : Status::success();
 }
 
-Result<bool> look_for(const fs::path& file) {
+Result<bool> marker_exists(const fs::path& file) {
   const auto found = read_file(file);
   if (!found) return found.error();
   return found->has_value();
@@ -177,12 +177,12 @@ Result<DataDirectory> DataDirectory::open(const fs::path& given, const Identity&
   if (!is_new) return is_new.error();
   directory.is_new_ = *is_new;
   // Left by a start_over() that was interrupted, or that returned to this cluster.
-  if (Status found = rename_if_there(met_in(path, identity.cluster), directory.met());
+  if (Status found = rename_if_exists(met_path_for(path, identity.cluster), directory.met());
       !found.ok()) {
     return found.error();
   }
   if (const auto unusable = directory.why_unusable()) return *unusable;
-  const auto begun = look_for(path / "begun");
+  const auto begun = marker_exists(path / "begun");
   if (!begun) return begun.error();
   directory.begun_ = *begun;
   std::error_code error;
@@ -224,13 +224,13 @@ Status DataDirectory::start_over(const Identity& identity) {
                       error.message());
   }
   begun_ = false;
-  if (Status kept = rename_if_there(met(), met_in(path_, (*found)->cluster)); !kept.ok()) {
+  if (Status kept = rename_if_exists(met(), met_path_for(path_, (*found)->cluster)); !kept.ok()) {
     return kept;
   }
   if (Status written = replace_file(path_ / "identity", to_text(identity)); !written.ok()) {
     return written;
   }
-  return rename_if_there(met_in(path_, identity.cluster), met());
+  return rename_if_exists(met_path_for(path_, identity.cluster), met());
 }
 
 Status DataDirectory::mark_removed(const std::string& why) const {
@@ -267,7 +267,7 @@ Result<std::optional<RebuildPlan>> DataDirectory::rebuild_plan() const {
   return std::optional(std::move(plan));
 }
 
-Status DataDirectory::begin_anew(const Identity& identity, const RebuildPlan& plan) {
+Status DataDirectory::reset_for_rebuild(const Identity& identity, const RebuildPlan& plan) {
   std::string text =
       fmt::format("{:016x} {}\n", plan.member.value(), plan.learner ? "learner" : "voter");
   for (const std::string& address : plan.others) text += address + "\n";

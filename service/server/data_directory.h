@@ -112,7 +112,7 @@ class DataDirectory {
   Result<std::optional<RebuildPlan>> rebuild_plan() const;
   // Deletes all contents and writes the new identity. If it is interrupted, open() rejects the
   // directory.
-  [[nodiscard]] Status begin_anew(const Identity& identity, const RebuildPlan& plan);
+  [[nodiscard]] Status reset_for_rebuild(const Identity& identity, const RebuildPlan& plan);
   [[nodiscard]] Status end_rebuild();
 
  private:

@@ -5,12 +5,12 @@
 namespace coord::service {
 
 namespace {
-constexpr std::uint64_t kUsualLimit = 1024;
+constexpr std::uint64_t kDefaultDescriptorLimit = 1024;
 }
 
 std::uint64_t descriptor_limit() {
   rlimit limit{};
-  return ::getrlimit(RLIMIT_NOFILE, &limit) == 0 ? limit.rlim_cur : kUsualLimit;
+  return ::getrlimit(RLIMIT_NOFILE, &limit) == 0 ? limit.rlim_cur : kDefaultDescriptorLimit;
 }
 
 void raise_descriptor_limit() {

@@ -9,7 +9,7 @@
 namespace coord::service {
 
 // Maximum numbers of accepted connections.
-struct ConnectionShares {
+struct ConnectionLimits {
   std::uint64_t clients;
   std::uint64_t members;
 };
@@ -22,7 +22,7 @@ inline constexpr std::uint64_t kClientConnectionsMax = 10'000;
 // peers out until their handshakes time out.
 inline constexpr std::uint64_t kMemberConnectionsMax = 1024;
 
-constexpr ConnectionShares share_out(std::uint64_t limit) {
+constexpr ConnectionLimits connection_limits(std::uint64_t limit) {
   const std::uint64_t rest = limit - std::min(kDescriptorReserve, limit / 2);
   const std::uint64_t members = std::min(kMemberConnectionsMax, rest / 4);
   return {.clients = std::min(kClientConnectionsMax, rest - members), .members = members};

@@ -21,11 +21,11 @@
 namespace coord::service {
 
 struct DiskUsage {
-  std::uint64_t total = 0;      // size of the file system; 0: unknown
-  std::uint64_t available = 0;  // free in the file system for this process
-  std::uint64_t reusable = 0;   // free inside the state file
-  std::uint64_t log_room = 0;   // free inside the log's files
-  bool is_waited_for = false;   // a checkpoint is blocked by lack of space
+  std::uint64_t total = 0;          // size of the file system; 0: unknown
+  std::uint64_t available = 0;      // free in the file system for this process
+  std::uint64_t reusable = 0;       // free inside the state file
+  std::uint64_t log_room = 0;       // free inside the log's files
+  bool checkpoint_blocked = false;  // a checkpoint is blocked by lack of space
 
   std::uint64_t free() const { return available + reusable; }
 };
@@ -44,7 +44,7 @@ struct DiskShares {
   // at most a quarter of the disk.
   std::uint64_t reserve = 0;
 };
-DiskShares shares_of(std::uint64_t disk_bytes);
+DiskShares disk_budget(std::uint64_t disk_bytes);
 
 // In order of severity.
 enum class DiskLevel : std::uint8_t {
@@ -71,7 +71,7 @@ class DiskSpace {
 
   // Polls the file system and logs level changes. Call it a few times per second. `inside` supplies
   // the DiskUsage fields that statvfs cannot.
-  void look(const DiskUsage& inside, bool has_history_to_compact);
+  void poll(const DiskUsage& inside, bool has_history_to_compact);
 
   const DiskUsage& usage() const { return usage_; }
   std::uint64_t reserve() const { return reserve_; }
@@ -82,11 +82,11 @@ class DiskSpace {
   // resends it later. Heartbeats and votes always pass.
   bool may_receive(const raft::Message& message) const;
   // The space available for temporary files.
-  std::uint64_t passing_bytes() const;
+  std::uint64_t temporary_bytes_max() const;
 
  private:
-  std::string numbers() const;
-  void note(DiskLevel before) const;
+  std::string describe_space() const;
+  void log_change(DiskLevel before) const;
 
   const std::filesystem::path directory_;
   const std::string member_;

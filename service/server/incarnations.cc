@@ -12,7 +12,7 @@ namespace coord::service {
 namespace {
 
 constexpr const char* kFirstLine = "coord-met 1";
-constexpr std::size_t kStrangersMax = 64;
+constexpr std::size_t kNonMembersMax = 64;
 
 }  // namespace
 
@@ -56,11 +56,11 @@ Result<Incarnations::Known> Incarnations::read(const std::filesystem::path& file
 Incarnations::Incarnations(std::filesystem::path file, const Known& known, Worker& disk,
                            std::function<void(const Error&)> failed)
     : file_(std::move(file)), disk_(disk), failed_(std::move(failed)) {
-  for (const auto& [member, incarnation] : known) known_.emplace(member, Met{incarnation});
+  for (const auto& [member, incarnation] : known) known_.emplace(member, Record{incarnation});
 }
 
-rpc::Task<Status> Incarnations::meet(MemberId member, Incarnation incarnation) {
-  std::uint64_t note = 0;
+rpc::Task<Status> Incarnations::admit(MemberId member, Incarnation incarnation) {
+  std::uint64_t sequence = 0;
   if (const auto known = known_.find(member); known != known_.end()) {
     if (known->second.incarnation != incarnation) {
       co_return make_error(ErrorCode::kWrongIncarnation,
@@ -68,42 +68,42 @@ rpc::Task<Status> Incarnations::meet(MemberId member, Incarnation incarnation) {
                            "cluster and add it again",
                            member);
     }
-    note = known->second.note;
+    sequence = known->second.sequence;
   } else if (configuration_.contains(member)) {
-    note = note_down(member, incarnation);
+    sequence = add_record(member, incarnation);
   } else {
     // A non-member's incarnation is not binding until it becomes a member.
-    const bool full = strangers_.size() >= kStrangersMax && !strangers_.contains(member);
-    if (full) strangers_.erase(strangers_.begin());
-    strangers_[member] = incarnation;
+    const bool full = non_members_.size() >= kNonMembersMax && !non_members_.contains(member);
+    if (full) non_members_.erase(non_members_.begin());
+    non_members_[member] = incarnation;
   }
-  if (note <= notes_written_) co_return Status::success();
-  co_return co_await written(note);
+  if (sequence <= written_sequence_) co_return Status::success();
+  co_return co_await wait_until_written(sequence);
 }
 
-void Incarnations::members_are(const raft::Configuration& configuration) {
+void Incarnations::set_members(const raft::Configuration& configuration) {
   configuration_ = configuration;
   for (const MemberId member : configuration.members()) {
-    const auto stranger = strangers_.extract(member);
-    if (!stranger.empty() && !known_.contains(member)) note_down(member, stranger.mapped());
+    const auto non_member = non_members_.extract(member);
+    if (!non_member.empty() && !known_.contains(member)) add_record(member, non_member.mapped());
   }
-  if (notes_ > notes_written_ && !writing_) write();
+  if (last_sequence_ > written_sequence_ && !writing_) write();
 }
 
-bool Incarnations::hears(MemberId member) const {
+bool Incarnations::accepts_from(MemberId member) const {
   if (!configuration_.contains(member)) return true;
   const auto known = known_.find(member);
-  return known != known_.end() && known->second.note <= notes_written_;
+  return known != known_.end() && known->second.sequence <= written_sequence_;
 }
 
-std::uint64_t Incarnations::note_down(MemberId member, Incarnation incarnation) {
-  known_.emplace(member, Met{incarnation, ++notes_});
-  return notes_;
+std::uint64_t Incarnations::add_record(MemberId member, Incarnation incarnation) {
+  known_.emplace(member, Record{incarnation, ++last_sequence_});
+  return last_sequence_;
 }
 
-kj::Promise<Status> Incarnations::written(std::uint64_t note) {
+kj::Promise<Status> Incarnations::wait_until_written(std::uint64_t sequence) {
   auto waiter = kj::newPromiseAndFulfiller<Status>();
-  waiting_.emplace_back(note, kj::mv(waiter.fulfiller));
+  waiting_.emplace_back(sequence, kj::mv(waiter.fulfiller));
   if (!writing_) write();
   return kj::mv(waiter.promise);
 }
@@ -113,20 +113,21 @@ void Incarnations::write() {
   writing_ = true;
   Known known;
   for (const auto& [member, met] : known_) known.emplace(member, met.incarnation);
-  disk_.run([file = file_, text = to_text(known)] { return replace_file(file, text); },
-            [this, notes = notes_](const Status& status) { wrote(notes, status); });
+  disk_.run(
+      [file = file_, text = to_text(known)] { return replace_file(file, text); },
+      [this, through = last_sequence_](const Status& status) { on_written(through, status); });
 }
 
-void Incarnations::wrote(std::uint64_t notes, const Status& status) {
+void Incarnations::on_written(std::uint64_t through, const Status& status) {
   writing_ = false;
-  if (status.ok()) notes_written_ = notes;
+  if (status.ok()) written_sequence_ = through;
   std::erase_if(waiting_, [&](auto& waiting) {
-    if (waiting.first > notes) return false;
+    if (waiting.first > through) return false;
     waiting.second->fulfill(Status(status));
     return true;
   });
   if (!status.ok()) return failed_(status.error());
-  if (notes_ > notes_written_) write();
+  if (last_sequence_ > written_sequence_) write();
 }
 
 }  // namespace coord::service

@@ -42,33 +42,33 @@ class Incarnations {
 
   // Fails with kWrongIncarnation if another incarnation is on record for `member`. Otherwise
   // completes once the record is durable. On kIo the peer must be rejected.
-  rpc::Task<Status> meet(MemberId member, Incarnation incarnation);
+  rpc::Task<Status> admit(MemberId member, Incarnation incarnation);
   // Only members are recorded, so that non-members cannot fill the disk. A peer that connected
   // before it became a member is recorded now.
-  void members_are(const raft::Configuration& configuration);
+  void set_members(const raft::Configuration& configuration);
   // Whether to process messages from `member`. False for a member whose record is not durable yet,
   // such as one that has just been added.
-  bool hears(MemberId member) const;
+  bool accepts_from(MemberId member) const;
 
  private:
-  struct Met {
+  struct Record {
     Incarnation incarnation;
-    std::uint64_t note = 0;  // durable once written_sequence_ reaches this
+    std::uint64_t sequence = 0;  // durable once written_sequence_ reaches this
   };
 
-  std::uint64_t note_down(MemberId member, Incarnation incarnation);
-  kj::Promise<Status> written(std::uint64_t note);
+  std::uint64_t add_record(MemberId member, Incarnation incarnation);
+  kj::Promise<Status> wait_until_written(std::uint64_t sequence);
   void write();
-  void wrote(std::uint64_t notes, const Status& status);
+  void on_written(std::uint64_t through, const Status& status);
 
   const std::filesystem::path file_;
   Worker& disk_;
   const std::function<void(const Error&)> failed_;
-  std::map<MemberId, Met> known_;
-  std::map<MemberId, Incarnation> strangers_;  // seen in a handshake, but not members yet
+  std::map<MemberId, Record> known_;
+  std::map<MemberId, Incarnation> non_members_;  // seen in a handshake, but not members yet
   raft::Configuration configuration_;
-  std::uint64_t notes_ = 0;
-  std::uint64_t notes_written_ = 0;
+  std::uint64_t last_sequence_ = 0;
+  std::uint64_t written_sequence_ = 0;
   bool writing_ = false;
   std::deque<std::pair<std::uint64_t, kj::Own<kj::PromiseFulfiller<Status>>>> waiting_;
 };

@@ -17,15 +17,15 @@ namespace {
 
 constexpr auto kAskTimeout = 5 * kj::SECONDS;
 
-rpc::Task<FoundCluster> ask(rpc::Loop& loop, std::string address) {
+rpc::Task<ClusterInfo> ask(rpc::Loop& loop, std::string address) {
   auto dialling = dial_cluster(loop, address);
-  const auto door = co_await std::move(dialling);
-  auto members = co_await door->services().getCluster().membersRequest().send();
+  const auto connection = co_await std::move(dialling);
+  auto members = co_await connection->services().getCluster().membersRequest().send();
   if (members.hasFailure()) {
     kj::throwFatalException(KJ_EXCEPTION(FAILED, members.getFailure().getMessage()));
   }
-  FoundCluster found;
-  found.id = door->cluster();
+  ClusterInfo found;
+  found.id = connection->cluster();
   for (const auto member : members.getMembers()) {
     found.members.push_back({.id = MemberId(member.getId()),
                              .name = member.getName().cStr(),
@@ -36,8 +36,8 @@ rpc::Task<FoundCluster> ask(rpc::Loop& loop, std::string address) {
   co_return found;
 }
 
-Status check_free(const FoundCluster& found, const ServerConfig& config) {
-  for (const FoundCluster::Member& member : found.members) {
+Status check_name_and_address_unused(const ClusterInfo& found, const ServerConfig& config) {
+  for (const ClusterInfo::Member& member : found.members) {
     if (member.name == config.name) {
       return make_error(ErrorCode::kMemberExists,
                         "the cluster has a member named '{}' already, at {}: choose another "
@@ -56,7 +56,7 @@ Status check_free(const FoundCluster& found, const ServerConfig& config) {
 
 }  // namespace
 
-rpc::Task<kj::Own<ClusterDoor>> dial_cluster(rpc::Loop& loop, std::string address) {
+rpc::Task<kj::Own<ClusterConnection>> dial_cluster(rpc::Loop& loop, std::string address) {
   auto parsed =
       co_await loop.network().parseAddress(kj::StringPtr(address.c_str(), address.size()));
   auto stream = co_await parsed->connect();
@@ -64,28 +64,28 @@ rpc::Task<kj::Own<ClusterDoor>> dial_cluster(rpc::Loop& loop, std::string addres
   auto login = connection->bootstrap().castAs<schema::Coord>().loginRequest();
   login.initClient().setName("coordd");
   auto logged_in = co_await login.send();
-  co_return kj::heap<ClusterDoor>(kj::mv(connection), kj::mv(logged_in));
+  co_return kj::heap<ClusterConnection>(kj::mv(connection), kj::mv(logged_in));
 }
 
-Result<FoundCluster> cluster_at(rpc::Loop& loop, const std::string& address) {
+Result<ClusterInfo> describe_cluster(rpc::Loop& loop, const std::string& address) {
   std::string reason;
   try {
-    FoundCluster found = loop.timer()
-                             .timeoutAfter(kAskTimeout, ask(loop, address).promise())
-                             .wait(loop.wait_scope());
+    ClusterInfo found = loop.timer()
+                            .timeoutAfter(kAskTimeout, ask(loop, address).promise())
+                            .wait(loop.wait_scope());
     if (!found.id.is_zero()) return found;
     reason = "it belongs to no cluster";
   } catch (const kj::Exception& exception) {
-    const bool late = exception.getType() == kj::Exception::Type::OVERLOADED;
+    const bool timed_out = exception.getType() == kj::Exception::Type::OVERLOADED;
     const bool other = exception.getType() == kj::Exception::Type::UNIMPLEMENTED;
-    reason = late    ? "timed out"
-             : other ? "not a client port (is it a peer port?)"
-                     : exception.getDescription().cStr();
+    reason = timed_out ? "timed out"
+             : other   ? "not a client port (is it a peer port?)"
+                       : exception.getDescription().cStr();
   }
   return make_error(ErrorCode::kUnreachable, "{}: {}", address, reason);
 }
 
-Identity new_identity(const FoundCluster& cluster, const std::string& name) {
+Identity new_identity(const ClusterInfo& cluster, const std::string& name) {
   Identity identity{
       .cluster = cluster.id, .member = {}, .name = name, .incarnation = random_id<Incarnation>()};
   const auto taken = [&] {
@@ -98,17 +98,18 @@ Identity new_identity(const FoundCluster& cluster, const std::string& name) {
 }
 
 Result<Identity> find_cluster(rpc::Loop& loop, const ServerConfig& config) {
-  std::string nobody;
+  std::string reasons;
   for (const std::string& address : config.join) {
-    const auto found = cluster_at(loop, address);
+    const auto found = describe_cluster(loop, address);
     if (!found) {
-      nobody += (nobody.empty() ? "" : "; ") + found.error().message;
+      reasons += (reasons.empty() ? "" : "; ") + found.error().message;
       continue;
     }
-    if (Status status = check_free(*found, config); !status.ok()) return status.error();
+    if (Status status = check_name_and_address_unused(*found, config); !status.ok())
+      return status.error();
     return new_identity(*found, config.name);
   }
-  return make_error(ErrorCode::kUnreachable, "cannot reach any member in --join: {}", nobody);
+  return make_error(ErrorCode::kUnreachable, "cannot reach any member in --join: {}", reasons);
 }
 
 }  // namespace coord::service

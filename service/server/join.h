@@ -18,10 +18,10 @@
 namespace coord::service {
 
 // A logged-in connection to a member's client port.
-class ClusterDoor {
+class ClusterConnection {
  public:
   using Login = capnp::Response<schema::Coord::LoginResults>;
-  ClusterDoor(kj::Own<rpc::Connection> connection, Login login)
+  ClusterConnection(kj::Own<rpc::Connection> connection, Login login)
       : connection_(kj::mv(connection)), login_(kj::mv(login)) {}
 
   ClusterId cluster() const { return ClusterId(login_.getHeader().getClusterId()); }
@@ -31,9 +31,9 @@ class ClusterDoor {
   kj::Own<rpc::Connection> connection_;
   Login login_;
 };
-rpc::Task<kj::Own<ClusterDoor>> dial_cluster(rpc::Loop& loop, std::string address);
+rpc::Task<kj::Own<ClusterConnection>> dial_cluster(rpc::Loop& loop, std::string address);
 
-struct FoundCluster {
+struct ClusterInfo {
   struct Member {
     MemberId id;
     std::string name;
@@ -45,9 +45,9 @@ struct FoundCluster {
   std::vector<Member> members;
 };
 // Fetches the cluster's id and members from a client address. Error: kUnreachable.
-Result<FoundCluster> cluster_at(rpc::Loop& loop, const std::string& address);
+Result<ClusterInfo> describe_cluster(rpc::Loop& loop, const std::string& address);
 // Creates an identity with an unused member id and a new incarnation.
-Identity new_identity(const FoundCluster& cluster, const std::string& name);
+Identity new_identity(const ClusterInfo& cluster, const std::string& name);
 
 // Creates an identity in the cluster at `config.join`. Errors: kUnreachable (no address responds),
 // kMemberExists (the name or the peer address is taken).

@@ -47,23 +47,23 @@ std::string json_pattern(const std::string& name) {
          R"(","message":"%*"})";
 }
 
-constexpr const char* kRemedy =
+constexpr const char* kRebuildAdvice =
     "To restore this member from the others, start it once with --rebuild and its usual settings";
 
 // Set once, before other threads start.
 std::filesystem::path data_directory;
-std::string last_line;  // preformatted, because a signal handler cannot allocate
+std::string sigbus_line;  // preformatted, because a signal handler cannot allocate
 
 // Uses only async-signal-safe calls. The raised signal is delivered on return and kills the process
 // with the default action.
 void on_bus_error(int signal) {
   // A failed write cannot be handled here.
   [[maybe_unused]] const ssize_t written =
-      ::write(STDERR_FILENO, last_line.data(), last_line.size());
+      ::write(STDERR_FILENO, sigbus_line.data(), sigbus_line.size());
   ::raise(signal);
 }
 
-void prepare_last_words(const ServerConfig& config) {
+void install_sigbus_handler(const ServerConfig& config) {
   std::error_code error;
   data_directory = std::filesystem::absolute(config.data_dir, error);
   const std::string text = fmt::format(
@@ -74,12 +74,12 @@ void prepare_last_words(const ServerConfig& config) {
   if (config.log_format == LogFormat::kJson) {
     spdlog::memory_buf_t escaped;
     JsonMessage().format({"", spdlog::level::critical, text}, {}, escaped);
-    last_line = fmt::format(R"({{"level":"critical","member":"{}","message":"{}"}})", config.name,
-                            fmt::to_string(escaped));
+    sigbus_line = fmt::format(R"({{"level":"critical","member":"{}","message":"{}"}})", config.name,
+                              fmt::to_string(escaped));
   } else {
-    last_line = fmt::format("coordd: {}", text);
+    sigbus_line = fmt::format("coordd: {}", text);
   }
-  last_line += '\n';
+  sigbus_line += '\n';
   struct sigaction action = {};
   action.sa_handler = on_bus_error;
   action.sa_flags = SA_RESETHAND;
@@ -104,7 +104,7 @@ void set_up_logging(const ServerConfig& config) {
   logger->set_level(spdlog::level::from_str(config.log_level));
   logger->flush_on(spdlog::level::info);
   spdlog::set_default_logger(std::move(logger));
-  prepare_last_words(config);
+  install_sigbus_handler(config);
 }
 
 int exit_code_of(const Error& error) {
@@ -115,9 +115,9 @@ int exit_code_of(const Error& error) {
 }
 
 std::string explain(const Error& error) {
-  const bool says_it = error.message.find("--rebuild") != std::string::npos;
-  if (error.code != ErrorCode::kCorrupt || says_it) return error.message;
-  return fmt::format("{}. {}", error.message, kRemedy);
+  const bool has_advice = error.message.find("--rebuild") != std::string::npos;
+  if (error.code != ErrorCode::kCorrupt || has_advice) return error.message;
+  return fmt::format("{}. {}", error.message, kRebuildAdvice);
 }
 
 void die(const Error& error) {

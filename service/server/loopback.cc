@@ -18,8 +18,8 @@ std::string bound_address(kj::ConnectionReceiver& receiver) {
   return address.to_string();
 }
 
-rpc::Task<std::string> check_reach(kj::Network& network, std::string listen, std::string bound,
-                                   std::vector<std::string> others) {
+rpc::Task<std::string> check_loopback_listener(kj::Network& network, std::string listen,
+                                               std::string bound, std::vector<std::string> others) {
   if (reach_of(bound) != Reach::kThisMachine) co_return std::string();
   for (const std::string& other : others) {
     std::string found;

@@ -18,7 +18,7 @@ std::string bound_address(kj::ConnectionReceiver& receiver);
 // machine; otherwise an empty string. `listen` is the configured address. Debian's installer maps
 // the host name to 127.0.1.1 in /etc/hosts, so a member that listens on its own name is
 // unreachable.
-rpc::Task<std::string> check_reach(kj::Network& network, std::string listen, std::string bound,
-                                   std::vector<std::string> others);
+rpc::Task<std::string> check_loopback_listener(kj::Network& network, std::string listen,
+                                               std::string bound, std::vector<std::string> others);
 
 }  // namespace coord::service

@@ -30,7 +30,7 @@ using namespace coord;
 using namespace coord::service;
 
 // The delay between the signal and stopping the loop, so that the last responses are sent.
-constexpr auto kLeaveTime = 50 * kj::MILLISECONDS;
+constexpr auto kDrainTime = 50 * kj::MILLISECONDS;
 
 // Memory that one checkpoint frees is needed again by the next, often within a second. Faulting the
 // pages in again costs as much as the work done on them, so freed memory is returned to the system
@@ -74,7 +74,7 @@ bool terminal_is_closed() {
 constexpr unsigned kStopSecondsMax = 10;
 volatile std::sig_atomic_t exit_code = 0;
 
-void bound_the_stop() {
+void arm_shutdown_timeout() {
   std::signal(SIGALRM, [](int) { ::_exit(exit_code); });
   ::alarm(kStopSecondsMax);
 }
@@ -83,12 +83,12 @@ int run(const ServerConfig& config, bool ignores_hangup) {
   rpc::Loop loop;
   loop.set_busy_poll(config.busy_poll_with(processors_allowed()));
   std::unique_ptr<Server> server;
-  kj::Promise<void> leaving = kj::READY_NOW;
-  const auto leave = [&] {
-    bound_the_stop();
+  kj::Promise<void> draining = kj::READY_NOW;
+  const auto shut_down = [&] {
+    arm_shutdown_timeout();
     server->shut_down();
-    leaving =
-        loop.timer().afterDelay(kLeaveTime).then([&loop] { loop.stop(); }).eagerlyEvaluate(nullptr);
+    draining =
+        loop.timer().afterDelay(kDrainTime).then([&loop] { loop.stop(); }).eagerlyEvaluate(nullptr);
   };
   // Handle signals before anything is opened.
   asio::signal_set signals(loop.io(), SIGTERM, SIGINT);
@@ -106,14 +106,14 @@ int run(const ServerConfig& config, bool ignores_hangup) {
       // Still looking for the cluster to join; nothing has been opened yet.
       if (!server) std::_Exit(0);
       spdlog::info("received signal {}: shutting down", signal);
-      leave();
+      shut_down();
     });
   };
   wait_for_signal();
   const auto ended = [&](const Error& error) {
     spdlog::critical("{}", explain(error));
     exit_code = exit_code_of(error);
-    leave();
+    shut_down();
   };
   auto started = Server::start(loop, config, ended);
   if (!started) {

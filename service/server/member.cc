@@ -16,15 +16,15 @@ namespace coord::service {
 
 namespace {
 
-constexpr milliseconds kHouseInterval{200};
-constexpr milliseconds kPublishAgain{1000};
-constexpr milliseconds kAskInterval{1000};
+constexpr milliseconds kPeriodicInterval{200};
+constexpr milliseconds kPublishRetryDelay{1000};
+constexpr milliseconds kPeerPollInterval{1000};
 // The number of proposals that may queue while the disk cannot keep up: about half a second's
 // worth.
 constexpr std::size_t kWritesWaitingMax = 8192;
 // The history that is kept even on a full disk.
-constexpr std::uint64_t kHistoryLeft = limits::kMiB;
-constexpr seconds kCompactTime{10};
+constexpr std::uint64_t kHistoryBytesMin = limits::kMiB;
+constexpr seconds kCompactTimeout{10};
 // Loop turns of at least this length are logged.
 constexpr milliseconds kStallToReport{100};
 
@@ -32,7 +32,7 @@ constexpr milliseconds kStallToReport{100};
 // gets a descriptive error.
 rpc::ServerOptions client_options() {
   rpc::ServerOptions options;
-  options.connections_max = share_out(descriptor_limit()).clients;
+  options.connections_max = connection_limits(descriptor_limit()).clients;
   options.connection.messages.message_bytes_max =
       limits::kConfigurableRequestBytesMax + limits::kMiB;
   return options;
@@ -68,7 +68,7 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
                Identity identity, MemberParts parts, std::function<void(const Error&)> ended)
     : environment_(std::move(environment)),
       config_(config),
-      shares_(parts.shares),
+      budget_(parts.shares),
       space_(std::filesystem::absolute(config.data_dir), config.name, config.storage_reserve),
       started_(environment_.now()),
       files_(std::move(parts.files)),
@@ -78,17 +78,17 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
       state_(std::move(parts.state)),
       disk_(environment_.post, environment_.run),
       peers_(identity.member, [this](MemberId member) { return api_->name_of(member); }),
-      place_(data, identity, config.advertise_peer, parts.met,
-             Probation(identity, parts.restored, data.begun()), *state_, environment_.timer, disk_,
-             place_handlers(std::move(ended))),
+      membership_(data, identity, config.advertise_peer, parts.met,
+                  FirstStartQuorum(identity, parts.restored, data.begun()), *state_,
+                  environment_.timer, disk_, membership_handlers(std::move(ended))),
       applier_(std::make_unique<Applier>(*state_, clock())),
-      links_([this] { return place_.takes_part(); }),
-      alarm_(environment_.timer),
+      links_([this] { return membership_.participates(); }),
+      wakeup_(environment_.timer),
       peers_listening_(kj::READY_NOW),
       clients_listening_(kj::READY_NOW),
       publishing_task_(kj::READY_NOW),
-      house_(kj::READY_NOW),
-      asking_(kj::READY_NOW),
+      periodic_tasks_(kj::READY_NOW),
+      peer_polling_(kj::READY_NOW),
       compacting_(kj::READY_NOW) {
   snapshots_ = std::make_unique<StateSnapshots>(
       *store_, *state_, *state_files_, environment_.post,
@@ -96,7 +96,7 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
           .directory = std::move(parts.snapshot_directory),
           .initial = std::move(parts.configuration),
           .may_be_sent_to = [this](MemberId peer) { return api_->may_be_sent_state(peer); },
-          .disk_bytes_max = [this] { return space_.passing_bytes(); },
+          .disk_bytes_max = [this] { return space_.temporary_bytes_max(); },
           .build = std::move(parts.build_state),
           .random = environment_.random,
           .run = environment_.run});
@@ -105,8 +105,8 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
       [this](const Error& error) { environment_.die(error); }, std::move(parts.run_log));
   node_ = std::make_unique<raft::Node>(
       raft::NodeOptions{.core = core_options(parts.cached_log_bytes),
-                        .log_bytes_kept = std::min(config_.log_bytes_kept, shares_.log_bytes_kept),
-                        .log_tail_bytes_max = shares_.log_tail_bytes},
+                        .log_bytes_kept = std::min(config_.log_bytes_kept, budget_.log_bytes_kept),
+                        .log_tail_bytes_max = budget_.log_tail_bytes},
       std::move(parts.restored),
       raft::Node::Dependencies{.log = *log_,
                                .peers = links_,
@@ -117,9 +117,9 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
       environment_.now());
   log_->attach(*node_);
   applier_->attach(*node_);
-  checkpoints_ = std::make_unique<Checkpoints>(
-      *state_, *store_, *node_, CheckpointOptions{.bytes = shares_.checkpoint_bytes});
-  applier_->after_apply([this] { checkpoints_->look(environment_.now()); });
+  checkpoints_ = std::make_unique<CheckpointScheduler>(
+      *state_, *store_, *node_, CheckpointOptions{.bytes = budget_.checkpoint_bytes});
+  applier_->after_apply([this] { checkpoints_->poll(environment_.now()); });
   applier_->wait_while([this] { return !store_->has_room(); });
 
   lease_source_ = std::make_unique<StateLeaseSource>(*state_);
@@ -137,7 +137,7 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
                        .revisions_kept = config_.history_revisions,
                        .history_bytes = config_.history_bytes});
   api_ = std::make_unique<Api>(api_options(), api_dependencies());
-  observers_->attach(place_, *api_, *compactor_, *leases_, *watches_);
+  observers_->attach(membership_, *api_, *compactor_, *leases_, *watches_);
 
   transport_ = std::make_unique<raft::Transport>(environment_.network, environment_.timer,
                                                  transport_options(), transport_handlers());
@@ -148,7 +148,7 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
       [this](MemberId other) { return transport_->service_of(other); },
       DigestWatch::Handlers{.differs =
                                 [this](MemberId other, const Error& error) {
-                                  peers_.misbehaved(environment_.now(), other, error);
+                                  peers_.protocol_error(environment_.now(), other, error);
                                 },
                             .outvoted = [this](const Error& error) { environment_.die(error); }});
   clients_ = std::make_unique<rpc::Server>(
@@ -160,28 +160,28 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
       },
       client_options());
   clients_listening_ = keep_listening(clients_->listen(kj::mv(parts.clients)), "clients");
-  place_.begin(node_->status().configuration);
-  look_at_disk();
-  house_ = keep_house();
-  asking_ = ask_who_waits();
+  membership_.begin(node_->status().configuration);
+  check_disk_space();
+  periodic_tasks_ = run_periodic_tasks();
+  peer_polling_ = poll_waiting_peers();
 }
 
 Member::~Member() {
-  leave_the_others();
+  disconnect();
   if (files_ != nullptr) files_->stop_waiting();
   log_->stop();
 }
 
 void Member::finish(kj::WaitScope& scope) {
   // Disconnect first, so that the peers can elect a leader while this member is still writing.
-  leave_the_others();
-  write_what_was_applied(scope);
+  disconnect();
+  write_final_checkpoint(scope);
 }
 
-void Member::leave_the_others() {
+void Member::disconnect() {
   links_.attach(nullptr);
-  for (auto* task : {&peers_listening_, &clients_listening_, &publishing_task_, &house_, &asking_,
-                     &compacting_}) {
+  for (auto* task : {&peers_listening_, &clients_listening_, &publishing_task_, &periodic_tasks_,
+                     &peer_polling_, &compacting_}) {
     *task = kj::READY_NOW;
   }
   clients_.reset();
@@ -191,7 +191,7 @@ void Member::leave_the_others() {
 
 // The log has these entries too, but after a restart they are replayed only once a leader confirms
 // that they are committed. Until then, stale reads would not see them.
-void Member::write_what_was_applied(kj::WaitScope& scope) {
+void Member::write_final_checkpoint(kj::WaitScope& scope) {
   const auto wait_for_checkpoint = [&] {
     while (store_->checkpointing() && !store_->storage_full()) {
       environment_.timer.afterDelay(1 * kj::MILLISECONDS).wait(scope);
@@ -217,12 +217,12 @@ Clock Member::clock() const {
 
 raft::CoreOptions Member::core_options(std::size_t cached_log_bytes) const {
   raft::CoreOptions options;
-  options.cluster = place_.identity().cluster;
-  options.self = place_.identity().member;
+  options.cluster = membership_.identity().cluster;
+  options.self = membership_.identity().member;
   options.heartbeat_interval = config_.heartbeat;
   options.election_timeout_min = config_.election;
   options.election_timeout_max = 2 * config_.election;
-  options.uncommitted_bytes_max = shares_.uncommitted_bytes;
+  options.uncommitted_bytes_max = budget_.uncommitted_bytes;
   options.cached_log_bytes_max = cached_log_bytes;
   options.first_term_step_max = 1 << 16;
   options.seed = environment_.random();
@@ -231,14 +231,14 @@ raft::CoreOptions Member::core_options(std::size_t cached_log_bytes) const {
 
 raft::TransportOptions Member::transport_options() const {
   raft::TransportOptions options;
-  options.cluster = place_.identity().cluster;
-  options.self = place_.identity().member;
-  options.incarnation = place_.identity().incarnation;
+  options.cluster = membership_.identity().cluster;
+  options.self = membership_.identity().member;
+  options.incarnation = membership_.identity().incarnation;
   options.address = config_.advertise_peer;
   options.silence_timeout = 2 * config_.election;
   // Longer than a leader needs to notify a removed member of its removal.
   options.linger = 8 * config_.election;
-  options.connections_max = share_out(descriptor_limit()).members;
+  options.connections_max = connection_limits(descriptor_limit()).members;
   options.seed = environment_.random();
   return options;
 }
@@ -249,29 +249,31 @@ raft::Transport::Handlers Member::transport_handlers() {
       .closed = [this](MemberId peer) { node_->peer_closed(peer); },
       .unreachable = [this](MemberId peer) { node_->peer_unreachable(peer); },
       .service = [this] { return api_->member_door(); },
-      .trouble = [this](MemberId peer,
-                        const Error& error) { peers_.misbehaved(environment_.now(), peer, error); },
-      .meet = [this](const raft::Introduction& other) { return place_.meet(other); },
+      .trouble =
+          [this](MemberId peer, const Error& error) {
+            peers_.protocol_error(environment_.now(), peer, error);
+          },
+      .meet = [this](const raft::Introduction& other) { return membership_.admit(other); },
       .greeted =
           [this](MemberId peer) {
             peers_.reached(peer);
-            place_.greeted(peer);
+            membership_.on_handshake(peer);
           },
-      .refused = [this](MemberId peer, const Error& error) { place_.refused(peer, error); },
+      .refused = [this](MemberId peer, const Error& error) { membership_.refused(peer, error); },
       .dial_failed =
           [this](MemberId peer, const raft::DialFailure& failure) {
             peers_.failed(environment_.now(), peer,
-                          explain(failure, place_.identity(), api_->name_of(peer)));
+                          explain(failure, membership_.identity(), api_->name_of(peer)));
           },
       .claimed = [this](ClusterId cluster,
-                        const std::string& address) { place_.claimed(cluster, address); },
+                        const std::string& address) { membership_.claimed(cluster, address); },
       .identify = [this] { return identify(); }};
 }
 
-Place::Handlers Member::place_handlers(std::function<void(const Error&)> ended) {
+LocalMembership::Handlers Member::membership_handlers(std::function<void(const Error&)> ended) {
   return {.peers =
               [this](const auto& addresses) {
-                peers_.members_are(addresses);
+                peers_.set_members(addresses);
                 transport_->set_peers(addresses);
               },
           .other_voters = [this](const auto& voters) { digests_->set_others(voters); },
@@ -281,14 +283,14 @@ Place::Handlers Member::place_handlers(std::function<void(const Error&)> ended) 
 }
 
 raft::Identification Member::identify() const {
-  return {.cluster = place_.identity().cluster,
-          .member = place_.identity().member,
+  return {.cluster = membership_.identity().cluster,
+          .member = membership_.identity().member,
           .name = config_.name,
-          .incarnation = place_.identity().incarnation,
+          .incarnation = membership_.identity().incarnation,
           .empty = node_->status().configuration.members().empty(),
           .version = version_text(),
           .client_address = own_record().client_address,
-          .initial_cluster = to_text(initial_members(place_.identity())),
+          .initial_cluster = to_text(initial_members(membership_.identity())),
           .feature_level = kFeatureLevel};
 }
 
@@ -299,79 +301,80 @@ Duration Member::leader_patience() const {
 
 ApiOptions Member::api_options() const {
   ApiOptions options;
-  options.cluster = place_.identity().cluster;
-  options.self = place_.identity().member;
+  options.cluster = membership_.identity().cluster;
+  options.self = membership_.identity().member;
   options.limits = config_.limits;
   options.leader_patience = leader_patience();
   options.seed = environment_.random();
-  for (const auto& [id, member] : place_.identity().initial) {
+  for (const auto& [id, member] : membership_.identity().initial) {
     options.names.emplace(id, member.name);
   }
   return options;
 }
 
 ApiDependencies Member::api_dependencies() {
-  return {.node = *node_,
-          .state = *state_,
-          .applier = *applier_,
-          .leases = *leases_,
-          .watches = *watches_,
-          .compactor = *compactor_,
-          .clock = clock(),
-          .peer_service = [this](MemberId peer) -> kj::Maybe<capnp::Capability::Client> {
-            if (transport_ == nullptr) return nullptr;  // shutting down
-            return transport_->service_of(peer);
-          },
-          .refuse_writes = [this]() -> std::optional<Error> {
-            if (store_->has_room() || applier_->pending() < kWritesWaitingMax) return std::nullopt;
-            Error error = make_error(ErrorCode::kOverloaded,
-                                     "the disk is too slow: the write backlog is full");
-            error.retry_after = milliseconds(100);
-            return error;
-          },
-          .stats = [this] { return stats(); },
-          .identify = [this](std::string address,
-                             Duration timeout) { return find_at(std::move(address), timeout); },
-          .why_it_does_not_serve = [this] { return place_.why_it_does_not_serve(); },
-          .why_no_leader = [this] { return why_no_leader(); },
-          .describe = [this](MemberId member) { return peers_.describe(member); },
-          .room = [this]() -> const Room& { return space_.room(); },
-          .take_snapshot = [this]() -> kj::Promise<Result<std::shared_ptr<raft::Snapshot>>> {
-            return take_snapshot();
-          }};
+  return {
+      .node = *node_,
+      .state = *state_,
+      .applier = *applier_,
+      .leases = *leases_,
+      .watches = *watches_,
+      .compactor = *compactor_,
+      .clock = clock(),
+      .peer_service = [this](MemberId peer) -> kj::Maybe<capnp::Capability::Client> {
+        if (transport_ == nullptr) return nullptr;  // shutting down
+        return transport_->service_of(peer);
+      },
+      .refuse_writes = [this]() -> std::optional<Error> {
+        if (store_->has_room() || applier_->pending() < kWritesWaitingMax) return std::nullopt;
+        Error error =
+            make_error(ErrorCode::kOverloaded, "the disk is too slow: the write backlog is full");
+        error.retry_after = milliseconds(100);
+        return error;
+      },
+      .stats = [this] { return stats(); },
+      .identify = [this](std::string address,
+                         Duration timeout) { return identify_peer(std::move(address), timeout); },
+      .why_it_does_not_serve = [this] { return membership_.why_it_does_not_serve(); },
+      .why_no_leader = [this] { return why_no_leader(); },
+      .describe = [this](MemberId member) { return peers_.describe(member); },
+      .room = [this]() -> const Room& { return space_.room(); },
+      .take_snapshot = [this]() -> kj::Promise<Result<std::shared_ptr<raft::Snapshot>>> {
+        return take_snapshot();
+      }};
 }
 
 std::string Member::why_no_leader() const {
-  if (const auto idle = place_.why_it_does_not_serve()) return *idle;
+  if (const auto idle = membership_.why_it_does_not_serve()) return *idle;
   return peers_.why_no_leader(node_->status().configuration);
 }
 
 // A member that is waiting for its first-start quorum does not vote, and only it knows which peer
 // is missing. Poll the voters, so that this member can also explain why there is no leader.
-rpc::Task<void> Member::ask_who_waits() {
+rpc::Task<void> Member::poll_waiting_peers() {
   for (;;) {
-    co_await environment_.timer.afterDelay(kAskInterval.count() * kj::MILLISECONDS);
-    if (!node_->leader().is_zero() || !place_.takes_part()) continue;
+    co_await environment_.timer.afterDelay(kPeerPollInterval.count() * kj::MILLISECONDS);
+    if (!node_->leader().is_zero() || !membership_.participates()) continue;
     const std::vector<MemberId> voters = node_->status().configuration.voters;
     for (const MemberId voter : voters) {
       auto service = transport_->service_of(voter);
       KJ_IF_MAYBE (capability, service) {
         // Older versions do not implement this call.
         auto asked = environment_.timer.timeoutAfter(
-            kAskInterval.count() * kj::MILLISECONDS,
+            kPeerPollInterval.count() * kj::MILLISECONDS,
             capability->castAs<schema::Forward>().waitsForRequest().send());
-        auto told = asked.then(
+        auto recorded = asked.then(
             [this, voter](capnp::Response<schema::Forward::WaitsForResults>&& answer) {
-              peers_.waits(voter, answer.getReason().cStr());
+              peers_.set_wait_reason(voter, answer.getReason().cStr());
             },
-            [this, voter](kj::Exception&&) { peers_.waits(voter, {}); });
-        co_await kj::mv(told);
+            [this, voter](kj::Exception&&) { peers_.set_wait_reason(voter, {}); });
+        co_await kj::mv(recorded);
       }
     }
   }
 }
 
-rpc::Task<Result<FoundMember>> Member::find_at(std::string address, Duration timeout) {
+rpc::Task<Result<FoundMember>> Member::identify_peer(std::string address, Duration timeout) {
   auto asking =
       raft::identify(environment_.network, environment_.timer, std::move(address), timeout);
   auto found = co_await std::move(asking);
@@ -386,41 +389,41 @@ rpc::Task<Result<FoundMember>> Member::find_at(std::string address, Duration tim
 }
 
 void Member::receive(raft::Message message) {
-  if (!place_.hears(message.from) || !space_.may_receive(message)) return;
+  if (!membership_.accepts_from(message.from) || !space_.may_receive(message)) return;
   node_->receive(std::move(message));
 }
 
 void Member::end_turn() {
   const Instant now = environment_.now();
   node_->pump(now);
-  alarm_.set(now, node_->deadline());
+  wakeup_.set(now, node_->deadline());
 }
 
-rpc::Task<void> Member::keep_house() {
+rpc::Task<void> Member::run_periodic_tasks() {
   for (;;) {
-    co_await environment_.timer.afterDelay(kHouseInterval.count() * kj::MILLISECONDS);
+    co_await environment_.timer.afterDelay(kPeriodicInterval.count() * kj::MILLISECONDS);
     const Duration longest = environment_.longest_turn();
-    stalls_.note(environment_.now(), longest);
+    stalls_.record(environment_.now(), longest);
     if (longest >= kStallToReport) {
       spdlog::warn("event loop blocked for {} ms",
                    std::chrono::duration_cast<milliseconds>(longest).count());
     }
-    look_at_disk();
-    checkpoints_->look(environment_.now());
-    for (const Peers::Line& line : peers_.take_lines(environment_.now())) {
+    check_disk_space();
+    checkpoints_->poll(environment_.now());
+    for (const PeerHealth::Line& line : peers_.take_lines(environment_.now())) {
       spdlog::log(line.level, "{}", line.text);
     }
     if (!publishing_) publishing_task_ = publish_self();
   }
 }
 
-void Member::look_at_disk() {
-  const bool has_history = state_->oldest_within(kHistoryLeft) > state_->compacted();
-  space_.look({.reusable = store_->stats().disk.free_bytes,
+void Member::check_disk_space() {
+  const bool has_history = state_->oldest_within(kHistoryBytesMin) > state_->compacted();
+  space_.poll({.reusable = store_->stats().disk.free_bytes,
                .log_room = log_->stats().room_bytes,
-               .is_waited_for = store_->storage_full()},
+               .checkpoint_blocked = store_->storage_full()},
               has_history);
-  checkpoints_->save_space(space_.level() >= DiskLevel::kShort);
+  checkpoints_->set_low_space(space_.level() >= DiskLevel::kShort);
   const Room& room = api_->room();
   const bool refuses = node_->confirmed_leader() && room.amount == Room::Amount::kNone;
   if (refuses != std::exchange(refuses_data_, refuses)) {
@@ -443,15 +446,15 @@ void Member::compact_for_space() {
   const std::uint64_t checkpoints = store_->stats().checkpoints;
   if (compactor_->backlog() > 0 || checkpoints == compacted_at_checkpoint_) return;
   compacted_at_checkpoint_ = checkpoints;
-  history_bytes_ = std::max(history_bytes_ / 2, kHistoryLeft);
+  history_bytes_ = std::max(history_bytes_ / 2, kHistoryBytesMin);
   const Revision revision = state_->oldest_within(history_bytes_);
   if (revision <= state_->compacted()) return;
-  compacting_ = compactor_->compact(revision, environment_.now() + kCompactTime).ignoreResult();
+  compacting_ = compactor_->compact(revision, environment_.now() + kCompactTimeout).ignoreResult();
 }
 
 MemberRecord Member::own_record() const {
   MemberRecord record;
-  record.id = place_.identity().member;
+  record.id = membership_.identity().member;
   record.name = config_.name;
   const auto addresses = node_->status().configuration.addresses;
   const auto address = addresses.find(record.id);
@@ -472,7 +475,7 @@ rpc::Task<void> Member::publish_self() {
   const Status status = co_await kj::mv(publishing);
   if (!status.ok()) {
     spdlog::debug("could not publish this member's addresses: {}", status.error().message);
-    co_await environment_.timer.afterDelay(kPublishAgain.count() * kj::MILLISECONDS);
+    co_await environment_.timer.afterDelay(kPublishRetryDelay.count() * kj::MILLISECONDS);
   }
   publishing_ = false;
 }

@@ -97,17 +97,17 @@ class Member {
   Duration leader_patience() const;
   ApiOptions api_options() const;
   ApiDependencies api_dependencies();
-  Place::Handlers place_handlers(std::function<void(const Error&)> ended);
+  LocalMembership::Handlers membership_handlers(std::function<void(const Error&)> ended);
   raft::Identification identify() const;
-  rpc::Task<Result<FoundMember>> find_at(std::string address, Duration timeout);
+  rpc::Task<Result<FoundMember>> identify_peer(std::string address, Duration timeout);
 
-  void leave_the_others();
+  void disconnect();
   void receive(raft::Message message);
-  rpc::Task<void> keep_house();
-  rpc::Task<void> ask_who_waits();
+  rpc::Task<void> run_periodic_tasks();
+  rpc::Task<void> poll_waiting_peers();
   std::string why_no_leader() const;
-  void write_what_was_applied(kj::WaitScope& scope);
-  void look_at_disk();
+  void write_final_checkpoint(kj::WaitScope& scope);
+  void check_disk_space();
   void compact_for_space();
   MemberRecord own_record() const;
   rpc::Task<void> publish_self();
@@ -116,7 +116,7 @@ class Member {
 
   MemberEnvironment environment_;
   ServerConfig config_;
-  const DiskShares shares_;
+  const DiskShares budget_;
   DiskSpace space_;
   // While space is short: the current history limit, and the checkpoint at which it was last
   // halved.
@@ -132,14 +132,14 @@ class Member {
   std::unique_ptr<Observers> observers_;
   std::unique_ptr<State> state_;
   Worker disk_;  // for disk writes that must not block the loop
-  Peers peers_;
-  Place place_;
+  PeerHealth peers_;
+  LocalMembership membership_;
   std::unique_ptr<Applier> applier_;
-  PeerLinks links_;
+  TransportLinks links_;
   std::unique_ptr<StateSnapshots> snapshots_;
   std::unique_ptr<raft::WriterLog> log_;
   std::unique_ptr<raft::Node> node_;
-  std::unique_ptr<Checkpoints> checkpoints_;
+  std::unique_ptr<CheckpointScheduler> checkpoints_;
   std::unique_ptr<StateLeaseSource> lease_source_;
   std::unique_ptr<LeaseKeeper> leases_;
   std::unique_ptr<StateWatchSource> watch_source_;
@@ -149,14 +149,14 @@ class Member {
   std::unique_ptr<raft::Transport> transport_;
   std::unique_ptr<DigestWatch> digests_;
   std::unique_ptr<rpc::Server> clients_;
-  StallWatch stalls_;
+  StallTracker stalls_;
   bool publishing_ = false;
-  Alarm alarm_;
+  WakeupTimer wakeup_;
   kj::Promise<void> peers_listening_;
   kj::Promise<void> clients_listening_;
   kj::Promise<void> publishing_task_;
-  kj::Promise<void> house_;
-  kj::Promise<void> asking_;
+  kj::Promise<void> periodic_tasks_;
+  kj::Promise<void> peer_polling_;
   kj::Promise<void> compacting_;
 };
 

@@ -18,9 +18,9 @@ namespace coord::service {
 class Observers final : public StateObserver, public raft::NodeObserver {
  public:
   // Must be called once, before any entry is applied.
-  void attach(Place& place, Api& api, Compactor& compactor, LeaseKeeper& leases,
+  void attach(LocalMembership& place, Api& api, Compactor& compactor, LeaseKeeper& leases,
               WatchHub& watches) {
-    place_ = &place;
+    membership_ = &place;
     api_ = &api;
     compactor_ = &compactor;
     leases_ = &leases;
@@ -47,14 +47,14 @@ class Observers final : public StateObserver, public raft::NodeObserver {
   }
 
   void on_fact(const raft::Fact& fact) override {
-    place_->on_fact(fact);
+    membership_->on_fact(fact);
     leases_->on_fact(fact);
     compactor_->on_fact(fact);
     api_->on_fact(fact);
   }
 
  private:
-  Place* place_ = nullptr;
+  LocalMembership* membership_ = nullptr;
   Api* api_ = nullptr;
   Compactor* compactor_ = nullptr;
   LeaseKeeper* leases_ = nullptr;

@@ -11,19 +11,20 @@
 namespace coord::service {
 
 // Sends the node's messages through the transport.
-class PeerLinks final : public raft::PeerLinks {
+class TransportLinks final : public raft::PeerLinks {
  public:
-  explicit PeerLinks(std::function<bool()> takes_part) : takes_part_(std::move(takes_part)) {}
+  explicit TransportLinks(std::function<bool()> participates)
+      : participates_(std::move(participates)) {}
 
   void attach(raft::Transport* transport) { transport_ = transport; }
   // Drops messages, which Raft tolerates, while there is no transport (during shutdown) or while
   // this member does not take part in consensus.
   void send(std::vector<raft::Message> messages) override {
-    if (transport_ != nullptr && takes_part_()) transport_->send(std::move(messages));
+    if (transport_ != nullptr && participates_()) transport_->send(std::move(messages));
   }
 
  private:
-  std::function<bool()> takes_part_;
+  std::function<bool()> participates_;
   raft::Transport* transport_ = nullptr;
 };
 

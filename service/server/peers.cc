@@ -17,7 +17,7 @@ namespace {
 constexpr std::size_t kTextBytesMax = 1024;
 
 // Makes text from a peer safe to log: one line, bounded length, no control characters.
-std::string plain(std::string_view text) {
+std::string sanitize(std::string_view text) {
   std::string result;
   for (const char c : text.substr(0, kTextBytesMax)) {
     if (c >= ' ' && c <= '~') {
@@ -55,7 +55,7 @@ std::string explain(const raft::DialFailure& failure, const Identity& self,
   return fmt::format("{} belongs to another cluster, with the members {}", who, to_text(*theirs));
 }
 
-bool Peers::Budget::spend(Instant now) {
+bool PeerHealth::RateLimiter::try_acquire(Instant now) {
   if (now - begin_ >= kLinesWindow) {
     begin_ = now;
     lines_ = 0;
@@ -65,52 +65,52 @@ bool Peers::Budget::spend(Instant now) {
   return true;
 }
 
-void Peers::members_are(const std::map<MemberId, std::string>& addresses) {
+void PeerHealth::set_members(const std::map<MemberId, std::string>& addresses) {
   std::erase_if(peers_, [&](const auto& peer) { return !addresses.contains(peer.first); });
   for (const auto& [id, address] : addresses) {
     if (id != self_) peers_[id].address = address;
   }
 }
 
-void Peers::reached(MemberId peer) {
+void PeerHealth::reached(MemberId peer) {
   const auto found = peers_.find(peer);
   if (found == peers_.end()) return;
   found->second.connected = true;
-  found->second.trouble.reset();
+  found->second.error.reset();
 }
 
-void Peers::failed(Instant now, MemberId peer, const std::string& why) {
+void PeerHealth::failed(Instant now, MemberId peer, const std::string& why) {
   const auto found = peers_.find(peer);
   if (found == peers_.end()) return;
-  if (!found->second.trouble) found->second.since = now;
-  found->second.trouble = plain(why);
+  if (!found->second.error) found->second.since = now;
+  found->second.error = sanitize(why);
   found->second.was_connected |= std::exchange(found->second.connected, false);
 }
 
-void Peers::misbehaved(Instant now, MemberId peer, const Error& error) {
+void PeerHealth::protocol_error(Instant now, MemberId peer, const Error& error) {
   const auto found = peers_.find(peer);
-  const bool stranger = found == peers_.end();
-  const std::string text = plain(error.message);
-  if (!stranger && found->second.misbehaviour == text) return;
-  if (!(stranger ? strangers_ : found->second.budget).spend(now)) return;
-  if (!stranger) found->second.misbehaviour = text;
+  const bool non_member = found == peers_.end();
+  const std::string text = sanitize(error.message);
+  if (!non_member && found->second.last_protocol_error == text) return;
+  if (!(non_member ? non_member_limiter_ : found->second.limiter).try_acquire(now)) return;
+  if (!non_member) found->second.last_protocol_error = text;
   lines_.push_back(
       {.level = error.code == ErrorCode::kCorrupt ? spdlog::level::err : spdlog::level::warn,
-       .text = fmt::format("{}: {}", plain(name_of_(peer)), text)});
+       .text = fmt::format("{}: {}", sanitize(name_of_(peer)), text)});
 }
 
-void Peers::waits(MemberId peer, const std::string& reason) {
+void PeerHealth::set_wait_reason(MemberId peer, const std::string& reason) {
   const auto found = peers_.find(peer);
-  if (found != peers_.end()) found->second.waits_for = plain(reason);
+  if (found != peers_.end()) found->second.waits_for = sanitize(reason);
 }
 
-std::vector<Peers::Line> Peers::take_lines(Instant now) {
+std::vector<PeerHealth::Line> PeerHealth::take_lines(Instant now) {
   std::vector<Line> lines = std::exchange(lines_, {});
   for (auto& [id, peer] : peers_) {
-    auto line = line_of(now, id, peer);
-    if (!line || !peer.budget.spend(now)) continue;
-    peer.reported = peer.trouble;
-    if (peer.budget.is_spent()) {
+    auto line = pending_line(now, id, peer);
+    if (!line || !peer.limiter.try_acquire(now)) continue;
+    peer.reported = peer.error;
+    if (peer.limiter.is_exhausted()) {
       line->text +=
           fmt::format(" (flapping: further changes are not logged for up to {} minutes)",
                       std::chrono::duration_cast<std::chrono::minutes>(kLinesWindow).count());
@@ -120,26 +120,27 @@ std::vector<Peers::Line> Peers::take_lines(Instant now) {
   return lines;
 }
 
-std::optional<Peers::Line> Peers::line_of(Instant now, MemberId id, Peer& peer) const {
-  if (peer.trouble == peer.reported) return std::nullopt;
-  const std::string who = fmt::format("{} ({})", plain(name_of_(id)), peer.address);
-  if (!peer.trouble) {
+std::optional<PeerHealth::Line> PeerHealth::pending_line(Instant now, MemberId id,
+                                                         Peer& peer) const {
+  if (peer.error == peer.reported) return std::nullopt;
+  const std::string who = fmt::format("{} ({})", sanitize(name_of_(id)), peer.address);
+  if (!peer.error) {
     return Line{.level = spdlog::level::info,
                 .text = who + (peer.was_connected ? " is back" : " can be reached now")};
   }
   if (now - peer.since < kGrace) return std::nullopt;
-  return Line{.text = fmt::format("{} cannot be reached: {}", who, *peer.trouble)};
+  return Line{.text = fmt::format("{} cannot be reached: {}", who, *peer.error)};
 }
 
-std::string Peers::describe(MemberId id) const {
-  const std::string name = plain(name_of_(id));
+std::string PeerHealth::describe(MemberId id) const {
+  const std::string name = sanitize(name_of_(id));
   const auto found = peers_.find(id);
   if (found == peers_.end()) return name;
   const Peer& peer = found->second;
-  return fmt::format("{} at {}{}", name, peer.address, peer.trouble ? ": " + *peer.trouble : "");
+  return fmt::format("{} at {}{}", name, peer.address, peer.error ? ": " + *peer.error : "");
 }
 
-std::string Peers::why_no_leader(const raft::Configuration& configuration) const {
+std::string PeerHealth::why_no_leader(const raft::Configuration& configuration) const {
   std::string missing;
   std::string waiting;
   std::size_t in_reach = 0;
@@ -148,9 +149,9 @@ std::string Peers::why_no_leader(const raft::Configuration& configuration) const
     if (found == peers_.end() || found->second.connected) ++in_reach;
     if (found == peers_.end()) continue;
     const Peer& peer = found->second;
-    if (peer.trouble) missing += (missing.empty() ? "" : "; ") + describe(id);
+    if (peer.error) missing += (missing.empty() ? "" : "; ") + describe(id);
     if (peer.connected && !peer.waits_for.empty()) {
-      waiting += fmt::format("; {} reports: {}", plain(name_of_(id)), peer.waits_for);
+      waiting += fmt::format("; {} reports: {}", sanitize(name_of_(id)), peer.waits_for);
     }
   }
   const bool majority = 2 * in_reach > configuration.voters.size();

@@ -26,7 +26,7 @@ namespace coord::service {
 std::string explain(const raft::DialFailure& failure, const Identity& self,
                     const std::string& peer);
 
-class Peers {
+class PeerHealth {
  public:
   // Outages shorter than this are not logged.
   static constexpr Duration kGrace = seconds(1);
@@ -39,19 +39,19 @@ class Peers {
     std::string text;
   };
 
-  Peers(MemberId self, std::function<std::string(MemberId)> name_of)
+  PeerHealth(MemberId self, std::function<std::string(MemberId)> name_of)
       : self_(self), name_of_(std::move(name_of)) {}
 
   // Sets the addresses of all members. They may include this member's own.
-  void members_are(const std::map<MemberId, std::string>& addresses);
+  void set_members(const std::map<MemberId, std::string>& addresses);
 
   void reached(MemberId peer);
   // A connection attempt failed.
   void failed(Instant now, MemberId peer, const std::string& why);
   // The peer violated the protocol. kCorrupt (data is at risk) is logged as an error.
-  void misbehaved(Instant now, MemberId peer, const Error& error);
+  void protocol_error(Instant now, MemberId peer, const Error& error);
   // Records why the peer does not vote yet. An empty reason means that it does.
-  void waits(MemberId peer, const std::string& reason);
+  void set_wait_reason(MemberId peer, const std::string& reason);
 
   // Returns the pending log lines. Call it a few times per second.
   std::vector<Line> take_lines(Instant now);
@@ -62,11 +62,11 @@ class Peers {
   std::string why_no_leader(const raft::Configuration& configuration) const;
 
  private:
-  class Budget {
+  class RateLimiter {
    public:
-    bool spend(Instant now);
+    bool try_acquire(Instant now);
     // Until the current window ends.
-    bool is_spent() const { return lines_ == kLinesMax; }
+    bool is_exhausted() const { return lines_ == kLinesMax; }
 
    private:
     unsigned lines_ = 0;
@@ -76,20 +76,20 @@ class Peers {
     std::string address;
     bool connected = false;
     bool was_connected = false;
-    std::optional<std::string> trouble;   // why it cannot be reached
+    std::optional<std::string> error;     // why it cannot be reached
     Instant since{};                      // when the outage began
     std::optional<std::string> reported;  // the logged cause, until recovery is logged
-    std::string misbehaviour;             // the last protocol error logged
+    std::string last_protocol_error;      // the last protocol error logged
     std::string waits_for;
-    Budget budget;
+    RateLimiter limiter;
   };
 
-  std::optional<Line> line_of(Instant now, MemberId id, Peer& peer) const;
+  std::optional<Line> pending_line(Instant now, MemberId id, Peer& peer) const;
 
   const MemberId self_;
   const std::function<std::string(MemberId)> name_of_;
   std::map<MemberId, Peer> peers_;
-  Budget strangers_;
+  RateLimiter non_member_limiter_;
   std::vector<Line> lines_;
 };
 

@@ -23,11 +23,11 @@
 
 namespace coord::service {
 
-class Place {
+class LocalMembership {
  public:
   // The delay between detecting removal and shutting down, so that pending responses and the last
   // messages are sent.
-  static constexpr milliseconds kGrace{200};
+  static constexpr milliseconds kShutdownDelay{200};
 
   struct Handlers {
     // Receives the peer address of every member in the configuration.
@@ -44,11 +44,11 @@ class Place {
 
   // `peer_address` is this member's advertised address. `disk` runs writes that must not block the
   // loop, and must outlive this object.
-  Place(DataDirectory& data, Identity identity, std::string peer_address,
-        const Incarnations::Known& met, Probation probation, const State& state, kj::Timer& timer,
-        Worker& disk, Handlers handlers);
-  Place(const Place&) = delete;
-  Place& operator=(const Place&) = delete;
+  LocalMembership(DataDirectory& data, Identity identity, std::string peer_address,
+                  const Incarnations::Known& met, FirstStartQuorum first_start, const State& state,
+                  kj::Timer& timer, Worker& disk, Handlers handlers);
+  LocalMembership(const LocalMembership&) = delete;
+  LocalMembership& operator=(const LocalMembership&) = delete;
 
   const Identity& identity() const { return identity_; }
 
@@ -57,45 +57,47 @@ class Place {
   void on_fact(const raft::Fact& fact);
 
   // See raft::Transport::Handlers.
-  rpc::Task<Status> meet(raft::Introduction other);
-  void greeted(MemberId other);
+  rpc::Task<Status> admit(raft::Introduction other);
+  void on_handshake(MemberId other);
   void refused(MemberId other, const Error& error);
   void claimed(ClusterId other, const std::string& address);
 
   // While false, no Raft message is sent or received.
-  bool takes_part() const { return probation_.over(); }
+  bool participates() const { return first_start_.reached(); }
   // Whether to pass a message from `member` to the core. If not, it is dropped as if lost.
-  bool hears(MemberId member) const { return takes_part() && incarnations_.hears(member); }
+  bool accepts_from(MemberId member) const {
+    return participates() && incarnations_.accepts_from(member);
+  }
   // Returns nullopt if this member can serve requests.
   std::optional<std::string> why_it_does_not_serve() const;
 
  private:
-  void take_part();
-  void follow(const raft::Configuration& configuration);
+  void start_participating();
+  void apply_configuration(const raft::Configuration& configuration);
   bool is_a_new_cluster_of_one() const;
-  void tell_of_claim(ClusterId other, const std::string& address);
+  void log_claim(ClusterId other, const std::string& address);
   void removed();
   // The data directory is an older copy, or the cluster has continued from older copies of other
   // members' directories (raft/core/old_copies.cc).
-  void is_outdated(const std::string& what);
-  void end(Error error);
-  rpc::Task<void> leave(Error error);
+  void stop_as_outdated(const std::string& what);
+  void stop(Error error);
+  rpc::Task<void> mark_and_stop(Error error);
 
   DataDirectory& data_;
   const Identity identity_;
   const std::string peer_address_;
   const Handlers handlers_;
   Incarnations incarnations_;
-  Probation probation_;
+  FirstStartQuorum first_start_;
   const State& state_;
   kj::Timer& timer_;
   Worker& disk_;
   bool is_member_ = false;
   bool is_alone_ = false;
-  std::optional<kj::TimePoint> claim_told_;
-  bool ending_ = false;
+  std::optional<kj::TimePoint> claim_logged_at_;
+  bool stopping_ = false;
   kj::Own<kj::PromiseFulfiller<Status>> marked_;  // fulfilled once the marker file is written
-  kj::Promise<void> end_;
+  kj::Promise<void> stop_task_;
 };
 
 }  // namespace coord::service

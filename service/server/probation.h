@@ -39,10 +39,10 @@
 
 namespace coord::service {
 
-class Probation {
+class FirstStartQuorum {
  public:
   // `begun`: the quorum was already reached with this disk.
-  Probation(const Identity& identity, const raft::Restored& restored, bool begun) {
+  FirstStartQuorum(const Identity& identity, const raft::Restored& restored, bool begun) {
     const bool new_disk = restored.hard_state == raft::HardState{} && restored.entries.empty() &&
                           restored.applied == raft::LogId{};
     if (begun || !new_disk || identity.initial.size() < 2) return;
@@ -52,10 +52,10 @@ class Probation {
     needed_ = others_.size() / 2 + 1;
   }
 
-  bool over() const { return accepted_.size() >= needed_; }
+  bool reached() const { return accepted_.size() >= needed_; }
   // Returns true if this acceptance counts and is new.
   bool accepted_by(MemberId member) {
-    return !over() && others_.contains(member) && accepted_.insert(member).second;
+    return !reached() && others_.contains(member) && accepted_.insert(member).second;
   }
   // A message that lists the missing peers. `describe` returns a peer's name, with the cause if it
   // is unreachable.

@@ -32,7 +32,7 @@ constexpr auto kAnswerTimeout = (kDeadlineMs + 1000) * kj::MILLISECONDS;
 constexpr auto kDialTimeout = 2 * kj::SECONDS;
 // Transient errors, such as an election or a concurrent membership change, are retried.
 constexpr int kTries = 6;
-constexpr auto kPause = 500 * kj::MILLISECONDS;
+constexpr auto kRetryDelay = 500 * kj::MILLISECONDS;
 
 Error to_error(schema::Failure::Reader failure) {
   return make_error(static_cast<ErrorCode>(failure.getCode()), "{}", failure.getMessage().cStr());
@@ -51,8 +51,8 @@ rpc::Task<Result<T>> ask_any(rpc::Loop& loop, std::vector<std::string> addresses
     try {
       auto dialling = dial_cluster(loop, address);
       auto dialled = loop.timer().timeoutAfter(kDialTimeout, std::move(dialling).promise());
-      const auto door = co_await kj::mv(dialled);
-      auto asking = ask(door->services().getMembership());
+      const auto connection = co_await kj::mv(dialled);
+      auto asking = ask(connection->services().getMembership());
       auto asked = loop.timer().timeoutAfter(kAnswerTimeout, std::move(asking).promise());
       co_return co_await kj::mv(asked);
     } catch (const kj::Exception& exception) {
@@ -63,13 +63,13 @@ rpc::Task<Result<T>> ask_any(rpc::Loop& loop, std::vector<std::string> addresses
   co_return make_error(ErrorCode::kUnreachable, "cannot reach any other member: {}", reasons);
 }
 
-struct NewcomerProgress {
+struct CatchUpProgress {
   MemberId id;
   bool caught_up = false;
   bool active = false;
 };
 
-using AllProgress = std::vector<NewcomerProgress>;
+using AllProgress = std::vector<CatchUpProgress>;
 
 rpc::Task<Result<AllProgress>> ask_progress(schema::Membership::Client members) {
   auto request = members.progressRequest();
@@ -143,7 +143,7 @@ std::set<std::string> known_peers(const ServerConfig& config, const DataDirector
 
 // The cluster's description, and the client address that returned it. `wanted` is the required
 // cluster id, if known.
-using DescribedAt = std::pair<FoundCluster, std::string>;
+using DescribedAt = std::pair<ClusterInfo, std::string>;
 Result<DescribedAt> find_others(rpc::Loop& loop, const ServerConfig& config,
                                 const std::set<std::string>& peers,
                                 std::vector<std::string> clients, std::optional<ClusterId> wanted) {
@@ -165,7 +165,7 @@ Result<DescribedAt> find_others(rpc::Loop& loop, const ServerConfig& config,
   }
   for (const std::string& client : clients) {
     if (client == config.advertise_client) continue;
-    auto found = cluster_at(loop, client);
+    auto found = describe_cluster(loop, client);
     if (!found.ok()) {
       note(found.error().message);
     } else if (wanted && found->id != *wanted) {
@@ -188,7 +188,7 @@ Result<DescribedAt> find_others(rpc::Loop& loop, const ServerConfig& config,
 
 // --- The steps -----------------------------------------------------------------------------------
 
-bool may_pass(const Error& error) {
+bool is_transient(const Error& error) {
   switch (error.code) {
     case ErrorCode::kNotLeader:
     case ErrorCode::kNoQuorum:
@@ -209,10 +209,10 @@ bool may_pass(const Error& error) {
 
 // Retries transient errors up to kTries times, running the loop in between.
 template <class Try>
-auto insist(rpc::Loop& loop, const Try& attempt) {
+auto with_retries(rpc::Loop& loop, const Try& attempt) {
   auto result = attempt();
-  for (int tries = 1; tries < kTries && !result.ok() && may_pass(result.error()); ++tries) {
-    loop.timer().afterDelay(kPause).wait(loop.wait_scope());
+  for (int tries = 1; tries < kTries && !result.ok() && is_transient(result.error()); ++tries) {
+    loop.timer().afterDelay(kRetryDelay).wait(loop.wait_scope());
     result = attempt();
   }
   return result;
@@ -220,25 +220,25 @@ auto insist(rpc::Loop& loop, const Try& attempt) {
 
 // The members that correspond to this directory: by id, or by name in case the identity file is
 // lost or an earlier rebuild already replaced it.
-std::vector<FoundCluster::Member> former_lives(const FoundCluster& cluster,
-                                               const std::optional<Identity>& identity,
-                                               const std::string& name) {
-  std::vector<FoundCluster::Member> lives;
+std::vector<ClusterInfo::Member> previous_members(const ClusterInfo& cluster,
+                                                  const std::optional<Identity>& identity,
+                                                  const std::string& name) {
+  std::vector<ClusterInfo::Member> previous;
   for (const auto& member : cluster.members) {
     // Member ids are unique only within a cluster.
     const bool has_id =
         identity && identity->cluster == cluster.id && identity->member == member.id;
     if (member.name == name || has_id) {
-      lives.push_back(member);
+      previous.push_back(member);
     }
   }
-  return lives;
+  return previous;
 }
 
 Status check_that_none_runs(rpc::Loop& loop, const std::vector<std::string>& others,
-                            const std::vector<FoundCluster::Member>& lives) {
+                            const std::vector<ClusterInfo::Member>& previous) {
   // Retry, because a member that has just stopped counts as active for an election timeout.
-  return insist(loop, [&]() -> Status {
+  return with_retries(loop, [&]() -> Status {
     const auto progress =
         ask_any<AllProgress>(loop, others, ask_progress).promise().wait(loop.wait_scope());
     if (!progress.ok()) {
@@ -247,34 +247,34 @@ Status check_that_none_runs(rpc::Loop& loop, const std::vector<std::string>& oth
                         "changed; start them first: {}",
                         progress.error().message);
     }
-    for (const NewcomerProgress& member : *progress) {
-      const auto life = std::find_if(lives.begin(), lives.end(),
-                                     [&](const auto& each) { return each.id == member.id; });
-      if (life == lives.end() || !member.active) continue;
+    for (const CatchUpProgress& member : *progress) {
+      const auto old_member = std::find_if(previous.begin(), previous.end(),
+                                           [&](const auto& each) { return each.id == member.id; });
+      if (old_member == previous.end() || !member.active) continue;
       return make_error(ErrorCode::kInUse,
                         "the member {} at {} is running, with another data directory: stop it "
                         "first, or give this one another --name",
-                        life->name, life->peer_address);
+                        old_member->name, old_member->peer_address);
     }
     return {};
   });
 }
 
 Status remove_from_cluster(rpc::Loop& loop, const std::vector<std::string>& others,
-                           const FoundCluster::Member& life) {
-  return insist(loop, [&]() -> Status {
-    const auto removed =
-        ask_any<MemberId>(loop, others,
-                          [&life](schema::Membership::Client members) {
-                            return ask_change(std::move(members), [id = life.id](auto change) {
-                              change.setRemove(id.value());
-                            });
-                          })
-            .promise()
-            .wait(loop.wait_scope());
+                           const ClusterInfo::Member& old_member) {
+  return with_retries(loop, [&]() -> Status {
+    const auto removed = ask_any<MemberId>(loop, others,
+                                           [&old_member](schema::Membership::Client members) {
+                                             return ask_change(std::move(members),
+                                                               [id = old_member.id](auto change) {
+                                                                 change.setRemove(id.value());
+                                                               });
+                                           })
+                             .promise()
+                             .wait(loop.wait_scope());
     if (removed.ok() || removed.error().code == ErrorCode::kMemberNotFound) return {};
     return make_error(removed.error().code, "the old {} cannot be removed from the cluster: {}",
-                      life.name, removed.error().message);
+                      old_member.name, removed.error().message);
   });
 }
 
@@ -307,8 +307,9 @@ Status begin_rebuild(rpc::Loop& loop, const ServerConfig& config) {
                   is_of_the_cluster ? std::optional(identity->cluster) : std::nullopt);
   if (!found) return found.error();
   const auto& [cluster, asked_at] = *found;
-  const std::vector<FoundCluster::Member> lives = former_lives(cluster, identity, config.name);
-  if (lives.size() == cluster.members.size()) {
+  const std::vector<ClusterInfo::Member> previous =
+      previous_members(cluster, identity, config.name);
+  if (previous.size() == cluster.members.size()) {
     return make_error(
         ErrorCode::kInvalidArgument,
         "this member, {}, is the only one in its cluster: there is no other member to rebuild from",
@@ -317,27 +318,30 @@ Status begin_rebuild(rpc::Loop& loop, const ServerConfig& config) {
   // Keep the address that worked: the members may not know each other's client addresses yet.
   RebuildPlan next{.member = {}, .learner = false, .others = {asked_at}};
   for (const auto& member : cluster.members) {
-    const bool is_one = std::any_of(lives.begin(), lives.end(),
-                                    [&](const auto& life) { return life.id == member.id; });
-    if (is_one) {
+    const bool is_previous =
+        std::any_of(previous.begin(), previous.end(),
+                    [&](const auto& old_member) { return old_member.id == member.id; });
+    if (is_previous) {
       next.learner = member.learner;
     } else if (!member.client_address.empty() && member.client_address != asked_at) {
       next.others.push_back(member.client_address);
     }
   }
-  if (Status status = check_that_none_runs(loop, next.others, lives); !status.ok()) return status;
+  if (Status status = check_that_none_runs(loop, next.others, previous); !status.ok())
+    return status;
 
   spdlog::warn(
       "rebuilding this member, {}: {}. It is replaced by a new member of the same name, and the "
       "contents of {} by the cluster's data",
       config.name, unusable ? unusable->message : "its data directory shows no damage",
       config.data_dir.string());
-  for (const auto& life : lives) {
-    if (Status status = remove_from_cluster(loop, next.others, life); !status.ok()) return status;
+  for (const auto& old_member : previous) {
+    if (Status status = remove_from_cluster(loop, next.others, old_member); !status.ok())
+      return status;
   }
   const Identity fresh = new_identity(cluster, config.name);
   next.member = fresh.member;
-  return data->begin_anew(fresh, next);
+  return data->reset_for_rebuild(fresh, next);
 }
 
 namespace {
@@ -351,12 +355,12 @@ rpc::Task<Result<bool>> advance(rpc::Loop& loop, const ServerConfig& config,
   if (!progress.ok()) co_return progress.error();
   const auto self =
       std::find_if(progress->begin(), progress->end(),
-                   [&](const NewcomerProgress& member) { return member.id == plan.member; });
+                   [&](const CatchUpProgress& member) { return member.id == plan.member; });
   if (self != progress->end() && !self->caught_up) co_return false;
   if (self != progress->end() && plan.learner) co_return true;
-  const bool enters = self == progress->end();
-  const FillChange change = [&config, &plan, enters](schema::MemberChange::Builder builder) {
-    if (!enters) return builder.setPromote(plan.member.value());
+  const bool must_join = self == progress->end();
+  const FillChange change = [&config, &plan, must_join](schema::MemberChange::Builder builder) {
+    if (!must_join) return builder.setPromote(plan.member.value());
     auto wanted = builder.initAddLearner();
     wanted.setName(config.name.c_str());
     wanted.setPeerAddress(config.advertise_peer.c_str());
@@ -367,23 +371,23 @@ rpc::Task<Result<bool>> advance(rpc::Loop& loop, const ServerConfig& config,
       });
   const auto changed = co_await std::move(changing);
   if (!changed.ok()) co_return changed.error();
-  co_return !enters;
+  co_return !must_join;
 }
 
 rpc::Task<void> finish(rpc::Loop& loop, const ServerConfig& config, DataDirectory& data,
                        RebuildPlan plan) {
-  std::string told;
+  std::string logged;
   for (;;) {
     auto advancing = advance(loop, config, plan);
     const auto done = co_await std::move(advancing);
     if (done.ok() && *done) break;
-    const std::string trouble =
+    const std::string problem =
         done.ok() || done.error().code == ErrorCode::kNotCaughtUp ? "" : done.error().message;
-    if (!trouble.empty() && trouble != told) {
-      spdlog::warn("the rebuild is blocked and will retry: {}", printable(trouble));
+    if (!problem.empty() && problem != logged) {
+      spdlog::warn("the rebuild is blocked and will retry: {}", printable(problem));
     }
-    told = trouble;
-    co_await loop.timer().afterDelay(kPause);
+    logged = problem;
+    co_await loop.timer().afterDelay(kRetryDelay);
   }
   if (const Status ended = data.end_rebuild(); !ended.ok()) {
     spdlog::error("{}", ended.error().message);

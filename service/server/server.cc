@@ -23,8 +23,9 @@ class Server::Impl {
   Impl(rpc::Loop& loop, const ServerConfig& config, DataDirectory data, Identity identity,
        MemberParts parts, std::function<void(const Error&)> ended)
       : data_(std::move(data)),
-        checking_(check_reach(loop.network(), config.listen_peer, bound_address(*parts.peers),
-                              addresses_of_others(parts.restored, identity.member))
+        checking_(check_loopback_listener(loop.network(), config.listen_peer,
+                                          bound_address(*parts.peers),
+                                          addresses_of_others(parts.restored, identity.member))
                       .promise()
                       .then([](const std::string& warning) {
                         if (!warning.empty()) spdlog::warn("{}", warning);
@@ -125,7 +126,7 @@ Result<Identity> identity_of(rpc::Loop& loop, const ServerConfig& config) {
 }
 
 // True if the member has neither voted nor stored an entry.
-bool has_promised_nothing(const raft::Restored& restored) {
+bool has_no_raft_state(const raft::Restored& restored) {
   return restored.hard_state == raft::HardState{} && restored.entries.empty() &&
          restored.applied == raft::LogId{};
 }
@@ -144,8 +145,8 @@ Result<std::optional<MemberParts>> open_parts(rpc::Loop& loop, const ServerConfi
 }
 
 // Checks --initial-cluster against an existing data directory: see initial_cluster.h.
-Status heed_member_list(rpc::Loop& loop, const ServerConfig& config, DataDirectory& data,
-                        Identity& identity, std::optional<MemberParts>& parts) {
+Status check_initial_cluster(rpc::Loop& loop, const ServerConfig& config, DataDirectory& data,
+                             Identity& identity, std::optional<MemberParts>& parts) {
   const MemberList& list = config.initial_cluster;
   const MemberList initial = initial_members(identity);
   if (!config.initial_cluster_given || data.is_new() || same_or_moved(list, initial)) return {};
@@ -153,7 +154,7 @@ Status heed_member_list(rpc::Loop& loop, const ServerConfig& config, DataDirecto
   const auto plan = data.rebuild_plan();
   if (!plan) return plan.error();
   if (*plan) return {};
-  if (has_promised_nothing(parts->restored) && !identity.joined()) {
+  if (has_no_raft_state(parts->restored) && !identity.joined()) {
     parts.reset();
     Identity corrected = first_identity(config);
     corrected.incarnation = identity.incarnation;
@@ -207,8 +208,9 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
 
   auto parts = open_parts(loop, config, *data, *identity);
   if (!parts) return parts.error();
-  if (Status heeded = heed_member_list(loop, config, *data, *identity, *parts); !heeded.ok()) {
-    return heeded.error();
+  if (Status checked = check_initial_cluster(loop, config, *data, *identity, *parts);
+      !checked.ok()) {
+    return checked.error();
   }
   auto met = Incarnations::read(data->met());
   if (!met) return met.error();

@@ -40,18 +40,18 @@ std::vector<Setting> table() {
        .kind = Kind::kName,
        .group = kMember,
        .help = "Name of this member, unique in the cluster",
-       .preset = "n1"},
+       .default_value = "n1"},
       {.name = "data-dir",
        .kind = Kind::kPath,
        .group = kMember,
        .help = "Directory for the log and the state",
-       .otherwise = "coord-data/NAME in the current directory"},
+       .default_help = "coord-data/NAME in the current directory"},
       {.name = "storage-reserve",
        .kind = Kind::kBytes,
        .group = kMember,
        .help = "Disk space to keep free. Below it, history is compacted and then new data is "
                "refused; 0 disables this",
-       .otherwise = "288 MiB, at most a quarter of the disk",
+       .default_help = "288 MiB, at most a quarter of the disk",
        .min = 0,
        .max = kUnbounded},
 
@@ -59,49 +59,50 @@ std::vector<Setting> table() {
        .kind = Kind::kAddress,
        .group = kAddresses,
        .help = "Address to listen on for clients; 0.0.0.0:PORT listens on all interfaces",
-       .preset = "127.0.0.1:4701"},
+       .default_value = "127.0.0.1:4701"},
       {.name = "listen-peer",
        .kind = Kind::kAddress,
        .group = kAddresses,
        .help = "Address to listen on for the other members",
-       .otherwise = "this member's address in --initial-cluster, or 127.0.0.1:4702"},
+       .default_help = "this member's address in --initial-cluster, or 127.0.0.1:4702"},
       {.name = "advertise-client",
        .kind = Kind::kAddress,
        .group = kAddresses,
        .help = "Address at which clients reach this member, if it is not --listen-client",
-       .otherwise = "--listen-client; if that is 0.0.0.0:PORT, the host at which the other members "
-                    "reach this one"},
+       .default_help =
+           "--listen-client; if that is 0.0.0.0:PORT, the host at which the other members "
+           "reach this one"},
       {.name = "advertise-peer",
        .kind = Kind::kAddress,
        .group = kAddresses,
        .help = "Address at which the other members reach this one, if it is not --listen-peer",
-       .otherwise = "this member's address in --initial-cluster, or --listen-peer"},
+       .default_help = "this member's address in --initial-cluster, or --listen-peer"},
 
       {.name = "initial-cluster",
        .kind = Kind::kMembers,
        .group = kCluster,
        .help = "Peer addresses of all members of a new cluster, including this one; must be the "
                "same on each",
-       .otherwise = "this member alone"},
+       .default_help = "this member alone"},
       {.name = "join",
        .kind = Kind::kAddresses,
        .group = kCluster,
        .help = "Client addresses of a running cluster to join. Start with an empty data directory, "
                "then run `coordctl member add`",
-       .otherwise = "none"},
+       .default_help = "none"},
 
       {.name = "heartbeat-ms",
        .kind = Kind::kMilliseconds,
        .group = kTiming,
        .help = "Interval between the leader's heartbeats",
-       .preset = "50",
+       .default_value = "50",
        .min = 1,
        .max = 60'000},
       {.name = "election-ms",
        .kind = Kind::kMilliseconds,
        .group = kTiming,
        .help = "Election timeout, randomized between N and 2N; at least 5 heartbeats",
-       .preset = "500",
+       .default_value = "500",
        .min = 5,
        .max = 600'000},
       {.name = "busy-poll-us",
@@ -109,7 +110,7 @@ std::vector<Setting> table() {
        .group = kTiming,
        .help = "How long to poll for work before sleeping, under load. Lowers latency and uses up "
                "to one processor; 0 disables it",
-       .otherwise = "400, or 0 if this process may use less than two processors",
+       .default_help = "400, or 0 if this process may use less than two processors",
        .min = 0,
        .max = 10'000},
 
@@ -117,32 +118,32 @@ std::vector<Setting> table() {
        .kind = Kind::kChoice,
        .group = kLog,
        .help = "Minimum level of the messages logged to standard error",
-       .preset = "info",
+       .default_value = "info",
        .choices = {"trace", "debug", "info", "warn", "error"}},
       {.name = "log-format",
        .kind = Kind::kChoice,
        .group = kLog,
        .help = "Plain text, or one JSON object per line",
-       .preset = "text",
+       .default_value = "text",
        .choices = {"text", "json"}},
 
       {.name = "history-keep",
        .kind = Kind::kDuration,
        .group = kHistory,
        .help = "How long old values can be read and watched: 90s, 30m, 1h, 7d",
-       .preset = "1h"},
+       .default_value = "1h"},
       {.name = "history-revisions",
        .kind = Kind::kCount,
        .group = kHistory,
        .help = "Number of newest revisions to keep even if they are older than --history-keep",
-       .preset = "10000",
+       .default_value = "10000",
        .min = 0,
        .max = kUnbounded},
       {.name = "history-bytes",
        .kind = Kind::kBytes,
        .group = kHistory,
        .help = "Maximum size of the history; overrides the two settings above. 0 means no limit",
-       .preset = std::to_string(8 * 1024 * std::uint64_t{limits::kMiB}),
+       .default_value = std::to_string(8 * 1024 * std::uint64_t{limits::kMiB}),
        .min = 0,
        .max = kUnbounded},
       {.name = "log-bytes-kept",
@@ -150,7 +151,7 @@ std::vector<Setting> table() {
        .group = kHistory,
        .help = "Size of the Raft log to keep for lagging members, at most 1/16 of the disk. A "
                "member that is further behind gets a snapshot",
-       .preset = std::to_string(limits::kLogBytesKept),
+       .default_value = std::to_string(limits::kLogBytesKept),
        .min = 0,
        .max = kUnbounded},
 
@@ -158,28 +159,28 @@ std::vector<Setting> table() {
        .kind = Kind::kBytes,
        .group = kLimits,
        .help = "Maximum size of a key",
-       .preset = std::to_string(limits::kKeyBytesMax),
+       .default_value = std::to_string(limits::kKeyBytesMax),
        .min = 1,
        .max = limits::kConfigurableKeyBytesMax},
       {.name = "max-value-bytes",
        .kind = Kind::kBytes,
        .group = kLimits,
        .help = "Maximum size of a value",
-       .preset = std::to_string(limits::kValueBytesMax),
+       .default_value = std::to_string(limits::kValueBytesMax),
        .min = 1,
        .max = limits::kConfigurableRequestBytesMax},
       {.name = "max-request-bytes",
        .kind = Kind::kBytes,
        .group = kLimits,
        .help = "Maximum size of a write or transaction",
-       .preset = std::to_string(limits::kRequestBytesMax),
+       .default_value = std::to_string(limits::kRequestBytesMax),
        .min = limits::kConfigurableRequestBytesMin,
        .max = limits::kConfigurableRequestBytesMax},
       {.name = "max-txn-operations",
        .kind = Kind::kCount,
        .group = kLimits,
        .help = "Maximum number of comparisons and operations in a transaction",
-       .preset = std::to_string(limits::kTransactionOperationsMax),
+       .default_value = std::to_string(limits::kTransactionOperationsMax),
        .min = 1,
        .max = limits::kConfigurableTransactionOperationsMax},
   };
@@ -193,7 +194,7 @@ std::string lower(std::string_view text) {
 }
 
 // "COORD_DATA_DIR" -> "data-dir"
-std::string name_as_in_table(std::string_view written) {
+std::string canonical_name(std::string_view written) {
   std::string name = lower(written);
   std::replace(name.begin(), name.end(), '_', '-');
   for (const std::string_view prefix : {"--", "coord-", "coordd-"}) {
@@ -279,7 +280,7 @@ Result<std::string> read_duration(std::string_view written) {
 }
 
 // Whether the path contains a shell expansion: ~, $HOME, ${HOME}, $(pwd).
-bool is_for_shell(std::string_view path) {
+bool has_shell_expansion(std::string_view path) {
   if (path.starts_with('~')) return true;
   for (std::size_t at = 0; (at = path.find('$', at)) != std::string_view::npos; ++at) {
     const char next = at + 1 < path.size() ? path[at + 1] : ' ';
@@ -292,7 +293,7 @@ bool is_for_shell(std::string_view path) {
 // Never creates a path with an unexpanded ~ or $, but accepts one that already exists.
 Result<std::string> read_path(std::string_view text) {
   std::error_code error;
-  if (is_for_shell(text) && !std::filesystem::exists(text, error)) {
+  if (has_shell_expansion(text) && !std::filesystem::exists(text, error)) {
     return make_error(ErrorCode::kInvalidArgument,
                       "{} has a ~ or a $ that only a shell expands: write the full path",
                       printable(text));
@@ -335,11 +336,11 @@ std::string placeholder_of(const Setting& setting) {
 std::string description_of(const Setting& setting) {
   const std::string range = range_of(setting);
   return fmt::format("{} ({}default: {})", setting.help, range.empty() ? "" : range + "; ",
-                     setting.preset.empty() ? setting.otherwise : setting.preset);
+                     setting.default_value.empty() ? setting.default_help : setting.default_value);
 }
 
 // Wraps text. CLI11 indents the lines of a description but does not wrap them.
-std::string in_lines(std::string text) {
+std::string wrap_text(std::string text) {
   constexpr std::size_t kWidth = 70;
   for (std::size_t begin = 0; text.size() - begin > kWidth;) {
     const std::size_t blank = text.rfind(' ', begin + kWidth);
@@ -362,7 +363,7 @@ class Formatter final : public CLI::Formatter {
   }
 
   std::string make_option_desc(const CLI::Option* option) const override {
-    return in_lines(option->get_description());
+    return wrap_text(option->get_description());
   }
 };
 
@@ -390,15 +391,15 @@ const std::vector<Setting>& settings() {
 }
 
 const Setting* find_setting(std::string_view written) {
-  const std::string name = name_as_in_table(written);
+  const std::string name = canonical_name(written);
   for (const Setting& setting : settings()) {
     if (setting.name == name) return &setting;
   }
   return nullptr;
 }
 
-std::string name_meant(std::string_view written) {
-  const std::string name = name_as_in_table(written);
+std::string suggest_name(std::string_view written) {
+  const std::string name = canonical_name(written);
   if (name == "conf" || name == "config-file") return "config";
   std::vector<std::string> names = {"config"};
   for (const Setting& setting : settings()) {
@@ -410,7 +411,7 @@ std::string name_meant(std::string_view written) {
 
 Result<std::string> read_value(const Setting& setting, std::string_view written) {
   if (written.empty()) {
-    if (setting.preset.empty()) return std::string();
+    if (setting.default_value.empty()) return std::string();
     return make_error(ErrorCode::kInvalidArgument, "the value is missing");
   }
   const auto checked = [written](const Status& status) -> Result<std::string> {
@@ -459,14 +460,15 @@ std::string sample_file(const std::map<std::string, std::string>& given) {
     if (setting.group != group) text += fmt::format("\n# ---- {}\n", setting.group);
     group = setting.group;
     const std::string help =
-        CLI::detail::find_and_replace(in_lines(description_of(setting)), "\n", "\n# ");
+        CLI::detail::find_and_replace(wrap_text(description_of(setting)), "\n", "\n# ");
     const auto found = given.find(setting.name);
     text += fmt::format("\n# {}\n", help);
     if (found != given.end()) {
       text += fmt::format("{} = {}\n", setting.name, to_file_value(found->second));
     } else {
-      text += fmt::format("# {} = {}\n", setting.name,
-                          setting.preset.empty() ? placeholder_of(setting) : setting.preset);
+      text += fmt::format(
+          "# {} = {}\n", setting.name,
+          setting.default_value.empty() ? placeholder_of(setting) : setting.default_value);
     }
   }
   return text;
@@ -479,7 +481,7 @@ std::shared_ptr<CLI::App> command_line() {
   for (const Setting& setting : settings()) {
     app->add_option(setting.flag(), CLI::callback_t(), description_of(setting))
         ->group(setting.group)
-        ->default_str(setting.preset)
+        ->default_str(setting.default_value)
         ->option_text(placeholder_of(setting))
         // Let CLI11 accept a repeated flag; parse_config() rejects it with a better message.
         ->multi_option_policy(CLI::MultiOptionPolicy::TakeLast);

@@ -43,8 +43,8 @@ struct Setting {
   std::string help = {};
   // The default, as a user would write it. Empty if it depends on other settings; `default_help`
   // then describes it.
-  std::string preset = {};
-  std::string otherwise = {};
+  std::string default_value = {};
+  std::string default_help = {};
   // The range of a numeric setting.
   std::uint64_t min = 0;
   std::uint64_t max = 0;
@@ -61,7 +61,7 @@ const std::vector<Setting>& settings();
 // Returns null if there is none.
 const Setting* find_setting(std::string_view written);
 // Returns the most similar setting name (or "config"); empty if none is close.
-std::string name_meant(std::string_view written);
+std::string suggest_name(std::string_view written);
 
 // Validates and normalizes a value: numbers are converted to the setting's own unit, choices to the
 // table's spelling. An empty value is valid only if `default_value` is empty, and selects the

@@ -33,7 +33,7 @@ void replace_all(std::string& text, std::string_view from, std::string_view to) 
 
 // Normalizes what an editor does not show: the byte order mark, CR and CRLF line endings, and
 // non-breaking spaces (U+00A0) pasted from web pages.
-std::string as_seen(std::string_view bytes) {
+std::string normalize_text(std::string_view bytes) {
   constexpr std::string_view kByteOrderMark = "\xEF\xBB\xBF";
   if (bytes.starts_with(kByteOrderMark)) bytes.remove_prefix(kByteOrderMark.size());
   std::string text(bytes);
@@ -50,7 +50,7 @@ class Parser {
   Result<std::vector<FileSetting>> parse() {
     if (const std::size_t bad = find_control_character(); bad != std::string::npos) {
       line_ += static_cast<int>(std::count(text_.begin(), text_.begin() + bad, '\n'));
-      return wrong("there is a control character: is the file plain text, in UTF-8?");
+      return syntax_error("there is a control character: is the file plain text, in UTF-8?");
     }
     while (skip_empty_lines(), !done()) {
       if (Status status = parse_line(); !status.ok()) return status.error();
@@ -62,7 +62,7 @@ class Parser {
   using Value = Result<std::string>;
   using Values = Result<std::vector<std::string>>;
 
-  Error wrong(std::string_view why) const {
+  Error syntax_error(std::string_view why) const {
     return make_error(ErrorCode::kInvalidArgument, "{}: {}", line_, why);
   }
 
@@ -104,7 +104,7 @@ class Parser {
     }
     const std::size_t separator = line.find_first_of("=:");
     if (separator == std::string_view::npos) {
-      return wrong("expected NAME = VALUE, not " + printable(trimmed(line)));
+      return syntax_error("expected NAME = VALUE, not " + printable(trimmed(line)));
     }
     FileSetting setting{.name = name_in(line.substr(0, separator)), .values = {}, .line = line_};
     at_ += separator + 1;
@@ -132,7 +132,7 @@ class Parser {
                    [](unsigned char c) { return static_cast<char>(std::tolower(c)); });
     at_ += end + 1;
     if (line[end] != ']' || !line_ends() || (name != "coordd" && name != "default")) {
-      return wrong("the only section is [coordd], not " + printable(trimmed(line)));
+      return syntax_error("the only section is [coordd], not " + printable(trimmed(line)));
     }
     return {};
   }
@@ -159,12 +159,13 @@ class Parser {
       const bool more = skip_separator();
       if (!line_ends()) {
         if (more) continue;
-        return wrong("unexpected text after the closing quote: " + printable(rest_of_line()));
+        return syntax_error("unexpected text after the closing quote: " +
+                            printable(rest_of_line()));
       }
       if (!more) return values;
       skip_empty_lines();
       if (done())
-        return wrong("a comma or a backslash continues the last line, but nothing follows");
+        return syntax_error("a comma or a backslash continues the last line, but nothing follows");
     }
   }
 
@@ -175,18 +176,19 @@ class Parser {
     while (skip_empty_lines(), peek() != ']') {
       if (done()) {
         line_ = first_line;
-        return wrong("the list has no closing ]");
+        return syntax_error("the list has no closing ]");
       }
       auto value = parse_value(Within::kBrackets);
       if (!value) return value.error();
       values.push_back(std::move(*value));
       skip_empty_lines();
       if (!skip_separator() && peek() != ']' && !done()) {
-        return wrong("expected a comma or ], not " + printable(rest_of_line()));
+        return syntax_error("expected a comma or ], not " + printable(rest_of_line()));
       }
     }
     ++at_;
-    if (!line_ends()) return wrong("unexpected text after the ]: " + printable(rest_of_line()));
+    if (!line_ends())
+      return syntax_error("unexpected text after the ]: " + printable(rest_of_line()));
     if (values.empty()) values.emplace_back();
     return values;
   }
@@ -220,7 +222,7 @@ class Parser {
   Value parse_quoted() {
     const std::string_view line = rest_of_line();
     const std::size_t end = line.find(line.front(), 1);
-    if (end == std::string_view::npos) return wrong("the closing quote is missing");
+    if (end == std::string_view::npos) return syntax_error("the closing quote is missing");
     at_ += end + 1;
     return std::string(line.substr(1, end - 1));
   }
@@ -234,8 +236,8 @@ class Parser {
       const char c = line[end];
       if (begins_comment(c)) {
         if (end == 0 || kBlanks.find(line[end - 1]) != std::string_view::npos) break;
-        return wrong(std::string("put quotes around the value if the ") + c +
-                     " belongs to it, or a blank before it if it begins a comment");
+        return syntax_error(std::string("put quotes around the value if the ") + c +
+                            " belongs to it, or a blank before it if it begins a comment");
       }
       if (within == Within::kLine) continue;
       if (depth == 0 && (c == ',' || c == ']')) break;
@@ -248,11 +250,11 @@ class Parser {
       }
     }
     if (value.starts_with('=') || value.starts_with('>')) {
-      return wrong("expected NAME = VALUE, with one =");
+      return syntax_error("expected NAME = VALUE, with one =");
     }
     // All typographic quotes (U+2018..U+201F) start with these two bytes.
     if (value.find('"') != std::string_view::npos || value.starts_with("\xE2\x80")) {
-      return wrong("put the quotes around the whole value, and write them as \" or '");
+      return syntax_error("put the quotes around the whole value, and write them as \" or '");
     }
     at_ += value.size();
     return std::string(value);
@@ -269,7 +271,7 @@ class Parser {
 }  // namespace
 
 Result<std::vector<FileSetting>> parse_settings(std::string_view text) {
-  return Parser(as_seen(text)).parse();
+  return Parser(normalize_text(text)).parse();
 }
 
 std::string to_file_value(const std::string& value) {

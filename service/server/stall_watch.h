@@ -8,11 +8,11 @@
 namespace coord::service {
 
 // Tracks the longest loop turn of the last 30 to 60 seconds: the worst delay that a request saw.
-class StallWatch {
+class StallTracker {
  public:
   static constexpr Duration kWindow = seconds(30);
 
-  void note(Instant now, Duration longest_turn) {
+  void record(Instant now, Duration longest_turn) {
     if (now - began_ >= kWindow) {
       before_ = current_;
       current_ = Duration(0);

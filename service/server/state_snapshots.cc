@@ -40,8 +40,8 @@ class SentSnapshot final : public raft::Snapshot {
     worker_->run([file = file_, offset, bytes] { return read_from(*file, offset, bytes); },
                  std::move(done));
   }
-  void spoil() override { spoilt_ = true; }
-  bool spoilt() const { return spoilt_; }
+  void spoil() override { damaged_ = true; }
+  bool is_damaged() const { return damaged_; }
 
  private:
   static Result<Bytes> read_from(raft::File& file, std::uint64_t offset, std::size_t bytes) {
@@ -57,7 +57,7 @@ class SentSnapshot final : public raft::Snapshot {
   const std::uint64_t id_;
   std::shared_ptr<raft::File> file_;
   const std::shared_ptr<Worker> worker_;
-  bool spoilt_ = false;
+  bool damaged_ = false;
 };
 
 StateSnapshots::StateSnapshots(Store& store, State& state, raft::FileSystem& files,
@@ -81,7 +81,7 @@ StateSnapshots::~StateSnapshots() {
 
 void StateSnapshots::open(Index at_least, Opened done) {
   if (auto newest = newest_.lock();
-      newest && newest->last().index >= at_least && !newest->spoilt()) {
+      newest && newest->last().index >= at_least && !newest->is_damaged()) {
     return worker_->run([] { return 0; },
                         [newest = std::shared_ptr<raft::Snapshot>(std::move(newest)),
                          done = std::move(done)](int) { done(newest); });
@@ -90,7 +90,7 @@ void StateSnapshots::open(Index at_least, Opened done) {
   if (!saving_) save();
 }
 
-Status StateSnapshots::find_room(std::uint64_t bytes) const {
+Status StateSnapshots::check_space(std::uint64_t bytes) const {
   if (!options_.disk_bytes_max || bytes <= options_.disk_bytes_max()) return Status::success();
   return make_error(ErrorCode::kStorageFull, "not enough disk space: it needs {} in {}",
                     format_size(bytes), options_.directory.string());
@@ -99,7 +99,7 @@ Status StateSnapshots::find_room(std::uint64_t bytes) const {
 void StateSnapshots::save() {
   saving_ = true;
   const Database::Space space = store_.stats().disk;
-  if (Status room = find_room(space.file_bytes - space.free_bytes); !room.ok()) {
+  if (Status room = check_space(space.file_bytes - space.free_bytes); !room.ok()) {
     return worker_->run([room] { return Result<Store::Saved>(room.error()); },
                         [this](const Result<Store::Saved>& result) { saved(result); });
   }
@@ -167,7 +167,7 @@ void StateSnapshots::store(raft::SnapshotChunk chunk,
   if (!incoming_ || incoming_->last != chunk.last || incoming_->size != chunk.size ||
       incoming_->id != chunk.id) {
     // Room for the file and for the database built from it.
-    if (Status room = find_room(2 * chunk.size); !room.ok()) {
+    if (Status room = check_space(2 * chunk.size); !room.ok()) {
       return worker_->run([room] { return Result<std::uint64_t>(room.error()); }, std::move(done));
     }
     begin_receiving(chunk);
@@ -209,7 +209,7 @@ void StateSnapshots::finish(raft::LogId last, std::function<void(Result<Received
         if (incoming->failure) return {nullptr, *incoming->failure};
         auto database = build(*incoming);
         if (!database.ok()) return {nullptr, database.error()};
-        return {*database, look_into(**database, last)};
+        return {*database, verify(**database, last)};
       },
       [this, incoming = incoming_, done = std::move(done)](Built built) {
         if (incoming != incoming_) return done(dropped());
@@ -233,8 +233,8 @@ Result<std::shared_ptr<Database>> StateSnapshots::build(const Incoming& incoming
 }
 
 // On the worker.
-Result<StateSnapshots::Received> StateSnapshots::look_into(Database& database,
-                                                           raft::LogId last) const {
+Result<StateSnapshots::Received> StateSnapshots::verify(Database& database,
+                                                        raft::LogId last) const {
   try {
     const auto read = database.read();
     const auto summary = summarize(StoredTables(*read));

@@ -71,13 +71,13 @@ class StateSnapshots final : public raft::SnapshotStore {
   };
   using IncomingPtr = std::shared_ptr<Incoming>;
 
-  Status find_room(std::uint64_t bytes) const;
+  Status check_space(std::uint64_t bytes) const;
   void save();
   void saved(const Result<Store::Saved>& saved);
   void begin_receiving(const raft::SnapshotChunk& chunk);
   Status write(Incoming& incoming, std::uint64_t offset, const Bytes& data);
   Result<std::shared_ptr<Database>> build(const Incoming& incoming) const;
-  Result<Received> look_into(Database& database, raft::LogId last) const;
+  Result<Received> verify(Database& database, raft::LogId last) const;
 
   Store& store_;
   State& state_;

@@ -43,13 +43,13 @@ class BusyPolling {
   Client client_;
 };
 
-TEST(BusyPollOfAMember, KeepsTheLoopAwake_WhileRequestsArrive) {
+TEST(BusyPoll, KeepsTheLoopAwake_WhileRequestsArrive) {
   BusyPolling member("10000");
   // Retried, because polling backs off while the machine has no idle processor.
   EXPECT_TRUE(eventually([&] { return member.sleeps() < BusyPolling::kReads / 4; }));
 }
 
-TEST(BusyPollOfAMember, LoopSleepsBetweenRequests_WhenDisabled) {
+TEST(BusyPoll, LoopSleepsBetweenRequests_WhenDisabled) {
   BusyPolling member("0");
   // The client sometimes keeps the processor until its next request is already queued.
   EXPECT_GE(member.sleeps() + member.sleeps() + member.sleeps(), BusyPolling::kReads);

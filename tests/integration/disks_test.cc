@@ -58,7 +58,7 @@ class Disks : public testing::Test {
     }
   }
   // Every member is a healthy voter, and there are no extra members.
-  bool is_whole() {
+  bool is_fully_healthy() {
     const std::vector<std::string> members = lines(cluster_.ctl({"-o", "json", "status"}).out);
     int voters = 0;
     for (const std::string& line : members) {
@@ -73,7 +73,7 @@ class Disks : public testing::Test {
     ASSERT_TRUE(eventually([&] {
       return cluster_.log(member).find("rebuild complete") != std::string::npos;
     })) << cluster_.log(member);
-    EXPECT_TRUE(eventually([&] { return is_whole(); })) << cluster_.ctl({"status"}).out;
+    EXPECT_TRUE(eventually([&] { return is_fully_healthy(); })) << cluster_.ctl({"status"}).out;
   }
 
   Cluster cluster_;
@@ -99,7 +99,7 @@ TEST_F(Disks, OlderCopy_IsDetectedAndRebuilt) {
   // Afterwards it restarts like any other member.
   cluster_.terminate(member);
   cluster_.start(member);
-  EXPECT_TRUE(eventually([&] { return is_whole(); }));
+  EXPECT_TRUE(eventually([&] { return is_fully_healthy(); }));
 }
 
 TEST_F(Disks, OlderCopyOfARunningLeader_IsDetectedByTheNextLeader) {
@@ -212,7 +212,7 @@ TEST_F(Disks, InterruptedRebuild_IsCompletedByANormalStart) {
   }));
   cluster_.kill(member);
   cluster_.start(member);
-  EXPECT_TRUE(eventually([&] { return is_whole(); })) << cluster_.log(member);
+  EXPECT_TRUE(eventually([&] { return is_fully_healthy(); })) << cluster_.log(member);
 }
 
 TEST_F(Disks, Rebuild_ChangesNothing_WhenTheOthersHaveNoQuorum) {
@@ -235,7 +235,7 @@ TEST_F(Disks, Rebuild_IsRefused_WhenTheMemberIsRunning) {
            "127.0.0.1:" + std::to_string(free_port()), "--rebuild"});
   EXPECT_EQ(second.exit_code, 1);
   EXPECT_NE(second.err.find("is in use by another process"), std::string::npos) << second.err;
-  EXPECT_TRUE(eventually([&] { return is_whole(); }));
+  EXPECT_TRUE(eventually([&] { return is_fully_healthy(); }));
 }
 
 TEST(DiskOfOne, Rebuild_IsRefusedAndKeepsTheData) {

@@ -13,11 +13,11 @@ namespace coord::test {
 namespace {
 
 constexpr std::chrono::milliseconds kInterval{5};
-constexpr std::chrono::milliseconds kWorthNoting{10};
+constexpr std::chrono::milliseconds kRecordThreshold{10};
 
 }  // namespace
 
-MachineWitness::MachineWitness(const std::filesystem::path& directory) {
+StallMonitor::StallMonitor(const std::filesystem::path& directory) {
   cpu_set_t ours;
   ::sched_getaffinity(0, sizeof ours, &ours);
   std::vector<int> processors;
@@ -33,12 +33,12 @@ MachineWitness::MachineWitness(const std::filesystem::path& directory) {
   });
 }
 
-MachineWitness::~MachineWitness() {
+StallMonitor::~StallMonitor() {
   stopping_ = true;
   for (std::thread& thread : threads_) thread.join();
 }
 
-Milliseconds MachineWitness::longest_stall(Clock::time_point from, Clock::time_point to) const {
+Milliseconds StallMonitor::longest_stall(Clock::time_point from, Clock::time_point to) const {
   const std::lock_guard lock(mutex_);
   Clock::duration longest{0};
   const auto count = [&](const Stall& stall) {
@@ -50,7 +50,7 @@ Milliseconds MachineWitness::longest_stall(Clock::time_point from, Clock::time_p
   return std::chrono::duration_cast<Milliseconds>(longest);
 }
 
-void MachineWitness::watch_processor(std::size_t watcher, int processor) {
+void StallMonitor::watch_processor(std::size_t watcher, int processor) {
   cpu_set_t one;
   CPU_ZERO(&one);
   CPU_SET(processor, &one);
@@ -63,7 +63,7 @@ void MachineWitness::watch_processor(std::size_t watcher, int processor) {
   }
 }
 
-void MachineWitness::watch_disk(std::size_t watcher, const std::filesystem::path& file) {
+void StallMonitor::watch_disk(std::size_t watcher, const std::filesystem::path& file) {
   const int descriptor = ::open(file.c_str(), O_WRONLY | O_CREAT | O_CLOEXEC, 0600);
   if (descriptor < 0) throw std::runtime_error("cannot create " + file.string());
   while (!stopping_) {
@@ -78,16 +78,16 @@ void MachineWitness::watch_disk(std::size_t watcher, const std::filesystem::path
   ::close(descriptor);
 }
 
-void MachineWitness::expect(std::size_t watcher, Clock::time_point due) {
+void StallMonitor::expect(std::size_t watcher, Clock::time_point due) {
   const std::lock_guard lock(mutex_);
   due_[watcher] = due;
 }
 
-void MachineWitness::note(std::size_t watcher) {
+void StallMonitor::note(std::size_t watcher) {
   const auto now = Clock::now();
   const std::lock_guard lock(mutex_);
   const auto due = std::exchange(due_[watcher], Clock::time_point::max());
-  if (now - due >= kWorthNoting) stalls_.push_back({due, now});
+  if (now - due >= kRecordThreshold) stalls_.push_back({due, now});
 }
 
 }  // namespace coord::test

@@ -15,17 +15,17 @@
 
 namespace coord::test {
 
-class MachineWitness {
+class StallMonitor {
  public:
   using Clock = std::chrono::steady_clock;
   // A healthy machine stays below this, even under the test's own load.
   static constexpr Milliseconds kNotable{100};
 
   // Repeatedly writes and syncs a small file in `directory`.
-  explicit MachineWitness(const std::filesystem::path& directory);
-  ~MachineWitness();
-  MachineWitness(const MachineWitness&) = delete;
-  MachineWitness& operator=(const MachineWitness&) = delete;
+  explicit StallMonitor(const std::filesystem::path& directory);
+  ~StallMonitor();
+  StallMonitor(const StallMonitor&) = delete;
+  StallMonitor& operator=(const StallMonitor&) = delete;
 
   // The longest scheduling delay or disk sync that overlaps the interval. A stall in progress
   // counts up to now.

@@ -22,7 +22,7 @@ constexpr Milliseconds kTransferGapMedian{50};
 // If the machine stalled during an operation or shortly before it, the bound grows by these
 // multiples of the stall: a write may wait for an election or two, and a leadership transfer syncs
 // several disks in sequence.
-constexpr Milliseconds kAftermath{1000};
+constexpr Milliseconds kStallLookback{1000};
 constexpr int kWritePerStall = 20;
 constexpr int kTransferPerStall = 5;
 constexpr int kExitRemoved = 4;
@@ -97,10 +97,10 @@ class Membership : public testing::Test {
 
   Milliseconds longest_stall(WriteLoad::Clock::time_point from,
                              WriteLoad::Clock::time_point to) const {
-    return witness_.longest_stall(from - kAftermath, to);
+    return stalls_.longest_stall(from - kStallLookback, to);
   }
   // No write may be lost, and none may be slower than the machine's stalls explain.
-  void expect_unharmed(WriteLoad& load) {
+  void expect_no_loss_or_delay(WriteLoad& load) {
     load.stop();
     EXPECT_EQ(load.failures(), std::vector<std::string>());
     Client reader({.endpoints = cluster_->endpoint_list(), .timeout = milliseconds(20000)});
@@ -115,7 +115,7 @@ class Membership : public testing::Test {
   }
 
   const TemporaryDirectory directory_;
-  const MachineWitness witness_{directory_.path()};
+  const StallMonitor stalls_{directory_.path()};
   std::optional<Cluster> cluster_;
   std::optional<Client> client_;
 };
@@ -133,7 +133,7 @@ TEST_F(Membership, GrowsFromOneToFiveAndShrinksToThreeOthers_UnderWrites) {
   remove_member(cluster_->leader());
   remove_member(cluster_->process(0).running() ? 0 : second);
   EXPECT_EQ(names().size(), 3u);
-  expect_unharmed(load);
+  expect_no_loss_or_delay(load);
 }
 
 TEST_F(Membership, CrashedMember_IsReplaced_UnderWrites) {
@@ -147,7 +147,7 @@ TEST_F(Membership, CrashedMember_IsReplaced_UnderWrites) {
   const auto members = names();
   EXPECT_EQ(members.size(), 3u);
   EXPECT_EQ(std::count(members.begin(), members.end(), cluster_->name(crashed)), 0);
-  expect_unharmed(load);
+  expect_no_loss_or_delay(load);
   // When it restarts, its peers report that it was removed.
   cluster_->start(crashed);
   EXPECT_EQ(cluster_->process(crashed).wait(Milliseconds(30000)), kExitRemoved)
@@ -162,7 +162,7 @@ TEST_F(Membership, LeaderIsRemovedRepeatedly_UnderWrites) {
     remove_member(cluster_->leader());
   }
   EXPECT_EQ(names().size(), 3u);
-  expect_unharmed(load);
+  expect_no_loss_or_delay(load);
 }
 
 TEST_F(Membership, LeadershipTransfers_BarelyDelayWrites) {
@@ -186,7 +186,7 @@ TEST_F(Membership, LeadershipTransfers_BarelyDelayWrites) {
     const auto ended = WriteLoad::Clock::now();
     if (!leader.ok()) {
       // After a machine stall the transfer may be refused, with no effect.
-      ASSERT_GE(longest_stall(begun, ended), MachineWitness::kNotable) << leader.error().message;
+      ASSERT_GE(longest_stall(begun, ended), StallMonitor::kNotable) << leader.error().message;
       ASSERT_LT(++refused, 5 * kTransfers) << leader.error().message;
       continue;
     }
@@ -194,7 +194,7 @@ TEST_F(Membership, LeadershipTransfers_BarelyDelayWrites) {
     ++done;
     transfers.push_back({begun, ended, longest_stall(begun, ended)});
   }
-  expect_unharmed(load);
+  expect_no_loss_or_delay(load);
   std::vector<Milliseconds> gaps;  // minus the part that machine stalls explain
   for (const Transfer& transfer : transfers) {
     gaps.push_back(load.longest_gap(0, transfer.begun, transfer.ended) -
@@ -273,7 +273,7 @@ TEST_F(Membership, InterruptedAdd_IsUndone) {
   PeerNetwork network({cluster_->peer_port(0), cluster_->peer_port(fresh)},
                       [this](int member) { return cluster_->process(member).pid(); });
   // Allow two connections, the identity probes of coordctl and of the leader, and block the rest.
-  network.let_in(1, 2);
+  network.limit_connections(1, 2);
   cluster_->advertise_peer(fresh, network.address(1));
   cluster_->start(fresh);
   EXPECT_TRUE(eventually(

@@ -19,7 +19,7 @@ namespace coord::test {
 namespace {
 
 using Clock = std::chrono::steady_clock;
-constexpr Milliseconds kWholeAgain{3000};
+constexpr Milliseconds kRecoveryTimeMax{3000};
 
 std::chrono::seconds partition_time() {
   const char* wanted = ::getenv("COORD_PARTITION_SECONDS");
@@ -111,12 +111,12 @@ TEST_F(Partition, IsolatedLeader_ServesNoStaleReadAndReportsNoWrongOutcome) {
     return leader_of_all(everywhere).has_value() &&
            inside.put("z", "1", {.timeout = milliseconds(500)}).ok();
   }));
-  const auto whole = std::chrono::duration_cast<Milliseconds>(Clock::now() - healed);
+  const auto recovery = std::chrono::duration_cast<Milliseconds>(Clock::now() - healed);
   std::printf(
       "recovered %lld ms after a partition of %lld s; %llu writes outside, %zu tried inside\n",
-      static_cast<long long>(whole.count()), static_cast<long long>(partition_time().count()),
+      static_cast<long long>(recovery.count()), static_cast<long long>(partition_time().count()),
       static_cast<unsigned long long>(newest), written.size());
-  EXPECT_LT(whole, kWholeAgain);
+  EXPECT_LT(recovery, kRecoveryTimeMax);
 
   const auto x = outside.get("x");
   ASSERT_TRUE(x.ok() && x->found());
@@ -146,8 +146,8 @@ TEST_P(PartitionWatched, EveryWatcherGetsEachEventOnce_WithinFiveSeconds) {
   // Consecutive watches of a client go to different members.
   std::vector<Watcher> watchers;
   for (int i = 0; i < 3; ++i) watchers.push_back(everywhere.watch(KeyRange::key("config")));
-  const auto next_value = [](Watcher& watcher, Milliseconds patience) -> std::string {
-    const auto until = Clock::now() + patience;
+  const auto next_value = [](Watcher& watcher, Milliseconds timeout) -> std::string {
+    const auto until = Clock::now() + timeout;
     while (Clock::now() < until) {
       const auto update = watcher.next(milliseconds(100));
       if (!update.ok() && update.error().code != ErrorCode::kDeadlineExceeded) {

@@ -45,7 +45,7 @@ bool has_socket(pid_t process, const std::string& inode) {
   return false;
 }
 
-bool pass_on(int from, int to) {
+bool forward_data(int from, int to) {
   std::array<char, 65536> buffer;
   const ssize_t size = ::recv(from, buffer.data(), buffer.size(), MSG_DONTWAIT);
   if (size <= 0) return false;
@@ -85,7 +85,7 @@ void PeerNetwork::isolate(std::set<int> members) {
   for (Pair& pair : pairs_) pair.cut = pair.cut || blocked(pair.source, pair.target);
 }
 
-void PeerNetwork::let_in(int member, int connections) {
+void PeerNetwork::limit_connections(int member, int connections) {
   const std::lock_guard lock(mutex_);
   gates_[static_cast<std::size_t>(member)].accepted_max = connections;
 }
@@ -143,8 +143,8 @@ void PeerNetwork::serve() {
       if (pair.cut) continue;
       const pollfd& near = states[gates_.size() + 2 * i];
       const pollfd& far = states[gates_.size() + 2 * i + 1];
-      const bool ended = (near.revents != 0 && !pass_on(pair.near, pair.far)) ||
-                         (far.revents != 0 && !pass_on(pair.far, pair.near));
+      const bool ended = (near.revents != 0 && !forward_data(pair.near, pair.far)) ||
+                         (far.revents != 0 && !forward_data(pair.far, pair.near));
       if (ended) over.insert(open[i]);
     }
     for (auto it = over.rbegin(); it != over.rend(); ++it) {

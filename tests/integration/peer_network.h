@@ -33,7 +33,7 @@ class PeerNetwork {
   void isolate(std::set<int> members);
   void heal() { isolate({}); }
   // Forwards only the first `connections` connections to `member`. Later ones hang.
-  void let_in(int member, int connections);
+  void limit_connections(int member, int connections);
 
  private:
   struct Gate {

@@ -53,8 +53,8 @@ TEST_F(SlowDisk, NeverBlocksTheEventLoop) {
   const int fresh = cluster_.add_joining();
   cluster_.start(fresh);
   await(fresh, "waits to be added");
-  const auto of_the_starts = syncs_on_loops();
-  ASSERT_FALSE(of_the_starts.empty()) << "syncs are not being recorded";
+  const auto at_startup = syncs_on_loops();
+  ASSERT_FALSE(at_startup.empty()) << "syncs are not being recorded";
 
   WriteLoad load(cluster_.endpoint_list(), 2);
   expect_done({"member", "add", cluster_.name(fresh), "--peer", cluster_.peer(fresh)});
@@ -72,7 +72,7 @@ TEST_F(SlowDisk, NeverBlocksTheEventLoop) {
   expect_done({"put", "after", "all"});
   load.stop();
   EXPECT_EQ(load.failures(), std::vector<std::string>());
-  EXPECT_EQ(syncs_on_loops(), of_the_starts);
+  EXPECT_EQ(syncs_on_loops(), at_startup);
 }
 
 // The old leader still answers, but applies nothing, so its read barrier never opens.

@@ -118,7 +118,7 @@ void RecordingProxy::serve() {
     std::vector<Pair> kept;
     for (std::size_t i = 0; i < pairs.size(); ++i) {
       bool open = true;
-      const auto pass_on = [&](const pollfd& state, int to, bool record) {
+      const auto forward_data = [&](const pollfd& state, int to, bool record) {
         if (state.revents == 0) return;
         std::array<char, 65536> buffer;
         const ssize_t n = ::recv(state.fd, buffer.data(), buffer.size(), MSG_DONTWAIT);
@@ -131,8 +131,8 @@ void RecordingProxy::serve() {
           recorded_.append(buffer.data(), static_cast<std::size_t>(n));
         }
       };
-      pass_on(states[1 + 2 * i], pairs[i].far, pairs[i].record);
-      if (open) pass_on(states[2 + 2 * i], pairs[i].near, false);
+      forward_data(states[1 + 2 * i], pairs[i].far, pairs[i].record);
+      if (open) forward_data(states[2 + 2 * i], pairs[i].near, false);
       if (open) {
         kept.push_back(pairs[i]);
       } else {

@@ -479,7 +479,7 @@ TEST_F(ConfigFile, SampleConfig_HasEverySettingWithItsDefault) {
     if (setting.name == "data-dir") continue;
     const std::size_t line = sample.find("\n# " + setting.name + " = ");
     ASSERT_NE(line, std::string::npos) << setting.name;
-    if (!setting.preset.empty()) sample.erase(line + 1, 2);
+    if (!setting.default_value.empty()) sample.erase(line + 1, 2);
   }
   const ServerConfig usual = good({"--data-dir=/srv/coord"});
   const ServerConfig config = good(file(sample));

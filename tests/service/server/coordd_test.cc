@@ -29,7 +29,7 @@ namespace {
 namespace fs = std::filesystem;
 using SteadyClock = std::chrono::steady_clock;
 
-constexpr std::chrono::seconds kPatience{30};
+constexpr std::chrono::seconds kTimeout{30};
 
 // One coordd process. The destructor kills it if it is still running.
 class Process {
@@ -69,17 +69,17 @@ class Process {
 
   // Reads until the output contains `text`, or to end of file. Returns all output so far.
   std::string until(const std::string& text) {
-    const auto deadline = SteadyClock::now() + kPatience;
-    while (text.empty() || said_.find(text) == std::string::npos) {
+    const auto deadline = SteadyClock::now() + kTimeout;
+    while (text.empty() || text_.find(text) == std::string::npos) {
       pollfd ready{output_, POLLIN, 0};
       if (SteadyClock::now() > deadline || ::poll(&ready, 1, 1000) < 0) break;
       if (ready.revents == 0) continue;
       char buffer[4096];
       const ssize_t size = ::read(output_, buffer, sizeof buffer);
       if (size <= 0) break;
-      said_.append(buffer, static_cast<std::size_t>(size));
+      text_.append(buffer, static_cast<std::size_t>(size));
     }
-    return said_;
+    return text_;
   }
   std::string to_end() { return until(""); }
 
@@ -96,7 +96,7 @@ class Process {
   pid_t pid_ = 0;
   int output_ = -1;
   int code_ = -1;
-  std::string said_;
+  std::string text_;
 };
 
 class Coordd : public testing::Test {
@@ -114,10 +114,10 @@ class Coordd : public testing::Test {
   void expect_failure(const std::vector<std::string>& arguments, int code,
                       const std::string& text) {
     Process process(arguments);
-    const std::string said = process.to_end();
-    EXPECT_EQ(process.exit_code(), code) << said;
-    EXPECT_NE(said.find(text), std::string::npos) << said;
-    EXPECT_EQ(std::count(said.begin(), said.end(), '\n'), 1) << said;
+    const std::string output = process.to_end();
+    EXPECT_EQ(process.exit_code(), code) << output;
+    EXPECT_NE(output.find(text), std::string::npos) << output;
+    EXPECT_EQ(std::count(output.begin(), output.end(), '\n'), 1) << output;
   }
 
   const test::TemporaryDirectory temporary_;
@@ -125,9 +125,9 @@ class Coordd : public testing::Test {
 };
 
 // The address that follows `what` in the startup log line.
-std::string address_after(const std::string& said, const std::string& what) {
-  const auto begin = said.find(what) + what.size();
-  return said.substr(begin, said.find(',', begin) - begin);
+std::string address_after(const std::string& output, const std::string& what) {
+  const auto begin = output.find(what) + what.size();
+  return output.substr(begin, output.find(',', begin) - begin);
 }
 
 TEST_F(Coordd, ExitsWith2_WhenAFlagIsWrong) {
@@ -209,8 +209,8 @@ TEST_F(Coordd, ExitsWith5_WhenTheLogIsCorrupt) {
     out << "this is no header of a segment at all";
   }
   Process process(arguments());
-  const std::string said = process.to_end();
-  EXPECT_EQ(process.exit_code(), 5) << said;
+  const std::string output = process.to_end();
+  EXPECT_EQ(process.exit_code(), 5) << output;
 }
 
 TEST_F(Coordd, ExitsWith1_WhenTheDataDirectoryCannotBeCreated) {
@@ -222,10 +222,10 @@ TEST_F(Coordd, SigtermAndSigint_StopItWithinASecond) {
   for (const int signal : {SIGTERM, SIGINT}) {
     Process process(arguments());
     process.until("serving clients");
-    const auto told = SteadyClock::now();
+    const auto signalled = SteadyClock::now();
     process.signal(signal);
     EXPECT_EQ(process.exit_code(), 0) << process.to_end();
-    EXPECT_LT(SteadyClock::now() - told, std::chrono::seconds(1));
+    EXPECT_LT(SteadyClock::now() - signalled, std::chrono::seconds(1));
   }
 }
 
@@ -247,10 +247,10 @@ TEST_F(Coordd, CheckConfig_PrintsSettingsWithoutSideEffects) {
   auto all = arguments({"--config", file, "--check-config"});
   all[3] = address;
   Process check(all);
-  const std::string said = check.to_end();
+  const std::string output = check.to_end();
   EXPECT_EQ(check.exit_code(), 0);
-  EXPECT_NE(said.find("name = alpha  # " + file + ":1\n"), std::string::npos) << said;
-  EXPECT_NE(said.find("listen-client = " + address + "  # --listen-client\n"), std::string::npos);
+  EXPECT_NE(output.find("name = alpha  # " + file + ":1\n"), std::string::npos) << output;
+  EXPECT_NE(output.find("listen-client = " + address + "  # --listen-client\n"), std::string::npos);
   Process elsewhere(arguments({"--check-config"}, "other"));
   elsewhere.to_end();
   EXPECT_EQ(elsewhere.exit_code(), 0);
@@ -263,9 +263,9 @@ TEST_F(Coordd, WarnsAboutAdvertising_WhenListeningOnAWildcard) {
   auto all = arguments();
   all[3] = "0.0.0.0:0";
   Process process(all);
-  const std::string said = process.until("serving clients");
-  EXPECT_NE(said.find("serving clients on 0.0.0.0:"), std::string::npos) << said;
-  EXPECT_NE(said.find("add --advertise-client HOST:PORT"), std::string::npos) << said;
+  const std::string output = process.until("serving clients");
+  EXPECT_NE(output.find("serving clients on 0.0.0.0:"), std::string::npos) << output;
+  EXPECT_NE(output.find("add --advertise-client HOST:PORT"), std::string::npos) << output;
 }
 
 TEST_F(Coordd, RaisesItsSoftDescriptorLimit) {
@@ -296,10 +296,10 @@ int connect_to(const std::string& address) {
 TEST_F(Coordd, ClosesExcessConnections_AndKeepsADescriptorReserve) {
   constexpr long kLimit = 128;
   Process process = Process::limited("ulimit -n 128", arguments());
-  const std::string said = process.until("serving clients");
+  const std::string output = process.until("serving clients");
   std::vector<int> streams;
   for (const char* port : {"serving clients on ", "members on "}) {
-    const std::string address = address_after(said, port);
+    const std::string address = address_after(output, port);
     for (long i = 0; i < kLimit; ++i) streams.push_back(connect_to(address));
     // The last one was accepted, and closed.
     pollfd closed{streams.back(), POLLIN, 0};
@@ -315,9 +315,9 @@ TEST_F(Coordd, ClosesExcessConnections_AndKeepsADescriptorReserve) {
 
 TEST_F(Coordd, JsonLog_HasOneObjectPerLine) {
   Process process(arguments({"--log-format", "json"}));
-  const std::string said = process.until("serving clients");
-  EXPECT_EQ(said.front(), '{') << said;
-  EXPECT_NE(said.find("\"level\":\"info\""), std::string::npos) << said;
+  const std::string output = process.until("serving clients");
+  EXPECT_EQ(output.front(), '{') << output;
+  EXPECT_NE(output.find("\"level\":\"info\""), std::string::npos) << output;
 }
 
 }  // namespace

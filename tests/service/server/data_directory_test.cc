@@ -52,9 +52,9 @@ TEST_F(DataDirectories, Open_Fails_ForAnotherMemberOrCluster) {
 }
 
 TEST_F(DataDirectories, ReadIdentity_NeitherLocksNorCreates) {
-  const auto nobodys = DataDirectory::look(path_ / "none");
-  ASSERT_TRUE(nobodys.ok());
-  EXPECT_FALSE(nobodys->has_value());
+  const auto unowned = DataDirectory::look(path_ / "none");
+  ASSERT_TRUE(unowned.ok());
+  EXPECT_FALSE(unowned->has_value());
   EXPECT_FALSE(fs::exists(path_ / "none"));
   auto holder = DataDirectory::open(path_, self_);
   ASSERT_TRUE(holder.ok());
@@ -92,9 +92,9 @@ TEST_F(DataDirectories, Open_FailsWithTheStoredReason_WhenMarkedDamaged) {
 
 TEST_F(DataDirectories, ResetForRebuild_KeepsOnlyThePlanAndTheNewIdentity) {
   const RebuildPlan plan{.member = MemberId(9), .learner = true, .others = {"h:1", "h:2"}};
-  Identity anew = self_;
-  anew.member = plan.member;
-  anew.initial.clear();
+  Identity fresh = self_;
+  fresh.member = plan.member;
+  fresh.initial.clear();
   {
     auto holder = DataDirectory::open(path_, self_);
     ASSERT_TRUE(holder.ok());
@@ -102,12 +102,12 @@ TEST_F(DataDirectories, ResetForRebuild_KeepsOnlyThePlanAndTheNewIdentity) {
     ASSERT_TRUE(holder->mark_damaged("a file is damaged").ok());
     fs::create_directories(holder->log() / "segment");
     std::ofstream(holder->met()) << "x";
-    ASSERT_TRUE(holder->begin_anew(anew, plan).ok());
+    ASSERT_TRUE(holder->reset_for_rebuild(fresh, plan).ok());
     EXPECT_FALSE(fs::exists(holder->log()));
     EXPECT_FALSE(fs::exists(holder->met()));
   }
   EXPECT_EQ(error(self_), ErrorCode::kCorrupt);
-  auto again = DataDirectory::open(path_, anew);
+  auto again = DataDirectory::open(path_, fresh);
   ASSERT_TRUE(again.ok()) << again.error().message;
   const auto found = again->rebuild_plan();
   ASSERT_TRUE(found.ok() && found->has_value());
@@ -123,7 +123,8 @@ TEST_F(DataDirectories, Open_Fails_WhenTheResetForRebuildWasInterrupted) {
   {
     auto holder = DataDirectory::open(path_, self_);
     ASSERT_TRUE(
-        holder->begin_anew(self_, {.member = MemberId(9), .learner = false, .others = {}}).ok());
+        holder->reset_for_rebuild(self_, {.member = MemberId(9), .learner = false, .others = {}})
+            .ok());
   }
   EXPECT_EQ(error(self_), ErrorCode::kCorrupt) << "still with the old identity";
   fs::remove(path_ / "identity");

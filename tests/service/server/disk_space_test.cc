@@ -63,7 +63,7 @@ TEST(DiskLevel, DependsOnFreeSpaceAndPreviousLevel) {
 }
 
 TEST(DiskLevel, WhileACheckpointWaitsForSpace_IsFull) {
-  const DiskUsage usage{.total = 1000 * kMiB, .available = 100 * kMiB, .is_waited_for = true};
+  const DiskUsage usage{.total = 1000 * kMiB, .available = 100 * kMiB, .checkpoint_blocked = true};
   EXPECT_EQ(disk_level(usage, 80 * kMiB, true, kEnough), kFull);
 }
 
@@ -79,7 +79,7 @@ TEST(DiskLevel, IsOnlyFull_WhenTheReserveExceedsTheDisk) {
 
 TEST(DiskShares, LeavesMoreThanHalfForData_OnSmallDisks) {
   for (const std::uint64_t mib : {160, 500, 1000, 4000}) {
-    const DiskShares shares = shares_of(mib * kMiB);
+    const DiskShares shares = disk_budget(mib * kMiB);
     // The log: the tail, the part kept for lagging members, the current segment and two spares.
     const std::uint64_t log =
         shares.log_tail_bytes + shares.log_bytes_kept + 3 * shares.segment_bytes;
@@ -91,7 +91,7 @@ TEST(DiskShares, LeavesMoreThanHalfForData_OnSmallDisks) {
 }
 
 TEST(DiskShares, IsTheDefault_OnLargeDisks) {
-  const DiskShares shares = shares_of(20'000 * kMiB);
+  const DiskShares shares = disk_budget(20'000 * kMiB);
   EXPECT_EQ(shares.checkpoint_bytes, limits::kCheckpointBytes);
   EXPECT_EQ(shares.segment_bytes, limits::kSegmentBytes);
   EXPECT_EQ(shares.uncommitted_bytes, limits::kUncommittedBytesMax);
@@ -103,7 +103,7 @@ TEST(DiskShares, IsTheDefault_OnLargeDisks) {
 TEST(DiskSpace, Reason_NamesMemberDirectoryAndSizes) {
   const test::TemporaryDirectory directory;
   DiskSpace space(directory.path(), "n1", std::uint64_t{1} << 60);
-  space.look({}, false);
+  space.poll({}, false);
   EXPECT_EQ(space.room().amount, Room::Amount::kNone);
   EXPECT_NE(space.room().reason.find("the disk of n1 is full"), std::string::npos);
   EXPECT_NE(space.room().reason.find(directory.path().string()), std::string::npos);

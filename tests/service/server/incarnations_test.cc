@@ -14,7 +14,7 @@ namespace coord::service {
 namespace {
 
 constexpr MemberId kMember{2};
-constexpr MemberId kStranger{9};
+constexpr MemberId kNonMember{9};
 
 class IncarnationsTest : public testing::Test {
  protected:
@@ -26,14 +26,14 @@ class IncarnationsTest : public testing::Test {
     EXPECT_TRUE(known.ok()) << known.error().message;
     auto met = std::make_unique<Incarnations>(file, *known, disk_,
                                               [this](const Error& error) { failed_ = error; });
-    met->members_are(members_);
+    met->set_members(members_);
     return met;
   }
   // Runs the disk's completions until the call finishes.
-  Status meet(Incarnations& met, MemberId member, Incarnation incarnation) {
-    auto meeting = met.meet(member, incarnation).promise();
-    while (!meeting.poll(scope_)) queue_.run_one();
-    return meeting.wait(scope_);
+  Status admit(Incarnations& met, MemberId member, Incarnation incarnation) {
+    auto admission = met.admit(member, incarnation).promise();
+    while (!admission.poll(scope_)) queue_.run_one();
+    return admission.wait(scope_);
   }
 
   const test::TemporaryDirectory directory_;
@@ -50,44 +50,44 @@ class IncarnationsTest : public testing::Test {
 TEST_F(IncarnationsTest, FirstIncarnation_IsKeptAcrossRestarts) {
   {
     const auto met = open();
-    EXPECT_TRUE(meet(*met, kMember, Incarnation(7)).ok());
-    EXPECT_TRUE(meet(*met, kMember, Incarnation(7)).ok());
-    EXPECT_EQ(meet(*met, kMember, Incarnation(8)).error().code, ErrorCode::kWrongIncarnation);
+    EXPECT_TRUE(admit(*met, kMember, Incarnation(7)).ok());
+    EXPECT_TRUE(admit(*met, kMember, Incarnation(7)).ok());
+    EXPECT_EQ(admit(*met, kMember, Incarnation(8)).error().code, ErrorCode::kWrongIncarnation);
   }
   const auto met = open();
-  EXPECT_EQ(meet(*met, kMember, Incarnation(8)).error().code, ErrorCode::kWrongIncarnation);
-  EXPECT_TRUE(meet(*met, kMember, Incarnation(7)).ok());
+  EXPECT_EQ(admit(*met, kMember, Incarnation(8)).error().code, ErrorCode::kWrongIncarnation);
+  EXPECT_TRUE(admit(*met, kMember, Incarnation(7)).ok());
   EXPECT_TRUE(queue_.empty()) << "it was written again";
 }
 
 TEST_F(IncarnationsTest, Record_IsDurableBeforeTheMemberIsAccepted) {
   const auto met = open();
-  auto meeting = met->meet(kMember, Incarnation(7)).promise();
+  auto admission = met->admit(kMember, Incarnation(7)).promise();
   queue_.await_one();
-  EXPECT_FALSE(meeting.poll(scope_)) << "the write has not been reported yet";
-  EXPECT_FALSE(met->hears(kMember));
-  auto again = met->meet(kMember, Incarnation(7)).promise();
+  EXPECT_FALSE(admission.poll(scope_)) << "the write has not been reported yet";
+  EXPECT_FALSE(met->accepts_from(kMember));
+  auto again = met->admit(kMember, Incarnation(7)).promise();
   EXPECT_FALSE(again.poll(scope_)) << "a second handshake must wait too";
-  EXPECT_FALSE(meet(*met, kMember, Incarnation(8)).ok());
+  EXPECT_FALSE(admit(*met, kMember, Incarnation(8)).ok());
   queue_.run_one();
-  EXPECT_TRUE(meeting.wait(scope_).ok());
+  EXPECT_TRUE(admission.wait(scope_).ok());
   EXPECT_TRUE(again.wait(scope_).ok());
-  EXPECT_TRUE(met->hears(kMember));
+  EXPECT_TRUE(met->accepts_from(kMember));
   // A crash now.
   const auto after = open();
-  EXPECT_FALSE(meet(*after, kMember, Incarnation(8)).ok());
+  EXPECT_FALSE(admit(*after, kMember, Incarnation(8)).ok());
 }
 
 TEST_F(IncarnationsTest, Record_GoesIntoTheNextWrite_WhenOneIsInProgress) {
   members_.learners = {MemberId(3), MemberId(4)};
   const auto met = open();
-  auto first = met->meet(kMember, Incarnation(7)).promise();
-  auto second = met->meet(MemberId(3), Incarnation(7)).promise();
-  auto third = met->meet(MemberId(4), Incarnation(7)).promise();
+  auto first = met->admit(kMember, Incarnation(7)).promise();
+  auto second = met->admit(MemberId(3), Incarnation(7)).promise();
+  auto third = met->admit(MemberId(4), Incarnation(7)).promise();
   queue_.run_one();
   EXPECT_TRUE(first.wait(scope_).ok());
   EXPECT_FALSE(second.poll(scope_));
-  EXPECT_FALSE(met->hears(MemberId(3)));
+  EXPECT_FALSE(met->accepts_from(MemberId(3)));
   queue_.run_one();
   EXPECT_TRUE(second.wait(scope_).ok());
   EXPECT_TRUE(third.wait(scope_).ok());
@@ -98,35 +98,35 @@ TEST_F(IncarnationsTest, Record_GoesIntoTheNextWrite_WhenOneIsInProgress) {
 
 TEST_F(IncarnationsTest, NonMember_IsRecordedOnceItBecomesAMember) {
   const auto met = open();
-  EXPECT_TRUE(meet(*met, kStranger, Incarnation(7)).ok());
-  EXPECT_TRUE(meet(*met, kStranger, Incarnation(8)).ok()) << "not binding yet";
-  EXPECT_TRUE(met->hears(kStranger));
+  EXPECT_TRUE(admit(*met, kNonMember, Incarnation(7)).ok());
+  EXPECT_TRUE(admit(*met, kNonMember, Incarnation(8)).ok()) << "not binding yet";
+  EXPECT_TRUE(met->accepts_from(kNonMember));
   EXPECT_FALSE(std::filesystem::exists(file_));
-  members_.learners = {kStranger};
-  met->members_are(members_);
-  EXPECT_FALSE(met->hears(kStranger)) << "it is not on the disk yet";
+  members_.learners = {kNonMember};
+  met->set_members(members_);
+  EXPECT_FALSE(met->accepts_from(kNonMember)) << "it is not on the disk yet";
   queue_.run_one();
-  EXPECT_TRUE(met->hears(kStranger));
-  EXPECT_FALSE(meet(*met, kStranger, Incarnation(7)).ok());
-  EXPECT_TRUE(meet(*met, kStranger, Incarnation(8)).ok());
+  EXPECT_TRUE(met->accepts_from(kNonMember));
+  EXPECT_FALSE(admit(*met, kNonMember, Incarnation(7)).ok());
+  EXPECT_TRUE(admit(*met, kNonMember, Incarnation(8)).ok());
   const auto after = open();
-  EXPECT_FALSE(meet(*after, kStranger, Incarnation(7)).ok());
+  EXPECT_FALSE(admit(*after, kNonMember, Incarnation(7)).ok());
 }
 
 TEST_F(IncarnationsTest, Messages_AreDropped_FromAnUnrecordedMember) {
-  EXPECT_FALSE(open()->hears(kMember));
+  EXPECT_FALSE(open()->accepts_from(kMember));
 }
 
 TEST_F(IncarnationsTest, Record_IsKept_WhenTheMemberIsRemoved) {
   const auto met = open();
-  ASSERT_TRUE(meet(*met, kMember, Incarnation(7)).ok());
+  ASSERT_TRUE(admit(*met, kMember, Incarnation(7)).ok());
   members_.voters = {MemberId(1)};
-  met->members_are(members_);
-  EXPECT_FALSE(meet(*met, kMember, Incarnation(8)).ok());
+  met->set_members(members_);
+  EXPECT_FALSE(admit(*met, kMember, Incarnation(8)).ok());
 }
 
 TEST_F(IncarnationsTest, DamagedFile_IsRefused) {
-  ASSERT_TRUE(meet(*open(), kMember, Incarnation(7)).ok());
+  ASSERT_TRUE(admit(*open(), kMember, Incarnation(7)).ok());
   std::ofstream(file_, std::ios::app) << "x";
   EXPECT_EQ(Incarnations::read(file_).error().code, ErrorCode::kCorrupt);
   std::ofstream(file_) << "";
@@ -135,11 +135,11 @@ TEST_F(IncarnationsTest, DamagedFile_IsRefused) {
 
 TEST_F(IncarnationsTest, WriteFailure_RejectsTheMember) {
   const auto met = open(directory_.path() / "none" / "met");
-  EXPECT_EQ(meet(*met, kMember, Incarnation(7)).error().code, ErrorCode::kIo);
+  EXPECT_EQ(admit(*met, kMember, Incarnation(7)).error().code, ErrorCode::kIo);
   ASSERT_TRUE(failed_);
   EXPECT_EQ(failed_->code, ErrorCode::kIo);
-  EXPECT_FALSE(met->hears(kMember));
-  EXPECT_EQ(meet(*met, kMember, Incarnation(7)).error().code, ErrorCode::kIo) << "still not";
+  EXPECT_FALSE(met->accepts_from(kMember));
+  EXPECT_EQ(admit(*met, kMember, Incarnation(7)).error().code, ErrorCode::kIo) << "still not";
 }
 
 }  // namespace

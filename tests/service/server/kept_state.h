@@ -8,9 +8,9 @@
 namespace coord::service {
 
 // A state on its own store, without the rest of a member.
-class Kept {
+class StoredState {
  public:
-  Kept() {
+  StoredState() {
     f.open();
     state = std::make_unique<State>(*f.store, observer);
   }

@@ -43,7 +43,9 @@ TEST(LoopbackAddresses, GiveAWarning_WhenAPeerIsOnAnotherMachine) {
   rpc::Loop loop;
   const auto check = [&loop](const std::string& other, const std::string& bound) {
     HostsFile names(other);
-    return check_reach(names, "h1:4702", bound, {"h2:4702"}).promise().wait(loop.wait_scope());
+    return check_loopback_listener(names, "h1:4702", bound, {"h2:4702"})
+        .promise()
+        .wait(loop.wait_scope());
   };
   const std::string warning = check("10.0.0.2:4702", "127.0.1.1:4702");
   EXPECT_NE(warning.find("127.0.1.1:4702"), std::string::npos) << warning;

@@ -14,22 +14,23 @@ ErrorCode refusal(const MemberList& list, const MemberList& initial, const Membe
   const Status status = check_member_list(list, "n1", initial, known);
   return status.ok() ? ErrorCode{} : status.error().code;
 }
-bool taken(const MemberList& list, const MemberList& initial, const MemberList& known) {
+bool accepted(const MemberList& list, const MemberList& initial, const MemberList& known) {
   return check_member_list(list, "n1", initial, known).ok();
 }
 
 TEST(MemberLists, InitialAndCurrentList_AreAccepted) {
   const MemberList now{{"n1", "h:1"}, {"n4", "h:4"}, {"n5", "h:5"}};
-  EXPECT_TRUE(taken(kInitial, kInitial, now));
-  EXPECT_TRUE(taken(now, kInitial, now));
+  EXPECT_TRUE(accepted(kInitial, kInitial, now));
+  EXPECT_TRUE(accepted(now, kInitial, now));
 }
 
 TEST(MemberLists, ListAheadOrBehind_IsAccepted) {
-  EXPECT_TRUE(taken({{"n1", "h:1"}, {"n2", "h:2"}, {"n3", "h:33"}}, kInitial, kInitial)) << "moved";
-  EXPECT_TRUE(taken({{"n1", "h:11"}, {"n2", "h:2"}, {"n3", "h:3"}}, kInitial, kInitial))
+  EXPECT_TRUE(accepted({{"n1", "h:1"}, {"n2", "h:2"}, {"n3", "h:33"}}, kInitial, kInitial))
+      << "moved";
+  EXPECT_TRUE(accepted({{"n1", "h:11"}, {"n2", "h:2"}, {"n3", "h:3"}}, kInitial, kInitial))
       << "itself";
-  EXPECT_TRUE(taken({{"n1", "h:1"}, {"n2", "h:2"}}, kInitial, kInitial)) << "one removed";
-  EXPECT_TRUE(taken({{"n1", "h:1"}, {"n3", "h:3"}, {"n4", "h:4"}}, kInitial, kInitial))
+  EXPECT_TRUE(accepted({{"n1", "h:1"}, {"n2", "h:2"}}, kInitial, kInitial)) << "one removed";
+  EXPECT_TRUE(accepted({{"n1", "h:1"}, {"n3", "h:3"}, {"n4", "h:4"}}, kInitial, kInitial))
       << "replaced";
 }
 
@@ -45,8 +46,8 @@ TEST(MemberLists, ListOfAnotherCluster_IsRejected_EvenOnAReusedMachine) {
 }
 
 TEST(MemberLists, OnlyMember_MayChangeItsAddress) {
-  EXPECT_TRUE(taken({{"n1", "h:11"}}, {{"n1", "h:1"}}, {{"n1", "h:1"}}));
-  EXPECT_TRUE(taken({{"n1", "h:11"}}, kInitial, {{"n1", "h:1"}})) << "the others were removed";
+  EXPECT_TRUE(accepted({{"n1", "h:11"}}, {{"n1", "h:1"}}, {{"n1", "h:1"}}));
+  EXPECT_TRUE(accepted({{"n1", "h:11"}}, kInitial, {{"n1", "h:1"}})) << "the others were removed";
   EXPECT_EQ(refusal(kInitial, {{"n1", "h:1"}}, {{"n1", "h:1"}}), ErrorCode::kWrongCluster);
 }
 

@@ -15,34 +15,34 @@ constexpr MemberId kSecond{2};
 constexpr MemberId kThird{3};
 constexpr const char* kRefused = "Connection refused";
 
-class PeersTest : public testing::Test {
+class PeerHealthTest : public testing::Test {
  protected:
-  PeersTest() {
-    peers_.members_are({{kFirst, "h:1"}, {kSecond, "h:2"}, {kThird, "h:3"}});
+  PeerHealthTest() {
+    peers_.set_members({{kFirst, "h:1"}, {kSecond, "h:2"}, {kThird, "h:3"}});
     configuration_.voters = {kFirst, kSecond, kThird};
   }
   std::vector<std::string> lines() {
     std::vector<std::string> texts;
-    for (const Peers::Line& line : peers_.take_lines(now_)) texts.push_back(line.text);
+    for (const PeerHealth::Line& line : peers_.take_lines(now_)) texts.push_back(line.text);
     return texts;
   }
   void misbehave(MemberId peer, const std::string& what) {
-    peers_.misbehaved(now_, peer, make_error(ErrorCode::kInvalidArgument, "{}", what));
+    peers_.protocol_error(now_, peer, make_error(ErrorCode::kInvalidArgument, "{}", what));
   }
   void fail(MemberId peer, const std::string& why = kRefused) { peers_.failed(now_, peer, why); }
 
   Instant now_{seconds(1000)};
-  Peers peers_{kFirst, [](MemberId id) { return fmt::format("n{}", id); }};
+  PeerHealth peers_{kFirst, [](MemberId id) { return fmt::format("n{}", id); }};
   raft::Configuration configuration_;
 };
 
 using Lines = std::vector<std::string>;
 
-TEST_F(PeersTest, OutageAndRecovery_AreLoggedOnceEach) {
+TEST_F(PeerHealthTest, OutageAndRecovery_AreLoggedOnceEach) {
   peers_.reached(kSecond);
   EXPECT_EQ(lines(), Lines{});
   fail(kSecond);
-  now_ += Peers::kGrace;
+  now_ += PeerHealth::kGrace;
   EXPECT_EQ(lines(), Lines{"n2 (h:2) cannot be reached: Connection refused"});
   for (int i = 0; i < 100; ++i) {
     now_ += seconds(60);
@@ -54,67 +54,67 @@ TEST_F(PeersTest, OutageAndRecovery_AreLoggedOnceEach) {
   EXPECT_EQ(lines(), Lines{});
 }
 
-TEST_F(PeersTest, FirstConnection_IsNotLoggedAsAReturn) {
+TEST_F(PeerHealthTest, FirstConnection_IsNotLoggedAsAReturn) {
   fail(kSecond);
-  now_ += Peers::kGrace;
+  now_ += PeerHealth::kGrace;
   EXPECT_EQ(lines().size(), 1u);
   peers_.reached(kSecond);
   EXPECT_EQ(lines(), Lines{"n2 (h:2) can be reached now"});
 }
 
-TEST_F(PeersTest, ShortOutage_IsNotLogged) {
+TEST_F(PeerHealthTest, ShortOutage_IsNotLogged) {
   peers_.reached(kSecond);
   fail(kSecond);
-  now_ += Peers::kGrace - milliseconds(1);
+  now_ += PeerHealth::kGrace - milliseconds(1);
   EXPECT_EQ(lines(), Lines{});
   peers_.reached(kSecond);
   now_ += seconds(60);
   EXPECT_EQ(lines(), Lines{});
 }
 
-TEST_F(PeersTest, NewCause_IsLogged) {
+TEST_F(PeerHealthTest, NewCause_IsLogged) {
   fail(kSecond);
-  now_ += Peers::kGrace;
+  now_ += PeerHealth::kGrace;
   lines();
   fail(kSecond, "No route to host");
   EXPECT_EQ(lines(), Lines{"n2 (h:2) cannot be reached: No route to host"});
 }
 
-TEST_F(PeersTest, FlappingPeer_IsRateLimited_AndItsFinalStateIsLogged) {
-  std::size_t told = 0;
+TEST_F(PeerHealthTest, FlappingPeer_IsRateLimited_AndItsFinalStateIsLogged) {
+  std::size_t logged = 0;
   const Instant begin = now_;
-  while (now_ - begin < Peers::kLinesWindow) {
+  while (now_ - begin < PeerHealth::kLinesWindow) {
     fail(kSecond);
-    now_ += Peers::kGrace;
-    told += lines().size();
+    now_ += PeerHealth::kGrace;
+    logged += lines().size();
     peers_.reached(kSecond);
     now_ += seconds(1);
-    told += lines().size();
+    logged += lines().size();
   }
-  EXPECT_LE(told, 2 * Peers::kLinesMax);
+  EXPECT_LE(logged, 2 * PeerHealth::kLinesMax);
   fail(kSecond);
-  now_ += 2 * Peers::kLinesWindow;
+  now_ += 2 * PeerHealth::kLinesWindow;
   EXPECT_EQ(lines(), Lines{"n2 (h:2) cannot be reached: Connection refused"});
 }
 
-TEST_F(PeersTest, ProtocolErrors_AreRateLimitedPerPeer) {
+TEST_F(PeerHealthTest, ProtocolErrors_AreRateLimitedPerPeer) {
   for (std::uint64_t id = 10; id < 1000; ++id) misbehave(MemberId(id), "nonsense");
-  EXPECT_EQ(lines().size(), Peers::kLinesMax);
+  EXPECT_EQ(lines().size(), PeerHealth::kLinesMax);
   for (int i = 0; i < 1000; ++i) misbehave(kSecond, "nonsense");
   EXPECT_EQ(lines(), Lines{"n2: nonsense"});
   for (int i = 0; i < 1000; ++i) misbehave(kSecond, fmt::format("nonsense {}", i));
-  EXPECT_EQ(lines().size(), Peers::kLinesMax - 1);
+  EXPECT_EQ(lines().size(), PeerHealth::kLinesMax - 1);
 }
 
-TEST_F(PeersTest, TextFromAPeer_IsEscapedAndTruncated) {
+TEST_F(PeerHealthTest, TextFromAPeer_IsEscapedAndTruncated) {
   misbehave(kSecond, "a\nb\x1b[2J" + std::string(1'000'000, 'x'));
-  const Lines told = lines();
-  ASSERT_EQ(told.size(), 1u);
-  EXPECT_THAT(told[0], HasSubstr("a\\x0ab\\x1b[2J"));
-  EXPECT_LT(told[0].size(), 2000u);
+  const Lines logged = lines();
+  ASSERT_EQ(logged.size(), 1u);
+  EXPECT_THAT(logged[0], HasSubstr("a\\x0ab\\x1b[2J"));
+  EXPECT_LT(logged[0].size(), 2000u);
 }
 
-TEST_F(PeersTest, NoLeaderMessage_NamesMissingPeersWithAddressAndCause) {
+TEST_F(PeerHealthTest, NoLeaderMessage_NamesMissingPeersWithAddressAndCause) {
   fail(kSecond);
   fail(kThird, "timed out");
   EXPECT_EQ(peers_.why_no_leader(configuration_),
@@ -124,21 +124,21 @@ TEST_F(PeersTest, NoLeaderMessage_NamesMissingPeersWithAddressAndCause) {
   EXPECT_EQ(peers_.why_no_leader(configuration_),
             "no leader is known: none has been elected yet; out of reach: n3 at h:3: timed "
             "out");
-  peers_.waits(kSecond, "the first start waits for n3 at h:3");
+  peers_.set_wait_reason(kSecond, "the first start waits for n3 at h:3");
   EXPECT_THAT(peers_.why_no_leader(configuration_),
               HasSubstr("; n2 reports: the first start waits for n3 at h:3"));
 }
 
-TEST_F(PeersTest, RemovedMember_IsNotLogged) {
+TEST_F(PeerHealthTest, RemovedMember_IsNotLogged) {
   fail(kSecond);
-  peers_.members_are({{kFirst, "h:1"}, {kThird, "h:3"}});
-  now_ += Peers::kGrace;
+  peers_.set_members({{kFirst, "h:1"}, {kThird, "h:3"}});
+  now_ += PeerHealth::kGrace;
   EXPECT_EQ(lines(), Lines{});
 }
 
-class Explanations : public testing::Test {
+class DialFailureMessage : public testing::Test {
  protected:
-  Explanations() {
+  DialFailureMessage() {
     for (std::uint64_t id = 1; id <= 3; ++id) {
       self_.initial.emplace(MemberId(id),
                             InitialMember{fmt::format("n{}", id), fmt::format("h:{}", id)});
@@ -158,7 +158,7 @@ class Explanations : public testing::Test {
                               .client_address = {}};
 };
 
-TEST_F(Explanations, ShowsTheDifference_WhenMemberListsDiffer) {
+TEST_F(DialFailureMessage, ShowsTheDifference_WhenMemberListsDiffer) {
   found_.initial_cluster = "n1=h:1,n2=h:2,n3=h:33";
   EXPECT_EQ(
       of(found_),
@@ -166,18 +166,18 @@ TEST_F(Explanations, ShowsTheDifference_WhenMemberListsDiffer) {
       "n3=h:3");
 }
 
-TEST_F(Explanations, NamesTheMemberThatAnswered) {
+TEST_F(DialFailureMessage, NamesTheMemberThatAnswered) {
   found_.cluster = self_.cluster;
   found_.name = "n3";
   EXPECT_EQ(of(found_), "n3 answers there, not n2");
 }
 
-TEST_F(Explanations, SuggestsAMissingList_WhenThePeerIsAlone) {
+TEST_F(DialFailureMessage, SuggestsAMissingList_WhenThePeerIsAlone) {
   found_.initial_cluster = "n2=h:2";
   EXPECT_THAT(of(found_), HasSubstr("was --initial-cluster forgotten there?"));
 }
 
-TEST_F(Explanations, IsGeneric_WhenAnOlderVersionSendsNoList) {
+TEST_F(DialFailureMessage, IsGeneric_WhenAnOlderVersionSendsNoList) {
   EXPECT_EQ(of(found_), "it belongs to another cluster");
 }
 

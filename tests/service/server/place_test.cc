@@ -27,28 +27,29 @@ raft::Configuration configuration_of(std::vector<MemberId> voters) {
 // A cluster of one on its first start.
 class NewClusterOfOne : public testing::Test {
  protected:
-  explicit NewClusterOfOne(int starts = 1) : place_(make(starts)) {
-    place_.begin(configuration_of({kSelf}));
+  explicit NewClusterOfOne(int starts = 1) : membership_(make(starts)) {
+    membership_.begin(configuration_of({kSelf}));
   }
   ~NewClusterOfOne() noexcept override {}
 
-  Place make(int starts) {
+  LocalMembership make(int starts) {
     Identity identity{.cluster = ClusterId(77), .member = kSelf, .name = "n1", .incarnation = {}};
     identity.initial.emplace(kSelf, InitialMember{"n1", "127.0.0.1:1"});
     for (int i = 0; i < starts; ++i) {
       data_.reset();
       data_.emplace(DataDirectory::open(directory_.path(), identity).value());
     }
-    return Place(*data_, identity, "127.0.0.1:1", Incarnations::read(data_->met()).value(),
-                 Probation(identity, {}, false), machine_.state(), timer_, disk_,
-                 {.peers = [](const auto&) {},
-                  .other_voters = [](const auto&) {},
-                  .ended = [this](const Error& error) { ended_ = error; },
-                  .failed = [](const Error& error) { ADD_FAILURE() << error.message; },
-                  .describe = [](MemberId) { return "somebody"; }});
+    return LocalMembership(*data_, identity, "127.0.0.1:1",
+                           Incarnations::read(data_->met()).value(),
+                           FirstStartQuorum(identity, {}, false), machine_.state(), timer_, disk_,
+                           {.peers = [](const auto&) {},
+                            .other_voters = [](const auto&) {},
+                            .ended = [this](const Error& error) { ended_ = error; },
+                            .failed = [](const Error& error) { ADD_FAILURE() << error.message; },
+                            .describe = [](MemberId) { return "somebody"; }});
   }
   void claim() {
-    place_.claimed(kOther, "127.0.0.1:2");
+    membership_.claimed(kOther, "127.0.0.1:2");
     pass();
   }
   void pass() {
@@ -67,13 +68,13 @@ class NewClusterOfOne : public testing::Test {
   Worker disk_{queue_.post()};
   std::optional<DataDirectory> data_;
   std::optional<Error> ended_;
-  Place place_;
+  LocalMembership membership_;
 };
 
 // The same on its second start.
-class ClusterOfOneOfBefore : public NewClusterOfOne {
+class RestartedClusterOfOne : public NewClusterOfOne {
  protected:
-  ClusterOfOneOfBefore() : NewClusterOfOne(2) {}
+  RestartedClusterOfOne() : NewClusterOfOne(2) {}
 };
 
 TEST_F(NewClusterOfOne, ShutsDown_WhenEmptyAndClaimedByAnotherCluster) {
@@ -84,7 +85,7 @@ TEST_F(NewClusterOfOne, ShutsDown_WhenEmptyAndClaimedByAnotherCluster) {
 }
 
 TEST_F(NewClusterOfOne, Removal_WritesTheMarkerThenShutsDownAfterADelay) {
-  place_.on_fact(raft::Removed{Index(2)});
+  membership_.on_fact(raft::Removed{Index(2)});
   queue_.run_one();
   scope_.poll();
   EXPECT_TRUE(marked());
@@ -95,7 +96,7 @@ TEST_F(NewClusterOfOne, Removal_WritesTheMarkerThenShutsDownAfterADelay) {
 }
 
 TEST_F(NewClusterOfOne, MarksDataDamagedAndShutsDown_WhenItIsAnOlderCopy) {
-  place_.on_fact(raft::EntriesForgotten{Index(62), {Term(3), Index(50)}});
+  membership_.on_fact(raft::EntriesForgotten{Index(62), {Term(3), Index(50)}});
   queue_.run_one();
   scope_.poll();
   pass();
@@ -112,7 +113,7 @@ TEST_F(NewClusterOfOne, MarksDataDamagedAndShutsDown_WhenItIsAnOlderCopy) {
 }
 
 TEST_F(NewClusterOfOne, MarksDataDamagedAndShutsDown_WhenTheClusterLostItsEntries) {
-  place_.on_fact(raft::StateContradicted{{Term(9), Index(51)}, {Term(3), Index(62)}});
+  membership_.on_fact(raft::StateContradicted{{Term(9), Index(51)}, {Term(3), Index(62)}});
   queue_.run_one();
   scope_.poll();
   pass();
@@ -121,7 +122,7 @@ TEST_F(NewClusterOfOne, MarksDataDamagedAndShutsDown_WhenTheClusterLostItsEntrie
   EXPECT_EQ(ended_->code, ErrorCode::kCorrupt);
 }
 
-TEST_F(ClusterOfOneOfBefore, IgnoresClaims_EvenWhenEmpty) {
+TEST_F(RestartedClusterOfOne, IgnoresClaims_EvenWhenEmpty) {
   claim();
   EXPECT_FALSE(ended_);
   EXPECT_FALSE(marked());
@@ -129,23 +130,23 @@ TEST_F(ClusterOfOneOfBefore, IgnoresClaims_EvenWhenEmpty) {
 
 TEST_F(NewClusterOfOne, AcceptsANewMember_OnceItsIncarnationIsDurable) {
   const MemberId other(2);
-  ASSERT_TRUE(place_.meet({other, Incarnation(7)}).promise().wait(scope_).ok());
-  EXPECT_TRUE(place_.hears(other));
-  place_.on_fact(raft::ConfigurationChanged{Index(2), configuration_of({kSelf, other})});
-  EXPECT_FALSE(place_.hears(other));
+  ASSERT_TRUE(membership_.admit({other, Incarnation(7)}).promise().wait(scope_).ok());
+  EXPECT_TRUE(membership_.accepts_from(other));
+  membership_.on_fact(raft::ConfigurationChanged{Index(2), configuration_of({kSelf, other})});
+  EXPECT_FALSE(membership_.accepts_from(other));
   queue_.run_one();
-  EXPECT_TRUE(place_.hears(other));
+  EXPECT_TRUE(membership_.accepts_from(other));
 }
 
 TEST_F(NewClusterOfOne, RejectsAPeer_WhenItIsRemovedDuringTheHandshake) {
   const MemberId other(2);
   const auto both = configuration_of({kSelf, other});
-  place_.on_fact(raft::ConfigurationChanged{Index(2), both});
-  auto meeting = place_.meet({other, Incarnation(7)}).promise();
+  membership_.on_fact(raft::ConfigurationChanged{Index(2), both});
+  auto admission = membership_.admit({other, Incarnation(7)}).promise();
   machine_.state().apply(machine_.next_configuration(both), nullptr);
   machine_.state().apply(machine_.next_configuration(configuration_of({kSelf})), nullptr);
   queue_.run_one();
-  EXPECT_EQ(meeting.wait(scope_).error().code, ErrorCode::kMemberRemoved);
+  EXPECT_EQ(admission.wait(scope_).error().code, ErrorCode::kMemberRemoved);
 }
 
 TEST_F(NewClusterOfOne, IgnoresClaims_WhenItHasKeys) {
@@ -163,7 +164,7 @@ TEST_F(NewClusterOfOne, IgnoresClaims_WhenItHasALease) {
 }
 
 TEST_F(NewClusterOfOne, IgnoresClaims_WhenItHasGrown) {
-  place_.on_fact(raft::ConfigurationChanged{Index(2), configuration_of({kSelf, MemberId(2)})});
+  membership_.on_fact(raft::ConfigurationChanged{Index(2), configuration_of({kSelf, MemberId(2)})});
   claim();
   EXPECT_FALSE(ended_);
   EXPECT_FALSE(marked());

@@ -18,18 +18,18 @@ Identity member_one_of(std::uint64_t members) {
 
 // The number of peers that must accept the member.
 std::uint64_t needed(std::uint64_t members) {
-  Probation probation(member_one_of(members), {}, false);
+  FirstStartQuorum first_start(member_one_of(members), {}, false);
   std::uint64_t accepted = 0;
-  for (std::uint64_t id = 2; !probation.over() && id <= members; ++id) {
-    EXPECT_TRUE(probation.accepted_by(MemberId(id)));
-    EXPECT_FALSE(probation.accepted_by(MemberId(id))) << "each peer counts once";
+  for (std::uint64_t id = 2; !first_start.reached() && id <= members; ++id) {
+    EXPECT_TRUE(first_start.accepted_by(MemberId(id)));
+    EXPECT_FALSE(first_start.accepted_by(MemberId(id))) << "each peer counts once";
     ++accepted;
   }
-  EXPECT_TRUE(probation.over());
+  EXPECT_TRUE(first_start.reached());
   return accepted;
 }
 
-TEST(Probation, IsTheSmallestSizeAtWhichAnyTwoSetsIntersect) {
+TEST(FirstStartQuorum, IsTheSmallestSizeAtWhichAnyTwoSetsIntersect) {
   EXPECT_EQ(needed(2), 1u);
   EXPECT_EQ(needed(3), 2u);
   EXPECT_EQ(needed(4), 2u);
@@ -52,37 +52,37 @@ TEST(Probation, IsTheSmallestSizeAtWhichAnyTwoSetsIntersect) {
   }
 }
 
-TEST(Probation, IsNotNeeded_ForALoneOrJoiningMember) {
-  EXPECT_TRUE(Probation(member_one_of(1), {}, false).over());
-  EXPECT_TRUE(Probation(member_one_of(0), {}, false).over()) << "it joins later";
+TEST(FirstStartQuorum, IsNotNeeded_ForALoneOrJoiningMember) {
+  EXPECT_TRUE(FirstStartQuorum(member_one_of(1), {}, false).reached());
+  EXPECT_TRUE(FirstStartQuorum(member_one_of(0), {}, false).reached()) << "it joins later";
 }
 
-TEST(Probation, IsNotNeeded_WhenTheDiskHasData) {
+TEST(FirstStartQuorum, IsNotNeeded_WhenTheDiskHasData) {
   raft::Restored voted;
   voted.hard_state.term = Term(1);
-  EXPECT_TRUE(Probation(member_one_of(3), voted, false).over());
+  EXPECT_TRUE(FirstStartQuorum(member_one_of(3), voted, false).reached());
   raft::Restored flushed;
   flushed.applied = {.term = Term(1), .index = Index(5)};
-  EXPECT_TRUE(Probation(member_one_of(3), flushed, false).over());
-  EXPECT_FALSE(Probation(member_one_of(3), {}, false).over());
-  EXPECT_TRUE(Probation(member_one_of(3), {}, true).over()) << "reached before";
+  EXPECT_TRUE(FirstStartQuorum(member_one_of(3), flushed, false).reached());
+  EXPECT_FALSE(FirstStartQuorum(member_one_of(3), {}, false).reached());
+  EXPECT_TRUE(FirstStartQuorum(member_one_of(3), {}, true).reached()) << "reached before";
 }
 
-TEST(Probation, IgnoresNonMembers) {
-  Probation probation(member_one_of(3), {}, false);
-  EXPECT_FALSE(probation.accepted_by(MemberId(1)));
-  EXPECT_FALSE(probation.accepted_by(MemberId(8)));
-  EXPECT_FALSE(probation.accepted_by(MemberId(9)));
-  EXPECT_FALSE(probation.over());
+TEST(FirstStartQuorum, IgnoresNonMembers) {
+  FirstStartQuorum first_start(member_one_of(3), {}, false);
+  EXPECT_FALSE(first_start.accepted_by(MemberId(1)));
+  EXPECT_FALSE(first_start.accepted_by(MemberId(8)));
+  EXPECT_FALSE(first_start.accepted_by(MemberId(9)));
+  EXPECT_FALSE(first_start.reached());
 }
 
-TEST(Probation, Message_NamesTheMissingPeers) {
+TEST(FirstStartQuorum, Message_NamesTheMissingPeers) {
   const auto describe = [](MemberId member) { return fmt::format("n{} at h:{}", member, member); };
-  Probation of_three(member_one_of(3), {}, false);
+  FirstStartQuorum of_three(member_one_of(3), {}, false);
   EXPECT_EQ(of_three.text(describe), "the first start waits for n2 at h:2; n3 at h:3");
   of_three.accepted_by(MemberId(2));
   EXPECT_EQ(of_three.text(describe), "the first start waits for n3 at h:3");
-  Probation of_four(member_one_of(4), {}, false);
+  FirstStartQuorum of_four(member_one_of(4), {}, false);
   of_four.accepted_by(MemberId(3));
   EXPECT_EQ(of_four.text(describe), "the first start waits for 1 of these 2: n2 at h:2; n4 at h:4");
 }

@@ -13,40 +13,42 @@ using namespace commands;  // NOLINT: the tests' command builders
 
 class Sender {
  public:
-  explicit Sender(Kept& kept)
-      : kept_(kept),
-        snapshots_(*kept.f.store, *kept.state, kept.f.files, kept.f.queue.post(),
-                   {.directory = kept.f.directory.path() / "snapshot",
+  explicit Sender(StoredState& stored_state)
+      : stored_state_(stored_state),
+        snapshots_(*stored_state.f.store, *stored_state.state, stored_state.f.files,
+                   stored_state.f.queue.post(),
+                   {.directory = stored_state.f.directory.path() / "snapshot",
                     .initial = {},
                     .build =
-                        [&kept](const auto& file, const auto& directory) {
-                          return build_state(kept.f.files, file, directory);
+                        [&stored_state](const auto& file, const auto& directory) {
+                          return build_state(stored_state.f.files, file, directory);
                         },
                     .random = random_seed}) {}
 
   std::shared_ptr<raft::Snapshot> open(std::uint64_t at_least = 1) {
     std::shared_ptr<raft::Snapshot> snapshot;
     snapshots_.open(Index(at_least), [&](auto opened) { snapshot = opened.value(); });
-    while (snapshot == nullptr) kept_.f.queue.run_one();
+    while (snapshot == nullptr) stored_state_.f.queue.run_one();
     return snapshot;
   }
   Bytes read(raft::Snapshot& snapshot, std::uint64_t offset, std::size_t bytes) {
     std::optional<Result<Bytes>> piece;
     snapshot.read(offset, bytes, [&](Result<Bytes> result) { piece = std::move(result); });
-    while (!piece) kept_.f.queue.run_one();
+    while (!piece) stored_state_.f.queue.run_one();
     return piece->value();
   }
   StateSnapshots& snapshots() { return snapshots_; }
 
  private:
-  Kept& kept_;
+  StoredState& stored_state_;
   StateSnapshots snapshots_;
 };
 
 // The follower's side of a snapshot transfer.
 class Receiver {
  public:
-  explicit Receiver(Kept& kept) : kept_(kept), sender_(kept) {}
+  explicit Receiver(StoredState& stored_state)
+      : stored_state_(stored_state), sender_(stored_state) {}
 
   Result<std::uint64_t> store(const raft::Snapshot& snapshot, std::uint64_t offset, Bytes data) {
     raft::SnapshotChunk chunk;
@@ -58,46 +60,46 @@ class Receiver {
     std::optional<Result<std::uint64_t>> stored;
     sender_.snapshots().store(std::move(chunk),
                               [&](Result<std::uint64_t> result) { stored = std::move(result); });
-    while (!stored) kept_.f.queue.run_one();
+    while (!stored) stored_state_.f.queue.run_one();
     return *stored;
   }
   Result<raft::SnapshotStore::Received> finish(raft::LogId last) {
     std::optional<Result<raft::SnapshotStore::Received>> finished;
     sender_.snapshots().finish(last, [&](auto result) { finished = std::move(result); });
-    while (!finished) kept_.f.queue.run_one();
+    while (!finished) stored_state_.f.queue.run_one();
     return *finished;
   }
   void install(raft::LogId last) {
     bool done = false;
     sender_.snapshots().install(last, [&] { done = true; });
-    while (!done) kept_.f.queue.run_one();
+    while (!done) stored_state_.f.queue.run_one();
   }
 
  private:
-  Kept& kept_;
+  StoredState& stored_state_;
   Sender sender_;
 };
 
-void fill(Kept& kept) {
-  kept.write(grant(1, {.ttl_ms = 60'000, .session = true}));
-  kept.apply(raft::EntryType::kConfiguration, raft::encode(members({1, 2})));
+void fill(StoredState& stored_state) {
+  stored_state.write(grant(1, {.ttl_ms = 60'000, .session = true}));
+  stored_state.apply(raft::EntryType::kConfiguration, raft::encode(members({1, 2})));
   for (int i = 0; i < 500; ++i) {
-    kept.write(in_session(1, static_cast<std::uint64_t>(i) + 1,
-                          put("key" + std::to_string(i % 200), std::string(300, 'v'))));
+    stored_state.write(in_session(1, static_cast<std::uint64_t>(i) + 1,
+                                  put("key" + std::to_string(i % 200), std::string(300, 'v'))));
   }
-  kept.write(acquire(lock("l"), 1));
-  kept.apply(raft::EntryType::kCommand, encode(compact(100), 1));
-  kept.checkpoint();
+  stored_state.write(acquire(lock("l"), 1));
+  stored_state.apply(raft::EntryType::kCommand, encode(compact(100), 1));
+  stored_state.checkpoint();
 }
 
-TEST(SnapshotOfAState, ReproducesTheState) {
-  Kept ahead;
+TEST(SnapshotTransferTest, ReproducesTheState) {
+  StoredState ahead;
   fill(ahead);
   Sender sender(ahead);
   const auto snapshot = sender.open();
   EXPECT_EQ(snapshot->last(), ahead.state->position().applied);
 
-  Kept behind;
+  StoredState behind;
   for (int i = 0; i < 20; ++i) behind.write(put("key" + std::to_string(i), "of before"));
   Receiver receiver(behind);
   for (std::uint64_t offset = 0; offset < snapshot->size();) {
@@ -119,22 +121,22 @@ TEST(SnapshotOfAState, ReproducesTheState) {
   EXPECT_EQ(behind.observer.take().back(), "reloaded");
   EXPECT_EQ(behind.everything(), ahead.everything());
 
-  for (Kept* kept : {&ahead, &behind}) {
-    kept->write(in_session(1, 500, put("again", "a retry")));
-    kept->write(put("key7", "more"));
-    kept->checkpoint();
+  for (StoredState* stored_state : {&ahead, &behind}) {
+    stored_state->write(in_session(1, 500, put("again", "a retry")));
+    stored_state->write(put("key7", "more"));
+    stored_state->checkpoint();
   }
   EXPECT_EQ(behind.state->position().digest, ahead.state->position().digest);
   EXPECT_EQ(behind.everything(), ahead.everything());
 }
 
-TEST(SnapshotOfAState, IsRejected_WhenDamagedOrIncomplete) {
-  Kept ahead;
+TEST(SnapshotTransferTest, IsRejected_WhenDamagedOrIncomplete) {
+  StoredState ahead;
   fill(ahead);
   Sender sender(ahead);
   const auto snapshot = sender.open();
   const Bytes all = sender.read(*snapshot, 0, snapshot->size());
-  Kept behind;
+  StoredState behind;
   const std::string before = behind.everything();
   Receiver receiver(behind);
   EXPECT_FALSE(receiver.finish(snapshot->last()).ok()) << "nothing received";
@@ -155,19 +157,19 @@ TEST(SnapshotOfAState, IsRejected_WhenDamagedOrIncomplete) {
 }
 
 TEST(StateSnapshots, ShareOneFile_UnlessItIsDamagedOrTooOld) {
-  Kept kept;
-  kept.write(put("k", "v"));
-  kept.checkpoint();
-  Sender sender(kept);
+  StoredState stored_state;
+  stored_state.write(put("k", "v"));
+  stored_state.checkpoint();
+  Sender sender(stored_state);
   const auto first = sender.open();
   EXPECT_EQ(sender.open(), first) << "concurrent transfers share it";
   first->spoil();
   const auto second = sender.open();
   EXPECT_NE(second, first);
   EXPECT_NE(second->id(), first->id());
-  kept.write(put("k", "w"));
-  kept.checkpoint();
-  const Index newest = kept.state->position().applied.index;
+  stored_state.write(put("k", "w"));
+  stored_state.checkpoint();
+  const Index newest = stored_state.state->position().applied.index;
   const auto third = sender.open(newest.value());
   EXPECT_EQ(third->last().index, newest) << "the older one ends too early";
   EXPECT_GT(sender.read(*first, 0, first->size()).size(), 0u)
@@ -175,19 +177,19 @@ TEST(StateSnapshots, ShareOneFile_UnlessItIsDamagedOrTooOld) {
 }
 
 TEST(StateSnapshots, RunNoCallbacks_AfterDestruction) {
-  Kept kept;
-  kept.write(put("k", "v"));
-  kept.checkpoint();
+  StoredState stored_state;
+  stored_state.write(put("k", "v"));
+  stored_state.checkpoint();
   std::shared_ptr<raft::Snapshot> snapshot;
   {
-    Sender sender(kept);
+    Sender sender(stored_state);
     snapshot = sender.open();
     snapshot->read(0, 100, [](const Result<Bytes>&) { ADD_FAILURE() << "called back"; });
     sender.snapshots().open(Index(1'000'000), [](auto) { ADD_FAILURE() << "called back"; });
   }
   snapshot->read(0, 100, [](const Result<Bytes>&) { ADD_FAILURE() << "called back later"; });
-  kept.f.store.reset();
-  while (!kept.f.queue.empty()) kept.f.queue.run_one();
+  stored_state.f.store.reset();
+  while (!stored_state.f.queue.empty()) stored_state.f.queue.run_one();
 }
 
 }  // namespace

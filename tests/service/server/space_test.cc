@@ -13,22 +13,22 @@ using namespace commands;  // NOLINT: the language of these tests
 TEST(Space, IsReused_AfterCompaction) {
   constexpr int kKeys = 500;
   constexpr std::uint64_t kKept = 800;
-  Kept kept;
+  StoredState stored_state;
   std::uint64_t after_warming_up = 0;
   for (int round = 0; round < 60; ++round) {
     for (int i = 0; i < kKeys; ++i) {
-      kept.write(put("key" + std::to_string((i * 7919) % kKeys), std::string(300, 'x')));
+      stored_state.write(put("key" + std::to_string((i * 7919) % kKeys), std::string(300, 'x')));
     }
-    const std::uint64_t newest = kept.state->revision().value();
+    const std::uint64_t newest = stored_state.state->revision().value();
     if (newest > kKept) {
-      kept.apply(raft::EntryType::kCommand, encode(compact(newest - kKept), 1));
+      stored_state.apply(raft::EntryType::kCommand, encode(compact(newest - kKept), 1));
     }
-    kept.checkpoint();
-    if (round == 20) after_warming_up = kept.f.store->stats().disk.file_bytes;
+    stored_state.checkpoint();
+    if (round == 20) after_warming_up = stored_state.f.store->stats().disk.file_bytes;
   }
   EXPECT_GT(after_warming_up, 0u);
-  EXPECT_LE(kept.f.store->stats().disk.file_bytes, after_warming_up);
-  EXPECT_LT(kept.f.store->stats().disk.free_bytes, after_warming_up);
+  EXPECT_LE(stored_state.f.store->stats().disk.file_bytes, after_warming_up);
+  EXPECT_LT(stored_state.f.store->stats().disk.free_bytes, after_warming_up);
 }
 
 }  // namespace

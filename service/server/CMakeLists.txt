@@ -18,9 +18,9 @@ coord_library(
     logging.cc
     loopback.cc
     member.cc
-    member_list.cc
-    peers.cc
-    place.cc
+    initial_cluster.cc
+    peer_health.cc
+    local_membership.cc
     rebuild.cc
     server.cc
     settings.cc

@@ -8,8 +8,8 @@
 #include "raft/transport/identify.h"
 #include "service/server/addresses.h"
 #include "service/server/descriptors.h"
+#include "service/server/initial_cluster.h"
 #include "service/server/logging.h"
-#include "service/server/member_list.h"
 #include "service/server/random.h"
 
 namespace coord::service {

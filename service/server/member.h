@@ -25,11 +25,11 @@
 #include "service/server/disk_space.h"
 #include "service/server/environment.h"
 #include "service/server/incarnations.h"
+#include "service/server/local_membership.h"
 #include "service/server/log_files.h"
 #include "service/server/observers.h"
+#include "service/server/peer_health.h"
 #include "service/server/peer_links.h"
-#include "service/server/peers.h"
-#include "service/server/place.h"
 #include "service/server/stall_watch.h"
 #include "service/server/state_snapshots.h"
 

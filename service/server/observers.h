@@ -8,7 +8,7 @@
 #include "service/api/api.h"
 #include "service/replica/compactor.h"
 #include "service/replica/lease_keeper.h"
-#include "service/server/place.h"
+#include "service/server/local_membership.h"
 #include "service/state/state.h"
 #include "service/watch/watch_hub.h"
 

@@ -9,10 +9,10 @@
 #include <vector>
 
 #include "schema/rpc/network.h"
+#include "service/server/initial_cluster.h"
 #include "service/server/join.h"
 #include "service/server/loopback.h"
 #include "service/server/member.h"
-#include "service/server/member_list.h"
 #include "service/server/random.h"
 #include "service/server/rebuild.h"
 

@@ -1,7 +1,7 @@
 # Real processes on loopback. The library is shared with tests/bench.
 add_library(integration_support STATIC process.cc cluster.cc tcp.cc)
 target_link_libraries(integration_support PUBLIC Threads::Threads)
-add_library(integration_load STATIC machine_witness.cc peer_network.cc write_load.cc)
+add_library(integration_load STATIC stall_monitor.cc peer_network.cc write_load.cc)
 target_link_libraries(integration_load PUBLIC integration_support coord)
 target_compile_definitions(integration_support PRIVATE
                            COORD_BINARY_DIR="${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")

@@ -10,8 +10,8 @@
 #include <sstream>
 
 #include "tests/integration/cluster.h"
-#include "tests/integration/machine_witness.h"
 #include "tests/integration/peer_network.h"
+#include "tests/integration/stall_monitor.h"
 #include "tests/integration/write_load.h"
 
 namespace coord::test {

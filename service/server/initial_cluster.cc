@@ -1,4 +1,4 @@
-#include "service/server/member_list.h"
+#include "service/server/initial_cluster.h"
 
 #include <fmt/format.h>
 

@@ -17,8 +17,8 @@
 #include "raft/node/node.h"
 #include "raft/transport/transport.h"
 #include "service/server/data_directory.h"
+#include "service/server/first_start_quorum.h"
 #include "service/server/incarnations.h"
-#include "service/server/probation.h"
 #include "service/state/state.h"
 
 namespace coord::service {

@@ -1,4 +1,4 @@
-#include "tests/integration/machine_witness.h"
+#include "tests/integration/stall_monitor.h"
 
 #include <fcntl.h>
 #include <sched.h>

@@ -1,5 +1,5 @@
 // Log lines and error messages about unreachable peers.
-#include "service/server/peers.h"
+#include "service/server/peer_health.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

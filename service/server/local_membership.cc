@@ -1,4 +1,4 @@
-#include "service/server/place.h"
+#include "service/server/local_membership.h"
 
 #include <spdlog/spdlog.h>
 

@@ -1,4 +1,4 @@
-#include "service/server/peers.h"
+#include "service/server/peer_health.h"
 
 #include <fmt/format.h>
 
@@ -8,7 +8,7 @@
 #include <utility>
 
 #include "service/server/addresses.h"
-#include "service/server/member_list.h"
+#include "service/server/initial_cluster.h"
 
 namespace coord::service {
 

@@ -1,4 +1,4 @@
-#include "service/server/probation.h"
+#include "service/server/first_start_quorum.h"
 
 #include <gtest/gtest.h>
 

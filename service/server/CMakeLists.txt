@@ -9,8 +9,7 @@ coord_library(
   SOURCES
     checkpoints.cc
     config.cc
-    control_groups.cc
-    descriptors.cc
+    resource_limits.cc
     disk_space.cc
     incarnations.cc
     join.cc

@@ -1,22 +1,19 @@
 #include "service/server/config.h"
 
-#include <sched.h>
-
 #include <CLI/CLI.hpp>
 #include <algorithm>
 #include <charconv>
 #include <initializer_list>
 #include <iterator>
 #include <string_view>
-#include <thread>
 #include <utility>
 
 #include "raft/base/duration.h"
 #include "raft/base/hash.h"
 #include "schema/rpc/busy_poll.h"
 #include "service/server/addresses.h"
-#include "service/server/control_groups.h"
 #include "service/server/durable_file.h"
+#include "service/server/resource_limits.h"
 #include "service/server/settings.h"
 #include "service/server/settings_file.h"
 #include "service/state/printable.h"
@@ -405,14 +402,6 @@ Error explain(const CLI::ParseError& error, const CLI::App& flags, const std::st
 
 std::string version_text() {
   return COORD_VERSION;
-}
-
-double processors_allowed() {
-  // std::thread::hardware_concurrency() ignores the affinity mask.
-  cpu_set_t allowed;
-  const bool known = ::sched_getaffinity(0, sizeof(allowed), &allowed) == 0;
-  const double count = known ? CPU_COUNT(&allowed) : std::thread::hardware_concurrency();
-  return std::min(count, ControlGroups().processors());
 }
 
 // A process that exhausts its cgroup CPU quota is throttled for the rest of the period, which is as

@@ -76,10 +76,6 @@ using Environment = const char* (*)(const char* variable);
 ParsedConfig parse_config(std::vector<std::string> arguments, Environment environment,
                           const std::vector<std::string>& variables = {});
 
-// The number of processors that this process may use, given its affinity mask and cgroup quotas.
-// 0.5 means half of one processor's time.
-double processors_allowed();
-
 std::string version_text();
 
 }  // namespace coord::service

@@ -20,8 +20,8 @@
 
 #include "schema/rpc/loop.h"
 #include "service/server/config.h"
-#include "service/server/descriptors.h"
 #include "service/server/logging.h"
+#include "service/server/resource_limits.h"
 #include "service/server/server.h"
 
 namespace {

@@ -7,10 +7,10 @@
 
 #include "raft/transport/identify.h"
 #include "service/server/addresses.h"
-#include "service/server/descriptors.h"
 #include "service/server/initial_cluster.h"
 #include "service/server/logging.h"
 #include "service/server/random.h"
+#include "service/server/resource_limits.h"
 
 namespace coord::service {
 

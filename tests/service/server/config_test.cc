@@ -11,6 +11,7 @@
 #include <utility>
 #include <vector>
 
+#include "service/server/resource_limits.h"
 #include "service/server/settings.h"
 #include "tests/temporary_directory.h"
 

@@ -1,14 +1,14 @@
-// How many files and sockets this process may have open, and how many of them others may take up.
-// One that cannot be had for the log or the store is a disk that fails: it ends the process. So
-// whoever connects gets what is left beside a reserve, and no more.
+// The operating system's limits on this process: file descriptors and processors.
 #pragma once
 
 #include <algorithm>
 #include <cstdint>
+#include <filesystem>
 
 namespace coord::service {
 
-// Maximum numbers of accepted connections.
+// Maximum numbers of accepted connections. Running out of descriptors for the log or the store is
+// fatal, like a disk failure, so connections get only what is left after a reserve.
 struct ConnectionLimits {
   std::uint64_t clients;
   std::uint64_t members;
@@ -32,5 +32,13 @@ constexpr ConnectionLimits connection_limits(std::uint64_t limit) {
 std::uint64_t descriptor_limit();
 // Raises the soft limit to the hard limit. The default is low only for the sake of select().
 void raise_descriptor_limit();
+
+// The lowest cgroup v2 CPU quota of this process's group and its ancestors, in processors (0.5 is
+// half of one). Infinity if there is no quota.
+double cgroup_processors(const std::filesystem::path& root = "/sys/fs/cgroup",
+                         const std::filesystem::path& membership = "/proc/self/cgroup");
+
+// The number of processors that this process may use, given its affinity mask and cgroup quotas.
+double processors_allowed();
 
 }  // namespace coord::service

@@ -1,0 +1,69 @@
+#include "service/server/resource_limits.h"
+
+#include <gtest/gtest.h>
+#include <cstdint>
+#include <fstream>
+#include <limits>
+#include <string>
+#include "tests/temporary_directory.h"
+
+namespace coord::service {
+namespace {
+
+TEST(ConnectionLimits, AlwaysLeaveAReserve) {
+  for (const std::uint64_t limit : {0u, 1u, 64u, 256u, 1024u, 4096u, 20'000u, 1'048'576u}) {
+    const ConnectionLimits shares = connection_limits(limit);
+    const std::uint64_t left = limit - shares.clients - shares.members;
+    EXPECT_GE(left, std::min(kDescriptorReserve, limit / 2)) << limit;
+    EXPECT_LE(left, limit) << limit;
+  }
+}
+
+TEST(ConnectionLimits, AreUsableAtTheDefaultLimit_AndCappedAtLargeOnes) {
+  EXPECT_EQ(connection_limits(1024).clients, 576u);
+  EXPECT_EQ(connection_limits(1024).members, 192u);
+  EXPECT_EQ(connection_limits(1'048'576).clients, kClientConnectionsMax);
+  EXPECT_EQ(connection_limits(UINT64_MAX).members, kMemberConnectionsMax);
+}
+
+class ControlGroupsTest : public testing::Test {
+ protected:
+  void SetUp() override { write("self", "12:cpu:/old\n0::/a/b\n"); }
+  void write(const std::string& file, const std::string& text) const {
+    const auto path = directory_.path() / file;
+    std::filesystem::create_directories(path.parent_path());
+    std::ofstream(path) << text;
+  }
+  double processors() const {
+    return cgroup_processors(directory_.path(), directory_.path() / "self");
+  }
+
+  test::TemporaryDirectory directory_;
+};
+
+TEST_F(ControlGroupsTest, Quota_IsUnlimited_WithoutFiles) {
+  EXPECT_EQ(processors(), std::numeric_limits<double>::infinity());
+}
+
+TEST_F(ControlGroupsTest, Quota_IsUnlimited_WhenTheFileSaysMax) {
+  write("a/cpu.max", "max 100000\n");
+  EXPECT_EQ(processors(), std::numeric_limits<double>::infinity());
+}
+
+TEST_F(ControlGroupsTest, Quota_IsTheMinimumOfTheGroupAndItsAncestors) {
+  write("a/other/cpu.max", "1 100000\n");
+  write("a/cpu.max", "200000 100000\n");
+  EXPECT_EQ(processors(), 2);
+  write("cpu.max", "400000 100000\n");
+  write("a/b/cpu.max", "150000 100000\n");
+  EXPECT_EQ(processors(), 1.5);
+}
+
+TEST_F(ControlGroupsTest, Quota_IsReadFromTheRootGroup) {
+  write("self", "0::/\n");
+  write("cpu.max", "300000 100000\n");
+  EXPECT_EQ(processors(), 3);
+}
+
+}  // namespace
+}  // namespace coord::service

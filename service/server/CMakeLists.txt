@@ -2,7 +2,7 @@ find_package(CLI11 REQUIRED)
 
 # The part that offline tools need to work on the data directory of a stopped member.
 coord_library(service_data_directory
-  SOURCES addresses.cc data_directory.cc durable_file.cc
+  SOURCES addresses.cc data_directory.cc
   DEPS service_store service_state schema_rpc raft_base)
 coord_library(
   service_server
@@ -13,9 +13,7 @@ coord_library(
     disk_space.cc
     incarnations.cc
     join.cc
-    log_files.cc
     logging.cc
-    loopback.cc
     member.cc
     initial_cluster.cc
     peer_health.cc

@@ -12,7 +12,7 @@
 #include "raft/base/hash.h"
 #include "schema/rpc/busy_poll.h"
 #include "service/server/addresses.h"
-#include "service/server/durable_file.h"
+#include "service/server/data_directory.h"
 #include "service/server/resource_limits.h"
 #include "service/server/settings.h"
 #include "service/server/settings_file.h"

@@ -24,7 +24,6 @@
 #include <optional>
 #include <string>
 #include <vector>
-
 #include "raft/base/result.h"
 #include "raft/base/types.h"
 
@@ -124,5 +123,18 @@ class DataDirectory {
   bool begun_ = false;
   bool is_being_rebuilt_ = false;
 };
+
+// Helpers for small files that are read and replaced as a whole. Any thread; they block on the
+// disk.
+
+// Returns nullopt if the file does not exist.
+Result<std::optional<std::string>> read_file(const std::filesystem::path& path);
+
+// Atomic and durable: a crash leaves the old file or the new one, and the new one after return.
+Status replace_file(const std::filesystem::path& path, const std::string& text);
+
+// Append a checksum line, and verify and strip it (kCorrupt on a mismatch).
+std::string with_checksum(const std::string& text);
+Result<std::string> without_checksum(const std::string& text);
 
 }  // namespace coord::service

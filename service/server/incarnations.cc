@@ -5,7 +5,7 @@
 #include <sstream>
 #include <utility>
 
-#include "service/server/durable_file.h"
+#include "service/server/data_directory.h"
 
 namespace coord::service {
 

@@ -4,36 +4,60 @@
 #pragma once
 
 #include <kj/async-io.h>
-
+#include <kj/timer.h>
+#include <cstdint>
 #include <filesystem>
 #include <functional>
 #include <memory>
 #include <optional>
 #include <string>
-
+#include "raft/base/error.h"
+#include "raft/base/types.h"
 #include "raft/node/durable_log.h"
 #include "raft/node/node.h"
 #include "raft/transport/transport.h"
+#include "schema/rpc/loop.h"
 #include "schema/rpc/server.h"
 #include "service/api/api.h"
 #include "service/replica/compactor.h"
 #include "service/replica/digest_watch.h"
-#include "service/server/alarm.h"
+#include "service/server/adapters.h"
 #include "service/server/checkpoints.h"
 #include "service/server/config.h"
 #include "service/server/data_directory.h"
 #include "service/server/disk_space.h"
-#include "service/server/environment.h"
 #include "service/server/incarnations.h"
 #include "service/server/local_membership.h"
-#include "service/server/log_files.h"
-#include "service/server/observers.h"
+#include "service/server/loop_timing.h"
 #include "service/server/peer_health.h"
-#include "service/server/peer_links.h"
-#include "service/server/stall_watch.h"
 #include "service/server/state_snapshots.h"
+#include "service/server/storage.h"
+#include "service/store/worker.h"
 
 namespace coord::service {
+
+// A member's external dependencies: network, clocks, randomness and threads. Real in coordd,
+// simulated in the cluster simulation.
+struct MemberEnvironment {
+  kj::Network& network;
+  kj::Timer& timer;
+  // Monotonic time: `now` is cached per loop turn, `clock` reads the clock.
+  std::function<Instant()> now;
+  std::function<Instant()> clock;
+  std::function<Instant()> boot_clock = clock;  // see Clock
+  // Milliseconds since 1970, for display only.
+  std::function<std::uint64_t()> wall_ms;
+  std::function<std::uint64_t()> random;
+  // The longest loop turn since the previous call.
+  std::function<Duration()> longest_turn;
+  Worker::Post post;
+  // Runs background jobs in place of threads; null: use threads.
+  Worker::Run run = {};
+  // Exits the process after a disk failure, or when the data is unusable.
+  std::function<void(const Error&)> die;
+};
+
+MemberEnvironment real_environment(rpc::Loop& loop);
 
 // The resources that a Member is constructed from. All steps that can fail happen before that.
 struct MemberParts {

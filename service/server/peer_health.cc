@@ -1,12 +1,12 @@
 #include "service/server/peer_health.h"
 
 #include <fmt/format.h>
-
+#include <kj/exception.h>
 #include <algorithm>
 #include <iterator>
 #include <string_view>
 #include <utility>
-
+#include "schema/rpc/socket_address.h"
 #include "service/server/addresses.h"
 #include "service/server/initial_cluster.h"
 
@@ -159,6 +159,37 @@ std::string PeerHealth::why_no_leader(const raft::Configuration& configuration) 
                               : "no leader is known: a majority of the members is out of reach";
   if (!missing.empty()) text += (majority ? "; out of reach: " : ": ") + missing;
   return text + waiting;
+}
+
+std::string bound_address(kj::ConnectionReceiver& receiver) {
+  rpc::SocketAddress address;
+  kj::uint length = sizeof(address.storage);
+  receiver.getsockname(reinterpret_cast<sockaddr*>(&address.storage), &length);
+  address.length = length;
+  return address.to_string();
+}
+
+rpc::Task<std::string> check_loopback_listener(kj::Network& network, std::string listen,
+                                               std::string bound, std::vector<std::string> others) {
+  if (reach_of(bound) != Reach::kThisMachine) co_return std::string();
+  for (const std::string& other : others) {
+    std::string found;
+    try {
+      auto address = co_await network.parseAddress(kj::StringPtr(other.c_str(), other.size()));
+      found = address->toString().cStr();
+      found.resize(std::min(found.find(','), found.size()));  // keep only the first address
+    } catch (const kj::Exception&) {
+      continue;  // reported when the transport dials it
+    }
+    if (reach_of(found) == Reach::kThisMachine) continue;
+    const std::string cause =
+        listen == bound ? "" : fmt::format(" ({} resolves to it: see /etc/hosts)", listen);
+    co_return fmt::format(
+        "this member listens for peers on the loopback address {}{}, but {} is on another machine: "
+        "set --listen-peer to an address that peers can reach, or to 0.0.0.0:PORT",
+        bound, cause, other);
+  }
+  co_return std::string();
 }
 
 }  // namespace coord::service

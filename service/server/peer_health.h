@@ -6,17 +6,17 @@
 // Loop thread.
 #pragma once
 
+#include <kj/async-io.h>
 #include <spdlog/common.h>
-
 #include <functional>
 #include <map>
 #include <optional>
 #include <string>
 #include <vector>
-
 #include "raft/base/error.h"
 #include "raft/core/configuration.h"
 #include "raft/transport/transport.h"
+#include "schema/rpc/task.h"
 #include "service/server/data_directory.h"
 
 namespace coord::service {
@@ -92,5 +92,15 @@ class PeerHealth {
   RateLimiter non_member_limiter_;
   std::vector<Line> lines_;
 };
+
+// Returns the numeric address that `receiver` is bound to, such as "127.0.1.1:4702".
+std::string bound_address(kj::ConnectionReceiver& receiver);
+
+// Returns a warning if `bound` is a loopback address and one of `others` resolves to another
+// machine; otherwise an empty string. `listen` is the configured address. Debian's installer maps
+// the host name to 127.0.1.1 in /etc/hosts, so a member that listens on its own name is
+// unreachable.
+rpc::Task<std::string> check_loopback_listener(kj::Network& network, std::string listen,
+                                               std::string bound, std::vector<std::string> others);
 
 }  // namespace coord::service

@@ -11,8 +11,8 @@
 #include "schema/rpc/network.h"
 #include "service/server/initial_cluster.h"
 #include "service/server/join.h"
-#include "service/server/loopback.h"
 #include "service/server/member.h"
+#include "service/server/peer_health.h"
 #include "service/server/random.h"
 #include "service/server/rebuild.h"
 

@@ -2,8 +2,8 @@
 
 #include <future>
 #include <system_error>
+#include <thread>
 #include <utility>
-
 #include "service/migration/format1.h"
 #include "service/server/logging.h"
 #include "service/server/member.h"
@@ -134,6 +134,32 @@ Status open_storage(rpc::Loop& loop, ClusterId cluster, MemberId self, MemberPar
   if (!restored) return restored.error();
   parts.restored = std::move(*restored);
   return Status::success();
+}
+
+LogFiles::LogFiles(rpc::Loop& loop)
+    : background_(raft::BackgroundWrite::open()), file_system_(background_.get()) {
+  if (!background_) return;
+  finished_.emplace(loop.io(), background_->descriptor());
+  listen();
+}
+
+LogFiles::~LogFiles() {
+  if (finished_) finished_->release();
+}
+
+bool LogFiles::wait_for_space() const {
+  constexpr milliseconds kPause{50};
+  if (!stopping_) std::this_thread::sleep_for(kPause);
+  return !stopping_;
+}
+
+void LogFiles::listen() {
+  finished_->async_wait(asio::posix::stream_descriptor::wait_read,
+                        [this](const asio::error_code& error) {
+                          if (error) return;  // `this` was destroyed
+                          background_->report();
+                          listen();
+                        });
 }
 
 }  // namespace coord::service

@@ -1,10 +1,15 @@
 // Opens a member's log and state on the real file system, and converts older state formats.
 #pragma once
 
+#include <asio/posix/stream_descriptor.hpp>
+#include <atomic>
 #include <filesystem>
 #include <memory>
-
+#include <optional>
+#include "raft/storage/background_write.h"
 #include "raft/storage/file_system.h"
+#include "raft/storage/posix_file_system.h"
+#include "schema/rpc/loop.h"
 #include "service/store/database.h"
 
 namespace coord::service {
@@ -20,5 +25,31 @@ Result<std::unique_ptr<Database>> build_state(raft::FileSystem& files,
 // Converts the state in `directory` if an older version wrote it. Atomic: a crash leaves either the
 // old state or the new one.
 [[nodiscard]] Status migrate_state(const std::filesystem::path& directory);
+
+// The log's file system. Delivers completions of its asynchronous writes to the event loop. Loop
+// thread, except for file_system(). Must outlive the log.
+class LogFiles {
+ public:
+  explicit LogFiles(rpc::Loop& loop);
+  ~LogFiles();
+  LogFiles(const LogFiles&) = delete;
+  LogFiles& operator=(const LogFiles&) = delete;
+
+  raft::FileSystem& file_system() { return file_system_; }
+
+  // See LogOptions::wait_for_space.
+  bool wait_for_space() const;
+  // Makes wait_for_space() give up, because the process is exiting.
+  void stop_waiting() { stopping_ = true; }
+
+ private:
+  void listen();
+
+  const std::unique_ptr<raft::BackgroundWrite>
+      background_;  // null if asynchronous I/O is unavailable
+  std::optional<asio::posix::stream_descriptor> finished_;
+  raft::PosixFileSystem file_system_;
+  std::atomic<bool> stopping_ = false;
+};
 
 }  // namespace coord::service

@@ -1,13 +1,47 @@
 // A state on a real store: snapshot transfer to another store, and reuse of freed space.
 #include <gtest/gtest.h>
-
 #include "service/server/random.h"
 #include "service/server/state_snapshots.h"
 #include "service/server/storage.h"
-#include "tests/service/server/kept_state.h"
+#include "service/state/state.h"
+#include "tests/service/state/machine.h"
+#include "tests/service/store/fixture.h"
 
 namespace coord::service {
 namespace {
+
+// A state on its own store, without the rest of a member.
+class StoredState {
+ public:
+  StoredState() {
+    f.open();
+    state = std::make_unique<State>(*f.store, observer);
+  }
+  void apply(raft::EntryType type, Bytes payload) {
+    raft::Entry entry;
+    entry.id = {Term(3), state->position().applied.index.next()};
+    entry.type = type;
+    entry.payload = std::move(payload);
+    state->apply(entry, nullptr);
+  }
+  void write(const commands::WriteFill& write) {
+    apply(raft::EntryType::kCommand, commands::encode(commands::writes({write}), 1));
+  }
+  void checkpoint() {
+    state->save();
+    f.store->checkpoint(state->position().applied, [] {});
+    f.finish();
+  }
+  std::string everything() const {
+    std::string all;
+    for (std::size_t i = 0; i < kTableCount; ++i) all += f.scan("", static_cast<Table>(i)) + "\n";
+    return all;
+  }
+
+  Fixture f;
+  RecordingObserver observer;
+  std::unique_ptr<State> state;
+};
 
 using namespace commands;  // NOLINT: the tests' command builders
 
@@ -190,6 +224,29 @@ TEST(StateSnapshots, RunNoCallbacks_AfterDestruction) {
   snapshot->read(0, 100, [](const Result<Bytes>&) { ADD_FAILURE() << "called back later"; });
   stored_state.f.store.reset();
   while (!stored_state.f.queue.empty()) stored_state.f.queue.run_one();
+}
+
+// Each round overwrites every key and compacts the history. After a warm-up the data file must stop
+// growing.
+TEST(Space, IsReused_AfterCompaction) {
+  constexpr int kKeys = 500;
+  constexpr std::uint64_t kKept = 800;
+  StoredState stored_state;
+  std::uint64_t after_warming_up = 0;
+  for (int round = 0; round < 60; ++round) {
+    for (int i = 0; i < kKeys; ++i) {
+      stored_state.write(put("key" + std::to_string((i * 7919) % kKeys), std::string(300, 'x')));
+    }
+    const std::uint64_t newest = stored_state.state->revision().value();
+    if (newest > kKept) {
+      stored_state.apply(raft::EntryType::kCommand, encode(compact(newest - kKept), 1));
+    }
+    stored_state.checkpoint();
+    if (round == 20) after_warming_up = stored_state.f.store->stats().disk.file_bytes;
+  }
+  EXPECT_GT(after_warming_up, 0u);
+  EXPECT_LE(stored_state.f.store->stats().disk.file_bytes, after_warming_up);
+  EXPECT_LT(stored_state.f.store->stats().disk.free_bytes, after_warming_up);
 }
 
 }  // namespace

@@ -1,10 +1,15 @@
-// Passes on what the state and the node tell: made before those who listen, because the state and
-// the node are made before them too.
+// Adapters that break construction cycles. The state and the node need their observers and their
+// transport when they are constructed, but those components need the state and the node. So the
+// adapters are created first and attached later.
 //
 // Loop thread.
 #pragma once
 
+#include <functional>
+#include <utility>
+#include <vector>
 #include "raft/node/node.h"
+#include "raft/transport/transport.h"
 #include "service/api/api.h"
 #include "service/replica/compactor.h"
 #include "service/replica/lease_keeper.h"
@@ -59,6 +64,24 @@ class Observers final : public StateObserver, public raft::NodeObserver {
   Compactor* compactor_ = nullptr;
   LeaseKeeper* leases_ = nullptr;
   WatchHub* watches_ = nullptr;
+};
+
+// Sends the node's messages through the transport.
+class TransportLinks final : public raft::PeerLinks {
+ public:
+  explicit TransportLinks(std::function<bool()> participates)
+      : participates_(std::move(participates)) {}
+
+  void attach(raft::Transport* transport) { transport_ = transport; }
+  // Drops messages, which Raft tolerates, while there is no transport (during shutdown) or while
+  // this member does not take part in consensus.
+  void send(std::vector<raft::Message> messages) override {
+    if (transport_ != nullptr && participates_()) transport_->send(std::move(messages));
+  }
+
+ private:
+  std::function<bool()> participates_;
+  raft::Transport* transport_ = nullptr;
 };
 
 }  // namespace coord::service

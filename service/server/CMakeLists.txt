@@ -9,16 +9,16 @@ coord_library(
   SOURCES
     checkpoints.cc
     config.cc
-    resource_limits.cc
     disk_space.cc
     incarnations.cc
+    initial_cluster.cc
     join.cc
+    local_membership.cc
     logging.cc
     member.cc
-    initial_cluster.cc
     peer_health.cc
-    local_membership.cc
     rebuild.cc
+    resource_limits.cc
     server.cc
     settings.cc
     settings_file.cc

@@ -128,7 +128,7 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
   watches_ = std::make_unique<WatchHub>(
       *watch_source_, environment_.timer,
       [this](schema::Header::Builder header) { api_->fill(header); },
-      [this](Duration patience) { return api_->read_index(patience); },
+      [this](Duration timeout) { return api_->read_index(timeout); },
       WatchOptions{.contact_patience = leader_patience(),
                    .key_bytes_max = config_.limits.key_bytes_max});
   compactor_ = std::make_unique<Compactor>(
@@ -430,7 +430,7 @@ void Member::check_disk_space() {
     if (refuses) {
       spdlog::error("the leader refuses new data: {}", room.reason);
     } else {
-      spdlog::info("this member no longer refuses new data");
+      spdlog::info("this member has stopped refusing new data");
     }
   }
   if (room.amount == Room::Amount::kEnough) {

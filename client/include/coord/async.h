@@ -1,9 +1,8 @@
-// How an asynchronous operation is started, with any completion token of Asio (use_future,
-// use_awaitable, a callback): every one is a call of internal::async() with a value that says what
-// to do.
+// Support for asynchronous operations with any Asio completion token (use_future, use_awaitable, a
+// callback). Each operation calls internal::async() with a struct from operations.h.
 //
-// A completion runs on the executor that is associated with its handler. A handler without one runs
-// on the client's I/O thread, where it must neither block nor throw.
+// A handler runs on its associated executor. A handler without one runs on the client's I/O thread,
+// where it must not block or throw.
 #pragma once
 
 #include <asio/associated_executor.hpp>
@@ -21,11 +20,11 @@
 
 namespace coord::internal {
 
-// What does the work, on its I/O thread. Its inside is the library's own.
+// Runs operations on the I/O thread. Opaque outside the library.
 class Engine;
 using EnginePtr = std::shared_ptr<Engine>;
 
-// Where the answer goes. `Response` is Result<T> or Status.
+// Receives an operation's response. `Response` is Result<T> or Status.
 template <class Response>
 class Completion {
  public:
@@ -33,16 +32,17 @@ class Completion {
   Completion(const Completion&) = delete;
   Completion& operator=(const Completion&) = delete;
   virtual ~Completion() = default;
-  // Once, from any thread.
+  // Called once, from any thread.
   virtual void complete(Response response) = 0;
-  // Names the program's handler, if there is one: in case it throws.
+  // Identifies the user's handler, if any, for the message printed when it throws.
   virtual const char* name() const { return ""; }
 };
 template <class Response>
 using CompletionPtr = std::unique_ptr<Completion<Response>>;
 
-// Defined in the library for every Op of operations.h. Any thread; never blocks; completes exactly
-// once, with kCancelled if the client is gone (or, null, never was).
+// Starts an operation; instantiated in the library for every Op in operations.h. Thread-safe, never
+// blocks, and completes exactly once: with kCancelled if the client was destroyed, with
+// kInvalidArgument if `engine` is null.
 template <class Op>
 void start(const EnginePtr& engine, Op op, CompletionPtr<typename Op::Response> completion);
 
@@ -70,8 +70,8 @@ class HandlerCompletion final : public Completion<Response> {
   using Executor = typename asio::associated_executor<Handler, NoExecutor>::type;
   static constexpr bool kHasExecutor = !std::is_same_v<Executor, NoExecutor>;
 
-  // Keeps the handler's executor running until this thread has let go of it: whoever waits for its
-  // run() to return may destroy it then, while a dispatch that has its handler run still signals.
+  // Keeps the executor running until this thread is done with it. Otherwise its run() could return,
+  // and its owner destroy it, while dispatch() is still signalling it.
   static auto work_of(const Handler& handler) {
     if constexpr (kHasExecutor) {
       return asio::executor_work_guard<Executor>(
@@ -89,8 +89,8 @@ class HandlerCompletion final : public Completion<Response> {
 template <class Op, class Token>
 auto async(const EnginePtr& engine, Op op, Token&& token) {
   using Response = typename Op::Response;
-  // The operation is an argument, not captured: a lazy token (use_awaitable) keeps arguments by
-  // value.
+  // The operation is passed as an argument, not captured, because a lazy token (use_awaitable)
+  // stores arguments by value.
   return asio::async_initiate<Token, void(Response)>(
       [](auto&& handler, EnginePtr engine, Op op) {
         using Handler = std::decay_t<decltype(handler)>;

@@ -4,26 +4,26 @@
 //   auto put = client.put("greeting", "hello");
 //   if (!put) std::cerr << put.error().message << '\n';
 //
-// A Client owns its I/O thread and may be used from any number of threads. Operations come twice:
-// blocking, returning a Result, and as an Asio asynchronous operation that takes a completion token
-// (asio::use_future, asio::use_awaitable, a callback void(Result<T>)). Changes of who takes part,
-// and a next() with a timeout, only block.
+// A Client owns one I/O thread and is thread-safe. Operations have two forms: blocking, which
+// returns a Result, and asynchronous, which takes an Asio completion token (asio::use_future,
+// asio::use_awaitable, a callback void(Result<T>)). Membership changes and next() with a timeout
+// have only the blocking form.
 //
 //   auto put = co_await client.async_put("greeting", "hello", asio::use_awaitable);
 //
-// What all threads have outstanding travels together, many operations in a call; so the way to go
-// fast is to have many outstanding.
+// Outstanding operations from all threads are batched into shared RPCs, so keep many outstanding
+// for high throughput.
 //
-// Failures. Requests go to the leader and are repeated at other endpoints until they are answered
-// or their timeout has passed. Writes are numbered in a session, so that one that is repeated
-// applies once. Error::outcome says of every failed write whether it was applied: kUnknown only
-// where that cannot be known. Destroying the Client completes what is outstanding with kCancelled.
+// Failures. Requests go to the leader and are retried at other endpoints until they get a response
+// or time out. Writes carry a session sequence number, so a retried write applies only once.
+// Error::outcome reports whether a failed write was applied; it is kUnknown only when that cannot
+// be determined. Destroying the Client completes outstanding operations with kCancelled.
 //
-// A client speaks to one cluster. If the endpoints that it was given belong to different ones,
-// every operation fails with kWrongCluster: see "One cluster" in client/README.md.
+// A client uses one cluster. If its endpoints belong to different clusters, every operation fails
+// with kWrongCluster: see "One cluster" in client/MANUAL.md.
 //
-// After fork() the Client works in the parent only: in the child, every operation fails at once.
-// Make another Client there.
+// After fork() the Client works only in the parent. In the child every operation fails immediately;
+// create a new Client there.
 #pragma once
 
 #include <concepts>
@@ -44,24 +44,25 @@
 namespace coord {
 
 struct ClientOptions {
-  // HOST:PORT of some members; the others are learned from them.
+  // HOST:PORT of some members. The client discovers the others from them.
   std::vector<std::string> endpoints = {"127.0.0.1:4701"};
-  // How long an operation may take, all its retries included.
+  // Default timeout of an operation, including all retries.
   milliseconds timeout{5'000};
-  // Who this is, for people: shown with its sessions and locks. Empty: the program's name.
+  // Display name, shown with this client's sessions and locks. Empty: the program's name.
   std::string name = {};
-  // Of the session that locks are held by and writes are numbered in. It is opened with the first
-  // of them and renewed in the background.
+  // TTL of the default session, which holds locks and deduplicates writes. The session is opened on
+  // first use and renewed in the background.
   milliseconds session_ttl{10'000};
-  // False: writes are sent once, without a session; one whose answer is lost is kUnknown.
+  // False: send each write once, without a session. If the response is lost, the outcome is
+  // kUnknown.
   bool exactly_once = true;
 };
 
 class Client {
  public:
-  // Connects when it is first used.
+  // Connects on first use.
   explicit Client(ClientOptions options);
-  // "HOST:PORT", or several with commas between them; all other options have their defaults.
+  // Takes a comma-separated list of HOST:PORT. All other options keep their defaults.
   template <std::convertible_to<std::string_view> Text>
   explicit Client(const Text& endpoints) : Client(options_for(endpoints)) {}
   Client(Client&&) noexcept = default;
@@ -83,22 +84,23 @@ class Client {
     return async(op::Get{std::move(key), std::move(options)}, std::forward<Token>(token));
   }
 
-  // One page: go on with `cursor` (and nothing else changed) while `more`.
+  // Returns one page. While `more` is set, call again with `cursor` and otherwise equal arguments.
   Result<RangeResult> range(KeyRange range, RangeOptions options = {});
   template <class Token>
   auto async_range(KeyRange range, RangeOptions options, Token&& token) {
     return async(op::Range{std::move(range), std::move(options)}, std::forward<Token>(token));
   }
 
-  // What the key was, newest first, as far back as history is kept. One page: go on with `cursor`.
+  // Returns one page of the key's retained versions, newest first. Continue with `cursor`.
   Result<HistoryResult> history(std::string key, HistoryOptions options = {});
   template <class Token>
   auto async_history(std::string key, HistoryOptions options, Token&& token) {
     return async(op::History{std::move(key), std::move(options)}, std::forward<Token>(token));
   }
 
-  // The newest revision of then, for GetOptions::revision and the like. kCompacted: no history is
-  // kept of that time. The time is one since 1970, or counted back from now by the cluster's clock.
+  // Returns the revision that was current at a given time, e.g. for GetOptions::revision. The time
+  // is since the Unix epoch, or before now by the cluster's clock. kCompacted: the history of that
+  // time is gone.
   Result<Revision> revision_at(milliseconds since_1970, milliseconds timeout = {});
   template <class Token>
   auto async_revision_at(milliseconds since_1970, milliseconds timeout, Token&& token) {
@@ -123,7 +125,8 @@ class Client {
     return async(op::Delete{std::move(range), std::move(options)}, std::forward<Token>(token));
   }
 
-  // Sets the value if the key is as expected. A comparison that fails is a result, not an error.
+  // Compare-and-swap: sets the value if the key matches `expect`. A mismatch is a result, not an
+  // error.
   Result<CasResult> cas(std::string key, Expect expect, std::string value, CasOptions options = {});
   template <class Token>
   auto async_cas(std::string key, Expect expect, std::string value, CasOptions options,
@@ -138,18 +141,18 @@ class Client {
     return async(op::Transact{std::move(txn), std::move(options)}, std::forward<Token>(token));
   }
 
-  // ---- Watches. Errors come with the first next().
+  // ---- Watches. Errors are reported by the first next().
 
   Watcher watch(KeyRange range, WatchOptions options = {});
   Watcher watch(std::vector<KeyRange> ranges, WatchOptions options = {});
-  // Calls back until the Watcher is destroyed. Its next() must not be called.
+  // Invokes the callback until the Watcher is destroyed. Do not call next() on such a Watcher.
   Watcher watch(KeyRange range, WatchOptions options, WatchCallback callback);
   Watcher watch(std::vector<KeyRange> ranges, WatchOptions options, WatchCallback callback);
-  // A string could mean one key, or all that begin with it. The compiler shows this line:
+  // Deleted because a string could mean one key or a prefix. The compiler prints the hint below.
   template <std::convertible_to<std::string_view> Text>
   Watcher watch(Text, WatchOptions = {}, WatchCallback = {}) = delete;  // KeyRange::prefix("a/")
 
-  // ---- Leases. Those granted here are the caller's to renew; a Session renews itself.
+  // ---- Leases. The caller must renew leases granted here; a Session renews itself.
 
   Result<LeaseGrantResult> lease_grant(milliseconds ttl, LeaseGrantOptions options = {});
   template <class Token>
@@ -157,7 +160,7 @@ class Client {
     return async(op::LeaseGrant{ttl, std::move(options)}, std::forward<Token>(token));
   }
 
-  // Its TTL, which counts from when the server received the renewal: later than when it was sent.
+  // Returns the TTL. It starts when the server receives the renewal, not when the client sends it.
   Result<milliseconds> lease_renew(LeaseId id, milliseconds timeout = {});
   template <class Token>
   auto async_lease_renew(LeaseId id, milliseconds timeout, Token&& token) {
@@ -190,14 +193,14 @@ class Client {
 
   // ---- Sessions
 
-  // A session of the caller's own, beside the client's.
+  // Opens a new session, separate from the client's default session.
   Result<Session> open_session(SessionOptions options = {});
   template <class Token>
   auto async_open_session(SessionOptions options, Token&& token) {
     return async(op::OpenSession{std::move(options)}, std::forward<Token>(token));
   }
 
-  // The client's own session, opened if there is none (or the last one has expired).
+  // Returns the client's default session. Opens it if there is none or the last one has expired.
   Result<Session> session(milliseconds timeout = {});
   template <class Token>
   auto async_session(milliseconds timeout, Token&& token) {
@@ -212,7 +215,7 @@ class Client {
     return async(op::AcquireLock{std::move(name), std::move(options)}, std::forward<Token>(token));
   }
 
-  // Holders and waiters; kLockNotFound if nobody holds it.
+  // Returns holders and waiters; kLockNotFound if the lock is free.
   Result<LockInfo> lock_show(std::string name, milliseconds timeout = {});
   template <class Token>
   auto async_lock_show(std::string name, milliseconds timeout, Token&& token) {
@@ -225,7 +228,7 @@ class Client {
     return async(op::ListLocks{false, std::move(prefix), timeout}, std::forward<Token>(token));
   }
 
-  // Takes the lock (or, with LockName::election, the leadership) away from whoever has that token.
+  // Forcibly releases the lock (or, with LockName::election, the leadership) held with that token.
   Status lock_break(LockName lock, LockToken token, milliseconds timeout = {});
   template <class Token>
   auto async_lock_break(LockName lock, LockToken fencing_token, milliseconds timeout,
@@ -236,7 +239,7 @@ class Client {
 
   // ---- Elections
 
-  // Waits to become the leader, which then publishes `value`.
+  // Waits until elected, then publishes `value`.
   Result<Leadership> campaign(std::string election, std::string value,
                               CampaignOptions options = {});
   template <class Token>
@@ -246,7 +249,7 @@ class Client {
                  std::forward<Token>(token));
   }
 
-  // kNoLeaderElected if nobody leads.
+  // Returns the election's current leader; kNoLeaderElected if there is none.
   Result<LeaderInfo> leader(std::string election, milliseconds timeout = {});
   template <class Token>
   auto async_leader(std::string election, milliseconds timeout, Token&& token) {
@@ -269,40 +272,40 @@ class Client {
 
   // ---- The cluster
 
-  // Who takes part, as any one member knows it: one that lags may not know of the last change.
+  // Returns the membership as seen by any one member. A lagging member may miss the latest change.
   Result<MembersResult> members(milliseconds timeout = {});
   template <class Token>
   auto async_members(milliseconds timeout, Token&& token) {
     return async(op::Members{timeout}, std::forward<Token>(token));
   }
 
-  // Of the member at that endpoint, and no other; kUnreachable if it does not answer, kWrongCluster
-  // if it belongs to another cluster than the members that were met before. An empty endpoint: of
-  // any member.
+  // Returns the status of the member at `endpoint`, or of any member if `endpoint` is empty.
+  // kUnreachable: no response. kWrongCluster: the member is not in this client's cluster.
   Result<MemberStatus> status(std::string endpoint = {}, milliseconds timeout = {});
   template <class Token>
   auto async_status(std::string endpoint, milliseconds timeout, Token&& token) {
     return async(op::EndpointStatus{std::move(endpoint), timeout}, std::forward<Token>(token));
   }
 
-  // History before that revision goes: it becomes the oldest that can be read and watched. Returns
-  // the oldest one kept, when that is so. kFutureRevision, kCompacted (it is no newer than that
-  // already). kDeadlineExceeded, outcome unknown: the cluster goes on with it.
+  // Discards history before `revision`, which becomes the oldest that can be read or watched. Waits
+  // for completion and returns the compaction revision. Errors: kFutureRevision; kCompacted
+  // (already compacted that far); kDeadlineExceeded with outcome kUnknown (the compaction
+  // continues).
   Result<Revision> compact(Revision revision, milliseconds timeout = {});
   template <class Token>
   auto async_compact(Revision revision, milliseconds timeout, Token&& token) {
     return async(op::Compact{revision, timeout}, std::forward<Token>(token));
   }
 
-  // The whole state of one member, with all that was acknowledged before the call, as the file that
-  // `coordctl snapshot` works with but for its label.
+  // Streams one member's full state, including every write acknowledged before the call. The format
+  // is that of a `coordctl snapshot` file without its label.
   Result<SnapshotResult> read_snapshot(SnapshotSink sink, SnapshotOptions options = {});
   template <class Token>
   auto async_read_snapshot(SnapshotSink sink, SnapshotOptions options, Token&& token) {
     return async(op::ReadSnapshot{std::move(sink), options}, std::forward<Token>(token));
   }
 
-  // Healthy: there is a leader, the member hears it, and (linearizable) a read is served in time.
+  // Healthy: the member is in contact with a leader and, if `linearizable`, serves a read in time.
   Result<HealthResult> health(std::string endpoint = {}, bool linearizable = true,
                               milliseconds timeout = {});
   template <class Token>
@@ -311,39 +314,39 @@ class Client {
                  std::forward<Token>(token));
   }
 
-  // ---- Who takes part in the cluster. Each change is answered when it is done; one whose outcome
-  // is unknown may be asked for again.
+  // ---- Membership. Each call returns when the change is complete. A change with an unknown
+  // outcome is safe to retry.
 
-  // Whom the leader finds at that peer address: kUnreachable if nobody.
+  // Has the leader identify the server at that peer address; kUnreachable if none responds.
   Result<MemberIdentity> probe_member(std::string peer_address, milliseconds timeout = {});
-  // Adds the member that waits there under that name (coordd --join), as a learner: it gets all
-  // entries and is asked for nothing.
+  // Adds the server that waits at that address under that name (coordd --join) as a learner, which
+  // receives the log but does not vote.
   Result<MemberChanged> add_learner(std::string name, std::string peer_address,
                                     milliseconds timeout = {});
-  // Has a learner vote: kNotCaughtUp while its log is not the leader's but for the last moments.
+  // Promotes a learner to voter; kNotCaughtUp while its log lags behind the leader's.
   Result<MemberChanged> promote_member(MemberId id, milliseconds timeout = {});
-  // kWouldLoseQuorum if too few of those who stay can be heard.
+  // kWouldLoseQuorum if too few of the remaining voters are reachable.
   Result<MemberChanged> remove_member(MemberId id, milliseconds timeout = {});
   struct Replacement {
     MemberId old_id;
     MemberId new_id;  // a learner that has caught up
   };
   Result<MemberChanged> replace_member(Replacement ids, milliseconds timeout = {});
-  // Where the other members reach it from now on. It has to listen there itself (coordd
-  // --listen-peer); whoever answers there by now has to be that member (kWrongMember).
+  // Changes a member's peer address. The member must be configured to listen there (coordd
+  // --listen-peer). kWrongMember: a different server responds at that address.
   Result<MemberChanged> update_member(MemberId id, std::string peer_address,
                                       milliseconds timeout = {});
-  // How far each member has come, as the leader sees it, whose header this is.
+  // Returns each member's replication progress as seen by the leader. The header is the leader's.
   Result<MembersProgress> members_progress(milliseconds timeout = {});
-  // Hands leadership to that member, or from who leads now to the one that is best prepared if it
-  // is zero. Writes wait meanwhile. The one that leads then.
+  // Transfers leadership to `target` or, if that is zero, to the best-placed other voter. Writes
+  // wait during the transfer. Returns the new leader.
   Result<MemberId> transfer_leadership(MemberId target, milliseconds timeout = {});
   template <class Token>
   auto async_transfer_leadership(MemberId target, milliseconds timeout, Token&& token) {
     return async(op::TransferLeadership{target, timeout}, std::forward<Token>(token));
   }
 
-  // ---- The same with default options
+  // ---- Overloads with default options
 
   template <class Token>
   auto async_put(std::string key, std::string value, Token&& token) {

@@ -1,15 +1,15 @@
-// What is held: a lock, or the leadership of an election. Move-only objects that release when they
-// are destroyed, and tell of their loss.
+// Lock and Leadership: move-only handles that release on destruction and report when the lock is
+// lost.
 //
 //   auto lock = client.lock("reports");
 //   if (!lock) return lock.error();
 //   client.put("report/latest", text, {.guard = lock->guard()});
 //
-// The hold can be lost at any time. When its session expires, held() and stop_token() say so before
-// anyone else can get it: see Session::alive(). When an operator breaks the lock or revokes the
-// session, the next holder starts at once and this one is notified at about the same time, possibly
-// later. A virtual machine that its host had stopped is late too. In every case the servers refuse
-// a late write with guard().
+// A lock can be lost at any time. If its session expires, held() and stop_token() report the loss
+// before another client can acquire the lock: see Session::alive(). If an operator breaks the lock
+// or revokes the session, the next holder starts immediately, possibly before this one is notified.
+// A virtual machine paused by its host also notices late. In all these cases the servers reject a
+// late write that carries guard().
 #pragma once
 
 #include <memory>
@@ -27,17 +27,19 @@ class HoldState;
 
 struct LockOptions {
   LockMode mode = LockMode::kExclusive;
-  // How long to wait for it: nothing: as long as it takes; 0: not at all (kLockBusy).
+  // Maximum time to wait for the lock, after which the call fails with kLockBusy. Unset: no limit.
+  // Zero: do not wait.
   std::optional<milliseconds> wait = {};
-  // Whose end gives the lock back; none: the client's own session. With a session of the caller's,
-  // one lock is held (or waited for) at most once: a second time is kLockBusy.
+  // The session that holds the lock. Unset: the client's default session. An explicit session can
+  // hold or wait for a given lock only once; a second request fails with kLockBusy.
   OptionValue<Session> session = {};
-  // For each exchange with a server, not for the wait.
+  // Applies to each request to a server, not to the wait.
   milliseconds timeout{0};
-  // Ends the wait when it is requested (kCancelled, unless the lock was granted just then).
+  // Cancels the wait. The result is kCancelled, unless the lock was granted at the same moment.
   OptionValue<std::stop_token> stop = {};
 };
 
+// The fields mean the same as in LockOptions.
 struct CampaignOptions {
   std::optional<milliseconds> wait = {};
   OptionValue<Session> session = {};
@@ -47,25 +49,25 @@ struct CampaignOptions {
 
 class [[nodiscard]] Lock {
  public:
-  // Nothing held.
+  // Holds nothing.
   Lock() = default;
   Lock(Lock&&) noexcept = default;
   Lock& operator=(Lock&& other) noexcept;
-  // Releases, without waiting for the answer.
+  // Releases the lock without waiting for the response.
   ~Lock();
 
   const std::string& name() const;
   // The fencing token: greater than that of every earlier holder.
   LockToken token() const;
-  // For writes that must not apply once the lock is someone else's. From an object that holds
-  // nothing (empty, moved from, released, lost): one that refuses every write.
+  // Attach this to writes that must not apply after the lock is lost. If this object holds nothing
+  // (empty, moved from, released, lost), the guard rejects every write.
   Guard guard() const;
   Session session() const;
 
   bool held() const;
   std::stop_token stop_token() const;
 
-  // Gives the lock back and says whether it was still held (kLockNotHeld, kSessionExpired).
+  // Releases the lock. Fails with kLockNotHeld or kSessionExpired if it was no longer held.
   Status release();
   template <class Token>
   auto async_release(Token&& token);
@@ -76,13 +78,13 @@ class [[nodiscard]] Lock {
   std::shared_ptr<internal::HoldState> state_;
 };
 
-// Being the leader of an election: an exclusive lock with a published value.
+// Leadership of an election: an exclusive lock with a published value.
 class [[nodiscard]] Leadership {
  public:
   Leadership() = default;
   Leadership(Leadership&&) noexcept = default;
   Leadership& operator=(Leadership&& other) noexcept;
-  // Resigns, without waiting for the answer.
+  // Resigns without waiting for the response.
   ~Leadership();
 
   const std::string& election() const;
@@ -93,7 +95,7 @@ class [[nodiscard]] Leadership {
   bool held() const;
   std::stop_token stop_token() const;
 
-  // Publishes another value.
+  // Replaces the published value.
   Status proclaim(std::string value);
   template <class Token>
   auto async_proclaim(std::string value, Token&& token);

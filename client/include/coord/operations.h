@@ -1,5 +1,5 @@
-// Every operation as a value that says what to do, with the type of its answer. Client, Session,
-// Lock and Watcher make them; internal::start() takes them.
+// One struct per operation, with its arguments and response type. Client, Session, Lock and Watcher
+// build them and pass them to internal::start().
 #pragma once
 
 #include <memory>
@@ -223,7 +223,7 @@ struct TransferLeadership {
 namespace coord {
 
 namespace internal {
-// The engine that an object of the library belongs to; null for an empty object.
+// Returns the engine that a handle belongs to; null for an empty handle.
 EnginePtr engine_of(const std::shared_ptr<SessionState>& state);
 EnginePtr engine_of(const std::shared_ptr<HoldState>& state);
 EnginePtr engine_of(const std::shared_ptr<WatchState>& state);

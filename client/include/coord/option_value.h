@@ -1,10 +1,9 @@
-// A value of class type inside an options aggregate.
+// Wrapper for class-type fields of options structs; works around a g++ 12 bug.
 //
-// g++ 12 copies an aggregate that is made within a co_await expression, as options are in
+// g++ 12 makes a bytewise copy of an aggregate created inside a co_await expression, such as
 //   co_await client.async_put("a", "1", {.guard = lock.guard()}, asio::use_awaitable),
-// byte by byte, and destroys both the copy and the original at the end of the expression. A
-// std::string does not survive that. An OptionValue does: it knows its own address, so a copy made
-// byte by byte reads the original, and leaves the destruction to it.
+// and then destroys both the copy and the original, which double-frees a std::string. OptionValue
+// stores its own address, so a bytewise copy reads from the original and skips destruction.
 #pragma once
 
 #include <concepts>

@@ -1,9 +1,9 @@
-// A session: a lease that the library renews in the background for as long as it is held, on which
-// locks, leaderships and keys depend.
+// Session: a lease that the library renews in the background. Locks, leaderships and keys can be
+// tied to it.
 //
-// A Session is a handle; copies share the one session, which is closed (its lease revoked) when the
-// last handle, lock and leadership of it is gone. An expired session stays expired: it is never
-// silently replaced by another one. Any thread.
+// A Session is a thread-safe handle, and copies share one session. A session from open_session() is
+// closed (its lease revoked) when its last handle, lock and leadership are destroyed. An expired
+// session stays expired: it is never silently replaced.
 #pragma once
 
 #include <memory>
@@ -22,7 +22,7 @@ struct Access;
 
 struct SessionOptions {
   milliseconds ttl{10'000};
-  OptionValue<std::string> name = {};  // who holds it, for people; empty: the client's
+  OptionValue<std::string> name = {};  // display name; empty: the client's name
   milliseconds timeout{0};
 };
 
@@ -32,19 +32,19 @@ class Session {
   Session() = default;
 
   explicit operator bool() const { return state_ != nullptr; }
-  // Put keys with `.lease = session.id()` and they go with the session.
+  // Keys put with `.lease = session.id()` are deleted when the session expires or is closed.
   LeaseId id() const;
   milliseconds ttl() const;
 
-  // False before the lease can have expired on the servers: it counts five sixths of the TTL from
-  // when the last acknowledged renewal was sent. That covers clocks that are slewed by a twelfth
-  // (chrony's limit) in opposite directions on both sides. Time in which the machine was suspended
-  // counts as well. False in a child process after fork().
+  // Becomes false before the lease can expire on the servers: five sixths of the TTL after the last
+  // acknowledged renewal was sent. The margin covers client and server clocks that are slewed in
+  // opposite directions by a twelfth (chrony's limit). Time spent in system suspend counts. Always
+  // false in a child process after fork().
   bool alive() const;
-  // For how long alive() stays true if no renewal is acknowledged any more; 0: it is false.
+  // How long alive() stays true without another acknowledged renewal; 0 if it is already false.
   milliseconds remaining() const;
-  // Requested at that moment; in a process or machine that was stopped, within 0.1 s of its
-  // resumption. Never in a child process after fork().
+  // Stop is requested when alive() becomes false or, if the process or machine was suspended,
+  // within 0.1 s after it resumes. Never requested in a child process after fork().
   std::stop_token stop_token() const;
 
   // Revokes the lease now: locks are released and attached keys deleted.

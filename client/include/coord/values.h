@@ -1,9 +1,9 @@
-// What a client says and is told: keys, results, options, as plain values. Nothing here refers to a
-// connection or a thread; copy, move and compare freely.
+// Value types of the client API: keys, options and results. None of them refers to a connection or
+// a thread, so they can be copied and moved freely.
 //
-// Options are aggregates, made for designated initializers:
+// Options are aggregates, meant for designated initializers:
 //   client.put("key", "value", {.lease = lease, .guard = lock.guard()});
-// A `timeout` of zero means the client's own (ClientOptions::timeout).
+// A `timeout` of zero means ClientOptions::timeout.
 #pragma once
 
 #include <fmt/format.h>
@@ -25,7 +25,7 @@
 
 namespace coord {
 
-// Revisions, tokens and ids in a stream, as fmt formats them.
+// Writes revisions, tokens and ids to a stream in their fmt format.
 template <class Traits, class Tag>
 std::basic_ostream<char, Traits>& operator<<(std::basic_ostream<char, Traits>& out,
                                              Strong<Tag> number) {
@@ -40,19 +40,19 @@ struct KeyValue {
   std::string value = {};
   Revision create_revision = {};
   Revision mod_revision = {};
-  std::uint64_t version = 0;  // 1 when created, one more with each put
+  std::uint64_t version = 0;  // 1 on creation, incremented by each put
   LeaseId lease = {};         // zero: none
 
   friend bool operator==(const KeyValue&, const KeyValue&) = default;
 };
 
-// What a key was from one revision on.
+// One version in a key's history.
 struct KeyVersion {
   Revision revision = {};
   bool deleted = false;
   std::string value = {};
-  std::uint64_t time_ms = 0;  // when that was, since 1970; 0: not known
-  std::string author = {};    // who asked for it; empty: not known
+  std::uint64_t time_ms = 0;  // time of the change, since the Unix epoch; 0: unknown
+  std::string author = {};    // the client that made the change; empty: unknown
   Revision create_revision = {};
   std::uint64_t version = 0;
   LeaseId lease = {};
@@ -91,11 +91,11 @@ class KeyRange {
   std::string end_ = {};
 };
 
-// Who answered, and how far it had come.
+// Identifies the responding member and its state.
 struct ResponseHeader {
   ClusterId cluster = {};
   MemberId member = {};
-  Revision revision = {};   // newest that the answering member had applied
+  Revision revision = {};   // newest revision that the member had applied
   std::uint64_t epoch = 0;  // revisions of different epochs cannot be compared
   Term term = {};
 };
@@ -108,24 +108,25 @@ struct LockName {
   friend bool operator==(const LockName&, const LockName&) = default;
 };
 
-// A condition on any write: it applies only while `token` is that of the lock's holder; otherwise
-// it fails with kStaleToken. Given by Lock::guard() and Leadership::guard(). Guard() is no
-// condition; one that names a lock but no token is never fulfilled.
+// A fencing condition on a write. The write applies only while `token` is the lock holder's token,
+// and otherwise fails with kStaleToken. Get one from Lock::guard() or Leadership::guard(). Guard()
+// means no condition. A guard with a lock name but no token always fails.
 struct Guard {
-  // The token of a guard that is never fulfilled, as that of a Lock that holds nothing.
-  static constexpr LockToken kNobody = LockToken::max();
+  // The token of a guard that always fails, such as the guard of a Lock that holds nothing.
+  static constexpr LockToken kInvalidToken = LockToken::max();
+  static constexpr LockToken kNobody = kInvalidToken;  // older name
 
   LockName lock;
   LockToken token = {};
 };
 
-// What a write may do when its answer does not come.
+// Retry policy for a write whose response is lost.
 enum class Retry : std::uint8_t {
-  // As ClientOptions::exactly_once says.
+  // Follow ClientOptions::exactly_once.
   kDefault,
-  // Numbered in a session, so that it is repeated until it is answered and applies once.
+  // Retry until there is a response. The session deduplicates, so the write applies once.
   kExactlyOnce,
-  // Sent once. If the answer is lost, its outcome is unknown.
+  // Send once. If the response is lost, the outcome is unknown.
   kNever,
 };
 
@@ -133,7 +134,7 @@ enum class Retry : std::uint8_t {
 // Writes
 
 struct PutOptions {
-  LeaseId lease = {};  // attach to; zero: none (a put always replaces the attachment)
+  LeaseId lease = {};  // lease to attach the key to; zero detaches it from any lease
   bool want_previous = false;
   OptionValue<Guard> guard = {};
   milliseconds timeout{0};
@@ -141,7 +142,7 @@ struct PutOptions {
 };
 struct PutResult {
   Revision revision = {};
-  std::optional<KeyValue> previous = {};  // if wanted and there was one
+  std::optional<KeyValue> previous = {};  // set with want_previous, if the key existed
 };
 
 struct DeleteOptions {
@@ -174,7 +175,7 @@ struct CasOptions {
 struct CasResult {
   Revision revision = {};
   bool succeeded = false;
-  std::optional<KeyValue> current = {};  // when it did not succeed: what was there
+  std::optional<KeyValue> current = {};  // on a mismatch: the record found, if any
 };
 
 struct TxnOptions {
@@ -186,29 +187,29 @@ struct TxnOptions {
 // ------------------------------------------------------------------------------------------------
 // Reads
 
-// How new an answer has to be. What it was in truth is told with the result, and never less.
+// How fresh a read must be. The result reports the consistency provided, which is never weaker.
 class Consistency {
  public:
   enum class Kind : std::uint8_t { kLinearizable, kAtLeast, kMaxStaleness, kLocal };
 
   Consistency() = default;
   static Consistency linearizable() { return {}; }
-  // Whatever a member has, once it has applied that revision.
+  // Any member's state, once that member has applied `revision`.
   static Consistency at_least(Revision revision) {
     Consistency wanted;
     wanted.kind_ = Kind::kAtLeast;
     wanted.revision_ = revision;
     return wanted;
   }
-  // With all that was acknowledged until that long ago. A member that does not know that of itself
-  // asks the leader, and so knows it for those that come next.
+  // Includes every write acknowledged more than `staleness` ago. A member that cannot prove this
+  // asks the leader, and reuses the response for later reads.
   static Consistency max_staleness(milliseconds staleness) {
     Consistency wanted;
     wanted.kind_ = Kind::kMaxStaleness;
     wanted.staleness_ = staleness;
     return wanted;
   }
-  // Whatever a member has, even if it is cut off from all others.
+  // Any member's current state, even if that member is partitioned from the others.
   static Consistency local() {
     Consistency wanted;
     wanted.kind_ = Kind::kLocal;
@@ -233,35 +234,36 @@ struct GetOptions {
   milliseconds timeout{0};
 };
 struct GetResult {
-  std::optional<KeyValue> record = {};  // nothing: no such key
-  Revision revision = {};               // that was read
-  Consistency got;
+  std::optional<KeyValue> record = {};  // unset: no such key
+  Revision revision = {};               // the revision that was read
+  Consistency got;                      // the consistency that was provided
   ResponseHeader header;
 
+  // A clearer name for `got`.
+  const Consistency& consistency() const { return got; }
   bool found() const { return record.has_value(); }
-  // What the key has. To ask for the value of a key that does not exist is a bug of the caller and
-  // ends the process with a message: look at found() first, or use value_or().
+  // Aborts with a message if the key does not exist: check found() first, or use value_or().
   std::string value() const;
   std::string value_or(std::string otherwise) const;
 };
 
 struct HistoryOptions {
-  std::size_t limit = 0;                 // zero: as many as a response may hold
-  OptionValue<std::string> cursor = {};  // from an earlier result: go on there
+  std::size_t limit = 0;                 // zero: as many as fit in a response
+  OptionValue<std::string> cursor = {};  // from the previous page
   milliseconds timeout{0};
 };
 struct HistoryResult {
   std::vector<KeyVersion> versions = {};  // newest first
-  std::string cursor = {};                // for the next page; empty: this was the last one
-  Revision compact_revision = {};         // of what was replaced before it nothing is kept
+  std::string cursor = {};                // for the next page; empty on the last page
+  Revision compact_revision = {};         // versions replaced before this revision are gone
   ResponseHeader header;
 };
 
 struct RangeOptions {
   Revision revision = {};  // zero: the newest
-  std::size_t limit = 0;   // zero: as many as a response may hold
-  OptionValue<std::string> cursor =
-      {};  // from an earlier result: go on there, at the same revision
+  std::size_t limit = 0;   // zero: as many as fit in a response
+  // From the previous page. The read continues at the same revision.
+  OptionValue<std::string> cursor = {};
   bool keys_only = false;
   bool count_only = false;
   Consistency consistency = {};
@@ -269,20 +271,23 @@ struct RangeOptions {
 };
 struct RangeResult {
   std::vector<KeyValue> items = {};
-  std::uint64_t count = 0;  // keys in the range; with `more`, perhaps only those met so far
-  bool more = false;        // go on with `cursor`
+  std::uint64_t count = 0;  // keys in the range; if `more`, possibly only those scanned so far
+  bool more = false;        // there is another page: continue with `cursor`
   std::string cursor = {};
-  Revision revision = {};  // that was read
-  Consistency got;
+  Revision revision = {};  // the revision that was read
+  Consistency got;         // the consistency that was provided
   ResponseHeader header;
+
+  // A clearer name for `got`.
+  const Consistency& consistency() const { return got; }
 };
 
 // ------------------------------------------------------------------------------------------------
 // Leases and sessions
 
 struct LeaseGrantOptions {
-  LeaseId id = {};                     // zero: one is chosen at random
-  OptionValue<std::string> name = {};  // who holds it, for people
+  LeaseId id = {};                     // zero: choose a random id
+  OptionValue<std::string> name = {};  // display name of the owner
   milliseconds timeout{0};
 };
 struct LeaseGrantResult {
@@ -300,19 +305,19 @@ struct LeaseInfo {
   std::uint32_t pid = 0;
   std::uint64_t attached_keys = 0;
   std::vector<LockName> held = {};
-  std::uint64_t granted_at_ms = 0;     // wall clock of the leader that granted it, since 1970
+  std::uint64_t granted_at_ms = 0;     // Unix time, by the granting leader's clock
   std::vector<std::string> keys = {};  // lease_info() only
 };
 
 // ------------------------------------------------------------------------------------------------
-// Locks and elections, as others see them
+// Inspecting locks and elections
 
 enum class LockMode : std::uint8_t { kExclusive = 0, kShared = 1 };
 
 struct LockHolder {
   LeaseId session = {};
-  LockToken token = {};        // zero for one who waits
-  std::uint64_t since_ms = 0;  // wall clock of the leader that granted it, since 1970
+  LockToken token = {};        // zero for a waiter
+  std::uint64_t since_ms = 0;  // Unix time, by the granting leader's clock
   std::string name = {};
   std::string host = {};
   std::uint32_t pid = 0;
@@ -325,7 +330,7 @@ struct LockInfo {
   std::string value = {};                // elections: what the leader published
   Revision revision = {};                // of the last change
 };
-// Who leads an election.
+// The leader of an election.
 struct LeaderInfo {
   std::string election = {};
   std::string value = {};
@@ -347,12 +352,12 @@ struct MemberInfo {
   MemberId id = {};
   std::string name = {};
   std::string peer_address = {};
-  std::string client_address = {};  // empty until the member has said it
+  std::string client_address = {};  // empty until the member has announced it
   bool learner = false;
 };
 struct MembersResult {
   std::vector<MemberInfo> members = {};
-  MemberId leader = {};  // zero: none known to the answering member
+  MemberId leader = {};  // zero: the responding member knows no leader
   ResponseHeader header;
 };
 struct MemberStatus {
@@ -366,9 +371,9 @@ struct MemberStatus {
   Revision revision = {};
   Revision compact_revision = {};
   std::string version = {};
-  // What the members have agreed to use of newer versions: the most that all of them know.
+  // The cluster's feature level: the highest that every member supports.
   std::uint32_t feature_level = 1;
-  std::string feature_level_waits_for = {};  // from the leader: who knows less, or does not answer
+  std::string feature_level_waits_for = {};  // leader only: older or unreachable members
   milliseconds uptime{0};
   std::uint64_t log_bytes = 0;
   std::uint64_t state_bytes = 0;
@@ -378,35 +383,35 @@ struct MemberStatus {
   std::uint64_t digest = 0;
   microseconds loop_stall_max{0};
   std::uint64_t disk_free_bytes = 0;
-  std::uint64_t disk_reserve_bytes = 0;  // below that no new data is taken; 0: none, or not known
+  std::uint64_t disk_reserve_bytes = 0;  // new data is rejected below this; 0: none or unknown
   ResponseHeader header;
 };
 struct HealthResult {
   bool healthy = false;
-  std::string reason = {};  // when it is not
+  std::string reason = {};  // set if unhealthy
   ResponseHeader header;
 };
 
-// A member's whole state as a file, piece by piece.
+// One chunk of the file that read_snapshot() streams.
 struct SnapshotPiece {
   std::string_view data = {};
   std::uint64_t offset = 0;
-  std::uint64_t size = 0;  // of the whole; zero: there is no data yet, the member writes the file
+  std::uint64_t size = 0;  // total size; zero: no data yet, the member is still writing the file
 };
-// Runs on the client's I/O thread, which does nothing else meanwhile. An error ends the reading,
-// and is its result.
+// Runs on the client's I/O thread and blocks it meanwhile. Returning an error stops the read, which
+// then fails with that error.
 using SnapshotSink = std::function<Status(const SnapshotPiece&)>;
 struct SnapshotOptions {
-  // Whatever the member has, even if it is cut off from all others.
+  // Accept the member's current state, even if that member is partitioned from the others.
   bool local = false;
-  milliseconds timeout{0};  // until the member has begun
+  milliseconds timeout{0};  // until the member accepts the request
 };
 struct SnapshotResult {
   std::uint64_t size = 0;
   ResponseHeader header;
 };
 
-// Who answers at a peer address, as it says itself.
+// The identity reported by the server at a peer address.
 struct MemberIdentity {
   ClusterId cluster = {};
   MemberId id = {};
@@ -415,23 +420,26 @@ struct MemberIdentity {
   std::string version = {};
   bool empty = false;  // it has no data and waits to be added
 };
-// What a change of the members came to.
+// The result of a membership change.
 struct MemberChanged {
-  MemberId member = {};  // which one it was about
-  // False: it was so already. Also true where it may have been made by an attempt of this call of
-  // which the answer was lost.
+  MemberId member = {};  // the affected member
+  // False: the membership was already as requested. True: this call changed it, or an attempt of
+  // this call whose response was lost may have.
   bool made = false;
+
+  // A clearer name for `made`.
+  bool changed() const { return made; }
 };
 enum class Replication : std::uint8_t { kProbe, kReplicate, kSnapshot };
 // "probe", "replicate", "snapshot"
 std::string_view to_string(Replication replication);
-// How far a member's log has come, as the leader sees it.
+// A member's replication progress, as seen by the leader.
 struct MemberProgress {
   MemberId id = {};
-  Index match_index = {};  // its log is known to be the leader's up to there
+  Index match_index = {};  // its log is known to match the leader's up to here
   Replication replication = Replication::kProbe;
-  bool caught_up = false;        // it may be made a voter
-  bool recently_active = false;  // the leader has heard from it within an election timeout
+  bool caught_up = false;        // it can be promoted to voter
+  bool recently_active = false;  // it responded to the leader within an election timeout
 };
 struct MembersProgress {
   Index last_index = {};  // of the leader's log
@@ -442,9 +450,9 @@ struct MembersProgress {
 // ------------------------------------------------------------------------------------------------
 // Addresses
 
-// kInvalidArgument says what to write.
+// Checks for HOST:PORT. The kInvalidArgument message suggests a correction where possible.
 Status check_endpoint(std::string_view endpoint);
-// "HOST:PORT,HOST:PORT" (spaces allowed) as a list; kInvalidArgument names the one that is wrong.
+// Parses "HOST:PORT,HOST:PORT" (spaces allowed). kInvalidArgument names the invalid endpoint.
 Result<std::vector<std::string>> parse_endpoints(std::string_view list);
 
 }  // namespace coord

@@ -1,15 +1,14 @@
-// Watches: every change of some keys, exactly once and in order, across reconnects and server
-// failures. A Watcher resumes by itself on another endpoint from where it was; where that is
-// impossible it ends and says so (kCompacted).
+// Watches: every change to a set of keys, exactly once and in order, across reconnects and server
+// failures. A Watcher resumes automatically on another member. If the history that it needs is
+// gone, it fails with kCompacted.
 //
 //   auto watcher = client.watch(KeyRange::prefix("config/"), {.list = true});
 //   while (auto update = watcher.next()) ...
 //
-// Pull: next() or async_next(), one at a time; what is not pulled is held back at the server, so a
-// slow consumer costs no memory. Push: a callback on the client's I/O thread.
+// Pull mode: call next() or async_next(), one at a time. Backpressure holds unread updates at the
+// server, so a slow consumer uses bounded memory. Push mode: a callback on the client's I/O thread.
 //
-//   auto watcher = client.watch(KeyRange::prefix("config/"), {}, [](Result<WatchUpdate> update)
-//   {...});
+//   auto watcher = client.watch(KeyRange::all(), {}, [](Result<WatchUpdate> update) {...});
 #pragma once
 
 #include <functional>
@@ -29,31 +28,31 @@ struct Access;
 }  // namespace internal
 
 struct WatchOptions {
-  // The first revision wanted; zero: from now on. kFutureRevision: the cluster, and not only a
-  // member that lags, has not even come to the one before it.
+  // First revision to deliver; zero: start from now. Fails with kFutureRevision if the cluster (not
+  // just a lagging member) has not reached `from` - 1.
   Revision from = {};
-  // First the state of the ranges, then everything after it.
+  // Deliver the current contents of the ranges first, then every later change.
   bool list = false;
-  // Once an event is before the compaction line nobody tells any more what was before it: a watch
-  // that has not been told of it by then ends with `compacted`.
+  // Include each key's previous record. Compaction discards these records, so the watch fails with
+  // kCompacted if an event falls behind the compaction revision before it is delivered.
   bool want_previous = false;
   bool no_put = false;
   bool no_delete = false;
-  // The revision reached is told at least so often; zero: as often as the server likes.
+  // Maximum interval between progress updates; zero: the default of 2 s.
   milliseconds progress{0};
 };
 
 struct WatchEvent {
   bool deleted = false;
   KeyValue current;                       // deleted: just key and mod_revision
-  std::optional<KeyValue> previous = {};  // if wanted and there was one
+  std::optional<KeyValue> previous = {};  // set with want_previous, if the key existed
 };
 
 struct WatchUpdate {
   enum class Kind : std::uint8_t {
-    kListBegin,  // a list follows; if one had begun before, it was cut off: forget it
-    kListed,     // `listed`: part of the list, in order of keys
-    kListEnd,    // the list is whole, as of `revision`; events follow
+    kListBegin,  // a list follows; discard any earlier, incomplete list
+    kListed,     // `listed` is part of the list, in key order
+    kListEnd,    // the list is complete as of `revision`; events follow
     kEvents,     // `events`, in order, up to `revision`
     kProgress,   // everything up to `revision` has been delivered
   };
@@ -61,7 +60,7 @@ struct WatchUpdate {
   std::vector<KeyValue> listed = {};
   std::vector<WatchEvent> events = {};
   Revision revision = {};
-  bool partial = false;  // kEvents: the next one goes on with the last revision of this one
+  bool partial = false;  // kEvents: the next update has more events of the last revision
 };
 
 class [[nodiscard]] Watcher {
@@ -69,20 +68,20 @@ class [[nodiscard]] Watcher {
   Watcher() = default;
   Watcher(Watcher&&) noexcept = default;
   Watcher& operator=(Watcher&& other) noexcept;
-  // Ends the watch. Waits for its callback if that is running on the I/O thread, so do not hold a
-  // mutex that the callback wants. No callback comes afterwards; nor after a destruction within the
-  // callback. (A next that waits in async_next() completes with kCancelled, as Asio's operations
-  // do: perhaps only afterwards.)
+  // Cancels the watch. Waits for a running callback, so do not hold a mutex that the callback
+  // needs. No callback starts afterwards, even if the Watcher is destroyed inside the callback. A
+  // pending async_next() completes with kCancelled, possibly after the destructor returns, as in
+  // Asio.
   ~Watcher();
 
-  // Waits for the next update; with a timeout, at most so long (kDeadlineExceeded; the watch goes
-  // on). Every other error ends the watch and is repeated: kCompacted, kCancelled, and errors of
-  // the request itself. Not to be called again while another next is waiting (kInvalidArgument).
+  // Waits for the next update. On timeout it returns kDeadlineExceeded and the watch continues. Any
+  // other error (kCompacted, kCancelled, an invalid request) is final, and later calls repeat it.
+  // Calling it while another next() is pending fails with kInvalidArgument.
   Result<WatchUpdate> next(std::optional<milliseconds> timeout = {});
   template <class Token>
   auto async_next(Token&& token);
 
-  // Ends the watch; a next() that waits, in whatever thread, gets kCancelled.
+  // Cancels the watch. A pending next() in any thread returns kCancelled.
   void cancel();
 
  private:
@@ -91,23 +90,21 @@ class [[nodiscard]] Watcher {
   std::shared_ptr<internal::WatchState> state_;
 };
 
-// Runs on the client's I/O thread, and must neither block nor throw there. After an error nothing
-// more comes. The last one is kCancelled, after Watcher::cancel() or before the Client has gone;
-// but a Watcher that is destroyed calls nobody any more.
+// Runs on the client's I/O thread and must not block or throw. An error is always the last call.
+// Watcher::cancel() and destroying the Client deliver kCancelled; destroying the Watcher does not.
 using WatchCallback = std::function<void(Result<WatchUpdate>)>;
 
-// Follows an election: who leads now, then every change of leader or of its value.
+// Follows an election: reports the current leader, then changes of the leader or its value.
 class [[nodiscard]] ElectionObserver {
  public:
   ElectionObserver() = default;
   ElectionObserver(ElectionObserver&&) noexcept = default;
   ElectionObserver& operator=(ElectionObserver&& other) noexcept;
-  // Ends the watch, and a next() that waits.
+  // Cancels the watch and any pending next().
   ~ElectionObserver();
 
-  // Waits for the next change (the first one comes at once: how it stands). Nothing: nobody leads.
-  // An error because nobody could say who leads now (kNoQuorum, kUnreachable) or because of the
-  // timeout loses nothing: the next call asks again.
+  // Waits for the next change; the first call returns the current state. nullopt: no leader. After
+  // kNoQuorum, kUnreachable or a timeout, no change is lost: the next call retries.
   Result<std::optional<LeaderInfo>> next(std::optional<milliseconds> timeout = {});
   template <class Token>
   auto async_next(Token&& token);

@@ -1,4 +1,4 @@
-# Builds the examples as a part of Coord, or by themselves against an installed libcoord:
+# Builds the examples as part of Coord, or standalone against an installed libcoord:
 #
 #   cmake -S /usr/share/doc/coord/examples -B examples && cmake --build examples
 cmake_minimum_required(VERSION 3.25)

@@ -1,10 +1,10 @@
-// Stores a file of lines "KEY VALUE", with many of them on their way at a time.
+// Loads a file of "KEY VALUE" lines, with many puts in flight at once.
 //
 //   bulk_load --endpoints 127.0.0.1:4701,127.0.0.1:4702 settings.txt
 //
-// Asynchronous operations take a completion token of Asio: here asio::use_future; a callback or
-// asio::use_awaitable would do as well. What is outstanding at the same time travels together, so
-// this is far quicker than one blocking put after the other.
+// Asynchronous operations take an Asio completion token: here asio::use_future, but a callback or
+// asio::use_awaitable works too. Outstanding puts are batched, so this is much faster than a loop
+// of blocking puts.
 #include <coord/client.h>
 
 #include <asio/use_future.hpp>
@@ -22,7 +22,7 @@ int main(int argc, char** argv) {
   const std::string path = coord::example::parse(
       argc, argv, "FILE", "Stores a file of lines \"KEY VALUE\".",
       {coord::example::text("--endpoints", "HOST:PORT,... of the cluster", endpoints),
-       coord::example::number("--outstanding", "puts on their way at a time", outstanding_max)});
+       coord::example::number("--outstanding", "maximum puts in flight", outstanding_max)});
   std::ifstream lines(path);
   if (!lines) {
     std::fprintf(stderr, "cannot read %s\n", path.c_str());
@@ -32,7 +32,7 @@ int main(int argc, char** argv) {
   coord::Client client(endpoints);
   std::deque<std::future<coord::Result<coord::PutResult>>> outstanding;
   long stored = 0;
-  // Waits for the oldest one. False: it failed.
+  // Waits for the oldest put. Returns false if it failed.
   const auto take = [&] {
     const auto put = outstanding.front().get();
     outstanding.pop_front();

@@ -1,10 +1,10 @@
-// A service of which any number of instances run and exactly one leads.
+// A service with any number of instances, of which one is the leader.
 //
 //   elected_service --endpoints 127.0.0.1:4701,127.0.0.1:4702 alice
 //
-// An instance campaigns until it is elected. While it leads, it publishes a heartbeat as the value
-// of the election, where everybody can see it (coordctl elect --leader demo/service). When the
-// leadership is lost, for whatever reason, it stops leading at once and campaigns again.
+// Each instance campaigns until it is elected. The leader publishes a heartbeat as the election's
+// value (see `coordctl elect --leader demo/service`). If it loses the leadership for any reason, it
+// stops working immediately and campaigns again.
 #include <coord/client.h>
 
 #include <cstdio>
@@ -21,7 +21,7 @@ void say(const std::string& who, const std::string& what) {
   std::fflush(stdout);
 }
 
-// Leads until it must not any more, or is asked to end.
+// Runs until the leadership is lost or the process is asked to exit.
 void lead(coord::Leadership& leadership, const std::string& name, std::stop_token stop) {
   for (int beat = 1; leadership.held(); ++beat) {
     const std::string value = name + " heartbeat " + std::to_string(beat);
@@ -41,8 +41,8 @@ int main(int argc, char** argv) {
   const std::string name = coord::example::parse(
       argc, argv, "NAME", "A service of which exactly one instance leads.",
       {coord::example::text("--endpoints", "HOST:PORT,... of the cluster", endpoints),
-       coord::example::text("--election", "what the instances compete for", election),
-       coord::example::number("--ttl-ms", "how long the leadership outlives a leader that died",
+       coord::example::text("--election", "name of the election", election),
+       coord::example::number("--ttl-ms", "session TTL: how long a dead leader stays elected",
                               ttl_ms)});
 
   auto parsed = coord::parse_endpoints(endpoints);

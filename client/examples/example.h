@@ -1,5 +1,4 @@
-// What the examples share: their command line, and the signals that end them. Nothing here is
-// needed to use Coord.
+// Command-line parsing and signal handling for the examples. None of this is needed to use Coord.
 #pragma once
 
 #include <pthread.h>
@@ -38,8 +37,8 @@ inline Option number(std::string name, std::string help, int& value) {
           }};
 }
 
-// Takes `--name value` and `--name=value`, and returns the one other argument. Ends the process
-// with 0 after --help, and with 2 if the command line makes no sense.
+// Parses `--name value` and `--name=value`, and returns the one positional argument. Exits with 0
+// after --help and with 2 on a usage error.
 inline std::string parse(int argc, char** argv, const char* argument, const char* about,
                          const std::vector<Option>& options) {
   const auto usage = [&](std::FILE* to) {
@@ -69,7 +68,7 @@ inline std::string parse(int argc, char** argv, const char* argument, const char
       try {
         option.set(value);
       } catch (const std::exception&) {
-        std::fprintf(stderr, "%s: %s makes no sense\n", name.c_str(), value.c_str());
+        std::fprintf(stderr, "%s: invalid value %s\n", name.c_str(), value.c_str());
         usage(stderr);
       }
     }
@@ -85,8 +84,8 @@ inline std::string default_endpoints() {
   return given != nullptr && *given != '\0' ? given : "127.0.0.1:4701";
 }
 
-// Requests stop when the process is asked to end. Make it before any other thread, so that these
-// signals are taken here and nowhere else.
+// Requests stop on SIGINT or SIGTERM. Create it before any other thread, so that all threads
+// inherit the signal mask.
 class StopOnSignal {
  public:
   StopOnSignal() {
@@ -101,7 +100,7 @@ class StopOnSignal {
     });
   }
   ~StopOnSignal() {
-    // Wakes the waiter, if no signal has.
+    // Wakes the thread if no signal has arrived.
     pthread_kill(waiter_.native_handle(), SIGTERM);
     waiter_.join();
   }
@@ -114,7 +113,7 @@ class StopOnSignal {
   std::thread waiter_;
 };
 
-// Sleeps, but no longer than until one of the two is requested. True: neither was.
+// Sleeps for `time` or until either stop is requested. Returns true if neither was.
 inline bool sleep_unless(std::stop_token one, std::stop_token other, milliseconds time) {
   std::mutex mutex;
   std::condition_variable_any woken;

@@ -1,10 +1,10 @@
-// Workers that share a lock, each of which adds to one counter, one at a time.
+// Workers that increment a shared counter under a lock.
 //
 //   locked_worker --endpoints 127.0.0.1:4701,127.0.0.1:4702 --rounds 10 bob
 //
-// Reading a number, thinking, and writing it back is only right if nobody else does so in between.
-// The lock sees to that; and should a worker be stopped in the middle and wake up when the lock is
-// long somebody else's, its write is refused, because it carries the token of a hold that is over.
+// A read-modify-write is correct only if no other worker writes in between, which the lock ensures.
+// If a worker is paused midway and resumes after losing the lock, its write is rejected because its
+// fencing token is stale.
 #include <coord/client.h>
 
 #include <cstdio>
@@ -34,12 +34,12 @@ coord::Result<Round> add_one(coord::Client& client, const std::string& lock_name
   auto before = client.get(key);
   if (!before.ok()) return before.error();
   const long count = before->found() ? std::stol(before->value()) + 1 : 1;
-  // A worker whose lock is lost meanwhile has no reason to finish.
+  // Simulates work, and stops early if the lock is lost.
   coord::example::sleep_unless(stop, lock->stop_token(), thinking);
   auto put = client.put(key, std::to_string(count), {.guard = lock->guard()});
   if (!put.ok()) return put.error();
   return Round{.count = count, .token = lock->token().value()};
-  // The lock goes with its object.
+  // The destructor releases the lock.
 }
 
 }  // namespace
@@ -56,10 +56,9 @@ int main(int argc, char** argv) {
       {coord::example::text("--endpoints", "HOST:PORT,... of the cluster", endpoints),
        coord::example::text("--lock", "the lock that the workers share", lock),
        coord::example::text("--key", "the counter", key),
-       coord::example::number("--rounds", "how often to add", rounds),
-       coord::example::number("--think-ms", "how long a round takes between reading and writing",
-                              think_ms),
-       coord::example::number("--ttl-ms", "how long the lock outlives a worker that died",
+       coord::example::number("--rounds", "number of increments", rounds),
+       coord::example::number("--think-ms", "delay between the read and the write", think_ms),
+       coord::example::number("--ttl-ms", "session TTL: how long a dead worker keeps the lock",
                               ttl_ms)});
 
   auto parsed = coord::parse_endpoints(endpoints);
@@ -81,7 +80,7 @@ int main(int argc, char** argv) {
       continue;
     }
     say(name, std::string(to_string(done.error().code)) + ": " + done.error().message);
-    // What may have been applied must not be done a second time without looking.
+    // The write may have been applied, so a blind retry could count twice.
     if (done.error().outcome == coord::Outcome::kUnknown) return 1;
     coord::example::sleep_unless(signals.token(), {}, milliseconds(100));
   }

@@ -31,8 +31,8 @@ add_library(coord::coord ALIAS coord)
 target_include_directories(coord PUBLIC $<BUILD_INTERFACE:${PROJECT_SOURCE_DIR}/client/include>)
 target_compile_definitions(coord PUBLIC ${COORD_ASIO_DEFINITIONS})
 
-# What is installed: one archive with all that the library is made of, its headers, and what finds
-# them (find_package(coord), pkg-config coord).
+# Installs one archive with the library and its internal dependencies, the headers, and the files
+# for find_package(coord) and pkg-config.
 include(CMakePackageConfigHelpers)
 include(GNUInstallDirs)
 
@@ -44,7 +44,7 @@ set_target_properties(coord_installed PROPERTIES
 target_link_libraries(coord_installed INTERFACE CapnProto::capnp-rpc fmt::fmt Threads::Threads)
 target_compile_definitions(coord_installed INTERFACE ${COORD_ASIO_DEFINITIONS})
 target_compile_features(coord_installed INTERFACE cxx_std_20)
-# The types that the public headers share with the servers are below coord/base.
+# Types that the public headers share with the server are installed under coord/base.
 target_include_directories(coord_installed INTERFACE
   $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}>
   $<INSTALL_INTERFACE:${CMAKE_INSTALL_INCLUDEDIR}/coord/base>)
@@ -67,7 +67,7 @@ install(FILES ${CMAKE_CURRENT_BINARY_DIR}/coord-config.cmake
               ${CMAKE_CURRENT_BINARY_DIR}/coord-config-version.cmake
         DESTINATION ${package_dir} COMPONENT dev)
 
-# pkg-config finds the prefix from where the file is, so that all of it can be moved.
+# The prefix is relative to the .pc file, so that the installation is relocatable.
 set(prefix_from_pc /prefix)
 cmake_path(RELATIVE_PATH prefix_from_pc BASE_DIRECTORY /prefix/${CMAKE_INSTALL_LIBDIR}/pkgconfig)
 list(TRANSFORM COORD_ASIO_DEFINITIONS PREPEND -D OUTPUT_VARIABLE definitions)

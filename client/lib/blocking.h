@@ -1,4 +1,4 @@
-// A blocking operation: the asynchronous one, and a caller that waits for its answer.
+// Blocking operations: start the asynchronous form and wait for its response.
 #pragma once
 
 #include <condition_variable>
@@ -12,7 +12,7 @@
 
 namespace coord::internal {
 
-// The answer, and the thread that waits for it.
+// Blocks one thread until a response arrives.
 template <class Response>
 class Waiter {
  public:
@@ -29,7 +29,7 @@ class Waiter {
    public:
     explicit Notify(Waiter& waiter) : waiter_(waiter) {}
     void complete(Response response) override {
-      // Notified under the mutex: the waiter lives on a stack that may be gone right after it.
+      // Notify under the mutex: the Waiter is on a stack that may unwind right after the unlock.
       std::lock_guard lock(waiter_.mutex_);
       waiter_.response_.emplace(std::move(response));
       waiter_.answered_.notify_one();
@@ -48,8 +48,8 @@ template <class Op>
 typename Op::Response call(const EnginePtr& engine, Op op) {
   if (engine != nullptr && engine->on_io_thread() && !engine->forked()) {
     return make_error(ErrorCode::kInvalidArgument,
-                      "a blocking call in a handler on the client's I/O thread would wait for "
-                      "itself; use the asynchronous form there");
+                      "a blocking call on the client's I/O thread would deadlock; use the "
+                      "asynchronous form in handlers and callbacks");
   }
   Waiter<typename Op::Response> waiter;
   start(engine, std::move(op), waiter.completion());

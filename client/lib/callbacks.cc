@@ -7,21 +7,21 @@
 namespace coord::internal {
 
 void end_for_exception(std::string_view callback) {
-  std::string thrown = "something that is no std::exception";
+  std::string thrown = "(not a std::exception)";
   try {
     throw;
   } catch (const std::exception& exception) {
     thrown = exception.what();
   } catch (...) {
   }
-  std::fprintf(stderr, "coord: %.*s threw an exception, which no callback may: %s\n",
+  std::fprintf(stderr, "coord: %.*s threw an exception, but callbacks must not throw: %s\n",
                static_cast<int>(callback.size()), callback.data(), thrown.c_str());
   std::fflush(stderr);
   std::abort();
 }
 
 std::string handler_of(const char* name) {
-  std::string_view handler = name;  // of g++ or clang: "... [..., Handler = ...]"
+  std::string_view handler = name;  // g++ and clang print "... [..., Handler = ...]"
   constexpr std::string_view kBefore = "Handler = ";
   if (const std::size_t begin = handler.find(kBefore); begin != std::string_view::npos) {
     handler = handler.substr(begin + kBefore.size());
@@ -41,7 +41,7 @@ void WatchPush::call(Result<WatchUpdate> update) {
   } catch (...) {
     end_for_exception("the callback of the watch on " + name_);
   }
-  // Destroyed without the mutex, and not while it runs: it may own the Watcher.
+  // Destroy the callback after it has returned and outside the mutex: it may own the Watcher.
   WatchCallback unused;
   std::lock_guard lock(mutex_);
   caller_ = {};

@@ -1,5 +1,5 @@
-// Callbacks of the program's on the I/O thread: none may throw, and none of a watch comes once its
-// Watcher has gone.
+// Runs user callbacks on the I/O thread. A callback that throws aborts the process, and a watch
+// callback never runs after its Watcher is destroyed.
 #pragma once
 
 #include <condition_variable>
@@ -15,10 +15,10 @@
 
 namespace coord::internal {
 
-// In a catch block: ends the process, which says what was thrown by whom. There is nobody else whom
-// the exception could go to, as the thread is the library's.
+// Call in a catch block. Prints the callback and its exception, then aborts: the thread belongs to
+// the library, so there is no caller to propagate to.
 [[noreturn]] void end_for_exception(std::string_view callback);
-// "main()::<lambda(...)>" of what a Completion calls itself.
+// Extracts the handler type, e.g. "main()::<lambda(...)>", from Completion::name().
 std::string handler_of(const char* name);
 
 template <class Response>
@@ -30,18 +30,18 @@ void complete(CompletionPtr<Response> completion, std::type_identity_t<Response>
   }
 }
 
-// The callback of one watch, or none.
+// The optional callback of one watch.
 class WatchPush final {
  public:
-  // `name` says which one it is, if it throws.
+  // `name` identifies the watch if the callback throws.
   WatchPush(WatchCallback callback, std::string name)
       : exists_(callback != nullptr), name_(std::move(name)), callback_(std::move(callback)) {}
 
   bool exists() const { return exists_; }
-  // One at a time.
+  // Calls must not overlap.
   void call(Result<WatchUpdate> update);
-  // Any thread. No call begins afterwards, and none is running, unless it is the one in which this
-  // was called. What the callback holds is destroyed.
+  // Any thread. Waits for a running call, unless invoked from within it, and destroys the callback.
+  // No call starts afterwards.
   void close();
 
  private:
@@ -50,9 +50,9 @@ class WatchPush final {
 
   std::mutex mutex_;
   std::condition_variable returned_;
-  WatchCallback callback_;    // guarded, but for the call that is running
-  bool closed_ = false;       // guarded
-  std::thread::id caller_{};  // guarded; of the call that is running
+  WatchCallback callback_;    // guarded by mutex_, except during a call
+  bool closed_ = false;       // guarded by mutex_
+  std::thread::id caller_{};  // guarded by mutex_; the thread of the running call
 };
 
 }  // namespace coord::internal

@@ -1,5 +1,5 @@
-// Calls of one request and one answer: sent to a member, and sent again, to another one if need be,
-// until there is an answer or the deadline has passed. Only for what may be repeated. I/O thread.
+// Retry loop for unbatched RPCs: sends a request, to another member if necessary, until it gets a
+// response or the deadline passes. Only for requests that are safe to retry. I/O thread.
 #pragma once
 
 #include <algorithm>
@@ -18,26 +18,26 @@
 
 namespace coord::internal {
 
-// How long one member may take over a call that another one could answer as well.
+// Default timeout of one attempt, after which another member is tried.
 constexpr Duration kCallPatience = seconds(1);
-// A change is not asked for again when less than this part of its time is left.
+// A mutating call is not retried with less than 1/kLastTry of its timeout left.
 constexpr int kLastTry = 8;
-// No server makes a client collect more pages than that.
+// Bounds pagination, whatever a server responds.
 constexpr std::size_t kPagesMax = 100'000;
 
-// What a member is given to answer in: less than is left here, so that its reason arrives.
+// The server's deadline. It is shorter than ours so that the server's error arrives in time.
 inline std::uint32_t server_deadline_ms(Instant deadline, Instant now) {
   const auto most = std::chrono::floor<milliseconds>((deadline - now) * 3 / 4).count();
   return static_cast<std::uint32_t>(std::clamp<std::int64_t>(most, 1, UINT32_MAX));
 }
 
-// Which attempts of one change may have made it, or may still: those that were sent and of which no
-// member has said that they did nothing. What a later attempt is told says nothing of them.
+// Counts the attempts of a mutating call that may have taken effect, or still may: those sent and
+// not reported as unapplied. The response to a later attempt proves nothing about them.
 class Doubt final {
  public:
-  // An attempt is sent.
+  // An attempt was sent.
   void begin() { ++open_; }
-  // It has done nothing.
+  // The attempt is known to have had no effect.
   void end() { --open_; }
   bool exists() const { return open_ > 0; }
 
@@ -48,12 +48,13 @@ class Doubt final {
 struct Call {
   Route route = Route::kLeader;
   Instant deadline;
-  // An attempt that takes longer is given up for another.
+  // An attempt that takes longer is abandoned and retried.
   Duration patience = kCallPatience;
-  // It may change something: then a failure tells the outcome of all attempts together.
+  // The call can change state, so a failure must report the outcome of all attempts together.
   bool changes = false;
-  // Elsewhere an error of reaching somebody in time is about the member that was asked, and another
-  // one may do better. Here it is the answer: the leader waits for others, or for what goes on.
+  // Normally kUnreachable and kDeadlineExceeded concern the member that was asked, so they are
+  // retried. If set, they are final: the leader itself waits for other members or for the
+  // operation.
   bool leader_waits = false;
 };
 
@@ -62,8 +63,8 @@ class Calls final {
   Calls(Environment& environment, Directory& directory)
       : environment_(environment), directory_(directory) {}
 
-  // Of an attempt: sends its request; what the answer's header tells is noted before `take` makes a
-  // Result of it.
+  // Sends one attempt's request. Passes the response header to the Directory, then converts the
+  // response to a Result with `take`.
   template <class Request, class Take>
   auto send(Connection& connection, Request request, Take take) {
     return request.send().then([this, &connection, take = std::move(take)](auto&& answer) {
@@ -72,8 +73,9 @@ class Calls final {
     });
   }
 
-  // `attempt(Connection&)` gives a kj::Promise<Result<T>>; it is copied into the coroutine and may
-  // be called many times. `attempt(Connection&, bool again)`: an attempt before may have done it.
+  // `attempt(Connection&)` returns a kj::Promise<Result<T>>. It is copied into the coroutine and
+  // may be called many times. In the form `attempt(Connection&, bool again)`, `again` means that an
+  // earlier attempt may have taken effect.
   template <class T, class Attempt>
   rpc::Task<Result<T>> repeat(Call call, Attempt attempt) {
     Doubt doubt;
@@ -89,7 +91,7 @@ class Calls final {
       }
       if (connection == nullptr) co_return judged(doubt, *directory_.refusal());
       if (connection->closed()) continue;
-      // An attempt in what little time is left would only make an outcome that is known unknown.
+      // With so little time left, a retry would only turn a known outcome into an unknown one.
       const bool late = call.deadline - environment_.clock() < whole / kLastTry;
       if (call.changes && tries > 0 && late && !doubt.exists()) co_return last;
       bool broken = false;
@@ -110,8 +112,9 @@ class Calls final {
       } catch (const kj::Exception& exception) {
         if (exception.getType() == kj::Exception::Type::UNIMPLEMENTED) {
           if (call.changes) doubt.end();
-          co_return judged(doubt, make_error(ErrorCode::kUnsupported, "{} does not know this call",
-                                             connection->address()));
+          co_return judged(doubt,
+                           make_error(ErrorCode::kUnsupported, "{} does not support this call",
+                                      connection->address()));
         }
         if (exception.getType() == kj::Exception::Type::OVERLOADED) {
           last = no_answer(call, *connection);
@@ -124,7 +127,7 @@ class Calls final {
       }
       if (broken) directory_.lost(connection);
       if (environment_.clock() >= call.deadline) co_return judged(doubt, std::move(last));
-      // Somebody else may answer at once; but everybody may refuse.
+      // After a lost connection, try another member immediately, unless failures keep recurring.
       if (!broken || tries > 2) {
         co_await environment_.timer.afterDelay(std::min(
             left(call.deadline), to_kj(jittered(milliseconds(5u << std::min(tries, 3u))))));
@@ -132,9 +135,9 @@ class Calls final {
     }
   }
 
-  // Every call fails at once, as things are.
+  // True while every call fails immediately: see Directory::refusal().
   bool refused() const { return directory_.refusal().has_value(); }
-  // Why nobody can be reached; empty if somebody can.
+  // Why no member is reachable; empty if one is.
   std::string trouble() const { return directory_.trouble(); }
 
  private:
@@ -150,7 +153,7 @@ class Calls final {
     const bool late = code == ErrorCode::kUnreachable || code == ErrorCode::kDeadlineExceeded;
     return !is_transient(code) || (late && call.leader_waits);
   }
-  // Where nobody leads, a member that is there waits for a leader.
+  // Without a leader, a healthy member is silent because it is waiting for one.
   Error no_answer(const Call& call, const Connection& connection) const {
     if (call.route == Route::kLeader && !directory_.knows_leader()) {
       return make_error(ErrorCode::kNoQuorum,
@@ -158,16 +161,16 @@ class Calls final {
                         "at the first start",
                         connection.address());
     }
-    return make_error(ErrorCode::kDeadlineExceeded, "{} has not answered in time",
+    return make_error(ErrorCode::kDeadlineExceeded, "{} did not respond in time",
                       connection.address());
   }
-  // The end of a call, as far as it is known.
+  // Sets the outcome to kUnknown if any attempt is in doubt.
   static Error judged(const Doubt& doubt, Error error) {
     if (doubt.exists() && error.outcome == Outcome::kNotApplied) error.outcome = Outcome::kUnknown;
     return error;
   }
   Error nowhere_to_go(const kj::Exception& exception, Error last) const {
-    // The directory was closed under the one that waited.
+    // Not a timeout: the Directory was closed during the wait.
     if (exception.getType() != kj::Exception::Type::OVERLOADED) {
       return make_error(ErrorCode::kCancelled, "the client was closed");
     }

@@ -1,4 +1,4 @@
-// The blocking operations of a Client, and its watches. The asynchronous ones are in its header.
+// Client's blocking operations and watches. The asynchronous operations are in the header.
 #include "coord/client.h"
 
 #include <algorithm>
@@ -9,7 +9,7 @@
 namespace coord {
 namespace {
 
-// A watch on its way to the I/O thread.
+// Opens a watch on the I/O thread.
 class OpenWatch final : public internal::Job {
  public:
   explicit OpenWatch(std::shared_ptr<internal::LiveWatch> watch) : watch_(std::move(watch)) {}
@@ -25,7 +25,7 @@ class OpenWatch final : public internal::Job {
 Client::Client(ClientOptions options) : engine_(internal::Engine::start(std::move(options))) {}
 Client::Client(internal::EnginePtr engine) : engine_(std::move(engine)) {}
 
-// What is no endpoint is kept: the first operation says what is wrong with it.
+// Keeps invalid endpoints, so that the first operation can report them.
 ClientOptions Client::options_for(std::string_view endpoints) {
   ClientOptions options;
   options.endpoints.clear();
@@ -80,7 +80,7 @@ Watcher Client::watch(std::vector<KeyRange> ranges, WatchOptions options, WatchC
 
 ElectionObserver Client::observe(std::string election) {
   if (engine_ == nullptr) return {};
-  // The leader's record is mirrored there.
+  // The servers mirror the leader's record under this key.
   auto watcher = watch(KeyRange::key("_coord/election/" + election), {.list = true});
   auto live = std::make_shared<internal::LiveObserver>(internal::LiveObserver{
       .election = std::move(election), .watch = internal::Access::state(watcher)->live});

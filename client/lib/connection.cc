@@ -9,8 +9,8 @@ namespace coord::internal {
 
 namespace {
 
-// A member answers with what its limits let it store, and those are its own: at most an event, with
-// a value and the one before.
+// Response size depends on the member's limits, which the client does not know. The largest
+// response is an event with both its current and its previous value.
 rpc::ConnectionOptions connection_options() {
   rpc::ConnectionOptions options;
   options.messages.message_bytes_max = 3 * limits::kConfigurableRequestBytesMax;
@@ -47,7 +47,7 @@ rpc::Task<Status> Connection::log_in(Environment& environment, std::string clien
   info.setHost(to_text(environment.host));
   info.setPid(environment.pid);
   auto login = request.send();
-  // Asked for in the same round trip.
+  // Pipelined with the login, in the same round trip.
   auto members = login.getServices().getCluster().membersRequest().send();
 
   auto answer = co_await kj::Promise<capnp::Response<schema::Coord::LoginResults>>(kj::mv(login));
@@ -91,7 +91,7 @@ rpc::Task<Result<std::shared_ptr<Connection>>> connect(Environment& environment,
   } catch (const kj::Exception& exception) {
     if (exception.getType() == kj::Exception::Type::UNIMPLEMENTED) {
       code = ErrorCode::kUnsupported;
-      reason = "what answers there does not serve clients (is it a port for members?)";
+      reason = "the server there does not serve clients (is it a peer port?)";
     } else {
       reason = exception.getDescription().cStr();
     }

@@ -1,7 +1,7 @@
-// One connection to one member: logged in, its services at hand, and who it is known.
+// A logged-in connection to one member, with the member's identity and service capabilities.
 //
-// Shared by those who have calls outstanding on it; closed by the Directory alone. After close(),
-// or when the member has gone, every outstanding and later call fails. I/O thread.
+// Shared by everything with calls outstanding on it; only the Directory closes it. After close() or
+// a disconnect, every outstanding and later call fails. I/O thread.
 #pragma once
 
 #include <kj/async-io.h>
@@ -20,7 +20,7 @@ namespace coord::internal {
 
 class Connection final {
  public:
-  // What a member said of the cluster while the connection was made.
+  // What the member reported about the cluster at login.
   struct Greeting {
     ResponseHeader header;
     std::vector<MemberInfo> members;
@@ -42,12 +42,12 @@ class Connection final {
   // Fulfilled when the member has closed its end.
   kj::Promise<void> on_disconnect() { return rpc_->on_disconnect(); }
 
-  // The earliest times to ask the member whether it is alive, and for the members and the leader.
+  // Rate limits: the earliest times for the next liveness probe and the next membership query.
   Instant next_probe{};
   Instant next_question{};
 
-  // Before close() only.
-  // When anything of the member arrived last.
+  // These are valid only before close().
+  // When data last arrived from the member.
   kj::TimePoint heard() const { return rpc_->heard(); }
   schema::Kv::Client& kv() { return *kv_; }
   schema::Watch::Client& watch() { return *watch_; }
@@ -76,8 +76,8 @@ class Connection final {
   Greeting greeting_;
 };
 
-// kUnreachable, kUnsupported (a server of another kind), or what the member answered to the login.
-// `silence` is kept up to date for whoever gives up meanwhile: what has not answered yet.
+// Fails with kUnreachable, kUnsupported (not a client port), or the member's login error. `silence`
+// always describes the pending step, as the error message for a caller that times out.
 rpc::Task<Result<std::shared_ptr<Connection>>> connect(Environment& environment,
                                                        std::string address, std::string client_name,
                                                        std::string& silence);

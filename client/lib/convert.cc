@@ -6,7 +6,7 @@ Error to_error(schema::Failure::Reader failure) {
   Error error;
   error.code = static_cast<ErrorCode>(failure.getCode());
   error.message = to_string(failure.getMessage());
-  // Nothing can be concluded from one that only a newer server knows.
+  // The default, for an outcome value that only a newer server knows.
   error.outcome = Outcome::kUnknown;
   switch (failure.getOutcome()) {
     case schema::Outcome::NOT_APPLIED:

@@ -1,6 +1,6 @@
-// Between the library's values and their shape on the wire. What a server sends is taken as it
-// comes: what is absent is empty, and what makes no sense is an Error or a Cap'n Proto exception,
-// which the caller of the RPC takes for a lost connection.
+// Conversions between library types and wire types. Absent fields become empty values. Malformed
+// input yields an Error or a Cap'n Proto exception, which the RPC's caller treats as a lost
+// connection.
 #pragma once
 
 #include <string>

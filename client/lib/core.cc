@@ -6,7 +6,7 @@ namespace coord::internal {
 namespace {
 
 constexpr Duration kFlightCheckInterval = milliseconds(100);
-// How long closing waits for the servers to confirm that sessions are gone.
+// How long close() waits for the servers to confirm that the sessions are revoked.
 constexpr Duration kCloseFor = milliseconds(500);
 
 }  // namespace
@@ -54,7 +54,7 @@ void Core::submit(JobList jobs) {
 void Core::schedule_turn() {
   if (scheduled_ || closing_) return;
   scheduled_ = true;
-  // When everything that has arrived has been looked at: what it caused goes together.
+  // Run after all pending events, so that the requests they produce are batched together.
   tasks_.add(kj::evalLast([this] {
     scheduled_ = false;
     turn();
@@ -102,7 +102,7 @@ rpc::Task<void> Core::give_back() {
     co_await environment_.timer.timeoutAfter(to_kj(kCloseFor),
                                              sessions_.close_all(deadline).promise());
   } catch (const kj::Exception&) {
-    // They end by themselves, one TTL later.
+    // The sessions expire on their own within one TTL.
   }
   directory_.close();
 }
@@ -124,8 +124,8 @@ kj::Promise<Result<WatchUpdate>> Core::next(std::shared_ptr<LiveWatch> watch,
 }
 
 void Core::taskFailed(kj::Exception&& exception) {
-  // A coroutine that waited for a connection when the directory was closed; it was completed when
-  // its frame was destroyed.
+  // Expected while closing: a coroutine was waiting for a connection when the Directory closed. Its
+  // operation was completed when its frame was destroyed.
   if (closing_) return;
   CHECK(false, "a task of the client failed: {}", exception.getDescription().cStr());
 }

@@ -1,5 +1,5 @@
-// The client without its thread: everything that happens on the I/O loop, built from an
-// Environment. A turn takes what other threads have submitted, then sends what is outstanding.
+// Core: all client state on the event loop, built from an Environment and independent of threads.
+// Each turn runs the submitted jobs, then sends the queued requests.
 #pragma once
 
 #include <kj/async.h>
@@ -23,7 +23,7 @@
 
 namespace coord::internal {
 
-// Sees to it that an operation is completed, also when its coroutine is dropped.
+// Guarantees that an operation completes, even if its coroutine is destroyed.
 template <class Response>
 class Finisher {
  public:
@@ -45,7 +45,7 @@ class Finisher {
 
 class Core final : private kj::TaskSet::ErrorHandler {
  public:
-  // `engine` is what the objects that are handed out refer to.
+  // Handles returned to callers refer to `engine`.
   Core(Environment environment, ClientOptions options, std::weak_ptr<Engine> engine);
   ~Core();
 
@@ -53,17 +53,17 @@ class Core final : private kj::TaskSet::ErrorHandler {
   void submit(std::unique_ptr<Job> job);
   void submit(JobList jobs);
 
-  // Completes what is outstanding, gives back what is held, and calls `done`. Once.
+  // Cancels outstanding operations, revokes the sessions, and calls `done`. Later calls do nothing.
   void close(std::function<void()> done);
 
-  // Runs a coroutine to its end and completes the operation with what it returns.
+  // Runs a coroutine and completes the operation with its result.
   template <class Response>
   void spawn(CompletionPtr<Response> completion, rpc::Task<Response> task) {
     tasks_.add(finish(Finisher<Response>(std::move(completion)), std::move(task)));
   }
   void spawn(rpc::Task<void> task) { tasks_.add(std::move(task)); }
 
-  // For handles that were dropped: nobody waits for the answer.
+  // For destroyed handles: the result is discarded.
   rpc::Task<void> close_quietly(std::shared_ptr<LiveSession> session);
   rpc::Task<void> release_quietly(std::shared_ptr<LiveHold> hold);
   kj::Promise<Result<WatchUpdate>> next(std::shared_ptr<LiveWatch> watch,

@@ -5,7 +5,7 @@
 namespace coord::internal {
 namespace {
 
-// Timeouts in use at once; callers who compute a new one for each request must not make us grow.
+// Empty lists are dropped beyond this count, so that ever-changing timeouts cannot leak memory.
 constexpr std::size_t kLinesMax = 256;
 
 }  // namespace
@@ -33,7 +33,7 @@ void Deadlines::arm() {
   armed_ = earliest;
   const Duration delay = std::max(Duration(0), earliest - environment_.clock());
   tasks_.add(environment_.timer.afterDelay(to_kj(delay)).then([this, earliest] {
-    // One that was set for a later time than the next one is of no use any more.
+    // Ignore this timer if an earlier one has superseded it.
     if (armed_ == earliest) expire_due();
   }));
 }

@@ -1,5 +1,5 @@
-// When each outstanding request gives up. Requests with the same timeout expire in the order in
-// which they came, so there is a list for each timeout in use and nothing to sort. I/O thread.
+// Deadlines of outstanding requests. Requests with equal timeouts expire in arrival order, so one
+// FIFO list per timeout avoids sorting. I/O thread.
 #pragma once
 
 #include <kj/async.h>
@@ -16,7 +16,7 @@ class Deadlines final : private kj::TaskSet::ErrorHandler {
  public:
   explicit Deadlines(Environment& environment) : environment_(environment), tasks_(*this) {}
 
-  // Calls request.pipeline->expire(request) at request.deadline, unless removed before.
+  // Calls request.pipeline->expire(request) at request.deadline, unless it is removed first.
   void add(Request& request, milliseconds timeout);
   void remove(Request& request);
 
@@ -29,7 +29,7 @@ class Deadlines final : private kj::TaskSet::ErrorHandler {
 
   Environment& environment_;
   std::map<milliseconds, Line> lines_;
-  // The timer is set for then or earlier; far in the future when it is not set.
+  // The timer fires no later than this; Instant::max() if it is not armed.
   Instant armed_ = Instant::max();
   kj::TaskSet tasks_;
 };

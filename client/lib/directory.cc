@@ -6,12 +6,12 @@
 namespace coord::internal {
 namespace {
 
-// A second endpoint is tried when the first has not answered within that time.
+// The next endpoint is tried if the previous one has not responded within this time.
 constexpr Duration kStagger = milliseconds(30);
 constexpr Duration kConnectTimeout = milliseconds(2000);
 constexpr Duration kBackoffMin = milliseconds(20);
 constexpr Duration kBackoffMax = milliseconds(500);
-// Between two attempts at given endpoints that have not answered yet; grows.
+// Initial delay between attempts to reach configured endpoints that have never responded.
 constexpr Duration kMeetInterval = milliseconds(250);
 
 }  // namespace
@@ -36,7 +36,7 @@ Directory::Directory(Environment& environment, std::vector<std::string> endpoint
     endpoint.not_before = Instant::max();
   }
   judge_endpoints();
-  // Clients that were given the same list spread over it.
+  // A random start spreads clients with the same endpoint list over the members.
   if (!endpoints_.empty()) turn_ = environment_.random() % endpoints_.size();
   keep_up_with_members();
 }
@@ -56,7 +56,7 @@ void Directory::close() {
 
 std::shared_ptr<Connection> Directory::pick(Route route) {
   if (closed_ || refusal_.has_value()) return nullptr;
-  // With the first request all endpoints that were given are connected to, and it waits for them.
+  // The first request triggers the cluster check, and waits for it.
   if (!std::exchange(meeting_, true)) meet_endpoints(kMeetInterval);
   std::shared_ptr<Connection> connection;
   if (settle()) connection = route == Route::kLeader ? pick_leader() : pick_voter();
@@ -80,8 +80,8 @@ rpc::Task<std::shared_ptr<Connection>> Directory::wait_for(Route route) {
 }
 
 std::shared_ptr<Connection> Directory::pick_leader() {
-  // While it is being connected for the first time: null for a moment, after which it is known or
-  // given up.
+  // Returns null briefly during the first attempt to connect to the leader, until that attempt
+  // succeeds or the leader is given up.
   if (leader_ != nullptr && (leader_->connection != nullptr || leader_->failures == 0)) {
     return leader_->connection;
   }
@@ -102,7 +102,7 @@ std::shared_ptr<Connection> Directory::pick_any() {
   return nullptr;
 }
 
-// Or a learner, if no other one can be had soon.
+// Falls back to a learner if no voter will be available soon.
 std::shared_ptr<Connection> Directory::pick_voter() {
   auto connection = pick_any();
   if (connection == nullptr || !is_learner(*endpoint_of(*connection))) return connection;
@@ -124,7 +124,7 @@ void Directory::race() {
   urgent_ = false;
   if (racing_) return;
   racing_ = true;
-  // Also when nobody could be tried now: an endpoint comes out of its backoff.
+  // Re-arm even if no endpoint was eligible now: a backoff may have expired by then.
   after(kStagger, [this] {
     racing_ = false;
     race();
@@ -157,7 +157,7 @@ void Directory::start_connecting(Endpoint& endpoint) {
 }
 
 rpc::Task<void> Directory::connect_to(Endpoint& endpoint) {
-  // Endpoints live as long as the directory (learned ones are dropped only when idle).
+  // `endpoint` stays valid: discovered endpoints are removed only while idle.
   std::optional<Error> error;
   try {
     auto attempt =
@@ -200,12 +200,12 @@ void Directory::failed(Endpoint& endpoint, Error error) {
   const Duration backoff =
       std::min(kBackoffMax, kBackoffMin * (1u << std::min(endpoint.failures, 5u)));
   ++endpoint.failures;
-  // Half of it at random, so that clients which failed together do not come back together.
+  // Jitter keeps clients that failed together from retrying together.
   const auto jitter =
       Duration(environment_.random() % static_cast<std::uint64_t>(backoff.count() / 2));
   endpoint.not_before = environment_.clock() + backoff / 2 + jitter;
   if (leader_ == &endpoint) lose_leader();
-  // The next one is tried at once, not when the stagger has passed.
+  // Try the next endpoint now instead of after kStagger.
   if (wanted_) {
     if (Endpoint* candidate = next_candidate()) start_connecting(*candidate);
   }
@@ -216,7 +216,7 @@ rpc::Task<void> Directory::watch_connection(std::shared_ptr<Connection> connecti
   try {
     co_await connection->on_disconnect();
   } catch (const kj::Exception&) {
-    // Reset instead of closed: gone all the same.
+    // A reset is handled like a clean close.
   }
   lost(connection);
 }
@@ -225,7 +225,7 @@ void Directory::lost(const std::shared_ptr<Connection>& connection) {
   Endpoint* endpoint = endpoint_of(*connection);
   if (endpoint == nullptr) return;
   drop(*endpoint);
-  // It may be back at once (a restart), but the others are the better bet.
+  // The member may restart immediately, but the others are more likely to respond.
   endpoint->not_before = environment_.clock() + kBackoffMin;
   urgent_ = true;
   wanted_ = true;
@@ -235,7 +235,7 @@ void Directory::lost(const std::shared_ptr<Connection>& connection) {
 
 void Directory::drop(Endpoint& endpoint) {
   if (leader_ == &endpoint) leader_ = nullptr;
-  // Closed when nothing of it is on the stack any more.
+  // Close later: the connection's own code may still be on the stack.
   tasks_.add(kj::evalLater([connection = std::move(endpoint.connection)] { connection->close(); }));
   endpoint.connection = nullptr;
 }

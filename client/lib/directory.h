@@ -1,19 +1,17 @@
-// Which members there are, which of them can be reached, and who leads: where a request should go.
+// Directory: tracks the members, their reachability and the leader, and routes requests. I/O
+// thread.
 //
-// The endpoints are those of the options and those that members told of. Connections are made when
-// somebody asks for one: first to one endpoint, soon after to the next, and at once to all of them
-// when a connection was lost, so that the crash of a leader costs no timeout. The leader is learned
-// from every new connection and from every refusal; while it is unknown, any member will do (it
-// forwards), and those that are connected are asked again and again.
+// Endpoints are configured or discovered from members. Connections are made on demand, in staggered
+// attempts. After a lost connection all endpoints are tried at once, so a leader crash costs no
+// timeout. New connections and rejections identify the leader. While it is unknown, requests go to
+// any member, which forwards them, and the connected members are polled.
 //
-// A learner may know nothing yet. Where every member would do, it is asked only if none that votes
-// can be reached.
+// A learner may have no data yet, so Route::kAny uses one only if no voter is reachable.
 //
-// All of them belong to one cluster; directory_cluster.cc sees to that.
+// All members must belong to one cluster: see directory_cluster_check.cc.
 //
-// Members come and go. Every answer says whether its member knows of newer ones, which are asked
-// for at once; and for those who do nothing for a long time, a member is asked now and then: in the
-// end all that a client began with may be gone. I/O thread.
+// Every response carries a membership version, and a newer one triggers a refresh. An idle client
+// also refreshes periodically, because all of its original endpoints may eventually be replaced.
 #pragma once
 
 #include <kj/async.h>
@@ -29,51 +27,50 @@
 
 namespace coord::internal {
 
-// Who can answer a request.
+// Which members can serve a request.
 enum class Route : std::uint8_t {
-  kLeader,  // the leader, or who forwards to it
-  kAny,     // every member as well as another: balanced
+  kLeader,  // the leader, or a member that forwards to it
+  kAny,     // any member, round-robin
 };
 
 class Directory final : private kj::TaskSet::ErrorHandler {
  public:
-  // `changed` is called when a request that found no connection should be tried again.
+  // `changed` is called when requests that found no connection should try again.
   Directory(Environment& environment, std::vector<std::string> endpoints, std::string client_name,
             std::function<void()> changed);
   ~Directory();
 
-  // Null: none yet, one is being made, and changed() will be called.
+  // Returns null if there is no connection yet; `changed` is then called later.
   std::shared_ptr<Connection> pick(Route route);
-  // The same, for a coroutine. Null: see refusal().
+  // Like pick(), but waits. Returns null only if refusal() is set.
   rpc::Task<std::shared_ptr<Connection>> wait_for(Route route);
-  // Why every request has to fail at once: endpoints of different clusters (kWrongCluster), or none
-  // that could ever serve.
+  // Set while every request must fail immediately: the endpoints belong to different clusters
+  // (kWrongCluster), or none is usable.
   const std::optional<Error>& refusal() const { return refusal_; }
 
-  // A call on it failed, or it cannot be trusted any more.
+  // Drops a connection that has failed or is unresponsive.
   void lost(const std::shared_ptr<Connection>& connection);
-  // An answer came over it. A member that does not lead forwards, silently: the answer is then
-  // another's, or of a newer term than that of the leader we know. And it may know of newer members
-  // than we have, who are then asked for.
+  // Inspects a response header. Followers forward silently, so a different member id or a newer
+  // term triggers a leader lookup. A newer membership version triggers a refresh.
   void answered(const Connection& connection, schema::Header::Reader header);
-  // It answered that it does not lead; `hint` names who does, or is empty. True: there is somebody
-  // else to go to at once.
+  // Handles a "not the leader" response. `hint` is the leader's address, or empty. Returns true if
+  // there is another member to try immediately.
   bool not_leader(const std::shared_ptr<Connection>& connection, const std::string& hint);
-  // It has not answered for long: it is asked whether it is there, and left if nothing at all is
-  // heard from it; and the others are asked whether they have another leader (kLeader). Calls on a
-  // connection that is left fail like those on one that was lost.
+  // Probes a slow member, and drops the connection if no data at all arrives. For Route::kLeader,
+  // also asks the other members whether there is a new leader. Calls on a dropped connection fail
+  // as if it had been lost.
   void suspect(const std::shared_ptr<Connection>& connection, Route route);
-  // Those that are connected are of no use at the moment: others are connected to as well.
+  // Connects to more endpoints, because the connected members cannot serve a request right now.
   void seek_others();
 
   bool knows_leader() const { return leader_ != nullptr; }
-  // Why nothing is connected, for people; empty if something is.
+  // A message that explains why nothing is connected; empty if something is.
   std::string trouble() const;
-  // Configured or learned, whether or not they can be reached.
+  // All configured and discovered addresses, reachable or not.
   std::vector<std::string> addresses() const;
-  // Connected and logged in, if it is.
+  // The logged-in connection to that address, or null.
   std::shared_ptr<Connection> connected(const std::string& address) const;
-  // kWrongCluster: others that were met belong to another one.
+  // Fails with kWrongCluster if the member is not in this client's cluster.
   Status check_cluster(const Connection& connection) const;
 
   void close();
@@ -86,14 +83,14 @@ class Directory final : private kj::TaskSet::ErrorHandler {
     Instant connecting_since{};
     std::shared_ptr<Connection> connection;
     unsigned failures = 0;
-    Instant not_before{};  // after a failure
-    std::string trouble;   // why it is not connected, once an attempt has failed
-    std::string silence;   // of the attempt under way: see connect()
-    // What answers there was met as a member of our cluster at some time.
+    Instant not_before{};  // end of the backoff after a failure
+    std::string trouble;   // why the last attempt failed
+    std::string silence;   // pending step of the current attempt: see connect()
+    // A member of our cluster has responded at this address at some time.
     bool belongs = false;
-    // The last attempt met a member of another cluster.
+    // The last attempt reached a member of another cluster.
     bool foreign = false;
-    // It is no address, or not one that serves clients.
+    // The address is malformed or is not a client port.
     bool useless = false;
   };
 
@@ -111,7 +108,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   void drop(Endpoint& endpoint);
   rpc::Task<void> watch_connection(std::shared_ptr<Connection> connection);
 
-  // One cluster.
+  // Cluster check (directory_cluster_check.cc).
   Status admit(const Endpoint& endpoint, const Connection& connection);
   bool met_impostor(const Endpoint& endpoint, const Connection::Greeting& greeting) const;
   void forget_cluster();
@@ -120,7 +117,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   void meet_endpoints(Duration pause);
   void judge_endpoints();
 
-  // Learning.
+  // Discovery of members and the leader (directory_discovery.cc).
   struct News {
     std::vector<MemberInfo> members;
     Index members_version;
@@ -130,13 +127,13 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   void learn(const News& news);
   void learn_members(const News& news);
   bool is_learner(const Endpoint& endpoint) const;
-  // One that votes is not connected, and no attempt at it has failed or takes long.
+  // True if some unconnected voter has neither failed nor been slow to connect.
   bool is_voter_coming() const;
   void wait_for_voter();
   void refresh_members();
   void keep_up_with_members();
   void lead(Endpoint* endpoint);
-  // It cannot be reached.
+  // Forgets a leader that is unreachable.
   void lose_leader();
   void look_for_leader();
   rpc::Task<void> probe(std::shared_ptr<Connection> connection, Duration patience);
@@ -154,27 +151,26 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   std::function<void()> changed_;
   std::vector<std::unique_ptr<Endpoint>> endpoints_;
   Endpoint* leader_ = nullptr;
-  ClusterId cluster_;                // the only one that is spoken to; zero until a member was met
-  Instant met_at_{};                 // when that was
-  bool meeting_ = false;             // the endpoints that were given are being connected to
-  bool settled_ = false;             // requests may go
+  ClusterId cluster_;                // the only cluster used; zero until the first login
+  Instant met_at_{};                 // time of that login
+  bool meeting_ = false;             // the check of the configured endpoints has started
+  bool settled_ = false;             // that check has passed: requests may be sent
   std::optional<Error> refusal_;     // see refusal()
-  std::vector<MemberInfo> members_;  // the newest that were told of
-  Index members_version_;            // of them
-  Index members_heard_of_;           // there are newer ones, if it is greater
-  // The one that leads cannot be reached from here: to ask who leads is of little use until
-  // somebody else does.
+  std::vector<MemberInfo> members_;  // the newest known membership
+  Index members_version_;            // version of members_
+  Index members_heard_of_;           // newest version seen in a header
+  // The leader is unreachable from here, so polling for it is of little use until it changes.
   bool leader_is_out_of_reach_ = false;
   Duration ask_pause_{};
-  bool refreshing_ = false;  // they are being asked for
+  bool refreshing_ = false;  // a membership refresh is in progress
   Duration refresh_pause_{};
-  Term term_;             // the newest heard of; what is said of older ones is not believed
-  std::size_t turn_ = 0;  // where the next balanced pick or attempt begins
-  bool wanted_ = false;   // somebody waits for a connection
-  bool racing_ = false;   // the next attempt is due by a timer
-  bool urgent_ = false;   // something was lost: try all at once
-  bool asking_ = false;   // members are being asked for the leader
-  bool waiting_for_voter_ = false;  // who waits is woken by a timer
+  Term term_;                       // newest term seen; leaders of older terms are ignored
+  std::size_t turn_ = 0;            // round-robin position for picks and connection attempts
+  bool wanted_ = false;             // a request is waiting for a connection
+  bool racing_ = false;             // a timer will start the next attempt
+  bool urgent_ = false;             // a connection was lost: try all endpoints at once
+  bool asking_ = false;             // a leader lookup is in progress
+  bool waiting_for_voter_ = false;  // a timer will wake the waiters
   bool closed_ = false;
   std::vector<kj::Own<kj::PromiseFulfiller<void>>> waiters_;
   kj::TaskSet tasks_;

@@ -1,9 +1,8 @@
-// Which cluster the client speaks to, and whether the endpoints that it was given belong to it.
+// Checks that all configured endpoints belong to one cluster.
 //
-// Members that were started without --initial-cluster are clusters of their own, each of which
-// would grant the same lock. So before the first request goes out, every endpoint that was given is
-// asked for its cluster. See "One cluster" in client/README.md for what holds if some do not
-// answer.
+// Members started without --initial-cluster each form their own cluster, and each would grant the
+// same lock. So every configured endpoint is asked for its cluster id before the first request is
+// sent. "One cluster" in client/MANUAL.md gives the guarantees when some do not respond.
 #include <algorithm>
 #include <utility>
 
@@ -12,8 +11,8 @@
 namespace coord::internal {
 namespace {
 
-// How long the first request waits for endpoints of which nothing is known, after the first one has
-// answered: if most of the endpoints agree, and if they do not.
+// How long the first request waits for unknown endpoints after the first login: if a majority of
+// the endpoints agree, and otherwise.
 constexpr Duration kStragglerPatience = milliseconds(50);
 constexpr Duration kSilencePatience = milliseconds(500);
 constexpr Duration kMeetIntervalMax = seconds(10);
@@ -25,7 +24,7 @@ bool has_address(const std::vector<MemberInfo>& members, const std::string& addr
 
 }  // namespace
 
-// kWrongCluster: it must not be spoken to.
+// Fails with kWrongCluster if the connection must not be used.
 Status Directory::admit(const Endpoint& endpoint, const Connection& connection) {
   const Connection::Greeting& greeting = connection.greeting();
   if (greeting.header.cluster != cluster_ && met_impostor(endpoint, greeting)) forget_cluster();
@@ -38,8 +37,8 @@ Status Directory::admit(const Endpoint& endpoint, const Connection& connection) 
   return check_cluster(connection);
 }
 
-// Whether the cluster of `greeting` is the right one, before anything was asked of the one that was
-// met first: whoever is connected is a member of it that was begun anew, alone.
+// True if the cluster of `greeting` should replace the one found first: no request has been sent
+// yet, and every connected server is a member of it that was restarted alone on an empty disk.
 bool Directory::met_impostor(const Endpoint& endpoint, const Connection::Greeting& greeting) const {
   if (settled_) return false;
   const bool mutual = has_address(members_, endpoint.address);
@@ -74,11 +73,11 @@ Status Directory::check_cluster(const Connection& connection) const {
                       connection.address(), endpoint->address);
   }
   return make_error(ErrorCode::kWrongCluster,
-                    "{} belongs to another cluster than the one that this client began with",
+                    "{} belongs to another cluster than the one this client first connected to",
                     connection.address());
 }
 
-// Whether requests may go.
+// Returns true once requests may be sent.
 bool Directory::settle() {
   if (settled_) return true;
   if (cluster_.is_zero()) return false;
@@ -101,7 +100,7 @@ bool Directory::most_belong() const {
   return 2 * ours > given;
 }
 
-// Also those that were down or silent when the client began.
+// Connects to each configured endpoint not yet seen in our cluster, and retries until all are.
 void Directory::meet_endpoints(Duration pause) {
   bool missing = false;
   for (auto& endpoint : endpoints_) {
@@ -117,7 +116,7 @@ void Directory::meet_endpoints(Duration pause) {
   });
 }
 
-// Whether every request would be in vain, and why.
+// Recomputes refusal_.
 void Directory::judge_endpoints() {
   refusal_.reset();
   const auto all = [this](auto holds) {
@@ -132,11 +131,11 @@ void Directory::judge_endpoints() {
   } else if (all([](const Endpoint& endpoint) { return endpoint.foreign; })) {
     refusal_ = make_error(ErrorCode::kWrongCluster, "{}", trouble());
   }
-  // A client that works goes on while most of the endpoints are of its cluster: no other client
-  // that was given the same ones works elsewhere then.
+  // A running client continues while a majority of the endpoints are in its cluster, because then
+  // no client with the same endpoints can be using another cluster.
   if (settled_ && most_belong()) return;
   for (const auto& endpoint : endpoints_) {
-    // A member that was begun anew, alone, is a fault of its own: the others go on without it.
+    // A member that restarted alone on an empty disk is an isolated fault: carry on without it.
     const bool lost_member = endpoint->belongs || has_address(members_, endpoint->address);
     if (!endpoint->foreign || !endpoint->configured || lost_member) continue;
     refusal_ = make_error(ErrorCode::kWrongCluster, "{}", endpoint->trouble);

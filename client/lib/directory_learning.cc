@@ -1,4 +1,4 @@
-// What the directory learns from answers: which members there are, and who leads.
+// Discovery of the members and the leader, and detection of unresponsive members.
 #include <algorithm>
 #include <utility>
 
@@ -10,26 +10,25 @@ namespace {
 
 // How long a request waits for a connection to the leader before it goes to a member that forwards.
 constexpr Duration kLeaderPatience = milliseconds(200);
-// How long a request that any member can answer waits for one that votes before it goes to a
-// learner.
+// How long a Route::kAny request waits for a voter before it goes to a learner.
 constexpr Duration kVoterPatience = milliseconds(200);
-// How often members are asked for the leader while nobody knows it.
+// Polling interval while the leader is unknown.
 constexpr Duration kAskInterval = milliseconds(20);
-// And while all that they know is one that cannot be reached.
+// The interval backs off to this while the reported leader is unreachable.
 constexpr Duration kAskIntervalMax = milliseconds(200);
 constexpr Duration kAskTimeout = milliseconds(500);
-// How long nothing at all is heard from the one that leads before it is left for those that
-// forward: what was sent to it once may then be in doubt. Where any other will do, half of it.
+// A leader that sends no data for this long is dropped in favour of members that forward. That can
+// leave non-retryable writes in doubt, so it is twice the limit for Route::kAny.
 constexpr Duration kSilenceMax = 2 * kAskTimeout;
-// Between two questions for members that were heard of, at first: whoever knows of them may be out
-// of reach for good.
+// Initial delay between membership refreshes. It backs off, because the members that know the new
+// version may be permanently unreachable.
 constexpr Duration kRefreshInterval = milliseconds(50);
-// How often a member is asked for the others where no answer brings news of them.
+// Interval of the periodic membership refresh.
 constexpr Duration kMembersInterval = seconds(10);
-// Configured and learned together; a server that tells of more is not believed.
+// Limit on configured plus discovered endpoints. Further addresses are ignored.
 constexpr std::size_t kEndpointsMax = 64;
 
-// A member that answers slowly is asked less often. Otherwise the questions of a few thousand
+// A member that responds slowly is queried less often. Otherwise the queries of a few thousand
 // clients that noticed one short delay keep the members too busy to recover from it.
 Instant next_question(Instant asked, Instant answered) {
   constexpr int kPausePerDelay = 20;
@@ -62,8 +61,8 @@ void Directory::learn_members(const News& news) {
     return std::any_of(news.members.begin(), news.members.end(),
                        [&](const MemberInfo& member) { return member.client_address == address; });
   };
-  // What the caller gave stays: it may be another name of a member, or of all of them. So does what
-  // somebody is connected to, or is just about to be.
+  // Keep configured endpoints, which may be aliases for one or all members, and endpoints that are
+  // connected or connecting.
   std::erase_if(endpoints_, [&](const auto& endpoint) {
     return !endpoint->configured && endpoint->connection == nullptr && !endpoint->connecting &&
            leader_ != endpoint.get() && !news.members.empty() && !tells_of(endpoint->address);
@@ -71,7 +70,7 @@ void Directory::learn_members(const News& news) {
   for (const MemberInfo& member : news.members) {
     const std::string& address = member.client_address;
     if (address.empty() || endpoints_.size() >= kEndpointsMax || find(address) != nullptr) continue;
-    // A member that is connected under another name of its address needs no second connection.
+    // A member that is already connected under an alias needs no second connection.
     const bool known = std::any_of(endpoints_.begin(), endpoints_.end(), [&](const auto& endpoint) {
       return endpoint->connection != nullptr && endpoint->connection->member() == member.id;
     });
@@ -106,8 +105,8 @@ void Directory::wait_for_voter() {
   });
 }
 
-// Until they are as new as was heard of: the member that is asked may be behind the one whose
-// answer it has passed on.
+// Repeats until the membership is as new as the version seen in a header: the queried member may
+// lag behind the one whose response it forwarded.
 void Directory::refresh_members() {
   if (refreshing_ || closed_ || members_heard_of_ <= members_version_) return;
   refreshing_ = true;
@@ -134,7 +133,7 @@ void Directory::lead(Endpoint* endpoint) {
     leader_is_out_of_reach_ = false;
     return;
   }
-  // One that cannot be reached just now is of no use: its followers forward.
+  // If the leader is unreachable right now, use its followers, which forward.
   const Instant now = environment_.clock();
   if (leader_->connecting ? leader_->connecting_since + kLeaderPatience <= now
                           : leader_->not_before > now) {
@@ -159,12 +158,12 @@ void Directory::answered(const Connection& connection, schema::Header::Reader he
     refresh_pause_ = kRefreshInterval;
     refresh_members();
   }
-  // A refusal may come without a header.
+  // A rejection may have no header.
   const MemberId member(header.getMemberId());
   const bool news =
       !member.is_zero() && (Term(header.getTerm()) > term_ || member != connection.member());
   if (!news || endpoint_of(connection) == nullptr) return;
-  // Somebody else may lead now: that is not to wait until it is time to ask again.
+  // A new term may mean a new leader: look it up now instead of after the backoff.
   if (Term(header.getTerm()) > term_ && std::exchange(leader_is_out_of_reach_, false)) {
     asking_ = false;
   }
@@ -220,7 +219,7 @@ void Directory::suspect(const std::shared_ptr<Connection>& connection, Route rou
   }
 }
 
-// A member that is there answers this at once, whatever else it has to wait for.
+// A live member responds to this call immediately, even while other calls are blocked.
 rpc::Task<void> Directory::probe(std::shared_ptr<Connection> connection, Duration patience) {
   const kj::TimePoint asked = environment_.timer.now();
   const Instant sent = environment_.clock();
@@ -230,9 +229,9 @@ rpc::Task<void> Directory::probe(std::shared_ptr<Connection> connection, Duratio
         to_kj(patience), connection->cluster().membersRequest().send().ignoreResult());
     answered = true;
   } catch (const kj::Exception&) {
-    // Its answer may still stand behind a long one that is being received.
+    // The response may be queued behind a large one that is still arriving.
   }
-  // If this process was held up itself, what has arrived meanwhile is to be seen first.
+  // If this process itself was stalled, first handle the data that arrived meanwhile.
   co_await kj::evalLast([] {});
   connection->next_probe = answered ? next_question(sent, environment_.clock()) : Instant();
   if (!answered && !connection->closed() && connection->heard() <= asked) lost(connection);
@@ -248,14 +247,14 @@ rpc::Task<void> Directory::ask(std::shared_ptr<Connection> connection,
         to_kj(kAskTimeout), kj::Promise<capnp::Response<schema::Cluster::MembersResults>>(
                                 connection->cluster().membersRequest().send()));
     connection->next_question = next_question(sent, environment_.clock());
-    // One that is no member knows of none.
+    // A server that is not a member has no membership to report.
     if (answer.hasFailure()) co_return;
     News news{.members = {},
               .members_version = Index(answer.getHeader().getMembers()),
               .leader = MemberId(answer.getLeader()),
               .term = Term(answer.getHeader().getTerm())};
-    // Left only for somebody who can do better: while the others have no leader, or the same one,
-    // to wait is all that can be done.
+    // Drop the suspected member only if there is a different leader. Otherwise all we can do is
+    // wait.
     if (suspected != nullptr &&
         (news.leader.is_zero() || news.leader == suspected->member() || news.term < term_)) {
       co_return;
@@ -268,7 +267,7 @@ rpc::Task<void> Directory::ask(std::shared_ptr<Connection> connection,
     learn(news);
     if (leader_ != before) wake();
   } catch (const kj::Exception&) {
-    // Another one may know; a closed connection is noticed elsewhere.
+    // Another member may respond. A closed connection is detected elsewhere.
   }
 }
 

@@ -12,7 +12,7 @@
 namespace coord::internal {
 namespace {
 
-// Counted by the child, so that it differs from its parent's.
+// Incremented in the child after each fork().
 std::atomic<unsigned> forks{0};
 
 unsigned current_generation() {
@@ -27,7 +27,7 @@ std::uint64_t random_number() {
     std::optional<std::mt19937_64> generator;
   };
   thread_local Seeded own;
-  // A child must not draw what its parent draws: ids of leases, for example.
+  // Reseed after fork(), or the child would generate the same lease ids as its parent.
   if (!own.generator.has_value() || own.generation != current_generation()) {
     std::random_device device;
     std::seed_seq seed{device(), device(), device(), device()};
@@ -49,7 +49,7 @@ std::string program_name() {
   return std::string(whole.substr(whole.rfind('/') + 1));
 }
 
-// Signals are for the threads of the program.
+// Blocks all signals while the I/O thread is created, so that only user threads receive them.
 class SignalsBlocked {
  public:
   SignalsBlocked() {
@@ -72,7 +72,7 @@ EnginePtr Engine::start(ClientOptions options) {
   engine->clock_ = rpc::Loop::boot_clock;
   engine->random_ = random_number;
   SignalsBlocked blocked;
-  // The thread keeps the engine alive for as long as it needs it.
+  // The thread keeps the engine alive until it exits.
   engine->thread_ = std::thread([engine, options = std::move(options)]() mutable {
     engine->io_thread_ = std::this_thread::get_id();
     engine->run(std::move(options));
@@ -98,7 +98,7 @@ void Engine::detach() {
 }
 
 Engine::~Engine() {
-  // Only its own thread can be the last to let go of a running engine.
+  // If the thread is still joinable, it dropped the last reference itself and cannot be joined.
   if (thread_.joinable()) thread_.detach();
 }
 
@@ -133,10 +133,10 @@ bool Engine::forked() const {
 void Engine::submit(std::unique_ptr<Job> job) {
   if (forked()) {
     return job->abandon(make_error(ErrorCode::kInvalidArgument,
-                                   "this Client was made before fork(), and works in the parent "
-                                   "process only: make another one in the child"));
+                                   "this Client was created before fork() and works only in the "
+                                   "parent process: create a new one in the child"));
   }
-  // A handler that starts the next operation: it leaves in this very turn.
+  // Submitted from a handler: skip the inbox, so that the job is sent in this turn.
   if (attached_ || (on_io_thread() && loop_ != nullptr)) return core_->submit(std::move(job));
   rpc::Loop* sleeping = nullptr;
   {
@@ -165,7 +165,7 @@ void Engine::fetch() {
   const bool stopping = stopped_;
   lock.unlock();
   core_->submit(std::move(jobs));
-  // Nobody else touches loop_ before run() has ended.
+  // No lock needed: loop_ does not change until the loop has stopped.
   if (stopping) core_->close([this] { loop_->stop(); });
 }
 
@@ -176,7 +176,7 @@ bool Engine::on_io_thread() const {
 void Engine::stop() {
   if (forked()) return;
   if (attached_) return core_->close([] {});
-  // What the callbacks of its watches use may go together with the client.
+  // State that the watch callbacks use may be destroyed together with the client.
   if (on_io_thread() && loop_ != nullptr) core_->watches().silence();
   rpc::Loop* sleeping = nullptr;
   {

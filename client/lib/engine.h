@@ -1,9 +1,9 @@
-// The client's I/O thread, and the way to it: what callers submit is gathered under a mutex and
-// fetched by the thread in one go, with one wake-up for all that came meanwhile.
+// Engine: the client's I/O thread and its inbox. Callers queue jobs under a mutex, and the thread
+// takes them all at once, with one wake-up per batch.
 //
-// Shared by the Client and by every object that it handed out; when the Client is gone the thread
-// ends, and what is submitted afterwards is told so. In a child process after fork() there is no
-// such thread: everything is refused there, and nothing touched that it may have left half done.
+// Shared by the Client and all of its handles. Destroying the Client stops the thread, and later
+// jobs fail with kCancelled. A child process has no I/O thread after fork(), so there every job
+// fails without touching state that the thread may have left inconsistent.
 #pragma once
 
 #include <atomic>
@@ -21,11 +21,11 @@ namespace coord::internal {
 
 class Engine final : public std::enable_shared_from_this<Engine> {
  public:
-  // On real sockets, with a thread of its own.
+  // Starts an engine with real sockets and its own thread.
   static EnginePtr start(ClientOptions options);
-  // On a loop that exists, in the caller's thread: for simulations. Only asynchronous operations.
+  // Runs on an existing loop in the caller's thread, for simulations. Asynchronous operations only.
   static EnginePtr attach(Environment environment, ClientOptions options);
-  // Ends an attached engine at once, as the end of its thread ends a started one. Without this, an
+  // Destroys an attached engine's Core, as thread exit does for a started engine. Otherwise an
   // unfinished operation that holds a handle would keep the engine alive.
   void detach();
   Engine() = default;
@@ -36,34 +36,34 @@ class Engine final : public std::enable_shared_from_this<Engine> {
   // Any thread.
   void submit(std::unique_ptr<Job> job);
   bool on_io_thread() const;
-  // This is a child process of the one that the client was made in.
+  // True in a child of the process that created the client.
   bool forked() const;
-  // The clock that sessions and holds are believed by: monotonic, and counting the time in which
-  // the machine is suspended.
+  // The clock for session and lock expiry: monotonic, and it includes time in system suspend.
   Instant now() const { return clock_(); }
   std::uint64_t random() const { return random_(); }
-  // Completes everything; returns when the thread has ended (or, on that thread itself, at once).
+  // Completes all operations and joins the thread. On that thread itself, returns immediately.
   void stop();
 
  private:
   void run(ClientOptions options);
-  // Under the mutex: the loop that has to be told that there is something, if it does not know yet.
+  // Requires mutex_. Returns the loop to wake, or null if it is not running or a wake-up is
+  // pending.
   rpc::Loop* note_work();
-  // Without the mutex, which is what the loop wants first. It cannot be gone: it only ends by the
-  // fetch() that it is told of here.
+  // Call without mutex_, which the loop takes first. The loop cannot have been destroyed: only the
+  // fetch() posted here can stop it.
   void wake(rpc::Loop* loop);
   void fetch();
 
-  // How many forks lay between the first process that used the library and the client's own.
+  // The process's fork count when this engine was created.
   unsigned generation_ = 0;
   std::function<Instant()> clock_;
   std::function<std::uint64_t()> random_;
 
   std::mutex mutex_;
-  JobList inbox_;              // guarded
-  bool woken_ = false;         // guarded: the thread knows that there is something
-  bool stopped_ = false;       // guarded
-  rpc::Loop* loop_ = nullptr;  // guarded: there is a loop to wake
+  JobList inbox_;              // guarded by mutex_
+  bool woken_ = false;         // guarded by mutex_; a wake-up is pending
+  bool stopped_ = false;       // guarded by mutex_
+  rpc::Loop* loop_ = nullptr;  // guarded by mutex_; null unless the loop is running
 
   bool attached_ = false;
   std::thread thread_;

@@ -1,5 +1,5 @@
-// What the client's core takes from outside: a network, a timer, a clock, a seed. On real sockets
-// in a process, on simulated ones in a simulation.
+// Core's external dependencies: network, timer, clock and random numbers. They are real in
+// production and simulated in tests.
 #pragma once
 
 #include <kj/async-io.h>
@@ -15,9 +15,9 @@ namespace coord::internal {
 struct Environment {
   kj::Network& network;
   kj::Timer& timer;
-  // Monotonic, shared with every other thread that asks whether something is still held.
+  // Monotonic. Also called from any thread that checks whether a lock or session is still valid.
   std::function<Instant()> clock;
-  // For what has to differ between clients: jitter, the ids of leases.
+  // For values that must differ between clients: jitter and lease ids.
   std::function<std::uint64_t()> random;
   std::string host;
   std::uint32_t pid = 0;
@@ -27,7 +27,7 @@ inline kj::Duration to_kj(Duration duration) {
   return duration.count() * kj::NANOSECONDS;
 }
 
-// An id for a lease, never zero. Below 2^53, so that whatever reads coordctl's JSON keeps it exact.
+// Returns a nonzero lease id below 2^53, so that JSON parsers read coordctl's output exactly.
 inline LeaseId random_lease_id(std::uint64_t random) {
   return LeaseId((random >> 11) | 1);
 }

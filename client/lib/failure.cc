@@ -49,7 +49,7 @@ Meaning meaning_of(ErrorCode code) {
     case ErrorCode::kNumberOverflow:
       return Meaning::kVerdict;
 
-    // An expired session has forgotten what it answered to an earlier attempt.
+    // An expired session has lost its stored response to any earlier attempt.
     case ErrorCode::kSessionExpired:
     case ErrorCode::kReplyDiscarded:
     case ErrorCode::kInternal:

@@ -5,15 +5,15 @@
 
 namespace coord::internal {
 
-// The same request may succeed later, or at another member.
+// The same request may succeed later or at another member.
 bool is_transient(ErrorCode code);
 
-// The replicated state has answered, and nothing before it gives this answer. In a session it is
-// the answer of every attempt: none has taken effect, and none will.
+// Only the replicated state machine returns this error. Within a session it is the result of every
+// attempt, so none has taken effect and none will.
 bool is_verdict(ErrorCode code);
 
-// The request was found wrong, be it only by the limits or the version of the member that was
-// asked. That says nothing of other attempts.
+// The request was rejected, possibly only because of this member's limits or version. That proves
+// nothing about other attempts.
 bool is_refusal(ErrorCode code);
 
 }  // namespace coord::internal

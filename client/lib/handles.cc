@@ -19,7 +19,7 @@ HoldState::~HoldState() {
 }
 
 WatchState::~WatchState() {
-  // In a forked child the callback would be waited for that its parent was running.
+  // A forked child would wait forever for a callback that was running in its parent.
   if (engine != nullptr && !engine->forked()) live->silence();
   cancel();
 }

@@ -1,5 +1,5 @@
-// What is inside the objects that callers hold. A handle owns nothing of the I/O thread's but
-// refers to it; what has to happen when a handle goes, it submits to the engine.
+// The state behind the public handles (Session, Lock, Watcher, ...). A handle refers to I/O-thread
+// state without managing it: on destruction it submits the cleanup to the Engine.
 #pragma once
 
 #include <memory>
@@ -19,7 +19,7 @@ class SessionState final {
 
   const EnginePtr engine;
   const std::shared_ptr<LiveSession> live;
-  // Closed with the last handle: not so the client's own, which others may be using.
+  // Close the session with its last handle. False for the default session, which is shared.
   bool closes = false;
 };
 
@@ -46,14 +46,14 @@ class WatchState final {
   const std::shared_ptr<LiveWatch> live;
 };
 
-// An observer as the I/O thread knows it. Operations share this and not the handle's state, whose
-// end ends the watch.
+// An observer's I/O-thread state. Operations share this instead of ObserverState, because
+// destroying ObserverState is what cancels the watch.
 struct LiveObserver {
   const std::string election;
   const std::shared_ptr<LiveWatch> watch;
-  // What was told last, if anything was.
+  // The last result returned, if any.
   std::optional<std::optional<LeaderInfo>> told = {};
-  // Something has changed since who leads was asked for with success.
+  // The election has changed since the last successful leader lookup.
   bool stale = false;
 };
 
@@ -67,7 +67,7 @@ class ObserverState final {
   Watcher watcher;
 };
 
-// The one who may look into the public objects.
+// Gives the library access to the private parts of the public classes.
 struct Access {
   static Session session(std::shared_ptr<SessionState> state) { return Session(std::move(state)); }
   static Lock lock(std::shared_ptr<HoldState> state) { return Lock(std::move(state)); }
@@ -85,7 +85,7 @@ struct Access {
   static Client client(EnginePtr engine) { return Client(std::move(engine)); }
 };
 
-// A lambda as a job; it is dropped if the client is gone.
+// A Job that runs a lambda. It is dropped if the client is closed.
 template <class Work>
 class Errand final : public Job {
  public:

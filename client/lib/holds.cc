@@ -9,20 +9,20 @@
 namespace coord::internal {
 namespace {
 
-// One long poll for a place in a queue; short enough that a member which has stopped is noticed.
+// Length of a waiter's long poll: short enough to notice a hung member.
 constexpr milliseconds kPoll{2'000};
 constexpr Duration kPollPatience = milliseconds(2'500);
-// Most holds end sooner than this, and are not worth a request.
+// Most locks are released within this time, so monitoring them earlier would waste a request.
 constexpr Duration kMonitorDelay = milliseconds(100);
 // A holder's long poll lasts a quarter of the TTL, within these bounds.
 constexpr milliseconds kMonitorPollMin{250};
 constexpr milliseconds kMonitorPollMax{30'000};
-// Between two attempts to give a place back; they may fail at once.
+// Delay between attempts to release a lock or leave its queue, which may fail immediately.
 constexpr Duration kLeavePause = milliseconds(100);
 
 struct Standing {
   LockStanding standing;
-  Revision revision;  // that the answering member had applied
+  Revision revision;  // applied by the responding member
 };
 
 kj::Promise<Result<Standing>> ask_standing(Connection& connection, const LockName& lock,
@@ -39,14 +39,14 @@ kj::Promise<Result<Standing>> ask_standing(Connection& connection, const LockNam
 }
 
 bool proves_lost(const Standing& answer, LockToken token) {
-  // A member that has not applied the grant (the token is its revision) knows nothing of it.
+  // A member that has not yet applied the grant (the token is its revision) proves nothing.
   if (answer.revision.value() < token.value()) return false;
   const auto* granted = std::get_if<Granted>(&answer.standing);
   return granted == nullptr || granted->token != token;
 }
 
 Error expired() {
-  return make_error(ErrorCode::kSessionExpired, "the session has ended");
+  return make_error(ErrorCode::kSessionExpired, "the session has expired or was closed");
 }
 
 }  // namespace
@@ -71,7 +71,7 @@ rpc::Task<Result<std::shared_ptr<LiveHold>>> Holds::acquire(Acquire wanted) {
   } else if (!session->alive(environment_.clock())) {
     co_return expired();
   } else if (!session->names.insert(name).second) {
-    co_return make_error(ErrorCode::kLockBusy, "this session holds {} or waits for it already",
+    co_return make_error(ErrorCode::kLockBusy, "this session already holds or is waiting for {}",
                          wanted.lock.name);
   }
 
@@ -88,7 +88,8 @@ rpc::Task<Result<std::shared_ptr<LiveHold>>> Holds::acquire(Acquire wanted) {
     }
     session->names.erase(name);
     if (wanted.stop->given()) {
-      co_return make_error(ErrorCode::kCancelled, "given up before {} was free", wanted.lock.name);
+      co_return make_error(ErrorCode::kCancelled, "the wait for {} was cancelled",
+                           wanted.lock.name);
     }
     co_return make_error(ErrorCode::kLockBusy, "{} is held by somebody else", wanted.lock.name);
   }
@@ -99,7 +100,7 @@ rpc::Task<Result<std::shared_ptr<LiveHold>>> Holds::acquire(Acquire wanted) {
   } else if (session->alive(environment_.clock())) {
     tasks_.add(leave_for_good(wanted.lock, session));
   }
-  // A holder notices a revoked session before the session does, and may be back here at once.
+  // A holder detects a revoked session before the renewal does, and may re-acquire immediately.
   const bool revoked =
       error.code == ErrorCode::kSessionExpired && wanted.session == nullptr && !queued;
   if (!revoked || std::exchange(wanted.retried, true)) co_return error;
@@ -107,8 +108,8 @@ rpc::Task<Result<std::shared_ptr<LiveHold>>> Holds::acquire(Acquire wanted) {
   co_return co_await std::move(again);
 }
 
-// Granted, or not queued (any more), or an error after which the place may or may not be taken.
-// Sets `queued` when it starts to wait.
+// Returns Granted, NotQueued, or an error after which the session may or may not be queued. Sets
+// `queued` when it starts to wait.
 rpc::Task<Result<LockStanding>> Holds::enter(Acquire wanted, std::shared_ptr<LiveSession> session,
                                              bool& queued) {
   const bool waits = !wanted.wait.has_value() || wanted.wait->count() > 0;
@@ -125,15 +126,15 @@ rpc::Task<Result<LockStanding>> Holds::enter(Acquire wanted, std::shared_ptr<Liv
     queued = true;
     standing = co_await await(wanted.lock, session, until, wanted.stop);
     if (!standing.ok() && !is_verdict(standing.error().code)) {
-      // The place in the queue is still there, whatever was wrong with the question.
+      // The poll failed, but the session is still in the queue.
       Error error = standing.error();
       error.outcome = Outcome::kUnknown;
       co_return error;
     }
     if (!standing.ok() || std::holds_alternative<Granted>(*standing)) co_return standing;
     if (std::holds_alternative<Queued>(*standing)) co_return co_await leave(wanted.lock, session);
-    // Not in the queue as far as that member knows. It may lag, or somebody broke the lock: to ask
-    // for the place again is right in both cases, and harmless if it is still ours.
+    // This member does not see us in the queue: it lags, or the lock was broken. Acquiring again is
+    // correct in both cases, and harmless if we are still queued.
     if (!session->alive(environment_.clock())) co_return expired();
   }
 }
@@ -163,7 +164,7 @@ rpc::Task<Result<LockStanding>> Holds::await(LockName lock, std::shared_ptr<Live
 }
 
 rpc::Task<Result<LockStanding>> Holds::leave(LockName lock, std::shared_ptr<LiveSession> session) {
-  // If it was granted meanwhile, it is ours.
+  // If the lock was granted meanwhile, the result is Granted and we keep it.
   CancelWrite write{.lock = lock, .lease = session->id};
   co_return co_await writes_.write(std::move(write), session, milliseconds(0));
 }
@@ -176,7 +177,7 @@ rpc::Task<void> Holds::leave_for_good(LockName lock, std::shared_ptr<LiveSession
     if (!released.ok() && !is_verdict(released.error().code)) continue;
     auto left = co_await leave(lock, session);
     if (!left.ok() && !is_verdict(left.error().code)) continue;
-    // Granted between the two: once more.
+    // Granted between the release and the cancel: release again.
     if (left.ok() && std::holds_alternative<Granted>(*left)) continue;
     break;
   }
@@ -185,7 +186,7 @@ rpc::Task<void> Holds::leave_for_good(LockName lock, std::shared_ptr<LiveSession
 
 rpc::Task<Status> Holds::release(std::shared_ptr<LiveHold> hold, milliseconds timeout) {
   if (hold->gone.exchange(true)) {
-    co_return make_error(ErrorCode::kLockNotHeld, "{} is not held any more", hold->lock.name);
+    co_return make_error(ErrorCode::kLockNotHeld, "{} is no longer held", hold->lock.name);
   }
   auto session = hold->session;
   if (!session->alive(environment_.clock())) co_return expired();
@@ -201,7 +202,7 @@ rpc::Task<Status> Holds::release(std::shared_ptr<LiveHold> hold, milliseconds ti
 
 rpc::Task<Status> Holds::proclaim(std::shared_ptr<LiveHold> hold, std::string value) {
   if (!hold->held(environment_.clock())) {
-    co_return make_error(ErrorCode::kLockNotHeld, "{} is not held any more", hold->lock.name);
+    co_return make_error(ErrorCode::kLockNotHeld, "{} is no longer held", hold->lock.name);
   }
   ProclaimWrite write{.election = hold->lock.name,
                       .lease = hold->session->id,
@@ -239,7 +240,7 @@ rpc::Task<void> Holds::monitor(std::shared_ptr<LiveHold> hold) {
       forget(*hold);
       break;
     }
-    // An older or very busy member answers at once.
+    // An older or overloaded member responds immediately; do not spin.
     const Duration rest = sent + poll - environment_.clock();
     if (rest > Duration(0)) co_await environment_.timer.afterDelay(to_kj(rest));
   }
@@ -251,7 +252,7 @@ void Holds::forget(const LiveHold& hold) {
 }
 
 void Holds::taskFailed(kj::Exception&& exception) {
-  // A waiter whose directory was closed under it: the client is closing.
+  // The client is closing: the Directory was closed while this task waited for a connection.
   (void)exception;
 }
 

@@ -1,10 +1,10 @@
-// Locks and leaderships: acquiring, keeping an eye on, giving back.
+// Locks and leaderships: acquiring, releasing, and detecting that a held lock was broken or its
+// session revoked. Loss through session expiry is detected in sessions.cc.
 //
-// A lease holds a lock, or waits for it, at most once; so within a client each hold of one lock has
-// a session of its own (Sessions::free_for), and first come, first served is the servers' business
-// alone. A name stays taken in its session until a server has confirmed that the place is given
-// back: a request whose outcome is unknown is followed up until the session ends. I/O thread,
-// except what says otherwise.
+// A lease can hold or wait for a given lock only once, so each concurrent request for the same lock
+// uses its own session (Sessions::free_for), and the servers alone order the waiters. The lock name
+// stays reserved in the session until a server confirms the release: after an unknown outcome, the
+// release is retried for as long as the session lives. I/O thread, unless noted.
 #pragma once
 
 #include <kj/async.h>
@@ -42,7 +42,7 @@ class LiveHold final {
   }
 };
 
-// The caller's wish to wait no longer.
+// Cancels the wait for a lock.
 class StopSignal final {
  public:
   void give() {
@@ -50,8 +50,8 @@ class StopSignal final {
     if (waiter_.get() != nullptr) waiter_->fulfill();
   }
   bool given() const { return given_; }
-  // For one at a time: what was returned before is not to be waited for any more. Made only now,
-  // because most locks are had without waiting.
+  // Supports one waiter: a new call invalidates the previous promise. The promise is created lazily
+  // because most locks are acquired without waiting.
   kj::Promise<void> when_given() {
     auto paf = kj::newPromiseAndFulfiller<void>();
     if (given_) paf.fulfiller->fulfill();
@@ -73,10 +73,10 @@ class Holds final : private kj::TaskSet::ErrorHandler {
     LockMode mode = LockMode::kExclusive;
     std::string value;
     std::optional<milliseconds> wait;
-    std::shared_ptr<LiveSession> session;  // null: one of the client's
+    std::shared_ptr<LiveSession> session;  // null: the client chooses one
     milliseconds timeout{0};               // not zero
     std::shared_ptr<StopSignal> stop;      // not null
-    bool retried = false;                  // with another session
+    bool retried = false;                  // already retried in a new session
   };
   rpc::Task<Result<std::shared_ptr<LiveHold>>> acquire(Acquire wanted);
   rpc::Task<Status> release(std::shared_ptr<LiveHold> hold, milliseconds timeout);
@@ -92,9 +92,9 @@ class Holds final : private kj::TaskSet::ErrorHandler {
   rpc::Task<Result<LockStanding>> leave(LockName lock, std::shared_ptr<LiveSession> session);
   rpc::Task<void> leave_for_good(LockName lock, std::shared_ptr<LiveSession> session);
   rpc::Task<void> monitor_new_holds();
-  // Long-polls until the hold ends: an operator can break a lock or revoke its session.
+  // Long-polls while the lock is held, because an operator can break it or revoke its session.
   rpc::Task<void> monitor(std::shared_ptr<LiveHold> hold);
-  // Its place in the lock is free again.
+  // Removes the lock from its session, which can then acquire it again.
   static void forget(const LiveHold& hold);
   void taskFailed(kj::Exception&& exception) override;
 

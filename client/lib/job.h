@@ -1,4 +1,4 @@
-// What crosses from a caller's thread to the I/O thread.
+// Job: a unit of work passed from a caller's thread to the I/O thread.
 #pragma once
 
 #include <memory>
@@ -17,18 +17,18 @@ class Job {
   Job& operator=(const Job&) = delete;
   virtual ~Job() = default;
 
-  // On the I/O thread. The job owns itself from here on.
+  // Called on the I/O thread. The job takes ownership of itself.
   virtual void run(std::unique_ptr<Job> self, Core& core) = 0;
-  // Instead of run(), where there is no I/O thread (any more); any thread.
+  // Called instead of run(), on any thread, if there is no I/O thread.
   virtual void abandon(const Error& reason) = 0;
 
   std::unique_ptr<Job> next_job;
 };
 
-// Why a job was abandoned.
+// The error for jobs abandoned because the client was closed.
 Error client_closed();
 
-// Jobs in order. Not thread-safe by itself.
+// A FIFO queue of jobs. Not thread-safe.
 class JobList {
  public:
   JobList() = default;

@@ -1,5 +1,5 @@
-// A list whose links are inside its elements: no allocation to insert, constant time to remove.
-// Does not own its elements. An element must be out of the list before it is destroyed.
+// Intrusive doubly linked list: inserts without allocating and removes in constant time. It does
+// not own its elements; remove an element before destroying it.
 #pragma once
 
 #include <cstddef>
@@ -25,7 +25,7 @@ class List {
 
   void push_back(T& element) { insert_before(nullptr, element); }
 
-  // Before `position`; null: at the end.
+  // A null `position` appends.
   void insert_before(T* position, T& element) {
     Link<T>& link = element.*kLink;
     CHECK(!link.linked);

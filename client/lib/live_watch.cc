@@ -1,9 +1,10 @@
+// LiveWatch: a watch's position and its buffer of undelivered updates.
 #include "client/lib/watches.h"
 
 namespace coord::internal {
 namespace {
 
-// What waits for a consumer that does not pull, before the member is told to wait.
+// Buffer limit for a consumer that does not pull. Above it, the member is paused.
 constexpr std::size_t kReadyBytesMax = 1024 * 1024;
 constexpr std::size_t kEventOverhead = 128;
 
@@ -34,7 +35,7 @@ void LiveWatch::end_generation() {
 
 void LiveWatch::settle_start(Revision start) {
   accepted_ = true;
-  // Events may have come before the answer that says so; they settled it as well.
+  // Events that arrived before this response have already set the position.
   if (next_.is_zero() && !list_pending_) next_ = start;
 }
 
@@ -56,7 +57,7 @@ void LiveWatch::on_listed(std::vector<KeyValue> listed) {
 
 void LiveWatch::on_list_end(Revision revision) {
   if (!list_pending_) return;
-  on_listed({});  // an empty list has a beginning too
+  on_listed({});  // an empty list also needs kListBegin
   list_pending_ = false;
   next_ = revision.next();
   delivered_of_next_ = 0;
@@ -78,7 +79,7 @@ void LiveWatch::on_events(std::vector<WatchEvent> events, bool partial) {
       seen_ = 0;
     }
     ++seen_;
-    // Delivered by an earlier generation.
+    // Skip events that an earlier subscription delivered.
     if (last < next_ || (last == next_ && seen_ <= delivered_of_next_)) continue;
     if (last > next_) {
       next_ = last;
@@ -106,7 +107,7 @@ void LiveWatch::on_progress(Revision revision) {
   WatchUpdate update;
   update.kind = WatchUpdate::Kind::kProgress;
   update.revision = revision;
-  // Only the newest is of interest to somebody who has fallen behind.
+  // Coalesce progress updates: a slow consumer needs only the newest.
   if (!ready_.empty() && ready_.back().first.kind == WatchUpdate::Kind::kProgress) {
     ready_.back().first = std::move(update);
     return;

@@ -1,4 +1,4 @@
-// The operations that are more than one read or one write, each a coroutine on the I/O loop.
+// Operations that are not a single batched read or write. Each is a coroutine on the event loop.
 #pragma once
 
 #include "client/lib/core.h"

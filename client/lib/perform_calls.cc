@@ -9,7 +9,7 @@
 namespace coord::internal {
 namespace {
 
-// A connection to that very member; made for the occasion if there is none.
+// Returns a connection to that exact endpoint, opening a temporary one if necessary.
 rpc::Task<Result<std::shared_ptr<Connection>>> to_endpoint(Core& core, std::string endpoint,
                                                            Instant deadline) {
   auto connection = core.directory().connected(endpoint);
@@ -25,17 +25,17 @@ rpc::Task<Result<std::shared_ptr<Connection>>> to_endpoint(Core& core, std::stri
       if (error.code == ErrorCode::kUnsupported) error.code = ErrorCode::kUnreachable;
       co_return error;
     }
-    // One that was begun anew at the address of a member would be taken for it.
+    // Do not mistake a new cluster at a member's old address for that member.
     Status status = core.directory().check_cluster(**made);
     if (!status.ok()) co_return status.error();
     co_return made;
   } catch (const kj::Exception&) {
-    // Too late.
+    // Timed out.
   }
   co_return make_error(ErrorCode::kUnreachable, "{}", silence);
 }
 
-// One attempt there and nowhere else.
+// Makes one attempt at that endpoint, without failover.
 template <class T, class Attempt>
 rpc::Task<Result<T>> at_endpoint(Core& core, std::string endpoint, Instant deadline,
                                  Attempt attempt) {
@@ -99,7 +99,7 @@ rpc::Task<Result<Revision>> perform(Core& core, op::RevisionAt op) {
       return Revision(answer.getRevision());
     });
   };
-  // The leader knows which members keep the cluster from noting times.
+  // Ask the leader: it can name the members whose version prevents recording timestamps.
   co_return co_await core.calls().repeat<Revision>({.deadline = deadline}, attempt);
 }
 
@@ -203,8 +203,8 @@ rpc::Task<Result<MemberStatus>> perform(Core& core, op::EndpointStatus op) {
 
 rpc::Task<Result<Revision>> perform(Core& core, op::Compact op) {
   const Instant deadline = core.deadline(op.timeout);
-  // A leader that was asked before may have done it, also one that has refused in the end because
-  // it does not lead any more: then that it is done already is no failure.
+  // An earlier attempt may have compacted, even if that leader then stepped down and returned an
+  // error. So on a retry, kCompacted counts as success.
   const auto asked = std::make_shared<bool>(false);
   const auto attempt = [&core, revision = op.revision, deadline, asked](Connection& connection) {
     auto request = connection.maintenance().compactRequest();

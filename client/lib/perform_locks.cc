@@ -1,3 +1,4 @@
+// Session, lock and election operations.
 #include <algorithm>
 
 #include "client/lib/convert.h"
@@ -8,10 +9,11 @@ namespace coord::internal {
 namespace {
 
 Error no_session() {
-  return make_error(ErrorCode::kSessionExpired, "the session is of another client, or none");
+  return make_error(ErrorCode::kSessionExpired,
+                    "the session is empty or belongs to another client");
 }
 
-// The session of the caller's choice: null if there is none, an error if it is of no use here.
+// Returns the caller's session, null if none was given, or an error if it is another client's.
 Result<std::shared_ptr<LiveSession>> chosen(const Core& core, const Session& session) {
   const auto& state = Access::state(session);
   if (state == nullptr) return std::shared_ptr<LiveSession>();
@@ -30,7 +32,7 @@ rpc::Task<Result<std::shared_ptr<HoldState>>> acquire(Core& core, Holds::Acquire
   if (!live.ok()) co_return live.error();
   wanted.session = std::move(live).value();
   wanted.stop = std::make_shared<StopSignal>();
-  // From whatever thread requests it, to this one.
+  // Forwards a stop request from any thread to the I/O thread.
   const auto on_stop = [engine = core.engine(), signal = std::weak_ptr(wanted.stop)] {
     engine->submit(errand([signal](Core&) {
       if (auto live_signal = signal.lock()) live_signal->give();
@@ -75,7 +77,8 @@ rpc::Task<Result<LeaderInfo>> leader(Core& core, std::string election, Instant d
   co_return make_error(ErrorCode::kNoLeaderElected, "nobody leads {}", election);
 }
 
-// Who leads is asked for so long in any case: somebody who only polls would never be told.
+// Minimum timeout of the leader lookup. Without it, polling with a zero timeout would never
+// succeed.
 constexpr Duration kAskLeaderMin = milliseconds(50);
 
 Instant deadline_within(Core& core, std::optional<Instant> until) {
@@ -190,14 +193,14 @@ rpc::Task<Result<LeaderInfo>> perform(Core& core, op::Leader op) {
 
 rpc::Task<Result<std::optional<LeaderInfo>>> perform(Core& core, op::ObserverNext op) {
   const std::shared_ptr<LiveObserver> live = op.observer->live;
-  // While this waits, the handle alone keeps the watch.
+  // Drop our reference, so that destroying the handle cancels the watch during this wait.
   op.observer.reset();
   LiveObserver& observer = *live;
   const std::optional<Instant> until = op.timeout.has_value()
                                            ? std::optional(core.environment().clock() + *op.timeout)
                                            : std::nullopt;
   while (true) {
-    // The watch says that something has changed; who leads now, the servers say.
+    // The watch only signals a change; the current leader is then read from the servers.
     if (!observer.stale) {
       auto update = co_await core.next(observer.watch, left(core, until));
       if (!update.ok()) co_return update.error();

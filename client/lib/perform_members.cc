@@ -1,4 +1,4 @@
-// Who takes part: each is one call, that waits at the leader until the change is done.
+// Membership operations. A change is one RPC that waits at the leader until it is complete.
 #include <utility>
 #include <variant>
 
@@ -91,7 +91,7 @@ rpc::Task<Result<MemberChanged>> perform(Core& core, op::ChangeMembers op) {
                                  .made = again || answer.getMade()};
           }
           Error error = to_error(answer.getFailure());
-          // Then an earlier attempt may have done it, and if not it is so all the same.
+          // An earlier attempt may have removed the member. Either way, it is gone.
           if (again && !removed.is_zero() && error.code == ErrorCode::kMemberNotFound) {
             return MemberChanged{.member = removed, .made = true};
           }
@@ -129,7 +129,7 @@ rpc::Task<Result<MemberId>> perform(Core& core, op::TransferLeadership op) {
   const Instant deadline = core.deadline(op.timeout);
   MemberId from;
   if (op.target.is_zero()) {
-    // Without a target, an attempt that follows one whose answer was lost would hand over again.
+    // Name the current leader, so that a retry after a lost response does not transfer again.
     const op::Progress question{.timeout = op.timeout};
     auto asking = perform(core, question);
     const auto progress = co_await std::move(asking);

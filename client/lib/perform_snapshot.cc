@@ -8,7 +8,7 @@
 namespace coord::internal {
 namespace {
 
-// A member that sends nothing of a snapshot for so long is given up.
+// Timeout for each snapshot chunk.
 constexpr milliseconds kPieceTime{30'000};
 
 struct OpenSnapshot {
@@ -16,7 +16,7 @@ struct OpenSnapshot {
   ResponseHeader header;
 };
 
-// All pieces, one after the other, each asked for while the one before is taken.
+// Reads all chunks in order, requesting the next one while the sink consumes the current one.
 rpc::Task<Result<std::uint64_t>> read_all(Core& core, schema::SnapshotReader::Client reader,
                                           SnapshotSink sink) {
   using Answer = capnp::Response<schema::SnapshotReader::ReadResults>;
@@ -37,7 +37,7 @@ rpc::Task<Result<std::uint64_t>> read_all(Core& core, schema::SnapshotReader::Cl
     offset += data.size();
     const bool complete = piece.size != 0 && offset >= piece.size;
     if (piece.size != 0 && data.empty() && !complete) {
-      co_return make_error(ErrorCode::kInternal, "the member sends nothing of its snapshot");
+      co_return make_error(ErrorCode::kInternal, "the member sent an empty snapshot chunk");
     }
     if (!complete) asked = ask(offset);
     const Status taken = sink(piece);
@@ -76,8 +76,8 @@ rpc::Task<Result<SnapshotResult>> perform(Core& core, op::ReadSnapshot op) {
   } catch (const kj::Exception& exception) {
     reason = exception.getDescription().cStr();
   }
-  co_return make_error(ErrorCode::kConnectionLost, "the member that sent its snapshot was lost: {}",
-                       reason);
+  co_return make_error(ErrorCode::kConnectionLost,
+                       "the connection was lost while reading the snapshot: {}", reason);
 }
 
 }  // namespace coord::internal

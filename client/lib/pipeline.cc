@@ -8,16 +8,16 @@
 namespace coord::internal {
 namespace {
 
-// Enough for a long network; more would only make each call smaller.
+// Enough for a high-latency network; more would only make each batch smaller.
 constexpr std::size_t kFlightsMax = 32;
-// A request is not sent again when less than this part of its timeout is left.
+// A request is not retried with less than 1/kLastAttempt of its timeout left.
 constexpr int kLastAttempt = 8;
 constexpr milliseconds kPauseMin{5};
 constexpr milliseconds kPauseMax{50};
-// A leader that is alive answers within a few heartbeats, or refuses.
+// A live leader responds or rejects within a few heartbeats.
 constexpr Duration kSuspicion = milliseconds(400);
-// A failed leader has usually been replaced by then. One that is only busy must not be probed all
-// the time by each client that waits for it, so from then on the pauses double.
+// A failed leader has usually been replaced by this time. A leader that is only busy must not be
+// probed constantly by every waiting client, so the probe interval doubles from here on.
 constexpr Duration kSuspicionBackoffFrom = milliseconds(800);
 constexpr Duration kSuspicionPauseMax = seconds(1);
 
@@ -33,7 +33,7 @@ Pipeline::~Pipeline() {
 void Pipeline::submit(std::unique_ptr<Request> request) {
   if (const std::size_t bytes = request->bytes(); bytes > limits::kConfigurableRequestBytesMax) {
     return request->fail(make_error(ErrorCode::kRequestTooLarge,
-                                    "the request has {} bytes, and no server takes more than {}",
+                                    "the request has {} bytes, and no server accepts more than {}",
                                     bytes, limits::kConfigurableRequestBytesMax));
   }
   Request& added = *request.release();
@@ -50,9 +50,9 @@ void Pipeline::flush() {
     }
   }
   while (!queue_.empty() && flights_.size() < kFlightsMax) {
-    if (paused_) return;  // the pause's end flushes
+    if (paused_) return;  // flushed again when the pause ends
     auto connection = parts_.directory.pick(route_);
-    if (connection == nullptr) return;  // the directory calls when there is one
+    if (connection == nullptr) return;  // flushed again when the Directory has one
     Flight& flight = flights_.emplace_back();
     gather(flight);
     if (flight.requests.empty()) {
@@ -81,7 +81,7 @@ std::uint32_t Pipeline::deadline_ms(const Flight& flight) const {
     last = std::max(last, request->deadline);
     all_repeatable &= repeatable(*request);
   }
-  // What is refused for the sake of another one's deadline must be able to go again.
+  // Use the earliest deadline only if the requests that it cuts short can be retried.
   const Duration left = (all_repeatable ? first : last) - flight.sent;
   const auto most = std::chrono::floor<milliseconds>(left * 9 / 10).count();
   return static_cast<std::uint32_t>(std::clamp<std::int64_t>(most, 1, UINT32_MAX));
@@ -124,14 +124,15 @@ void Pipeline::settle(Request& request) {
 }
 
 void Pipeline::on_lost(Flight& flight, const kj::Exception& exception) {
-  // Not a lost connection, but a member that does not know the call.
+  // UNIMPLEMENTED means that the member lacks this RPC, not that the connection was lost.
   const bool unsupported = exception.getType() == kj::Exception::Type::UNIMPLEMENTED;
   for (std::size_t i = 0; i < flight.requests.size(); ++i) {
     auto request = land(flight, i);
     if (request == nullptr) continue;
     if (unsupported) {
-      finish(std::move(request), make_error(ErrorCode::kUnsupported, "{} does not know this call",
-                                            flight.connection->address()));
+      finish(std::move(request),
+             make_error(ErrorCode::kUnsupported, "{} does not support this call",
+                        flight.connection->address()));
       continue;
     }
     Error error = make_error(ErrorCode::kConnectionLost, "the connection to {} was lost: {}",
@@ -153,7 +154,7 @@ void Pipeline::attempt_failed(std::unique_ptr<Request> request, Flight& flight, 
   if (rescue(*request, error)) return requeue(std::move(request));
   const bool again = error.outcome == Outcome::kNotApplied ||
                      (error.outcome == Outcome::kUnknown && repeatable(*request));
-  // An attempt in what little time is left would only make an outcome that is known unknown.
+  // With so little time left, a retry would only turn a known outcome into an unknown one.
   const Duration left = request->deadline - parts_.environment.clock();
   const bool too_late = left < Duration(request->deadline_class) / kLastAttempt;
   if (!again || too_late || !is_transient(error.code)) {
@@ -172,7 +173,7 @@ void Pipeline::attempt_failed(std::unique_ptr<Request> request, Flight& flight, 
 
 void Pipeline::requeue(std::unique_ptr<Request> request) {
   Request& again = *request.release();
-  // Requests go again in the order in which they came first.
+  // Retries keep their original order.
   Request* position = queue_.first();
   while (position != nullptr && position->number < again.number) position = Queue::after(*position);
   queue_.insert_before(position, again);
@@ -191,7 +192,7 @@ void Pipeline::expire(Request& request) {
   if (request.flight != nullptr) {
     request.flight->requests[request.place] = nullptr;
     request.flight = nullptr;
-    // It was sent, and nothing is known of it.
+    // It was sent and has no response.
     request.maybe_delivered = true;
   } else {
     queue_.remove(request);
@@ -232,7 +233,7 @@ void Pipeline::pause(milliseconds at_least) {
 
 void Pipeline::check_flights(Instant now) {
   for (Flight& flight : flights_) {
-    // In order of sending: the first is the oldest.
+    // Batches are in send order, so the rest are younger.
     if (now - flight.sent < kSuspicion) return;
     if (flight.connection->closed()) continue;
     if (now < flight.next_suspicion) return;

@@ -1,9 +1,8 @@
-// Outstanding requests on their way: whatever one turn of the loop has produced goes as one call of
-// many operations, several calls are in flight at once, and what failed without an answer goes
-// again.
+// Pipeline: batches, sends and retries requests. The requests of one loop turn are sent together,
+// and several batches can be in flight at once.
 //
-// One pipeline each for writes, for reads that need the leader, and for reads that any member can
-// answer. A request is in exactly one place: the queue, or a flight. I/O thread.
+// There is one pipeline each for writes, linearizable reads, and reads that any member can serve. A
+// request is in exactly one place: the queue, or a batch in flight. I/O thread.
 #pragma once
 
 #include <kj/async.h>
@@ -19,12 +18,12 @@
 
 namespace coord::internal {
 
-// A call that has been sent. Places of requests that have expired meanwhile are null.
+// One RPC in flight. The slots of requests that have since expired are null.
 struct Flight {
   std::shared_ptr<Connection> connection;
   std::vector<Request*> requests;
   Instant sent;
-  Instant next_suspicion = {};  // its member is not checked on again before that
+  Instant next_suspicion = {};  // earliest time to probe its member again
 };
 
 class Pipeline : private kj::TaskSet::ErrorHandler {
@@ -33,8 +32,8 @@ class Pipeline : private kj::TaskSet::ErrorHandler {
     Environment& environment;
     Directory& directory;
     Deadlines& deadlines;
-    milliseconds timeout;  // of requests that have none of their own
-    // flush() should be called, at the end of this turn.
+    milliseconds timeout;  // default for requests without one
+    // Schedules flush() for the end of this turn.
     std::function<void()> schedule;
   };
 
@@ -43,12 +42,12 @@ class Pipeline : private kj::TaskSet::ErrorHandler {
   Pipeline(const Pipeline&) = delete;
   Pipeline& operator=(const Pipeline&) = delete;
 
-  // Takes it over; it is sent with the next flush().
+  // Queues the request for the next flush().
   void submit(std::unique_ptr<Request> request);
   void flush();
-  // Its time is over (Deadlines).
+  // Fails a request whose deadline has passed. Called by Deadlines.
   void expire(Request& request);
-  // Calls that have been out for long make their connection suspect.
+  // Reports the connection of an overdue batch to Directory::suspect().
   void check_flights(Instant now);
   bool idle() const { return queue_.empty() && flights_.empty(); }
   // Completes everything with kCancelled.
@@ -57,32 +56,32 @@ class Pipeline : private kj::TaskSet::ErrorHandler {
  protected:
   using Queue = List<Request, &Request::queue_link>;
 
-  // Moves requests that may go in one call from the front of the queue into the flight. Nothing is
-  // moved if they cannot go now.
+  // Moves as many requests as fit in one RPC from the front of the queue into the batch; none if
+  // they cannot be sent yet.
   virtual void gather(Flight& flight) = 0;
   virtual void send(Flight& flight) = 0;
-  // May the same request be sent once more, although an earlier attempt may have been received?
+  // Whether the request can be resent even though an earlier attempt may have arrived.
   virtual bool repeatable(const Request& request) const = 0;
-  // What is known of a request that was sent and not answered.
+  // The outcome of a request that was sent but got no response.
   virtual Outcome outcome_in_doubt() const = 0;
-  // It is about to be completed: the last moment to look at it.
+  // Called just before the request is completed.
   virtual void on_finished(Request&) {}
-  // The attempt failed. True: it may go again, as a new one.
+  // Called when an attempt fails. Returns true to requeue the request immediately.
   virtual bool rescue(Request&, const Error&) { return false; }
-  // What a request that could not be sent was waiting for.
+  // The reason why the request could not be sent, if known.
   virtual std::optional<Error> obstacle(const Request&) const { return std::nullopt; }
 
   Queue& queue() { return queue_; }
   void take(Flight& flight);
   Instant now() const { return parts_.environment.clock(); }
   void schedule() { parts_.schedule(); }
-  // What the server is given: less than the requests have left, so that its refusal, which knows
-  // the outcome, arrives before they expire here, which does not.
+  // The server's deadline. It is shorter than the requests' own, so that the server's error, which
+  // has a definite outcome, arrives before they expire here with an unknown one.
   std::uint32_t deadline_ms(const Flight& flight) const;
   void run(Flight& flight, kj::Promise<void> call);
 
-  // For send()'s continuation. Takes a request out of its flight (null: it has expired); it then
-  // goes to one of the others.
+  // For send()'s continuation. Takes a request out of its batch; null if it has expired. Then pass
+  // it to answered(), attempt_failed(), requeue() or finish().
   std::unique_ptr<Request> land(Flight& flight, std::size_t place);
   void answered(Request& request);
   void note_header(const Flight& flight, schema::Header::Reader header);
@@ -103,8 +102,8 @@ class Pipeline : private kj::TaskSet::ErrorHandler {
   Queue queue_;
   std::list<Flight> flights_;
   std::uint64_t next_number_ = 1;
-  // After a refusal that time alone can cure, for a moment. Ended by the timer and not by a look at
-  // the clock, which runs a little ahead of it.
+  // Set during the backoff after a transient error. Cleared by the timer, not by reading the clock,
+  // which runs slightly ahead of the timer.
   bool paused_ = false;
   unsigned refusals_ = 0;
   kj::TaskSet tasks_;

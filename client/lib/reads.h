@@ -1,5 +1,5 @@
-// The pipelines of reads: those that need the leader, and those that any member can answer. Reads
-// that travel together ask for the same consistency and see the same state.
+// The read pipeline, and the encoding of reads. All reads in a batch have the same consistency and
+// see the same state.
 #pragma once
 
 #include "client/lib/pipeline.h"
@@ -16,12 +16,12 @@ class Reads final : public Pipeline {
   bool repeatable(const Request&) const override { return true; }
   Outcome outcome_in_doubt() const override { return Outcome::kNotApplied; }
 
-  // Those before it have filled the response: it goes again at once, further to the front.
+  // If earlier reads filled the response, retry this one immediately, nearer the front of a batch.
   bool rescue(Request& request, const Error& error) override;
 
   void on_answer(Flight& flight, schema::Kv::ReadResults::Reader answer);
 
-  bool some_were_answered_ = false;  // of the call that is being looked at
+  bool some_were_answered_ = false;  // in the response being processed
 };
 
 }  // namespace coord::internal

@@ -1,6 +1,5 @@
-// One outstanding read or write: what it says, where its answer goes, and what is known of its
-// attempts so far. It belongs to the Pipeline that it was given to, until it has been completed.
-// I/O thread.
+// Request: one outstanding read or write, with the state of its attempts. Its Pipeline owns it
+// until it completes. I/O thread.
 #pragma once
 
 #include <cstdint>
@@ -22,25 +21,25 @@ struct Flight;
 
 class Request : public Job {
  public:
-  // Both complete it, once.
+  // Either one completes the request; call only once.
   virtual void fail(Error error) = 0;
   void abandon(const Error& reason) override { fail(reason); }
-  // On the wire, about.
+  // Estimated size on the wire.
   virtual std::size_t bytes() const = 0;
-  // Zero: the client's.
+  // Zero: the client's default.
   virtual milliseconds timeout() const = 0;
 
   Link<Request> queue_link;     // Pipeline: waiting to be sent
   Link<Request> deadline_link;  // Deadlines
   Pipeline* pipeline = nullptr;
-  // The call that it is in, and its place there; null while it waits.
+  // The batch that it is in, and its slot there; null while it is queued.
   Flight* flight = nullptr;
   std::size_t place = 0;
-  // Given in order of arrival; requests that are sent again keep theirs.
+  // Arrival order; unchanged by retries.
   std::uint64_t number = 0;
   Instant deadline{};
   milliseconds deadline_class{0};
-  // What the last attempt was told.
+  // The error from the last attempt.
   std::optional<Error> last_error;
   // An earlier attempt may have reached a server and may still take effect.
   bool maybe_delivered = false;
@@ -52,12 +51,12 @@ class WriteRequest : public Request {
   // `result` is not a failure.
   virtual void answer(schema::WriteResult::Reader result) = 0;
 
-  // Numbered in a session (the client's own if none is given) and repeated until it is answered.
+  // Gets a sequence number in a session (by default the client's) and is retried until answered.
   bool numbered = false;
   std::shared_ptr<LiveSession> session;
-  // Sessions::failures() when it began to wait for the client's own.
+  // Sessions::failures() when it started to wait for the default session.
   std::optional<unsigned> failures_before;
-  // The caller's own choice of session: it is never exchanged for another one.
+  // The caller chose the session, so it is never replaced by another.
   bool bound = false;
   Sequence sequence;
 };

@@ -8,28 +8,29 @@
 namespace coord::internal {
 namespace {
 
-// One attempt; a leader that is alive answers sooner, or refuses.
+// Timeout of one attempt. A live leader responds or rejects sooner.
 constexpr Duration kSessionPatience = seconds(2);
 constexpr Duration kRenewPatienceMin = milliseconds(250);
 constexpr Duration kRevokePatience = seconds(1);
-// How long the client's own session is tried for at a stretch; who waits has a deadline of his own.
+// Length of one round of attempts to open the default session. Waiters have their own deadlines.
 constexpr Duration kOpenOwnFor = seconds(10);
-// Further sessions at once, for locks that are wanted many times by one client.
+// Limit on extra sessions, and so on concurrent requests for one lock from this client.
 constexpr std::size_t kFurtherMax = 4096;
 
-// How often the end of sessions is looked for. Timers do not count the time in which the machine
-// was suspended, so this is also how late a loss is told after that.
+// Interval of the expiry check. Timers do not count time in system suspend, so this also bounds how
+// late a loss is reported after a resume.
 constexpr Duration kExpireInterval = milliseconds(100);
 
-// Replies of that size are acknowledged by an idle client too, with a request that does nothing.
+// Above this size of stored responses, even an idle client acknowledges them, with a no-op write.
 constexpr std::size_t kKeptBytesMax = 64 * 1024;
 
-// For how long a session is believed in. chrony slews a clock by up to 1/12: if the server's runs
-// fast and ours slow by that much, the lease ends after (1 - 1/12) / (1 + 1/12) = 0.846 of its TTL.
+// How long the client treats a session as valid. chrony slews a clock by up to 1/12. If the
+// server's runs that fast and ours that slow, the lease expires after (11/12) / (13/12) = 0.846 of
+// its TTL.
 Duration believed_for(milliseconds ttl) {
   return Duration(ttl) * 5 / 6;
 }
-// Renewals begin early enough for two that fail, also with a short TTL.
+// Renewals start early enough to allow for two failures, even with a short TTL.
 Duration renew_interval(milliseconds ttl) {
   return Duration(ttl) / 4;
 }
@@ -44,7 +45,7 @@ struct Opened {
   Instant sent;
 };
 
-// The only result of a call of one write, or why there is none.
+// Decodes the response to a single lease grant.
 Result<Opened> opened(schema::Kv::WriteResults::Reader answer, Instant sent) {
   if (answer.hasFailure()) return to_error(answer.getFailure());
   const auto results = answer.getResults();
@@ -81,7 +82,7 @@ Sessions::Sessions(Environment& environment, Calls& calls, Options options,
       tasks_(*this) {}
 
 Sessions::~Sessions() {
-  // Who still has one must not believe in it: nobody renews it any more.
+  // Nothing renews the sessions from now on, so surviving handles must see them as lost.
   for (auto& session : std::exchange(open_, {})) {
     session->ended.store(true, std::memory_order_release);
     for (auto& [token, weak] : session->holds) {
@@ -92,11 +93,11 @@ Sessions::~Sessions() {
 }
 
 // ------------------------------------------------------------------------------------------------
-// The client's own, and those beside it
+// The default session and extra sessions
 
 std::shared_ptr<LiveSession> Sessions::own() {
   if (own_ != nullptr && !own_->alive(environment_.clock())) {
-    // Taken away here: one that had ended before it became our own is not lost once more.
+    // Clear own_ here: lose() ignores a session that had ended before it became the default.
     auto expired = std::exchange(own_, nullptr);
     lose(*expired, Loss::kByClock);
   }
@@ -163,8 +164,9 @@ rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::free_for(
   if (!own.ok()) co_return own;
   if (auto session = free_now(name)) co_return session;
   if (further_.size() >= kFurtherMax) {
-    co_return make_error(ErrorCode::kOverloaded, "the lock {} is wanted {} times by this client",
-                         name.second, kFurtherMax);
+    co_return make_error(ErrorCode::kOverloaded,
+                         "this client already holds or waits for the lock {} {} times", name.second,
+                         kFurtherMax);
   }
   auto session = co_await open(own_options(), deadline);
   if (!session.ok()) co_return session;
@@ -195,8 +197,8 @@ rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::open(SessionOptions op
       if (result.ok() && sent + believed_for(result->ttl) <= environment_.clock()) {
         give_up(result->id, result->ttl);
         result = make_error(ErrorCode::kDeadlineExceeded,
-                            "the session was granted too late to be believed in: its TTL of {} ms "
-                            "counts from when it was asked for",
+                            "the session was granted too late to be used: its TTL of {} ms counts "
+                            "from when it was requested",
                             result->ttl.count());
       }
       trouble_ = result.ok() ? std::nullopt : std::optional<Error>(result.error());
@@ -222,9 +224,10 @@ void Sessions::begin(std::shared_ptr<LiveSession> session, Instant sent) {
 
 rpc::Task<Status> Sessions::close(std::shared_ptr<LiveSession> session, Instant deadline) {
   if (session->ended.load()) {
-    co_return make_error(ErrorCode::kSessionExpired, "the session has ended already");
+    co_return make_error(ErrorCode::kSessionExpired,
+                         "the session has already expired or been closed");
   }
-  // Not believed in from before the first server may know.
+  // Invalidate it locally before any server can act on the revocation.
   end(*session);
   std::vector<LeaseId> leases = {session->id};
   co_return co_await revoke(std::move(leases), deadline);
@@ -251,7 +254,7 @@ rpc::Task<Status> Sessions::revoke(std::vector<LeaseId> leases, Instant deadline
       for (const auto result : answer.getResults()) {
         if (!result.isFailure()) continue;
         Error error = to_error(result.getFailure());
-        // Gone is gone: an earlier attempt of this, or its end.
+        // Already revoked by an earlier attempt, or expired: that is success.
         if (error.code != ErrorCode::kLeaseNotFound) return error;
       }
       return Done();
@@ -270,7 +273,7 @@ rpc::Task<Status> Sessions::revoke(std::vector<LeaseId> leases, Instant deadline
 
 rpc::Task<void> Sessions::renew(std::shared_ptr<LiveSession> session) {
   const Duration interval = renew_interval(session->ttl);
-  // Renewals are gathered by the server for up to a tenth of the TTL.
+  // The server batches renewals for up to a tenth of the TTL.
   const Duration patience = renew_patience(session->ttl);
   while (true) {
     co_await environment_.timer.afterDelay(to_kj(interval));
@@ -312,7 +315,7 @@ rpc::Task<void> Sessions::renew(std::shared_ptr<LiveSession> session) {
 }
 
 void Sessions::extend(LiveSession& session, Instant sent) {
-  // What was lost stays lost, also if nobody has looked yet.
+  // An expired session stays expired, even if the expiry has not been noticed yet.
   if (!session.alive(environment_.clock())) return lose(session, Loss::kByClock);
   const auto until = (sent + believed_for(session.ttl)).time_since_epoch().count();
   if (until > session.believed_until_ns.load()) {
@@ -348,7 +351,8 @@ void Sessions::lose(LiveSession& session, Loss loss) {
   tasks_.add(give_up_answered(lost));
 }
 
-// What became of its outstanding writes is known to the servers only as long as it lives there.
+// Delays the revocation: the servers remember the outcomes of outstanding writes only while the
+// session exists.
 rpc::Task<void> Sessions::give_up_answered(std::shared_ptr<LiveSession> session) {
   const Instant until = environment_.clock() + Duration(session->ttl);
   while (session->has_outstanding() && environment_.clock() < until) {
@@ -379,7 +383,7 @@ rpc::Task<void> Sessions::acknowledge(std::shared_ptr<LiveSession> session) {
   session->answered(sequence);
 }
 
-// The servers may let it live a little longer; who waits for its locks need not.
+// Revokes a lost session, so that waiters for its locks need not wait until it expires.
 void Sessions::give_up(LeaseId id, milliseconds ttl) {
   std::vector<LeaseId> leases = {id};
   tasks_.add(
@@ -403,7 +407,7 @@ void Sessions::end(LiveSession& session) {
 }
 
 void Sessions::taskFailed(kj::Exception&& exception) {
-  // A waiter whose directory was closed under it: the client is closing.
+  // The client is closing: the Directory was closed while this task waited for a connection.
   (void)exception;
 }
 

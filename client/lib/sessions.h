@@ -1,14 +1,13 @@
-// The sessions of this client, and their renewal.
+// The client's sessions: opening, renewal and expiry. I/O thread, unless noted.
 //
-// A session is opened by granting a lease under a random id, sent once: if the answer is lost,
-// another attempt takes another id, and the first, if it was granted, ends by itself. (An attempt
-// repeated under one id could arrive when that session has lived and expired, and bring it back
-// without its memory of what was answered: a write that was still on its way would apply twice.)
+// A session is opened by granting a lease with a random id, and each id is sent only once. If the
+// response is lost, the retry uses a new id and the first lease expires unused. A retry with the
+// same id could arrive after that session had expired and recreate it without its deduplication
+// state, so that a delayed write would apply twice.
 //
-// A session is believed in for five sixths of its TTL from when the last acknowledged renewal was
-// *sent*, as the clocks here and there may run at different rates; after that it is lost, whatever
-// a server may say later. Renewals go out every quarter of the TTL. I/O thread, except what says
-// otherwise.
+// A session is valid for five sixths of its TTL after the last acknowledged renewal was *sent*,
+// which allows for different clock rates. After that it is lost, whatever a server responds later.
+// Renewals are sent every quarter of the TTL.
 #pragma once
 
 #include <kj/async.h>
@@ -32,7 +31,7 @@ namespace coord::internal {
 
 class LiveHold;
 
-// A session as the I/O thread knows it.
+// A session's I/O-thread state.
 class LiveSession final {
  public:
   LiveSession(LeaseId id, milliseconds ttl, std::string name)
@@ -55,23 +54,23 @@ class LiveSession final {
     return Instant(Duration(believed_until_ns.load(std::memory_order_acquire)));
   }
 
-  // Requests are numbered from 1; all below the first outstanding have been answered.
+  // Sequence numbers start at 1. All below first_outstanding() have been answered.
   Sequence take_sequence();
   void answered(Sequence sequence);
   Sequence first_outstanding() const { return first_outstanding_; }
   bool has_outstanding() const { return !answered_.empty(); }
-  // Of answers since the last request: the servers keep them until another one acknowledges them.
+  // Size of the responses that the servers must store until the next request acknowledges them.
   std::size_t kept_bytes = 0;
 
-  // Locks (and elections) in which it has a hold or a place in the queue: at most one each.
+  // Locks and elections that this session holds or waits for, each at most once.
   std::set<std::pair<bool, std::string>> names;
-  // Those of its holds that were not given back, to be told of its end.
+  // Unreleased locks, to notify when the session is lost or closed.
   std::map<LockToken, std::weak_ptr<LiveHold>> holds;
   Instant last_used{};
 
  private:
   Sequence first_outstanding_{1};
-  std::deque<bool> answered_;  // of first_outstanding_ and those after it
+  std::deque<bool> answered_;  // indexed from first_outstanding_
 };
 
 class Sessions final : private kj::TaskSet::ErrorHandler {
@@ -80,31 +79,31 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
     milliseconds ttl;
     std::string name;
   };
-  // `changed`: writes that wait for the client's own session may go (or fail).
+  // `changed` is called when writes that wait for the default session can proceed or fail.
   Sessions(Environment& environment, Calls& calls, Options options, std::function<void()> changed);
   ~Sessions();
 
-  // The client's own. Null: it is being opened, and changed() will be called.
+  // The default session. Null while it is being opened; `changed` is then called later.
   std::shared_ptr<LiveSession> own();
-  // How often it could not be opened for a reason that another attempt does not cure, and the last
-  // reason: who has waited for it since before that fails.
+  // The number of non-transient failures to open the default session, and the last error. A waiter
+  // fails with that error if the count rises during its wait.
   unsigned failures() const { return failures_; }
   const Error& failure() const { return failure_; }
   rpc::Task<Result<std::shared_ptr<LiveSession>>> wait_for_own(Instant deadline);
-  // One that has no place in that lock's queue: the own one, or a further one.
+  // Reserves `name` in a session that neither holds nor waits for it: the default or an extra one.
   rpc::Task<Result<std::shared_ptr<LiveSession>>> free_for(std::pair<bool, std::string> name,
                                                            Instant deadline);
-  // The same if one is open already; null otherwise.
+  // The same, but returns null instead of opening a session.
   std::shared_ptr<LiveSession> free_now(const std::pair<bool, std::string>& name);
 
   rpc::Task<Result<std::shared_ptr<LiveSession>>> open(SessionOptions options, Instant deadline);
   rpc::Task<Status> close(std::shared_ptr<LiveSession> session, Instant deadline);
-  // It is over: by the clock, or a server said so.
+  // Marks a session as lost, because the local clock or a server says it has expired.
   enum class Loss : std::uint8_t { kByClock, kByServer };
   void lose(LiveSession& session, Loss loss);
-  // Why the client's own session is not open yet, if something is wrong.
+  // The error from the last attempt to open a session, if it failed.
   const std::optional<Error>& trouble() const { return trouble_; }
-  // Revokes all that are open; when the client closes.
+  // Revokes all open sessions. Called when the client closes.
   rpc::Task<void> close_all(Instant deadline);
 
  private:
@@ -133,7 +132,7 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   std::optional<Error> trouble_;
   std::vector<kj::Own<kj::PromiseFulfiller<void>>> waiters_;
   std::vector<std::shared_ptr<LiveSession>> open_;
-  // Opened by the client itself, beside its own, for locks that one session cannot hold twice.
+  // Extra sessions for concurrent requests for one lock, which a session cannot hold twice.
   std::vector<std::shared_ptr<LiveSession>> further_;
   kj::TaskSet tasks_;
 };

@@ -1,3 +1,4 @@
+// internal::start(): wraps each operation in a Job and submits it to the Engine.
 #include "client/lib/engine.h"
 #include "client/lib/environment.h"
 #include "client/lib/handles.h"
@@ -8,7 +9,7 @@
 namespace coord::internal {
 namespace {
 
-// An operation that is a coroutine, on its way to the I/O thread.
+// Runs an operation's perform() coroutine on the I/O thread.
 template <class Op>
 class CoroutineJob final : public Job {
  public:
@@ -70,12 +71,12 @@ std::unique_ptr<Job> make_job(Op op, CompletionPtr<typename Op::Response> comple
 template <class Op>
 void start(const EnginePtr& engine, Op op, CompletionPtr<typename Op::Response> completion) {
   if (engine == nullptr) {
-    return complete(
-        std::move(completion),
-        make_error(ErrorCode::kInvalidArgument, "the object is empty: nothing held, no client"));
+    return complete(std::move(completion),
+                    make_error(ErrorCode::kInvalidArgument,
+                               "the object is empty (default-constructed or moved from)"));
   }
   if constexpr (std::is_same_v<Op, op::LeaseGrant>) {
-    // So that an answer that got lost does not leave a lease that nobody knows.
+    // Choose the id here, so that a lost response cannot leave a lease with an unknown id.
     if (op.options.id.is_zero()) op.options.id = random_lease_id(engine->random());
   }
   engine->submit(make_job(std::move(op), std::move(completion)));

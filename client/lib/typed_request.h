@@ -1,4 +1,4 @@
-// Requests for each kind of operation, and the completions that lead back into coroutines.
+// Request implementations for each operation type, and a Completion that resumes a coroutine.
 #pragma once
 
 #include <kj/async.h>
@@ -12,7 +12,7 @@
 
 namespace coord::internal {
 
-// What a decoder says, also if the bytes make no sense.
+// Runs a decoder, and turns a malformed response into an error.
 template <class Response, class Decode>
 Response decode_or_fail(Decode decode) {
   std::string reason;
@@ -21,7 +21,7 @@ Response decode_or_fail(Decode decode) {
   } catch (const kj::Exception& exception) {
     reason = exception.getDescription().cStr();
   }
-  Error error = make_error(ErrorCode::kInternal, "the answer cannot be understood: {}", reason);
+  Error error = make_error(ErrorCode::kInternal, "the response is malformed: {}", reason);
   error.outcome = Outcome::kApplied;
   return error;
 }
@@ -37,14 +37,14 @@ milliseconds timeout_of(const Op& op) {
   }
 }
 
-// Why a write with that guard is in vain: it is that of a Lock which holds nothing. A server would
-// take a token of zero for no guard at all.
+// Rejects the guard of a Lock that holds nothing. The client must check this, because a server
+// treats a zero token as no guard.
 inline std::optional<Error> trouble_of(const Guard& guard) {
   const bool none = guard.lock == LockName() && guard.token.is_zero();
   if (none || (!guard.token.is_zero() && guard.token != Guard::kNobody)) return std::nullopt;
   return make_error(ErrorCode::kStaleToken,
-                    "the guard is of no lock that is held{}: the object that gave it was empty, "
-                    "moved from, released, or had lost its lock",
+                    "the guard does not belong to a held lock{}: its Lock or Leadership was empty, "
+                    "moved from, released or lost",
                     guard.lock.name.empty() ? "" : fmt::format(" ({:?})", guard.lock.name));
 }
 
@@ -134,7 +134,7 @@ class TypedRead final : public ReadRequest {
   CompletionPtr<Response> completion_;
 };
 
-// Back into a coroutine.
+// A Completion that fulfills a KJ promise.
 template <class Response>
 class Fulfilment final : public Completion<Response> {
  public:

@@ -5,7 +5,7 @@
 namespace coord {
 namespace {
 
-// Without its port it would be one.
+// True if the text would be an endpoint with a port appended.
 bool is_host(std::string_view text) {
   return !text.empty() && text.find_first_of(" :/\t[]") == std::string_view::npos;
 }
@@ -54,7 +54,7 @@ std::string_view to_string(MemberRole role) {
 }
 
 std::string GetResult::value() const {
-  CHECK(found(), "value() of a key that does not exist; look at found() first, or use value_or()");
+  CHECK(found(), "value() of a key that does not exist; check found() first, or use value_or()");
   return record->value;
 }
 

@@ -9,8 +9,8 @@
 namespace coord::internal {
 namespace {
 
-// Asked of the server where the caller does not say: a watch that hears nothing for several times
-// as long is opened elsewhere.
+// Default progress interval. A watch that receives nothing for several intervals is reopened on
+// another member.
 constexpr milliseconds kProgressDefault{2'000};
 constexpr Duration kSilenceMin = seconds(1);
 constexpr milliseconds kWatchPatience{2'000};
@@ -35,16 +35,16 @@ void note_answer(Directory& directory, const std::weak_ptr<Connection>& connecti
 
 }  // namespace
 
-// One watch at one member. Shared between the coroutine that waits for its end and the sink.
+// One watch on one member. Shared by the sink and the coroutine that waits for the watch to end.
 struct Watches::Subscription {
   std::shared_ptr<LiveWatch> watch;
   Instant last_heard;
   std::optional<Error> failure = {};
   kj::Own<kj::PromiseFulfiller<void>> over = {};
-  // Dropping it ends the watch at the member.
+  // Dropping this cancels the watch on the member.
   kj::Maybe<schema::WatchHandle::Client> handle = {};
-  // The watch has gone on elsewhere. What is still on its way would be counted with what comes from
-  // there.
+  // The watch has moved on. Late batches must be ignored, or they would be counted together with
+  // those of the new subscription.
   bool left = false;
 
   void take(schema::WatchBatch::Reader batch) {
@@ -75,14 +75,14 @@ struct Watches::Subscription {
     KJ_IF_MAYBE (known, handle) {
       auto request = known->holdRequest();
       request.setHeld(held);
-      // If it fails, the connection is gone or the watch is over, and both are noticed.
+      // A failure means that the connection or the watch is gone. Both are detected elsewhere.
       request.send().ignoreResult().detach([](kj::Exception&&) {});
     }
   }
 };
 
-// Where a member delivers to that has one sink for each watch. Lives as long as the member refers
-// to it.
+// The sink of a single watch, for members without shared sinks. Lives while the member refers to
+// it.
 class Watches::OwnSink final : public schema::WatchSink::Server {
  public:
   OwnSink(std::shared_ptr<Subscription> subscription, Environment& environment,
@@ -99,7 +99,7 @@ class Watches::OwnSink final : public schema::WatchSink::Server {
     subscription_->last_heard = environment_.clock();
     subscription_->take(batch);
     if (subscription_->left || !subscription_->watch->full()) return kj::READY_NOW;
-    // Its silence counts from when it may go on.
+    // Restart the idle timeout when the member is allowed to send again.
     return subscription_->watch->room().then(
         [subscription = subscription_, &environment = environment_] {
           subscription->last_heard = environment.clock();
@@ -123,7 +123,7 @@ struct Watches::Group {
   std::weak_ptr<Connection> connection;
   std::map<std::uint32_t, std::shared_ptr<Subscription>> subscriptions = {};
   std::uint32_t last_number = 0;
-  // What is opened by it delivers to the shared sink.
+  // Watches opened through this capability deliver to the shared sink.
   std::optional<schema::Watch::Client> door = {};
 };
 
@@ -155,7 +155,7 @@ class Watches::SharedSink final : public schema::WatchSink::Server {
   }
 
  private:
-  // The others go on.
+  // Pauses one watch at the member. The others on this sink continue.
   void hold(const std::shared_ptr<Subscription>& subscription) {
     subscription->hold(true);
     subscription->watch->room()
@@ -218,7 +218,7 @@ rpc::Task<void> Watches::time_out(std::shared_ptr<LiveWatch> watch, std::uint64_
   co_await environment_.timer.afterDelay(to_kj(timeout));
   if (watch->pulling() && watch->pull_number() == pull) {
     watch->give_up_pull(
-        make_error(ErrorCode::kDeadlineExceeded, "nothing happened within {} ms", timeout.count()));
+        make_error(ErrorCode::kDeadlineExceeded, "no update within {} ms", timeout.count()));
   }
 }
 
@@ -289,10 +289,10 @@ rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
     } else {
       watch->settle_start(Revision(answer.getStartRevision()));
       subscription->handle = answer.getHandle();
-      // It may have become too much before the answer was looked at.
+      // The buffer may have filled before this response was processed.
       if (group != nullptr && watch->holds_back()) subscription->hold(true);
       while (!watch->ended()) {
-        // The silence of a member that we hold back says nothing.
+        // A member under backpressure is expected to be silent.
         if (watch->holds_back()) subscription->last_heard = environment_.clock();
         const Duration silence = environment_.clock() - subscription->last_heard;
         if (silence >= silence_max) break;
@@ -318,7 +318,7 @@ rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
     if (!failure.has_value()) co_return false;
   }
   if (failure.has_value() && failure->code == ErrorCode::kFutureRevision) {
-    // What one member has delivered exists, though another one may lag.
+    // A position that came from a member exists, so this member is only lagging.
     bool future = false;
     if (!watch->position_is_known()) {
       future = co_await is_future(connection, watch->next_revision());
@@ -328,9 +328,9 @@ rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
       co_return false;
     }
   }
-  // It has lost touch with the majority: somebody else has not, perhaps one that is not connected.
+  // This member has lost contact with the majority. Another, perhaps unconnected, one may not have.
   if (failure.has_value() && failure->code == ErrorCode::kNoQuorum) directory_.seek_others();
-  // A consumer that holds us back must not keep a sink of ours from ending.
+  // Ending the watch also lifts backpressure, so that a slow consumer cannot keep the sink alive.
   if (failure.has_value() && !is_transient(failure->code)) watch->end(std::move(*failure));
   co_return !failure.has_value();
 }
@@ -364,13 +364,13 @@ rpc::Task<bool> Watches::is_future(std::shared_ptr<Connection> connection, Revis
         kj::Promise<capnp::Response<schema::Kv::ReadResults>>(request.send()));
     co_return !answer.hasFailure() && Revision(answer.getHeader().getRevision()).next() < from;
   } catch (const kj::Exception&) {
-    // Then nobody has said so.
+    // Not confirmed, so assume that the member is lagging.
   }
   co_return false;
 }
 
 void Watches::taskFailed(kj::Exception&& exception) {
-  // A waiter whose directory was closed under it: the client is closing.
+  // The client is closing: the Directory was closed while this task waited for a connection.
   (void)exception;
 }
 

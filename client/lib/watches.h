@@ -1,9 +1,9 @@
-// Watches that resume: each is a coroutine that keeps one watch open at some member, and remembers
-// exactly which events its consumer has been given.
+// Resumable watches. Each is a coroutine that keeps a watch open on some member and tracks exactly
+// which events it has delivered.
 //
-// The position is (next revision that is not whole, events of it that were delivered). Members
-// agree on the order of the events of a revision, so a watch that is opened anew at that revision
-// skips that many and goes on. I/O thread.
+// The position is (first incomplete revision, number of its events delivered). All members order
+// the events of a revision identically, so a watch reopened at that revision skips that many events
+// and continues. I/O thread.
 #pragma once
 
 #include <kj/async.h>
@@ -34,43 +34,43 @@ class LiveWatch final {
   const std::vector<KeyRange>& ranges() const { return ranges_; }
   const WatchOptions& options() const { return options_; }
 
-  // What a member is to be asked for, to go on.
+  // Where to resume.
   Revision next_revision() const { return next_; }
   bool list_pending() const { return list_pending_; }
-  // That everything before that revision exists was said by a member, and not only by the caller.
+  // True if a member, not just the caller, has confirmed that all earlier revisions exist.
   bool position_is_known() const { return accepted_ || next_ != options_.from; }
 
-  // A member is asked to serve it, from where it is.
+  // Starts a subscription to one member, from the current position.
   void begin_generation();
-  // That member has been left: nothing of it waits for room any more.
+  // Ends that subscription and fulfills its pending room() promises.
   void end_generation();
-  // A member serves it, from that revision on. "From now on" is settled by the first member, once:
-  // a later resumption must not leave out what happened between.
+  // Records that a member accepted the watch from `start`. Only the first member decides what "from
+  // now" means; otherwise a resumed watch would miss the events in between.
   void settle_start(Revision start);
   void on_listed(std::vector<KeyValue> listed);
   void on_list_end(Revision revision);
-  // Whole revisions, unless partial: then more of the last one follows.
+  // Takes whole revisions, unless `partial`: then more events of the last revision follow.
   void on_events(std::vector<WatchEvent> events, bool partial);
   void on_progress(Revision revision);
-  // Nothing comes after that.
+  // Ends the watch. The consumer receives the error after any buffered updates.
   void end(Error error);
   bool ended() const { return error_.has_value(); }
 
-  // More waits for the consumer than may; room() is fulfilled when much less does.
+  // Backpressure: full() when the buffer exceeds its limit; room() resolves at half the limit.
   bool full() const;
   kj::Promise<void> room();
-  // The member waits for room().
+  // True while the member is waiting for room().
   bool holds_back() const { return !room_.empty(); }
 
-  // At most one at a time; null: it is answered already.
+  // Requests the next update. At most one pull can be pending.
   void pull(CompletionPtr<Result<WatchUpdate>> completion);
   bool pulling() const { return puller_ != nullptr; }
-  // The pull that waits is answered with that error, and the watch goes on.
+  // Fails the pending pull. The watch continues.
   void give_up_pull(Error error);
-  // Which pull waits, so that a timeout ends only its own.
+  // Identifies the pending pull, so that a timeout cannot fail a later one.
   std::uint64_t pull_number() const { return pull_number_; }
 
-  // Any thread: the callback is not called any more, see WatchPush::close().
+  // Any thread. Stops further callbacks: see WatchPush::close().
   void silence() { push_.close(); }
 
   // Asks the coroutine to stop.
@@ -90,7 +90,7 @@ class LiveWatch final {
   std::size_t delivered_of_next_ = 0;
   bool accepted_ = false;  // by some member
   bool list_pending_;
-  // Of the present generation: the list has begun; how many events of `seen_revision_` came.
+  // Per subscription: whether the list has begun, and how many events of `seen_revision_` arrived.
   bool list_begun_ = false;
   Revision seen_revision_;
   std::size_t seen_ = 0;
@@ -115,7 +115,7 @@ class Watches final : private kj::TaskSet::ErrorHandler {
   void next(std::shared_ptr<LiveWatch> watch, std::optional<milliseconds> timeout,
             CompletionPtr<Result<WatchUpdate>> completion);
   void close();
-  // No callback is called any more.
+  // Stops the callbacks of all watches.
   void silence();
 
  private:
@@ -125,11 +125,11 @@ class Watches final : private kj::TaskSet::ErrorHandler {
   class SharedSink;
 
   rpc::Task<void> run(std::shared_ptr<LiveWatch> watch);
-  // One stay at one member. Says whether it was of any use.
+  // Runs one subscription to one member. Returns false if it failed, so that the caller backs off.
   rpc::Task<bool> serve(std::shared_ptr<LiveWatch> watch, std::shared_ptr<Connection> connection);
-  // Null: the member is of the first release, and every watch there has a sink of its own.
+  // Returns null for a member of the first release, which needs one sink per watch.
   std::shared_ptr<Group> group_of(const std::shared_ptr<Connection>& connection);
-  // Whether the cluster has not come so far, and not only the member that said so.
+  // True if the cluster, not just this member, has not reached the revision before `from`.
   rpc::Task<bool> is_future(std::shared_ptr<Connection> connection, Revision from);
   rpc::Task<void> time_out(std::shared_ptr<LiveWatch> watch, std::uint64_t pull,
                            milliseconds timeout);

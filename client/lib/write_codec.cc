@@ -8,7 +8,7 @@
 namespace coord::internal {
 namespace {
 
-// Words of structure around the bytes of one write; generous, as bytes_of() is a bound.
+// Encoding overhead per write, in bytes. Generous, because bytes_of() must be an upper bound.
 constexpr std::size_t kWriteOverhead = 200;
 
 template <class... Ts>
@@ -19,7 +19,7 @@ template <class... Ts>
 Overloaded(Ts...) -> Overloaded<Ts...>;
 
 Error mismatch() {
-  Error error = make_error(ErrorCode::kInternal, "the server answered another request");
+  Error error = make_error(ErrorCode::kInternal, "the response does not match the request");
   error.outcome = Outcome::kUnknown;
   return error;
 }

@@ -1,7 +1,7 @@
-// Each kind of write, to the wire and back: encode() fills a schema::Write, decode() makes the
-// response of its result (which is not a failure), bytes_of() estimates its size on the wire.
+// Wire encoding of writes. encode() fills a schema::Write, decode() converts a successful result,
+// and bytes_of() estimates the encoded size.
 //
-// Beside the operations of the public headers there are those that the library makes itself.
+// Covers the public operations and the lock writes that the library issues itself.
 #pragma once
 
 #include <cstddef>
@@ -13,7 +13,7 @@
 
 namespace coord::internal {
 
-// Where a session stands with a lock.
+// A session's status with respect to one lock.
 struct Granted {
   LockToken token;
 };
@@ -74,7 +74,7 @@ std::size_t bytes_of(const CancelWrite& op);
 std::size_t bytes_of(const ReleaseWrite& op);
 std::size_t bytes_of(const ProclaimWrite& op);
 
-// The second argument only says which one.
+// The second argument only selects the overload.
 Result<PutResult> decode(schema::WriteResult::Reader result, const op::Put&);
 Result<DeleteResult> decode(schema::WriteResult::Reader result, const op::Delete&);
 Result<CasResult> decode(schema::WriteResult::Reader result, const op::Cas&);

@@ -9,7 +9,7 @@ namespace coord::internal {
 namespace {
 
 constexpr std::size_t kCallWritesMax = 64;
-// Well below what any server takes, as sizes are estimates.
+// Well below the smallest limit that a server can have, because sizes are estimates.
 constexpr std::size_t kWriteCallBytesMax = limits::kConfigurableRequestBytesMin / 4 * 3;
 
 WriteRequest& as_write(Request& request) {
@@ -32,7 +32,7 @@ void Writes::gather(Flight& flight) {
   }
 }
 
-// False: it cannot go before there is a session.
+// Assigns a sequence number. Returns false if the write must wait for a session.
 bool Writes::number(WriteRequest& request) {
   if (!request.sequence.is_zero()) return true;
   if (request.session == nullptr) {
@@ -120,8 +120,8 @@ bool Writes::rescue(Request& request, const Error& error) {
   WriteRequest& write = as_write(request);
   if (!write.numbered) return false;
   sessions_.lose(*write.session, Sessions::Loss::kByServer);
-  // Refused, and never sent before: it may be numbered in the next session. One that was sent
-  // before may have been applied, and its answer forgotten with the session.
+  // A write with no attempt in doubt can move to the next session. Otherwise it may have been
+  // applied, and its stored response was lost with the session.
   if (write.bound || write.maybe_delivered) return false;
   write.session->answered(write.sequence);
   write.session = nullptr;

@@ -1,4 +1,4 @@
-// The pipeline of writes: numbered in a session, gathered into Kv.write calls.
+// The write pipeline: assigns session sequence numbers and batches writes into Kv.write calls.
 #pragma once
 
 #include "client/lib/pipeline.h"
@@ -11,7 +11,7 @@ class Writes final : public Pipeline {
   Writes(Parts parts, Sessions& sessions)
       : Pipeline(std::move(parts), Route::kLeader), sessions_(sessions) {}
 
-  // For the library's own: numbered in that session. A timeout of zero is the client's.
+  // Sends one of the library's own writes in `session`. A zero timeout means the client's default.
   template <class Op>
   kj::Promise<typename Op::Response> write(Op op, std::shared_ptr<LiveSession> session,
                                            milliseconds timeout);

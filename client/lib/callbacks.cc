@@ -6,7 +6,7 @@
 
 namespace coord::internal {
 
-void end_for_exception(std::string_view callback) {
+void abort_on_exception(std::string_view callback) {
   std::string thrown = "(not a std::exception)";
   try {
     throw;
@@ -39,7 +39,7 @@ void WatchPush::call(Result<WatchUpdate> update) {
   try {
     callback_(std::move(update));
   } catch (...) {
-    end_for_exception("the callback of the watch on " + name_);
+    abort_on_exception("the callback of the watch on " + name_);
   }
   // Destroy the callback after it has returned and outside the mutex: it may own the Watcher.
   WatchCallback unused;

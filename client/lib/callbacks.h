@@ -17,7 +17,7 @@ namespace coord::internal {
 
 // Call in a catch block. Prints the callback and its exception, then aborts: the thread belongs to
 // the library, so there is no caller to propagate to.
-[[noreturn]] void end_for_exception(std::string_view callback);
+[[noreturn]] void abort_on_exception(std::string_view callback);
 // Extracts the handler type, e.g. "main()::<lambda(...)>", from Completion::name().
 std::string handler_of(const char* name);
 
@@ -26,7 +26,7 @@ void complete(CompletionPtr<Response> completion, std::type_identity_t<Response>
   try {
     completion->complete(std::move(response));
   } catch (...) {
-    end_for_exception(handler_of(completion->name()));
+    abort_on_exception(handler_of(completion->name()));
   }
 }
 

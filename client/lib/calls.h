@@ -19,9 +19,9 @@
 namespace coord::internal {
 
 // Default timeout of one attempt, after which another member is tried.
-constexpr Duration kCallPatience = seconds(1);
-// A mutating call is not retried with less than 1/kLastTry of its timeout left.
-constexpr int kLastTry = 8;
+constexpr Duration kAttemptTimeout = seconds(1);
+// A mutating call is not retried with less than 1/kLastAttemptDivisor of its timeout left.
+constexpr int kLastAttemptDivisor = 8;
 // Bounds pagination, whatever a server responds.
 constexpr std::size_t kPagesMax = 100'000;
 
@@ -33,7 +33,7 @@ inline std::uint32_t server_deadline_ms(Instant deadline, Instant now) {
 
 // Counts the attempts of a mutating call that may have taken effect, or still may: those sent and
 // not reported as unapplied. The response to a later attempt proves nothing about them.
-class Doubt final {
+class InDoubtAttempts final {
  public:
   // An attempt was sent.
   void begin() { ++open_; }
@@ -49,7 +49,7 @@ struct Call {
   Route route = Route::kLeader;
   Instant deadline;
   // An attempt that takes longer is abandoned and retried.
-  Duration patience = kCallPatience;
+  Duration attempt_timeout = kAttemptTimeout;
   // The call can change state, so a failure must report the outcome of all attempts together.
   bool changes = false;
   // Normally kUnreachable and kDeadlineExceeded concern the member that was asked, so they are
@@ -77,8 +77,8 @@ class Calls final {
   // may be called many times. In the form `attempt(Connection&, bool again)`, `again` means that an
   // earlier attempt may have taken effect.
   template <class T, class Attempt>
-  rpc::Task<Result<T>> repeat(Call call, Attempt attempt) {
-    Doubt doubt;
+  rpc::Task<Result<T>> retry(Call call, Attempt attempt) {
+    InDoubtAttempts in_doubt;
     const Duration whole = call.deadline - environment_.clock();
     Error last = make_error(ErrorCode::kUnreachable, "no member was reached");
     for (unsigned tries = 0;; ++tries) {
@@ -87,23 +87,24 @@ class Calls final {
         connection = co_await environment_.timer.timeoutAfter(
             left(call.deadline), directory_.wait_for(call.route).promise());
       } catch (const kj::Exception& exception) {
-        co_return judged(doubt, nowhere_to_go(exception, std::move(last)));
+        co_return with_outcome(in_doubt, no_connection_error(exception, std::move(last)));
       }
-      if (connection == nullptr) co_return judged(doubt, *directory_.refusal());
+      if (connection == nullptr) co_return with_outcome(in_doubt, *directory_.refusal());
       if (connection->closed()) continue;
       // With so little time left, a retry would only turn a known outcome into an unknown one.
-      const bool late = call.deadline - environment_.clock() < whole / kLastTry;
-      if (call.changes && tries > 0 && late && !doubt.exists()) co_return last;
+      const bool late = call.deadline - environment_.clock() < whole / kLastAttemptDivisor;
+      if (call.changes && tries > 0 && late && !in_doubt.exists()) co_return last;
       bool broken = false;
       try {
-        const auto limit = std::min(left(call.deadline), to_kj(call.patience));
-        const bool again = doubt.exists();
-        if (call.changes) doubt.begin();
+        const auto limit = std::min(left(call.deadline), to_kj(call.attempt_timeout));
+        const bool again = in_doubt.exists();
+        if (call.changes) in_doubt.begin();
         auto result =
             co_await environment_.timer.timeoutAfter(limit, begin<T>(attempt, *connection, again));
         if (result.ok()) co_return result;
-        if (call.changes && result.error().outcome == Outcome::kNotApplied) doubt.end();
-        if (is_final(call, result.error().code)) co_return judged(doubt, std::move(result).error());
+        if (call.changes && result.error().outcome == Outcome::kNotApplied) in_doubt.end();
+        if (is_final(call, result.error().code))
+          co_return with_outcome(in_doubt, std::move(result).error());
         last = std::move(result).error();
         if (last.code == ErrorCode::kNotLeader || last.code == ErrorCode::kNoQuorum ||
             last.code == ErrorCode::kShuttingDown) {
@@ -111,10 +112,10 @@ class Calls final {
         }
       } catch (const kj::Exception& exception) {
         if (exception.getType() == kj::Exception::Type::UNIMPLEMENTED) {
-          if (call.changes) doubt.end();
-          co_return judged(doubt,
-                           make_error(ErrorCode::kUnsupported, "{} does not support this call",
-                                      connection->address()));
+          if (call.changes) in_doubt.end();
+          co_return with_outcome(
+              in_doubt, make_error(ErrorCode::kUnsupported, "{} does not support this call",
+                                   connection->address()));
         }
         if (exception.getType() == kj::Exception::Type::OVERLOADED) {
           last = no_answer(call, *connection);
@@ -126,7 +127,7 @@ class Calls final {
         }
       }
       if (broken) directory_.lost(connection);
-      if (environment_.clock() >= call.deadline) co_return judged(doubt, std::move(last));
+      if (environment_.clock() >= call.deadline) co_return with_outcome(in_doubt, std::move(last));
       // After a lost connection, try another member immediately, unless failures keep recurring.
       if (!broken || tries > 2) {
         co_await environment_.timer.afterDelay(std::min(
@@ -138,7 +139,7 @@ class Calls final {
   // True while every call fails immediately: see Directory::refusal().
   bool refused() const { return directory_.refusal().has_value(); }
   // Why no member is reachable; empty if one is.
-  std::string trouble() const { return directory_.trouble(); }
+  std::string connect_error() const { return directory_.connect_error(); }
 
  private:
   template <class T, class Attempt>
@@ -165,17 +166,18 @@ class Calls final {
                       connection.address());
   }
   // Sets the outcome to kUnknown if any attempt is in doubt.
-  static Error judged(const Doubt& doubt, Error error) {
-    if (doubt.exists() && error.outcome == Outcome::kNotApplied) error.outcome = Outcome::kUnknown;
+  static Error with_outcome(const InDoubtAttempts& in_doubt, Error error) {
+    if (in_doubt.exists() && error.outcome == Outcome::kNotApplied)
+      error.outcome = Outcome::kUnknown;
     return error;
   }
-  Error nowhere_to_go(const kj::Exception& exception, Error last) const {
+  Error no_connection_error(const kj::Exception& exception, Error last) const {
     // Not a timeout: the Directory was closed during the wait.
     if (exception.getType() != kj::Exception::Type::OVERLOADED) {
       return make_error(ErrorCode::kCancelled, "the client was closed");
     }
-    const std::string trouble = directory_.trouble();
-    return trouble.empty() ? last : make_error(ErrorCode::kUnreachable, "{}", trouble);
+    const std::string connect_error = directory_.connect_error();
+    return connect_error.empty() ? last : make_error(ErrorCode::kUnreachable, "{}", connect_error);
   }
   kj::Duration left(Instant deadline) const {
     return to_kj(std::max(Duration(0), deadline - environment_.clock()));

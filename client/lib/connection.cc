@@ -60,29 +60,29 @@ rpc::Task<Status> Connection::log_in(Environment& environment, std::string clien
   cluster_ = services.getCluster();
   maintenance_ = services.getMaintenance();
   membership_ = services.getMembership();
-  greeting_.header = to_header(answer.getHeader());
-  greeting_.watches_are_shared = services.getWatchesAreShared();
+  login_info_.header = to_header(answer.getHeader());
+  login_info_.watches_are_shared = services.getWatchesAreShared();
 
   auto known =
       co_await kj::Promise<capnp::Response<schema::Cluster::MembersResults>>(kj::mv(members));
   if (known.hasFailure()) co_return to_error(known.getFailure());
   for (const auto member : known.getMembers()) {
-    greeting_.members.push_back(to_member_info(member));
+    login_info_.members.push_back(to_member_info(member));
   }
-  greeting_.members_version = Index(known.getHeader().getMembers());
-  greeting_.leader = MemberId(known.getLeader());
+  login_info_.members_version = Index(known.getHeader().getMembers());
+  login_info_.leader = MemberId(known.getLeader());
   co_return Status();
 }
 
 rpc::Task<Result<std::shared_ptr<Connection>>> connect(Environment& environment,
                                                        std::string address, std::string client_name,
-                                                       std::string& silence) {
+                                                       std::string& pending_step) {
   ErrorCode code = ErrorCode::kUnreachable;
   std::string reason;
   try {
-    silence = fmt::format("{} cannot be reached: its name is still being looked up", address);
+    pending_step = fmt::format("{} cannot be reached: its name is still being looked up", address);
     auto resolved = co_await environment.network.parseAddress(address.c_str());
-    silence = fmt::format("{} does not answer", address);
+    pending_step = fmt::format("{} does not answer", address);
     auto stream = co_await resolved->connect();
     auto connection = std::make_shared<Connection>(address, kj::mv(stream), environment.timer);
     Status status = co_await connection->log_in(environment, client_name);

@@ -21,7 +21,7 @@ namespace coord::internal {
 class Connection final {
  public:
   // What the member reported about the cluster at login.
-  struct Greeting {
+  struct LoginInfo {
     ResponseHeader header;
     std::vector<MemberInfo> members;
     Index members_version;  // see Header.members
@@ -35,8 +35,8 @@ class Connection final {
   Connection& operator=(const Connection&) = delete;
 
   const std::string& address() const { return address_; }
-  MemberId member() const { return greeting_.header.member; }
-  const Greeting& greeting() const { return greeting_; }
+  MemberId member() const { return login_info_.header.member; }
+  const LoginInfo& login_info() const { return login_info_; }
   bool closed() const { return rpc_ == nullptr; }
   void close();
   // Fulfilled when the member has closed its end.
@@ -44,11 +44,11 @@ class Connection final {
 
   // Rate limits: the earliest times for the next liveness probe and the next membership query.
   Instant next_probe{};
-  Instant next_question{};
+  Instant next_query{};
 
   // These are valid only before close().
   // When data last arrived from the member.
-  kj::TimePoint heard() const { return rpc_->heard(); }
+  kj::TimePoint last_received() const { return rpc_->heard(); }
   schema::Kv::Client& kv() { return *kv_; }
   schema::Watch::Client& watch() { return *watch_; }
   schema::Lease::Client& lease() { return *lease_; }
@@ -61,7 +61,7 @@ class Connection final {
   friend rpc::Task<Result<std::shared_ptr<Connection>>> connect(Environment& environment,
                                                                 std::string address,
                                                                 std::string client_name,
-                                                                std::string& silence);
+                                                                std::string& pending_step);
   rpc::Task<Status> log_in(Environment& environment, std::string client_name);
 
   std::string address_;
@@ -73,13 +73,14 @@ class Connection final {
   std::optional<schema::Cluster::Client> cluster_;
   std::optional<schema::Maintenance::Client> maintenance_;
   std::optional<schema::Membership::Client> membership_;
-  Greeting greeting_;
+  LoginInfo login_info_;
 };
 
-// Fails with kUnreachable, kUnsupported (not a client port), or the member's login error. `silence`
-// always describes the pending step, as the error message for a caller that times out.
+// Fails with kUnreachable, kUnsupported (not a client port), or the member's login error.
+// `pending_step` always describes the pending step, as the error message for a caller that times
+// out.
 rpc::Task<Result<std::shared_ptr<Connection>>> connect(Environment& environment,
                                                        std::string address, std::string client_name,
-                                                       std::string& silence);
+                                                       std::string& pending_step);
 
 }  // namespace coord::internal

@@ -5,9 +5,9 @@
 namespace coord::internal {
 namespace {
 
-constexpr Duration kFlightCheckInterval = milliseconds(100);
+constexpr Duration kBatchCheckInterval = milliseconds(100);
 // How long close() waits for the servers to confirm that the sessions are revoked.
-constexpr Duration kCloseFor = milliseconds(500);
+constexpr Duration kCloseTimeout = milliseconds(500);
 
 }  // namespace
 
@@ -23,7 +23,7 @@ Core::Core(Environment environment, ClientOptions options, std::weak_ptr<Engine>
       writes_(parts(), sessions_),
       linearizable_(parts(), Route::kLeader),
       relaxed_(parts(), Route::kAny),
-      holds_(environment_, calls_, sessions_, writes_),
+      locks_(environment_, calls_, sessions_, writes_),
       watches_(environment_, directory_),
       tasks_(*this) {}
 
@@ -69,19 +69,19 @@ void Core::turn() {
   writes_.flush();
   linearizable_.flush();
   relaxed_.flush();
-  watch_flights();
+  monitor_batches();
 }
 
-void Core::watch_flights() {
-  if (watching_ || (writes_.idle() && linearizable_.idle() && relaxed_.idle())) return;
-  watching_ = true;
-  tasks_.add(environment_.timer.afterDelay(to_kj(kFlightCheckInterval)).then([this] {
-    watching_ = false;
+void Core::monitor_batches() {
+  if (monitoring_ || (writes_.idle() && linearizable_.idle() && relaxed_.idle())) return;
+  monitoring_ = true;
+  tasks_.add(environment_.timer.afterDelay(to_kj(kBatchCheckInterval)).then([this] {
+    monitoring_ = false;
     const Instant now = environment_.clock();
-    writes_.check_flights(now);
-    linearizable_.check_flights(now);
-    relaxed_.check_flights(now);
-    watch_flights();
+    writes_.check_batches(now);
+    linearizable_.check_batches(now);
+    relaxed_.check_batches(now);
+    monitor_batches();
   }));
 }
 
@@ -93,13 +93,13 @@ void Core::close(std::function<void()> done) {
   linearizable_.close();
   relaxed_.close();
   watches_.close();
-  tasks_.add(give_back().promise().then([done = std::move(done)] { done(); }));
+  tasks_.add(shut_down().promise().then([done = std::move(done)] { done(); }));
 }
 
-rpc::Task<void> Core::give_back() {
-  const Instant deadline = environment_.clock() + kCloseFor;
+rpc::Task<void> Core::shut_down() {
+  const Instant deadline = environment_.clock() + kCloseTimeout;
   try {
-    co_await environment_.timer.timeoutAfter(to_kj(kCloseFor),
+    co_await environment_.timer.timeoutAfter(to_kj(kCloseTimeout),
                                              sessions_.close_all(deadline).promise());
   } catch (const kj::Exception&) {
     // The sessions expire on their own within one TTL.
@@ -111,15 +111,15 @@ rpc::Task<void> Core::close_quietly(std::shared_ptr<LiveSession> session) {
   (void)co_await sessions_.close(session, deadline(milliseconds(0)));
 }
 
-rpc::Task<void> Core::release_quietly(std::shared_ptr<LiveHold> hold) {
-  (void)co_await holds_.release(hold, options_.timeout);
+rpc::Task<void> Core::release_quietly(std::shared_ptr<LiveLock> hold) {
+  (void)co_await locks_.release(hold, options_.timeout);
 }
 
 kj::Promise<Result<WatchUpdate>> Core::next(std::shared_ptr<LiveWatch> watch,
                                             std::optional<milliseconds> timeout) {
   auto paf = kj::newPromiseAndFulfiller<Result<WatchUpdate>>();
   watches_.next(std::move(watch), timeout,
-                std::make_unique<Fulfilment<Result<WatchUpdate>>>(kj::mv(paf.fulfiller)));
+                std::make_unique<PromiseCompletion<Result<WatchUpdate>>>(kj::mv(paf.fulfiller)));
   return kj::mv(paf.promise);
 }
 

@@ -25,11 +25,12 @@ namespace coord::internal {
 
 // Guarantees that an operation completes, even if its coroutine is destroyed.
 template <class Response>
-class Finisher {
+class CompletionGuard {
  public:
-  explicit Finisher(CompletionPtr<Response> completion) : completion_(std::move(completion)) {}
-  Finisher(Finisher&&) noexcept = default;
-  ~Finisher() {
+  explicit CompletionGuard(CompletionPtr<Response> completion)
+      : completion_(std::move(completion)) {}
+  CompletionGuard(CompletionGuard&&) noexcept = default;
+  ~CompletionGuard() {
     if (completion_ == nullptr) return;
     Error error = make_error(ErrorCode::kCancelled, "the client was closed");
     error.outcome = Outcome::kUnknown;
@@ -59,13 +60,13 @@ class Core final : private kj::TaskSet::ErrorHandler {
   // Runs a coroutine and completes the operation with its result.
   template <class Response>
   void spawn(CompletionPtr<Response> completion, rpc::Task<Response> task) {
-    tasks_.add(finish(Finisher<Response>(std::move(completion)), std::move(task)));
+    tasks_.add(finish(CompletionGuard<Response>(std::move(completion)), std::move(task)));
   }
   void spawn(rpc::Task<void> task) { tasks_.add(std::move(task)); }
 
   // For destroyed handles: the result is discarded.
   rpc::Task<void> close_quietly(std::shared_ptr<LiveSession> session);
-  rpc::Task<void> release_quietly(std::shared_ptr<LiveHold> hold);
+  rpc::Task<void> release_quietly(std::shared_ptr<LiveLock> hold);
   kj::Promise<Result<WatchUpdate>> next(std::shared_ptr<LiveWatch> watch,
                                         std::optional<milliseconds> timeout);
 
@@ -74,7 +75,7 @@ class Core final : private kj::TaskSet::ErrorHandler {
   Directory& directory() { return directory_; }
   Calls& calls() { return calls_; }
   Sessions& sessions() { return sessions_; }
-  Holds& holds() { return holds_; }
+  Locks& locks() { return locks_; }
   Watches& watches() { return watches_; }
   Writes& writes() { return writes_; }
   Reads& reads(const Consistency& consistency) {
@@ -91,14 +92,14 @@ class Core final : private kj::TaskSet::ErrorHandler {
 
  private:
   template <class Response>
-  static rpc::Task<void> finish(Finisher<Response> finisher, rpc::Task<Response> task) {
-    finisher.complete(co_await std::move(task));
+  static rpc::Task<void> finish(CompletionGuard<Response> guard, rpc::Task<Response> task) {
+    guard.complete(co_await std::move(task));
   }
 
-  rpc::Task<void> give_back();
+  rpc::Task<void> shut_down();
   void schedule_turn();
   void turn();
-  void watch_flights();
+  void monitor_batches();
   Pipeline::Parts parts();
   void taskFailed(kj::Exception&& exception) override;
 
@@ -107,7 +108,7 @@ class Core final : private kj::TaskSet::ErrorHandler {
   const std::weak_ptr<Engine> engine_;
   JobList jobs_;
   bool scheduled_ = false;
-  bool watching_ = false;
+  bool monitoring_ = false;
   bool closing_ = false;
 
   Directory directory_;
@@ -117,7 +118,7 @@ class Core final : private kj::TaskSet::ErrorHandler {
   Writes writes_;
   Reads linearizable_;
   Reads relaxed_;
-  Holds holds_;
+  Locks locks_;
   Watches watches_;
   kj::TaskSet tasks_;
 };

@@ -6,27 +6,27 @@ namespace coord::internal {
 namespace {
 
 // Empty lists are dropped beyond this count, so that ever-changing timeouts cannot leak memory.
-constexpr std::size_t kLinesMax = 256;
+constexpr std::size_t kTimeoutListsMax = 256;
 
 }  // namespace
 
 void Deadlines::add(Request& request, milliseconds timeout) {
-  if (lines_.size() >= kLinesMax) {
-    std::erase_if(lines_, [](const auto& line) { return line.second.empty(); });
+  if (lists_.size() >= kTimeoutListsMax) {
+    std::erase_if(lists_, [](const auto& line) { return line.second.empty(); });
   }
   request.deadline = environment_.clock() + timeout;
   request.deadline_class = timeout;
-  lines_[timeout].push_back(request);
+  lists_[timeout].push_back(request);
   if (request.deadline < armed_) arm();
 }
 
 void Deadlines::remove(Request& request) {
-  lines_[request.deadline_class].remove(request);
+  lists_[request.deadline_class].remove(request);
 }
 
 void Deadlines::arm() {
   Instant earliest = Instant::max();
-  for (const auto& [timeout, line] : lines_) {
+  for (const auto& [timeout, line] : lists_) {
     if (!line.empty()) earliest = std::min(earliest, line.first()->deadline);
   }
   if (earliest >= armed_) return;
@@ -41,7 +41,7 @@ void Deadlines::arm() {
 void Deadlines::expire_due() {
   const Instant now = environment_.clock();
   armed_ = Instant::max();
-  for (auto& [timeout, line] : lines_) {
+  for (auto& [timeout, line] : lists_) {
     while (!line.empty() && line.first()->deadline <= now) {
       Request& request = *line.first();
       request.pipeline->expire(request);

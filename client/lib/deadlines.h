@@ -21,14 +21,14 @@ class Deadlines final : private kj::TaskSet::ErrorHandler {
   void remove(Request& request);
 
  private:
-  using Line = List<Request, &Request::deadline_link>;
+  using TimeoutList = List<Request, &Request::deadline_link>;
 
   void arm();
   void expire_due();
   void taskFailed(kj::Exception&& exception) override;
 
   Environment& environment_;
-  std::map<milliseconds, Line> lines_;
+  std::map<milliseconds, TimeoutList> lists_;
   // The timer fires no later than this; Instant::max() if it is not armed.
   Instant armed_ = Instant::max();
   kj::TaskSet tasks_;

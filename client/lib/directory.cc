@@ -12,7 +12,7 @@ constexpr Duration kConnectTimeout = milliseconds(2000);
 constexpr Duration kBackoffMin = milliseconds(20);
 constexpr Duration kBackoffMax = milliseconds(500);
 // Initial delay between attempts to reach configured endpoints that have never responded.
-constexpr Duration kMeetInterval = milliseconds(250);
+constexpr Duration kCheckIntervalMin = milliseconds(250);
 
 }  // namespace
 
@@ -30,15 +30,15 @@ Directory::Directory(Environment& environment, std::vector<std::string> endpoint
     endpoint.configured = true;
     const Status usable = check_endpoint(endpoint.address);
     if (usable.ok()) continue;
-    endpoint.trouble = usable.error().message;
-    endpoint.useless = true;
+    endpoint.connect_error = usable.error().message;
+    endpoint.unusable = true;
     endpoint.failures = 1;
     endpoint.not_before = Instant::max();
   }
-  judge_endpoints();
+  update_refusal();
   // A random start spreads clients with the same endpoint list over the members.
-  if (!endpoints_.empty()) turn_ = environment_.random() % endpoints_.size();
-  keep_up_with_members();
+  if (!endpoints_.empty()) round_robin_ = environment_.random() % endpoints_.size();
+  refresh_periodically();
 }
 
 Directory::~Directory() {
@@ -57,16 +57,16 @@ void Directory::close() {
 std::shared_ptr<Connection> Directory::pick(Route route) {
   if (closed_ || refusal_.has_value()) return nullptr;
   // The first request triggers the cluster check, and waits for it.
-  if (!std::exchange(meeting_, true)) meet_endpoints(kMeetInterval);
+  if (!std::exchange(check_started_, true)) check_endpoints(kCheckIntervalMin);
   std::shared_ptr<Connection> connection;
-  if (settle()) connection = route == Route::kLeader ? pick_leader() : pick_voter();
-  if (connection == nullptr) seek_others();
+  if (cluster_check_passed()) connection = route == Route::kLeader ? pick_leader() : pick_voter();
+  if (connection == nullptr) connect_to_others();
   return connection;
 }
 
-void Directory::seek_others() {
+void Directory::connect_to_others() {
   wanted_ = true;
-  race();
+  connect_next();
 }
 
 rpc::Task<std::shared_ptr<Connection>> Directory::wait_for(Route route) {
@@ -85,17 +85,17 @@ std::shared_ptr<Connection> Directory::pick_leader() {
   if (leader_ != nullptr && (leader_->connection != nullptr || leader_->failures == 0)) {
     return leader_->connection;
   }
-  auto stand_in = pick_any();
-  if (stand_in != nullptr && leader_ == nullptr) look_for_leader();
-  return stand_in;
+  auto fallback = pick_any();
+  if (fallback != nullptr && leader_ == nullptr) look_for_leader();
+  return fallback;
 }
 
 std::shared_ptr<Connection> Directory::pick_any() {
   for (const bool learner : {false, true}) {
     for (std::size_t i = 0; i < endpoints_.size(); ++i) {
-      Endpoint& endpoint = *endpoints_[(turn_ + i) % endpoints_.size()];
+      Endpoint& endpoint = *endpoints_[(round_robin_ + i) % endpoints_.size()];
       if (endpoint.connection == nullptr || is_learner(endpoint) != learner) continue;
-      turn_ = (turn_ + i + 1) % endpoints_.size();
+      round_robin_ = (round_robin_ + i + 1) % endpoints_.size();
       return endpoint.connection;
     }
   }
@@ -106,8 +106,8 @@ std::shared_ptr<Connection> Directory::pick_any() {
 std::shared_ptr<Connection> Directory::pick_voter() {
   auto connection = pick_any();
   if (connection == nullptr || !is_learner(*endpoint_of(*connection))) return connection;
-  seek_others();
-  if (!is_voter_coming()) return connection;
+  connect_to_others();
+  if (!is_voter_pending()) return connection;
   wait_for_voter();
   return nullptr;
 }
@@ -115,7 +115,7 @@ std::shared_ptr<Connection> Directory::pick_voter() {
 // ------------------------------------------------------------------------------------------------
 // Connecting
 
-void Directory::race() {
+void Directory::connect_next() {
   if (closed_ || !wanted_ || (racing_ && !urgent_)) return;
   while (Endpoint* candidate = next_candidate()) {
     start_connecting(*candidate);
@@ -127,7 +127,7 @@ void Directory::race() {
   // Re-arm even if no endpoint was eligible now: a backoff may have expired by then.
   after(kStagger, [this] {
     racing_ = false;
-    race();
+    connect_next();
   });
 }
 
@@ -137,12 +137,12 @@ Directory::Endpoint* Directory::next_candidate() {
   for (const bool learner : {false, true}) {
     if (learner && voters) break;
     for (std::size_t i = 0; i < endpoints_.size(); ++i) {
-      Endpoint& endpoint = *endpoints_[(turn_ + i) % endpoints_.size()];
+      Endpoint& endpoint = *endpoints_[(round_robin_ + i) % endpoints_.size()];
       if (is_learner(endpoint) != learner) continue;
       if (endpoint.connection != nullptr || endpoint.connecting) {
         voters = true;
       } else if (endpoint.not_before <= now) {
-        turn_ = (turn_ + i + 1) % endpoints_.size();
+        round_robin_ = (round_robin_ + i + 1) % endpoints_.size();
         return &endpoint;
       }
     }
@@ -161,7 +161,7 @@ rpc::Task<void> Directory::connect_to(Endpoint& endpoint) {
   std::optional<Error> error;
   try {
     auto attempt =
-        connect(environment_, endpoint.address, client_name_, endpoint.silence).promise();
+        connect(environment_, endpoint.address, client_name_, endpoint.pending_step).promise();
     auto result = co_await environment_.timer.timeoutAfter(to_kj(kConnectTimeout), kj::mv(attempt));
     Status status = result.ok() ? admit(endpoint, **result) : Status(result.error());
     if (status.ok()) {
@@ -170,7 +170,7 @@ rpc::Task<void> Directory::connect_to(Endpoint& endpoint) {
     }
     error = status.error();
   } catch (const kj::Exception&) {
-    error = make_error(ErrorCode::kUnreachable, "{}", endpoint.silence);
+    error = make_error(ErrorCode::kUnreachable, "{}", endpoint.pending_step);
   }
   failed(endpoint, std::move(*error));
 }
@@ -178,25 +178,26 @@ rpc::Task<void> Directory::connect_to(Endpoint& endpoint) {
 void Directory::connected(Endpoint& endpoint, std::shared_ptr<Connection> connection) {
   endpoint.connecting = false;
   endpoint.failures = 0;
-  endpoint.trouble.clear();
+  endpoint.connect_error.clear();
   endpoint.belongs = true;
   endpoint.foreign = false;
-  endpoint.useless = false;
+  endpoint.unusable = false;
   endpoint.connection = connection;
   tasks_.add(watch_connection(connection));
-  const auto& greeting = connection->greeting();
-  learn({greeting.members, greeting.members_version, greeting.leader, greeting.header.term});
-  judge_endpoints();
+  const auto& login_info = connection->login_info();
+  update_view(
+      {login_info.members, login_info.members_version, login_info.leader, login_info.header.term});
+  update_refusal();
   wanted_ = false;
   wake();
 }
 
 void Directory::failed(Endpoint& endpoint, Error error) {
   endpoint.connecting = false;
-  endpoint.trouble = std::move(error.message);
+  endpoint.connect_error = std::move(error.message);
   endpoint.foreign = error.code == ErrorCode::kWrongCluster;
-  endpoint.useless = error.code == ErrorCode::kUnsupported;
-  judge_endpoints();
+  endpoint.unusable = error.code == ErrorCode::kUnsupported;
+  update_refusal();
   const Duration backoff =
       std::min(kBackoffMax, kBackoffMin * (1u << std::min(endpoint.failures, 5u)));
   ++endpoint.failures;
@@ -204,7 +205,7 @@ void Directory::failed(Endpoint& endpoint, Error error) {
   const auto jitter =
       Duration(environment_.random() % static_cast<std::uint64_t>(backoff.count() / 2));
   endpoint.not_before = environment_.clock() + backoff / 2 + jitter;
-  if (leader_ == &endpoint) lose_leader();
+  if (leader_ == &endpoint) mark_leader_unreachable();
   // Try the next endpoint now instead of after kStagger.
   if (wanted_) {
     if (Endpoint* candidate = next_candidate()) start_connecting(*candidate);
@@ -229,7 +230,7 @@ void Directory::lost(const std::shared_ptr<Connection>& connection) {
   endpoint->not_before = environment_.clock() + kBackoffMin;
   urgent_ = true;
   wanted_ = true;
-  race();
+  connect_next();
   wake();
 }
 
@@ -242,15 +243,16 @@ void Directory::drop(Endpoint& endpoint) {
 
 // ------------------------------------------------------------------------------------------------
 
-std::string Directory::trouble() const {
+std::string Directory::connect_error() const {
   std::string all;
   for (const auto& endpoint : endpoints_) {
     if (endpoint->connection != nullptr) return {};
-    const std::string& trouble =
-        endpoint->connecting && endpoint->trouble.empty() ? endpoint->silence : endpoint->trouble;
-    if (trouble.empty()) continue;
+    const std::string& connect_error = endpoint->connecting && endpoint->connect_error.empty()
+                                           ? endpoint->pending_step
+                                           : endpoint->connect_error;
+    if (connect_error.empty()) continue;
     if (!all.empty()) all += "; ";
-    all += trouble;
+    all += connect_error;
   }
   return all;
 }

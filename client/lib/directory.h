@@ -61,11 +61,11 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   // as if it had been lost.
   void suspect(const std::shared_ptr<Connection>& connection, Route route);
   // Connects to more endpoints, because the connected members cannot serve a request right now.
-  void seek_others();
+  void connect_to_others();
 
   bool knows_leader() const { return leader_ != nullptr; }
   // A message that explains why nothing is connected; empty if something is.
-  std::string trouble() const;
+  std::string connect_error() const;
   // All configured and discovered addresses, reachable or not.
   std::vector<std::string> addresses() const;
   // The logged-in connection to that address, or null.
@@ -83,15 +83,15 @@ class Directory final : private kj::TaskSet::ErrorHandler {
     Instant connecting_since{};
     std::shared_ptr<Connection> connection;
     unsigned failures = 0;
-    Instant not_before{};  // end of the backoff after a failure
-    std::string trouble;   // why the last attempt failed
-    std::string silence;   // pending step of the current attempt: see connect()
+    Instant not_before{};       // end of the backoff after a failure
+    std::string connect_error;  // why the last attempt failed
+    std::string pending_step;   // pending step of the current attempt: see connect()
     // A member of our cluster has responded at this address at some time.
     bool belongs = false;
     // The last attempt reached a member of another cluster.
     bool foreign = false;
     // The address is malformed or is not a client port.
-    bool useless = false;
+    bool unusable = false;
   };
 
   std::shared_ptr<Connection> pick_voter();
@@ -99,7 +99,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   std::shared_ptr<Connection> pick_any();
 
   // Connecting.
-  void race();
+  void connect_next();
   Endpoint* next_candidate();
   void start_connecting(Endpoint& endpoint);
   rpc::Task<void> connect_to(Endpoint& endpoint);
@@ -110,35 +110,36 @@ class Directory final : private kj::TaskSet::ErrorHandler {
 
   // Cluster check (directory_cluster_check.cc).
   Status admit(const Endpoint& endpoint, const Connection& connection);
-  bool met_impostor(const Endpoint& endpoint, const Connection::Greeting& greeting) const;
+  bool should_switch_cluster(const Endpoint& endpoint,
+                             const Connection::LoginInfo& login_info) const;
   void forget_cluster();
-  bool settle();
-  bool most_belong() const;
-  void meet_endpoints(Duration pause);
-  void judge_endpoints();
+  bool cluster_check_passed();
+  bool majority_in_cluster() const;
+  void check_endpoints(Duration pause);
+  void update_refusal();
 
   // Discovery of members and the leader (directory_discovery.cc).
-  struct News {
+  struct ClusterView {
     std::vector<MemberInfo> members;
     Index members_version;
     MemberId leader;
     Term term;
   };
-  void learn(const News& news);
-  void learn_members(const News& news);
+  void update_view(const ClusterView& view);
+  void update_members(const ClusterView& view);
   bool is_learner(const Endpoint& endpoint) const;
   // True if some unconnected voter has neither failed nor been slow to connect.
-  bool is_voter_coming() const;
+  bool is_voter_pending() const;
   void wait_for_voter();
   void refresh_members();
-  void keep_up_with_members();
-  void lead(Endpoint* endpoint);
+  void refresh_periodically();
+  void set_leader(Endpoint* endpoint);
   // Forgets a leader that is unreachable.
-  void lose_leader();
+  void mark_leader_unreachable();
   void look_for_leader();
-  rpc::Task<void> probe(std::shared_ptr<Connection> connection, Duration patience);
-  rpc::Task<void> ask(std::shared_ptr<Connection> connection,
-                      std::shared_ptr<Connection> suspected);
+  rpc::Task<void> probe(std::shared_ptr<Connection> connection, Duration attempt_timeout);
+  rpc::Task<void> query_members(std::shared_ptr<Connection> connection,
+                                std::shared_ptr<Connection> suspected);
 
   Endpoint* find(const std::string& address);
   Endpoint* endpoint_of(const Connection& connection);
@@ -152,20 +153,20 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   std::vector<std::unique_ptr<Endpoint>> endpoints_;
   Endpoint* leader_ = nullptr;
   ClusterId cluster_;                // the only cluster used; zero until the first login
-  Instant met_at_{};                 // time of that login
-  bool meeting_ = false;             // the check of the configured endpoints has started
-  bool settled_ = false;             // that check has passed: requests may be sent
+  Instant first_login_at_{};         // time of that login
+  bool check_started_ = false;       // the check of the configured endpoints has started
+  bool check_passed_ = false;        // that check has passed: requests may be sent
   std::optional<Error> refusal_;     // see refusal()
   std::vector<MemberInfo> members_;  // the newest known membership
   Index members_version_;            // version of members_
-  Index members_heard_of_;           // newest version seen in a header
+  Index members_version_seen_;       // newest version seen in a header
   // The leader is unreachable from here, so polling for it is of little use until it changes.
-  bool leader_is_out_of_reach_ = false;
+  bool leader_unreachable_ = false;
   Duration ask_pause_{};
   bool refreshing_ = false;  // a membership refresh is in progress
   Duration refresh_pause_{};
   Term term_;                       // newest term seen; leaders of older terms are ignored
-  std::size_t turn_ = 0;            // round-robin position for picks and connection attempts
+  std::size_t round_robin_ = 0;     // round-robin position for picks and connection attempts
   bool wanted_ = false;             // a request is waiting for a connection
   bool racing_ = false;             // a timer will start the next attempt
   bool urgent_ = false;             // a connection was lost: try all endpoints at once

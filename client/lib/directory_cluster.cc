@@ -13,9 +13,9 @@ namespace {
 
 // How long the first request waits for unknown endpoints after the first login: if a majority of
 // the endpoints agree, and otherwise.
-constexpr Duration kStragglerPatience = milliseconds(50);
-constexpr Duration kSilencePatience = milliseconds(500);
-constexpr Duration kMeetIntervalMax = seconds(10);
+constexpr Duration kWaitWithMajority = milliseconds(50);
+constexpr Duration kWaitWithoutMajority = milliseconds(500);
+constexpr Duration kCheckIntervalMax = seconds(10);
 
 bool has_address(const std::vector<MemberInfo>& members, const std::string& address) {
   return std::any_of(members.begin(), members.end(),
@@ -26,25 +26,27 @@ bool has_address(const std::vector<MemberInfo>& members, const std::string& addr
 
 // Fails with kWrongCluster if the connection must not be used.
 Status Directory::admit(const Endpoint& endpoint, const Connection& connection) {
-  const Connection::Greeting& greeting = connection.greeting();
-  if (greeting.header.cluster != cluster_ && met_impostor(endpoint, greeting)) forget_cluster();
+  const Connection::LoginInfo& login_info = connection.login_info();
+  if (login_info.header.cluster != cluster_ && should_switch_cluster(endpoint, login_info))
+    forget_cluster();
   if (cluster_.is_zero()) {
-    cluster_ = greeting.header.cluster;
-    met_at_ = environment_.clock();
-    after(kStragglerPatience, [this] { wake(); });
-    after(kSilencePatience, [this] { wake(); });
+    cluster_ = login_info.header.cluster;
+    first_login_at_ = environment_.clock();
+    after(kWaitWithMajority, [this] { wake(); });
+    after(kWaitWithoutMajority, [this] { wake(); });
   }
   return check_cluster(connection);
 }
 
-// True if the cluster of `greeting` should replace the one found first: no request has been sent
+// True if the cluster of `login_info` should replace the one found first: no request has been sent
 // yet, and every connected server is a member of it that was restarted alone on an empty disk.
-bool Directory::met_impostor(const Endpoint& endpoint, const Connection::Greeting& greeting) const {
-  if (settled_) return false;
+bool Directory::should_switch_cluster(const Endpoint& endpoint,
+                                      const Connection::LoginInfo& login_info) const {
+  if (check_passed_) return false;
   const bool mutual = has_address(members_, endpoint.address);
-  if (mutual && (leader_ != nullptr || greeting.leader.is_zero())) return false;
+  if (mutual && (leader_ != nullptr || login_info.leader.is_zero())) return false;
   return std::all_of(endpoints_.begin(), endpoints_.end(), [&](const auto& other) {
-    return other->connection == nullptr || has_address(greeting.members, other->address);
+    return other->connection == nullptr || has_address(login_info.members, other->address);
   });
 }
 
@@ -58,11 +60,11 @@ void Directory::forget_cluster() {
   term_ = Term();
   members_.clear();
   members_version_ = Index();
-  members_heard_of_ = Index();
+  members_version_seen_ = Index();
 }
 
 Status Directory::check_cluster(const Connection& connection) const {
-  const ClusterId theirs = connection.greeting().header.cluster;
+  const ClusterId theirs = connection.login_info().header.cluster;
   if (cluster_.is_zero() || theirs == cluster_) return {};
   for (const auto& endpoint : endpoints_) {
     if (!endpoint->belongs || endpoint->foreign || endpoint->address == connection.address()) {
@@ -78,19 +80,20 @@ Status Directory::check_cluster(const Connection& connection) const {
 }
 
 // Returns true once requests may be sent.
-bool Directory::settle() {
-  if (settled_) return true;
+bool Directory::cluster_check_passed() {
+  if (check_passed_) return true;
   if (cluster_.is_zero()) return false;
-  const Duration waited = environment_.clock() - met_at_;
+  const Duration waited = environment_.clock() - first_login_at_;
   const bool silent = std::any_of(endpoints_.begin(), endpoints_.end(), [&](const auto& endpoint) {
     return endpoint->configured && endpoint->connection == nullptr && endpoint->failures == 0 &&
            !has_address(members_, endpoint->address);
   });
-  if (silent && waited < (most_belong() ? kStragglerPatience : kSilencePatience)) return false;
-  return settled_ = true;
+  if (silent && waited < (majority_in_cluster() ? kWaitWithMajority : kWaitWithoutMajority))
+    return false;
+  return check_passed_ = true;
 }
 
-bool Directory::most_belong() const {
+bool Directory::majority_in_cluster() const {
   std::size_t given = 0;
   std::size_t ours = 0;
   for (const auto& endpoint : endpoints_) {
@@ -101,7 +104,7 @@ bool Directory::most_belong() const {
 }
 
 // Connects to each configured endpoint not yet seen in our cluster, and retries until all are.
-void Directory::meet_endpoints(Duration pause) {
+void Directory::check_endpoints(Duration pause) {
   bool missing = false;
   for (auto& endpoint : endpoints_) {
     if (!endpoint->configured || endpoint->belongs) continue;
@@ -112,12 +115,12 @@ void Directory::meet_endpoints(Duration pause) {
   }
   if (!missing) return;
   after(pause, [this, pause] {
-    if (!closed_) meet_endpoints(std::min(2 * pause, kMeetIntervalMax));
+    if (!closed_) check_endpoints(std::min(2 * pause, kCheckIntervalMax));
   });
 }
 
 // Recomputes refusal_.
-void Directory::judge_endpoints() {
+void Directory::update_refusal() {
   refusal_.reset();
   const auto all = [this](auto holds) {
     return std::all_of(endpoints_.begin(), endpoints_.end(),
@@ -126,19 +129,20 @@ void Directory::judge_endpoints() {
   if (endpoints_.empty()) {
     refusal_ = make_error(ErrorCode::kInvalidArgument,
                           "no endpoint is given: ClientOptions::endpoints is empty");
-  } else if (cluster_.is_zero() && all([](const Endpoint& endpoint) { return endpoint.useless; })) {
-    refusal_ = make_error(ErrorCode::kUnreachable, "{}", trouble());
+  } else if (cluster_.is_zero() &&
+             all([](const Endpoint& endpoint) { return endpoint.unusable; })) {
+    refusal_ = make_error(ErrorCode::kUnreachable, "{}", connect_error());
   } else if (all([](const Endpoint& endpoint) { return endpoint.foreign; })) {
-    refusal_ = make_error(ErrorCode::kWrongCluster, "{}", trouble());
+    refusal_ = make_error(ErrorCode::kWrongCluster, "{}", connect_error());
   }
   // A running client continues while a majority of the endpoints are in its cluster, because then
   // no client with the same endpoints can be using another cluster.
-  if (settled_ && most_belong()) return;
+  if (check_passed_ && majority_in_cluster()) return;
   for (const auto& endpoint : endpoints_) {
     // A member that restarted alone on an empty disk is an isolated fault: carry on without it.
     const bool lost_member = endpoint->belongs || has_address(members_, endpoint->address);
     if (!endpoint->foreign || !endpoint->configured || lost_member) continue;
-    refusal_ = make_error(ErrorCode::kWrongCluster, "{}", endpoint->trouble);
+    refusal_ = make_error(ErrorCode::kWrongCluster, "{}", endpoint->connect_error);
   }
 }
 

@@ -9,9 +9,9 @@ namespace coord::internal {
 namespace {
 
 // How long a request waits for a connection to the leader before it goes to a member that forwards.
-constexpr Duration kLeaderPatience = milliseconds(200);
+constexpr Duration kLeaderConnectWait = milliseconds(200);
 // How long a Route::kAny request waits for a voter before it goes to a learner.
-constexpr Duration kVoterPatience = milliseconds(200);
+constexpr Duration kVoterConnectWait = milliseconds(200);
 // Polling interval while the leader is unknown.
 constexpr Duration kAskInterval = milliseconds(20);
 // The interval backs off to this while the reported leader is unreachable.
@@ -30,44 +30,44 @@ constexpr std::size_t kEndpointsMax = 64;
 
 // A member that responds slowly is queried less often. Otherwise the queries of a few thousand
 // clients that noticed one short delay keep the members too busy to recover from it.
-Instant next_question(Instant asked, Instant answered) {
+Instant next_query(Instant asked, Instant answered) {
   constexpr int kPausePerDelay = 20;
   return answered + std::min<Duration>(kPausePerDelay * (answered - asked), seconds(2));
 }
 
 }  // namespace
 
-void Directory::learn(const News& news) {
-  if (news.members_version >= members_version_) learn_members(news);
-  if (news.leader.is_zero() || news.term < term_) return;
-  if (news.term > term_) leader_is_out_of_reach_ = false;
-  term_ = news.term;
+void Directory::update_view(const ClusterView& view) {
+  if (view.members_version >= members_version_) update_members(view);
+  if (view.leader.is_zero() || view.term < term_) return;
+  if (view.term > term_) leader_unreachable_ = false;
+  term_ = view.term;
   for (auto& endpoint : endpoints_) {
-    if (endpoint->connection != nullptr && endpoint->connection->member() == news.leader) {
-      return lead(endpoint.get());
+    if (endpoint->connection != nullptr && endpoint->connection->member() == view.leader) {
+      return set_leader(endpoint.get());
     }
   }
-  for (const MemberInfo& member : news.members) {
-    if (member.id == news.leader && !member.client_address.empty()) {
-      return lead(find(member.client_address));
+  for (const MemberInfo& member : view.members) {
+    if (member.id == view.leader && !member.client_address.empty()) {
+      return set_leader(find(member.client_address));
     }
   }
 }
 
-void Directory::learn_members(const News& news) {
-  members_version_ = news.members_version;
-  members_ = news.members;
-  const auto tells_of = [&](const std::string& address) {
-    return std::any_of(news.members.begin(), news.members.end(),
+void Directory::update_members(const ClusterView& view) {
+  members_version_ = view.members_version;
+  members_ = view.members;
+  const auto is_listed = [&](const std::string& address) {
+    return std::any_of(view.members.begin(), view.members.end(),
                        [&](const MemberInfo& member) { return member.client_address == address; });
   };
   // Keep configured endpoints, which may be aliases for one or all members, and endpoints that are
   // connected or connecting.
   std::erase_if(endpoints_, [&](const auto& endpoint) {
     return !endpoint->configured && endpoint->connection == nullptr && !endpoint->connecting &&
-           leader_ != endpoint.get() && !news.members.empty() && !tells_of(endpoint->address);
+           leader_ != endpoint.get() && !view.members.empty() && !is_listed(endpoint->address);
   });
-  for (const MemberInfo& member : news.members) {
+  for (const MemberInfo& member : view.members) {
     const std::string& address = member.client_address;
     if (address.empty() || endpoints_.size() >= kEndpointsMax || find(address) != nullptr) continue;
     // A member that is already connected under an alias needs no second connection.
@@ -88,18 +88,18 @@ bool Directory::is_learner(const Endpoint& endpoint) const {
   });
 }
 
-bool Directory::is_voter_coming() const {
+bool Directory::is_voter_pending() const {
   const Instant now = environment_.clock();
   return std::any_of(endpoints_.begin(), endpoints_.end(), [&](const auto& endpoint) {
     if (endpoint->connection != nullptr || is_learner(*endpoint)) return false;
-    return endpoint->connecting ? now < endpoint->connecting_since + kVoterPatience
+    return endpoint->connecting ? now < endpoint->connecting_since + kVoterConnectWait
                                 : endpoint->failures == 0;
   });
 }
 
 void Directory::wait_for_voter() {
   if (std::exchange(waiting_for_voter_, true)) return;
-  after(kVoterPatience, [this] {
+  after(kVoterConnectWait, [this] {
     waiting_for_voter_ = false;
     wake();
   });
@@ -108,9 +108,9 @@ void Directory::wait_for_voter() {
 // Repeats until the membership is as new as the version seen in a header: the queried member may
 // lag behind the one whose response it forwarded.
 void Directory::refresh_members() {
-  if (refreshing_ || closed_ || members_heard_of_ <= members_version_) return;
+  if (refreshing_ || closed_ || members_version_seen_ <= members_version_) return;
   refreshing_ = true;
-  if (const auto connection = pick_any()) tasks_.add(ask(connection, nullptr));
+  if (const auto connection = pick_any()) tasks_.add(query_members(connection, nullptr));
   after(refresh_pause_, [this] {
     refreshing_ = false;
     refresh_members();
@@ -118,53 +118,53 @@ void Directory::refresh_members() {
   refresh_pause_ = std::min(2 * refresh_pause_, kMembersInterval);
 }
 
-void Directory::keep_up_with_members() {
+void Directory::refresh_periodically() {
   after(kMembersInterval, [this] {
     if (closed_) return;
-    if (const auto connection = pick_any()) tasks_.add(ask(connection, nullptr));
-    keep_up_with_members();
+    if (const auto connection = pick_any()) tasks_.add(query_members(connection, nullptr));
+    refresh_periodically();
   });
 }
 
-void Directory::lead(Endpoint* endpoint) {
+void Directory::set_leader(Endpoint* endpoint) {
   leader_ = endpoint;
   if (leader_ == nullptr) return;
   if (leader_->connection != nullptr) {
-    leader_is_out_of_reach_ = false;
+    leader_unreachable_ = false;
     return;
   }
   // If the leader is unreachable right now, use its followers, which forward.
   const Instant now = environment_.clock();
-  if (leader_->connecting ? leader_->connecting_since + kLeaderPatience <= now
+  if (leader_->connecting ? leader_->connecting_since + kLeaderConnectWait <= now
                           : leader_->not_before > now) {
-    return lose_leader();
+    return mark_leader_unreachable();
   }
   if (!leader_->connecting) start_connecting(*leader_);
-  after(kLeaderPatience, [this, endpoint] {
+  after(kLeaderConnectWait, [this, endpoint] {
     if (leader_ != endpoint || endpoint->connection != nullptr) return;
-    lose_leader();
+    mark_leader_unreachable();
     wake();
   });
 }
 
-void Directory::lose_leader() {
+void Directory::mark_leader_unreachable() {
   leader_ = nullptr;
-  leader_is_out_of_reach_ = true;
+  leader_unreachable_ = true;
 }
 
 void Directory::answered(const Connection& connection, schema::Header::Reader header) {
-  if (const Index members(header.getMembers()); members > members_heard_of_) {
-    members_heard_of_ = members;
+  if (const Index members(header.getMembers()); members > members_version_seen_) {
+    members_version_seen_ = members;
     refresh_pause_ = kRefreshInterval;
     refresh_members();
   }
   // A rejection may have no header.
   const MemberId member(header.getMemberId());
-  const bool news =
+  const bool changed =
       !member.is_zero() && (Term(header.getTerm()) > term_ || member != connection.member());
-  if (!news || endpoint_of(connection) == nullptr) return;
+  if (!changed || endpoint_of(connection) == nullptr) return;
   // A new term may mean a new leader: look it up now instead of after the backoff.
-  if (Term(header.getTerm()) > term_ && std::exchange(leader_is_out_of_reach_, false)) {
+  if (Term(header.getTerm()) > term_ && std::exchange(leader_unreachable_, false)) {
     asking_ = false;
   }
   look_for_leader();
@@ -178,7 +178,7 @@ bool Directory::not_leader(const std::shared_ptr<Connection>& connection, const 
       endpoints_.push_back(std::make_unique<Endpoint>());
       endpoints_.back()->address = hint;
     }
-    lead(find(hint));
+    set_leader(find(hint));
   }
   if (leader_ == nullptr) look_for_leader();
   return leader_ != nullptr && (leader_->connection != nullptr || leader_->failures == 0);
@@ -189,13 +189,13 @@ void Directory::look_for_leader() {
   asking_ = true;
   for (auto& endpoint : endpoints_) {
     if (endpoint->connection != nullptr) {
-      tasks_.add(ask(endpoint->connection, nullptr));
+      tasks_.add(query_members(endpoint->connection, nullptr));
     } else if (!endpoint->connecting && endpoint->not_before <= environment_.clock()) {
       start_connecting(*endpoint);
     }
   }
-  ask_pause_ = leader_is_out_of_reach_ ? std::clamp(2 * ask_pause_, kAskInterval, kAskIntervalMax)
-                                       : kAskInterval;
+  ask_pause_ = leader_unreachable_ ? std::clamp(2 * ask_pause_, kAskInterval, kAskIntervalMax)
+                                   : kAskInterval;
   after(ask_pause_, [this] {
     asking_ = false;
     if (leader_ == nullptr) wake();
@@ -212,7 +212,7 @@ void Directory::suspect(const std::shared_ptr<Connection>& connection, Route rou
   for (auto& endpoint : endpoints_) {
     if (endpoint->connection == connection) continue;
     if (endpoint->connection != nullptr) {
-      tasks_.add(ask(endpoint->connection, connection));
+      tasks_.add(query_members(endpoint->connection, connection));
     } else if (!endpoint->connecting && endpoint->not_before <= environment_.clock()) {
       start_connecting(*endpoint);
     }
@@ -220,51 +220,51 @@ void Directory::suspect(const std::shared_ptr<Connection>& connection, Route rou
 }
 
 // A live member responds to this call immediately, even while other calls are blocked.
-rpc::Task<void> Directory::probe(std::shared_ptr<Connection> connection, Duration patience) {
+rpc::Task<void> Directory::probe(std::shared_ptr<Connection> connection, Duration attempt_timeout) {
   const kj::TimePoint asked = environment_.timer.now();
   const Instant sent = environment_.clock();
   bool answered = false;
   try {
     co_await environment_.timer.timeoutAfter(
-        to_kj(patience), connection->cluster().membersRequest().send().ignoreResult());
+        to_kj(attempt_timeout), connection->cluster().membersRequest().send().ignoreResult());
     answered = true;
   } catch (const kj::Exception&) {
     // The response may be queued behind a large one that is still arriving.
   }
   // If this process itself was stalled, first handle the data that arrived meanwhile.
   co_await kj::evalLast([] {});
-  connection->next_probe = answered ? next_question(sent, environment_.clock()) : Instant();
-  if (!answered && !connection->closed() && connection->heard() <= asked) lost(connection);
+  connection->next_probe = answered ? next_query(sent, environment_.clock()) : Instant();
+  if (!answered && !connection->closed() && connection->last_received() <= asked) lost(connection);
 }
 
-rpc::Task<void> Directory::ask(std::shared_ptr<Connection> connection,
-                               std::shared_ptr<Connection> suspected) {
+rpc::Task<void> Directory::query_members(std::shared_ptr<Connection> connection,
+                                         std::shared_ptr<Connection> suspected) {
   const Instant sent = environment_.clock();
-  if (sent < connection->next_question) co_return;
-  connection->next_question = sent + kAskTimeout;
+  if (sent < connection->next_query) co_return;
+  connection->next_query = sent + kAskTimeout;
   try {
     auto answer = co_await environment_.timer.timeoutAfter(
         to_kj(kAskTimeout), kj::Promise<capnp::Response<schema::Cluster::MembersResults>>(
                                 connection->cluster().membersRequest().send()));
-    connection->next_question = next_question(sent, environment_.clock());
+    connection->next_query = next_query(sent, environment_.clock());
     // A server that is not a member has no membership to report.
     if (answer.hasFailure()) co_return;
-    News news{.members = {},
-              .members_version = Index(answer.getHeader().getMembers()),
-              .leader = MemberId(answer.getLeader()),
-              .term = Term(answer.getHeader().getTerm())};
+    ClusterView view{.members = {},
+                     .members_version = Index(answer.getHeader().getMembers()),
+                     .leader = MemberId(answer.getLeader()),
+                     .term = Term(answer.getHeader().getTerm())};
     // Drop the suspected member only if there is a different leader. Otherwise all we can do is
     // wait.
     if (suspected != nullptr &&
-        (news.leader.is_zero() || news.leader == suspected->member() || news.term < term_)) {
+        (view.leader.is_zero() || view.leader == suspected->member() || view.term < term_)) {
       co_return;
     }
     for (const auto member : answer.getMembers()) {
-      news.members.push_back(to_member_info(member));
+      view.members.push_back(to_member_info(member));
     }
     if (suspected != nullptr) lost(suspected);
     Endpoint* const before = leader_;
-    learn(news);
+    update_view(view);
     if (leader_ != before) wake();
   } catch (const kj::Exception&) {
     // Another member may respond. A closed connection is detected elsewhere.

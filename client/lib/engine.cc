@@ -177,7 +177,7 @@ void Engine::stop() {
   if (forked()) return;
   if (attached_) return core_->close([] {});
   // State that the watch callbacks use may be destroyed together with the client.
-  if (on_io_thread() && loop_ != nullptr) core_->watches().silence();
+  if (on_io_thread() && loop_ != nullptr) core_->watches().disable_callbacks();
   rpc::Loop* sleeping = nullptr;
   {
     std::lock_guard lock(mutex_);

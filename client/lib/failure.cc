@@ -73,7 +73,7 @@ Meaning meaning_of(ErrorCode code) {
 bool is_transient(ErrorCode code) {
   return meaning_of(code) == Meaning::kTransient;
 }
-bool is_verdict(ErrorCode code) {
+bool is_definitive(ErrorCode code) {
   return meaning_of(code) == Meaning::kVerdict;
 }
 bool is_refusal(ErrorCode code) {

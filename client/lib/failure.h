@@ -10,7 +10,7 @@ bool is_transient(ErrorCode code);
 
 // Only the replicated state machine returns this error. Within a session it is the result of every
 // attempt, so none has taken effect and none will.
-bool is_verdict(ErrorCode code);
+bool is_definitive(ErrorCode code);
 
 // The request was rejected, possibly only because of this member's limits or version. That proves
 // nothing about other attempts.

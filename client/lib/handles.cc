@@ -10,23 +10,25 @@ namespace internal {
 
 SessionState::~SessionState() {
   if (!closes || engine == nullptr) return;
-  engine->submit(errand([live = live](Core& core) { core.spawn(core.close_quietly(live)); }));
+  engine->submit(
+      make_lambda_job([live = live](Core& core) { core.spawn(core.close_quietly(live)); }));
 }
 
 HoldState::~HoldState() {
   if (engine == nullptr || live->gone.load()) return;
-  engine->submit(errand([live = live](Core& core) { core.spawn(core.release_quietly(live)); }));
+  engine->submit(
+      make_lambda_job([live = live](Core& core) { core.spawn(core.release_quietly(live)); }));
 }
 
 WatchState::~WatchState() {
   // A forked child would wait forever for a callback that was running in its parent.
-  if (engine != nullptr && !engine->forked()) live->silence();
+  if (engine != nullptr && !engine->forked()) live->disable_callbacks();
   cancel();
 }
 
 void WatchState::cancel() {
   if (engine == nullptr) return;
-  engine->submit(errand([live = live](Core& core) { core.watches().cancel(*live); }));
+  engine->submit(make_lambda_job([live = live](Core& core) { core.watches().cancel(*live); }));
 }
 
 EnginePtr engine_of(const std::shared_ptr<SessionState>& state) {
@@ -53,9 +55,9 @@ const std::string& name_of(const std::shared_ptr<HoldState>& state) {
   return state == nullptr ? kNoName : state->live->lock.name;
 }
 Guard guard_of(const std::shared_ptr<HoldState>& state) {
-  if (state == nullptr) return {.lock = {}, .token = Guard::kNobody};
+  if (state == nullptr) return {.lock = {}, .token = Guard::kInvalidToken};
   return {.lock = state->live->lock,
-          .token = state->live->gone.load() ? Guard::kNobody : state->live->token};
+          .token = state->live->gone.load() ? Guard::kInvalidToken : state->live->token};
 }
 bool held(const std::shared_ptr<HoldState>& state) {
   return state != nullptr && !state->engine->forked() && state->live->held(state->engine->now());
@@ -82,7 +84,7 @@ bool Session::alive() const {
 }
 milliseconds Session::remaining() const {
   if (!alive()) return milliseconds(0);
-  const Duration left = state_->live->believed_until() - state_->engine->now();
+  const Duration left = state_->live->valid_until() - state_->engine->now();
   return std::chrono::floor<milliseconds>(std::max(Duration(0), left));
 }
 std::stop_token Session::stop_token() const {

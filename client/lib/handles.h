@@ -25,12 +25,12 @@ class SessionState final {
 
 class HoldState final {
  public:
-  HoldState(EnginePtr engine, std::shared_ptr<LiveHold> live, Session session)
+  HoldState(EnginePtr engine, std::shared_ptr<LiveLock> live, Session session)
       : engine(std::move(engine)), live(std::move(live)), session(std::move(session)) {}
   ~HoldState();
 
   const EnginePtr engine;
-  const std::shared_ptr<LiveHold> live;
+  const std::shared_ptr<LiveLock> live;
   const Session session;
 };
 
@@ -52,7 +52,7 @@ struct LiveObserver {
   const std::string election;
   const std::shared_ptr<LiveWatch> watch;
   // The last result returned, if any.
-  std::optional<std::optional<LeaderInfo>> told = {};
+  std::optional<std::optional<LeaderInfo>> last_result = {};
   // The election has changed since the last successful leader lookup.
   bool stale = false;
 };
@@ -87,9 +87,9 @@ struct Access {
 
 // A Job that runs a lambda. It is dropped if the client is closed.
 template <class Work>
-class Errand final : public Job {
+class LambdaJob final : public Job {
  public:
-  explicit Errand(Work work) : work_(std::move(work)) {}
+  explicit LambdaJob(Work work) : work_(std::move(work)) {}
   void run(std::unique_ptr<Job>, Core& core) override { work_(core); }
   void abandon(const Error&) override {}
 
@@ -97,8 +97,8 @@ class Errand final : public Job {
   Work work_;
 };
 template <class Work>
-std::unique_ptr<Job> errand(Work work) {
-  return std::make_unique<Errand<Work>>(std::move(work));
+std::unique_ptr<Job> make_lambda_job(Work work) {
+  return std::make_unique<LambdaJob<Work>>(std::move(work));
 }
 
 }  // namespace coord::internal

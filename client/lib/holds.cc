@@ -11,37 +11,38 @@ namespace {
 
 // Length of a waiter's long poll: short enough to notice a hung member.
 constexpr milliseconds kPoll{2'000};
-constexpr Duration kPollPatience = milliseconds(2'500);
+constexpr Duration kPollTimeout = milliseconds(2'500);
 // Most locks are released within this time, so monitoring them earlier would waste a request.
 constexpr Duration kMonitorDelay = milliseconds(100);
 // A holder's long poll lasts a quarter of the TTL, within these bounds.
 constexpr milliseconds kMonitorPollMin{250};
 constexpr milliseconds kMonitorPollMax{30'000};
 // Delay between attempts to release a lock or leave its queue, which may fail immediately.
-constexpr Duration kLeavePause = milliseconds(100);
+constexpr Duration kReleaseRetryDelay = milliseconds(100);
 
-struct Standing {
-  LockStanding standing;
+struct PollResult {
+  LockStatus status;
   Revision revision;  // applied by the responding member
 };
 
-kj::Promise<Result<Standing>> ask_standing(Connection& connection, const LockName& lock,
-                                           LeaseId lease, milliseconds wait, LockToken held = {}) {
+kj::Promise<Result<PollResult>> poll_lock(Connection& connection, const LockName& lock,
+                                          LeaseId lease, milliseconds wait, LockToken held = {}) {
   auto request = connection.lock().awaitRequest();
   encode(request.initLock(), lock);
   request.setLease(lease.value());
   request.setHeldToken(held.value());
   request.setDeadlineMs(static_cast<std::uint32_t>(std::max<std::int64_t>(1, wait.count())));
-  return request.send().then([](auto&& answer) -> Result<Standing> {
+  return request.send().then([](auto&& answer) -> Result<PollResult> {
     if (answer.hasFailure()) return to_error(answer.getFailure());
-    return Standing{to_standing(answer.getResult()), Revision(answer.getHeader().getRevision())};
+    return PollResult{to_lock_status(answer.getResult()),
+                      Revision(answer.getHeader().getRevision())};
   });
 }
 
-bool proves_lost(const Standing& answer, LockToken token) {
+bool proves_lost(const PollResult& answer, LockToken token) {
   // A member that has not yet applied the grant (the token is its revision) proves nothing.
   if (answer.revision.value() < token.value()) return false;
-  const auto* granted = std::get_if<Granted>(&answer.standing);
+  const auto* granted = std::get_if<Granted>(&answer.status);
   return granted == nullptr || granted->token != token;
 }
 
@@ -51,20 +52,20 @@ Error expired() {
 
 }  // namespace
 
-Holds::Holds(Environment& environment, Calls& calls, Sessions& sessions, Writes& writes)
+Locks::Locks(Environment& environment, Calls& calls, Sessions& sessions, Writes& writes)
     : environment_(environment),
       calls_(calls),
       sessions_(sessions),
       writes_(writes),
       tasks_(*this) {}
 
-rpc::Task<Result<std::shared_ptr<LiveHold>>> Holds::acquire(Acquire wanted) {
+rpc::Task<Result<std::shared_ptr<LiveLock>>> Locks::acquire(Acquire wanted) {
   const Name name(wanted.lock.election, wanted.lock.name);
   std::shared_ptr<LiveSession> session = wanted.session;
   if (session == nullptr) {
-    session = sessions_.free_now(name);
+    session = sessions_.try_reserve(name);
     if (session == nullptr) {
-      auto found = co_await sessions_.free_for(name, environment_.clock() + wanted.timeout);
+      auto found = co_await sessions_.reserve(name, environment_.clock() + wanted.timeout);
       if (!found.ok()) co_return found.error();
       session = std::move(found).value();
     }
@@ -76,29 +77,29 @@ rpc::Task<Result<std::shared_ptr<LiveHold>>> Holds::acquire(Acquire wanted) {
   }
 
   bool queued = false;
-  auto standing = co_await enter(wanted, session, queued);
-  if (standing.ok()) {
-    if (const auto* granted = std::get_if<Granted>(&*standing)) {
-      auto hold = std::make_shared<LiveHold>(session, wanted.lock, granted->token);
+  auto status = co_await enter(wanted, session, queued);
+  if (status.ok()) {
+    if (const auto* granted = std::get_if<Granted>(&*status)) {
+      auto hold = std::make_shared<LiveLock>(session, wanted.lock, granted->token);
       if (!session->alive(environment_.clock())) co_return expired();
-      session->holds.emplace(hold->token, hold);
-      new_holds_.push_back(hold);
-      if (new_holds_.size() == 1) tasks_.add(monitor_new_holds());
+      session->locks.emplace(hold->token, hold);
+      new_locks_.push_back(hold);
+      if (new_locks_.size() == 1) tasks_.add(monitor_new_locks());
       co_return hold;
     }
     session->names.erase(name);
-    if (wanted.stop->given()) {
+    if (wanted.stop->requested()) {
       co_return make_error(ErrorCode::kCancelled, "the wait for {} was cancelled",
                            wanted.lock.name);
     }
     co_return make_error(ErrorCode::kLockBusy, "{} is held by somebody else", wanted.lock.name);
   }
-  const Error& error = standing.error();
+  const Error& error = status.error();
   const bool never_queued = is_refusal(error.code) && error.outcome == Outcome::kNotApplied;
-  if (is_verdict(error.code) || never_queued) {
+  if (is_definitive(error.code) || never_queued) {
     session->names.erase(name);
   } else if (session->alive(environment_.clock())) {
-    tasks_.add(leave_for_good(wanted.lock, session));
+    tasks_.add(release_until_confirmed(wanted.lock, session));
   }
   // A holder detects a revoked session before the renewal does, and may re-acquire immediately.
   const bool revoked =
@@ -110,8 +111,8 @@ rpc::Task<Result<std::shared_ptr<LiveHold>>> Holds::acquire(Acquire wanted) {
 
 // Returns Granted, NotQueued, or an error after which the session may or may not be queued. Sets
 // `queued` when it starts to wait.
-rpc::Task<Result<LockStanding>> Holds::enter(Acquire wanted, std::shared_ptr<LiveSession> session,
-                                             bool& queued) {
+rpc::Task<Result<LockStatus>> Locks::enter(Acquire wanted, std::shared_ptr<LiveSession> session,
+                                           bool& queued) {
   const bool waits = !wanted.wait.has_value() || wanted.wait->count() > 0;
   const Instant until =
       wanted.wait.has_value() ? environment_.clock() + *wanted.wait : Instant::max();
@@ -121,62 +122,63 @@ rpc::Task<Result<LockStanding>> Holds::enter(Acquire wanted, std::shared_ptr<Liv
                        .mode = wanted.mode,
                        .wait = waits,
                        .value = wanted.value};
-    auto standing = co_await writes_.write(std::move(write), session, wanted.timeout);
-    if (!standing.ok() || !std::holds_alternative<Queued>(*standing)) co_return standing;
+    auto status = co_await writes_.write(std::move(write), session, wanted.timeout);
+    if (!status.ok() || !std::holds_alternative<Queued>(*status)) co_return status;
     queued = true;
-    standing = co_await await(wanted.lock, session, until, wanted.stop);
-    if (!standing.ok() && !is_verdict(standing.error().code)) {
+    status = co_await await(wanted.lock, session, until, wanted.stop);
+    if (!status.ok() && !is_definitive(status.error().code)) {
       // The poll failed, but the session is still in the queue.
-      Error error = standing.error();
+      Error error = status.error();
       error.outcome = Outcome::kUnknown;
       co_return error;
     }
-    if (!standing.ok() || std::holds_alternative<Granted>(*standing)) co_return standing;
-    if (std::holds_alternative<Queued>(*standing)) co_return co_await leave(wanted.lock, session);
+    if (!status.ok() || std::holds_alternative<Granted>(*status)) co_return status;
+    if (std::holds_alternative<Queued>(*status)) co_return co_await leave(wanted.lock, session);
     // This member does not see us in the queue: it lags, or the lock was broken. Acquiring again is
     // correct in both cases, and harmless if we are still queued.
     if (!session->alive(environment_.clock())) co_return expired();
   }
 }
 
-rpc::Task<Result<LockStanding>> Holds::await(LockName lock, std::shared_ptr<LiveSession> session,
-                                             Instant until, std::shared_ptr<StopSignal> stop) {
+rpc::Task<Result<LockStatus>> Locks::await(LockName lock, std::shared_ptr<LiveSession> session,
+                                           Instant until, std::shared_ptr<StopSignal> stop) {
   while (true) {
     const Instant now = environment_.clock();
     if (!session->alive(now)) co_return expired();
-    if (now >= until || stop->given()) co_return LockStanding(Queued());
+    if (now >= until || stop->requested()) co_return LockStatus(Queued());
     const milliseconds poll =
         until - now < kPoll ? std::chrono::ceil<milliseconds>(until - now) : kPoll;
     const auto attempt = [lock, lease = session->id, poll](Connection& connection) {
-      return ask_standing(connection, lock, lease, poll);
+      return poll_lock(connection, lock, lease, poll);
     };
-    auto poll_once = calls_.repeat<Standing>(
-        {.deadline = now + kPollPatience * 2, .patience = kPollPatience}, attempt);
-    auto given_up = stop->when_given().then(
-        [] { return Result<Standing>(Standing{.standing = Queued(), .revision = {}}); });
-    auto answer = co_await std::move(poll_once).promise().exclusiveJoin(kj::mv(given_up));
+    auto poll_once = calls_.retry<PollResult>(
+        {.deadline = now + kPollTimeout * 2, .attempt_timeout = kPollTimeout}, attempt);
+    auto cancelled_wait = stop->when_requested().then(
+        [] { return Result<PollResult>(PollResult{.status = Queued(), .revision = {}}); });
+    auto answer = co_await std::move(poll_once).promise().exclusiveJoin(kj::mv(cancelled_wait));
     if (!answer.ok()) {
       if (is_transient(answer.error().code)) continue;
       co_return answer.error();
     }
-    if (!std::holds_alternative<Queued>(answer->standing)) co_return answer->standing;
+    if (!std::holds_alternative<Queued>(answer->status)) co_return answer->status;
   }
 }
 
-rpc::Task<Result<LockStanding>> Holds::leave(LockName lock, std::shared_ptr<LiveSession> session) {
+rpc::Task<Result<LockStatus>> Locks::leave(LockName lock, std::shared_ptr<LiveSession> session) {
   // If the lock was granted meanwhile, the result is Granted and we keep it.
   CancelWrite write{.lock = lock, .lease = session->id};
   co_return co_await writes_.write(std::move(write), session, milliseconds(0));
 }
 
-rpc::Task<void> Holds::leave_for_good(LockName lock, std::shared_ptr<LiveSession> session) {
+rpc::Task<void> Locks::release_until_confirmed(LockName lock,
+                                               std::shared_ptr<LiveSession> session) {
   for (bool again = false; session->alive(environment_.clock()); again = true) {
-    if (again) co_await environment_.timer.afterDelay(to_kj(kLeavePause));
+    if (again) co_await environment_.timer.afterDelay(to_kj(kReleaseRetryDelay));
     ReleaseWrite write{.lock = lock, .lease = session->id, .token = {}};
     auto released = co_await writes_.write(std::move(write), session, milliseconds(0));
-    if (!released.ok() && !is_verdict(released.error().code)) continue;
+    if (!released.ok() && !is_definitive(released.error().code)) continue;
     auto left = co_await leave(lock, session);
-    if (!left.ok() && !is_verdict(left.error().code)) continue;
+    if (!left.ok() && !is_definitive(left.error().code)) continue;
     // Granted between the release and the cancel: release again.
     if (left.ok() && std::holds_alternative<Granted>(*left)) continue;
     break;
@@ -184,7 +186,7 @@ rpc::Task<void> Holds::leave_for_good(LockName lock, std::shared_ptr<LiveSession
   session->names.erase(Name(lock.election, lock.name));
 }
 
-rpc::Task<Status> Holds::release(std::shared_ptr<LiveHold> hold, milliseconds timeout) {
+rpc::Task<Status> Locks::release(std::shared_ptr<LiveLock> hold, milliseconds timeout) {
   if (hold->gone.exchange(true)) {
     co_return make_error(ErrorCode::kLockNotHeld, "{} is no longer held", hold->lock.name);
   }
@@ -192,15 +194,15 @@ rpc::Task<Status> Holds::release(std::shared_ptr<LiveHold> hold, milliseconds ti
   if (!session->alive(environment_.clock())) co_return expired();
   ReleaseWrite write{.lock = hold->lock, .lease = session->id, .token = hold->token};
   Status status = co_await writes_.write(std::move(write), session, timeout);
-  if (status.ok() || is_verdict(status.error().code)) {
+  if (status.ok() || is_definitive(status.error().code)) {
     forget(*hold);
   } else if (session->alive(environment_.clock())) {
-    tasks_.add(leave_for_good(hold->lock, session));
+    tasks_.add(release_until_confirmed(hold->lock, session));
   }
   co_return status;
 }
 
-rpc::Task<Status> Holds::proclaim(std::shared_ptr<LiveHold> hold, std::string value) {
+rpc::Task<Status> Locks::proclaim(std::shared_ptr<LiveLock> hold, std::string value) {
   if (!hold->held(environment_.clock())) {
     co_return make_error(ErrorCode::kLockNotHeld, "{} is no longer held", hold->lock.name);
   }
@@ -216,23 +218,23 @@ rpc::Task<Status> Holds::proclaim(std::shared_ptr<LiveHold> hold, std::string va
   co_return status;
 }
 
-rpc::Task<void> Holds::monitor_new_holds() {
+rpc::Task<void> Locks::monitor_new_locks() {
   co_await environment_.timer.afterDelay(to_kj(kMonitorDelay));
-  for (const auto& weak : std::exchange(new_holds_, {})) {
+  for (const auto& weak : std::exchange(new_locks_, {})) {
     if (auto hold = weak.lock()) tasks_.add(monitor(std::move(hold)));
   }
 }
 
-rpc::Task<void> Holds::monitor(std::shared_ptr<LiveHold> hold) {
+rpc::Task<void> Locks::monitor(std::shared_ptr<LiveLock> hold) {
   const milliseconds poll = std::clamp(hold->session->ttl / 4, kMonitorPollMin, kMonitorPollMax);
-  const Duration patience = poll + kCallPatience;
+  const Duration attempt_timeout = poll + kAttemptTimeout;
   const auto attempt = [hold, poll](Connection& connection) {
-    return ask_standing(connection, hold->lock, hold->session->id, poll, hold->token);
+    return poll_lock(connection, hold->lock, hold->session->id, poll, hold->token);
   };
   while (!hold->gone.load()) {
     const Instant sent = environment_.clock();
-    auto polling =
-        calls_.repeat<Standing>({.deadline = sent + patience, .patience = patience}, attempt);
+    auto polling = calls_.retry<PollResult>(
+        {.deadline = sent + attempt_timeout, .attempt_timeout = attempt_timeout}, attempt);
     const auto answer = co_await std::move(polling);
     if (hold->gone.load()) break;
     if (answer.ok() && proves_lost(*answer, hold->token)) {
@@ -246,12 +248,12 @@ rpc::Task<void> Holds::monitor(std::shared_ptr<LiveHold> hold) {
   }
 }
 
-void Holds::forget(const LiveHold& hold) {
+void Locks::forget(const LiveLock& hold) {
   hold.session->names.erase(Name(hold.lock.election, hold.lock.name));
-  hold.session->holds.erase(hold.token);
+  hold.session->locks.erase(hold.token);
 }
 
-void Holds::taskFailed(kj::Exception&& exception) {
+void Locks::taskFailed(kj::Exception&& exception) {
   // The client is closing: the Directory was closed while this task waited for a connection.
   (void)exception;
 }

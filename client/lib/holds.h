@@ -2,7 +2,7 @@
 // session revoked. Loss through session expiry is detected in sessions.cc.
 //
 // A lease can hold or wait for a given lock only once, so each concurrent request for the same lock
-// uses its own session (Sessions::free_for), and the servers alone order the waiters. The lock name
+// uses its own session (Sessions::reserve), and the servers alone order the waiters. The lock name
 // stays reserved in the session until a server confirms the release: after an unknown outcome, the
 // release is retried for as long as the session lives. I/O thread, unless noted.
 #pragma once
@@ -21,9 +21,9 @@
 
 namespace coord::internal {
 
-class LiveHold final {
+class LiveLock final {
  public:
-  LiveHold(std::shared_ptr<LiveSession> session, LockName lock, LockToken token)
+  LiveLock(std::shared_ptr<LiveSession> session, LockName lock, LockToken token)
       : session(std::move(session)), lock(std::move(lock)), token(token) {}
 
   const std::shared_ptr<LiveSession> session;
@@ -45,28 +45,28 @@ class LiveHold final {
 // Cancels the wait for a lock.
 class StopSignal final {
  public:
-  void give() {
-    given_ = true;
+  void request() {
+    requested_ = true;
     if (waiter_.get() != nullptr) waiter_->fulfill();
   }
-  bool given() const { return given_; }
+  bool requested() const { return requested_; }
   // Supports one waiter: a new call invalidates the previous promise. The promise is created lazily
   // because most locks are acquired without waiting.
-  kj::Promise<void> when_given() {
+  kj::Promise<void> when_requested() {
     auto paf = kj::newPromiseAndFulfiller<void>();
-    if (given_) paf.fulfiller->fulfill();
+    if (requested_) paf.fulfiller->fulfill();
     waiter_ = kj::mv(paf.fulfiller);
     return kj::mv(paf.promise);
   }
 
  private:
-  bool given_ = false;
+  bool requested_ = false;
   kj::Own<kj::PromiseFulfiller<void>> waiter_;
 };
 
-class Holds final : private kj::TaskSet::ErrorHandler {
+class Locks final : private kj::TaskSet::ErrorHandler {
  public:
-  Holds(Environment& environment, Calls& calls, Sessions& sessions, Writes& writes);
+  Locks(Environment& environment, Calls& calls, Sessions& sessions, Writes& writes);
 
   struct Acquire {
     LockName lock;
@@ -78,31 +78,31 @@ class Holds final : private kj::TaskSet::ErrorHandler {
     std::shared_ptr<StopSignal> stop;      // not null
     bool retried = false;                  // already retried in a new session
   };
-  rpc::Task<Result<std::shared_ptr<LiveHold>>> acquire(Acquire wanted);
-  rpc::Task<Status> release(std::shared_ptr<LiveHold> hold, milliseconds timeout);
-  rpc::Task<Status> proclaim(std::shared_ptr<LiveHold> hold, std::string value);
+  rpc::Task<Result<std::shared_ptr<LiveLock>>> acquire(Acquire wanted);
+  rpc::Task<Status> release(std::shared_ptr<LiveLock> hold, milliseconds timeout);
+  rpc::Task<Status> proclaim(std::shared_ptr<LiveLock> hold, std::string value);
 
  private:
   using Name = std::pair<bool, std::string>;
 
-  rpc::Task<Result<LockStanding>> enter(Acquire wanted, std::shared_ptr<LiveSession> session,
-                                        bool& queued);
-  rpc::Task<Result<LockStanding>> await(LockName lock, std::shared_ptr<LiveSession> session,
-                                        Instant until, std::shared_ptr<StopSignal> stop);
-  rpc::Task<Result<LockStanding>> leave(LockName lock, std::shared_ptr<LiveSession> session);
-  rpc::Task<void> leave_for_good(LockName lock, std::shared_ptr<LiveSession> session);
-  rpc::Task<void> monitor_new_holds();
+  rpc::Task<Result<LockStatus>> enter(Acquire wanted, std::shared_ptr<LiveSession> session,
+                                      bool& queued);
+  rpc::Task<Result<LockStatus>> await(LockName lock, std::shared_ptr<LiveSession> session,
+                                      Instant until, std::shared_ptr<StopSignal> stop);
+  rpc::Task<Result<LockStatus>> leave(LockName lock, std::shared_ptr<LiveSession> session);
+  rpc::Task<void> release_until_confirmed(LockName lock, std::shared_ptr<LiveSession> session);
+  rpc::Task<void> monitor_new_locks();
   // Long-polls while the lock is held, because an operator can break it or revoke its session.
-  rpc::Task<void> monitor(std::shared_ptr<LiveHold> hold);
+  rpc::Task<void> monitor(std::shared_ptr<LiveLock> hold);
   // Removes the lock from its session, which can then acquire it again.
-  static void forget(const LiveHold& hold);
+  static void forget(const LiveLock& hold);
   void taskFailed(kj::Exception&& exception) override;
 
   Environment& environment_;
   Calls& calls_;
   Sessions& sessions_;
   Writes& writes_;
-  std::vector<std::weak_ptr<LiveHold>> new_holds_;  // not monitored yet
+  std::vector<std::weak_ptr<LiveLock>> new_locks_;  // not monitored yet
   kj::TaskSet tasks_;
 };
 

@@ -33,7 +33,7 @@ void LiveWatch::end_generation() {
   for (auto& waiter : std::exchange(room_, {})) waiter->fulfill();
 }
 
-void LiveWatch::settle_start(Revision start) {
+void LiveWatch::set_start(Revision start) {
   accepted_ = true;
   // Events that arrived before this response have already set the position.
   if (next_.is_zero() && !list_pending_) next_ = start;
@@ -45,14 +45,14 @@ void LiveWatch::on_listed(std::vector<KeyValue> listed) {
     list_begun_ = true;
     WatchUpdate begin;
     begin.kind = WatchUpdate::Kind::kListBegin;
-    tell(std::move(begin), kEventOverhead);
+    enqueue(std::move(begin), kEventOverhead);
   }
   std::size_t bytes = 0;
   for (const KeyValue& record : listed) bytes += bytes_of(record);
   WatchUpdate update;
   update.kind = WatchUpdate::Kind::kListed;
   update.listed = std::move(listed);
-  if (!update.listed.empty()) tell(std::move(update), bytes);
+  if (!update.listed.empty()) enqueue(std::move(update), bytes);
 }
 
 void LiveWatch::on_list_end(Revision revision) {
@@ -64,7 +64,7 @@ void LiveWatch::on_list_end(Revision revision) {
   WatchUpdate update;
   update.kind = WatchUpdate::Kind::kListEnd;
   update.revision = revision;
-  tell(std::move(update), kEventOverhead);
+  enqueue(std::move(update), kEventOverhead);
 }
 
 void LiveWatch::on_events(std::vector<WatchEvent> events, bool partial) {
@@ -97,7 +97,7 @@ void LiveWatch::on_events(std::vector<WatchEvent> events, bool partial) {
   if (update.events.empty()) return;
   update.revision = last;
   update.partial = partial;
-  tell(std::move(update), bytes);
+  enqueue(std::move(update), bytes);
 }
 
 void LiveWatch::on_progress(Revision revision) {
@@ -112,14 +112,14 @@ void LiveWatch::on_progress(Revision revision) {
     ready_.back().first = std::move(update);
     return;
   }
-  tell(std::move(update), kEventOverhead);
+  enqueue(std::move(update), kEventOverhead);
 }
 
 void LiveWatch::end(Error error) {
   if (error_.has_value()) return;
   error_ = std::move(error);
   for (auto& waiter : std::exchange(room_, {})) waiter->fulfill();
-  hand_over();
+  deliver();
 }
 
 bool LiveWatch::full() const {
@@ -136,21 +136,21 @@ kj::Promise<void> LiveWatch::room() {
 void LiveWatch::pull(CompletionPtr<Result<WatchUpdate>> completion) {
   puller_ = std::move(completion);
   ++pull_number_;
-  hand_over();
+  deliver();
 }
 
-void LiveWatch::give_up_pull(Error error) {
+void LiveWatch::fail_pull(Error error) {
   complete(std::exchange(puller_, nullptr), std::move(error));
 }
 
-void LiveWatch::tell(WatchUpdate update, std::size_t bytes) {
+void LiveWatch::enqueue(WatchUpdate update, std::size_t bytes) {
   if (ended()) return;
   ready_bytes_ += bytes;
   ready_.emplace_back(std::move(update), bytes);
-  hand_over();
+  deliver();
 }
 
-void LiveWatch::hand_over() {
+void LiveWatch::deliver() {
   const bool push = push_.exists();
   while ((push || puller_ != nullptr) && !ready_.empty()) {
     auto [update, bytes] = std::move(ready_.front());
@@ -166,8 +166,8 @@ void LiveWatch::hand_over() {
     for (auto& waiter : std::exchange(room_, {})) waiter->fulfill();
   }
   if (!ready_.empty() || !error_.has_value()) return;
-  if (push && !error_told_) push_.call(*error_);
-  error_told_ = true;
+  if (push && !error_delivered_) push_.call(*error_);
+  error_delivered_ = true;
   if (puller_ != nullptr) complete(std::exchange(puller_, nullptr), *error_);
 }
 

@@ -16,9 +16,9 @@ rpc::Task<Result<std::shared_ptr<Connection>>> to_endpoint(Core& core, std::stri
   if (connection != nullptr && !connection->closed()) co_return connection;
   Environment& environment = core.environment();
   const Duration left = std::max(Duration(0), deadline - environment.clock());
-  std::string silence;
+  std::string pending_step;
   try {
-    auto attempt = connect(environment, endpoint, core.options().name, silence).promise();
+    auto attempt = connect(environment, endpoint, core.options().name, pending_step).promise();
     auto made = co_await environment.timer.timeoutAfter(to_kj(left), kj::mv(attempt));
     if (!made.ok()) {
       Error error = made.error();
@@ -32,7 +32,7 @@ rpc::Task<Result<std::shared_ptr<Connection>>> to_endpoint(Core& core, std::stri
   } catch (const kj::Exception&) {
     // Timed out.
   }
-  co_return make_error(ErrorCode::kUnreachable, "{}", silence);
+  co_return make_error(ErrorCode::kUnreachable, "{}", pending_step);
 }
 
 // Makes one attempt at that endpoint, without failover.
@@ -83,8 +83,8 @@ rpc::Task<Result<HistoryResult>> perform(Core& core, op::History op) {
           return result;
         });
   };
-  co_return co_await core.calls().repeat<HistoryResult>(
-      {.route = Route::kAny, .deadline = deadline}, attempt);
+  co_return co_await core.calls().retry<HistoryResult>({.route = Route::kAny, .deadline = deadline},
+                                                       attempt);
 }
 
 rpc::Task<Result<Revision>> perform(Core& core, op::RevisionAt op) {
@@ -100,7 +100,7 @@ rpc::Task<Result<Revision>> perform(Core& core, op::RevisionAt op) {
     });
   };
   // Ask the leader: it can name the members whose version prevents recording timestamps.
-  co_return co_await core.calls().repeat<Revision>({.deadline = deadline}, attempt);
+  co_return co_await core.calls().retry<Revision>({.deadline = deadline}, attempt);
 }
 
 rpc::Task<Result<milliseconds>> perform(Core& core, op::LeaseRenew op) {
@@ -118,7 +118,7 @@ rpc::Task<Result<milliseconds>> perform(Core& core, op::LeaseRenew op) {
           return milliseconds(results[0].getTtlMs());
         });
   };
-  co_return co_await core.calls().repeat<milliseconds>(
+  co_return co_await core.calls().retry<milliseconds>(
       {.deadline = core.deadline(op.timeout), .changes = true}, attempt);
 }
 
@@ -133,8 +133,8 @@ rpc::Task<Result<LeaseInfo>> perform(Core& core, op::LeaseGet op) {
       return info;
     });
   };
-  co_return co_await core.calls().repeat<LeaseInfo>({.deadline = core.deadline(op.timeout)},
-                                                    attempt);
+  co_return co_await core.calls().retry<LeaseInfo>({.deadline = core.deadline(op.timeout)},
+                                                   attempt);
 }
 
 rpc::Task<Result<std::vector<LeaseInfo>>> perform(Core& core, op::LeaseList op) {
@@ -158,7 +158,7 @@ rpc::Task<Result<std::vector<LeaseInfo>>> perform(Core& core, op::LeaseList op) 
         return page;
       });
     };
-    auto page = co_await core.calls().repeat<Page>({.deadline = deadline}, attempt);
+    auto page = co_await core.calls().retry<Page>({.deadline = deadline}, attempt);
     if (!page.ok()) co_return page.error();
     std::move(page->leases.begin(), page->leases.end(), std::back_inserter(all));
     if (!page->more) break;
@@ -180,7 +180,7 @@ rpc::Task<Result<MembersResult>> perform(Core& core, op::Members op) {
                                return result;
                              });
   };
-  co_return co_await core.calls().repeat<MembersResult>(
+  co_return co_await core.calls().retry<MembersResult>(
       {.route = Route::kAny, .deadline = core.deadline(op.timeout)}, attempt);
 }
 
@@ -195,7 +195,7 @@ rpc::Task<Result<MemberStatus>> perform(Core& core, op::EndpointStatus op) {
   };
   const Instant deadline = core.deadline(op.timeout);
   if (op.endpoint.empty()) {
-    co_return co_await core.calls().repeat<MemberStatus>(
+    co_return co_await core.calls().retry<MemberStatus>(
         {.route = Route::kAny, .deadline = deadline}, attempt);
   }
   co_return co_await at_endpoint<MemberStatus>(core, std::move(op.endpoint), deadline, attempt);
@@ -221,11 +221,12 @@ rpc::Task<Result<Revision>> perform(Core& core, op::Compact op) {
                                return error;
                              });
   };
-  co_return co_await core.calls().repeat<Revision>({.deadline = deadline,
-                                                    .patience = core.timeout_or_default(op.timeout),
-                                                    .changes = true,
-                                                    .leader_waits = true},
-                                                   attempt);
+  co_return co_await core.calls().retry<Revision>(
+      {.deadline = deadline,
+       .attempt_timeout = core.timeout_or_default(op.timeout),
+       .changes = true,
+       .leader_waits = true},
+      attempt);
 }
 
 rpc::Task<Result<HealthResult>> perform(Core& core, op::Health op) {
@@ -242,10 +243,10 @@ rpc::Task<Result<HealthResult>> perform(Core& core, op::Health op) {
                              });
   };
   if (op.endpoint.empty()) {
-    co_return co_await core.calls().repeat<HealthResult>(
+    co_return co_await core.calls().retry<HealthResult>(
         {.route = Route::kAny,
          .deadline = deadline,
-         .patience = core.timeout_or_default(op.timeout)},
+         .attempt_timeout = core.timeout_or_default(op.timeout)},
         attempt);
   }
   co_return co_await at_endpoint<HealthResult>(core, std::move(op.endpoint), deadline, attempt);

@@ -26,7 +26,7 @@ Session handle_of(const Core& core, const Session& chosen, std::shared_ptr<LiveS
   return Access::session(std::make_shared<SessionState>(core.engine(), std::move(live)));
 }
 
-rpc::Task<Result<std::shared_ptr<HoldState>>> acquire(Core& core, Holds::Acquire wanted,
+rpc::Task<Result<std::shared_ptr<HoldState>>> acquire(Core& core, Locks::Acquire wanted,
                                                       Session session, std::stop_token stop) {
   auto live = chosen(core, session);
   if (!live.ok()) co_return live.error();
@@ -34,12 +34,12 @@ rpc::Task<Result<std::shared_ptr<HoldState>>> acquire(Core& core, Holds::Acquire
   wanted.stop = std::make_shared<StopSignal>();
   // Forwards a stop request from any thread to the I/O thread.
   const auto on_stop = [engine = core.engine(), signal = std::weak_ptr(wanted.stop)] {
-    engine->submit(errand([signal](Core&) {
-      if (auto live_signal = signal.lock()) live_signal->give();
+    engine->submit(make_lambda_job([signal](Core&) {
+      if (auto live_signal = signal.lock()) live_signal->request();
     }));
   };
   const std::stop_callback<decltype(on_stop)> callback(std::move(stop), on_stop);
-  auto hold = co_await core.holds().acquire(std::move(wanted));
+  auto hold = co_await core.locks().acquire(std::move(wanted));
   if (!hold.ok()) co_return hold.error();
   auto held_by = handle_of(core, session, hold.value()->session);
   co_return std::make_shared<HoldState>(core.engine(), std::move(hold).value(), std::move(held_by));
@@ -57,7 +57,7 @@ rpc::Task<Result<LockInfo>> show(Core& core, LockName lock, Show what, Instant d
       return to_lock_info(answer.getInfo());
     });
   };
-  co_return co_await core.calls().repeat<LockInfo>({.deadline = deadline}, attempt);
+  co_return co_await core.calls().retry<LockInfo>({.deadline = deadline}, attempt);
 }
 
 rpc::Task<Result<LeaderInfo>> leader(Core& core, std::string election, Instant deadline) {
@@ -79,12 +79,12 @@ rpc::Task<Result<LeaderInfo>> leader(Core& core, std::string election, Instant d
 
 // Minimum timeout of the leader lookup. Without it, polling with a zero timeout would never
 // succeed.
-constexpr Duration kAskLeaderMin = milliseconds(50);
+constexpr Duration kLeaderLookupTimeoutMin = milliseconds(50);
 
 Instant deadline_within(Core& core, std::optional<Instant> until) {
   const Instant own = core.deadline(milliseconds(0));
   if (!until.has_value()) return own;
-  return std::min(own, std::max(*until, core.environment().clock() + kAskLeaderMin));
+  return std::min(own, std::max(*until, core.environment().clock() + kLeaderLookupTimeoutMin));
 }
 
 std::optional<milliseconds> left(Core& core, std::optional<Instant> until) {
@@ -105,7 +105,7 @@ rpc::Task<Result<Session>> perform(Core& core, op::OpenSession op) {
 }
 
 rpc::Task<Result<Session>> perform(Core& core, op::DefaultSession op) {
-  auto live = co_await core.sessions().wait_for_own(core.deadline(op.timeout));
+  auto live = co_await core.sessions().wait_for_default(core.deadline(op.timeout));
   if (!live.ok()) co_return live.error();
   co_return Access::session(std::make_shared<SessionState>(core.engine(), std::move(live).value()));
 }
@@ -116,7 +116,7 @@ rpc::Task<Status> perform(Core& core, op::CloseSession op) {
 }
 
 rpc::Task<Result<Lock>> perform(Core& core, op::AcquireLock op) {
-  Holds::Acquire wanted;
+  Locks::Acquire wanted;
   wanted.lock = {.name = std::move(op.name), .election = false};
   wanted.mode = op.options.mode;
   wanted.wait = op.options.wait;
@@ -128,7 +128,7 @@ rpc::Task<Result<Lock>> perform(Core& core, op::AcquireLock op) {
 }
 
 rpc::Task<Result<Leadership>> perform(Core& core, op::Campaign op) {
-  Holds::Acquire wanted;
+  Locks::Acquire wanted;
   wanted.lock = {.name = std::move(op.election), .election = true};
   wanted.value = std::move(op.value);
   wanted.wait = op.options.wait;
@@ -140,11 +140,11 @@ rpc::Task<Result<Leadership>> perform(Core& core, op::Campaign op) {
 }
 
 rpc::Task<Status> perform(Core& core, op::Release op) {
-  co_return co_await core.holds().release(op.hold->live, core.options().timeout);
+  co_return co_await core.locks().release(op.hold->live, core.options().timeout);
 }
 
 rpc::Task<Status> perform(Core& core, op::Proclaim op) {
-  co_return co_await core.holds().proclaim(op.hold->live, std::move(op.value));
+  co_return co_await core.locks().proclaim(op.hold->live, std::move(op.value));
 }
 
 rpc::Task<Result<LockInfo>> perform(Core& core, op::ShowLock op) {
@@ -177,7 +177,7 @@ rpc::Task<Result<std::vector<LockInfo>>> perform(Core& core, op::ListLocks op) {
         return page;
       });
     };
-    auto page = co_await core.calls().repeat<Page>({.deadline = deadline}, attempt);
+    auto page = co_await core.calls().retry<Page>({.deadline = deadline}, attempt);
     if (!page.ok()) co_return page.error();
     std::move(page->locks.begin(), page->locks.end(), std::back_inserter(all));
     if (!page->more) break;
@@ -216,12 +216,12 @@ rpc::Task<Result<std::optional<LeaderInfo>>> perform(Core& core, op::ObserverNex
       co_return now.error();
     }
     observer.stale = false;
-    const bool same =
-        observer.told.has_value() && observer.told->has_value() == leads.has_value() &&
-        (!leads.has_value() ||
-         ((*observer.told)->token == leads->token && (*observer.told)->value == leads->value));
+    const bool same = observer.last_result.has_value() &&
+                      observer.last_result->has_value() == leads.has_value() &&
+                      (!leads.has_value() || ((*observer.last_result)->token == leads->token &&
+                                              (*observer.last_result)->value == leads->value));
     if (same) continue;
-    observer.told = leads;
+    observer.last_result = leads;
     co_return leads;
   }
 }

@@ -32,7 +32,7 @@ void encode_change(schema::MemberChange::Builder target, const op::UpdateMember&
 
 Call change_until(Core& core, Instant deadline) {
   return {.deadline = deadline,
-          .patience = deadline - core.environment().clock(),
+          .attempt_timeout = deadline - core.environment().clock(),
           .changes = true,
           .leader_waits = true};
 }
@@ -70,9 +70,10 @@ rpc::Task<Result<MemberIdentity>> perform(Core& core, op::ProbeMember op) {
                                 .empty = identity.getEmpty()};
         });
   };
-  const Call call{
-      .deadline = deadline, .patience = core.timeout_or_default(op.timeout), .leader_waits = true};
-  co_return co_await core.calls().repeat<MemberIdentity>(call, attempt);
+  const Call call{.deadline = deadline,
+                  .attempt_timeout = core.timeout_or_default(op.timeout),
+                  .leader_waits = true};
+  co_return co_await core.calls().retry<MemberIdentity>(call, attempt);
 }
 
 rpc::Task<Result<MemberChanged>> perform(Core& core, op::ChangeMembers op) {
@@ -98,7 +99,7 @@ rpc::Task<Result<MemberChanged>> perform(Core& core, op::ChangeMembers op) {
           return error;
         });
   };
-  co_return co_await core.calls().repeat<MemberChanged>(change_until(core, deadline), attempt);
+  co_return co_await core.calls().retry<MemberChanged>(change_until(core, deadline), attempt);
 }
 
 rpc::Task<Result<MembersProgress>> perform(Core& core, op::Progress op) {
@@ -122,7 +123,7 @@ rpc::Task<Result<MembersProgress>> perform(Core& core, op::Progress op) {
           return result;
         });
   };
-  co_return co_await core.calls().repeat<MembersProgress>({.deadline = deadline}, attempt);
+  co_return co_await core.calls().retry<MembersProgress>({.deadline = deadline}, attempt);
 }
 
 rpc::Task<Result<MemberId>> perform(Core& core, op::TransferLeadership op) {
@@ -146,7 +147,7 @@ rpc::Task<Result<MemberId>> perform(Core& core, op::TransferLeadership op) {
       return MemberId(answer.getLeader());
     });
   };
-  co_return co_await core.calls().repeat<MemberId>(change_until(core, deadline), attempt);
+  co_return co_await core.calls().retry<MemberId>(change_until(core, deadline), attempt);
 }
 
 }  // namespace coord::internal

@@ -9,7 +9,7 @@ namespace coord::internal {
 namespace {
 
 // Timeout for each snapshot chunk.
-constexpr milliseconds kPieceTime{30'000};
+constexpr milliseconds kChunkTimeout{30'000};
 
 struct OpenSnapshot {
   schema::SnapshotReader::Client reader;
@@ -23,7 +23,7 @@ rpc::Task<Result<std::uint64_t>> read_all(Core& core, schema::SnapshotReader::Cl
   const auto ask = [&core, &reader](std::uint64_t offset) {
     auto request = reader.readRequest();
     request.setOffset(offset);
-    return core.environment().timer.timeoutAfter(to_kj(kPieceTime),
+    return core.environment().timer.timeoutAfter(to_kj(kChunkTimeout),
                                                  kj::Promise<Answer>(request.send()));
   };
   std::uint64_t offset = 0;
@@ -61,10 +61,10 @@ rpc::Task<Result<SnapshotResult>> perform(Core& core, op::ReadSnapshot op) {
           OpenSnapshot{answer.getSnapshot(), to_header(answer.getHeader())});
     });
   };
-  const Result<Opened> opened = co_await core.calls().repeat<Opened>(
+  const Result<Opened> opened = co_await core.calls().retry<Opened>(
       {.route = Route::kAny,
        .deadline = deadline,
-       .patience = core.timeout_or_default(op.options.timeout)},
+       .attempt_timeout = core.timeout_or_default(op.options.timeout)},
       attempt);
   if (!opened.ok()) co_return opened.error();
   std::string reason;

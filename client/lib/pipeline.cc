@@ -9,17 +9,17 @@ namespace coord::internal {
 namespace {
 
 // Enough for a high-latency network; more would only make each batch smaller.
-constexpr std::size_t kFlightsMax = 32;
-// A request is not retried with less than 1/kLastAttempt of its timeout left.
-constexpr int kLastAttempt = 8;
+constexpr std::size_t kBatchesInFlightMax = 32;
+// A request is not retried with less than 1/kRetryCutoffDivisor of its timeout left.
+constexpr int kRetryCutoffDivisor = 8;
 constexpr milliseconds kPauseMin{5};
 constexpr milliseconds kPauseMax{50};
 // A live leader responds or rejects within a few heartbeats.
-constexpr Duration kSuspicion = milliseconds(400);
+constexpr Duration kSuspectAfter = milliseconds(400);
 // A failed leader has usually been replaced by this time. A leader that is only busy must not be
 // probed constantly by every waiting client, so the probe interval doubles from here on.
-constexpr Duration kSuspicionBackoffFrom = milliseconds(800);
-constexpr Duration kSuspicionPauseMax = seconds(1);
+constexpr Duration kProbeBackoffAfter = milliseconds(800);
+constexpr Duration kProbeIntervalMax = seconds(1);
 
 }  // namespace
 
@@ -49,67 +49,67 @@ void Pipeline::flush() {
       finish(std::unique_ptr<Request>(request), *refusal);
     }
   }
-  while (!queue_.empty() && flights_.size() < kFlightsMax) {
+  while (!queue_.empty() && batches_.size() < kBatchesInFlightMax) {
     if (paused_) return;  // flushed again when the pause ends
     auto connection = parts_.directory.pick(route_);
     if (connection == nullptr) return;  // flushed again when the Directory has one
-    Flight& flight = flights_.emplace_back();
-    gather(flight);
-    if (flight.requests.empty()) {
-      flights_.pop_back();
+    Batch& batch = batches_.emplace_back();
+    gather(batch);
+    if (batch.requests.empty()) {
+      batches_.pop_back();
       return;
     }
-    flight.connection = std::move(connection);
-    flight.sent = parts_.environment.clock();
-    send(flight);
+    batch.connection = std::move(connection);
+    batch.sent = parts_.environment.clock();
+    send(batch);
   }
 }
 
-void Pipeline::take(Flight& flight) {
+void Pipeline::take(Batch& batch) {
   Request* request = queue_.pop_front();
-  request->flight = &flight;
-  request->place = flight.requests.size();
-  flight.requests.push_back(request);
+  request->batch = &batch;
+  request->place = batch.requests.size();
+  batch.requests.push_back(request);
 }
 
-std::uint32_t Pipeline::deadline_ms(const Flight& flight) const {
+std::uint32_t Pipeline::deadline_ms(const Batch& batch) const {
   Instant first = Instant::max();
-  Instant last = flight.sent;
+  Instant last = batch.sent;
   bool all_repeatable = true;
-  for (const Request* request : flight.requests) {
+  for (const Request* request : batch.requests) {
     first = std::min(first, request->deadline);
     last = std::max(last, request->deadline);
     all_repeatable &= repeatable(*request);
   }
   // Use the earliest deadline only if the requests that it cuts short can be retried.
-  const Duration left = (all_repeatable ? first : last) - flight.sent;
+  const Duration left = (all_repeatable ? first : last) - batch.sent;
   const auto most = std::chrono::floor<milliseconds>(left * 9 / 10).count();
   return static_cast<std::uint32_t>(std::clamp<std::int64_t>(most, 1, UINT32_MAX));
 }
 
-void Pipeline::note_header(const Flight& flight, schema::Header::Reader header) {
-  parts_.directory.answered(*flight.connection, header);
+void Pipeline::note_header(const Batch& batch, schema::Header::Reader header) {
+  parts_.directory.answered(*batch.connection, header);
 }
 
-void Pipeline::run(Flight& flight, kj::Promise<void> call) {
-  tasks_.add(call.then([this, &flight] { end(flight); },
-                       [this, &flight](kj::Exception&& exception) {
-                         on_lost(flight, exception);
-                         end(flight);
+void Pipeline::run(Batch& batch, kj::Promise<void> call) {
+  tasks_.add(call.then([this, &batch] { end(batch); },
+                       [this, &batch](kj::Exception&& exception) {
+                         on_lost(batch, exception);
+                         end(batch);
                        }));
 }
 
-void Pipeline::end(Flight& flight) {
-  const auto place = std::find_if(flights_.begin(), flights_.end(),
-                                  [&](const Flight& other) { return &other == &flight; });
-  flights_.erase(place);
+void Pipeline::end(Batch& batch) {
+  const auto place = std::find_if(batches_.begin(), batches_.end(),
+                                  [&](const Batch& other) { return &other == &batch; });
+  batches_.erase(place);
   parts_.schedule();
 }
 
-std::unique_ptr<Request> Pipeline::land(Flight& flight, std::size_t place) {
-  Request* request = std::exchange(flight.requests[place], nullptr);
+std::unique_ptr<Request> Pipeline::detach(Batch& batch, std::size_t place) {
+  Request* request = std::exchange(batch.requests[place], nullptr);
   if (request == nullptr) return nullptr;
-  request->flight = nullptr;
+  request->batch = nullptr;
   return std::unique_ptr<Request>(request);
 }
 
@@ -123,20 +123,20 @@ void Pipeline::settle(Request& request) {
   on_finished(request);
 }
 
-void Pipeline::on_lost(Flight& flight, const kj::Exception& exception) {
+void Pipeline::on_lost(Batch& batch, const kj::Exception& exception) {
   // UNIMPLEMENTED means that the member lacks this RPC, not that the connection was lost.
   const bool unsupported = exception.getType() == kj::Exception::Type::UNIMPLEMENTED;
-  for (std::size_t i = 0; i < flight.requests.size(); ++i) {
-    auto request = land(flight, i);
+  for (std::size_t i = 0; i < batch.requests.size(); ++i) {
+    auto request = detach(batch, i);
     if (request == nullptr) continue;
     if (unsupported) {
       finish(std::move(request),
              make_error(ErrorCode::kUnsupported, "{} does not support this call",
-                        flight.connection->address()));
+                        batch.connection->address()));
       continue;
     }
     Error error = make_error(ErrorCode::kConnectionLost, "the connection to {} was lost: {}",
-                             flight.connection->address(), exception.getDescription().cStr());
+                             batch.connection->address(), exception.getDescription().cStr());
     error.outcome = outcome_in_doubt();
     if (repeatable(*request)) {
       request->maybe_delivered = true;
@@ -146,26 +146,26 @@ void Pipeline::on_lost(Flight& flight, const kj::Exception& exception) {
       finish(std::move(request), std::move(error));
     }
   }
-  if (!unsupported) parts_.directory.lost(flight.connection);
+  if (!unsupported) parts_.directory.lost(batch.connection);
 }
 
-void Pipeline::attempt_failed(std::unique_ptr<Request> request, Flight& flight, Error error) {
+void Pipeline::attempt_failed(std::unique_ptr<Request> request, Batch& batch, Error error) {
   if (error.outcome == Outcome::kUnknown && repeatable(*request)) request->maybe_delivered = true;
-  if (rescue(*request, error)) return requeue(std::move(request));
+  if (try_recover(*request, error)) return requeue(std::move(request));
   const bool again = error.outcome == Outcome::kNotApplied ||
                      (error.outcome == Outcome::kUnknown && repeatable(*request));
   // With so little time left, a retry would only turn a known outcome into an unknown one.
   const Duration left = request->deadline - parts_.environment.clock();
-  const bool too_late = left < Duration(request->deadline_class) / kLastAttempt;
+  const bool too_late = left < Duration(request->deadline_class) / kRetryCutoffDivisor;
   if (!again || too_late || !is_transient(error.code)) {
     return finish(std::move(request), std::move(error));
   }
 
-  const bool leads_not = error.code == ErrorCode::kNotLeader ||
-                         error.code == ErrorCode::kNoQuorum ||
-                         error.code == ErrorCode::kShuttingDown;
+  const bool not_leading = error.code == ErrorCode::kNotLeader ||
+                           error.code == ErrorCode::kNoQuorum ||
+                           error.code == ErrorCode::kShuttingDown;
   const bool elsewhere =
-      leads_not && parts_.directory.not_leader(flight.connection, error.leader_hint);
+      not_leading && parts_.directory.not_leader(batch.connection, error.leader_hint);
   if (!elsewhere) pause(error.retry_after);
   request->last_error = std::move(error);
   requeue(std::move(request));
@@ -182,16 +182,16 @@ void Pipeline::requeue(std::unique_ptr<Request> request) {
 void Pipeline::finish(std::unique_ptr<Request> request, Error error) {
   settle(*request);
   if (request->maybe_delivered && error.outcome == Outcome::kNotApplied &&
-      !is_verdict(error.code)) {
+      !is_definitive(error.code)) {
     error.outcome = outcome_in_doubt();
   }
   request->fail(std::move(error));
 }
 
 void Pipeline::expire(Request& request) {
-  if (request.flight != nullptr) {
-    request.flight->requests[request.place] = nullptr;
-    request.flight = nullptr;
+  if (request.batch != nullptr) {
+    request.batch->requests[request.place] = nullptr;
+    request.batch = nullptr;
     // It was sent and has no response.
     request.maybe_delivered = true;
   } else {
@@ -199,16 +199,16 @@ void Pipeline::expire(Request& request) {
   }
   std::unique_ptr<Request> owned(&request);
   Error error;
-  if (auto missing = obstacle(request)) request.last_error = std::move(missing);
+  if (auto missing = blocking_error(request)) request.last_error = std::move(missing);
   if (request.last_error.has_value() && is_transient(request.last_error->code)) {
     error = *request.last_error;
   } else {
     error = make_error(ErrorCode::kDeadlineExceeded, "no answer within {} ms",
                        request.deadline_class.count());
-    const std::string trouble = parts_.directory.trouble();
-    if (!trouble.empty()) {
+    const std::string connect_error = parts_.directory.connect_error();
+    if (!connect_error.empty()) {
       error.code = ErrorCode::kUnreachable;
-      error.message += " (" + trouble + ")";
+      error.message += " (" + connect_error + ")";
     }
   }
   error.outcome = request.maybe_delivered ? outcome_in_doubt() : Outcome::kNotApplied;
@@ -231,23 +231,22 @@ void Pipeline::pause(milliseconds at_least) {
   }));
 }
 
-void Pipeline::check_flights(Instant now) {
-  for (Flight& flight : flights_) {
+void Pipeline::check_batches(Instant now) {
+  for (Batch& batch : batches_) {
     // Batches are in send order, so the rest are younger.
-    if (now - flight.sent < kSuspicion) return;
-    if (flight.connection->closed()) continue;
-    if (now < flight.next_suspicion) return;
-    flight.next_suspicion =
-        now + std::min(now - flight.sent - kSuspicionBackoffFrom, kSuspicionPauseMax);
-    auto connection = flight.connection;
+    if (now - batch.sent < kSuspectAfter) return;
+    if (batch.connection->closed()) continue;
+    if (now < batch.next_probe) return;
+    batch.next_probe = now + std::min(now - batch.sent - kProbeBackoffAfter, kProbeIntervalMax);
+    auto connection = batch.connection;
     return parts_.directory.suspect(connection, route_);
   }
 }
 
 void Pipeline::close() {
   while (Request* request = queue_.pop_front()) cancel(*request);
-  for (Flight& flight : flights_) {
-    for (Request*& place : flight.requests) {
+  for (Batch& batch : batches_) {
+    for (Request*& place : batch.requests) {
       Request* request = std::exchange(place, nullptr);
       if (request == nullptr) continue;
       request->maybe_delivered = true;

@@ -19,11 +19,11 @@
 namespace coord::internal {
 
 // One RPC in flight. The slots of requests that have since expired are null.
-struct Flight {
+struct Batch {
   std::shared_ptr<Connection> connection;
   std::vector<Request*> requests;
   Instant sent;
-  Instant next_suspicion = {};  // earliest time to probe its member again
+  Instant next_probe = {};  // earliest time to probe its member again
 };
 
 class Pipeline : private kj::TaskSet::ErrorHandler {
@@ -48,8 +48,8 @@ class Pipeline : private kj::TaskSet::ErrorHandler {
   // Fails a request whose deadline has passed. Called by Deadlines.
   void expire(Request& request);
   // Reports the connection of an overdue batch to Directory::suspect().
-  void check_flights(Instant now);
-  bool idle() const { return queue_.empty() && flights_.empty(); }
+  void check_batches(Instant now);
+  bool idle() const { return queue_.empty() && batches_.empty(); }
   // Completes everything with kCancelled.
   void close();
 
@@ -58,8 +58,8 @@ class Pipeline : private kj::TaskSet::ErrorHandler {
 
   // Moves as many requests as fit in one RPC from the front of the queue into the batch; none if
   // they cannot be sent yet.
-  virtual void gather(Flight& flight) = 0;
-  virtual void send(Flight& flight) = 0;
+  virtual void gather(Batch& batch) = 0;
+  virtual void send(Batch& batch) = 0;
   // Whether the request can be resent even though an earlier attempt may have arrived.
   virtual bool repeatable(const Request& request) const = 0;
   // The outcome of a request that was sent but got no response.
@@ -67,31 +67,31 @@ class Pipeline : private kj::TaskSet::ErrorHandler {
   // Called just before the request is completed.
   virtual void on_finished(Request&) {}
   // Called when an attempt fails. Returns true to requeue the request immediately.
-  virtual bool rescue(Request&, const Error&) { return false; }
+  virtual bool try_recover(Request&, const Error&) { return false; }
   // The reason why the request could not be sent, if known.
-  virtual std::optional<Error> obstacle(const Request&) const { return std::nullopt; }
+  virtual std::optional<Error> blocking_error(const Request&) const { return std::nullopt; }
 
   Queue& queue() { return queue_; }
-  void take(Flight& flight);
+  void take(Batch& batch);
   Instant now() const { return parts_.environment.clock(); }
   void schedule() { parts_.schedule(); }
   // The server's deadline. It is shorter than the requests' own, so that the server's error, which
   // has a definite outcome, arrives before they expire here with an unknown one.
-  std::uint32_t deadline_ms(const Flight& flight) const;
-  void run(Flight& flight, kj::Promise<void> call);
+  std::uint32_t deadline_ms(const Batch& batch) const;
+  void run(Batch& batch, kj::Promise<void> call);
 
   // For send()'s continuation. Takes a request out of its batch; null if it has expired. Then pass
   // it to answered(), attempt_failed(), requeue() or finish().
-  std::unique_ptr<Request> land(Flight& flight, std::size_t place);
+  std::unique_ptr<Request> detach(Batch& batch, std::size_t place);
   void answered(Request& request);
-  void note_header(const Flight& flight, schema::Header::Reader header);
-  void attempt_failed(std::unique_ptr<Request> request, Flight& flight, Error error);
+  void note_header(const Batch& batch, schema::Header::Reader header);
+  void attempt_failed(std::unique_ptr<Request> request, Batch& batch, Error error);
   void requeue(std::unique_ptr<Request> request);
   void finish(std::unique_ptr<Request> request, Error error);
 
  private:
-  void on_lost(Flight& flight, const kj::Exception& exception);
-  void end(Flight& flight);
+  void on_lost(Batch& batch, const kj::Exception& exception);
+  void end(Batch& batch);
   void pause(milliseconds at_least);
   void settle(Request& request);
   void cancel(Request& request);
@@ -100,7 +100,7 @@ class Pipeline : private kj::TaskSet::ErrorHandler {
   Parts parts_;
   const Route route_;
   Queue queue_;
-  std::list<Flight> flights_;
+  std::list<Batch> batches_;
   std::uint64_t next_number_ = 1;
   // Set during the backoff after a transient error. Cleared by the timer, not by reading the clock,
   // which runs slightly ahead of the timer.

@@ -14,50 +14,50 @@ ReadRequest& as_read(Request& request) {
 
 }  // namespace
 
-void Reads::gather(Flight& flight) {
+void Reads::gather(Batch& batch) {
   std::size_t bytes = 0;
-  while (!queue().empty() && flight.requests.size() < kCallReadsMax) {
+  while (!queue().empty() && batch.requests.size() < kCallReadsMax) {
     ReadRequest& request = as_read(*queue().first());
     bytes += request.bytes();
-    if (!flight.requests.empty()) {
+    if (!batch.requests.empty()) {
       if (bytes > kReadCallBytesMax) return;
-      if (as_read(*flight.requests[0]).consistency() != request.consistency()) return;
+      if (as_read(*batch.requests[0]).consistency() != request.consistency()) return;
     }
-    take(flight);
+    take(batch);
   }
 }
 
-void Reads::send(Flight& flight) {
+void Reads::send(Batch& batch) {
   std::uint64_t words = 32;
-  for (const Request* request : flight.requests) words += request->bytes() / 8 + 1;
-  auto call = flight.connection->kv().readRequest(capnp::MessageSize{words, 0});
-  call.setDeadlineMs(deadline_ms(flight));
-  encode(call.initConsistency(), as_read(*flight.requests[0]).consistency());
-  auto reads = call.initReads(static_cast<unsigned>(flight.requests.size()));
-  for (unsigned i = 0; i < reads.size(); ++i) as_read(*flight.requests[i]).encode(reads[i]);
-  run(flight, call.send().then([this, &flight](auto&& answer) { on_answer(flight, answer); }));
+  for (const Request* request : batch.requests) words += request->bytes() / 8 + 1;
+  auto call = batch.connection->kv().readRequest(capnp::MessageSize{words, 0});
+  call.setDeadlineMs(deadline_ms(batch));
+  encode(call.initConsistency(), as_read(*batch.requests[0]).consistency());
+  auto reads = call.initReads(static_cast<unsigned>(batch.requests.size()));
+  for (unsigned i = 0; i < reads.size(); ++i) as_read(*batch.requests[i]).encode(reads[i]);
+  run(batch, call.send().then([this, &batch](auto&& answer) { on_answer(batch, answer); }));
 }
 
-void Reads::on_answer(Flight& flight, schema::Kv::ReadResults::Reader answer) {
+void Reads::on_answer(Batch& batch, schema::Kv::ReadResults::Reader answer) {
   const auto results = answer.getResults();
   const auto header = answer.getHeader();
   const Consistency got = to_consistency(answer.getGot());
-  note_header(flight, header);
+  note_header(batch, header);
   std::optional<Error> whole;
   if (answer.hasFailure()) {
     whole = to_error(answer.getFailure());
-  } else if (results.size() != flight.requests.size()) {
-    whole = make_error(ErrorCode::kInternal, "{} reads, {} results", flight.requests.size(),
+  } else if (results.size() != batch.requests.size()) {
+    whole = make_error(ErrorCode::kInternal, "{} reads, {} results", batch.requests.size(),
                        results.size());
   }
   some_were_answered_ = false;
-  for (unsigned i = 0; i < flight.requests.size(); ++i) {
-    auto request = land(flight, i);
+  for (unsigned i = 0; i < batch.requests.size(); ++i) {
+    auto request = detach(batch, i);
     if (request == nullptr) continue;
     if (whole.has_value()) {
-      attempt_failed(std::move(request), flight, *whole);
+      attempt_failed(std::move(request), batch, *whole);
     } else if (results[i].isFailure()) {
-      attempt_failed(std::move(request), flight, to_error(results[i].getFailure()));
+      attempt_failed(std::move(request), batch, to_error(results[i].getFailure()));
     } else {
       some_were_answered_ = true;
       answered(*request);
@@ -66,7 +66,7 @@ void Reads::on_answer(Flight& flight, schema::Kv::ReadResults::Reader answer) {
   }
 }
 
-bool Reads::rescue(Request&, const Error& error) {
+bool Reads::try_recover(Request&, const Error& error) {
   return error.code == ErrorCode::kOverloaded && some_were_answered_;
 }
 

@@ -11,15 +11,15 @@ class Reads final : public Pipeline {
   using Pipeline::Pipeline;
 
  private:
-  void gather(Flight& flight) override;
-  void send(Flight& flight) override;
+  void gather(Batch& batch) override;
+  void send(Batch& batch) override;
   bool repeatable(const Request&) const override { return true; }
   Outcome outcome_in_doubt() const override { return Outcome::kNotApplied; }
 
   // If earlier reads filled the response, retry this one immediately, nearer the front of a batch.
-  bool rescue(Request& request, const Error& error) override;
+  bool try_recover(Request& request, const Error& error) override;
 
-  void on_answer(Flight& flight, schema::Kv::ReadResults::Reader answer);
+  void on_answer(Batch& batch, schema::Kv::ReadResults::Reader answer);
 
   bool some_were_answered_ = false;  // in the response being processed
 };

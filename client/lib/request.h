@@ -17,7 +17,7 @@ namespace coord::internal {
 
 class Pipeline;
 class LiveSession;
-struct Flight;
+struct Batch;
 
 class Request : public Job {
  public:
@@ -33,7 +33,7 @@ class Request : public Job {
   Link<Request> deadline_link;  // Deadlines
   Pipeline* pipeline = nullptr;
   // The batch that it is in, and its slot there; null while it is queued.
-  Flight* flight = nullptr;
+  Batch* batch = nullptr;
   std::size_t place = 0;
   // Arrival order; unchanged by retries.
   std::uint64_t number = 0;

@@ -9,34 +9,34 @@ namespace coord::internal {
 namespace {
 
 // Timeout of one attempt. A live leader responds or rejects sooner.
-constexpr Duration kSessionPatience = seconds(2);
-constexpr Duration kRenewPatienceMin = milliseconds(250);
-constexpr Duration kRevokePatience = seconds(1);
+constexpr Duration kSessionAttemptTimeout = seconds(2);
+constexpr Duration kRenewTimeoutMin = milliseconds(250);
+constexpr Duration kRevokeTimeout = seconds(1);
 // Length of one round of attempts to open the default session. Waiters have their own deadlines.
-constexpr Duration kOpenOwnFor = seconds(10);
+constexpr Duration kOpenDefaultTimeout = seconds(10);
 // Limit on extra sessions, and so on concurrent requests for one lock from this client.
-constexpr std::size_t kFurtherMax = 4096;
+constexpr std::size_t kExtraSessionsMax = 4096;
 
 // Interval of the expiry check. Timers do not count time in system suspend, so this also bounds how
 // late a loss is reported after a resume.
 constexpr Duration kExpireInterval = milliseconds(100);
 
 // Above this size of stored responses, even an idle client acknowledges them, with a no-op write.
-constexpr std::size_t kKeptBytesMax = 64 * 1024;
+constexpr std::size_t kUnacknowledgedBytesMax = 64 * 1024;
 
 // How long the client treats a session as valid. chrony slews a clock by up to 1/12. If the
 // server's runs that fast and ours that slow, the lease expires after (11/12) / (13/12) = 0.846 of
 // its TTL.
-Duration believed_for(milliseconds ttl) {
+Duration valid_for(milliseconds ttl) {
   return Duration(ttl) * 5 / 6;
 }
 // Renewals start early enough to allow for two failures, even with a short TTL.
 Duration renew_interval(milliseconds ttl) {
   return Duration(ttl) / 4;
 }
-Duration renew_patience(milliseconds ttl) {
-  const Duration room = believed_for(ttl) - renew_interval(ttl);
-  return std::max(Duration(ttl) / 6, std::min(kRenewPatienceMin, room / 2));
+Duration renew_timeout(milliseconds ttl) {
+  const Duration room = valid_for(ttl) - renew_interval(ttl);
+  return std::max(Duration(ttl) / 6, std::min(kRenewTimeoutMin, room / 2));
 }
 
 struct Opened {
@@ -85,7 +85,7 @@ Sessions::~Sessions() {
   // Nothing renews the sessions from now on, so surviving handles must see them as lost.
   for (auto& session : std::exchange(open_, {})) {
     session->ended.store(true, std::memory_order_release);
-    for (auto& [token, weak] : session->holds) {
+    for (auto& [token, weak] : session->locks) {
       if (auto hold = weak.lock()) hold->lose();
     }
     session->stop.request_stop();
@@ -95,25 +95,25 @@ Sessions::~Sessions() {
 // ------------------------------------------------------------------------------------------------
 // The default session and extra sessions
 
-std::shared_ptr<LiveSession> Sessions::own() {
-  if (own_ != nullptr && !own_->alive(environment_.clock())) {
-    // Clear own_ here: lose() ignores a session that had ended before it became the default.
-    auto expired = std::exchange(own_, nullptr);
+std::shared_ptr<LiveSession> Sessions::default_session() {
+  if (default_ != nullptr && !default_->alive(environment_.clock())) {
+    // Clear default_ here: lose() ignores a session that had ended before it became the default.
+    auto expired = std::exchange(default_, nullptr);
     lose(*expired, Loss::kByClock);
   }
-  if (own_ == nullptr && !opening_) {
+  if (default_ == nullptr && !opening_) {
     opening_ = true;
-    tasks_.add(open_own());
+    tasks_.add(open_default());
   }
-  if (own_ != nullptr) own_->last_used = environment_.clock();
-  return own_;
+  if (default_ != nullptr) default_->last_used = environment_.clock();
+  return default_;
 }
 
-rpc::Task<void> Sessions::open_own() {
-  auto session = co_await open(own_options(), environment_.clock() + kOpenOwnFor);
+rpc::Task<void> Sessions::open_default() {
+  auto session = co_await open(default_options(), environment_.clock() + kOpenDefaultTimeout);
   opening_ = false;
   if (session.ok()) {
-    own_ = std::move(session).value();
+    default_ = std::move(session).value();
   } else if (!is_transient(session.error().code) || calls_.refused()) {
     ++failures_;
     failure_ = session.error();
@@ -122,10 +122,10 @@ rpc::Task<void> Sessions::open_own() {
   changed_();
 }
 
-rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::wait_for_own(Instant deadline) {
+rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::wait_for_default(Instant deadline) {
   const unsigned failures_before = failures_;
   while (true) {
-    auto session = own();
+    auto session = default_session();
     if (session != nullptr) co_return session;
     if (failures_ != failures_before) co_return failure_;
     auto paf = kj::newPromiseAndFulfiller<void>();
@@ -138,40 +138,40 @@ rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::wait_for_own(Instant d
       late = true;
     }
     if (late) {
-      if (trouble_.has_value()) co_return *trouble_;
-      const std::string reason = calls_.trouble();
+      if (open_error_.has_value()) co_return *open_error_;
+      const std::string reason = calls_.connect_error();
       co_return make_error(ErrorCode::kUnreachable, "no session could be opened in time{}",
                            reason.empty() ? reason : ": " + reason);
     }
   }
 }
 
-std::shared_ptr<LiveSession> Sessions::free_now(const std::pair<bool, std::string>& name) {
-  auto session = own();
+std::shared_ptr<LiveSession> Sessions::try_reserve(const std::pair<bool, std::string>& name) {
+  auto session = default_session();
   if (session == nullptr || session->names.insert(name).second) return session;
   const Instant now = environment_.clock();
-  for (auto& further : further_) {
-    if (!further->alive(now) || !further->names.insert(name).second) continue;
-    further->last_used = now;
-    return further;
+  for (auto& extra : extra_) {
+    if (!extra->alive(now) || !extra->names.insert(name).second) continue;
+    extra->last_used = now;
+    return extra;
   }
   return nullptr;
 }
 
-rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::free_for(
-    std::pair<bool, std::string> name, Instant deadline) {
-  auto own = co_await wait_for_own(deadline);
+rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::reserve(std::pair<bool, std::string> name,
+                                                                  Instant deadline) {
+  auto own = co_await wait_for_default(deadline);
   if (!own.ok()) co_return own;
-  if (auto session = free_now(name)) co_return session;
-  if (further_.size() >= kFurtherMax) {
+  if (auto session = try_reserve(name)) co_return session;
+  if (extra_.size() >= kExtraSessionsMax) {
     co_return make_error(ErrorCode::kOverloaded,
                          "this client already holds or waits for the lock {} {} times", name.second,
-                         kFurtherMax);
+                         kExtraSessionsMax);
   }
-  auto session = co_await open(own_options(), deadline);
+  auto session = co_await open(default_options(), deadline);
   if (!session.ok()) co_return session;
   session.value()->names.insert(name);
-  further_.push_back(session.value());
+  extra_.push_back(session.value());
   co_return session;
 }
 
@@ -194,19 +194,19 @@ rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::open(SessionOptions op
     const Instant sent = environment_.clock();
     return calls_.send(connection, kj::mv(request), [this, sent](auto&& answer) {
       auto result = opened(answer, sent);
-      if (result.ok() && sent + believed_for(result->ttl) <= environment_.clock()) {
-        give_up(result->id, result->ttl);
+      if (result.ok() && sent + valid_for(result->ttl) <= environment_.clock()) {
+        revoke_in_background(result->id, result->ttl);
         result = make_error(ErrorCode::kDeadlineExceeded,
                             "the session was granted too late to be used: its TTL of {} ms counts "
                             "from when it was requested",
                             result->ttl.count());
       }
-      trouble_ = result.ok() ? std::nullopt : std::optional<Error>(result.error());
+      open_error_ = result.ok() ? std::nullopt : std::optional<Error>(result.error());
       return result;
     });
   };
-  auto result =
-      co_await calls_.repeat<Opened>({.deadline = deadline, .patience = kSessionPatience}, attempt);
+  auto result = co_await calls_.retry<Opened>(
+      {.deadline = deadline, .attempt_timeout = kSessionAttemptTimeout}, attempt);
   if (!result.ok()) co_return result.error();
   auto session = std::make_shared<LiveSession>(result->id, result->ttl, options.name.get());
   begin(session, result->sent);
@@ -214,8 +214,8 @@ rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::open(SessionOptions op
 }
 
 void Sessions::begin(std::shared_ptr<LiveSession> session, Instant sent) {
-  session->believed_until_ns.store((sent + believed_for(session->ttl)).time_since_epoch().count(),
-                                   std::memory_order_release);
+  session->valid_until_ns.store((sent + valid_for(session->ttl)).time_since_epoch().count(),
+                                std::memory_order_release);
   session->last_used = sent;
   open_.push_back(session);
   tasks_.add(renew(session));
@@ -260,8 +260,8 @@ rpc::Task<Status> Sessions::revoke(std::vector<LeaseId> leases, Instant deadline
       return Done();
     });
   };
-  auto result =
-      co_await calls_.repeat<Done>({.deadline = deadline, .patience = kRevokePatience}, attempt);
+  auto result = co_await calls_.retry<Done>(
+      {.deadline = deadline, .attempt_timeout = kRevokeTimeout}, attempt);
   if (result.ok()) co_return Status();
   Error error = result.error();
   error.outcome = Outcome::kUnknown;
@@ -274,15 +274,15 @@ rpc::Task<Status> Sessions::revoke(std::vector<LeaseId> leases, Instant deadline
 rpc::Task<void> Sessions::renew(std::shared_ptr<LiveSession> session) {
   const Duration interval = renew_interval(session->ttl);
   // The server batches renewals for up to a tenth of the TTL.
-  const Duration patience = renew_patience(session->ttl);
+  const Duration attempt_timeout = renew_timeout(session->ttl);
   while (true) {
     co_await environment_.timer.afterDelay(to_kj(interval));
     if (session->ended.load()) co_return;
-    const bool idle = std::find(further_.begin(), further_.end(), session) != further_.end() &&
+    const bool idle = std::find(extra_.begin(), extra_.end(), session) != extra_.end() &&
                       session->names.empty() &&
                       environment_.clock() - session->last_used > Duration(session->ttl);
     if (idle) {
-      (void)co_await close(session, environment_.clock() + kRevokePatience);
+      (void)co_await close(session, environment_.clock() + kRevokeTimeout);
       co_return;
     }
     const auto attempt = [this, id = session->id](Connection& connection) {
@@ -298,15 +298,15 @@ rpc::Task<void> Sessions::renew(std::shared_ptr<LiveSession> session) {
         return sent;
       });
     };
-    auto sent = co_await calls_.repeat<Instant>(
-        {.deadline = session->believed_until(), .patience = patience}, attempt);
+    auto sent = co_await calls_.retry<Instant>(
+        {.deadline = session->valid_until(), .attempt_timeout = attempt_timeout}, attempt);
     if (session->ended.load()) co_return;
     if (sent.ok()) {
       extend(*session, *sent);
-      if (session->kept_bytes > kKeptBytesMax && !session->has_outstanding()) {
+      if (session->unacknowledged_bytes > kUnacknowledgedBytesMax && !session->has_outstanding()) {
         tasks_.add(acknowledge(session));
       }
-      std::erase_if(session->holds, [](const auto& each) { return each.second.expired(); });
+      std::erase_if(session->locks, [](const auto& each) { return each.second.expired(); });
     } else if (sent.error().code == ErrorCode::kLeaseNotFound ||
                sent.error().code == ErrorCode::kSessionExpired) {
       lose(*session, Loss::kByServer);
@@ -317,9 +317,9 @@ rpc::Task<void> Sessions::renew(std::shared_ptr<LiveSession> session) {
 void Sessions::extend(LiveSession& session, Instant sent) {
   // An expired session stays expired, even if the expiry has not been noticed yet.
   if (!session.alive(environment_.clock())) return lose(session, Loss::kByClock);
-  const auto until = (sent + believed_for(session.ttl)).time_since_epoch().count();
-  if (until > session.believed_until_ns.load()) {
-    session.believed_until_ns.store(until, std::memory_order_release);
+  const auto until = (sent + valid_for(session.ttl)).time_since_epoch().count();
+  if (until > session.valid_until_ns.load()) {
+    session.valid_until_ns.store(until, std::memory_order_release);
   }
 }
 
@@ -328,7 +328,7 @@ rpc::Task<void> Sessions::expire() {
   while (!open_.empty()) {
     Duration pause = kExpireInterval;
     for (const auto& session : std::vector(open_)) {
-      const Duration left = session->believed_until() - environment_.clock();
+      const Duration left = session->valid_until() - environment_.clock();
       if (left <= Duration(0)) {
         lose(*session, Loss::kByClock);
       } else {
@@ -347,23 +347,24 @@ void Sessions::lose(LiveSession& session, Loss loss) {
   const auto lost = place == open_.end() ? nullptr : *place;
   end(session);
   if (loss == Loss::kByServer) return;
-  if (lost == nullptr || !lost->has_outstanding()) return give_up(session.id, session.ttl);
-  tasks_.add(give_up_answered(lost));
+  if (lost == nullptr || !lost->has_outstanding())
+    return revoke_in_background(session.id, session.ttl);
+  tasks_.add(revoke_when_answered(lost));
 }
 
 // Delays the revocation: the servers remember the outcomes of outstanding writes only while the
 // session exists.
-rpc::Task<void> Sessions::give_up_answered(std::shared_ptr<LiveSession> session) {
+rpc::Task<void> Sessions::revoke_when_answered(std::shared_ptr<LiveSession> session) {
   const Instant until = environment_.clock() + Duration(session->ttl);
   while (session->has_outstanding() && environment_.clock() < until) {
     co_await environment_.timer.afterDelay(to_kj(kExpireInterval));
   }
-  give_up(session->id, session->ttl);
+  revoke_in_background(session->id, session->ttl);
 }
 
 rpc::Task<void> Sessions::acknowledge(std::shared_ptr<LiveSession> session) {
   struct Done {};
-  session->kept_bytes = 0;
+  session->unacknowledged_bytes = 0;
   const Sequence sequence = session->take_sequence();
   const auto attempt = [this, session, sequence](Connection& connection) {
     auto request = connection.kv().writeRequest();
@@ -377,14 +378,14 @@ rpc::Task<void> Sessions::acknowledge(std::shared_ptr<LiveSession> session) {
       return Done();
     });
   };
-  (void)co_await calls_.repeat<Done>(
-      {.deadline = environment_.clock() + Duration(session->ttl), .patience = kSessionPatience},
-      attempt);
+  (void)co_await calls_.retry<Done>({.deadline = environment_.clock() + Duration(session->ttl),
+                                     .attempt_timeout = kSessionAttemptTimeout},
+                                    attempt);
   session->answered(sequence);
 }
 
 // Revokes a lost session, so that waiters for its locks need not wait until it expires.
-void Sessions::give_up(LeaseId id, milliseconds ttl) {
+void Sessions::revoke_in_background(LeaseId id, milliseconds ttl) {
   std::vector<LeaseId> leases = {id};
   tasks_.add(
       revoke(std::move(leases), environment_.clock() + Duration(ttl)).promise().ignoreResult());
@@ -394,13 +395,13 @@ void Sessions::end(LiveSession& session) {
   session.ended.store(true, std::memory_order_release);
   const auto is_it = [&](const auto& other) { return other.get() == &session; };
   std::shared_ptr<LiveSession> keep;
-  if (own_.get() == &session) keep = std::exchange(own_, nullptr);
-  std::erase_if(further_, is_it);
+  if (default_.get() == &session) keep = std::exchange(default_, nullptr);
+  std::erase_if(extra_, is_it);
   for (auto& other : open_) {
     if (is_it(other)) keep = other;
   }
   std::erase_if(open_, is_it);
-  for (auto& [token, weak] : std::exchange(session.holds, {})) {
+  for (auto& [token, weak] : std::exchange(session.locks, {})) {
     if (auto hold = weak.lock()) hold->lose();
   }
   session.stop.request_stop();

@@ -29,7 +29,7 @@
 
 namespace coord::internal {
 
-class LiveHold;
+class LiveLock;
 
 // A session's I/O-thread state.
 class LiveSession final {
@@ -44,14 +44,14 @@ class LiveSession final {
   // Any thread.
   bool alive(Instant now) const {
     return !ended.load(std::memory_order_acquire) &&
-           now.time_since_epoch().count() < believed_until_ns.load(std::memory_order_acquire);
+           now.time_since_epoch().count() < valid_until_ns.load(std::memory_order_acquire);
   }
   std::atomic<bool> ended{false};
-  std::atomic<std::int64_t> believed_until_ns{0};
+  std::atomic<std::int64_t> valid_until_ns{0};
   std::stop_source stop;
 
-  Instant believed_until() const {
-    return Instant(Duration(believed_until_ns.load(std::memory_order_acquire)));
+  Instant valid_until() const {
+    return Instant(Duration(valid_until_ns.load(std::memory_order_acquire)));
   }
 
   // Sequence numbers start at 1. All below first_outstanding() have been answered.
@@ -60,12 +60,12 @@ class LiveSession final {
   Sequence first_outstanding() const { return first_outstanding_; }
   bool has_outstanding() const { return !answered_.empty(); }
   // Size of the responses that the servers must store until the next request acknowledges them.
-  std::size_t kept_bytes = 0;
+  std::size_t unacknowledged_bytes = 0;
 
   // Locks and elections that this session holds or waits for, each at most once.
   std::set<std::pair<bool, std::string>> names;
   // Unreleased locks, to notify when the session is lost or closed.
-  std::map<LockToken, std::weak_ptr<LiveHold>> holds;
+  std::map<LockToken, std::weak_ptr<LiveLock>> locks;
   Instant last_used{};
 
  private:
@@ -84,17 +84,17 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   ~Sessions();
 
   // The default session. Null while it is being opened; `changed` is then called later.
-  std::shared_ptr<LiveSession> own();
+  std::shared_ptr<LiveSession> default_session();
   // The number of non-transient failures to open the default session, and the last error. A waiter
   // fails with that error if the count rises during its wait.
   unsigned failures() const { return failures_; }
   const Error& failure() const { return failure_; }
-  rpc::Task<Result<std::shared_ptr<LiveSession>>> wait_for_own(Instant deadline);
+  rpc::Task<Result<std::shared_ptr<LiveSession>>> wait_for_default(Instant deadline);
   // Reserves `name` in a session that neither holds nor waits for it: the default or an extra one.
-  rpc::Task<Result<std::shared_ptr<LiveSession>>> free_for(std::pair<bool, std::string> name,
-                                                           Instant deadline);
+  rpc::Task<Result<std::shared_ptr<LiveSession>>> reserve(std::pair<bool, std::string> name,
+                                                          Instant deadline);
   // The same, but returns null instead of opening a session.
-  std::shared_ptr<LiveSession> free_now(const std::pair<bool, std::string>& name);
+  std::shared_ptr<LiveSession> try_reserve(const std::pair<bool, std::string>& name);
 
   rpc::Task<Result<std::shared_ptr<LiveSession>>> open(SessionOptions options, Instant deadline);
   rpc::Task<Status> close(std::shared_ptr<LiveSession> session, Instant deadline);
@@ -102,19 +102,19 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   enum class Loss : std::uint8_t { kByClock, kByServer };
   void lose(LiveSession& session, Loss loss);
   // The error from the last attempt to open a session, if it failed.
-  const std::optional<Error>& trouble() const { return trouble_; }
+  const std::optional<Error>& open_error() const { return open_error_; }
   // Revokes all open sessions. Called when the client closes.
   rpc::Task<void> close_all(Instant deadline);
 
  private:
-  SessionOptions own_options() const { return {.ttl = options_.ttl, .name = options_.name}; }
-  rpc::Task<void> open_own();
+  SessionOptions default_options() const { return {.ttl = options_.ttl, .name = options_.name}; }
+  rpc::Task<void> open_default();
   rpc::Task<void> renew(std::shared_ptr<LiveSession> session);
   rpc::Task<void> expire();
   rpc::Task<Status> revoke(std::vector<LeaseId> leases, Instant deadline);
   void begin(std::shared_ptr<LiveSession> session, Instant sent);
-  void give_up(LeaseId id, milliseconds ttl);
-  rpc::Task<void> give_up_answered(std::shared_ptr<LiveSession> session);
+  void revoke_in_background(LeaseId id, milliseconds ttl);
+  rpc::Task<void> revoke_when_answered(std::shared_ptr<LiveSession> session);
   rpc::Task<void> acknowledge(std::shared_ptr<LiveSession> session);
   void extend(LiveSession& session, Instant sent);
   void end(LiveSession& session);
@@ -124,16 +124,16 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   Calls& calls_;
   Options options_;
   std::function<void()> changed_;
-  std::shared_ptr<LiveSession> own_;
+  std::shared_ptr<LiveSession> default_;
   bool opening_ = false;
   bool expiring_ = false;
   unsigned failures_ = 0;
   Error failure_;
-  std::optional<Error> trouble_;
+  std::optional<Error> open_error_;
   std::vector<kj::Own<kj::PromiseFulfiller<void>>> waiters_;
   std::vector<std::shared_ptr<LiveSession>> open_;
   // Extra sessions for concurrent requests for one lock, which a session cannot hold twice.
-  std::vector<std::shared_ptr<LiveSession>> further_;
+  std::vector<std::shared_ptr<LiveSession>> extra_;
   kj::TaskSet tasks_;
 };
 

@@ -39,9 +39,9 @@ milliseconds timeout_of(const Op& op) {
 
 // Rejects the guard of a Lock that holds nothing. The client must check this, because a server
 // treats a zero token as no guard.
-inline std::optional<Error> trouble_of(const Guard& guard) {
+inline std::optional<Error> check_guard(const Guard& guard) {
   const bool none = guard.lock == LockName() && guard.token.is_zero();
-  if (none || (!guard.token.is_zero() && guard.token != Guard::kNobody)) return std::nullopt;
+  if (none || (!guard.token.is_zero() && guard.token != Guard::kInvalidToken)) return std::nullopt;
   return make_error(ErrorCode::kStaleToken,
                     "the guard does not belong to a held lock{}: its Lock or Leadership was empty, "
                     "moved from, released or lost",
@@ -58,7 +58,7 @@ class TypedWrite final : public WriteRequest {
 
   void run(std::unique_ptr<Job> self, Core& core) override {
     if constexpr (requires { op_.options.guard; }) {
-      if (auto trouble = trouble_of(op_.options.guard.get())) return fail(std::move(*trouble));
+      if (auto error = check_guard(op_.options.guard.get())) return fail(std::move(*error));
     }
     self.release();
     if constexpr (requires { op_.options.retry; }) {
@@ -136,11 +136,11 @@ class TypedRead final : public ReadRequest {
 
 // A Completion that fulfills a KJ promise.
 template <class Response>
-class Fulfilment final : public Completion<Response> {
+class PromiseCompletion final : public Completion<Response> {
  public:
-  explicit Fulfilment(kj::Own<kj::PromiseFulfiller<Response>> fulfiller)
+  explicit PromiseCompletion(kj::Own<kj::PromiseFulfiller<Response>> fulfiller)
       : fulfiller_(kj::mv(fulfiller)) {}
-  ~Fulfilment() noexcept override {}
+  ~PromiseCompletion() noexcept override {}
   void complete(Response response) override { fulfiller_->fulfill(kj::mv(response)); }
 
  private:
@@ -153,7 +153,7 @@ kj::Promise<typename Op::Response> Writes::write(Op op, std::shared_ptr<LiveSess
   using Response = typename Op::Response;
   auto paf = kj::newPromiseAndFulfiller<Response>();
   auto request = std::make_unique<TypedWrite<Op>>(
-      std::move(op), std::make_unique<Fulfilment<Response>>(kj::mv(paf.fulfiller)), timeout);
+      std::move(op), std::make_unique<PromiseCompletion<Response>>(kj::mv(paf.fulfiller)), timeout);
   request->numbered = true;
   request->bound = true;
   request->session = std::move(session);

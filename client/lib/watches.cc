@@ -13,7 +13,7 @@ namespace {
 // another member.
 constexpr milliseconds kProgressDefault{2'000};
 constexpr Duration kSilenceMin = seconds(1);
-constexpr milliseconds kWatchPatience{2'000};
+constexpr milliseconds kWatchOpenTimeout{2'000};
 constexpr Duration kReopenPauseMin = milliseconds(5);
 constexpr Duration kReopenPauseMax = milliseconds(200);
 
@@ -38,7 +38,7 @@ void note_answer(Directory& directory, const std::weak_ptr<Connection>& connecti
 // One watch on one member. Shared by the sink and the coroutine that waits for the watch to end.
 struct Watches::Subscription {
   std::shared_ptr<LiveWatch> watch;
-  Instant last_heard;
+  Instant last_received;
   std::optional<Error> failure = {};
   kj::Own<kj::PromiseFulfiller<void>> over = {};
   // Dropping this cancels the watch on the member.
@@ -96,13 +96,13 @@ class Watches::OwnSink final : public schema::WatchSink::Server {
   kj::Promise<void> deliver(DeliverContext context) override {
     const auto batch = context.getParams().getBatch();
     note_answer(directory_, connection_, batch);
-    subscription_->last_heard = environment_.clock();
+    subscription_->last_received = environment_.clock();
     subscription_->take(batch);
     if (subscription_->left || !subscription_->watch->full()) return kj::READY_NOW;
     // Restart the idle timeout when the member is allowed to send again.
     return subscription_->watch->room().then(
         [subscription = subscription_, &environment = environment_] {
-          subscription->last_heard = environment.clock();
+          subscription->last_received = environment.clock();
         });
   }
 
@@ -124,7 +124,7 @@ struct Watches::Group {
   std::map<std::uint32_t, std::shared_ptr<Subscription>> subscriptions = {};
   std::uint32_t last_number = 0;
   // Watches opened through this capability deliver to the shared sink.
-  std::optional<schema::Watch::Client> door = {};
+  std::optional<schema::Watch::Client> service = {};
 };
 
 class Watches::SharedSink final : public schema::WatchSink::Server {
@@ -146,7 +146,7 @@ class Watches::SharedSink final : public schema::WatchSink::Server {
       const auto found = group->subscriptions.find(number);
       if (found == group->subscriptions.end()) continue;
       const std::shared_ptr<Subscription> subscription = found->second;
-      subscription->last_heard = environment_.clock();
+      subscription->last_received = environment_.clock();
       subscription->take(batch);
       const LiveWatch& watch = *subscription->watch;
       if (!subscription->left && watch.full() && !watch.holds_back()) hold(subscription);
@@ -161,7 +161,7 @@ class Watches::SharedSink final : public schema::WatchSink::Server {
     subscription->watch->room()
         .then([subscription, &environment = environment_] {
           if (subscription->left) return;
-          subscription->last_heard = environment.clock();
+          subscription->last_received = environment.clock();
           subscription->hold(false);
         })
         .detach([](kj::Exception&&) {});
@@ -197,8 +197,8 @@ void Watches::close() {
   for (auto& watch : std::exchange(open_, {})) cancel(*watch);
 }
 
-void Watches::silence() {
-  for (const auto& watch : open_) watch->silence();
+void Watches::disable_callbacks() {
+  for (const auto& watch : open_) watch->disable_callbacks();
 }
 
 void Watches::next(std::shared_ptr<LiveWatch> watch, std::optional<milliseconds> timeout,
@@ -217,7 +217,7 @@ rpc::Task<void> Watches::time_out(std::shared_ptr<LiveWatch> watch, std::uint64_
                                   milliseconds timeout) {
   co_await environment_.timer.afterDelay(to_kj(timeout));
   if (watch->pulling() && watch->pull_number() == pull) {
-    watch->give_up_pull(
+    watch->fail_pull(
         make_error(ErrorCode::kDeadlineExceeded, "no update within {} ms", timeout.count()));
   }
 }
@@ -248,11 +248,12 @@ rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
   auto paf = kj::newPromiseAndFulfiller<void>();
   auto over = paf.promise.fork();
   auto subscription = std::make_shared<Subscription>(
-      Subscription{.watch = watch, .last_heard = environment_.clock()});
+      Subscription{.watch = watch, .last_received = environment_.clock()});
   subscription->over = kj::mv(paf.fulfiller);
 
   const auto group = group_of(connection);
-  auto call = group != nullptr ? group->door->watchRequest() : connection->watch().watchRequest();
+  auto call =
+      group != nullptr ? group->service->watchRequest() : connection->watch().watchRequest();
   auto request = call.initRequest();
   auto ranges = request.initRanges(static_cast<unsigned>(watch->ranges().size()));
   for (unsigned i = 0; i < ranges.size(); ++i) encode(ranges[i], watch->ranges()[i]);
@@ -281,20 +282,20 @@ rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
   std::optional<Error> failure;
   try {
     auto answer = co_await environment_.timer.timeoutAfter(
-        to_kj(kWatchPatience),
+        to_kj(kWatchOpenTimeout),
         kj::Promise<capnp::Response<schema::Watch::WatchResults>>(call.send()));
     directory_.answered(*connection, answer.getHeader());
     if (answer.hasFailure()) {
       failure = to_error(answer.getFailure());
     } else {
-      watch->settle_start(Revision(answer.getStartRevision()));
+      watch->set_start(Revision(answer.getStartRevision()));
       subscription->handle = answer.getHandle();
       // The buffer may have filled before this response was processed.
       if (group != nullptr && watch->holds_back()) subscription->hold(true);
       while (!watch->ended()) {
         // A member under backpressure is expected to be silent.
-        if (watch->holds_back()) subscription->last_heard = environment_.clock();
-        const Duration silence = environment_.clock() - subscription->last_heard;
+        if (watch->holds_back()) subscription->last_received = environment_.clock();
+        const Duration silence = environment_.clock() - subscription->last_received;
         if (silence >= silence_max) break;
         const bool ended =
             co_await over.addBranch()
@@ -324,19 +325,19 @@ rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
       future = co_await is_future(connection, watch->next_revision());
     }
     if (!future) {
-      directory_.seek_others();
+      directory_.connect_to_others();
       co_return false;
     }
   }
   // This member has lost contact with the majority. Another, perhaps unconnected, one may not have.
-  if (failure.has_value() && failure->code == ErrorCode::kNoQuorum) directory_.seek_others();
+  if (failure.has_value() && failure->code == ErrorCode::kNoQuorum) directory_.connect_to_others();
   // Ending the watch also lifts backpressure, so that a slow consumer cannot keep the sink alive.
   if (failure.has_value() && !is_transient(failure->code)) watch->end(std::move(*failure));
   co_return !failure.has_value();
 }
 
 std::shared_ptr<Watches::Group> Watches::group_of(const std::shared_ptr<Connection>& connection) {
-  if (!connection->greeting().watches_are_shared) return nullptr;
+  if (!connection->login_info().watches_are_shared) return nullptr;
   std::erase_if(groups_, [](const auto& group) {
     const auto known = group->connection.lock();
     return known == nullptr || known->closed();
@@ -347,7 +348,7 @@ std::shared_ptr<Watches::Group> Watches::group_of(const std::shared_ptr<Connecti
   auto group = std::make_shared<Group>(Group{.connection = connection});
   auto request = connection->watch().shareRequest();
   request.setSink(kj::heap<SharedSink>(group, environment_, directory_));
-  group->door = request.send().getWatch();
+  group->service = request.send().getWatch();
   groups_.push_back(group);
   return group;
 }
@@ -358,9 +359,9 @@ rpc::Task<bool> Watches::is_future(std::shared_ptr<Connection> connection, Revis
     auto request = connection->kv().readRequest();
     request.initConsistency().setLinearizable();
     encode(request.initReads(1)[0].initRange(), KeyRange::key("any"));
-    request.setDeadlineMs(static_cast<std::uint32_t>(kWatchPatience.count()));
+    request.setDeadlineMs(static_cast<std::uint32_t>(kWatchOpenTimeout.count()));
     auto answer = co_await environment_.timer.timeoutAfter(
-        to_kj(kWatchPatience),
+        to_kj(kWatchOpenTimeout),
         kj::Promise<capnp::Response<schema::Kv::ReadResults>>(request.send()));
     co_return !answer.hasFailure() && Revision(answer.getHeader().getRevision()).next() < from;
   } catch (const kj::Exception&) {

@@ -46,7 +46,7 @@ class LiveWatch final {
   void end_generation();
   // Records that a member accepted the watch from `start`. Only the first member decides what "from
   // now" means; otherwise a resumed watch would miss the events in between.
-  void settle_start(Revision start);
+  void set_start(Revision start);
   void on_listed(std::vector<KeyValue> listed);
   void on_list_end(Revision revision);
   // Takes whole revisions, unless `partial`: then more events of the last revision follow.
@@ -66,20 +66,20 @@ class LiveWatch final {
   void pull(CompletionPtr<Result<WatchUpdate>> completion);
   bool pulling() const { return puller_ != nullptr; }
   // Fails the pending pull. The watch continues.
-  void give_up_pull(Error error);
+  void fail_pull(Error error);
   // Identifies the pending pull, so that a timeout cannot fail a later one.
   std::uint64_t pull_number() const { return pull_number_; }
 
   // Any thread. Stops further callbacks: see WatchPush::close().
-  void silence() { push_.close(); }
+  void disable_callbacks() { push_.close(); }
 
   // Asks the coroutine to stop.
   kj::Own<kj::PromiseFulfiller<void>> stopper;
 
  private:
   static std::string name_of(const std::vector<KeyRange>& ranges);
-  void tell(WatchUpdate update, std::size_t bytes);
-  void hand_over();
+  void enqueue(WatchUpdate update, std::size_t bytes);
+  void deliver();
 
   const std::vector<KeyRange> ranges_;
   const WatchOptions options_;
@@ -98,7 +98,7 @@ class LiveWatch final {
   std::deque<std::pair<WatchUpdate, std::size_t>> ready_;
   std::size_t ready_bytes_ = 0;
   std::optional<Error> error_;
-  bool error_told_ = false;
+  bool error_delivered_ = false;
   CompletionPtr<Result<WatchUpdate>> puller_;
   std::uint64_t pull_number_ = 0;
   std::vector<kj::Own<kj::PromiseFulfiller<void>>> room_;
@@ -116,7 +116,7 @@ class Watches final : private kj::TaskSet::ErrorHandler {
             CompletionPtr<Result<WatchUpdate>> completion);
   void close();
   // Stops the callbacks of all watches.
-  void silence();
+  void disable_callbacks();
 
  private:
   struct Subscription;

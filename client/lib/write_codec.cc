@@ -378,16 +378,16 @@ Status decode(schema::WriteResult::Reader result, const ProclaimWrite&) {
   return done(result, schema::WriteResult::PROCLAIM);
 }
 
-Result<LockStanding> decode(schema::WriteResult::Reader result, const AcquireWrite&) {
+Result<LockStatus> decode(schema::WriteResult::Reader result, const AcquireWrite&) {
   if (!result.isLockAcquire()) return mismatch();
-  return to_standing(result.getLockAcquire());
+  return to_lock_status(result.getLockAcquire());
 }
-Result<LockStanding> decode(schema::WriteResult::Reader result, const CancelWrite&) {
+Result<LockStatus> decode(schema::WriteResult::Reader result, const CancelWrite&) {
   if (!result.isLockCancel()) return mismatch();
-  return to_standing(result.getLockCancel());
+  return to_lock_status(result.getLockCancel());
 }
 
-LockStanding to_standing(schema::LockAcquireResult::Reader result) {
+LockStatus to_lock_status(schema::LockAcquireResult::Reader result) {
   switch (result.which()) {
     case schema::LockAcquireResult::GRANTED:
       return Granted{LockToken(result.getGranted())};

@@ -21,10 +21,10 @@ struct Queued {
   std::uint64_t ahead = 0;
 };
 struct NotQueued {};
-using LockStanding = std::variant<Granted, Queued, NotQueued>;
+using LockStatus = std::variant<Granted, Queued, NotQueued>;
 
 struct AcquireWrite {
-  using Response = Result<LockStanding>;
+  using Response = Result<LockStatus>;
   LockName lock;
   LeaseId lease;
   LockMode mode = LockMode::kExclusive;
@@ -32,7 +32,7 @@ struct AcquireWrite {
   std::string value;
 };
 struct CancelWrite {
-  using Response = Result<LockStanding>;
+  using Response = Result<LockStatus>;
   LockName lock;
   LeaseId lease;
 };
@@ -82,11 +82,11 @@ Result<TxnResult> decode(schema::WriteResult::Reader result, const op::Transact&
 Result<LeaseGrantResult> decode(schema::WriteResult::Reader result, const op::LeaseGrant&);
 Status decode(schema::WriteResult::Reader result, const op::LeaseRevoke&);
 Status decode(schema::WriteResult::Reader result, const op::BreakLock&);
-Result<LockStanding> decode(schema::WriteResult::Reader result, const AcquireWrite&);
-Result<LockStanding> decode(schema::WriteResult::Reader result, const CancelWrite&);
+Result<LockStatus> decode(schema::WriteResult::Reader result, const AcquireWrite&);
+Result<LockStatus> decode(schema::WriteResult::Reader result, const CancelWrite&);
 Status decode(schema::WriteResult::Reader result, const ReleaseWrite&);
 Status decode(schema::WriteResult::Reader result, const ProclaimWrite&);
 
-LockStanding to_standing(schema::LockAcquireResult::Reader result);
+LockStatus to_lock_status(schema::LockAcquireResult::Reader result);
 
 }  // namespace coord::internal

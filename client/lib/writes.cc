@@ -21,14 +21,14 @@ const WriteRequest& as_write(const Request& request) {
 
 }  // namespace
 
-void Writes::gather(Flight& flight) {
+void Writes::gather(Batch& batch) {
   std::size_t bytes = 0;
-  while (!queue().empty() && flight.requests.size() < kCallWritesMax) {
+  while (!queue().empty() && batch.requests.size() < kCallWritesMax) {
     WriteRequest& request = as_write(*queue().first());
     bytes += request.bytes();
-    if (bytes > kWriteCallBytesMax && !flight.requests.empty()) return;
+    if (bytes > kWriteCallBytesMax && !batch.requests.empty()) return;
     if (request.numbered && !number(request)) return;
-    take(flight);
+    take(batch);
   }
 }
 
@@ -36,7 +36,7 @@ void Writes::gather(Flight& flight) {
 bool Writes::number(WriteRequest& request) {
   if (!request.sequence.is_zero()) return true;
   if (request.session == nullptr) {
-    request.session = sessions_.own();
+    request.session = sessions_.default_session();
     if (request.session == nullptr) {
       if (!request.failures_before.has_value()) request.failures_before = sessions_.failures();
       if (*request.failures_before != sessions_.failures()) refuse_unnumbered(sessions_.failure());
@@ -59,46 +59,47 @@ void Writes::refuse_unnumbered(const Error& error) {
   }
 }
 
-void Writes::send(Flight& flight) {
+void Writes::send(Batch& batch) {
   std::uint64_t words = 32;
-  for (const Request* request : flight.requests) words += request->bytes() / 8 + 1;
-  auto call = flight.connection->kv().writeRequest(capnp::MessageSize{words, 0});
-  call.setDeadlineMs(deadline_ms(flight));
-  auto writes = call.initWrites(static_cast<unsigned>(flight.requests.size()));
+  for (const Request* request : batch.requests) words += request->bytes() / 8 + 1;
+  auto call = batch.connection->kv().writeRequest(capnp::MessageSize{words, 0});
+  call.setDeadlineMs(deadline_ms(batch));
+  auto writes = call.initWrites(static_cast<unsigned>(batch.requests.size()));
   for (unsigned i = 0; i < writes.size(); ++i) {
-    const WriteRequest& request = as_write(*flight.requests[i]);
+    const WriteRequest& request = as_write(*batch.requests[i]);
     auto write = writes[i];
     if (request.numbered) {
       write.setSession(request.session->id.value());
       write.setSequence(request.sequence.value());
       write.setFirstOutstanding(request.session->first_outstanding().value());
-      request.session->kept_bytes = 0;
+      request.session->unacknowledged_bytes = 0;
     }
     request.encode(write);
   }
-  run(flight, call.send().then([this, &flight](auto&& answer) { on_answer(flight, answer); }));
+  run(batch, call.send().then([this, &batch](auto&& answer) { on_answer(batch, answer); }));
 }
 
-void Writes::on_answer(Flight& flight, schema::Kv::WriteResults::Reader answer) {
+void Writes::on_answer(Batch& batch, schema::Kv::WriteResults::Reader answer) {
   const auto results = answer.getResults();
-  note_header(flight, answer.getHeader());
+  note_header(batch, answer.getHeader());
   std::optional<Error> whole;
   if (answer.hasFailure()) {
     whole = to_error(answer.getFailure());
-  } else if (results.size() != flight.requests.size()) {
-    whole = make_error(ErrorCode::kInternal, "{} writes, {} results", flight.requests.size(),
+  } else if (results.size() != batch.requests.size()) {
+    whole = make_error(ErrorCode::kInternal, "{} writes, {} results", batch.requests.size(),
                        results.size());
     whole->outcome = Outcome::kUnknown;
   }
   const std::size_t bytes = answer.totalSize().wordCount * sizeof(capnp::word);
-  for (unsigned i = 0; i < flight.requests.size(); ++i) {
-    auto request = land(flight, i);
+  for (unsigned i = 0; i < batch.requests.size(); ++i) {
+    auto request = detach(batch, i);
     if (request == nullptr) continue;
-    if (i == 0 && as_write(*request).numbered) as_write(*request).session->kept_bytes += bytes;
+    if (i == 0 && as_write(*request).numbered)
+      as_write(*request).session->unacknowledged_bytes += bytes;
     if (whole.has_value()) {
-      attempt_failed(std::move(request), flight, *whole);
+      attempt_failed(std::move(request), batch, *whole);
     } else if (results[i].isFailure()) {
-      attempt_failed(std::move(request), flight, to_error(results[i].getFailure()));
+      attempt_failed(std::move(request), batch, to_error(results[i].getFailure()));
     } else {
       answered(*request);
       as_write(*request).answer(results[i]);
@@ -115,7 +116,7 @@ void Writes::on_finished(Request& request) {
   if (!write.sequence.is_zero()) write.session->answered(write.sequence);
 }
 
-bool Writes::rescue(Request& request, const Error& error) {
+bool Writes::try_recover(Request& request, const Error& error) {
   if (error.code != ErrorCode::kSessionExpired) return false;
   WriteRequest& write = as_write(request);
   if (!write.numbered) return false;
@@ -130,9 +131,9 @@ bool Writes::rescue(Request& request, const Error& error) {
   return true;
 }
 
-std::optional<Error> Writes::obstacle(const Request& request) const {
+std::optional<Error> Writes::blocking_error(const Request& request) const {
   const WriteRequest& write = as_write(request);
-  if (write.numbered && write.sequence.is_zero()) return sessions_.trouble();
+  if (write.numbered && write.sequence.is_zero()) return sessions_.open_error();
   return std::nullopt;
 }
 

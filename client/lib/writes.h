@@ -17,17 +17,17 @@ class Writes final : public Pipeline {
                                            milliseconds timeout);
 
  private:
-  void gather(Flight& flight) override;
-  void send(Flight& flight) override;
+  void gather(Batch& batch) override;
+  void send(Batch& batch) override;
   bool repeatable(const Request& request) const override;
   Outcome outcome_in_doubt() const override { return Outcome::kUnknown; }
   void on_finished(Request& request) override;
-  bool rescue(Request& request, const Error& error) override;
-  std::optional<Error> obstacle(const Request& request) const override;
+  bool try_recover(Request& request, const Error& error) override;
+  std::optional<Error> blocking_error(const Request& request) const override;
 
   bool number(WriteRequest& request);
   void refuse_unnumbered(const Error& error);
-  void on_answer(Flight& flight, schema::Kv::WriteResults::Reader answer);
+  void on_answer(Batch& batch, schema::Kv::WriteResults::Reader answer);
 
   Sessions& sessions_;
 };

@@ -1,15 +1,14 @@
 coord_library(coord SOURCES
   callbacks.cc
+  calls.cc
   client.cc
   connection.cc
   convert.cc
   core.cc
-  deadlines.cc
   directory.cc
   directory_cluster.cc
   directory_learning.cc
   engine.cc
-  failure.cc
   handles.cc
   holds.cc
   live_watch.cc
@@ -18,7 +17,6 @@ coord_library(coord SOURCES
   perform_members.cc
   perform_snapshot.cc
   pipeline.cc
-  read_codec.cc
   reads.cc
   sessions.cc
   start.cc

@@ -1,5 +1,6 @@
 // Retry loop for unbatched RPCs: sends a request, to another member if necessary, until it gets a
 // response or the deadline passes. Only for requests that are safe to retry. I/O thread.
+// Also classifies error codes, for this loop and for the pipelines.
 #pragma once
 
 #include <algorithm>
@@ -12,7 +13,6 @@
 
 #include "client/lib/directory.h"
 #include "client/lib/environment.h"
-#include "client/lib/failure.h"
 #include "raft/base/result.h"
 #include "schema/rpc/task.h"
 
@@ -24,6 +24,17 @@ constexpr Duration kAttemptTimeout = seconds(1);
 constexpr int kLastAttemptDivisor = 8;
 // Bounds pagination, whatever a server responds.
 constexpr std::size_t kPagesMax = 100'000;
+
+// The same request may succeed later or at another member.
+bool is_transient(ErrorCode code);
+
+// Only the replicated state machine returns this error. Within a session it is the result of every
+// attempt, so none has taken effect and none will.
+bool is_definitive(ErrorCode code);
+
+// The request was rejected, possibly only because of this member's limits or version. That proves
+// nothing about other attempts.
+bool is_refusal(ErrorCode code);
 
 // The server's deadline. It is shorter than ours so that the server's error arrives in time.
 inline std::uint32_t server_deadline_ms(Instant deadline, Instant now) {

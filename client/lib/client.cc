@@ -3,7 +3,6 @@
 
 #include <algorithm>
 
-#include "client/lib/blocking.h"
 #include "client/lib/handles.h"
 
 namespace coord {

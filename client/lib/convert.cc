@@ -86,6 +86,18 @@ LockInfo to_lock_info(schema::LockInfo::Reader info) {
   return result;
 }
 
+LockStatus to_lock_status(schema::LockAcquireResult::Reader result) {
+  switch (result.which()) {
+    case schema::LockAcquireResult::GRANTED:
+      return Granted{LockToken(result.getGranted())};
+    case schema::LockAcquireResult::QUEUED:
+      return Queued{result.getQueued()};
+    case schema::LockAcquireResult::ABSENT:
+      return NotQueued{};
+  }
+  return NotQueued{};
+}
+
 LeaseInfo to_lease_info(schema::LeaseInfo::Reader info) {
   LeaseInfo result;
   result.id = LeaseId(info.getId());

@@ -5,11 +5,22 @@
 
 #include <string>
 #include <string_view>
+#include <variant>
 
 #include "coord/operations.h"
 #include "schema/coord.capnp.h"
 
 namespace coord::internal {
+
+// A session's status with respect to one lock.
+struct Granted {
+  LockToken token;
+};
+struct Queued {
+  std::uint64_t ahead = 0;
+};
+struct NotQueued {};
+using LockStatus = std::variant<Granted, Queued, NotQueued>;
 
 inline capnp::Data::Reader to_data(std::string_view bytes) {
   return {reinterpret_cast<const kj::byte*>(bytes.data()), bytes.size()};
@@ -28,6 +39,7 @@ Error to_error(schema::Failure::Reader failure);
 KeyValue to_key_value(schema::KeyValue::Reader record);
 ResponseHeader to_header(schema::Header::Reader header);
 LockInfo to_lock_info(schema::LockInfo::Reader info);
+LockStatus to_lock_status(schema::LockAcquireResult::Reader result);
 LeaseInfo to_lease_info(schema::LeaseInfo::Reader info);
 MemberInfo to_member_info(schema::MemberInfo::Reader info);
 MemberStatus to_member_status(schema::MemberStatus::Reader status);

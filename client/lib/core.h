@@ -10,11 +10,11 @@
 
 #include "client/lib/callbacks.h"
 #include "client/lib/calls.h"
-#include "client/lib/deadlines.h"
 #include "client/lib/directory.h"
 #include "client/lib/environment.h"
 #include "client/lib/holds.h"
 #include "client/lib/job.h"
+#include "client/lib/pipeline.h"
 #include "client/lib/reads.h"
 #include "client/lib/sessions.h"
 #include "client/lib/watches.h"

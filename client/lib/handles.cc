@@ -2,7 +2,6 @@
 
 #include <algorithm>
 
-#include "client/lib/blocking.h"
 #include "coord/operations.h"
 
 namespace coord {

@@ -2,7 +2,11 @@
 // state without managing it: on destruction it submits the cleanup to the Engine.
 #pragma once
 
+#include <condition_variable>
 #include <memory>
+#include <mutex>
+#include <optional>
+#include <utility>
 
 #include "client/lib/engine.h"
 #include "coord/lock.h"
@@ -99,6 +103,51 @@ class LambdaJob final : public Job {
 template <class Work>
 std::unique_ptr<Job> make_lambda_job(Work work) {
   return std::make_unique<LambdaJob<Work>>(std::move(work));
+}
+
+// Blocks one thread until a response arrives.
+template <class Response>
+class Waiter {
+ public:
+  CompletionPtr<Response> completion() { return std::make_unique<Notify>(*this); }
+
+  Response wait() {
+    std::unique_lock lock(mutex_);
+    answered_.wait(lock, [this] { return response_.has_value(); });
+    return std::move(*response_);
+  }
+
+ private:
+  class Notify final : public Completion<Response> {
+   public:
+    explicit Notify(Waiter& waiter) : waiter_(waiter) {}
+    void complete(Response response) override {
+      // Notify under the mutex: the Waiter is on a stack that may unwind right after the unlock.
+      std::lock_guard lock(waiter_.mutex_);
+      waiter_.response_.emplace(std::move(response));
+      waiter_.answered_.notify_one();
+    }
+
+   private:
+    Waiter& waiter_;
+  };
+
+  std::mutex mutex_;
+  std::condition_variable answered_;
+  std::optional<Response> response_;
+};
+
+// Runs a blocking operation: starts the asynchronous form and waits for its response.
+template <class Op>
+typename Op::Response call(const EnginePtr& engine, Op op) {
+  if (engine != nullptr && engine->on_io_thread() && !engine->forked()) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "a blocking call on the client's I/O thread would deadlock; use the "
+                      "asynchronous form in handlers and callbacks");
+  }
+  Waiter<typename Op::Response> waiter;
+  start(engine, std::move(op), waiter.completion());
+  return waiter.wait();
 }
 
 }  // namespace coord::internal

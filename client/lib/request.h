@@ -2,21 +2,71 @@
 // until it completes. I/O thread.
 #pragma once
 
+#include <cstddef>
 #include <cstdint>
 #include <memory>
 #include <optional>
 #include <utility>
 
 #include "client/lib/job.h"
-#include "client/lib/list.h"
-#include "client/lib/write_codec.h"
 #include "coord/async.h"
+#include "raft/base/check.h"
 #include "raft/base/result.h"
 
 namespace coord::internal {
 
+template <class T>
+struct Link {
+  T* previous = nullptr;
+  T* next = nullptr;
+  bool linked = false;
+};
+
+// Intrusive doubly linked list: inserts without allocating and removes in constant time. It does
+// not own its elements; remove an element before destroying it.
+template <class T, Link<T> T::*kLink>
+class List {
+ public:
+  bool empty() const { return first_ == nullptr; }
+  std::size_t size() const { return size_; }
+  T* first() const { return first_; }
+  static T* after(const T& element) { return (element.*kLink).next; }
+
+  void push_back(T& element) { insert_before(nullptr, element); }
+
+  // A null `position` appends.
+  void insert_before(T* position, T& element) {
+    Link<T>& link = element.*kLink;
+    CHECK(!link.linked);
+    T* previous = position == nullptr ? last_ : (position->*kLink).previous;
+    link = {previous, position, true};
+    (previous == nullptr ? first_ : (previous->*kLink).next) = &element;
+    (position == nullptr ? last_ : (position->*kLink).previous) = &element;
+    ++size_;
+  }
+
+  void remove(T& element) {
+    Link<T>& link = element.*kLink;
+    CHECK(link.linked);
+    (link.previous == nullptr ? first_ : (link.previous->*kLink).next) = link.next;
+    (link.next == nullptr ? last_ : (link.next->*kLink).previous) = link.previous;
+    link = {};
+    --size_;
+  }
+
+  T* pop_front() {
+    T* element = first_;
+    if (element != nullptr) remove(*element);
+    return element;
+  }
+
+ private:
+  T* first_ = nullptr;
+  T* last_ = nullptr;
+  std::size_t size_ = 0;
+};
+
 class Pipeline;
-class LiveSession;
 struct Batch;
 
 class Request : public Job {
@@ -43,30 +93,6 @@ class Request : public Job {
   std::optional<Error> last_error;
   // An earlier attempt may have reached a server and may still take effect.
   bool maybe_delivered = false;
-};
-
-class WriteRequest : public Request {
- public:
-  virtual void encode(schema::Write::Builder target) const = 0;
-  // `result` is not a failure.
-  virtual void answer(schema::WriteResult::Reader result) = 0;
-
-  // Gets a sequence number in a session (by default the client's) and is retried until answered.
-  bool numbered = false;
-  std::shared_ptr<LiveSession> session;
-  // Sessions::failures() when it started to wait for the default session.
-  std::optional<unsigned> failures_before;
-  // The caller chose the session, so it is never replaced by another.
-  bool bound = false;
-  Sequence sequence;
-};
-
-class ReadRequest : public Request {
- public:
-  virtual void encode(schema::Read::Builder target) const = 0;
-  virtual void answer(schema::RangeResult::Reader result, schema::Header::Reader header,
-                      const Consistency& got) = 0;
-  virtual const Consistency& consistency() const = 0;
 };
 
 }  // namespace coord::internal

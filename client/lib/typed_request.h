@@ -5,7 +5,7 @@
 
 #include "client/lib/convert.h"
 #include "client/lib/core.h"
-#include "client/lib/read_codec.h"
+#include "client/lib/reads.h"
 #include "client/lib/request.h"
 #include "client/lib/write_codec.h"
 #include "client/lib/writes.h"

@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <map>
 
+#include "client/lib/calls.h"
 #include "client/lib/convert.h"
-#include "client/lib/failure.h"
 
 namespace coord::internal {
 namespace {

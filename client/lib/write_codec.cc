@@ -387,16 +387,4 @@ Result<LockStatus> decode(schema::WriteResult::Reader result, const CancelWrite&
   return to_lock_status(result.getLockCancel());
 }
 
-LockStatus to_lock_status(schema::LockAcquireResult::Reader result) {
-  switch (result.which()) {
-    case schema::LockAcquireResult::GRANTED:
-      return Granted{LockToken(result.getGranted())};
-    case schema::LockAcquireResult::QUEUED:
-      return Queued{result.getQueued()};
-    case schema::LockAcquireResult::ABSENT:
-      return NotQueued{};
-  }
-  return NotQueued{};
-}
-
 }  // namespace coord::internal

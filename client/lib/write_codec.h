@@ -6,22 +6,12 @@
 
 #include <cstddef>
 #include <string>
-#include <variant>
 
+#include "client/lib/convert.h"
 #include "coord/operations.h"
 #include "schema/coord.capnp.h"
 
 namespace coord::internal {
-
-// A session's status with respect to one lock.
-struct Granted {
-  LockToken token;
-};
-struct Queued {
-  std::uint64_t ahead = 0;
-};
-struct NotQueued {};
-using LockStatus = std::variant<Granted, Queued, NotQueued>;
 
 struct AcquireWrite {
   using Response = Result<LockStatus>;
@@ -86,7 +76,5 @@ Result<LockStatus> decode(schema::WriteResult::Reader result, const AcquireWrite
 Result<LockStatus> decode(schema::WriteResult::Reader result, const CancelWrite&);
 Status decode(schema::WriteResult::Reader result, const ReleaseWrite&);
 Status decode(schema::WriteResult::Reader result, const ProclaimWrite&);
-
-LockStatus to_lock_status(schema::LockAcquireResult::Reader result);
 
 }  // namespace coord::internal

@@ -3,8 +3,25 @@
 
 #include "client/lib/pipeline.h"
 #include "client/lib/sessions.h"
+#include "client/lib/write_codec.h"
 
 namespace coord::internal {
+
+class WriteRequest : public Request {
+ public:
+  virtual void encode(schema::Write::Builder target) const = 0;
+  // `result` is not a failure.
+  virtual void answer(schema::WriteResult::Reader result) = 0;
+
+  // Gets a sequence number in a session (by default the client's) and is retried until answered.
+  bool numbered = false;
+  std::shared_ptr<LiveSession> session;
+  // Sessions::failures() when it started to wait for the default session.
+  std::optional<unsigned> failures_before;
+  // The caller chose the session, so it is never replaced by another.
+  bool bound = false;
+  Sequence sequence;
+};
 
 class Writes final : public Pipeline {
  public:

@@ -1,4 +1,4 @@
-#include "client/lib/failure.h"
+#include "client/lib/calls.h"
 
 namespace coord::internal {
 namespace {

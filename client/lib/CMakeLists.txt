@@ -6,16 +6,16 @@ coord_library(coord SOURCES
   convert.cc
   core.cc
   directory.cc
-  directory_cluster.cc
-  directory_learning.cc
+  directory_cluster_check.cc
+  directory_discovery.cc
   engine.cc
   handles.cc
-  holds.cc
   live_watch.cc
-  perform_calls.cc
+  locks.cc
+  perform_cluster.cc
+  perform_keys.cc
   perform_locks.cc
-  perform_members.cc
-  perform_snapshot.cc
+  perform_membership.cc
   pipeline.cc
   reads.cc
   sessions.cc

@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "client/lib/convert.h"
-#include "client/lib/holds.h"
+#include "client/lib/locks.h"
 
 namespace coord::internal {
 namespace {

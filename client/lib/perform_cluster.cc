@@ -1,3 +1,4 @@
+// Cluster status and maintenance operations: members, status, health, compaction, snapshot.
 #include <algorithm>
 #include <memory>
 #include <utility>
@@ -52,119 +53,45 @@ rpc::Task<Result<T>> at_endpoint(Core& core, std::string endpoint, Instant deadl
   co_return make_error(ErrorCode::kUnreachable, "{} does not answer: {}", endpoint, reason);
 }
 
-}  // namespace
+// Timeout for each snapshot chunk.
+constexpr milliseconds kChunkTimeout{30'000};
 
-rpc::Task<Result<HistoryResult>> perform(Core& core, op::History op) {
-  const Instant deadline = core.deadline(op.options.timeout);
-  const auto attempt = [&core, &op, deadline](Connection& connection) {
-    auto request = connection.kv().historyRequest();
-    request.setKey(to_data(op.key));
-    request.setLimit(
-        static_cast<std::uint32_t>(std::min<std::size_t>(op.options.limit, UINT32_MAX)));
-    request.setCursor(to_data(op.options.cursor.get()));
-    request.setDeadlineMs(server_deadline_ms(deadline, core.environment().clock()));
-    return core.calls().send(
-        connection, kj::mv(request), [](auto&& answer) -> Result<HistoryResult> {
-          if (answer.hasFailure()) return to_error(answer.getFailure());
-          HistoryResult result;
-          for (const auto version : answer.getVersions()) {
-            result.versions.push_back({.revision = Revision(version.getRevision()),
-                                       .deleted = version.getDeleted(),
-                                       .value = to_string(version.getValue()),
-                                       .time_ms = version.getTimeMs(),
-                                       .author = to_string(version.getAuthor()),
-                                       .create_revision = Revision(version.getCreateRevision()),
-                                       .version = version.getVersion(),
-                                       .lease = LeaseId(version.getLease())});
-          }
-          result.cursor = to_string(answer.getCursor());
-          result.compact_revision = Revision(answer.getCompactRevision());
-          result.header = to_header(answer.getHeader());
-          return result;
-        });
-  };
-  co_return co_await core.calls().retry<HistoryResult>({.route = Route::kAny, .deadline = deadline},
-                                                       attempt);
-}
+struct OpenSnapshot {
+  schema::SnapshotReader::Client reader;
+  ResponseHeader header;
+};
 
-rpc::Task<Result<Revision>> perform(Core& core, op::RevisionAt op) {
-  const Instant deadline = core.deadline(op.timeout);
-  const auto attempt = [&core, op, deadline](Connection& connection) {
-    auto request = connection.kv().revisionAtRequest();
-    request.setTimeMs(static_cast<std::uint64_t>(std::max(milliseconds(0), op.time).count()));
-    request.setAgo(op.ago);
-    request.setDeadlineMs(server_deadline_ms(deadline, core.environment().clock()));
-    return core.calls().send(connection, kj::mv(request), [](auto&& answer) -> Result<Revision> {
-      if (answer.hasFailure()) return to_error(answer.getFailure());
-      return Revision(answer.getRevision());
-    });
+// Reads all chunks in order, requesting the next one while the sink consumes the current one.
+rpc::Task<Result<std::uint64_t>> read_all(Core& core, schema::SnapshotReader::Client reader,
+                                          SnapshotSink sink) {
+  using Answer = capnp::Response<schema::SnapshotReader::ReadResults>;
+  const auto ask = [&core, &reader](std::uint64_t offset) {
+    auto request = reader.readRequest();
+    request.setOffset(offset);
+    return core.environment().timer.timeoutAfter(to_kj(kChunkTimeout),
+                                                 kj::Promise<Answer>(request.send()));
   };
-  // Ask the leader: it can name the members whose version prevents recording timestamps.
-  co_return co_await core.calls().retry<Revision>({.deadline = deadline}, attempt);
-}
-
-rpc::Task<Result<milliseconds>> perform(Core& core, op::LeaseRenew op) {
-  const auto attempt = [&core, id = op.id](Connection& connection) {
-    auto request = connection.lease().renewRequest();
-    request.initIds(1).set(0, id.value());
-    return core.calls().send(
-        connection, kj::mv(request), [](auto&& answer) -> Result<milliseconds> {
-          if (answer.hasFailure()) return to_error(answer.getFailure());
-          const auto results = answer.getResults();
-          if (results.size() != 1) {
-            return make_error(ErrorCode::kInternal, "one renewal, {} results", results.size());
-          }
-          if (results[0].isFailure()) return to_error(results[0].getFailure());
-          return milliseconds(results[0].getTtlMs());
-        });
-  };
-  co_return co_await core.calls().retry<milliseconds>(
-      {.deadline = core.deadline(op.timeout), .changes = true}, attempt);
-}
-
-rpc::Task<Result<LeaseInfo>> perform(Core& core, op::LeaseGet op) {
-  const auto attempt = [&core, id = op.id](Connection& connection) {
-    auto request = connection.lease().getRequest();
-    request.setId(id.value());
-    return core.calls().send(connection, kj::mv(request), [](auto&& answer) -> Result<LeaseInfo> {
-      if (answer.hasFailure()) return to_error(answer.getFailure());
-      LeaseInfo info = to_lease_info(answer.getInfo());
-      for (const auto key : answer.getKeys()) info.keys.push_back(to_string(key));
-      return info;
-    });
-  };
-  co_return co_await core.calls().retry<LeaseInfo>({.deadline = core.deadline(op.timeout)},
-                                                   attempt);
-}
-
-rpc::Task<Result<std::vector<LeaseInfo>>> perform(Core& core, op::LeaseList op) {
-  struct Page {
-    std::vector<LeaseInfo> leases;
-    bool more = false;
-  };
-  const Instant deadline = core.deadline(op.timeout);
-  std::vector<LeaseInfo> all;
-  for (std::size_t pages = 0; pages < kPagesMax; ++pages) {
-    const LeaseId after = all.empty() ? LeaseId() : all.back().id;
-    const auto attempt = [&core, after, sessions_only = op.sessions_only](Connection& connection) {
-      auto request = connection.lease().listRequest();
-      request.setSessionsOnly(sessions_only);
-      request.setAfter(after.value());
-      return core.calls().send(connection, kj::mv(request), [](auto&& answer) -> Result<Page> {
-        if (answer.hasFailure()) return to_error(answer.getFailure());
-        Page page;
-        for (const auto lease : answer.getLeases()) page.leases.push_back(to_lease_info(lease));
-        page.more = answer.getMore() && !page.leases.empty();
-        return page;
-      });
-    };
-    auto page = co_await core.calls().retry<Page>({.deadline = deadline}, attempt);
-    if (!page.ok()) co_return page.error();
-    std::move(page->leases.begin(), page->leases.end(), std::back_inserter(all));
-    if (!page->more) break;
+  std::uint64_t offset = 0;
+  auto asked = ask(0);
+  while (true) {
+    const Answer answer = co_await kj::mv(asked);
+    if (answer.hasFailure()) co_return to_error(answer.getFailure());
+    const std::string_view data(reinterpret_cast<const char*>(answer.getData().begin()),
+                                answer.getData().size());
+    const SnapshotPiece piece{.data = data, .offset = offset, .size = answer.getSize()};
+    offset += data.size();
+    const bool complete = piece.size != 0 && offset >= piece.size;
+    if (piece.size != 0 && data.empty() && !complete) {
+      co_return make_error(ErrorCode::kInternal, "the member sent an empty snapshot chunk");
+    }
+    if (!complete) asked = ask(offset);
+    const Status taken = sink(piece);
+    if (!taken.ok()) co_return taken.error();
+    if (complete) co_return offset;
   }
-  co_return all;
 }
+
+}  // namespace
 
 rpc::Task<Result<MembersResult>> perform(Core& core, op::Members op) {
   const auto attempt = [&core](Connection& connection) {
@@ -250,6 +177,38 @@ rpc::Task<Result<HealthResult>> perform(Core& core, op::Health op) {
         attempt);
   }
   co_return co_await at_endpoint<HealthResult>(core, std::move(op.endpoint), deadline, attempt);
+}
+
+rpc::Task<Result<SnapshotResult>> perform(Core& core, op::ReadSnapshot op) {
+  using Opened = std::shared_ptr<OpenSnapshot>;
+  const Instant deadline = core.deadline(op.options.timeout);
+  const auto attempt = [&core, local = op.options.local, deadline](Connection& connection) {
+    auto request = connection.maintenance().snapshotRequest();
+    request.setLocal(local);
+    request.setDeadlineMs(server_deadline_ms(deadline, core.environment().clock()));
+    return core.calls().send(connection, kj::mv(request), [](auto&& answer) -> Result<Opened> {
+      if (answer.hasFailure()) return to_error(answer.getFailure());
+      return std::make_shared<OpenSnapshot>(
+          OpenSnapshot{answer.getSnapshot(), to_header(answer.getHeader())});
+    });
+  };
+  const Result<Opened> opened = co_await core.calls().retry<Opened>(
+      {.route = Route::kAny,
+       .deadline = deadline,
+       .attempt_timeout = core.timeout_or_default(op.options.timeout)},
+      attempt);
+  if (!opened.ok()) co_return opened.error();
+  std::string reason;
+  try {
+    auto reading = read_all(core, (*opened)->reader, std::move(op.sink));
+    const Result<std::uint64_t> size = co_await std::move(reading);
+    if (!size.ok()) co_return size.error();
+    co_return SnapshotResult{.size = *size, .header = (*opened)->header};
+  } catch (const kj::Exception& exception) {
+    reason = exception.getDescription().cStr();
+  }
+  co_return make_error(ErrorCode::kConnectionLost,
+                       "the connection was lost while reading the snapshot: {}", reason);
 }
 
 }  // namespace coord::internal

@@ -1,4 +1,4 @@
-#include "client/lib/holds.h"
+#include "client/lib/locks.h"
 
 #include <algorithm>
 #include <utility>

@@ -13,6 +13,7 @@
 
 #include "client/lib/directory.h"
 #include "client/lib/environment.h"
+#include "raft/base/backoff.h"
 #include "raft/base/result.h"
 #include "schema/rpc/task.h"
 
@@ -92,7 +93,9 @@ class Calls final {
     InDoubtAttempts in_doubt;
     const Duration whole = call.deadline - environment_.clock();
     Error last = make_error(ErrorCode::kUnreachable, "no member was reached");
+    Backoff backoff(milliseconds(5), milliseconds(40));
     for (unsigned tries = 0;; ++tries) {
+      const Duration delay = backoff.next();
       std::shared_ptr<Connection> connection;
       try {
         connection = co_await environment_.timer.timeoutAfter(
@@ -141,8 +144,8 @@ class Calls final {
       if (environment_.clock() >= call.deadline) co_return with_outcome(in_doubt, std::move(last));
       // After a lost connection, try another member immediately, unless failures keep recurring.
       if (!broken || tries > 2) {
-        co_await environment_.timer.afterDelay(std::min(
-            left(call.deadline), to_kj(jittered(milliseconds(5u << std::min(tries, 3u))))));
+        co_await environment_.timer.afterDelay(
+            std::min(left(call.deadline), to_kj(jittered(delay))));
       }
     }
   }

@@ -9,10 +9,7 @@ namespace {
 // The next endpoint is tried if the previous one has not responded within this time.
 constexpr Duration kStagger = milliseconds(30);
 constexpr Duration kConnectTimeout = milliseconds(2000);
-constexpr Duration kBackoffMin = milliseconds(20);
-constexpr Duration kBackoffMax = milliseconds(500);
-// Initial delay between attempts to reach configured endpoints that have never responded.
-constexpr Duration kCheckIntervalMin = milliseconds(250);
+constexpr Duration kReconnectDelay = milliseconds(20);
 
 }  // namespace
 
@@ -57,7 +54,7 @@ void Directory::close() {
 std::shared_ptr<Connection> Directory::pick(Route route) {
   if (closed_ || refusal_.has_value()) return nullptr;
   // The first request triggers the cluster check, and waits for it.
-  if (!std::exchange(check_started_, true)) check_endpoints(kCheckIntervalMin);
+  if (!std::exchange(check_started_, true)) check_endpoints();
   std::shared_ptr<Connection> connection;
   if (cluster_check_passed()) connection = route == Route::kLeader ? pick_leader() : pick_voter();
   if (connection == nullptr) connect_to_others();
@@ -178,6 +175,7 @@ rpc::Task<void> Directory::connect_to(Endpoint& endpoint) {
 void Directory::connected(Endpoint& endpoint, std::shared_ptr<Connection> connection) {
   endpoint.connecting = false;
   endpoint.failures = 0;
+  endpoint.backoff.reset();
   endpoint.connect_error.clear();
   endpoint.belongs = true;
   endpoint.foreign = false;
@@ -198,8 +196,7 @@ void Directory::failed(Endpoint& endpoint, Error error) {
   endpoint.foreign = error.code == ErrorCode::kWrongCluster;
   endpoint.unusable = error.code == ErrorCode::kUnsupported;
   update_refusal();
-  const Duration backoff =
-      std::min(kBackoffMax, kBackoffMin * (1u << std::min(endpoint.failures, 5u)));
+  const Duration backoff = endpoint.backoff.next();
   ++endpoint.failures;
   // Jitter keeps clients that failed together from retrying together.
   const auto jitter =
@@ -227,7 +224,7 @@ void Directory::lost(const std::shared_ptr<Connection>& connection) {
   if (endpoint == nullptr) return;
   drop(*endpoint);
   // The member may restart immediately, but the others are more likely to respond.
-  endpoint->not_before = environment_.clock() + kBackoffMin;
+  endpoint->not_before = environment_.clock() + kReconnectDelay;
   urgent_ = true;
   wanted_ = true;
   connect_next();

@@ -24,6 +24,7 @@
 
 #include "client/lib/connection.h"
 #include "client/lib/environment.h"
+#include "raft/base/backoff.h"
 
 namespace coord::internal {
 
@@ -76,6 +77,9 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   void close();
 
  private:
+  // Interval of the periodic membership refresh.
+  static constexpr Duration kMembersInterval = seconds(10);
+
   struct Endpoint {
     std::string address;
     bool configured = false;
@@ -83,6 +87,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
     Instant connecting_since{};
     std::shared_ptr<Connection> connection;
     unsigned failures = 0;
+    Backoff backoff{milliseconds(20), milliseconds(500)};
     Instant not_before{};       // end of the backoff after a failure
     std::string connect_error;  // why the last attempt failed
     std::string pending_step;   // pending step of the current attempt: see connect()
@@ -115,7 +120,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   void forget_cluster();
   bool cluster_check_passed();
   bool majority_in_cluster() const;
-  void check_endpoints(Duration pause);
+  void check_endpoints();
   void update_refusal();
 
   // Discovery of members and the leader (directory_discovery.cc).
@@ -162,9 +167,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   Index members_version_seen_;       // newest version seen in a header
   // The leader is unreachable from here, so polling for it is of little use until it changes.
   bool leader_unreachable_ = false;
-  Duration ask_pause_{};
-  bool refreshing_ = false;  // a membership refresh is in progress
-  Duration refresh_pause_{};
+  bool refreshing_ = false;         // a membership refresh is in progress
   Term term_;                       // newest term seen; leaders of older terms are ignored
   std::size_t round_robin_ = 0;     // round-robin position for picks and connection attempts
   bool wanted_ = false;             // a request is waiting for a connection
@@ -173,6 +176,12 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   bool asking_ = false;             // a leader lookup is in progress
   bool waiting_for_voter_ = false;  // a timer will wake the waiters
   bool closed_ = false;
+  // Between attempts to reach configured endpoints that have not been seen in our cluster.
+  Backoff check_backoff_{milliseconds(250), seconds(10)};
+  // Between leader lookups. It grows only while the reported leader is unreachable.
+  Backoff lookup_backoff_{milliseconds(20), milliseconds(200)};
+  // Between membership refreshes: the members that know the new version may stay unreachable.
+  Backoff refresh_backoff_{milliseconds(50), kMembersInterval};
   std::vector<kj::Own<kj::PromiseFulfiller<void>>> waiters_;
   kj::TaskSet tasks_;
 };

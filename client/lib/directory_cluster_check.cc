@@ -15,7 +15,6 @@ namespace {
 // the endpoints agree, and otherwise.
 constexpr Duration kWaitWithMajority = milliseconds(50);
 constexpr Duration kWaitWithoutMajority = milliseconds(500);
-constexpr Duration kCheckIntervalMax = seconds(10);
 
 bool has_address(const std::vector<MemberInfo>& members, const std::string& address) {
   return std::any_of(members.begin(), members.end(),
@@ -104,7 +103,7 @@ bool Directory::majority_in_cluster() const {
 }
 
 // Connects to each configured endpoint not yet seen in our cluster, and retries until all are.
-void Directory::check_endpoints(Duration pause) {
+void Directory::check_endpoints() {
   bool missing = false;
   for (auto& endpoint : endpoints_) {
     if (!endpoint->configured || endpoint->belongs) continue;
@@ -114,8 +113,8 @@ void Directory::check_endpoints(Duration pause) {
     }
   }
   if (!missing) return;
-  after(pause, [this, pause] {
-    if (!closed_) check_endpoints(std::min(2 * pause, kCheckIntervalMax));
+  after(check_backoff_.next(), [this] {
+    if (!closed_) check_endpoints();
   });
 }
 

@@ -12,19 +12,10 @@ namespace {
 constexpr Duration kLeaderConnectWait = milliseconds(200);
 // How long a Route::kAny request waits for a voter before it goes to a learner.
 constexpr Duration kVoterConnectWait = milliseconds(200);
-// Polling interval while the leader is unknown.
-constexpr Duration kAskInterval = milliseconds(20);
-// The interval backs off to this while the reported leader is unreachable.
-constexpr Duration kAskIntervalMax = milliseconds(200);
 constexpr Duration kAskTimeout = milliseconds(500);
 // A leader that sends no data for this long is dropped in favour of members that forward. That can
 // leave non-retryable writes in doubt, so it is twice the limit for Route::kAny.
 constexpr Duration kSilenceMax = 2 * kAskTimeout;
-// Initial delay between membership refreshes. It backs off, because the members that know the new
-// version may be permanently unreachable.
-constexpr Duration kRefreshInterval = milliseconds(50);
-// Interval of the periodic membership refresh.
-constexpr Duration kMembersInterval = seconds(10);
 // Limit on configured plus discovered endpoints. Further addresses are ignored.
 constexpr std::size_t kEndpointsMax = 64;
 
@@ -111,11 +102,10 @@ void Directory::refresh_members() {
   if (refreshing_ || closed_ || members_version_seen_ <= members_version_) return;
   refreshing_ = true;
   if (const auto connection = pick_any()) tasks_.add(query_members(connection, nullptr));
-  after(refresh_pause_, [this] {
+  after(refresh_backoff_.next(), [this] {
     refreshing_ = false;
     refresh_members();
   });
-  refresh_pause_ = std::min(2 * refresh_pause_, kMembersInterval);
 }
 
 void Directory::refresh_periodically() {
@@ -155,7 +145,7 @@ void Directory::mark_leader_unreachable() {
 void Directory::answered(const Connection& connection, schema::Header::Reader header) {
   if (const Index members(header.getMembers()); members > members_version_seen_) {
     members_version_seen_ = members;
-    refresh_pause_ = kRefreshInterval;
+    refresh_backoff_.reset();
     refresh_members();
   }
   // A rejection may have no header.
@@ -194,9 +184,8 @@ void Directory::look_for_leader() {
       start_connecting(*endpoint);
     }
   }
-  ask_pause_ = leader_unreachable_ ? std::clamp(2 * ask_pause_, kAskInterval, kAskIntervalMax)
-                                   : kAskInterval;
-  after(ask_pause_, [this] {
+  if (!leader_unreachable_) lookup_backoff_.reset();
+  after(lookup_backoff_.next(), [this] {
     asking_ = false;
     if (leader_ == nullptr) wake();
   });

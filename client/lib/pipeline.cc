@@ -71,7 +71,7 @@ void Deadlines::taskFailed(kj::Exception&& exception) {
 }
 
 Pipeline::Pipeline(Parts parts, Route route)
-    : parts_(std::move(parts)), route_(route), tasks_(*this) {}
+    : parts_(std::move(parts)), route_(route), backoff_(kPauseMin, kPauseMax), tasks_(*this) {}
 
 Pipeline::~Pipeline() {
   close();
@@ -162,7 +162,7 @@ std::unique_ptr<Request> Pipeline::detach(Batch& batch, std::size_t place) {
 
 void Pipeline::answered(Request& request) {
   settle(request);
-  refusals_ = 0;
+  backoff_.reset();
 }
 
 void Pipeline::settle(Request& request) {
@@ -265,11 +265,9 @@ void Pipeline::expire(Request& request) {
 
 void Pipeline::pause(milliseconds at_least) {
   if (paused_) return;
-  const milliseconds most = std::min(kPauseMax, kPauseMin * (1 << std::min(refusals_, 4u)));
-  ++refusals_;
+  const Duration most = backoff_.next();
   const Duration jitter{static_cast<std::int64_t>(
-      parts_.environment.random() %
-      static_cast<std::uint64_t>(Duration(most - kPauseMin / 2).count()))};
+      parts_.environment.random() % static_cast<std::uint64_t>((most - kPauseMin / 2).count()))};
   const Duration wait = std::max<Duration>(kPauseMin / 2 + jitter, std::min(at_least, kPauseMax));
   paused_ = true;
   tasks_.add(parts_.environment.timer.afterDelay(to_kj(wait)).then([this] {

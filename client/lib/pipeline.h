@@ -16,6 +16,7 @@
 
 #include "client/lib/directory.h"
 #include "client/lib/request.h"
+#include "raft/base/backoff.h"
 
 namespace coord::internal {
 
@@ -130,7 +131,7 @@ class Pipeline : private kj::TaskSet::ErrorHandler {
   // Set during the backoff after a transient error. Cleared by the timer, not by reading the clock,
   // which runs slightly ahead of the timer.
   bool paused_ = false;
-  unsigned refusals_ = 0;
+  Backoff backoff_;
   kj::TaskSet tasks_;
 };
 

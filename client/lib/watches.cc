@@ -5,6 +5,7 @@
 
 #include "client/lib/calls.h"
 #include "client/lib/convert.h"
+#include "raft/base/backoff.h"
 
 namespace coord::internal {
 namespace {
@@ -223,7 +224,8 @@ rpc::Task<void> Watches::time_out(std::shared_ptr<LiveWatch> watch, std::uint64_
 }
 
 rpc::Task<void> Watches::run(std::shared_ptr<LiveWatch> watch) {
-  Duration pause = kReopenPauseMin;
+  Backoff backoff(kReopenPauseMin, kReopenPauseMax);
+  backoff.next();  // the shortest delay is only for a subscription that worked
   while (!watch->ended()) {
     auto connection = co_await directory_.wait_for(Route::kAny);
     if (connection == nullptr) {
@@ -233,8 +235,8 @@ rpc::Task<void> Watches::run(std::shared_ptr<LiveWatch> watch) {
     if (connection->closed()) continue;
     const bool useful = co_await serve(watch, kj::mv(connection));
     if (watch->ended()) break;
-    pause = useful ? kReopenPauseMin : std::min(kReopenPauseMax, pause * 2);
-    co_await environment_.timer.afterDelay(to_kj(pause));
+    if (useful) backoff.reset();
+    co_await environment_.timer.afterDelay(to_kj(backoff.next()));
   }
   std::erase(open_, watch);
 }

@@ -1,5 +1,4 @@
-// Calls that are repeated until they are answered: what is said of one that failed, and what its
-// attempts are given.
+// The retry loop of unbatched calls: reported outcomes, and the deadline of each attempt.
 #include "tests/client/simulated_client.h"
 
 namespace coord::fake {
@@ -23,7 +22,7 @@ class CallsTest : public SimulatedClientTest {
   Compaction& compaction = cluster.compaction;
 };
 
-TEST_F(CallsTest, CompactionThatTheLeaderGoesOnWith_IsUnknown_InTheLeadersWords) {
+TEST_F(CallsTest, UnfinishedCompaction_IsUnknown_WithTheLeadersMessage) {
   compaction.faults = {Fault::kApplyThenUnknown, Fault::kStall};
   const auto compacted = compact();
   expect_failure(compacted, ErrorCode::kDeadlineExceeded, Outcome::kUnknown);
@@ -51,14 +50,14 @@ TEST_F(CallsTest, RefusalsAlone_AreNotApplied) {
   expect_failure(renew(), ErrorCode::kNoQuorum, Outcome::kNotApplied);
 }
 
-TEST_F(CallsTest, QuestionThatIsNeverAnswered_ChangesNothing) {
+TEST_F(CallsTest, ReadOnlyCall_IsNotApplied_WhenItTimesOut) {
   for (std::size_t i = 0; i < cluster.size(); ++i) member(i).stopped = true;
   const auto members = perform(op::Members{.timeout = milliseconds(2000)});
   ASSERT_FALSE(members.ok());
   EXPECT_EQ(members.error().outcome, Outcome::kNotApplied);
 }
 
-TEST_F(CallsTest, MemberThatWaitsForALeader_IsNotTakenForSilent) {
+TEST_F(CallsTest, Timeout_IsReportedAsNoQuorum_WhenThereIsNoLeader) {
   ASSERT_TRUE(put("a", "1").ok());
   compaction.faults = std::deque<Fault>(1000, Fault::kStall);
   compaction.faults.front() = Fault::kNoQuorum;
@@ -68,7 +67,7 @@ TEST_F(CallsTest, MemberThatWaitsForALeader_IsNotTakenForSilent) {
   EXPECT_EQ(refused.error().code, ErrorCode::kNoQuorum) << refused.error().message;
 }
 
-TEST_F(CallsTest, LockWithAllServersDown_SaysWhichRefused) {
+TEST_F(CallsTest, LockError_NamesEveryEndpoint_WhenAllAreDown) {
   for (std::size_t i = 0; i < 3; ++i) member(i).up = false;
   const auto held = lock("l");
   ASSERT_FALSE(held.ok());
@@ -78,7 +77,7 @@ TEST_F(CallsTest, LockWithAllServersDown_SaysWhichRefused) {
   }
 }
 
-TEST_F(CallsTest, RepeatedAttempt_IsGivenLessThanWhatIsLeft) {
+TEST_F(CallsTest, Retry_HasADeadlineShorterThanTheRemainingTime) {
   cluster.elect(nullptr);
   std::optional<Result<Revision>> compacted;
   client().async_compact(Revision(1), milliseconds(2000), into(compacted));

@@ -50,7 +50,7 @@ void fill(schema::KeyValue::Builder target, const std::string& key, const Record
 }  // namespace
 
 // ------------------------------------------------------------------------------------------------
-// The state
+// State
 
 void State::notify() {
   for (auto& waiter : std::exchange(waiters_, {})) waiter->fulfill();
@@ -81,7 +81,7 @@ void State::apply(schema::Write::Reader write, schema::WriteResult::Builder resu
   auto& replies = session->second.replies;
   if (const auto reply = replies.find(write.getSequence()); reply != replies.end()) {
     const auto again = reply->second->getRoot<schema::WriteResult>().asReader();
-    // A union cannot be copied onto its own builder: through an orphan's parent, field by field.
+    // A union cannot be copied onto its own builder, so copy it field by field.
     result.setRevision(again.getRevision());
     if (again.isPut()) {
       result.initPut();
@@ -271,7 +271,7 @@ void State::read(schema::Read::Reader read, schema::ReadResult::Builder result) 
 }
 
 // ------------------------------------------------------------------------------------------------
-// Who takes part
+// Membership
 
 void Membership::change(schema::MemberChange::Reader change,
                         schema::Membership::ChangeResults::Builder result) {
@@ -323,7 +323,7 @@ void Membership::change(schema::MemberChange::Reader change,
 }
 
 // ------------------------------------------------------------------------------------------------
-// The services of a member
+// Member services
 
 namespace {
 
@@ -337,7 +337,7 @@ void head(Member& member, schema::Header::Builder header) {
 
 kj::Promise<void> serve_late(Member& member, milliseconds delay = milliseconds(200)) {
   auto paf = kj::newPromiseAndFulfiller<void>();
-  // Kept by the cluster: a call may outlive the timer.
+  // The cluster owns this promise, because a call may outlive the timer.
   member.cluster().add(member.cluster()
                            .timer()
                            .afterDelay(delay.count() * kj::MILLISECONDS)
@@ -388,19 +388,19 @@ class KvService final : public schema::Kv::Server {
              "no majority");
         return kj::READY_NOW;
       case Fault::kChangeInFlight:
-        KJ_FAIL_REQUIRE("this is for changes of the members");
+        KJ_FAIL_REQUIRE("this fault is for membership changes");
       case Fault::kServeLate:
       case Fault::kApplyThenDrop:
       case Fault::kApplyThenUnknown:
       case Fault::kApplyThenStall:
         break;
     }
-    // Forwarded, the answer is the leader's.
+    // A forwarded response carries the leader's id.
     if (cluster.leader() != nullptr) answer.getHeader().setMemberId(cluster.leader()->id);
     auto results = answer.initResults(writes.size());
     for (unsigned i = 0; i < writes.size(); ++i) {
-      if (member_.refuses_at_the_door.has_value()) {
-        fail(results[i], *member_.refuses_at_the_door, "refused at the door");
+      if (member_.validation_error.has_value()) {
+        fail(results[i], *member_.validation_error, "rejected by validation");
       } else {
         cluster.state.apply(writes[i], results[i]);
       }
@@ -539,7 +539,7 @@ class LockService final : public schema::Lock::Server {
   Member& member_;
 };
 
-// Whether a watch at a shared sink waits for its consumer.
+// Backpressure state of one watch on a shared sink.
 struct Hold {
   bool held = false;
   kj::ForkedPromise<void> released = kj::Promise<void>(kj::READY_NOW).fork();
@@ -607,7 +607,7 @@ class WatchService final : public schema::Watch::Server {
     KJ_IF_MAYBE (shared, shared_) sink = *shared;
     const auto hold = std::make_shared<Hold>();
     kj::Promise<void> task = kj::NEVER_DONE;
-    if (const auto delay = member_.deliveries_take.count(); delay > 0) {
+    if (const auto delay = member_.delivery_delay.count(); delay > 0) {
       auto late = member_.cluster().timer().afterDelay(delay * kj::MILLISECONDS);
       member_.cluster().add(late.then([this, sink, wanted, from, hold]() mutable {
                                   return serve(sink, wanted, from, hold);
@@ -628,7 +628,7 @@ class WatchService final : public schema::Watch::Server {
         [this, sink, wanted, from, hold]() mutable { return follow(sink, wanted, from, hold); });
   }
 
-  // At a shared sink each watch has a number.
+  // On a shared sink, each watch has a number.
   static schema::WatchBatch::Builder batch_for(schema::WatchRequest::Reader wanted,
                                                schema::WatchBatch::Builder batch) {
     if (wanted.getNumber() != 0) batch.initWatches(1).set(0, wanted.getNumber());
@@ -740,7 +740,7 @@ class ClusterService final : public schema::Cluster::Server {
   Member& member_;
 };
 
-// Answers a call that only the leader can, as the next of the faults says.
+// Serves a leader-only call, injecting the next scripted fault.
 template <class Answer, class Apply>
 kj::Promise<void> serve_with(std::deque<Fault>& faults, Member& member, Answer& answer,
                              Apply apply) {
@@ -891,14 +891,14 @@ class MaintenanceService final : public schema::Maintenance::Server {
   Member& member_;
 };
 
-class Door final : public schema::Coord::Server {
+class LoginService final : public schema::Coord::Server {
  public:
-  explicit Door(Member& member) : member_(member) {}
+  explicit LoginService(Member& member) : member_(member) {}
 
   kj::Promise<void> login(LoginContext context) override {
     if (member_.stopped) return member_.silence();
-    if (member_.login_takes.count() == 0) return serve(context);
-    return serve_late(member_, member_.login_takes).then([this, context]() mutable {
+    if (member_.login_delay.count() == 0) return serve(context);
+    return serve_late(member_, member_.login_delay).then([this, context]() mutable {
       return serve(context);
     });
   }
@@ -930,7 +930,7 @@ struct Member::Link {
   Link(Member& member, kj::Own<kj::AsyncIoStream> taken)
       : stream(kj::mv(taken)),
         network(*stream, capnp::rpc::twoparty::Side::SERVER),
-        rpc(capnp::makeRpcServer(network, kj::heap<Door>(member))) {}
+        rpc(capnp::makeRpcServer(network, kj::heap<LoginService>(member))) {}
 
   kj::Own<kj::AsyncIoStream> stream;
   capnp::TwoPartyVatNetwork network;

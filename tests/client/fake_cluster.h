@@ -1,7 +1,8 @@
-// Members that behave as a test tells them to: a small true state (keys, sessions with their
-// replies, leases, locks, a history to watch) behind faults that are scripted call by call.
+// A scriptable fake cluster: a small working state (keys, sessions with stored responses, leases,
+// locks, watch history) behind faults that a test scripts per call.
 //
-// One thread, that of the KJ loop it was made on; every member answers from the one state at once.
+// Runs on the KJ loop that created it. All members serve from one shared state, without
+// replication.
 #pragma once
 
 #include <capnp/message.h>
@@ -24,19 +25,19 @@
 
 namespace coord::fake {
 
-// What becomes of one call that changes something.
+// The fault to inject into one mutating call.
 enum class Fault {
   kServe,
-  kDropBefore,        // the connection is cut, and nothing applied
-  kApplyThenDrop,     // applied, and the connection cut instead of an answer
-  kApplyThenUnknown,  // applied, and answered that nobody knows
-  kNotLeaderHint,     // refused, naming the leader
-  kNotLeader,         // refused, naming nobody
+  kDropBefore,        // not applied; the connection is cut
+  kApplyThenDrop,     // applied; the connection is cut before the response
+  kApplyThenUnknown,  // applied; the response reports an unknown outcome
+  kNotLeaderHint,     // rejected with a leader hint
+  kNotLeader,         // rejected without a leader hint
   kNoQuorum,
   kStall,           // never answered
   kApplyThenStall,  // applied, and never answered
-  kChangeInFlight,  // refused: another change of the members is not finished
-  kServeLate,       // applied, and answered after a while
+  kChangeInFlight,  // rejected: another membership change is in progress
+  kServeLate,       // applied; the response is delayed
 };
 
 struct Record {
@@ -67,9 +68,9 @@ class State {
  public:
   void apply(schema::Write::Reader write, schema::WriteResult::Builder result);
   void read(schema::Read::Reader read, schema::ReadResult::Builder result) const;
-  // Expiry, as the leader would do it.
+  // Expires a session, as the leader would.
   void end_session(std::uint64_t id);
-  // An operator's break.
+  // Breaks a lock, as an operator would.
   void break_lock(const std::string& name);
 
   std::uint64_t revision = 0;
@@ -81,7 +82,7 @@ class State {
   std::vector<std::string> applied;  // "put KEY=VALUE" and the like, in order
   std::uint64_t renewals = 0;
   std::uint64_t lock_polls = 0;
-  bool holders_may_wait = true;  // false: as the first release, which ignores heldToken
+  bool holders_may_wait = true;  // false: ignore heldToken, like the first release
 
   kj::Promise<void> changed();
 
@@ -93,8 +94,8 @@ class State {
   std::vector<kj::Own<kj::PromiseFulfiller<void>>> waiters_;
 };
 
-// Who takes part, as far as Membership calls ask and change it. Cluster.members tells of those who
-// are not Members, too, and of a Member only while it is among these.
+// The membership that Membership calls read and change. Cluster.members lists exactly these ids,
+// including those without a Member object.
 class Membership {
  public:
   void change(schema::MemberChange::Reader change,
@@ -103,20 +104,20 @@ class Membership {
 
   std::set<std::uint64_t> voters;
   std::set<std::uint64_t> learners;
-  // Who waits to be added, by peer address; named "n" and its number.
+  // Servers waiting to be added, by peer address. Each is named "n" plus its id.
   std::map<std::string, std::uint64_t> waiting;
-  bool caught_up = true;  // the learners
-  // For each change and transfer to come, at whichever member; then kServe.
+  bool caught_up = true;  // applies to all learners
+  // One per upcoming change or transfer, at any member; kServe once empty.
   std::deque<Fault> faults;
   std::vector<std::string> made;  // "add 4", "replace 2 4" and the like, in order
   std::size_t asked_for_progress = 0;
 };
 
-// Compaction as far as it is asked for: nothing but the line is moved.
+// Compaction calls. They only move the compaction revision.
 struct Compaction {
-  // For each call to come, at whichever member; then kServe.
+  // One per upcoming call, at any member; kServe once empty.
   std::deque<Fault> faults;
-  // What each call was given, in order.
+  // The deadline of each call, in order.
   std::vector<std::uint32_t> deadlines_ms;
 };
 
@@ -128,7 +129,7 @@ class Member final {
   ~Member();
 
   void serve(kj::Own<kj::AsyncIoStream> stream);
-  // Cuts every connection, as the end of its process would.
+  // Cuts every connection, as a crash would.
   void cut();
 
  private:
@@ -138,32 +139,31 @@ class Member final {
   const std::uint64_t id;
   std::string address;
   bool up = true;
-  // Connections are accepted, and nothing is ever answered (a process that was stopped).
+  // Accepts connections but never responds, like a process under SIGSTOP.
   bool stopped = false;
-  // For each write call to come; then kServe.
+  // One per upcoming write call; kServe once empty.
   std::deque<Fault> faults;
-  // Refuses each write with that code before the state sees it, as a member does whose limits or
-  // version are others than those of the member before.
-  std::optional<ErrorCode> refuses_at_the_door;
-  // Refuses writes while another one leads, instead of forwarding.
+  // Rejects each write with this code during validation, like a member with different limits or a
+  // different version.
+  std::optional<ErrorCode> validation_error;
+  // As a follower, rejects writes instead of forwarding them.
   bool refuses = true;
   bool renews = true;  // false: renewals are never answered
   std::size_t renewals_to_ignore = 0;
-  // It began a cluster of its own, of which it is the only member.
-  void begin_alone() {
+  // Restarts as the only member of a new cluster.
+  void restart_alone() {
     alone = true;
     cluster_id = 100 + id;
     cut();
   }
   bool alone = false;
-  // Between a connection and the answer to its login.
-  milliseconds login_takes{0};
-  // The newest revision that it knows of, where it lags.
+  // Delay before the login response.
+  milliseconds login_delay{0};
+  // If set, the member lags and this is its newest revision.
   std::optional<std::uint64_t> lags_at;
-  // What it delivers to a watch is on its way for so long, and comes whatever has become of the
-  // watch.
-  milliseconds deliveries_take{0};
-  // Its watches may share a sink; false: as in the first release.
+  // Network delay of watch batches. They arrive even if the watch has ended meanwhile.
+  milliseconds delivery_delay{0};
+  // Supports shared watch sinks; false: like the first release.
   bool shares_watches = true;
   std::uint64_t cluster_id = 1;
   std::size_t write_calls = 0;
@@ -191,9 +191,9 @@ class Cluster final : private kj::TaskSet::ErrorHandler {
   Member& member(std::size_t index) { return *members_[index]; }
   std::size_t size() const { return members_.size(); }
   Member* at(const std::string& address);
-  // Of all who take part, whether or not there is a Member for them.
+  // Includes ids without a Member object.
   std::vector<std::uint64_t> member_ids() const;
-  // None: nobody leads.
+  // Null: there is no leader.
   Member* leader() { return leader_; }
   void elect(Member* member) {
     leader_ = member;
@@ -208,9 +208,9 @@ class Cluster final : private kj::TaskSet::ErrorHandler {
   State state;
   Membership membership;
   Compaction compaction;
-  // Who of them is a member at the moment: from the first to before the second.
+  // The half-open range of Member indexes that are currently in the cluster.
   std::pair<std::size_t, std::size_t> present{0, SIZE_MAX};
-  // To be raised when that changes.
+  // Increment this when changing `present`.
   std::uint64_t members_version = 1;
 
  private:

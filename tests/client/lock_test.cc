@@ -1,4 +1,4 @@
-// Locks and sessions: who holds, and who stops believing when.
+// Locks and sessions: acquiring, releasing, and when a holder detects a loss.
 #include "tests/client/simulated_client.h"
 
 namespace coord::fake {
@@ -12,7 +12,7 @@ class LockTest : public SimulatedClientTest {
   LockTest() { options.session_ttl = seconds(3); }
 };
 
-TEST_F(LockTest, Lock_IsHeld_AndReleasedWithItsObject) {
+TEST_F(LockTest, Lock_IsReleased_WhenDestroyed) {
   {
     auto held = lock("l");
     ASSERT_TRUE(held.ok()) << held.error().message;
@@ -41,7 +41,7 @@ TEST_F(LockTest, SecondAcquireInOneClient_WaitsForTheFirst) {
   EXPECT_TRUE((*second)->held());
 }
 
-TEST_F(LockTest, TryAndTimedAcquire_SayBusy_AndLeaveNoPlaceBehind) {
+TEST_F(LockTest, TryAndTimedAcquire_ReturnBusy_AndLeaveTheQueue) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
   auto tried = lock("l", {.wait = milliseconds(0)});
@@ -55,7 +55,7 @@ TEST_F(LockTest, TryAndTimedAcquire_SayBusy_AndLeaveNoPlaceBehind) {
   EXPECT_EQ(cluster.state.locks["l"].queue.size(), 1u);
 }
 
-TEST_F(LockTest, Renewals_KeepTheLock_ForAsLongAsTheyAreAnswered) {
+TEST_F(LockTest, Lock_StaysHeld_WhileRenewalsSucceed) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
   pass(seconds(60));
@@ -64,7 +64,7 @@ TEST_F(LockTest, Renewals_KeepTheLock_ForAsLongAsTheyAreAnswered) {
   EXPECT_GE(cluster.state.renewals, 75u);
 }
 
-TEST_F(LockTest, Session_TellsHowLongItLasts_WithoutARenewal) {
+TEST_F(LockTest, SessionRemaining_CountsDown_WithoutRenewals) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
   for (std::size_t i = 0; i < 3; ++i) member(i).renews = false;
@@ -78,12 +78,12 @@ TEST_F(LockTest, Session_TellsHowLongItLasts_WithoutARenewal) {
   EXPECT_EQ(Session().remaining(), milliseconds(0));
 }
 
-TEST_F(LockTest, LossIsTold_BeforeTheLeaseCanHaveExpired) {
+TEST_F(LockTest, Loss_IsReported_BeforeTheLeaseCanExpire) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
-  pass(milliseconds(2500));  // three renewals, the last of them sent a quarter of a second ago
+  pass(milliseconds(2500));  // three renewals; the last was sent 250 ms ago
   for (std::size_t i = 0; i < 3; ++i) member(i).renews = false;
-  // On the server it lives until then plus its TTL, and never shorter.
+  // On the server the lease lasts at least one TTL from then.
   const Instant last_sent = now() - milliseconds(250);
   pass_until([&] { return held->stop_token().stop_requested(); });
   EXPECT_EQ(now(), last_sent + milliseconds(2500));
@@ -91,9 +91,9 @@ TEST_F(LockTest, LossIsTold_BeforeTheLeaseCanHaveExpired) {
   EXPECT_FALSE(held->session().alive());
 }
 
-// The leader ends the lease by its own clock, and grants the lock to who waits. Time here is the
-// client's; the other clock runs at another rate: 13/11 is 1/12 fast there and 1/12 slow here.
-TEST_F(LockTest, Loss_IsTold_BeforeAnybodyElseHasTheLock_WhateverTheClocksDo) {
+// The leader expires the lease by its own clock and grants the lock to the next waiter. Test time
+// is the client's clock. A rate of 13/11 means that the server's is 1/12 fast and ours 1/12 slow.
+TEST_F(LockTest, Loss_IsReportedBeforeTheNextGrant_DespiteClockDrift) {
   struct Rate {
     int there;
     int here;
@@ -109,7 +109,7 @@ TEST_F(LockTest, Loss_IsTold_BeforeAnybodyElseHasTheLock_WhateverTheClocksDo) {
     for (std::size_t i = 0; i < 3; ++i) member(i).renews = false;
     pass(Duration(seconds(3)) * rate.here / rate.there);
     EXPECT_GE((now() - renewed) * rate.there / rate.here, seconds(3) - nanoseconds(2));
-    // Not even looked at by the client's thread: its own clock says so.
+    // held() reads the clock itself and does not depend on the I/O thread.
     EXPECT_FALSE(held->held());
     EXPECT_TRUE(held->stop_token().stop_requested());
     cluster.state.end_session(session);
@@ -117,7 +117,7 @@ TEST_F(LockTest, Loss_IsTold_BeforeAnybodyElseHasTheLock_WhateverTheClocksDo) {
   }
 }
 
-TEST_F(LockTest, LostRenewal_CostsNoLock_AlsoWithAShortTtl) {
+TEST_F(LockTest, Lock_SurvivesALostRenewal_EvenWithAShortTtl) {
   for (const int ttl_ms : {300, 1'000, 10'000}) {
     SCOPED_TRACE(ttl_ms);
     settle();
@@ -133,18 +133,18 @@ TEST_F(LockTest, LostRenewal_CostsNoLock_AlsoWithAShortTtl) {
   }
 }
 
-TEST_F(LockTest, SuspendedMachine_FindsItsLockLost) {
+TEST_F(LockTest, Lock_IsLost_AfterALongSuspend) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
   pass(milliseconds(100));
   suspend(seconds(15));
   EXPECT_FALSE(held->held());
-  // No timer has counted that time.
+  // Timers do not count the time in suspend.
   pass(milliseconds(100));
   EXPECT_TRUE(held->stop_token().stop_requested());
 }
 
-TEST_F(LockTest, LeaderThatIsNotHeardAnyMore_CostsNoLock_WhileAnotherForwards) {
+TEST_F(LockTest, Lock_SurvivesAnUnreachableLeader_WhenAFollowerForwards) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
   pass(milliseconds(2500));
@@ -154,11 +154,11 @@ TEST_F(LockTest, LeaderThatIsNotHeardAnyMore_CostsNoLock_WhileAnotherForwards) {
   EXPECT_FALSE(held->stop_token().stop_requested());
 }
 
-TEST_F(LockTest, StoppedProcess_FindsItsLockLost_AtOnce) {
+TEST_F(LockTest, Lock_IsLostImmediately_WhenAStoppedProcessResumes) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
   freeze(milliseconds(2990));
-  // Nothing has run yet; the clock alone says so.
+  // The event loop has not run yet; held() reads the clock itself.
   EXPECT_FALSE(held->held());
   settle();
   EXPECT_TRUE(held->stop_token().stop_requested());
@@ -168,13 +168,13 @@ TEST_F(LockTest, LostLock_IsNotResurrected_ByALateRenewal) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
   pass(milliseconds(900));
-  freeze(milliseconds(4000));  // the server, too, kept the lease: nobody else wanted it
+  freeze(milliseconds(4000));  // the fake server does not expire the lease
   pass(seconds(10));
   EXPECT_FALSE(held->held());
   EXPECT_TRUE(held->stop_token().stop_requested());
 }
 
-TEST_F(LockTest, ExpiryToldByAServer_LosesTheLock) {
+TEST_F(LockTest, Lock_IsLost_WhenAServerReportsExpiry) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
   cluster.state.end_session(cluster.state.sessions.begin()->first);
@@ -196,7 +196,7 @@ TEST_F(LockTest, BrokenLock_IsNoticedAtOnce) {
   }
 }
 
-TEST_F(LockTest, RevokedSession_LosesItsLockAtOnce_AndTheNextLockTakesANewOne) {
+TEST_F(LockTest, RevokedSession_LosesItsLock_AndTheNextLockUsesANewSession) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
   pass(milliseconds(300));
@@ -219,9 +219,9 @@ TEST_F(LockTest, BrokenLock_AtAnOlderServer_IsNoticedByPolling) {
   EXPECT_TRUE(held->session().alive());
 }
 
-TEST_F(LockTest, AcquireInDoubt_LeavesNoPlaceBehind) {
+TEST_F(LockTest, AcquireInDoubt_IsRolledBack) {
   ASSERT_TRUE(put("a", "1").ok());
-  // Granted, but the answer is lost and then nobody can be reached until the caller gives up.
+  // The lock is granted, but the response is lost and there is no leader until the call times out.
   member(0).faults = {Fault::kApplyThenDrop};
   std::optional<Result<Lock>> answer;
   client().async_lock("l", {.timeout = milliseconds(500)}, into(answer));
@@ -235,7 +235,7 @@ TEST_F(LockTest, AcquireInDoubt_LeavesNoPlaceBehind) {
   EXPECT_TRUE(lock("l").ok());
 }
 
-TEST_F(LockTest, ReleaseInDoubt_IsFollowedUp) {
+TEST_F(LockTest, ReleaseInDoubt_IsRetried) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
   cluster.elect(nullptr);
@@ -257,7 +257,7 @@ TEST_F(LockTest, GuardedWrite_WithAnOldToken_IsRefused) {
   EXPECT_EQ(result.error().code, ErrorCode::kStaleToken);
 }
 
-TEST_F(LockTest, GuardOfWhatHoldsNothing_RefusesEveryWrite) {
+TEST_F(LockTest, Guard_RejectsEveryWrite_WhenNoLockIsHeld) {
   auto released = lock("released");
   auto moved = lock("moved");
   auto lost = lock("lost");
@@ -304,7 +304,7 @@ TEST_F(LockTest, WaitingAcquire_SurvivesTheLossOfItsMember) {
   EXPECT_TRUE(second->ok());
 }
 
-TEST_F(LockTest, Waiting_EndsAtOnce_WhenAskedTo) {
+TEST_F(LockTest, Wait_IsCancelled_WhenStopIsRequested) {
   auto first = lock("l");
   ASSERT_TRUE(first.ok());
   std::stop_source stop;
@@ -319,7 +319,7 @@ TEST_F(LockTest, Waiting_EndsAtOnce_WhenAskedTo) {
   EXPECT_EQ(cluster.state.locks["l"].queue.size(), 1u);
 }
 
-TEST_F(LockTest, ClosedClient_LosesWhatItHeld) {
+TEST_F(LockTest, ClosedClient_LosesItsLocks) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
   const auto token = held->stop_token();
@@ -328,7 +328,7 @@ TEST_F(LockTest, ClosedClient_LosesWhatItHeld) {
   EXPECT_FALSE(held->held());
 }
 
-TEST_F(LockTest, EmptyObjects_SayWhatTheyAre) {
+TEST_F(LockTest, EmptyHandles_HoldNothing) {
   Lock none;
   EXPECT_FALSE(none.held());
   EXPECT_TRUE(none.token().is_zero());
@@ -336,7 +336,7 @@ TEST_F(LockTest, EmptyObjects_SayWhatTheyAre) {
   EXPECT_FALSE(Session().alive());
 }
 
-TEST_F(LockTest, Observer_AsksAgain_AfterAChangeThatNobodyCouldTellOf) {
+TEST_F(LockTest, Observer_RetriesTheLeaderLookup_AfterItFailed) {
   auto observer = client().observe("e");
   std::optional<Result<std::optional<LeaderInfo>>> next;
   observer.async_next(into(next));
@@ -358,13 +358,13 @@ TEST_F(LockTest, Observer_AsksAgain_AfterAChangeThatNobodyCouldTellOf) {
   cluster.elect(&member(0));
   next.reset();
   observer.async_next(into(next));
-  const auto told = wait(next);
-  ASSERT_TRUE(told.ok()) << told.error().message;
-  ASSERT_TRUE(told->has_value());
-  EXPECT_EQ((*told)->token, LockToken(5));
+  const auto received = wait(next);
+  ASSERT_TRUE(received.ok()) << received.error().message;
+  ASSERT_TRUE(received->has_value());
+  EXPECT_EQ((*received)->token, LockToken(5));
 }
 
-TEST_F(LockTest, ObserverThatGoes_EndsTheNextThatWaits) {
+TEST_F(LockTest, Observer_CancelsAPendingNext_WhenDestroyed) {
   std::optional<Result<std::optional<LeaderInfo>>> next;
   {
     auto observer = client().observe("e");

@@ -1,5 +1,5 @@
-// Fake members on loopback, on a thread of their own: for what is not in their thread, or not even
-// in their process.
+// A fake cluster on loopback sockets with its own thread, for clients in other threads or
+// processes.
 #pragma once
 
 #include <functional>
@@ -28,7 +28,7 @@ class LoopbackCluster {
 
   const std::vector<std::string>& endpoints() const { return endpoints_; }
 
-  // On the members' thread.
+  // Runs `work` on the cluster's thread and waits for it.
   void with(std::function<void(Cluster&)> work) {
     std::promise<void> done;
     loop_->post([&] {

@@ -1,5 +1,4 @@
-// Changes of the members and transfers of leadership that are repeated, and what is then said of
-// them.
+// Retries of membership changes and leadership transfers, and the outcomes that they report.
 #include "tests/client/simulated_client.h"
 
 namespace coord::fake {
@@ -29,7 +28,7 @@ class ClientMembershipTest : public SimulatedClientTest {
   Membership& members = cluster.membership;
 };
 
-TEST_F(ClientMembershipTest, Change_TellsWhetherItWasSoAlready) {
+TEST_F(ClientMembershipTest, Change_ReportsWhetherItChangedAnything) {
   const auto first = add();
   ASSERT_TRUE(first.ok()) << first.error().message;
   EXPECT_EQ(first->member, kNew);
@@ -39,7 +38,7 @@ TEST_F(ClientMembershipTest, Change_TellsWhetherItWasSoAlready) {
   EXPECT_FALSE(second->made);
 }
 
-TEST_F(ClientMembershipTest, LostAnswer_IsAskedForAgain_AndMayHaveMadeIt) {
+TEST_F(ClientMembershipTest, Change_IsRetriedAndReportedAsMade_WhenItsResponseIsLost) {
   members.faults = {Fault::kApplyThenDrop};
   const auto added = add();
   ASSERT_TRUE(added.ok()) << added.error().message;
@@ -79,7 +78,7 @@ TEST_F(ClientMembershipTest, RefusalsAlone_AreNotApplied) {
   EXPECT_TRUE(members.made.empty());
 }
 
-TEST_F(ClientMembershipTest, MemberThatNobodyRemoved_IsNotFound_AlsoAfterARefusal) {
+TEST_F(ClientMembershipTest, RemovingAnUnknownMember_IsNotFound_EvenAfterARetry) {
   members.faults = {Fault::kNotLeader};
   const auto removed = remove();
   ASSERT_FALSE(removed.ok());
@@ -87,7 +86,7 @@ TEST_F(ClientMembershipTest, MemberThatNobodyRemoved_IsNotFound_AlsoAfterARefusa
   EXPECT_EQ(removed.error().code, ErrorCode::kMemberNotFound);
 }
 
-TEST_F(ClientMembershipTest, TransferWithoutATarget_IsMadeOnce_ThoughItsAnswerIsLost) {
+TEST_F(ClientMembershipTest, TransferWithoutATarget_HappensOnce_WhenItsResponseIsLost) {
   members.faults = {Fault::kApplyThenDrop};
   const auto leader = transfer(MemberId());
   ASSERT_TRUE(leader.ok()) << leader.error().message;

@@ -1,5 +1,5 @@
-// Endpoints that belong to different clusters: members that were started without --initial-cluster,
-// or begun anew on an empty disk.
+// Endpoints in different clusters: members started without --initial-cluster, or restarted on an
+// empty disk.
 #include <gmock/gmock.h>
 
 #include "tests/client/simulated_client.h"
@@ -18,9 +18,9 @@ class OneClusterTest : public SimulatedClientTest {
   }
 };
 
-TEST_F(OneClusterTest, EndpointsOfDifferentClusters_AreRefused_ByWhatMatters) {
-  for (std::size_t i = 0; i < 3; ++i) member(i).begin_alone();
-  // Whoever is asked first.
+TEST_F(OneClusterTest, Operations_Fail_WhenEndpointsAreInDifferentClusters) {
+  for (std::size_t i = 0; i < 3; ++i) member(i).restart_alone();
+  // Repeat, so that different endpoints are tried first.
   for (int i = 0; i < 10; ++i) {
     destroy_client();
     const auto stored = put("a", "1");
@@ -42,9 +42,9 @@ TEST_F(OneClusterTest, EndpointsOfDifferentClusters_AreRefused_ByWhatMatters) {
   EXPECT_EQ(writes(), 0u);
 }
 
-TEST_F(OneClusterTest, OneOfThree_IsEnough) {
+TEST_F(OneClusterTest, Writes_Fail_WhenOneOfThreeEndpointsIsForeign) {
   cluster.membership.voters = {1, 2};
-  member(2).begin_alone();
+  member(2).restart_alone();
   for (int i = 0; i < 10; ++i) {
     destroy_client();
     expect_refused(put("a", "1").error());
@@ -53,15 +53,15 @@ TEST_F(OneClusterTest, OneOfThree_IsEnough) {
 }
 
 TEST_F(OneClusterTest, EndpointThatAnswersLate_IsWaitedFor) {
-  for (std::size_t i = 0; i < 3; ++i) member(i).begin_alone();
-  member(1).login_takes = milliseconds(300);
-  member(2).login_takes = milliseconds(400);
+  for (std::size_t i = 0; i < 3; ++i) member(i).restart_alone();
+  member(1).login_delay = milliseconds(300);
+  member(2).login_delay = milliseconds(400);
   expect_refused(put("a", "1").error());
   EXPECT_EQ(writes(), 0u);
 }
 
 TEST_F(OneClusterTest, EndpointThatWasDown_IsNoticed_WhenItIsBack) {
-  for (std::size_t i = 0; i < 3; ++i) member(i).begin_alone();
+  for (std::size_t i = 0; i < 3; ++i) member(i).restart_alone();
   member(1).up = false;
   member(2).stopped = true;
   auto held = lock("l");
@@ -73,7 +73,7 @@ TEST_F(OneClusterTest, EndpointThatWasDown_IsNoticed_WhenItIsBack) {
   EXPECT_EQ(member(1).writes, 0u);
 }
 
-TEST_F(OneClusterTest, HealthyClient_WaitsForNobody) {
+TEST_F(OneClusterTest, FirstRequest_IsNotDelayed_ByADownOrSilentMember) {
   member(1).up = false;
   member(2).stopped = true;
   for (int i = 0; i < 5; ++i) {
@@ -82,7 +82,7 @@ TEST_F(OneClusterTest, HealthyClient_WaitsForNobody) {
     ASSERT_TRUE(put("a", "1").ok());
     EXPECT_EQ(now(), begin);
   }
-  // Known by another name than the members say, so that nothing is known of the silent one.
+  // The silent endpoint is an alias, so the client cannot match it to a member.
   member(1).up = true;
   member(2).address = "alias:1";
   options.endpoints = {"member1:1", "member2:1", "alias:1"};
@@ -93,13 +93,13 @@ TEST_F(OneClusterTest, HealthyClient_WaitsForNobody) {
   EXPECT_LE(now() - begin, milliseconds(50));
 }
 
-TEST_F(OneClusterTest, MemberBegunAnew_IsLeftAlone_WhoeverAnswersFirst) {
-  member(2).begin_alone();
+TEST_F(OneClusterTest, MemberRestartedAlone_IsIgnored_InAnyResponseOrder) {
+  member(2).restart_alone();
   for (int i = 0; i < 10; ++i) {
     destroy_client();
-    // The odd one alone answers at once, or last.
-    for (std::size_t m = 0; m < 2; ++m) member(m).login_takes = milliseconds(i % 2 * 40);
-    member(2).login_takes = milliseconds(40 - i % 2 * 40);
+    // The restarted member responds first or last.
+    for (std::size_t m = 0; m < 2; ++m) member(m).login_delay = milliseconds(i % 2 * 40);
+    member(2).login_delay = milliseconds(40 - i % 2 * 40);
     const auto stored = put("a", "1");
     ASSERT_TRUE(stored.ok()) << stored.error().message;
     pass(seconds(11));
@@ -108,24 +108,24 @@ TEST_F(OneClusterTest, MemberBegunAnew_IsLeftAlone_WhoeverAnswersFirst) {
   EXPECT_EQ(member(2).writes, 0u);
 }
 
-TEST_F(OneClusterTest, ClientThatWorked_NeverGoesToAnotherCluster) {
+TEST_F(OneClusterTest, RunningClient_NeverSwitchesClusters) {
   ASSERT_TRUE(put("a", "1").ok());
   pass(std::chrono::hours(1));
   const std::size_t before = writes();
-  member(2).begin_alone();
+  member(2).restart_alone();
   EXPECT_TRUE(put("a", "2").ok());
   EXPECT_EQ(member(2).writes, 0u);
-  member(0).begin_alone();
-  member(1).begin_alone();
+  member(0).restart_alone();
+  member(1).restart_alone();
   const auto stored = put("a", "3");
   ASSERT_FALSE(stored.ok());
   EXPECT_EQ(stored.error().code, ErrorCode::kWrongCluster) << stored.error().message;
   EXPECT_EQ(writes(), before + 1);
 }
 
-TEST_F(OneClusterTest, ClientThatWorks_GoesOn_WhenAFewEndpointsTurnOutToBeElsewhere) {
+TEST_F(OneClusterTest, RunningClient_Continues_WhenAMinorityOfEndpointsIsForeign) {
   cluster.membership.voters = {1, 2};
-  member(2).begin_alone();
+  member(2).restart_alone();
   member(2).up = false;
   ASSERT_TRUE(put("a", "1").ok());
   member(2).up = true;
@@ -135,7 +135,7 @@ TEST_F(OneClusterTest, ClientThatWorks_GoesOn_WhenAFewEndpointsTurnOutToBeElsewh
 }
 
 TEST_F(OneClusterTest, RefusedClient_Works_OnceTheMembersAreOneCluster) {
-  for (std::size_t i = 0; i < 3; ++i) member(i).begin_alone();
+  for (std::size_t i = 0; i < 3; ++i) member(i).restart_alone();
   expect_refused(lock("l").error());
   expect_refused(put("a", "1").error());
   for (std::size_t i = 0; i < 3; ++i) {
@@ -150,7 +150,7 @@ TEST_F(OneClusterTest, RefusedClient_Works_OnceTheMembersAreOneCluster) {
   EXPECT_TRUE(held.ok()) << held.error().message;
 }
 
-TEST_F(OneClusterTest, UselessEndpoints_AreRefusedAtOnce) {
+TEST_F(OneClusterTest, InvalidEndpoints_FailImmediately) {
   const Instant begin = now();
   options.endpoints = {};
   EXPECT_THAT(put("a", "1").error().message, HasSubstr("no endpoint is given"));
@@ -160,7 +160,7 @@ TEST_F(OneClusterTest, UselessEndpoints_AreRefusedAtOnce) {
   EXPECT_THAT(lock("l").error().message, HasSubstr("write 10.0.0.1:4701"));
   EXPECT_EQ(now(), begin);
   destroy_client();
-  // One that is good will do.
+  // One valid endpoint is enough.
   options.endpoints = {"10.0.0.1", "member1:1"};
   EXPECT_TRUE(put("a", "1").ok());
 }

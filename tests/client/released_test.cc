@@ -1,6 +1,6 @@
-// Programs that were written for the first release go on compiling and working. What is used here,
-// and how, is never changed; std::mutex and its like are used without their headers, as such
-// programs may.
+// Programs written for the first release must still compile and work, so never change how this test
+// uses the API. It deliberately uses std::mutex and similar types without including their headers,
+// as such programs may.
 #include <gtest/gtest.h>
 
 #include <asio/io_context.hpp>
@@ -14,7 +14,7 @@ namespace {
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 
-// Seen through a callback on the client's thread.
+// Updated by a callback on the client's I/O thread.
 class Config {
  public:
   void update(coord::Result<coord::WatchUpdate> update) {

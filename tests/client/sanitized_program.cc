@@ -1,6 +1,5 @@
-// A user's program that is built to look for memory errors (-fsanitize=address), with a library
-// that is not. AddressSanitizer ends it if Asio allocates here and frees there in different ways
-// (see .cmake/coord.cmake).
+// A user program built with -fsanitize=address and linked with a library built without it.
+// AddressSanitizer aborts it if the two use different Asio allocators (see .cmake/coord.cmake).
 #include <asio/use_future.hpp>
 #include <cstdio>
 
@@ -9,7 +8,7 @@
 int main() {
   // Nobody listens on port 1.
   coord::Client client({.endpoints = {"127.0.0.1:1"}, .timeout = coord::milliseconds(200)});
-  // Through Asio on both sides, and on the client's own thread.
+  // Exercises Asio in both the program and the library, including the I/O thread.
   auto asked = client.async_get("key", {}, asio::use_future);
   const auto put = client.put("key", "value");
   const auto got = asked.get();

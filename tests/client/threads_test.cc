@@ -1,5 +1,5 @@
-// The whole library as callers see it: its own thread, real sockets on loopback, many threads of
-// callers, every kind of completion token.
+// The library as users see it: its I/O thread, real loopback sockets, many calling threads, and
+// every kind of completion token.
 #include <gtest/gtest.h>
 #include <sys/wait.h>
 #include <unistd.h>
@@ -49,8 +49,8 @@ TEST_F(ClientThreadsTest, ManyThreads_ShareAClient) {
 TEST_F(ClientThreadsTest, Increments_SumUp_WhileConnectionsAreCut) {
   Client client(options);
   std::atomic<int> added = 0;
-  // After each increment something breaks, while the others are under way.
-  const auto harm = [&](std::size_t i) {
+  // Inject a fault after each increment, while other increments are in flight.
+  const auto inject_fault = [&](std::size_t i) {
     members.with([i](Cluster& cluster) {
       Member& member = cluster.member(i % 3);
       cluster.elect(&member);
@@ -72,7 +72,7 @@ TEST_F(ClientThreadsTest, Increments_SumUp_WhileConnectionsAreCut) {
         ASSERT_TRUE(cas.ok()) << cas.error().message;
         if (!cas->succeeded) continue;
         ++i;
-        harm(static_cast<std::size_t>(++added));
+        inject_fault(static_cast<std::size_t>(++added));
       }
     });
   }
@@ -81,9 +81,9 @@ TEST_F(ClientThreadsTest, Increments_SumUp_WhileConnectionsAreCut) {
   EXPECT_EQ(client.get("n")->record->value, "100");
 }
 
-TEST_F(ClientThreadsTest, Completions_RunWhereTheirHandlerBelongs) {
+TEST_F(ClientThreadsTest, Handlers_RunOnTheirExecutor_OrOnTheIoThread) {
   Client client(options);
-  // Nowhere in particular: on the I/O thread, where a blocking call is refused.
+  // Without an executor, the handler runs on the I/O thread, where blocking calls are rejected.
   std::promise<ErrorCode> nested;
   client.async_put("a", "1", {}, [&](Result<PutResult> put) {
     EXPECT_TRUE(put.ok());
@@ -92,7 +92,7 @@ TEST_F(ClientThreadsTest, Completions_RunWhereTheirHandlerBelongs) {
   });
   EXPECT_EQ(nested.get_future().get(), ErrorCode::kInvalidArgument);
 
-  // On an executor: there, which waits for it.
+  // With an executor, the handler runs there, and run() waits for it.
   asio::io_context io;
   std::thread::id ran_on;
   client.async_get("a", {}, asio::bind_executor(io.get_executor(), [&](Result<GetResult> got) {
@@ -130,7 +130,7 @@ TEST_F(ClientThreadsTest, Coroutines_AwaitOperations) {
 }
 #endif
 
-TEST_F(ClientThreadsTest, DestroyedClient_AnswersEverybody) {
+TEST_F(ClientThreadsTest, DestroyedClient_CancelsAllOutstandingOperations) {
   std::optional<Client> client(std::in_place, options);
   ASSERT_TRUE(client->put("a", "1").ok());
   members.with([](Cluster& cluster) {
@@ -160,7 +160,7 @@ TEST_F(ClientThreadsTest, Client_MayBeDestroyedByItsOwnHandler) {
   done.get_future().wait();
 }
 
-TEST_F(ClientThreadsTest, WhatWasHeld_IsGivenBack_AndOutlivesTheClientAsLost) {
+TEST_F(ClientThreadsTest, Lock_IsReleasedAndLost_WhenItOutlivesTheClient) {
   Lock lock;
   {
     Client client(options);
@@ -178,7 +178,7 @@ TEST_F(ClientThreadsTest, WhatWasHeld_IsGivenBack_AndOutlivesTheClientAsLost) {
   });
 }
 
-// Calls on an object that is gone soon.
+// A short-lived object that its watch callback writes to.
 class Follower {
  public:
   explicit Follower(Client& client)
@@ -192,7 +192,7 @@ class Follower {
   Watcher watcher_;
 };
 
-TEST_F(ClientThreadsTest, Watcher_CallsNobody_OnceItHasGone) {
+TEST_F(ClientThreadsTest, Callback_IsNotCalled_AfterTheWatcherIsDestroyed) {
   Client client(options);
   std::atomic<bool> done = false;
   std::thread writer([&] {
@@ -206,7 +206,7 @@ TEST_F(ClientThreadsTest, Watcher_CallsNobody_OnceItHasGone) {
   writer.join();
 }
 
-TEST_F(ClientThreadsTest, WatcherThatGoes_WaitsForItsCallback) {
+TEST_F(ClientThreadsTest, WatcherDestructor_WaitsForARunningCallback) {
   Client client(options);
   std::promise<void> entered;
   std::promise<void> release;
@@ -226,14 +226,14 @@ TEST_F(ClientThreadsTest, WatcherThatGoes_WaitsForItsCallback) {
     watcher = {};
     EXPECT_TRUE(returned);
   });
-  // Enough for a destructor that does not wait to have returned.
+  // Long enough for a destructor that does not wait to return.
   while (!going) std::this_thread::yield();
   for (int i = 0; i < 10'000; ++i) std::this_thread::yield();
   release.set_value();
   owner.join();
 }
 
-TEST_F(ClientThreadsTest, ClientAndWatchers_MayGoInACallback) {
+TEST_F(ClientThreadsTest, ClientAndWatchers_MayBeDestroyedInACallback) {
   auto client = std::make_shared<Client>(options);
   Client& again = *client;
   std::promise<void> gone;
@@ -255,14 +255,14 @@ TEST_F(ClientThreadsTest, ClientAndWatchers_MayGoInACallback) {
 }
 
 #if !defined(__SANITIZE_THREAD__)
-TEST_F(ClientThreadsTest, ForkedChild_IsRefused_AndMayMakeAClientOfItsOwn) {
+TEST_F(ClientThreadsTest, ForkedChild_CannotUseTheClient_ButCanCreateANewOne) {
   std::optional<Client> client(std::in_place, options);
   auto lock = client->lock("l");
   auto watcher = client->watch(KeyRange::all(), {}, [](Result<WatchUpdate>) {});
   ASSERT_TRUE(lock.ok());
   const pid_t child = ::fork();
   if (child == 0) {
-    ::alarm(60);  // instead of hanging
+    ::alarm(60);  // fail instead of hanging
     const auto refused = [](const auto& result) {
       return !result.ok() && result.error().message.find("fork()") != std::string::npos;
     };

@@ -1,4 +1,4 @@
-// Watches that resume: every event once, in order, or a word that it cannot be so.
+// Resumable watches: every event once and in order, or an error.
 #include "tests/client/simulated_client.h"
 
 namespace coord::fake {
@@ -15,30 +15,30 @@ WatchEvent event(std::uint64_t revision, std::string key) {
 
 class WatchTest : public SimulatedClientTest {
  protected:
-  // While what the callbacks write to is still there.
+  // Destroy the client while the state that its callbacks write to still exists.
   void TearDown() override { destroy_client(); }
 
-  // What a callback was told: "KEY@REVISION", or the kind of an update.
+  // Records each update as "KEY@REVISION" or as its kind.
   WatchCallback record() {
     return [this](Result<WatchUpdate> update) {
       if (!update.ok()) {
-        told.push_back("error " + std::string(to_string(update.error().code)));
+        received.push_back("error " + std::string(to_string(update.error().code)));
         return;
       }
       switch (update->kind) {
         case Kind::kListBegin:
-          told.push_back("begin");
+          received.push_back("begin");
           break;
         case Kind::kListed:
-          for (const KeyValue& listed : update->listed) told.push_back("listed " + listed.key);
+          for (const KeyValue& listed : update->listed) received.push_back("listed " + listed.key);
           break;
         case Kind::kListEnd:
-          told.push_back("end " + std::to_string(update->revision.value()));
+          received.push_back("end " + std::to_string(update->revision.value()));
           break;
         case Kind::kEvents:
           for (const WatchEvent& each : update->events) {
-            told.push_back(each.current.key + "@" +
-                           std::to_string(each.current.mod_revision.value()));
+            received.push_back(each.current.key + "@" +
+                               std::to_string(each.current.mod_revision.value()));
           }
           break;
         case Kind::kProgress:
@@ -49,11 +49,11 @@ class WatchTest : public SimulatedClientTest {
   std::size_t watch_calls() {
     return member(0).watch_calls + member(1).watch_calls + member(2).watch_calls;
   }
-  std::vector<std::string> told;
-  using Told = std::vector<std::string>;
+  std::vector<std::string> received;
+  using Received = std::vector<std::string>;
 };
 
-// At members where the watches of a connection share a sink, and at those of the first release.
+// Runs against members with shared sinks and against members of the first release.
 class WatchAtAnyVersion : public WatchTest, public testing::WithParamInterface<bool> {
  protected:
   WatchAtAnyVersion() {
@@ -63,20 +63,20 @@ class WatchAtAnyVersion : public WatchTest, public testing::WithParamInterface<b
 INSTANTIATE_TEST_SUITE_P(Members, WatchAtAnyVersion, testing::Values(true, false),
                          [](const auto& shares) { return shares.param ? "New" : "Released"; });
 
-TEST_P(WatchAtAnyVersion, EventsCome_OnceAndInOrder_AcrossTheLossOfEveryMemberInTurn) {
+TEST_P(WatchAtAnyVersion, Events_ArriveOnceAndInOrder_AcrossDisconnects) {
   auto watcher = client().watch({KeyRange::prefix("k")}, {.from = Revision(1)}, record());
-  Told expected;
+  Received expected;
   for (int i = 1; i <= 30; ++i) {
     ASSERT_TRUE(put("k", std::to_string(i)).ok());
     expected.push_back("k@" + std::to_string(i));
     if (i % 3 == 0) {
-      // The events of the time without a connection have to come too.
+      // Events that happen while disconnected must arrive too.
       member(static_cast<std::size_t>(i) % 3).cut();
       member(static_cast<std::size_t>(i + 1) % 3).cut();
     }
   }
   pass(std::chrono::seconds(1));
-  EXPECT_EQ(told, expected);
+  EXPECT_EQ(received, expected);
 }
 
 TEST_P(WatchAtAnyVersion, FromNow_MeansTheFirstAnswer_NotTheLatestReconnection) {
@@ -87,7 +87,7 @@ TEST_P(WatchAtAnyVersion, FromNow_MeansTheFirstAnswer_NotTheLatestReconnection) 
     member(i).up = false;
   }
   cluster.state.applied.clear();
-  // Happens while the watch is nowhere.
+  // This write happens while the watch is disconnected.
   capnp::MallocMessageBuilder message;
   auto write = message.initRoot<schema::Write>();
   write.initPut().setKey(kj::StringPtr("x").asBytes());
@@ -96,7 +96,7 @@ TEST_P(WatchAtAnyVersion, FromNow_MeansTheFirstAnswer_NotTheLatestReconnection) 
   pass(std::chrono::milliseconds(100));
   for (std::size_t i = 0; i < 3; ++i) member(i).up = true;
   pass(std::chrono::seconds(2));
-  EXPECT_EQ(told, (Told{"x@1"}));
+  EXPECT_EQ(received, (Received{"x@1"}));
 }
 
 TEST_P(WatchAtAnyVersion, ListThenWatch_LeavesNoGap) {
@@ -106,10 +106,10 @@ TEST_P(WatchAtAnyVersion, ListThenWatch_LeavesNoGap) {
   pass(std::chrono::milliseconds(10));
   ASSERT_TRUE(put("k3", "").ok());
   pass(std::chrono::milliseconds(10));
-  EXPECT_EQ(told, (Told{"begin", "listed k1", "listed k2", "end 2", "k3@3"}));
+  EXPECT_EQ(received, (Received{"begin", "listed k1", "listed k2", "end 2", "k3@3"}));
 }
 
-TEST_P(WatchAtAnyVersion, Compacted_IsTold_AndEndsTheWatch) {
+TEST_P(WatchAtAnyVersion, Watch_Fails_WhenItsStartIsCompacted) {
   for (int i = 0; i < 5; ++i) ASSERT_TRUE(put("k", "").ok());
   cluster.state.compacted = 3;
   auto watcher = client().watch(KeyRange::all(), {.from = Revision(2)});
@@ -124,7 +124,7 @@ TEST_P(WatchAtAnyVersion, Compacted_IsTold_AndEndsTheWatch) {
   EXPECT_EQ(wait(update).error().code, ErrorCode::kCompacted);
 }
 
-TEST_P(WatchAtAnyVersion, Next_ComesOneAtATime_AndIsCancelledWithTheWatch) {
+TEST_P(WatchAtAnyVersion, Next_RejectsConcurrentCalls_AndIsCancelledWithTheWatch) {
   auto watcher = client().watch(KeyRange::all(), {.from = Revision(1)});
   std::optional<Result<WatchUpdate>> first;
   std::optional<Result<WatchUpdate>> second;
@@ -140,7 +140,7 @@ TEST_P(WatchAtAnyVersion, Next_ComesOneAtATime_AndIsCancelledWithTheWatch) {
   EXPECT_EQ(first->error().code, ErrorCode::kCancelled);
 }
 
-TEST_P(WatchAtAnyVersion, SlowConsumer_HoldsTheMemberBack_AndMissesNothing) {
+TEST_P(WatchAtAnyVersion, SlowConsumer_AppliesBackpressure_AndMissesNothing) {
   auto watcher = client().watch(KeyRange::prefix("k"), {.from = Revision(1)});
   for (int i = 1; i <= 40; ++i) ASSERT_TRUE(put("k", std::string(100'000, 'x')).ok());
   pass(std::chrono::seconds(30));
@@ -156,22 +156,22 @@ TEST_P(WatchAtAnyVersion, SlowConsumer_HoldsTheMemberBack_AndMissesNothing) {
   }
 }
 
-// It must not hold back those that share its connection.
+// A slow watch must not block other watches on the same connection.
 TEST_P(WatchAtAnyVersion, SlowConsumer_DoesNotKeepOthersWaiting) {
   options.endpoints = {"member1:1"};
   cluster.membership.voters = {1};
   auto slow = client().watch(KeyRange::prefix("k"), {.from = Revision(1)});
   auto watcher = client().watch({KeyRange::prefix("k")}, {.from = Revision(1)}, record());
-  Told expected;
+  Received expected;
   for (int i = 1; i <= 40; ++i) {
     ASSERT_TRUE(put("k", std::string(100'000, 'x')).ok());
     expected.push_back("k@" + std::to_string(i));
   }
   pass(seconds(1));
-  EXPECT_EQ(told, expected);
+  EXPECT_EQ(received, expected);
 }
 
-TEST_P(WatchAtAnyVersion, MemberThatIsHeldBack_IsNotTakenForSilent) {
+TEST_P(WatchAtAnyVersion, Subscription_DoesNotTimeOut_UnderBackpressure) {
   auto watcher = client().watch(KeyRange::prefix("k"), {.from = Revision(1)});
   for (int i = 1; i <= 11; ++i) ASSERT_TRUE(put("k", std::string(100'000, 'x')).ok());
   std::uint64_t seen = 0;
@@ -184,37 +184,37 @@ TEST_P(WatchAtAnyVersion, MemberThatIsHeldBack_IsNotTakenForSilent) {
       ASSERT_EQ(each.current.mod_revision, Revision(++seen));
     }
   };
-  // There is room for more, but not enough yet to have more come.
+  // The buffer is below its limit, but not low enough to lift backpressure.
   while (seen < 2) pull();
   const std::size_t calls = watch_calls();
   pass(seconds(30));
   EXPECT_EQ(watch_calls(), calls);
-  // Its silence counts from when it was let go on.
+  // The idle timeout restarts when backpressure is lifted.
   while (seen < 11) pull();
   pass(milliseconds(6500));
   EXPECT_EQ(watch_calls(), calls);
 }
 
-TEST_P(WatchAtAnyVersion, WhatAMemberThatWasLeftStillDelivers_IsNotTold) {
+TEST_P(WatchAtAnyVersion, LateBatches_AreIgnored_AfterTheWatchHasMoved) {
   ASSERT_TRUE(put("k1", "").ok());
-  for (std::size_t i = 0; i < 3; ++i) member(i).deliveries_take = seconds(8);
+  for (std::size_t i = 0; i < 3; ++i) member(i).delivery_delay = seconds(8);
   auto watcher = client().watch({KeyRange::prefix("k")}, {.list = true}, record());
-  // It has been left for its silence, and asked again.
+  // The subscription times out and the watch is reopened.
   pass(seconds(9));
   EXPECT_EQ(watch_calls(), 2u);
-  EXPECT_EQ(told, Told());
-  for (std::size_t i = 0; i < 3; ++i) member(i).deliveries_take = seconds(0);
+  EXPECT_EQ(received, Received());
+  for (std::size_t i = 0; i < 3; ++i) member(i).delivery_delay = seconds(0);
   pass(seconds(10));
   EXPECT_EQ(watch_calls(), 3u);
-  EXPECT_EQ(told, (Told{"begin", "listed k1", "end 1"}));
+  EXPECT_EQ(received, (Received{"begin", "listed k1", "end 1"}));
 }
 
-TEST_P(WatchAtAnyVersion, MemberThatLags_IsLeftForAnother_AndEndsNoWatch) {
+TEST_P(WatchAtAnyVersion, Watch_MovesToAnotherMember_WhenItsMemberLags) {
   auto watcher = client().watch({KeyRange::prefix("k")}, {.from = Revision(1)}, record());
   for (int i = 0; i < 3; ++i) ASSERT_TRUE(put("k", "").ok());
   pass(std::chrono::milliseconds(100));
-  ASSERT_EQ(told, (Told{"k@1", "k@2", "k@3"}));
-  // Wherever it was served, it goes on where nothing is known of what it was told.
+  ASSERT_EQ(received, (Received{"k@1", "k@2", "k@3"}));
+  // Every member now lags behind the watch's position.
   for (std::size_t i = 0; i < 3; ++i) {
     member(i).lags_at = 0;
     member(i).watch_calls = 0;
@@ -227,10 +227,10 @@ TEST_P(WatchAtAnyVersion, MemberThatLags_IsLeftForAnother_AndEndsNoWatch) {
   member(0).lags_at.reset();
   ASSERT_TRUE(put("k", "").ok());
   pass(std::chrono::seconds(1));
-  EXPECT_EQ(told, (Told{"k@1", "k@2", "k@3", "k@4"}));
+  EXPECT_EQ(received, (Received{"k@1", "k@2", "k@3", "k@4"}));
 }
 
-TEST_P(WatchAtAnyVersion, StartThatOnlyAMemberThatLagsHasNotReached_IsServedElsewhere) {
+TEST_P(WatchAtAnyVersion, Watch_StartsElsewhere_WhenTheFirstMemberLags) {
   for (int i = 0; i < 5; ++i) ASSERT_TRUE(put("k", "").ok());
   member(1).lags_at = 0;
   member(2).lags_at = 0;
@@ -238,14 +238,14 @@ TEST_P(WatchAtAnyVersion, StartThatOnlyAMemberThatLagsHasNotReached_IsServedElse
   options.endpoints = {"member2:1"};
   auto watcher = client().watch({KeyRange::prefix("k")}, {.from = Revision(5)}, record());
   pass(std::chrono::seconds(10));
-  EXPECT_EQ(told, (Told{"k@5"}));
+  EXPECT_EQ(received, (Received{"k@5"}));
 }
 
-TEST_P(WatchAtAnyVersion, StartThatTheClusterHasNotReached_IsTold_AndEndsTheWatch) {
+TEST_P(WatchAtAnyVersion, Watch_Fails_WhenItsStartIsInTheFuture) {
   ASSERT_TRUE(put("k", "").ok());
   auto watcher = client().watch({KeyRange::prefix("k")}, {.from = Revision(3)}, record());
   pass(std::chrono::seconds(1));
-  EXPECT_EQ(told, (Told{"error futureRevision"}));
+  EXPECT_EQ(received, (Received{"error futureRevision"}));
 }
 
 TEST_P(WatchAtAnyVersion, Learner_IsNotAsked_WhileOthersCanBeReached) {
@@ -257,7 +257,7 @@ TEST_P(WatchAtAnyVersion, Learner_IsNotAsked_WhileOthersCanBeReached) {
   options.endpoints = {"member3:1"};
   auto watcher = client().watch({KeyRange::prefix("k")}, {.list = true}, record());
   pass(std::chrono::seconds(1));
-  EXPECT_EQ(told, (Told{"begin", "listed k", "end 1"}));
+  EXPECT_EQ(received, (Received{"begin", "listed k", "end 1"}));
   // Also when the one that serves the watch is lost.
   for (std::size_t i = 0; i < 2; ++i) {
     member(i).cut();
@@ -273,27 +273,27 @@ TEST_P(WatchAtAnyVersion, Learner_IsAsked_WhenNobodyElseCanBeReached) {
   member(1).up = false;
   auto watcher = client().watch({KeyRange::prefix("k")}, {.list = true}, record());
   pass(std::chrono::seconds(2));
-  EXPECT_EQ(told, (Told{"begin", "end 0"}));
+  EXPECT_EQ(received, (Received{"begin", "end 0"}));
 }
 
-TEST_P(WatchAtAnyVersion, WatcherThatHasGone_CallsNobody) {
+TEST_P(WatchAtAnyVersion, Callback_IsNotCalled_AfterTheWatcherIsDestroyed) {
   {
     auto watcher = client().watch(KeyRange::all(), {}, record());
     ASSERT_TRUE(put("a", "").ok());
     pass(milliseconds(10));
-    ASSERT_EQ(told, (Told{"a@1"}));
+    ASSERT_EQ(received, (Received{"a@1"}));
     ASSERT_TRUE(put("b", "").ok());
   }
-  told.clear();
+  received.clear();
   ASSERT_TRUE(put("c", "").ok());
   pass(seconds(1));
-  EXPECT_EQ(told, Told());
+  EXPECT_EQ(received, Received());
 }
 
-TEST_P(WatchAtAnyVersion, WatcherThatGoesInItsCallback_CallsNobodyAnyMore) {
+TEST_P(WatchAtAnyVersion, Callback_IsNotCalledAgain_AfterDestroyingItsWatcher) {
   Watcher watcher;
   int calls = 0;
-  // What a callback holds goes with the watch, and may hold the watch.
+  // The callback's captures are destroyed with the watch, and may own the Watcher.
   const auto held = std::make_shared<int>();
   watcher = client().watch(KeyRange::all(), {.from = Revision(1)}, [&, held](Result<WatchUpdate>) {
     ++calls;
@@ -305,16 +305,16 @@ TEST_P(WatchAtAnyVersion, WatcherThatGoesInItsCallback_CallsNobodyAnyMore) {
   EXPECT_EQ(held.use_count(), 1);
 }
 
-TEST_P(WatchAtAnyVersion, CancelledWatch_SaysSo_LastOfAll) {
+TEST_P(WatchAtAnyVersion, CancelledWatch_ReportsCancelled_AsItsLastUpdate) {
   auto watcher = client().watch(KeyRange::all(), {}, record());
   pass(milliseconds(10));
   watcher.cancel();
   ASSERT_TRUE(put("a", "").ok());
   pass(seconds(1));
-  EXPECT_EQ(told, (Told{"error cancelled"}));
+  EXPECT_EQ(received, (Received{"error cancelled"}));
 }
 
-// The position alone, against what a member may send.
+// Position tracking in isolation, fed with batches that a member may send.
 class LiveWatchTest : public WatchTest {
  protected:
   internal::LiveWatch watch{{KeyRange::all()}, {.from = Revision(5)}, record()};
@@ -324,7 +324,7 @@ class LiveWatchTest : public WatchTest {
   }
 };
 
-TEST_F(LiveWatchTest, RevisionCutInTwo_GoesOnWithinIt) {
+TEST_F(LiveWatchTest, Watch_ResumesWithinARevision_AfterAPartialBatch) {
   watch.begin_generation();
   deliver({event(5, "a"), event(6, "b"), event(6, "c")}, true);
   EXPECT_EQ(watch.next_revision(), Revision(6));
@@ -333,7 +333,7 @@ TEST_F(LiveWatchTest, RevisionCutInTwo_GoesOnWithinIt) {
   deliver({event(6, "c"), event(6, "d")}, true);
   deliver({event(6, "e"), event(7, "f")});
   EXPECT_EQ(watch.next_revision(), Revision(8));
-  EXPECT_EQ(told, (Told{"a@5", "b@6", "c@6", "d@6", "e@6", "f@7"}));
+  EXPECT_EQ(received, (Received{"a@5", "b@6", "c@6", "d@6", "e@6", "f@7"}));
 }
 
 TEST_F(LiveWatchTest, EventsThatWereDeliveredBefore_AreSkipped) {
@@ -341,7 +341,7 @@ TEST_F(LiveWatchTest, EventsThatWereDeliveredBefore_AreSkipped) {
   deliver({event(5, "a"), event(7, "b")});
   watch.begin_generation();
   deliver({event(5, "a"), event(7, "b"), event(9, "c")});
-  EXPECT_EQ(told, (Told{"a@5", "b@7", "c@9"}));
+  EXPECT_EQ(received, (Received{"a@5", "b@7", "c@9"}));
 }
 
 TEST_F(LiveWatchTest, Progress_MovesThePosition_AndNeverBack) {
@@ -352,7 +352,7 @@ TEST_F(LiveWatchTest, Progress_MovesThePosition_AndNeverBack) {
   EXPECT_EQ(watch.next_revision(), Revision(21));
 }
 
-TEST_F(LiveWatchTest, RoomIsNotWaitedFor_ByAMemberThatHasBeenLeft) {
+TEST_F(LiveWatchTest, Backpressure_IsLifted_WhenTheSubscriptionEnds) {
   internal::LiveWatch slow{{KeyRange::all()}, {.from = Revision(1)}, nullptr};
   slow.begin_generation();
   WatchEvent large = event(1, "a");

@@ -1,4 +1,4 @@
-// Writes under faults: what is repeated, what applies once, and what a failed one is said to be.
+// Writes under faults: retries, exactly-once semantics, and the outcome of a failed write.
 #include "raft/base/limits.h"
 #include "tests/client/simulated_client.h"
 
@@ -30,7 +30,7 @@ TEST_F(WriteTest, Put_IsAcknowledged_AndReadBack) {
   EXPECT_EQ(record->record->version, 1u);
 }
 
-TEST_F(WriteTest, ManyOperationsOfOneTurn_TravelInFewCalls) {
+TEST_F(WriteTest, OperationsOfOneTurn_AreBatched) {
   ASSERT_TRUE(put("first", "").ok());
   const std::size_t before = write_calls();
   std::size_t answered = 0;
@@ -42,17 +42,17 @@ TEST_F(WriteTest, ManyOperationsOfOneTurn_TravelInFewCalls) {
   EXPECT_EQ(write_calls() - before, 4u);
 }
 
-TEST_F(WriteTest, CallsStayBelowTheServersLimit_WhateverIsOutstanding) {
+TEST_F(WriteTest, Batches_StayBelowTheServersSizeLimit) {
   std::size_t answered = 0;
   for (int i = 0; i < 8; ++i) {
     client().async_put("k" + std::to_string(i), std::string(600'000, 'x'), {},
                        [&](Result<PutResult> result) { answered += result.ok(); });
   }
   EXPECT_TRUE(pass_until([&] { return answered == 8; }));
-  EXPECT_EQ(write_calls(), 1 + 8u);  // the session, and one a call
+  EXPECT_EQ(write_calls(), 1 + 8u);  // one for the session, then one per put
 }
 
-TEST_F(WriteTest, RequestThatNoServerTakes_IsRefused_WithoutBeingSent) {
+TEST_F(WriteTest, OversizedRequest_IsRejected_WithoutBeingSent) {
   ASSERT_TRUE(put("a", "1").ok());
   const std::size_t before = write_calls();
   auto result = put("a", std::string(limits::kConfigurableRequestBytesMax, 'x'));
@@ -63,7 +63,7 @@ TEST_F(WriteTest, RequestThatNoServerTakes_IsRefused_WithoutBeingSent) {
   EXPECT_TRUE(put("a", "2").ok());
 }
 
-TEST_F(WriteTest, RepeatedWrite_AppliesOnce_WhenItsAnswerWasLost) {
+TEST_F(WriteTest, RetriedWrite_AppliesOnce_WhenItsResponseWasLost) {
   ASSERT_TRUE(put("a", "1").ok());
   member(0).faults = {Fault::kApplyThenDrop};
   auto result = put("a", "2");
@@ -71,7 +71,7 @@ TEST_F(WriteTest, RepeatedWrite_AppliesOnce_WhenItsAnswerWasLost) {
   EXPECT_EQ(cluster.state.applied, (Applied{"put a=1", "put a=2"}));
 }
 
-TEST_F(WriteTest, RepeatedWrite_AppliesOnce_WhenTheServerCouldNotTell) {
+TEST_F(WriteTest, RetriedWrite_AppliesOnce_AfterAnUnknownOutcome) {
   ASSERT_TRUE(put("a", "1").ok());
   member(0).faults = {Fault::kApplyThenUnknown};
   ASSERT_TRUE(put("a", "2").ok());
@@ -91,7 +91,7 @@ TEST_F(WriteTest, LostConnection_CostsNoTimeout_WhenAnotherMemberLeads) {
   EXPECT_EQ(cluster.state.applied, (Applied{"put a=1", "put a=2"}));
 }
 
-TEST_F(WriteTest, LeaderlessWhile_IsWaitedOut_WithoutLosingTime) {
+TEST_F(WriteTest, Write_SucceedsPromptly_AfterAnElection) {
   ASSERT_TRUE(put("a", "1").ok());
   member(0).faults = {Fault::kDropBefore};
   member(0).up = false;
@@ -115,7 +115,7 @@ TEST_F(WriteTest, Refusal_WithAHint_GoesToTheLeaderAtOnce) {
   EXPECT_EQ(cluster.state.applied, (Applied{"put a=1", "put a=2"}));
 }
 
-TEST_F(WriteTest, MemberThatForwards_IsLeft_ForTheLeader) {
+TEST_F(WriteTest, Client_SwitchesToTheLeader_AfterAForwardedResponse) {
   for (std::size_t i = 0; i < 3; ++i) member(i).refuses = false;
   ASSERT_TRUE(put("a", "1").ok());
   cluster.elect(&member(2));
@@ -127,7 +127,7 @@ TEST_F(WriteTest, MemberThatForwards_IsLeft_ForTheLeader) {
   EXPECT_GE(member(2).write_calls, 1u);
 }
 
-TEST_F(WriteTest, StoppedLeader_IsLeft_WhenTheOthersHaveAnother) {
+TEST_F(WriteTest, StoppedLeader_IsDropped_WhenANewOneIsElected) {
   ASSERT_TRUE(put("a", "1").ok());
   member(0).stopped = true;
   std::optional<Result<PutResult>> answer;
@@ -141,11 +141,11 @@ TEST_F(WriteTest, StoppedLeader_IsLeft_WhenTheOthersHaveAnother) {
   EXPECT_EQ(cluster.state.applied, (Applied{"put a=1", "put a=2"}));
 }
 
-TEST_F(WriteTest, LeaderThatIsNotHeardAnyMore_IsLeft_ForOneThatForwards) {
+TEST_F(WriteTest, UnresponsiveLeader_IsDropped_ForAForwardingFollower) {
   member(1).refuses = false;
   member(2).refuses = false;
   ASSERT_TRUE(put("a", "1").ok());
-  // The others do hear it: only the way from here to it is dead.
+  // Only the client's link to the leader is dead; the other members still reach it.
   member(0).stopped = true;
   const Instant begin = now();
   auto result = put("a", "2");
@@ -154,7 +154,7 @@ TEST_F(WriteTest, LeaderThatIsNotHeardAnyMore_IsLeft_ForOneThatForwards) {
   ASSERT_TRUE(put("a", "3").ok());
   EXPECT_LT(now() - begin, seconds(2));
   EXPECT_EQ(cluster.state.applied, (Applied{"put a=1", "put a=2", "put a=3"}));
-  // And gone back to when it can be reached.
+  // The client returns to the leader once it is reachable.
   member(0).stopped = false;
   pass(seconds(5));
   ASSERT_TRUE(put("a", "4").ok());
@@ -164,11 +164,11 @@ TEST_F(WriteTest, LeaderThatIsNotHeardAnyMore_IsLeft_ForOneThatForwards) {
   EXPECT_EQ(member(0).write_calls, before + 1);
 }
 
-TEST_F(WriteTest, OnlyMemberThatIsNotHeardAnyMore_IsConnectedToAgain) {
+TEST_F(WriteTest, Client_Reconnects_WhenTheOnlyMemberIsUnresponsive) {
   cluster.present = {0, 1};
   options.endpoints = {"member1:1"};
   ASSERT_TRUE(put("a", "1").ok());
-  // What is asked of it meanwhile is never answered: neither the write, nor whether it is there.
+  // Neither the write nor the liveness probe sent meanwhile is ever answered.
   member(0).stopped = true;
   std::optional<Result<PutResult>> answer;
   client().async_put("a", "2", {}, into(answer));
@@ -179,7 +179,7 @@ TEST_F(WriteTest, OnlyMemberThatIsNotHeardAnyMore_IsConnectedToAgain) {
   EXPECT_EQ(member(0).connections, 2u);
 }
 
-TEST_F(WriteTest, LeaderThatIsHeard_IsKept_HoweverLongItTakes) {
+TEST_F(WriteTest, SlowLeader_IsKept_WhileItAnswersProbes) {
   ASSERT_TRUE(put("a", "1").ok());
   const std::size_t connections = member(0).connections;
   member(0).faults = {Fault::kStall};
@@ -188,7 +188,7 @@ TEST_F(WriteTest, LeaderThatIsHeard_IsKept_HoweverLongItTakes) {
   EXPECT_EQ(member(0).connections, connections);
 }
 
-TEST_F(WriteTest, UnnumberedWrite_IsUnknown_WhenItsAnswerWasLost) {
+TEST_F(WriteTest, SessionlessWrite_IsUnknown_WhenItsResponseWasLost) {
   options.exactly_once = false;
   ASSERT_TRUE(put("a", "1").ok());
   EXPECT_TRUE(cluster.state.sessions.empty());
@@ -202,7 +202,7 @@ TEST_F(WriteTest, UnnumberedWrite_IsUnknown_WhenItsAnswerWasLost) {
   EXPECT_EQ(cluster.state.applied, (Applied{"put a=1", "put a=2", "put a=2"}));
 }
 
-TEST_F(WriteTest, UnnumberedWrite_IsRepeated_WhenItWasRefused) {
+TEST_F(WriteTest, SessionlessWrite_IsRetried_WhenItWasRejected) {
   options.exactly_once = false;
   member(0).faults = {Fault::kNotLeader, Fault::kNoQuorum};
   ASSERT_TRUE(put("a", "1").ok());
@@ -221,7 +221,7 @@ TEST_F(WriteTest, NoQuorum_IsRefusedAtTheTimeout_AsNotApplied) {
   EXPECT_GE(now() - begin, std::chrono::milliseconds(600));
 }
 
-TEST_F(WriteTest, NoQuorum_FromTheVeryBeginning_IsToldToo) {
+TEST_F(WriteTest, NoQuorum_IsReported_BeforeASessionExists) {
   cluster.elect(nullptr);
   auto result = put("a", "2", {.timeout = milliseconds(700)});
   ASSERT_FALSE(result.ok());
@@ -229,7 +229,7 @@ TEST_F(WriteTest, NoQuorum_FromTheVeryBeginning_IsToldToo) {
   EXPECT_EQ(result.error().outcome, Outcome::kNotApplied);
 }
 
-TEST_F(WriteTest, NobodyThere_IsUnreachable_AndNotApplied) {
+TEST_F(WriteTest, Write_IsUnreachableAndNotApplied_WhenAllMembersAreDown) {
   for (std::size_t i = 0; i < 3; ++i) member(i).up = false;
   auto result = put("a", "1");
   ASSERT_FALSE(result.ok());
@@ -249,8 +249,8 @@ TEST_F(WriteTest, TimeoutAfterAnAttemptInDoubt_IsUnknown) {
   EXPECT_EQ(result.error().outcome, Outcome::kUnknown);
 }
 
-// Members with other limits, or of another version: what one has applied, the next one refuses.
-TEST_F(WriteTest, RefusalAtADoor_AfterAnAttemptInDoubt_IsUnknown_WhateverItsCode) {
+// Members can differ in limits or version, so one may reject a write that another has applied.
+TEST_F(WriteTest, ValidationError_IsUnknown_AfterAnAttemptInDoubt) {
   using enum ErrorCode;
   for (const ErrorCode code :
        {kInvalidArgument, kEmptyKey, kReversedRange, kZeroTtl, kKeyTooLarge, kValueTooLarge,
@@ -258,10 +258,10 @@ TEST_F(WriteTest, RefusalAtADoor_AfterAnAttemptInDoubt_IsUnknown_WhateverItsCode
         kPermissionDenied, kFutureRevision, kCompacted}) {
     SCOPED_TRACE(to_string(code));
     cluster.elect(&member(0));
-    member(1).refuses_at_the_door.reset();
+    member(1).validation_error.reset();
     ASSERT_TRUE(put("a", "1").ok());
     member(0).faults = {Fault::kApplyThenDrop};
-    member(1).refuses_at_the_door = code;
+    member(1).validation_error = code;
     std::optional<Result<PutResult>> answer;
     client().async_put("a", "2", {}, into(answer));
     cluster.elect(&member(1));
@@ -277,7 +277,7 @@ TEST_F(WriteTest, RefusalAtADoor_AfterAnAttemptInDoubt_IsUnknown_WhateverItsCode
   }
 }
 
-TEST_F(WriteTest, AnswerOfTheState_AfterAnAttemptInDoubt_IsAVerdict) {
+TEST_F(WriteTest, StateMachineError_IsDefinitive_AfterAnAttemptInDoubt) {
   ASSERT_TRUE(put("a", "1").ok());
   member(0).faults = {Fault::kApplyThenDrop};
   auto result = put("a", "2", {.guard = Guard{LockName{"job"}, LockToken(7)}});
@@ -286,7 +286,7 @@ TEST_F(WriteTest, AnswerOfTheState_AfterAnAttemptInDoubt_IsAVerdict) {
   EXPECT_EQ(result.error().outcome, Outcome::kNotApplied);
 }
 
-TEST_F(WriteTest, TimeoutOfACallThatIsOut_IsUnknown) {
+TEST_F(WriteTest, Timeout_IsUnknown_WhenTheWriteIsInFlight) {
   ASSERT_TRUE(put("a", "1").ok());
   member(0).faults = {Fault::kStall};
   auto result = put("a", "2", {.timeout = milliseconds(300)});
@@ -295,7 +295,7 @@ TEST_F(WriteTest, TimeoutOfACallThatIsOut_IsUnknown) {
   EXPECT_EQ(result.error().outcome, Outcome::kUnknown);
 }
 
-TEST_F(WriteTest, RefusalOfTheRequestItself_IsNotRepeated) {
+TEST_F(WriteTest, InvalidRequest_IsNotRetried) {
   auto result = put("", "1");
   ASSERT_FALSE(result.ok());
   EXPECT_EQ(result.error().code, ErrorCode::kEmptyKey);
@@ -303,7 +303,7 @@ TEST_F(WriteTest, RefusalOfTheRequestItself_IsNotRepeated) {
   EXPECT_EQ(write_calls(), 2u);  // the session, and the put
 }
 
-TEST_F(WriteTest, ExpiredSession_IsFollowedByANewOne_WhenNothingDependedOnIt) {
+TEST_F(WriteTest, ExpiredSession_IsReplaced_WhenNoWriteIsInDoubt) {
   ASSERT_TRUE(put("a", "1").ok());
   ASSERT_EQ(cluster.state.sessions.size(), 1u);
   const std::uint64_t old = cluster.state.sessions.begin()->first;
@@ -320,7 +320,7 @@ TEST_F(WriteTest, ExpiredSession_MakesAWriteInDoubtUnknown_AndIsNotReplaced) {
   std::optional<Result<PutResult>> answer;
   client().async_put("a", "2", {}, into(answer));
   settle();
-  // Its reply goes with the session.
+  // The stored response is lost with the session.
   while (!cluster.state.sessions.empty()) {
     cluster.state.end_session(cluster.state.sessions.begin()->first);
   }
@@ -332,7 +332,7 @@ TEST_F(WriteTest, ExpiredSession_MakesAWriteInDoubtUnknown_AndIsNotReplaced) {
   EXPECT_EQ(cluster.state.applied, (Applied{"put a=1", "put a=2"}));
 }
 
-TEST_F(WriteTest, SessionLostByTheClock_LivesUntilItsOutstandingWritesAreAnswered) {
+TEST_F(WriteTest, LocallyExpiredSession_IsRevoked_OnlyAfterItsWritesAreAnswered) {
   ASSERT_TRUE(put("a", "1").ok());
   const std::uint64_t id = cluster.state.sessions.begin()->first;
   member(0).faults = {Fault::kApplyThenStall};
@@ -364,19 +364,19 @@ TEST_F(WriteTest, IdleClient_AcknowledgesLargeReplies) {
   EXPECT_GT(kept_words(), 200'000u / 8);
   pass(seconds(10));
   EXPECT_LT(kept_words(), 1000u);
-  // And does not go on for ever.
+  // The acknowledgement is not repeated.
   const std::size_t before = write_calls();
   pass(seconds(60));
   EXPECT_EQ(write_calls(), before);
 }
 
-TEST_F(WriteTest, AnsweredRequests_AreTold_SoThatTheirRepliesCanGo) {
+TEST_F(WriteTest, Responses_AreAcknowledged_SoTheServerCanDiscardThem) {
   for (int i = 0; i < 50; ++i) ASSERT_TRUE(put("a", std::to_string(i)).ok());
   EXPECT_LE(cluster.state.sessions.begin()->second.replies.size(), 1u);
 }
 
 TEST_F(WriteTest, SessionOpening_NeverRepeatsAnId) {
-  // The first attempt was applied and its answer lost: it must be left to expire, unused.
+  // The first grant is applied but its response is lost. That session must stay unused.
   member(0).faults = {Fault::kApplyThenDrop};
   ASSERT_TRUE(put("a", "1").ok());
   EXPECT_EQ(cluster.state.sessions.size(), 2u);
@@ -385,18 +385,18 @@ TEST_F(WriteTest, SessionOpening_NeverRepeatsAnId) {
   EXPECT_EQ(used, 1u);
 }
 
-TEST_F(WriteTest, SessionGrantedTooLateToBeBelievedIn_IsFollowedByAnother) {
+TEST_F(WriteTest, Session_IsReplaced_WhenGrantedTooLate) {
   options.session_ttl = milliseconds(100);
   member(0).faults = {Fault::kServeLate};
   auto result = put("a", "1");
   ASSERT_TRUE(result.ok()) << result.error().message;
   EXPECT_TRUE(put("a", "2").ok());
-  // The first one is given up, and not left to expire.
+  // The first session is revoked, not left to expire.
   settle();
   EXPECT_EQ(cluster.state.sessions.size(), 1u);
 }
 
-TEST_F(WriteTest, SessionsThatAreAllGrantedTooLate_AreTheReasonThatIsTold) {
+TEST_F(WriteTest, Error_NamesTheCause_WhenEverySessionIsGrantedTooLate) {
   options.session_ttl = milliseconds(100);
   member(0).faults = std::deque<Fault>(1000, Fault::kServeLate);
   auto result = put("a", "1", {.timeout = milliseconds(700)});
@@ -404,14 +404,14 @@ TEST_F(WriteTest, SessionsThatAreAllGrantedTooLate_AreTheReasonThatIsTold) {
   EXPECT_EQ(result.error().code, ErrorCode::kDeadlineExceeded);
   EXPECT_EQ(result.error().outcome, Outcome::kNotApplied);
   EXPECT_NE(result.error().message.find("too late"), std::string::npos) << result.error().message;
-  // Whoever opens one himself is given none that has ended already.
+  // open_session() does not return an already expired session either.
   const auto session =
       perform(op::OpenSession{{.ttl = milliseconds(100), .timeout = milliseconds(500)}});
   ASSERT_FALSE(session.ok());
   EXPECT_EQ(session.error().code, ErrorCode::kDeadlineExceeded);
 }
 
-TEST_F(WriteTest, ClosedClient_CompletesWhatIsOutstanding) {
+TEST_F(WriteTest, ClosedClient_CancelsOutstandingWrites) {
   ASSERT_TRUE(put("a", "1").ok());
   member(0).faults = {Fault::kStall};
   std::optional<Result<PutResult>> sent;

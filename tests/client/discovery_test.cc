@@ -1,54 +1,54 @@
-// Members that come and go while a client lives.
+// Member discovery while the membership changes under a running client.
 #include "tests/client/simulated_client.h"
 
 namespace coord::fake {
 namespace {
 
-class MembersTest : public SimulatedClientTest {
+class DiscoveryTest : public SimulatedClientTest {
  protected:
-  // Of three that there are, only the first is a member, and the client knows no other.
-  void begin_with_the_first() {
+  // Only the first of the three servers is a member, and it is the client's only endpoint.
+  void start_with_first_member() {
     cluster.present = {0, 1};
     cluster.elect(&member(0));
     options.endpoints = {"member1:1"};
   }
-  // The cluster becomes the second and the third.
-  void become_the_others() {
+  // The second and third servers replace the first.
+  void replace_first_member() {
     cluster.present = {1, 3};
     ++cluster.members_version;
   }
-  void first_one_ends() {
+  void stop_first_member() {
     cluster.elect(&member(1));
     member(0).up = false;
     member(0).cut();
   }
 };
 
-TEST_F(MembersTest, NewOnes_AreLearnedFromTheNextAnswer) {
-  begin_with_the_first();
+TEST_F(DiscoveryTest, NewMembers_AreDiscovered_FromTheNextResponse) {
+  start_with_first_member();
   ASSERT_TRUE(put("a", "1").ok());
-  become_the_others();
+  replace_first_member();
   ASSERT_TRUE(put("a", "2").ok());
-  // The news were in that answer; what they are takes no request of the caller's.
+  // That response carried the new version. The client fetches the membership in the background.
   settle();
-  first_one_ends();
+  stop_first_member();
   const auto after = put("a", "3");
   ASSERT_TRUE(after.ok()) << after.error().message;
   EXPECT_GT(member(1).write_calls, 0u);
 }
 
-TEST_F(MembersTest, NewOnes_AreLearnedByAnIdleClientToo) {
-  begin_with_the_first();
+TEST_F(DiscoveryTest, NewMembers_AreDiscovered_WhenTheClientIsIdle) {
+  start_with_first_member();
   ASSERT_TRUE(put("a", "1").ok());
-  become_the_others();
+  replace_first_member();
   pass(seconds(11));
-  first_one_ends();
+  stop_first_member();
   const auto after = put("a", "3");
   ASSERT_TRUE(after.ok()) << after.error().message;
 }
 
-TEST_F(MembersTest, OnesThatAreGone_AreForgotten_ExceptThoseThatWereGiven) {
-  begin_with_the_first();
+TEST_F(DiscoveryTest, RemovedMembers_AreForgotten_UnlessConfigured) {
+  start_with_first_member();
   ASSERT_TRUE(put("a", "1").ok());
   cluster.present = {0, 3};
   ++cluster.members_version;
@@ -68,15 +68,15 @@ TEST_F(MembersTest, OnesThatAreGone_AreForgotten_ExceptThoseThatWereGiven) {
   EXPECT_TRUE(wait(waiting).ok());
 }
 
-TEST_F(MembersTest, WithoutNews_AreNotAskedForAgain) {
-  begin_with_the_first();
+TEST_F(DiscoveryTest, Membership_IsNotRefetched_WhenItsVersionIsUnchanged) {
+  start_with_first_member();
   ASSERT_TRUE(put("a", "1").ok());
   const std::size_t asked = member(0).asked_for_members;
   for (int i = 0; i < 100; ++i) ASSERT_TRUE(put("a", "2").ok());
   EXPECT_EQ(member(0).asked_for_members, asked);
 }
 
-TEST_F(MembersTest, StatusOfAMemberOfAnotherCluster_IsRefused) {
+TEST_F(DiscoveryTest, StatusOfAMemberOfAnotherCluster_IsRefused) {
   ASSERT_TRUE(put("a", "1").ok());
   for (std::size_t i = 0; i < 3; ++i) member(i).cut();
   member(1).cluster_id = 2;
@@ -87,7 +87,7 @@ TEST_F(MembersTest, StatusOfAMemberOfAnotherCluster_IsRefused) {
   EXPECT_TRUE(own.ok());
 }
 
-TEST_F(MembersTest, IdleClient_AsksOneAfterTheOther) {
+TEST_F(DiscoveryTest, IdleClient_PollsMembersRoundRobin) {
   ASSERT_TRUE(put("a", "1").ok());
   pass(seconds(1));
   for (std::size_t i = 0; i < 3; ++i) member(i).asked_for_members = 0;
@@ -95,17 +95,17 @@ TEST_F(MembersTest, IdleClient_AsksOneAfterTheOther) {
   for (std::size_t i = 0; i < 3; ++i) EXPECT_GT(member(i).asked_for_members, 0u) << i;
 }
 
-TEST_F(MembersTest, NewOnes_AreLearnedFromTheAnswersOfCallsToo) {
-  begin_with_the_first();
+TEST_F(DiscoveryTest, NewMembers_AreDiscovered_FromUnbatchedCalls) {
+  start_with_first_member();
   ASSERT_TRUE(perform(op::Progress{milliseconds(500)}).ok());
-  become_the_others();
+  replace_first_member();
   ASSERT_TRUE(perform(op::Progress{milliseconds(500)}).ok());
   settle();
-  first_one_ends();
+  stop_first_member();
   EXPECT_TRUE(perform(op::Progress{milliseconds(500)}).ok());
 }
 
-TEST_F(MembersTest, LeaderThatCannotBeReached_IsNotAskedForAllTheTime) {
+TEST_F(DiscoveryTest, LeaderLookup_BacksOff_WhenTheLeaderIsUnreachable) {
   member(0).up = false;
   for (std::size_t i = 1; i < 3; ++i) member(i).refuses = false;
   ASSERT_TRUE(put("a", "1").ok());

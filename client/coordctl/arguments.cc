@@ -70,12 +70,12 @@ std::vector<std::string> ArgumentSorter::sort(std::vector<std::string> words) {
 
 void ArgumentSorter::take_flag(const std::string& word) {
   if (command_ == root_ && (word == "--version" || word == "-V")) return take_command("version");
-  // The one value that a short flag may have without a blank: -ojson.
+  // The only short flag whose value may be attached: -ojson.
   const bool attached = word == "-ojson" || word == "-osimple";
   const std::string name = attached ? "-o" : flag_name(word);
   const CLI::Option* flag = find_flag(name);
   if (flag == nullptr) {
-    // A mistake, or a text such as -Xmx512m: that is seen when all texts are known.
+    // Either a typo or a value such as -Xmx512m; check_texts() decides once all words are known.
     if (!names_of_commands(*command_).empty()) refuse_flag(word);
     texts_.push_back({word, true});
     return;
@@ -105,11 +105,11 @@ void ArgumentSorter::take_flag(const std::string& word) {
 
 void ArgumentSorter::take_text(const std::string& word) {
   if (!names_of_commands(*command_).empty()) return take_command(word);
-  // `lock` and `elect` have always run a program without the --, too. After `watch KEY`, another
-  // word is more likely a key.
+  // `lock` and `elect` also accept a program without the --. `watch` does not, because an extra
+  // word after its KEY is more likely a second key.
   const bool runs_bare = runs_program() && command_->get_name() != "watch";
   if (runs_bare && texts_.size() >= positionals().size()) {
-    // What follows its first word is the program's, also where coordctl has a flag of that name.
+    // All remaining words belong to the program, even those that match a flag of coordctl.
     --next_;
     program_ = rest();
     return note_flags_of_program();
@@ -139,7 +139,8 @@ void ArgumentSorter::take_dashes() {
   }
 }
 
-// Up to 0.1.0, the command's own flags were also understood behind a program without the --.
+// Warns about the command's own flags after a program without the --: up to 0.1.0, coordctl
+// interpreted them itself.
 void ArgumentSorter::note_flags_of_program() {
   for (std::size_t i = 1; i < program_.size() && program_[i] != "--" && !texts_only_; ++i) {
     const CLI::Option* const flag = looks_like_flag(program_[i])
@@ -147,7 +148,7 @@ void ArgumentSorter::note_flags_of_program() {
                                         : nullptr;
     if (flag == nullptr || flag == command_->get_help_ptr()) continue;
     notes_.push_back(
-        fmt::format("{} is an argument of {}; for coordctl, it goes before the program",
+        fmt::format("{} is an argument of {}; to pass it to coordctl, put it before the program",
                     flag_name(program_[i]), brief(program_.front())));
   }
 }
@@ -161,7 +162,7 @@ void ArgumentSorter::check_texts() const {
   const std::vector<const CLI::Option*> taken = positionals();
   for (std::size_t i = 0; i < texts_.size(); ++i) {
     if (!texts_[i].dashed) continue;
-    // Only a value is likely to begin with a dash, and only when nothing else can be meant.
+    // Accept a leading dash only in a VALUE, and only if the word does not resemble a known flag.
     const bool value = texts_.size() <= taken.size() && taken[i]->get_name(true) == "VALUE";
     if (!value || !meant_flag(*command_, flag_name(texts_[i].word)).empty())
       refuse_flag(texts_[i].word);
@@ -192,8 +193,9 @@ bool ArgumentSorter::runs_program() const {
 void ArgumentSorter::refuse_command(const std::string& name) const {
   const std::string meant = meant_command(*command_, name);
   const std::string others = fmt::format("{}", fmt::join(names_of_commands(*command_), ", "));
-  refuse(fmt::format("{} has no command {}: {}", command_->get_name(), brief(name),
-                     meant.empty() ? "it has " + others : fmt::format("did you mean {}?", meant)));
+  refuse(fmt::format(
+      "{} has no command {}: {}", command_->get_name(), brief(name),
+      meant.empty() ? "the commands are " + others : fmt::format("did you mean {}?", meant)));
 }
 
 void ArgumentSorter::refuse_flag(const std::string& word) const {
@@ -205,13 +207,14 @@ void ArgumentSorter::refuse_flag(const std::string& word) const {
   if (runs_program() && texts_.size() > taken) {
     message += "; a program and its flags go after --";
   } else if (!texts_.empty() && texts_.size() <= taken) {
-    message += "; a text that begins with a dash goes after --" + example(" --", texts_.size());
+    message +=
+        "; an argument that begins with a dash goes after --" + example(" --", texts_.size());
   }
   refuse(message);
 }
 
-// ": coordctl put a "hello world"": the first `apart` texts each by itself, the others as one.
-// Empty if that is too long to be an example.
+// Builds a corrected command line such as `: coordctl put a "hello world"`. The first `apart` texts
+// stay separate and the rest are joined into one word. Empty if the line would be too long.
 std::string ArgumentSorter::example(const std::string& dashes, std::size_t apart) const {
   constexpr std::size_t kExampleBytesMax = 160;
   std::string line = ": " + path_of(*command_) + dashes;
@@ -242,9 +245,9 @@ void ArgumentSorter::refuse_surplus() const {
   if (!advice.empty()) {
     message += "; " + advice;
   } else if (!names.empty() && names.back() == "KEY") {
-    message += "; a key with blanks needs quotes" + example("", taken.size() - 1);
+    message += "; a key with spaces needs quotes" + example("", taken.size() - 1);
   } else if (!names.empty() && names.back() == "VALUE") {
-    message += "; a value with blanks needs quotes" + example("", taken.size() - 1);
+    message += "; a value with spaces needs quotes" + example("", taken.size() - 1);
   }
   refuse(message);
 }

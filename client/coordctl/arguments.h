@@ -1,8 +1,8 @@
-// The words of the command line, sorted by what is declared, before CLI11 parses them.
+// ArgumentSorter: classifies and reorders the command-line arguments before CLI11 parses them.
 //
-// CLI11 reads a meaning into some texts: `[a,b]` is a list, `++` ends a command, `--set=` lacks its
-// value, whatever begins with a dash is a flag. Here each word becomes a command, a flag, the value
-// of one, or text, and text stays as it was typed.
+// CLI11 interprets some arguments: `[a,b]` is a list, `++` ends a subcommand, `--set=` has no
+// value, and anything that begins with a dash is a flag. The sorter classifies each word as a
+// command, a flag, a flag's value or text (a positional argument), and text stays as it was typed.
 #pragma once
 
 #include <CLI/CLI.hpp>
@@ -17,22 +17,22 @@ class ArgumentSorter final {
  public:
   explicit ArgumentSorter(CLI::App& app) : root_(&app), command_(&app) {}
 
-  // The same command line in the one order that CLI11 cannot misread. Throws CLI::ParseError.
+  // Returns the same command line in an order that CLI11 cannot misread. Throws CLI::ParseError.
   std::vector<std::string> sort(std::vector<std::string> words);
 
-  // The command that was named, as far as the words were understood.
+  // The innermost command recognized so far.
   const CLI::App& command() const { return *command_; }
-  // Nothing is to be parsed: the help of command() was asked for.
+  // True if help for command() was requested; there is then nothing to parse.
   bool wants_help() const { return wants_help_; }
   // The program that the command is to run, and its arguments. CLI11 never sees them.
   const std::vector<std::string>& program() const { return program_; }
-  // What was understood, and perhaps meant otherwise.
+  // Warnings about input that is valid but probably not what the user meant.
   const std::vector<std::string>& notes() const { return notes_; }
 
  private:
   struct Text {
     std::string word;
-    bool dashed = false;  // looks like a flag that there is not
+    bool dashed = false;  // looks like a flag, but no such flag exists
   };
   using Words = std::vector<std::string>;
 
@@ -45,7 +45,7 @@ class ArgumentSorter final {
   void check_texts() const;
 
   CLI::Option* find_flag(const std::string& name) const;
-  // The arguments that the command takes, but for a program.
+  // The command's positional arguments, excluding the program.
   std::vector<const CLI::Option*> positionals() const;
   bool runs_program() const;
   [[noreturn]] void refuse_command(const std::string& name) const;
@@ -58,17 +58,17 @@ class ArgumentSorter final {
   bool wants_help_ = false;
   bool texts_only_ = false;  // after --
   Words words_;
-  std::size_t next_ = 0;  // of words_
+  std::size_t next_ = 0;  // index into words_
   Words global_flags_;
   Words path_;
   Words flags_;
-  std::set<const CLI::Option*> given_;  // those with a value
+  std::set<const CLI::Option*> given_;  // flags with a value seen so far
   std::vector<Text> texts_;
   Words program_;
   Words notes_;
 };
 
-// "coordctl lease grant"
+// The full name of a command, such as "coordctl lease grant".
 std::string path_of(const CLI::App& command);
 
 }  // namespace coord::ctl

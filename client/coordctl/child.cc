@@ -27,12 +27,13 @@ namespace {
 
 using Clock = std::chrono::steady_clock;
 
-// The variable's name: what stands before "=".
+// The part of "NAME=value" before the "=".
 std::string_view name_of(std::string_view variable) {
   return variable.substr(0, variable.find('='));
 }
 
-// Strings as exec() wants them; everything is made before fork(), after which nothing may allocate.
+// A null-terminated string array for exec(). Built before fork(), since the child must not
+// allocate.
 class ExecStrings {
  public:
   explicit ExecStrings(std::vector<std::string> strings) : strings_(std::move(strings)) {
@@ -60,7 +61,7 @@ std::vector<std::string> environment_with(
   return variables;
 }
 
-// The command's process: it waits for start(), and does not run if this process ends before.
+// The forked child. It calls exec() only after start(), and exits if this process dies before that.
 class NewProcess {
  public:
   static Result<NewProcess> make(const Interrupts& interrupts, const ChildOptions& options) {
@@ -68,7 +69,7 @@ class NewProcess {
     ExecStrings environment(environment_with(options.environment));
     std::array<int, 2> channel{};
     if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, channel.data()) != 0) {
-      return make_error(ErrorCode::kInternal, "cannot make a socket pair: {}",
+      return make_error(ErrorCode::kInternal, "cannot create a socket pair: {}",
                         std::strerror(errno));
     }
     const pid_t pid = ::fork();
@@ -82,17 +83,17 @@ class NewProcess {
       ::close(channel[0]);
       return make_error(ErrorCode::kInternal, "cannot start a process: {}", std::strerror(error));
     }
-    ::setpgid(pid, pid);  // both call it: either may run first
+    ::setpgid(pid, pid);  // the child does this too: either may run first
     return NewProcess(pid, channel[0]);
   }
 
   pid_t pid() const { return pid_; }
-  // Returns why exec() has failed, as an errno; 0 if it has not.
+  // Returns the errno of a failed exec(), or 0.
   int start() {
     const char go = 1;
     ::send(channel_, &go, sizeof(go), MSG_NOSIGNAL);
     int error = 0;
-    // Ends at once when exec() closes the other end.
+    // A successful exec() closes the other end, which ends the read.
     while (::read(channel_, &error, sizeof(error)) < 0 && errno == EINTR) {
     }
     ::close(channel_);
@@ -110,7 +111,7 @@ class NewProcess {
   [[noreturn]] static void become(const Interrupts& interrupts, int channel, char** command,
                                   char** environment) {
     ::setpgid(0, 0);
-    // The watchdog does more. This is for those who kill both.
+    // A fallback in case the watchdog is killed together with coordctl.
     ::prctl(PR_SET_PDEATHSIG, SIGTERM);
     char go = 0;
     if (::read(channel, &go, sizeof(go)) != sizeof(go)) ::_exit(128 + SIGTERM);
@@ -125,12 +126,12 @@ class NewProcess {
   int channel_;
 };
 
-// Lends the controlling terminal to the command's group, while this process has it.
+// Makes the command's group the terminal's foreground group, if this process is in the foreground.
 class TerminalLoan {
  public:
   explicit TerminalLoan(pid_t group)
       : terminal_(::open("/dev/tty", O_RDWR | O_NOCTTY | O_CLOEXEC)), group_(group) {
-    // Nobody else can want it then. Otherwise another part of the pipeline may: `lock ... | less`.
+    // Only if there is no pipeline, of which another part may need the terminal: `lock ... | less`.
     if (::isatty(STDIN_FILENO) == 1 && ::isatty(STDOUT_FILENO) == 1) lend();
   }
   ~TerminalLoan() {
@@ -141,15 +142,15 @@ class TerminalLoan {
   TerminalLoan& operator=(const TerminalLoan&) = delete;
 
   bool lend() {
-    // Not ours to lend in the background, which is also where there is no terminal.
+    // No terminal, or this process is in the background.
     if (terminal_ < 0 || ::tcgetpgrp(terminal_) != ::getpgrp()) return false;
     lent_ = ::tcsetpgrp(terminal_, group_) == 0;
     return lent_;
   }
-  // Whether it was lent.
+  // Returns whether the terminal was lent.
   bool take_back() {
     if (!std::exchange(lent_, false)) return false;
-    // Taking it back from the background would stop us.
+    // tcsetpgrp() from the background raises SIGTTOU, which would stop this process.
     sigset_t ttou;
     sigset_t before;
     sigemptyset(&ttou);
@@ -166,7 +167,7 @@ class TerminalLoan {
   bool lent_ = false;
 };
 
-// The command while it runs, and whatever it leaves behind in its process group.
+// Supervises the running command and any processes that it leaves in its group.
 class RunningChild {
  public:
   RunningChild(Interrupts& interrupts, const ChildOptions& options, NewProcess process)
@@ -177,7 +178,7 @@ class RunningChild {
         terminal_(pid_) {}
 
   Result<ChildResult> run() {
-    // The watchdog is there before anything of the command runs.
+    // The watchdog must exist before the command runs.
     if (const Status watched = watch(); !watched) {
       process_.abandon();
       return watched.error();
@@ -188,7 +189,7 @@ class RunningChild {
     while (true) {
       const int stopped_by = reap();
       if (exit_code_ && !must_end_leftovers()) break;
-      // A watchdog that cannot be replaced now is tried again with the next look.
+      // If a dead watchdog cannot be replaced now, the next iteration retries.
       (void)watch();
       if (asks_to_stop(stopped_by)) on_stop(stopped_by);
       tell_what_goes_on();
@@ -201,8 +202,8 @@ class RunningChild {
   }
 
  private:
-  // Reaps whatever has ended: the command, and orphans that it left behind. The signal that has
-  // stopped the command since, or 0.
+  // Reaps all exited children: the command and its orphans. Returns the signal that has stopped the
+  // command since the last call, or 0.
   int reap() {
     int stopped_by = 0;
     int status = 0;
@@ -221,13 +222,13 @@ class RunningChild {
 
   bool group_exists() const { return ::kill(-pid_, 0) == 0 || errno != ESRCH; }
 
-  // A command that ends by itself may leave a daemon behind on purpose. What was told to end with
-  // the command must have ended before anyone else can hold what is held.
+  // A command that exits by itself may leave a daemon behind on purpose. But a group that was
+  // signalled to terminate must be empty before anyone else can acquire the lock.
   bool must_end_leftovers() {
     if (!group_exists()) return false;
     if (asked_to_end_by_ == 0 && !options_.lost.stop_requested() && !watchdog_->has_ended_group()) {
       if (options_.tell) {
-        options_.tell("the command has ended, but processes that it started still run");
+        options_.tell("the command has exited, but processes that it started are still running");
       }
       return false;
     }
@@ -235,7 +236,7 @@ class RunningChild {
     return true;
   }
 
-  // Tells the watchdog how long the command may run; starts one if there is none (any more).
+  // Sends the current deadlines to the watchdog; starts a watchdog if none is running.
   Status watch() {
     if (watchdog_ != nullptr && watchdog_->set(schedule())) return {};
     auto watchdog = Watchdog::start(pid_, schedule(), options_.grace);
@@ -245,7 +246,8 @@ class RunningChild {
   }
 
   Watchdog::Schedule schedule() const {
-    // Asked for first: should the machine be suspended just now, the schedule is too early.
+    // Read the clock first: a suspend right after this line then makes the deadlines early, not
+    // late.
     const std::int64_t now = Watchdog::now();
     const auto after = [now](milliseconds time) { return now + nanoseconds(time).count(); };
     if (options_.lost.stop_requested()) return {.term_at = now, .kill_at = after(options_.grace)};
@@ -254,28 +256,29 @@ class RunningChild {
     return {.term_at = after(remaining - options_.notice), .kill_at = after(remaining)};
   }
 
-  // How long nothing new is worth a look.
+  // How long to wait for a signal before checking again.
   std::optional<milliseconds> pause() const {
-    // The end of a process of the group that is not our child (it may never become ours) is no
-    // signal.
+    // A group member that is not our child (and may never become one) exits without a SIGCHLD to
+    // us, so poll.
     constexpr milliseconds kLookAtGroup{100};
     if (exit_code_) return kLookAtGroup;
     if (!options_.remaining) return std::nullopt;
     return std::max(options_.notice / 2, milliseconds(20));
   }
 
-  // The terminal has stopped the command, or somebody in its name.
+  // Handles a job-control stop of the command.
   void on_stop(int signal) {
-    // It wants to use the terminal, and may.
+    // The command tried to use the terminal, and can have it.
     if (signal != SIGTSTP && terminal_.lend()) {
       ::kill(-pid_, SIGCONT);
       return;
     }
-    // A shell knows us alone, and waits until we stop. Then it continues us, and we the command.
+    // The shell only waits for coordctl, so stop too. When the shell continues coordctl, the
+    // SIGCONT is forwarded to the command.
     const bool lent = terminal_.take_back();
     interrupts_.stop_process();
     if (lent) terminal_.lend();
-    // Where no shell could continue us, nothing has stopped us.
+    // In an orphaned process group, stop_process() does nothing and no SIGCONT will arrive.
     if (signal == SIGTSTP) ::kill(-pid_, SIGCONT);
   }
 
@@ -289,7 +292,7 @@ class RunningChild {
       case SIGQUIT:
       case SIGTERM:
         ::kill(-pid_, signal);
-        ::kill(-pid_, SIGCONT);  // a stopped process cannot end on TERM
+        ::kill(-pid_, SIGCONT);  // a stopped process cannot handle SIGTERM
         return;
       case SIGCONT:
       case SIGTSTP:
@@ -298,7 +301,7 @@ class RunningChild {
         ::kill(-pid_, signal);
         return;
       default:
-        // Others of the group may not know it, and would end.
+        // Not to the group: its other processes may have no handler and would die.
         if (!exit_code_) ::kill(pid_, signal);
     }
   }
@@ -307,18 +310,18 @@ class RunningChild {
     if (!options_.tell || told_) return;
     if (watchdog_->has_ended_group() && ::kill(-pid_, 0) != 0 && errno == EPERM) {
       told_ = true;
-      options_.tell("the command goes on: it runs as another user, who alone can end it");
+      options_.tell("cannot terminate the command: it runs as another user");
     }
   }
 
   Interrupts& interrupts_;
   const ChildOptions& options_;
   NewProcess process_;
-  const pid_t pid_;  // also of its group
+  const pid_t pid_;  // also the process group ID
   TerminalLoan terminal_;
   std::unique_ptr<Watchdog> watchdog_;
   std::optional<int> exit_code_;
-  Clock::time_point ended_;  // the command
+  Clock::time_point ended_;  // when the command exited
   int asked_to_end_by_ = 0;
   bool told_ = false;
 };
@@ -326,7 +329,7 @@ class RunningChild {
 }  // namespace
 
 Result<ChildResult> run_child(Interrupts& interrupts, const ChildOptions& options) {
-  // Orphans of the command become our children: only so can it be known that its group is empty.
+  // Adopt the command's orphans: unless they are reaped, its group never becomes empty.
   ::prctl(PR_SET_CHILD_SUBREAPER, 1);
   Result<NewProcess> process = NewProcess::make(interrupts, options);
   if (!process) return process.error();

@@ -1,4 +1,4 @@
-// A command that runs for as long as something is held.
+// Runs a child process under supervision, so that it does not outlive the lock that it runs under.
 #pragma once
 
 #include <functional>
@@ -17,43 +17,45 @@ namespace coord::ctl {
 struct ChildOptions {
   std::vector<std::string> command;                                   // looked up in PATH
   std::vector<std::pair<std::string, std::string>> environment = {};  // added to our own
-  std::stop_token lost = {};
-  // From SIGTERM to SIGKILL, once lost, and for what the command left behind when told to end.
+  std::stop_token lost = {};  // requested when the lock is lost
+  // Time from SIGTERM to SIGKILL after the lock is lost. Also how long leftover processes may
+  // outlive a command that was signalled to terminate.
   milliseconds grace{5000};
-  // For how long nobody else can hold what is held, if it is not renewed any more; asked again and
-  // again. The command is ended before that time is over: it gets SIGTERM `notice` before, and
-  // SIGKILL at the end. Empty: no limit.
+  // Returns how long the lock stays exclusive without another renewal; polled repeatedly. The
+  // command gets SIGTERM `notice` before that deadline and SIGKILL at the deadline. Empty: no
+  // deadline.
   std::function<milliseconds()> remaining = {};
   milliseconds notice{0};
-  // Takes messages for people, about a command that goes on when it should not. Empty: none.
+  // Receives warnings about processes that keep running when they should not. Optional.
   std::function<void(std::string_view)> tell = {};
 };
 
 struct ChildResult {
   bool lost = false;
-  // 128 + signal if a signal ended it; 127 if there is no such command, 126 if it cannot be run.
+  // 128 + signal if killed by a signal; 127 if the command was not found, 126 if it cannot be run.
   int exit_code = 0;
-  // The last signal that was passed on and asks_to_end(); 0 if there was none.
+  // The last forwarded signal for which is_termination_signal() holds; 0 if there was none.
   int signal = 0;
-  // Why it could not be run; empty if it was.
+  // Why exec() failed; empty if it succeeded.
   std::string failure = {};
 };
 
-// Runs the command in a process group of its own, and returns when the command has ended. What it
-// left running there may go on if the command ended by itself; otherwise it is ended too, before
-// this returns.
+// Runs the command in its own process group and returns when the command has exited. If it exited
+// by itself, other processes of the group may keep running; otherwise they are killed before this
+// function returns.
 //
-// Signals: SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGCONT and the three that stop are passed on to the
-// group, as a terminal sends them; all others to the command alone. `interrupts` must catch them
-// all (Signals::kAll); those that were ignored at the start are ignored by the command too.
+// Signals: SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGCONT and the three job-control stop signals are
+// forwarded to the group, as a terminal would send them; all others only to the command.
+// `interrupts` must catch all signals (Signals::kAll). Signals that were ignored at startup are
+// ignored by the command too.
 //
-// Terminal: if this process has it, the command gets it when it asks for it; at once if standard
-// input and output are that terminal. When the terminal stops the command, coordctl stops too until
-// a shell continues it; nothing is renewed meanwhile.
+// Terminal: if this process is in the foreground, the command gets the terminal when it first uses
+// it, or at once if standard input and output are that terminal. When the terminal stops the
+// command, coordctl stops too until a shell continues it; the lock is not renewed meanwhile.
 //
-// The group gets SIGTERM, and SIGKILL later, when `lost` is requested, when `remaining` comes to
-// its end, or when this process has been killed. Takes every child of this process to be the
-// command's.
+// The group gets SIGTERM, and later SIGKILL, when `lost` is requested, when `remaining` runs out,
+// or when this process is killed. Reaps every child of this process, assuming that all belong to
+// the command.
 Result<ChildResult> run_child(Interrupts& interrupts, const ChildOptions& options);
 
 }  // namespace coord::ctl

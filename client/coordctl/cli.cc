@@ -26,28 +26,28 @@ namespace coord::ctl {
 namespace {
 
 void add_cluster(CLI::App& app, Action& action) {
-  app.add_subcommand("status", "Show each member: its role, and how far it has come")
+  app.add_subcommand("status", "Show the role and log position of each member")
       ->callback([&action] { action = status; });
   CLI::App& check =
-      *app.add_subcommand("health", "Tell whether the cluster serves; exit code 7 if not");
+      *app.add_subcommand("health", "Check that the cluster is available; exit code 7 if not");
   check.add_flag("--strict", arguments_of<HealthArguments>(check, action, health)->strict,
-                 "Exit code 7 also when it serves, but without one of its members");
-  CLI::App& command =
-      *app.add_subcommand("compact", "Remove history: what keys were before a revision");
+                 "Exit code 7 also if a voter is unreachable or a disk is nearly full");
+  CLI::App& command = *app.add_subcommand("compact", "Discard the history before a revision");
   auto revision = std::make_shared<Revision>();
   command
       .add_option_function<std::string>(
           "REV",
           [revision](const std::string& text) { *revision = Revision(number_of("REV", text, 1)); },
-          "The oldest revision that can still be read and watched afterwards")
+          "The oldest revision that stays available to reads and watches")
       ->required()
       ->type_name("N");
   command.callback([&action, revision] {
     action = [revision](Context& context) { return compact(context, *revision); };
   });
   command.footer(
-      "Returns when it is done; with exit code 6 when that takes longer than --timeout, and the\n"
-      "cluster goes on. Without this command, history goes as coordd --history-keep says.\n\n"
+      "Waits for the compaction to finish. If that takes longer than --timeout, the exit code\n"
+      "is 6 and the compaction continues. Without this command, history is discarded according\n"
+      "to coordd --history-keep.\n\n"
       "  coordctl compact 120000");
   app.add_subcommand("version", "Print coordctl's version")->callback([&action] {
     action = version;
@@ -62,26 +62,26 @@ void add_globals(CLI::App& app, Globals& globals) {
            if (!endpoints) throw CLI::ValidationError("--endpoints", endpoints.error().message);
            globals.endpoints = std::move(*endpoints);
          },
-         "Members to talk to; default: 127.0.0.1:4701")
+         "Client addresses of members; default: 127.0.0.1:4701")
       ->type_name("HOST:PORT,...")
       ->envname("COORDCTL_ENDPOINTS");
   add_duration(app, "--timeout", globals.timeout,
-               "How long a request may take, with all its retries; default: 5s")
+               "Timeout of a request, including retries; default: 5s")
       ->envname("COORDCTL_TIMEOUT");
   app.add_option_function<std::string>(
          "-o,--output",
          [&globals](const std::string& format) {
            if (format != "simple" && format != "json") {
-             throw CLI::ValidationError("--output", "there are the formats simple and json");
+             throw CLI::ValidationError("--output", "the formats are simple and json");
            }
            globals.json = format == "json";
          },
-         "For people, or one JSON object a line")
+         "Output format: text, or one JSON object per line; default: simple")
       ->type_name("simple|json")
       ->envname("COORDCTL_OUTPUT");
 }
 
-// The commands are parsed before what -o says is known to a failed parse.
+// Finds the output format without CLI11, so that a parse error can be reported in that format.
 bool wants_json(const std::vector<std::string>& words) {
   for (std::size_t i = 0; i < words.size() && words[i] != "--"; ++i) {
     if (words[i] == "-ojson" || words[i] == "--output=json") return true;
@@ -93,7 +93,7 @@ bool wants_json(const std::vector<std::string>& words) {
   return variable != nullptr && std::string_view(variable) == "json";
 }
 
-// A value that is refused may come from the environment, where nobody looks for it.
+// If the rejected value came from the environment, names the variable instead of the flag.
 std::string naming_variable(const CLI::App& app, std::string message,
                             const std::vector<std::string>& words) {
   for (const CLI::Option* option : app.get_options()) {
@@ -117,7 +117,7 @@ int print_help(const CLI::App& command) {
   return static_cast<int>(ExitCode::kOk);
 }
 
-// A variable with a mistake in its name would be ignored without a word, and another cluster asked.
+// Otherwise a misspelled variable would be ignored silently, and the wrong cluster contacted.
 void warn_of_variables(const CLI::App& app, const Printer& out) {
   constexpr std::string_view kPrefix = "COORDCTL_";
   std::vector<std::string> known;
@@ -128,13 +128,13 @@ void warn_of_variables(const CLI::App& app, const Printer& out) {
   for (char** variable = environ; *variable != nullptr; ++variable) {
     const std::string name(*variable, std::strcspn(*variable, "="));
     const bool ours = name.rfind(kPrefix, 0) == 0;
-    // COORD_ is for coordd, which has no such settings.
+    // COORD_ is the prefix of coordd, which has no settings with these names.
     if (!ours && name.rfind("COORD_", 0) != 0) continue;
     const std::string typed = name.substr(name.find('_') + 1);
     const bool exact = std::find(known.begin(), known.end(), typed) != known.end();
     const std::string meant = exact ? typed : ours ? nearest(typed, known) : std::string();
     if (meant.empty() || (ours && exact)) continue;
-    out.note(fmt::format("the environment variable {} is not known and ignored: did you mean {}{}?",
+    out.note(fmt::format("ignoring unknown environment variable {}: did you mean {}{}?",
                          escape(name), kPrefix, meant));
   }
 }
@@ -152,11 +152,12 @@ void add_commands(CLI::App& app, Action& action, const Globals& globals) {
 }  // namespace
 
 int run_command_line(int argc, const char* const* argv) {
-  CLI::App app("coordctl: talks to a Coord cluster", "coordctl");
+  CLI::App app("coordctl: command-line client for a Coord cluster", "coordctl");
   app.require_subcommand(1);
   app.footer(
-      std::string("Durations have units: 500ms, 10s, 2m. coordctl COMMAND --help tells more.\n"
-                  "A text that begins with a dash goes after --.\n\n") +
+      std::string(
+          "Durations need a unit: 500ms, 10s, 2m. For details, see coordctl COMMAND --help.\n"
+          "Put -- before an argument that begins with a dash.\n\n") +
       kExitCodeHelp);
   Globals globals;
   Action action;
@@ -182,7 +183,7 @@ int run_command_line(int argc, const char* const* argv) {
     const Outcome outcome = code == ExitCode::kOk ? Outcome::kApplied : Outcome::kNotApplied;
     const ExitCode unwritten =
         context.out().fail(ExitCode::kOther, "io", "cannot write to standard output", outcome);
-    // Another failure says more.
+    // An earlier failure keeps its exit code.
     if (code == ExitCode::kOk) code = unwritten;
   }
   return static_cast<int>(code);

@@ -1,4 +1,4 @@
-// The command line of lock, elect, lease and session.
+// Flags and help of lock, elect, lease and session.
 #include <unistd.h>
 
 #include <array>
@@ -15,27 +15,28 @@ namespace coord::ctl {
 namespace {
 
 void add_lease_id(CLI::App& command, LeaseId& id) {
-  add_number(command, "ID", id, "The number that `lease grant` printed")->required();
+  add_number(command, "ID", id, "The lease ID, as printed by `lease grant`")->required();
 }
 
 void add_lease(CLI::App& app, Action& action) {
-  CLI::App& lease = *app.add_subcommand("lease", "Leases: keys that end when nobody renews them");
+  CLI::App& lease =
+      *app.add_subcommand("lease", "Manage leases, which make keys expire unless renewed");
   lease.require_subcommand(1);
   lease.footer("  coordctl put worker/7 busy --lease $(coordctl lease grant 10s)");
   lease.fallthrough();
 
-  CLI::App& grant = *lease.add_subcommand("grant", "Make a lease, and print its number");
+  CLI::App& grant = *lease.add_subcommand("grant", "Create a lease and print its ID");
   add_duration(grant, "TTL", *argument_of<milliseconds>(grant, action, lease_grant),
-               "How long it lives after its last renewal, e.g. 10s")
+               "Time to live after the last renewal, e.g. 10s")
       ->required();
-  CLI::App& revoke = *lease.add_subcommand("revoke", "End a lease and delete its keys");
+  CLI::App& revoke = *lease.add_subcommand("revoke", "Revoke a lease and delete its keys");
   add_lease_id(revoke, *argument_of<LeaseId>(revoke, action, lease_revoke));
   CLI::App& keepalive =
-      *lease.add_subcommand("keepalive", "Renew a lease, again and again until interrupted");
+      *lease.add_subcommand("keepalive", "Keep renewing a lease until interrupted");
   auto keepalive_arguments = arguments_of<KeepaliveArguments>(keepalive, action, lease_keepalive);
   add_lease_id(keepalive, keepalive_arguments->id);
-  keepalive.add_flag("--once", keepalive_arguments->once, "Renew it once");
-  CLI::App& ttl = *lease.add_subcommand("ttl", "Tell how long a lease has to live, and its keys");
+  keepalive.add_flag("--once", keepalive_arguments->once, "Renew once and exit");
+  CLI::App& ttl = *lease.add_subcommand("ttl", "Show the remaining time and the keys of a lease");
   add_lease_id(ttl, *argument_of<LeaseId>(ttl, action, lease_ttl));
   CLI::App& list = *lease.add_subcommand("list", "List all leases");
   list.callback([&action] { action = lease_list; });
@@ -43,11 +44,13 @@ void add_lease(CLI::App& app, Action& action) {
 }
 
 void add_session(CLI::App& app, Action& action) {
-  CLI::App& session = *app.add_subcommand("session", "Sessions: the leases of running clients");
+  CLI::App& session =
+      *app.add_subcommand("session", "Inspect sessions, the leases of running clients");
   session.require_subcommand(1);
   session.footer("  coordctl session list");
   session.fallthrough();
-  CLI::App& list = *session.add_subcommand("list", "List all sessions: who, where, holding what");
+  CLI::App& list =
+      *session.add_subcommand("list", "List all sessions with their clients and locks");
   list.fallthrough();
   list.callback([&action] { action = session_list; });
 }
@@ -73,21 +76,21 @@ struct HoldFlags {
   }
 };
 
-// `others`: options that these exclude, such as NAME.
+// `others`: the options that are mutually exclusive with --list, --show and --break, such as NAME.
 void add_hold_flags(CLI::App& command, HoldFlags& flags, std::vector<CLI::Option*> others,
                     bool elections) {
   flags.wait_option = add_duration(command, "--wait", flags.wait,
-                                   "Give up after that time; default: wait as long as it takes");
-  command.add_flag("--try", flags.attempt, "Do not wait at all")->excludes(flags.wait_option);
+                                   "Give up after this time; default: wait indefinitely");
+  command.add_flag("--try", flags.attempt, "Fail instead of waiting")->excludes(flags.wait_option);
   const std::string what = elections ? "election" : "lock";
   others.push_back(command.add_flag(
       "--list", flags.list,
       elections ? "List the elections that have a leader" : "List the locks that are held"));
   others.push_back(
-      command.add_option("--show", flags.show, "Show who holds the " + what + " and who waits"));
+      command.add_option("--show", flags.show, "Show the holders and waiters of the " + what));
   others.back()->type_name("NAME");
-  others.push_back(command.add_option(
-      "--break", flags.broken, "Take the " + what + " away from its holder; the next one gets it"));
+  others.push_back(command.add_option("--break", flags.broken,
+                                      "Force-release the " + what + "; the next waiter gets it"));
   others.back()->type_name("NAME");
   for (std::size_t i = 0; i < others.size(); ++i) {
     for (std::size_t j = 0; j < i; ++j) others[i]->excludes(others[j]);
@@ -101,37 +104,32 @@ struct LockLine {
 
 void add_lock(CLI::App& app, Action& action, const Globals& globals) {
   CLI::App& command =
-      *app.add_subcommand("lock", "Hold a lock while a command runs, or look at locks");
+      *app.add_subcommand("lock", "Hold a lock while a command runs, or inspect locks");
   auto line = std::make_shared<LockLine>();
   auto* name = command.add_option("NAME", line->arguments.name, "The lock to acquire");
-  add_program(command, "What to run while holding it; without, hold until interrupted");
-  command.add_flag("--shared", line->arguments.shared, "Share it with other --shared holders");
+  add_program(command, "The command to run; default: hold the lock until interrupted");
+  command.add_flag("--shared", line->arguments.shared,
+                   "Share the lock with other --shared holders");
   add_duration(command, "--ttl", line->arguments.ttl,
-               "How long the lock outlives a holder that has died; default: 10s");
+               "How long the lock stays held after its holder dies; default: 10s");
   add_hold_flags(command, line->flags, {name}, false);
   command.footer(
-      "Everything from the first word of COMMAND on belongs to the command, even flags that\n"
-      "coordctl knows, such as --help: put coordctl's own flags before it. No shell is involved; "
-      "for\n"
-      "pipes and variables use sh -c '...'. The command finds COORD_LOCK_NAME, COORD_LOCK_TOKEN "
-      "(the\n"
-      "fencing token, which grows with every holder) and COORD_LOCK_SESSION in its environment, "
-      "and\n"
-      "gets the signals that coordctl gets. Its exit code becomes coordctl's; 5 says that the "
-      "lock\n"
-      "was not obtained, or was lost.\n\n"
-      "The lock is given back when the command ends; a daemon that it started goes on without it.\n"
-      "If the lock cannot be renewed, or coordctl is killed, the command's process group gets "
-      "TERM, "
-      "and\n"
-      "KILL before anyone else can get the lock. This does not cover daemons, programs that run "
-      "as\n"
-      "another user (use `sudo coordctl lock ...`, not `... -- sudo`), a watchdog process that is\n"
-      "killed together with coordctl, and --break: the holder learns of it within a quarter of\n"
-      "its --ttl, and its command then has 5 s from TERM to KILL. Writes that are guarded by the\n"
-      "token are safe even then: `coordctl put KEY VALUE --guard lock`.\n\n"
-      "Without a command, the line NAME<tab>token N says that the lock is held. SIGINT or SIGTERM\n"
-      "gives it back, and so does the end of the program or terminal that reads that line.\n\n"
+      "Everything from the first word of COMMAND on is passed to the command, even flags that\n"
+      "coordctl knows, such as --help, so put coordctl's own flags first. No shell is involved;\n"
+      "for pipes and variables use sh -c '...'. The command's environment has COORD_LOCK_NAME,\n"
+      "COORD_LOCK_TOKEN (the fencing token, which increases with every holder) and\n"
+      "COORD_LOCK_SESSION. coordctl forwards signals to the command and exits with its exit\n"
+      "code. Exit code 5 means that the lock was not acquired, or was lost.\n\n"
+      "The lock is released when the command exits; a daemon that the command started keeps\n"
+      "running without the lock. If the lock cannot be renewed, or coordctl is killed, the\n"
+      "command's process group gets SIGTERM, and SIGKILL before anyone else can acquire the\n"
+      "lock. This does not cover daemons, programs that run as another user (use\n"
+      "`sudo coordctl lock ...`, not `... -- sudo`), a watchdog process that is killed together\n"
+      "with coordctl, or --break: the holder notices a break within about 0.1 s (at worst a\n"
+      "quarter of its --ttl), and its command then has up to 5 s between SIGTERM and SIGKILL.\n"
+      "Guarded writes are safe in all these cases: `coordctl put KEY VALUE --guard lock`.\n\n"
+      "Without a command, coordctl prints NAME<tab>token N once it holds the lock. It releases\n"
+      "the lock on SIGINT or SIGTERM, or when the reader of its standard output goes away.\n\n"
       "  coordctl lock backups --wait 30s -- ./backup.sh\n"
       "  coordctl lock --show backups");
   command.callback([&action, &globals, line, name] {
@@ -167,29 +165,30 @@ std::string host_name() {
 }
 
 void add_elect(CLI::App& app, Action& action, const Globals& globals) {
-  CLI::App& command = *app.add_subcommand(
-      "elect", "Campaign, and run a command while leading, or look at an election");
+  CLI::App& command =
+      *app.add_subcommand("elect", "Campaign and run a command as leader, or inspect elections");
   auto line = std::make_shared<ElectLine>();
   auto* name = command.add_option("NAME", line->arguments.name, "The election to campaign in");
   auto* value = command.add_option("VALUE", line->arguments.value,
-                                   "What to publish as leader; - reads it from standard input; "
-                                   "default with -- COMMAND: the name of this host");
-  add_program(command, "What to run while leading; without, lead until interrupted");
+                                   "The value to publish as leader; - reads standard input; "
+                                   "default with -- COMMAND: the host name");
+  add_program(command, "The command to run as leader; default: lead until interrupted");
   add_duration(command, "--ttl", line->arguments.ttl,
-               "How long the leadership outlives a leader that has died; default: 10s");
-  auto* leader = command.add_option("--leader", line->leader, "Print the value of who leads");
+               "How long the leadership stays held after the leader dies; default: 10s");
+  auto* leader = command.add_option("--leader", line->leader, "Print the current leader's value");
   auto* observe = command.add_option("--observe", line->observe.name,
-                                     "Print who leads, and every change of it");
-  auto* count = add_count(command, line->observe.count, "With --observe: end after so many lines");
+                                     "Print the current leader and every change of leader");
+  auto* count = add_count(command, line->observe.count, "With --observe: exit after N lines");
   leader->type_name("NAME");
   observe->type_name("NAME");
   add_hold_flags(command, line->flags, {name, leader, observe}, true);
   count->needs(observe);
   command.footer(
-      "The command finds COORD_ELECTION_NAME, COORD_ELECTION_VALUE, COORD_ELECTION_TOKEN (the\n"
-      "fencing token, which grows with every leader) and COORD_ELECTION_SESSION in its\n"
-      "environment. Everything else is as with lock. --observe prints TOKEN<tab>VALUE, or - when\n"
-      "the leader has gone and there is no other; --leader is exit code 3 when nobody leads.\n\n"
+      "The command's environment has COORD_ELECTION_NAME, COORD_ELECTION_VALUE,\n"
+      "COORD_ELECTION_TOKEN (the fencing token, which increases with every leader) and\n"
+      "COORD_ELECTION_SESSION. Everything else works as for lock. --observe prints\n"
+      "TOKEN<tab>VALUE, or - when the leader is gone and has no successor. --leader exits with\n"
+      "code 3 if there is no leader.\n\n"
       "  coordctl elect scheduler -- ./schedule.sh\n"
       "  coordctl elect scheduler 10.0.0.7:8080 -- ./schedule.sh\n"
       "  coordctl elect --leader scheduler");

@@ -1,4 +1,4 @@
-// The command line of put, get, del, cas, txn and watch.
+// Flags and help of put, get, history, del, cas, txn and watch.
 #include <fmt/format.h>
 
 #include <chrono>
@@ -16,13 +16,13 @@ namespace coord::ctl {
 
 namespace {
 
-// What `lock` or `elect` has told the program that it runs.
+// Reads a variable that `lock` or `elect` has set for the program that it runs.
 std::string variable_of_holder(bool election, const char* what) {
   const std::string name = fmt::format("COORD_{}_{}", election ? "ELECTION" : "LOCK", what);
   if (const char* const value = std::getenv(name.c_str())) return value;
-  throw CLI::ValidationError(
-      "--guard", fmt::format("{} is not in the environment: is this run by coordctl {}?", name,
-                             election ? "elect" : "lock"));
+  throw CLI::ValidationError("--guard",
+                             fmt::format("{} is not set: is this running under coordctl {}?", name,
+                                         election ? "elect" : "lock"));
 }
 
 Guard read_guard(const std::string& text) {
@@ -30,10 +30,9 @@ Guard read_guard(const std::string& text) {
   const std::size_t last = text.rfind(':');
   const bool election = text.substr(0, first) == "election";
   if ((!election && text.substr(0, first) != "lock") || (first == last && first != text.npos)) {
-    throw CLI::ValidationError("--guard",
-                               fmt::format("it has to be lock, election, lock:NAME:TOKEN or "
-                                           "election:NAME:TOKEN, not {}",
-                                           brief(text)));
+    throw CLI::ValidationError("--guard", fmt::format("must be lock, election, lock:NAME:TOKEN or "
+                                                      "election:NAME:TOKEN, not {}",
+                                                      brief(text)));
   }
   const bool given = first != text.npos;
   const std::string name =
@@ -47,7 +46,7 @@ void add_guard(CLI::App& command, Guard& target) {
   command
       .add_option_function<std::string>(
           "--guard", [&target](const std::string& text) { target = read_guard(text); },
-          "Write only while what this runs under is held, `lock` or `election`; else exit code 5")
+          "Write only if the enclosing `lock` or `election` is still held; else exit code 5")
       ->type_name("lock|election");
 }
 
@@ -62,13 +61,14 @@ void add_put(CLI::App& app, Action& action) {
   command.add_option("KEY", arguments->key)->required();
   command.add_option("VALUE", arguments->value, "The value; - reads it from standard input")
       ->required();
-  add_number(command, "--lease", arguments->lease, "Attach to this lease: the key ends with it");
-  command.add_flag("--prev", arguments->want_previous, "Also print the value that was there");
+  add_number(command, "--lease", arguments->lease,
+             "Attach the key to this lease, so that it expires with the lease");
+  command.add_flag("--prev", arguments->want_previous, "Also print the previous value");
   add_guard(command, arguments->guard);
   command.footer(
-      "Prints the revision of the change. For what --guard takes from the environment, see lock "
-      "and\n"
-      "elect; elsewhere it is written --guard lock:NAME:TOKEN or election:NAME:TOKEN.\n\n"
+      "Prints the revision of the write. --guard takes the name and the fencing token from the\n"
+      "environment that lock and elect set. To pass them explicitly, use\n"
+      "--guard lock:NAME:TOKEN or --guard election:NAME:TOKEN.\n\n"
       "  coordctl put greeting hello\n"
       "  coordctl put certificate - < certificate.der\n"
       "  coordctl put worker/7 busy --lease 4711\n"
@@ -82,12 +82,12 @@ void add_get(CLI::App& app, Action& action) {
   auto* prefix = command.add_flag("--prefix", arguments->prefix, "Every key that starts with KEY");
   add_number(
       command, "--limit", 0, [arguments](std::uint64_t limit) { arguments->limit = limit; },
-      "With --prefix: at most so many keys");
-  command.add_option("--from", arguments->from, "With --prefix: from this key on")
+      "With --prefix: print at most N keys");
+  command.add_option("--from", arguments->from, "With --prefix: start at this key")
       ->type_name("KEY")
       ->needs(prefix);
-  auto* count = command.add_flag("--count", arguments->count, "Print how many keys there are");
-  auto* revision = add_number(command, "--rev", arguments->revision, "As it was at this revision");
+  auto* count = command.add_flag("--count", arguments->count, "Print only the number of keys");
+  auto* revision = add_number(command, "--rev", arguments->revision, "Read as of this revision");
   auto* at = command
                  .add_option_function<std::string>(
                      "--at",
@@ -96,41 +96,39 @@ void add_get(CLI::App& app, Action& action) {
                        if (!time) throw CLI::ValidationError("--at", time.error().message);
                        arguments->at = *time;
                      },
-                     "As it was at this time: 10m (ago), 14:30, \"2024-05-01 14:30\"")
+                     "Read as of this time: 10m (ago), 14:30, \"2024-05-01 14:30\"")
                  ->type_name("TIME")
                  ->excludes(revision);
   command
       .add_flag("--stale", arguments->stale,
-                "Whatever the member that is asked has, even if it is cut off from the others")
+                "Read the contacted member's local state; works without a quorum")
       ->excludes(at);
-  auto* keys_only = command.add_flag("--keys-only", arguments->keys_only, "Print no values");
-  auto* value_only = command.add_flag("--value-only", arguments->value_only, "Print no keys");
+  auto* keys_only = command.add_flag("--keys-only", arguments->keys_only, "Print only keys");
+  auto* value_only = command.add_flag("--value-only", arguments->value_only, "Print only values");
   value_only->excludes(keys_only);
   count->excludes(keys_only)->excludes(value_only);
   command.footer(
-      "Without --prefix, prints the value and a newline; with --value-only, exactly the bytes of\n"
-      "the value. With --prefix, prints a line KEY<tab>VALUE for each key, where tabs, newlines,\n"
-      "backslashes and bytes that are not UTF-8 are escaped (\\t \\n \\\\ \\xHH), or with\n"
-      "--value-only each value and a newline. A key that does not exist is exit code 3; a prefix\n"
-      "without keys prints nothing. When --limit has left keys out, standard error says which "
-      "--from\n"
-      "goes on.\n\n"
+      "Without --prefix, prints the value and a newline, or with --value-only exactly the bytes\n"
+      "of the value. With --prefix, prints one line KEY<tab>VALUE per key, with tabs, newlines,\n"
+      "backslashes and invalid UTF-8 escaped (\\t \\n \\\\ \\xHH), or with --value-only each\n"
+      "value and a newline. A missing key is exit code 3; a prefix without keys prints nothing.\n"
+      "If --limit cuts the list short, standard error shows the --from to continue with.\n\n"
       "  coordctl get greeting\n"
       "  coordctl get worker/ --prefix --keys-only\n"
       "  coordctl get certificate --value-only > certificate.der");
 }
 
 void add_history(CLI::App& app, Action& action) {
-  CLI::App& command = *app.add_subcommand("history", "Print what a key was, newest first");
+  CLI::App& command = *app.add_subcommand("history", "Print the changes of a key, newest first");
   auto arguments = arguments_of<HistoryArguments>(command, action, history);
   command.add_option("KEY", arguments->key, "The key")->required();
   add_number(
       command, "--limit", 0, [arguments](std::uint64_t limit) { arguments->limit = limit; },
-      "At most so many changes");
+      "Print at most N changes");
   command.footer(
-      "Prints a line for each change: REVISION<tab>TIME<tab>AUTHOR<tab>put<tab>VALUE, or\n"
-      "REVISION<tab>TIME<tab>AUTHOR<tab>delete, escaped as by get. What is not known is a dash.\n"
-      "How far back history is kept, coordd --history-keep says. Exit code 3 if there is none.\n\n"
+      "Prints one line per change: REVISION<tab>TIME<tab>AUTHOR<tab>put<tab>VALUE or\n"
+      "REVISION<tab>TIME<tab>AUTHOR<tab>delete, escaped as by get. Unknown fields are a dash.\n"
+      "coordd --history-keep sets how much history is kept. Exit code 3 if the key has none.\n\n"
       "  coordctl history greeting --limit 10");
 }
 
@@ -139,41 +137,43 @@ void add_del(CLI::App& app, Action& action) {
   auto arguments = arguments_of<DeleteArguments>(command, action, del);
   command.add_option("KEY", arguments->key, "The key, or the prefix")->required();
   command.add_flag("--prefix", arguments->prefix, "Every key that starts with KEY");
-  command.add_flag("--dry-run", arguments->dry_run, "Only tell how many keys would be deleted");
-  command.add_flag("--yes", arguments->yes, "With --prefix, on a terminal: do not ask");
+  command.add_flag("--dry-run", arguments->dry_run, "Only print how many keys would be deleted");
+  command.add_flag("--yes", arguments->yes,
+                   "With --prefix on a terminal: do not ask for confirmation");
   add_guard(command, arguments->guard);
-  command.footer("Prints how many keys were deleted. None is not a failure.");
+  command.footer("Prints how many keys were deleted. Deleting none is not an error.");
 }
 
 void add_cas(CLI::App& app, Action& action) {
   CLI::App& command =
-      *app.add_subcommand("cas", "Compare and swap: set a key if it is as expected");
+      *app.add_subcommand("cas", "Compare and swap: set a key if it is in the expected state");
   auto arguments = arguments_of<CasArguments>(command, action, cas);
   command.add_option("KEY", arguments->key)->required();
   command.add_option("--set", arguments->value, "The new value; - reads it from standard input")
       ->required();
-  auto* expectation = command.add_option_group("expectation", "Exactly one is needed");
+  auto* expectation = command.add_option_group("expectation", "Exactly one is required");
   expectation
       ->add_option_function<std::string>(
           "--expect", [arguments](const std::string& value) { arguments->expect_value = value; },
-          "The value that has to be there")
+          "Require this value")
       ->type_name("VALUE");
   add_number(
       *expectation, "--expect-rev", 0,
       [arguments](std::uint64_t revision) { arguments->expect_revision = revision; },
-      "The revision of the key's last change");
+      "Require that the key was last changed at this revision");
   expectation->add_flag("--expect-absent", arguments->expect_absent,
                         "Require that the key does not exist");
   expectation->require_option(1);
   add_guard(command, arguments->guard);
   command.footer(
-      "Exit code 4 says that the key was not as expected; what it was is told.\n\n"
+      "If the comparison fails, the exit code is 4 and the error shows the current value.\n\n"
       "  coordctl cas counter --expect 41 --set 42\n"
       "  coordctl cas owner --expect-absent --set me");
 }
 
 void add_txn(CLI::App& app, Action& action) {
-  CLI::App& command = *app.add_subcommand("txn", "Several operations as one, under conditions");
+  CLI::App& command =
+      *app.add_subcommand("txn", "Run several operations atomically, with conditions");
   add_guard(command, arguments_of<TxnArguments>(command, action, txn)->guard);
   command.footer(kTxnHelp);
 }
@@ -183,24 +183,22 @@ void add_watch(CLI::App& app, Action& action) {
   auto arguments = arguments_of<WatchArguments>(command, action, watch);
   command.add_option("KEY", arguments->key, "The key, or the prefix")->required();
   command.add_flag("--prefix", arguments->prefix, "Every key that starts with KEY");
-  add_program(command, "After --: what to run for each change, instead of printing it");
-  add_number(command, "--rev", arguments->revision, "From this revision on; default: from now");
+  add_program(command, "After --: a command to run for each change, instead of printing it");
+  add_number(command, "--rev", arguments->revision, "Start at this revision; default: now");
   command.add_flag("--list", arguments->list,
-                   "First what is there (with --rev, as of then), then what changes after that");
-  add_count(command, arguments->count, "End after so many changes");
+                   "First list the existing keys (as of --rev, if given), then the later changes");
+  add_count(command, arguments->count, "Exit after N changes");
   command.add_flag("--until-now", arguments->until_now,
-                   "End when everything that has happened by now is printed; with --rev");
+                   "Exit after the changes up to the current revision; for use with --rev");
   command.footer(
-      "Prints a line for each change, in order, none left out and none twice:\n"
+      "Prints one line per change, in order, without gaps or duplicates:\n"
       "REVISION<tab>put<tab>KEY<tab>VALUE or REVISION<tab>delete<tab>KEY, escaped as by get.\n"
-      "What --list finds comes as `listed` instead of `put` (in JSON, with \"listed\": true), and\n"
-      "does not count for --count.\n\n"
-      "COMMAND runs once for each change, one after the other. It finds COORD_WATCH_KEY,\n"
-      "COORD_WATCH_TYPE (put, delete or listed) and COORD_WATCH_REVISION in its environment and "
-      "the\n"
-      "value on its standard input. Whatever its exit code, the next change follows; the last "
-      "one's\n"
-      "becomes coordctl's.\n\n"
+      "Keys found by --list have the type `listed` instead of `put` (in JSON: \"listed\": true)\n"
+      "and do not count towards --count.\n\n"
+      "COMMAND runs once per change, one run at a time. Its environment has COORD_WATCH_KEY,\n"
+      "COORD_WATCH_TYPE (put, delete or listed) and COORD_WATCH_REVISION, and its standard\n"
+      "input is the value. The watch continues if a run fails; coordctl exits with the exit\n"
+      "code of the last run.\n\n"
       "  coordctl watch config/ --prefix --list\n"
       "  coordctl watch ready --count 1\n"
       "  coordctl watch site.conf --list -- sh -c 'cat > site.conf && nginx -s reload'");

@@ -1,4 +1,4 @@
-// The command line of `member` and `leader`.
+// Flags and help of `member` and `leader`.
 #include <string>
 
 #include "client/coordctl/cli_parts.h"
@@ -17,57 +17,53 @@ void add_peer(CLI::App& command, std::string& address, const std::string& help) 
 }
 
 void add_add(CLI::App& member, Action& action) {
-  CLI::App& command =
-      *member.add_subcommand("add", "Make a member of a coordd that waits to be one");
+  CLI::App& command = *member.add_subcommand("add", "Add a coordd that was started with --join");
   auto arguments = arguments_of<MemberAddArguments>(command, action, member_add);
-  add_name(command, arguments->name, "The --name it was started with");
-  add_peer(command, arguments->peer, "Where the other members reach it");
+  add_name(command, arguments->name, "The new member's --name");
+  add_peer(command, arguments->peer, "The new member's peer address");
   command.add_flag("--learner", arguments->learner,
-                   "Leave it a learner: it has all data and serves clients, and does not vote");
+                   "Keep it a learner, which has all data and serves clients but does not vote");
   command.footer(
-      "Start it first, with an empty data directory and --join HOST:PORT,... (client addresses of\n"
-      "members). Then this command adds it as a learner, tells how far it has come, and has it\n"
-      "vote once it has caught up. When that fails, or on SIGINT or SIGTERM, it is removed again,\n"
-      "unless it was a learner before, or votes by then; before another try its data directory "
-      "has\n"
-      "to be emptied, as a member that was removed never comes back. A second signal ends that,\n"
-      "too. Exit code 6: it may have been left a learner, or made to vote.\n\n"
+      "First start the new member with an empty data directory and --join HOST:PORT,...\n"
+      "(client addresses of members). This command adds it as a learner, reports its progress,\n"
+      "and promotes it once it has caught up. On failure, SIGINT or SIGTERM, the member is\n"
+      "removed again, unless it was a learner before or is already a voter. A removed member\n"
+      "cannot rejoin, so empty its data directory before retrying. A second signal aborts the\n"
+      "rollback. Exit code 6 means that it may have been left as a learner, or promoted.\n\n"
       "  coordctl member add n4 --peer 10.0.0.4:4702");
 }
 
 void add_remove(CLI::App& member, Action& action) {
-  CLI::App& command = *member.add_subcommand("remove", "Remove a member for good");
+  CLI::App& command = *member.add_subcommand("remove", "Remove a member permanently");
   auto arguments = arguments_of<MemberRemoveArguments>(command, action, member_remove);
   add_name(command, arguments->name, "The member");
-  command.add_flag("--yes", arguments->yes, "On a terminal: do not ask");
+  command.add_flag("--yes", arguments->yes, "On a terminal: do not ask for confirmation");
   command.footer(
-      "It is refused when those who stay could not decide anything, because too few of them can "
-      "be\n"
-      "heard. The member that was removed stops by itself (exit code 4).");
+      "Refused if too few of the remaining voters are reachable to form a majority. The removed\n"
+      "member exits by itself, with exit code 4.");
 }
 
 void add_promote(CLI::App& member, Action& action) {
-  CLI::App& command = *member.add_subcommand("promote", "Have a learner vote");
+  CLI::App& command = *member.add_subcommand("promote", "Promote a learner to voter");
   add_name(command, *argument_of<std::string>(command, action, member_promote), "The learner");
 }
 
 void add_replace(CLI::App& member, Action& action) {
-  CLI::App& command = *member.add_subcommand(
-      "replace", "Put a new member in the place of another one, in one step");
+  CLI::App& command =
+      *member.add_subcommand("replace", "Replace a member with a new one in a single step");
   auto arguments = arguments_of<MemberReplaceArguments>(command, action, member_replace);
-  command.add_option("OLD", arguments->old_name, "The member that goes; it may be down")
+  command.add_option("OLD", arguments->old_name, "The member to remove; it may be down")
       ->required();
-  command.add_option("NEW", arguments->new_name, "The --name of the one that comes")->required();
-  add_peer(command, arguments->peer, "Where the other members reach the new one");
+  command.add_option("NEW", arguments->new_name, "The new member's --name")->required();
+  add_peer(command, arguments->peer, "The new member's peer address");
   command.footer(
-      "Start the new one first, as for member add. There is no moment at which the cluster has a\n"
-      "voter less or more than before.\n\n"
+      "First start the new member, as for member add. The number of voters stays the same\n"
+      "throughout.\n\n"
       "  coordctl member replace n2 n4 --peer 10.0.0.4:4702");
 }
 
 void add_update(CLI::App& member, Action& action) {
-  CLI::App& command =
-      *member.add_subcommand("update", "Tell the members where another one is to be reached");
+  CLI::App& command = *member.add_subcommand("update", "Change the peer address of a member");
   auto arguments = arguments_of<MemberUpdateArguments>(command, action, member_update);
   add_name(command, arguments->name, "The member");
   add_peer(command, arguments->peer, "Its new peer address");
@@ -76,10 +72,10 @@ void add_update(CLI::App& member, Action& action) {
 }  // namespace
 
 void add_member(CLI::App& app, Action& action) {
-  CLI::App& member = *app.add_subcommand("member", "Who takes part: list, add, remove, replace");
+  CLI::App& member = *app.add_subcommand("member", "List, add, remove or replace members");
   member.require_subcommand(1);
   member.fallthrough();
-  member.add_subcommand("list", "List the members, and how far each has come")->callback([&action] {
+  member.add_subcommand("list", "List the members and their replication lag")->callback([&action] {
     action = member_list;
   });
   add_add(member, action);
@@ -91,21 +87,21 @@ void add_member(CLI::App& app, Action& action) {
 }
 
 void add_leader(CLI::App& app, Action& action) {
-  CLI::App& leader = *app.add_subcommand("leader", "Which member leads the cluster");
+  CLI::App& leader =
+      *app.add_subcommand("leader", "Show or transfer the leadership of the cluster");
   leader.require_subcommand(1);
   leader.fallthrough();
-  leader
-      .add_subcommand("show", "Print the name of the member that leads; exit code 7 if none does")
+  leader.add_subcommand("show", "Print the leader's name; exit code 7 if there is no leader")
       ->callback([&action] { action = leader_show; });
-  CLI::App& transfer = *leader.add_subcommand("transfer", "Hand the leadership over");
+  CLI::App& transfer = *leader.add_subcommand("transfer", "Transfer leadership to another member");
   transfer
       .add_option("NAME", *argument_of<std::string>(transfer, action, leader_transfer),
-                  "To this member; default: to the one that is best prepared")
-      // An unset variable of a script must not hand over to anybody.
+                  "The new leader; default: the most up-to-date voter")
+      // An unset variable in a script must not cause a transfer to an arbitrary member.
       ->check([](const std::string& name) {
         return name.empty() ? std::string("NAME is empty") : std::string();
       });
-  transfer.footer("Writes wait meanwhile, some milliseconds; none is lost or refused.");
+  transfer.footer("Writes are delayed for a few milliseconds; none is lost or rejected.");
   for (CLI::App* command : leader.get_subcommands({})) command->fallthrough();
 }
 

@@ -24,12 +24,12 @@ CLI::Option* add_duration(CLI::App& command, const std::string& name, millisecon
       ->type_name("DURATION");
 }
 
-// CLI11 by itself takes "-1" for the largest number there is, and "" for none.
+// CLI11's own conversion would read "-1" as the maximum value and "" as no value.
 std::uint64_t number_of(const std::string& name, const std::string& text, std::uint64_t least) {
   const auto number = parse_number<std::uint64_t>(text);
   if (number && *number >= least) return *number;
   throw CLI::ValidationError(
-      name, fmt::format("it has to be a number from {} on, not \"{}\"", least, escape(text)));
+      name, fmt::format("must be an integer of at least {}, not \"{}\"", least, escape(text)));
 }
 
 CLI::Option* add_number(CLI::App& command, const std::string& name, std::uint64_t least,

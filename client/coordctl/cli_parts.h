@@ -1,4 +1,4 @@
-// What the files that declare the command line share.
+// Helpers for declaring commands and flags with CLI11, shared by main.cc and the cli_*.cc files.
 #pragma once
 
 #include <CLI/CLI.hpp>
@@ -12,10 +12,11 @@
 
 namespace coord::ctl {
 
-// What parsing has decided to do.
+// The command that parsing selected, bound to its arguments.
 using Action = std::function<ExitCode(Context&)>;
 
-// A command whose arguments live as long as the parser, and the function that they go to.
+// Binds `command` to `run`. Returns the arguments for the options to fill in; they live as long as
+// the parser.
 template <class Arguments>
 std::shared_ptr<Arguments> arguments_of(CLI::App& command, Action& action,
                                         ExitCode (*run)(Context&, const Arguments&)) {
@@ -26,7 +27,7 @@ std::shared_ptr<Arguments> arguments_of(CLI::App& command, Action& action,
   return arguments;
 }
 
-// A command of one argument.
+// The same for a command with a single argument.
 template <class Argument>
 std::shared_ptr<Argument> argument_of(CLI::App& command, Action& action,
                                       ExitCode (*run)(Context&, Argument)) {
@@ -41,7 +42,7 @@ std::shared_ptr<Argument> argument_of(CLI::App& command, Action& action,
 CLI::Option* add_duration(CLI::App& command, const std::string& name, milliseconds& target,
                           const std::string& help);
 
-// The number that `text` is. Anything else, or less than `least`, is a ValidationError.
+// Parses `text` as a number. Throws CLI::ValidationError if it is not one, or is below `least`.
 std::uint64_t number_of(const std::string& name, const std::string& text, std::uint64_t least);
 
 CLI::Option* add_number(CLI::App& command, const std::string& name, std::uint64_t least,
@@ -54,15 +55,15 @@ CLI::Option* add_number(CLI::App& command, const std::string& name, Strong<Tag>&
       command, name, 0, [&target](std::uint64_t number) { target = Strong<Tag>(number); }, help);
 }
 
-// For --help: the command runs a program. What was typed for it is in Globals::program, from before
-// the callbacks of commands run.
+// Declares that the command runs a program, for --help and ArgumentSorter. The program and its
+// arguments are stored in Globals::program before the callbacks of commands run.
 void add_program(CLI::App& command, const std::string& help);
 
 CLI::Option* add_count(CLI::App& command, std::uint64_t& target, const std::string& help);
 
 // cli_keys.cc: put, get, history, del, cas, txn, watch.
 void add_keys(CLI::App& app, Action& action);
-// cli_holds.cc: lock, elect, lease, session.
+// cli_locks.cc: lock, elect, lease, session.
 void add_holds(CLI::App& app, Action& action, const Globals& globals);
 // cli_members.cc
 void add_member(CLI::App& app, Action& action);

@@ -1,4 +1,4 @@
-// The command line of `snapshot`.
+// Flags and help of `snapshot`.
 #include <string>
 
 #include "client/coordctl/cli_parts.h"
@@ -17,11 +17,12 @@ void add_data_dir(CLI::App& command, std::string& directory, const std::string& 
 }
 
 void add_save(CLI::App& snapshot, Action& action) {
-  CLI::App& command = *snapshot.add_subcommand("save", "Save the whole state of the cluster");
+  CLI::App& command =
+      *snapshot.add_subcommand("save", "Save a backup of the cluster's whole state");
   auto arguments = arguments_of<SnapshotSaveArguments>(command, action, snapshot_save);
-  add_file(command, arguments->file, "Where to; replaced in one step when all of it is there");
+  add_file(command, arguments->file, "The backup file; replaced atomically once complete");
   command.add_flag("--stale", arguments->stale,
-                   "Whatever the member that is asked has, even if it is cut off from the others");
+                   "Save the contacted member's local state; works without a quorum");
   command.footer(
       "The backup contains every write acknowledged before the command started. Any member can\n"
       "serve it; --endpoints selects one. The cluster stays available.\n\n"
@@ -30,55 +31,54 @@ void add_save(CLI::App& snapshot, Action& action) {
 
 void add_status(CLI::App& snapshot, Action& action) {
   CLI::App& command = *snapshot.add_subcommand(
-      "status", "Verify a file, and show what is in it; exit code 1 if not");
-  add_file(command, *argument_of<std::string>(command, action, snapshot_status), "The file");
+      "status", "Verify a backup and print its summary; exit code 1 if it is invalid");
+  add_file(command, *argument_of<std::string>(command, action, snapshot_status), "The backup file");
 }
 
 void add_restore(CLI::App& snapshot, Action& action) {
-  CLI::App& command =
-      *snapshot.add_subcommand("restore", "Make the data directory of a member of a new cluster");
+  CLI::App& command = *snapshot.add_subcommand(
+      "restore", "Create a data directory for a new cluster from a backup");
   auto arguments = arguments_of<SnapshotRestoreArguments>(command, action, snapshot_restore);
-  add_file(command, arguments->file, "What snapshot save or recover has written");
+  add_file(command, arguments->file, "A backup written by snapshot save or snapshot recover");
   add_data_dir(command, arguments->data_dir, "The member's new data directory; must be empty");
   command.add_option("--name", arguments->name, "The member's name")->required();
   command
       .add_option("--initial-cluster", arguments->initial_cluster,
-                  "All members of the new cluster, at their peer addresses")
+                  "All members of the new cluster, with their peer addresses")
       ->required()
       ->type_name("NAME=HOST:PORT,...");
   add_number(
       command, "--attempt", 1, [arguments](std::uint64_t number) { arguments->attempt = number; },
-      "2 when clients have used a cluster made of this file before, and so on; default: 1");
+      "Increase if clients have used an earlier restore of this file; default: 1");
   command.footer(
-      "Once for each member, with the same file and the same list; then start them all. It is a "
-      "new\n"
-      "cluster: restart the clients of the old one. Keys and leases are those of the file, "
-      "revisions\n"
-      "go on far above them, and there is no history. Run it as the user that coordd runs as.\n\n"
+      "Run this once per member, with the same file and the same --initial-cluster, as the user\n"
+      "that coordd runs as. Then start all members. The result is a new cluster, so restart the\n"
+      "clients of the old one. It has the keys and leases of the backup but no history, and its\n"
+      "revisions continue far above those of the backup.\n\n"
       "  coordctl snapshot restore FILE --data-dir /var/lib/coord --name n1 \\\n"
       "      --initial-cluster n1=10.0.0.1:4702,n2=10.0.0.2:4702,n3=10.0.0.3:4702");
 }
 
 void add_recover(CLI::App& snapshot, Action& action) {
   CLI::App& command = *snapshot.add_subcommand(
-      "recover", "Save what one disk has, when the majority of the disks is lost for good");
+      "recover", "Write a backup from one surviving disk after a majority is lost");
   auto arguments = arguments_of<SnapshotRecoverArguments>(command, action, snapshot_recover);
-  add_file(command, arguments->file, "Where to");
-  add_data_dir(command, arguments->data_dir, "The data directory of a member that does not run");
-  command.add_flag("--yes", arguments->yes, "Do not ask; needed where there is no terminal");
+  add_file(command, arguments->file, "The backup file to write");
+  add_data_dir(command, arguments->data_dir, "The data directory of a stopped member");
+  command.add_flag("--yes", arguments->yes,
+                   "Do not ask for confirmation; required without a terminal");
   command.footer(
-      "Only if the others will never come back: what they alone had is lost. It says what is in\n"
-      "doubt, and asks. If several disks are left, take the one that has the last entry. Then "
-      "make\n"
-      "new members of the file: coordctl snapshot restore.\n\n"
+      "Use this only if the other members will never come back: writes that only they had are\n"
+      "lost. It reports which entries may be uncommitted and asks for confirmation. If several\n"
+      "disks survive, use the one with the newest last entry. Then create a new cluster from\n"
+      "the file with coordctl snapshot restore.\n\n"
       "  coordctl snapshot recover FILE --data-dir /var/lib/coord");
 }
 
 }  // namespace
 
 void add_snapshot(CLI::App& app, Action& action) {
-  CLI::App& snapshot =
-      *app.add_subcommand("snapshot", "Save the state to a file, and make a cluster of it again");
+  CLI::App& snapshot = *app.add_subcommand("snapshot", "Save, verify and restore backups");
   snapshot.require_subcommand(1);
   add_save(snapshot, action);
   add_status(snapshot, action);

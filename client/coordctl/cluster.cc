@@ -1,4 +1,4 @@
-// status, health, compact, version
+// The commands status, health, compact and version.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -44,12 +44,12 @@ Json json_of_member(const MemberStatus& status) {
   });
 }
 
-// Of a member that has not answered.
+// The role shown for a member that did not answer.
 std::string_view role_of(const Error& error) {
   return error.code == ErrorCode::kWrongCluster ? "another cluster" : "unreachable";
 }
 
-// A member that did not answer: the same fields, as far as the others know them.
+// For a member that did not answer: the fields that the other members know.
 Json json_of_member(const MemberInfo& member, const Error& error) {
   return Json::object({{"name", Json::bytes(member.name)},
                        {"id", Json::number(member.id)},
@@ -95,8 +95,8 @@ TableRow row_of(const MemberInfo& member, const Error& error) {
           "-"};
 }
 
-// Where to ask: at the addresses that the members have told of themselves and, for one that has not
-// yet, at the endpoints that were given.
+// The addresses to query: the members' advertised client addresses, plus the configured endpoints
+// for members that have not advertised one yet.
 std::vector<std::string> addresses_of(const std::vector<MemberInfo>& members,
                                       const std::vector<std::string>& endpoints) {
   std::vector<std::string> addresses;
@@ -111,7 +111,7 @@ std::vector<std::string> addresses_of(const std::vector<MemberInfo>& members,
   return addresses;
 }
 
-// The answers of all who answered, by member; and why the others did not, by address.
+// Statuses by member, and errors by address for the requests that failed.
 struct Answers {
   std::map<MemberId, MemberStatus> statuses;
   std::map<std::string, Error> errors;
@@ -120,18 +120,18 @@ struct Answers {
     const auto found = errors.find(member.client_address);
     return found != errors.end()
                ? found->second
-               : make_error(ErrorCode::kUnreachable, "{} has not told its client address yet",
+               : make_error(ErrorCode::kUnreachable, "{} has not advertised its client address yet",
                             escape(member.name));
   }
 };
 
 Error stranger(const std::string& address) {
-  return make_error(ErrorCode::kWrongCluster, "what answers at {} belongs to another cluster",
+  return make_error(ErrorCode::kWrongCluster, "the server at {} belongs to another cluster",
                     address);
 }
 
 Answers ask(Client& client, ClusterId cluster, const std::vector<std::string>& addresses) {
-  // All at once: a member that is down must not make the others wait.
+  // In parallel, so that a member that is down does not delay the others.
   std::vector<std::future<Result<MemberStatus>>> asked;
   for (const std::string& address : addresses) {
     asked.push_back(client.async_status(address, milliseconds(0), asio::use_future));
@@ -150,7 +150,7 @@ Answers ask(Client& client, ClusterId cluster, const std::vector<std::string>& a
   return answers;
 }
 
-// Those whose disks have less than twice what is kept in reserve.
+// The members whose free disk space is less than twice the reserve.
 std::vector<MemberStatus> short_of_space(const Answers& answers) {
   std::vector<MemberStatus> found;
   for (const auto& [id, status] : answers.statuses) {
@@ -161,12 +161,12 @@ std::vector<MemberStatus> short_of_space(const Answers& answers) {
 
 std::string space_text(const MemberStatus& status) {
   const bool is_full = status.disk_free_bytes < status.disk_reserve_bytes;
-  return fmt::format("{}'s disk {}: {} are free, and {} are kept in reserve",
-                     escape(status.info.name), is_full ? "is full" : "runs full",
+  return fmt::format("{}'s disk {}: {} are free and {} are kept in reserve",
+                     escape(status.info.name), is_full ? "is full" : "is nearly full",
                      format_size(status.disk_free_bytes), format_size(status.disk_reserve_bytes));
 }
 
-// Of the members that can be reached, so that nobody is waited for.
+// Queries only reachable members, to avoid waiting for a timeout.
 std::vector<MemberStatus> short_of_space(Context& context, const MembersResult& members,
                                          const Resilience& resilience) {
   std::vector<std::string> addresses;
@@ -203,13 +203,13 @@ ExitCode status(Context& context) {
   if (!context.out().json()) print_table(context.out(), rows);
   for (const auto& [id, status] : answers.statuses) {
     if (status.feature_level_waits_for.empty()) continue;
-    context.out().note(fmt::format("not all of this version can be used yet: {}",
+    context.out().note(fmt::format("some features of this version are not enabled yet: {}",
                                    escape(status.feature_level_waits_for)));
   }
   const Result<MembersProgress> progress = ask_leader(context);
   const std::string trouble =
       progress ? missing_text(resilience_of(members, *progress))
-               : fmt::format("the cluster does not serve: {}", reason_without_leader(context));
+               : fmt::format("the cluster is unavailable: {}", reason_without_leader(context));
   if (!trouble.empty()) context.out().note(trouble);
   for (const MemberStatus& member : short_of_space(answers)) {
     context.out().note(space_text(member));
@@ -219,9 +219,9 @@ ExitCode status(Context& context) {
 
 ExitCode health(Context& context, const HealthArguments& arguments) {
   const Printer& out = context.out();
-  // A majority confirms the leader that answers: so the cluster serves, even if the
-  // member that was asked first is cut off.
-  // One that alone is cut off would call itself unhealthy; it is asked only for the reason.
+  // The leader answers only after a majority has confirmed it, so an answer proves that the cluster
+  // is available, even if the first member contacted is partitioned. Such a member would report
+  // itself unhealthy, so a member's own health is used only if no leader answers.
   const Result<MembersProgress> progress = ask_leader(context);
   HealthResult health;
   health.healthy = progress.ok();
@@ -258,7 +258,7 @@ ExitCode health(Context& context, const HealthArguments& arguments) {
   std::string text = missing_text(resilience);
   for (const MemberStatus& member : full) text += (text.empty() ? "" : "; ") + space_text(member);
   if (text.empty()) return ExitCode::kOk;
-  text = "serves; " + text;
+  text = "degraded: " + text;
   const char* const name = resilience.missing.empty() ? "diskSpaceShort" : "memberMissing";
   if (arguments.strict) return out.fail(ExitCode::kUnavailable, name, text);
   out.note(text);

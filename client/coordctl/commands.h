@@ -1,5 +1,5 @@
-// The commands of coordctl, each as a function of its arguments. Where the arguments come from is
-// the business of cli.cc alone.
+// The commands of coordctl, each a function of its parsed arguments. Parsing is in main.cc and the
+// cli_*.cc files.
 #pragma once
 
 #include <cstdint>
@@ -12,7 +12,7 @@
 
 namespace coord::ctl {
 
-// "-": the value is what standard input has, to its end.
+// A value of "-" is read from standard input.
 struct PutArguments {
   std::string key;
   std::string value;
@@ -25,9 +25,9 @@ ExitCode put(Context& context, const PutArguments& arguments);
 struct GetArguments {
   std::string key;
   bool prefix = false;
-  std::string from = {};    // with prefix: the first key wanted
+  std::string from = {};    // with prefix: the first key to print
   std::uint64_t limit = 0;  // 0: all
-  bool count = false;       // tell how many there are, and nothing else
+  bool count = false;       // print only the number of keys
   Revision revision;        // 0: the newest
   std::optional<PointInTime> at = {};
   bool stale = false;
@@ -46,7 +46,7 @@ struct DeleteArguments {
   std::string key;
   bool prefix = false;
   bool dry_run = false;
-  bool yes = false;  // ask nothing
+  bool yes = false;  // skip the confirmation
   Guard guard = {};
 };
 ExitCode del(Context& context, const DeleteArguments& arguments);
@@ -73,7 +73,7 @@ struct WatchArguments {
   bool prefix = false;
   Revision revision;  // 0: from now on
   bool list = false;
-  std::uint64_t count = 0;  // events; 0: without end
+  std::uint64_t count = 0;  // events; 0: unlimited
   bool until_now = false;
 };
 // Runs Globals::program for each change, if there is one.
@@ -94,8 +94,8 @@ struct LockArguments {
   std::string name;
   bool shared = false;
   milliseconds ttl{10'000};
-  std::optional<milliseconds> wait;  // none: as long as it takes; 0: not at all
-  std::vector<std::string> command;  // empty: hold until a signal or the loss
+  std::optional<milliseconds> wait;  // unset: wait indefinitely; 0: do not wait
+  std::vector<std::string> command;  // empty: hold until a signal arrives or the lock is lost
 };
 ExitCode lock(Context& context, const LockArguments& arguments);
 
@@ -109,15 +109,15 @@ struct ElectArguments {
 ExitCode elect(Context& context, const ElectArguments& arguments);
 struct ObserveArguments {
   std::string name;
-  std::uint64_t count = 0;  // changes; 0: without end
+  std::uint64_t count = 0;  // changes; 0: unlimited
 };
 ExitCode elect_observe(Context& context, const ObserveArguments& arguments);
 ExitCode elect_leader(Context& context, const std::string& name);
 
-// Of locks or of elections: who holds what, and who waits for it.
+// Print the holders and waiters of locks or of elections.
 ExitCode holds_list(Context& context, bool elections);
 ExitCode holds_show(Context& context, const LockName& lock);
-// Takes it away from whoever holds it.
+// Force-releases the lock or election.
 ExitCode holds_break(Context& context, const LockName& lock);
 
 ExitCode compact(Context& context, Revision revision);
@@ -139,11 +139,11 @@ ExitCode snapshot_restore(Context& context, const SnapshotRestoreArguments& argu
 struct SnapshotRecoverArguments {
   std::string file;
   std::string data_dir;
-  bool yes = false;  // ask nothing
+  bool yes = false;  // skip the confirmation
 };
 ExitCode snapshot_recover(Context& context, const SnapshotRecoverArguments& arguments);
 
-// Members are named by their names, or by the numbers that member list shows.
+// A member is given by its name, or by the ID that `member list` shows.
 ExitCode member_list(Context& context);
 struct MemberAddArguments {
   std::string name;
@@ -153,7 +153,7 @@ struct MemberAddArguments {
 ExitCode member_add(Context& context, const MemberAddArguments& arguments);
 struct MemberRemoveArguments {
   std::string name;
-  bool yes = false;  // ask nothing
+  bool yes = false;  // skip the confirmation
 };
 ExitCode member_remove(Context& context, const MemberRemoveArguments& arguments);
 ExitCode member_promote(Context& context, std::string name);
@@ -169,12 +169,12 @@ struct MemberUpdateArguments {
 };
 ExitCode member_update(Context& context, const MemberUpdateArguments& arguments);
 ExitCode leader_show(Context& context);
-// Empty: to whoever is best prepared.
+// An empty name lets the leader choose the most up-to-date voter.
 ExitCode leader_transfer(Context& context, std::string name);
 
 ExitCode status(Context& context);
 struct HealthArguments {
-  bool strict = false;  // a member that is missing is a failure
+  bool strict = false;  // fail if a voter is unreachable or a disk is nearly full
 };
 ExitCode health(Context& context, const HealthArguments& arguments);
 ExitCode version(Context& context);

@@ -1,4 +1,4 @@
-// `coordctl completion`: scripts with which a shell completes commands, flags and their values.
+// `coordctl completion`: generates shell completion scripts for commands, flags and flag values.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -17,7 +17,7 @@ struct Word {
   std::string help;
 };
 
-// What can follow a command ("coordctl lease grant"), or a flag of it ("coordctl get --output").
+// The completions after a command ("coordctl lease grant") or a flag ("coordctl get --output").
 struct Place {
   std::string path;
   std::vector<Word> words;
@@ -43,8 +43,8 @@ void add_word(Place& place, Word word) {
   }
 }
 
-// What --help shows: things without a group are hidden, commands without a name are groups of
-// options.
+// Adds the options that --help shows. In CLI11, an option without a group is hidden, and a
+// subcommand without a name is an option group.
 void add_options(const CLI::App& from, Place& place, std::vector<Place>& places) {
   for (const CLI::Option* option : from.get_options()) {
     if (option->get_group().empty()) continue;
@@ -77,12 +77,12 @@ void add_places(const CLI::App& app, const std::string& path, const CLI::App& ro
     add_places(*command, path + " " + command->get_name(), root, places);
   }
   add_options(app, place, places);
-  // Every command takes the flags of coordctl itself, too.
+  // Every command also accepts the global flags.
   if (&app != &root) add_options(root, place, places);
   places.push_back(std::move(place));
 }
 
-// In single quotes, as both shells read them.
+// Single-quotes the text for bash and zsh.
 std::string in_quotes(const std::string& text) {
   std::string result = "'";
   for (const char c : text) {
@@ -173,23 +173,22 @@ std::string zsh_script(const std::vector<Place>& places) {
 }  // namespace
 
 void add_completion(CLI::App& app, Action& action) {
-  CLI::App& command =
-      *app.add_subcommand("completion", "Print a script with which a shell completes commands");
+  CLI::App& command = *app.add_subcommand("completion", "Print a shell completion script");
   auto shell = std::make_shared<std::string>();
   command
       .add_option_function<std::string>(
           "SHELL",
           [shell](const std::string& name) {
             if (name != "bash" && name != "zsh") {
-              throw CLI::ValidationError("SHELL", "there are scripts for bash and zsh");
+              throw CLI::ValidationError("SHELL", "must be bash or zsh");
             }
             *shell = name;
           },
-          "The shell that is to read it")
+          "The shell to generate the script for")
       ->required()
       ->type_name("bash|zsh");
   command.footer(
-      "The packages install it. Otherwise, for this shell or in its startup file:\n\n"
+      "The packages install the scripts. Otherwise, run this in your shell or its startup file:\n\n"
       "  source <(coordctl completion bash)");
   command.callback([&app, &action, shell] {
     action = [&app, shell](Context& context) {

@@ -24,7 +24,8 @@ void Printer::raw(std::string_view bytes) const {
 
 namespace {
 
-// One line of text, whatever a server, a name or a file name has put into it.
+// Escapes control characters from servers, keys or file names, so that the message stays on one
+// line. Backslashes are kept, since parts of the message are already escaped.
 std::string one_line(std::string_view message) {
   std::string line;
   while (!message.empty()) {
@@ -37,7 +38,7 @@ std::string one_line(std::string_view message) {
   return line;
 }
 
-// Not fmt::print(), which throws when nobody can read it any more, as after a terminal's hang-up.
+// Not fmt::print(), which throws if the write fails, as it does after a terminal hangup.
 void to_standard_error(const std::string& line) {
   std::fputs((line + '\n').c_str(), stderr);
 }
@@ -59,7 +60,7 @@ void Printer::error_line(std::string_view name, std::string_view bytes, Outcome 
 
 namespace {
 
-// What servers and the library do not say, as they know nothing of command lines.
+// Hints that name command-line flags, which messages from servers and the library do not.
 struct NextStep {
   ErrorCode code;
   std::string_view text;
@@ -69,7 +70,7 @@ constexpr auto kNextSteps = std::to_array<NextStep>({
     {ErrorCode::kValueTooLarge, "coordd --max-value-bytes sets the limit"},
     {ErrorCode::kRequestTooLarge, "coordd --max-request-bytes sets the limit"},
     {ErrorCode::kTooManyOperations, "coordd --max-txn-operations sets the limit"},
-    {ErrorCode::kUnreachable, "--endpoints or COORDCTL_ENDPOINTS says whom to ask"},
+    {ErrorCode::kUnreachable, "check --endpoints or COORDCTL_ENDPOINTS"},
 });
 
 }  // namespace

@@ -1,4 +1,4 @@
-// What every command has at hand: the flags that all of them share, the client, and the output.
+// Context: what every command gets, namely the global flags, the client and the output.
 #pragma once
 
 #include <optional>
@@ -18,12 +18,12 @@ struct Globals {
   std::vector<std::string> endpoints = {"127.0.0.1:4701"};
   milliseconds timeout{5000};
   bool json = false;
-  // What stood behind --, word for word: the program that the command is to run. Empty: none.
+  // The program that the command runs and its arguments, verbatim. Empty: none.
   std::vector<std::string> program;
 };
 
-// Standard output and standard error, in the format that was asked for. Each line leaves at once:
-// what reads a watch wants to know now.
+// Writes to standard output and standard error in the selected format. Every line is flushed, so
+// that the reader of a watch sees it at once.
 class Printer final {
  public:
   explicit Printer(bool json) : json_(json) {}
@@ -31,16 +31,16 @@ class Printer final {
   bool json() const { return json_; }
   void object(const Json& json) const { line(json.text()); }
   void line(std::string_view text) const;
-  // Exactly these bytes.
+  // Writes the bytes without a newline.
   void raw(std::string_view bytes) const;
 
-  // An error line, and the exit code that goes with it.
+  // Prints an error line and returns the matching exit code.
   ExitCode fail(const Error& error) const;
-  // The same for what is not an error of the service: `name` stands in the JSON.
+  // The same for coordctl's own errors; `name` is the "error" field in JSON.
   ExitCode fail(ExitCode code, std::string_view name, std::string_view message,
                 Outcome outcome = Outcome::kNotApplied) const;
-  // For people, on standard error: a warning, or what was perhaps meant. Not with JSON, whose
-  // readers expect errors there.
+  // Prints a warning or hint on standard error. Suppressed with JSON output, whose readers expect
+  // only errors there.
   void note(std::string_view text) const;
   // False when standard output could not be written, e.g. because the disk is full.
   bool finish() const;
@@ -57,11 +57,11 @@ class Context final {
 
   const Globals& globals() const { return globals_; }
   const Printer& out() const { return out_; }
-  // Made when it is first asked for; `session_ttl` counts only then.
+  // Creates the client on first use; later calls ignore `session_ttl`.
   Client& client(milliseconds session_ttl = milliseconds(10'000));
-  // Cancels what is outstanding; nothing of the client runs any more when this returns.
+  // Cancels outstanding operations; no client callback runs after this returns.
   void close_client() { client_.reset(); }
-  // For the environment of a program that is run: a coordctl in it talks to the same cluster.
+  // COORDCTL_ENDPOINTS for a child process, so that a nested coordctl uses the same cluster.
   std::pair<std::string, std::string> endpoints_variable() const;
 
  private:

@@ -28,7 +28,7 @@ Result<std::vector<std::string>> read_endpoints(std::string_view text) {
     if (const std::size_t scheme = endpoint.find("://"); scheme != std::string_view::npos) {
       const std::string_view address = endpoint.substr(scheme + 3);
       return make_error(ErrorCode::kInvalidArgument,
-                        "{} is not HOST:PORT but a URL, and members do not speak HTTP: write {}",
+                        "{} is a URL, not HOST:PORT, and members do not speak HTTP: write {}",
                         endpoint, with_port(address.substr(0, address.find('/'))));
     }
     list += with_port(endpoint) + ',';

@@ -9,8 +9,8 @@
 
 namespace coord::ctl {
 
-// HOST:PORT, or HOST for the port that coordd listens on by default; parted by commas, semicolons
-// or blanks. kInvalidArgument names the one that is wrong.
+// Parses a list of HOST:PORT, or HOST for coordd's default port, separated by commas, semicolons or
+// whitespace. Fails with kInvalidArgument, naming the invalid endpoint.
 Result<std::vector<std::string>> read_endpoints(std::string_view text);
 
 }  // namespace coord::ctl

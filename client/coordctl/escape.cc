@@ -52,7 +52,7 @@ std::string brief(std::string_view bytes) {
   constexpr std::size_t kBriefBytes = 60;
   if (bytes.size() <= kBriefBytes) return quote(bytes);
   std::size_t size = kBriefBytes;
-  // Not in the middle of a character: back to where one begins.
+  // Back up to a UTF-8 character boundary.
   while (size > kBriefBytes - 4 && (static_cast<unsigned char>(bytes[size]) & 0xc0) == 0x80) --size;
   return fmt::format("{}... ({} bytes)", quote(bytes.substr(0, size)), bytes.size());
 }
@@ -91,7 +91,7 @@ Result<std::string> unescape(std::string_view text) {
       i += 2;
     } else {
       return make_error(ErrorCode::kInvalidArgument,
-                        "'{}' is no escape: there are \\n \\t \\r \\\\ \\\" and \\xHH",
+                        "'{}' is not a valid escape: use \\n \\t \\r \\\\ \\\" or \\xHH",
                         text.substr(i, kind == 'x' ? 4 : 2));
     }
     ++i;

@@ -8,20 +8,20 @@
 
 namespace coord::ctl {
 
-// Control characters, the backslash and what is not UTF-8 become \n, \t, \r, \\ or \xHH, so that
-// the bytes fill one field of one line whatever they are; unescape() gives them back.
+// Escapes control characters, backslashes and invalid UTF-8 as \n, \t, \r, \\ or \xHH, so that any
+// bytes fit in one tab-separated field. unescape() is the inverse.
 std::string escape(std::string_view bytes);
 
-// The same in double quotes, which are then escaped too: where blanks part words.
+// Like escape(), but in double quotes, which are escaped too. For space-separated words.
 std::string quote(std::string_view bytes);
 
-// The same, cut after some sixty bytes: for messages.
+// Like quote(), but truncated to about 60 bytes. For messages.
 std::string brief(std::string_view bytes);
 
-// As it is typed in a shell: quoted if it needs to be.
+// Quotes the text for a shell, if necessary.
 std::string shell_word(std::string_view text);
 
-// kInvalidArgument names the escape that is none.
+// Fails with kInvalidArgument, naming the invalid escape.
 Result<std::string> unescape(std::string_view text);
 
 }  // namespace coord::ctl

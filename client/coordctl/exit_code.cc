@@ -4,11 +4,11 @@ namespace coord::ctl {
 
 const char* const kExitCodeHelp =
     "Exit codes:\n"
-    "  0  done                         5  lock or leadership not obtained, or lost\n"
-    "  1  any other failure            6  outcome unknown: it may have been done\n"
-    "  2  wrong usage                  7  no quorum, or no member reachable\n"
-    "  3  not found                    8  refused: a limit, a permission, or members that are\n"
-    "  4  compare failed                  not ready for the change";
+    "  0  success                      5  lock or leadership not acquired, or lost\n"
+    "  1  any other failure            6  outcome unknown: it may have been applied\n"
+    "  2  usage error                  7  no quorum, or no member reachable\n"
+    "  3  not found                    8  refused: a limit, a permission, or a membership\n"
+    "  4  compare failed                  change that is not possible now";
 
 ExitCode exit_code_of(const Error& error) {
   if (error.outcome == Outcome::kUnknown) return ExitCode::kOutcomeUnknown;

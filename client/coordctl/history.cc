@@ -49,7 +49,7 @@ ExitCode history(Context& context, const HistoryArguments& arguments) {
   }
   if (found) return ExitCode::kOk;
   return context.out().fail(ExitCode::kNotFound, "notFound",
-                            fmt::format("no history is kept of a key {}", brief(arguments.key)));
+                            fmt::format("there is no history for key {}", brief(arguments.key)));
 }
 
 }  // namespace coord::ctl

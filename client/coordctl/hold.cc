@@ -1,4 +1,4 @@
-// lock and elect: hold something while a command runs, or until a signal comes.
+// lock and elect: hold a lock or leadership while a command runs, or until a signal arrives.
 #include <fmt/chrono.h>
 #include <fmt/format.h>
 #include <unistd.h>
@@ -26,21 +26,21 @@ namespace {
 
 using Clock = std::chrono::steady_clock;
 
-// Waits while there is no command to pass signals on to. False: it is time to end.
+// Waits while there is no command to forward signals to. Returns false if coordctl should exit.
 bool wait_on(Interrupts& interrupts, std::optional<milliseconds> timeout = {}) {
   const int signal = interrupts.wait(timeout);
   if (asks_to_stop(signal)) interrupts.stop_process();
   return !asks_to_end(signal) && !interrupts.reader_is_gone();
 }
 
-// Tells whoever sits at the terminal for whom they wait.
+// Shows the current holder on a terminal while waiting for the lock.
 class QueueReport {
  public:
   QueueReport(Context& context, LockName lock) : context_(context), lock_(std::move(lock)) {}
 
   void print_when_due() {
     constexpr seconds kInterval{5};
-    // Signals are not noticed meanwhile.
+    // Short, because signals are not handled during the request.
     constexpr milliseconds kPatience{500};
     if (!wanted_ || Clock::now() < due_) return;
     Client& client = context_.client();
@@ -48,14 +48,14 @@ class QueueReport {
                                                  : client.lock_show(lock_.name, kPatience);
     due_ = Clock::now() + kInterval;
     if (!info || info->holders.empty()) return;
-    std::string text = "waits for " + text_of(info->holders.front());
+    std::string text = "waiting for " + text_of(info->holders.front());
     if (const std::size_t others = info->holders.size() - 1; others != 0) {
       text += fmt::format(", and {} more", others);
     }
     if (text != printed_) context_.out().note(text);
     printed_ = std::move(text);
   }
-  // Until the next one is due.
+  // Time until the next report is due.
   std::optional<milliseconds> pause() const {
     if (!wanted_) return std::nullopt;
     return std::max(std::chrono::ceil<milliseconds>(due_ - Clock::now()), milliseconds(0));
@@ -78,12 +78,12 @@ class QueueReport {
   Context& context_;
   const LockName lock_;
   const bool wanted_ = ::isatty(STDERR_FILENO) == 1 && !context_.out().json();
-  // Most locks are free, or soon are.
+  // Delay the first report: most locks are free, or soon will be.
   Clock::time_point due_ = Clock::now() + milliseconds(300);
   std::string printed_;
 };
 
-// An answer that comes on the client's thread, for a main thread that waits for signals as well.
+// Passes a result from the client's thread to the main thread, which also waits for signals.
 template <class T>
 class Answer {
  public:
@@ -96,7 +96,7 @@ class Answer {
     }
     interrupts_.wake();
   }
-  // Nothing if it is time to end first.
+  // Returns nullopt if coordctl should exit before the result arrives.
   std::optional<Result<T>> wait(QueueReport report) {
     while (true) {
       {
@@ -114,12 +114,12 @@ class Answer {
   std::optional<Result<T>> result_;
 };
 
-// What `lock` and `elect` differ in.
+// A held lock or leadership: everything that differs between `lock` and `elect`.
 struct Holding {
   std::string what;       // "the lock \"x\"", for messages
-  std::string lost_name;  // of the error, in JSON
-  Json::Object fields;    // of the line printed when there is no command
-  std::string text;       // the same for people
+  std::string lost_name;  // the JSON error name for a loss
+  Json::Object fields;    // the JSON line printed when there is no command
+  std::string text;       // the same line as text
   std::vector<std::pair<std::string, std::string>> environment;
   Session session;
 };
@@ -129,9 +129,9 @@ ExitCode lost(Context& context, const Holding& holding, std::string_view then) {
                             fmt::format("{} was lost{}", holding.what, then));
 }
 
-// Without a command, standard output is the tie to whoever wanted the hold: a script that was
-// killed, or a connection that was cut, reads it no more. A terminal may go if its hang-up is
-// ignored, as by nohup.
+// Without a command, standard output is the only link to the caller, so release the lock when the
+// reader goes away (a killed script, a dropped connection). Exception: a terminal hangup while
+// SIGHUP is ignored, as under nohup.
 void end_with_reader(Interrupts& interrupts) {
   struct sigaction hang_up {};
   ::sigaction(SIGHUP, nullptr, &hang_up);
@@ -152,14 +152,14 @@ ExitCode hold_until_signal(Context& context, Interrupts& interrupts, const Holdi
     if (!interrupts.reader_is_gone()) return ExitCode::kOk;
     return context.out().fail(
         ExitCode::kNotHeld, "noReader",
-        fmt::format("{} was given back: nobody reads the standard output any more", holding.what));
+        fmt::format("{} was released: standard output has no reader", holding.what));
   }
   return lost(context, holding, "");
 }
 
 ExitCode hold_while_running(Context& context, Interrupts& interrupts, const Holding& holding,
                             const std::stop_token& token, const std::vector<std::string>& command) {
-  // Enough for most to clean up, and little enough for a renewal to come late.
+  // Long enough for most commands to clean up, short enough to tolerate a late renewal.
   const milliseconds notice = std::min(holding.session.ttl() / 5, milliseconds(5'000));
   const Result<ChildResult> child = run_child(
       interrupts, {.command = command,
@@ -178,15 +178,15 @@ ExitCode hold_while_running(Context& context, Interrupts& interrupts, const Hold
                         ? " (no shell is involved; for pipes, variables and built-ins: sh -c '...')"
                         : ""));
   } else if (child->lost) {
-    // The clock knows it first, if this process was stopped meanwhile.
+    // If this process was stopped, the deadline may have passed before the token is triggered.
     const bool is_over = token.stop_requested() || holding.session.remaining() == milliseconds(0);
-    if (is_over) return lost(context, holding, "; its command was ended");
+    if (is_over) return lost(context, holding, "; its command was terminated");
     return context.out().fail(
         ExitCode::kNotHeld, holding.lost_name,
-        fmt::format("{} could not be renewed; its command was ended before anyone else can have it",
+        fmt::format("{} could not be renewed; its command was terminated before the TTL expired",
                     holding.what));
   }
-  // Whatever the command said, also where our own table gives it another meaning.
+  // The command's exit code, even if it collides with one of coordctl's own.
   return static_cast<ExitCode>(child->exit_code);
 }
 
@@ -197,20 +197,20 @@ ExitCode hold(Context& context, Interrupts& interrupts, const Holding& holding,
 }
 
 ExitCode interrupted(Context& context, std::string_view what) {
-  // Takes back what still waits, and lets nothing come after the answer's place is gone.
+  // Cancels the wait, and ensures that no callback runs after the PendingResult is destroyed.
   context.close_client();
   return context.out().fail(ExitCode::kNotHeld, "interrupted",
                             fmt::format("interrupted while waiting for {}", what));
 }
 
-// A hold that was found lost when it was given back was lost while the command ran.
+// If the release finds the lock already lost, it was lost while the command ran: report that.
 ExitCode after_release(Context& context, const Holding& holding, const Status& released,
                        ExitCode code) {
   if (released || code != ExitCode::kOk) return code;
   const ErrorCode why = released.error().code;
   const bool was_lost = why == ErrorCode::kLockNotHeld || why == ErrorCode::kSessionExpired ||
                         why == ErrorCode::kLeaseNotFound;
-  return was_lost ? lost(context, holding, " before it was given back") : code;
+  return was_lost ? lost(context, holding, " before it was released") : code;
 }
 
 Holding holding_of(const Context& context, const LockArguments& arguments, const Lock& lock) {

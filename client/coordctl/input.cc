@@ -40,7 +40,7 @@ bool can_ask() {
 bool confirmed(const Printer& out, const std::string& warning) {
   out.note(warning);
   if (!can_ask()) return true;
-  std::fputs("Go on? [y/N] ", stderr);
+  std::fputs("Continue? [y/N] ", stderr);
   std::array<char, 16> answer{};
   return std::fgets(answer.data(), answer.size(), stdin) != nullptr &&
          (answer[0] == 'y' || answer[0] == 'Y');

@@ -8,17 +8,18 @@
 
 namespace coord::ctl {
 
-// Standard input to its end. More than a request can hold is not read (kRequestTooLarge).
+// Reads standard input to EOF. Fails with kRequestTooLarge beyond the largest possible request.
 Result<std::string> read_standard_input();
 
-// The argument itself; for "-", standard input.
+// Returns the argument itself, or standard input for "-".
 Result<std::string> value_of(const std::string& argument);
 
-// Before something that cannot be taken back: asks on a terminal. Where there is none, nobody could
-// answer: then `warning` is a note, and it is done.
+// True if standard input and standard error are terminals.
 bool can_ask();
+// Prints `warning` before an irreversible action and asks for confirmation. Without a terminal it
+// returns true without asking.
 bool confirmed(const Printer& out, const std::string& warning);
-// The failure after a "no".
+// Reports that the user declined.
 ExitCode not_confirmed(const Printer& out);
 
 }  // namespace coord::ctl

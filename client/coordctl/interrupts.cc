@@ -30,8 +30,7 @@ sigset_t signals_to_catch(Interrupts::Signals signals) {
     sigemptyset(&mask);
     for (const int signal : {SIGHUP, SIGINT, SIGTERM}) sigaddset(&mask, signal);
   }
-  // The kernel queues a signal that is blocked even if it is ignored: only where it is not blocked
-  // it stays ignored.
+  // The kernel queues a blocked signal even if it is ignored, so leave ignored signals unblocked.
   for (int signal = 1; signal <= SIGRTMAX; ++signal) {
     if (is_ignored(signal)) sigdelset(&mask, signal);
   }
@@ -39,7 +38,7 @@ sigset_t signals_to_catch(Interrupts::Signals signals) {
   return mask;
 }
 
-// What no other process has sent: a child's end, and our own writes to a pipe without a reader.
+// True for signals that no other process sent: a child's state change, or our own broken pipe.
 bool is_notice(const signalfd_siginfo& signal) {
   if (signal.ssi_signo == SIGCHLD) return signal.ssi_code > 0;
   return signal.ssi_signo == SIGPIPE && signal.ssi_pid == static_cast<std::uint32_t>(::getpid());
@@ -48,7 +47,7 @@ bool is_notice(const signalfd_siginfo& signal) {
 }  // namespace
 
 Interrupts::Interrupts(Signals signals) {
-  // Ended children of a process that ignores SIGCHLD cannot be waited for.
+  // A process that ignores SIGCHLD cannot wait for its children.
   children_ignored_ = is_ignored(SIGCHLD);
   const sigset_t mask = signals_to_catch(signals);
   if (children_ignored_) ::signal(SIGCHLD, SIG_DFL);
@@ -76,7 +75,7 @@ int Interrupts::wait(std::optional<milliseconds> timeout) {
   if (::poll(files.data(), files.size(), timeout_ms) <= 0) return 0;
   if ((files[1].revents & POLLIN) != 0) {
     std::uint64_t wakes = 0;
-    // It has been woken already; how often does not matter.
+    // Reset the eventfd; the count does not matter.
     [[maybe_unused]] const auto size = ::read(wakes_, &wakes, sizeof(wakes));
   }
   signalfd_siginfo signal{};

@@ -1,8 +1,8 @@
-// Interrupts: signals as something to wait for, together with events of other threads.
+// SignalWaiter: waits synchronously for signals (signalfd) and for wake-ups from other threads.
 //
-// Made on the main thread before any other thread is started: those inherit that these signals are
-// blocked, so that they come only here. A signal that was ignored when the program started, as
-// nohup does with SIGHUP, stays ignored, also by the programs that it starts.
+// Construct it on the main thread before starting any other thread: threads inherit the blocked
+// mask, so the signals arrive only here. A signal that was ignored at startup, such as SIGHUP under
+// nohup, stays ignored, also in child processes.
 #pragma once
 
 #include <signal.h>
@@ -18,31 +18,31 @@ class Interrupts final {
  public:
   enum class Signals : std::uint8_t {
     kEnding,  // SIGHUP, SIGINT and SIGTERM
-    kAll,     // all that can be caught: for programs that pass them on
+    kAll,     // every catchable signal, for forwarding to a child
   };
 
-  // A failure here (no file descriptors left) ends the process.
+  // Aborts if no file descriptors are left.
   explicit Interrupts(Signals signals = Signals::kEnding);
   ~Interrupts();
   Interrupts(const Interrupts&) = delete;
   Interrupts& operator=(const Interrupts&) = delete;
 
-  // Waits for a signal, the end of a child process, a wake(), the loss of the reader or the end of
-  // `timeout`. The signal's number, or 0 for all others.
+  // Waits for a signal, a child's exit, wake(), the loss of the reader, or the timeout. Returns the
+  // signal number, or 0 in all other cases.
   int wait(std::optional<milliseconds> timeout = {});
-  // Ends a wait(), this one or the next. Any thread.
+  // Wakes the current or the next wait(). Thread-safe.
   void wake();
 
-  // From now on wait() also returns when nobody reads any more what is written to this pipe, socket
-  // or terminal. Other files never lose their reader.
+  // Makes wait() also return when this pipe, socket or terminal loses its reader. Has no effect for
+  // other kinds of file.
   void watch_reader(int file) { reader_ = file; }
   bool reader_is_gone() const;
 
-  // Stops this process as Ctrl-Z does, until it is continued. Returns at once where no shell could
-  // continue it (in an orphaned process group).
+  // Stops this process as Ctrl-Z does, until it is continued. Returns at once in an orphaned
+  // process group, where no shell could continue it.
   void stop_process();
 
-  // In a new child process, before exec(): signals are blocked and ignored as they were at first.
+  // Restores the original signal mask and dispositions; for a child process before exec().
   // Async-signal-safe.
   void restore() const;
 
@@ -54,10 +54,10 @@ class Interrupts final {
   bool children_ignored_ = false;
 };
 
-// Whether a process without a handler would end by that signal, and is meant to: SIGUSR1, SIGUSR2
-// and real-time signals are messages for programs that know them.
+// True if the signal terminates a process by default and is meant to. SIGUSR1, SIGUSR2 and the
+// real-time signals do not count: they are application-defined messages.
 bool asks_to_end(int signal);
-// SIGTSTP, SIGTTIN, SIGTTOU: not SIGSTOP, which nobody can catch.
+// True for SIGTSTP, SIGTTIN and SIGTTOU. SIGSTOP cannot be caught.
 bool asks_to_stop(int signal);
 
 }  // namespace coord::ctl

@@ -11,7 +11,7 @@ namespace coord::ctl {
 
 namespace {
 
-// The integers up to there are exact in a double.
+// Integers up to this value are exact in a double.
 constexpr std::uint64_t kExactMax = std::uint64_t{1} << 53;
 
 template <class... Handlers>
@@ -25,8 +25,8 @@ kj::StringPtr kj_text(const std::string& text) {
   return {text.c_str(), text.size()};
 }
 
-// How many bytes the UTF-8 sequence at the start of `bytes` has (RFC 3629, table 3-7 of Unicode);
-// 0 if there is none.
+// Length of the UTF-8 sequence at the start of `bytes` (RFC 3629; Unicode table 3-7), or 0 if it is
+// invalid.
 std::size_t sequence_size(std::string_view bytes) {
   const auto at = [&](std::size_t i) { return static_cast<unsigned char>(bytes[i]); };
   const unsigned lead = at(0);
@@ -38,7 +38,7 @@ std::size_t sequence_size(std::string_view bytes) {
     size = 2;
   } else if (lead >= 0xe0 && lead <= 0xef) {
     size = 3;
-    if (lead == 0xe0) second_min = 0xa0;  // shorter forms exist
+    if (lead == 0xe0) second_min = 0xa0;  // overlong encodings
     if (lead == 0xed) second_max = 0x9f;  // surrogates
   } else if (lead >= 0xf0 && lead <= 0xf4) {
     size = 4;
@@ -86,7 +86,7 @@ Json Json::bytes(std::string_view bytes) {
   return object({{"base64", std::string_view(encoded.cStr(), encoded.size())}});
 }
 
-// Turns the tree into Cap'n Proto's.
+// Converts a Json tree to a capnp::JsonValue.
 class JsonWriter {
  public:
   static void write(const Json& json, capnp::JsonValue::Builder target) {

@@ -1,7 +1,7 @@
-// Json: one value of coordctl's machine-readable output, and its text.
+// Json: a value in coordctl's machine-readable output.
 //
-// A tree of plain values, written by Cap'n Proto's JSON codec. Keys and values of the namespace are
-// bytes: those that are UTF-8 come as strings, others as {"base64": "..."}.
+// A tree of plain values, serialized by Cap'n Proto's JSON codec. Stored keys and values are
+// arbitrary bytes: valid UTF-8 becomes a string, anything else {"base64": "..."}.
 #pragma once
 
 #include <cstdint>
@@ -20,7 +20,7 @@ class Json {
  public:
   using Array = std::vector<Json>;
   using Member = std::pair<std::string, Json>;
-  using Object = std::vector<Member>;  // in the order of writing
+  using Object = std::vector<Member>;  // in output order
 
   Json() = default;  // null
   Json(bool value) : value_(value) {}
@@ -29,8 +29,8 @@ class Json {
   Json(std::string_view text) : value_(std::string(text)) {}
   Json(Array items) : value_(std::move(items)) {}
   Json(Object members) : value_(std::move(members)) {}
-  // Most readers keep a number in a double: an integer that a double cannot hold comes as a string
-  // of its digits, so that no reader rounds it.
+  // Most JSON parsers store numbers as doubles. An integer that a double cannot represent is
+  // written as a decimal string, so that it is not rounded.
   static Json number(std::int64_t number);
   static Json number(std::uint64_t number);
   template <class Tag>
@@ -40,7 +40,7 @@ class Json {
   static Json bytes(std::string_view bytes);
   static Json object(std::initializer_list<Member> members) { return Object(members); }
 
-  // On one line, without spaces.
+  // Serializes to one line without whitespace.
   std::string text() const;
 
  private:

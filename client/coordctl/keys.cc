@@ -10,7 +10,7 @@ namespace coord::ctl {
 
 KeyRange prefix_from(std::string prefix, std::string from) {
   if (from <= prefix) return KeyRange::prefix(std::move(prefix));
-  // The first text after all that begin with the prefix.
+  // The smallest key above all keys with the prefix.
   std::string end = std::move(prefix);
   while (!end.empty() && end.back() == '\xff') end.pop_back();
   if (end.empty()) return KeyRange::from(std::move(from));

@@ -9,15 +9,15 @@
 
 namespace coord::ctl {
 
-// The keys with `prefix` from `from` on (empty: all of them).
+// The range of keys with `prefix`, starting at `from` (empty: all of them).
 KeyRange prefix_from(std::string prefix, std::string from);
 
-// All keys of the range; of `options`, the revision and the consistency count.
+// Counts the keys in the range, at the revision and with the consistency of `options`.
 Result<std::uint64_t> count_keys(Client& client, const KeyRange& range, RangeOptions options = {});
 
-// Of a key that is not there but begins others: how many, and how `command` ("get", "del") is given
-// for them. Empty: it begins none, or nobody can say so at once. A `*` at the end of `key` is taken
-// for what it means in a shell.
+// Returns a hint for a missing key that is a prefix of other keys: how many there are, and how to
+// run `command` ("get", "del") on them. Empty if there are none or the lookup fails or is slow. A
+// trailing `*` in `key` is treated as an attempted wildcard.
 std::string prefix_hint(Client& client, std::string_view command, const std::string& key,
                         RangeOptions options = {});
 

@@ -1,4 +1,4 @@
-// put, get, del, cas
+// The commands put, get, history, del and cas.
 #include <fmt/format.h>
 
 #include "client/coordctl/commands.h"
@@ -10,7 +10,7 @@ namespace coord::ctl {
 
 namespace {
 
-// A line of `get --prefix`: the fields parted by a tab, and escaped so that each line has one tab.
+// Prints one line of `get --prefix`. Key and value are escaped, so the line has exactly one tab.
 void print_record(const Printer& out, const GetArguments& arguments, const KeyValue& record) {
   if (out.json()) {
     Json::Object fields = json_of(record);
@@ -31,10 +31,10 @@ Consistency consistency_of(const GetArguments& arguments) {
   return arguments.stale ? Consistency::local() : Consistency();
 }
 
-// How old the answer is, where nobody has confirmed that it is the newest.
+// Notes the revision of a stale read, which may be behind the cluster's.
 void note_staleness(const Printer& out, const GetArguments& arguments, Revision revision) {
   if (!arguments.stale) return;
-  out.note(fmt::format("as of revision {}; no majority confirms it", revision));
+  out.note(fmt::format("stale read as of revision {}; not confirmed by a majority", revision));
 }
 
 ExitCode get_one(Context& context, const GetArguments& arguments) {
@@ -60,7 +60,7 @@ ExitCode get_one(Context& context, const GetArguments& arguments) {
   return ExitCode::kOk;
 }
 
-// Says where to go on, as nothing else shows that there is more.
+// Prints the --from to continue with; nothing else shows that the list was cut short.
 void note_more(Context& context, const KeyRange& range, RangeOptions options, RangeResult page) {
   options.limit = 1;
   options.keys_only = true;
@@ -110,11 +110,11 @@ ExitCode get_count(Context& context, const GetArguments& arguments) {
   return ExitCode::kOk;
 }
 
-// As curl and others understand it; here a value is what was typed.
+// Warns about a value like @file, which curl and others read from a file and coordctl does not.
 void note_file_name(const Printer& out, const PutArguments& arguments) {
   if (arguments.value.size() < 2 || arguments.value.front() != '@') return;
   if (arguments.value.find_first_of(" \n") != std::string::npos) return;
-  out.note(fmt::format("the value is the text {}; to store what a file has: coordctl put {} - < {}",
+  out.note(fmt::format("stored the text {}; to store a file's contents: coordctl put {} - < {}",
                        brief(arguments.value), shell_word(arguments.key),
                        shell_word(arguments.value.substr(1))));
 }
@@ -134,27 +134,28 @@ ExitCode del_dry_run(Context& context, const DeleteArguments& arguments) {
   return ExitCode::kOk;
 }
 
-// True if it may go on.
+// Returns true if the deletion may proceed.
 Result<bool> confirm_deletion(Context& context, const DeleteArguments& arguments) {
   if (!arguments.prefix || arguments.yes) return true;
   const std::string which =
-      arguments.key.empty() ? "every key: all begin with an empty prefix"
+      arguments.key.empty() ? "every key, because the prefix is empty"
                             : fmt::format("every key that begins with {}", brief(arguments.key));
   if (!can_ask()) {
-    // Scripts delete prefixes as their daily work, but hardly ever everything.
-    if (arguments.key.empty()) context.out().note("deletes " + which);
+    // Scripts delete prefixes routinely, but rarely mean to delete everything.
+    if (arguments.key.empty()) context.out().note("this deletes " + which);
     return true;
   }
   const Result<std::uint64_t> count = count_keys(context.client(), range_of(arguments));
   if (!count) return count.error();
-  return *count == 0 || confirmed(context.out(), fmt::format("deletes {} ({})", which, *count));
+  return *count == 0 ||
+         confirmed(context.out(), fmt::format("this deletes {} ({})", which, *count));
 }
 
-// What may have been meant, or how to get back what was not.
+// Shows how to read the deleted keys, or suggests --prefix if nothing was deleted.
 void note_after_deletion(Context& context, const DeleteArguments& arguments,
                          const DeleteResult& result) {
   if (arguments.prefix && result.deleted != 0) {
-    context.out().note(fmt::format("as it was: coordctl get {} --prefix --rev {}",
+    context.out().note(fmt::format("to read the deleted keys: coordctl get {} --prefix --rev {}",
                                    shell_word(arguments.key), result.revision.value() - 1));
   } else if (!arguments.prefix && result.deleted == 0) {
     const std::string hint = prefix_hint(context.client(), "del", arguments.key);
@@ -164,9 +165,9 @@ void note_after_deletion(Context& context, const DeleteArguments& arguments,
   }
 }
 
-// On a full disk only so much can be deleted at a time: a page of what the range has.
+// A full disk limits the size of a delete, so delete the range one page at a time.
 Result<DeleteResult> delete_in_parts(Context& context, const DeleteArguments& arguments) {
-  context.out().note("the disk is full: this is deleted in parts, each with a revision of its own");
+  context.out().note("the disk is full: deleting in parts, each with its own revision");
   DeleteResult total;
   for (std::string from = arguments.key;;) {
     const Result<RangeResult> page = context.client().range(prefix_from(arguments.key, from));

@@ -1,4 +1,4 @@
-// lease grant, revoke, keepalive, ttl, list; session list
+// The commands lease grant, revoke, keepalive, ttl and list, and session list.
 #include <fmt/format.h>
 
 #include <algorithm>

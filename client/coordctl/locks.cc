@@ -1,5 +1,4 @@
-// Locks and elections as others see them: --list, --show and --break of both; elect --leader,
-// --observe.
+// Inspecting and breaking locks and elections: --list, --show, --break, --leader and --observe.
 #include <fmt/format.h>
 
 #include "client/coordctl/commands.h"
@@ -44,7 +43,7 @@ std::string text_of(const LockHolder& holder) {
                      holder.pid, escape(holder.name), utc_time(holder.since_ms));
 }
 
-// The lock on a line, then whoever holds it and waits for it on lines of their own.
+// One line for the lock, then one line per holder and waiter.
 std::string text_of(const LockInfo& lock) {
   std::string text = lock.lock.election
                          ? fmt::format("{}\t{}", escape(lock.lock.name), escape(lock.value))
@@ -116,11 +115,11 @@ ExitCode holds_break(Context& context, const LockName& lock) {
   const Result<LockInfo> info = show(context, lock);
   if (!info) return context.out().fail(info.error());
   for (const LockHolder& holder : info->holders) {
-    // By its token, so that nobody loses it who has got it only now.
+    // Break by token, so that a client that has only just acquired the lock keeps it.
     const Status broken = context.client().lock_break(lock, holder.token);
     if (!broken && (broken.error().code == ErrorCode::kStaleToken ||
                     broken.error().code == ErrorCode::kLockNotFound)) {
-      continue;  // given back just now
+      continue;  // released in the meantime
     }
     if (!broken) return context.out().fail(broken.error());
     if (context.out().json()) {
@@ -147,7 +146,7 @@ ExitCode elect_leader(Context& context, const std::string& name) {
 }
 
 ExitCode elect_observe(Context& context, const ObserveArguments& arguments) {
-  // It waits for ever, also for a cluster that is not there: find that out first.
+  // An observer retries indefinitely, so first check that the cluster is reachable.
   if (const Result<MembersResult> members = context.client().members(); !members) {
     return context.out().fail(members.error());
   }
@@ -161,7 +160,7 @@ ExitCode elect_observe(Context& context, const ObserveArguments& arguments) {
     } else if (seen != 0) {
       print_nobody(context.out(), arguments.name);
     } else {
-      continue;  // nobody leads yet: not a change
+      continue;  // no leader yet, which is not a change
     }
     if (++seen == arguments.count) return ExitCode::kOk;
   }

@@ -1,5 +1,6 @@
-// member add, member replace: from a coordd that waits to be added to a member that votes. What was
-// begun and cannot be finished is undone, also on a signal; what turns out to be done is done.
+// member add and member replace: take a coordd that was started with --join to a voting member.
+// On failure or a signal the addition is rolled back, unless the change turns out to have been
+// made.
 #include <fmt/format.h>
 #include <signal.h>
 #include <unistd.h>
@@ -21,10 +22,10 @@ namespace coord::ctl {
 namespace {
 
 constexpr milliseconds kLookAgain{200};
-// A new member that is not heard for so long is given up.
+// Limits how long the new member may be unreachable, and how long a step is retried.
 constexpr milliseconds kPatience{30'000};
 
-// A line that moves on a terminal; elsewhere a line when there is news, and not too many of them.
+// Catch-up progress: updated in place on a terminal, otherwise printed on every fifth poll.
 class ProgressLine {
  public:
   explicit ProgressLine(const Printer& out) : out_(out), moves_(::isatty(STDOUT_FILENO) != 0) {}
@@ -68,40 +69,40 @@ class ProgressLine {
   unsigned looks_ = 0;
 };
 
-// What has to be done with a new member that has caught up, and how it is told.
+// The final step once the new member has caught up, and how to report its success.
 struct Goal {
   std::function<Result<MemberChanged>(Client&, MemberId)> reach;
   std::string_view done;
   std::string text;
-  // Whose place it takes; zero: nobody's.
+  // The member to replace; zero for none.
   MemberId old = {};
-  // Of a learner: then it becomes no more than that itself.
+  // If a learner is replaced, the new member stays a learner.
   bool old_is_learner = false;
 };
 
-// Where the new member is.
+// The new member's state in the configuration.
 enum class Standing {
   kGone,
   kLearner,
-  kBeside,   // it votes, and so does the one whose place it is to take
-  kReached,  // the goal
+  kBeside,   // a voter, but the member to replace is still there
+  kReached,  // the final step has been applied
 };
 
-// One new member, from the beginning to the end or back.
+// Adds one member, or rolls the addition back.
 class Newcomer {
  public:
   Newcomer(Context& context, std::string name, std::string peer)
       : context_(context), name_(std::move(name)), peer_(std::move(peer)) {
-    // Whoever reads what is printed may stop (`| head`): that must not end this half way.
+    // If the reader of the output exits (`| head`), the change must not be left half done.
     std::signal(SIGPIPE, SIG_IGN);
   }
-  // What came too late to be heeded must not end the process when signals are let through again.
+  // Drains late signals, which would otherwise kill the process when they are unblocked.
   ~Newcomer() {
     while (interrupts_.wait(milliseconds(0)) != 0) continue;
   }
   Newcomer(const Newcomer&) = delete;
 
-  // Ends with its promotion, or with its taking the place of another.
+  // Adds a learner and, unless `learner` is set, promotes it.
   ExitCode add(bool learner) {
     const auto promote = [](Client& client, MemberId id) { return client.promote_member(id); };
     goal_ = {promote, "added", fmt::format("{} is a member and votes", shown())};
@@ -126,7 +127,7 @@ class Newcomer {
 
  private:
   ExitCode not_found(const Error& error) {
-    // Otherwise it is the cluster that cannot be reached.
+    // Any other message is about the cluster, not about the new member.
     if (!error.message.starts_with(peer_ + " cannot be reached")) {
       return out().fail(error);
     }
@@ -134,9 +135,9 @@ class Newcomer {
                       fmt::format("{}; start {} there first, with --join", error.message, name_));
   }
 
-  // Becomes a learner.
+  // Adds the member as a learner. Returns an exit code if the command ends here.
   std::optional<ExitCode> enter() {
-    // Whoever takes part already is not ours to remove again.
+    // Find out whether it is a member already: if so, a rollback must not remove it.
     const Result<MemberIdentity> waiting = client().probe_member(peer_);
     if (!waiting) return not_found(waiting.error());
     const Result<MembersProgress> before = client().members_progress();
@@ -144,7 +145,7 @@ class Newcomer {
     id_ = waiting->id;
     const bool there = progress_of(*before, id_) != nullptr;
     const Instant begun = now();
-    // A signal may have come while a leader was waited for.
+    // A signal may have arrived while waiting for a leader.
     for (milliseconds pause(0); !interrupted(pause); pause = kLookAgain) {
       const Result<MemberChanged> added = client().add_learner(name_, peer_);
       if (added) {
@@ -154,7 +155,7 @@ class Newcomer {
         return std::nullopt;
       }
       if (added.error().outcome == Outcome::kUnknown) ours_ = !there;
-      // Once it may have been added, only that it is, or that it is not, ends this.
+      // Once an attempt may have succeeded, keep going until the outcome is known or rolled back.
       if (!ours_) return out().fail(added.error());
       if (!may_pass(added.error()) || now() - begun > kPatience) return undo(added.error());
     }
@@ -164,7 +165,7 @@ class Newcomer {
   ExitCode finish() {
     ProgressLine line(out());
     Instant heard = now();
-    Instant caught_up = now();  // since then
+    Instant caught_up = now();  // when it was last seen lagging
     while (true) {
       if (interrupted()) {
         line.clear();
@@ -179,9 +180,8 @@ class Newcomer {
       if (progress != nullptr && progress->recently_active) heard = now();
       if (now() - heard > kPatience) {
         line.clear();
-        return undo(
-            all ? make_error(ErrorCode::kUnreachable, "the leader does not hear {}", shown())
-                : all.error());
+        return undo(all ? make_error(ErrorCode::kUnreachable, "the leader cannot reach {}", shown())
+                        : all.error());
       }
       if (progress == nullptr) continue;
       line.show(name_, *all, *progress);
@@ -197,7 +197,7 @@ class Newcomer {
     }
   }
 
-  // What may not be so a moment later. A change whose outcome is unknown may be asked for again.
+  // True if a retry may succeed. A change with an unknown outcome is safe to repeat.
   static bool may_pass(const Error& error) {
     if (exit_code_of(error) == ExitCode::kUnavailable || error.outcome == Outcome::kUnknown) {
       return true;
@@ -206,7 +206,7 @@ class Newcomer {
            error.code == ErrorCode::kOverloaded;
   }
 
-  // Removes it again if it is ours, unless it turns out that nothing is left to be undone.
+  // Removes the member if this command added it, unless there turns out to be nothing to undo.
   ExitCode undo(const Error& error) {
     const Instant begun = now();
     while (true) {
@@ -222,18 +222,19 @@ class Newcomer {
     }
   }
 
-  // The last step may have been made although no answer said so: then to remove the new member,
-  // too, could leave the cluster without either. If no attempt of it is in doubt, it was not made.
+  // The final step may have been applied without a reply. Removing the new member then could leave
+  // the cluster with neither the old nor the new one. If no attempt is in doubt, it was not
+  // applied.
   Result<Standing> look_if_in_doubt() {
     if (!in_doubt_) return Standing::kLearner;
-    // Confirms that it leads: one that was deposed would tell of who took part then.
+    // This call confirms the leader; a deposed leader would report a stale configuration.
     const Result<MembersProgress> confirmed = client().members_progress();
     if (!confirmed) return confirmed.error();
     const Result<MembersResult> all = client().members();
     if (!all) return all.error();
     if (all->header.member != confirmed->header.member ||
         all->header.term != confirmed->header.term) {
-      return make_error(ErrorCode::kNotLeader, "it was not the leader that told who takes part");
+      return make_error(ErrorCode::kNotLeader, "the member list did not come from the leader");
     }
     const MemberInfo* self = find(all->members, id_);
     if (self == nullptr) return Standing::kGone;
@@ -244,7 +245,7 @@ class Newcomer {
 
   Status remove() {
     if (!ours_) {
-      return make_error(ErrorCode::kChangeInFlight, "a change of the members is not finished");
+      return make_error(ErrorCode::kChangeInFlight, "a membership change is still in progress");
     }
     const Result<MemberChanged> removed = client().remove_member(id_);
     if (removed) return {};
@@ -256,19 +257,19 @@ class Newcomer {
     tell_done(out(), goal_.done, name_, id_, goal_.text);
     return ExitCode::kOk;
   }
-  // It is no member: by ours, by somebody else's doing, or it never was.
+  // It is not a member: this command or someone else removed it, or it was never added.
   ExitCode tell_absent(const Error& error) {
     if (removal_in_doubt_) return tell_undone(error);
     return entered_ ? tell_gone() : tell_never_added(error);
   }
   ExitCode tell_gone() {
-    Error error = make_error(ErrorCode::kMemberRemoved, "somebody else has removed {}", shown());
+    Error error = make_error(ErrorCode::kMemberRemoved, "another client has removed {}", shown());
     if (in_doubt_) error.outcome = Outcome::kUnknown;
     return out().fail(error);
   }
   ExitCode tell_undone(Error error) {
     error.message +=
-        fmt::format("; {} was removed again; empty its data directory before another try", shown());
+        fmt::format("; {} was removed again; empty its data directory before retrying", shown());
     error.outcome = Outcome::kNotApplied;
     return out().fail(error);
   }
@@ -278,20 +279,20 @@ class Newcomer {
     return out().fail(error);
   }
   ExitCode tell_stays(Error error) {
-    error.message += fmt::format("; {} stays the learner that it was before", shown());
+    error.message += fmt::format("; {} remains a learner, as before", shown());
     error.outcome = Outcome::kNotApplied;
     return out().fail(error);
   }
   ExitCode tell_left(Error error, const Error& trouble) {
     error.message +=
-        ours_
-            ? fmt::format(", and {} could not be removed again: {}", shown(), trouble.message)
-            : fmt::format(", and whether {} votes now is not known: {}", shown(), trouble.message);
+        ours_ ? fmt::format(", and {} could not be removed again: {}", shown(), trouble.message)
+              : fmt::format(", and it is unknown whether {} is now a voter: {}", shown(),
+                            trouble.message);
     error.outcome = Outcome::kUnknown;
     return out().fail(error);
   }
 
-  // Waits a little; true: a signal has come.
+  // Waits for `pause`; returns true if a signal arrives.
   bool interrupted(milliseconds pause = kLookAgain) {
     const int signal = interrupts_.wait(pause);
     return signal != 0 && signal != SIGCHLD;
@@ -304,19 +305,19 @@ class Newcomer {
   std::string shown() const { return escape(name_); }
 
   Context& context_;
-  // Before the client's thread, which must not take the signals.
+  // Constructed before the client's thread starts, so that the thread inherits the signal mask.
   Interrupts interrupts_;
   const std::string name_;
   const std::string peer_;
   Goal goal_;
   MemberId id_;
-  // It was said that it is a learner.
+  // The cluster has confirmed that it is a learner.
   bool entered_ = false;
-  // This command has added it, or may have: what it has begun it also undoes.
+  // This command added it, or may have, and so is responsible for the rollback.
   bool ours_ = false;
-  // An attempt of the last step may have made it, or may still.
+  // An attempt at the final step may have been applied, or may still be.
   bool in_doubt_ = false;
-  // The same of its removal.
+  // The same for the removal.
   bool removal_in_doubt_ = false;
 };
 

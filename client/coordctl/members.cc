@@ -1,5 +1,4 @@
-// member list, remove, promote, update; leader show, transfer. (member add and replace:
-// member_add.cc)
+// The commands member list, remove, promote and update, and leader show and transfer.
 #include "client/coordctl/members.h"
 
 #include <fmt/format.h>
@@ -27,20 +26,21 @@ Result<MemberInfo> find_member(const std::vector<MemberInfo>& members, const std
   for (const MemberInfo& member : members) {
     if (member.name == name) return member;
   }
-  // People are shown hexadecimal numbers, programs decimal ones: one that could be either is none.
+  // Text output shows IDs in hexadecimal, JSON in decimal. Reject one that matches two members.
   const MemberInfo* found = nullptr;
   for (const MemberInfo& member : members) {
     if (fmt::to_string(member.id) != name && fmt::to_string(member.id.value()) != name) continue;
     if (found != nullptr) {
-      return make_error(ErrorCode::kInvalidArgument, "{} is the number of two members", name);
+      return make_error(ErrorCode::kInvalidArgument, "{} matches the IDs of two members", name);
     }
     found = &member;
   }
   if (found != nullptr) return *found;
   std::vector<std::string> names;
   for (const MemberInfo& member : members) names.push_back(shown_name(member));
-  return make_error(ErrorCode::kMemberNotFound, "the cluster has no member named {}; there are {}",
-                    name, fmt::join(names, ", "));
+  return make_error(ErrorCode::kMemberNotFound,
+                    "the cluster has no member named {}; its members are {}", name,
+                    fmt::join(names, ", "));
 }
 
 Result<MemberInfo> find_member(Client& client, const std::string& name) {
@@ -69,7 +69,7 @@ Result<MembersProgress> ask_leader(Context& context) {
 std::string reason_without_leader(Context& context) {
   const Result<HealthResult> health = context.client().health();
   if (!health) return health.error().message;
-  return health->healthy ? "an election has just ended" : health->reason;
+  return health->healthy ? "an election has just finished" : health->reason;
 }
 
 Resilience resilience_of(const std::vector<MemberInfo>& members, const MembersProgress& progress) {
@@ -92,7 +92,7 @@ std::string missing_text(const Resilience& resilience) {
                      resilience.missing.size() == 1 ? "is" : "are",
                      resilience.failures_borne == 0
                          ? std::string("one more failure stops the cluster")
-                         : fmt::format("the cluster can bear {} more", resilience.failures_borne));
+                         : fmt::format("the cluster tolerates {} more", resilience.failures_borne));
 }
 
 void tell_done(const Printer& out, std::string_view done, const std::string& name, MemberId id,
@@ -155,8 +155,8 @@ TableRow row_of(MemberId leader, const MemberInfo& member, const Result<MembersP
 ExitCode member_list(Context& context) {
   const Result<MembersResult> members = context.client().members();
   if (!members) return context.out().fail(members.error());
-  // The list does not need a leader; how far each has come only a leader knows. The member that
-  // gave the list may know of none because it alone is cut off.
+  // Any member can list the members, but only the leader knows their progress. The member that sent
+  // the list may know of no leader just because it is partitioned itself.
   const Result<MembersProgress> progress = ask_leader(context);
   const MemberId leader = progress ? progress->header.member : members->leader;
   std::vector<TableRow> rows = {{"NAME", "ID", "ROLE", "PEER", "ENDPOINT", "HEARD", "BEHIND"}};
@@ -173,15 +173,16 @@ ExitCode member_list(Context& context) {
 
 namespace {
 
-// What the removal of a voter leaves behind; empty: nothing is lost, or the leader will refuse.
+// The warning before removing a voter. Empty for a learner, and for the last voter, whose removal
+// the leader rejects.
 std::string removal_warning(const std::vector<MemberInfo>& members, const MemberInfo& member,
                             const std::string& typed) {
   const auto remaining = std::count_if(members.begin(), members.end(), [&](const MemberInfo& each) {
     return !each.learner && each.id != member.id;
   });
   if (member.learner || remaining == 0) return {};
-  const std::string who = typed == member.name ? fmt::format("removes {}", shown_name(member))
-                                               : fmt::format("{} is the number of {}: removes it",
+  const std::string who = typed == member.name ? fmt::format("this removes {}", shown_name(member))
+                                               : fmt::format("{} is the ID of {}: this removes it",
                                                              escape(typed), shown_name(member));
   if (remaining > 2) return fmt::format("{}; {} members remain", who, remaining);
   return fmt::format("{}; {} remain{}: any failure stops the cluster", who,
@@ -235,8 +236,8 @@ ExitCode leader_show(Context& context) {
   if (leader.is_zero()) {
     const Result<MembersProgress> progress = ask_leader(context);
     if (!progress) {
-      return context.out().fail(
-          make_error(ErrorCode::kNoQuorum, "no member leads: {}", reason_without_leader(context)));
+      return context.out().fail(make_error(ErrorCode::kNoQuorum, "there is no leader: {}",
+                                           reason_without_leader(context)));
     }
     leader = progress->header.member;
     term = progress->header.term;

@@ -1,4 +1,4 @@
-// Members by name, for the commands that change them.
+// Member lookup and fault-tolerance reporting, shared by the member, leader and status commands.
 #pragma once
 
 #include <string>
@@ -9,35 +9,35 @@
 
 namespace coord::ctl {
 
-// For messages: its name, or its number if nobody knows the name.
+// The member's name for messages, or its ID if the name is unknown.
 std::string shown_name(const MemberInfo& member);
 std::string shown_name(const std::vector<MemberInfo>& members, MemberId id);
 
-// By name, or by number as it is shown to people or to programs; kMemberNotFound.
+// Finds a member by name, or by hexadecimal or decimal ID. Fails with kMemberNotFound.
 Result<MemberInfo> find_member(const std::vector<MemberInfo>& members, const std::string& name);
 Result<MemberInfo> find_member(Client& client, const std::string& name);
 
-// Null: there is none.
+// Both return null if there is no such member.
 const MemberInfo* find(const std::vector<MemberInfo>& members, MemberId id);
 const MemberProgress* progress_of(const MembersProgress& all, MemberId id);
 
-// The leader's view of them; its header is the leader's. Whoever is asked finds the leader, if
-// there is one; not much longer than an election takes, even if --timeout is.
+// Returns the leader's view of the members, with the leader's header, via any endpoint. Waits
+// little longer than an election takes, even if --timeout is longer.
 Result<MembersProgress> ask_leader(Context& context);
 
-// After ask_leader() has found nobody: why, as a member sees it.
+// After query_leader() has failed: the reason, as one member sees it.
 std::string reason_without_leader(Context& context);
 
-// What the cluster bears of further failures, as its leader sees it.
+// How many more failures the cluster tolerates, as its leader sees it.
 struct Resilience {
-  std::vector<std::string> missing;  // names of voters that the leader does not hear
+  std::vector<std::string> missing;  // names of the voters that the leader cannot reach
   std::size_t failures_borne = 0;
 };
 Resilience resilience_of(const std::vector<MemberInfo>& members, const MembersProgress& progress);
-// "n3 is unreachable: one more failure stops the cluster"; empty: none is missing.
+// "n3 is unreachable: one more failure stops the cluster"; empty if all voters are reachable.
 std::string missing_text(const Resilience& resilience);
 
-// Tells what was done: a line for people, or an object with `done` and the member.
+// Reports a completed change: `text`, or a JSON object with `done` and the member.
 void tell_done(const Printer& out, std::string_view done, const std::string& name, MemberId id,
                const std::string& text);
 

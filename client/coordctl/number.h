@@ -9,7 +9,8 @@
 
 namespace coord::ctl {
 
-// An unsigned Number takes no sign.
+// Parses a decimal number that spans the whole text and fits in Number. An unsigned Number accepts
+// no sign.
 template <class Number>
 std::optional<Number> parse_number(std::string_view text) {
   Number number{};

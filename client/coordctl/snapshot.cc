@@ -1,4 +1,4 @@
-// snapshot save, status, restore, recover
+// The commands snapshot save, status, restore and recover, which work on backups.
 #include <fcntl.h>
 #include <fmt/format.h>
 #include <unistd.h>
@@ -27,7 +27,7 @@ namespace {
 
 namespace fs = std::filesystem;
 
-// The file while it comes. What is left of it when something fails goes.
+// The backup file while it is being received. Deleted on destruction unless it was renamed.
 class DraftFile {
  public:
   explicit DraftFile(fs::path path)
@@ -52,18 +52,18 @@ class DraftFile {
     }
     return status();
   }
-  // Synced before.
+  // The contents must already be synced.
   Status rename(const fs::path& name) {
     return service::rename_durably(std::exchange(path_, fs::path()), name);
   }
 
  private:
-  fs::path path_;  // empty: it has another name now
+  fs::path path_;  // empty after rename()
   service::FileDescriptor file_;
   std::optional<Error> failure_;
 };
 
-// On a terminal only.
+// Download progress, shown only on a terminal.
 class SavingLine {
  public:
   explicit SavingLine(const Printer& out) : wanted_(::isatty(STDERR_FILENO) == 1 && !out.json()) {}
@@ -72,7 +72,7 @@ class SavingLine {
   SavingLine& operator=(const SavingLine&) = delete;
 
   void show(const SnapshotPiece& piece) {
-    if (piece.size == 0) return show("the member writes down its state");
+    if (piece.size == 0) return show("waiting for the member to write its state");
     show(fmt::format("{} of {}", format_size(piece.offset + piece.data.size()),
                      format_size(piece.size)));
   }
@@ -112,21 +112,22 @@ ExitCode print_backup(const Printer& out, const std::string& file,
 }
 
 void tell_doubts(const Printer& out, const service::SurvivingState& found) {
-  if (!found.warning.empty()) out.note("this disk was given up before: " + found.warning);
+  if (!found.warning.empty()) out.note("this disk is marked as unusable: " + found.warning);
   out.note(fmt::format(
-      "{} has revision {} (entry {} of term {}{}). What only the lost members had is lost: above "
-      "all, writes that were acknowledged after that",
+      "{} has revision {} (entry {} of term {}{}). Anything that only the lost members had is "
+      "lost, including writes that were acknowledged after that revision",
       escape(found.name), found.revision, found.last.index, found.last.term,
-      found.changed_ms == 0 ? "" : ", of " + utc_time(found.changed_ms)));
+      found.changed_ms == 0 ? "" : ", at " + utc_time(found.changed_ms)));
   if (found.entries_in_doubt != 0) {
-    out.note(fmt::format(
-        "the last {} entries of its log, up to revision {} from {} on, are taken over, though "
-        "nobody can tell any more whether all of them were committed: a write that has failed may "
-        "be there",
-        found.entries_in_doubt, found.revision, found.committed));
+    out.note(
+        fmt::format("the last {} entries of its log, after revision {} up to {}, are included "
+                    "although they may "
+                    "not have been committed: the backup may contain a write that failed",
+                    found.entries_in_doubt, found.committed, found.revision));
   }
   out.note(
-      "go on only if the other members will never come back: they would go on as the old cluster");
+      "continue only if the other members will never come back: they would keep running as the old "
+      "cluster");
 }
 
 }  // namespace
@@ -193,7 +194,7 @@ ExitCode snapshot_restore(Context& context, const SnapshotRestoreArguments& argu
                          arguments.name, cluster, restored->keys, restored->revision));
   }
   if (members->size() > 1) {
-    out.note("make the others of the same file and the same --initial-cluster, and start all");
+    out.note("restore the other members with the same file and --initial-cluster, then start all");
   }
   return ExitCode::kOk;
 }
@@ -203,13 +204,13 @@ ExitCode snapshot_recover(Context& context, const SnapshotRecoverArguments& argu
   if (!arguments.yes && !can_ask()) {
     return out.fail(
         ExitCode::kUsage, "usage",
-        "what only other members had is lost with this: there is no terminal to ask on, so "
+        "recovery loses the writes that only other members had; without a terminal to confirm on, "
         "it needs --yes");
   }
   const auto recovered = service::recover_state(
       arguments.data_dir, arguments.file, [&](const service::SurvivingState& found) {
         tell_doubts(out, found);
-        return arguments.yes || confirmed(out, "writes " + arguments.file);
+        return arguments.yes || confirmed(out, "this writes " + arguments.file);
       });
   if (!recovered) {
     if (recovered.error().code == ErrorCode::kCancelled) return not_confirmed(out);

@@ -16,7 +16,7 @@ struct Suggestion {
   std::string_view meant;
 };
 
-// What people who know etcd, ZooKeeper, Consul or a shell type, and what it is called here.
+// Commands familiar from etcd, ZooKeeper, Consul or a shell, and their equivalents here.
 constexpr auto kCommands = std::to_array<Suggestion>({
     {"ls", "get PREFIX --prefix --keys-only"},
     {"list", "get PREFIX --prefix --keys-only"},
@@ -111,7 +111,7 @@ std::string find(const std::array<Suggestion, kSize>& suggestions, std::string_v
   return found == suggestions.end() ? std::string() : std::string(found->meant);
 }
 
-// The long flags of the command and of its groups of options, without dashes.
+// Adds the long flag names of the command and its option groups, without dashes.
 void add_flag_names(const CLI::App& command, std::vector<std::string>& names) {
   for (const CLI::Option* option : command.get_options()) {
     names.insert(names.end(), option->get_lnames().begin(), option->get_lnames().end());
@@ -126,11 +126,12 @@ void add_flag_names(const CLI::App& command, std::vector<std::string>& names) {
 std::vector<std::string> names_of_commands(const CLI::App& command) {
   std::vector<std::string> names;
   for (const CLI::App* each : command.get_subcommands([](const CLI::App*) { return true; })) {
-    if (!each->get_name().empty()) names.push_back(each->get_name());  // else a group of options
+    if (!each->get_name().empty()) names.push_back(each->get_name());  // unnamed: an option group
   }
   return names;
 }
 
+// Suggests a command for an unknown one, e.g. "lease revoke ID". Empty if nothing is close.
 std::string meant_command(const CLI::App& command, const std::string& typed) {
   const std::string above = command.get_parent() == nullptr ? "" : command.get_name() + ' ';
   const std::string known = find(kCommands, above + typed);
@@ -139,6 +140,7 @@ std::string meant_command(const CLI::App& command, const std::string& typed) {
   return name.empty() ? name : above + name;
 }
 
+// Suggests a flag for an unknown one. Both `typed` and the result include the dashes.
 std::string meant_flag(const CLI::App& command, const std::string& typed) {
   std::vector<std::string> names;
   for (const CLI::App* each = &command; each != nullptr; each = each->get_parent()) {
@@ -153,6 +155,7 @@ std::string meant_flag(const CLI::App& command, const std::string& typed) {
   return name.empty() ? name : "--" + name;
 }
 
+// Advice for a command that got too many arguments. Empty if there is none.
 std::string advice_on_surplus(const CLI::App& command) {
   return find(kSurplus, command.get_name());
 }

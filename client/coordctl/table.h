@@ -10,7 +10,7 @@ namespace coord::ctl {
 
 using TableRow = std::vector<std::string>;
 
-// Each column as wide as its widest field; all rows have as many as the first.
+// Prints aligned columns. Every row must have as many fields as the first.
 void print_table(const Printer& out, const std::vector<TableRow>& rows);
 
 }  // namespace coord::ctl

@@ -24,7 +24,7 @@ namespace {
 
 constexpr std::uint64_t kDayMs = 24ull * 3600 * 1000;
 
-// Takes a fraction of a second, in milliseconds, off the text; 0 if there is none.
+// Consumes a fraction of a second from `text` and returns it in milliseconds; 0 if there is none.
 std::optional<std::uint64_t> take_fraction(std::string_view& text) {
   if (text.empty() || text.front() != '.') return 0;
   const std::size_t end = std::min(text.find_first_not_of("0123456789", 1), text.size());
@@ -35,7 +35,7 @@ std::optional<std::uint64_t> take_fraction(std::string_view& text) {
   return parse_number<std::uint64_t>(digits);
 }
 
-// What is behind date and time: nothing for local time, "Z", "+01:00".
+// Converts to seconds since 1970. `zone` is empty for local time, "Z", or an offset like "+01:00".
 std::optional<std::int64_t> to_seconds(std::tm parts, const std::string& zone) {
   const std::tm typed = parts;
   std::int64_t seconds = 0;
@@ -48,12 +48,12 @@ std::optional<std::int64_t> to_seconds(std::tm parts, const std::string& zone) {
     if (end == nullptr || *end != '\0') return std::nullopt;
     seconds = ::timegm(&parts) - offset.tm_gmtoff;
   }
-  // The 31st of a month that has 30 days would be the first of the next.
+  // Reject dates that were normalized, such as the 31st of a 30-day month.
   if (parts.tm_mday != typed.tm_mday || parts.tm_mon != typed.tm_mon) return std::nullopt;
   return seconds;
 }
 
-// Since 1970.
+// Returns milliseconds since 1970.
 std::optional<std::uint64_t> parse_point(const std::string& text, std::uint64_t now_ms) {
   const auto now = static_cast<std::time_t>(now_ms / 1000);
   for (const char* const format : {"%Y-%m-%dT%H:%M:%S", "%Y-%m-%d %H:%M:%S", "%Y-%m-%dT%H:%M",
@@ -85,7 +85,7 @@ Result<PointInTime> parse_time(const std::string& text, std::uint64_t now_ms) {
                       "'2024-05-01 14:30' or 2024-05-01T12:34:56Z",
                       text);
   }
-  // The cluster's clock may be a little ahead of the one here.
+  // Allow for the cluster's clock being ahead of the local one.
   if (*point > now_ms + kDayMs) {
     return make_error(ErrorCode::kInvalidArgument, "{} is in the future", utc_time(*point));
   }

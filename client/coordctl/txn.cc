@@ -1,3 +1,4 @@
+// The command txn.
 #include <fmt/format.h>
 
 #include "client/coordctl/commands.h"
@@ -29,7 +30,7 @@ struct ResultAsJson {
     return Json::object({{"op", "sequential"}, {"key", Json::bytes(put.key)}});
   }
   Json operator()(const TxnOperationResult::Nested&) const {
-    return Json::object({{"op", "txn"}});  // the text has no way to write one
+    return Json::object({{"op", "txn"}});  // the txn syntax has no nesting
   }
 };
 
@@ -90,7 +91,7 @@ std::string failure_message(const TxnText& text, const TxnResult& result) {
 }  // namespace
 
 ExitCode txn(Context& context, const TxnArguments& arguments) {
-  if (can_ask()) context.out().note("the transaction is what you type, up to Ctrl-D");
+  if (can_ask()) context.out().note("type the transaction and finish with Ctrl-D");
   const Result<std::string> input = read_standard_input();
   if (!input) return context.out().fail(input.error());
   const Result<TxnText> text = parse_txn(*input);
@@ -104,7 +105,7 @@ ExitCode txn(Context& context, const TxnArguments& arguments) {
     print_text(context.out(), *result);
   }
   if (result->succeeded) return ExitCode::kOk;
-  // What the else block has done is done.
+  // If the else block had operations, they were applied.
   return context.out().fail(ExitCode::kCompareFailed, "compareFailed",
                             failure_message(*text, *result),
                             result->results.empty() ? Outcome::kNotApplied : Outcome::kApplied);

@@ -13,7 +13,7 @@
 namespace coord::ctl {
 
 const char* const kTxnHelp =
-    "The transaction is read from standard input, one condition or operation a line:\n"
+    "The transaction is read from standard input, one condition or operation per line:\n"
     "\n"
     "  if                            then and else:\n"
     "    value KEY OP VALUE            put KEY VALUE [lease ID]\n"
@@ -25,11 +25,10 @@ const char* const kTxnHelp =
     "    absent KEY                    sequential PREFIX VALUE [lease ID]\n"
     "    count PREFIX OP N\n"
     "\n"
-    "OP is one of = != < <= > >=. Blanks part words; a word with blanks goes in double quotes,\n"
-    "where \\n \\t \\r \\\\ \\\" \\xHH are understood; so does one with a double quote in it. "
-    "Single\n"
-    "quotes are text. A word that starts with # begins a comment.\n"
-    "Each block may be left out. All operations of the chosen block are done, or none.\n"
+    "OP is one of = != < <= > >=. Whitespace separates words. A word that contains whitespace\n"
+    "or a double quote goes in double quotes, where \\n \\t \\r \\\\ \\\" \\xHH are escapes.\n"
+    "Single quotes are ordinary characters. A word that starts with # begins a comment.\n"
+    "Every block is optional. The operations of the chosen block are applied atomically.\n"
     "\n"
     "  coordctl txn <<END\n"
     "  if\n"
@@ -42,7 +41,7 @@ const char* const kTxnHelp =
     "    get config\n"
     "  END\n"
     "\n"
-    "Exit code 4 says that the conditions did not hold, whether or not there is an else block.";
+    "Exit code 4 means that the conditions did not hold, whether or not there is an else block.";
 
 namespace {
 
@@ -65,7 +64,7 @@ constexpr bool is_blank(char c) {
   return c == ' ' || c == '\t' || c == '\r';
 }
 
-// The end of a quoted word that starts at `begin`: the position of its closing quote.
+// Finds the closing quote of the quoted word that starts at `begin`.
 std::optional<std::size_t> closing_quote(std::string_view line, std::size_t begin) {
   for (std::size_t i = begin + 1; i < line.size(); ++i) {
     if (line[i] == '\\') {
@@ -83,21 +82,21 @@ std::string_view trimmed(std::string_view line) {
   return line;
 }
 
-// How a text is written that was meant to be one word: what single quotes enclose, or else the rest
-// of the line.
+// Quotes what the user probably meant as one word: the part in single quotes, or else the rest of
+// the line.
 std::string as_one_word(std::string_view rest) {
   const std::size_t end = rest.find('\'', 1);
   const bool enclosed = rest.front() == '\'' && end != std::string_view::npos;
   return quote(enclosed ? rest.substr(1, end - 1) : trimmed(rest));
 }
 
-// Of a line with a word in single quotes, as a shell would understand them; else empty.
+// Returns a hint if the line uses single quotes as a shell would; otherwise empty.
 std::string on_single_quotes(const Words& words, std::string_view line) {
   for (const Word& word : words) {
     if (word.quoted || word.text.front() != '\'') continue;
     const std::size_t begin = line.find(word.text);
     if (line.find('\'', begin + 1) == std::string_view::npos) continue;  // an apostrophe
-    return fmt::format("single quotes are text here: did you mean {}?",
+    return fmt::format("single quotes are ordinary characters here: did you mean {}?",
                        as_one_word(line.substr(begin)));
   }
   return {};
@@ -118,7 +117,7 @@ Result<Words> split(std::string_view line) {
       if (!text) return text.error();
       words.push_back({std::move(*text), true});
       i = *end + 1;
-      if (i < line.size() && !is_blank(line[i])) return wrong("a blank must follow a quoted word");
+      if (i < line.size() && !is_blank(line[i])) return wrong("a space must follow a quoted word");
       continue;
     }
     const std::size_t begin = i;
@@ -156,7 +155,7 @@ Result<Compare::Operator> parse_operator(const Word& word) {
 
 Status expect_words(const Words& words, std::size_t count, std::string_view form) {
   if (words.size() == count) return {};
-  return wrong(fmt::format("it should read: {}", form));
+  return wrong(fmt::format("expected {}", form));
 }
 
 Result<Compare> parse_condition(const Words& words) {
@@ -172,7 +171,7 @@ Result<Compare> parse_condition(const Words& words) {
   bool known = false;
   for (const std::string_view name : kSubjects) known = known || subject.is(name);
   if (!known) {
-    return wrong(fmt::format("'{}' is no condition: there are exists, absent, {}", subject.text,
+    return wrong(fmt::format("'{}' is not a condition: use exists, absent, {}", subject.text,
                              fmt::join(kSubjects, ", ")));
   }
   if (Status status = expect_words(words, 4, subject.text + " KEY OP OPERAND"); !status) {
@@ -191,12 +190,12 @@ Result<Compare> parse_condition(const Words& words) {
   return txn::count(KeyRange::prefix(key), *op, *number);
 }
 
-// The number after `keyword` at the end of a line that has `plain` words without the two.
+// Parses an optional "`keyword` N" after the first `plain` words. Returns 0 if it is absent.
 Result<std::uint64_t> parse_suffix(const Words& words, std::size_t plain, std::string_view keyword,
                                    std::string_view form) {
   if (words.size() == plain) return std::uint64_t{0};
   if (words.size() != plain + 2 || !words[plain].is(keyword)) {
-    return wrong(fmt::format("it should read: {}", form));
+    return wrong(fmt::format("expected {}", form));
   }
   return number_in<std::uint64_t>(words[plain + 1]);
 }
@@ -221,7 +220,7 @@ Result<TxnOperation> parse_range(const Words& words) {
 }
 
 Result<TxnOperation> parse_increment(const Words& words) {
-  if (words.size() != 2 && words.size() != 3) return wrong("it should read: increment KEY [BY]");
+  if (words.size() != 2 && words.size() != 3) return wrong("expected increment KEY [BY]");
   if (words.size() == 2) return txn::increment(words[1].text);
   const Result<std::int64_t> by = number_in<std::int64_t>(words[2]);
   if (!by) return by.error();
@@ -248,12 +247,12 @@ Result<TxnOperation> parse_operation(const Words& words) {
   if (name.is("increment")) return parse_increment(words);
   if (name.is("get") || name.is("del") || name.is("del-prefix")) return parse_with_key(words);
   return wrong(
-      fmt::format("'{}' is no operation: there are put, get, range, del, del-prefix, "
+      fmt::format("'{}' is not an operation: use put, get, range, del, del-prefix, "
                   "increment, sequential",
                   name.text));
 }
 
-// Reads line after line; `block_` says what the next one has to be.
+// Parses line by line; `block_` determines what the next line must be.
 class TxnParser {
  public:
   Status take_line(std::size_t number, std::string_view line) {
@@ -279,9 +278,9 @@ class TxnParser {
   Status take_words(const Words& words, std::string_view line) {
     if (const std::optional<Block> heading = heading_of(words.front())) {
       if (words.size() == 1) return enter(*heading);
-      return wrong(fmt::format("'{}' stands on a line of its own", words.front().text));
+      return wrong(fmt::format("'{}' must be on a line of its own", words.front().text));
     }
-    if (block_ == Block::kNone) return wrong("the first line has to be 'if' or 'then'");
+    if (block_ == Block::kNone) return wrong("the first line must be 'if' or 'then'");
     if (block_ == Block::kIf) return take_condition(words, line);
     Result<TxnOperation> operation = parse_operation(words);
     if (!operation) return operation.error();

@@ -1,4 +1,4 @@
-// The text that `coordctl txn` reads: a transaction, one condition or operation a line.
+// Parser for the input of `coordctl txn`: one condition or operation per line.
 #pragma once
 
 #include <string>
@@ -12,16 +12,16 @@ namespace coord::ctl {
 
 struct TxnText {
   Txn txn;
-  // The lines of the `if` block in order, for telling which condition did not hold.
+  // The lines of the `if` block in order, for reporting which condition failed.
   std::vector<std::string> conditions;
-  // What was understood as it stands, and perhaps meant otherwise.
+  // Warnings about input that is valid but probably not what the user meant.
   std::vector<std::string> notes;
 };
 
-// The language, as --help explains it.
+// The syntax description for --help.
 extern const char* const kTxnHelp;
 
-// kInvalidArgument names the line and what is wrong with it.
+// Fails with kInvalidArgument, naming the line and the problem.
 Result<TxnText> parse_txn(std::string_view text);
 
 }  // namespace coord::ctl

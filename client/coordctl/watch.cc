@@ -46,7 +46,7 @@ void print_event(const Printer& out, const WatchEvent& event) {
   }
 }
 
-// Has standard input hold exactly these bytes, for the next program that is started.
+// Replaces standard input with these bytes, for the next child process to read.
 Status become_input(std::string_view bytes) {
   const int file = ::memfd_create("value", MFD_CLOEXEC);
   bool done = file >= 0;
@@ -59,20 +59,21 @@ Status become_input(std::string_view bytes) {
   const int error = errno;
   if (file >= 0) ::close(file);
   if (done) return {};
-  return make_error(ErrorCode::kIo, "cannot hand over the value: {}", std::strerror(error));
+  return make_error(ErrorCode::kIo, "cannot pass the value to the command: {}",
+                    std::strerror(error));
 }
 
-// What becomes of the changes: a line each, or a program that runs for each, one after the other.
+// Handles each change: prints a line, or runs the program and waits for it.
 class Report final {
  public:
-  // Made before the client's threads, which must not take the signals.
+  // Construct this before the client, whose threads must inherit the signal mask.
   explicit Report(const Context& context) : context_(context) {
     if (!context.globals().program.empty()) interrupts_.emplace(Interrupts::Signals::kAll);
   }
 
-  // Nothing: a signal has asked to end.
+  // Returns nullopt after a termination signal.
   std::optional<Result<WatchUpdate>> next(Watcher& watcher) {
-    constexpr milliseconds kInterval{200};  // at which signals are looked for
+    constexpr milliseconds kInterval{200};  // between checks for signals
     while (interrupts_) {
       Result<WatchUpdate> update = watcher.next(kInterval);
       if (update || update.error().code != ErrorCode::kDeadlineExceeded) return update;
@@ -83,7 +84,7 @@ class Report final {
     return watcher.next();
   }
 
-  // False: it is over, with exit_code().
+  // Both return false if the watch must stop, with exit_code().
   bool take_listed(const KeyValue& record) {
     if (interrupts_) return run("listed", record);
     print_listed(context_.out(), record);
@@ -95,7 +96,7 @@ class Report final {
     return true;
   }
 
-  // Of the program that ran last.
+  // The exit code of the last run of the program.
   ExitCode exit_code() const { return exit_code_; }
 
  private:
@@ -103,7 +104,7 @@ class Report final {
     const Printer& out = context_.out();
     const std::vector<std::string>& program = context_.globals().program;
     if (record.key.find('\0') != std::string::npos) {
-      out.note(fmt::format("nothing is run for {}: no environment can hold such a key",
+      out.note(fmt::format("skipping key {}: an environment variable cannot contain a NUL byte",
                            brief(record.key)));
       return true;
     }
@@ -125,7 +126,7 @@ class Report final {
       return false;
     }
     if (child->exit_code != 0) {
-      out.note(fmt::format("{} ended with exit code {} for revision {}", brief(program.front()),
+      out.note(fmt::format("{} exited with code {} for revision {}", brief(program.front()),
                            child->exit_code, record.mod_revision));
     }
     return child->signal == 0;
@@ -140,7 +141,7 @@ class Report final {
   ExitCode exit_code_ = ExitCode::kOk;
 };
 
-// What there was as of a revision; the watch that follows begins after it. Nothing: it is over.
+// Lists the range as of `revision`. Returns the revision to watch from, or nullopt to stop.
 Result<std::optional<Revision>> list_at(Context& context, Report& report, const KeyRange& range,
                                         Revision revision) {
   RangeOptions options{.revision = revision};
@@ -155,7 +156,8 @@ Result<std::optional<Revision>> list_at(Context& context, Report& report, const 
   }
 }
 
-// Of a watch that would wait for ever for a key that nobody means to write.
+// Warns if the key is missing but is a prefix of other keys: without --prefix, the watch would
+// probably wait forever.
 void note_prefix(Context& context, const WatchArguments& arguments) {
   if (arguments.prefix) return;
   const std::string hint = prefix_hint(context.client(), "watch", arguments.key);
@@ -164,7 +166,7 @@ void note_prefix(Context& context, const WatchArguments& arguments) {
   }
 }
 
-// Ends a watch: after so many changes, or with what had happened when it began.
+// Decides when a watch stops: after --count changes, or at the revision of --until-now.
 class Limit final {
  public:
   Limit(std::uint64_t count, Revision last) : count_(count), last_(last) {}
@@ -172,9 +174,9 @@ class Limit final {
   bool is_beyond(const WatchEvent& event) const {
     return !last_.is_zero() && event.current.mod_revision > last_;
   }
-  // True if that was the last one.
+  // Counts an event; returns true if it was the last one.
   bool take_event() { return ++seen_ == count_; }
-  // True if nothing more will come up to the last revision.
+  // True if every change up to the last revision has been delivered.
   bool is_reached(const WatchUpdate& update) const {
     const bool listing =
         update.kind == WatchUpdate::Kind::kListBegin || update.kind == WatchUpdate::Kind::kListed;
@@ -194,7 +196,7 @@ ExitCode follow(Context& context, Report& report, Watcher watcher, Limit limit) 
     if (!next) return report.exit_code();
     if (!*next) return context.out().fail(next->error());
     WatchUpdate& update = **next;
-    // Told when it is whole, because one that was cut off begins anew.
+    // Buffer the list until it is complete, because an interrupted list restarts.
     if (update.kind == WatchUpdate::Kind::kListBegin) list.clear();
     std::move(update.listed.begin(), update.listed.end(), std::back_inserter(list));
     if (update.kind == WatchUpdate::Kind::kListEnd) {
@@ -214,7 +216,7 @@ ExitCode follow(Context& context, Report& report, Watcher watcher, Limit limit) 
 
 ExitCode watch(Context& context, const WatchArguments& arguments) {
   Report report(context);
-  // A watch waits for ever, also for a cluster that is not there: find that out first.
+  // A watch retries indefinitely, so first check that the cluster is reachable.
   if (const Result<MembersResult> members = context.client().members(); !members) {
     return context.out().fail(members.error());
   }
@@ -230,7 +232,7 @@ ExitCode watch(Context& context, const WatchArguments& arguments) {
   }
   Revision last;
   if (arguments.until_now) {
-    constexpr milliseconds kProgress{100};  // its last change may be long ago
+    constexpr milliseconds kProgress{100};  // the range may have no change at `last`
     const Result<RangeResult> now = context.client().range(range, {.limit = 1, .keys_only = true});
     if (!now) return context.out().fail(now.error());
     last = now->revision;

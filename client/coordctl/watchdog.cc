@@ -19,13 +19,13 @@ namespace coord::ctl {
 
 namespace {
 
-// Runs in a process that was forked from one with several threads: nothing in this class may
-// allocate or lock. All signals that can be blocked are.
+// Runs in a child forked from a multithreaded process, so nothing in this class may allocate or
+// lock. All blockable signals are blocked.
 class WatchdogProcess {
  public:
   WatchdogProcess(int channel, pid_t group, Watchdog::Schedule schedule, std::int64_t grace)
       : channel_(channel), group_(group), schedule_(schedule), grace_(grace) {
-    // Whoever kills coordctl's process group, or all that is named coordctl, spares this one.
+    // Survive a kill of coordctl's process group, or of all processes named coordctl.
     ::setsid();
     ::prctl(PR_SET_NAME, "coord-watchdog");
     close_other_files();
@@ -38,7 +38,7 @@ class WatchdogProcess {
     const char told = 1;
     ::send(channel_, &told, sizeof(told), MSG_NOSIGNAL | MSG_DONTWAIT);
     ::kill(-group_, SIGTERM);
-    ::kill(-group_, SIGCONT);  // a stopped process cannot end on TERM
+    ::kill(-group_, SIGCONT);  // a stopped process cannot handle SIGTERM
     constexpr int kPollMs = 20;
     while (Watchdog::now() < schedule_.kill_at) {
       if (::kill(-group_, 0) != 0 && errno == ESRCH) ::_exit(0);
@@ -49,7 +49,7 @@ class WatchdogProcess {
   }
 
  private:
-  // A connection that coordctl had must not seem open when coordctl is gone.
+  // Inherited sockets would keep coordctl's connections open after coordctl has died.
   void close_other_files() const {
     const auto channel = static_cast<unsigned>(channel_);
     if (channel > 0) close_range(0, channel - 1);
@@ -57,15 +57,15 @@ class WatchdogProcess {
   }
   static void close_range(unsigned first, unsigned last) {
     if (::close_range(first, last, 0) == 0) return;
-    // Linux before 5.9; coordctl itself opens but a few files.
+    // Fallback for Linux before 5.9; coordctl itself opens only a few files.
     constexpr unsigned kFilesMax = 1024;
     for (unsigned file = first; file <= std::min(last, kFilesMax); ++file) {
       ::close(static_cast<int>(file));
     }
   }
 
-  // For another schedule, or the time of this one. False if the group's time is over because
-  // coordctl has ended.
+  // Waits for a new schedule or for the current deadline. Returns false if coordctl has died, in
+  // which case the group must be terminated now.
   bool wait() {
     const itimerspec due = {{}, {schedule_.term_at / kSecond, schedule_.term_at % kSecond}};
     ::timerfd_settime(timer_, TFD_TIMER_ABSTIME, &due, nullptr);
@@ -78,7 +78,7 @@ class WatchdogProcess {
       schedule_ = schedule;
       return true;
     }
-    if (size > 0) ::_exit(0);  // a goodbye
+    if (size > 0) ::_exit(0);  // the shutdown message of ~Watchdog()
     schedule_.kill_at = std::min(schedule_.kill_at, Watchdog::now() + grace_);
     return false;
   }
@@ -104,7 +104,8 @@ Result<std::unique_ptr<Watchdog>> Watchdog::start(pid_t group, Schedule schedule
                                                   milliseconds grace) {
   std::array<int, 2> channel{};
   if (::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_CLOEXEC, 0, channel.data()) != 0) {
-    return make_error(ErrorCode::kInternal, "cannot make a socket pair: {}", std::strerror(errno));
+    return make_error(ErrorCode::kInternal, "cannot create a socket pair: {}",
+                      std::strerror(errno));
   }
   sigset_t all;
   sigset_t before;
@@ -131,7 +132,7 @@ Watchdog::~Watchdog() {
 bool Watchdog::set(Schedule schedule) {
   if (has_ended_group()) return true;
   if (::send(channel_, &schedule, sizeof(schedule), MSG_NOSIGNAL | MSG_DONTWAIT) >= 0) return true;
-  // It may have ended the group just now.
+  // The watchdog may have exited because it has just terminated the group.
   return errno != EPIPE || has_ended_group();
 }
 

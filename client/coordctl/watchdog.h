@@ -1,8 +1,8 @@
-// Watchdog: a process that ends the process group of a command when its time is over.
+// Watchdog: a separate process that terminates a command's process group at a deadline.
 //
-// It does so also when coordctl has been killed, hangs or is stopped, and after a suspend: whoever
-// holds the lock next must not meet a command of its last holder. The command gets SIGTERM first,
-// and SIGKILL at the end of its time.
+// It works even if coordctl is killed, hangs or is stopped, and after a suspend: the next lock
+// holder must not overlap with the previous holder's command. The group gets SIGTERM first and
+// SIGKILL at the deadline.
 #pragma once
 
 #include <sys/types.h>
@@ -17,23 +17,22 @@ namespace coord::ctl {
 
 class Watchdog final {
  public:
-  // When the group gets its signals, in nanoseconds of CLOCK_BOOTTIME, which also counts the time
-  // that the machine is suspended.
+  // When to signal the group, in nanoseconds of CLOCK_BOOTTIME, which includes time in suspend.
   struct Schedule {
     std::int64_t term_at = INT64_MAX;
     std::int64_t kill_at = INT64_MAX;
   };
   static std::int64_t now();
 
-  // `grace`: from SIGTERM to SIGKILL after the end of this process, unless kill_at comes first.
+  // `grace`: the time from SIGTERM to SIGKILL if this process dies, unless kill_at comes first.
   static Result<std::unique_ptr<Watchdog>> start(pid_t group, Schedule schedule,
                                                  milliseconds grace);
-  // The group has ended, or is somebody else's business now.
+  // Lets the watchdog exit: the group is gone, or may keep running unsupervised.
   ~Watchdog();
   Watchdog(const Watchdog&) = delete;
   Watchdog& operator=(const Watchdog&) = delete;
 
-  // False if somebody has killed the watchdog. Without effect once the group has got its SIGTERM.
+  // Returns false if the watchdog was killed. Has no effect once the group has been sent SIGTERM.
   bool set(Schedule schedule);
   // Whether the group has been sent SIGTERM.
   bool has_ended_group();

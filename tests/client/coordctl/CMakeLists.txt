@@ -4,7 +4,7 @@ coord_test(coordctl_text_test
            DEPS coordctl_text LABELS unit)
 coord_test(coordctl_child_test SOURCES child_test.cc DEPS coordctl_child LABELS threads)
 
-# Both programs have to be there before their tests are.
+# These tests run the programs, so the programs must be built first.
 if(TARGET coordctl AND TARGET coordd)
   coord_test(coordctl_test SOURCES coordctl_test.cc DEPS integration_support LABELS integration)
   add_dependencies(coordctl_test coordctl coordd)

@@ -11,7 +11,7 @@ using ::testing::HasSubstr;
 using ::testing::Not;
 using Words = std::vector<std::string>;
 
-// What came out of a command line of a program with the commands put, run and lease.
+// The result of parsing a command line of a program with the commands put, run and lease.
 struct Parsed {
   Words command;
   std::string key;
@@ -73,7 +73,7 @@ TEST(Arguments, Text_StaysAsItWasTyped) {
   EXPECT_EQ(parse({"put", "--", "--", "--"}).value, "--");
 }
 
-TEST(Arguments, Flags_AreUnderstoodAnywhere) {
+TEST(Arguments, Flags_AreAcceptedAnywhere) {
   const Parsed parsed = parse({"--timeout", "1s", "put", "--prev", "k", "--lease", "7", "v"});
   EXPECT_EQ(parsed.error, "");
   EXPECT_EQ(parsed.timeout, "1s");
@@ -85,24 +85,24 @@ TEST(Arguments, Flags_AreUnderstoodAnywhere) {
   EXPECT_THAT(parse({"put", "k", "v", "--lease"}).error, HasSubstr("--lease needs a value"));
 }
 
-TEST(Arguments, FlagThatThereIsNot_IsNamed_WithTheOneThatWasMeant) {
+TEST(Arguments, UnknownFlag_GetsASuggestion) {
   EXPECT_THAT(parse({"put", "k", "v", "--lese", "5"}).error, HasSubstr("did you mean --lease?"));
   EXPECT_THAT(parse({"put", "k", "v", "-w", "json"}).error,
               AllOf(HasSubstr("\"-w\""), HasSubstr("did you mean --output?")));
-  // It could be a value, but hardly is.
+  // It could be a value, but is more likely a typo.
   EXPECT_THAT(parse({"put", "k", "--perv"}).error,
               AllOf(HasSubstr("did you mean --prev?"), HasSubstr("ctl put -- k --perv")));
   EXPECT_THAT(parse({"put", "-k", "v"}).error, HasSubstr("ctl put -- -k v"));
 }
 
-TEST(Arguments, WhatIsTooMuch_IsNamedInOrder_WithQuotes) {
+TEST(Arguments, ExtraArguments_AreListed_WithAQuotingHint) {
   EXPECT_THAT(parse({"put", "k", "a", "b", "c d"}).error,
               AllOf(HasSubstr("\"b\" \"c d\""), HasSubstr("ctl put k \"a b c d\"")));
   EXPECT_THAT(parse({"lease", "list", "5"}).error, HasSubstr("takes no arguments"));
   EXPECT_THAT(parse({"lease", "ttl", "5", "6"}).error, Not(HasSubstr("quotes")));
 }
 
-TEST(Arguments, CommandThatThereIsNot_IsNamed_WithTheOneThatWasMeant) {
+TEST(Arguments, UnknownCommand_GetsASuggestion) {
   EXPECT_THAT(parse({"ptu", "k"}).error, HasSubstr("did you mean put?"));
   EXPECT_THAT(parse({"set", "k"}).error, HasSubstr("did you mean put?"));
   EXPECT_THAT(parse({"lease", "show", "5"}).error,
@@ -111,7 +111,7 @@ TEST(Arguments, CommandThatThereIsNot_IsNamed_WithTheOneThatWasMeant) {
   EXPECT_THAT(parse({"fly"}).error, AllOf(Not(HasSubstr("did you mean")), HasSubstr("put, run")));
 }
 
-TEST(Arguments, Help_IsThatOfTheCommandThatWasNamed) {
+TEST(Arguments, Help_IsForTheNamedCommand) {
   for (const Words& words : std::vector<Words>{{"put", "--help"},
                                                {"help", "put"},
                                                {"put", "k", "-h"},
@@ -131,13 +131,13 @@ TEST(Arguments, Program_GetsExactlyWhatWasTyped) {
   const Parsed parsed = parse(words);
   EXPECT_EQ(parsed.error, "");
   EXPECT_EQ(parsed.key, "n");
-  EXPECT_EQ(parsed.value, "") << "what follows -- is the program's";
+  EXPECT_EQ(parsed.value, "") << "words after -- belong to the program";
   EXPECT_EQ(parsed.program, program);
   EXPECT_EQ(parse({"run", "n", "v", "--", "ls"}).value, "v");
   EXPECT_THAT(parse({"run", "--", "-n", "v", "ls", "-l"}).program, ElementsAre("ls", "-l"));
 }
 
-TEST(Arguments, ProgramWithoutDashes_GetsWhatFollowsIt) {
+TEST(Arguments, ProgramWithoutDashes_GetsTheRemainingWords) {
   const Parsed parsed = parse({"run", "--prev", "n", "v", "kubectl", "-o", "json", "--help"});
   EXPECT_EQ(parsed.error, "");
   EXPECT_FALSE(parsed.help);
@@ -146,7 +146,7 @@ TEST(Arguments, ProgramWithoutDashes_GetsWhatFollowsIt) {
   EXPECT_THAT(parsed.notes, ElementsAre());
 }
 
-TEST(Arguments, FlagOfTheCommandBehindItsProgram_IsTheProgramsWithANote) {
+TEST(Arguments, OwnFlagAfterTheProgram_GoesToTheProgram_WithAWarning) {
   const Parsed parsed = parse({"run", "n", "v", "./job", "--prev"});
   EXPECT_FALSE(parsed.prev);
   EXPECT_THAT(parsed.program, ElementsAre("./job", "--prev"));

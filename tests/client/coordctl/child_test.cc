@@ -26,7 +26,7 @@ class Child : public ::testing::Test {
     EXPECT_TRUE(result.ok());
     return result ? *result : ChildResult();
   }
-  // Does something when the script has said (by writing to the pipe) that it is ready.
+  // Calls `then` once the script has signalled that it is ready, by writing to a pipe.
   template <class Then>
   ChildResult run_and_when_ready(const std::string& script, milliseconds grace, Then then) {
     int ready[2];
@@ -43,7 +43,7 @@ class Child : public ::testing::Test {
     return result;
   }
 
-  // In a process of its own, which is a job of this one; gives the process that runs there.
+  // Runs `work` in a child with its own process group, like a shell job. Returns the child's pid.
   static pid_t start_job(const std::function<int()>& work) {
     const pid_t job = ::fork();
     if (job == 0) {
@@ -52,13 +52,13 @@ class Child : public ::testing::Test {
     }
     return job;
   }
-  // Nobody is left in the group, dead or alive.
+  // True if the group has no processes left, not even zombies.
   static bool is_empty(pid_t group) {
     while (::waitpid(-1, nullptr, WNOHANG) > 0) {
     }
     return ::kill(-group, 0) != 0;
   }
-  // What the command prints into a file of the test's.
+  // A file for the command's output.
   std::string path(const std::string& name) const { return directory_.path() / name; }
   pid_t number_in(const std::string& name) const {
     std::ifstream file(path(name));
@@ -73,12 +73,12 @@ class Child : public ::testing::Test {
   std::stop_source lost_;
 };
 
-TEST_F(Child, ExitCode_IsPassedOn) {
+TEST_F(Child, ExitCode_IsReturned) {
   EXPECT_EQ(run("exit 0").exit_code, 0);
   EXPECT_EQ(run("exit 42").exit_code, 42);
 }
 
-TEST_F(Child, EndedByASignal_Gives128PlusItsNumber) {
+TEST_F(Child, ExitCode_Is128PlusTheSignal_WhenKilled) {
   EXPECT_EQ(run("kill -9 $$").exit_code, 128 + SIGKILL);
 }
 
@@ -86,7 +86,7 @@ TEST_F(Child, Environment_IsAddedAndReplaced) {
   EXPECT_EQ(run("test \"$COORD_LOCK_TOKEN\" = 17 && test \"$PATH\" = /usr/bin:/bin").exit_code, 0);
 }
 
-TEST_F(Child, CommandThatIsNotThere_SaysSo) {
+TEST_F(Child, MissingCommand_IsExitCode127) {
   const Result<ChildResult> result =
       run_child(interrupts_, {.command = {"/no/such/command"}, .environment = {}, .lost = {}});
   ASSERT_TRUE(result.ok());
@@ -94,14 +94,14 @@ TEST_F(Child, CommandThatIsNotThere_SaysSo) {
   EXPECT_EQ(result->failure, "No such file or directory");
 }
 
-TEST_F(Child, Loss_EndsTheCommandAndWhateverItStarted) {
+TEST_F(Child, LostLock_TerminatesTheGroup) {
   const ChildResult result = run_and_when_ready("sleep 100 & say_ready; wait", milliseconds(5000),
                                                 [&] { lost_.request_stop(); });
   EXPECT_TRUE(result.lost);
   EXPECT_EQ(result.exit_code, 128 + SIGTERM);
 }
 
-TEST_F(Child, Loss_KillsWhatDoesNotEndOnTerm) {
+TEST_F(Child, LostLock_KillsTheCommand_WhenItIgnoresSigterm) {
   const ChildResult result =
       run_and_when_ready("trap '' TERM; say_ready; while :; do sleep 100; done", milliseconds(50),
                          [&] { lost_.request_stop(); });
@@ -109,12 +109,12 @@ TEST_F(Child, Loss_KillsWhatDoesNotEndOnTerm) {
   EXPECT_EQ(result.exit_code, 128 + SIGKILL);
 }
 
-TEST_F(Child, LossBeforeTheStart_EndsItToo) {
+TEST_F(Child, LostLock_TerminatesTheCommand_WhenLostBeforeTheStart) {
   lost_.request_stop();
   EXPECT_TRUE(run("sleep 100").lost);
 }
 
-TEST_F(Child, SignalToUs_GoesToTheCommand) {
+TEST_F(Child, Signal_IsForwarded) {
   const ChildResult result =
       run_and_when_ready("trap 'exit 7' INT; say_ready; while :; do sleep 0.01; done",
                          milliseconds(5000), [] { ::kill(::getpid(), SIGINT); });
@@ -123,7 +123,7 @@ TEST_F(Child, SignalToUs_GoesToTheCommand) {
   EXPECT_EQ(result.signal, SIGINT);
 }
 
-TEST_F(Child, SignalToUs_EndsACommandThatIsStopped) {
+TEST_F(Child, Sigterm_TerminatesAStoppedCommand) {
   const ChildResult result =
       run_and_when_ready("(kill -STOP $$; say_ready) & wait; exit 7", milliseconds(5000),
                          [] { ::kill(::getpid(), SIGTERM); });
@@ -131,26 +131,25 @@ TEST_F(Child, SignalToUs_EndsACommandThatIsStopped) {
   EXPECT_EQ(result.exit_code, 128 + SIGTERM);
 }
 
-TEST_F(Child, EverySignalThatCanBeCaught_ReachesTheCommand_AndDoesNotEndUs) {
+TEST_F(Child, EveryCatchableSignal_IsForwarded_WithoutKillingTheParent) {
   for (int signal = 1; signal <= SIGRTMAX; ++signal) {
-    const bool for_nobody = signal == SIGKILL || signal == SIGSTOP;
+    const bool uncatchable = signal == SIGKILL || signal == SIGSTOP;
     // ThreadSanitizer's own thread takes SIGSYS.
-    const bool of_runtime = signal >= SIGSYS && signal < SIGRTMIN;
-    // A shell's trap cannot tell these from those of its own children.
-    if (for_nobody || of_runtime || signal == SIGCHLD) continue;
+    const bool reserved = signal >= SIGSYS && signal < SIGRTMIN;
+    // A shell's trap cannot distinguish a forwarded SIGCHLD from one for its own children.
+    if (uncatchable || reserved || signal == SIGCHLD) continue;
     const std::string number = std::to_string(signal);
     const ChildResult result = run_and_when_ready(
         "trap 'exit 7' " + number + "; say_ready; while :; do :; done", milliseconds(5000), [&] {
-          // From another process: what this one writes to closed pipes is its
-          // own business.
+          // Send it from another process: a SIGPIPE from this process is not forwarded.
           if (::fork() == 0) ::_exit(::kill(::getppid(), signal));
         });
     EXPECT_EQ(result.exit_code, 7) << ::strsignal(signal);
   }
 }
 
-TEST_F(Child, MessageForTheCommand_IsForNobodyElse) {
-  // The other process of the group would end by it, not by the TERM that it gets afterwards.
+TEST_F(Child, UserSignal_GoesOnlyToTheCommand) {
+  // Had SIGUSR1 gone to the group, `sleep` would die of it and not of the later SIGTERM.
   const ChildResult result = run_and_when_ready(
       "sleep 100 & trap 'kill $!; wait $!; test $? = 143 && exit 7; exit 8' USR1; say_ready; "
       "while :; do wait; done",
@@ -182,28 +181,29 @@ TEST_F(Child, DaemonThatTheCommandStarts_IsNotWaitedFor) {
                                  path("daemon") + "; do sleep 0.01; done; exit 3");
   EXPECT_EQ(result.exit_code, 3);
   EXPECT_FALSE(result.lost);
-  EXPECT_EQ(::kill(number_in("daemon"), SIGKILL), 0) << "it has ended";
+  EXPECT_EQ(::kill(number_in("daemon"), SIGKILL), 0) << "the daemon has exited";
 }
 
-TEST_F(Child, SignalToEnd_AlsoEndsWhatOutlivesTheCommand) {
-  // It ignores SIGTERM before the signal comes.
-  const std::string deaf = "trap '' TERM; echo $$ end > " + path("deaf") + "; exec sleep 60";
+TEST_F(Child, Sigterm_AlsoKillsLeftoverProcesses) {
+  // This process ignores SIGTERM before the signal is sent.
+  const std::string leftover =
+      "trap '' TERM; echo $$ end > " + path("leftover") + "; exec sleep 60";
   const Result<ChildResult> result = run_child(
       interrupts_,
       {.command = {"/bin/sh", "-c",
-                   "sh -c \"$1\" & while ! grep -qs end " + path("deaf") +
+                   "sh -c \"$1\" & while ! grep -qs end " + path("leftover") +
                        "; do sleep 0.01; done; kill -TERM " + std::to_string(::getpid()) + "; wait",
-                   "sh", deaf},
+                   "sh", leftover},
        .lost = lost_.get_token(),
        .grace = milliseconds(200)});
   ASSERT_TRUE(result.ok());
   EXPECT_EQ(result->exit_code, 128 + SIGTERM);
   EXPECT_FALSE(result->lost);
-  ASSERT_NE(number_in("deaf"), 0);
-  EXPECT_NE(::kill(number_in("deaf"), 0), 0) << "it still runs";
+  ASSERT_NE(number_in("leftover"), 0);
+  EXPECT_NE(::kill(number_in("leftover"), 0), 0) << "the process is still running";
 }
 
-TEST_F(Child, TimeThatRunsOut_EndsTheCommand_FirstGently) {
+TEST_F(Child, Deadline_SendsSigtermThenSigkill) {
   const auto end = std::chrono::steady_clock::now() + milliseconds(600);
   const Result<ChildResult> result = run_child(
       interrupts_,
@@ -219,7 +219,7 @@ TEST_F(Child, TimeThatRunsOut_EndsTheCommand_FirstGently) {
   EXPECT_EQ(number_in("asked"), 1);
 }
 
-TEST_F(Child, TimeThatIsRenewed_DoesNotEndTheCommand) {
+TEST_F(Child, Command_KeepsRunning_WhenTheDeadlineIsExtended) {
   const Result<ChildResult> result =
       run_child(interrupts_, {.command = {"/bin/sh", "-c", "sleep 0.5; exit 7"},
                               .remaining = [] { return milliseconds(300); },
@@ -229,12 +229,12 @@ TEST_F(Child, TimeThatIsRenewed_DoesNotEndTheCommand) {
   EXPECT_EQ(result->exit_code, 7);
 }
 
-// A command that ignores SIGTERM and the end of its parent, with a process of its own.
+// A command that ignores SIGTERM and its parent's death, and has a child of its own.
 std::string stubborn(const std::string& file) {
   return "trap '' TERM; sleep 1000 & echo $$ end > " + file + "; while :; do sleep 1; done";
 }
 
-TEST_F(Child, EndOfThisProcess_EndsTheWholeGroup) {
+TEST_F(Child, Group_IsKilled_WhenTheParentDies) {
   const pid_t job =
       start_job([&] { return run(stubborn(path("pid")), milliseconds(100)).exit_code; });
   ASSERT_TRUE(test::eventually([&] { return number_in("pid") != 0; }));
@@ -242,7 +242,7 @@ TEST_F(Child, EndOfThisProcess_EndsTheWholeGroup) {
   EXPECT_TRUE(test::eventually([&] { return is_empty(number_in("pid")); }));
 }
 
-TEST_F(Child, TimeThatRunsOutWhileThisProcessIsStopped_EndsTheWholeGroup) {
+TEST_F(Child, Deadline_KillsTheGroup_WhenTheParentIsStopped) {
   const pid_t job = start_job([&] {
     const auto result = run_child(interrupts_, {.command = {"/bin/sh", "-c", stubborn(path("pid"))},
                                                 .remaining = [] { return milliseconds(500); },
@@ -251,7 +251,7 @@ TEST_F(Child, TimeThatRunsOutWhileThisProcessIsStopped_EndsTheWholeGroup) {
   });
   ASSERT_TRUE(test::eventually([&] { return number_in("pid") != 0; }));
   ::kill(job, SIGSTOP);
-  // Only its parent, which is stopped, can remove the command itself from the group.
+  // The command stays a zombie, because its parent is stopped and cannot reap it.
   const std::string state = "/proc/" + std::to_string(number_in("pid")) + "/stat";
   EXPECT_TRUE(test::eventually([&] {
     std::ifstream file(state);
@@ -265,8 +265,8 @@ TEST_F(Child, TimeThatRunsOutWhileThisProcessIsStopped_EndsTheWholeGroup) {
   EXPECT_EQ(WEXITSTATUS(status), 7);
 }
 
-// As a job of a shell, which this test is.
-TEST_F(Child, CommandThatTheTerminalStops_StopsUsToo_AndGoesOnWithUs) {
+// The test plays the shell's part in job control.
+TEST_F(Child, Parent_StopsAndContinuesWithTheCommand) {
   const pid_t job = start_job([&] { return run("kill -TSTP $$; exit 7").exit_code; });
   int status = 0;
   ASSERT_EQ(::waitpid(job, &status, WUNTRACED), job);

@@ -1,4 +1,4 @@
-// coordctl against a real member: what it prints, and what its exit codes say.
+// Output and exit codes of coordctl against a real member.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <signal.h>
@@ -27,13 +27,13 @@ class Coordctl : public ::testing::Test {
     arguments.insert(arguments.begin(), {"-o", "json"});
     return cluster_.ctl(std::move(arguments), input);
   }
-  // What was printed by a command that has to succeed.
+  // The standard output of a command that must succeed.
   std::string out(std::vector<std::string> arguments, const std::string& input = {}) {
     const RunResult result = ctl(std::move(arguments), input);
     EXPECT_EQ(result.exit_code, 0) << result.err;
     return result.out;
   }
-  // A coordctl that goes on running, its output in a file.
+  // Starts coordctl in the background, with its output in a file.
   Process start(std::vector<std::string> arguments, const std::string& name) {
     arguments.insert(arguments.begin(), program("coordctl"));
     return Process(
@@ -72,7 +72,7 @@ TEST_F(Coordctl, Get_OfAPrefix_PrintsEscapedLines) {
   EXPECT_EQ(out({"get", "nothing/", "--prefix"}), "");
 }
 
-TEST_F(Coordctl, History_TellsWhatAKeyWas_AndGetReadsItByTime) {
+TEST_F(Coordctl, History_ListsChanges_AndGetReadsByTime) {
   const std::string first = out({"put", "a", "1\t"});
   out({"put", "b", "other"});
   out({"del", "a"});
@@ -112,7 +112,7 @@ TEST_F(Coordctl, Get_OfAnOldRevision_ReadsIt) {
   EXPECT_EQ(out({"get", "a", "--rev", revision}), "old\n");
 }
 
-TEST_F(Coordctl, AnyBytes_GoInByStandardInput_AndComeOutTheSame) {
+TEST_F(Coordctl, BinaryValue_RoundTrips_ThroughStandardInput) {
   std::string bytes;
   for (int i = 0; i < 1024; ++i) bytes += static_cast<char>(i % 256);
   out({"put", "binary", "-"}, bytes);
@@ -139,7 +139,7 @@ TEST_F(Coordctl, Values_MayBeEmpty_OrBeginWithADash) {
   }
 }
 
-TEST_F(Coordctl, Get_CountsKeys_AndGoesOnWhereALimitHasStopped) {
+TEST_F(Coordctl, Get_CountsKeys_AndContinuesAfterALimit) {
   for (const char* key : {"n/1", "n/2", "n/3 x", "n/4", "o"}) out({"put", key, key});
   EXPECT_EQ(out({"get", "n/", "--prefix", "--count"}), "4\n");
   EXPECT_EQ(out({"get", "o", "--count"}), "1\n");
@@ -157,14 +157,14 @@ TEST_F(Coordctl, Get_CountsKeys_AndGoesOnWhereALimitHasStopped) {
   EXPECT_EQ(out({"get", "n/", "--prefix", "--from", "z", "--count"}), "0\n");
 }
 
-TEST_F(Coordctl, StaleRead_SaysHowOldItIs) {
+TEST_F(Coordctl, StaleRead_ReportsItsRevision) {
   const std::string revision = json_field(json({"put", "a", "1"}).out, "revision");
   const RunResult read = ctl({"get", "a", "--stale"});
   EXPECT_EQ(read.out, "1\n");
-  EXPECT_THAT(read.err, HasSubstr("as of revision " + revision + "; no majority confirms it"));
+  EXPECT_THAT(read.err, HasSubstr("as of revision " + revision + "; not confirmed by a majority"));
 }
 
-TEST_F(Coordctl, DelOfAPrefix_CanBeTriedFirst_AndTellsHowItWas) {
+TEST_F(Coordctl, DelOfAPrefix_HasADryRun_AndShowsHowToReadTheDeletedKeys) {
   out({"put", "d/1", "one"});
   out({"put", "d/2", "two"});
   EXPECT_EQ(out({"del", "d/", "--prefix", "--dry-run"}), "would delete 2\n");
@@ -191,14 +191,14 @@ TEST_F(Coordctl, GuardedWrites_ApplyOnlyWhileTheLockIsHeld) {
           .exit_code,
       0);
   EXPECT_EQ(out({"get", "g"}), "e\n");
-  // Nothing in the environment is no guard, and no reason to write without one.
+  // A guard that is missing from the environment, or malformed, must not allow an unguarded write.
   for (const char* guard :
        {"lock", "election", "", "x", "lock:", "lock:x", "lock:x:0", "lock:x:y"}) {
     const RunResult refused = ctl({"put", "g", "unguarded", "--guard", guard});
     EXPECT_EQ(refused.exit_code, 2) << guard;
     EXPECT_THAT(refused.err, HasSubstr("--guard: "));
   }
-  // A token that was: whoever held it has lost the lock.
+  // A stale token: its holder has released the lock.
   const std::string token = out({"lock", "l", "--", "sh", "-c", "echo $COORD_LOCK_TOKEN"});
   const std::string guard = "lock:l:" + token.substr(0, token.size() - 1);
   EXPECT_EQ(ctl({"put", "g", "late", "--guard", guard}).exit_code, 5);
@@ -208,7 +208,7 @@ TEST_F(Coordctl, GuardedWrites_ApplyOnlyWhileTheLockIsHeld) {
   EXPECT_EQ(out({"get", "g"}), "e\n");
 }
 
-TEST_F(Coordctl, WatchUntilNow_EndsWithTheLastChange) {
+TEST_F(Coordctl, WatchUntilNow_ExitsAfterTheLastChange) {
   const std::string first = json_field(json({"put", "u/a", "1"}).out, "revision");
   out({"put", "u/a", "2"});
   out({"put", "other", "x"});
@@ -238,13 +238,13 @@ TEST_F(Coordctl, WatchWithACommand_RunsItForEachChange_InOrder) {
   EXPECT_EQ(ctl({"watch", "w", "--rev", first, "--", "/no/such/program"}).exit_code, 127);
 }
 
-TEST_F(Coordctl, WatchWithACommand_EndsWithASignal) {
+TEST_F(Coordctl, WatchWithACommand_ExitsOnASignal) {
   out({"put", "w", "1"});
   Process waits = start({"watch", "w", "--list", "--", "sh", "-c", "echo ran"}, "waits");
   ASSERT_TRUE(eventually_printed("waits", "ran"));
   waits.signal(SIGTERM);
   EXPECT_TRUE(waits.wait(Milliseconds(10'000)).has_value());
-  // The command survives it; coordctl does not go on with the next change.
+  // The command handles the signal, but coordctl must still exit.
   Process runs = start({"watch", "w", "--list", "--", "sh", "-c",
                         "trap 'echo trapped; exit 0' TERM; echo ran; while :; do sleep 0.1; done"},
                        "runs");
@@ -254,7 +254,7 @@ TEST_F(Coordctl, WatchWithACommand_EndsWithASignal) {
   EXPECT_THAT(printed("runs"), HasSubstr("trapped"));
 }
 
-TEST_F(Coordctl, Variables_AreUnderstood_AndNearMissesNamed) {
+TEST_F(Coordctl, EnvironmentVariables_AreRead_AndTyposReported) {
   const auto with = [&](std::map<std::string, std::string> variables,
                         std::vector<std::string> arguments) {
     variables.emplace("COORDCTL_ENDPOINTS", cluster_.endpoints());
@@ -266,7 +266,7 @@ TEST_F(Coordctl, Variables_AreUnderstood_AndNearMissesNamed) {
   EXPECT_EQ(json_field(with({{"COORDCTL_OUTPUT", "json"}}, {"health"}).out, "healthy"), "true");
   EXPECT_THAT(
       with({{"COORDCTL_TIMEOUTS", "5s"}}, {"health"}).err,
-      HasSubstr("COORDCTL_TIMEOUTS is not known and ignored: did you mean COORDCTL_TIMEOUT?"));
+      HasSubstr("unknown environment variable COORDCTL_TIMEOUTS: did you mean COORDCTL_TIMEOUT?"));
   EXPECT_THAT(with({{"COORD_ENDPOINTS", "x"}}, {"health"}).err,
               HasSubstr("did you mean COORDCTL_ENDPOINTS?"));
   EXPECT_EQ(
@@ -286,14 +286,14 @@ TEST_F(Coordctl, MissingKey_IsExitCode3) {
   EXPECT_EQ(json_field(machine.err, "outcome"), "notApplied");
 }
 
-TEST_F(Coordctl, Del_TellsHowMany) {
+TEST_F(Coordctl, Del_ReportsTheCount) {
   out({"put", "d/1", ""});
   out({"put", "d/2", ""});
   EXPECT_EQ(json_field(json({"del", "d/", "--prefix"}).out, "deleted"), "2");
   EXPECT_EQ(json_field(json({"del", "d/1"}).out, "deleted"), "0");
 }
 
-TEST_F(Coordctl, Cas_SetsOnlyWhatIsAsExpected) {
+TEST_F(Coordctl, Cas_Writes_OnlyWhenTheExpectationHolds) {
   EXPECT_EQ(ctl({"cas", "c", "--set", "1", "--expect-absent"}).exit_code, 0);
   EXPECT_EQ(ctl({"cas", "c", "--set", "2", "--expect", "1"}).exit_code, 0);
   const RunResult refused = json({"cas", "c", "--set", "3", "--expect", "1"});
@@ -340,7 +340,7 @@ TEST_F(Coordctl, Watch_FromARevision_PrintsEachChangeOnce) {
   EXPECT_EQ(json_field(events[2], "key"), "w/a");
 }
 
-TEST_F(Coordctl, Watch_WithList_FirstPrintsWhatIsThere) {
+TEST_F(Coordctl, Watch_WithList_PrintsExistingKeysFirst) {
   out({"put", "l/a", "1"});
   Process watch = start({"-o", "json", "watch", "l/", "--prefix", "--list", "--count", "1"}, "out");
   ASSERT_TRUE(eventually_printed("out", "\"listed\":true"));
@@ -352,7 +352,7 @@ TEST_F(Coordctl, Watch_WithList_FirstPrintsWhatIsThere) {
   EXPECT_EQ(json_field(printed_lines[1], "value"), "2");
 }
 
-TEST_F(Coordctl, Watch_WithListAndARevision_BeginsThere) {
+TEST_F(Coordctl, Watch_WithListAndARevision_ListsAsOfThatRevision) {
   out({"put", "m/a", "1"});
   const std::string then = json_field(json({"put", "m/b", "1"}).out, "revision");
   out({"put", "m/a", "2"});
@@ -367,7 +367,7 @@ TEST_F(Coordctl, Watch_WithListAndARevision_BeginsThere) {
   EXPECT_EQ(ctl({"watch", "m/", "--prefix", "--list", "--rev", "100000"}).exit_code, 1);
 }
 
-TEST_F(Coordctl, Lease_TakesItsKeysWithIt) {
+TEST_F(Coordctl, RevokedLease_DeletesItsKeys) {
   const std::string granted = json({"lease", "grant", "60s"}).out;
   const std::string id = json_field(granted, "id");
   EXPECT_EQ(json_field(granted, "ttl_ms"), "60000");
@@ -385,7 +385,7 @@ TEST_F(Coordctl, Lease_TakesItsKeysWithIt) {
   EXPECT_EQ(ctl({"put", "leased", "x", "--lease", id}).exit_code, 3);
 }
 
-TEST_F(Coordctl, Lock_GivesItsCommandTheToken_AndPassesItsExitCodeOn) {
+TEST_F(Coordctl, Lock_GivesItsCommandTheToken_AndReturnsItsExitCode) {
   const RunResult first =
       ctl({"lock", "l", "--", "sh", "-c", "echo $COORD_LOCK_NAME $COORD_LOCK_TOKEN; exit 42"});
   EXPECT_EQ(first.exit_code, 42) << first.err;
@@ -402,7 +402,7 @@ TEST_F(Coordctl, Lock_GivesItsCommandTheToken_AndPassesItsExitCodeOn) {
   EXPECT_GT(second_token, first_token);
 }
 
-TEST_F(Coordctl, Lock_ThatIsHeld_IsNotObtained_AndCanBeSeen) {
+TEST_F(Coordctl, HeldLock_IsNotAcquired_AndIsListed) {
   Process holder = start({"lock", "busy"}, "holder");
   ASSERT_TRUE(eventually_printed("holder", "token"));
   EXPECT_EQ(ctl({"lock", "busy", "--try", "--", "true"}).exit_code, 5);
@@ -426,7 +426,7 @@ TEST_F(Coordctl, SharedLocks_AreHeldTogether) {
   EXPECT_EQ(ctl({"lock", "s", "--try", "--", "true"}).exit_code, 5);
 }
 
-TEST_F(Coordctl, LostLock_EndsItsCommand_WithExitCode5) {
+TEST_F(Coordctl, LostLock_TerminatesItsCommand_WithExitCode5) {
   Process holder = start(
       {"lock", "lost", "--", "sh", "-c", "echo session $COORD_LOCK_SESSION; sleep 1000"}, "holder");
   ASSERT_TRUE(eventually_printed("holder", "\n"));
@@ -438,7 +438,7 @@ TEST_F(Coordctl, LostLock_EndsItsCommand_WithExitCode5) {
   EXPECT_THAT(printed("holder"), HasSubstr("the lock \"lost\" was lost"));
 }
 
-TEST_F(Coordctl, Elect_PublishesItsValue_UntilItEnds) {
+TEST_F(Coordctl, Elect_PublishesItsValue_UntilItExits) {
   EXPECT_EQ(ctl({"elect", "--leader", "e"}).exit_code, 3);
   Process observer = start({"-o", "json", "elect", "--observe", "e", "--count", "2"}, "observed");
   Process leader = start({"elect", "e", "me", "--", "sh", "-c", "echo led; sleep 1000"}, "leader");
@@ -450,13 +450,13 @@ TEST_F(Coordctl, Elect_PublishesItsValue_UntilItEnds) {
   EXPECT_NE(json_field(shown, "session"), "0");
   EXPECT_EQ(out({"elect", "--leader", "e"}), "me\n");
   ASSERT_TRUE(eventually_printed("observed", "me"));
-  leader.signal(SIGTERM);  // goes to the command, whose end is the leader's
+  leader.signal(SIGTERM);  // forwarded to the command, whose exit ends the leadership
   EXPECT_EQ(leader.wait(Milliseconds(10'000)), 128 + SIGTERM);
   EXPECT_EQ(ctl({"elect", "--leader", "e"}).exit_code, 3);
   EXPECT_EQ(observer.wait(Milliseconds(10'000)), 0);
 }
 
-TEST_F(Coordctl, SignalWhileWaiting_GivesUpThePlace) {
+TEST_F(Coordctl, Waiter_LeavesTheQueue_OnASignal) {
   Process holder = start({"lock", "q"}, "holder");
   ASSERT_TRUE(eventually_printed("holder", "token"));
   Process waiter = start({"lock", "q"}, "waiter");
@@ -470,7 +470,7 @@ TEST_F(Coordctl, SignalWhileWaiting_GivesUpThePlace) {
   }));
 }
 
-TEST_F(Coordctl, Status_AndHealth_TellOfEachMember) {
+TEST_F(Coordctl, StatusAndHealth_ReportEachMember) {
   const std::string line = json({"status"}).out;
   EXPECT_EQ(json_field(line, "name"), "n1");
   EXPECT_EQ(json_field(line, "role"), "leader");
@@ -482,7 +482,7 @@ TEST_F(Coordctl, Status_AndHealth_TellOfEachMember) {
   EXPECT_THAT(out({"status"}), HasSubstr("NAME"));
 }
 
-TEST_F(Coordctl, Compact_RemovesWhatWasBefore_AndSaysWhatIsLeft) {
+TEST_F(Coordctl, Compact_DiscardsOlderRevisions_AndReportsTheOldestKept) {
   const std::string old_revision = json_field(json({"put", "a", "old"}).out, "revision");
   const std::string revision = json_field(json({"put", "a", "new"}).out, "revision");
   EXPECT_EQ(json_field(json({"compact", revision}).out, "compact_revision"), revision);
@@ -510,7 +510,7 @@ TEST_F(Coordctl, Limits_AreExitCode8) {
   EXPECT_EQ(ctl({"lock", std::string(1025, 'n'), "--try", "--", "true"}).exit_code, 8);
 }
 
-TEST_F(Coordctl, Error_IsOneLineOfText_WhateverBytesAreInIt) {
+TEST_F(Coordctl, Error_IsOneLineOfText_EvenWithControlCharacters) {
   const std::string name = "two\nlines\xff";
   for (const RunResult& result :
        {ctl({"lock", "--show", name}), ctl({"elect", "--leader", name})}) {
@@ -522,7 +522,7 @@ TEST_F(Coordctl, Error_IsOneLineOfText_WhateverBytesAreInIt) {
   EXPECT_THAT(json_field(result.err, "message"), HasSubstr("line 2"));
 }
 
-TEST(CoordctlAlone, WrongUsage_IsExitCode2_WithAHelpfulLine) {
+TEST(CoordctlAlone, UsageError_IsExitCode2_WithAHelpfulLine) {
   const auto ctl = [](std::vector<std::string> arguments) {
     arguments.insert(arguments.begin(), program("coordctl"));
     return run(arguments);
@@ -572,7 +572,7 @@ TEST(CoordctlAlone, WrongUsage_IsExitCode2_WithAHelpfulLine) {
   EXPECT_EQ(ctl({"version"}).exit_code, 0);
 }
 
-TEST(CoordctlAlone, NobodyThere_IsExitCode7) {
+TEST(CoordctlAlone, UnreachableEndpoint_IsExitCode7) {
   const std::string nowhere = "127.0.0.1:" + std::to_string(free_port());
   for (const auto& command : std::vector<std::vector<std::string>>{
            {"get", "k"}, {"put", "k", "v"}, {"health"}, {"status"}, {"watch", "k"}}) {

@@ -14,7 +14,7 @@ std::vector<std::string> read(std::string_view text) {
   return endpoints ? *endpoints : std::vector<std::string>{endpoints.error().message};
 }
 
-TEST(Endpoints, AreParted_AsPeoplePartThem) {
+TEST(Endpoints, AreSeparatedByCommasSemicolonsOrWhitespace) {
   for (const char* text : {"a:1,b:2", "a:1, b:2", "a:1 b:2", "a:1;b:2", " a:1 ,\tb:2,\n"}) {
     EXPECT_THAT(read(text), ElementsAre("a:1", "b:2")) << text;
   }
@@ -25,13 +25,13 @@ TEST(Endpoints, WithoutAPort_HaveTheDefaultOne) {
               ElementsAre("127.0.0.1:4701", "node2:4701", "[::1]:4701", "node3:5"));
 }
 
-TEST(Endpoints, Url_IsRefused_WithTheAddressInIt) {
+TEST(Endpoints, Url_IsRefused_WithTheAddressToUse) {
   EXPECT_THAT(read("a:1,http://10.0.0.1:4701/v3").front(),
               AllOf(HasSubstr("HTTP"), HasSubstr("write 10.0.0.1:4701")));
   EXPECT_THAT(read("https://node2").front(), HasSubstr("write node2:4701"));
 }
 
-TEST(Endpoints, WhatIsNone_IsRefused) {
+TEST(Endpoints, InvalidEndpoint_IsRefused) {
   for (const char* text : {"", ",", "a:", ":1", "a:port", "::1:4701", "a/b"}) {
     EXPECT_FALSE(read_endpoints(text).ok()) << text;
   }

@@ -16,8 +16,7 @@ TEST(Escape, BytesThatAreNotText_BecomeHex) {
   EXPECT_EQ(escape("tab\tline\nback\\"), "tab\\tline\\nback\\\\");
 }
 
-RC_GTEST_PROP(Escape, AnyBytes_FillOneFieldOfOneLine_AndComeBack,
-              (const std::vector<char>& content)) {
+RC_GTEST_PROP(Escape, AnyBytes_FitInOneField_AndRoundTrip, (const std::vector<char>& content)) {
   const std::string bytes(content.begin(), content.end());
   const std::string escaped = escape(bytes);
   RC_ASSERT(escaped.find('\n') == std::string::npos);

@@ -12,7 +12,7 @@ ExitCode code_of(ErrorCode code, Outcome outcome = Outcome::kNotApplied) {
   return exit_code_of(error);
 }
 
-TEST(ExitCode, EachKindOfFailure_HasItsOwn) {
+TEST(ExitCode, EachKindOfFailure_HasItsOwnCode) {
   EXPECT_EQ(code_of(ErrorCode::kLeaseNotFound), ExitCode::kNotFound);
   EXPECT_EQ(code_of(ErrorCode::kNoLeaderElected), ExitCode::kNotFound);
   EXPECT_EQ(code_of(ErrorCode::kLockBusy), ExitCode::kNotHeld);
@@ -22,7 +22,7 @@ TEST(ExitCode, EachKindOfFailure_HasItsOwn) {
   EXPECT_EQ(code_of(ErrorCode::kCompacted), ExitCode::kOther);
 }
 
-TEST(ExitCode, UnknownOutcome_GoesBeforeItsCause) {
+TEST(ExitCode, UnknownOutcome_TakesPrecedenceOverTheErrorCode) {
   EXPECT_EQ(code_of(ErrorCode::kDeadlineExceeded, Outcome::kUnknown), ExitCode::kOutcomeUnknown);
   EXPECT_EQ(code_of(ErrorCode::kConnectionLost, Outcome::kUnknown), ExitCode::kOutcomeUnknown);
 }

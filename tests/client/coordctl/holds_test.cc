@@ -1,4 +1,4 @@
-// coordctl lock and elect: the command that runs under them, and what people see of others'.
+// coordctl lock and elect: the supervised command, and inspecting other clients' locks.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <poll.h>
@@ -21,7 +21,7 @@ namespace {
 using ::testing::HasSubstr;
 using ::testing::Not;
 
-// A terminal with a shell's script on it.
+// A pseudo-terminal that runs a shell script.
 class Terminal {
  public:
   explicit Terminal(const std::string& script) {
@@ -42,7 +42,7 @@ class Terminal {
   void type(const std::string& text) {
     EXPECT_EQ(::write(terminal_, text.data(), text.size()), static_cast<ssize_t>(text.size()));
   }
-  // Waits until the terminal shows it.
+  // Waits until the terminal shows the text.
   bool shows(const std::string& text) {
     return eventually([&] {
       pollfd file{terminal_, POLLIN, 0};
@@ -63,9 +63,9 @@ class Terminal {
   std::string screen_;
 };
 
-class Holds : public ::testing::Test {
+class CoordctlLocks : public ::testing::Test {
  protected:
-  Holds() {
+  CoordctlLocks() {
     cluster_.start_all();
     cluster_.wait_until_serving();
     ::setenv("COORDCTL_ENDPOINTS", cluster_.endpoints().c_str(), 1);
@@ -97,7 +97,7 @@ class Holds : public ::testing::Test {
   TemporaryDirectory directory_;
 };
 
-TEST_F(Holds, Elect_WithoutAValue_RunsItsCommand_AndPublishesTheHost) {
+TEST_F(CoordctlLocks, Elect_WithoutAValue_RunsItsCommand_AndPublishesTheHost) {
   std::array<char, 256> host{};
   ASSERT_EQ(::gethostname(host.data(), host.size() - 1), 0);
   EXPECT_EQ(out({"elect", "e", "--", "sh", "-c", "echo $COORD_ELECTION_VALUE; exit $#", "x"}),
@@ -106,7 +106,7 @@ TEST_F(Holds, Elect_WithoutAValue_RunsItsCommand_AndPublishesTheHost) {
   EXPECT_EQ(out({"elect", "e", "me", "printenv", "COORD_ELECTION_VALUE"}), "me\n");
 }
 
-TEST_F(Holds, Command_GetsItsArgumentsAsTyped) {
+TEST_F(CoordctlLocks, Command_GetsItsArgumentsAsTyped) {
   const std::vector<std::string> words = {
       "-o",  "json", "--help", "-h",    "--timeout=30", "--try", "--endpoints", "nowhere", "--ttl",
       "1",   "--",   "",       "[a,b]", "[]",           "%%",    "%d",          "'q'",     "\"q\"",
@@ -134,15 +134,15 @@ TEST_F(Holds, Command_GetsItsArgumentsAsTyped) {
   }
 }
 
-TEST_F(Holds, CommandThatNeedsAShell_IsToldSo) {
+TEST_F(CoordctlLocks, ShellSyntaxAsCommand_GetsAHint) {
   const RunResult result = ctl({"lock", "l", "--", "echo hi | wc"});
   EXPECT_EQ(result.exit_code, 127);
   EXPECT_THAT(result.err, HasSubstr("cannot run echo hi | wc: No such file"));
   EXPECT_THAT(result.err, HasSubstr("sh -c '...'"));
 }
 
-// What is killed here has no chance to end its command, whose own parent's end tells it nothing.
-TEST_F(Holds, KilledHolder_HasNoCommandLeft_WhenTheNextOneBegins) {
+// A killed coordctl cannot terminate its command, and the command's parent-death signal is cleared.
+TEST_F(CoordctlLocks, KilledHolder_HasNoCommandLeft_WhenTheNextHolderStarts) {
   Process holder =
       start({"lock", "l", "--ttl", "3s", "--", "setpriv", "--pdeathsig", "clear", "sh", "-c",
              "trap '' TERM; sleep 1000 & echo $$ $! end; while :; do sleep 1; done"},
@@ -152,13 +152,13 @@ TEST_F(Holds, KilledHolder_HasNoCommandLeft_WhenTheNextOneBegins) {
   std::string command;
   std::string its_child;
   std::istringstream(printed("holder")) >> command >> its_child;
-  // A process that has ended has no program any more, even if nobody has asked for its exit code.
+  // An exited process has no /proc/PID/exe, even if it has not been reaped.
   const std::string look = "for p in " + command + " " + its_child +
-                           "; do test -e /proc/$p/exe && echo $p goes on; done; true";
+                           "; do test -e /proc/$p/exe && echo $p is running; done; true";
   EXPECT_EQ(out({"lock", "l", "--", "sh", "-c", look}), "");
 }
 
-TEST_F(Holds, StoppedHolder_HasNoCommandLeft_WhenTheNextOneBegins) {
+TEST_F(CoordctlLocks, StoppedHolder_HasNoCommandLeft_WhenTheNextHolderStarts) {
   Process holder = start({"lock", "l", "--ttl", "2s", "--", "sh", "-c",
                           "trap '' TERM; echo $$ end; while :; do sleep 1; done"},
                          "holder");
@@ -167,32 +167,32 @@ TEST_F(Holds, StoppedHolder_HasNoCommandLeft_WhenTheNextOneBegins) {
   std::string command;
   std::istringstream(printed("holder")) >> command;
   EXPECT_EQ(out({"lock", "l", "--", "sh", "-c",
-                 "test -e /proc/" + command + "/exe && echo goes on; true"}),
+                 "test -e /proc/" + command + "/exe && echo is running; true"}),
             "");
   holder.signal(SIGCONT);
   EXPECT_EQ(holder.wait(Milliseconds(20'000)), 5);
-  EXPECT_THAT(printed("holder"), HasSubstr("was lost; its command was ended"));
+  EXPECT_THAT(printed("holder"), HasSubstr("was lost; its command was terminated"));
 }
 
-TEST_F(Holds, DaemonThatTheCommandStarts_DoesNotKeepTheLock) {
+TEST_F(CoordctlLocks, DaemonThatTheCommandStarts_DoesNotKeepTheLock) {
   const RunResult result =
       ctl({"lock", "l", "--", "sh", "-c", "sleep 60 > /dev/null 2>&1 & echo $!; exit 3"});
   EXPECT_EQ(result.exit_code, 3);
-  EXPECT_THAT(result.err, HasSubstr("still run"));
+  EXPECT_THAT(result.err, HasSubstr("still running"));
   EXPECT_EQ(ctl({"lock", "l", "--try", "--", "true"}).exit_code, 0);
-  EXPECT_EQ(::kill(std::stoi(result.out), SIGKILL), 0) << "it has ended";
+  EXPECT_EQ(::kill(std::stoi(result.out), SIGKILL), 0) << "the daemon has exited";
 }
 
-TEST_F(Holds, HoldThatNobodyReadsOf_IsGivenBack) {
+TEST_F(CoordctlLocks, Lock_IsReleased_WhenStandardOutputLosesItsReader) {
   for (const std::string what : {"lock l", "elect l me"}) {
-    // The reader takes one line and ends.
+    // The reader exits after one line.
     const RunResult result =
         run({"/bin/bash", "-c", "set -o pipefail; " + coordctl_ + " " + what + " | head -n 1"});
     EXPECT_THAT(result.out, HasSubstr("token"));
     EXPECT_EQ(result.exit_code, 5);
-    EXPECT_THAT(result.err, HasSubstr("nobody reads"));
+    EXPECT_THAT(result.err, HasSubstr("has no reader"));
   }
-  // To a file, and to nobody from the beginning.
+  // Output to a file or to /dev/null never loses its reader.
   Process to_file = start({"lock", "l"}, "holder");
   ASSERT_TRUE(eventually_printed("holder", "token"));
   Process to_null({coordctl_, "lock", "m"}, {});
@@ -201,7 +201,7 @@ TEST_F(Holds, HoldThatNobodyReadsOf_IsGivenBack) {
   EXPECT_TRUE(to_null.running());
 }
 
-TEST_F(Holds, CommandInAPipeline_CanAskTheTerminal) {
+TEST_F(CoordctlLocks, CommandInAPipeline_CanReadTheTerminal) {
   const std::string ask =
       "printf \"password? \" > /dev/tty; read -r word < /dev/tty; echo \"data $(cat), word $word\"";
   for (const std::string input : {"echo rows | ", "< <(echo rows) "}) {
@@ -213,7 +213,7 @@ TEST_F(Holds, CommandInAPipeline_CanAskTheTerminal) {
   }
 }
 
-TEST_F(Holds, RestOfThePipeline_CanAskTheTerminalToo) {
+TEST_F(CoordctlLocks, RestOfThePipeline_CanReadTheTerminalToo) {
   // The command runs until the rest of the pipeline has its answer.
   Terminal terminal(coordctl_ + " lock db -- sh -c 'echo rows; until test -e " + path("read") +
                     "; do sleep 0.01; done' | (read -r rows; read -r word < /dev/tty; echo " +
@@ -222,21 +222,21 @@ TEST_F(Holds, RestOfThePipeline_CanAskTheTerminalToo) {
   EXPECT_TRUE(terminal.shows("rows, word secret")) << terminal.screen();
 }
 
-TEST_F(Holds, Waiting_TellsForWhom_OnATerminalOnly) {
+TEST_F(CoordctlLocks, Waiter_ShowsTheHolder_OnlyOnATerminal) {
   Process holder = start({"lock", "l"}, "holder");
   ASSERT_TRUE(eventually_printed("holder", "token"));
   Terminal terminal(coordctl_ + " lock l -- echo got it");
   EXPECT_TRUE(terminal.shows(":" + std::to_string(holder.pid()) + " (coordctl), since "))
       << terminal.screen();
-  EXPECT_THAT(terminal.screen(), HasSubstr("coordctl: waits for "));
+  EXPECT_THAT(terminal.screen(), HasSubstr("coordctl: waiting for "));
   const RunResult script = ctl({"lock", "l", "--wait", "1s", "--", "true"});
   EXPECT_EQ(script.exit_code, 5);
-  EXPECT_THAT(script.err, Not(HasSubstr("waits for")));
+  EXPECT_THAT(script.err, Not(HasSubstr("waiting for")));
   holder.signal(SIGTERM);
   EXPECT_TRUE(terminal.shows("got it")) << terminal.screen();
 }
 
-TEST_F(Holds, SignalWhileWaiting_IsNoEnd_IfItIsAMessageForTheCommand) {
+TEST_F(CoordctlLocks, Waiter_IgnoresNonTerminatingSignals) {
   Process holder = start({"lock", "l"}, "holder");
   ASSERT_TRUE(eventually_printed("holder", "token"));
   Process waiter = start({"lock", "l", "--", "echo", "got it"}, "waiter");
@@ -249,7 +249,7 @@ TEST_F(Holds, SignalWhileWaiting_IsNoEnd_IfItIsAMessageForTheCommand) {
   EXPECT_THAT(printed("waiter"), HasSubstr("got it"));
 }
 
-TEST_F(Holds, Break_TakesAHoldAway) {
+TEST_F(CoordctlLocks, Break_ReleasesLocksAndLeaderships) {
   Process lock = start({"lock", "l", "--ttl", "1s"}, "lock");
   Process leader = start({"elect", "e", "me", "--ttl", "1s"}, "leader");
   ASSERT_TRUE(eventually_printed("lock", "token"));
@@ -265,7 +265,7 @@ TEST_F(Holds, Break_TakesAHoldAway) {
   EXPECT_EQ(ctl({"elect", "--break", "e"}).exit_code, 3);
 }
 
-TEST_F(Holds, Elect_WaitsNoLongerThanAsked) {
+TEST_F(CoordctlLocks, Elect_WaitsNoLongerThanAsked) {
   Process leader = start({"elect", "e", "me"}, "leader");
   ASSERT_TRUE(eventually_printed("leader", "token"));
   EXPECT_EQ(ctl({"elect", "e", "--try", "--", "true"}).exit_code, 5);

@@ -7,7 +7,7 @@
 namespace coord::ctl {
 namespace {
 
-TEST(Json, Object_IsOneLineInTheOrderOfWriting) {
+TEST(Json, Object_IsOneLineInInsertionOrder) {
   const Json json = Json::object({{"b", Json::number(std::uint64_t{7})},
                                   {"a", "text"},
                                   {"none", Json()},
@@ -16,7 +16,7 @@ TEST(Json, Object_IsOneLineInTheOrderOfWriting) {
   EXPECT_EQ(json.text(), R"({"b":7,"a":"text","none":null,"yes":true,"list":[-1,"x"]})");
 }
 
-TEST(Json, IntegersThatADoubleHolds_AreNumbers_OthersAreStrings) {
+TEST(Json, Integers_AreStrings_WhenADoubleWouldRoundThem) {
   EXPECT_EQ(Json::number(std::uint64_t{9007199254740992}).text(), "9007199254740992");
   EXPECT_EQ(Json::number(std::uint64_t{9007199254740993}).text(), R"("9007199254740993")");
   EXPECT_EQ(Json::number(LeaseId::max()).text(), R"("18446744073709551615")");
@@ -25,7 +25,7 @@ TEST(Json, IntegersThatADoubleHolds_AreNumbers_OthersAreStrings) {
   EXPECT_EQ(Json::number(std::uint64_t{1234567890123}).text(), "1234567890123");
 }
 
-TEST(Json, Bytes_AreTextIfTheyCanBe_ElseBase64) {
+TEST(Json, Bytes_AreBase64_WhenNotUtf8) {
   EXPECT_EQ(Json::bytes("grün").text(), "\"grün\"");
   EXPECT_EQ(Json::bytes("").text(), "\"\"");
   EXPECT_EQ(Json::bytes("\xff\xfe").text(), R"({"base64":"//4="})");
@@ -36,7 +36,7 @@ TEST(Json, Text_IsEscaped) {
             R"("q\" b\\ n\n z\u0000")");
 }
 
-TEST(Json, Utf8_IsWhatTheStandardSays) {
+TEST(Json, Utf8Validation_FollowsTheStandard) {
   for (const char* good : {"", "a", "ü", "€", "😀", "\xf4\x8f\xbf\xbf"}) {
     EXPECT_TRUE(is_utf8(good)) << good;
   }

@@ -1,5 +1,5 @@
-// Fifty ordinary mistakes, and what the answer to each must say: the cause and, where there is one,
-// the next step.
+// Fifty common user mistakes. Each error message must name the cause and, where there is one, the
+// next step.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -56,7 +56,7 @@ class MistakesWithThreeMembers : public Mistakes {
   MistakesWithThreeMembers() : Mistakes(3) {}
 };
 
-TEST_F(Mistakes, InTheNameOfACommand_AreAnsweredWithTheOneThatWasMeant) {
+TEST_F(Mistakes, UnknownCommand_GetsASuggestion) {
   expect_answers({
       {1, {"gte", "a"}, "", 2, {"\"gte\"", "did you mean get?"}},
       {2, {"ls"}, "", 2, {"did you mean get PREFIX --prefix --keys-only?"}},
@@ -72,7 +72,7 @@ TEST_F(Mistakes, InTheNameOfACommand_AreAnsweredWithTheOneThatWasMeant) {
   });
 }
 
-TEST_F(Mistakes, InArguments_AreAnsweredWithTheWayToWriteThem) {
+TEST_F(Mistakes, BadArguments_GetTheCorrectSyntax) {
   expect_answers({
       {7, {"get"}, "", 2, {"KEY is required"}},
       {8, {"get", "a", "b"}, "", 2, {"\"b\"", "get \"a b\""}},
@@ -95,7 +95,7 @@ TEST_F(Mistakes, InArguments_AreAnsweredWithTheWayToWriteThem) {
   });
 }
 
-TEST_F(Mistakes, OnKeysAndValues_AreAnswered) {
+TEST_F(Mistakes, BadKeysAndValues_AreExplained) {
   serve();
   must({"put", "config/a", "1"});
   must({"put", "config/b", "2"});
@@ -122,12 +122,12 @@ TEST_F(Mistakes, OnKeysAndValues_AreAnswered) {
       {41, {"lock", "job", "echo", "-n", "ran"}, "", 0, {"ran"}},
       {42, {"lock", "job", "echo hi | wc"}, "", 127, {"cannot run echo hi | wc", "sh -c '...'"}},
       {43, {"elect", "job", "--", "echo", "ran"}, "", 0, {"ran"}},
-      {48, {"txn"}, "then\nput a 'b'\n", 0, {"single quotes are text", "did you mean \"b\"?"}},
+      {48, {"txn"}, "then\nput a 'b'\n", 0, {"single quotes are ordinary", "did you mean \"b\"?"}},
       {48, {"get", "a"}, "", 0, {"'b'"}},
   });
 }
 
-TEST_F(Mistakes, WatchOfWhatIsAPrefix_SaysSo_AndGoesOn) {
+TEST_F(Mistakes, WatchOfAPrefix_GetsAHint_AndContinues) {
   serve();
   must({"put", "config/a", "1"});
   const std::string output = directory_.path() / "watch";
@@ -142,7 +142,7 @@ TEST_F(Mistakes, WatchOfWhatIsAPrefix_SaysSo_AndGoesOn) {
   EXPECT_TRUE(watch.running());
 }
 
-TEST_F(Mistakes, WhenNobodyServes_TheAnswerNamesTheCause) {
+TEST_F(Mistakes, Error_NamesTheCause_WhenNoMemberRuns) {
   // No member has been started: its ports are free.
   const std::string refused = cluster_.endpoint(0) + " cannot be reached: Connection refused";
   expect_answers({
@@ -151,7 +151,7 @@ TEST_F(Mistakes, WhenNobodyServes_TheAnswerNamesTheCause) {
   });
 }
 
-TEST_F(Mistakes, OfThePort_IsNamed) {
+TEST_F(Mistakes, PeerPortAsEndpoint_IsExplained) {
   serve();
   expect_answers({{26,
                    {"--timeout", "500ms", "--endpoints", cluster_.peer(0), "get", "a"},
@@ -160,7 +160,7 @@ TEST_F(Mistakes, OfThePort_IsNamed) {
                    {"does not serve clients", "a port for members"}}});
 }
 
-TEST_F(Mistakes, OfCoordd_AreAnswered) {
+TEST_F(Mistakes, PortOrDirectoryInUse_IsReportedByCoordd) {
   serve();
   const auto coordd = [&](const std::string& directory, const std::string& client) {
     return run({program("coordd"), "--data-dir", directory, "--listen-client", client,
@@ -175,18 +175,18 @@ TEST_F(Mistakes, OfCoordd_AreAnswered) {
   EXPECT_THAT(data.out + data.err, HasSubstr("in use by another process")) << "50";
 }
 
-TEST_F(MistakesWithThreeMembers, RemovalByNumber_NamesTheMember_AndWhatIsLeft) {
+TEST_F(MistakesWithThreeMembers, RemovalById_NamesTheMember_AndHowManyRemain) {
   serve();
   const std::string third = lines(cluster_.ctl({"-o", "json", "member", "list"}).out).at(2);
   expect_answers({{44,
                    {"member", "remove", json_field(third, "id")},
                    "",
                    0,
-                   {"is the number of " + json_field(third, "name"), "2 members remain",
+                   {"is the ID of " + json_field(third, "name"), "2 members remain",
                     "any failure stops the cluster"}}});
 }
 
-TEST_F(MistakesWithThreeMembers, WithoutAMajority_TheAnswerNamesTheCause) {
+TEST_F(MistakesWithThreeMembers, Error_NamesTheCause_WithoutAMajority) {
   serve();
   cluster_.kill(0);
   cluster_.kill(1);
@@ -198,7 +198,7 @@ TEST_F(MistakesWithThreeMembers, WithoutAMajority_TheAnswerNamesTheCause) {
   });
 }
 
-TEST_F(MistakesWithThreeMembers, FirstStartOfTwo_SaysWhomItWaitsFor) {
+TEST_F(MistakesWithThreeMembers, IncompleteFirstStart_NamesTheMissingMember) {
   cluster_.start(0);
   cluster_.start(1);
   const Mistake mistake{

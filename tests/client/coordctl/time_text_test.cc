@@ -1,4 +1,3 @@
-// Times in the past, as people type them.
 #include "client/coordctl/time_text.h"
 
 #include <gtest/gtest.h>
@@ -32,14 +31,14 @@ TEST_F(PastTimes, MayBeDurations) {
   EXPECT_EQ(at("1h30m"), "5400000 ms ago");
 }
 
-TEST_F(PastTimes, WithoutADate_AreTheLastThatWere) {
+TEST_F(PastTimes, WithoutADate_MeanTheMostRecentOccurrence) {
   EXPECT_EQ(at("11:59"), "2026-01-02T11:59:00.000Z");
   EXPECT_EQ(at("12:00"), "2026-01-02T12:00:00.000Z");
   EXPECT_EQ(at("12:00:01"), "2026-01-01T12:00:01.000Z");
   EXPECT_EQ(at("23:30"), "2026-01-01T23:30:00.000Z");
 }
 
-TEST_F(PastTimes, WithADate_AreLocal_UnlessTheySayOtherwise) {
+TEST_F(PastTimes, WithADate_AreLocal_UnlessTheyHaveAZone) {
   set_zone("CET-1");
   EXPECT_EQ(at("2026-01-02"), "2026-01-01T23:00:00.000Z");
   EXPECT_EQ(at("2026-01-02 10:30"), "2026-01-02T09:30:00.000Z");
@@ -49,12 +48,12 @@ TEST_F(PastTimes, WithADate_AreLocal_UnlessTheySayOtherwise) {
   EXPECT_EQ(at("12:30"), "2026-01-02T11:30:00.000Z");
 }
 
-// What history prints is a time to read at.
-TEST_F(PastTimes, AreReadBackAsTheyArePrinted) {
+// The times that `history` prints must be valid for `get --at`.
+TEST_F(PastTimes, RoundTrip) {
   EXPECT_EQ(at(utc_time(kNow - 123)), utc_time(kNow - 123));
 }
 
-TEST_F(PastTimes, ThatMakeNoSense_AreRefused) {
+TEST_F(PastTimes, AreRefused_WhenInvalid) {
   for (const char* text : {"", "x", "10", "25:00", "12:61", "2026-02-30", "2026-01-02 10:30 x",
                            "2026-01-02T10:30:05.Z", "2062-01-02", "yesterday"}) {
     EXPECT_EQ(at(text), "error") << text;

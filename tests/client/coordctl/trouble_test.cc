@@ -1,5 +1,4 @@
-// What health, status, leader show and member list say of a cluster of which a part is missing,
-// whichever member is asked.
+// health, status, leader show and member list on a degraded cluster, through any member.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -11,9 +10,9 @@ namespace {
 
 using ::testing::HasSubstr;
 
-class CoordctlInTrouble : public ::testing::Test {
+class DegradedCluster : public ::testing::Test {
  protected:
-  CoordctlInTrouble()
+  DegradedCluster()
       : network_({cluster_.peer_port(0), cluster_.peer_port(1), cluster_.peer_port(2)},
                  [this](int member) { return cluster_.process(member).pid(); }) {
     for (int member = 0; member < 3; ++member) {
@@ -27,11 +26,12 @@ class CoordctlInTrouble : public ::testing::Test {
     arguments.insert(arguments.begin(), {"--endpoints", cluster_.endpoint(member)});
     return cluster_.ctl(std::move(arguments));
   }
-  // Until the leader has noticed.
+  // Waits until the leader has noticed.
   bool eventually_missing(const std::string& name) {
     return eventually([&] {
       return cluster_.ctl({"health"}).err ==
-             "coordctl: serves; " + name + " is unreachable: one more failure stops the cluster\n";
+             "coordctl: degraded: " + name +
+                 " is unreachable: one more failure stops the cluster\n";
     });
   }
 
@@ -39,7 +39,7 @@ class CoordctlInTrouble : public ::testing::Test {
   PeerNetwork network_;
 };
 
-TEST_F(CoordctlInTrouble, MemberThatIsDown_IsNamed_AndTheClusterServes) {
+TEST_F(DegradedCluster, Health_NamesTheDownMember_AndSucceeds) {
   EXPECT_EQ(cluster_.ctl({"health"}).err, "");
   EXPECT_EQ(cluster_.ctl({"health", "--strict"}).exit_code, 0);
   cluster_.kill(2);
@@ -55,16 +55,16 @@ TEST_F(CoordctlInTrouble, MemberThatIsDown_IsNamed_AndTheClusterServes) {
   EXPECT_THAT(cluster_.ctl({"status"}).err, HasSubstr("n3 is unreachable"));
 }
 
-TEST_F(CoordctlInTrouble, MemberThatIsCutOff_DoesNotSpeakForTheCluster) {
+TEST_F(DegradedCluster, IsolatedEndpoint_StillYieldsTheLeadersView) {
   const int cut_off = (cluster_.leader() + 1) % 3;
-  // Clients that are given this member alone learn from it where the others are.
+  // A client that has only this endpoint gets the other addresses from it.
   ASSERT_TRUE(eventually([&] {
     const std::string members = ask(cut_off, {"-o", "json", "member", "list"}).out;
     return !members.empty() && members.find("\"endpoint\":\"\"") == std::string::npos;
   }));
   network_.isolate({cut_off});
   ASSERT_TRUE(eventually_missing(cluster_.name(cut_off)));
-  // It has noticed, too, and knows of no leader.
+  // Wait until the isolated member has noticed too, and knows of no leader.
   ASSERT_TRUE(eventually([&] {
     for (const std::string& line : lines(cluster_.ctl({"-o", "json", "status"}).out)) {
       if (json_field(line, "name") == cluster_.name(cut_off))
@@ -85,7 +85,7 @@ TEST_F(CoordctlInTrouble, MemberThatIsCutOff_DoesNotSpeakForTheCluster) {
   }
 }
 
-TEST_F(CoordctlInTrouble, WithoutAMajority_NothingIsHealthy) {
+TEST_F(DegradedCluster, Health_Fails_WithoutAMajority) {
   const int alone = cluster_.leader();
   for (int member = 0; member < 3; ++member) {
     if (member != alone) cluster_.kill(member);
@@ -93,7 +93,7 @@ TEST_F(CoordctlInTrouble, WithoutAMajority_NothingIsHealthy) {
   ASSERT_TRUE(eventually([&] {
     return cluster_.ctl({"--timeout", "1s", "health"}).exit_code == 7;
   }));
-  EXPECT_THAT(cluster_.ctl({"--timeout", "1s", "status"}).err, HasSubstr("does not serve"));
+  EXPECT_THAT(cluster_.ctl({"--timeout", "1s", "status"}).err, HasSubstr("is unavailable"));
   EXPECT_EQ(cluster_.ctl({"--timeout", "1s", "leader", "show"}).exit_code, 7);
 }
 

@@ -11,7 +11,7 @@ std::string error_of(std::string_view text) {
   return parsed ? "" : parsed.error().message;
 }
 
-TEST(TxnText, EveryCondition_IsUnderstood) {
+TEST(TxnText, EveryCondition_IsParsed) {
   const Result<TxnText> parsed = parse_txn(
       "if\n"
       "  value config = \"old text\"   # as it was\n"
@@ -38,7 +38,7 @@ TEST(TxnText, EveryCondition_IsUnderstood) {
   EXPECT_EQ(parsed->conditions[5], "exists a");
 }
 
-TEST(TxnText, EveryOperation_IsUnderstood) {
+TEST(TxnText, EveryOperation_IsParsed) {
   const Result<TxnText> parsed = parse_txn(
       "then\n"
       "put k \"a \\\"b\\\" \\x00\" lease 7\n"
@@ -79,11 +79,12 @@ TEST(TxnText, WordThatNeedsQuotes_IsShownWithThem) {
   EXPECT_THAT(error_of("then\nput k '{\"x\": 1}'\n"), HasSubstr(R"(write "{\"x\": 1}")"));
   EXPECT_THAT(
       error_of("then\nput k 'two words'\n"),
-      HasSubstr("it should read: put KEY VALUE [lease ID]; single quotes are text here: did "
-                "you mean \"two words\"?"));
+      HasSubstr(
+          "expected put KEY VALUE [lease ID]; single quotes are ordinary characters here: did "
+          "you mean \"two words\"?"));
 }
 
-TEST(TxnText, SingleQuotes_AreText_WithANote) {
+TEST(TxnText, SingleQuotes_AreLiteral_WithAWarning) {
   const Result<TxnText> parsed = parse_txn("then\nput a 'b'\nput c don't\nput d \"'e'\"\n");
   ASSERT_TRUE(parsed.ok()) << parsed.error().message;
   EXPECT_EQ(std::get<TxnOperation::Put>(parsed->txn.then_operations()[0].what).value, "'b'");
@@ -91,21 +92,21 @@ TEST(TxnText, SingleQuotes_AreText_WithANote) {
   EXPECT_THAT(parsed->notes[0], ::testing::HasSubstr("line 2"));
 }
 
-TEST(TxnText, WhatIsWrong_IsToldWithItsLine) {
+TEST(TxnText, SyntaxError_NamesItsLine) {
   using ::testing::HasSubstr;
   EXPECT_THAT(error_of(""), HasSubstr("no transaction"));
   EXPECT_THAT(error_of("put k v\n"), HasSubstr("line 1: the first line"));
-  EXPECT_THAT(error_of("then\nput k\n"), HasSubstr("line 2: it should read: put KEY VALUE"));
-  EXPECT_THAT(error_of("then\nfly k\n"), HasSubstr("'fly' is no operation"));
+  EXPECT_THAT(error_of("then\nput k\n"), HasSubstr("line 2: expected put KEY VALUE"));
+  EXPECT_THAT(error_of("then\nfly k\n"), HasSubstr("'fly' is not an operation"));
   EXPECT_THAT(error_of("if\nvalue k ~ x\n"), HasSubstr("'~' is not one of"));
   EXPECT_THAT(error_of("if\nversion k = x\n"), HasSubstr("'x' is not a number"));
   EXPECT_THAT(error_of("if\nversion k = -1\n"), HasSubstr("not a number"));
   EXPECT_THAT(error_of("then\nput k \"v\n"), HasSubstr("a quote is not closed"));
   EXPECT_THAT(error_of("then\nput k v\"w\n"), HasSubstr("a quote can only begin a word"));
-  EXPECT_THAT(error_of("then\nput k \"\\q\"\n"), HasSubstr("is no escape"));
+  EXPECT_THAT(error_of("then\nput k \"\\q\"\n"), HasSubstr("is not a valid escape"));
   EXPECT_THAT(error_of("else\nthen\n"), HasSubstr("in that order"));
   EXPECT_THAT(error_of("if\nif\n"), HasSubstr("in that order"));
-  EXPECT_THAT(error_of("then put k v\n"), HasSubstr("'then' stands on a line of its own"));
+  EXPECT_THAT(error_of("then put k v\n"), HasSubstr("'then' must be on a line of its own"));
 }
 
 }  // namespace

@@ -164,10 +164,10 @@ void ArgumentSorter::check_texts() const {
     if (!texts_[i].dashed) continue;
     // Accept a leading dash only in a VALUE, and only if the word does not resemble a known flag.
     const bool value = texts_.size() <= taken.size() && taken[i]->get_name(true) == "VALUE";
-    if (!value || !meant_flag(*command_, flag_name(texts_[i].word)).empty())
+    if (!value || !suggest_flag(*command_, flag_name(texts_[i].word)).empty())
       refuse_flag(texts_[i].word);
   }
-  if (texts_.size() > taken.size()) refuse_surplus();
+  if (texts_.size() > taken.size()) refuse_extra_arguments();
   const CLI::Option* const missing = texts_.size() < taken.size() ? taken[texts_.size()] : nullptr;
   if (missing != nullptr && missing->get_required() && missing->get_name(true) == "VALUE") {
     refuse("VALUE is required; - reads it from standard input");
@@ -191,7 +191,7 @@ bool ArgumentSorter::runs_program() const {
 }
 
 void ArgumentSorter::refuse_command(const std::string& name) const {
-  const std::string meant = meant_command(*command_, name);
+  const std::string meant = suggest_command(*command_, name);
   const std::string others = fmt::format("{}", fmt::join(names_of_commands(*command_), ", "));
   refuse(fmt::format(
       "{} has no command {}: {}", command_->get_name(), brief(name),
@@ -200,7 +200,7 @@ void ArgumentSorter::refuse_command(const std::string& name) const {
 
 void ArgumentSorter::refuse_flag(const std::string& word) const {
   const std::string name = flag_name(word);
-  const std::string meant = meant_flag(*command_, name);
+  const std::string meant = suggest_flag(*command_, name);
   std::string message = fmt::format("{} has no flag {}", command_->get_name(), brief(name));
   if (!meant.empty()) message += fmt::format(": did you mean {}?", meant);
   const std::size_t taken = positionals().size();
@@ -230,7 +230,7 @@ std::string ArgumentSorter::example(const std::string& dashes, std::size_t apart
   return apart < texts_.size() ? line + ' ' + shell_word(joined) : line;
 }
 
-void ArgumentSorter::refuse_surplus() const {
+void ArgumentSorter::refuse_extra_arguments() const {
   const std::vector<const CLI::Option*> taken = positionals();
   Words names;
   for (const CLI::Option* each : taken) names.push_back(each->get_name(true));
@@ -241,7 +241,7 @@ void ArgumentSorter::refuse_surplus() const {
   std::string message =
       fmt::format("unexpected {}: {} takes {}", fmt::join(surplus, " "), command_->get_name(),
                   names.empty() ? "no arguments" : fmt::format("{}", fmt::join(names, " ")));
-  const std::string advice = advice_on_surplus(*command_);
+  const std::string advice = extra_arguments_advice(*command_);
   if (!advice.empty()) {
     message += "; " + advice;
   } else if (!names.empty() && names.back() == "KEY") {

@@ -50,7 +50,7 @@ class ArgumentSorter final {
   bool runs_program() const;
   [[noreturn]] void refuse_command(const std::string& name) const;
   [[noreturn]] void refuse_flag(const std::string& word) const;
-  [[noreturn]] void refuse_surplus() const;
+  [[noreturn]] void refuse_extra_arguments() const;
   std::string example(const std::string& dashes, std::size_t apart) const;
 
   CLI::App* const root_;

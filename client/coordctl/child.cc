@@ -62,9 +62,9 @@ std::vector<std::string> environment_with(
 }
 
 // The forked child. It calls exec() only after start(), and exits if this process dies before that.
-class NewProcess {
+class ForkedChild {
  public:
-  static Result<NewProcess> make(const Interrupts& interrupts, const ChildOptions& options) {
+  static Result<ForkedChild> make(const SignalWaiter& signals, const ChildOptions& options) {
     ExecStrings command(options.command);
     ExecStrings environment(environment_with(options.environment));
     std::array<int, 2> channel{};
@@ -75,7 +75,7 @@ class NewProcess {
     const pid_t pid = ::fork();
     if (pid == 0) {
       ::close(channel[0]);
-      become(interrupts, channel[1], command.get(), environment.get());
+      exec_command(signals, channel[1], command.get(), environment.get());
     }
     const int error = errno;
     ::close(channel[1]);
@@ -84,7 +84,7 @@ class NewProcess {
       return make_error(ErrorCode::kInternal, "cannot start a process: {}", std::strerror(error));
     }
     ::setpgid(pid, pid);  // the child does this too: either may run first
-    return NewProcess(pid, channel[0]);
+    return ForkedChild(pid, channel[0]);
   }
 
   pid_t pid() const { return pid_; }
@@ -105,17 +105,17 @@ class NewProcess {
   }
 
  private:
-  NewProcess(pid_t pid, int channel) : pid_(pid), channel_(channel) {}
+  ForkedChild(pid_t pid, int channel) : pid_(pid), channel_(channel) {}
 
   // Runs in the child, between fork() and exec(): nothing here may allocate or lock.
-  [[noreturn]] static void become(const Interrupts& interrupts, int channel, char** command,
-                                  char** environment) {
+  [[noreturn]] static void exec_command(const SignalWaiter& signals, int channel, char** command,
+                                        char** environment) {
     ::setpgid(0, 0);
     // A fallback in case the watchdog is killed together with coordctl.
     ::prctl(PR_SET_PDEATHSIG, SIGTERM);
     char go = 0;
     if (::read(channel, &go, sizeof(go)) != sizeof(go)) ::_exit(128 + SIGTERM);
-    interrupts.restore();
+    signals.restore();
     ::execvpe(command[0], command, environment);
     const int error = errno;
     [[maybe_unused]] const auto size = ::write(channel, &error, sizeof(error));
@@ -170,8 +170,8 @@ class TerminalLoan {
 // Supervises the running command and any processes that it leaves in its group.
 class RunningChild {
  public:
-  RunningChild(Interrupts& interrupts, const ChildOptions& options, NewProcess process)
-      : interrupts_(interrupts),
+  RunningChild(SignalWaiter& signals, const ChildOptions& options, ForkedChild process)
+      : signals_(signals),
         options_(options),
         process_(process),
         pid_(process.pid()),
@@ -179,25 +179,25 @@ class RunningChild {
 
   Result<ChildResult> run() {
     // The watchdog must exist before the command runs.
-    if (const Status watched = watch(); !watched) {
+    if (const Status watched = update_watchdog(); !watched) {
       process_.abandon();
       return watched.error();
     }
     ChildResult result;
     if (const int error = process_.start(); error != 0) result.failure = std::strerror(error);
-    const std::stop_callback on_loss(options_.lost, [this] { interrupts_.wake(); });
+    const std::stop_callback on_loss(options_.lost, [this] { signals_.wake(); });
     while (true) {
       const int stopped_by = reap();
-      if (exit_code_ && !must_end_leftovers()) break;
+      if (exit_code_ && !must_wait_for_leftovers()) break;
       // If a dead watchdog cannot be replaced now, the next iteration retries.
-      (void)watch();
-      if (asks_to_stop(stopped_by)) on_stop(stopped_by);
-      tell_what_goes_on();
-      pass_on(interrupts_.wait(pause()));
+      (void)update_watchdog();
+      if (is_stop_signal(stopped_by)) on_stop(stopped_by);
+      warn_if_unkillable();
+      forward_signal(signals_.wait(poll_timeout()));
     }
     result.exit_code = *exit_code_;
-    result.signal = asked_to_end_by_;
-    result.lost = options_.lost.stop_requested() || watchdog_->has_ended_group();
+    result.signal = termination_signal_;
+    result.lost = options_.lost.stop_requested() || watchdog_->has_terminated_group();
     return result;
   }
 
@@ -214,7 +214,7 @@ class RunningChild {
         stopped_by = WSTOPSIG(status);
       } else {
         exit_code_ = WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status);
-        ended_ = Clock::now();
+        exited_at_ = Clock::now();
       }
     }
     return stopped_by;
@@ -224,20 +224,21 @@ class RunningChild {
 
   // A command that exits by itself may leave a daemon behind on purpose. But a group that was
   // signalled to terminate must be empty before anyone else can acquire the lock.
-  bool must_end_leftovers() {
+  bool must_wait_for_leftovers() {
     if (!group_exists()) return false;
-    if (asked_to_end_by_ == 0 && !options_.lost.stop_requested() && !watchdog_->has_ended_group()) {
-      if (options_.tell) {
-        options_.tell("the command has exited, but processes that it started are still running");
+    if (termination_signal_ == 0 && !options_.lost.stop_requested() &&
+        !watchdog_->has_terminated_group()) {
+      if (options_.warn) {
+        options_.warn("the command has exited, but processes that it started are still running");
       }
       return false;
     }
-    if (Clock::now() - ended_ >= options_.grace) ::kill(-pid_, SIGKILL);
+    if (Clock::now() - exited_at_ >= options_.grace) ::kill(-pid_, SIGKILL);
     return true;
   }
 
   // Sends the current deadlines to the watchdog; starts a watchdog if none is running.
-  Status watch() {
+  Status update_watchdog() {
     if (watchdog_ != nullptr && watchdog_->set(schedule())) return {};
     auto watchdog = Watchdog::start(pid_, schedule(), options_.grace);
     if (!watchdog) return watchdog.error();
@@ -257,11 +258,11 @@ class RunningChild {
   }
 
   // How long to wait for a signal before checking again.
-  std::optional<milliseconds> pause() const {
+  std::optional<milliseconds> poll_timeout() const {
     // A group member that is not our child (and may never become one) exits without a SIGCHLD to
     // us, so poll.
-    constexpr milliseconds kLookAtGroup{100};
-    if (exit_code_) return kLookAtGroup;
+    constexpr milliseconds kGroupPollInterval{100};
+    if (exit_code_) return kGroupPollInterval;
     if (!options_.remaining) return std::nullopt;
     return std::max(options_.notice / 2, milliseconds(20));
   }
@@ -276,14 +277,14 @@ class RunningChild {
     // The shell only waits for coordctl, so stop too. When the shell continues coordctl, the
     // SIGCONT is forwarded to the command.
     const bool lent = terminal_.take_back();
-    interrupts_.stop_process();
+    signals_.stop_process();
     if (lent) terminal_.lend();
     // In an orphaned process group, stop_process() does nothing and no SIGCONT will arrive.
     if (signal == SIGTSTP) ::kill(-pid_, SIGCONT);
   }
 
-  void pass_on(int signal) {
-    if (asks_to_end(signal)) asked_to_end_by_ = signal;
+  void forward_signal(int signal) {
+    if (is_termination_signal(signal)) termination_signal_ = signal;
     switch (signal) {
       case 0:
         return;
@@ -306,34 +307,34 @@ class RunningChild {
     }
   }
 
-  void tell_what_goes_on() {
-    if (!options_.tell || told_) return;
-    if (watchdog_->has_ended_group() && ::kill(-pid_, 0) != 0 && errno == EPERM) {
-      told_ = true;
-      options_.tell("cannot terminate the command: it runs as another user");
+  void warn_if_unkillable() {
+    if (!options_.warn || warned_) return;
+    if (watchdog_->has_terminated_group() && ::kill(-pid_, 0) != 0 && errno == EPERM) {
+      warned_ = true;
+      options_.warn("cannot terminate the command: it runs as another user");
     }
   }
 
-  Interrupts& interrupts_;
+  SignalWaiter& signals_;
   const ChildOptions& options_;
-  NewProcess process_;
+  ForkedChild process_;
   const pid_t pid_;  // also the process group ID
   TerminalLoan terminal_;
   std::unique_ptr<Watchdog> watchdog_;
   std::optional<int> exit_code_;
-  Clock::time_point ended_;  // when the command exited
-  int asked_to_end_by_ = 0;
-  bool told_ = false;
+  Clock::time_point exited_at_;  // when the command exited
+  int termination_signal_ = 0;
+  bool warned_ = false;
 };
 
 }  // namespace
 
-Result<ChildResult> run_child(Interrupts& interrupts, const ChildOptions& options) {
+Result<ChildResult> run_child(SignalWaiter& signals, const ChildOptions& options) {
   // Adopt the command's orphans: unless they are reaped, its group never becomes empty.
   ::prctl(PR_SET_CHILD_SUBREAPER, 1);
-  Result<NewProcess> process = NewProcess::make(interrupts, options);
+  Result<ForkedChild> process = ForkedChild::make(signals, options);
   if (!process) return process.error();
-  return RunningChild(interrupts, options, *process).run();
+  return RunningChild(signals, options, *process).run();
 }
 
 }  // namespace coord::ctl

@@ -27,7 +27,7 @@ struct ChildOptions {
   std::function<milliseconds()> remaining = {};
   milliseconds notice{0};
   // Receives warnings about processes that keep running when they should not. Optional.
-  std::function<void(std::string_view)> tell = {};
+  std::function<void(std::string_view)> warn = {};
 };
 
 struct ChildResult {
@@ -46,7 +46,7 @@ struct ChildResult {
 //
 // Signals: SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGCONT and the three job-control stop signals are
 // forwarded to the group, as a terminal would send them; all others only to the command.
-// `interrupts` must catch all signals (Signals::kAll). Signals that were ignored at startup are
+// `signals` must catch all signals (Signals::kAll). Signals that were ignored at startup are
 // ignored by the command too.
 //
 // Terminal: if this process is in the foreground, the command gets the terminal when it first uses
@@ -56,6 +56,6 @@ struct ChildResult {
 // The group gets SIGTERM, and later SIGKILL, when `lost` is requested, when `remaining` runs out,
 // or when this process is killed. Reaps every child of this process, assuming that all belong to
 // the command.
-Result<ChildResult> run_child(Interrupts& interrupts, const ChildOptions& options);
+Result<ChildResult> run_child(SignalWaiter& signals, const ChildOptions& options);
 
 }  // namespace coord::ctl

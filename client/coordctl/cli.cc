@@ -30,14 +30,16 @@ void add_cluster(CLI::App& app, Action& action) {
       ->callback([&action] { action = status; });
   CLI::App& check =
       *app.add_subcommand("health", "Check that the cluster is available; exit code 7 if not");
-  check.add_flag("--strict", arguments_of<HealthArguments>(check, action, health)->strict,
+  check.add_flag("--strict", bind_arguments<HealthArguments>(check, action, health)->strict,
                  "Exit code 7 also if a voter is unreachable or a disk is nearly full");
   CLI::App& command = *app.add_subcommand("compact", "Discard the history before a revision");
   auto revision = std::make_shared<Revision>();
   command
       .add_option_function<std::string>(
           "REV",
-          [revision](const std::string& text) { *revision = Revision(number_of("REV", text, 1)); },
+          [revision](const std::string& text) {
+            *revision = Revision(parse_option_number("REV", text, 1));
+          },
           "The oldest revision that stays available to reads and watches")
       ->required()
       ->type_name("N");
@@ -94,8 +96,8 @@ bool wants_json(const std::vector<std::string>& words) {
 }
 
 // If the rejected value came from the environment, names the variable instead of the flag.
-std::string naming_variable(const CLI::App& app, std::string message,
-                            const std::vector<std::string>& words) {
+std::string attribute_to_variable(const CLI::App& app, std::string message,
+                                  const std::vector<std::string>& words) {
   for (const CLI::Option* option : app.get_options()) {
     const std::string name = option->get_name();
     if (option->get_envname().empty() || message.rfind(name + ": ", 0) != 0) continue;
@@ -118,7 +120,7 @@ int print_help(const CLI::App& command) {
 }
 
 // Otherwise a misspelled variable would be ignored silently, and the wrong cluster contacted.
-void warn_of_variables(const CLI::App& app, const Printer& out) {
+void warn_about_unknown_variables(const CLI::App& app, const Printer& out) {
   constexpr std::string_view kPrefix = "COORDCTL_";
   std::vector<std::string> known;
   for (const CLI::Option* option : app.get_options()) {
@@ -141,7 +143,7 @@ void warn_of_variables(const CLI::App& app, const Printer& out) {
 
 void add_commands(CLI::App& app, Action& action, const Globals& globals) {
   add_keys(app, action);
-  add_holds(app, action, globals);
+  add_locks(app, action, globals);
   add_cluster(app, action);
   add_member(app, action);
   add_leader(app, action);
@@ -172,10 +174,10 @@ int run_command_line(int argc, const char* const* argv) {
     globals.program = sorter.program();
     app.parse(std::vector<std::string>(words.rbegin(), words.rend()));
   } catch (const CLI::ParseError& error) {
-    return usage_error(sorter.command(), naming_variable(app, error.what(), words),
+    return usage_error(sorter.command(), attribute_to_variable(app, error.what(), words),
                        wants_json(typed));
   }
-  warn_of_variables(app, Printer(globals.json));
+  warn_about_unknown_variables(app, Printer(globals.json));
   for (const std::string& note : sorter.notes()) Printer(globals.json).note(note);
   Context context(std::move(globals));
   ExitCode code = action(context);

@@ -26,18 +26,18 @@ void add_lease(CLI::App& app, Action& action) {
   lease.fallthrough();
 
   CLI::App& grant = *lease.add_subcommand("grant", "Create a lease and print its ID");
-  add_duration(grant, "TTL", *argument_of<milliseconds>(grant, action, lease_grant),
+  add_duration(grant, "TTL", *bind_argument<milliseconds>(grant, action, lease_grant),
                "Time to live after the last renewal, e.g. 10s")
       ->required();
   CLI::App& revoke = *lease.add_subcommand("revoke", "Revoke a lease and delete its keys");
-  add_lease_id(revoke, *argument_of<LeaseId>(revoke, action, lease_revoke));
+  add_lease_id(revoke, *bind_argument<LeaseId>(revoke, action, lease_revoke));
   CLI::App& keepalive =
       *lease.add_subcommand("keepalive", "Keep renewing a lease until interrupted");
-  auto keepalive_arguments = arguments_of<KeepaliveArguments>(keepalive, action, lease_keepalive);
+  auto keepalive_arguments = bind_arguments<KeepaliveArguments>(keepalive, action, lease_keepalive);
   add_lease_id(keepalive, keepalive_arguments->id);
   keepalive.add_flag("--once", keepalive_arguments->once, "Renew once and exit");
   CLI::App& ttl = *lease.add_subcommand("ttl", "Show the remaining time and the keys of a lease");
-  add_lease_id(ttl, *argument_of<LeaseId>(ttl, action, lease_ttl));
+  add_lease_id(ttl, *bind_argument<LeaseId>(ttl, action, lease_ttl));
   CLI::App& list = *lease.add_subcommand("list", "List all leases");
   list.callback([&action] { action = lease_list; });
   for (CLI::App* command : {&grant, &revoke, &keepalive, &ttl, &list}) command->fallthrough();
@@ -58,21 +58,21 @@ void add_session(CLI::App& app, Action& action) {
 // The flags that lock and elect have in common.
 struct HoldFlags {
   milliseconds wait{0};
-  bool attempt = false;
+  bool no_wait = false;
   bool list = false;
   std::string show;
-  std::string broken;
+  std::string to_break;
   CLI::Option* wait_option = nullptr;
 
-  bool looks() const { return list || !show.empty() || !broken.empty(); }
-  std::optional<milliseconds> patience() const {
-    if (attempt) return milliseconds(0);
+  bool inspects() const { return list || !show.empty() || !to_break.empty(); }
+  std::optional<milliseconds> wait_limit() const {
+    if (no_wait) return milliseconds(0);
     return wait_option->count() == 0 ? std::nullopt : std::optional(wait);
   }
-  ExitCode look(Context& context, bool elections) const {
-    if (list) return holds_list(context, elections);
-    if (!show.empty()) return holds_show(context, {.name = show, .election = elections});
-    return holds_break(context, {.name = broken, .election = elections});
+  ExitCode inspect(Context& context, bool elections) const {
+    if (list) return lock_list(context, elections);
+    if (!show.empty()) return lock_show(context, {.name = show, .election = elections});
+    return lock_break(context, {.name = to_break, .election = elections});
   }
 };
 
@@ -81,7 +81,7 @@ void add_hold_flags(CLI::App& command, HoldFlags& flags, std::vector<CLI::Option
                     bool elections) {
   flags.wait_option = add_duration(command, "--wait", flags.wait,
                                    "Give up after this time; default: wait indefinitely");
-  command.add_flag("--try", flags.attempt, "Fail instead of waiting")->excludes(flags.wait_option);
+  command.add_flag("--try", flags.no_wait, "Fail instead of waiting")->excludes(flags.wait_option);
   const std::string what = elections ? "election" : "lock";
   others.push_back(command.add_flag(
       "--list", flags.list,
@@ -89,7 +89,7 @@ void add_hold_flags(CLI::App& command, HoldFlags& flags, std::vector<CLI::Option
   others.push_back(
       command.add_option("--show", flags.show, "Show the holders and waiters of the " + what));
   others.back()->type_name("NAME");
-  others.push_back(command.add_option("--break", flags.broken,
+  others.push_back(command.add_option("--break", flags.to_break,
                                       "Force-release the " + what + "; the next waiter gets it"));
   others.back()->type_name("NAME");
   for (std::size_t i = 0; i < others.size(); ++i) {
@@ -134,13 +134,13 @@ void add_lock(CLI::App& app, Action& action, const Globals& globals) {
       "  coordctl lock --show backups");
   command.callback([&action, &globals, line, name] {
     line->arguments.command = globals.program;
-    if (!line->flags.looks() && name->count() == 0) {
+    if (!line->flags.inspects() && name->count() == 0) {
       throw CLI::RequiredError("NAME (or --list, --show NAME or --break NAME)");
     }
-    line->arguments.wait = line->flags.patience();
+    line->arguments.wait = line->flags.wait_limit();
     action = [line](Context& context) {
-      return line->flags.looks() ? line->flags.look(context, false)
-                                 : lock(context, line->arguments);
+      return line->flags.inspects() ? line->flags.inspect(context, false)
+                                    : lock(context, line->arguments);
     };
   });
 }
@@ -153,7 +153,7 @@ struct ElectLine {
 };
 
 ExitCode run_elect_line(Context& context, const ElectLine& line) {
-  if (line.flags.looks()) return line.flags.look(context, true);
+  if (line.flags.inspects()) return line.flags.inspect(context, true);
   if (!line.leader.empty()) return elect_leader(context, line.leader);
   if (!line.observe.name.empty()) return elect_observe(context, line.observe);
   return elect(context, line.arguments);
@@ -195,20 +195,21 @@ void add_elect(CLI::App& app, Action& action, const Globals& globals) {
   command.callback([&action, &globals, line, name, value] {
     ElectArguments& arguments = line->arguments;
     arguments.command = globals.program;
-    const bool looks = line->flags.looks() || !line->leader.empty() || !line->observe.name.empty();
-    if (!looks && (name->count() == 0 || (value->count() == 0 && arguments.command.empty()))) {
+    const bool inspects =
+        line->flags.inspects() || !line->leader.empty() || !line->observe.name.empty();
+    if (!inspects && (name->count() == 0 || (value->count() == 0 && arguments.command.empty()))) {
       throw CLI::RequiredError(
           "NAME VALUE, or NAME -- COMMAND (or --list, --leader NAME, --observe NAME, ...)");
     }
     if (value->count() == 0) arguments.value = host_name();
-    arguments.wait = line->flags.patience();
+    arguments.wait = line->flags.wait_limit();
     action = [line](Context& context) { return run_elect_line(context, *line); };
   });
 }
 
 }  // namespace
 
-void add_holds(CLI::App& app, Action& action, const Globals& globals) {
+void add_locks(CLI::App& app, Action& action, const Globals& globals) {
   add_lease(app, action);
   add_session(app, action);
   add_lock(app, action, globals);

@@ -39,7 +39,7 @@ Guard read_guard(const std::string& text) {
       given ? text.substr(first + 1, last - first - 1) : variable_of_holder(election, "NAME");
   const std::string token = given ? text.substr(last + 1) : variable_of_holder(election, "TOKEN");
   return {.lock = {.name = name, .election = election},
-          .token = LockToken(number_of("--guard", token, 1))};
+          .token = LockToken(parse_option_number("--guard", token, 1))};
 }
 
 void add_guard(CLI::App& command, Guard& target) {
@@ -57,7 +57,7 @@ std::uint64_t now_ms() {
 
 void add_put(CLI::App& app, Action& action) {
   CLI::App& command = *app.add_subcommand("put", "Set the value of a key");
-  auto arguments = arguments_of<PutArguments>(command, action, put);
+  auto arguments = bind_arguments<PutArguments>(command, action, put);
   command.add_option("KEY", arguments->key)->required();
   command.add_option("VALUE", arguments->value, "The value; - reads it from standard input")
       ->required();
@@ -77,7 +77,7 @@ void add_put(CLI::App& app, Action& action) {
 
 void add_get(CLI::App& app, Action& action) {
   CLI::App& command = *app.add_subcommand("get", "Read a key, or all keys with a prefix");
-  auto arguments = arguments_of<GetArguments>(command, action, get);
+  auto arguments = bind_arguments<GetArguments>(command, action, get);
   command.add_option("KEY", arguments->key, "The key, or the prefix")->required();
   auto* prefix = command.add_flag("--prefix", arguments->prefix, "Every key that starts with KEY");
   add_number(
@@ -120,7 +120,7 @@ void add_get(CLI::App& app, Action& action) {
 
 void add_history(CLI::App& app, Action& action) {
   CLI::App& command = *app.add_subcommand("history", "Print the changes of a key, newest first");
-  auto arguments = arguments_of<HistoryArguments>(command, action, history);
+  auto arguments = bind_arguments<HistoryArguments>(command, action, history);
   command.add_option("KEY", arguments->key, "The key")->required();
   add_number(
       command, "--limit", 0, [arguments](std::uint64_t limit) { arguments->limit = limit; },
@@ -134,7 +134,7 @@ void add_history(CLI::App& app, Action& action) {
 
 void add_del(CLI::App& app, Action& action) {
   CLI::App& command = *app.add_subcommand("del", "Delete a key, or all keys with a prefix");
-  auto arguments = arguments_of<DeleteArguments>(command, action, del);
+  auto arguments = bind_arguments<DeleteArguments>(command, action, del);
   command.add_option("KEY", arguments->key, "The key, or the prefix")->required();
   command.add_flag("--prefix", arguments->prefix, "Every key that starts with KEY");
   command.add_flag("--dry-run", arguments->dry_run, "Only print how many keys would be deleted");
@@ -147,7 +147,7 @@ void add_del(CLI::App& app, Action& action) {
 void add_cas(CLI::App& app, Action& action) {
   CLI::App& command =
       *app.add_subcommand("cas", "Compare and swap: set a key if it is in the expected state");
-  auto arguments = arguments_of<CasArguments>(command, action, cas);
+  auto arguments = bind_arguments<CasArguments>(command, action, cas);
   command.add_option("KEY", arguments->key)->required();
   command.add_option("--set", arguments->value, "The new value; - reads it from standard input")
       ->required();
@@ -174,13 +174,13 @@ void add_cas(CLI::App& app, Action& action) {
 void add_txn(CLI::App& app, Action& action) {
   CLI::App& command =
       *app.add_subcommand("txn", "Run several operations atomically, with conditions");
-  add_guard(command, arguments_of<TxnArguments>(command, action, txn)->guard);
+  add_guard(command, bind_arguments<TxnArguments>(command, action, txn)->guard);
   command.footer(kTxnHelp);
 }
 
 void add_watch(CLI::App& app, Action& action) {
   CLI::App& command = *app.add_subcommand("watch", "Print every change of a key or a prefix");
-  auto arguments = arguments_of<WatchArguments>(command, action, watch);
+  auto arguments = bind_arguments<WatchArguments>(command, action, watch);
   command.add_option("KEY", arguments->key, "The key, or the prefix")->required();
   command.add_flag("--prefix", arguments->prefix, "Every key that starts with KEY");
   add_program(command, "After --: a command to run for each change, instead of printing it");

@@ -18,7 +18,7 @@ void add_peer(CLI::App& command, std::string& address, const std::string& help) 
 
 void add_add(CLI::App& member, Action& action) {
   CLI::App& command = *member.add_subcommand("add", "Add a coordd that was started with --join");
-  auto arguments = arguments_of<MemberAddArguments>(command, action, member_add);
+  auto arguments = bind_arguments<MemberAddArguments>(command, action, member_add);
   add_name(command, arguments->name, "The new member's --name");
   add_peer(command, arguments->peer, "The new member's peer address");
   command.add_flag("--learner", arguments->learner,
@@ -35,7 +35,7 @@ void add_add(CLI::App& member, Action& action) {
 
 void add_remove(CLI::App& member, Action& action) {
   CLI::App& command = *member.add_subcommand("remove", "Remove a member permanently");
-  auto arguments = arguments_of<MemberRemoveArguments>(command, action, member_remove);
+  auto arguments = bind_arguments<MemberRemoveArguments>(command, action, member_remove);
   add_name(command, arguments->name, "The member");
   command.add_flag("--yes", arguments->yes, "On a terminal: do not ask for confirmation");
   command.footer(
@@ -45,13 +45,13 @@ void add_remove(CLI::App& member, Action& action) {
 
 void add_promote(CLI::App& member, Action& action) {
   CLI::App& command = *member.add_subcommand("promote", "Promote a learner to voter");
-  add_name(command, *argument_of<std::string>(command, action, member_promote), "The learner");
+  add_name(command, *bind_argument<std::string>(command, action, member_promote), "The learner");
 }
 
 void add_replace(CLI::App& member, Action& action) {
   CLI::App& command =
       *member.add_subcommand("replace", "Replace a member with a new one in a single step");
-  auto arguments = arguments_of<MemberReplaceArguments>(command, action, member_replace);
+  auto arguments = bind_arguments<MemberReplaceArguments>(command, action, member_replace);
   command.add_option("OLD", arguments->old_name, "The member to remove; it may be down")
       ->required();
   command.add_option("NEW", arguments->new_name, "The new member's --name")->required();
@@ -64,7 +64,7 @@ void add_replace(CLI::App& member, Action& action) {
 
 void add_update(CLI::App& member, Action& action) {
   CLI::App& command = *member.add_subcommand("update", "Change the peer address of a member");
-  auto arguments = arguments_of<MemberUpdateArguments>(command, action, member_update);
+  auto arguments = bind_arguments<MemberUpdateArguments>(command, action, member_update);
   add_name(command, arguments->name, "The member");
   add_peer(command, arguments->peer, "Its new peer address");
 }
@@ -95,7 +95,7 @@ void add_leader(CLI::App& app, Action& action) {
       ->callback([&action] { action = leader_show; });
   CLI::App& transfer = *leader.add_subcommand("transfer", "Transfer leadership to another member");
   transfer
-      .add_option("NAME", *argument_of<std::string>(transfer, action, leader_transfer),
+      .add_option("NAME", *bind_argument<std::string>(transfer, action, leader_transfer),
                   "The new leader; default: the most up-to-date voter")
       // An unset variable in a script must not cause a transfer to an arbitrary member.
       ->check([](const std::string& name) {

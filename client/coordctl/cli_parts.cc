@@ -25,7 +25,8 @@ CLI::Option* add_duration(CLI::App& command, const std::string& name, millisecon
 }
 
 // CLI11's own conversion would read "-1" as the maximum value and "" as no value.
-std::uint64_t number_of(const std::string& name, const std::string& text, std::uint64_t least) {
+std::uint64_t parse_option_number(const std::string& name, const std::string& text,
+                                  std::uint64_t least) {
   const auto number = parse_number<std::uint64_t>(text);
   if (number && *number >= least) return *number;
   throw CLI::ValidationError(
@@ -38,7 +39,7 @@ CLI::Option* add_number(CLI::App& command, const std::string& name, std::uint64_
       .add_option_function<std::string>(
           name,
           [name, least, take = std::move(take)](const std::string& text) {
-            take(number_of(name, text, least));
+            take(parse_option_number(name, text, least));
           },
           help)
       ->type_name("N");

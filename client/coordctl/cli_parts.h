@@ -18,8 +18,8 @@ using Action = std::function<ExitCode(Context&)>;
 // Binds `command` to `run`. Returns the arguments for the options to fill in; they live as long as
 // the parser.
 template <class Arguments>
-std::shared_ptr<Arguments> arguments_of(CLI::App& command, Action& action,
-                                        ExitCode (*run)(Context&, const Arguments&)) {
+std::shared_ptr<Arguments> bind_arguments(CLI::App& command, Action& action,
+                                          ExitCode (*run)(Context&, const Arguments&)) {
   auto arguments = std::make_shared<Arguments>();
   command.callback([&action, run, arguments] {
     action = [run, arguments](Context& context) { return run(context, *arguments); };
@@ -29,8 +29,8 @@ std::shared_ptr<Arguments> arguments_of(CLI::App& command, Action& action,
 
 // The same for a command with a single argument.
 template <class Argument>
-std::shared_ptr<Argument> argument_of(CLI::App& command, Action& action,
-                                      ExitCode (*run)(Context&, Argument)) {
+std::shared_ptr<Argument> bind_argument(CLI::App& command, Action& action,
+                                        ExitCode (*run)(Context&, Argument)) {
   auto argument = std::make_shared<Argument>();
   command.callback([&action, run, argument] {
     action = [run, argument](Context& context) { return run(context, *argument); };
@@ -43,7 +43,8 @@ CLI::Option* add_duration(CLI::App& command, const std::string& name, millisecon
                           const std::string& help);
 
 // Parses `text` as a number. Throws CLI::ValidationError if it is not one, or is below `least`.
-std::uint64_t number_of(const std::string& name, const std::string& text, std::uint64_t least);
+std::uint64_t parse_option_number(const std::string& name, const std::string& text,
+                                  std::uint64_t least);
 
 CLI::Option* add_number(CLI::App& command, const std::string& name, std::uint64_t least,
                         std::function<void(std::uint64_t)> take, const std::string& help);
@@ -64,7 +65,7 @@ CLI::Option* add_count(CLI::App& command, std::uint64_t& target, const std::stri
 // cli_keys.cc: put, get, history, del, cas, txn, watch.
 void add_keys(CLI::App& app, Action& action);
 // cli_locks.cc: lock, elect, lease, session.
-void add_holds(CLI::App& app, Action& action, const Globals& globals);
+void add_locks(CLI::App& app, Action& action, const Globals& globals);
 // cli_members.cc
 void add_member(CLI::App& app, Action& action);
 void add_leader(CLI::App& app, Action& action);

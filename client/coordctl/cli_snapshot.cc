@@ -19,7 +19,7 @@ void add_data_dir(CLI::App& command, std::string& directory, const std::string& 
 void add_save(CLI::App& snapshot, Action& action) {
   CLI::App& command =
       *snapshot.add_subcommand("save", "Save a backup of the cluster's whole state");
-  auto arguments = arguments_of<SnapshotSaveArguments>(command, action, snapshot_save);
+  auto arguments = bind_arguments<SnapshotSaveArguments>(command, action, snapshot_save);
   add_file(command, arguments->file, "The backup file; replaced atomically once complete");
   command.add_flag("--stale", arguments->stale,
                    "Save the contacted member's local state; works without a quorum");
@@ -32,13 +32,14 @@ void add_save(CLI::App& snapshot, Action& action) {
 void add_status(CLI::App& snapshot, Action& action) {
   CLI::App& command = *snapshot.add_subcommand(
       "status", "Verify a backup and print its summary; exit code 1 if it is invalid");
-  add_file(command, *argument_of<std::string>(command, action, snapshot_status), "The backup file");
+  add_file(command, *bind_argument<std::string>(command, action, snapshot_status),
+           "The backup file");
 }
 
 void add_restore(CLI::App& snapshot, Action& action) {
   CLI::App& command = *snapshot.add_subcommand(
       "restore", "Create a data directory for a new cluster from a backup");
-  auto arguments = arguments_of<SnapshotRestoreArguments>(command, action, snapshot_restore);
+  auto arguments = bind_arguments<SnapshotRestoreArguments>(command, action, snapshot_restore);
   add_file(command, arguments->file, "A backup written by snapshot save or snapshot recover");
   add_data_dir(command, arguments->data_dir, "The member's new data directory; must be empty");
   command.add_option("--name", arguments->name, "The member's name")->required();
@@ -62,7 +63,7 @@ void add_restore(CLI::App& snapshot, Action& action) {
 void add_recover(CLI::App& snapshot, Action& action) {
   CLI::App& command = *snapshot.add_subcommand(
       "recover", "Write a backup from one surviving disk after a majority is lost");
-  auto arguments = arguments_of<SnapshotRecoverArguments>(command, action, snapshot_recover);
+  auto arguments = bind_arguments<SnapshotRecoverArguments>(command, action, snapshot_recover);
   add_file(command, arguments->file, "The backup file to write");
   add_data_dir(command, arguments->data_dir, "The data directory of a stopped member");
   command.add_flag("--yes", arguments->yes,

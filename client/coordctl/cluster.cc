@@ -112,7 +112,7 @@ std::vector<std::string> addresses_of(const std::vector<MemberInfo>& members,
 }
 
 // Statuses by member, and errors by address for the requests that failed.
-struct Answers {
+struct StatusReplies {
   std::map<MemberId, MemberStatus> statuses;
   std::map<std::string, Error> errors;
 
@@ -125,21 +125,22 @@ struct Answers {
   }
 };
 
-Error stranger(const std::string& address) {
+Error wrong_cluster_error(const std::string& address) {
   return make_error(ErrorCode::kWrongCluster, "the server at {} belongs to another cluster",
                     address);
 }
 
-Answers ask(Client& client, ClusterId cluster, const std::vector<std::string>& addresses) {
+StatusReplies query_statuses(Client& client, ClusterId cluster,
+                             const std::vector<std::string>& addresses) {
   // In parallel, so that a member that is down does not delay the others.
   std::vector<std::future<Result<MemberStatus>>> asked;
   for (const std::string& address : addresses) {
     asked.push_back(client.async_status(address, milliseconds(0), asio::use_future));
   }
-  Answers answers;
+  StatusReplies answers;
   for (std::size_t i = 0; i < addresses.size(); ++i) {
     Result<MemberStatus> status = asked[i].get();
-    if (status && status->header.cluster != cluster) status = stranger(addresses[i]);
+    if (status && status->header.cluster != cluster) status = wrong_cluster_error(addresses[i]);
     if (!status) {
       answers.errors.emplace(addresses[i], status.error());
       continue;
@@ -151,7 +152,7 @@ Answers ask(Client& client, ClusterId cluster, const std::vector<std::string>& a
 }
 
 // The members whose free disk space is less than twice the reserve.
-std::vector<MemberStatus> short_of_space(const Answers& answers) {
+std::vector<MemberStatus> low_on_disk(const StatusReplies& answers) {
   std::vector<MemberStatus> found;
   for (const auto& [id, status] : answers.statuses) {
     if (status.disk_free_bytes < 2 * status.disk_reserve_bytes) found.push_back(status);
@@ -167,16 +168,16 @@ std::string space_text(const MemberStatus& status) {
 }
 
 // Queries only reachable members, to avoid waiting for a timeout.
-std::vector<MemberStatus> short_of_space(Context& context, const MembersResult& members,
-                                         const Resilience& resilience) {
+std::vector<MemberStatus> low_on_disk(Context& context, const MembersResult& members,
+                                      const FaultTolerance& tolerance) {
   std::vector<std::string> addresses;
   for (const MemberInfo& member : members.members) {
-    const auto& missing = resilience.missing;
+    const auto& missing = tolerance.missing;
     const bool answers =
-        std::find(missing.begin(), missing.end(), shown_name(member)) == missing.end();
+        std::find(missing.begin(), missing.end(), display_name(member)) == missing.end();
     if (answers && !member.client_address.empty()) addresses.push_back(member.client_address);
   }
-  return short_of_space(ask(context.client(), members.header.cluster, addresses));
+  return low_on_disk(query_statuses(context.client(), members.header.cluster, addresses));
 }
 
 }  // namespace
@@ -185,8 +186,8 @@ ExitCode status(Context& context) {
   const Result<MembersResult> found = context.client().members();
   if (!found) return context.out().fail(found.error());
   const std::vector<MemberInfo>& members = found->members;
-  const Answers answers = ask(context.client(), found->header.cluster,
-                              addresses_of(members, context.globals().endpoints));
+  const StatusReplies answers = query_statuses(context.client(), found->header.cluster,
+                                               addresses_of(members, context.globals().endpoints));
   std::vector<TableRow> rows = {
       {"NAME", "ENDPOINT", "ROLE", "TERM", "LEADER", "COMMIT", "APPLIED", "REVISION", "VERSION"}};
   for (const MemberInfo& member : members) {
@@ -206,12 +207,12 @@ ExitCode status(Context& context) {
     context.out().note(fmt::format("some features of this version are not enabled yet: {}",
                                    escape(status.feature_level_waits_for)));
   }
-  const Result<MembersProgress> progress = ask_leader(context);
+  const Result<MembersProgress> progress = query_leader(context);
   const std::string trouble =
-      progress ? missing_text(resilience_of(members, *progress))
+      progress ? unreachable_text(fault_tolerance_of(members, *progress))
                : fmt::format("the cluster is unavailable: {}", reason_without_leader(context));
   if (!trouble.empty()) context.out().note(trouble);
-  for (const MemberStatus& member : short_of_space(answers)) {
+  for (const MemberStatus& member : low_on_disk(answers)) {
     context.out().note(space_text(member));
   }
   return ExitCode::kOk;
@@ -222,17 +223,17 @@ ExitCode health(Context& context, const HealthArguments& arguments) {
   // The leader answers only after a majority has confirmed it, so an answer proves that the cluster
   // is available, even if the first member contacted is partitioned. Such a member would report
   // itself unhealthy, so a member's own health is used only if no leader answers.
-  const Result<MembersProgress> progress = ask_leader(context);
+  const Result<MembersProgress> progress = query_leader(context);
   HealthResult health;
   health.healthy = progress.ok();
-  Resilience resilience;
+  FaultTolerance tolerance;
   std::vector<MemberStatus> full;
   if (progress) {
     health.header = progress->header;
     const Result<MembersResult> members = context.client().members();
     if (members) {
-      resilience = resilience_of(members->members, *progress);
-      full = short_of_space(context, *members, resilience);
+      tolerance = fault_tolerance_of(members->members, *progress);
+      full = low_on_disk(context, *members, tolerance);
     }
   } else {
     Result<HealthResult> asked = context.client().health();
@@ -246,8 +247,8 @@ ExitCode health(Context& context, const HealthArguments& arguments) {
         {{"healthy", health.healthy},
          {"reason", Json::bytes(health.reason)},
          {"member", Json::number(health.header.member)},
-         {"unreachable", Json::Array(resilience.missing.begin(), resilience.missing.end())},
-         {"failures_borne", Json::number(std::uint64_t{resilience.failures_borne})},
+         {"unreachable", Json::Array(tolerance.missing.begin(), tolerance.missing.end())},
+         {"failures_borne", Json::number(std::uint64_t{tolerance.failures_tolerated})},
          {"short_of_disk_space", std::move(names)}}));
   } else if (health.healthy) {
     out.line("healthy");
@@ -255,11 +256,11 @@ ExitCode health(Context& context, const HealthArguments& arguments) {
   if (!health.healthy) {
     return out.fail(ExitCode::kUnavailable, "unhealthy", "unhealthy: " + health.reason);
   }
-  std::string text = missing_text(resilience);
+  std::string text = unreachable_text(tolerance);
   for (const MemberStatus& member : full) text += (text.empty() ? "" : "; ") + space_text(member);
   if (text.empty()) return ExitCode::kOk;
   text = "degraded: " + text;
-  const char* const name = resilience.missing.empty() ? "diskSpaceShort" : "memberMissing";
+  const char* const name = tolerance.missing.empty() ? "diskSpaceShort" : "memberMissing";
   if (arguments.strict) return out.fail(ExitCode::kUnavailable, name, text);
   out.note(text);
   return ExitCode::kOk;

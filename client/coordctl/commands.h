@@ -115,10 +115,10 @@ ExitCode elect_observe(Context& context, const ObserveArguments& arguments);
 ExitCode elect_leader(Context& context, const std::string& name);
 
 // Print the holders and waiters of locks or of elections.
-ExitCode holds_list(Context& context, bool elections);
-ExitCode holds_show(Context& context, const LockName& lock);
+ExitCode lock_list(Context& context, bool elections);
+ExitCode lock_show(Context& context, const LockName& lock);
 // Force-releases the lock or election.
-ExitCode holds_break(Context& context, const LockName& lock);
+ExitCode lock_break(Context& context, const LockName& lock);
 
 ExitCode compact(Context& context, Revision revision);
 

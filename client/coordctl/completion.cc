@@ -18,7 +18,7 @@ struct Word {
 };
 
 // The completions after a command ("coordctl lease grant") or a flag ("coordctl get --output").
-struct Place {
+struct CompletionPoint {
   std::string path;
   std::vector<Word> words;
 };
@@ -36,50 +36,51 @@ std::vector<Word> values_of(const CLI::Option& option) {
   return values;
 }
 
-void add_word(Place& place, Word word) {
+void add_word(CompletionPoint& point, Word word) {
   const auto same = [&](const Word& other) { return other.text == word.text; };
-  if (std::none_of(place.words.begin(), place.words.end(), same)) {
-    place.words.push_back(std::move(word));
+  if (std::none_of(point.words.begin(), point.words.end(), same)) {
+    point.words.push_back(std::move(word));
   }
 }
 
 // Adds the options that --help shows. In CLI11, an option without a group is hidden, and a
 // subcommand without a name is an option group.
-void add_options(const CLI::App& from, Place& place, std::vector<Place>& places) {
+void add_options(const CLI::App& from, CompletionPoint& point,
+                 std::vector<CompletionPoint>& points) {
   for (const CLI::Option* option : from.get_options()) {
     if (option->get_group().empty()) continue;
     const std::vector<Word> values = values_of(*option);
     if (option->get_positional()) {
-      for (const Word& value : values) add_word(place, value);
+      for (const Word& value : values) add_word(point, value);
       continue;
     }
     std::vector<std::string> names;
     for (const std::string& name : option->get_snames()) names.push_back("-" + name);
     for (const std::string& name : option->get_lnames()) names.push_back("--" + name);
     for (const std::string& name : names) {
-      add_word(place, {name, option->get_description()});
-      if (!values.empty()) places.push_back({place.path + " " + name, values});
+      add_word(point, {name, option->get_description()});
+      if (!values.empty()) points.push_back({point.path + " " + name, values});
     }
   }
   for (const CLI::App* group :
        from.get_subcommands([](const CLI::App* command) { return command->get_name().empty(); })) {
-    add_options(*group, place, places);
+    add_options(*group, point, points);
   }
 }
 
-void add_places(const CLI::App& app, const std::string& path, const CLI::App& root,
-                std::vector<Place>& places) {
-  Place place{path, {}};
+void add_points(const CLI::App& app, const std::string& path, const CLI::App& root,
+                std::vector<CompletionPoint>& points) {
+  CompletionPoint point{path, {}};
   for (const CLI::App* command : app.get_subcommands([](const CLI::App* command) {
          return !command->get_name().empty() && !command->get_group().empty();
        })) {
-    add_word(place, {command->get_name(), command->get_description()});
-    add_places(*command, path + " " + command->get_name(), root, places);
+    add_word(point, {command->get_name(), command->get_description()});
+    add_points(*command, path + " " + command->get_name(), root, points);
   }
-  add_options(app, place, places);
+  add_options(app, point, points);
   // Every command also accepts the global flags.
-  if (&app != &root) add_options(root, place, places);
-  places.push_back(std::move(place));
+  if (&app != &root) add_options(root, point, points);
+  points.push_back(std::move(point));
 }
 
 // Single-quotes the text for bash and zsh.
@@ -146,26 +147,26 @@ _coordctl() {{
 if [[ $funcstack[1] == _coordctl ]]; then _coordctl "$@"; else compdef _coordctl coordctl; fi
 )";
 
-std::string bash_script(const std::vector<Place>& places) {
+std::string bash_script(const std::vector<CompletionPoint>& points) {
   std::string table;
-  for (const Place& place : places) {
+  for (const CompletionPoint& point : points) {
     std::string words;
-    for (const Word& word : place.words) words += (words.empty() ? "" : " ") + word.text;
-    table += fmt::format("    [{}]={}\n", in_quotes(place.path), in_quotes(words));
+    for (const Word& word : point.words) words += (words.empty() ? "" : " ") + word.text;
+    table += fmt::format("    [{}]={}\n", in_quotes(point.path), in_quotes(words));
   }
   return fmt::format(kBash, fmt::arg("table", table));
 }
 
-std::string zsh_script(const std::vector<Place>& places) {
+std::string zsh_script(const std::vector<CompletionPoint>& points) {
   std::string table;
-  for (const Place& place : places) {
+  for (const CompletionPoint& point : points) {
     std::string lines;
-    for (const Word& word : place.words) {
+    for (const Word& word : point.words) {
       std::string help = word.help;
       std::replace(help.begin(), help.end(), '\n', ' ');
       lines += (lines.empty() ? "" : "\n") + word.text + (help.empty() ? "" : ":" + help);
     }
-    table += fmt::format("    {} {}\n", in_quotes(place.path), in_quotes(lines));
+    table += fmt::format("    {} {}\n", in_quotes(point.path), in_quotes(lines));
   }
   return fmt::format(kZsh, fmt::arg("table", table));
 }
@@ -192,9 +193,9 @@ void add_completion(CLI::App& app, Action& action) {
       "  source <(coordctl completion bash)");
   command.callback([&app, &action, shell] {
     action = [&app, shell](Context& context) {
-      std::vector<Place> places;
-      add_places(app, app.get_name(), app, places);
-      context.out().raw(*shell == "bash" ? bash_script(places) : zsh_script(places));
+      std::vector<CompletionPoint> points;
+      add_points(app, app.get_name(), app, points);
+      context.out().raw(*shell == "bash" ? bash_script(points) : zsh_script(points));
       return ExitCode::kOk;
     };
   });

@@ -27,10 +27,10 @@ namespace {
 using Clock = std::chrono::steady_clock;
 
 // Waits while there is no command to forward signals to. Returns false if coordctl should exit.
-bool wait_on(Interrupts& interrupts, std::optional<milliseconds> timeout = {}) {
-  const int signal = interrupts.wait(timeout);
-  if (asks_to_stop(signal)) interrupts.stop_process();
-  return !asks_to_end(signal) && !interrupts.reader_is_gone();
+bool wait_for_event(SignalWaiter& signals, std::optional<milliseconds> timeout = {}) {
+  const int signal = signals.wait(timeout);
+  if (is_stop_signal(signal)) signals.stop_process();
+  return !is_termination_signal(signal) && !signals.reader_is_gone();
 }
 
 // Shows the current holder on a terminal while waiting for the lock.
@@ -41,11 +41,11 @@ class QueueReport {
   void print_when_due() {
     constexpr seconds kInterval{5};
     // Short, because signals are not handled during the request.
-    constexpr milliseconds kPatience{500};
-    if (!wanted_ || Clock::now() < due_) return;
+    constexpr milliseconds kTimeout{500};
+    if (!enabled_ || Clock::now() < due_) return;
     Client& client = context_.client();
-    const Result<LockInfo> info = lock_.election ? client.election_show(lock_.name, kPatience)
-                                                 : client.lock_show(lock_.name, kPatience);
+    const Result<LockInfo> info = lock_.election ? client.election_show(lock_.name, kTimeout)
+                                                 : client.lock_show(lock_.name, kTimeout);
     due_ = Clock::now() + kInterval;
     if (!info || info->holders.empty()) return;
     std::string text = "waiting for " + text_of(info->holders.front());
@@ -56,8 +56,8 @@ class QueueReport {
     printed_ = std::move(text);
   }
   // Time until the next report is due.
-  std::optional<milliseconds> pause() const {
-    if (!wanted_) return std::nullopt;
+  std::optional<milliseconds> time_until_due() const {
+    if (!enabled_) return std::nullopt;
     return std::max(std::chrono::ceil<milliseconds>(due_ - Clock::now()), milliseconds(0));
   }
 
@@ -77,7 +77,7 @@ class QueueReport {
 
   Context& context_;
   const LockName lock_;
-  const bool wanted_ = ::isatty(STDERR_FILENO) == 1 && !context_.out().json();
+  const bool enabled_ = ::isatty(STDERR_FILENO) == 1 && !context_.out().json();
   // Delay the first report: most locks are free, or soon will be.
   Clock::time_point due_ = Clock::now() + milliseconds(300);
   std::string printed_;
@@ -85,16 +85,16 @@ class QueueReport {
 
 // Passes a result from the client's thread to the main thread, which also waits for signals.
 template <class T>
-class Answer {
+class PendingResult {
  public:
-  explicit Answer(Interrupts& interrupts) : interrupts_(interrupts) {}
+  explicit PendingResult(SignalWaiter& signals) : signals_(signals) {}
 
   void set(Result<T> result) {
     {
       const std::lock_guard lock(mutex_);
       result_.emplace(std::move(result));
     }
-    interrupts_.wake();
+    signals_.wake();
   }
   // Returns nullopt if coordctl should exit before the result arrives.
   std::optional<Result<T>> wait(QueueReport report) {
@@ -104,12 +104,12 @@ class Answer {
         if (result_) return std::move(result_);
       }
       report.print_when_due();
-      if (!wait_on(interrupts_, report.pause())) return std::nullopt;
+      if (!wait_for_event(signals_, report.time_until_due())) return std::nullopt;
     }
   }
 
  private:
-  Interrupts& interrupts_;
+  SignalWaiter& signals_;
   std::mutex mutex_;
   std::optional<Result<T>> result_;
 };
@@ -132,24 +132,24 @@ ExitCode lost(Context& context, const Holding& holding, std::string_view then) {
 // Without a command, standard output is the only link to the caller, so release the lock when the
 // reader goes away (a killed script, a dropped connection). Exception: a terminal hangup while
 // SIGHUP is ignored, as under nohup.
-void end_with_reader(Interrupts& interrupts) {
+void exit_when_reader_is_gone(SignalWaiter& signals) {
   struct sigaction hang_up {};
   ::sigaction(SIGHUP, nullptr, &hang_up);
   if (hang_up.sa_handler == SIG_IGN && ::isatty(STDOUT_FILENO) == 1) return;
-  interrupts.watch_reader(STDOUT_FILENO);
+  signals.watch_reader(STDOUT_FILENO);
 }
 
-ExitCode hold_until_signal(Context& context, Interrupts& interrupts, const Holding& holding,
+ExitCode hold_until_signal(Context& context, SignalWaiter& signals, const Holding& holding,
                            const std::stop_token& token) {
   if (context.out().json()) {
     context.out().object(Json(holding.fields));
   } else {
     context.out().line(holding.text);
   }
-  const std::stop_callback on_loss(token, [&interrupts] { interrupts.wake(); });
+  const std::stop_callback on_loss(token, [&signals] { signals.wake(); });
   while (!token.stop_requested()) {
-    if (wait_on(interrupts)) continue;
-    if (!interrupts.reader_is_gone()) return ExitCode::kOk;
+    if (wait_for_event(signals)) continue;
+    if (!signals.reader_is_gone()) return ExitCode::kOk;
     return context.out().fail(
         ExitCode::kNotHeld, "noReader",
         fmt::format("{} was released: standard output has no reader", holding.what));
@@ -157,17 +157,17 @@ ExitCode hold_until_signal(Context& context, Interrupts& interrupts, const Holdi
   return lost(context, holding, "");
 }
 
-ExitCode hold_while_running(Context& context, Interrupts& interrupts, const Holding& holding,
+ExitCode hold_while_running(Context& context, SignalWaiter& signals, const Holding& holding,
                             const std::stop_token& token, const std::vector<std::string>& command) {
   // Long enough for most commands to clean up, short enough to tolerate a late renewal.
   const milliseconds notice = std::min(holding.session.ttl() / 5, milliseconds(5'000));
-  const Result<ChildResult> child = run_child(
-      interrupts, {.command = command,
-                   .environment = holding.environment,
-                   .lost = token,
-                   .remaining = [&holding] { return holding.session.remaining(); },
-                   .notice = notice,
-                   .tell = [&context](std::string_view text) { context.out().note(text); }});
+  const Result<ChildResult> child =
+      run_child(signals, {.command = command,
+                          .environment = holding.environment,
+                          .lost = token,
+                          .remaining = [&holding] { return holding.session.remaining(); },
+                          .notice = notice,
+                          .warn = [&context](std::string_view text) { context.out().note(text); }});
   if (!child) return context.out().fail(child.error());
   if (!child->failure.empty()) {
     constexpr int kNoSuchCommand = 127;
@@ -190,10 +190,10 @@ ExitCode hold_while_running(Context& context, Interrupts& interrupts, const Hold
   return static_cast<ExitCode>(child->exit_code);
 }
 
-ExitCode hold(Context& context, Interrupts& interrupts, const Holding& holding,
+ExitCode hold(Context& context, SignalWaiter& signals, const Holding& holding,
               const std::stop_token& token, const std::vector<std::string>& command) {
-  return command.empty() ? hold_until_signal(context, interrupts, holding, token)
-                         : hold_while_running(context, interrupts, holding, token, command);
+  return command.empty() ? hold_until_signal(context, signals, holding, token)
+                         : hold_while_running(context, signals, holding, token, command);
 }
 
 ExitCode interrupted(Context& context, std::string_view what) {
@@ -256,41 +256,40 @@ Holding holding_of(const Context& context, const ElectArguments& arguments,
 }  // namespace
 
 ExitCode lock(Context& context, const LockArguments& arguments) {
-  Interrupts interrupts(Interrupts::Signals::kAll);
-  if (arguments.command.empty()) end_with_reader(interrupts);
-  Answer<Lock> answer(interrupts);
+  SignalWaiter signals(SignalWaiter::Signals::kAll);
+  if (arguments.command.empty()) exit_when_reader_is_gone(signals);
+  PendingResult<Lock> pending(signals);
   Client& client = context.client(arguments.ttl);
   client.async_lock(
       arguments.name,
       {.mode = arguments.shared ? LockMode::kShared : LockMode::kExclusive, .wait = arguments.wait},
-      [&answer](Result<Lock> result) { answer.set(std::move(result)); });
+      [&pending](Result<Lock> result) { pending.set(std::move(result)); });
   std::optional<Result<Lock>> acquired =
-      answer.wait(QueueReport(context, {.name = arguments.name, .election = false}));
+      pending.wait(QueueReport(context, {.name = arguments.name, .election = false}));
   if (!acquired) return interrupted(context, "the lock " + brief(arguments.name));
   if (!*acquired) return context.out().fail(acquired->error());
   Lock& lock = **acquired;
   const Holding holding = holding_of(context, arguments, lock);
-  const ExitCode code = hold(context, interrupts, holding, lock.stop_token(), arguments.command);
+  const ExitCode code = hold(context, signals, holding, lock.stop_token(), arguments.command);
   return after_release(context, holding, lock.release(), code);
 }
 
 ExitCode elect(Context& context, const ElectArguments& arguments) {
   const Result<std::string> value = value_of(arguments.value);
   if (!value) return context.out().fail(value.error());
-  Interrupts interrupts(Interrupts::Signals::kAll);
-  if (arguments.command.empty()) end_with_reader(interrupts);
-  Answer<Leadership> answer(interrupts);
+  SignalWaiter signals(SignalWaiter::Signals::kAll);
+  if (arguments.command.empty()) exit_when_reader_is_gone(signals);
+  PendingResult<Leadership> pending(signals);
   Client& client = context.client(arguments.ttl);
   client.async_campaign(arguments.name, *value, {.wait = arguments.wait},
-                        [&answer](Result<Leadership> result) { answer.set(std::move(result)); });
+                        [&pending](Result<Leadership> result) { pending.set(std::move(result)); });
   std::optional<Result<Leadership>> elected =
-      answer.wait(QueueReport(context, {.name = arguments.name, .election = true}));
+      pending.wait(QueueReport(context, {.name = arguments.name, .election = true}));
   if (!elected) return interrupted(context, "the leadership of " + brief(arguments.name));
   if (!*elected) return context.out().fail(elected->error());
   Leadership& leadership = **elected;
   const Holding holding = holding_of(context, arguments, *value, leadership);
-  const ExitCode code =
-      hold(context, interrupts, holding, leadership.stop_token(), arguments.command);
+  const ExitCode code = hold(context, signals, holding, leadership.stop_token(), arguments.command);
   return after_release(context, holding, leadership.resign(), code);
 }
 

@@ -33,13 +33,13 @@ Result<std::string> value_of(const std::string& argument) {
   return argument;
 }
 
-bool can_ask() {
+bool is_interactive() {
   return ::isatty(STDIN_FILENO) != 0 && ::isatty(STDERR_FILENO) != 0;
 }
 
 bool confirmed(const Printer& out, const std::string& warning) {
   out.note(warning);
-  if (!can_ask()) return true;
+  if (!is_interactive()) return true;
   std::fputs("Continue? [y/N] ", stderr);
   std::array<char, 16> answer{};
   return std::fgets(answer.data(), answer.size(), stdin) != nullptr &&

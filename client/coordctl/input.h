@@ -15,7 +15,7 @@ Result<std::string> read_standard_input();
 Result<std::string> value_of(const std::string& argument);
 
 // True if standard input and standard error are terminals.
-bool can_ask();
+bool is_interactive();
 // Prints `warning` before an irreversible action and asks for confirmation. Without a terminal it
 // returns true without asking.
 bool confirmed(const Printer& out, const std::string& warning);

@@ -14,18 +14,18 @@
 
 namespace coord::ctl {
 
-class Interrupts final {
+class SignalWaiter final {
  public:
   enum class Signals : std::uint8_t {
-    kEnding,  // SIGHUP, SIGINT and SIGTERM
-    kAll,     // every catchable signal, for forwarding to a child
+    kTermination,  // SIGHUP, SIGINT and SIGTERM
+    kAll,          // every catchable signal, for forwarding to a child
   };
 
   // Aborts if no file descriptors are left.
-  explicit Interrupts(Signals signals = Signals::kEnding);
-  ~Interrupts();
-  Interrupts(const Interrupts&) = delete;
-  Interrupts& operator=(const Interrupts&) = delete;
+  explicit SignalWaiter(Signals signals = Signals::kTermination);
+  ~SignalWaiter();
+  SignalWaiter(const SignalWaiter&) = delete;
+  SignalWaiter& operator=(const SignalWaiter&) = delete;
 
   // Waits for a signal, a child's exit, wake(), the loss of the reader, or the timeout. Returns the
   // signal number, or 0 in all other cases.
@@ -47,8 +47,8 @@ class Interrupts final {
   void restore() const;
 
  private:
-  int signals_ = -1;
-  int wakes_ = -1;
+  int signal_fd_ = -1;
+  int wake_fd_ = -1;
   int reader_ = -1;
   sigset_t mask_before_{};
   bool children_ignored_ = false;
@@ -56,8 +56,8 @@ class Interrupts final {
 
 // True if the signal terminates a process by default and is meant to. SIGUSR1, SIGUSR2 and the
 // real-time signals do not count: they are application-defined messages.
-bool asks_to_end(int signal);
+bool is_termination_signal(int signal);
 // True for SIGTSTP, SIGTTIN and SIGTTOU. SIGSTOP cannot be caught.
-bool asks_to_stop(int signal);
+bool is_stop_signal(int signal);
 
 }  // namespace coord::ctl

@@ -33,12 +33,12 @@ Result<std::uint64_t> count_keys(Client& client, const KeyRange& range, RangeOpt
 std::string prefix_hint(Client& client, std::string_view command, const std::string& key,
                         RangeOptions options) {
   constexpr std::size_t kCountedMax = 100;
-  constexpr milliseconds kPatience{500};
+  constexpr milliseconds kTimeout{500};
   const bool star = key.size() > 1 && key.back() == '*';
   const std::string prefix = key.substr(0, key.size() - (star ? 1 : 0));
   options.limit = kCountedMax + 1;
   options.keys_only = true;
-  options.timeout = kPatience;
+  options.timeout = kTimeout;
   const Result<RangeResult> found = client.range(KeyRange::prefix(prefix), std::move(options));
   if (!found || found->items.empty() || found->items.front().key == key) return {};
   const std::size_t count = found->items.size();

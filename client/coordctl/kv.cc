@@ -140,7 +140,7 @@ Result<bool> confirm_deletion(Context& context, const DeleteArguments& arguments
   const std::string which =
       arguments.key.empty() ? "every key, because the prefix is empty"
                             : fmt::format("every key that begins with {}", brief(arguments.key));
-  if (!can_ask()) {
+  if (!is_interactive()) {
     // Scripts delete prefixes routinely, but rarely mean to delete everything.
     if (arguments.key.empty()) context.out().note("this deletes " + which);
     return true;

@@ -96,7 +96,7 @@ Result<LockInfo> show(Context& context, const LockName& lock) {
 
 }  // namespace
 
-ExitCode holds_list(Context& context, bool elections) {
+ExitCode lock_list(Context& context, bool elections) {
   const Result<std::vector<LockInfo>> locks =
       elections ? context.client().election_list() : context.client().lock_list();
   if (!locks) return context.out().fail(locks.error());
@@ -104,14 +104,14 @@ ExitCode holds_list(Context& context, bool elections) {
   return ExitCode::kOk;
 }
 
-ExitCode holds_show(Context& context, const LockName& lock) {
+ExitCode lock_show(Context& context, const LockName& lock) {
   const Result<LockInfo> info = show(context, lock);
   if (!info) return context.out().fail(info.error());
   print(context.out(), *info);
   return ExitCode::kOk;
 }
 
-ExitCode holds_break(Context& context, const LockName& lock) {
+ExitCode lock_break(Context& context, const LockName& lock) {
   const Result<LockInfo> info = show(context, lock);
   if (!info) return context.out().fail(info.error());
   for (const LockHolder& holder : info->holders) {

@@ -13,13 +13,13 @@
 
 namespace coord::ctl {
 
-std::string shown_name(const MemberInfo& member) {
+std::string display_name(const MemberInfo& member) {
   return member.name.empty() ? fmt::to_string(member.id) : escape(member.name);
 }
 
-std::string shown_name(const std::vector<MemberInfo>& members, MemberId id) {
+std::string display_name(const std::vector<MemberInfo>& members, MemberId id) {
   const MemberInfo* member = find(members, id);
-  return member != nullptr ? shown_name(*member) : fmt::to_string(id);
+  return member != nullptr ? display_name(*member) : fmt::to_string(id);
 }
 
 Result<MemberInfo> find_member(const std::vector<MemberInfo>& members, const std::string& name) {
@@ -37,7 +37,7 @@ Result<MemberInfo> find_member(const std::vector<MemberInfo>& members, const std
   }
   if (found != nullptr) return *found;
   std::vector<std::string> names;
-  for (const MemberInfo& member : members) names.push_back(shown_name(member));
+  for (const MemberInfo& member : members) names.push_back(display_name(member));
   return make_error(ErrorCode::kMemberNotFound,
                     "the cluster has no member named {}; its members are {}", name,
                     fmt::join(names, ", "));
@@ -61,9 +61,9 @@ const MemberProgress* progress_of(const MembersProgress& all, MemberId id) {
   return found == all.members.end() ? nullptr : &*found;
 }
 
-Result<MembersProgress> ask_leader(Context& context) {
-  constexpr milliseconds kPatience{1000};
-  return context.client().members_progress(std::min(kPatience, context.globals().timeout));
+Result<MembersProgress> query_leader(Context& context) {
+  constexpr milliseconds kTimeout{1000};
+  return context.client().members_progress(std::min(kTimeout, context.globals().timeout));
 }
 
 std::string reason_without_leader(Context& context) {
@@ -72,31 +72,34 @@ std::string reason_without_leader(Context& context) {
   return health->healthy ? "an election has just finished" : health->reason;
 }
 
-Resilience resilience_of(const std::vector<MemberInfo>& members, const MembersProgress& progress) {
-  Resilience resilience;
+FaultTolerance fault_tolerance_of(const std::vector<MemberInfo>& members,
+                                  const MembersProgress& progress) {
+  FaultTolerance tolerance;
   std::size_t voters = 0;
   for (const MemberInfo& member : members) {
     if (member.learner) continue;
     ++voters;
     const MemberProgress* const seen = progress_of(progress, member.id);
-    if (seen != nullptr && !seen->recently_active) resilience.missing.push_back(shown_name(member));
+    if (seen != nullptr && !seen->recently_active)
+      tolerance.missing.push_back(display_name(member));
   }
-  const std::size_t borne = voters == 0 ? 0 : (voters - 1) / 2;
-  resilience.failures_borne = borne - std::min(borne, resilience.missing.size());
-  return resilience;
+  const std::size_t tolerated = voters == 0 ? 0 : (voters - 1) / 2;
+  tolerance.failures_tolerated = tolerated - std::min(tolerated, tolerance.missing.size());
+  return tolerance;
 }
 
-std::string missing_text(const Resilience& resilience) {
-  if (resilience.missing.empty()) return {};
-  return fmt::format("{} {} unreachable: {}", fmt::join(resilience.missing, " and "),
-                     resilience.missing.size() == 1 ? "is" : "are",
-                     resilience.failures_borne == 0
-                         ? std::string("one more failure stops the cluster")
-                         : fmt::format("the cluster tolerates {} more", resilience.failures_borne));
+std::string unreachable_text(const FaultTolerance& tolerance) {
+  if (tolerance.missing.empty()) return {};
+  return fmt::format(
+      "{} {} unreachable: {}", fmt::join(tolerance.missing, " and "),
+      tolerance.missing.size() == 1 ? "is" : "are",
+      tolerance.failures_tolerated == 0
+          ? std::string("one more failure stops the cluster")
+          : fmt::format("the cluster tolerates {} more", tolerance.failures_tolerated));
 }
 
-void tell_done(const Printer& out, std::string_view done, const std::string& name, MemberId id,
-               const std::string& text) {
+void report_done(const Printer& out, std::string_view done, const std::string& name, MemberId id,
+                 const std::string& text) {
   if (out.json()) {
     out.object(
         Json::object({{"done", done}, {"name", Json::bytes(name)}, {"id", Json::number(id)}}));
@@ -139,7 +142,7 @@ Json json_of_listed(MemberId leader, const MemberInfo& member, const Result<Memb
 TableRow row_of(MemberId leader, const MemberInfo& member, const Result<MembersProgress>& all) {
   const MemberProgress* progress = progress_if_known(all, member.id);
   const auto field = [](const std::string& text) { return text.empty() ? "-" : escape(text); };
-  return {shown_name(member),
+  return {display_name(member),
           fmt::to_string(member.id),
           std::string(role_of(leader, member)),
           field(member.peer_address),
@@ -157,7 +160,7 @@ ExitCode member_list(Context& context) {
   if (!members) return context.out().fail(members.error());
   // Any member can list the members, but only the leader knows their progress. The member that sent
   // the list may know of no leader just because it is partitioned itself.
-  const Result<MembersProgress> progress = ask_leader(context);
+  const Result<MembersProgress> progress = query_leader(context);
   const MemberId leader = progress ? progress->header.member : members->leader;
   std::vector<TableRow> rows = {{"NAME", "ID", "ROLE", "PEER", "ENDPOINT", "HEARD", "BEHIND"}};
   for (const MemberInfo& member : members->members) {
@@ -181,9 +184,10 @@ std::string removal_warning(const std::vector<MemberInfo>& members, const Member
     return !each.learner && each.id != member.id;
   });
   if (member.learner || remaining == 0) return {};
-  const std::string who = typed == member.name ? fmt::format("this removes {}", shown_name(member))
-                                               : fmt::format("{} is the ID of {}: this removes it",
-                                                             escape(typed), shown_name(member));
+  const std::string who =
+      typed == member.name
+          ? fmt::format("this removes {}", display_name(member))
+          : fmt::format("{} is the ID of {}: this removes it", escape(typed), display_name(member));
   if (remaining > 2) return fmt::format("{}; {} members remain", who, remaining);
   return fmt::format("{}; {} remain{}: any failure stops the cluster", who,
                      remaining == 1 ? "1 member" : fmt::format("{} members", remaining),
@@ -203,8 +207,8 @@ ExitCode member_remove(Context& context, const MemberRemoveArguments& arguments)
   }
   const Result<MemberChanged> removed = context.client().remove_member(member->id);
   if (!removed) return context.out().fail(removed.error());
-  tell_done(context.out(), "removed", member->name, member->id,
-            fmt::format("{} is no member any more", shown_name(*member)));
+  report_done(context.out(), "removed", member->name, member->id,
+              fmt::format("{} is no member any more", display_name(*member)));
   return ExitCode::kOk;
 }
 
@@ -213,8 +217,8 @@ ExitCode member_promote(Context& context, std::string name) {
   if (!member) return context.out().fail(member.error());
   const Result<MemberChanged> promoted = context.client().promote_member(member->id);
   if (!promoted) return context.out().fail(promoted.error());
-  tell_done(context.out(), "promoted", member->name, member->id,
-            fmt::format("{} votes", shown_name(*member)));
+  report_done(context.out(), "promoted", member->name, member->id,
+              fmt::format("{} votes", display_name(*member)));
   return ExitCode::kOk;
 }
 
@@ -223,8 +227,9 @@ ExitCode member_update(Context& context, const MemberUpdateArguments& arguments)
   if (!member) return context.out().fail(member.error());
   const Result<MemberChanged> updated = context.client().update_member(member->id, arguments.peer);
   if (!updated) return context.out().fail(updated.error());
-  tell_done(context.out(), "updated", member->name, member->id,
-            fmt::format("the members reach {} at {}", shown_name(*member), escape(arguments.peer)));
+  report_done(
+      context.out(), "updated", member->name, member->id,
+      fmt::format("the members reach {} at {}", display_name(*member), escape(arguments.peer)));
   return ExitCode::kOk;
 }
 
@@ -234,7 +239,7 @@ ExitCode leader_show(Context& context) {
   MemberId leader = members->leader;
   Term term = members->header.term;
   if (leader.is_zero()) {
-    const Result<MembersProgress> progress = ask_leader(context);
+    const Result<MembersProgress> progress = query_leader(context);
     if (!progress) {
       return context.out().fail(make_error(ErrorCode::kNoQuorum, "there is no leader: {}",
                                            reason_without_leader(context)));
@@ -242,7 +247,7 @@ ExitCode leader_show(Context& context) {
     leader = progress->header.member;
     term = progress->header.term;
   }
-  const std::string name = shown_name(members->members, leader);
+  const std::string name = display_name(members->members, leader);
   if (context.out().json()) {
     context.out().object(Json::object(
         {{"name", Json::bytes(name)}, {"id", Json::number(leader)}, {"term", Json::number(term)}}));
@@ -263,8 +268,8 @@ ExitCode leader_transfer(Context& context, std::string name) {
   }
   const Result<MemberId> leader = context.client().transfer_leadership(target);
   if (!leader) return context.out().fail(leader.error());
-  const std::string leads = shown_name(members->members, *leader);
-  tell_done(context.out(), "transferred", leads, *leader, fmt::format("{} leads", leads));
+  const std::string leads = display_name(members->members, *leader);
+  report_done(context.out(), "transferred", leads, *leader, fmt::format("{} leads", leads));
   return ExitCode::kOk;
 }
 

@@ -10,8 +10,8 @@
 namespace coord::ctl {
 
 // The member's name for messages, or its ID if the name is unknown.
-std::string shown_name(const MemberInfo& member);
-std::string shown_name(const std::vector<MemberInfo>& members, MemberId id);
+std::string display_name(const MemberInfo& member);
+std::string display_name(const std::vector<MemberInfo>& members, MemberId id);
 
 // Finds a member by name, or by hexadecimal or decimal ID. Fails with kMemberNotFound.
 Result<MemberInfo> find_member(const std::vector<MemberInfo>& members, const std::string& name);
@@ -23,22 +23,23 @@ const MemberProgress* progress_of(const MembersProgress& all, MemberId id);
 
 // Returns the leader's view of the members, with the leader's header, via any endpoint. Waits
 // little longer than an election takes, even if --timeout is longer.
-Result<MembersProgress> ask_leader(Context& context);
+Result<MembersProgress> query_leader(Context& context);
 
 // After query_leader() has failed: the reason, as one member sees it.
 std::string reason_without_leader(Context& context);
 
 // How many more failures the cluster tolerates, as its leader sees it.
-struct Resilience {
+struct FaultTolerance {
   std::vector<std::string> missing;  // names of the voters that the leader cannot reach
-  std::size_t failures_borne = 0;
+  std::size_t failures_tolerated = 0;
 };
-Resilience resilience_of(const std::vector<MemberInfo>& members, const MembersProgress& progress);
+FaultTolerance fault_tolerance_of(const std::vector<MemberInfo>& members,
+                                  const MembersProgress& progress);
 // "n3 is unreachable: one more failure stops the cluster"; empty if all voters are reachable.
-std::string missing_text(const Resilience& resilience);
+std::string unreachable_text(const FaultTolerance& tolerance);
 
 // Reports a completed change: `text`, or a JSON object with `done` and the member.
-void tell_done(const Printer& out, std::string_view done, const std::string& name, MemberId id,
-               const std::string& text);
+void report_done(const Printer& out, std::string_view done, const std::string& name, MemberId id,
+                 const std::string& text);
 
 }  // namespace coord::ctl

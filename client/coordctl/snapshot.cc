@@ -28,18 +28,18 @@ namespace {
 namespace fs = std::filesystem;
 
 // The backup file while it is being received. Deleted on destruction unless it was renamed.
-class DraftFile {
+class PartialFile {
  public:
-  explicit DraftFile(fs::path path)
+  explicit PartialFile(fs::path path)
       : path_(std::move(path)),
         file_(::open(path_.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0640)) {
     if (!file_.valid()) failure_ = service::file_error("create", path_);
   }
-  ~DraftFile() {
+  ~PartialFile() {
     if (!path_.empty() && file_.valid()) ::unlink(path_.c_str());
   }
-  DraftFile(const DraftFile&) = delete;
-  DraftFile& operator=(const DraftFile&) = delete;
+  PartialFile(const PartialFile&) = delete;
+  PartialFile& operator=(const PartialFile&) = delete;
 
   const fs::path& path() const { return path_; }
   Status status() const { return failure_ ? Status(*failure_) : Status::success(); }
@@ -64,12 +64,13 @@ class DraftFile {
 };
 
 // Download progress, shown only on a terminal.
-class SavingLine {
+class DownloadProgress {
  public:
-  explicit SavingLine(const Printer& out) : wanted_(::isatty(STDERR_FILENO) == 1 && !out.json()) {}
-  ~SavingLine() { show(""); }
-  SavingLine(const SavingLine&) = delete;
-  SavingLine& operator=(const SavingLine&) = delete;
+  explicit DownloadProgress(const Printer& out)
+      : enabled_(::isatty(STDERR_FILENO) == 1 && !out.json()) {}
+  ~DownloadProgress() { show(""); }
+  DownloadProgress(const DownloadProgress&) = delete;
+  DownloadProgress& operator=(const DownloadProgress&) = delete;
 
   void show(const SnapshotPiece& piece) {
     if (piece.size == 0) return show("waiting for the member to write its state");
@@ -79,10 +80,10 @@ class SavingLine {
 
  private:
   void show(const std::string& text) const {
-    if (wanted_) std::fputs(("\r\x1b[K" + text).c_str(), stderr);
+    if (enabled_) std::fputs(("\r\x1b[K" + text).c_str(), stderr);
   }
 
-  const bool wanted_;
+  const bool enabled_;
 };
 
 ExitCode print_backup(const Printer& out, const std::string& file,
@@ -111,7 +112,7 @@ ExitCode print_backup(const Printer& out, const std::string& file,
   return ExitCode::kOk;
 }
 
-void tell_doubts(const Printer& out, const service::SurvivingState& found) {
+void print_recovery_warnings(const Printer& out, const service::SurvivingState& found) {
   if (!found.warning.empty()) out.note("this disk is marked as unusable: " + found.warning);
   out.note(fmt::format(
       "{} has revision {} (entry {} of term {}{}). Anything that only the lost members had is "
@@ -140,23 +141,23 @@ ExitCode snapshot_save(Context& context, const SnapshotSaveArguments& arguments)
     return out.fail(ExitCode::kUsage, "usage",
                     fmt::format("{} is a directory: name a file in it", brief(arguments.file)));
   }
-  DraftFile draft(file.string() + ".part");
-  if (Status opened = draft.status(); !opened.ok()) return out.fail(opened.error());
+  PartialFile partial(file.string() + ".part");
+  if (Status opened = partial.status(); !opened.ok()) return out.fail(opened.error());
   Result<SnapshotResult> read = [&] {
-    SavingLine line(out);
+    DownloadProgress line(out);
     return context.client().read_snapshot(
         [&](const SnapshotPiece& piece) {
           line.show(piece);
-          return draft.append(piece.data);
+          return partial.append(piece.data);
         },
         {.local = arguments.stale});
   }();
   if (!read) return out.fail(read.error());
-  Status done = service::add_label(draft.path(), service::new_label(read->header.cluster));
+  Status done = service::add_label(partial.path(), service::new_label(read->header.cluster));
   if (!done.ok()) return out.fail(done.error());
-  const auto backup = service::read_backup(draft.path());
+  const auto backup = service::read_backup(partial.path());
   if (!backup) return out.fail(backup.error());
-  if (done = draft.rename(file); !done.ok()) return out.fail(done.error());
+  if (done = partial.rename(file); !done.ok()) return out.fail(done.error());
   return print_backup(out, arguments.file, *backup);
 }
 
@@ -201,7 +202,7 @@ ExitCode snapshot_restore(Context& context, const SnapshotRestoreArguments& argu
 
 ExitCode snapshot_recover(Context& context, const SnapshotRecoverArguments& arguments) {
   const Printer& out = context.out();
-  if (!arguments.yes && !can_ask()) {
+  if (!arguments.yes && !is_interactive()) {
     return out.fail(
         ExitCode::kUsage, "usage",
         "recovery loses the writes that only other members had; without a terminal to confirm on, "
@@ -209,7 +210,7 @@ ExitCode snapshot_recover(Context& context, const SnapshotRecoverArguments& argu
   }
   const auto recovered = service::recover_state(
       arguments.data_dir, arguments.file, [&](const service::SurvivingState& found) {
-        tell_doubts(out, found);
+        print_recovery_warnings(out, found);
         return arguments.yes || confirmed(out, "this writes " + arguments.file);
       });
   if (!recovered) {

@@ -98,7 +98,7 @@ constexpr auto kFlags = std::to_array<Suggestion>({
     {"--value", "--set"},
 });
 
-constexpr auto kSurplus = std::to_array<Suggestion>({
+constexpr auto kExtraArgumentsAdvice = std::to_array<Suggestion>({
     {"cas", "the values are given by flags: coordctl cas KEY --expect OLD --set NEW"},
     {"watch", "a program to run for each change goes after --: coordctl watch KEY -- PROGRAM"},
     {"txn", "the transaction is read from standard input: coordctl txn < FILE"},
@@ -132,7 +132,7 @@ std::vector<std::string> names_of_commands(const CLI::App& command) {
 }
 
 // Suggests a command for an unknown one, e.g. "lease revoke ID". Empty if nothing is close.
-std::string meant_command(const CLI::App& command, const std::string& typed) {
+std::string suggest_command(const CLI::App& command, const std::string& typed) {
   const std::string above = command.get_parent() == nullptr ? "" : command.get_name() + ' ';
   const std::string known = find(kCommands, above + typed);
   if (!known.empty()) return known;
@@ -141,7 +141,7 @@ std::string meant_command(const CLI::App& command, const std::string& typed) {
 }
 
 // Suggests a flag for an unknown one. Both `typed` and the result include the dashes.
-std::string meant_flag(const CLI::App& command, const std::string& typed) {
+std::string suggest_flag(const CLI::App& command, const std::string& typed) {
   std::vector<std::string> names;
   for (const CLI::App* each = &command; each != nullptr; each = each->get_parent()) {
     add_flag_names(*each, names);
@@ -156,8 +156,8 @@ std::string meant_flag(const CLI::App& command, const std::string& typed) {
 }
 
 // Advice for a command that got too many arguments. Empty if there is none.
-std::string advice_on_surplus(const CLI::App& command) {
-  return find(kSurplus, command.get_name());
+std::string extra_arguments_advice(const CLI::App& command) {
+  return find(kExtraArgumentsAdvice, command.get_name());
 }
 
 }  // namespace coord::ctl

@@ -10,11 +10,11 @@ namespace coord::ctl {
 std::vector<std::string> names_of_commands(const CLI::App& command);
 
 // As it is typed after `coordctl`, e.g. "lease revoke ID"; empty: nothing is likely.
-std::string meant_command(const CLI::App& command, const std::string& typed);
+std::string suggest_command(const CLI::App& command, const std::string& typed);
 // "--prefix"; `typed` with its dashes.
-std::string meant_flag(const CLI::App& command, const std::string& typed);
+std::string suggest_flag(const CLI::App& command, const std::string& typed);
 
 // Where what stood behind the arguments of a command should have gone; empty: no advice.
-std::string advice_on_surplus(const CLI::App& command);
+std::string extra_arguments_advice(const CLI::App& command);
 
 }  // namespace coord::ctl

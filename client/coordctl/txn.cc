@@ -91,7 +91,7 @@ std::string failure_message(const TxnText& text, const TxnResult& result) {
 }  // namespace
 
 ExitCode txn(Context& context, const TxnArguments& arguments) {
-  if (can_ask()) context.out().note("type the transaction and finish with Ctrl-D");
+  if (is_interactive()) context.out().note("type the transaction and finish with Ctrl-D");
   const Result<std::string> input = read_standard_input();
   if (!input) return context.out().fail(input.error());
   const Result<TxnText> text = parse_txn(*input);

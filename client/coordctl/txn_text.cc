@@ -53,7 +53,7 @@ struct Word {
 };
 using Words = std::vector<Word>;
 
-Error wrong(std::string message) {
+Error syntax_error(std::string message) {
   Error error;
   error.code = ErrorCode::kInvalidArgument;
   error.message = std::move(message);
@@ -91,7 +91,7 @@ std::string as_one_word(std::string_view rest) {
 }
 
 // Returns a hint if the line uses single quotes as a shell would; otherwise empty.
-std::string on_single_quotes(const Words& words, std::string_view line) {
+std::string single_quote_hint(const Words& words, std::string_view line) {
   for (const Word& word : words) {
     if (word.quoted || word.text.front() != '\'') continue;
     const std::size_t begin = line.find(word.text);
@@ -112,20 +112,21 @@ Result<Words> split(std::string_view line) {
     if (line[i] == '#') break;
     if (line[i] == '"') {
       const std::optional<std::size_t> end = closing_quote(line, i);
-      if (!end) return wrong("a quote is not closed");
+      if (!end) return syntax_error("a quote is not closed");
       Result<std::string> text = unescape(line.substr(i + 1, *end - i - 1));
       if (!text) return text.error();
       words.push_back({std::move(*text), true});
       i = *end + 1;
-      if (i < line.size() && !is_blank(line[i])) return wrong("a space must follow a quoted word");
+      if (i < line.size() && !is_blank(line[i]))
+        return syntax_error("a space must follow a quoted word");
       continue;
     }
     const std::size_t begin = i;
     while (i < line.size() && !is_blank(line[i])) ++i;
     words.push_back({std::string(line.substr(begin, i - begin)), false});
     if (words.back().text.find('"') != std::string::npos) {
-      return wrong(fmt::format("'{}': a quote can only begin a word; write {}", words.back().text,
-                               as_one_word(line.substr(begin))));
+      return syntax_error(fmt::format("'{}': a quote can only begin a word; write {}",
+                                      words.back().text, as_one_word(line.substr(begin))));
     }
   }
   return words;
@@ -134,7 +135,7 @@ Result<Words> split(std::string_view line) {
 template <class Number>
 Result<Number> number_in(const Word& word) {
   if (const auto number = parse_number<Number>(word.text)) return *number;
-  return wrong(fmt::format("'{}' is not a number", word.text));
+  return syntax_error(fmt::format("'{}' is not a number", word.text));
 }
 
 Result<Compare::Operator> parse_operator(const Word& word) {
@@ -150,12 +151,12 @@ Result<Compare::Operator> parse_operator(const Word& word) {
   for (const auto& [name, op] : kOperators) {
     if (word.is(name)) return op;
   }
-  return wrong(fmt::format("'{}' is not one of = != < <= > >=", word.text));
+  return syntax_error(fmt::format("'{}' is not one of = != < <= > >=", word.text));
 }
 
 Status expect_words(const Words& words, std::size_t count, std::string_view form) {
   if (words.size() == count) return {};
-  return wrong(fmt::format("expected {}", form));
+  return syntax_error(fmt::format("expected {}", form));
 }
 
 Result<Compare> parse_condition(const Words& words) {
@@ -171,8 +172,8 @@ Result<Compare> parse_condition(const Words& words) {
   bool known = false;
   for (const std::string_view name : kSubjects) known = known || subject.is(name);
   if (!known) {
-    return wrong(fmt::format("'{}' is not a condition: use exists, absent, {}", subject.text,
-                             fmt::join(kSubjects, ", ")));
+    return syntax_error(fmt::format("'{}' is not a condition: use exists, absent, {}", subject.text,
+                                    fmt::join(kSubjects, ", ")));
   }
   if (Status status = expect_words(words, 4, subject.text + " KEY OP OPERAND"); !status) {
     return status.error();
@@ -195,7 +196,7 @@ Result<std::uint64_t> parse_suffix(const Words& words, std::size_t plain, std::s
                                    std::string_view form) {
   if (words.size() == plain) return std::uint64_t{0};
   if (words.size() != plain + 2 || !words[plain].is(keyword)) {
-    return wrong(fmt::format("expected {}", form));
+    return syntax_error(fmt::format("expected {}", form));
   }
   return number_in<std::uint64_t>(words[plain + 1]);
 }
@@ -220,7 +221,7 @@ Result<TxnOperation> parse_range(const Words& words) {
 }
 
 Result<TxnOperation> parse_increment(const Words& words) {
-  if (words.size() != 2 && words.size() != 3) return wrong("expected increment KEY [BY]");
+  if (words.size() != 2 && words.size() != 3) return syntax_error("expected increment KEY [BY]");
   if (words.size() == 2) return txn::increment(words[1].text);
   const Result<std::int64_t> by = number_in<std::int64_t>(words[2]);
   if (!by) return by.error();
@@ -246,7 +247,7 @@ Result<TxnOperation> parse_operation(const Words& words) {
   if (name.is("range")) return parse_range(words);
   if (name.is("increment")) return parse_increment(words);
   if (name.is("get") || name.is("del") || name.is("del-prefix")) return parse_with_key(words);
-  return wrong(
+  return syntax_error(
       fmt::format("'{}' is not an operation: use put, get, range, del, del-prefix, "
                   "increment, sequential",
                   name.text));
@@ -260,15 +261,15 @@ class TxnParser {
     if (!words) return words.error();
     if (words->empty()) return {};
     Status status = take_words(*words, line);
-    const std::string quoting = on_single_quotes(*words, line);
+    const std::string quoting = single_quote_hint(*words, line);
     if (quoting.empty()) return status;
-    if (!status) return wrong(fmt::format("{}; {}", status.error().message, quoting));
+    if (!status) return syntax_error(fmt::format("{}; {}", status.error().message, quoting));
     text_.notes.push_back(fmt::format("line {}: {}", number, quoting));
     return status;
   }
 
   Result<TxnText> finish() && {
-    if (block_ == Block::kNone) return wrong("there is no transaction on standard input");
+    if (block_ == Block::kNone) return syntax_error("there is no transaction on standard input");
     return std::move(text_);
   }
 
@@ -278,9 +279,9 @@ class TxnParser {
   Status take_words(const Words& words, std::string_view line) {
     if (const std::optional<Block> heading = heading_of(words.front())) {
       if (words.size() == 1) return enter(*heading);
-      return wrong(fmt::format("'{}' must be on a line of its own", words.front().text));
+      return syntax_error(fmt::format("'{}' must be on a line of its own", words.front().text));
     }
-    if (block_ == Block::kNone) return wrong("the first line must be 'if' or 'then'");
+    if (block_ == Block::kNone) return syntax_error("the first line must be 'if' or 'then'");
     if (block_ == Block::kIf) return take_condition(words, line);
     Result<TxnOperation> operation = parse_operation(words);
     if (!operation) return operation.error();
@@ -300,7 +301,8 @@ class TxnParser {
   }
 
   Status enter(Block next) {
-    if (next <= block_) return wrong("the blocks are if, then, else, in that order, once each");
+    if (next <= block_)
+      return syntax_error("the blocks are if, then, else, in that order, once each");
     block_ = next;
     return {};
   }
@@ -325,7 +327,7 @@ Result<TxnText> parse_txn(std::string_view text) {
     const std::string_view line = text.substr(0, text.find('\n'));
     text.remove_prefix(std::min(line.size() + 1, text.size()));
     if (Status status = parser.take_line(number, line); !status) {
-      return wrong(fmt::format("line {}: {}", number, status.error().message));
+      return syntax_error(fmt::format("line {}: {}", number, status.error().message));
     }
   }
   return std::move(parser).finish();

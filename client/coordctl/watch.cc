@@ -47,7 +47,7 @@ void print_event(const Printer& out, const WatchEvent& event) {
 }
 
 // Replaces standard input with these bytes, for the next child process to read.
-Status become_input(std::string_view bytes) {
+Status replace_standard_input(std::string_view bytes) {
   const int file = ::memfd_create("value", MFD_CLOEXEC);
   bool done = file >= 0;
   while (done && !bytes.empty()) {
@@ -64,34 +64,34 @@ Status become_input(std::string_view bytes) {
 }
 
 // Handles each change: prints a line, or runs the program and waits for it.
-class Report final {
+class ChangeHandler final {
  public:
   // Construct this before the client, whose threads must inherit the signal mask.
-  explicit Report(const Context& context) : context_(context) {
-    if (!context.globals().program.empty()) interrupts_.emplace(Interrupts::Signals::kAll);
+  explicit ChangeHandler(const Context& context) : context_(context) {
+    if (!context.globals().program.empty()) signals_.emplace(SignalWaiter::Signals::kAll);
   }
 
   // Returns nullopt after a termination signal.
   std::optional<Result<WatchUpdate>> next(Watcher& watcher) {
     constexpr milliseconds kInterval{200};  // between checks for signals
-    while (interrupts_) {
+    while (signals_) {
       Result<WatchUpdate> update = watcher.next(kInterval);
       if (update || update.error().code != ErrorCode::kDeadlineExceeded) return update;
-      const int signal = interrupts_->wait(milliseconds(0));
-      if (asks_to_stop(signal)) interrupts_->stop_process();
-      if (asks_to_end(signal)) return std::nullopt;
+      const int signal = signals_->wait(milliseconds(0));
+      if (is_stop_signal(signal)) signals_->stop_process();
+      if (is_termination_signal(signal)) return std::nullopt;
     }
     return watcher.next();
   }
 
   // Both return false if the watch must stop, with exit_code().
   bool take_listed(const KeyValue& record) {
-    if (interrupts_) return run("listed", record);
+    if (signals_) return run("listed", record);
     print_listed(context_.out(), record);
     return true;
   }
   bool take_event(const WatchEvent& event) {
-    if (interrupts_) return run(event.deleted ? "delete" : "put", event.current);
+    if (signals_) return run(event.deleted ? "delete" : "put", event.current);
     print_event(context_.out(), event);
     return true;
   }
@@ -108,16 +108,15 @@ class Report final {
                            brief(record.key)));
       return true;
     }
-    if (const Status status = become_input(record.value); !status) {
+    if (const Status status = replace_standard_input(record.value); !status) {
       return end(out.fail(status.error()));
     }
-    const Result<ChildResult> child =
-        run_child(*interrupts_,
-                  {.command = program,
-                   .environment = {{"COORD_WATCH_KEY", record.key},
-                                   {"COORD_WATCH_TYPE", type},
-                                   {"COORD_WATCH_REVISION", fmt::to_string(record.mod_revision)},
-                                   context_.endpoints_variable()}});
+    const Result<ChildResult> child = run_child(
+        *signals_, {.command = program,
+                    .environment = {{"COORD_WATCH_KEY", record.key},
+                                    {"COORD_WATCH_TYPE", type},
+                                    {"COORD_WATCH_REVISION", fmt::to_string(record.mod_revision)},
+                                    context_.endpoints_variable()}});
     if (!child) return end(out.fail(child.error()));
     exit_code_ = static_cast<ExitCode>(child->exit_code);
     if (!child->failure.empty()) {
@@ -137,19 +136,19 @@ class Report final {
   }
 
   const Context& context_;
-  std::optional<Interrupts> interrupts_;
+  std::optional<SignalWaiter> signals_;
   ExitCode exit_code_ = ExitCode::kOk;
 };
 
 // Lists the range as of `revision`. Returns the revision to watch from, or nullopt to stop.
-Result<std::optional<Revision>> list_at(Context& context, Report& report, const KeyRange& range,
-                                        Revision revision) {
+Result<std::optional<Revision>> list_at(Context& context, ChangeHandler& handler,
+                                        const KeyRange& range, Revision revision) {
   RangeOptions options{.revision = revision};
   while (true) {
     auto page = context.client().range(range, options);
     if (!page) return page.error();
     for (const KeyValue& record : page->items) {
-      if (!report.take_listed(record)) return std::optional<Revision>();
+      if (!handler.take_listed(record)) return std::optional<Revision>();
     }
     if (!page->more) return std::optional(revision.next());
     options.cursor = std::move(page->cursor);
@@ -189,11 +188,11 @@ class Limit final {
   std::uint64_t seen_ = 0;
 };
 
-ExitCode follow(Context& context, Report& report, Watcher watcher, Limit limit) {
+ExitCode follow(Context& context, ChangeHandler& handler, Watcher watcher, Limit limit) {
   std::vector<KeyValue> list;
   while (true) {
-    std::optional<Result<WatchUpdate>> next = report.next(watcher);
-    if (!next) return report.exit_code();
+    std::optional<Result<WatchUpdate>> next = handler.next(watcher);
+    if (!next) return handler.exit_code();
     if (!*next) return context.out().fail(next->error());
     WatchUpdate& update = **next;
     // Buffer the list until it is complete, because an interrupted list restarts.
@@ -201,21 +200,21 @@ ExitCode follow(Context& context, Report& report, Watcher watcher, Limit limit) 
     std::move(update.listed.begin(), update.listed.end(), std::back_inserter(list));
     if (update.kind == WatchUpdate::Kind::kListEnd) {
       for (const KeyValue& record : std::exchange(list, {})) {
-        if (!report.take_listed(record)) return report.exit_code();
+        if (!handler.take_listed(record)) return handler.exit_code();
       }
     }
     for (const WatchEvent& event : update.events) {
-      if (limit.is_beyond(event)) return report.exit_code();
-      if (!report.take_event(event) || limit.take_event()) return report.exit_code();
+      if (limit.is_beyond(event)) return handler.exit_code();
+      if (!handler.take_event(event) || limit.take_event()) return handler.exit_code();
     }
-    if (limit.is_reached(update)) return report.exit_code();
+    if (limit.is_reached(update)) return handler.exit_code();
   }
 }
 
 }  // namespace
 
 ExitCode watch(Context& context, const WatchArguments& arguments) {
-  Report report(context);
+  ChangeHandler handler(context);
   // A watch retries indefinitely, so first check that the cluster is reachable.
   if (const Result<MembersResult> members = context.client().members(); !members) {
     return context.out().fail(members.error());
@@ -225,9 +224,9 @@ ExitCode watch(Context& context, const WatchArguments& arguments) {
   WatchOptions options{.from = arguments.revision, .list = arguments.list};
   if (arguments.list && !arguments.revision.is_zero()) {
     const Result<std::optional<Revision>> after =
-        list_at(context, report, range, arguments.revision);
+        list_at(context, handler, range, arguments.revision);
     if (!after) return context.out().fail(after.error());
-    if (!*after) return report.exit_code();
+    if (!*after) return handler.exit_code();
     options = {.from = **after};
   }
   Revision last;
@@ -243,7 +242,7 @@ ExitCode watch(Context& context, const WatchArguments& arguments) {
   }
   Watcher watcher = context.client().watch(range, std::move(options));
   note_prefix(context, arguments);
-  return follow(context, report, std::move(watcher), Limit(arguments.count, last));
+  return follow(context, handler, std::move(watcher), Limit(arguments.count, last));
 }
 
 }  // namespace coord::ctl

@@ -35,8 +35,8 @@ class WatchdogProcess {
   [[noreturn]] void run() {
     while (Watchdog::now() < schedule_.term_at && wait()) {
     }
-    const char told = 1;
-    ::send(channel_, &told, sizeof(told), MSG_NOSIGNAL | MSG_DONTWAIT);
+    const char terminating = 1;
+    ::send(channel_, &terminating, sizeof(terminating), MSG_NOSIGNAL | MSG_DONTWAIT);
     ::kill(-group_, SIGTERM);
     ::kill(-group_, SIGCONT);  // a stopped process cannot handle SIGTERM
     constexpr int kPollMs = 20;
@@ -124,22 +124,23 @@ Result<std::unique_ptr<Watchdog>> Watchdog::start(pid_t group, Schedule schedule
 }
 
 Watchdog::~Watchdog() {
-  const char goodbye = 1;
-  ::send(channel_, &goodbye, sizeof(goodbye), MSG_NOSIGNAL | MSG_DONTWAIT);
+  const char shutdown_message = 1;
+  ::send(channel_, &shutdown_message, sizeof(shutdown_message), MSG_NOSIGNAL | MSG_DONTWAIT);
   ::close(channel_);
 }
 
 bool Watchdog::set(Schedule schedule) {
-  if (has_ended_group()) return true;
+  if (has_terminated_group()) return true;
   if (::send(channel_, &schedule, sizeof(schedule), MSG_NOSIGNAL | MSG_DONTWAIT) >= 0) return true;
   // The watchdog may have exited because it has just terminated the group.
-  return errno != EPIPE || has_ended_group();
+  return errno != EPIPE || has_terminated_group();
 }
 
-bool Watchdog::has_ended_group() {
-  char told = 0;
-  if (::recv(channel_, &told, sizeof(told), MSG_DONTWAIT) > 0) has_ended_group_ = true;
-  return has_ended_group_;
+bool Watchdog::has_terminated_group() {
+  char terminating = 0;
+  if (::recv(channel_, &terminating, sizeof(terminating), MSG_DONTWAIT) > 0)
+    has_terminated_group_ = true;
+  return has_terminated_group_;
 }
 
 }  // namespace coord::ctl

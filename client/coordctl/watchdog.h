@@ -35,13 +35,13 @@ class Watchdog final {
   // Returns false if the watchdog was killed. Has no effect once the group has been sent SIGTERM.
   bool set(Schedule schedule);
   // Whether the group has been sent SIGTERM.
-  bool has_ended_group();
+  bool has_terminated_group();
 
  private:
   explicit Watchdog(int channel) : channel_(channel) {}
 
   const int channel_;
-  bool has_ended_group_ = false;
+  bool has_terminated_group_ = false;
 };
 
 }  // namespace coord::ctl

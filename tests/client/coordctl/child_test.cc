@@ -18,11 +18,11 @@ namespace {
 class Child : public ::testing::Test {
  protected:
   ChildResult run(const std::string& script, milliseconds grace = milliseconds(5000)) {
-    const Result<ChildResult> result = run_child(
-        interrupts_, {.command = {"/bin/sh", "-c", script},
-                      .environment = {{"COORD_LOCK_TOKEN", "17"}, {"PATH", "/usr/bin:/bin"}},
-                      .lost = lost_.get_token(),
-                      .grace = grace});
+    const Result<ChildResult> result =
+        run_child(signals_, {.command = {"/bin/sh", "-c", script},
+                             .environment = {{"COORD_LOCK_TOKEN", "17"}, {"PATH", "/usr/bin:/bin"}},
+                             .lost = lost_.get_token(),
+                             .grace = grace});
     EXPECT_TRUE(result.ok());
     return result ? *result : ChildResult();
   }
@@ -69,7 +69,7 @@ class Child : public ::testing::Test {
   }
 
   test::TemporaryDirectory directory_;
-  Interrupts interrupts_{Interrupts::Signals::kAll};
+  SignalWaiter signals_{SignalWaiter::Signals::kAll};
   std::stop_source lost_;
 };
 
@@ -88,7 +88,7 @@ TEST_F(Child, Environment_IsAddedAndReplaced) {
 
 TEST_F(Child, MissingCommand_IsExitCode127) {
   const Result<ChildResult> result =
-      run_child(interrupts_, {.command = {"/no/such/command"}, .environment = {}, .lost = {}});
+      run_child(signals_, {.command = {"/no/such/command"}, .environment = {}, .lost = {}});
   ASSERT_TRUE(result.ok());
   EXPECT_EQ(result->exit_code, 127);
   EXPECT_EQ(result->failure, "No such file or directory");
@@ -159,13 +159,12 @@ TEST_F(Child, UserSignal_GoesOnlyToTheCommand) {
 
 TEST_F(Child, SignalsIgnoredAtTheStart_StayIgnored) {
   const pid_t job = start_job([&] {
-    interrupts_.restore();
+    signals_.restore();
     for (const int signal : {SIGHUP, SIGCHLD}) ::signal(signal, SIG_IGN);
-    Interrupts interrupts(Interrupts::Signals::kAll);
+    SignalWaiter signals(SignalWaiter::Signals::kAll);
     ::kill(::getpid(), SIGHUP);
-    if (interrupts.wait(milliseconds(0)) != 0) return 1;
-    const auto result =
-        run_child(interrupts, {.command = {"/bin/sh", "-c", "kill -HUP $$; exit 7"}});
+    if (signals.wait(milliseconds(0)) != 0) return 1;
+    const auto result = run_child(signals, {.command = {"/bin/sh", "-c", "kill -HUP $$; exit 7"}});
     return result ? result->exit_code : 2;
   });
   int status = 0;
@@ -189,7 +188,7 @@ TEST_F(Child, Sigterm_AlsoKillsLeftoverProcesses) {
   const std::string leftover =
       "trap '' TERM; echo $$ end > " + path("leftover") + "; exec sleep 60";
   const Result<ChildResult> result = run_child(
-      interrupts_,
+      signals_,
       {.command = {"/bin/sh", "-c",
                    "sh -c \"$1\" & while ! grep -qs end " + path("leftover") +
                        "; do sleep 0.01; done; kill -TERM " + std::to_string(::getpid()) + "; wait",
@@ -206,7 +205,7 @@ TEST_F(Child, Sigterm_AlsoKillsLeftoverProcesses) {
 TEST_F(Child, Deadline_SendsSigtermThenSigkill) {
   const auto end = std::chrono::steady_clock::now() + milliseconds(600);
   const Result<ChildResult> result = run_child(
-      interrupts_,
+      signals_,
       {.command = {"/bin/sh", "-c",
                    "trap 'echo 1 end > " + path("asked") + "' TERM; while :; do sleep 0.01; done"},
        .lost = lost_.get_token(),
@@ -221,9 +220,9 @@ TEST_F(Child, Deadline_SendsSigtermThenSigkill) {
 
 TEST_F(Child, Command_KeepsRunning_WhenTheDeadlineIsExtended) {
   const Result<ChildResult> result =
-      run_child(interrupts_, {.command = {"/bin/sh", "-c", "sleep 0.5; exit 7"},
-                              .remaining = [] { return milliseconds(300); },
-                              .notice = milliseconds(100)});
+      run_child(signals_, {.command = {"/bin/sh", "-c", "sleep 0.5; exit 7"},
+                           .remaining = [] { return milliseconds(300); },
+                           .notice = milliseconds(100)});
   ASSERT_TRUE(result.ok());
   EXPECT_FALSE(result->lost);
   EXPECT_EQ(result->exit_code, 7);
@@ -244,9 +243,9 @@ TEST_F(Child, Group_IsKilled_WhenTheParentDies) {
 
 TEST_F(Child, Deadline_KillsTheGroup_WhenTheParentIsStopped) {
   const pid_t job = start_job([&] {
-    const auto result = run_child(interrupts_, {.command = {"/bin/sh", "-c", stubborn(path("pid"))},
-                                                .remaining = [] { return milliseconds(500); },
-                                                .notice = milliseconds(100)});
+    const auto result = run_child(signals_, {.command = {"/bin/sh", "-c", stubborn(path("pid"))},
+                                             .remaining = [] { return milliseconds(500); },
+                                             .notice = milliseconds(100)});
     return result && result->lost ? 7 : 0;
   });
   ASSERT_TRUE(test::eventually([&] { return number_in("pid") != 0; }));

@@ -1,6 +1,5 @@
 # What needs no cluster, the commands, and the program.
-coord_library(coordctl_text SOURCES arguments.cc endpoints.cc escape.cc exit_code.cc
-                      json.cc suggestions.cc time_text.cc txn_text.cc
+coord_library(coordctl_text SOURCES arguments.cc exit_code.cc json.cc suggestions.cc text.cc txn_text.cc
               DEPS coord raft_base CapnProto::capnp-json)
 coord_library(coordctl_child SOURCES child.cc interrupts.cc watchdog.cc DEPS raft_base Threads::Threads)
 coord_library(coordctl_commands

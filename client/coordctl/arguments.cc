@@ -5,8 +5,8 @@
 #include <string_view>
 #include <utility>
 
-#include "client/coordctl/escape.h"
 #include "client/coordctl/suggestions.h"
+#include "client/coordctl/text.h"
 
 namespace coord::ctl {
 

@@ -17,8 +17,7 @@
 #include "client/coordctl/arguments.h"
 #include "client/coordctl/cli_parts.h"
 #include "client/coordctl/commands.h"
-#include "client/coordctl/endpoints.h"
-#include "client/coordctl/escape.h"
+#include "client/coordctl/text.h"
 #include "raft/base/nearest.h"
 
 namespace coord::ctl {

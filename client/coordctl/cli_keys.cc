@@ -8,8 +8,7 @@
 
 #include "client/coordctl/cli_parts.h"
 #include "client/coordctl/commands.h"
-#include "client/coordctl/escape.h"
-#include "client/coordctl/number.h"
+#include "client/coordctl/text.h"
 #include "client/coordctl/txn_text.h"
 
 namespace coord::ctl {

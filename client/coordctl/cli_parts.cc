@@ -4,8 +4,7 @@
 
 #include <utility>
 
-#include "client/coordctl/escape.h"
-#include "client/coordctl/number.h"
+#include "client/coordctl/text.h"
 #include "raft/base/duration.h"
 
 namespace coord::ctl {

@@ -8,9 +8,9 @@
 #include <string>
 
 #include "client/coordctl/commands.h"
-#include "client/coordctl/escape.h"
 #include "client/coordctl/members.h"
 #include "client/coordctl/table.h"
+#include "client/coordctl/text.h"
 #include "raft/base/size.h"
 
 namespace coord::ctl {

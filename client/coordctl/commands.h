@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "client/coordctl/context.h"
-#include "client/coordctl/time_text.h"
+#include "client/coordctl/text.h"
 
 namespace coord::ctl {
 

@@ -7,7 +7,7 @@
 #include <cstdio>
 #include <string>
 
-#include "client/coordctl/escape.h"
+#include "client/coordctl/text.h"
 
 namespace coord::ctl {
 

@@ -4,8 +4,7 @@
 #include <algorithm>
 
 #include "client/coordctl/commands.h"
-#include "client/coordctl/escape.h"
-#include "client/coordctl/time_text.h"
+#include "client/coordctl/text.h"
 
 namespace coord::ctl {
 

@@ -16,9 +16,9 @@
 
 #include "client/coordctl/child.h"
 #include "client/coordctl/commands.h"
-#include "client/coordctl/escape.h"
 #include "client/coordctl/input.h"
 #include "client/coordctl/interrupts.h"
+#include "client/coordctl/text.h"
 
 namespace coord::ctl {
 

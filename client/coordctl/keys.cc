@@ -4,7 +4,7 @@
 
 #include <utility>
 
-#include "client/coordctl/escape.h"
+#include "client/coordctl/text.h"
 
 namespace coord::ctl {
 

@@ -2,9 +2,9 @@
 #include <fmt/format.h>
 
 #include "client/coordctl/commands.h"
-#include "client/coordctl/escape.h"
 #include "client/coordctl/input.h"
 #include "client/coordctl/keys.h"
+#include "client/coordctl/text.h"
 
 namespace coord::ctl {
 

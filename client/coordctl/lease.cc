@@ -6,7 +6,7 @@
 #include <thread>
 
 #include "client/coordctl/commands.h"
-#include "client/coordctl/escape.h"
+#include "client/coordctl/text.h"
 #include "raft/base/duration.h"
 
 namespace coord::ctl {

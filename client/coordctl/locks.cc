@@ -2,8 +2,7 @@
 #include <fmt/format.h>
 
 #include "client/coordctl/commands.h"
-#include "client/coordctl/escape.h"
-#include "client/coordctl/time_text.h"
+#include "client/coordctl/text.h"
 
 namespace coord::ctl {
 

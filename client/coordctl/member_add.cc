@@ -13,9 +13,9 @@
 #include <utility>
 
 #include "client/coordctl/commands.h"
-#include "client/coordctl/escape.h"
 #include "client/coordctl/interrupts.h"
 #include "client/coordctl/members.h"
+#include "client/coordctl/text.h"
 
 namespace coord::ctl {
 

@@ -7,9 +7,9 @@
 #include <utility>
 
 #include "client/coordctl/commands.h"
-#include "client/coordctl/escape.h"
 #include "client/coordctl/input.h"
 #include "client/coordctl/table.h"
+#include "client/coordctl/text.h"
 
 namespace coord::ctl {
 

@@ -11,9 +11,8 @@
 #include <utility>
 
 #include "client/coordctl/commands.h"
-#include "client/coordctl/escape.h"
 #include "client/coordctl/input.h"
-#include "client/coordctl/time_text.h"
+#include "client/coordctl/text.h"
 #include "raft/base/size.h"
 #include "service/backup/backup_file.h"
 #include "service/backup/recover.h"

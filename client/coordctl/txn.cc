@@ -2,8 +2,8 @@
 #include <fmt/format.h>
 
 #include "client/coordctl/commands.h"
-#include "client/coordctl/escape.h"
 #include "client/coordctl/input.h"
+#include "client/coordctl/text.h"
 #include "client/coordctl/txn_text.h"
 
 namespace coord::ctl {

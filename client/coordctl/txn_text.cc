@@ -7,8 +7,7 @@
 #include <cstdint>
 #include <optional>
 
-#include "client/coordctl/escape.h"
-#include "client/coordctl/number.h"
+#include "client/coordctl/text.h"
 
 namespace coord::ctl {
 

@@ -12,9 +12,9 @@
 
 #include "client/coordctl/child.h"
 #include "client/coordctl/commands.h"
-#include "client/coordctl/escape.h"
 #include "client/coordctl/interrupts.h"
 #include "client/coordctl/keys.h"
+#include "client/coordctl/text.h"
 
 namespace coord::ctl {
 

@@ -8,8 +8,8 @@
 #include <string>
 
 #include "client/coordctl/commands.h"
+#include "client/coordctl/console.h"
 #include "client/coordctl/members.h"
-#include "client/coordctl/table.h"
 #include "client/coordctl/text.h"
 #include "raft/base/size.h"
 

@@ -7,7 +7,7 @@
 #include <utility>
 #include <vector>
 
-#include "client/coordctl/exit_code.h"
+#include "client/coordctl/console.h"
 #include "client/coordctl/json.h"
 #include "coord/client.h"
 #include "raft/base/error.h"
@@ -20,35 +20,6 @@ struct Globals {
   bool json = false;
   // The program that the command runs and its arguments, verbatim. Empty: none.
   std::vector<std::string> program;
-};
-
-// Writes to standard output and standard error in the selected format. Every line is flushed, so
-// that the reader of a watch sees it at once.
-class Printer final {
- public:
-  explicit Printer(bool json) : json_(json) {}
-
-  bool json() const { return json_; }
-  void object(const Json& json) const { line(json.text()); }
-  void line(std::string_view text) const;
-  // Writes the bytes without a newline.
-  void raw(std::string_view bytes) const;
-
-  // Prints an error line and returns the matching exit code.
-  ExitCode fail(const Error& error) const;
-  // The same for coordctl's own errors; `name` is the "error" field in JSON.
-  ExitCode fail(ExitCode code, std::string_view name, std::string_view message,
-                Outcome outcome = Outcome::kNotApplied) const;
-  // Prints a warning or hint on standard error. Suppressed with JSON output, whose readers expect
-  // only errors there.
-  void note(std::string_view text) const;
-  // False when standard output could not be written, e.g. because the disk is full.
-  bool finish() const;
-
- private:
-  void error_line(std::string_view name, std::string_view message, Outcome outcome) const;
-
-  bool json_;
 };
 
 class Context final {

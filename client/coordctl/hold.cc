@@ -16,7 +16,7 @@
 
 #include "client/coordctl/child.h"
 #include "client/coordctl/commands.h"
-#include "client/coordctl/input.h"
+#include "client/coordctl/console.h"
 #include "client/coordctl/interrupts.h"
 #include "client/coordctl/text.h"
 

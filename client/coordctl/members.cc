@@ -7,8 +7,7 @@
 #include <utility>
 
 #include "client/coordctl/commands.h"
-#include "client/coordctl/input.h"
-#include "client/coordctl/table.h"
+#include "client/coordctl/console.h"
 #include "client/coordctl/text.h"
 
 namespace coord::ctl {

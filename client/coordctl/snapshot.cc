@@ -11,7 +11,7 @@
 #include <utility>
 
 #include "client/coordctl/commands.h"
-#include "client/coordctl/input.h"
+#include "client/coordctl/console.h"
 #include "client/coordctl/text.h"
 #include "raft/base/size.h"
 #include "service/backup/backup_file.h"

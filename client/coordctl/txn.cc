@@ -2,7 +2,7 @@
 #include <fmt/format.h>
 
 #include "client/coordctl/commands.h"
-#include "client/coordctl/input.h"
+#include "client/coordctl/console.h"
 #include "client/coordctl/text.h"
 #include "client/coordctl/txn_text.h"
 

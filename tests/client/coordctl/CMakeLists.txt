@@ -1,5 +1,5 @@
 coord_test(coordctl_text_test
-           SOURCES arguments_test.cc exit_code_test.cc json_test.cc text_test.cc txn_text_test.cc
+           SOURCES arguments_test.cc console_test.cc json_test.cc text_test.cc txn_text_test.cc
            DEPS coordctl_text LABELS unit)
 coord_test(coordctl_child_test SOURCES child_test.cc DEPS coordctl_child LABELS threads)
 

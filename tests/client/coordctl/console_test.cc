@@ -1,4 +1,4 @@
-#include "client/coordctl/exit_code.h"
+#include "client/coordctl/console.h"
 
 #include <gtest/gtest.h>
 

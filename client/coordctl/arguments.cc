@@ -1,16 +1,163 @@
 #include "client/coordctl/arguments.h"
-
 #include <fmt/format.h>
-
+#include <algorithm>
+#include <array>
+#include <cstddef>
 #include <string_view>
 #include <utility>
-
-#include "client/coordctl/suggestions.h"
 #include "client/coordctl/text.h"
+#include "raft/base/nearest.h"
 
 namespace coord::ctl {
 
 namespace {
+
+struct Suggestion {
+  std::string_view typed;
+  std::string_view meant;
+};
+
+// Commands familiar from etcd, ZooKeeper, Consul or a shell, and their equivalents here.
+constexpr auto kCommands = std::to_array<Suggestion>({
+    {"ls", "get PREFIX --prefix --keys-only"},
+    {"list", "get PREFIX --prefix --keys-only"},
+    {"keys", "get PREFIX --prefix --keys-only"},
+    {"read", "get"},
+    {"cat", "get"},
+    {"set", "put"},
+    {"write", "put"},
+    {"create", "cas KEY --expect-absent --set VALUE"},
+    {"delete", "del"},
+    {"rm", "del"},
+    {"remove", "del"},
+    {"deleteall", "del PREFIX --prefix"},
+    {"rmr", "del PREFIX --prefix"},
+    {"subscribe", "watch"},
+    {"campaign", "elect"},
+    {"election", "elect"},
+    {"unlock", "lease revoke SESSION"},
+    {"locks", "lock --list"},
+    {"leases", "lease list"},
+    {"sessions", "session list"},
+    {"members", "member list"},
+    {"nodes", "member list"},
+    {"endpoint", "status"},
+    {"info", "status"},
+    {"ping", "health"},
+    {"move-leader", "leader transfer"},
+    {"compaction", "compact"},
+    {"lease show", "lease ttl"},
+    {"lease get", "lease ttl"},
+    {"lease info", "lease ttl"},
+    {"lease timetolive", "lease ttl"},
+    {"lease create", "lease grant"},
+    {"lease new", "lease grant"},
+    {"lease renew", "lease keepalive"},
+    {"lease delete", "lease revoke"},
+    {"lease rm", "lease revoke"},
+    {"lease remove", "lease revoke"},
+    {"lease kill", "lease revoke"},
+    {"lease ls", "lease list"},
+    {"session show", "lease ttl ID"},
+    {"session kill", "lease revoke ID"},
+    {"session close", "lease revoke ID"},
+    {"session revoke", "lease revoke ID"},
+    {"session delete", "lease revoke ID"},
+    {"session rm", "lease revoke ID"},
+    {"session ls", "session list"},
+    {"member rm", "member remove"},
+    {"member delete", "member remove"},
+    {"member ls", "member list"},
+    {"member show", "member list"},
+    {"member status", "status"},
+    {"member move", "member update"},
+    {"leader move", "leader transfer"},
+    {"leader get", "leader show"},
+});
+
+constexpr auto kFlags = std::to_array<Suggestion>({
+    {"-w", "--output"},
+    {"--write-out", "--output"},
+    {"--format", "--output"},
+    {"--json", "--output"},
+    {"--command-timeout", "--timeout"},
+    {"-r", "--prefix"},
+    {"-R", "--prefix"},
+    {"--recurse", "--prefix"},
+    {"--recursive", "--prefix"},
+    {"--prev-kv", "--prev"},
+    {"--print-value-only", "--value-only"},
+    {"--count-only", "--count"},
+    {"--from-key", "--from"},
+    {"--consistency", "--stale"},
+    {"--revision", "--rev"},
+    {"--ttl", "--lease"},
+    {"-n", "--limit"},
+    {"-f", "--yes"},
+    {"-y", "--yes"},
+    {"--force", "--yes"},
+    {"--value", "--set"},
+});
+
+constexpr auto kExtraArgumentsAdvice = std::to_array<Suggestion>({
+    {"cas", "the values are given by flags: coordctl cas KEY --expect OLD --set NEW"},
+    {"watch", "a program to run for each change goes after --: coordctl watch KEY -- PROGRAM"},
+    {"txn", "the transaction is read from standard input: coordctl txn < FILE"},
+});
+
+template <std::size_t kSize>
+std::string look_up(const std::array<Suggestion, kSize>& suggestions, std::string_view typed) {
+  const auto found = std::find_if(suggestions.begin(), suggestions.end(),
+                                  [&](const Suggestion& each) { return each.typed == typed; });
+  return found == suggestions.end() ? std::string() : std::string(found->meant);
+}
+
+// Adds the long flag names of the command and its option groups, without dashes.
+void add_flag_names(const CLI::App& command, std::vector<std::string>& names) {
+  for (const CLI::Option* option : command.get_options()) {
+    names.insert(names.end(), option->get_lnames().begin(), option->get_lnames().end());
+  }
+  for (const CLI::App* each : command.get_subcommands([](const CLI::App*) { return true; })) {
+    if (each->get_name().empty()) add_flag_names(*each, names);
+  }
+}
+
+std::vector<std::string> names_of_commands(const CLI::App& command) {
+  std::vector<std::string> names;
+  for (const CLI::App* each : command.get_subcommands([](const CLI::App*) { return true; })) {
+    if (!each->get_name().empty()) names.push_back(each->get_name());  // unnamed: an option group
+  }
+  return names;
+}
+
+// Suggests a command for an unknown one, e.g. "lease revoke ID". Empty if nothing is close.
+std::string suggest_command(const CLI::App& command, const std::string& typed) {
+  const std::string above = command.get_parent() == nullptr ? "" : command.get_name() + ' ';
+  const std::string known = look_up(kCommands, above + typed);
+  if (!known.empty()) return known;
+  const std::string name = nearest(typed, names_of_commands(command));
+  return name.empty() ? name : above + name;
+}
+
+// Suggests a flag for an unknown one. Both `typed` and the result include the dashes.
+std::string suggest_flag(const CLI::App& command, const std::string& typed) {
+  std::vector<std::string> names;
+  for (const CLI::App* each = &command; each != nullptr; each = each->get_parent()) {
+    add_flag_names(*each, names);
+  }
+  const std::string known = look_up(kFlags, typed);
+  if (!known.empty() && std::find(names.begin(), names.end(), known.substr(2)) != names.end()) {
+    return known;
+  }
+  const std::size_t dashes = std::min(typed.find_first_not_of('-'), typed.size());
+  const std::string name = nearest(typed.substr(dashes), names);
+  return name.empty() ? name : "--" + name;
+}
+
+// Advice for a command that got too many arguments. Empty if there is none.
+std::string extra_arguments_advice(const CLI::App& command) {
+  return look_up(kExtraArgumentsAdvice, command.get_name());
+}
 
 [[noreturn]] void refuse(const std::string& message) {
   throw CLI::ParseError(message, CLI::ExitCodes::ExtrasError);

@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <optional>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "client/coordctl/context.h"
@@ -35,6 +36,12 @@ struct GetArguments {
   bool value_only = false;
 };
 ExitCode get(Context& context, const GetArguments& arguments);
+
+// Returns a hint for a missing key that is a prefix of other keys: how many there are, and how to
+// run `command` ("get", "del") on them. Empty if there are none or the lookup fails or is slow. A
+// trailing `*` in `key` is treated as an attempted wildcard.
+std::string prefix_hint(Client& client, std::string_view command, const std::string& key,
+                        RangeOptions options = {});
 
 struct HistoryArguments {
   std::string key;

@@ -1,14 +1,58 @@
 // The commands put, get, history, del and cas.
 #include <fmt/format.h>
-
+#include <algorithm>
+#include <utility>
 #include "client/coordctl/commands.h"
 #include "client/coordctl/console.h"
-#include "client/coordctl/keys.h"
 #include "client/coordctl/text.h"
 
 namespace coord::ctl {
 
 namespace {
+
+// The range of keys with `prefix`, starting at `from` (empty: all of them).
+KeyRange prefix_from(std::string prefix, std::string from) {
+  if (from <= prefix) return KeyRange::prefix(std::move(prefix));
+  // The smallest key above all keys with the prefix.
+  std::string end = std::move(prefix);
+  while (!end.empty() && end.back() == '\xff') end.pop_back();
+  if (end.empty()) return KeyRange::from(std::move(from));
+  end.back() = static_cast<char>(static_cast<unsigned char>(end.back()) + 1);
+  if (from > end) from = end;
+  return KeyRange::between(std::move(from), std::move(end));
+}
+
+// Counts the keys in the range, at the revision and with the consistency of `options`.
+Result<std::uint64_t> count_keys(Client& client, const KeyRange& range, RangeOptions options = {}) {
+  options.count_only = true;
+  while (true) {
+    Result<RangeResult> page = client.range(range, options);
+    if (!page) return page.error();
+    if (!page->more) return page->count;
+    options.revision = page->revision;
+    options.cursor = std::move(page->cursor);
+  }
+}
+
+void print_version(const Printer& out, const KeyVersion& version) {
+  const std::string time = version.time_ms == 0 ? "-" : utc_time(version.time_ms);
+  if (!out.json()) {
+    return out.line(fmt::format("{}\t{}\t{}\t{}", version.revision, time,
+                                version.author.empty() ? "-" : escape(version.author),
+                                version.deleted ? "delete" : "put\t" + escape(version.value)));
+  }
+  Json::Object fields = {{"revision", Json::number(version.revision)},
+                         {"time", version.time_ms == 0 ? Json() : Json(time)},
+                         {"author", version.author.empty() ? Json() : Json::bytes(version.author)},
+                         {"deleted", version.deleted}};
+  if (!version.deleted) {
+    fields.emplace_back("value", Json::bytes(version.value));
+    fields.emplace_back("create_revision", Json::number(version.create_revision));
+    fields.emplace_back("version", Json::number(version.version));
+    fields.emplace_back("lease", Json::number(version.lease));
+  }
+  out.object(Json(std::move(fields)));
+}
 
 // Prints one line of `get --prefix`. Key and value are escaped, so the line has exactly one tab.
 void print_record(const Printer& out, const GetArguments& arguments, const KeyValue& record) {
@@ -272,6 +316,46 @@ ExitCode cas(Context& context, const CasArguments& arguments) {
           ? fmt::format("compare failed: {} is {} (mod revision {})", brief(arguments.key),
                         brief(result->current->value), result->current->mod_revision)
           : fmt::format("compare failed: there is no key {}", brief(arguments.key)));
+}
+
+ExitCode history(Context& context, const HistoryArguments& arguments) {
+  HistoryOptions options;
+  std::uint64_t left = arguments.limit == 0 ? UINT64_MAX : arguments.limit;
+  bool found = false;
+  while (left > 0) {
+    options.limit = static_cast<std::size_t>(std::min<std::uint64_t>(left, UINT32_MAX));
+    const Result<HistoryResult> page = context.client().history(arguments.key, options);
+    if (!page) return context.out().fail(page.error());
+    for (const KeyVersion& version : page->versions) print_version(context.out(), version);
+    found = found || !page->versions.empty();
+    left -= std::min<std::uint64_t>(left, page->versions.size());
+    if (page->cursor.empty()) break;
+    options.cursor = page->cursor;
+  }
+  if (found) return ExitCode::kOk;
+  return context.out().fail(ExitCode::kNotFound, "notFound",
+                            fmt::format("there is no history for key {}", brief(arguments.key)));
+}
+
+std::string prefix_hint(Client& client, std::string_view command, const std::string& key,
+                        RangeOptions options) {
+  constexpr std::size_t kCountedMax = 100;
+  constexpr milliseconds kTimeout{500};
+  const bool star = key.size() > 1 && key.back() == '*';
+  const std::string prefix = key.substr(0, key.size() - (star ? 1 : 0));
+  options.limit = kCountedMax + 1;
+  options.keys_only = true;
+  options.timeout = kTimeout;
+  const Result<RangeResult> found = client.range(KeyRange::prefix(prefix), std::move(options));
+  if (!found || found->items.empty() || found->items.front().key == key) return {};
+  const std::size_t count = found->items.size();
+  const std::string how_many = count > kCountedMax
+                                   ? fmt::format("more than {} keys begin", kCountedMax)
+                               : count == 1 ? "1 key begins"
+                                            : fmt::format("{} keys begin", count);
+  return fmt::format("{}{} with {}: coordctl {} {} --prefix",
+                     star ? "* has no meaning in a key; " : "", how_many, brief(prefix), command,
+                     shell_word(prefix));
 }
 
 }  // namespace coord::ctl

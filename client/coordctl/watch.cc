@@ -13,7 +13,6 @@
 #include "client/coordctl/child.h"
 #include "client/coordctl/commands.h"
 #include "client/coordctl/interrupts.h"
-#include "client/coordctl/keys.h"
 #include "client/coordctl/text.h"
 
 namespace coord::ctl {

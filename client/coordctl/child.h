@@ -8,7 +8,7 @@
 #include <utility>
 #include <vector>
 
-#include "client/coordctl/interrupts.h"
+#include "client/coordctl/signal_waiter.h"
 #include "raft/base/result.h"
 #include "raft/base/types.h"
 

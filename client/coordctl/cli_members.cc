@@ -1,7 +1,7 @@
 // Flags and help of `member` and `leader`.
 #include <string>
 
-#include "client/coordctl/cli_parts.h"
+#include "client/coordctl/cli.h"
 #include "client/coordctl/commands.h"
 
 namespace coord::ctl {

@@ -6,7 +6,7 @@
 #include <utility>
 #include <vector>
 
-#include "client/coordctl/cli_parts.h"
+#include "client/coordctl/cli.h"
 
 namespace coord::ctl {
 

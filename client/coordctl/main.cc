@@ -1,4 +1,196 @@
+// The entry point of coordctl: declares the global flags, parses the command line, runs the
+// command.
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <cstdlib>
+#include <cstring>
+#include <functional>
+#include <memory>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "client/coordctl/arguments.h"
 #include "client/coordctl/cli.h"
+#include "client/coordctl/commands.h"
+#include "client/coordctl/text.h"
+#include "raft/base/nearest.h"
+
+namespace coord::ctl {
+
+namespace {
+
+void add_cluster(CLI::App& app, Action& action) {
+  app.add_subcommand("status", "Show the role and log position of each member")
+      ->callback([&action] { action = status; });
+  CLI::App& check =
+      *app.add_subcommand("health", "Check that the cluster is available; exit code 7 if not");
+  check.add_flag("--strict", bind_arguments<HealthArguments>(check, action, health)->strict,
+                 "Exit code 7 also if a voter is unreachable or a disk is nearly full");
+  CLI::App& command = *app.add_subcommand("compact", "Discard the history before a revision");
+  auto revision = std::make_shared<Revision>();
+  command
+      .add_option_function<std::string>(
+          "REV",
+          [revision](const std::string& text) {
+            *revision = Revision(parse_option_number("REV", text, 1));
+          },
+          "The oldest revision that stays available to reads and watches")
+      ->required()
+      ->type_name("N");
+  command.callback([&action, revision] {
+    action = [revision](Context& context) { return compact(context, *revision); };
+  });
+  command.footer(
+      "Waits for the compaction to finish. If that takes longer than --timeout, the exit code\n"
+      "is 6 and the compaction continues. Without this command, history is discarded according\n"
+      "to coordd --history-keep.\n\n"
+      "  coordctl compact 120000");
+  app.add_subcommand("version", "Print coordctl's version")->callback([&action] {
+    action = version;
+  });
+}
+
+void add_globals(CLI::App& app, Globals& globals) {
+  app.add_option_function<std::string>(
+         "--endpoints",
+         [&globals](const std::string& text) {
+           Result<std::vector<std::string>> endpoints = read_endpoints(text);
+           if (!endpoints) throw CLI::ValidationError("--endpoints", endpoints.error().message);
+           globals.endpoints = std::move(*endpoints);
+         },
+         "Client addresses of members; default: 127.0.0.1:4701")
+      ->type_name("HOST:PORT,...")
+      ->envname("COORDCTL_ENDPOINTS");
+  add_duration(app, "--timeout", globals.timeout,
+               "Timeout of a request, including retries; default: 5s")
+      ->envname("COORDCTL_TIMEOUT");
+  app.add_option_function<std::string>(
+         "-o,--output",
+         [&globals](const std::string& format) {
+           if (format != "simple" && format != "json") {
+             throw CLI::ValidationError("--output", "the formats are simple and json");
+           }
+           globals.json = format == "json";
+         },
+         "Output format: text, or one JSON object per line; default: simple")
+      ->type_name("simple|json")
+      ->envname("COORDCTL_OUTPUT");
+}
+
+// Finds the output format without CLI11, so that a parse error can be reported in that format.
+bool wants_json(const std::vector<std::string>& words) {
+  for (std::size_t i = 0; i < words.size() && words[i] != "--"; ++i) {
+    if (words[i] == "-ojson" || words[i] == "--output=json") return true;
+    if ((words[i] == "-o" || words[i] == "--output") && i + 1 < words.size()) {
+      return words[i + 1] == "json";
+    }
+  }
+  const char* const variable = std::getenv("COORDCTL_OUTPUT");
+  return variable != nullptr && std::string_view(variable) == "json";
+}
+
+// If the rejected value came from the environment, names the variable instead of the flag.
+std::string attribute_to_variable(const CLI::App& app, std::string message,
+                                  const std::vector<std::string>& words) {
+  for (const CLI::Option* option : app.get_options()) {
+    const std::string name = option->get_name();
+    if (option->get_envname().empty() || message.rfind(name + ": ", 0) != 0) continue;
+    if (std::find(words.begin(), words.end(), name) != words.end()) continue;
+    message.replace(0, name.size(), option->get_envname());
+  }
+  return message;
+}
+
+int usage_error(const CLI::App& command, std::string_view message, bool json) {
+  return static_cast<int>(Printer(json).fail(
+      ExitCode::kUsage, "usage", fmt::format("{} (see {} --help)", message, path_of(command))));
+}
+
+int print_help(const CLI::App& command) {
+  const std::string path = path_of(command);
+  const std::size_t name = path.rfind(' ');
+  Printer(false).raw(command.help(name == std::string::npos ? "" : path.substr(0, name)));
+  return static_cast<int>(ExitCode::kOk);
+}
+
+// Otherwise a misspelled variable would be ignored silently, and the wrong cluster contacted.
+void warn_about_unknown_variables(const CLI::App& app, const Printer& out) {
+  constexpr std::string_view kPrefix = "COORDCTL_";
+  std::vector<std::string> known;
+  for (const CLI::Option* option : app.get_options()) {
+    if (!option->get_envname().empty())
+      known.push_back(option->get_envname().substr(kPrefix.size()));
+  }
+  for (char** variable = environ; *variable != nullptr; ++variable) {
+    const std::string name(*variable, std::strcspn(*variable, "="));
+    const bool ours = name.rfind(kPrefix, 0) == 0;
+    // COORD_ is the prefix of coordd, which has no settings with these names.
+    if (!ours && name.rfind("COORD_", 0) != 0) continue;
+    const std::string typed = name.substr(name.find('_') + 1);
+    const bool exact = std::find(known.begin(), known.end(), typed) != known.end();
+    const std::string meant = exact ? typed : ours ? nearest(typed, known) : std::string();
+    if (meant.empty() || (ours && exact)) continue;
+    out.note(fmt::format("ignoring unknown environment variable {}: did you mean {}{}?",
+                         escape(name), kPrefix, meant));
+  }
+}
+
+void add_commands(CLI::App& app, Action& action, const Globals& globals) {
+  add_keys(app, action);
+  add_locks(app, action, globals);
+  add_cluster(app, action);
+  add_member(app, action);
+  add_leader(app, action);
+  add_snapshot(app, action);
+  add_completion(app, action);
+}
+
+int run_command_line(int argc, const char* const* argv) {
+  CLI::App app("coordctl: command-line client for a Coord cluster", "coordctl");
+  app.require_subcommand(1);
+  app.footer(
+      std::string(
+          "Durations need a unit: 500ms, 10s, 2m. For details, see coordctl COMMAND --help.\n"
+          "Put -- before an argument that begins with a dash.\n\n") +
+      kExitCodeHelp);
+  Globals globals;
+  Action action;
+  add_globals(app, globals);
+  add_commands(app, action, globals);
+  const std::vector<std::string> typed(argv + std::min(argc, 1), argv + argc);
+  std::vector<std::string> words;
+  ArgumentSorter sorter(app);
+  try {
+    words = sorter.sort(typed);
+    if (sorter.wants_help()) return print_help(sorter.command());
+    globals.program = sorter.program();
+    app.parse(std::vector<std::string>(words.rbegin(), words.rend()));
+  } catch (const CLI::ParseError& error) {
+    return usage_error(sorter.command(), attribute_to_variable(app, error.what(), words),
+                       wants_json(typed));
+  }
+  warn_about_unknown_variables(app, Printer(globals.json));
+  for (const std::string& note : sorter.notes()) Printer(globals.json).note(note);
+  Context context(std::move(globals));
+  ExitCode code = action(context);
+  if (!context.out().finish()) {
+    const Outcome outcome = code == ExitCode::kOk ? Outcome::kApplied : Outcome::kNotApplied;
+    const ExitCode unwritten =
+        context.out().fail(ExitCode::kOther, "io", "cannot write to standard output", outcome);
+    // An earlier failure keeps its exit code.
+    if (code == ExitCode::kOk) code = unwritten;
+  }
+  return static_cast<int>(code);
+}
+
+}  // namespace
+
+}  // namespace coord::ctl
 
 int main(int argc, char** argv) {
   return coord::ctl::run_command_line(argc, argv);

@@ -13,8 +13,8 @@
 #include <utility>
 
 #include "client/coordctl/commands.h"
-#include "client/coordctl/interrupts.h"
 #include "client/coordctl/members.h"
+#include "client/coordctl/signal_waiter.h"
 #include "client/coordctl/text.h"
 
 namespace coord::ctl {

@@ -4,7 +4,7 @@
 #include "client/coordctl/commands.h"
 #include "client/coordctl/console.h"
 #include "client/coordctl/text.h"
-#include "client/coordctl/txn_text.h"
+#include "client/coordctl/txn_parser.h"
 
 namespace coord::ctl {
 

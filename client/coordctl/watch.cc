@@ -12,7 +12,7 @@
 
 #include "client/coordctl/child.h"
 #include "client/coordctl/commands.h"
-#include "client/coordctl/interrupts.h"
+#include "client/coordctl/signal_waiter.h"
 #include "client/coordctl/text.h"
 
 namespace coord::ctl {

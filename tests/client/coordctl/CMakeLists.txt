@@ -1,5 +1,5 @@
 coord_test(coordctl_text_test
-           SOURCES arguments_test.cc console_test.cc json_test.cc text_test.cc txn_text_test.cc
+           SOURCES arguments_test.cc console_test.cc json_test.cc text_test.cc txn_parser_test.cc
            DEPS coordctl_text LABELS unit)
 coord_test(coordctl_child_test SOURCES child_test.cc DEPS coordctl_child LABELS threads)
 
@@ -7,14 +7,14 @@ coord_test(coordctl_child_test SOURCES child_test.cc DEPS coordctl_child LABELS 
 if(TARGET coordctl AND TARGET coordd)
   coord_test(coordctl_test SOURCES coordctl_test.cc DEPS integration_support LABELS integration)
   add_dependencies(coordctl_test coordctl coordd)
-  coord_test(coordctl_holds_test SOURCES holds_test.cc DEPS integration_support LABELS integration)
-  add_dependencies(coordctl_holds_test coordctl coordd)
+  coord_test(coordctl_locks_test SOURCES locks_test.cc DEPS integration_support LABELS integration)
+  add_dependencies(coordctl_locks_test coordctl coordd)
   coord_test(coordctl_mistakes_test SOURCES mistakes_test.cc DEPS integration_support
              LABELS integration)
   add_dependencies(coordctl_mistakes_test coordctl coordd)
-  coord_test(coordctl_trouble_test SOURCES trouble_test.cc DEPS integration_support integration_load
+  coord_test(coordctl_degraded_test SOURCES degraded_test.cc DEPS integration_support integration_load
              LABELS integration)
-  add_dependencies(coordctl_trouble_test coordctl coordd)
+  add_dependencies(coordctl_degraded_test coordctl coordd)
 endif()
 if(TARGET coordctl)
   coord_test(coordctl_member_add_test SOURCES member_add_test.cc

@@ -1,4 +1,4 @@
-#include "client/coordctl/interrupts.h"
+#include "client/coordctl/signal_waiter.h"
 
 #include <poll.h>
 #include <sys/eventfd.h>

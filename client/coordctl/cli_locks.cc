@@ -7,7 +7,7 @@
 #include <string>
 #include <vector>
 
-#include "client/coordctl/cli_parts.h"
+#include "client/coordctl/cli.h"
 #include "client/coordctl/commands.h"
 
 namespace coord::ctl {

@@ -6,10 +6,10 @@
 #include <optional>
 #include <string>
 
-#include "client/coordctl/cli_parts.h"
+#include "client/coordctl/cli.h"
 #include "client/coordctl/commands.h"
 #include "client/coordctl/text.h"
-#include "client/coordctl/txn_text.h"
+#include "client/coordctl/txn_parser.h"
 
 namespace coord::ctl {
 

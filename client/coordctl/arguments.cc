@@ -1,10 +1,13 @@
 #include "client/coordctl/arguments.h"
+
 #include <fmt/format.h>
+
 #include <algorithm>
 #include <array>
 #include <cstddef>
 #include <string_view>
 #include <utility>
+
 #include "client/coordctl/text.h"
 #include "raft/base/nearest.h"
 

@@ -12,7 +12,7 @@ namespace coord::ctl {
 
 namespace {
 
-struct Word {
+struct Completion {
   std::string text;
   std::string help;
 };
@@ -20,12 +20,12 @@ struct Word {
 // The completions after a command ("coordctl lease grant") or a flag ("coordctl get --output").
 struct CompletionPoint {
   std::string path;
-  std::vector<Word> words;
+  std::vector<Completion> words;
 };
 
 // The values of an option whose type is written like simple|json.
-std::vector<Word> values_of(const CLI::Option& option) {
-  std::vector<Word> values;
+std::vector<Completion> values_of(const CLI::Option& option) {
+  std::vector<Completion> values;
   std::string type = option.get_type_name();
   if (type.find('|') == std::string::npos) return values;
   for (std::size_t end = 0; end != std::string::npos; type.erase(0, end + 1)) {
@@ -36,8 +36,8 @@ std::vector<Word> values_of(const CLI::Option& option) {
   return values;
 }
 
-void add_word(CompletionPoint& point, Word word) {
-  const auto same = [&](const Word& other) { return other.text == word.text; };
+void add_word(CompletionPoint& point, Completion word) {
+  const auto same = [&](const Completion& other) { return other.text == word.text; };
   if (std::none_of(point.words.begin(), point.words.end(), same)) {
     point.words.push_back(std::move(word));
   }
@@ -49,9 +49,9 @@ void add_options(const CLI::App& from, CompletionPoint& point,
                  std::vector<CompletionPoint>& points) {
   for (const CLI::Option* option : from.get_options()) {
     if (option->get_group().empty()) continue;
-    const std::vector<Word> values = values_of(*option);
+    const std::vector<Completion> values = values_of(*option);
     if (option->get_positional()) {
-      for (const Word& value : values) add_word(point, value);
+      for (const Completion& value : values) add_word(point, value);
       continue;
     }
     std::vector<std::string> names;
@@ -151,7 +151,7 @@ std::string bash_script(const std::vector<CompletionPoint>& points) {
   std::string table;
   for (const CompletionPoint& point : points) {
     std::string words;
-    for (const Word& word : point.words) words += (words.empty() ? "" : " ") + word.text;
+    for (const Completion& word : point.words) words += (words.empty() ? "" : " ") + word.text;
     table += fmt::format("    [{}]={}\n", in_quotes(point.path), in_quotes(words));
   }
   return fmt::format(kBash, fmt::arg("table", table));
@@ -161,7 +161,7 @@ std::string zsh_script(const std::vector<CompletionPoint>& points) {
   std::string table;
   for (const CompletionPoint& point : points) {
     std::string lines;
-    for (const Word& word : point.words) {
+    for (const Completion& word : point.words) {
       std::string help = word.help;
       std::replace(help.begin(), help.end(), '\n', ' ');
       lines += (lines.empty() ? "" : "\n") + word.text + (help.empty() ? "" : ":" + help);

@@ -1,11 +1,14 @@
 #include "client/coordctl/console.h"
+
 #include <fmt/format.h>
 #include <unistd.h>
+
 #include <algorithm>
 #include <array>
 #include <cerrno>
 #include <cstdio>
 #include <cstring>
+
 #include "client/coordctl/text.h"
 #include "raft/base/limits.h"
 

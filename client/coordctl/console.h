@@ -4,6 +4,7 @@
 #include <string>
 #include <string_view>
 #include <vector>
+
 #include "client/coordctl/json.h"
 #include "raft/base/error.h"
 #include "raft/base/result.h"

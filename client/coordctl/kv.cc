@@ -1,7 +1,9 @@
 // The commands put, get, history, del and cas.
 #include <fmt/format.h>
+
 #include <algorithm>
 #include <utility>
+
 #include "client/coordctl/commands.h"
 #include "client/coordctl/console.h"
 #include "client/coordctl/text.h"

@@ -1,5 +1,4 @@
-// The entry point of coordctl: declares the global flags, parses the command line, runs the
-// command.
+// The entry point: declares the global flags, parses the command line and runs the command.
 #include <fmt/format.h>
 #include <unistd.h>
 

@@ -1,11 +1,14 @@
 #include "client/coordctl/text.h"
+
 #include <fmt/chrono.h>
 #include <fmt/format.h>
+
 #include <algorithm>
 #include <cstddef>
 #include <ctime>
 #include <optional>
 #include <string_view>
+
 #include "client/coordctl/json.h"
 #include "coord/values.h"
 #include "raft/base/duration.h"

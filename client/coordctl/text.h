@@ -8,6 +8,7 @@
 #include <string_view>
 #include <system_error>
 #include <vector>
+
 #include "raft/base/result.h"
 #include "raft/base/types.h"
 

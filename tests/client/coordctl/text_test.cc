@@ -1,8 +1,10 @@
 #include "client/coordctl/text.h"
+
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <rapidcheck/gtest.h>
 #include <stdlib.h>
+
 #include <ctime>
 
 namespace coord::ctl {

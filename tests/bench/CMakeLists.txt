@@ -1,4 +1,4 @@
-# Load generators. Nothing here is part of `tests/run`, except the tests of their arithmetic.
+# Benchmarks. `tests/run` runs only their unit tests.
 option(COORD_COMPARE "Build what only tests/bench/compare needs (nghttp2, ZooKeeper's client)" OFF)
 
 add_library(bench_support STATIC histogram.cc options.cc report.cc slot.cc)
@@ -7,19 +7,15 @@ coord_test(bench_test SOURCES histogram_test.cc medians_test.cc etcd/message_tes
            DEPS bench_support LABELS unit)
 target_compile_definitions(bench_test PRIVATE COORD_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 
-# The headers of libcoord alone make no program.
-get_target_property(coord_type coord TYPE)
-if(NOT coord_type STREQUAL "INTERFACE_LIBRARY")
-  add_executable(coord-bench coord_bench.cc)
-  coord_fast_malloc(coord-bench)
-  target_link_libraries(coord-bench PRIVATE coord bench_support)
-  add_executable(coord-failover failover.cc)
-  target_link_libraries(coord-failover PRIVATE coord integration_support)
-  add_executable(coord-fan-out fan_out.cc)
-  target_link_libraries(coord-fan-out PRIVATE coord bench_support integration_support)
-  add_executable(coord-capacity capacity.cc)
-  target_link_libraries(coord-capacity PRIVATE coord bench_support integration_support)
-endif()
+add_executable(coord-bench coord_bench.cc)
+coord_fast_malloc(coord-bench)
+target_link_libraries(coord-bench PRIVATE coord bench_support)
+add_executable(coord-failover failover.cc)
+target_link_libraries(coord-failover PRIVATE coord integration_support)
+add_executable(coord-fan-out fan_out.cc)
+target_link_libraries(coord-fan-out PRIVATE coord bench_support integration_support)
+add_executable(coord-capacity capacity.cc)
+target_link_libraries(coord-capacity PRIVATE coord bench_support integration_support)
 
 if(COORD_COMPARE)
   add_subdirectory(etcd)

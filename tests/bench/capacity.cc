@@ -1,9 +1,8 @@
-// coord-capacity: three members with a large state: how fast one of them is back, how fast a new
-// one has caught up, what they take of memory and disk, and whether a long write load stays fast.
+// coord-capacity: measures restart time, catch-up time of a new member, memory and disk usage, and
+// sustained write throughput of three members with a large state.
 //
-// The sections happen in this order, on one cluster on loopback: filling it; killing a member and
-// starting it again, with its pages in the kernel's cache and without; an empty member that enters
-// under a write load, and leaves; the long write load.
+// The sections run in this order on one loopback cluster: fill it; kill and restart a member, with
+// a warm and a cold page cache; add and remove an empty member under write load; the long load.
 #include <fmt/format.h>
 #include <sys/stat.h>
 #include <sys/sysmacros.h>
@@ -47,8 +46,8 @@ struct Plan {
   int outstanding = 256;
   int load_seconds = 300;
   std::vector<std::string> sections = {"restart", "growth", "load"};
-  // Short enough that the long load is compacted as fast as it writes, and that the other sections
-  // find the history of the filling.
+  // Short enough that compaction keeps pace with the long load, and long enough that the other
+  // sections still see the history of the fill.
   std::string history_keep = "60s";
   std::vector<std::string> server_flags;
 };
@@ -67,7 +66,7 @@ void say(const std::string& line) {
 }
 
 // ------------------------------------------------------------------------------------------------
-// What the members take
+// Resource usage of the members
 
 struct Usage {
   std::uint64_t resident = 0;
@@ -96,23 +95,23 @@ std::uint64_t bytes_under(const std::string& directory) {
   return bytes;
 }
 
-// Looks at the members ten times a second, and remembers the most.
-class Watcher {
+// Samples the members' usage ten times a second and keeps the peaks.
+class UsageSampler {
  public:
-  explicit Watcher(test::Cluster& cluster)
+  explicit UsageSampler(test::Cluster& cluster)
       : cluster_(cluster), thread_([this](const std::stop_token& stop) { run(stop); }) {}
 
-  // The most of each member since the last call: "n1 207/173/1021, ...".
+  // Each member's peaks since the last call: "n1 207/173/1021, ...".
   std::string take() {
     const std::lock_guard lock(mutex_);
     std::string text;
-    for (const auto& [member, most] : std::exchange(most_, {})) {
+    for (const auto& [member, peak] : std::exchange(peaks_, {})) {
       text += fmt::format("{}{} {}/{}/{}", text.empty() ? "" : ", ", cluster_.name(member),
-                          most.resident >> 20, most.anonymous >> 20, most.disk >> 20);
+                          peak.resident >> 20, peak.anonymous >> 20, peak.disk >> 20);
     }
     return text;
   }
-  // The members' processes are not to be looked at while they change.
+  // Hold this while starting or killing a member, to keep the sampler away from its process.
   std::mutex& mutex() { return mutex_; }
 
  private:
@@ -123,11 +122,11 @@ class Watcher {
          ++turn) {
       for (int member = 0; member < cluster_.size(); ++member) {
         const Usage usage = usage_of(cluster_.process(member).pid());
-        Usage& most = most_[member];
-        most.resident = std::max(most.resident, usage.resident);
-        most.anonymous = std::max(most.anonymous, usage.anonymous);
+        Usage& peak = peaks_[member];
+        peak.resident = std::max(peak.resident, usage.resident);
+        peak.anonymous = std::max(peak.anonymous, usage.anonymous);
         if (turn % 10 == 0) {
-          most.disk = std::max(most.disk, bytes_under(cluster_.data_directory(member)));
+          peak.disk = std::max(peak.disk, bytes_under(cluster_.data_directory(member)));
         }
       }
     }
@@ -136,20 +135,19 @@ class Watcher {
   test::Cluster& cluster_;
   std::mutex mutex_;
   std::condition_variable_any stopped_;
-  std::map<int, Usage> most_;
+  std::map<int, Usage> peaks_;
   std::jthread thread_;
 };
 
-void report_usage(Watcher& watcher, const char* when) {
-  say(fmt::format("{}: MiB resident/anonymous/on disk, at most: {}", when, watcher.take()));
+void report_usage(UsageSampler& sampler, const char* when) {
+  say(fmt::format("{}: MiB resident/anonymous/on disk, at most: {}", when, sampler.take()));
 }
 
 // ------------------------------------------------------------------------------------------------
-// What the machine takes
+// Interference from the machine
 
-// The part of this machine's processors that its host gave to others instead, since this was made:
-// where it is not near zero, times say little about what is measured.
-class Processors {
+// CPU steal time since construction. Unless it is near zero, the timings mean little.
+class StealTime {
  public:
   double stolen_percent() const {
     const Ticks now = ticks();
@@ -180,34 +178,33 @@ class Processors {
   Ticks begun_ = ticks();
 };
 
-// How often the disk that holds a directory answered nothing at all for a while although something
-// was asked of it: a disk that is only busy goes on answering. No write can be faster than that.
-class Disk {
+// Detects stalls of the disk that holds a directory: periods with requests in flight but no
+// completions. A disk that is merely busy keeps completing requests. A stall delays every write.
+class DiskStalls {
  public:
-  static constexpr milliseconds kStill{50};
+  static constexpr milliseconds kStallMin{50};
 
-  explicit Disk(const std::filesystem::path& directory)
+  explicit DiskStalls(const std::filesystem::path& directory)
       : stat_(stat_of(directory)), thread_([this](const std::stop_token& stop) { run(stop); }) {}
 
-  // Since the last call.
+  // Describes the stalls since the last call.
   std::string take() {
     const std::lock_guard lock(mutex_);
-    note_stillness();
+    record_stall();
     const int times = std::exchange(times_, 0);
     const Clock::duration longest = std::exchange(longest_, {});
     if (!known_) return "nothing is known of the disk";
-    if (longest == Clock::duration()) return "the disk never stood still";
+    if (longest == Clock::duration()) return "the disk never stalled";
     if (times == 0) {
-      return fmt::format("the disk went on standing still, for {:.0f} ms in all", in_ms(longest));
+      return fmt::format("the disk stayed stalled, for {:.0f} ms in all", in_ms(longest));
     }
-    return fmt::format("the disk stood still {} times, for {:.0f} ms at most", times,
-                       in_ms(longest));
+    return fmt::format("the disk stalled {} times, for {:.0f} ms at most", times, in_ms(longest));
   }
 
  private:
   struct Requests {
-    std::uint64_t answered = 0;
-    std::uint64_t under_way = 0;
+    std::uint64_t completed = 0;
+    std::uint64_t in_flight = 0;
   };
 
   static std::filesystem::path stat_of(const std::filesystem::path& directory) {
@@ -217,7 +214,7 @@ class Disk {
   }
 
   std::optional<Requests> requests() const {
-    // READS . . . WRITES . . . UNDER_WAY . . DISCARDS . . . FLUSHES .
+    // READS . . . WRITES . . . IN_FLIGHT . . DISCARDS . . . FLUSHES .
     std::array<std::uint64_t, 17> fields{};
     std::ifstream stat(stat_);
     for (std::uint64_t& field : fields) stat >> field;
@@ -227,37 +224,37 @@ class Disk {
 
   void run(const std::stop_token& stop) {
     for (std::optional<Requests> before = requests(); !stop.stop_requested();) {
-      // How often is looked: how exactly a stand-still's length is known.
+      // The sampling interval is the resolution of a stall's length.
       std::this_thread::sleep_for(milliseconds(5));
       const std::optional<Requests> now = requests();
       const std::lock_guard lock(mutex_);
       known_ = before && now;
-      if (!known_ || now->answered != before->answered || before->under_way == 0) {
-        note_stillness();
+      if (!known_ || now->completed != before->completed || before->in_flight == 0) {
+        record_stall();
         since_ = Clock::now();
         counted_ = false;
       }
-      // Whoever watches may be late itself: what came after a look is not the disk's.
-      last_look_ = Clock::now();
+      // Count only up to the last sample: a delay of this thread is not the disk's fault.
+      last_sample_ = Clock::now();
       before = now;
     }
   }
 
-  // Counted once, though it may go on after that.
-  void note_stillness() {
-    const Clock::duration still = last_look_ - since_;
-    if (still < kStill) return;
+  // Counts a stall once, even if it continues.
+  void record_stall() {
+    const Clock::duration stall = last_sample_ - since_;
+    if (stall < kStallMin) return;
     if (!std::exchange(counted_, true)) ++times_;
-    longest_ = std::max(longest_, still);
+    longest_ = std::max(longest_, stall);
   }
 
   const std::filesystem::path stat_;
   std::mutex mutex_;
   // Guarded by mutex_.
   bool known_ = false;
-  Clock::time_point since_ = Clock::now();  // nothing was answered
-  Clock::time_point last_look_ = since_;
-  bool counted_ = false;  // what goes on since then
+  Clock::time_point since_ = Clock::now();  // start of the period without completions
+  Clock::time_point last_sample_ = since_;
+  bool counted_ = false;  // the current stall has been counted
   int times_ = 0;
   Clock::duration longest_{};
   std::jthread thread_;
@@ -271,11 +268,11 @@ Status to_status(const Result<T>& result) {
   return result.ok() ? Status() : Status(result.error());
 }
 
-// So many operations under way until it is told to stop. Everything happens on the client's thread
-// but counting.
+// Keeps a fixed number of operations outstanding until stopped. Everything except reading the
+// counters runs on the client's thread.
 class Load {
  public:
-  // Starts the operation with that number, and calls back when it has ended.
+  // Starts the operation with that number and calls back on completion.
   using Operation =
       std::function<void(Client&, std::uint64_t number, std::function<void(Status)> ended)>;
 
@@ -284,7 +281,7 @@ class Load {
       : operations_(operations),
         operation_(std::move(operation)),
         client_({.endpoints = endpoints, .name = "coord-capacity"}) {
-    under_way_ = outstanding;
+    outstanding_ = outstanding;
     for (int i = 0; i < outstanding; ++i) next();
   }
   ~Load() {
@@ -296,15 +293,15 @@ class Load {
 
   void stop() { stopping_ = true; }
   void wait() const {
-    for (int left = under_way_; left > 0; left = under_way_) under_way_.wait(left);
+    for (int left = outstanding_; left > 0; left = outstanding_) outstanding_.wait(left);
   }
-  bool over() const { return under_way_ == 0; }
+  bool over() const { return outstanding_ == 0; }
 
   std::uint64_t succeeded() const { return succeeded_; }
   std::uint64_t failed() const { return failed_; }
-  // After wait().
+  // The first error message. Call after wait().
   const std::string& failure() const { return failure_; }
-  // Of the operations that succeeded since the last call.
+  // Latencies of the operations that succeeded since the last call.
   Histogram take_latencies() {
     const std::lock_guard lock(latencies_mutex_);
     return std::exchange(latencies_, {});
@@ -314,8 +311,8 @@ class Load {
   void next() {
     const std::uint64_t number = started_++;
     if (stopping_ || interrupted || number >= operations_) {
-      --under_way_;
-      under_way_.notify_all();
+      --outstanding_;
+      outstanding_.notify_all();
       return;
     }
     operation_(client_, number, [this, begun = Clock::now()](const Status& status) {
@@ -341,24 +338,24 @@ class Load {
   std::atomic<std::uint64_t> started_ = 0;
   std::atomic<std::uint64_t> succeeded_ = 0;
   std::atomic<std::uint64_t> failed_ = 0;
-  std::atomic<int> under_way_ = 0;
+  std::atomic<int> outstanding_ = 0;
   std::atomic<bool> stopping_ = false;
   Client client_;
 };
 
-struct Draws {
+struct SharedRandom {
   std::mutex mutex;
   Prng prng{1};
 };
 
 Load::Operation puts(const Plan& plan) {
-  auto draws = std::make_shared<Draws>();
-  return [&plan, draws, value = std::string(plan.value_bytes, 'w')](
+  auto shared = std::make_shared<SharedRandom>();
+  return [&plan, shared, value = std::string(plan.value_bytes, 'w')](
              Client& client, std::uint64_t, std::function<void(Status)> ended) {
     std::uint64_t key = 0;
     {
-      const std::lock_guard lock(draws->mutex);
-      key = draws->prng.below(plan.keys);
+      const std::lock_guard lock(shared->mutex);
+      key = shared->prng.below(plan.keys);
     }
     client.async_put(
         key_name(key), value, {},
@@ -366,11 +363,11 @@ Load::Operation puts(const Plan& plan) {
   };
 }
 
-// Operations a second that ended within so long from now on.
+// Measures successful operations per second over the next `time`.
 double rate(const Load& load, seconds time) {
   const std::uint64_t before = load.succeeded();
   const auto begun = Clock::now();
-  // The time is what is measured over; in pieces, because a signal can tell nobody here.
+  // Sleep in short steps, because the signal handler cannot wake this thread.
   while (!interrupted && Clock::now() - begun < time) std::this_thread::sleep_for(milliseconds(20));
   return static_cast<double>(load.succeeded() - before) /
          std::chrono::duration<double>(Clock::now() - begun).count();
@@ -417,22 +414,22 @@ void await_listening(test::Cluster& cluster, int member) {
     if (Clock::now() - begun > seconds(60) || !cluster.process(member).running()) {
       fail("the member did not come up\n" + cluster.log(member));
     }
-    // Nothing tells when a port begins to listen.
+    // There is no notification when a port starts listening, so poll.
     std::this_thread::sleep_for(milliseconds(1));
   }
 }
 
-// From the start of the process to the first read that it answers.
-double restart(test::Cluster& cluster, Watcher& watcher, int member, const std::string& key,
+// Returns the milliseconds from process start to the first answered read.
+double restart(test::Cluster& cluster, UsageSampler& sampler, int member, const std::string& key,
                bool cold) {
   {
-    const std::lock_guard lock(watcher.mutex());
+    const std::lock_guard lock(sampler.mutex());
     cluster.kill(member);
   }
   if (cold && !drop_caches()) fail("the kernel's caches cannot be dropped here");
   const auto begun = Clock::now();
   {
-    const std::lock_guard lock(watcher.mutex());
+    const std::lock_guard lock(sampler.mutex());
     cluster.start(member);
   }
   await_listening(cluster, member);
@@ -443,8 +440,8 @@ double restart(test::Cluster& cluster, Watcher& watcher, int member, const std::
   return in_ms(Clock::now() - begun);
 }
 
-void restarts(const Plan& plan, test::Cluster& cluster, Watcher& watcher) {
-  // A start has most to read when keys were written all over for a while.
+void restarts(const Plan& plan, test::Cluster& cluster, UsageSampler& sampler) {
+  // A restart has the most to read after a period of random writes.
   Load load(cluster.endpoint_list(), plan.outstanding, UINT64_MAX, puts(plan));
   rate(load, seconds(20));
   load.stop();
@@ -453,24 +450,24 @@ void restarts(const Plan& plan, test::Cluster& cluster, Watcher& watcher) {
     std::string times;
     for (int turn = 0; turn < 3; ++turn) {
       const int member = (cluster.leader() + 1) % cluster.size();
-      times += fmt::format(" {:.0f} ms", restart(cluster, watcher, member, key_name(4711), cold));
+      times += fmt::format(" {:.0f} ms", restart(cluster, sampler, member, key_name(4711), cold));
     }
     say(fmt::format("a killed member serves again, {}:{}",
                     cold ? "the kernel's cache dropped" : "with the kernel's cache", times));
   }
 }
 
-// As coordctl does it, from the start of the process on.
-void growth(const Plan& plan, test::Cluster& cluster, Watcher& watcher) {
+// Adds a member with coordctl, timed from the start of the new process.
+void growth(const Plan& plan, test::Cluster& cluster, UsageSampler& sampler) {
   Load load(cluster.endpoint_list(), plan.outstanding, UINT64_MAX, puts(plan));
-  // A load that has just begun is faster than it stays: nothing settles yet.
+  // Warm up: throughput is higher at first, before the members start writing to their stores.
   rate(load, seconds(5));
   const double before = rate(load, seconds(20));
   const auto begun = Clock::now();
   const std::uint64_t acknowledged = load.succeeded();
   int member = 0;
   {
-    const std::lock_guard lock(watcher.mutex());
+    const std::lock_guard lock(sampler.mutex());
     member = cluster.add_joining();
     cluster.start(member);
   }
@@ -482,13 +479,13 @@ void growth(const Plan& plan, test::Cluster& cluster, Watcher& watcher) {
   if (added.exit_code != 0) fail(added.out + added.err + cluster.log(member));
   const double meanwhile = static_cast<double>(load.succeeded() - acknowledged) / took;
   const Histogram latencies = load.take_latencies();
-  report_usage(watcher, "while it caught up");
-  // On one machine one member more takes its part for good: no joining can cost less than that.
+  report_usage(sampler, "while it caught up");
+  // On one machine, an extra member has a permanent cost, which is a lower bound for that of
+  // joining.
   const double after = rate(load, seconds(10));
   const auto removed = cluster.ctl({"member", "remove", cluster.name(member)});
   if (removed.exit_code != 0) fail(removed.err);
-  // The disk's speed changes from one minute to the next: what the others do without the new member
-  // is measured on both sides of what they do with it.
+  // Disk speed drifts, so measure the baseline both before and after the new member's time.
   rate(load, seconds(5));
   const double later = rate(load, seconds(20));
   load.stop();
@@ -503,13 +500,13 @@ void growth(const Plan& plan, test::Cluster& cluster, Watcher& watcher) {
       in_ms(latencies.max())));
 }
 
-std::string in_words(const Histogram& latencies) {
+std::string latency_summary(const Histogram& latencies) {
   return fmt::format("p50 {:.1f}, p99 {:.1f}, p99.9 {:.1f}, slowest {:.0f} ms",
                      in_ms(latencies.percentile(0.5)), in_ms(latencies.percentile(0.99)),
                      in_ms(latencies.percentile(0.999)), in_ms(latencies.max()));
 }
 
-void long_load(const Plan& plan, test::Cluster& cluster, Watcher& watcher) {
+void long_load(const Plan& plan, test::Cluster& cluster, UsageSampler& sampler) {
   Load load(cluster.endpoint_list(), plan.outstanding, UINT64_MAX, puts(plan));
   rate(load, seconds(1));
   const int pieces = std::max(2, plan.load_seconds / 60);
@@ -517,10 +514,10 @@ void long_load(const Plan& plan, test::Cluster& cluster, Watcher& watcher) {
   double first = 0;
   double last = 0;
   Histogram all;
-  const Processors whole;
-  Disk disk(cluster.data_directory(0));
+  const StealTime whole;
+  DiskStalls disk(cluster.data_directory(0));
   for (int i = 0; i < pieces && !interrupted; ++i) {
-    const Processors processors;
+    const StealTime steal_time;
     last = rate(load, piece);
     if (i == 0) first = last;
     const Histogram latencies = load.take_latencies();
@@ -528,15 +525,15 @@ void long_load(const Plan& plan, test::Cluster& cluster, Watcher& watcher) {
     say(
         fmt::format("load, {} s: {:.0f} writes/s; {}; {:.1f} % stolen, {}; MiB "
                     "resident/anonymous/on disk: {}",
-                    (i + 1) * piece.count(), last, in_words(latencies), processors.stolen_percent(),
-                    disk.take(), watcher.take()));
+                    (i + 1) * piece.count(), last, latency_summary(latencies),
+                    steal_time.stolen_percent(), disk.take(), sampler.take()));
   }
   load.stop();
   load.wait();
   all.merge(load.take_latencies());
   say(fmt::format(
       "load: the last piece did {:.0f} % of the first; {}; {:.1f} % stolen; {} failed{}",
-      100 * last / first, in_words(all), whole.stolen_percent(), load.failed(),
+      100 * last / first, latency_summary(all), whole.stolen_percent(), load.failed(),
       load.failed() > 0 ? ": " + load.failure() : ""));
 }
 
@@ -546,19 +543,19 @@ void measure(const Plan& plan) {
   test::Cluster cluster({.extra_flags = flags});
   cluster.start_all();
   cluster.wait_until_serving();
-  Watcher watcher(cluster);
+  UsageSampler sampler(cluster);
   fill(plan, cluster);
-  report_usage(watcher, "while it was filled");
+  report_usage(sampler, "while it was filled");
   const auto wanted = [&](const char* section) {
     return !interrupted &&
            std::find(plan.sections.begin(), plan.sections.end(), section) != plan.sections.end();
   };
   if (wanted("restart")) {
-    restarts(plan, cluster, watcher);
-    report_usage(watcher, "while members were started again");
+    restarts(plan, cluster, sampler);
+    report_usage(sampler, "while members were started again");
   }
-  if (wanted("growth")) growth(plan, cluster, watcher);
-  if (wanted("load")) long_load(plan, cluster, watcher);
+  if (wanted("growth")) growth(plan, cluster, sampler);
+  if (wanted("load")) long_load(plan, cluster, sampler);
 }
 
 }  // namespace
@@ -568,17 +565,20 @@ void measure(const Plan& plan) {
 int main(int argc, char** argv) {
   using namespace coord::bench;
   Plan plan;
-  CLI::App app("What a large state and a long load do to three members", "tests/bench/capacity");
-  app.add_option("--keys", plan.keys, "How many")->capture_default_str();
-  app.add_option("--value-bytes", plan.value_bytes, "Of each")->capture_default_str();
-  app.add_option("--outstanding", plan.outstanding, "Writes under way")->capture_default_str();
-  app.add_option("--load-seconds", plan.load_seconds, "Of the long load")
+  CLI::App app("Measure three members with a large state and a long write load",
+               "tests/bench/capacity");
+  app.add_option("--keys", plan.keys, "Number of keys")->capture_default_str();
+  app.add_option("--value-bytes", plan.value_bytes, "Size of each value")->capture_default_str();
+  app.add_option("--outstanding", plan.outstanding, "Outstanding writes")->capture_default_str();
+  app.add_option("--load-seconds", plan.load_seconds, "Duration of the long load")
       ->check(CLI::Range(2, 86'400))
       ->capture_default_str();
-  app.add_option("--section", plan.sections, "Which, after the filling")
+  app.add_option("--section", plan.sections, "Sections to run after the fill")
       ->check(CLI::IsMember({"restart", "growth", "load"}))
       ->capture_default_str();
-  app.add_option("--history-keep", plan.history_keep, "Of each coordd")->capture_default_str();
-  app.add_option("--server-flag", plan.server_flags, "For each coordd, as --server-flag=--x=y");
+  app.add_option("--history-keep", plan.history_keep, "Passed to each coordd")
+      ->capture_default_str();
+  app.add_option("--server-flag", plan.server_flags,
+                 "Extra flag for each coordd: --server-flag=--x=y");
   return run_program(app, argc, argv, [&] { measure(plan); });
 }

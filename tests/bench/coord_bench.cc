@@ -1,4 +1,4 @@
-// coord-bench: load for a Coord cluster, through libcoord as a service would use it.
+// coord-bench: load generator for Coord, using libcoord as a service would.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -26,7 +26,7 @@ namespace {
   std::exit(1);
 }
 
-// The time a value was sent, in front of it, for the one who sees it come out of a watch.
+// A value that starts with its send time, so that the watcher can compute the latency.
 std::string stamped_value(std::size_t size, Clock::time_point now) {
   std::string value(std::max(size, sizeof(std::int64_t)), 'v');
   const std::int64_t ns = now.time_since_epoch().count();
@@ -99,7 +99,7 @@ class LoadClient {
   void start() {
     for (const auto& slot : slots_) slot->start();
   }
-  // Ends the client and with it the thread that measures.
+  // Destroys the client, which stops the thread that updates the meter.
   const Meter& stop() {
     client_.reset();
     return meter_;
@@ -109,7 +109,7 @@ class LoadClient {
   void watch() {
     watcher_ = client_->watch({KeyRange::prefix("bench/")}, {}, [this](Result<WatchUpdate> update) {
       if (!update) {
-        if (update.error().code == ErrorCode::kCancelled) return;  // the client ends
+        if (update.error().code == ErrorCode::kCancelled) return;  // shutting down
         fail(update.error());
       }
       const Clock::time_point now = Clock::now();
@@ -121,12 +121,12 @@ class LoadClient {
 
   Meter meter_;
   std::vector<std::unique_ptr<LoadSlot>> slots_;
-  std::unique_ptr<Client> client_;  // after what its callbacks use, so that it ends first
+  std::unique_ptr<Client> client_;  // declared after what its callbacks use
   Watcher watcher_;
 };
 
 void fill(const Options& options) {
-  // Less than a server allows by default.
+  // Below the servers' default request limit.
   constexpr std::uint64_t kTransactionBytes = 1 << 20;
   const std::uint64_t puts = std::clamp<std::uint64_t>(
       kTransactionBytes / std::max<std::uint64_t>(options.value_bytes, 1), 1, 100);

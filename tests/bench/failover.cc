@@ -1,10 +1,9 @@
 // coord-failover: how long a cluster refuses writes after its leader was killed.
 //
-// Three members on loopback, and a client that starts a put every other millisecond, whatever
-// became of those before. Each round kills the leader with SIGKILL and takes the time from just
-// before the kill to the first acknowledgement of a put that was started after it: only such a put
-// was certainly acknowledged by the leader's successor. Then the killed member is started again,
-// and has to catch up before the next round.
+// Three members on loopback, and an open-loop client that starts a put every 2 ms. Each round kills
+// the leader with SIGKILL and measures from just before the kill to the first acknowledgement of a
+// put started after it: only such a put is certain to have been acknowledged by the new leader. The
+// killed member is then restarted and must catch up before the next round.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -29,13 +28,13 @@ namespace {
 
 using Clock = std::chrono::steady_clock;
 
-// Starts puts for as long as it lives.
+// Starts puts at a fixed rate until destroyed.
 class Load {
  public:
   explicit Load(const std::vector<std::string>& endpoints)
       : client_({.endpoints = endpoints, .name = "coord-failover"}),
         thread_([this](const std::stop_token& stop) { run(stop); }) {}
-  // The thread ends first, then the client, whose callbacks use all the rest.
+  // Stop the thread first, then the client, whose callbacks use the other fields.
   ~Load() {
     thread_.request_stop();
     thread_.join();
@@ -49,7 +48,7 @@ class Load {
     moment_ = moment;
     first_.reset();
     const auto deadline = Clock::now() + std::chrono::seconds(30);
-    // In pieces, because a signal can tell nobody here.
+    // Wait in short steps, because the signal handler cannot wake this thread.
     while (!first_ && Clock::now() < deadline && !interrupted) {
       acknowledged_.wait_for(lock, std::chrono::milliseconds(100));
     }
@@ -92,7 +91,7 @@ class Load {
   std::jthread thread_;
 };
 
-// How the members stand, asked of each of them.
+// Queries the status of every member.
 class Observer {
  public:
   explicit Observer(const test::Cluster& cluster)
@@ -100,7 +99,7 @@ class Observer {
         client_(
             {.endpoints = endpoints_, .timeout = milliseconds(1000), .name = "coord-failover"}) {}
 
-  // The member that leads, when all members agree on it and have nearly all that is committed.
+  // Returns the leader if all members agree on it and have applied nearly all committed entries.
   std::optional<int> settled_leader() {
     std::optional<int> leader;
     MemberId leader_id;
@@ -118,11 +117,11 @@ class Observer {
       commit_max = std::max(commit_max, status->commit_index);
       all.push_back(std::move(*status));
     }
-    constexpr std::uint64_t kNearly = 200;  // the load goes on while they are asked
+    constexpr std::uint64_t kLagMax = 200;  // the load continues between the queries
     const bool agreed = std::all_of(all.begin(), all.end(), [&](const MemberStatus& status) {
       return status.leader == leader_id;
     });
-    const bool caught_up = commit_max.value() <= applied_min.value() + kNearly;
+    const bool caught_up = commit_max.value() <= applied_min.value() + kLagMax;
     return agreed && caught_up ? leader : std::nullopt;
   }
 
@@ -131,7 +130,7 @@ class Observer {
   Client client_;
 };
 
-// Nothing if the wait was interrupted.
+// Returns nullopt if interrupted.
 std::optional<int> wait_for_settled_leader(Observer& observer, const test::Cluster& cluster) {
   std::optional<int> leader;
   const bool settled = test::eventually(
@@ -152,7 +151,7 @@ struct Options {
   bool json = false;
 };
 
-// Times in milliseconds, one a kill.
+// Returns one time in milliseconds per kill.
 std::vector<double> measure(const Options& options) {
   test::Cluster cluster;
   cluster.start_all();
@@ -163,8 +162,7 @@ std::vector<double> measure(const Options& options) {
   std::vector<double> times_ms;
   while (static_cast<int>(times_ms.size()) < options.kills && !interrupted) {
     wait_for_settled_leader(observer, cluster);
-    // A kill at a random point of the heartbeats' rhythm: not a wait for something, but the thing
-    // that is varied.
+    // Randomize the kill's phase relative to the heartbeats.
     std::this_thread::sleep_for(std::chrono::milliseconds(300 + prng.below(200)));
     const std::optional<int> leader = observer.settled_leader();
     if (!leader) continue;
@@ -212,12 +210,12 @@ void print(const Options& options, const std::vector<double>& times_ms) {
 int main(int argc, char** argv) {
   using namespace coord::bench;
   Options options;
-  CLI::App app("Kills the leader again and again, and times the next acknowledged write",
+  CLI::App app("Kill the leader repeatedly and time the next acknowledged write",
                "tests/bench/failover");
-  app.add_option("--kills", options.kills, "How often")
+  app.add_option("--kills", options.kills, "Number of kills")
       ->check(CLI::Range(1, 10'000))
       ->capture_default_str();
-  app.add_flag("--json", options.json, "One JSON object");
+  app.add_flag("--json", options.json, "Print one JSON object");
   return run_program(app, argc, argv, [&] {
     const std::vector<double> times_ms = measure(options);
     if (!interrupted) print(options, times_ms);

@@ -1,8 +1,7 @@
-// coord-fan-out: what many watchers of one key cost the members.
+// coord-fan-out: measures the members' CPU cost of many watchers on one key.
 //
-// Every watcher gets every change; the key changes at a steady pace, or as fast as this machine
-// can. What counts is the members' processor time for each change, read from /proc at both ends of
-// the measurement.
+// Every watcher receives every change. The key changes at a fixed rate, or as fast as the machine
+// allows. The result is the members' CPU time per change, read from /proc before and after.
 #include <fmt/format.h>
 #include <unistd.h>
 
@@ -29,7 +28,7 @@ constexpr const char* kKey = "bench/fan-out";
 
 struct Plan {
   std::vector<std::string> endpoints = {"127.0.0.1:4701"};
-  std::vector<int> processes;  // the members'
+  std::vector<int> processes;  // the members' pids
   int watchers = 1000;
   int clients = 4;
   int rate = 100;
@@ -92,12 +91,12 @@ void measure(const Plan& plan) {
     return std::all_of(all.begin(), all.end(),
                        [&](const auto& seen) { return seen->last == number; });
   };
-  // Until the last of them has begun.
+  // Wait until every watch is established.
   const bool begun = test::eventually([&] {
     change();
     return interrupted || test::eventually(all_have_the_newest, std::chrono::milliseconds(200));
   });
-  if (!begun) throw std::runtime_error("not all watches have begun within half a minute");
+  if (!begun) throw std::runtime_error("not all watches started within 30 s");
 
   double before = 0;
   for (const int process : plan.processes) before -= processor_seconds(process);
@@ -137,21 +136,20 @@ void measure(const Plan& plan) {
 
 int main(int argc, char** argv) {
   using namespace coord::bench;
-  CLI::App app("What many watchers of one key cost the members of a Coord cluster",
-               "coord-fan-out");
+  CLI::App app("Measure the members' CPU time for many watchers of one key", "coord-fan-out");
   Plan plan;
   app.add_option("--endpoints", plan.endpoints, "The members' client addresses")->delimiter(',');
   app.add_option("--processes", plan.processes, "The members' process ids")->delimiter(',');
-  app.add_option("--watchers", plan.watchers, "All of the same key")
+  app.add_option("--watchers", plan.watchers, "Number of watchers, all on the same key")
       ->check(CLI::Range(1, 1'000'000))
       ->capture_default_str();
-  app.add_option("--clients", plan.clients, "Each with a connection to every member")
+  app.add_option("--clients", plan.clients, "Number of clients, each connected to every member")
       ->check(CLI::Range(1, 1'000))
       ->capture_default_str();
-  app.add_option("--rate", plan.rate, "Changes a second")
+  app.add_option("--rate", plan.rate, "Changes per second")
       ->check(CLI::Range(1, 10'000))
       ->capture_default_str();
-  app.add_option("--seconds", plan.seconds, "Of the measurement")
+  app.add_option("--seconds", plan.seconds, "Duration of the measurement")
       ->check(CLI::Range(1, 3600))
       ->capture_default_str();
   return run_program(app, argc, argv, [&] { measure(plan); });

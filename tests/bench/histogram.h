@@ -1,7 +1,3 @@
-// Histogram: how long operations took, in bounded memory and with a bounded error.
-//
-// Counts per bucket; a bucket is a 128th of an octave of nanoseconds wide, so a percentile is told
-// to within 0.8 %. Not thread-safe: each thread has its own, and they are merged at the end.
 #pragma once
 
 #include <array>
@@ -11,6 +7,9 @@
 
 namespace coord::bench {
 
+// A latency histogram with bounded memory and error. A bucket is 1/128 of an octave of nanoseconds
+// wide, so percentiles are accurate to 0.8 %. Not thread-safe: each thread has its own, and they
+// are merged at the end.
 class Histogram final {
  public:
   void record(std::chrono::nanoseconds latency);

@@ -15,7 +15,7 @@ TEST(Histogram, Empty_HasZeroPercentiles) {
   EXPECT_EQ(Histogram().percentile(0.99), nanoseconds(0));
 }
 
-// The naive twin: all latencies, sorted.
+// The reference is the sorted list of all latencies.
 RC_GTEST_PROP(Histogram, Percentile_IsWithinItsErrorOfTheSortedList, ()) {
   const auto values = *rc::gen::nonEmpty(rc::gen::container<std::vector<std::uint64_t>>(
       rc::gen::oneOf(rc::gen::inRange<std::uint64_t>(0, 1000),
@@ -32,9 +32,9 @@ RC_GTEST_PROP(Histogram, Percentile_IsWithinItsErrorOfTheSortedList, ()) {
     const auto rank =
         static_cast<std::size_t>(std::ceil(fraction * static_cast<double>(sorted.size())));
     const auto exact = static_cast<double>(sorted[std::max<std::size_t>(rank, 1) - 1]);
-    const auto told = static_cast<double>(whole.percentile(fraction).count());
-    RC_ASSERT(told >= exact);
-    RC_ASSERT(told <= exact * (1 + 1.0 / 128) + 1);
+    const auto reported = static_cast<double>(whole.percentile(fraction).count());
+    RC_ASSERT(reported >= exact);
+    RC_ASSERT(reported <= exact * (1 + 1.0 / 128) + 1);
   }
   RC_ASSERT(whole.count() == values.size());
 }

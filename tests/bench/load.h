@@ -13,10 +13,10 @@
 
 namespace coord::bench {
 
-// All clients are connected before the first of them starts. `make(number, done)` makes one: it has
-// open(Window), for its meter; start(), after which each of its slots counts `done` down once; and
-// stop(), which ends what uses its meter and returns it. `wait(done)` returns when all slots have
-// stopped; clients without threads of their own do their work in it.
+// Runs a measurement. All clients are created before the first one starts. `make(number, done)`
+// creates a client, which must have: open(Window), which opens its meter; start(), after which each
+// of its slots counts `done` down once; and stop(), which stops all use of the meter and returns
+// it. `wait(done)` returns when all slots have stopped; clients without threads do their I/O in it.
 template <class Make, class Wait>
 Measurement measure_clients(const Options& options, Make make, Wait wait) {
   std::latch done(std::ptrdiff_t{options.clients} * options.outstanding);

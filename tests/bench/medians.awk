@@ -1,7 +1,7 @@
-# For tests/bench/compare: from a line for each measurement of each run
+# Summarizes the results of tests/bench/compare. The input has one line per measurement and run:
 #   OP@N SYSTEM OPS_S P50_US P99_US FAILS CONNECTIONS MAX_US ANONYMOUS_MIB
-# to the medians over the runs (of the last two the most), and what they are beside Coord's. Ends with 1
-# if a requirement (OP@N:SYSTEM:RATIO[:p50], separated by spaces) is not reached.
+# Prints the medians over the runs (for the last two columns, the maximum) and the ratios to Coord. Exits
+# with 1 if a requirement (OP@N:SYSTEM:RATIO[:p50], separated by spaces) is not met.
 
 function median(list,    values, count, i, j, swap) {
   count = split(list, values, " ")
@@ -12,7 +12,7 @@ function median(list,    values, count, i, j, swap) {
   return count % 2 ? values[(count + 1) / 2] : (values[count / 2] + values[count / 2 + 1]) / 2
 }
 
-# How many times as good Coord is: in operations a second, or in median latency.
+# Coord's advantage as a factor, in throughput or in median latency.
 function speed_ratio(what, name) { return of(ops_s[what, "coord"], ops_s[what, name]) }
 function p50_ratio(what, name) { return of(p50[what, name], p50[what, "coord"]) }
 function of(a, b) { return b > 0 ? a / b : 0 }

@@ -1,8 +1,3 @@
-// Meter: what one client measures, and when.
-//
-// A run has three parts: load that is not measured, the measurement, and the end, after which
-// nothing new is started. An operation counts if it ends within the measurement. A meter belongs to
-// one thread, and is read when that thread has stopped.
 #pragma once
 
 #include <chrono>
@@ -25,9 +20,12 @@ struct Window {
   }
 };
 
+// Records one client's operations. A run has three phases: warm-up, the measurement window, and
+// the drain, in which nothing new starts. An operation counts if it completes within the window. A
+// meter belongs to one thread, and is read after that thread has stopped.
 class Meter final {
  public:
-  // Before the first operation.
+  // Call before the first operation.
   void open(Window window) { window_ = window; }
 
   bool over(Clock::time_point now) const { return now >= window_.end; }

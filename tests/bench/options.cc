@@ -30,26 +30,25 @@ Options parse_options(int argc, const char* const* argv, const OptionsFormat& fo
   Options options;
   options.endpoints = {format.default_endpoint};
   CLI::App app(format.description, format.program);
-  app.add_option("OP", options.op, "What to do again and again")
+  app.add_option("OP", options.op, "The operation to repeat")
       ->required()
       ->check(CLI::IsMember(format.ops));
   app.add_option("--endpoints", options.endpoints, "HOST:PORT,...")->delimiter(',');
   app.add_option("--clients", options.clients, "Clients, each with a connection of its own")
       ->check(CLI::Range(1, 1024))
       ->capture_default_str();
-  app.add_option("--outstanding", options.outstanding,
-                 "Operations that each client has under way at any time")
+  app.add_option("--outstanding", options.outstanding, "Outstanding operations per client")
       ->check(CLI::Range(1, 65536))
       ->capture_default_str();
   app.add_option("--value-size", options.value_bytes, "Bytes in a value")
       ->check(CLI::Range(0, 1 << 20))
       ->capture_default_str();
-  app.add_option("--keys", options.keys, "Keys that are written and read, at random")
+  app.add_option("--keys", options.keys, "Number of keys, accessed at random")
       ->check(CLI::PositiveNumber)
       ->capture_default_str();
   add_duration(app, "--duration", options.duration, "How long to measure (10s)");
   add_duration(app, "--warmup", options.warmup, "Load before the measurement begins (1s)");
-  app.add_flag("--json", options.json, "One JSON object a line");
+  app.add_flag("--json", options.json, "Print one JSON object per line");
   try {
     app.parse(argc, argv);
   } catch (const CLI::ParseError& error) {

@@ -1,4 +1,4 @@
-// The command line of a load generator; the same for Coord's and for others', so that runs compare.
+// The flags of a load generator; the same for every system, so that results are comparable.
 #pragma once
 
 #include <chrono>
@@ -12,9 +12,9 @@ namespace coord::bench {
 struct Options {
   std::string op;
   std::vector<std::string> endpoints;
-  // Each with a connection and I/O of its own.
+  // Each client has its own connection and I/O.
   int clients = 1;
-  // Operations that each client has under way at any time.
+  // Outstanding operations per client.
   int outstanding = 1;
   std::size_t value_bytes = 256;
   std::uint64_t keys = 10'000;
@@ -31,16 +31,16 @@ struct OptionsFormat {
   std::string default_endpoint;
 };
 
-// Ends the process with exit code 2 if the arguments are wrong, 0 after --help.
+// Exits with code 2 on a usage error, and with 0 after --help.
 Options parse_options(int argc, const char* const* argv, const OptionsFormat& format);
 
-// Whether it reads or writes keys: all of them must exist before that, so that every put replaces a
-// value and every get finds one.
+// True if the workload reads or writes keys. All keys must then be created first, so that every put
+// replaces a value and every get finds one.
 bool uses_keys(const Options& options);
 
 // "bench/0000004711"
 std::string key_name(std::uint64_t number);
-// Of the lock that one slot cycles on alone, and of the one that all want.
+// The names of a slot's private lock and of the lock that all slots contend for.
 std::string own_lock_name(std::uint64_t slot);
 std::string shared_lock_name();
 

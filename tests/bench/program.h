@@ -1,4 +1,4 @@
-// What programs that start members of their own have in common.
+// The shared main() of the failover, capacity and fan-out benchmarks.
 #pragma once
 
 #include <fmt/format.h>
@@ -12,11 +12,11 @@
 
 namespace coord::bench {
 
-// SIGINT or SIGTERM has come. Whatever takes long looks at this now and then, and returns: the
-// members are ended by the destructors.
+// Set by SIGINT or SIGTERM. Long-running code polls it and returns, so that destructors stop the
+// members.
 inline std::atomic<bool> interrupted = false;
 
-// A main(): its exit code is 2 for wrong usage, 1 if `work` throws, 130 if it was interrupted.
+// Returns the exit code for main(): 2 for a usage error, 1 if `work` throws, 130 if interrupted.
 inline int run_program(CLI::App& app, int argc, char** argv, const std::function<void()>& work) {
   try {
     app.parse(argc, argv);

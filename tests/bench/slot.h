@@ -1,9 +1,9 @@
-// Slot: one of the operations that a client of any load generator has under way; when it has ended,
-// the slot starts the next.
+// Slot: one closed loop of a load generator. It keeps one operation outstanding and starts the next
+// when that completes.
 //
-// What the next one is, on which key, is drawn here, the same for every system; how it is done is
-// what a load generator adds. Each slot has a number of its own, which is the seed of its draws.
-// Everything but start() happens on the thread that the client's meter belongs to.
+// The slot chooses the operation and key, identically for every system; a subclass sends it. The
+// slot's number is its random seed. Everything except the first start() runs on the thread that
+// owns the client's meter.
 #pragma once
 
 #include <cstdint>
@@ -19,9 +19,9 @@ namespace coord::bench {
 enum class Action : std::uint8_t {
   kPut,
   kGet,         // linearizable
-  kGetStale,    // as the member that was asked has it
-  kLockCycle,   // taking a lock and giving it back
-  kStampedPut,  // a put that is measured when it comes out of a watch
+  kGetStale,    // from the contacted member's local state
+  kLockCycle,   // acquire and release
+  kStampedPut,  // a put whose latency is measured at the watcher
 };
 
 class Slot {
@@ -32,7 +32,7 @@ class Slot {
   Slot(const Slot&) = delete;
   Slot& operator=(const Slot&) = delete;
 
-  // The first operation; the others follow, until the measurement is over.
+  // Starts the first operation; the others follow until the measurement is over.
   void start();
 
   static std::uint64_t number(int client, int slot) {

@@ -19,10 +19,10 @@ namespace coord::bench {
 
 namespace {
 
-// Neither the server nor this client ever waits for the other to make room.
+// Large enough that HTTP/2 flow control never blocks.
 constexpr std::int32_t kWindowBytes = 1 << 30;
 
-// In front of a message: whether it is compressed, and its length.
+// The gRPC message prefix: a compression flag and the length.
 constexpr std::size_t kPrefixBytes = 5;
 
 std::string prefix_of(std::size_t message_bytes) {
@@ -163,14 +163,14 @@ std::string Connection::call(std::string_view method, std::string_view request) 
 }
 
 void Connection::exchange(const std::vector<Connection*>& connections) {
-  constexpr int kPatienceMs = 30'000;
+  constexpr int kTimeoutMs = 30'000;
   std::vector<pollfd> sockets;
   for (Connection* connection : connections) {
     connection->send();
     const int events = connection->unsent_.empty() ? POLLIN : POLLIN | POLLOUT;
     sockets.push_back({connection->socket_, static_cast<short>(events), 0});
   }
-  const int ready = ::poll(sockets.data(), sockets.size(), kPatienceMs);
+  const int ready = ::poll(sockets.data(), sockets.size(), kTimeoutMs);
   if (ready == 0) fail("no answer for 30 s");
   if (ready < 0 && errno != EINTR) fail(std::string("poll: ") + std::strerror(errno));
   for (std::size_t i = 0; i < sockets.size(); ++i) {

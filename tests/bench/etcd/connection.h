@@ -1,8 +1,7 @@
-// Connection: unary gRPC calls over HTTP/2 connections to etcd, with as little of the machine as
-// that takes: nghttp2 frames them, one thread serves all connections, and what is begun in one turn
-// of its loop leaves in one write.
+// Connection: unary gRPC calls to etcd over HTTP/2, with minimal CPU use. nghttp2 does the framing,
+// one thread serves all connections, and the calls begun in one loop iteration go out in one write.
 //
-// Errors that leave nothing to measure, such as a lost connection, end the process.
+// Errors that make the measurement pointless, such as a lost connection, exit the process.
 #pragma once
 
 #include <nghttp2/nghttp2.h>
@@ -17,7 +16,7 @@ namespace coord::bench {
 
 [[noreturn]] void fail(const std::string& message);
 
-// A call at a time. It must live until it has ended.
+// Holds one call at a time, and must outlive it.
 class Call {
  public:
   Call() = default;
@@ -35,7 +34,7 @@ class Call {
 
   std::string request_;  // with gRPC's prefix
   std::size_t sent_ = 0;
-  std::string response_;  // the same
+  std::string response_;  // with gRPC's prefix
   std::string status_;
 };
 
@@ -46,13 +45,13 @@ class Connection final {
   Connection(const Connection&) = delete;
   Connection& operator=(const Connection&) = delete;
 
-  // The request leaves with the next exchange(). `method` is "/package.Service/Method".
+  // The request is sent by the next exchange(). `method` is "/package.Service/Method".
   void begin(std::string_view method, std::string_view request, Call& call);
-  // Begins a call, waits until it has ended, and returns the response.
+  // Makes a blocking call and returns the response.
   std::string call(std::string_view method, std::string_view request);
 
-  // Sends what was begun, waits until something has arrived on any of the connections, and hands it
-  // to its calls, which may begin others.
+  // Sends pending requests, waits for data on any of the connections, and dispatches it to the
+  // calls, which may begin new ones.
   static void exchange(const std::vector<Connection*>& connections);
 
  private:

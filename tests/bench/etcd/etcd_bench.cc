@@ -1,4 +1,4 @@
-// The load generator for etcd that tests/bench/compare sets beside coord-bench.
+// etcd-bench: load generator for etcd, the counterpart of coord-bench in tests/bench/compare.
 #include <algorithm>
 #include <chrono>
 #include <cstdint>
@@ -20,7 +20,7 @@ namespace coord::bench {
 
 namespace {
 
-// Numbers of fields are those of etcd's rpc.proto and v3lock.proto.
+// Field numbers are from etcd's rpc.proto and v3lock.proto.
 std::string put_request(std::string_view key, std::string_view value) {
   return Message().add(1, key).add(2, value).bytes();
 }
@@ -31,20 +31,20 @@ Message::Field require(std::string_view response, unsigned field) {
   return *found;
 }
 
-// The endpoint of the leader, to which requests take the shortest way.
+// Returns the leader's endpoint, which saves requests a forwarding hop.
 std::string find_leader(const std::vector<std::string>& endpoints) {
   for (const std::string& endpoint : endpoints) {
     const std::string status =
         Connection(endpoint).call("/etcdserverpb.Maintenance/Status", std::string_view());
     const std::string_view header = require(status, 1).bytes;
-    // A zero is not sent: there is no leader.
+    // Protobuf omits a zero, which here means that there is no leader.
     const auto leader = Message::find(status, 4);
     if (leader && leader->number == require(header, 2).number) return endpoint;
   }
   fail("none of the endpoints is the leader's");
 }
 
-// Of a lock's holder; it outlives the measurement, so that nobody has to renew it.
+// A lease for a lock holder. It outlasts the measurement, so it needs no renewal.
 std::uint64_t grant_lease(const Options& options, Connection& connection) {
   const auto seconds = std::chrono::ceil<std::chrono::seconds>(options.warmup + options.duration);
   const auto ttl = static_cast<std::uint64_t>(seconds.count()) + 60;
@@ -75,7 +75,7 @@ class LoadSlot final : public Slot, private Call {
         return connection_.begin("/v3lockpb.Lock/Lock",
                                  Message().add(1, lock_name()).add(2, lease_).bytes(), *this);
       case Action::kStampedPut:
-        fail("there is no watch here");
+        fail("the watch workload is not supported");
     }
   }
 

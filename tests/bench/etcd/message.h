@@ -1,5 +1,5 @@
-// The little of protobuf's wire format that requests to etcd and its responses need: fields that
-// are numbers (varints) or bytes (strings and nested messages). Source:
+// The subset of protobuf's wire format that etcd's requests and responses need: fields that are
+// numbers (varints) or bytes (strings and nested messages). Source:
 // https://protobuf.dev/programming-guides/encoding/
 #pragma once
 
@@ -30,8 +30,8 @@ class Message {
     std::uint64_t number = 0;
     std::string_view bytes;
   };
-  // The first field of that number; nothing if there is none, or if the message is malformed before
-  // it.
+  // Returns the first field with that number; nullopt if there is none or the message is malformed
+  // before it.
   static std::optional<Field> find(std::string_view message, unsigned wanted) {
     while (!message.empty()) {
       const std::optional<std::uint64_t> tag = take_varint(message);
@@ -43,7 +43,7 @@ class Message {
         field.bytes = message.substr(0, *value);
         message.remove_prefix(*value);
       } else if ((*tag & 7) != kVarint) {
-        return std::nullopt;  // etcd's responses have no field of a fixed size
+        return std::nullopt;  // etcd's responses have no fixed-size fields
       }
       if (*tag >> 3 == wanted) return field;
     }

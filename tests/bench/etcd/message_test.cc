@@ -5,7 +5,7 @@
 namespace coord::bench {
 namespace {
 
-// The bytes are those of the examples in protobuf's description of the format.
+// The expected bytes are the examples in protobuf's encoding guide.
 TEST(Message, Fields_AreEncodedAsProtobufDoes) {
   EXPECT_EQ(Message().add(1, 150).bytes(), "\x08\x96\x01");
   EXPECT_EQ(Message().add(2, "testing").bytes(), "\x12\x07testing");
@@ -22,9 +22,9 @@ TEST(Message, Find_SkipsOtherFields) {
 }
 
 TEST(Message, Find_InAMalformedMessage_FindsNothing) {
-  EXPECT_FALSE(Message::find("\x12\x07testin", 2)) << "shorter than it says";
-  EXPECT_FALSE(Message::find("\x08\x96", 1)) << "ends within a number";
-  EXPECT_FALSE(Message::find(std::string(20, '\xff'), 1)) << "a number without an end";
+  EXPECT_FALSE(Message::find("\x12\x07testin", 2)) << "truncated bytes";
+  EXPECT_FALSE(Message::find("\x08\x96", 1)) << "truncated varint";
+  EXPECT_FALSE(Message::find(std::string(20, '\xff'), 1)) << "overlong varint";
 }
 
 }  // namespace

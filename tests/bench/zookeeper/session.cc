@@ -11,12 +11,12 @@ namespace coord::bench {
 
 namespace {
 
-// Of a session: longer than any pause that a loaded machine may make.
+// Longer than any pause on a loaded machine.
 constexpr int kSessionTimeoutMs = 30'000;
-constexpr std::chrono::seconds kConnectPatience{10};
-constexpr std::chrono::milliseconds kBetweenWrites{100};
+constexpr std::chrono::seconds kConnectTimeout{10};
+constexpr std::chrono::milliseconds kWriteInterval{100};
 
-// The answer to one of ZooKeeper's words of four letters.
+// Sends one of ZooKeeper's four-letter commands and returns the response.
 std::string ask(const std::string& endpoint, const std::string& word) {
   const std::size_t colon = endpoint.rfind(':');
   if (colon == std::string::npos) fail(endpoint + ": not HOST:PORT");
@@ -43,9 +43,9 @@ Session::Session(const std::string& endpoint) {
   auto connected = connected_.get_future();
   handle_ =
       zookeeper_init(endpoint.c_str(), &Session::on_event, kSessionTimeoutMs, nullptr, this, 0);
-  if (handle_ == nullptr) fail("cannot make a session");
-  if (connected.wait_for(kConnectPatience) != std::future_status::ready) {
-    fail("no session with " + endpoint + " in time");
+  if (handle_ == nullptr) fail("cannot create a session");
+  if (connected.wait_for(kConnectTimeout) != std::future_status::ready) {
+    fail("timed out connecting to " + endpoint);
   }
 }
 
@@ -86,14 +86,14 @@ void Session::set(const std::string& path) {
   check(zoo_set(handle_, path.c_str(), nullptr, -1, -1), "cannot set " + path);
 }
 
-NowAndThenAWrite::NowAndThenAWrite(const std::string& endpoint)
+BackgroundWriter::BackgroundWriter(const std::string& endpoint)
     : session_(endpoint), thread_([this](const std::stop_token& stop) { run(stop); }) {}
 
-void NowAndThenAWrite::run(const std::stop_token& stop) {
+void BackgroundWriter::run(const std::stop_token& stop) {
   const std::string path = "/bench-now-and-then";
   session_.create(path);
   while (!stop.stop_requested()) {
-    std::this_thread::sleep_for(kBetweenWrites);
+    std::this_thread::sleep_for(kWriteInterval);
     session_.set(path);
   }
 }

@@ -1,7 +1,6 @@
-// A session with a ZooKeeper server, over a connection of its own, and what is done with it before
-// a measurement.
+// A ZooKeeper session on its own connection, with the synchronous calls that set up a measurement.
 //
-// The C client has two threads for each: one for its socket and one that calls back.
+// The C client runs two threads per session: one for I/O and one for callbacks.
 #pragma once
 
 #include <zookeeper/zookeeper.h>
@@ -18,18 +17,18 @@ namespace coord::bench {
 
 class Session final {
  public:
-  // Connected when it returns.
+  // Blocks until connected.
   explicit Session(const std::string& endpoint);
-  // Gives back what the session holds, and waits for the callbacks that are under way.
+  // Closes the session, which deletes its ephemeral nodes, and waits for running callbacks.
   ~Session();
   Session(const Session&) = delete;
   Session& operator=(const Session&) = delete;
 
   zhandle_t* handle() { return handle_; }
 
-  // These wait. A node that is there already stays as it is.
+  // These calls block. An existing node is left unchanged.
   void create(const std::string& path);
-  // In one transaction, with one value for all: if one of them is there, they all are from before.
+  // Creates all nodes in one transaction. If one exists, an earlier run has created them all.
   void create_all(const std::vector<std::string>& paths, const std::string& value);
   void set(const std::string& path);
 
@@ -37,18 +36,18 @@ class Session final {
   static void on_event(zhandle_t* handle, int type, int state, const char* path, void* self);
 
   std::promise<void> connected_;
-  bool was_connected_ = false;  // the event thread's
+  bool was_connected_ = false;  // event thread only
   zhandle_t* handle_ = nullptr;
 };
 
-// While it exists, a write commits ten times a second, over a session of its own.
+// Commits a write ten times a second, on its own session.
 //
-// A leader of ZooKeeper 3.8 loses track of a sync now and then, and answers neither it nor what
-// its session sends after it, until somebody's next write commits. With one operation under way,
-// that comes every few seconds, and would be all there is to measure.
-class NowAndThenAWrite final {
+// A ZooKeeper 3.8 leader sometimes loses track of a sync, and then answers neither it nor later
+// requests of that session until the next write commits. With one outstanding operation this
+// happens every few seconds, and would dominate the measurement.
+class BackgroundWriter final {
  public:
-  explicit NowAndThenAWrite(const std::string& endpoint);
+  explicit BackgroundWriter(const std::string& endpoint);
 
  private:
   void run(const std::stop_token& stop);
@@ -57,7 +56,7 @@ class NowAndThenAWrite final {
   std::jthread thread_;
 };
 
-// The endpoint of the server that leads, as the servers tell; none: they have not elected one.
+// Returns the leader's endpoint. Exits the process if no server reports itself as leader.
 std::string find_leader(const std::vector<std::string>& endpoints);
 
 }  // namespace coord::bench

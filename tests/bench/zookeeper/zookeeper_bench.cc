@@ -1,12 +1,11 @@
-// The load generator for ZooKeeper that tests/bench/compare sets beside coord-bench: the C client's
-// asynchronous calls, each client a session with a connection and threads of its own, in whose
-// callbacks an answer starts the next operation.
+// zookeeper-bench: load generator for ZooKeeper, the counterpart of coord-bench in
+// tests/bench/compare. It uses the C client's asynchronous API. Each client is a session with its
+// own connection and threads, and each completion callback starts the next operation.
 //
-// put sets the data of nodes that exist: creating one is not repeatable, and costs a parent's
-// change besides. get is a sync and a read behind it on the same session, both sent at once: the
-// read alone is what the server has that was asked. lock is ZooKeeper's recipe: an ephemeral
-// sequential node, held while it is the lowest, waiting for the one before it, and deleted to give
-// the lock back.
+// put sets the data of existing nodes: a create is not repeatable and also modifies the parent.
+// get pipelines a sync and a read on one session, since a read alone returns the server's local
+// state. lock is ZooKeeper's recipe: create an ephemeral sequential node, watch its predecessor
+// until it is the lowest, and delete it to release.
 #include <zookeeper/zookeeper.h>
 
 #include <algorithm>
@@ -48,9 +47,9 @@ class LoadSlot final : public Slot {
       case Action::kGetStale:
         return get_stale(node(next_key()));
       case Action::kLockCycle:
-        return enter();
+        return acquire();
       case Action::kStampedPut:
-        fail("there is no watch here");
+        fail("the watch workload is not supported");
     }
   }
 
@@ -70,59 +69,59 @@ class LoadSlot final : public Slot {
   void get_stale(const std::string& path) {
     sent(zoo_aget(handle_, path.c_str(), 0, &LoadSlot::on_get, this));
   }
-  // Answers come in the order of the requests: that to the sync before it.
+  // Responses arrive in request order, so the sync has already completed.
   static void on_get(int code, const char*, int, const Stat*, const void* self) {
     LoadSlot& it = slot(self);
     const bool synced = std::exchange(it.synced_, true);
     it.ended(code == ZOK && synced);
   }
 
-  // The place is taken and the places are looked at in one go, for the servers keep the order.
-  void enter() {
+  // Pipelines the create and the listing; the servers execute them in order.
+  void acquire() {
     const std::string path = directory_ + "/";
     sent(zoo_acreate(handle_, path.c_str(), nullptr, -1, &ZOO_OPEN_ACL_UNSAFE,
-                     ZOO_EPHEMERAL_SEQUENTIAL, &LoadSlot::on_entered, this));
-    look();
+                     ZOO_EPHEMERAL_SEQUENTIAL, &LoadSlot::on_created, this));
+    list_children();
   }
-  static void on_entered(int code, const char* path, const void* self) {
-    slot(self).place_ = code == ZOK ? path : "";
+  static void on_created(int code, const char* path, const void* self) {
+    slot(self).own_node_ = code == ZOK ? path : "";
   }
-  void look() {
-    sent(zoo_aget_children(handle_, directory_.c_str(), 0, &LoadSlot::on_places, this));
+  void list_children() {
+    sent(zoo_aget_children(handle_, directory_.c_str(), 0, &LoadSlot::on_children, this));
   }
-  static void on_places(int code, const String_vector* names, const void* self) {
+  static void on_children(int code, const String_vector* names, const void* self) {
     LoadSlot& it = slot(self);
-    if (it.place_.empty()) return it.ended(false);
-    if (code != ZOK) return it.leave(false);
-    const std::string_view own = std::string_view(it.place_).substr(it.directory_.size() + 1);
+    if (it.own_node_.empty()) return it.ended(false);
+    if (code != ZOK) return it.release(false);
+    const std::string_view own = std::string_view(it.own_node_).substr(it.directory_.size() + 1);
     std::string_view before;
     for (int i = 0; i < names->count; ++i) {
       const std::string_view name = names->data[i];
       if (name < own && name > before) before = name;
     }
-    if (before.empty()) return it.leave(true);
+    if (before.empty()) return it.release(true);
     it.await(it.directory_ + "/" + std::string(before));
   }
-  // Reading and not asking whether it exists: this leaves no watch behind when it has just gone.
+  // get instead of exists: it leaves no watch behind if the node has just been deleted.
   void await(const std::string& path) {
     sent(zoo_awget(handle_, path.c_str(), &LoadSlot::on_gone, this, &LoadSlot::on_awaited, this));
   }
   static void on_awaited(int code, const char*, int, const Stat*, const void* self) {
-    if (code != ZOK) slot(self).look();
+    if (code != ZOK) slot(self).list_children();
   }
   static void on_gone(zhandle_t*, int type, int, const char*, void* self) {
-    if (type == ZOO_DELETED_EVENT) slot(self).look();
+    if (type == ZOO_DELETED_EVENT) slot(self).list_children();
   }
-  void leave(bool held) {
+  void release(bool held) {
     held_ = held;
-    sent(zoo_adelete(handle_, place_.c_str(), -1, &LoadSlot::on_left, this));
+    sent(zoo_adelete(handle_, own_node_.c_str(), -1, &LoadSlot::on_released, this));
   }
-  static void on_left(int code, const void* self) {
+  static void on_released(int code, const void* self) {
     LoadSlot& it = slot(self);
     it.ended(code == ZOK && it.held_);
   }
 
-  // What cannot even be sent has no answer either.
+  // A request that was not sent gets no callback, so the slot would hang.
   static void sent(int code) {
     if (code != ZOK) fail(std::string("cannot send: ") + zerror(code));
   }
@@ -132,9 +131,9 @@ class LoadSlot final : public Slot {
 
   zhandle_t* handle_;
   bool synced_ = true;
-  // Of a lock: where its places are, which is this slot's, and whether it had come to be the first.
+  // For locks: the parent node, this slot's node, and whether the lock was acquired.
   const std::string directory_;
-  std::string place_;
+  std::string own_node_;
   bool held_ = false;
 };
 
@@ -160,10 +159,10 @@ class LoadClient {
  private:
   Meter meter_;
   std::vector<std::unique_ptr<LoadSlot>> slots_;
-  std::unique_ptr<Session> session_;  // after what its callbacks use, so that it ends first
+  std::unique_ptr<Session> session_;  // declared after what its callbacks use
 };
 
-// The directory of every lock.
+// Creates the parent node of every lock.
 void make_locks(const Options& options, Session& session) {
   session.create(node("bench-lock"));
   session.create(node(shared_lock_name()));
@@ -198,7 +197,7 @@ Measurement measure(const Options& options) {
       fill(options, session);
     }
   }
-  std::optional<NowAndThenAWrite> writes;
+  std::optional<BackgroundWriter> writes;
   if (options.op == "get" || options.op == "mixed") writes.emplace(leader);
   return measure_clients(options, [&](int number, std::latch& done) {
     return std::make_unique<LoadClient>(options, leader, done, number);

@@ -1,7 +1,7 @@
 # Benchmarks. `tests/run` runs only their unit tests.
 option(COORD_COMPARE "Build what only tests/bench/compare needs (nghttp2, ZooKeeper's client)" OFF)
 
-add_library(bench_support STATIC histogram.cc options.cc report.cc slot.cc)
+add_library(bench_support STATIC measurement.cc options.cc slot.cc)
 target_link_libraries(bench_support PUBLIC raft_base coordctl_text)
 coord_test(bench_test SOURCES histogram_test.cc medians_test.cc etcd/message_test.cc
            DEPS bench_support LABELS unit)

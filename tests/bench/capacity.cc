@@ -25,8 +25,7 @@
 
 #include "coord/client.h"
 #include "raft/base/prng.h"
-#include "tests/bench/histogram.h"
-#include "tests/bench/meter.h"
+#include "tests/bench/measurement.h"
 #include "tests/bench/options.h"
 #include "tests/bench/program.h"
 #include "tests/integration/cluster.h"

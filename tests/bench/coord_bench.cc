@@ -11,10 +11,8 @@
 #include <vector>
 
 #include "coord/client.h"
-#include "tests/bench/load.h"
-#include "tests/bench/meter.h"
+#include "tests/bench/measurement.h"
 #include "tests/bench/options.h"
-#include "tests/bench/report.h"
 #include "tests/bench/slot.h"
 
 namespace coord::bench {

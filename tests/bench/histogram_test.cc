@@ -1,4 +1,4 @@
-#include "tests/bench/histogram.h"
+#include "tests/bench/measurement.h"
 
 #include <gtest/gtest.h>
 #include <rapidcheck/gtest.h>

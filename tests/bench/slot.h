@@ -11,7 +11,7 @@
 #include <string>
 
 #include "raft/base/prng.h"
-#include "tests/bench/meter.h"
+#include "tests/bench/measurement.h"
 #include "tests/bench/options.h"
 
 namespace coord::bench {

@@ -10,10 +10,8 @@
 
 #include "tests/bench/etcd/connection.h"
 #include "tests/bench/etcd/message.h"
-#include "tests/bench/load.h"
-#include "tests/bench/meter.h"
+#include "tests/bench/measurement.h"
 #include "tests/bench/options.h"
-#include "tests/bench/report.h"
 #include "tests/bench/slot.h"
 
 namespace coord::bench {

@@ -16,10 +16,8 @@
 #include <utility>
 #include <vector>
 
-#include "tests/bench/load.h"
-#include "tests/bench/meter.h"
+#include "tests/bench/measurement.h"
 #include "tests/bench/options.h"
-#include "tests/bench/report.h"
 #include "tests/bench/slot.h"
 #include "tests/bench/zookeeper/session.h"
 

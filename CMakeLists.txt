@@ -22,8 +22,8 @@ set(COORD_SANITIZE "" CACHE STRING "Sanitizers, as in -fsanitize=")
 if(NOT CMAKE_BUILD_TYPE)
   set(CMAKE_BUILD_TYPE RelWithDebInfo CACHE STRING "" FORCE)
 endif()
-# Our own CHECK is always on. The libraries' assert() is on in the other builds: in this one it made
-# every comparison in a tree three, and had it read the record as well.
+# Our own CHECK is always on. The libraries' assert() is off in this build only: it triples the
+# comparisons of a tree lookup and makes each of them read the record.
 set(CMAKE_CXX_FLAGS_RELWITHDEBINFO "-O2 -g1 -DNDEBUG")
 set(CMAKE_CXX_FLAGS_DEBUG "-O0 -g1")
 
@@ -33,24 +33,24 @@ if(CCACHE)
 endif()
 
 add_compile_options(-Wall -Wextra -Wpedantic)
-# g++ 12 says so falsely, when it optimizes, of the empty alternative of kj::Maybe and std::variant and
-# of temporaries in coroutines; clang builds the same sources with its own form of the warning.
+# When optimizing, g++ 12 gives false warnings for the empty alternative of kj::Maybe and std::variant
+# and for temporaries in coroutines. The clang build keeps its own form of this warning.
 add_compile_options($<$<CXX_COMPILER_ID:GNU>:-Wno-maybe-uninitialized>)
 if(COORD_UNITY)
   set(CMAKE_UNITY_BUILD ON)
   set(CMAKE_UNITY_BUILD_BATCH_SIZE 12)
-  # g++ takes an anonymous namespace in a file that another one includes for one of a header.
+  # g++ treats an anonymous namespace in an included source file as if it were in a header.
   add_compile_options($<$<CXX_COMPILER_ID:GNU>:-Wno-subobject-linkage>)
 endif()
 if(COORD_WERROR)
   add_compile_options(-Werror)
 endif()
 if(COORD_SANITIZE)
-  # -O1: sanitized simulations have to be fast enough to explore.
+  # -O1: sanitized simulations must be fast enough to cover many seeds.
   add_compile_options(-O1 -fsanitize=${COORD_SANITIZE} -fno-omit-frame-pointer)
   add_link_options(-fsanitize=${COORD_SANITIZE})
   if(COORD_SANITIZE MATCHES "thread")
-    # g++ says that it does not see fences. Asio has some, beside mutexes, which it does see.
+    # g++ warns that ThreadSanitizer ignores fences. Asio uses some, but along with mutexes.
     add_compile_options($<$<CXX_COMPILER_ID:GNU>:-Wno-tsan>)
   endif()
   if(COORD_SANITIZE MATCHES "undefined")
@@ -66,8 +66,8 @@ endif()
 include_directories(${CMAKE_SOURCE_DIR})
 
 find_package(Threads REQUIRED)
-# The package takes these for its libraries, where it would look for shared ones. A short operation spends
-# much of its time on code that is in no cache yet, and shared objects make that more.
+# Makes the CapnProto package use static libraries. A short operation spends much of its time on
+# instruction cache misses, and shared objects add to them.
 foreach(name kj kj-async capnp capnp-json capnp-rpc)
   find_library(CapnProto_${name}_IMPORTED_LOCATION lib${name}.a)
 endforeach()

@@ -1,9 +1,9 @@
-# How targets come to be in this project.
+# Functions that define this project's targets.
 
-# How Asio is compiled: the same in the library and in every program that uses it, because both define
-# the inline functions of its headers. Asio 1.22 allocates with std::aligned_alloc only where a header of
-# the standard library comes before its own, so that a program might free what it allocates in another way
-# (AddressSanitizer ends such programs). Said here, it is so everywhere.
+# Asio's configuration must be the same in the library and in every program that uses it, because both
+# define the inline functions of its headers. Asio 1.22 uses std::aligned_alloc only if a standard header
+# was included before its own, so a program could allocate one way and free another (AddressSanitizer
+# aborts on that). Defining the macro here makes the choice the same everywhere.
 set(COORD_ASIO_DEFINITIONS ASIO_STANDALONE ASIO_HAS_STD_ALIGNED_ALLOC)
 
 # coord_library(NAME SOURCES a.cc ... DEPS lib ...): the static library of one subfolder.
@@ -19,9 +19,9 @@ function(coord_library name)
   endif()
 endfunction()
 
-# coord_fast_malloc(TARGET): gives a program an allocator made for many small messages: a tenth to a fifth
-# more of everything in coordd. To be called before its libraries are named: the first malloc is the one.
-# The sanitizers bring their own; where they do not, COORD_FAST_MALLOC is defined.
+# coord_fast_malloc(TARGET): links an allocator suited to many small messages, which makes coordd 10 to
+# 20% faster. Call it before linking other libraries: the first malloc wins. Sanitizers bring their own
+# allocator; without them, COORD_FAST_MALLOC is defined.
 function(coord_fast_malloc target)
   if(NOT COORD_SANITIZE)
     find_package(mimalloc REQUIRED)
@@ -32,7 +32,7 @@ endfunction()
 
 # coord_test(NAME SOURCES a.cc ... DEPS lib ... LABELS unit|property|sim|integration|threads ...
 #            [TIMEOUT seconds])
-# One GoogleTest binary, each of its tests known to ctest by name.
+# One GoogleTest binary. Each of its tests is registered with ctest by name.
 function(coord_test name)
   cmake_parse_arguments(arg "" "TIMEOUT" "SOURCES;DEPS;LABELS" ${ARGN})
   add_executable(${name} ${arg_SOURCES})
@@ -43,11 +43,11 @@ function(coord_test name)
   endif()
   set(serial FALSE)
   if("integration" IN_LIST arg_LABELS)
-    set(serial TRUE)  # whole clusters measure time: they do not share the machine
+    set(serial TRUE)  # these tests measure time, so they must not share the machine
   endif()
   gtest_discover_tests(${name} DISCOVERY_MODE PRE_TEST
                        PROPERTIES TIMEOUT ${arg_TIMEOUT} RUN_SERIAL ${serial})
-  # Not among the properties above: a list there comes apart, and all but its first label are lost.
+  # Not among the properties above: a list is flattened there, and only its first label survives.
   set(labels "${CMAKE_CURRENT_BINARY_DIR}/${name}_labels.cmake")
   file(CONFIGURE OUTPUT "${labels}" @ONLY CONTENT [[
 if(@name@_TESTS)

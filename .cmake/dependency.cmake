@@ -3,8 +3,8 @@
 
 set(CMAKE_CXX_STANDARD 20)
 set(CMAKE_CXX_STANDARD_REQUIRED ON)
-set(CMAKE_POSITION_INDEPENDENT_CODE ON)  # for a shared library of theirs
-# Whoever links the library needs what it links, and sees only what is global.
+set(CMAKE_POSITION_INDEPENDENT_CODE ON)  # the parent project may build a shared library
+# A target that links the library needs its dependencies too, and sees only global targets.
 set(CMAKE_FIND_PACKAGE_TARGETS_GLOBAL ON)
 find_package(Threads REQUIRED)
 find_package(CapnProto REQUIRED)
@@ -21,7 +21,7 @@ set_target_properties(coord PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 12)
 target_compile_features(coord PUBLIC cxx_std_20)
 target_compile_definitions(coord PUBLIC ${COORD_ASIO_DEFINITIONS})
 target_link_libraries(coord PUBLIC CapnProto::capnp-rpc fmt::fmt Threads::Threads)
-# Their warnings are for their sources.
+# The parent project's warning flags do not apply to our sources.
 target_compile_options(coord PRIVATE -w)
 # The public headers use some of raft/base, and nothing else of this tree.
 file(MAKE_DIRECTORY ${PROJECT_BINARY_DIR}/include/raft)

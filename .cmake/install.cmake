@@ -1,4 +1,4 @@
-# What is installed besides the library, which client/lib installs, and the Debian packages of it all.
+# Install rules (except the library's, which are in client/lib) and the Debian packages.
 #
 #   ninja installable && cmake --install .   everything, below CMAKE_INSTALL_PREFIX
 #   ninja packages                           packages/*.deb: coord-server, coord-client, libcoord-dev
@@ -10,8 +10,8 @@ set(packaging ${PROJECT_SOURCE_DIR}/service/packaging)
 set(installable ${PROJECT_BINARY_DIR}/installable)
 file(MAKE_DIRECTORY ${installable})
 
-# coord_written_by(PROGRAM FILE COMMAND...): a file that is what a command prints, which runs PROGRAM.
-function(coord_written_by program file)
+# coord_generate(PROGRAM FILE COMMAND...): generates FILE from the output of COMMAND, which runs PROGRAM.
+function(coord_generate program file)
   add_custom_command(
     OUTPUT ${installable}/${file}
     COMMAND ${ARGN} > ${file}.new
@@ -19,17 +19,17 @@ function(coord_written_by program file)
     DEPENDS ${program} ${packaging}/manual
     WORKING_DIRECTORY ${installable}
     VERBATIM)
-  set_property(DIRECTORY APPEND PROPERTY coord_written ${installable}/${file})
+  set_property(DIRECTORY APPEND PROPERTY coord_generated ${installable}/${file})
 endfunction()
 
-coord_written_by(coordd coordd.8.gz ${packaging}/manual 8 $<TARGET_FILE:coordd>)
-# The environment of whoever builds has no say in it.
-coord_written_by(coordd coordd.conf
-                 env -i $<TARGET_FILE:coordd> --data-dir /var/lib/coord --sample-config)
-coord_written_by(coordctl coordctl.1.gz ${packaging}/manual 1 $<TARGET_FILE:coordctl>)
-coord_written_by(coordctl completion.bash $<TARGET_FILE:coordctl> completion bash)
-coord_written_by(coordctl completion.zsh $<TARGET_FILE:coordctl> completion zsh)
-get_property(written DIRECTORY PROPERTY coord_written)
+coord_generate(coordd coordd.8.gz ${packaging}/manual 8 $<TARGET_FILE:coordd>)
+# env -i: the builder's environment must not affect the sample.
+coord_generate(coordd coordd.conf
+               env -i $<TARGET_FILE:coordd> --data-dir /var/lib/coord --sample-config)
+coord_generate(coordctl coordctl.1.gz ${packaging}/manual 1 $<TARGET_FILE:coordctl>)
+coord_generate(coordctl completion.bash $<TARGET_FILE:coordctl> completion bash)
+coord_generate(coordctl completion.zsh $<TARGET_FILE:coordctl> completion zsh)
+get_property(written DIRECTORY PROPERTY coord_generated)
 add_custom_target(installable ALL DEPENDS coordd coordctl coord_installed ${written})
 
 install(TARGETS coordd RUNTIME COMPONENT server)
@@ -41,8 +41,8 @@ install(FILES ${installable}/completion.bash RENAME coordctl
 install(DIRECTORY ${PROJECT_SOURCE_DIR}/client/examples DESTINATION ${CMAKE_INSTALL_DOCDIR}
         COMPONENT dev)
 
-# These places depend on the prefix, which is only known when installing: what lies in /usr has its
-# settings in /etc, and Debian's zsh looks into another folder there than in /usr/local.
+# These paths depend on the prefix, which is only known at install time: with /usr, settings go to /etc,
+# and Debian's zsh searches a different folder than with /usr/local.
 function(coord_install_code component code)
   string(CONFIGURE "${code}" code @ONLY)
   install(CODE "${code}" COMPONENT ${component})
@@ -64,7 +64,7 @@ coord_install_code(server [[
   configure_file("@packaging@/coordd.service.in" "@installable@/coordd.service" @ONLY)
   file(INSTALL "@installable@/coordd.service"
        DESTINATION "${CMAKE_INSTALL_PREFIX}/lib/systemd/system")
-  # Settings that somebody has made stay.
+  # Keep an existing configuration file.
   if(NOT EXISTS "$ENV{DESTDIR}${sysconfdir}/coord/coordd.conf")
     file(INSTALL "@installable@/coordd.conf" DESTINATION "${sysconfdir}/coord")
   endif()
@@ -77,7 +77,7 @@ set(CPACK_PACKAGE_DIRECTORY ${PROJECT_BINARY_DIR}/packages)
 set(CPACK_PROJECT_CONFIG_FILE ${packaging}/release.cmake)
 set(CPACK_COORD_CHANGELOG ${installable}/changelog)
 set(CPACK_PACKAGE_CONTACT "Coord <root@localhost>")
-if(DEFINED ENV{DEBEMAIL})  # who builds packages for others has that variable
+if(DEFINED ENV{DEBEMAIL})  # Debian's convention for the maintainer's address
   set(CPACK_PACKAGE_CONTACT "Coord <$ENV{DEBEMAIL}>")
 endif()
 set(CPACK_SET_DESTDIR ON)
@@ -118,7 +118,7 @@ coord_package(dev libcoord-dev libdevel "coordination service: the C++ library" 
 libcoord elects leaders, holds locks, and reads, writes and watches keys of a
 Coord cluster, from C++20. It is a static library with files for CMake and
 pkg-config, and examples.]])
-# Generated code goes with one version of Cap'n Proto.
+# Generated code works with only one version of Cap'n Proto.
 string(JOIN ", " CPACK_DEBIAN_DEV_PACKAGE_DEPENDS
   libasio-dev "libcapnp-dev (>= ${CapnProto_VERSION})" "libcapnp-dev (<< ${CapnProto_VERSION}.0~)"
   "libfmt-dev (>= ${fmt_VERSION})" pkg-config)

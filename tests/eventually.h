@@ -1,5 +1,5 @@
-// Waiting for what nothing tells of: another process, or a thread behind an interface that has no
-// reason to say when it is done.
+// Polling for a condition that has no notification: the state of another process, or of a thread
+// behind an interface that does not signal completion.
 #pragma once
 
 #include <chrono>
@@ -7,7 +7,7 @@
 
 namespace coord::test {
 
-// Polls until the condition holds; false if it did not within the time.
+// Polls until the condition holds. Returns false on timeout.
 template <typename Condition>
 bool eventually(Condition&& condition,
                 std::chrono::milliseconds timeout = std::chrono::seconds(30)) {

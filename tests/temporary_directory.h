@@ -1,4 +1,4 @@
-// A directory of a test's own, gone when the test is.
+// A temporary directory for one test, removed on destruction.
 #pragma once
 
 #include <stdlib.h>
@@ -13,7 +13,7 @@ namespace coord::test {
 class TemporaryDirectory {
  public:
   TemporaryDirectory() {
-    // mkdtemp() puts something else in the place of six X's.
+    // mkdtemp() replaces the six X's.
     std::string name =
         std::filesystem::temp_directory_path() / ("coord-test-" + std::string(6, 'X'));
     if (::mkdtemp(name.data()) == nullptr) throw std::runtime_error("cannot make " + name);

@@ -1,4 +1,4 @@
-// A service that wants to lead, does, and says so.
+// A minimal service: wins an election, writes under its guard and prints "leads".
 #include <coord/client.h>
 
 #include <asio/use_future.hpp>

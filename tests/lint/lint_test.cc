@@ -8,6 +8,7 @@
 #include <sstream>
 
 #include "tests/lint/rules.h"
+#include "tests/temporary_directory.h"
 
 namespace coord::lint {
 namespace {
@@ -24,17 +25,26 @@ std::string read_file(const fs::path& path) {
   return text.str();
 }
 
+// Every file of the tree, relative to the root.
+std::vector<std::string> all_files() {
+  std::vector<std::string> paths = {"README.md", "CMakeLists.txt"};
+  for (const char* top :
+       {"raft", "service", "schema", "client", "tests", "jepsen", ".ci", ".cmake"}) {
+    for (const auto& entry : fs::recursive_directory_iterator(kRoot / top)) {
+      if (entry.is_regular_file()) paths.push_back(entry.path().lexically_relative(kRoot));
+    }
+  }
+  return paths;
+}
+
 // Calls `visit(path relative to the root)` for every source file of the tree.
 template <class Visit>
 std::size_t for_each_source(Visit&& visit) {
   std::size_t count = 0;
-  for (const char* top : {"raft", "service", "schema", "client", "tests", "jepsen"}) {
-    for (const auto& entry : fs::recursive_directory_iterator(kRoot / top)) {
-      const std::string extension = entry.path().extension();
-      if (extension == ".h" || extension == ".cc" || extension == ".capnp") {
-        visit(fs::relative(entry.path(), kRoot).string());
-        ++count;
-      }
+  for (const std::string& path : all_files()) {
+    if (path.ends_with(".h") || path.ends_with(".cc") || path.ends_with(".capnp")) {
+      visit(path);
+      ++count;
     }
   }
   return count;
@@ -103,6 +113,59 @@ TEST(SymbolRule, ClockRandomThreadAndIo_AreFound) {
   EXPECT_EQ(findings.size(), 5u) << join(findings);
 }
 
+constexpr std::string_view kRefused = "# a comment\nyonder: \"there\"\nby and by: \"soon\"\n";
+
+TEST(WordRule, RefusedPhrase_IsFoundWithLineAndAdvice) {
+  EXPECT_EQ(check_words("a.cc", "int a;\n// Yonder.\n", kRefused),
+            Findings{"a.cc:2: instead of yonder: \"there\""});
+  EXPECT_EQ(check_words("a.cc", "fail(\"retry by and by\");", kRefused).size(), 1u);
+}
+
+TEST(WordRule, RefusedPhrase_IsFound_WhenWrappedAcrossLines) {
+  for (const char* text : {"// by and\n  // by", "# by\n# and by", "\"by \"\n  \"and by\""}) {
+    EXPECT_EQ(check_words("a", text, kRefused).size(), 1u) << text;
+  }
+}
+
+TEST(WordRule, Text_Passes_WhenThePhraseIsPartOfANameOrSpansSentences) {
+  EXPECT_EQ(check_words("a", "go_yonder(); beyonder; by and. By a comment", kRefused), Findings{});
+}
+
+TEST(LinkRule, MissingFileOrHeading_IsFound) {
+  const test::TemporaryDirectory root;
+  fs::create_directory(root.path() / "sub");
+  std::ofstream(root.path() / "top.md") << "# Top\n## Backup, and `restore`\n";
+  std::ofstream(root.path() / "sub/a.md")
+      << "# Self\n[a](../top.md#backup-and-restore) [b](#self) [c](https://example.org/x)\n"
+         "`[&](x)`\n```\n[&](y)\n```\n"
+         "[d](top.md) [e](../top.md#nothing)\n";
+  EXPECT_EQ(check_links(root.path(), "sub/a.md"),
+            (Findings{"sub/a.md:7: broken link (top.md)",
+                      "sub/a.md:7: broken link (../top.md#nothing)"}));
+}
+
+TEST(Tree, NoCommentMessageOrPage_UsesARefusedWord) {
+  const std::string list = "tests/lint/refused_words.txt";
+  const std::string refused = read_file(kRoot / list);
+  ASSERT_FALSE(check_words(list, refused, refused).empty()) << "the list is empty";
+  Findings findings;
+  for (const std::string& path : all_files()) {
+    const std::string text = read_file(kRoot / path);
+    if (path == list || text.find('\0') != std::string::npos) continue;
+    for (auto& finding : check_words(path, text, refused)) findings.push_back(std::move(finding));
+  }
+  EXPECT_TRUE(findings.empty()) << join(findings);
+}
+
+TEST(Tree, EveryRelativeLink_Resolves) {
+  Findings findings;
+  for (const std::string& path : all_files()) {
+    if (!path.ends_with(".md")) continue;
+    for (auto& finding : check_links(kRoot, path)) findings.push_back(std::move(finding));
+  }
+  EXPECT_TRUE(findings.empty()) << join(findings);
+}
+
 TEST(Tree, EveryInclude_IsInTheDependencyTable) {
   Findings findings;
   const std::size_t files = for_each_source([&](const std::string& path) {
@@ -118,7 +181,7 @@ TEST(Tree, PureLibraries_NeedNoClockThreadRandomnessOrIo) {
   for (const char* library : {COORD_RAFT_CORE_LIBRARY, COORD_SERVICE_STATE_LIBRARY}) {
     ASSERT_TRUE(fs::exists(library)) << library;
     const std::string symbols = output_of(std::string("nm -uC ") + library);
-    EXPECT_NE(symbols.find(" U "), std::string::npos) << "nm said nothing about " << library;
+    EXPECT_NE(symbols.find(" U "), std::string::npos) << "nm listed no symbols of " << library;
     const Findings findings = check_pure_symbols(fs::path(library).filename().string(), symbols);
     EXPECT_TRUE(findings.empty()) << join(findings);
   }
@@ -138,10 +201,10 @@ TEST(Tree, EveryTopFolder_HasAReadme) {
   }
 }
 
-TEST(Tree, NoFile_NamesAPlaceOnSomeMachine) {
+TEST(Tree, NoSource_NamesAMachineSpecificPath) {
   Findings findings;
   for_each_source([&](const std::string& path) {
-    for (auto& finding : check_words(path, read_file(kRoot / path))) {
+    for (auto& finding : check_machine_paths(path, read_file(kRoot / path))) {
       findings.push_back(std::move(finding));
     }
   });

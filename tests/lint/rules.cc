@@ -2,6 +2,8 @@
 
 #include <algorithm>
 #include <array>
+#include <cctype>
+#include <fstream>
 #include <optional>
 #include <regex>
 #include <set>
@@ -11,8 +13,8 @@ namespace coord::lint {
 
 namespace {
 
-// One row of the dependency table. A folder may include itself, the folders in `may_use` (a file's
-// path names just that header), the external packages in `external`, and the standard library.
+// One row of the dependency table. A folder may include itself, the folders and single headers in
+// `may_use`, the external packages in `external`, and the standard library.
 struct Row {
   std::string_view folder;
   std::vector<std::string_view> may_use;
@@ -22,7 +24,7 @@ struct Row {
 
 const std::vector<Row>& table() {
   static const std::vector<Row> rows = {
-      // fmt for CHECK and errors; hash.cc is the one door to xxHash.
+      // fmt for CHECK and errors; only hash.cc uses xxHash.
       {"raft/base", {}, {"fmt", "xxhash"}},
       {"raft/core", {"raft/base"}, {"fmt"}, true},
       {"raft/storage", {"raft/base", "raft/core"}, {"posix", "aio", "fmt"}},
@@ -41,7 +43,7 @@ const std::vector<Row>& table() {
       {"service/migration",
        {"raft/base", "raft/core", "service/state", "service/store/layers.h"},
        {"lmdb", "absl", "fmt"}},
-      // Tools for files and directories: no member runs.
+      // Offline tools for files and directories, used without a running member.
       {"service/backup",
        {"raft/base", "raft/core", "raft/storage", "raft/node/durable_log.h", "service/state",
         "service/store", "service/server/data_directory.h", "service/server/durable_file.h",
@@ -63,7 +65,7 @@ const std::vector<Row>& table() {
       {"client",
        {"client", "schema", "schema/rpc", "raft/base", "coord"},
        {"capnp", "kj", "asio", "cli11", "fmt", "posix"}},
-      // Judges what the rest does, so it knows the rest as its users do.
+      // A black-box test: it uses the public library only.
       {"jepsen", {"coord"}, {"cli11", "fmt", "posix"}},
       // The one part of the client that also works on files of the server.
       {"client/coordctl",
@@ -74,8 +76,7 @@ const std::vector<Row>& table() {
   return rows;
 }
 
-// The package that a header of angle brackets or quotes comes from; nothing for the standard
-// library's.
+// The external package that a header belongs to; nullopt for the standard library.
 std::optional<std::string_view> package_of(std::string_view header) {
   static constexpr std::array<std::pair<std::string_view, std::string_view>, 18> kPrefixes = {{
       {"capnp/", "capnp"},
@@ -112,7 +113,7 @@ std::optional<std::string_view> package_of(std::string_view header) {
   return std::nullopt;
 }
 
-// What time, chance, other threads and the outside world come in by.
+// Standard headers that give access to time, randomness, threads or I/O.
 const std::set<std::string_view>& impure_headers() {
   static const std::set<std::string_view> headers = {
       "thread",        "mutex",         "shared_mutex", "condition_variable",
@@ -148,16 +149,65 @@ bool is_ours(std::string_view header) {
 }
 
 bool may_include(const Row& row, std::string_view header) {
-  // The folder of a header decides, so that "schema" does not let in "schema/rpc".
+  // Compare the header's exact folder, so that "schema" does not allow "schema/rpc".
   const std::string_view folder = header.substr(0, header.rfind('/'));
   if (row_of(header) == &row) return true;
   for (const std::string_view allowed : row.may_use) {
     if (allowed == header || allowed == folder) return true;
-    // A whole tree may be named by its top: "raft" for the one place that builds the graph.
+    // A top folder allows its whole tree: service/server, which wires everything up, names "raft".
     if (allowed.find('/') == std::string_view::npos && allowed != "schema" &&
         within(header, allowed)) {
       return true;
     }
+  }
+  return false;
+}
+
+struct Word {
+  std::string text;
+  int line = 0;
+};
+
+// Splits a text into lowercase words and punctuation marks. Comment markers, quotes and emphasis
+// count as spaces, so that they do not hide a wrapped phrase.
+std::vector<Word> split_words(std::string_view text) {
+  std::vector<Word> words;
+  int line = 1;
+  bool in_word = false;
+  for (const unsigned char c : text) {
+    const bool letter = std::isalnum(c) != 0 || c == '_' || c == '-';
+    const bool space = std::isspace(c) != 0 || c == '/' || c == '#' || c == '"' || c == '*';
+    if (!space && !(letter && in_word)) words.push_back({.text = {}, .line = line});
+    if (!space) words.back().text += static_cast<char>(std::tolower(c));
+    in_word = letter;
+    if (c == '\n') ++line;
+  }
+  return words;
+}
+
+// The lines of a Markdown page, with the lines of fenced code blocks left empty.
+std::vector<std::string> prose_lines(const std::filesystem::path& page) {
+  std::vector<std::string> lines;
+  std::ifstream file(page);
+  bool in_code = false;
+  for (std::string line; std::getline(file, line);) {
+    if (line.find("```") != std::string::npos) in_code = !in_code;
+    lines.push_back(in_code ? std::string() : line);
+  }
+  return lines;
+}
+
+// Whether a heading of the page has this anchor, by GitHub's rule: lowercase, hyphens for spaces,
+// no punctuation.
+bool has_anchor(const std::filesystem::path& page, std::string_view anchor) {
+  for (const std::string& line : prose_lines(page)) {
+    if (!line.starts_with('#')) continue;
+    std::string made;
+    for (const unsigned char c : line.substr(line.find(' ') + 1)) {
+      if (std::isalnum(c) != 0 || c == '-' || c == '_') made += static_cast<char>(std::tolower(c));
+      if (c == ' ') made += '-';
+    }
+    if (made == anchor) return true;
   }
   return false;
 }
@@ -186,14 +236,14 @@ Findings check_includes(std::string_view path, std::string_view text) {
         complain("of a package that this folder may not use");
       }
     } else if (row->pure && impure_headers().contains(header)) {
-      complain("which has no place in pure code");
+      complain("which is not allowed in pure code");
     }
   }
   return findings;
 }
 
 Findings check_pure_symbols(std::string_view library, std::string_view nm_output) {
-  // Whole names, or their beginnings where a star ends them.
+  // Whole names, or prefixes if they end in a star.
   static const std::vector<std::string> forbidden = {"clock_gettime*",
                                                      "gettimeofday*",
                                                      "time",
@@ -280,7 +330,7 @@ Findings check_pure_symbols(std::string_view library, std::string_view nm_output
     const auto mark = line.find(" U ");
     if (mark == std::string::npos) continue;
     std::string symbol = line.substr(mark + 3);
-    // A version suffix ("clock_gettime@GLIBC_2.17") says nothing here.
+    // Ignore a version suffix ("clock_gettime@GLIBC_2.17").
     symbol = symbol.substr(0, symbol.find('@'));
     for (const std::string& pattern : forbidden) {
       const bool hit = pattern.back() == '*'
@@ -292,7 +342,7 @@ Findings check_pure_symbols(std::string_view library, std::string_view nm_output
   return findings;
 }
 
-Findings check_words(std::string_view path, std::string_view text) {
+Findings check_machine_paths(std::string_view path, std::string_view text) {
   // Spelled in pieces, so that this file passes its own rule.
   static const std::regex machine(
       R"re(/(h[o]me|w[o]rk|r[o]ot)/[a-z]|https?://(d[e]b|regi[s]try|secur[i]ty)[.])re");
@@ -302,7 +352,47 @@ Findings check_words(std::string_view path, std::string_view text) {
   for (int number = 1; std::getline(lines, line); ++number) {
     if (std::regex_search(line, machine)) {
       findings.push_back(std::string(path) + ":" + std::to_string(number) +
-                         ": names a place on some machine or a registry's host");
+                         ": names a machine-specific path or a registry's host");
+    }
+  }
+  return findings;
+}
+
+Findings check_words(std::string_view path, std::string_view text, std::string_view refused) {
+  const std::vector<Word> words = split_words(text);
+  const auto same = [](const Word& a, const Word& b) { return a.text == b.text; };
+  Findings findings;
+  std::istringstream rules{std::string(refused)};
+  for (std::string rule; std::getline(rules, rule);) {
+    if (rule.empty() || rule.starts_with('#')) continue;
+    const std::vector<Word> phrase = split_words(rule.substr(0, rule.find(':')));
+    auto at = words.begin();
+    while ((at = std::search(at, words.end(), phrase.begin(), phrase.end(), same)) != words.end()) {
+      findings.push_back(std::string(path) + ":" + std::to_string(at->line) + ": instead of " +
+                         rule);
+      ++at;
+    }
+  }
+  return findings;
+}
+
+Findings check_links(const std::filesystem::path& root, std::string_view path) {
+  static const std::regex code("`[^`]*`");
+  // A target with a colon is a URL.
+  static const std::regex link(R"re(\]\(([^)#: ]*)(?:#([^) ]*))?\))re");
+  const std::filesystem::path page = root / path;
+  Findings findings;
+  int number = 0;
+  for (const std::string& raw : prose_lines(page)) {
+    ++number;
+    const std::string line = std::regex_replace(raw, code, "");
+    for (std::sregex_iterator it(line.begin(), line.end(), link), end; it != end; ++it) {
+      const auto target = it->length(1) == 0 ? page : page.parent_path() / it->str(1);
+      const bool names_heading = it->length(2) > 0 && target.extension() == ".md";
+      if (!std::filesystem::exists(target) || (names_heading && !has_anchor(target, it->str(2)))) {
+        findings.push_back(std::string(path) + ":" + std::to_string(number) + ": broken link " +
+                           it->str().substr(1));
+      }
     }
   }
   return findings;
@@ -317,7 +407,7 @@ Findings check_top_level(const std::vector<std::string>& names) {
   Findings findings;
   for (const std::string& name : names) {
     if (!name.starts_with('.') && !fixed.contains(name) && name != "build") {
-      findings.push_back(name + ": has no place at the top of the tree");
+      findings.push_back(name + ": is not allowed at the top of the tree");
     }
   }
   return findings;

@@ -1,4 +1,4 @@
-# The simulation of whole members: a library, the tool, and tests over some seeds.
+# The simulators: their libraries, the coord-sim tool, and tests over a range of seeds.
 coord_library(sim_core
   SOURCES checker.cc clients.cc clients_others.cc confirmations.cc coverage.cc damage.cc jobs.cc
           linearizability.cc liveness.cc log.cc member.cc member_surroundings.cc nemesis.cc
@@ -29,7 +29,7 @@ coord_test(sim_test
 target_compile_definitions(sim_test
   PRIVATE COORD_SIM_SEEDS_FILE="${CMAKE_CURRENT_SOURCE_DIR}/seeds.txt")
 
-# Sanitized runs look for other mistakes, and are several times slower: too few to reach everything.
+# Sanitized runs look for other bugs and are several times slower, so they run too few seeds for coverage.
 if(COORD_SANITIZE)
   set(seeds 200)
   set(cluster_seeds 6)

@@ -14,7 +14,7 @@ using raft::Message;
 
 namespace {
 
-// Of each half, if it is joint.
+// A joint configuration needs a majority of each half.
 template <class Condition>
 bool has_majorities(const raft::Configuration& configuration, const Condition& condition) {
   const auto is_majority = [&](const std::vector<MemberId>& voters) {
@@ -31,24 +31,23 @@ bool remembers(const raft::HardState& durable, const raft::HardState& found) {
          (found.term == durable.term && (durable.vote.is_zero() || found.vote == durable.vote));
 }
 
-bool majorities_meet(const std::vector<MemberId>& some, const std::vector<MemberId>& others) {
+bool majorities_intersect(const std::vector<MemberId>& some, const std::vector<MemberId>& others) {
   const auto common =
       static_cast<std::size_t>(std::count_if(some.begin(), some.end(), [&](MemberId id) {
         return std::find(others.begin(), others.end(), id) != others.end();
       }));
-  // So many of them a majority needs besides all that the other side does not have.
+  // How many common members a majority must contain, even if it has all the others.
   const auto needed = [&](std::size_t voters) {
     return common - std::min(common, (voters - 1) / 2);
   };
   return needed(some.size()) + needed(others.size()) > common;
 }
 
-// Whatever one of them decides, somebody who takes part in the decisions of the other knows of it
-// (Raft §4.1).
-bool decisions_meet(const raft::Configuration& one, const raft::Configuration& other) {
+// Whether every quorum of one configuration intersects every quorum of the other (Raft §4.1).
+bool quorums_intersect(const raft::Configuration& one, const raft::Configuration& other) {
   for (const auto* some : {&one.voters, &one.outgoing}) {
     for (const auto* others : {&other.voters, &other.outgoing}) {
-      if (!some->empty() && !others->empty() && majorities_meet(*some, *others)) return true;
+      if (!some->empty() && !others->empty() && majorities_intersect(*some, *others)) return true;
     }
   }
   return false;
@@ -79,8 +78,9 @@ Checker::Position Checker::following(Position before, const Entry& entry) const 
   return {entry.id.term, hash};
 }
 
-void Checker::take_in(MemberId id, const Position& before, const Position& position, Index index) {
-  if (position.term < before.term) violated("member {}: the terms fall at {}", id, index);
+void Checker::check_log_matching(MemberId id, const Position& before, const Position& position,
+                                 Index index) {
+  if (position.term < before.term) violated("member {}: the term decreases at {}", id, index);
   const std::uint64_t place = count_to(index) - 1;
   if (first_ever_.size() <= place) {
     first_ever_.resize(place);
@@ -88,7 +88,7 @@ void Checker::take_in(MemberId id, const Position& before, const Position& posit
     return;
   }
   const auto mismatch = [&] {
-    violated("Log Matching: member {} has another log up to {}@{} than somebody had before", id,
+    violated("Log Matching: member {} has a different log up to {}@{} than a member had before", id,
              index, position.term);
   };
   if (first_ever_[place].term == position.term) {
@@ -108,8 +108,8 @@ std::vector<Checker::Position> Checker::committed_up_to(Index index) const {
   return {committed_.begin(), committed_.begin() + static_cast<std::ptrdiff_t>(count_to(index))};
 }
 
-// One output may hold what one leader truncated and what the next one, of a later term, sent after
-// it: the entry that takes the place of others says more than the term at the end.
+// One output may contain one leader's truncation followed by entries from a later leader. The first
+// replacing entry is therefore a better bound than the batch's final term.
 Term Checker::truncated_in(const Member& member, const raft::Durable& batch) {
   Term term = member.hard_state.term;
   for (const Batch& pending : member.pending) {
@@ -118,7 +118,7 @@ Term Checker::truncated_in(const Member& member, const raft::Durable& batch) {
   return batch.append.empty() ? term : std::max(term, batch.append.front().id.term);
 }
 
-// As logged() has it, with the leader's own term.
+// The same check as in logged(), with the leader's exact term.
 void Checker::truncated(MemberId id, LogId entry, Term leader) const {
   if (entry.index <= base_.index || entry.index > committed()) return;
   const std::uint64_t place = count_to(entry.index) - 1;
@@ -136,20 +136,20 @@ void Checker::logged(MemberId id, const raft::Durable& batch) {
   if (batch.reset_to) {
     if (batch.reset_to->index != member.in_state ||
         at(committed_, batch.reset_to->index).term != batch.reset_to->term) {
-      violated("member {} begins its log behind {}, its state is a snapshot of {}", id,
-               *batch.reset_to, member.in_state);
+      violated("member {} resets its log to {}, its state is a snapshot of {}", id, *batch.reset_to,
+               member.in_state);
     }
     if (last(member.log) > batch.reset_to->index &&
         at(member.log, batch.reset_to->index) == at(committed_, batch.reset_to->index)) {
-      violated("member {} throws away what follows {}, where its log is that of the snapshot", id,
+      violated("member {} discards the entries after {}, although its log matches the snapshot", id,
                *batch.reset_to);
     }
     member.log = committed_up_to(batch.reset_to->index);
     member.configurations.erase(member.configurations.begin() + 1, member.configurations.end());
   }
   if (batch.truncate_from) {
-    // A late leader of a term that others have left behind may still take from somebody who follows
-    // it what was committed in a later one: that did not count this member.
+    // A stale leader may still truncate, on a member that follows it, an entry that was committed
+    // in a later term: that commit did not count this member.
     const std::uint64_t place = count_to(*batch.truncate_from) - 1;
     if (*batch.truncate_from <= committed() && place < member.log.size() &&
         member.log[place] == committed_[place] &&
@@ -167,15 +167,15 @@ void Checker::logged(MemberId id, const raft::Durable& batch) {
       violated("member {} leaves a gap before {}", id, entry.id);
     }
     const Position position = following(before, entry);
-    take_in(id, before, position, entry.id.index);
+    check_log_matching(id, before, position, entry.id.index);
     member.log.push_back(position);
     if (entry.type == raft::EntryType::kConfiguration) {
       raft::Configuration next = *raft::decode_configuration(entry.payload.span());
       const raft::Configuration& previous = member.configurations.back().second;
-      // Whoever joins begins with none; and a snapshot may bring a later one than these.
+      // A joining member has no configuration yet, and a snapshot may bring a later one than these.
       const bool follows = !previous.voters.empty() && entry.id.index > member.in_state;
-      if (follows && !decisions_meet(previous, next)) {
-        violated("member {}: {} follows {}, and majorities of both may have nobody in common", id,
+      if (follows && !quorums_intersect(previous, next)) {
+        violated("member {}: {} follows {}, and their quorums need not intersect", id,
                  raft::describe(next), raft::describe(previous));
       }
       member.configurations.emplace_back(entry.id.index, std::move(next));
@@ -192,7 +192,7 @@ void Checker::writing(MemberId id, std::span<const raft::Durable> group) {
   member.writing = group.size();
 }
 
-void Checker::put_down(Member& member, const Batch& batch) const {
+void Checker::make_durable(Member& member, const Batch& batch) const {
   if (batch.hard_state) member.hard_state = *batch.hard_state;
   if (batch.reset_to) member.durable = committed_up_to(batch.reset_to->index);
   if (batch.truncate_from) member.durable.resize(count_to(batch.truncate_from->prev()));
@@ -202,14 +202,14 @@ void Checker::put_down(Member& member, const Batch& batch) const {
 void Checker::written(MemberId id) {
   Member& member = members_[id.value()];
   for (; member.writing > 0; --member.writing) {
-    put_down(member, member.pending.front());
+    make_durable(member, member.pending.front());
     member.pending.pop_front();
   }
 }
 
 bool Checker::is_being_written(MemberId id, Index index) const {
   const Member& member = members_[id.value()];
-  // The newest is the one that asks.
+  // The newest pending batch is the caller's own.
   return member.pending.size() > 1 && last(member.durable) < index;
 }
 
@@ -223,7 +223,7 @@ void Checker::installed(MemberId id, const State& state) {
   }
   member.in_state = last.index;
   member.digest = state.digest();
-  // Later ones go with the log, if it goes.
+  // Later configurations are dropped only if the log is reset.
   std::erase_if(member.configurations,
                 [&](const auto& entry) { return entry.first <= last.index; });
   member.configurations.insert(member.configurations.begin(), {last.index, state.configuration()});
@@ -232,10 +232,10 @@ void Checker::installed(MemberId id, const State& state) {
 void Checker::started(MemberId id, const raft::Restored& restored, Index installed) {
   Member& member = members_[id.value()];
   if (restored.applied.index > committed()) {
-    violated("member {} starts with entry {} applied, which nobody committed", id,
+    violated("member {} starts with entry {} applied, which is not committed", id,
              restored.applied);
   }
-  // A campaign whose term it had not written yet it has forgotten.
+  // It has forgotten any campaign whose term it had not yet persisted.
   for (auto& [whose, campaign] : campaigns_) {
     if (whose.second > restored.hard_state.term) campaign.heard_by.erase(id);
   }
@@ -254,10 +254,10 @@ void Checker::started(MemberId id, const raft::Restored& restored, Index install
                                          *raft::decode_configuration(entry.payload.span()));
     }
   }
-  // The log of before may still have been there, and is begun anew by whoever starts the member.
-  const bool anew = restored.entries.empty() && restored.applied.index == installed &&
-                    remembers(member.hard_state, restored.hard_state);
-  if (!anew && !recovered_rightly(member, restored.hard_state, log)) {
+  // The log from before the snapshot may still have been on disk; startup then resets it.
+  const bool was_reset = restored.entries.empty() && restored.applied.index == installed &&
+                         remembers(member.hard_state, restored.hard_state);
+  if (!was_reset && !is_valid_recovery(member, restored.hard_state, log)) {
     violated(
         "member {} finds a log to {}@{} and {} on its disk; durable was {}@{} and {}, with {} "
         "batches of {} being written",
@@ -272,9 +272,9 @@ void Checker::started(MemberId id, const raft::Restored& restored, Index install
   member.writing = 0;
 }
 
-// What is found is what was durable, and of what was being written the first part, record by
-// record: of each batch the hard state, the truncation, the entries.
-bool Checker::recovered_rightly(const Member& member, const raft::HardState& hard_state,
+// Recovery must find what was durable plus a prefix of the records being written. Each batch is
+// written in the order hard state, truncation, entries.
+bool Checker::is_valid_recovery(const Member& member, const raft::HardState& hard_state,
                                 const std::vector<Position>& log) const {
   Member expected;
   expected.durable = member.durable;
@@ -314,13 +314,13 @@ bool Checker::recovered_rightly(const Member& member, const raft::HardState& har
 // -------------------------------------------------------------------------------------------------
 // Elections and commitment
 
-void Checker::moment(const raft::Core& core, const raft::CoreStatus& now,
-                     const raft::CoreStatus& before, Instant at) {
+void Checker::after_event(const raft::Core& core, const raft::CoreStatus& now,
+                          const raft::CoreStatus& before, Instant at) {
   for (const std::string& broken : raft::check_invariants(now, before)) {
     violated("member {}: {}", now.self, broken);
   }
-  // Reads may have been answered before the leadership ended, and after another configuration was
-  // in force.
+  // Reads may have been answered in this event before the leader stepped down, or after the
+  // configuration changed.
   const bool led = before.role == raft::RoleName::kLeader;
   const bool leads = now.role == raft::RoleName::kLeader;
   const bool as_before = now.configuration_index == before.configuration_index;
@@ -330,7 +330,7 @@ void Checker::moment(const raft::Core& core, const raft::CoreStatus& now,
   }
   const Member& member = members_[now.self.value()];
   if (now.durable > durable_end(member)) {
-    violated("member {} takes {} for durable, its disk holds {}", now.self, now.durable,
+    violated("member {} treats {} as durable, its disk holds {}", now.self, now.durable,
              durable_end(member));
   }
   if (now.role == raft::RoleName::kLeader) {
@@ -340,60 +340,61 @@ void Checker::moment(const raft::Core& core, const raft::CoreStatus& now,
       violated("leader {} of term {} commits {} by counting", now.self, now.term,
                core.at(now.commit).value());
     }
-    // At once, and by the configuration in force before the event: what was committed by it may
-    // have set another one in force.
+    // Check now, with the configuration from before the event: what it committed may have put
+    // another one in force.
     learn_commit(now.self, now.term, now.commit, before.configuration);
     check_matches(now);
   }
-  // Others only repeat what the leader has found.
+  // Followers only repeat the leader's value.
   if (now.role == raft::RoleName::kLeader && now.held_by_all != before.held_by_all &&
       now.held_by_all > base_.index) {
     for (const MemberId id : now.configuration.members()) {
       if (durable_end(members_[id.value()]) < now.held_by_all) {
-        violated("{} is said to be held by all, member {} holds {}", now.held_by_all, id,
+        violated("{} is reported as held by all, member {} holds {}", now.held_by_all, id,
                  durable_end(members_[id.value()]));
       }
     }
   }
 }
 
-// --- What a leader may go on with ---
+// --- Rules for leaders ---
 
-void Checker::turned(const raft::CoreStatus& now, Instant clock) {
+void Checker::after_turn(const raft::CoreStatus& now, Instant clock) {
   if (now.role != raft::RoleName::kLeader) return;
   Member& member = members_[now.self.value()];
   const Duration unanswered =
       confirmations_.unanswered(now.self, now.term, now.configuration, clock, member.leads_since);
   if (unanswered >= election_timeout_min_ + heartbeat_interval_) {
-    violated("member {} goes on leading term {}, and no majority has answered it for {} ms",
-             now.self, now.term, unanswered / milliseconds(1));
+    violated("member {} keeps leading term {}, and no majority has answered it for {} ms", now.self,
+             now.term, unanswered / milliseconds(1));
   }
   auto& ends = member.ends;
   if (ends.empty() || ends.back().second != now.last.index) {
     ends.emplace_back(clock, now.last.index);
   }
-  // Whoever is taken for caught up has what there was two election timeouts ago: a round may take
-  // one, and so may the next until it is over (Raft §4.2.1). A third is for turns that come late.
+  // A member that counts as caught up has the log as of two election timeouts ago: one for a
+  // catch-up round, and one until the next round is over (Raft §4.2.1). A third allows for late
+  // turns.
   while (ends.size() > 1 && ends[1].first <= clock - 3 * election_timeout_min_) ends.pop_front();
 }
 
-// A change is in force at once, and without a majority it can never be taken back: those who are to
-// vote have to be there, and to have what there is.
-void Checker::change_taken(const raft::CoreStatus& leader, const raft::Configuration& target,
-                           Instant clock) const {
+// A change takes effect at once and cannot be undone without a majority, so the new voters must be
+// reachable and caught up.
+void Checker::change_accepted(const raft::CoreStatus& leader, const raft::Configuration& target,
+                              Instant clock) const {
   const Instant long_ago = clock - 2 * election_timeout_min_;
   if (confirmations_.unanswered(leader.self, leader.term, target, clock, long_ago) >=
       election_timeout_min_) {
-    violated("member {} takes on {}, and no majority of them has answered it lately", leader.self,
+    violated("member {} accepts {}, and no majority of them has replied recently", leader.self,
              raft::describe(target));
   }
   const auto& ends = members_[leader.self.value()].ends;
   for (const MemberId id : target.voters) {
     const Member& voter = members_[id.value()];
-    // Whoever has gone on to a later term may have lost what this leader knows of.
+    // A member in a later term may have truncated entries that this leader knows about.
     if (leader.configuration.is_voter(id) || voter.hard_state.term > leader.term) continue;
     if (!ends.empty() && durable_end(voter) < ends.front().second) {
-      violated("member {} is to vote, and has entries up to {}; {} ms ago there were {}", id,
+      violated("member {} is made a voter, but has entries up to {}; {} ms ago there were {}", id,
                durable_end(voter), (clock - ends.front().first) / milliseconds(1),
                ends.front().second);
     }
@@ -403,10 +404,10 @@ void Checker::change_taken(const raft::CoreStatus& leader, const raft::Configura
 void Checker::check_matches(const raft::CoreStatus& leader) const {
   for (const auto& [id, peer] : leader.peers) {
     const Member& member = members_[id.value()];
-    // Whoever has gone on to a later term may have lost what this leader knows of.
+    // A member in a later term may have truncated entries that this leader knows about.
     if (member.hard_state.term > leader.term || peer.match <= base_.index) continue;
     if (durable_end(member) < peer.match) {
-      violated("leader {} takes {} to be durable on member {}, which holds {}", leader.self,
+      violated("leader {} treats {} as durable on member {}, which holds {}", leader.self,
                peer.match, id, durable_end(member));
     }
   }
@@ -424,8 +425,8 @@ void Checker::leads(MemberId id, Term term, Instant clock) {
              raft::describe(members_[id.value()].configurations.back().second));
   }
   const Member& member = members_[id.value()];
-  // A late vote may still elect the leader of a term that others have left behind: what was
-  // committed in a later one is none of its business.
+  // A late vote may still elect a leader for an old term. That leader need not have entries that
+  // were committed in later terms.
   const auto earlier = std::lower_bound(known_since_.begin(), known_since_.end(), term);
   const auto count = static_cast<std::uint64_t>(earlier - known_since_.begin());
   if (count == 0) return;
@@ -437,7 +438,7 @@ void Checker::leads(MemberId id, Term term, Instant clock) {
 
 bool Checker::was_elected(MemberId id, Term term) const {
   return has_majorities(members_[id.value()].configurations.back().second, [&](MemberId voter) {
-    // Its own vote need not have been told to anyone.
+    // Its own vote need not have been sent to anyone.
     if (voter == id) return members_[id.value()].hard_state == raft::HardState{term, id};
     const auto vote = votes_.find({voter, term});
     return vote != votes_.end() && vote->second == id;
@@ -460,7 +461,7 @@ void Checker::knows_committed(MemberId id, Term term, Index commit,
                               const raft::Configuration& configuration) {
   const auto& newest = members_[id.value()].configurations.back().second;
   if (!(configuration == newest)) {
-    violated("member {} goes by {}, the newest in its log is {}", id, raft::describe(configuration),
+    violated("member {} uses {}, the newest in its log is {}", id, raft::describe(configuration),
              raft::describe(newest));
   }
   learn_commit(id, term, commit, configuration);
@@ -471,31 +472,31 @@ void Checker::learn_commit(MemberId id, Term term, Index commit,
   Member& member = members_[id.value()];
   if (commit == member.commit) return;
   if (commit > last(member.log)) {
-    violated("member {} takes {} for committed and does not have it", id, commit);
+    violated("member {} treats {} as committed and does not have it", id, commit);
   }
   member.commit = commit;
   for (Index i = committed().next(); i <= commit; ++i) {
     const Position position = at(member.log, i);
     if (!durable_on_majority(configuration, i, position)) {
-      violated("{}@{} is taken for committed by member {} and not durable on a majority", i,
+      violated("{}@{} is treated as committed by member {} and not durable on a majority", i,
                position.term, id);
     }
     committed_.push_back(position);
     known_since_.push_back(known_since_.empty() ? term : std::max(term, known_since_.back()));
   }
   if (commit > base_.index && at(member.log, commit) != at(committed_, commit)) {
-    violated("State Machine Safety: member {} takes another log for committed up to {}", id,
+    violated("State Machine Safety: member {} treats a different log as committed up to {}", id,
              commit);
   }
 }
 
-void Checker::leaves(const Message& message, const raft::Core& core, Instant clock) {
+void Checker::check_outgoing(const Message& message, const raft::Core& core, Instant clock) {
   const Member& member = members_[message.from.value()];
   if (const auto* reply = std::get_if<raft::VoteReply>(&message.body)) {
     if (reply->pre_vote) return;
     if (reply->granted) {
       check_vote(message.from, message.term, message.to);
-      check_promise(message.from, message.to, message.term, clock);
+      check_lease_vote(message.from, message.to, message.term, clock);
     } else {
       check_refusal(message, core.status());
     }
@@ -505,7 +506,7 @@ void Checker::leaves(const Message& message, const raft::Core& core, Instant clo
     Campaign& campaign = campaigns_[{message.from, message.term}];
     campaign.last = request->last;
     campaign.transfer = request->transfer;
-    check_promise(message.from, message.from, message.term, clock);
+    check_lease_vote(message.from, message.from, message.term, clock);
   } else if (const auto* append = std::get_if<raft::AppendReply>(&message.body)) {
     check_search(message, *append);
     if (!append->accepted) return;
@@ -519,13 +520,12 @@ void Checker::leaves(const Message& message, const raft::Core& core, Instant clo
                member.hard_state.term);
     }
   } else if (std::holds_alternative<raft::TimeoutNow>(message.body)) {
-    check_heir(message.to, core.status());
+    check_transfer_target(message.to, core.status());
   }
 }
 
-// A leader finds where a follower's log parts from its own in few exchanges, however much there is
-// to go back over: with one for each term that they disagree in (Raft §3.5), or with longer and
-// longer strides.
+// A leader must find where a follower's log diverges in few round trips, however long the divergent
+// part is: one per conflicting term (Raft §3.5), or with growing steps.
 void Checker::check_search(const Message& message, const raft::AppendReply& reply) {
   constexpr int kRefusalsMax = 50;
   Search& search = searches_[message.to.value()][message.from.value()];
@@ -533,25 +533,26 @@ void Checker::check_search(const Message& message, const raft::AppendReply& repl
   if (reply.accepted || (search.refusals > 0 && reply.rejected >= search.refused)) return;
   search.refused = reply.rejected;
   if (++search.refusals > kRefusalsMax) {
-    violated("member {} refuses what {} sends for the {}th time in a row, now what follows {}",
+    violated("member {} rejects an append from {} for the {}th time in a row, now after {}",
              message.from, message.to, search.refusals, reply.rejected);
   }
 }
 
-// Whoever is told to campaign must be able to win: it has all that the leader has (Raft §3.10). A
-// leader that is voted out goes anyhow, whoever comes next.
-void Checker::check_heir(MemberId heir, const raft::CoreStatus& leader) const {
-  if (leader.transferring_to != heir) return;
-  if (const Index end = durable_end(members_[heir.value()]); end < leader.last.index) {
-    violated("member {} hands over to {}, which has entries up to {} of {}", leader.self, heir, end,
-             leader.last.index);
+// The target of a leadership transfer must be able to win, so it must have the leader's whole log
+// (Raft §3.10). This does not apply to a leader that was removed as a voter, which steps down
+// regardless.
+void Checker::check_transfer_target(MemberId successor, const raft::CoreStatus& leader) const {
+  if (leader.transferring_to != successor) return;
+  if (const Index end = durable_end(members_[successor.value()]); end < leader.last.index) {
+    violated("member {} transfers leadership to {}, which has entries up to {} of {}", leader.self,
+             successor, end, leader.last.index);
   }
 }
 
 void Checker::check_vote(MemberId from, Term term, MemberId vote) {
   const raft::HardState& durable = members_[from.value()].hard_state;
   if (durable.term < term || (durable.term == term && durable.vote != vote)) {
-    violated("member {} tells of its vote for {} in term {}, durable is a vote for {} in {}", from,
+    violated("member {} sends its vote for {} in term {}, durable is a vote for {} in {}", from,
              vote, term, durable.vote, durable.term);
   }
   const auto [cast, first] = votes_.emplace(std::pair(from, term), vote);
@@ -560,25 +561,24 @@ void Checker::check_vote(MemberId from, Term term, MemberId vote) {
   }
 }
 
-// Votes are given by what the logs hold, and not by who takes part in the voter's own view, which
-// may be older than the candidate's (Raft §4.2.2).
+// A vote depends on the logs, not on the voter's own configuration, which may be older than the
+// candidate's (Raft §4.2.2).
 void Checker::check_refusal(const Message& reply, const raft::CoreStatus& voter) const {
   const auto campaign = campaigns_.find({reply.to, reply.term});
-  // It may also be an answer to a campaign of the past.
+  // The reply may also belong to an earlier campaign.
   if (campaign == campaigns_.end() || !campaign->second.heard_by.contains(voter.self)) return;
   const bool owed = voter.term == reply.term && voter.vote.is_zero() &&
                     campaign->second.last >= voter.last && !leaders_.contains(voter.term) &&
                     !lease_reads_;
   if (owed) {
-    violated("member {} refuses its vote to {} in term {}, and has no reason", voter.self, reply.to,
+    violated("member {} refuses its vote to {} in term {} without a reason", voter.self, reply.to,
              reply.term);
   }
 }
 
-// Where reads rest on leases, whoever has followed a leader helps no other one to power for an
-// election timeout by its own clock, whatever happens to it, unless the leader wants it (Raft
-// §6.4.1).
-void Checker::check_promise(MemberId voter, MemberId candidate, Term term, Instant clock) const {
+// With read leases, a member that has followed a leader must not vote for another for one election
+// timeout by its own clock, even across a restart, except in a leadership transfer (Raft §6.4.1).
+void Checker::check_lease_vote(MemberId voter, MemberId candidate, Term term, Instant clock) const {
   if (!lease_reads_ || campaigns_.at({candidate, term}).transfer) return;
   const Duration silence = confirmations_.silence(voter, term, clock);
   if (silence < election_timeout_min_) {
@@ -594,11 +594,11 @@ void Checker::applied(MemberId id, const Entry& entry, const State& state) {
   Member& member = members_[id.value()];
   if (entry.id.index > last(member.durable) ||
       at(member.durable, entry.id.index).term != entry.id.term) {
-    violated("member {} is to apply {} before it is durable there", id, entry.id);
+    violated("member {} applies {} before it is durable there", id, entry.id);
   }
-  if (entry.id.index > committed()) violated("member {} is to apply {} uncommitted", id, entry.id);
+  if (entry.id.index > committed()) violated("member {} applies {} uncommitted", id, entry.id);
   if (entry.id.term != at(committed_, entry.id.index).term) {
-    violated("State Machine Safety: member {} is to apply {}, committed is term {}", id, entry.id,
+    violated("State Machine Safety: member {} applies {}, committed is term {}", id, entry.id,
              at(committed_, entry.id.index).term);
   }
   if (entry.id.index == reference_.applied().index.next()) {
@@ -617,7 +617,7 @@ void Checker::applied(MemberId id, const Entry& entry, const State& state) {
   }
   member.digest = state.digest();
   if (state.digest() != digests_.at(count_to(entry.id.index) - 1)) {
-    violated("State Machine Safety: member {} has another state than others after {}", id,
+    violated("State Machine Safety: member {} has a different state than others after {}", id,
              entry.id);
   }
 }
@@ -641,7 +641,7 @@ void Checker::read_answered(const Read& read, const raft::CoreStatus& member, In
   }
   if (lease_reads_) return;
   Instant confirmed = confirmations_.anyone_confirmed();
-  // Whoever was not deposed meanwhile has answered it by itself; as a cluster of one, at once.
+  // A leader that kept its term confirmed the read itself; in a cluster of one, immediately.
   if (member.role == raft::RoleName::kLeader && member.term == read.leads) {
     confirmations_.leads(read.member, member.term, member.configuration, at);
     confirmed = confirmations_.confirmed(read.member);

@@ -1,7 +1,7 @@
-// What must hold between members, checked as things happen: the safety properties of figure 3.2 of
-// the dissertation, and what durability, the state machine and reads promise. Knows what every
-// member's log is and how much of it is durable, and throws a Violation at the first thing that is
-// not so. Each check costs about the same however long the run is.
+// Cross-member invariants, checked on every event: the safety properties of the dissertation's
+// figure 3.2, and the guarantees for durability, the state machine and reads. The checker tracks
+// each member's log and how much of it is durable, and throws a Violation at the first failure. The
+// cost of a check does not grow with the length of the run.
 #pragma once
 
 #include <deque>
@@ -23,15 +23,14 @@ class Checker {
   explicit Checker(const Swarm& swarm);
 
   // --- Members ---
-  // A member starts, or starts again, with what its disk says. `installed`: where the snapshot
-  // ends that its state last was, or zero.
+  // A member starts or restarts with the contents of its disk. `installed`: the last index of the
+  // snapshot that it installed most recently, or zero.
   void started(MemberId id, const raft::Restored& restored, Index installed);
-  // Its state durably is that of a snapshot from now on.
+  // The member has durably replaced its state with a snapshot.
   void installed(MemberId id, const State& state);
   // The batch is part of the member's log from now on, durable or not (Log Matching).
   void logged(MemberId id, const raft::Durable& batch);
-  // The newest configuration in what is part of the member's log, if it ever started; and where
-  // that stands.
+  // The newest configuration in the member's log (nullopt if it never started), and its index.
   std::optional<raft::Configuration> newest_configuration_of(MemberId id) const {
     const auto& configurations = members_[id.value()].configurations;
     if (configurations.empty()) return std::nullopt;
@@ -40,78 +39,78 @@ class Checker {
   Index newest_configuration(MemberId id) const {
     return members_[id.value()].configurations.back().first;
   }
-  // These, the oldest that are not durable, are being written; and now they are durable.
+  // The oldest pending batches are being written; written() marks them durable.
   void writing(MemberId id, std::span<const raft::Durable> group);
   void written(MemberId id);
   bool is_being_written(MemberId id, Index index) const;
   bool writes(MemberId id) const { return members_[id.value()].writing > 0; }
 
-  // After each event, which was at that time, and what was before it.
-  void moment(const raft::Core& core, const raft::CoreStatus& now, const raft::CoreStatus& before,
-              Instant at);
-  // After an output was carried out: what the core has in its log has been submitted.
-  // `configuration`: the one in force there.
+  // Call after each event, with the status after and before it.
+  void after_event(const raft::Core& core, const raft::CoreStatus& now,
+                   const raft::CoreStatus& before, Instant at);
+  // Call after an output was carried out, when the core's whole log has been submitted.
+  // `configuration`: the one that the member uses.
   void knows_committed(MemberId id, Term term, Index commit,
                        const raft::Configuration& configuration);
   // The member leads that term (Election Safety, Leader Completeness), with the votes of
   // majorities.
   void leads(MemberId id, Term term, Instant clock);
-  // The member's state machine was given an entry, and is now like this (State Machine Safety).
+  // The member applied an entry, which resulted in `state` (State Machine Safety).
   void applied(MemberId id, const raft::Entry& entry, const State& state);
-  // The member has been asked for its vote, and has listened.
+  // The member received a vote request and did not ignore it.
   void heard_campaign(MemberId id, MemberId candidate, Term term) {
     campaigns_[{candidate, term}].heard_by.insert(id);
   }
-  // A leader of that term has made the member take the entry, and all behind it, off its log.
+  // A leader of that term made the member truncate its log from `entry` on.
   void truncated(MemberId id, raft::LogId entry, Term leader) const;
-  // The member has followed what a leader sent at some time. `clock`: what the member's shows.
+  // The member accepted a message that the leader sent at `sent`. `clock` is the member's own.
   void followed(MemberId id, MemberId leader, Term term, Instant sent, Instant clock) {
     confirmations_.heard(id, leader, term, sent, clock);
   }
-  // The member need not listen to candidates: it has followed a leader a moment ago, or may have
-  // promised one to stay with it.
-  bool sticks(MemberId id, Instant clock) const {
+  // Whether the member may ignore candidates: it has followed a leader recently, or may be bound by
+  // a leader's read lease.
+  bool may_ignore_candidates(MemberId id, Instant clock) const {
     return lease_reads_ ||
            confirmations_.silence(id, Term(UINT64_MAX), clock) < election_timeout_min_;
   }
-  // The member, which leads that term, has a follower's answer.
+  // The member, as leader of that term, received a follower's reply.
   void answered(MemberId id, MemberId follower, Term term, Instant clock) {
     confirmations_.answered(id, follower, term, clock);
   }
-  // Since then, at the latest, majorities have followed what the leader sends.
+  // The latest time such that a quorum has accepted messages that the leader sent then or later.
   Instant confirmed(MemberId leader) const { return confirmations_.confirmed(leader); }
-  // The member has done all that was due by its clock (CheckQuorum, Raft §6.2).
-  void turned(const raft::CoreStatus& now, Instant clock);
-  // The leader, which was like this, has taken on the change.
-  void change_taken(const raft::CoreStatus& leader, const raft::Configuration& target,
-                    Instant clock) const;
-  // A message leaves the member, which is like this: is what it promises durable, does a vote break
-  // a promise, and has one that it refuses a reason?
-  void leaves(const raft::Message& message, const raft::Core& core, Instant clock);
+  // The member has run all timers that were due by its clock (CheckQuorum, Raft §6.2).
+  void after_turn(const raft::CoreStatus& now, Instant clock);
+  // The leader, whose status before the call is given, accepted a membership change.
+  void change_accepted(const raft::CoreStatus& leader, const raft::Configuration& target,
+                       Instant clock) const;
+  // The member sends a message. Checks that what it acknowledges is durable, that a vote violates
+  // no read lease, and that a refused vote has a reason.
+  void check_outgoing(const raft::Message& message, const raft::Core& core, Instant clock);
 
   // --- Clients ---
   // The newest index that anyone knows to be committed.
   Index committed() const { return base_.index + committed_.size(); }
   void acknowledged(raft::LogId id) const;
-  // A member is asked for a linearizable read, and has answered it with the state as of some entry.
+  // A linearizable read: requested from a member, and answered with the state as of some index.
   struct Read {
     MemberId member;
-    Term leads;  // in which term the member leads; zero: it does not
+    Term leads;  // the term in which the member leads; zero if it does not
     Instant asked;
     Index committed;
   };
   Read read_asked(const raft::CoreStatus& member, Instant at) const;
   void read_answered(const Read& read, const raft::CoreStatus& member, Index answer, Instant at);
-  // The changes of objects that the log makes, by revision from 1, as far as anyone has applied it.
+  // The object changes by revision, from 1, up to the newest entry that any member has applied.
   const std::vector<Change>& changes() const { return changes_; }
 
-  // Who takes part, as far as anyone has applied the log; and where that stands.
+  // The newest configuration that any member has applied.
   const raft::Configuration& configuration() const { return reference_.configuration(); }
-  // No member's log holds a configuration that is not applied anywhere, and it is not joint.
+  // True if no membership change is in progress: none is logged but unapplied, and none is joint.
   bool is_settled() const;
 
   // --- At the end ---
-  // These members' logs are equal, and their states.
+  // Checks that these members have equal logs and equal states.
   void logs_are_equal(std::span<const MemberId> ids) const;
 
  private:
@@ -128,19 +127,18 @@ class Checker {
     std::vector<Position> append;
   };
   struct Member {
-    std::vector<Position> log;  // from behind the base
-    // What its disk holds: as many of these, and this.
+    std::vector<Position> log;  // starts after the base
+    // The log on its disk.
     std::vector<Position> durable;
-    Index in_state{};  // its state has all up to there, whatever the log on disk has
-    // The configurations in its log, and the one in force where it begins.
+    Index in_state{};  // its state covers this index, whatever the log on disk contains
+    // The configuration in force at the start of its log, followed by those in its log.
     std::vector<std::pair<Index, raft::Configuration>> configurations;
     raft::HardState hard_state;
     std::deque<Batch> pending;  // submitted and not durable, oldest first
-    std::size_t writing = 0;    // the first of them
-    Index commit{};             // as far as it was looked at
+    std::size_t writing = 0;    // how many of the pending batches are being written
+    Index commit{};             // checked up to here
     std::uint64_t digest = 0;   // of its state
-    // By its clock: since when it leads the newest term that it ever led, and where its log has
-    // ended of late.
+    // By its own clock: when it last became leader, and the recent history of its last index.
     Instant leads_since{};
     std::deque<std::pair<Instant, Index>> ends;
   };
@@ -149,11 +147,12 @@ class Checker {
   Position at(const std::vector<Position>& log, Index index) const;
   Index last(const std::vector<Position>& log) const { return base_.index + log.size(); }
   Position following(Position before, const raft::Entry& entry) const;
-  void take_in(MemberId id, const Position& before, const Position& position, Index index);
-  // The leader that truncates the member's log with that batch is of that term, or of a later one.
+  void check_log_matching(MemberId id, const Position& before, const Position& position,
+                          Index index);
+  // A lower bound for the term of the leader that truncates the member's log with this batch.
   static Term truncated_in(const Member& member, const raft::Durable& batch);
-  void put_down(Member& member, const Batch& batch) const;
-  bool recovered_rightly(const Member& member, const raft::HardState& hard_state,
+  void make_durable(Member& member, const Batch& batch) const;
+  bool is_valid_recovery(const Member& member, const raft::HardState& hard_state,
                          const std::vector<Position>& log) const;
   Index durable_end(const Member& member) const {
     return std::max(last(member.durable), member.in_state);
@@ -166,9 +165,9 @@ class Checker {
   void check_matches(const raft::CoreStatus& leader) const;
   void check_search(const raft::Message& message, const raft::AppendReply& reply);
   void check_vote(MemberId from, Term term, MemberId vote);
-  void check_heir(MemberId heir, const raft::CoreStatus& leader) const;
+  void check_transfer_target(MemberId successor, const raft::CoreStatus& leader) const;
   void check_refusal(const raft::Message& reply, const raft::CoreStatus& voter) const;
-  void check_promise(MemberId voter, MemberId candidate, Term term, Instant clock) const;
+  void check_lease_vote(MemberId voter, MemberId candidate, Term term, Instant clock) const;
   bool was_elected(MemberId id, Term term) const;
 
   const raft::LogId base_;
@@ -180,11 +179,11 @@ class Checker {
   std::map<std::pair<MemberId, Term>, MemberId> votes_;
   struct Campaign {
     raft::LogId last;       // the candidate's
-    bool transfer = false;  // the leader wants it
+    bool transfer = false;  // part of a leadership transfer
     std::set<MemberId> heard_by;
   };
   std::map<std::pair<MemberId, Term>, Campaign> campaigns_;
-  // Refusals in a row of what a leader sent, each further back than the one before.
+  // Consecutive rejections of a leader's appends, each at a lower index than the one before.
   struct Search {
     Term term;
     Index refused{};
@@ -192,7 +191,7 @@ class Checker {
   };
   std::array<std::array<Search, kMembersMax>, kMembersMax> searches_{};  // [leader][follower]
   Confirmations confirmations_;
-  std::vector<Position> committed_;  // from behind the base
+  std::vector<Position> committed_;  // starts after the base
   std::vector<Term> known_since_;    // the term in which each became known as committed
   // The positions that any member has ever had: the first at each index, and the others.
   std::vector<Position> first_ever_;

@@ -27,7 +27,7 @@ Clients::Clients(Stage& stage, Checker& checker, std::vector<std::unique_ptr<Mem
 void Clients::start() {
   using What = ClientStep::What;
   for (std::uint32_t i = 0; i < clients_.size(); ++i) {
-    stage_.after(exponential(stage_.client_dice, stage_.swarm.think_mean),
+    stage_.after(exponential(stage_.client_rng, stage_.swarm.think_mean),
                  ClientStep{What::kBegin, 0, 0, i});
   }
   for (std::uint32_t i = 0; i < watchers_.size(); ++i) {
@@ -61,11 +61,11 @@ MemberId Clients::anyone() {
   for (const auto& member : members_) {
     if (member->started()) started.push_back(member->id());
   }
-  return started[stage_.client_dice.below(started.size())];
+  return started[stage_.client_rng.below(started.size())];
 }
 
 Member* Clients::leader_or_anyone() {
-  // There may be several who think so, and each of them has its clients.
+  // Several members may believe that they lead, and each gets clients.
   std::array<Member*, kMembersMax> leaders;
   std::size_t count = 0;
   for (const auto& member : members_) {
@@ -73,7 +73,7 @@ Member* Clients::leader_or_anyone() {
       leaders[count++] = member.get();
     }
   }
-  if (count > 0) return leaders[stage_.client_dice.below(count)];
+  if (count > 0) return leaders[stage_.client_rng.below(count)];
   Member& chosen = member(anyone());
   return chosen.running() ? &chosen : nullptr;
 }
@@ -86,9 +86,9 @@ void Clients::begin(std::uint32_t number) {
   Client& client = clients_[number];
   CHECK(!client.current.has_value());
   Current current{.command = draw_command(client)};
-  // Drawn and then left out, so that the others are what they are with it.
+  // Drawn first and then skipped, so that the other operations stay the same.
   if (!stage_.plan.operations.has(++stage_.operations)) {
-    stage_.after(exponential(stage_.client_dice, stage_.swarm.think_mean),
+    stage_.after(exponential(stage_.client_rng, stage_.swarm.think_mean),
                  ClientStep{ClientStep::What::kBegin, 0, 0, number});
     return;
   }
@@ -104,8 +104,8 @@ void Clients::begin(std::uint32_t number) {
 }
 
 Command Clients::draw_command(Client& client) {
-  Prng& dice = stage_.client_dice;
-  std::uint32_t& key = live_keys_[dice.below(live_keys_.size())];
+  Prng& rng = stage_.client_rng;
+  std::uint32_t& key = live_keys_[rng.below(live_keys_.size())];
   if (key_uses_[key] == kOperationsPerKey) {
     // Of the same kind.
     const auto next = static_cast<std::uint32_t>(key_uses_.size());
@@ -115,7 +115,7 @@ Command Clients::draw_command(Client& client) {
   }
   const std::uint32_t use = key_uses_[key]++;
   Command command{.key = key, .session = client.session};
-  const std::uint64_t kind = dice.below(10);
+  const std::uint64_t kind = rng.below(10);
   if (kind < 4) {
     command.request.op = Op::kGet;
   } else if (is_set(key)) {
@@ -125,29 +125,29 @@ Command Clients::draw_command(Client& client) {
   } else {
     command.request = {.op = Op::kCompareAndSwap,
                        .value = value_of_next_write(),
-                       .expected_version = client.seen.version + dice.below(8) / 7};
+                       .expected_version = client.seen.version + rng.below(8) / 7};
   }
   return command;
 }
 
 void Clients::attempt(std::uint32_t number) {
   Client& client = clients_[number];
-  Prng& dice = stage_.client_dice;
-  if (client.favourite.is_zero() || dice.chance(1, 20)) client.favourite = anyone();
-  // A read is as good on any member.
-  const bool anywhere = client.current->command.request.op == Op::kGet && dice.chance(1, 2);
+  Prng& rng = stage_.client_rng;
+  if (client.favourite.is_zero() || rng.chance(1, 20)) client.favourite = anyone();
+  // Any member can serve a read.
+  const bool anywhere = client.current->command.request.op == Op::kGet && rng.chance(1, 2);
   ++client.current->tries;
   client.newest_attempt = static_cast<std::uint32_t>(attempts_.size());
   attempts_.push_back({.client = number,
                        .operation = client.current->number,
                        .command = client.current->command,
                        .member = anywhere ? anyone() : client.favourite});
-  const bool lost = stage_.swarm.loss > 0 && dice.chance(stage_.swarm.loss, 3000);
+  const bool lost = stage_.swarm.loss > 0 && rng.chance(stage_.swarm.loss, 3000);
   if (!lost) {
-    stage_.after(exponential(dice, kClientDelay),
+    stage_.after(exponential(rng, kClientDelay),
                  ClientStep{ClientStep::What::kRequest, 0, 0, client.newest_attempt});
   }
-  stage_.after(stage_.swarm.patience,
+  stage_.after(stage_.swarm.client_timeout,
                ClientStep{ClientStep::What::kTimeout, 0, 0, client.newest_attempt});
 }
 
@@ -155,7 +155,7 @@ void Clients::request_arrives(std::uint32_t number) {
   Attempt& attempt = attempts_[number];
   Member& at = member(attempt.member);
   if (!at.running()) {
-    // Nobody takes the connection: nothing was appended.
+    // Connection refused: nothing was appended.
     attempt.result = Attempt::Result::kRefused;
     return reply(number);
   }
@@ -185,7 +185,7 @@ void Clients::serve_read(Member& at, std::uint32_t number) {
   at.read_gate([this, &at, number](Status status) {
     Attempt& answered = attempts_[number];
     if (!status.ok()) {
-      // A process that ends tells its gates, but nobody hears it.
+      // An exiting process cancels its read barriers, but sends no reply.
       if (status.error().code == ErrorCode::kCancelled) return;
       stage_.reached(Situation::kReadRefused);
       answered.result = Attempt::Result::kRefused;
@@ -206,14 +206,14 @@ void Clients::applied(Member& at, raft::LogId id, const Answer& answer) {
     const Pending each = pending.begin()->second;
     const Index index = pending.begin()->first;
     pending.erase(pending.begin());
-    if (index != id.index) violated("member {} never told what became of {}", at.id(), index);
+    if (index != id.index) violated("member {} never reported the outcome of {}", at.id(), index);
     Attempt& attempt = attempts_[each.attempt];
     if (each.term == id.term) {
       checker_.acknowledged(id);
       attempt.result = Attempt::Result::kAnswered;
       attempt.answer = answer;
     } else {
-      // Another entry was committed in its place: this try has failed for good.
+      // Another entry was committed at its index: this attempt has definitely failed.
       stage_.reached(Situation::kProposalLost);
       attempt.result = Attempt::Result::kRefused;
     }
@@ -221,7 +221,7 @@ void Clients::applied(Member& at, raft::LogId id, const Answer& answer) {
   }
 }
 
-void Clients::passed_over(Member& at, Index through) {
+void Clients::skipped_by_snapshot(Member& at, Index through) {
   auto& pending = pending_[at.number()];
   while (!pending.empty() && pending.begin()->first <= through) pending.erase(pending.begin());
 }
@@ -231,22 +231,23 @@ void Clients::ended(Member& at) {
 }
 
 void Clients::reply(std::uint32_t number) {
-  Prng& dice = stage_.client_dice;
-  if (!stage_.healed && stage_.swarm.loss > 0 && dice.chance(stage_.swarm.loss, 3000)) return;
-  stage_.after(exponential(dice, kClientDelay), ClientStep{ClientStep::What::kReply, 0, 0, number});
+  Prng& rng = stage_.client_rng;
+  if (!stage_.healed && stage_.swarm.loss > 0 && rng.chance(stage_.swarm.loss, 3000)) return;
+  stage_.after(exponential(rng, kClientDelay), ClientStep{ClientStep::What::kReply, 0, 0, number});
 }
 
 void Clients::reply_arrives(std::uint32_t number) {
   const Attempt& attempt = attempts_[number];
-  if (attempt.client >= clients_.size()) return;  // of probe_progress(), which looks for itself
+  if (attempt.client >= clients_.size()) return;  // probe_progress() polls its own attempts
   Client& client = clients_[attempt.client];
   const bool is_answer = attempt.result == Attempt::Result::kAnswered;
   if (is_answer) client.favourite = attempt.member;
-  // A late answer to an earlier try is as good; a late refusal says nothing of the newest.
+  // A late answer to an earlier attempt counts; a late refusal implies nothing about the newest
+  // one.
   if (!client.current || client.current->number != attempt.operation) return;
   if (is_answer) return finish(attempt.client, attempt.answer, /*failed=*/false);
   if (number != client.newest_attempt) return;
-  client.newest_attempt = kNone;  // its timeout is none any more
+  client.newest_attempt = kNone;  // cancels its timeout
   client.favourite = attempt.leader;
   try_again_or_give_up(attempt.client);
 }
@@ -279,7 +280,7 @@ void Clients::finish(std::uint32_t number, std::optional<Answer> answer, bool fa
     client.seen = answer->object;
     ++answered_;
   } else if (failed) {
-    // It never happened: whoever sees it has seen what cannot be.
+    // It never took effect, so a history that shows its effect is invalid.
     operation.request = {.op = Op::kNothing};
     operation.called = operation.answered = 0;
     stage_.reached(Situation::kOperationFailed);
@@ -289,7 +290,7 @@ void Clients::finish(std::uint32_t number, std::optional<Answer> answer, bool fa
   stage_.tell("client {}: {}", client.session, describe(operation));
   client.current.reset();
   if (stopped_) return;
-  stage_.after(exponential(stage_.client_dice, stage_.swarm.think_mean),
+  stage_.after(exponential(stage_.client_rng, stage_.swarm.think_mean),
                ClientStep{ClientStep::What::kBegin, 0, 0, number});
 }
 

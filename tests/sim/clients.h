@@ -1,10 +1,9 @@
-// The clients of a simulation, what they ask of members, and what they were told: the history that
-// is judged at the end.
+// The simulated clients and the history of their operations, which is checked at the end.
 //
-// A client has one operation at a time. It sends it to a member, and when it hears nothing in time,
-// or is refused, tries another one with the same session and sequence number, so that the operation
-// takes effect once however often it is tried. An operation has failed if every try was refused by
-// somebody who can tell; if nobody can, its outcome is unknown.
+// A client runs one operation at a time. After a timeout or a refusal it retries on another member
+// with the same session and sequence number, so the operation takes effect at most once. An
+// operation has failed if every attempt was definitely refused; otherwise, without a reply, its
+// outcome is unknown.
 #pragma once
 
 #include <deque>
@@ -24,20 +23,20 @@ class Clients {
   void start();
   void handle(const ClientStep& action);
 
-  // --- What members do ---
+  // --- Called by members ---
   void applied(Member& member, raft::LogId id, const Answer& answer);
-  // What it proposed up to there is part of a snapshot now, or never will be: the outcome is
-  // unknown for good, and the client finds out by waiting.
-  void passed_over(Member& member, Index through);
-  // The process is gone, and with it what it knew of requests.
+  // The member installed a snapshot through that index. The outcome of its proposals up to there
+  // stays unknown, and their clients time out.
+  void skipped_by_snapshot(Member& member, Index through);
+  // The process exited, and its pending requests are lost.
   void ended(Member& member);
 
   // --- At the end ---
-  // A fresh write and a fresh read, on any of these members, by their leader; true once both are
-  // answered. To be called again until then.
+  // Tries a new write on the leader among these members, then a read on any of them. Call
+  // repeatedly until it returns true: both were answered.
   bool probe_progress(std::span<const MemberId> members);
-  // Every object's history is linearizable; no watcher missed anything.
-  void judge_history() const;
+  // Checks that every object's history is linearizable.
+  void check_history() const;
   std::uint64_t operations_answered() const { return answered_; }
 
  private:
@@ -48,7 +47,7 @@ class Clients {
     std::size_t history_key = 0;
     std::size_t history_place = 0;
     std::uint32_t tries = 0;
-    bool maybe_done = false;  // the outcome of some try is unknown
+    bool maybe_done = false;  // the outcome of some attempt is unknown
     std::uint32_t number = 0;
   };
   struct Client {
@@ -65,7 +64,7 @@ class Clients {
     std::uint32_t operation = 0;
     Command command = {};
     MemberId member = {};
-    MemberId leader = {};  // whom the refusing member takes for the leader
+    MemberId leader = {};  // the leader according to the member that refused
     Answer answer = {};
     Term term{};
     bool on_follower = false;
@@ -99,8 +98,8 @@ class Clients {
   std::uint64_t next_moment() { return ++moments_; }
   std::uint64_t value_of_next_write() { return ++values_; }
 
-  // A key is used for so many operations, then another takes its place: histories stay short enough
-  // to be judged, and sets have as many elements as an object has bits.
+  // A key is replaced after this many operations: histories stay short enough to check, and a set
+  // has no more elements than an object has bits.
   static constexpr std::uint32_t kOperationsPerKey = 64;
 
   Stage& stage_;

@@ -7,14 +7,15 @@
 namespace coord::sim {
 
 // -------------------------------------------------------------------------------------------------
-// Others who use the cluster
+// Watchers and background load
 
-// Reads on where it was, on whatever member: what it is told are the log's changes, each once.
+// Continues from its last revision on any member. It must receive each change of the log exactly
+// once.
 void Clients::watch(std::uint32_t number) {
-  stage_.after(milliseconds(50) + exponential(stage_.client_dice, milliseconds(50)),
+  stage_.after(milliseconds(50) + exponential(stage_.client_rng, milliseconds(50)),
                ClientStep{ClientStep::What::kWatch, 0, 0, number});
   Watcher& watcher = watchers_[number];
-  if (watcher.member.is_zero() || stage_.client_dice.chance(1, 10)) watcher.member = anyone();
+  if (watcher.member.is_zero() || stage_.client_rng.chance(1, 10)) watcher.member = anyone();
   const Member& at = member(watcher.member);
   if (!at.running() || at.paused()) {
     watcher.member = {};
@@ -28,7 +29,7 @@ void Clients::watch(std::uint32_t number) {
   for (; watcher.next_revision <= state.revision(); ++watcher.next_revision) {
     const Change change = state.change(watcher.next_revision).value();
     if (change != checker_.changes().at(watcher.next_revision - 1)) {
-      violated("a watcher on member {} is told another change {} than the log has", at.id(),
+      violated("a watcher on member {} receives a change {} that differs from the log", at.id(),
                watcher.next_revision);
     }
     stage_.reached(Situation::kWatched);
@@ -37,12 +38,12 @@ void Clients::watch(std::uint32_t number) {
 
 void Clients::load() {
   if (stage_.healed) return;
-  Prng& dice = stage_.client_dice;
-  stage_.after(exponential(dice, stage_.swarm.load_every) + microseconds(1),
+  Prng& rng = stage_.client_rng;
+  stage_.after(exponential(rng, stage_.swarm.load_every) + microseconds(1),
                ClientStep{ClientStep::What::kLoad, 0, 0, 0});
-  Member* at = dice.chance(1, 20) ? &member(anyone()) : leader_or_anyone();
-  const std::uint64_t count = dice.between(1, stage_.swarm.load_at_once);
-  const std::size_t bytes = dice.below(stage_.swarm.load_bytes_max);
+  Member* at = rng.chance(1, 20) ? &member(anyone()) : leader_or_anyone();
+  const std::uint64_t count = rng.between(1, stage_.swarm.load_at_once);
+  const std::size_t bytes = rng.below(stage_.swarm.load_bytes_max);
   if (at == nullptr || !at->running()) return;
   for (std::uint64_t i = 0; i < count; ++i) {
     at->run([this, at, bytes] {
@@ -58,8 +59,8 @@ void Clients::load() {
 
 void Clients::probe() {
   if (stage_.healed) return;
-  Prng& dice = stage_.client_dice;
-  stage_.after(exponential(dice, stage_.swarm.probe_every) + microseconds(1),
+  Prng& rng = stage_.client_rng;
+  stage_.after(exponential(rng, stage_.swarm.probe_every) + microseconds(1),
                ClientStep{ClientStep::What::kProbe, 0, 0, 0});
   Member& at = member(anyone());
   if (!at.running() || at.paused()) return;
@@ -86,7 +87,7 @@ bool Clients::probe_progress(std::span<const MemberId> core) {
     return false;
   }
   if (!answered(fresh_read_)) {
-    const MemberId id = core[stage_.client_dice.below(core.size())];
+    const MemberId id = core[stage_.client_rng.below(core.size())];
     fresh_read_ = static_cast<std::uint32_t>(attempts_.size());
     attempts_.push_back({.client = kNone, .command = {.request = {.op = Op::kGet}}, .member = id});
     serve_read(member(id), *fresh_read_);
@@ -97,7 +98,7 @@ bool Clients::probe_progress(std::span<const MemberId> core) {
   return true;
 }
 
-void Clients::judge_history() const {
+void Clients::check_history() const {
   for (std::size_t key = 0; key < histories_.size(); ++key) {
     std::vector<Operation> history;
     for (const Operation& operation : histories_[key]) {
@@ -108,7 +109,7 @@ void Clients::judge_history() const {
     std::string text;
     for (const Operation& operation : history) text += "\n    " + describe(operation);
     if (judgement.verdict == Verdict::kUndecided) {
-      violated("the history of key {} could not be judged:{}", key, text);
+      violated("the history of key {} could not be decided:{}", key, text);
     }
     violated("the history of key {} is not linearizable: {}\n  of:{}", key, judgement.explanation,
              text);

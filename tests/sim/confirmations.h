@@ -1,7 +1,7 @@
-// Who has heard which leader, and whom a leader has heard: what reads without the log, leases and
-// leaderships rest on (Raft §6.2, §6.4). It counts messages that arrived, and not the rounds that
-// the core gives them numbers for: an answer to an older message may bear any number, and confirms
-// nothing.
+// Tracks which messages each follower has accepted from each leader, and which replies the leader
+// has received. ReadIndex, read leases and CheckQuorum depend on that (Raft §6.2, §6.4). It counts
+// actual messages, not the core's round numbers: a reply to an older message may carry any number,
+// and confirms nothing.
 #pragma once
 
 #include <array>
@@ -13,21 +13,21 @@ namespace coord::sim {
 
 class Confirmations {
  public:
-  // `follower` has followed what `leader` sent then. `clock` is what its own clock shows.
+  // `follower` accepted a message that `leader` sent at `sent`. `clock` is the follower's own.
   void heard(MemberId follower, MemberId leader, Term term, Instant sent, Instant clock);
-  // `leader` has an answer of its term; `clock` is what its clock shows.
+  // `leader` received a reply in its term. `clock` is the leader's own.
   void answered(MemberId leader, MemberId follower, Term term, Instant clock);
-  // To be told after each event at a leader, with the configuration that was in force in it.
+  // Call after each event at a leader, with the configuration that was in force during the event.
   void leads(MemberId leader, Term term, const raft::Configuration& configuration, Instant now);
 
-  // Whatever was committed up to then, that leader knew of: majorities have followed what it sent
-  // at that time or later.
+  // The leader knew everything that was committed up to this time: a quorum has accepted messages
+  // that it sent then or later.
   Instant confirmed(MemberId leader) const { return confirmed_[leader.value()]; }
   Instant anyone_confirmed() const;
   // How long ago, by its own clock, the member followed a leader of a term before this one.
   Duration silence(MemberId member, Term before, Instant clock) const;
-  // How long ago, by its own clock, the leader last had answers of majorities. Who has not answered
-  // it in this term since `without` counts as if he had then.
+  // How long ago, by its own clock, the leader last had replies from a quorum. A voter that has not
+  // replied in this term since `without` counts as having replied then.
   Duration unanswered(MemberId leader, Term term, const raft::Configuration& configuration,
                       Instant clock, Instant without) const;
 

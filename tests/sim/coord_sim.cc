@@ -1,19 +1,14 @@
-// coord-sim: runs simulated clusters from seeds and says what was reached.
+// coord-sim: runs simulated clusters from seeds and reports coverage. main() prints the usage.
 //
-//   coord-sim --seeds N [--first S] [--seconds T] [--jobs J] [--hashes]   runs N seeds, until
-//             [--failures F]                                              F (or 3) have failed
-//   coord-sim --seed S [--seconds T] [--trace]                            replays one
-//   coord-sim --seed S [--seconds T] --shrink                             makes one that fails
-//   smaller
+// With --seeds it runs many seeds, until --failures (default 3) have failed. With --seed it replays
+// one, or with --shrink minimizes a failing one. With --cluster it simulates whole members and
+// their clients (cluster/), otherwise Raft cores with their logs.
 //
-// With --cluster it simulates whole members and their clients (cluster/), else cores with their
-// logs.
+// A failure prints the command that replays it. --without, --troubles, --operations, --members and
+// --clients leave out parts of a run (plan.h).
 //
-// A failure prints the command that replays it. What a plan leaves out (plan.h) is said by
-// --without KINDS, --troubles NUMBERS, --operations NUMBERS, --members N, --clients N.
-//
-// Exit code 0: nothing was violated, and a run of enough seeds reached every situation. 1: not so.
-// 2: the arguments are none.
+// Exit codes: 0, no violation, and a run of enough seeds reached every situation; 1, otherwise; 2,
+// invalid arguments.
 #include <sys/resource.h>
 
 #include <algorithm>
@@ -39,7 +34,7 @@ struct Arguments {
   Plan plan;  // of the first seed
   std::uint64_t seeds = 100;
   std::uint64_t jobs = 1;
-  std::uint64_t failures = 3;  // as many are shown, and then no more is run
+  std::uint64_t failures = 3;  // stop after this many
   bool single = false;
   bool trace = false;
   bool shrink = false;
@@ -75,9 +70,9 @@ bool parse(int argc, char** argv, Arguments& arguments) {
       if (name == "--jobs") arguments.jobs = number;
       if (name == "--failures") arguments.failures = number;
     } else if (name == "--first") {
-      if (!take_argument(arguments.plan, "--seed", value)) return false;
+      if (!parse_argument(arguments.plan, "--seed", value)) return false;
     } else {
-      if (!take_argument(arguments.plan, name, value)) return false;
+      if (!parse_argument(arguments.plan, name, value)) return false;
       if (name == "--seed") {
         arguments.single = true;
         arguments.seeds = 1;
@@ -87,59 +82,59 @@ bool parse(int argc, char** argv, Arguments& arguments) {
   return !(arguments.shrink || arguments.trace) || arguments.single;
 }
 
-void say(const std::string& line) {
+void print_line(const std::string& line) {
   std::printf("%s\n", line.c_str());
 }
 
-void say_failure(const Plan& plan, const RunResult& result) {
-  say(fmt::format("seed {} after {:.6f} s: {}", plan.seed,
-                  std::chrono::duration<double>(result.ended_at).count(),
-                  result.violation.value_or("?")));
+void print_failure(const Plan& plan, const RunResult& result) {
+  print_line(fmt::format("seed {} after {:.6f} s: {}", plan.seed,
+                         std::chrono::duration<double>(result.ended_at).count(),
+                         result.violation.value_or("?")));
 }
 
-void say_how_to_replay(const Plan& plan, Level level) {
-  say(fmt::format("replay: coord-sim {}{} --trace", level == Level::kMembers ? "--cluster " : "",
-                  to_arguments(plan)));
+void print_replay_command(const Plan& plan, Level level) {
+  print_line(fmt::format("replay: coord-sim {}{} --trace",
+                         level == Level::kMembers ? "--cluster " : "", to_arguments(plan)));
 }
 
-// Again, with words.
-void tell_failure(const Arguments& arguments, const Plan& plan, const RunResult& result) {
-  say_failure(plan, result);
-  const RunResult again = run_apart(plan, kTraceLinesShown, arguments.runner());
-  for (const std::string& line : again.trace) say(line);
-  say_how_to_replay(plan, arguments.level);
+// Reruns the plan to get the text of its trace.
+void report_failure(const Arguments& arguments, const Plan& plan, const RunResult& result) {
+  print_failure(plan, result);
+  const RunResult again = run_in_child(plan, kTraceLinesShown, arguments.runner());
+  for (const std::string& line : again.trace) print_line(line);
+  print_replay_command(plan, arguments.level);
 }
 
 int run_single(const Arguments& arguments) {
-  const RunResult result = run_apart(
+  const RunResult result = run_in_child(
       arguments.plan, arguments.trace ? kTraceLinesAll : kTraceLinesShown, arguments.runner());
   if (arguments.trace || result.violation) {
-    for (const std::string& line : result.trace) say(line);
+    for (const std::string& line : result.trace) print_line(line);
   }
-  say(arguments.swarm());
-  say(fmt::format("trace hash {:016x} after {} events, {} troubles, {} operations",
-                  result.trace_hash, result.events, result.troubles, result.operations));
+  print_line(arguments.swarm());
+  print_line(fmt::format("trace hash {:016x} after {} events, {} troubles, {} operations",
+                         result.trace_hash, result.events, result.troubles, result.operations));
   if (!result.violation) return 0;
-  say_failure(arguments.plan, result);
-  say_how_to_replay(arguments.plan, arguments.level);
+  print_failure(arguments.plan, result);
+  print_replay_command(arguments.plan, arguments.level);
   return 1;
 }
 
 int run_shrink(const Arguments& arguments) {
-  const RunIt run_it = [&](const Plan& plan) { return run_apart(plan, 0, arguments.runner()); };
+  const RunIt run_it = [&](const Plan& plan) { return run_in_child(plan, 0, arguments.runner()); };
   const Shrunk shrunk = shrink(arguments.plan, run_it, kShrinkRuns);
   if (!shrunk.result.violation) {
-    say("this plan does not fail");
+    print_line("this plan does not fail");
     return 0;
   }
-  tell_failure(arguments, shrunk.plan, shrunk.result);
-  say(fmt::format("shrunk by {} runs: {} troubles and {} operations are left", shrunk.runs,
-                  shrunk.plan.troubles.only ? shrunk.plan.troubles.only->size() : 0,
-                  shrunk.plan.operations.only ? shrunk.plan.operations.only->size() : 0));
+  report_failure(arguments, shrunk.plan, shrunk.result);
+  print_line(fmt::format("shrunk by {} runs: {} troubles and {} operations are left", shrunk.runs,
+                         shrunk.plan.troubles.only ? shrunk.plan.troubles.only->size() : 0,
+                         shrunk.plan.operations.only ? shrunk.plan.operations.only->size() : 0));
   return 1;
 }
 
-// Of the runs, which are child processes: what a busy machine does not spoil.
+// CPU time of the child processes, which does not depend on the machine's load.
 double processor_seconds() {
   rusage usage{};
   ::getrusage(RUSAGE_CHILDREN, &usage);
@@ -160,32 +155,32 @@ int run_seeds(const Arguments& arguments) {
     plan.seed += i;
     return plan;
   };
-  const auto tell = [&](const Plan& plan, const RunResult& result) {
+  const auto report = [&](const Plan& plan, const RunResult& result) {
     ++seeds;
     events += result.events;
     coverage.add(result.coverage);
     if (arguments.hashes) {
-      say(fmt::format("seed {} trace hash {:016x}", plan.seed, result.trace_hash));
+      print_line(fmt::format("seed {} trace hash {:016x}", plan.seed, result.trace_hash));
     }
     if (!result.violation) return true;
-    tell_failure(arguments, plan, result);
+    report_failure(arguments, plan, result);
     return ++failures < arguments.failures;
   };
-  run_many(arguments.seeds, std::min(arguments.jobs, arguments.seeds), plan_of, tell,
+  run_many(arguments.seeds, std::min(arguments.jobs, arguments.seeds), plan_of, report,
            arguments.runner());
   const double took =
       std::chrono::duration<double>(std::chrono::steady_clock::now() - begin).count();
-  say(coverage.report(arguments.level));
-  say(fmt::format(
-      "{} seeds from {}, {} failed; {} events, {:.0f} a second of a processor; {:.1f} s "
-      "with {} jobs",
-      seeds, arguments.plan.seed, failures, events,
-      static_cast<double>(events) / processor_seconds(), took, arguments.jobs));
+  print_line(coverage.report(arguments.level));
+  print_line(
+      fmt::format("{} seeds from {}, {} failed; {} events, {:.0f} per CPU second; {:.1f} s "
+                  "with {} jobs",
+                  seeds, arguments.plan.seed, failures, events,
+                  static_cast<double>(events) / processor_seconds(), took, arguments.jobs));
   if (failures > 0) return 1;
   if (seeds < seeds_that_reach_all(arguments.level)) return 0;
   const auto missing = coverage.never_reached(arguments.level);
   for (const Situation situation : missing) {
-    say(fmt::format("never reached: {}", to_string(situation)));
+    print_line(fmt::format("never reached: {}", to_string(situation)));
   }
   return missing.empty() ? 0 : 1;
 }

@@ -32,38 +32,38 @@ std::string_view to_string(Situation situation) {
       return "a pre-vote was refused";
     case Situation::kLeaderVotedOut:
       return "a leader that was voted out stepped down";
-    case Situation::kRemovedMemberTold:
-      return "a member learnt that it was removed";
+    case Situation::kRemovalApplied:
+      return "a member applied its own removal";
     case Situation::kMemberAdded:
       return "a member was added";
     case Situation::kLearnerPromoted:
       return "a learner was promoted";
     case Situation::kChangeRefused:
-      return "a change of the members was refused";
+      return "a membership change was refused";
     case Situation::kConfigurationRolledBack:
       return "a configuration was truncated off a log";
     case Situation::kTransferred:
-      return "leadership was handed over";
+      return "leadership was transferred";
     case Situation::kTransferFailed:
-      return "a handover came to nothing";
+      return "a leadership transfer failed";
     case Situation::kSnapshotTaken:
       return "a snapshot was taken for a lagging member";
-    case Situation::kSnapshotBegunAnew:
-      return "another snapshot took the place of one being received";
+    case Situation::kSnapshotReplaced:
+      return "a new snapshot replaced one being received";
     case Situation::kSnapshotDamaged:
       return "a received snapshot was damaged";
     case Situation::kSnapshotForgotten:
-      return "a snapshot was wanted from where it was forgotten";
+      return "a discarded part of a snapshot was requested";
     case Situation::kSnapshotStale:
-      return "a received snapshot was of no use any more";
+      return "a received snapshot was obsolete";
     case Situation::kSnapshotInstalled:
       return "a snapshot was installed";
     case Situation::kSnapshotAmidAppends:
-      return "a snapshot was installed under a log that was kept";
+      return "a snapshot was installed and the log was kept";
     case Situation::kLeaseRead:
-      return "a cluster with reads under a lease got on";
+      return "a cluster with read leases made progress";
     case Situation::kRemovedMemberRefused:
-      return "a member that was removed unheard was refused";
+      return "a member unaware of its removal was refused";
     case Situation::kQuorumLost:
       return "a leader stepped down without a quorum";
     case Situation::kDiskTooSlowToLead:
@@ -72,18 +72,18 @@ std::string_view to_string(Situation situation) {
       return "a follower saw its leader's connection close";
     case Situation::kFastFailover:
       return "a crashed leader was replaced before a timeout";
-    case Situation::kOldLeaderTold:
-      return "an old leader was told of a new term";
+    case Situation::kOldLeaderSawNewTerm:
+      return "an old leader saw a new term";
     case Situation::kLogTruncated:
       return "a log was truncated";
     case Situation::kTruncatedWhileBeingWritten:
-      return "what was being written was truncated";
+      return "entries were truncated while being written";
     case Situation::kAppendRejected:
       return "an append was rejected";
     case Situation::kProbeWhileReplicating:
-      return "a stalled window was asked about";
+      return "a stalled window was probed";
     case Situation::kStateLags:
-      return "a state was waited for that could not keep up";
+      return "a lagging state machine throttled replication";
     case Situation::kCommitAheadOfDisk:
       return "an entry was committed before it was durable here";
     case Situation::kCommitBeforeLeadersDisk:
@@ -99,7 +99,7 @@ std::string_view to_string(Situation situation) {
     case Situation::kTornBatch:
       return "a crash tore a write";
     case Situation::kRestartedFromFlush:
-      return "a restart began at a flush";
+      return "a restart began from a flushed state";
     case Situation::kLogCut:
       return "a log was cut";
     case Situation::kLoadedFromDisk:
@@ -115,7 +115,7 @@ std::string_view to_string(Situation situation) {
     case Situation::kOverloaded:
       return "a proposal was refused: overloaded";
     case Situation::kProposalLost:
-      return "a proposal's place was taken by another entry";
+      return "a proposal was overwritten by another entry";
     case Situation::kRetried:
       return "a client tried again";
     case Situation::kOperationFailed:
@@ -131,15 +131,15 @@ std::string_view to_string(Situation situation) {
     case Situation::kReadRefused:
       return "a read was refused";
     case Situation::kWatched:
-      return "a watcher was told of a change";
+      return "a watcher received a change";
     case Situation::kWatchCompacted:
-      return "a watcher came too late";
+      return "a watcher's revision was compacted";
     case Situation::kPartition:
       return "a partition began";
     case Situation::kClog:
       return "a link was clogged";
     case Situation::kReset:
-      return "a connection lost the tail of what was under way";
+      return "a connection reset dropped messages in flight";
     case Situation::kDuplicateDelivered:
       return "a duplicate was delivered";
     case Situation::kReplayDelivered:
@@ -149,9 +149,9 @@ std::string_view to_string(Situation situation) {
     case Situation::kNumbersAtTheEdge:
       return "a log began near 2^31, 2^32, 2^53 or 2^62";
     case Situation::kCoreHealedAlone:
-      return "a bare quorum got on without the others";
+      return "a minimal quorum made progress without the others";
     case Situation::kDeafMember:
-      return "a cluster got on beside a deaf member";
+      return "a cluster made progress with a member that cannot receive";
     case Situation::kClusterWrite:
       return "a write was acknowledged";
     case Situation::kClusterWriteFailed:
@@ -163,7 +163,7 @@ std::string_view to_string(Situation situation) {
     case Situation::kClusterSwapped:
       return "a compare-and-swap succeeded";
     case Situation::kClusterNotSwapped:
-      return "a compare-and-swap met something else";
+      return "a compare-and-swap failed its comparison";
     case Situation::kClusterTxnApplied:
       return "a transaction changed several keys";
     case Situation::kClusterTxnNotApplied:
@@ -171,13 +171,13 @@ std::string_view to_string(Situation situation) {
     case Situation::kClusterCounted:
       return "a counter went up";
     case Situation::kClusterWatched:
-      return "a watch told of changes";
+      return "a watch delivered changes";
     case Situation::kClusterListed:
-      return "a watch listed what there is";
+      return "a watch listed existing keys";
     case Situation::kClusterProgress:
-      return "a watch told how far it has come";
+      return "a watch reported progress";
     case Situation::kClusterWatchCompacted:
-      return "a watch came too late";
+      return "a watch's revision was compacted";
     case Situation::kClusterLocked:
       return "a lock was held";
     case Situation::kClusterElected:
@@ -189,19 +189,19 @@ std::string_view to_string(Situation situation) {
     case Situation::kClusterLeaseEnded:
       return "a lease ended";
     case Situation::kClusterTransferred:
-      return "leadership was handed over";
+      return "leadership was transferred";
     case Situation::kClusterMemberAdded:
       return "a member was added";
     case Situation::kClusterMemberPromoted:
-      return "a new member came to vote";
+      return "a new member became a voter";
     case Situation::kClusterMemberRemoved:
       return "a member was removed";
     case Situation::kClusterPastRead:
-      return "the past was read";
+      return "a past revision was read";
     case Situation::kClusterPastCompacted:
-      return "what was to be read of the past was compacted";
+      return "a requested past revision was compacted";
     case Situation::kClusterRelaxedRead:
-      return "a read that wanted less was answered";
+      return "a read with relaxed consistency was answered";
     case Situation::kClusterDamageFound:
       return "a member found its state damaged";
     case Situation::kClusterClientCrash:

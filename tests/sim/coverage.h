@@ -1,5 +1,5 @@
-// What a simulation has reached. A run that never met a situation has tested nothing about it, so
-// each one that is named here has to occur over a run of enough seeds.
+// Situations that the simulation must reach. A run that never reaches one has not tested it, so
+// each must occur within a given number of seeds.
 #pragma once
 
 #include <array>
@@ -17,7 +17,7 @@ enum class Situation : std::uint8_t {
   kPreVoteRefused,
   kQuorumLost,
   kLeaderVotedOut,
-  kRemovedMemberTold,
+  kRemovalApplied,
   kMemberAdded,
   kLearnerPromoted,
   kChangeRefused,
@@ -25,7 +25,7 @@ enum class Situation : std::uint8_t {
   kTransferred,
   kTransferFailed,
   kSnapshotTaken,
-  kSnapshotBegunAnew,
+  kSnapshotReplaced,
   kSnapshotDamaged,
   kSnapshotForgotten,
   kSnapshotStale,
@@ -36,7 +36,7 @@ enum class Situation : std::uint8_t {
   kDiskTooSlowToLead,
   kConnectionCloseHint,
   kFastFailover,
-  kOldLeaderTold,
+  kOldLeaderSawNewTerm,
   kLogTruncated,
   kTruncatedWhileBeingWritten,
   kAppendRejected,
@@ -76,7 +76,7 @@ enum class Situation : std::uint8_t {
   kNumbersAtTheEdge,
   kCoreHealedAlone,
   kDeafMember,
-  // From here on: of whole members and their clients (cluster/).
+  // From here on: the cluster simulation (cluster/).
   kClusterWrite,
   kClusterWriteFailed,
   kClusterWriteUnknown,
@@ -126,7 +126,7 @@ enum class Situation : std::uint8_t {
 // What is simulated: cores with their logs, or whole members with clients.
 enum class Level : std::uint8_t { kCores, kMembers };
 
-// So many seeds, from the first, meet every situation, or something has become unreachable.
+// This many seeds, from the first, must reach every situation.
 constexpr std::uint64_t seeds_that_reach_all(Level level) {
   return level == Level::kCores ? 1000 : 200;
 }

@@ -22,15 +22,15 @@ std::string flip(FaultFileSystem& files, const std::filesystem::path& path, std:
   return "a bit flips";
 }
 
-// The sector as it is after a write that never reached it, or that was meant for another place.
-std::string spoil_sector(FaultFileSystem& files, const std::filesystem::path& path,
-                         std::uint64_t sector, Prng& dice) {
+// Simulates a lost or misdirected write of the sector.
+std::string corrupt_sector(FaultFileSystem& files, const std::filesystem::path& path,
+                           std::uint64_t sector, Prng& rng) {
   const std::vector<std::byte>& bytes = files.bytes(path);
   const std::uint64_t size = std::min(kSectorBytes, bytes.size() - sector);
   std::vector<std::byte> content(size);
-  const bool zeroes = dice.chance(1, 2);
+  const bool zeroes = rng.chance(1, 2);
   if (!zeroes) {
-    const std::uint64_t other = dice.below(bytes.size() / kSectorBytes) * kSectorBytes;
+    const std::uint64_t other = rng.below(bytes.size() / kSectorBytes) * kSectorBytes;
     std::copy_n(bytes.begin() + static_cast<long>(other), size, content.begin());
   }
   files.overwrite(path, sector, content);
@@ -39,21 +39,21 @@ std::string spoil_sector(FaultFileSystem& files, const std::filesystem::path& pa
 
 }  // namespace
 
-std::vector<MemberId> draw_atlas(Prng& dice, const raft::Configuration& configuration) {
+std::vector<MemberId> draw_damageable(Prng& rng, const raft::Configuration& configuration) {
   std::vector<MemberId> members = configuration.members();
-  for (std::size_t i = members.size(); i > 1; --i)
-    std::swap(members[i - 1], members[dice.below(i)]);
-  std::vector<MemberId> atlas;
+  for (std::size_t i = members.size(); i > 1; --i) std::swap(members[i - 1], members[rng.below(i)]);
+  std::vector<MemberId> damageable;
   for (const MemberId id : members) {
-    atlas.push_back(id);
-    if (!is_minority(atlas, configuration.voters) || !is_minority(atlas, configuration.outgoing)) {
-      atlas.pop_back();
+    damageable.push_back(id);
+    if (!is_minority(damageable, configuration.voters) ||
+        !is_minority(damageable, configuration.outgoing)) {
+      damageable.pop_back();
     }
   }
-  return atlas;
+  return damageable;
 }
 
-std::optional<std::string> damage(FaultFileSystem& files, Prng& dice) {
+std::optional<std::string> damage(FaultFileSystem& files, Prng& rng) {
   const auto names = files.list("/log");
   if (!names.ok()) return std::nullopt;
   std::vector<std::filesystem::path> segments;
@@ -61,16 +61,16 @@ std::optional<std::string> damage(FaultFileSystem& files, Prng& dice) {
     if (name.ends_with(".log")) segments.push_back(std::filesystem::path("/log") / name);
   }
   if (segments.empty()) return std::nullopt;
-  const auto path = segments[dice.below(segments.size())];
+  const auto path = segments[rng.below(segments.size())];
   const std::vector<std::byte>& bytes = files.bytes(path);
   const auto last = std::find_if(bytes.rbegin(), bytes.rend(),
                                  [](std::byte byte) { return byte != std::byte{0}; });
   const auto used = static_cast<std::uint64_t>(bytes.rend() - last);
   if (used == 0) return std::nullopt;
-  const std::uint64_t offset = dice.below(used);
+  const std::uint64_t offset = rng.below(used);
   const std::uint64_t sector = offset / kSectorBytes * kSectorBytes;
-  const std::uint64_t kind = dice.below(8);
-  // A file that has become shorter has lost all that was behind.
+  const std::uint64_t kind = rng.below(8);
+  // A truncated file loses everything after that point.
   const std::uint64_t end = kind == 0 ? sector : sector + kSectorBytes;
   if (files.in_newest_group(path, sector, end - sector)) return std::nullopt;
   std::string what;
@@ -89,7 +89,7 @@ std::optional<std::string> damage(FaultFileSystem& files, Prng& dice) {
       what = flip(files, path, offset);
       break;
     default:
-      what = spoil_sector(files, path, sector, dice);
+      what = corrupt_sector(files, path, sector, rng);
       break;
   }
   return fmt::format("{} at {} of {}", what, offset, path.filename().string());

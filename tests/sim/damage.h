@@ -1,10 +1,9 @@
-// Damage at rest: what a disk does to bytes that were on it, durably.
+// Corruption at rest: damage to bytes that were already durable.
 //
-// The atlas. Damage meets only members of a set that is a minority of every set of voters that
-// decides, chosen once for a run: so each committed entry keeps a good copy within a quorum's
-// reach, whatever happens to that set. And it spares the newest group of records: when that is
-// lost, it looks like a write that never returned (raft/storage/recovery.md), and no member can
-// tell. All other damage a member has to find before it relies on it, and halt.
+// Only members of a set chosen once per run are damaged. The set is a minority of every voter set,
+// so a quorum always has a good copy of each committed entry. The newest group of records is never
+// damaged: its loss cannot be distinguished from an incomplete write (raft/storage/recovery.md). A
+// member must detect all other damage before relying on the data, and halt.
 #pragma once
 
 #include <optional>
@@ -17,10 +16,10 @@
 
 namespace coord::sim {
 
-// Whose disks may be damaged.
-std::vector<MemberId> draw_atlas(Prng& dice, const raft::Configuration& configuration);
+// The members whose disks may be damaged.
+std::vector<MemberId> draw_damageable(Prng& rng, const raft::Configuration& configuration);
 
-// Damages a segment of the log somewhere; says how, or nothing if there was nothing to damage.
-std::optional<std::string> damage(raft::testing::FaultFileSystem& files, Prng& dice);
+// Damages a log segment. Returns a description, or nullopt if there was nothing to damage.
+std::optional<std::string> damage(raft::testing::FaultFileSystem& files, Prng& rng);
 
 }  // namespace coord::sim

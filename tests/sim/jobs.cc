@@ -21,7 +21,7 @@ namespace coord::sim {
 
 namespace {
 
-// --- A result as bytes; both ends are this program. ---------------------------------------------
+// --- Serialization of a result; both ends are this program ---
 
 class Writer {
  public:
@@ -116,7 +116,7 @@ bool read_exactly(int descriptor, char* target, std::size_t size) {
   return true;
 }
 
-// No run takes a hundredth of that, unless it does not end.
+// A run that terminates takes less than a hundredth of this.
 constexpr long kProcessorSecondsMax = 100;
 
 void limit_time() {
@@ -125,7 +125,7 @@ void limit_time() {
   ::setitimer(ITIMER_VIRTUAL, &limit, nullptr);
 }
 
-// --- A child that works through every jobs-th plan, and what it says on the way. ----------------
+// --- A child process that runs every jobs-th plan and sends back the results ---
 
 using PlanOf = std::function<Plan(std::uint64_t)>;
 
@@ -143,18 +143,18 @@ class Worker {
   Worker(const Worker&) = delete;
   Worker& operator=(const Worker&) = delete;
 
-  // Of its next plan.
+  // The result of its next plan.
   RunResult next() {
     if (child_ == 0) begin();
     RunResult result;
     std::size_t size = 0;
     if (read_exactly(results_, reinterpret_cast<char*>(&size), sizeof(size))) {
       std::string bytes(size, '\0');
-      CHECK(read_exactly(results_, bytes.data(), size), "a result that was cut short");
+      CHECK(read_exactly(results_, bytes.data(), size), "truncated result");
       result = unpack(bytes);
     } else {
-      // It has ended in the middle of a run: what it has said last is why.
-      result.violation = last_words();
+      // The child died during a run; its standard error has the reason.
+      result.violation = read_stderr();
       end();
     }
     next_ += step_;
@@ -164,15 +164,15 @@ class Worker {
  private:
   void begin() {
     std::array<int, 2> results{};
-    // Not a pipe: last words may be many, and nobody reads them before they are over.
-    words_ = ::memfd_create("last words", MFD_CLOEXEC);
-    CHECK(::pipe(results.data()) == 0 && words_ >= 0, "no pipe");
+    // Not a pipe: the output may be large, and is read only after the child has exited.
+    stderr_ = ::memfd_create("stderr", MFD_CLOEXEC);
+    CHECK(::pipe(results.data()) == 0 && stderr_ >= 0, "no pipe");
     std::fflush(nullptr);
     child_ = ::fork();
     CHECK_GE(child_, 0);
     if (child_ == 0) {
       ::close(results[0]);
-      ::dup2(words_, STDERR_FILENO);
+      ::dup2(stderr_, STDERR_FILENO);
       work(results[1]);
     }
     ::close(results[1]);
@@ -180,14 +180,14 @@ class Worker {
   }
 
   [[noreturn]] void work(int results) {
-    // The parent may have ended.
+    // The parent may have exited.
     std::signal(SIGPIPE, SIG_DFL);
     std::signal(SIGABRT, [](int) {
       print_current_trace();
       std::signal(SIGABRT, SIG_DFL);
     });
     std::signal(SIGVTALRM, [](int) {
-      constexpr std::string_view kWhy = "the run does not end\n";
+      constexpr std::string_view kWhy = "the run does not terminate\n";
       (void)!::write(STDERR_FILENO, kWhy.data(), kWhy.size());
       ::_exit(1);
     });
@@ -201,21 +201,21 @@ class Worker {
     ::_exit(0);
   }
 
-  std::string last_words() {
+  std::string read_stderr() {
     std::string text;
     std::array<char, 4096> buffer;
-    ::lseek(words_, 0, SEEK_SET);
-    for (ssize_t count; (count = ::read(words_, buffer.data(), buffer.size())) > 0;) {
+    ::lseek(stderr_, 0, SEEK_SET);
+    for (ssize_t count; (count = ::read(stderr_, buffer.data(), buffer.size())) > 0;) {
       text.append(buffer.data(), static_cast<std::size_t>(count));
     }
     while (!text.empty() && text.back() == '\n') text.pop_back();
-    return text.empty() ? "the process ended without a word" : text;
+    return text.empty() ? "the process exited without a message" : text;
   }
 
   void end() {
     if (child_ == 0) return;
     ::close(results_);
-    ::close(words_);
+    ::close(stderr_);
     ::kill(child_, SIGKILL);
     ::waitpid(child_, nullptr, 0);
     child_ = 0;
@@ -229,24 +229,24 @@ class Worker {
   const Runner runner_;
   pid_t child_ = 0;
   int results_ = -1;
-  int words_ = -1;
+  int stderr_ = -1;
 };
 
 }  // namespace
 
-RunResult run_apart(const Plan& plan, std::size_t trace_lines, Runner runner) {
+RunResult run_in_child(const Plan& plan, std::size_t trace_lines, Runner runner) {
   const PlanOf plan_of = [&](std::uint64_t) { return plan; };
   return Worker(0, 1, 1, plan_of, trace_lines, runner).next();
 }
 
 void run_many(std::uint64_t count, std::uint64_t jobs, const PlanOf& plan_of,
-              const std::function<bool(const Plan&, const RunResult&)>& tell, Runner runner) {
+              const std::function<bool(const Plan&, const RunResult&)>& report, Runner runner) {
   std::vector<std::unique_ptr<Worker>> workers;
   for (std::uint64_t i = 0; i < jobs; ++i) {
     workers.push_back(std::make_unique<Worker>(i, jobs, count, plan_of, 0, runner));
   }
   for (std::uint64_t i = 0; i < count; ++i) {
-    if (!tell(plan_of(i), workers[i % jobs]->next())) return;
+    if (!report(plan_of(i), workers[i % jobs]->next())) return;
   }
 }
 

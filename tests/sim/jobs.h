@@ -1,5 +1,5 @@
-// Runs in processes of their own: several at once, and a run that ends in a failed CHECK is a
-// failed run and not the end of everything.
+// Runs simulations in child processes: several in parallel, and a failed CHECK fails only its own
+// run.
 #pragma once
 
 #include <functional>
@@ -8,17 +8,18 @@
 
 namespace coord::sim {
 
-// run(), or another that does such a thing.
+// run(), or the cluster simulation's equivalent.
 using Runner = RunResult (*)(const Plan&, std::size_t trace_lines);
 
-// As `runner`, in a child process. A CHECK's message is the violation; the newest trace lines are
-// kept then too.
-RunResult run_apart(const Plan& plan, std::size_t trace_lines = 0, Runner runner = run);
+// Calls `runner` in a child process. If a CHECK fails, its message and the newest trace lines
+// become the violation.
+RunResult run_in_child(const Plan& plan, std::size_t trace_lines = 0, Runner runner = run);
 
-// Runs the plans that `plan_of(i)` makes of 0 to count-1, `jobs` at a time, and tells of each in
-// order. Stops early when `tell` returns false.
+// Runs plan_of(0) to plan_of(count - 1), `jobs` at a time, and reports each result in order. Stops
+// early when `report` returns false.
 void run_many(std::uint64_t count, std::uint64_t jobs,
               const std::function<Plan(std::uint64_t)>& plan_of,
-              const std::function<bool(const Plan&, const RunResult&)>& tell, Runner runner = run);
+              const std::function<bool(const Plan&, const RunResult&)>& report,
+              Runner runner = run);
 
 }  // namespace coord::sim

@@ -12,15 +12,15 @@ namespace coord::sim {
 
 namespace {
 
-// What the answers of a history say, before any search, about the places of writes whose outcome
-// nobody knows. These rules leave out only orders that cannot be, or that can be if others can:
+// What a history's answers imply, before any search, about the order of writes with unknown
+// outcomes. These rules exclude only orders that are impossible or equivalent to others:
 //
-// - A value that was seen with a version is what the object held at that version.
-// - A value that one write only can have made, and that was seen, tells that write's version; an
-//   element that one write only can have added came after each set that was seen without it, and
-//   not after any that was seen with it.
-// - Writes of which the answers say the same can take each other's places, so that the one that was
-//   called first may as well come first.
+// - A value that was read with a version is the object's value at that version.
+// - If only one write can have produced a value that was read, that fixes the write's version. If
+// only
+//   one write can have added an element, it comes after each read without the element, and before
+//   each read with it.
+// - Writes with the same constraints are interchangeable, so they are tried in call order only.
 class Hints {
  public:
   struct Hint {
@@ -128,7 +128,7 @@ class Search {
         judgement.verdict = Verdict::kUndecided;
         return judgement;
       }
-      if (!place_next() && !take_back()) {
+      if (!place_next() && !backtrack()) {
         judgement.verdict = Verdict::kNotLinearizable;
         judgement.explanation = explain();
         return judgement;
@@ -167,20 +167,19 @@ class Search {
 
   // The version that the operation must have met to give its answer.
   std::uint64_t version_met_by(const Operation& operation) const {
-    // One that no order of these operations can reach is as good as any other such.
+    // All unreachable versions are equivalent, so clamp them.
     const std::uint64_t after =
         std::min<std::uint64_t>(operation.answer.object.version, history_.size() + 2);
     return is_write(operation.request.op) && operation.answer.done && after > 0 ? after - 1 : after;
   }
-  // Versions never come back: whoever is left and met this one has to come first.
-  bool leaves_someone_behind(const Operation& operation, const Object& after) const {
+  // Versions only grow, so every remaining operation that saw this version must come first.
+  bool skips_needed_version(const Operation& operation, const Object& after) const {
     if (after.version == object_.version || object_.version >= needs_.size()) return false;
     const bool itself = operation.is_known() && version_met_by(operation) == object_.version;
     return needs_[object_.version] > (itself ? 1u : 0u);
   }
 
-  // The moments that are left are a list, with moments_.size() before the first and behind the
-  // last.
+  // The remaining moments form a circular list, with moments_.size() as the sentinel.
   void link() {
     const auto count = static_cast<std::uint32_t>(moments_.size());
     next_.resize(count + 1);
@@ -204,8 +203,8 @@ class Search {
   }
   std::uint32_t end() const { return static_cast<std::uint32_t>(moments_.size()); }
 
-  // Goes on from the cursor: places the next operation that was called and can come first. False:
-  // none can, before the answer of one that is not placed yet.
+  // Places the next possible operation from the cursor on. Returns false if there is none before
+  // the answer of an unplaced operation.
   bool place_next() {
     for (; cursor_ != end() && !moments_[cursor_].is_answer; cursor_ = next_[cursor_]) {
       const std::uint32_t which = moments_[cursor_].operation;
@@ -214,14 +213,14 @@ class Search {
       const Answer answer = perform(operation.request, object);
       if (operation.is_known() && answer != operation.answer) continue;
       if (!operation.is_known()) {
-        // An outcome that nobody knows and that changes nothing need not have a place.
+        // An operation with an unknown outcome and no effect need not be placed.
         if (object == object_) continue;
         const Hints::Hint& hint = hints_.of(which);
         if (object.version < hint.first_version || object.version > hint.last_version) continue;
         if (hint.after && !is_placed(*hint.after)) continue;
         if (!hints_.allow(object)) continue;
       }
-      if (leaves_someone_behind(operation, object)) continue;
+      if (skips_needed_version(operation, object)) continue;
       Visited visited{placed_, object};
       visited.placed[which / 64] |= std::uint64_t{1} << which % 64;
       if (!visited_.insert(std::move(visited)).second) continue;
@@ -246,8 +245,8 @@ class Search {
     return false;
   }
 
-  // Undoes the last placing and goes on behind it. False: there is none.
-  bool take_back() {
+  // Backtracks: undoes the last placement and continues after it. Returns false if there is none.
+  bool backtrack() {
     if (stack_.empty()) return false;
     const Placed last = stack_.back();
     stack_.pop_back();
@@ -287,7 +286,7 @@ class Search {
   std::vector<std::uint32_t> answer_of_;
   std::uint32_t cursor_ = 0;
   std::uint64_t known_left_ = 0;
-  std::vector<std::uint32_t> needs_;  // by version: how many of those left have met it
+  std::vector<std::uint32_t> needs_;  // by version: how many remaining operations saw it
 
   Object object_;
   std::vector<std::uint64_t> placed_;

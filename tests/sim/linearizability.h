@@ -1,13 +1,12 @@
-// Whether a history of operations on one object is linearizable: whether each operation that was
-// answered can be given a moment between its call and its answer such that, in the order of these
-// moments, the object as specified (object.h) gives just these answers. An operation whose outcome
-// nobody learned may have taken effect at any moment after its call, or never.
+// Linearizability checker for the history of one object. A history is linearizable if each answered
+// operation can be given a point between its call and its answer such that, in that order, the
+// sequential specification (object.h) gives the same answers. An operation with an unknown outcome
+// may take effect at any time after its call, or never.
 //
-// A search over the orders that are possible, as Wing and Gong have it, which does not go again
-// where it has been: the set of operations that were placed and the object that they left say all
-// about what may follow. Versions only grow, and every answer names one, which cuts most branches
-// before they begin; and what the answers show of writes without an answer cuts those of the rest,
-// of which there are many when a cluster could not be reached for long.
+// The algorithm is Wing and Gong's search, memoized on the set of placed operations and the
+// resulting object. Versions only grow and every answer contains one, which prunes most branches.
+// What the answers imply about unanswered writes prunes the rest; a long outage leaves many such
+// writes.
 #pragma once
 
 #include <cstdint>
@@ -22,9 +21,9 @@ namespace coord::sim {
 struct Operation {
   static constexpr std::uint64_t kNever = UINT64_MAX;
 
-  std::uint64_t client = 0;  // for people
+  std::uint64_t client = 0;  // for messages only
   Request request = {};
-  // Moments in one order; no two are equal.
+  // Logical timestamps; no two are equal.
   std::uint64_t called = 0;
   std::uint64_t answered = kNever;  // kNever: the outcome is not known
   Answer answer = {};
@@ -42,7 +41,7 @@ struct Judgement {
   std::string explanation;
 };
 
-// Gives up after so many steps.
+// Gives up with kUndecided after `steps_max` steps.
 Judgement judge(const std::vector<Operation>& history, std::uint64_t steps_max = 2'000'000);
 
 std::string describe(const Operation& operation);

@@ -1,6 +1,5 @@
-// Histories made by hand, good and bad, several of which a simpler checker gets wrong: one that
-// goes by the order of answers, one that drops what has no answer, one that takes it for done, one
-// that looks at pairs only.
+// Valid and invalid histories. Several defeat simpler checkers: those that use the order of
+// answers, drop unanswered operations, assume that they took effect, or compare only pairs.
 #include "tests/sim/linearizability.h"
 
 #include <gtest/gtest.h>
@@ -14,7 +13,7 @@ namespace {
 
 class Linearizability : public ::testing::Test {
  protected:
-  // Between these moments, with that answer.
+  // An operation between these timestamps, with that answer.
   void put(std::uint64_t called, std::uint64_t answered, std::uint64_t value,
            std::uint64_t version) {
     add({.op = Op::kPut, .value = value}, called, answered, {true, {version, value}});
@@ -59,7 +58,7 @@ TEST_F(Linearizability, EmptyHistory_Holds) {
   EXPECT_TRUE(holds());
 }
 
-TEST_F(Linearizability, OneAfterTheOther_Holds) {
+TEST_F(Linearizability, SequentialHistory_Holds) {
   put(1, 2, 7, 1);
   get(3, 4, 7, 1);
   EXPECT_TRUE(holds());
@@ -89,7 +88,7 @@ TEST_F(Linearizability, ReadsDuringAWrite_MayNotGoBack) {
 }
 
 // Each pair alone could be put in order; all three together cannot.
-TEST_F(Linearizability, ReadersWhoSeeConcurrentWritesInDifferentOrders_Fail) {
+TEST_F(Linearizability, ReadersThatSeeConcurrentWritesInDifferentOrders_Fail) {
   put(1, 10, 7, 1);
   put(2, 11, 8, 2);
   get(3, 4, 7, 1);
@@ -129,7 +128,7 @@ TEST_F(Linearizability, UnknownWrite_MayNotHappenBeforeItsCall) {
   EXPECT_FALSE(holds());
 }
 
-TEST_F(Linearizability, UnknownWrite_OnceSeen_IsNotUnseenAgain) {
+TEST_F(Linearizability, UnknownWrite_OnceSeen_StaysVisible) {
   put(1, 2, 7, 1);
   unknown_put(3, 8);
   get(4, 5, 8, 2);
@@ -146,7 +145,7 @@ TEST_F(Linearizability, UnknownWrite_TakesEffectOnlyOnce) {
   EXPECT_FALSE(holds());
 }
 
-TEST_F(Linearizability, UnknownWriteThatNobodySaw_StillTakesAVersion) {
+TEST_F(Linearizability, UnknownWriteNeverRead_StillTakesAVersion) {
   unknown_put(1, 8);
   put(2, 3, 7, 2);
   EXPECT_TRUE(holds());
@@ -161,7 +160,7 @@ TEST_F(Linearizability, LostUpdate_Fails) {
   EXPECT_FALSE(holds());
 }
 
-TEST_F(Linearizability, RefusedSwap_SaysWhatItMet) {
+TEST_F(Linearizability, RefusedSwap_ReturnsTheCurrentValue) {
   put(1, 2, 7, 1);
   swap(3, 4, 0, 8, {false, {1, 7}});
   get(5, 6, 7, 1);
@@ -174,7 +173,7 @@ TEST_F(Linearizability, RefusedSwap_ThatShouldHaveSucceeded_Fails) {
   EXPECT_FALSE(holds());
 }
 
-TEST_F(Linearizability, UnknownSwap_ThatCannotSucceed_IsNoReason) {
+TEST_F(Linearizability, UnknownSwap_ThatCannotSucceed_ExplainsNoRead) {
   put(1, 2, 7, 1);
   put(3, 4, 8, 2);
   unknown_swap(5, 1, 9);
@@ -201,8 +200,8 @@ TEST_F(Linearizability, AcknowledgedElementThatIsMissing_Fails) {
   EXPECT_FALSE(holds());
 }
 
-// Forty outcomes that nobody knows, two of which explain the rest: without remembering where it has
-// been the search would not end.
+// Forty unknown outcomes, two of which explain the rest. Without memoization the search would not
+// finish.
 TEST_F(Linearizability, ManyUnknownOutcomes_AreDecided) {
   for (std::uint64_t i = 0; i < 40; ++i) unknown_put(1 + i, 100 + i);
   get(50, 51, 117, 1);
@@ -268,7 +267,7 @@ TEST_F(Linearizability, UnknownPuts_ComeInAnyOrder) {
   EXPECT_FALSE(holds());
 }
 
-TEST_F(Linearizability, UnknownPutsThatNobodySaw_TakeTheVersionsBetween) {
+TEST_F(Linearizability, UnknownPutsNeverRead_TakeTheVersionsBetween) {
   unknown_put(1, 8);
   put(2, 3, 7, 2);
   unknown_put(4, 9);
@@ -279,8 +278,8 @@ TEST_F(Linearizability, UnknownPutsThatNobodySaw_TakeTheVersionsBetween) {
   EXPECT_FALSE(holds());
 }
 
-TEST_F(Linearizability, TooManySteps_AreNoVerdict) {
-  // Nobody can say which of them made the others' value.
+TEST_F(Linearizability, Verdict_IsUndecided_WhenStepsRunOut) {
+  // The answers do not show which of these took effect.
   std::vector<Operation> history;
   for (std::uint64_t i = 0; i < 9; ++i) {
     history.push_back(
@@ -297,7 +296,7 @@ TEST_F(Linearizability, TooManySteps_AreNoVerdict) {
   EXPECT_EQ(judge(history).verdict, Verdict::kNotLinearizable);
 }
 
-// --- Against a naive twin: all orders, one by one. -----------------------------------------------
+// --- Comparison with brute force ---
 
 bool naive(const std::vector<Operation>& history) {
   std::vector<std::size_t> order(history.size());
@@ -315,7 +314,7 @@ bool naive(const std::vector<Operation>& history) {
         const auto at = std::find(unknown.begin(), unknown.end(), i);
         if (at != unknown.end() && (happened >> (at - unknown.begin()) & 1) == 0) continue;
         const Operation& operation = history[i];
-        // Nobody may come after one that was called later than this one was answered.
+        // An operation cannot follow one that was called after its own answer.
         fits = fits && operation.answered > latest_call;
         latest_call = std::max(latest_call, operation.called);
         const Answer answer = perform(operation.request, object);
@@ -327,7 +326,7 @@ bool naive(const std::vector<Operation>& history) {
   return false;
 }
 
-// Operations that did happen in some order, at moments around it; then one answer may be spoiled.
+// A linearizable history with random call and answer times; then one answer may be corrupted.
 template <class Below>
 std::vector<Operation> some_history(const Below& below) {
   const std::uint64_t count = 1 + below(6);
@@ -356,7 +355,7 @@ std::vector<Operation> some_history(const Below& below) {
     if (below(2) == 0) answer.object.version += below(3);
     if (below(2) == 0) answer.object.value = 1 + below(3);
   }
-  // Moments are told apart by the operation.
+  // Make the timestamps unique.
   for (std::uint64_t i = 0; i < count; ++i) {
     history[i].called = history[i].called * 16 + 2 * i;
     if (history[i].is_known()) history[i].answered = history[i].answered * 16 + 2 * i + 1;
@@ -364,7 +363,7 @@ std::vector<Operation> some_history(const Below& below) {
   return history;
 }
 
-RC_GTEST_PROP(LinearizabilityTwins, Judge_AgreesWithTryingAllOrders, (std::uint64_t seed)) {
+RC_GTEST_PROP(LinearizabilityProperty, Checker_AgreesWithBruteForce, (std::uint64_t seed)) {
   std::uint64_t state = seed;
   const auto below = [&](std::uint64_t bound) {
     state = state * 6364136223846793005u + 1442695040888963407u;

@@ -1,6 +1,6 @@
-// What a healed cluster owes, first a bare quorum of it with the rest frozen, then all of it:
-// within twenty election timeouts a leader, a fresh write and a fresh read, everywhere the same log
-// and the same state; and then silence but for its heartbeats.
+// Liveness checks for a healed cluster: first a minimal quorum with the rest frozen, then all
+// members. Within twenty election timeouts there must be a leader, a new write and read must
+// succeed, and logs and states must be equal. After that, only heartbeats may be sent.
 #include <algorithm>
 #include <numeric>
 #include <set>
@@ -14,7 +14,7 @@ namespace coord::sim {
 void World::stop_faults() {
   stage_.tell("no more faults");
   stage_.healed = true;
-  network_.become_perfect();
+  network_.stop_faults();
   stage_.swarm.sync_mean = std::min<Duration>(stage_.swarm.sync_mean, milliseconds(1));
   stage_.swarm.failed_syncs = 0;
   for (const auto& member : members_) {
@@ -24,16 +24,17 @@ void World::stop_faults() {
   }
 }
 
-// The one that it goes by, or will when it runs: the newest in its log, committed or not.
+// The configuration that it uses, or will use when it runs: the newest in its log, committed or
+// not.
 raft::Configuration World::configuration_of(MemberId id) const {
   const Member& member = *members_[id.value() - 1];
   if (member.running()) return member.node().status().configuration;
   return checker_.newest_configuration_of(id).value_or(checker_.configuration());
 }
 
-// By the configuration that is committed, and by those that they go by themselves: what a leader
-// has appended last is in force for it, and for whoever wants to follow it.
-bool World::decides(const std::vector<MemberId>& members) const {
+// They must be a quorum of the committed configuration and of each one that they use: a
+// configuration is in force for a member as soon as it is in its log.
+bool World::is_quorum(const std::vector<MemberId>& members) const {
   const auto decide = [&](const std::vector<MemberId>& voters) {
     const auto count = std::count_if(voters.begin(), voters.end(), [&](MemberId id) {
       return std::find(members.begin(), members.end(), id) != members.end();
@@ -48,8 +49,8 @@ bool World::decides(const std::vector<MemberId>& members) const {
                      [&](MemberId id) { return decide_by(configuration_of(id)); });
 }
 
-std::vector<MemberId> World::draw_core() {
-  Prng& dice = stage_.nemesis_dice;
+std::vector<MemberId> World::draw_minimal_quorum() {
+  Prng& rng = stage_.nemesis_rng;
   std::set<MemberId> takes_part;
   for (const MemberId id : checker_.configuration().members()) {
     takes_part.insert(id);
@@ -61,18 +62,18 @@ std::vector<MemberId> World::draw_core() {
     // Damage may still be found, when the member starts.
     if (!at(id.value()).damaged && !at(id.value()).halted()) core.push_back(id);
   }
-  // As many as may be left out, one after the other.
+  // Remove as many as possible, one at a time.
   for (int tries = 0; tries < 20; ++tries) {
-    const std::size_t out = dice.below(core.size());
+    const std::size_t out = rng.below(core.size());
     const MemberId id = core[out];
     core.erase(core.begin() + static_cast<std::ptrdiff_t>(out));
-    if (decides(core)) continue;
+    if (is_quorum(core)) continue;
     core.insert(core.begin() + static_cast<std::ptrdiff_t>(out), id);
   }
   return core;
 }
 
-// They neither run nor hear anything.
+// The others neither run nor receive messages.
 void World::freeze_others(const std::vector<MemberId>& core) {
   std::array<bool, kMembersMax> group{};
   for (const MemberId id : core) group[id.value()] = true;
@@ -90,7 +91,7 @@ void World::wake(const std::vector<MemberId>& ids) {
   }
 }
 
-Duration World::patience() const {
+Duration World::progress_timeout() const {
   return 20 * stage_.swarm.core.election_timeout_max;
 }
 
@@ -115,22 +116,24 @@ std::uint64_t World::lacking(const std::vector<MemberId>& ids) {
 }
 
 void World::expect_progress(std::vector<MemberId> core) {
-  Instant end = stage_.now + patience();
-  // A leader may have to read each entry by itself from its disk.
-  const Instant last_end = stage_.now + 20 * patience() + lacking(core) * stage_.swarm.sync_mean;
+  Instant end = stage_.now + progress_timeout();
+  // A leader may have to read each entry separately from its disk.
+  const Instant last_end =
+      stage_.now + 20 * progress_timeout() + lacking(core) * stage_.swarm.sync_mean;
   bool progressed = false;
   std::string trouble;
   std::uint64_t stored = 0;
   while (stage_.now < end) {
     run_for(milliseconds(50));
-    // Where little goes into an append or into a piece of a snapshot, whoever lacks much takes
-    // long; but it has to go on.
-    if (progressed && stored_by(core) > stored) end = std::min(last_end, stage_.now + patience());
+    // With small appends or snapshot chunks, a member that is far behind takes long. Extend the
+    // deadline as long as it makes progress.
+    if (progressed && stored_by(core) > stored)
+      end = std::min(last_end, stage_.now + progress_timeout());
     stored = stored_by(core);
     std::erase_if(core, [&](MemberId id) { return at(id.value()).halted(); });
-    // What a disk did before the faults ended may stop a member only now.
+    // A disk fault from before the healing may stop a member only now.
     for (const MemberId id : core) at(id.value()).start();
-    // A change that was under way comes to its end first; whoever is out by then owes nothing.
+    // Wait for a membership change in progress; a member that it removes need not make progress.
     if (!checker_.is_settled()) continue;
     std::vector<MemberId> members = core;
     std::erase_if(members, [&](MemberId id) { return !checker_.configuration().contains(id); });
@@ -154,7 +157,7 @@ void World::expect_progress(std::vector<MemberId> core) {
         "\n  {}: {}", id,
         member.running() ? raft::describe(member.node().status()) : std::string("does not run"));
   }
-  violated("{} of {} members that are healed do not get on{}{}", core.size(), members_.size(),
+  violated("{} of {} members make no progress after healing{}{}", core.size(), members_.size(),
            trouble.empty() ? "" : ": " + trouble, statuses);
 }
 
@@ -162,50 +165,49 @@ void World::restart_together(const std::vector<MemberId>& ids) {
   for (const MemberId id : ids) at(id.value()).crash(Member::End::kKilled);
 }
 
-void World::expect_calm_beside_the_deaf() {
+void World::expect_stable_with_deaf_member() {
   std::vector<MemberId> others;
   for (const MemberId id : checker_.configuration().members()) {
     if (at(id.value()).running()) others.push_back(id);
   }
   // The leader, as often as not.
-  MemberId deaf = others[stage_.nemesis_dice.below(others.size())];
-  if (const Member* leader = nemesis_.leader(); leader && stage_.nemesis_dice.chance(1, 2)) {
+  MemberId deaf = others[stage_.nemesis_rng.below(others.size())];
+  if (const Member* leader = nemesis_.leader(); leader && stage_.nemesis_rng.chance(1, 2)) {
     deaf = leader->id();
   }
   std::erase(others, deaf);
-  if (!decides(others)) return;
+  if (!is_quorum(others)) return;
   stage_.reached(Situation::kDeafMember);
-  // To everybody, or to the leader alone: then it hears what others think of its campaign.
+  // Deaf to all, or to the leader only, in which case it receives the replies to its campaign.
   const Member* leader = nemesis_.leader();
-  if (leader && leader->id() != deaf && stage_.nemesis_dice.chance(1, 2)) {
-    stage_.tell("{} does not hear {}", deaf, leader->id());
+  if (leader && leader->id() != deaf && stage_.nemesis_rng.chance(1, 2)) {
+    stage_.tell("{} receives nothing from {}", deaf, leader->id());
     network_.deafen(deaf.value(), leader->id().value());
   } else {
-    stage_.tell("{} is deaf", deaf);
+    stage_.tell("{} receives nothing", deaf);
     network_.deafen(deaf.value(), std::nullopt);
   }
-  // If it leads, the others have to find another one first. If it does not, it may have all that
-  // they have, and would win if only they let it.
+  // If it leads, the others must elect another leader first. If not, its log may be up to date, so
+  // it would win if they allowed an election.
   if (leader == nullptr || leader->id() == deaf) expect_progress(others);
   leader = nemesis_.leader();
   const Term term = leader == nullptr ? Term{} : leader->node().term();
   run_for(8 * stage_.swarm.core.election_timeout_max);
   for (const auto& member : members_) {
     if (!member->running() || member->node().term() <= term) continue;
-    violated("a member that does not hear the leader of term {} disturbs: {} is in term {}", term,
+    violated("a member that cannot receive disrupts the leader of term {}: {} is in term {}", term,
              member->id(), member->node().term());
   }
   expect_progress(others);
 }
 
 void World::expect_quiet(std::size_t members) {
-  // What those who were away find in their queues is answered first, and so is what a link has held
-  // back since before the faults ended.
+  // First let the queues of paused members and the messages delayed by earlier faults drain.
   run_for(std::max(network_.all_arrived() - stage_.now, Duration(0)));
   run_for(2 * stage_.swarm.core.election_timeout_max);
   const Member* leader = nemesis_.leader();
   if (leader != nullptr && !checker_.configuration().is_voter(leader->id())) {
-    violated("member {} leads, and is no voter any more", leader->id());
+    violated("member {} leads, but is no longer a voter", leader->id());
   }
   const std::uint64_t before = stage_.messages;
   run_for(20 * stage_.swarm.core.heartbeat_interval);
@@ -218,7 +220,7 @@ void World::expect_quiet(std::size_t members) {
   if (leader != nullptr) expect_learners_caught_up(*leader);
 }
 
-// Who has everything may be made a voter, also if its connection broke after the last write.
+// An up-to-date learner must be promotable, even if its connection broke after the last write.
 void World::expect_learners_caught_up(const Member& leader) {
   const Term term = leader.node().term();
   std::vector<MemberId> learners = leader.node().status().configuration.learners;
@@ -240,7 +242,7 @@ void World::expect_learners_caught_up(const Member& leader) {
   for (const MemberId id : learners) {
     const auto peer = status.peers.find(id);
     if (peer == status.peers.end() || peer->second.caught_up) continue;
-    violated("learner {} has entries up to {} of {}, and is not taken for caught up", id,
+    violated("learner {} has entries up to {} of {}, but does not count as caught up", id,
              peer->second.match, status.last.index);
   }
 }

@@ -26,7 +26,7 @@ void SimLog::submit(raft::Durable batch) {
 
 void SimLog::load(raft::Load request) {
   if (request.from < known_first_) {
-    violated("member {} wants {} from its log, and knows that it begins with {}", member_,
+    violated("member {} loads {} from its log, which it knows to start at {}", member_,
              request.from, known_first_);
   }
   add(request);
@@ -62,15 +62,15 @@ void SimLog::write(std::vector<raft::Durable> group) {
   group_ = std::move(group);
   around_.checker.writing(member_, group_);
   if (stage.swarm.failed_syncs > 0 && !stage.healed &&
-      stage.disk_dice.chance(stage.swarm.failed_syncs, 100'000)) {
+      stage.disk_rng.chance(stage.swarm.failed_syncs, 100'000)) {
     around_.files.fail_next_sync();
   }
   around_.files.begin(DiskWork::kGroup);
   const auto note = [this](const Status& written) {
     if (!written.ok()) error_ = written.error();
   };
-  // A process does the one when it has little to do, and the other when it has much.
-  const bool begun = stage.disk_dice.chance(1, 2) && log_->begin_write(group_, note);
+  // Cover both write paths: the asynchronous one and the blocking one.
+  const bool begun = stage.disk_rng.chance(1, 2) && log_->begin_write(group_, note);
   if (!begun) note(log_->write(group_));
   completion_ = [ticket = group_.back().ticket](raft::Node& node) { node.persisted(ticket); };
   take(sync_time());
@@ -79,15 +79,16 @@ void SimLog::write(std::vector<raft::Durable> group) {
 Duration SimLog::sync_time() {
   Stage& stage = around_.stage;
   const Swarm& swarm = stage.swarm;
-  Duration time = stage.about(stage.disk_dice, swarm.sync_mean);
+  Duration time = stage.about(stage.disk_rng, swarm.sync_mean);
   if (stage.healed) return time;
-  if (swarm.slow_syncs > 0 && stage.disk_dice.chance(swarm.slow_syncs, 1000)) {
-    // What has begun when the cluster heals may take most of the time that it is given.
-    time += up_to(stage.disk_dice,
-                  std::min<Duration>(seconds(3), 15 * swarm.core.election_timeout_max));
+  if (swarm.slow_syncs > 0 && stage.disk_rng.chance(swarm.slow_syncs, 1000)) {
+    // A sync that is running when the cluster heals may use most of the liveness timeout, but not
+    // all.
+    time +=
+        up_to(stage.disk_rng, std::min<Duration>(seconds(3), 15 * swarm.core.election_timeout_max));
   }
-  // In the middle of a write is where a crash is worth most.
-  if (swarm.crash_in_write > 0 && stage.disk_dice.chance(swarm.crash_in_write, 10'000)) {
+  // A crash in the middle of a write finds the most bugs.
+  if (swarm.crash_in_write > 0 && stage.disk_rng.chance(swarm.crash_in_write, 10'000)) {
     stage.after(time / 2, Crash{static_cast<std::uint8_t>(member_.value()), life_});
   }
   return time;
@@ -108,7 +109,7 @@ void SimLog::serve(const raft::Load& load) {
                                    .previous = (*loaded)->previous,
                                    .entries = std::move((*loaded)->entries)});
   };
-  take(exponential(around_.stage.disk_dice, around_.stage.swarm.sync_mean / 2));
+  take(exponential(around_.stage.disk_rng, around_.stage.swarm.sync_mean / 2));
 }
 
 void SimLog::serve(const Cut& cut) {
@@ -123,7 +124,7 @@ void SimLog::serve(const Cut& cut) {
     known_first_ = std::max(known_first_, first);
     node.log_cut(first);
   };
-  take(exponential(around_.stage.disk_dice, around_.stage.swarm.sync_mean));
+  take(exponential(around_.stage.disk_rng, around_.stage.swarm.sync_mean));
 }
 
 void SimLog::take(Duration time) {

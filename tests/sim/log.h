@@ -1,6 +1,6 @@
-// A simulated member's durable log: the real one (raft/storage) over the double of the disk, at the
-// pace of virtual time. Works as LogWriter does: requests in order, and whatever was submitted
-// while a sync was running is written together and synced once.
+// A simulated member's durable log: the real one (raft/storage) on the fake file system, in virtual
+// time. Like LogWriter, it serves requests in order, and group-commits what was submitted during a
+// sync.
 #pragma once
 
 #include <deque>
@@ -34,8 +34,8 @@ class SimLog final : public raft::DurableLog {
   void load(raft::Load request) override;
   void cut(Index through) override;
 
-  // The disk is done with what it was at: at the end of the DiskDone that was scheduled. Begins
-  // the next. The completion is to be run when the process runs; an error stops the process.
+  // Finishes the current request when its DiskDone fires, and starts the next. The caller runs the
+  // completion once the process is running; an error stops the process.
   using Completion = std::function<void(raft::Node&)>;
   Result<Completion> done();
   bool busy() const { return static_cast<bool>(completion_); }
@@ -61,7 +61,7 @@ class SimLog final : public raft::DurableLog {
   Index known_first_;  // the node knows that the log begins there, or later
   std::deque<Request> queue_;
   std::vector<raft::Durable> group_;  // being written
-  std::optional<Error> error_;        // of what is being done
+  std::optional<Error> error_;        // of the current request
   Completion completion_;
 };
 

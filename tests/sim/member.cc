@@ -23,7 +23,7 @@ spdlog::logger& silent() {
   return logger;
 }
 
-// A log that begins behind `base`, as if everything before had been cut from it.
+// A log that starts after `base`, as if everything before had been cut.
 std::vector<std::byte> segment_after(raft::LogId base, MemberId member, std::size_t bytes) {
   std::vector<std::byte> segment(bytes);
   const raft::SegmentHeader header{.cluster = kCluster,
@@ -48,12 +48,12 @@ Member::Member(Stage& stage, Checker& checker, Observer& observer, MemberId id)
       flushed_(stage.swarm.base, stage.swarm.configuration.contains(id) ? stage.swarm.configuration
                                                                         : raft::Configuration{}),
       state_(flushed_) {
-  Prng& dice = stage_.clock_dice;
-  clock_offset_ = seconds(dice.below(1000));
+  Prng& rng = stage_.clock_rng;
+  clock_offset_ = seconds(rng.below(1000));
   const std::uint64_t drift = stage_.swarm.clock_drift;
   const bool extreme = stage_.swarm.extreme_clocks;
   clock_rate_ = static_cast<std::int64_t>(
-      1000 - drift + (extreme ? dice.below(2) * 2 * drift : dice.below(2 * drift + 1)));
+      1000 - drift + (extreme ? rng.below(2) * 2 * drift : rng.below(2 * drift + 1)));
   if (!stage_.swarm.base.index.is_zero()) {
     files_.put(log_options().directory / raft::segment_name(1),
                segment_after(stage_.swarm.base, id_, log_options().first_segment_bytes));
@@ -90,7 +90,7 @@ void Member::open() {
   } else {
     opening_failed_ = opened.error();
   }
-  stage_.after(stage_.about(stage_.disk_dice, stage_.swarm.sync_mean) + Duration(1),
+  stage_.after(stage_.about(stage_.disk_rng, stage_.swarm.sync_mean) + Duration(1),
                Opened{number(), life_});
 }
 
@@ -103,8 +103,8 @@ void Member::handle(const Opened& action) {
   begin(std::move(opened_));
 }
 
-// What a crash has left behind the end of the log would be taken for a part of it once the log has
-// grown up to there.
+// Bytes that a crash left after the end of the log would be mistaken for records once the log has
+// grown that far.
 void Member::check_tail() {
   std::uint64_t newest = 0;
   const auto names = files_.list(log_options().directory);
@@ -123,15 +123,15 @@ void Member::check_tail() {
                                       [](const raft::Record&, auto, auto) { return std::nullopt; });
   const auto rest = std::span(bytes).subspan(end.value());
   if (std::any_of(rest.begin(), rest.end(), [](std::byte byte) { return byte != std::byte{}; })) {
-    violated("member {} starts with something behind the end of its log, {} of {}", id_,
-             end.value(), path.string());
+    violated("member {} starts with data after the end of its log, {} of {}", id_, end.value(),
+             path.string());
   }
 }
 
 void Member::begin(std::unique_ptr<raft::Log> log) {
   auto restored = raft::restore(*log, flushed_.applied(), flushed_.configuration(), installed_);
   if (!restored.ok()) return refuse(restored.error());
-  stage_.tell("{} starts with {} entries behind {}, {}", id_, restored->entries.size(),
+  stage_.tell("{} starts with {} entries after {}, {}", id_, restored->entries.size(),
               restored->applied, raft::describe(restored->hard_state));
   checker_.started(id_, *restored, installed_.index);
   if (flushed_.applied().index > stage_.swarm.base.index) {
@@ -150,8 +150,8 @@ void Member::begin(std::unique_ptr<raft::Log> log) {
   raft::CoreOptions options = stage_.swarm.core;
   options.cluster = kCluster;
   options.self = id_;
-  // The same in every life, on purpose: the driver ought to draw a new one, the core must not
-  // depend on it.
+  // Deliberately the same after every restart: the driver should draw a new seed, but the core must
+  // not depend on that.
   options.seed = stage_.swarm.core.seed + id_.value();
   node_ = std::make_unique<raft::Node>(
       raft::NodeOptions{.core = options,
@@ -174,17 +174,17 @@ void Member::begin(std::unique_ptr<raft::Log> log) {
 
 void Member::refuse(const Error& error) {
   stage_.tell("{} refuses to start: {}", id_, error.message);
-  if (disk_full) return stop_by_itself(error);
+  if (disk_full) return exit_on_error(error);
   if (!damaged) violated("member {} refuses to start: {}", id_, error.message);
   stage_.reached(Situation::kDamageFound);
   halted_ = true;
   end_process();
 }
 
-void Member::stop_by_itself(const Error& error) {
+void Member::exit_on_error(const Error& error) {
   stage_.tell("{} stops: {}", id_, error.message);
   stage_.reached(Situation::kStoppedByDisk);
-  files_.kill(stage_.nemesis_dice.next());
+  files_.kill(stage_.nemesis_rng.next());
   end_process();
   observer_.on_stopped(*this);
 }
@@ -193,7 +193,7 @@ void Member::crash(End end) {
   if (down()) return;
   const bool writing = checker_.writes(id_);
   end_process();
-  const std::uint64_t seed = stage_.nemesis_dice.next();
+  const std::uint64_t seed = stage_.nemesis_rng.next();
   const auto loss = end == End::kPowerCut ? files_.power_cut(seed) : files_.kill(seed);
   stage_.tell("{} {}{}{}", id_, end == End::kPowerCut ? "loses power" : "is killed",
               loss.cut_short ? " in the middle of it" : "", loss.torn ? ", a write is torn" : "");
@@ -242,7 +242,7 @@ template <class Event>
 void Member::step(Event event) {
   if (paused_) return run([this, event]() mutable { step(std::move(event)); });
   event(*node_);
-  look(1);
+  check_after_events(1);
   request_turn();
 }
 
@@ -253,13 +253,13 @@ void Member::run(std::function<void()> work) {
 
 void Member::receive(raft::Message message, Instant sent) {
   if (stage_.trace.has_words()) stage_.tell("[{}] {}", id_, raft::describe(message));
-  // As the transport does, whose greeting is refused then.
+  // Like the transport, which refuses the handshake of a removed member.
   if (state_.is_removed(message.from)) return observer_.on_refused(message.from);
   step([this, sent, message = std::move(message)](raft::Node& node) mutable {
     const Receipt receipt(message, sent);
     const std::optional<raft::LogId> contested = contested_by(message);
     const bool may_listen =
-        node.role() != raft::RoleName::kLeader && !checker_.sticks(id_, local());
+        node.role() != raft::RoleName::kLeader && !checker_.may_ignore_candidates(id_, local());
     node.receive(std::move(message));
     note(receipt, may_listen);
     if (contested && node.core().at(contested->index) != contested) {
@@ -268,7 +268,7 @@ void Member::receive(raft::Message message, Instant sent) {
   });
 }
 
-// The first entry of the log that the message has otherwise.
+// The first entry of the log that conflicts with the message.
 std::optional<raft::LogId> Member::contested_by(const raft::Message& message) const {
   const auto* append = std::get_if<raft::AppendRequest>(&message.body);
   if (append == nullptr) return std::nullopt;
@@ -302,11 +302,13 @@ void Member::note(const Receipt& receipt, bool may_listen) {
       checker_.followed(id_, receipt.from, receipt.term, receipt.sent, local());
     }
   }
-  // Whoever sticks to a leader does not listen, unless it is the leader that wants it (Raft §3.10).
-  const bool has_to_listen = receipt.campaign && (receipt.transfer || may_listen);
-  if (has_to_listen && node_->term() < receipt.term) {
-    violated("member {} does not hear the campaign of {} for term {}, {}", id_, receipt.from,
-             receipt.term, receipt.transfer ? "which its leader asked for" : "and hears no leader");
+  // A member with a current leader ignores vote requests, except in a leadership transfer (Raft
+  // §3.10).
+  const bool must_listen = receipt.campaign && (receipt.transfer || may_listen);
+  if (must_listen && node_->term() < receipt.term) {
+    violated("member {} ignores the campaign of {} for term {}, {}", id_, receipt.from,
+             receipt.term,
+             receipt.transfer ? "which its leader asked for" : "although it has no leader");
   }
 }
 
@@ -326,9 +328,9 @@ void Member::handle(const DiskDone& action) {
   auto completion = log_->done();
   if (!completion.ok()) {
     const Error error = completion.error();
-    // Damage that was met by a running member: it must not go on, and not start again.
+    // A running member found damage: it must stop.
     if (damaged && error.code == ErrorCode::kCorrupt) stage_.reached(Situation::kDamageFound);
-    return stop_by_itself(error);
+    return exit_on_error(error);
   }
   if (stage_.trace.has_words()) stage_.tell("[{}] disk done", id_);
   step([completion = std::move(*completion)](raft::Node& node) { completion(node); });
@@ -355,10 +357,10 @@ void Member::install(State state) {
   installed_ = state.applied();
   flushed_ = state_ = std::move(state);
   flushing_.reset();
-  observer_.on_passed_over(*this, installed_.index);
-  // Between the state and the log that has to follow it.
-  if (stage_.swarm.crash_every > Duration(0) && stage_.disk_dice.chance(1, 8)) {
-    stage_.after(up_to(stage_.disk_dice, stage_.swarm.sync_mean), Crash{number(), life_});
+  observer_.on_skipped_by_snapshot(*this, installed_.index);
+  // Crash between installing the state and resetting the log.
+  if (stage_.swarm.crash_every > Duration(0) && stage_.disk_rng.chance(1, 8)) {
+    stage_.after(up_to(stage_.disk_rng, stage_.swarm.sync_mean), Crash{number(), life_});
   }
 }
 
@@ -384,10 +386,10 @@ void Member::request_turn() {
   if (stage_.swarm.turn_max == Duration(0) || stage_.healed) return pump();
   if (turn_requested_) return;
   turn_requested_ = true;
-  stage_.after(up_to(stage_.clock_dice, stage_.swarm.turn_max), Turn{number(), life_});
+  stage_.after(up_to(stage_.clock_rng, stage_.swarm.turn_max), Turn{number(), life_});
 }
 
-void Member::hear_of_removal() {
+void Member::notify_removed() {
   if (!node_) return;
   stage_.reached(Situation::kRemovedMemberRefused);
   removed_ = true;
@@ -401,27 +403,27 @@ void Member::pump() {
   const bool tick = local() >= node_->deadline();
   node_->pump(local());
   if (tick) stage_.tell("[{}] tick", id_);
-  look((tick ? 1 : 0) + (node_->applied() > applied ? 1 : 0));
+  check_after_events((tick ? 1 : 0) + (node_->applied() > applied ? 1 : 0));
   checker_.knows_committed(id_, before_.term, before_.commit, before_.configuration);
-  checker_.turned(before_, local());
-  check_handover();
+  checker_.after_turn(before_, local());
+  check_transfer_timeout();
   check_reads();
   events_since_turn_ = 0;
   if (removed_) {
-    stage_.tell("{} was removed and ends", id_);
+    stage_.tell("{} was removed and exits", id_);
     halted_ = true;
-    files_.kill(stage_.nemesis_dice.next());
+    files_.kill(stage_.nemesis_rng.next());
     end_process();
     return observer_.on_stopped(*this);
   }
   schedule_wake();
 }
 
-void Member::look(int events) {
+void Member::check_after_events(int events) {
   stage_.events += static_cast<std::uint64_t>(events);
   events_since_turn_ += events;
   raft::CoreStatus status = node_->status();
-  checker_.moment(node_->core(), status, before_, stage_.now);
+  checker_.after_event(node_->core(), status, before_, stage_.now);
   check_bounds(status);
   check_lease(status);
   if (status.term != before_.term || status.transferring_to != before_.transferring_to) {
@@ -436,29 +438,29 @@ void Member::look(int events) {
   before_ = std::move(status);
 }
 
-// A handover has an end (Raft §3.10): at the latest in the turn in which its time is over, which
-// for a process that was stopped is its first one.
-void Member::check_handover() const {
+// A leadership transfer must time out (Raft §3.10), at the latest in the first turn after its
+// deadline, which for a paused process is the first after it resumes.
+void Member::check_transfer_timeout() const {
   const raft::CoreOptions& options = stage_.swarm.core;
   if (before_.role != raft::RoleName::kLeader || before_.transferring_to.is_zero() ||
       local() - transferring_since_ <= options.election_timeout_min + options.heartbeat_interval) {
     return;
   }
-  violated("member {} has been handing its leadership over to {} for {} ms", id_,
+  violated("member {} has been transferring leadership to {} for {} ms", id_,
            before_.transferring_to, (local() - transferring_since_) / milliseconds(1));
 }
 
-// Who decides alone has nobody to wait for, and so nobody whose answer would remind it.
+// A sole voter must answer reads at once: no reply will ever arrive to trigger them later.
 void Member::check_reads() const {
   if (reads_waiting_ == 0 || !before_.confirmed || before_.applied < before_.commit ||
       !raft::decides_alone(before_.configuration, id_)) {
     return;
   }
-  violated("member {} decides alone, and {} reads go on waiting", id_, reads_waiting_);
+  violated("member {} is the only voter, and {} reads are still waiting", id_, reads_waiting_);
 }
 
-// A lease begins when its leader sent what majorities have followed, and leaves room for clocks
-// that drift (Raft §6.4.1).
+// A lease starts when the leader sent the messages that a quorum accepted, and must allow for clock
+// drift (Raft §6.4.1).
 void Member::check_lease(const raft::CoreStatus& status) const {
   if (!status.lease_end || stage_.healed) return;
   const raft::CoreOptions& options = stage_.swarm.core;
@@ -469,16 +471,16 @@ void Member::check_lease(const raft::CoreStatus& status) const {
            (*status.lease_end - most) / microseconds(1));
 }
 
-// What a leader has taken on without knowing that it can be committed has a bound.
+// A leader's uncommitted bytes are bounded.
 void Member::check_bounds(const raft::CoreStatus& status) const {
   if (status.role != raft::RoleName::kLeader) return;
   const bool as_before = before_.role == status.role && before_.term == status.term;
   const raft::CoreOptions& options = stage_.swarm.core;
-  // A configuration is always taken, and so is one entry, however large.
+  // A configuration is always accepted, and so is a single entry of any size.
   if (as_before && status.configuration_index == before_.configuration_index &&
       before_.uncommitted_bytes > 0 && status.uncommitted_bytes > before_.uncommitted_bytes &&
       status.uncommitted_bytes > options.uncommitted_bytes_max) {
-    violated("member {} takes on {} bytes that are not committed", id_, status.uncommitted_bytes);
+    violated("member {} accepts {} uncommitted bytes", id_, status.uncommitted_bytes);
   }
 }
 
@@ -505,7 +507,7 @@ void Member::schedule_wake() {
 
 Duration Member::time_to_flush() {
   const bool rarely = stage_.swarm.uneven_flushes && id_.value() % 3 == 0;
-  return exponential(stage_.disk_dice, stage_.swarm.flush_every * (rarely ? 10 : 1));
+  return exponential(stage_.disk_rng, stage_.swarm.flush_every * (rarely ? 10 : 1));
 }
 
 void Member::handle(const Flush& action) {
@@ -514,7 +516,7 @@ void Member::handle(const Flush& action) {
     stage_.after(time_to_flush() + microseconds(1), action);
     if (paused_ || flushing_ || state_.applied() == flushed_.applied()) return;
     flushing_ = state_;
-    stage_.after(2 * exponential(stage_.disk_dice, stage_.swarm.sync_mean) + Duration(1),
+    stage_.after(2 * exponential(stage_.disk_rng, stage_.swarm.sync_mean) + Duration(1),
                  Flush{Flush::Stage::kDone, number(), life_});
     return;
   }

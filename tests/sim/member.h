@@ -1,6 +1,5 @@
-// One simulated member: the real driver with the real core and the real log, over a disk, a network
-// and clocks that are simulated. The process can crash, be paused, and stop by itself; the disk
-// stays.
+// One simulated member: the real driver, core and log, with a simulated disk, network and clocks.
+// The process can crash, pause or exit; the disk survives.
 #pragma once
 
 #include <deque>
@@ -22,22 +21,22 @@ class Member final : private raft::PeerLinks,
                      private raft::StateMachine,
                      private raft::NodeObserver {
  public:
-  // Who wants to know what a member does.
+  // Receives a member's events.
   class Observer {
    public:
     virtual ~Observer() = default;
     virtual void on_send(Member& member, std::vector<raft::Message> messages) = 0;
     virtual void on_applied(Member& member, raft::LogId id, const Answer& answer) = 0;
-    // A snapshot took the place of everything up to there: nobody is told what became of it.
-    virtual void on_passed_over(Member& member, Index through) = 0;
+    // A snapshot replaced the entries through that index, so on_applied() is not called for them.
+    virtual void on_skipped_by_snapshot(Member& member, Index through) = 0;
     virtual void on_leads(Member& member, Term term) = 0;
-    // Nothing is taken from that member: it was removed from the cluster.
+    // A message was refused because its sender had been removed from the cluster.
     virtual void on_refused(MemberId removed) = 0;
-    // The process has ended by itself: its disk failed it, or it was removed from the cluster.
+    // The process exited: its disk failed, or it was removed from the cluster.
     virtual void on_stopped(Member& member) = 0;
   };
 
-  // One that is not in the first configuration begins with nothing, when it is started.
+  // A member outside the initial configuration starts with an empty one.
   Member(Stage& stage, Checker& checker, Observer& observer, MemberId id);
   ~Member();
 
@@ -47,7 +46,7 @@ class Member final : private raft::PeerLinks,
   void crash(End end);
   void pause();
   void resume();
-  // At some time, if it does not run now.
+  // Has been started at least once.
   bool started() const { return life_ > 0; }
   bool running() const { return node_ != nullptr; }
   bool down() const { return !node_ && !opening_; }
@@ -55,33 +54,33 @@ class Member final : private raft::PeerLinks,
   // Found its disk damaged, or was removed from the cluster, and does not start again.
   bool halted() const { return halted_; }
 
-  // --- What happens to it ---
+  // --- Events ---
   void handle(const DiskDone& action);
   void handle(const Opened& action);
   void handle(const Work& action);
   void handle(const Wake& action);
   void handle(const Turn& action);
   void handle(const Flush& action);
-  // Steps it, now or when the process runs again.
+  // Delivers the message now, or when the process resumes.
   void receive(raft::Message message, Instant sent);
   void hint(PeerHint::What what, MemberId peer);
-  // Others say that it was removed from the cluster.
-  void hear_of_removal();
-  // Does that now, or when the process runs again.
+  // A peer reports that this member was removed from the cluster.
+  void notify_removed();
+  // Runs `work` now, or when the process resumes.
   void run(std::function<void()> work);
-  // The end of a turn, now.
+  // Finishes the current turn.
   void pump();
 
-  // --- What clients may do; only while running and not paused ---
+  // --- Client calls; only while running and not paused ---
   Result<raft::LogId> propose(Bytes command);
   void read_gate(std::function<void(Status)> done);
-  // An operator's.
+  // Operator calls.
   Result<raft::LogId> change(const raft::Configuration& target);
   Status transfer(MemberId target);
   const State& state() const { return state_; }
-  // What its disk has the state as of.
+  // The applied index of the state on disk.
   Index flushed() const { return flushed_.applied().index; }
-  // What it has of a snapshot that it is being sent; only while running.
+  // Bytes received of an incoming snapshot; only while running.
   std::uint64_t snapshot_bytes() const { return snapshots_->stored_bytes(); }
 
   MemberId id() const { return id_; }
@@ -90,16 +89,16 @@ class Member final : private raft::PeerLinks,
   bool is(Life life) const { return (node_ || opening_) && life_ == life; }
   const raft::Node& node() const { return *node_; }
   raft::RoleName role() const { return node_->role(); }
-  // Were it asked right now.
+  // Whether it would answer a read under its lease right now.
   bool may_read_under_lease() const;
   raft::testing::FaultFileSystem& files() { return files_; }
   std::uint64_t wall_clock() const;
   void jump_wall_clock(Duration by) { wall_offset_ += by; }
-  // From now on its clock runs as it should.
+  // Stops its clock drift.
   void steady_clock();
-  // The atlas may damage its disk: see damage.h.
+  // The nemesis may damage its disk: see damage.h.
   bool may_be_damaged = false;
-  // Damage was done to the disk, found or not.
+  // The disk was damaged, whether or not the member has detected it.
   bool damaged = false;
   bool disk_full = false;
 
@@ -115,9 +114,9 @@ class Member final : private raft::PeerLinks,
   void check_tail();
   void begin(std::unique_ptr<raft::Log> log);
   void refuse(const Error& error);
-  void stop_by_itself(const Error& error);
+  void exit_on_error(const Error& error);
   void end_process();
-  // What is to be known of a message once the node has taken it.
+  // The facts about a message that are still needed after the node has consumed it.
   struct Receipt {
     Receipt(const raft::Message& message, Instant sent);
     MemberId from;
@@ -126,16 +125,16 @@ class Member final : private raft::PeerLinks,
     bool from_leader = false;
     bool answers_leader = false;
     bool campaign = false;  // asks for a vote
-    bool transfer = false;  // because a leader wants it
+    bool transfer = false;  // part of a leadership transfer
   };
   void note(const Receipt& receipt, bool may_listen);
   std::optional<raft::LogId> contested_by(const raft::Message& message) const;
   template <class Event>
   void step(Event event);
-  void look(int events);
+  void check_after_events(int events);
   void check_bounds(const raft::CoreStatus& status) const;
   void check_lease(const raft::CoreStatus& status) const;
-  void check_handover() const;
+  void check_transfer_timeout() const;
   void check_reads() const;
   void cover(const raft::CoreStatus& status);
   void request_turn();
@@ -152,9 +151,9 @@ class Member final : private raft::PeerLinks,
   Observer& observer_;
   const MemberId id_;
   raft::testing::FaultFileSystem files_;
-  // The state as of the last flush, which is on the disk as one transaction; and one on its way.
+  // The state as of the last flush (one atomic transaction), and the flush in progress.
   State flushed_;
-  raft::LogId installed_{};  // the last entry of the last snapshot that the state was
+  raft::LogId installed_{};  // the last entry of the most recently installed snapshot
   std::optional<State> flushing_;
 
   // The process; all of it is gone with a crash.
@@ -165,9 +164,9 @@ class Member final : private raft::PeerLinks,
   State state_;
   std::unique_ptr<SimLog> log_;
   std::unique_ptr<SimSnapshots> snapshots_;
-  std::deque<std::function<void()>> works_;  // beside the loop, oldest first
+  std::deque<std::function<void()>> works_;  // background work, oldest first
   Instant works_end_{};
-  int reads_waiting_ = 0;  // the node tells them when it ends
+  int reads_waiting_ = 0;  // before node_, whose destructor cancels the reads
   std::unique_ptr<raft::Node> node_;
   bool paused_ = false;
   bool resuming_ = false;
@@ -179,7 +178,7 @@ class Member final : private raft::PeerLinks,
   Instant transferring_since_{};
 
   bool halted_ = false;
-  bool removed_ = false;  // from the cluster, as it knows by now
+  bool removed_ = false;  // it knows that it was removed from the cluster
   // Its clock shows offset + time * rate / 1000.
   Duration clock_offset_{0};
   std::int64_t clock_rate_ = 1000;

@@ -1,4 +1,4 @@
-// What a member's driver calls, what clients call, and what time it is there.
+// The member's interfaces: callbacks from the driver, calls from clients, and its clocks.
 #include <algorithm>
 
 #include "raft/core/describe.h"
@@ -11,7 +11,7 @@ namespace coord::sim {
 
 void Member::send(std::vector<raft::Message> messages) {
   for (const raft::Message& message : messages) {
-    checker_.leaves(message, node_->core(), local());
+    checker_.check_outgoing(message, node_->core(), local());
     ++stage_.messages;
     if (const auto* append = std::get_if<raft::AppendRequest>(&message.body)) {
       if (append->entries.empty()) stage_.reached(Situation::kProbeWhileReplicating);
@@ -31,7 +31,7 @@ void Member::apply(std::span<const raft::Entry> entries) {
                            node_->status().configuration);
   for (const raft::Entry& entry : entries) {
     if (entry.id.index != state_.applied().index.next()) {
-      violated("member {} is to apply {} after {}", id_, entry.id, state_.applied());
+      violated("member {} applies {} after {}", id_, entry.id, state_.applied());
     }
     const State::Applied applied = state_.apply(entry);
     checker_.applied(id_, entry, state_);
@@ -52,7 +52,7 @@ void Member::on_fact(const raft::Fact& fact) {
       return;
     }
     stage_.reached(down->quorum_lost ? Situation::kQuorumLost
-                   : told            ? Situation::kOldLeaderTold
+                   : told            ? Situation::kOldLeaderSawNewTerm
                                      : Situation::kDiskTooSlowToLead);
   } else if (std::holds_alternative<raft::Truncated>(fact)) {
     stage_.reached(Situation::kLogTruncated);
@@ -61,37 +61,37 @@ void Member::on_fact(const raft::Fact& fact) {
   } else if (std::holds_alternative<raft::TransferFailed>(fact)) {
     stage_.reached(Situation::kTransferFailed);
   } else if (const auto* refused = std::get_if<raft::MessageRefused>(&fact)) {
-    // Answers of those who were members may still come.
+    // Replies from removed members may still arrive.
     if (refused->reason == raft::MessageRefused::Reason::kUnknownSender) return;
     violated("member {} {}", id_, raft::describe(fact));
   } else if (std::holds_alternative<raft::EntriesForgotten>(fact) ||
              std::holds_alternative<raft::StateContradicted>(fact)) {
-    // No disk is put back to an older copy here.
+    // This simulation never restores a disk from an older copy.
     violated("member {} {}", id_, raft::describe(fact));
   } else if (std::holds_alternative<raft::Removed>(fact)) {
-    stage_.reached(Situation::kRemovedMemberTold);
+    stage_.reached(Situation::kRemovalApplied);
     removed_ = true;
   }
 }
 
 Result<raft::LogId> Member::propose(Bytes command) {
   auto place = node_->propose(std::move(command));
-  look(1);
+  check_after_events(1);
   request_turn();
   return place;
 }
 
 Result<raft::LogId> Member::change(const raft::Configuration& target) {
   auto place = node_->change_configuration(target);
-  if (place.ok()) checker_.change_taken(before_, target, local());
-  look(1);
+  if (place.ok()) checker_.change_accepted(before_, target, local());
+  check_after_events(1);
   request_turn();
   return place;
 }
 
 Status Member::transfer(MemberId target) {
   Status accepted = node_->transfer_leadership(target);
-  look(1);
+  check_after_events(1);
   request_turn();
   return accepted;
 }

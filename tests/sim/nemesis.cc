@@ -30,7 +30,7 @@ void Nemesis::start() {
 
 void Nemesis::again(What what, Duration mean) {
   if (mean == Duration(0)) return;
-  stage_.after(exponential(stage_.nemesis_dice, mean) + microseconds(1), Trouble{what});
+  stage_.after(exponential(stage_.nemesis_rng, mean) + microseconds(1), Trouble{what});
 }
 
 void Nemesis::handle(const Trouble& trouble) {
@@ -46,62 +46,62 @@ void Nemesis::handle(const Trouble& trouble) {
     member.disk_full = false;
     return;
   }
-  // Dice of its own, so that a move that is left out, or finds nobody, leaves the others as they
-  // are.
-  Prng dice = stage_.nemesis_dice.split();
+  // A separate generator, so that a move that is skipped or finds no target does not change the
+  // others.
+  Prng rng = stage_.nemesis_rng.split();
   const bool kept = stage_.plan.troubles.has(++stage_.troubles);
   if (kept) stage_.tell("trouble {}", stage_.troubles);
   const Swarm& swarm = stage_.swarm;
   switch (trouble.what) {
     case What::kCrash:
       again(trouble.what, swarm.crash_every);
-      if (kept) crash_someone(dice);
+      if (kept) crash_someone(rng);
       break;
     case What::kPause:
       again(trouble.what, swarm.pause_every);
-      if (kept) pause(leader_or_anyone(dice), dice);
+      if (kept) pause(leader_or_anyone(rng), rng);
       break;
     case What::kPartition:
-      stage_.after(up_to(stage_.nemesis_dice, swarm.partition_max), Trouble{What::kHeal});
-      if (kept && stage_.now >= cut_off_until_) begin_partition(dice);
+      stage_.after(up_to(stage_.nemesis_rng, swarm.partition_max), Trouble{What::kHeal});
+      if (kept && stage_.now >= cut_off_until_) begin_partition(rng);
       break;
     case What::kClog:
       again(trouble.what, swarm.clog_every);
-      if (kept) clog_someone(dice);
+      if (kept) clog_someone(rng);
       break;
     case What::kReset:
       again(trouble.what, swarm.reset_every);
-      if (kept) reset_someone(dice);
+      if (kept) reset_someone(rng);
       break;
     case What::kBreak:
       again(trouble.what, swarm.break_every);
-      if (kept) break_connections(dice);
+      if (kept) break_connections(rng);
       break;
     case What::kFullDisk:
       again(trouble.what, swarm.full_disk_every);
-      if (kept) fill_disk(dice);
+      if (kept) fill_disk(rng);
       break;
     case What::kDamage:
       again(trouble.what, swarm.damage_every);
-      if (kept) damage_someone(dice);
+      if (kept) damage_someone(rng);
       break;
     case What::kWallJump:
       again(trouble.what, swarm.wall_jump_every);
-      if (kept) jump_wall_clock(dice);
+      if (kept) jump_wall_clock(rng);
       break;
     case What::kChange:
       again(trouble.what, swarm.change_every);
-      if (kept) change_members(dice);
+      if (kept) change_members(rng);
       break;
     case What::kTransfer:
       again(trouble.what, swarm.transfer_every);
-      if (kept) transfer(dice);
+      if (kept) transfer(rng);
       break;
     case What::kNewLeader:
-      if (kept) unseat(dice, MemberId(trouble.member));
+      if (kept) unseat(rng, MemberId(trouble.member));
       break;
     case What::kBusy:
-      if (kept) pause(*members_[trouble.member - 1u], dice);
+      if (kept) pause(*members_[trouble.member - 1u], rng);
       break;
     case What::kHeal:
     case What::kRejoin:
@@ -113,24 +113,24 @@ void Nemesis::handle(const Trouble& trouble) {
 void Nemesis::handle(const Crash& action) {
   Member& member = *members_[action.member - 1u];
   if (!member.is(action.life) || stage_.healed) return;
-  Prng dice = stage_.nemesis_dice.split();
+  Prng rng = stage_.nemesis_rng.split();
   if (!stage_.plan.troubles.has(++stage_.troubles)) return;
   stage_.tell("trouble {}", stage_.troubles);
-  crash(member, dice);
+  crash(member, rng);
 }
 
-Member& Nemesis::anyone(Prng& dice) {
+Member& Nemesis::anyone(Prng& rng) {
   std::vector<Member*> started;
   for (const auto& member : members_) {
     if (member->started()) started.push_back(member.get());
   }
-  return *started[dice.below(started.size())];
+  return *started[rng.below(started.size())];
 }
 
-Member& Nemesis::leader_or_anyone(Prng& dice) {
-  Member* chosen = &anyone(dice);
+Member& Nemesis::leader_or_anyone(Prng& rng) {
+  Member* chosen = &anyone(rng);
   for (const auto& member : members_) {
-    if (member->running() && member->role() == raft::RoleName::kLeader && dice.chance(3, 4)) {
+    if (member->running() && member->role() == raft::RoleName::kLeader && rng.chance(3, 4)) {
       chosen = member.get();
     }
   }
@@ -140,17 +140,17 @@ Member& Nemesis::leader_or_anyone(Prng& dice) {
 // -------------------------------------------------------------------------------------------------
 // Processes
 
-void Nemesis::crash_someone(Prng dice) {
-  // A crash in the middle of a write is the one worth most.
-  Member* victim = &anyone(dice);
-  if (dice.chance(1, 2)) {
+void Nemesis::crash_someone(Prng rng) {
+  // A crash in the middle of a write finds the most bugs.
+  Member* victim = &anyone(rng);
+  if (rng.chance(1, 2)) {
     for (const auto& member : members_) {
-      if (checker_.writes(member->id()) && dice.chance(1, 2)) victim = member.get();
+      if (checker_.writes(member->id()) && rng.chance(1, 2)) victim = member.get();
     }
   }
-  if (dice.chance(1, 3)) victim = &leader_or_anyone(dice);
-  crash(*victim, dice);
-  if (!dice.chance(1, 20)) return;
+  if (rng.chance(1, 3)) victim = &leader_or_anyone(rng);
+  crash(*victim, rng);
+  if (!rng.chance(1, 20)) return;
   stage_.tell("everybody loses power");
   for (const auto& member : members_) {
     if (member->down()) continue;
@@ -159,26 +159,26 @@ void Nemesis::crash_someone(Prng dice) {
   }
 }
 
-void Nemesis::crash(Member& member, Prng& dice) {
+void Nemesis::crash(Member& member, Prng& rng) {
   if (member.down()) return;
   if (member.running() && member.role() == raft::RoleName::kLeader) {
     leader_crashed_at_ = stage_.now;
   }
-  member.crash(dice.chance(1, 2) ? Member::End::kPowerCut : Member::End::kKilled);
+  member.crash(rng.chance(1, 2) ? Member::End::kPowerCut : Member::End::kKilled);
   ended(member);
 }
 
 void Nemesis::ended(Member& member) {
-  Prng& dice = stage_.nemesis_dice;
-  // Whoever watches over it may start it again at once: what it forgot then matters most.
-  const bool at_once = dice.chance(1, 3);
+  Prng& rng = stage_.nemesis_rng;
+  // A supervisor may restart it at once, which is when lost volatile state matters most.
+  const bool at_once = rng.chance(1, 3);
   const Duration most = at_once ? milliseconds(20) : stage_.swarm.down_max;
-  stage_.after(up_to(dice, most), Restart{member.number()});
+  stage_.after(up_to(rng, most), Restart{member.number()});
   if (!stage_.swarm.closes_connections) return;
   for (const auto& other : members_) {
     if (other.get() == &member || !network_.connected(member.number(), other->number())) continue;
     stage_.schedule.add(
-        network_.behind(member.number(), other->number()) + exponential(dice, milliseconds(2)),
+        network_.behind(member.number(), other->number()) + exponential(rng, milliseconds(2)),
         PeerHint{PeerHint::What::kClosed, other->number(), member.number(), other->life()});
   }
 }
@@ -200,25 +200,25 @@ void Nemesis::leads(Term term) {
   leader_crashed_at_.reset();
 }
 
-void Nemesis::pause(Member& member, Prng& dice) {
+void Nemesis::pause(Member& member, Prng& rng) {
   if (!member.running() || member.paused()) return;
   member.pause();
-  stage_.after(up_to(dice, stage_.swarm.pause_max), Resume{member.number(), member.life()});
+  stage_.after(up_to(rng, stage_.swarm.pause_max), Resume{member.number(), member.life()});
 }
 
-void Nemesis::jump_wall_clock(Prng dice) {
-  anyone(dice).jump_wall_clock(seconds(dice.below(10'000)) - seconds(5000));
+void Nemesis::jump_wall_clock(Prng rng) {
+  anyone(rng).jump_wall_clock(seconds(rng.below(10'000)) - seconds(5000));
 }
 
 // -------------------------------------------------------------------------------------------------
 // The network
 
-void Nemesis::begin_partition(Prng dice) {
+void Nemesis::begin_partition(Prng rng) {
   stage_.tell("a partition begins");
   stage_.reached(Situation::kPartition);
   // Cutting off a leader that has clients is what makes logs diverge.
-  const std::uint64_t favourite = leader_or_anyone(dice).number();
-  network_.partition(dice, members_.size(), favourite);
+  const std::uint64_t favourite = leader_or_anyone(rng).number();
+  network_.partition(rng, members_.size(), favourite);
 }
 
 void Nemesis::heal_partition() {
@@ -227,39 +227,39 @@ void Nemesis::heal_partition() {
   network_.heal_partition();
 }
 
-void Nemesis::clog_someone(Prng dice) {
-  const Member& member = leader_or_anyone(dice);
+void Nemesis::clog_someone(Prng rng) {
+  const Member& member = leader_or_anyone(rng);
   std::optional<std::uint64_t> to;
-  if (dice.chance(1, 2)) to = anyone(dice).number();
-  const Duration time = up_to(dice, stage_.swarm.clog_max);
+  if (rng.chance(1, 2)) to = anyone(rng).number();
+  const Duration time = up_to(rng, stage_.swarm.clog_max);
   stage_.tell("what {} sends {} is clogged for {} ms", member.id(),
               to ? "to " + std::to_string(*to) : "to anybody", time / milliseconds(1));
   stage_.reached(Situation::kClog);
   network_.clog(member.number(), to, stage_.now + time);
 }
 
-void Nemesis::reset_someone(Prng dice) {
-  const Member& member = leader_or_anyone(dice);
-  const Member& peer = anyone(dice);
+void Nemesis::reset_someone(Prng rng) {
+  const Member& member = leader_or_anyone(rng);
+  const Member& peer = anyone(rng);
   if (&member == &peer) return;
   stage_.tell("the connection from {} to {} is reset", member.id(), peer.id());
   stage_.reached(Situation::kReset);
-  network_.reset(dice, member.number(), peer.number());
+  network_.reset(rng, member.number(), peer.number());
   for (const auto what : {PeerHint::What::kUnreachable, PeerHint::What::kClosed}) {
     const Member& told = what == PeerHint::What::kUnreachable ? member : peer;
     const Member& about = what == PeerHint::What::kUnreachable ? peer : member;
-    stage_.after(exponential(dice, milliseconds(1)),
+    stage_.after(exponential(rng, milliseconds(1)),
                  PeerHint{what, told.number(), about.number(), told.life()});
   }
 }
 
-void Nemesis::break_connections(Prng dice) {
-  const Member& peer = leader_or_anyone(dice);
+void Nemesis::break_connections(Prng rng) {
+  const Member& peer = leader_or_anyone(rng);
   stage_.tell("connections with {} are closed", peer.id());
   for (const auto& member : members_) {
-    if (member.get() == &peer || dice.chance(1, 6)) continue;
+    if (member.get() == &peer || rng.chance(1, 6)) continue;
     stage_.after(
-        exponential(dice, microseconds(300)),
+        exponential(rng, microseconds(300)),
         PeerHint{PeerHint::What::kClosed, member->number(), peer.number(), member->life()});
   }
 }
@@ -267,19 +267,19 @@ void Nemesis::break_connections(Prng dice) {
 // -------------------------------------------------------------------------------------------------
 // Disks
 
-void Nemesis::fill_disk(Prng dice) {
-  Member& member = anyone(dice);
+void Nemesis::fill_disk(Prng rng) {
+  Member& member = anyone(rng);
   stage_.tell("the disk of {} is full", member.id());
   stage_.reached(Situation::kDiskFull);
   member.files().set_capacity(member.files().bytes_in_use());
   member.disk_full = true;
-  stage_.after(up_to(dice, seconds(5)), Trouble{What::kSpace, member.number()});
+  stage_.after(up_to(rng, seconds(5)), Trouble{What::kSpace, member.number()});
 }
 
-void Nemesis::damage_someone(Prng dice) {
-  Member& member = anyone(dice);
+void Nemesis::damage_someone(Prng rng) {
+  Member& member = anyone(rng);
   if (!member.may_be_damaged || member.halted()) return;
-  if (const auto what = damage(member.files(), dice)) {
+  if (const auto what = damage(member.files(), rng)) {
     stage_.tell("the disk of {} is damaged: {}", member.id(), *what);
     stage_.reached(Situation::kDamageDone);
     member.damaged = true;

@@ -1,5 +1,5 @@
-// What goes wrong in a simulation, as its swarm says. Every move has a number, and a plan may leave
-// some out; the dice are drawn all the same.
+// The fault injector, configured by the swarm. Every move has a number, and a plan may skip some; a
+// skipped move still draws its random numbers.
 #pragma once
 
 #include <memory>
@@ -18,42 +18,42 @@ class Nemesis {
   void start();
   void handle(const Trouble& trouble);
   void handle(const Crash& crash);
-  // The process has ended, and starts again some time later.
+  // The process has exited; schedules its restart.
   void ended(Member& member);
   void leads(Term term);
-  // Of the newest term; none if nobody who runs leads.
+  // The running leader with the highest term, or null.
   Member* leader();
 
  private:
   void again(Trouble::What what, Duration mean);
-  void crash_someone(Prng dice);
-  void crash(Member& member, Prng& dice);
-  void pause(Member& member, Prng& dice);
-  void begin_partition(Prng dice);
+  void crash_someone(Prng rng);
+  void crash(Member& member, Prng& rng);
+  void pause(Member& member, Prng& rng);
+  void begin_partition(Prng rng);
   void heal_partition();
-  void clog_someone(Prng dice);
-  void reset_someone(Prng dice);
-  void break_connections(Prng dice);
-  void fill_disk(Prng dice);
-  void damage_someone(Prng dice);
-  void jump_wall_clock(Prng dice);
-  // --- nemesis_operator.cc: what an operator does ---
-  void change_members(Prng dice);
-  void change_members_once(Prng& dice, Member& leader);
-  void cut_off_with_work(Prng& dice, Member& leader);
-  void transfer(Prng dice);
-  void unseat(Prng dice, MemberId receiver);
-  std::optional<raft::Configuration> draw_target(Prng& dice, const Member& leader);
-  Member& anyone(Prng& dice);
-  Member& leader_or_anyone(Prng& dice);
+  void clog_someone(Prng rng);
+  void reset_someone(Prng rng);
+  void break_connections(Prng rng);
+  void fill_disk(Prng rng);
+  void damage_someone(Prng rng);
+  void jump_wall_clock(Prng rng);
+  // --- Operator actions ---
+  void change_members(Prng rng);
+  void change_members_once(Prng& rng, Member& leader);
+  void cut_off_with_work(Prng& rng, Member& leader);
+  void transfer(Prng rng);
+  void unseat(Prng rng, MemberId receiver);
+  std::optional<raft::Configuration> draw_target(Prng& rng, const Member& leader);
+  Member& anyone(Prng& rng);
+  Member& leader_or_anyone(Prng& rng);
 
   Stage& stage_;
   Network& network_;
   Checker& checker_;
   std::vector<std::unique_ptr<Member>>& members_;
   std::optional<Instant> leader_crashed_at_;
-  // Until then a leader is cut off with its work: no partition of another kind begins, and the end
-  // of one does not end this. The next leader that is cut off takes its place.
+  // A leader stays cut off until then: no other partition begins, and healing an earlier one has no
+  // effect. Cutting off another leader replaces it.
   Instant cut_off_until_{};
   Term newest_leader_term_{};
   Term transferred_from_{};

@@ -1,5 +1,5 @@
-// What an operator does to a simulated cluster: adds, promotes, demotes, removes and replaces
-// members, and hands leadership over, at any time and whatever else goes on.
+// -------------------------------------------------------------------------------------------------
+// Operator actions: membership changes and leadership transfers, at any time and during any fault
 #include <algorithm>
 #include <utility>
 
@@ -14,8 +14,8 @@ void add(std::vector<MemberId>& ids, MemberId id) {
   ids.insert(std::upper_bound(ids.begin(), ids.end(), id), id);
 }
 
-MemberId any_of(const std::vector<MemberId>& ids, Prng& dice) {
-  return ids.empty() ? MemberId{} : ids[dice.below(ids.size())];
+MemberId any_of(const std::vector<MemberId>& ids, Prng& rng) {
+  return ids.empty() ? MemberId{} : ids[rng.below(ids.size())];
 }
 
 }  // namespace
@@ -31,29 +31,29 @@ Member* Nemesis::leader() {
   return leader;
 }
 
-std::optional<raft::Configuration> Nemesis::draw_target(Prng& dice, const Member& leader) {
+std::optional<raft::Configuration> Nemesis::draw_target(Prng& rng, const Member& leader) {
   raft::Configuration target = leader.node().status().configuration;
   target.outgoing.clear();
-  const MemberId voter = any_of(target.voters, dice);
-  const MemberId learner = any_of(target.learners, dice);
-  // Nobody comes back who was there before: that takes another identity.
+  const MemberId voter = any_of(target.voters, rng);
+  const MemberId learner = any_of(target.learners, rng);
+  // A removed member never rejoins under the same id.
   std::vector<MemberId> fresh;
   for (const auto& member : members_) {
     if (!member->started() && !target.contains(member->id())) fresh.push_back(member->id());
   }
-  const MemberId newcomer = any_of(fresh, dice);
-  const std::uint64_t what = dice.below(10);
-  if (dice.chance(1, 6) && !target.learners.empty()) {
+  const MemberId newcomer = any_of(fresh, rng);
+  const std::uint64_t what = rng.below(10);
+  if (rng.chance(1, 6) && !target.learners.empty()) {
     // Many at once: the old voters and the new ones may have few in common.
-    std::erase_if(target.voters, [&](MemberId) { return dice.chance(1, 2); });
+    std::erase_if(target.voters, [&](MemberId) { return rng.chance(1, 2); });
     for (const MemberId id : std::exchange(target.learners, {})) add(target.voters, id);
   } else if (what < 4 && !newcomer.is_zero()) {
     add(target.learners, newcomer);
   } else if (what < 7 && !learner.is_zero()) {
     std::erase(target.learners, learner);
     add(target.voters, learner);
-    // As often as not in the place of another one.
-    if (dice.chance(1, 2)) std::erase(target.voters, voter);
+    // Half of the time it replaces another voter.
+    if (rng.chance(1, 2)) std::erase(target.voters, voter);
   } else if (what < 8) {
     std::erase(target.voters, voter);
     add(target.learners, voter);
@@ -66,39 +66,39 @@ std::optional<raft::Configuration> Nemesis::draw_target(Prng& dice, const Member
   return target;
 }
 
-// It takes on more than the others will have gone on by when it is back, and then they may have no
-// log for it any more: its own is longer than the snapshot that it is sent.
-void Nemesis::cut_off_with_work(Prng& dice, Member& leader) {
+// The isolated leader appends more entries than the others will have when it rejoins. They may have
+// cut their logs by then, so it receives a snapshot that is shorter than its own log.
+void Nemesis::cut_off_with_work(Prng& rng, Member& leader) {
   stage_.tell("{} is cut off", leader.id());
   std::array<bool, kMembersMax> alone{};
   alone[leader.number()] = true;
   network_.heal_partition();
   network_.separate(alone);
-  const bool long_enough = dice.chance(1, 2);
-  cut_off_until_ = stage_.now + up_to(dice, long_enough ? seconds(6) : stage_.swarm.partition_max);
+  const bool long_enough = rng.chance(1, 2);
+  cut_off_until_ = stage_.now + up_to(rng, long_enough ? seconds(6) : stage_.swarm.partition_max);
   stage_.after(cut_off_until_ - stage_.now, Trouble{Trouble::What::kRejoin});
-  for (std::uint64_t i = dice.below(long_enough ? 2000 : 100); i > 0; --i) {
+  for (std::uint64_t i = rng.below(long_enough ? 2000 : 100); i > 0; --i) {
     static_cast<void>(leader.propose(encode(Command{.stamp = leader.wall_clock()})));
   }
 }
 
-void Nemesis::change_members(Prng dice) {
+void Nemesis::change_members(Prng rng) {
   Member* leader = this->leader();
   if (leader == nullptr) return;
-  if (meets(stage_.swarm, Fault::kPartitions) && dice.chance(1, 4)) {
-    cut_off_with_work(dice, *leader);
+  if (has_fault(stage_.swarm, Fault::kPartitions) && rng.chance(1, 4)) {
+    cut_off_with_work(rng, *leader);
   }
-  // Whoever is in a hurry does not wait for one change to be done before asking for the next.
-  for (std::uint64_t i = 1 + (dice.chance(1, 4) ? dice.below(6) : 0); i > 0; --i) {
-    if (leader->running()) change_members_once(dice, *leader);
+  // Sometimes request further changes without waiting for the first to finish.
+  for (std::uint64_t i = 1 + (rng.chance(1, 4) ? rng.below(6) : 0); i > 0; --i) {
+    if (leader->running()) change_members_once(rng, *leader);
   }
 }
 
-void Nemesis::change_members_once(Prng& dice, Member& leader) {
-  const auto target = draw_target(dice, leader);
+void Nemesis::change_members_once(Prng& rng, Member& leader) {
+  const auto target = draw_target(rng, leader);
   if (!target) return;
   const raft::Configuration before = leader.node().status().configuration;
-  stage_.tell("{} is to change the members to {}", leader.id(), raft::describe(*target));
+  stage_.tell("{} is asked to change the membership to {}", leader.id(), raft::describe(*target));
   if (const auto done = leader.change(*target); !done.ok()) {
     stage_.tell("refused: {}", done.error().message);
     stage_.reached(Situation::kChangeRefused);
@@ -116,30 +116,30 @@ void Nemesis::change_members_once(Prng& dice, Member& leader) {
   }
 }
 
-void Nemesis::transfer(Prng dice) {
+void Nemesis::transfer(Prng rng) {
   Member* leader = this->leader();
   if (leader == nullptr) return;
   const MemberId target =
-      dice.chance(1, 3) ? MemberId{} : any_of(leader->node().status().configuration.voters, dice);
-  stage_.tell("{} is to hand over to {}", leader->id(), target);
+      rng.chance(1, 3) ? MemberId{} : any_of(leader->node().status().configuration.voters, rng);
+  stage_.tell("{} is asked to transfer leadership to {}", leader->id(), target);
   if (leader->transfer(target).ok()) transferred_from_ = leader->node().term();
 }
 
-// A leader that sent a snapshot is another one's predecessor before the snapshot is in place.
-void Nemesis::unseat(Prng dice, MemberId receiver) {
+// Replaces the leader that sent a snapshot before the snapshot is installed.
+void Nemesis::unseat(Prng rng, MemberId receiver) {
   Member* leader = this->leader();
   if (leader == nullptr) return;
-  if (stage_.swarm.crash_every > Duration(0) && dice.chance(1, 4)) return crash(*leader, dice);
-  // The one with the most of its log left is the most likely to go on with entries instead.
-  Member* heir = nullptr;
+  if (stage_.swarm.crash_every > Duration(0) && rng.chance(1, 4)) return crash(*leader, rng);
+  // The member with the most log left is the most likely to send entries instead of a snapshot.
+  Member* successor = nullptr;
   for (const MemberId id : leader->node().status().configuration.voters) {
     Member& member = *members_[id.value() - 1];
     if (&member == leader || id == receiver || !member.running()) continue;
-    if (heir == nullptr || member.flushed() < heir->flushed()) heir = &member;
+    if (successor == nullptr || member.flushed() < successor->flushed()) successor = &member;
   }
-  if (heir == nullptr) return;
-  stage_.tell("{} is to hand over to {}", leader->id(), heir->id());
-  if (leader->transfer(heir->id()).ok()) transferred_from_ = leader->node().term();
+  if (successor == nullptr) return;
+  stage_.tell("{} is asked to transfer leadership to {}", leader->id(), successor->id());
+  if (leader->transfer(successor->id()).ok()) transferred_from_ = leader->node().term();
 }
 
 }  // namespace coord::sim

@@ -7,21 +7,21 @@ namespace coord::sim {
 Network::Copies Network::send(const raft::Message& message) {
   Link& link = links_[message.from.value()][message.to.value()];
   const Swarm& swarm = stage_.swarm;
-  Prng& dice = stage_.network_dice;
+  Prng& rng = stage_.network_rng;
   Copies copies{.copies = {}, .epoch = link.epoch};
-  if (swarm.replay > 0 && dice.chance(swarm.replay, 1000)) {
-    copies.add({stage_.now + seconds(1) + up_to(dice, seconds(30)), Arrival::kReplay});
+  if (swarm.replay > 0 && rng.chance(swarm.replay, 1000)) {
+    copies.add({stage_.now + seconds(1) + up_to(rng, seconds(30)), Arrival::kReplay});
   }
   copies.lost = (link.blocked && (!link.kind || *link.kind == message.body.index())) ||
-                (swarm.loss > 0 && dice.chance(swarm.loss, 1000)) ||
-                (swarm.link_capacity > 0 && link.under_way >= swarm.link_capacity);
+                (swarm.loss > 0 && rng.chance(swarm.loss, 1000)) ||
+                (swarm.link_capacity > 0 && link.in_flight >= swarm.link_capacity);
   if (copies.lost) return copies;
   Instant at = std::max(stage_.now, link.clogged_until) + delay();
   if (swarm.ordered) at = link.last_arrival = std::max(at, link.last_arrival);
   copies.add({at, Arrival::kOriginal});
   all_arrived_ = std::max(all_arrived_, at);
-  ++link.under_way;
-  if (swarm.duplicate > 0 && dice.chance(swarm.duplicate, 1000)) {
+  ++link.in_flight;
+  if (swarm.duplicate > 0 && rng.chance(swarm.duplicate, 1000)) {
     copies.add({at + delay(), Arrival::kDuplicate});
   }
   return copies;
@@ -30,7 +30,7 @@ Network::Copies Network::send(const raft::Message& message) {
 bool Network::arrives(const Deliver& delivery) {
   Link& link = links_[delivery.from][delivery.to];
   if (delivery.arrival != Arrival::kOriginal) return !stage_.healed;
-  --link.under_way;
+  --link.in_flight;
   if (delivery.epoch == link.epoch) return true;
   return delivery.epoch + 1 == link.epoch && stage_.now < link.previous_ends_at;
 }
@@ -53,7 +53,7 @@ void Network::heal_partition() {
   });
 }
 
-void Network::become_perfect() {
+void Network::stop_faults() {
   heal_partition();
   for_links(kMembersMax - 1,
             [&](auto, auto, Link& link) { link.clogged_until = link.last_arrival = stage_.now; });
@@ -62,14 +62,14 @@ void Network::become_perfect() {
   stage_.swarm.delay_mean = std::min<Duration>(stage_.swarm.delay_mean, milliseconds(1));
 }
 
-void Network::partition(Prng& dice, std::uint64_t members, std::uint64_t favourite) {
+void Network::partition(Prng& rng, std::uint64_t members, std::uint64_t favourite) {
   heal_partition();
   if (members < 2) return;
-  // Drawn one by one: in the arguments of a call the compiler chooses the order.
-  const std::uint64_t shape = dice.below(8);
-  const std::uint64_t one = dice.between(1, members);
-  const std::uint64_t other = dice.between(1, members);
-  const bool one_way = dice.chance(1, 3);
+  // Separate statements: the evaluation order of arguments is unspecified.
+  const std::uint64_t shape = rng.below(8);
+  const std::uint64_t one = rng.between(1, members);
+  const std::uint64_t other = rng.between(1, members);
+  const bool one_way = rng.chance(1, 3);
   switch (shape) {
     case 0:
       return isolate(members, one, one_way);
@@ -77,21 +77,21 @@ void Network::partition(Prng& dice, std::uint64_t members, std::uint64_t favouri
     case 2:
       return isolate(members, favourite, one_way);
     case 3:
-      return split(dice, members);
+      return split(rng, members);
     case 4:
-      return bridge(dice, members);
+      return bridge(rng, members);
     case 5:
       return ring(members);
     case 6: {
       // One link in one direction, all messages or one kind of them.
       Link& link = links_[one][other];
       link.blocked = true;
-      if (dice.chance(1, 2)) link.kind = dice.below(std::variant_size_v<raft::MessageBody>);
+      if (rng.chance(1, 2)) link.kind = rng.below(std::variant_size_v<raft::MessageBody>);
       return;
     }
     case 7: {
-      // One kind of message reaches nobody.
-      const std::size_t kind = dice.below(std::variant_size_v<raft::MessageBody>);
+      // One kind of message is dropped on every link.
+      const std::size_t kind = rng.below(std::variant_size_v<raft::MessageBody>);
       for_links(members, [&](auto, auto, Link& link) {
         link.blocked = true;
         link.kind = kind;
@@ -101,33 +101,33 @@ void Network::partition(Prng& dice, std::uint64_t members, std::uint64_t favouri
   }
 }
 
-// One way: it is heard and does not hear.
-void Network::isolate(std::uint64_t members, std::uint64_t lonely, bool one_way) {
+// With `one_way`, the member can send but not receive.
+void Network::isolate(std::uint64_t members, std::uint64_t isolated, bool one_way) {
   for_links(members, [&](std::uint64_t from, std::uint64_t to, Link& link) {
-    if (to == lonely || (from == lonely && !one_way)) link.blocked = true;
+    if (to == isolated || (from == isolated && !one_way)) link.blocked = true;
   });
 }
 
-void Network::split(Prng& dice, std::uint64_t members) {
+void Network::split(Prng& rng, std::uint64_t members) {
   std::array<bool, kMembersMax> side{};
-  for (std::uint64_t member = 1; member <= members; ++member) side[member] = dice.chance(1, 2);
-  const bool one_way = dice.chance(1, 3);
+  for (std::uint64_t member = 1; member <= members; ++member) side[member] = rng.chance(1, 2);
+  const bool one_way = rng.chance(1, 3);
   for_links(members, [&](std::uint64_t from, std::uint64_t to, Link& link) {
     if (side[from] != side[to] && (!one_way || side[from])) link.blocked = true;
   });
 }
 
-// Two sides that do not hear each other, and a member between them that hears both.
-void Network::bridge(Prng& dice, std::uint64_t members) {
-  const std::uint64_t middle = dice.between(1, members);
+// Two sides that cannot reach each other, and one member that reaches both.
+void Network::bridge(Prng& rng, std::uint64_t members) {
+  const std::uint64_t middle = rng.between(1, members);
   std::array<bool, kMembersMax> side{};
-  for (std::uint64_t member = 1; member <= members; ++member) side[member] = dice.chance(1, 2);
+  for (std::uint64_t member = 1; member <= members; ++member) side[member] = rng.chance(1, 2);
   for_links(members, [&](std::uint64_t from, std::uint64_t to, Link& link) {
     if (from != middle && to != middle && side[from] != side[to]) link.blocked = true;
   });
 }
 
-// Everybody hears two neighbours.
+// Each member reaches only its two neighbours.
 void Network::ring(std::uint64_t members) {
   for_links(members, [&](std::uint64_t from, std::uint64_t to, Link& link) {
     const std::uint64_t distance = (from + members - to) % members;
@@ -142,9 +142,9 @@ void Network::separate(const std::array<bool, kMembersMax>& group) {
   });
 }
 
-void Network::deafen(std::uint64_t member, std::optional<std::uint64_t> to_whom) {
+void Network::deafen(std::uint64_t member, std::optional<std::uint64_t> sender) {
   for (std::uint64_t from = 1; from < kMembersMax; ++from) {
-    if (!to_whom || *to_whom == from) links_[from][member].blocked = true;
+    if (!sender || *sender == from) links_[from][member].blocked = true;
   }
 }
 
@@ -156,11 +156,11 @@ void Network::clog(std::uint64_t from, std::optional<std::uint64_t> to, Instant 
   }
 }
 
-void Network::reset(Prng& dice, std::uint64_t from, std::uint64_t to) {
+void Network::reset(Prng& rng, std::uint64_t from, std::uint64_t to) {
   Link& link = links_[from][to];
   ++link.epoch;
   link.previous_ends_at =
-      stage_.now + up_to(dice, std::max(link.last_arrival - stage_.now, Duration(0)));
+      stage_.now + up_to(rng, std::max(link.last_arrival - stage_.now, Duration(0)));
   link.last_arrival = stage_.now;
 }
 

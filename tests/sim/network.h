@@ -1,9 +1,9 @@
-// The network of a simulation: decides when, how often and whether a message arrives. Knows no
-// content but a message's kind; holds no messages.
+// The simulated network: decides whether, when and how often a message arrives. It sees only a
+// message's kind, and stores no messages.
 //
-// A link is one direction between two members. In order, it is like a connection: what arrives,
-// arrives in the order in which it was sent, and when the connection is reset the tail of what was
-// under way is gone. Out of order it is like datagrams.
+// A link is one direction between two members. An ordered link behaves like a connection: messages
+// arrive in order, and a reset drops the tail of those in flight. An unordered link behaves like
+// datagrams.
 #pragma once
 
 #include <array>
@@ -34,31 +34,31 @@ class Network {
 
   // When copies of a message that is sent now arrive.
   Copies send(const raft::Message& message);
-  // A copy has come to its end; true if it is handed over, and not cut off by a reset.
+  // A copy reaches its destination. Returns false if it is dropped, for example by a reset.
   bool arrives(const Deliver& delivery);
 
   bool connected(std::uint64_t from, std::uint64_t to) const {
     return !links_[from][to].blocked || links_[from][to].kind;
   }
-  // Behind everything that is under way on that link.
+  // A time after every message in flight on that link.
   Instant behind(std::uint64_t from, std::uint64_t to) const;
-  // Then all that was sent up to now has arrived.
+  // When everything sent so far will have arrived.
   Instant all_arrived() const { return all_arrived_; }
-  Duration delay() { return stage_.about(stage_.network_dice, stage_.swarm.delay_mean); }
+  Duration delay() { return stage_.about(stage_.network_rng, stage_.swarm.delay_mean); }
 
-  // --- What the nemesis does; the dice are its own ---
-  // Cuts some links, in one of several shapes; `favourite` is met more often than others.
-  void partition(Prng& dice, std::uint64_t members, std::uint64_t favourite);
+  // --- Called by the nemesis, with its own generator ---
+  // Cuts some links, in one of several shapes; `favourite` is affected more often than others.
+  void partition(Prng& rng, std::uint64_t members, std::uint64_t favourite);
   void heal_partition();
-  // What is sent on the member's links from now on arrives only then; one link if `to` is given.
+  // Delays new messages from the member until then; on one link only if `to` is given.
   void clog(std::uint64_t from, std::optional<std::uint64_t> to, Instant until);
-  void reset(Prng& dice, std::uint64_t from, std::uint64_t to);
-  // Nothing reaches it, or nothing from that one; what it sends arrives.
-  void deafen(std::uint64_t member, std::optional<std::uint64_t> to_whom);
+  void reset(Prng& rng, std::uint64_t from, std::uint64_t to);
+  // Drops messages to the member, from all others or from one. Its own messages still arrive.
+  void deafen(std::uint64_t member, std::optional<std::uint64_t> sender);
   // Nothing passes between the two groups.
   void separate(const std::array<bool, kMembersMax>& group);
-  // From now on nothing goes wrong.
-  void become_perfect();
+  // Stops all network faults.
+  void stop_faults();
 
  private:
   struct Link {
@@ -66,16 +66,16 @@ class Network {
     std::optional<std::size_t> kind;  // only messages of that kind, an index into MessageBody
     Instant last_arrival{};
     Instant clogged_until{};
-    std::uint64_t under_way = 0;
+    std::uint64_t in_flight = 0;
     std::uint16_t epoch = 0;     // counts resets
-    Instant previous_ends_at{};  // of what was sent before the last reset, this much arrives
+    Instant previous_ends_at{};  // messages sent before the last reset arrive only until then
   };
 
   template <class Change>
   void for_links(std::uint64_t members, Change change);
-  void isolate(std::uint64_t members, std::uint64_t lonely, bool one_way);
-  void split(Prng& dice, std::uint64_t members);
-  void bridge(Prng& dice, std::uint64_t members);
+  void isolate(std::uint64_t members, std::uint64_t isolated, bool one_way);
+  void split(Prng& rng, std::uint64_t members);
+  void bridge(Prng& rng, std::uint64_t members);
   void ring(std::uint64_t members);
 
   Stage& stage_;

@@ -1,6 +1,6 @@
-// The objects that clients of a simulation work on: registers with compare-and-swap, and sets. Each
-// carries a version, which every answer names: it grows by one with each change. The sequential
-// specification that the state machine follows and the linearizability checker judges by.
+// The objects that simulated clients use: registers with compare-and-swap, and sets. Each has a
+// version that grows by one per change and is part of every answer. This is the sequential
+// specification for both the state machine and the linearizability checker.
 #pragma once
 
 #include <cstdint>
@@ -8,7 +8,7 @@
 namespace coord::sim {
 
 enum class Op : std::uint8_t {
-  kNothing,  // takes its place in the log
+  kNothing,  // a no-op entry
   kPut,
   kCompareAndSwap,  // if the version is as expected
   kAdd,             // an element, 0 to 63, to the set

@@ -72,7 +72,7 @@ std::optional<std::set<Fault>> parse_faults(const std::string& text) {
   return faults;
 }
 
-bool take_argument(Plan& plan, const std::string& name, const std::string& value) {
+bool parse_argument(Plan& plan, const std::string& name, const std::string& value) {
   const auto number = [&]() -> std::optional<std::uint64_t> {
     std::uint64_t parsed = 0;
     const auto [end, error] = std::from_chars(value.data(), value.data() + value.size(), parsed);
@@ -112,7 +112,7 @@ std::optional<Plan> parse_plan(const std::string& line) {
     if (!(words >> value)) return std::nullopt;
     // As a shell would.
     std::erase(value, '\'');
-    if (!take_argument(plan, name, value)) return std::nullopt;
+    if (!parse_argument(plan, name, value)) return std::nullopt;
     seeded |= name == "--seed";
   }
   if (!seeded) return std::nullopt;

@@ -1,5 +1,5 @@
-// What is run: a seed, for how long, and what of it is left out. The whole of a run follows from
-// its plan, and a plan can be said on a command line.
+// A run's input: a seed, a duration, and what to leave out. The plan determines the whole run, and
+// can be written as a command line.
 #pragma once
 
 #include <cstdint>
@@ -12,10 +12,10 @@
 
 namespace coord::sim {
 
-// Decisions of one kind are numbered from 1 in the order in which they come up. Each kind has dice
-// of its own, so that leaving some out does not change what the others are.
+// Decisions of one kind are numbered from 1 in the order in which they come up. Each kind has its
+// own generator, so skipping some does not change the others.
 struct Selection {
-  // Nothing: all. Else these only, sorted.
+  // nullopt selects all; otherwise only these, sorted.
   std::optional<std::vector<std::uint32_t>> only = {};
 
   bool has(std::uint32_t number) const;
@@ -36,17 +36,16 @@ struct Plan {
 
 // "--seed 7 --seconds 2.5 --without loss,replays --troubles 3,9-12"
 std::string to_arguments(const Plan& plan);
-// Takes in one such argument; false if it is none, or has no such value.
-bool take_argument(Plan& plan, const std::string& name, const std::string& value);
-// A whole line of them, as to_arguments() makes it; what follows a # is for people. Nothing if it
-// is no plan.
+// Applies one such argument. Returns false for an unknown name or an invalid value.
+bool parse_argument(Plan& plan, const std::string& name, const std::string& value);
+// Parses a line as to_arguments() prints it; # starts a comment. Returns nullopt if it is invalid.
 std::optional<Plan> parse_plan(const std::string& line);
-// "3,9-12"; nothing if it is no such list. An empty text is an empty list.
+// Parses "3,9-12"; nullopt if invalid. An empty text is an empty list.
 std::optional<std::vector<std::uint32_t>> parse_numbers(const std::string& text);
 std::string print_numbers(const std::vector<std::uint32_t>& numbers);
 std::optional<std::set<Fault>> parse_faults(const std::string& text);
 
-// The swarm of the plan's seed, with what the plan leaves out left out.
+// The swarm of the plan's seed, minus what the plan leaves out.
 Swarm draw_swarm(const Plan& plan);
 
 }  // namespace coord::sim

@@ -1,4 +1,4 @@
-// One simulated run from one plan.
+// Running plans: in this process, in child processes, and repeatedly to shrink a failure.
 #pragma once
 
 #include <cstdint>
@@ -16,7 +16,7 @@ struct RunResult {
   std::uint64_t trace_hash = 0;
   std::uint64_t events = 0;  // stepped into cores
   Coverage coverage;
-  // What came up to be left out by a plan.
+  // How many decisions came up that a plan could leave out.
   std::uint32_t troubles = 0;
   std::uint32_t operations = 0;
   Duration ended_at{0};
@@ -24,13 +24,13 @@ struct RunResult {
   std::vector<std::string> trace;  // the newest lines
 };
 
-// Keeps that many lines in words.
+// Runs the plan, and keeps the newest `trace_lines` lines of its trace.
 RunResult run(const Plan& plan, std::size_t trace_lines = 0);
 
-// Which trace that is: null for none.
+// Sets the trace that print_current_trace() prints; null for none.
 void show_when_aborted(const Trace* trace);
-// To standard error, the newest trace lines of the run that is going on: for who has to end in the
-// middle of it.
+// Prints the newest trace lines of the current run to standard error, for use when the process
+// aborts.
 void print_current_trace();
 
 }  // namespace coord::sim

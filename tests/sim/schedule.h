@@ -1,5 +1,4 @@
-// What is going to happen in a simulation, in order of time; at equal times, in the order in which
-// it was scheduled.
+// The simulation's event queue, ordered by time, and at equal times by order of scheduling.
 #pragma once
 
 #include <cstdint>
@@ -11,10 +10,10 @@
 
 namespace coord::sim {
 
-// Counts a member's lives: an action that is meant for one of them is void in the next.
+// Counts a member's starts. An action meant for one incarnation is ignored by the next.
 using Life = std::uint32_t;
 
-// How a message came to be where it is.
+// Which copy of a message this is.
 enum class Arrival : std::uint8_t { kOriginal, kDuplicate, kReplay };
 
 struct Deliver {
@@ -29,7 +28,7 @@ struct DiskDone {
   std::uint8_t member;
   Life life;
 };
-struct Work {  // the oldest of what the member does beside its loop is done
+struct Work {  // the member's oldest background task is done
   std::uint8_t member;
   Life life;
 };
@@ -84,9 +83,9 @@ struct Trouble {
     kWallJump,
     kChange,
     kTransfer,
-    // While a member checks a snapshot that it was sent:
+    // While a member verifies a received snapshot:
     kNewLeader,
-    kBusy,  // what arrives meanwhile, and what it finds, are one turn
+    kBusy,  // pauses it, so that new messages and the result are handled in one turn
   } what;
   std::uint8_t member = 0;
 };

@@ -56,7 +56,7 @@ class Shrinker {
     const Swarm swarm = draw_swarm(best_.plan.seed);
     for (int i = 0; i < static_cast<int>(Fault::kCount); ++i) {
       Plan plan = best_.plan;
-      if (!meets(swarm, static_cast<Fault>(i))) continue;
+      if (!has_fault(swarm, static_cast<Fault>(i))) continue;
       plan.without.insert(static_cast<Fault>(i));
       try_it(plan);
     }
@@ -83,7 +83,7 @@ class Shrinker {
       std::iota(all.begin(), all.end(), 1);
       Plan plan = best_.plan;
       (plan.*which).only = all;
-      // The same run, said otherwise.
+      // The same run, with an explicit list.
       best_.plan = plan;
     }
     std::size_t part = (best_.plan.*which).only->size();

@@ -1,6 +1,5 @@
-// Makes a plan that fails smaller: fewer kinds of faults, fewer troubles and operations, fewer
-// members and clients, less time. A smaller plan counts if it fails too, in whatever way: what is
-// left is what matters.
+// Shrinks a failing plan: fewer kinds of faults, fewer troubles and operations, fewer members and
+// clients, less time. A smaller plan is kept if it fails in any way.
 #pragma once
 
 #include <functional>
@@ -15,7 +14,7 @@ struct Shrunk {
   std::uint64_t runs = 0;
 };
 
-// `run_it` says what becomes of a plan; `plan` fails. At most so many runs.
+// `run_it` runs a plan; `plan` must fail. Makes at most `runs_max` runs.
 using RunIt = std::function<RunResult(const Plan&)>;
 Shrunk shrink(Plan plan, const RunIt& run_it, std::uint64_t runs_max);
 

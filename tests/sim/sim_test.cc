@@ -8,8 +8,8 @@
 namespace coord::sim {
 namespace {
 
-// Each of them once found something.
-TEST(Simulation, SeedsThatFailedOnce_DoNotFailAgain) {
+// The regression seeds of seeds.txt.
+TEST(Simulation, RegressionSeeds_Pass) {
   std::ifstream list(COORD_SIM_SEEDS_FILE);
   ASSERT_TRUE(list.is_open());
   std::uint64_t plans = 0;
@@ -17,7 +17,7 @@ TEST(Simulation, SeedsThatFailedOnce_DoNotFailAgain) {
     if (line.empty() || line.front() == '#') continue;
     const auto plan = parse_plan(line);
     ASSERT_TRUE(plan) << line;
-    const RunResult result = run_apart(*plan);
+    const RunResult result = run_in_child(*plan);
     EXPECT_FALSE(result.violation) << line << "\n" << *result.violation;
     ++plans;
   }
@@ -34,13 +34,13 @@ TEST(Simulation, SameSeed_GivesTheSameTrace) {
   }
 }
 
-TEST(Simulation, Words_ChangeNothing) {
+TEST(Simulation, TraceHash_IsUnchanged_WhenTracingOrForking) {
   const Plan plan{.seed = 7, .with_faults = seconds(2)};
   EXPECT_EQ(run(plan).trace_hash, run(plan, 100).trace_hash);
-  EXPECT_EQ(run(plan).trace_hash, run_apart(plan).trace_hash);
+  EXPECT_EQ(run(plan).trace_hash, run_in_child(plan).trace_hash);
 }
 
-TEST(Plans, ArgumentsOfAPlan_AreThatPlan) {
+TEST(Plans, Plan_RoundTripsThroughArguments) {
   Plan plan{.seed = 77, .with_faults = milliseconds(2500)};
   plan.without = {Fault::kLoss, Fault::kSlowDisks};
   plan.troubles.only = {1, 2, 3, 9};
@@ -56,8 +56,8 @@ TEST(Plans, ArgumentsOfAPlan_AreThatPlan) {
   EXPECT_FALSE(parse_plan("--seed 1 --troubles 4-2"));
 }
 
-// A pretended failure that needs two troubles and one operation.
-TEST(Shrinking, KeepsWhatMatters_AndDropsTheRest) {
+// A fake failure that needs two troubles and one operation.
+TEST(Shrinking, Shrink_KeepsOnlyWhatTheFailureNeeds) {
   const RunIt run_it = [](const Plan& plan) {
     RunResult result;
     result.troubles = 40;
@@ -65,7 +65,7 @@ TEST(Shrinking, KeepsWhatMatters_AndDropsTheRest) {
     result.ended_at = std::min<Duration>(plan.with_faults, seconds(9));
     if (plan.troubles.has(7) && plan.troubles.has(31) && plan.operations.has(200) &&
         plan.with_faults >= seconds(2)) {
-      result.violation = "pretended";
+      result.violation = "fake";
     }
     return result;
   };

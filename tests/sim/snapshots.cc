@@ -26,7 +26,8 @@ class SimSnapshot final : public raft::Snapshot {
   void read(std::uint64_t offset, std::size_t bytes_max,
             std::function<void(Result<Bytes>)> done) override {
     if (offset + window_ < furthest_) {
-      // Nobody keeps what a peer has said that it has, though it may have lost it since.
+      // The sender drops what the peer has acknowledged, even though the peer may have lost it
+      // since.
       stage_.reached(Situation::kSnapshotForgotten);
       return later_(microseconds(10), [done = std::move(done)] {
         done(make_error(ErrorCode::kCompacted, "the beginning is gone"));
@@ -37,7 +38,8 @@ class SimSnapshot final : public raft::Snapshot {
     later_(microseconds(10),
            [done = std::move(done), piece = bytes_.slice(offset, size)] { done(piece); });
   }
-  // What a simulated disk gives out is sound, and every open() makes another one.
+  // Nothing to do: simulated snapshots are intact at the sender, and every open() creates a new
+  // one.
   void spoil() override {}
 
  private:
@@ -52,24 +54,25 @@ class SimSnapshot final : public raft::Snapshot {
 }  // namespace
 
 Duration SimSnapshots::disk_time() {
-  return exponential(stage_.disk_dice, stage_.swarm.sync_mean);
+  return exponential(stage_.disk_rng, stage_.swarm.sync_mean);
 }
 
 Duration SimSnapshots::work_time() {
-  // What has begun when the cluster heals goes on for as long as it takes; that has an end.
+  // Work in progress when the cluster heals is not shortened, so bound its duration.
   const Duration most = std::min<Duration>(2 * stage_.swarm.snapshot_mean,
                                            4 * stage_.swarm.core.election_timeout_max);
-  // One draw after the other: compilers differ in the order of operands.
+  // Separate statements: compilers differ in the evaluation order of operands.
   const Duration disk = disk_time();
-  return 2 * disk + (stage_.healed ? Duration(0) : up_to(stage_.disk_dice, most));
+  return 2 * disk + (stage_.healed ? Duration(0) : up_to(stage_.disk_rng, most));
 }
 
 void SimSnapshots::open(Index at_least, Opened done) {
   const Duration disk = disk_time();
-  // It is of the moment when it was begun.
+  // The snapshot captures the state at the time of this call.
   const State& state = host_.flushed();
   if (state.applied().index < at_least) {
-    violated("a snapshot of {} is wanted, the log was cut behind {}", at_least, state.applied());
+    violated("a snapshot of {} is requested, but the flushed state is at {}", at_least,
+             state.applied());
   }
   auto snapshot =
       std::make_shared<SimSnapshot>(stage_, state.applied(), state.to_bytes(), host_.later);
@@ -84,15 +87,15 @@ void SimSnapshots::store(raft::SnapshotChunk chunk,
   const bool continues = staging_ && staging_->last == chunk.last && staging_->size == chunk.size &&
                          staging_->id == chunk.id;
   if (!continues) {
-    if (staging_) stage_.reached(Situation::kSnapshotBegunAnew);
+    if (staging_) stage_.reached(Situation::kSnapshotReplaced);
     staging_ = Staging{chunk.last, chunk.size, chunk.id, {}};
     received_.reset();
   }
   if (chunk.offset == staging_->bytes.size()) {
     staging_->bytes.insert(staging_->bytes.end(), chunk.data.data(),
                            chunk.data.data() + chunk.data.size());
-    // The disk loses a bit, now and then.
-    if (!stage_.healed && !chunk.data.empty() && stage_.disk_dice.chance(1, 100)) {
+    // Occasionally flip a bit.
+    if (!stage_.healed && !chunk.data.empty() && stage_.disk_rng.chance(1, 100)) {
       staging_->bytes.back() ^= std::byte{1};
     }
   }
@@ -102,10 +105,10 @@ void SimSnapshots::store(raft::SnapshotChunk chunk,
 
 void SimSnapshots::finish(raft::LogId last, std::function<void(Result<Received>)> done) {
   const std::uint64_t unseated = stage_.healed ? 0 : stage_.swarm.unseated_leaders;
-  if (unseated > 0 && stage_.disk_dice.chance(unseated, 1000)) {
+  if (unseated > 0 && stage_.disk_rng.chance(unseated, 1000)) {
     stage_.after(milliseconds(1), Trouble{Trouble::What::kNewLeader, host_.number});
   }
-  if (!stage_.healed && stage_.swarm.pause_every > Duration(0) && stage_.disk_dice.chance(1, 4)) {
+  if (!stage_.healed && stage_.swarm.pause_every > Duration(0) && stage_.disk_rng.chance(1, 4)) {
     stage_.after(milliseconds(1), Trouble{Trouble::What::kBusy, host_.number});
   }
   host_.later(work_time(), [this, last, done = std::move(done)] {
@@ -118,14 +121,14 @@ void SimSnapshots::finish(raft::LogId last, std::function<void(Result<Received>)
       return done(make_error(ErrorCode::kCorrupt, "its checksum is wrong"));
     }
     received_ = State::from_bytes(staging_->bytes);
-    staging_.reset();  // whatever comes now begins another one
+    staging_.reset();  // the next chunk starts a new snapshot
     done(Received{.last = last, .configuration = received_->configuration()});
   });
 }
 
 void SimSnapshots::install(raft::LogId last, std::function<void()> done) {
   if (!received_ || received_->applied() != last) {
-    violated("a snapshot of {} is to be installed, which is not there", last);
+    violated("a snapshot of {} is installed without having been received", last);
   }
   host_.later(work_time(), [this, done = std::move(done)] {
     host_.install(*std::exchange(received_, std::nullopt));

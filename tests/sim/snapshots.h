@@ -1,6 +1,6 @@
-// The snapshots of a simulated member: its flushed state as bytes, taken, sent, received and
-// installed at the pace of virtual time. What was received and not installed is gone with the
-// process; installing is one atomic step, as replacing a file is.
+// A simulated member's snapshots: its flushed state as bytes, created, sent, received and installed
+// in virtual time. A crash loses a received snapshot that is not installed yet. Installing is
+// atomic, like replacing a file.
 #pragma once
 
 #include <functional>
@@ -18,10 +18,10 @@ class SimSnapshots final : public raft::SnapshotStore {
  public:
   struct Host {
     std::uint8_t number;
-    // Runs it after that time, in order, unless the process has ended by then.
+    // Runs the function after that delay, in order, unless the process has exited by then.
     std::function<void(Duration, std::function<void()>)> later;
     std::function<const State&()> flushed;
-    // On the disk, and in memory, is that state from now on.
+    // Replaces the state, on disk and in memory.
     std::function<void(State)> install;
   };
 

@@ -1,5 +1,5 @@
-// What everybody in a simulation shares: virtual time and what is going to happen, the swarm, the
-// dice of each concern, and what is written down about the run. Owned by the World.
+// State shared by all parts of a simulation: virtual time, the event queue, the swarm, one random
+// generator per concern, and the trace. Owned by the World.
 #pragma once
 
 #include <stdexcept>
@@ -19,7 +19,7 @@ namespace coord::sim {
 inline constexpr ClusterId kCluster{77};
 inline constexpr std::size_t kMembersMax = 10;  // ids are below this
 
-// Something that must hold does not.
+// A broken invariant.
 class Violation : public std::runtime_error {
  public:
   using std::runtime_error::runtime_error;
@@ -33,15 +33,15 @@ struct Stage {
   Stage(const Plan& plan_, std::size_t trace_lines)
       : plan(plan_), swarm(draw_swarm(plan_)), trace(trace_lines) {
     Prng prng(plan.seed ^ 0x5eed);
-    for (Prng* dice : {&network_dice, &disk_dice, &clock_dice, &client_dice, &nemesis_dice}) {
-      *dice = prng.split();
+    for (Prng* rng : {&network_rng, &disk_rng, &clock_rng, &client_rng, &nemesis_rng}) {
+      *rng = prng.split();
     }
   }
 
   void after(Duration delay, Action action) { schedule.add(now + delay, action); }
-  // How long something takes that takes about `mean`.
-  Duration about(Prng& dice, Duration mean) const {
-    return swarm.lockstep ? mean : exponential(dice, mean);
+  // A random duration with that mean; exactly the mean in lockstep runs.
+  Duration about(Prng& rng, Duration mean) const {
+    return swarm.lockstep ? mean : exponential(rng, mean);
   }
   void reached(Situation situation) { coverage.reached(situation); }
   template <class... Args>
@@ -54,14 +54,14 @@ struct Stage {
   Swarm swarm;
   Schedule schedule;
   Instant now{};
-  // From then on nothing goes wrong any more.
+  // No more faults are injected once this is set.
   bool healed = false;
 
-  Prng network_dice{0};
-  Prng disk_dice{0};
-  Prng clock_dice{0};
-  Prng client_dice{0};
-  Prng nemesis_dice{0};
+  Prng network_rng{0};
+  Prng disk_rng{0};
+  Prng clock_rng{0};
+  Prng client_rng{0};
+  Prng nemesis_rng{0};
 
   Trace trace;
   Coverage coverage;
@@ -69,7 +69,7 @@ struct Stage {
   std::uint32_t troubles = 0;
   std::uint32_t operations = 0;
   std::uint64_t events = 0;    // stepped into cores
-  std::uint64_t messages = 0;  // that left members
+  std::uint64_t messages = 0;  // sent by members
 };
 
 }  // namespace coord::sim

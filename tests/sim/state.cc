@@ -67,7 +67,7 @@ State::Applied State::execute(const Command& command) {
   if (sessions_.size() <= command.session) sessions_.resize(command.session + 1);
   Session& session = sessions_[command.session];
   if (command.sequence <= session.sequence) {
-    // The answer of the newest command is kept; an older one's client has given up on it.
+    // Only the newest command's answer is kept; the client has given up on older ones.
     return {.answer = command.sequence == session.sequence ? session.answer : Answer{},
             .executed = false};
   }

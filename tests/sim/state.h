@@ -1,6 +1,6 @@
-// The replicated state of a simulation: objects, and sessions whose numbered commands take effect
-// once and get the same answer however often they are tried. Small, and equal to another one if and
-// only if its digest is. Deterministic: what is in an entry is all that decides.
+// The simulation's replicated state: objects, and sessions that deduplicate retried commands. It is
+// small, deterministic (only the entries decide), and equal to another state if and only if the
+// digests are equal.
 #pragma once
 
 #include <algorithm>
@@ -17,7 +17,7 @@ namespace coord::sim {
 
 struct Command {
   std::uint32_t key = 0;
-  std::uint32_t session = 0;   // zero: nobody's
+  std::uint32_t session = 0;   // zero: no session
   std::uint32_t sequence = 0;  // within the session, from 1
   Request request = {};
   // The proposing member's wall clock. It may jump; the state keeps the largest.
@@ -27,7 +27,7 @@ struct Command {
 Bytes encode(const Command& command, std::size_t bytes = 0);
 Command decode_command(std::span<const std::byte> bytes);
 
-// A change of an object, as watchers are told.
+// A change of an object, as a watcher receives it.
 struct Change {
   std::uint64_t revision = 0;
   std::uint32_t key = 0;
@@ -38,34 +38,34 @@ struct Change {
 
 class State {
  public:
-  // What stands before the first entry.
+  // The state before the first entry.
   State(raft::LogId base, raft::Configuration configuration)
       : applied_(base), configuration_(std::move(configuration)) {}
 
   struct Applied {
     Answer answer;
-    bool executed = false;  // else it was a repetition, or no command
+    bool executed = false;  // false for a duplicate, or an entry that is not a command
   };
   Applied apply(const raft::Entry& entry);
 
-  // A snapshot; what is read back is equal.
+  // Serialization for snapshots.
   Bytes to_bytes() const;
   static State from_bytes(std::span<const std::byte> bytes);
 
   raft::LogId applied() const { return applied_; }
   const raft::Configuration& configuration() const { return configuration_; }
-  // Was a member, and is none any more.
+  // Whether `id` was a member and has been removed.
   bool is_removed(MemberId id) const {
     return std::find(removed_.begin(), removed_.end(), id) != removed_.end();
   }
-  // Over everything that was ever applied, and what came of it.
+  // Covers every applied entry and its result.
   std::uint64_t digest() const { return digest_; }
   Object object(std::uint32_t key) const {
     return key < objects_.size() ? objects_[key] : Object{};
   }
   // The number of changes so far; each has its own revision.
   std::uint64_t revision() const { return revision_; }
-  // Nothing, if it has passed or has not come.
+  // nullopt if that revision is no longer kept or does not exist yet.
   std::optional<Change> change(std::uint64_t revision) const;
 
  private:

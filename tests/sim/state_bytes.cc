@@ -1,4 +1,4 @@
-// A state as the bytes of a snapshot, and back.
+// Serialization of a State, for snapshots.
 #include <cstring>
 
 #include "raft/base/check.h"
@@ -62,7 +62,7 @@ Bytes State::to_bytes() const {
        {applied_.term.value(), applied_.index.value(), digest_, stamp_, revision_}) {
     out.put(word);
   }
-  // A member that has heard of none yet has none.
+  // A joining member has no configuration yet.
   out.put(configuration_ == raft::Configuration{} ? Bytes() : raft::encode(configuration_));
   out.put(removed_.size());
   for (const MemberId id : removed_) out.put(id.value());

@@ -11,7 +11,7 @@ namespace coord::sim {
 namespace {
 
 raft::Configuration draw_configuration(Prng& prng) {
-  // Three and five are what people run; the others are where the arithmetic has its corners.
+  // Three and five are the usual sizes; the others are edge cases of quorum arithmetic.
   constexpr std::uint64_t kVoters[] = {1, 2, 3, 3, 3, 3, 3, 4, 5, 5, 5, 6, 7};
   const std::uint64_t voters = kVoters[prng.below(std::size(kVoters))];
   const bool joint = voters > 1 && prng.chance(1, 6);
@@ -29,7 +29,7 @@ raft::Configuration draw_configuration(Prng& prng) {
 }
 
 raft::LogId draw_base(Prng& prng) {
-  // Near edges where arithmetic that is too narrow shows; the last is the core's own.
+  // Near the limits of narrower number types; the last is the core's own limit.
   constexpr std::uint64_t kEdges[] = {1ull << 31, 1ull << 32, 1ull << 53, (1ull << 62) - 100'000};
   if (!prng.chance(1, 6)) return {};
   const auto near_edge = [&] { return kEdges[prng.below(std::size(kEdges))] - prng.below(1000); };
@@ -85,7 +85,7 @@ void draw_processes(Prng& prng, Swarm& swarm) {
 
 void draw_core(Prng& prng, Swarm& swarm) {
   if (prng.chance(1, 2)) {
-    // Timeouts that the network is hardly good enough for: elections are what there is to see.
+    // Timeouts that are barely long enough for the network, to provoke elections.
     swarm.core.heartbeat_interval = between(prng, milliseconds(20), milliseconds(50));
     swarm.core.election_timeout_min = swarm.core.heartbeat_interval * prng.between(3, 12);
     swarm.core.election_timeout_max =
@@ -98,12 +98,12 @@ void draw_core(Prng& prng, Swarm& swarm) {
   }
   swarm.core.cached_log_bytes_max = prng.chance(1, 2) ? prng.between(0, 4000) : 64 * limits::kMiB;
   if (prng.chance(1, 4)) swarm.core.uncommitted_bytes_max = prng.between(100, 5000);
-  // What a leader takes has to be little enough for its followers to get it in the end.
+  // Keep the leader's backlog small enough for followers to catch up in time.
   swarm.core.uncommitted_bytes_max =
       std::min(swarm.core.uncommitted_bytes_max, 100 * swarm.core.inflight_bytes_max);
   swarm.core.seed = prng.next();
   swarm.core.first_term_step_max = swarm.core.seed % 2 == 0 ? 1 : 16;
-  // From numbers of its own, so that what is drawn after it stays as it was.
+  // A separate generator, so that these draws do not shift the later ones.
   Prng own(swarm.core.seed);
   if (own.chance(1, 4)) swarm.core.unapplied_bytes_max = own.between(1, 5000);
   swarm.flush_holds_up = own.chance(1, 4);
@@ -112,7 +112,7 @@ void draw_core(Prng& prng, Swarm& swarm) {
 void draw_clients(Prng& prng, Swarm& swarm) {
   swarm.clients = prng.between(1, 6);
   swarm.think_mean = between(prng, milliseconds(5), milliseconds(150));
-  swarm.patience = between(prng, milliseconds(50), seconds(2));
+  swarm.client_timeout = between(prng, milliseconds(50), seconds(2));
   swarm.tries_max = prng.between(1, 8);
   swarm.keys = prng.between(1, 3);
   swarm.watchers = prng.below(3);
@@ -122,10 +122,10 @@ void draw_clients(Prng& prng, Swarm& swarm) {
   swarm.probe_every = between(prng, milliseconds(5), milliseconds(150));
 }
 
-// A lease that ends late is met only if another leader comes as early as it may, while clients
-// still read from the old one, which has not noticed.
+// A lease that expires too late only shows if a new leader is elected as early as possible, while
+// clients still read from the old one.
 void draw_tight_lease(Prng& prng, Swarm& swarm) {
-  swarm.clock_drift = 47;  // as much as is assumed
+  swarm.clock_drift = 47;  // the most that the core assumes
   swarm.extreme_clocks = true;
   swarm.core.heartbeat_interval = swarm.core.election_timeout_min / 3;
   swarm.core.election_timeout_max = swarm.core.election_timeout_min + milliseconds(5);
@@ -138,7 +138,7 @@ void draw_tight_lease(Prng& prng, Swarm& swarm) {
 void draw_operator(Prng& prng, Swarm& swarm) {
   if (prng.chance(1, 4)) swarm.transfer_every = between(prng, milliseconds(200), seconds(4));
   if (prng.chance(2, 3)) {
-    // So little that whoever is away for a moment needs a snapshot.
+    // So little that a short absence requires a snapshot.
     swarm.log_bytes_kept = prng.between(1, prng.chance(2, 3) ? 1000 : 20'000);
     swarm.uneven_flushes = prng.chance(2, 3);
     swarm.log_entries_kept = std::min<std::uint64_t>(swarm.log_entries_kept, 10);
@@ -153,14 +153,15 @@ void draw_operator(Prng& prng, Swarm& swarm) {
   if (prng.chance(1, 2)) swarm.unseated_leaders = prng.between(100, 700);
   const bool changes = prng.chance(2, 5);
   const Duration every = between(prng, milliseconds(100), seconds(3));
-  // Damage spares what a quorum needs, which is no fixed set of members then; and whoever joins
-  // begins with nothing, not behind a base.
+  // Not with damage, which needs a fixed minority of members; and not with a base, because a
+  // joining member starts with an empty log.
   if (changes && swarm.damage_every == Duration(0) && swarm.base.index.is_zero()) {
     swarm.change_every = every;
   }
   if (prng.chance(1, 5)) {
     swarm.core.lease_reads = true;
-    // Two clocks that are off in opposite directions by that much keep to the assumption.
+    // Two clocks that drift this much in opposite directions are still within the core's
+    // assumption.
     swarm.clock_drift = std::min<std::uint64_t>(swarm.clock_drift, 40);
     if (prng.chance(1, 2)) draw_tight_lease(prng, swarm);
   }
@@ -173,7 +174,7 @@ Swarm draw_swarm(std::uint64_t seed) {
   Swarm swarm;
   swarm.configuration = draw_configuration(prng);
   swarm.base = draw_base(prng);
-  // One generator for each concern, so that a change to one does not shift the dice of the others.
+  // One generator per concern, so that a change to one does not shift the draws of the others.
   Prng network = prng.split();
   Prng disk = prng.split();
   Prng processes = prng.split();
@@ -295,7 +296,7 @@ void remove(Swarm& swarm, Fault fault) {
   }
 }
 
-bool meets(const Swarm& swarm, Fault fault) {
+bool has_fault(const Swarm& swarm, Fault fault) {
   Swarm without = swarm;
   remove(without, fault);
   return describe(without) != describe(swarm);
@@ -320,7 +321,7 @@ std::string describe(const Swarm& swarm) {
     return value == 0 ? "" : fmt::format(", {} {}", what, value);
   };
   std::string text = fmt::format(
-      "{}; log behind {}; heartbeat {:.0f} ms, election {:.0f} to {:.0f} ms",
+      "{}; log after {}; heartbeat {:.0f} ms, election {:.0f} to {:.0f} ms",
       raft::describe(swarm.configuration), swarm.base, ms(swarm.core.heartbeat_interval),
       ms(swarm.core.election_timeout_min), ms(swarm.core.election_timeout_max));
   text += fmt::format("\n  network: delay {:.2f} ms{}", ms(swarm.delay_mean),
@@ -338,14 +339,14 @@ std::string describe(const Swarm& swarm) {
   text += rate("slow", swarm.slow_syncs) + rate("failing", swarm.failed_syncs) +
           every("full", swarm.full_disk_every) + every("damage", swarm.damage_every);
   text += "\n  processes: ";
-  text += swarm.closes_connections ? "seen to end" : "end silently";
+  text += swarm.closes_connections ? "close connections on exit" : "exit silently";
   text += every("crash", swarm.crash_every) + rate("crash in writes", swarm.crash_in_write) +
           every("pause", swarm.pause_every) + rate("drift", swarm.clock_drift) +
           (swarm.extreme_clocks ? ", extreme clocks" : "") +
           every("wall clock jumps", swarm.wall_jump_every);
   text += every("change", swarm.change_every) + every("transfer", swarm.transfer_every);
   if (swarm.log_bytes_kept != limits::kLogBytesKept) {
-    text += fmt::format(", {} bytes of log kept, snapshots of {:.0f} ms in pieces of {}",
+    text += fmt::format(", {} bytes of log kept, snapshots of {:.0f} ms in chunks of {}",
                         swarm.log_bytes_kept, ms(swarm.snapshot_mean), swarm.snapshots.chunk_bytes);
     text += rate("leaders unseated", swarm.unseated_leaders);
   }
@@ -356,9 +357,9 @@ std::string describe(const Swarm& swarm) {
       swarm.core.append_bytes_max, swarm.core.inflight_appends_max, swarm.core.cached_log_bytes_max,
       swarm.core.uncommitted_bytes_max, swarm.core.unapplied_bytes_max);
   text += fmt::format(
-      "\n  clients: {} think {:.0f} ms, patience {:.0f} ms, {} tries; {} keys; {} watchers; "
+      "\n  clients: {} think {:.0f} ms, timeout {:.0f} ms, {} tries; {} keys; {} watchers; "
       "{} commands every {:.0f} ms; a read every {:.0f} ms",
-      swarm.clients, ms(swarm.think_mean), ms(swarm.patience), swarm.tries_max, swarm.keys,
+      swarm.clients, ms(swarm.think_mean), ms(swarm.client_timeout), swarm.tries_max, swarm.keys,
       swarm.watchers, swarm.load_at_once, ms(swarm.load_every), ms(swarm.probe_every));
   return text;
 }

@@ -1,6 +1,6 @@
-// The dice of one run: how large the cluster is, how it is set up, and which faults it meets. All
-// drawn from the seed, so that runs differ in kind and not only in order: most meet few faults,
-// some meet all.
+// The parameters of one run (swarm testing): cluster size, options and faults. All are drawn from
+// the seed, so runs differ in kind and not only in event order: most have few kinds of faults, some
+// have all.
 #pragma once
 
 #include <string>
@@ -11,7 +11,7 @@
 
 namespace coord::sim {
 
-// Kinds of faults that a run can be told to do without, to find out which of them matter.
+// Kinds of faults that a plan can disable, to find out which ones a failure needs.
 enum class Fault : std::uint8_t {
   kLoss,
   kDuplicates,
@@ -37,11 +37,12 @@ std::string_view to_string(Fault fault);
 struct Swarm {
   raft::Configuration configuration;
   raft::CoreOptions core;
-  // Every log begins behind this entry, as if it had been cut there: numbers of any size.
+  // Every log starts after this entry, as if it had been cut there. Exercises large terms and
+  // indexes.
   raft::LogId base{};
 
-  // Delays and disks are as regular as clockwork: members that begin together go on together, and
-  // only what they draw themselves tells them apart.
+  // Network and disk delays are constant: members that start together stay in step, and only their
+  // own random timeouts break the symmetry.
   bool lockstep = false;
 
   // Network. Rates are in 1/1000.
@@ -49,14 +50,14 @@ struct Swarm {
   bool ordered = true;  // messages between two members keep their order, as over one connection
   std::uint64_t loss = 0;
   std::uint64_t duplicate = 0;
-  std::uint64_t replay = 0;         // of messages long gone by, also across restarts
+  std::uint64_t replay = 0;         // of old messages, also across restarts
   bool reports_loss = false;        // the sender gets PeerUnreachable
-  std::uint64_t link_capacity = 0;  // messages under way on a link; zero: any number
+  std::uint64_t link_capacity = 0;  // messages in flight on a link; zero: unlimited
   Duration partition_every{0};      // zero: never
   Duration partition_max = seconds(3);
   Duration clog_every{0};
   Duration clog_max = seconds(5);
-  Duration reset_every{0};  // a connection breaks and loses the tail of what was under way
+  Duration reset_every{0};  // a connection breaks and drops the tail of its messages in flight
   Duration break_every{0};  // a leader's connections are closed while it lives
 
   // Disks.
@@ -70,7 +71,7 @@ struct Swarm {
   std::uint64_t log_bytes_kept = limits::kLogBytesKept;
   raft::SnapshotSendOptions snapshots;
   std::uint64_t unseated_leaders = 0;  // in 1/1000 of the snapshots that have arrived
-  Duration snapshot_mean{0};  // to make one, to verify and to install one, beside what syncs take
+  Duration snapshot_mean{0};           // to create, verify or install one, in addition to syncs
   std::size_t segment_bytes = 16 * limits::kKiB;
   Duration full_disk_every{0};
   Duration damage_every{0};
@@ -83,8 +84,8 @@ struct Swarm {
   Duration pause_every{0};
   Duration pause_max = seconds(2);
   std::uint64_t clock_drift = 0;  // in 1/1000, either way
-  bool extreme_clocks = false;    // each is off by as much as that
-  Duration wall_jump_every{0};    // of the wall clock, which consensus must not care for
+  bool extreme_clocks = false;    // each clock drifts by the maximum
+  Duration wall_jump_every{0};    // consensus must not depend on the wall clock
   Duration turn_max{0};           // outputs are taken this much later than events are stepped
 
   // An operator.
@@ -93,22 +94,22 @@ struct Swarm {
 
   // Clients.
   std::uint64_t clients = 4;
-  Duration think_mean = milliseconds(20);  // between a client's operations
-  Duration patience = milliseconds(500);   // before a client tries elsewhere
-  std::uint64_t tries_max = 4;             // of one operation
+  Duration think_mean = milliseconds(20);       // between a client's operations
+  Duration client_timeout = milliseconds(500);  // before a client retries elsewhere
+  std::uint64_t tries_max = 4;                  // of one operation
   std::uint64_t keys = 2;
   std::uint64_t watchers = 1;
-  Duration load_every = milliseconds(20);  // bursts of commands nobody waits for
+  Duration load_every = milliseconds(20);  // bursts of fire-and-forget commands
   std::uint64_t load_at_once = 1;
   std::size_t load_bytes_max = 64;
-  Duration probe_every = milliseconds(20);  // reads on any member, as often as not a follower
+  Duration probe_every = milliseconds(20);  // reads on a random member
 };
 
 Swarm draw_swarm(std::uint64_t seed);
-// Takes that kind of fault out.
+// Disables that kind of fault.
 void remove(Swarm& swarm, Fault fault);
-bool meets(const Swarm& swarm, Fault fault);
-// As small a cluster as that: the first members only.
+bool has_fault(const Swarm& swarm, Fault fault);
+// Keeps only the first `members` members.
 void shrink_cluster(Swarm& swarm, std::uint64_t members);
 std::string describe(const Swarm& swarm);
 

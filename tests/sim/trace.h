@@ -1,5 +1,4 @@
-// What happened in a run: a hash over all of it, and in words the newest part, if somebody wants to
-// read it.
+// The record of a run: a hash of all events and, optionally, the newest ones as text.
 #pragma once
 
 #include <deque>
@@ -11,7 +10,7 @@ namespace coord::sim {
 
 class Trace {
  public:
-  // `lines_max` zero: no words.
+  // With `lines_max` zero, no text is kept.
   explicit Trace(std::size_t lines_max) : lines_max_(lines_max) {}
 
   bool has_words() const { return lines_max_ > 0; }

@@ -1,5 +1,5 @@
-// Messages under way, as the bytes that the real codec makes of them: what a member sends is
-// encoded once, and decoded, through the door for strangers, each time that a copy of it arrives.
+// Messages in flight, encoded by the real codec. A message is encoded once, and each copy that
+// arrives is decoded and validated as untrusted input.
 #pragma once
 
 #include <cstdint>
@@ -33,7 +33,7 @@ class Wire {
 
   std::vector<Slot> parcels_;
   std::vector<Parcel> free_;
-  std::vector<std::uint64_t> scratch_;  // zeroes between uses, as a builder demands
+  std::vector<std::uint64_t> scratch_;  // zeroed between uses, as MallocMessageBuilder requires
 };
 
 }  // namespace coord::sim

@@ -15,7 +15,7 @@ World::World(const Plan& plan, std::size_t trace_lines)
   for (std::size_t i = 1; i <= count; ++i) {
     members_.push_back(std::make_unique<Member>(stage_, checker_, *this, MemberId(i)));
   }
-  for (const MemberId id : draw_atlas(stage_.nemesis_dice, stage_.swarm.configuration)) {
+  for (const MemberId id : draw_damageable(stage_.nemesis_rng, stage_.swarm.configuration)) {
     at(id.value()).may_be_damaged = true;
   }
   stage_.tell("{}", describe(stage_.swarm));
@@ -35,7 +35,7 @@ void World::run() {
     process_one();
   }
   stop_faults();
-  const std::vector<MemberId> core = draw_core();
+  const std::vector<MemberId> core = draw_minimal_quorum();
   if (checker_.is_settled() && core.size() < checker_.configuration().members().size()) {
     freeze_others(core);
     wake(core);
@@ -43,7 +43,7 @@ void World::run() {
     expect_quiet(members_.size());
     stage_.reached(Situation::kCoreHealedAlone);
   }
-  network_.become_perfect();
+  network_.stop_faults();
   std::vector<MemberId> all;
   for (const auto& member : members_) {
     if (member->started() && !member->halted()) all.push_back(member->id());
@@ -52,8 +52,8 @@ void World::run() {
   wake(all);
   expect_progress(all);
   expect_quiet(members_.size());
-  expect_calm_beside_the_deaf();
-  clients_.judge_history();
+  expect_stable_with_deaf_member();
+  clients_.check_history();
   if (stage_.swarm.core.lease_reads) stage_.reached(Situation::kLeaseRead);
 }
 
@@ -125,8 +125,8 @@ void World::on_applied(Member& member, raft::LogId id, const Answer& answer) {
   clients_.applied(member, id, answer);
 }
 
-void World::on_passed_over(Member& member, Index through) {
-  clients_.passed_over(member, through);
+void World::on_skipped_by_snapshot(Member& member, Index through) {
+  clients_.skipped_by_snapshot(member, through);
 }
 
 void World::on_leads(Member& member, Term term) {
@@ -141,7 +141,7 @@ void World::on_leads(Member& member, Term term) {
 }
 
 void World::on_refused(MemberId removed) {
-  at(removed.value()).hear_of_removal();
+  at(removed.value()).notify_removed();
 }
 
 void World::on_stopped(Member& member) {

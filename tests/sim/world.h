@@ -19,8 +19,8 @@ class World final : public Member::Observer {
   World(const Plan& plan, std::size_t trace_lines);
   ~World();
 
-  // Faults for as long as the plan says, then healing, then progress, then judgement. Throws a
-  // Violation.
+  // Injects faults for the plan's duration, heals, requires progress, and checks the history.
+  // Throws a Violation.
   void run();
 
   const Stage& stage() const { return stage_; }
@@ -45,31 +45,31 @@ class World final : public Member::Observer {
 
   void on_send(Member& member, std::vector<raft::Message> messages) override;
   void on_applied(Member& member, raft::LogId id, const Answer& answer) override;
-  void on_passed_over(Member& member, Index through) override;
+  void on_skipped_by_snapshot(Member& member, Index through) override;
   void on_leads(Member& member, Term term) override;
   void on_refused(MemberId removed) override;
   void on_stopped(Member& member) override;
 
-  // --- liveness.cc: what a healed cluster owes ---
+  // --- liveness.cc: what a healed cluster must do ---
   void stop_faults();
   raft::Configuration configuration_of(MemberId id) const;
-  // These are enough to decide, as things stand.
-  bool decides(const std::vector<MemberId>& members) const;
-  std::vector<MemberId> draw_core();
-  void freeze_others(const std::vector<MemberId>& core);
+  // Whether these members currently form a quorum.
+  bool is_quorum(const std::vector<MemberId>& members) const;
+  std::vector<MemberId> draw_minimal_quorum();
+  void freeze_others(const std::vector<MemberId>& quorum);
   void wake(const std::vector<MemberId>& ids);
-  void expect_progress(std::vector<MemberId> core);
+  void expect_progress(std::vector<MemberId> quorum);
   void expect_quiet(std::size_t members);
   void expect_learners_caught_up(const Member& leader);
-  // Their processes end, so that all of them begin at the same moment.
+  // Kills their processes, so that all of them start at the same time.
   void restart_together(const std::vector<MemberId>& ids);
-  // One member hears nobody and is heard by all. Should it lead, it has to notice; if not, it must
-  // not unseat whoever does.
-  void expect_calm_beside_the_deaf();
-  Duration patience() const;
-  // Entries, and bytes of snapshots that are not whole yet.
+  // One member can send but not receive. If it is the leader, it must step down; otherwise it must
+  // not disrupt the leader.
+  void expect_stable_with_deaf_member();
+  Duration progress_timeout() const;
+  // Durable entries plus bytes of partly received snapshots: a measure of progress.
   std::uint64_t stored_by(const std::vector<MemberId>& ids);
-  // What the others lack of the newest log, in entries, all together.
+  // The total number of entries by which these members lag behind the longest log.
   std::uint64_t lacking(const std::vector<MemberId>& ids);
 
   Member& at(std::uint64_t number) { return *members_[number - 1]; }

@@ -1,9 +1,8 @@
 # The simulators: their libraries, the coord-sim tool, and tests over a range of seeds.
 coord_library(sim_core
-  SOURCES checker.cc clients.cc clients_others.cc confirmations.cc coverage.cc damage.cc jobs.cc
-          linearizability.cc liveness.cc log.cc member.cc member_surroundings.cc nemesis.cc
-          nemesis_operator.cc network.cc plan.cc run.cc schedule.cc shrink.cc snapshots.cc state.cc
-          state_bytes.cc swarm.cc wire.cc world.cc
+  SOURCES checker.cc clients.cc confirmations.cc coverage.cc damage.cc linearizability.cc liveness.cc
+          log.cc member.cc member_interfaces.cc nemesis.cc network.cc plan.cc run.cc snapshots.cc
+          state.cc swarm.cc world.cc
   DEPS raft_node raft_transport fault_file_system)
 
 coord_library(sim_cluster

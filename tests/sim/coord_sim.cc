@@ -19,8 +19,7 @@
 
 #include "tests/sim/cluster/run.h"
 #include "tests/sim/cluster/swarm.h"
-#include "tests/sim/jobs.h"
-#include "tests/sim/shrink.h"
+#include "tests/sim/run.h"
 
 namespace {
 

@@ -6,7 +6,7 @@
 #include <set>
 
 #include "raft/core/describe.h"
-#include "tests/sim/dice.h"
+#include "tests/sim/stage.h"
 #include "tests/sim/world.h"
 
 namespace coord::sim {

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "tests/sim/dice.h"
+#include "tests/sim/stage.h"
 
 namespace coord::sim {
 

@@ -9,7 +9,7 @@
 #include "raft/node/durable_log.h"
 #include "raft/storage/format.h"
 #include "raft/storage/recovery.h"
-#include "tests/sim/dice.h"
+#include "tests/sim/stage.h"
 
 namespace coord::sim {
 

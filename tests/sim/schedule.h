@@ -1,6 +1,7 @@
 // The simulation's event queue, ordered by time, and at equal times by order of scheduling.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <utility>
 #include <variant>
@@ -119,5 +120,17 @@ class Schedule {
   std::vector<Slot> heap_;
   std::uint64_t next_number_ = 0;
 };
+
+inline void Schedule::add(Instant at, Action action) {
+  heap_.push_back({at, next_number_++, action});
+  std::push_heap(heap_.begin(), heap_.end(), later);
+}
+
+inline std::pair<Instant, Action> Schedule::pop() {
+  std::pop_heap(heap_.begin(), heap_.end(), later);
+  const Slot slot = heap_.back();
+  heap_.pop_back();
+  return {slot.at, slot.action};
+}
 
 }  // namespace coord::sim

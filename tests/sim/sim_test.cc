@@ -2,8 +2,7 @@
 
 #include <fstream>
 
-#include "tests/sim/jobs.h"
-#include "tests/sim/shrink.h"
+#include "tests/sim/run.h"
 
 namespace coord::sim {
 namespace {

@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "raft/base/hash.h"
-#include "tests/sim/dice.h"
+#include "tests/sim/stage.h"
 
 namespace coord::sim {
 

@@ -2,19 +2,76 @@
 // generator per concern, and the trace. Owned by the World.
 #pragma once
 
+#include <algorithm>
+#include <deque>
 #include <stdexcept>
 #include <string>
 #include <utility>
 
 #include "raft/base/prng.h"
+#include "raft/base/types.h"
 #include "tests/sim/coverage.h"
-#include "tests/sim/dice.h"
 #include "tests/sim/plan.h"
 #include "tests/sim/schedule.h"
 #include "tests/sim/swarm.h"
-#include "tests/sim/trace.h"
 
 namespace coord::sim {
+
+// Random durations, from integer arithmetic only, so they are the same on every machine and build.
+
+// In [low, high].
+inline Duration between(Prng& prng, Duration low, Duration high) {
+  return Duration(static_cast<Duration::rep>(prng.between(
+      static_cast<std::uint64_t>(low.count()), static_cast<std::uint64_t>(high.count()))));
+}
+// In [0, bound]; zero if the bound is not positive.
+inline Duration up_to(Prng& prng, Duration bound) {
+  return between(prng, Duration(0), std::max(bound, Duration(0)));
+}
+
+// Approximately exponential: a geometric distribution with 16 steps per mean.
+inline Duration exponential(Prng& prng, Duration mean) {
+  const auto step = std::max<Duration::rep>(1, mean.count() / 16);
+  Duration::rep steps = 0;
+  while (steps < 16 * 12) {
+    // Four 16-bit trials per random number; each stops the count with probability 1/17.
+    std::uint64_t bits = prng.next();
+    bool ended = false;
+    for (int i = 0; i < 4 && !ended; ++i, bits >>= 16) {
+      ended = (bits & 0xffff) < 65536 / 17;
+      if (!ended) ++steps;
+    }
+    if (ended) break;
+  }
+  return Duration(steps * step +
+                  static_cast<Duration::rep>(prng.below(static_cast<std::uint64_t>(step) + 1)));
+}
+
+// The record of a run: a hash of all events and, optionally, the newest ones as text.
+class Trace {
+ public:
+  // With `lines_max` zero, no text is kept.
+  explicit Trace(std::size_t lines_max) : lines_max_(lines_max) {}
+
+  bool has_words() const { return lines_max_ > 0; }
+  void add(Instant now, const std::string& line) {
+    if (lines_.size() == lines_max_) lines_.pop_front();
+    lines_.push_back(fmt::format(
+        "{:12.6f}  {}", std::chrono::duration<double>(now.time_since_epoch()).count(), line));
+  }
+  const std::deque<std::string>& lines() const { return lines_; }
+
+  void mix(std::uint64_t value) {
+    hash_ = (hash_ ^ value) * 0x9e3779b97f4a7c15u;
+    hash_ ^= hash_ >> 29;
+  }
+  std::uint64_t hash() const { return hash_; }
+
+ private:
+  const std::size_t lines_max_;
+  std::deque<std::string> lines_;
+  std::uint64_t hash_ = 0;
+};
 
 inline constexpr ClusterId kCluster{77};
 inline constexpr std::size_t kMembersMax = 10;  // ids are below this

@@ -4,7 +4,7 @@
 
 #include "raft/base/prng.h"
 #include "raft/core/describe.h"
-#include "tests/sim/dice.h"
+#include "tests/sim/stage.h"
 
 namespace coord::sim {
 

@@ -10,7 +10,6 @@
 #include "tests/sim/nemesis.h"
 #include "tests/sim/network.h"
 #include "tests/sim/stage.h"
-#include "tests/sim/wire.h"
 
 namespace coord::sim {
 

@@ -1,21 +1,16 @@
-# The headers of libcoord alone make no program.
-get_target_property(coord_type coord TYPE)
-if(NOT coord_type STREQUAL "INTERFACE_LIBRARY")
-  add_executable(jepsen-client client/main.cc client/history.cc client/hold_workloads.cc
-                               client/key_workloads.cc client/worker.cc)
-  target_link_libraries(jepsen-client PRIVATE coord)
-endif()
+add_executable(jepsen-client client/main.cc client/history.cc client/worker.cc client/workloads.cc)
+target_link_libraries(jepsen-client PRIVATE coord)
 
-add_test(NAME Judges_AcceptWhatMayHappen_AndObjectToTheRest
+add_test(NAME Judges_AcceptValidHistories_AndRejectViolations
          COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/tests/judges_test.py)
-set_tests_properties(Judges_AcceptWhatMayHappen_AndObjectToTheRest PROPERTIES LABELS unit)
+set_tests_properties(Judges_AcceptValidHistories_AndRejectViolations PROPERTIES LABELS unit)
 
 add_test(NAME Jepsen_PythonFiles_HaveNoFindings
          COMMAND sh -c "mypy --cache-dir=/dev/null --scripts-are-modules run && flake8 . run"
          WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
 set_tests_properties(Jepsen_PythonFiles_HaveNoFindings PROPERTIES LABELS lint)
 
-# One run, so that the way from the built programs to the verdict stays open.
+# One short run, to keep the whole harness working.
 add_test(NAME Jepsen_KilledAndPartitionedCluster_KeepsItsPromises
          COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/run --time 25s --nemesis kill,partition
                  --bin $<TARGET_FILE_DIR:coordd> --output ${CMAKE_BINARY_DIR}/jepsen/ctest)

@@ -23,7 +23,7 @@ def have_loop_devices() -> bool:
 
 
 def missing(loop_devices: bool, old_binaries: Path | None) -> dict[str, str]:
-    """By nemesis: why it is left out."""
+    """Maps each unavailable nemesis to the reason."""
     reasons: dict[str, str] = {}
     if not loop_devices:
         reasons.update(dict.fromkeys(["power", "slow"], "needs root, loop devices and mkfs.ext4"))

@@ -33,7 +33,7 @@ def night(nemeses: list[str]) -> Runs:
 
 
 def run(runs: Runs, left_out: dict[str, str], seconds: int, output: Path, arguments: list[str]) -> int:
-    """Each run is a process of its own, with a world of its own. Returns the exit code."""
+    """Runs each in its own process and sandbox. Returns the exit code."""
     signal.signal(signal.SIGTERM, interrupt)
     done = 0
     failed: list[Path] = []

@@ -11,8 +11,8 @@ from judges.history import Finding, Operation
 from trial import Result
 
 WIDTH, ROW = 1300, 18
-LEFT = 80  # of the drawing, beside the names of clients
-WORDS = 560  # of the drawing, beside operations in words
+LEFT = 80  # left margin of a drawing, for the names of clients
+WORDS = 560  # left margin of a drawing, for the descriptions of operations
 SHOWN = 10  # findings with a drawing; the rest is listed
 PAGE = """<!doctype html>
 <html lang="en"><meta charset="utf-8"><title>{title}</title>
@@ -21,23 +21,23 @@ body {{ font: 14px/1.5 sans-serif; margin: 2em auto; max-width: {width}px; color
 svg {{ display: block; margin: 1em 0; font: 11px monospace; white-space: pre }}
 .bad {{ color: #b00020 }} .good {{ color: #00682f }}
 .ok {{ fill: #7fb98f }} .notApplied {{ fill: #c9c9c9 }} .unknown, .applied {{ fill: #e8a33d }}
-.harm {{ fill: #b0002022 }} .involved {{ stroke: #b00020; stroke-width: 2 }}
+.fault {{ fill: #b0002022 }} .involved {{ stroke: #b00020; stroke-width: 2 }}
 </style>
 <h1>{title}</h1>
 {body}
 </html>
 """
 LEGEND = ('<p>Green: done. Grey: not applied. Orange: outcome unknown, so it may take effect at any later time, '
-          'or never. Red ground: harm is being done.</p>')
+          'or never. Red background: a fault is active.</p>')
 
 
 def counts(result: Result) -> Counter[str]:
     numbers = Counter({"operations judged": len(result.history.operations)})
     for outcome, count in result.outcomes.items():
         numbers[f"with outcome {outcome}"] = count
-    for harm in result.harms:
-        numbers[f"x {harm.nemesis}"] += 1
-    cuts = [harm.victims for harm in result.harms if harm.nemesis == "power"]
+    for fault in result.faults:
+        numbers[f"x {fault.nemesis}"] += 1
+    cuts = [fault.victims for fault in result.faults if fault.nemesis == "power"]
     numbers["power cuts of one member"] = sum(cuts)
     numbers["power cuts of all members at once"] = cuts.count(result.plan.nodes)
     return +numbers
@@ -74,10 +74,10 @@ def page(result: Result, title: str) -> str:
         parts += [described(result, finding) for finding in result.findings[:SHOWN]]
         parts += [f"<p>{escape(finding.text)}</p>" for finding in result.findings[SHOWN:200]]
     else:
-        parts.append("<p class=good>Every answer agrees with what was promised.</p>")
-    parts += ["<h2>The whole run</h2>", LEGEND, overview(result), "<h2>What was done to the cluster</h2><ul>"]
-    parts += [f"<li>{harm.begin - result.begin:.1f} s to {harm.end - result.begin:.1f} s: {escape(harm.what)}</li>"
-              for harm in result.harms]
+        parts.append("<p class=good>Every response is consistent with Coord's guarantees.</p>")
+    parts += ["<h2>The whole run</h2>", LEGEND, overview(result), "<h2>Injected faults</h2><ul>"]
+    parts += [f"<li>{fault.begin - result.begin:.1f} s to {fault.end - result.begin:.1f} s: {escape(fault.what)}</li>"
+              for fault in result.faults]
     return PAGE.format(title=escape(title), width=WIDTH, body="\n".join([*parts, "</ul>"]))
 
 
@@ -91,14 +91,14 @@ def bar(kind: str, x: float, y: float, width: float, height: float, hint: str = 
 
 
 def overview(result: Result) -> str:
-    """For each client, how many operations began in each half second, by outcome, over what was done."""
+    """For each client, how many operations began in each half second, by outcome, drawn over the faults."""
     clients = sorted({operation.client for operation in result.history.operations})
     scale = (WIDTH - LEFT) / max(1.0, result.end - result.begin)
     bins = Counter((operation.client, int((operation.start - result.begin) * 2), operation.outcome)
                    for operation in result.history.operations)
     highest = max(bins.values(), default=1)
     height = 45 * len(clients) + 20
-    parts = harms(result, result.begin, LEFT, scale, height)
+    parts = faults(result, result.begin, LEFT, scale, height)
     for row, client in enumerate(clients):
         base = 45 * (row + 1)
         parts.append(text(0, base - 5, client))
@@ -118,18 +118,18 @@ def drawing(height: float, parts: list[str]) -> str:
     return f'<svg width="{WIDTH}" height="{height:.0f}">' + "".join(parts) + "</svg>"
 
 
-def harms(result: Result, begin: float, margin: float, scale: float, height: float) -> list[str]:
+def faults(result: Result, begin: float, margin: float, scale: float, height: float) -> list[str]:
     parts = []
-    for harm in result.harms:
-        left = margin + max(0.0, harm.begin - begin) * scale
-        right = min(WIDTH, margin + (harm.end - begin) * scale)
+    for fault in result.faults:
+        left = margin + max(0.0, fault.begin - begin) * scale
+        right = min(WIDTH, margin + (fault.end - begin) * scale)
         if right > left:
-            parts.append(bar("harm", left, 0, right - left, height, harm.what))
+            parts.append(bar("fault", left, 0, right - left, height, fault.what))
     return parts
 
 
 def described(result: Result, finding: Finding) -> str:
-    """The sentence, and the operations that show it among those of the same keys at the time."""
+    """The finding, and a timeline of its operations among concurrent ones on the same keys."""
     words = f"<h3 class=bad>{escape(finding.text)}</h3>"
     if not finding.operations:
         return words
@@ -145,12 +145,12 @@ def described(result: Result, finding: Finding) -> str:
     rows = sorted([*finding.operations, *near[:40]], key=lambda operation: operation.start)
     scale = (WIDTH - WORDS) / (end - begin)
     height = ROW * (len(rows) + 1)
-    parts = harms(result, begin, WORDS, scale, height)
+    parts = faults(result, begin, WORDS, scale, height)
     for row, operation in enumerate(rows):
         left = WORDS + max(0.0, operation.start - begin) * scale
         right = WORDS + (min(operation.answered, end) - begin) * scale
         mark = " involved" if operation.id in involved else ""
-        parts += [text(0, ROW * (row + 1) - 5, f"{operation.id:<14}{told(operation)}"[:84]),
+        parts += [text(0, ROW * (row + 1) - 5, f"{operation.id:<14}{summary(operation)}"[:84]),
                   bar(operation.outcome + mark, left, ROW * row + 2, right - left, ROW - 4, str(operation.answer))]
     parts.append(text(WORDS, height - 4, f"{begin - result.begin:.3f} s"))
     parts.append(text(WIDTH, height - 4, f"{end - result.begin:.3f} s", "end"))
@@ -164,8 +164,8 @@ def touched(operation: Operation) -> set[str]:
                     if field in operation.call}
 
 
-def told(operation: Operation) -> str:
-    """Call and answer in a few words; the page shows the whole answer under the pointer."""
+def summary(operation: Operation) -> str:
+    """A short form of the call and its response; the page shows the whole response as a tooltip."""
     call, answer = operation.call, operation.answer
     if operation.name == "write":
         words = ", ".join(f"if {key} is {value or 'absent'}" for key, value in call.get("expect", {}).items())
@@ -174,8 +174,8 @@ def told(operation: Operation) -> str:
         words = f"{operation.name} " + " ".join(str(value) for value in call.values())
     if not operation.ok:
         return f"{words} -> {operation.outcome}, {answer.get('error', 'no answer')}"
-    told_values = ["absent" if record is None else record["value"] for record in answer.get("records", {}).values()]
-    result = ", ".join(map(str, told_values[:3])) + (", ..." if len(told_values) > 3 else "")
+    values = ["absent" if record is None else record["value"] for record in answer.get("records", {}).values()]
+    result = ", ".join(map(str, values[:3])) + (", ..." if len(values) > 3 else "")
     if answer.get("succeeded") is False:
         result = "compare failed"
     at = f" at {answer['revision']}" if "revision" in answer else ""

@@ -1,4 +1,4 @@
-"""One run: a cluster, clients under load, harm, and the verdict."""
+"""One run: a cluster, clients under load, faults, and the verdict."""
 
 from __future__ import annotations
 
@@ -12,14 +12,14 @@ from judges import watches
 from judges.history import Finding, History, parse
 from nemeses.clocks import Jump
 from nemeses.nemesis import World
-from schedule import Harm, Schedule
+from schedule import Fault, Schedule
 from workloads import WORKLOADS
 from world.disk import Disk
 from world.members import PEER_PORT, Cluster, Member, wait_until
 from world.network import Network
 from world.sandbox import CannotTest
 
-QUIET = 10.0  # seconds at the end of the load without any fault, in which every client must get on
+QUIET = 10.0  # seconds at the end of the load without any fault, in which every client must make progress
 CLIENTS_END = 90.0  # seconds after the load within which the clients must have read everything once more
 DISKS = Path("/run/disks")  # /run is the run's own
 
@@ -40,7 +40,7 @@ class Plan:
 class Result:
     plan: Plan
     history: History
-    harms: list[Harm]
+    faults: list[Fault]
     findings: list[Finding]
     begin: float
     end: float
@@ -52,11 +52,11 @@ class Trial:
         self.plan = plan
         self.output = output
         self.problems: list[Finding] = []
-        self.chance = random.Random(plan.seed)
+        self.rng = random.Random(plan.seed)
 
     def run(self) -> Result:
         cluster, network = self.build()
-        world = World(cluster, network, self.chance, self.plan.binaries)
+        world = World(cluster, network, self.rng, self.plan.binaries)
         schedule = Schedule(world, self.plan.nemeses)
         clients: dict[str, subprocess.Popen[bytes]] = {}
         begin = time.monotonic()
@@ -65,12 +65,12 @@ class Trial:
                 raise RuntimeError("the cluster did not come up within 30 s; see the logs in " + str(self.output))
             begin = time.monotonic()
             clients = self.start_clients(cluster, network)
-            healed = self.harm(schedule, begin + self.plan.seconds - QUIET)
+            healed = self.inject_faults(schedule, begin + self.plan.seconds - QUIET)
             self.settle(cluster, clients)
             self.compare_states(cluster, network)
             for member in cluster.members:
-                member.notice_end()
-                self.problems += map(Finding, member.ends)
+                member.check_exit()
+                self.problems += map(Finding, member.unexpected_exits)
         finally:
             for process in clients.values():
                 process.kill()
@@ -79,7 +79,7 @@ class Trial:
                 member.wait()
         history = parse(line for file in sorted(self.output.glob("*.history"))
                         for line in open(file, encoding="utf-8"))
-        return self.judge(history, schedule.harms, begin, healed)
+        return self.judge(history, schedule.faults, begin, healed)
 
     def build(self) -> tuple[Cluster, Network]:
         names = [f"n{number}" for number in range(1, self.plan.nodes + 1)]
@@ -108,7 +108,7 @@ class Trial:
                     stdin=subprocess.PIPE, stdout=history)
         return clients
 
-    def harm(self, schedule: Schedule, until: float) -> float:
+    def inject_faults(self, schedule: Schedule, until: float) -> float:
         try:
             schedule.run(until)
         except RuntimeError as error:
@@ -119,11 +119,11 @@ class Trial:
         self.problems.append(Finding(text))
 
     def settle(self, cluster: Cluster, clients: dict[str, subprocess.Popen[bytes]]) -> None:
-        """Nothing is done to the cluster any more: it must become whole, and the clients come to an end."""
+        """After the last fault: the cluster must become healthy, and the clients must finish."""
         for member in cluster.members:
             member.start()
         if not cluster.wait_until_healthy(30):
-            self.problem("30 s after the last fault the cluster is not whole again: "
+            self.problem("30 s after the last fault the cluster is not healthy: "
                          + cluster.coordctl("health", "--strict").stdout.strip())
         time.sleep(QUIET)
         for client in clients.values():
@@ -134,10 +134,10 @@ class Trial:
             try:
                 code = client.wait(max(0.1, deadline - time.monotonic()))
             except subprocess.TimeoutExpired:
-                self.problem(f"the client on {name} did not end")
+                self.problem(f"the client on {name} did not exit")
             else:
                 if code != 0:
-                    self.problem(f"the client on {name} ended with exit code {code}")
+                    self.problem(f"the client on {name} exited with code {code}")
 
     def compare_states(self, cluster: Cluster, network: Network) -> None:
         """Each member, cut off from all others, must have the same keys at the same revision."""
@@ -146,7 +146,7 @@ class Trial:
             return set(found) if len(found) == len(cluster.members) else set()
 
         if not wait_until(lambda: len(revisions()) == 1, 30):
-            self.problem(f"the members do not come to the same revision: {sorted(revisions())}")
+            self.problem(f"the members do not reach the same revision: {sorted(revisions())}")
             return
         revision = revisions().pop()
         everyone = set(network.address)
@@ -163,20 +163,20 @@ class Trial:
                 (self.output / f"{name}.state").write_text(state)
             self.problem(f"the members have different states at revision {revision}: see *.state")
 
-    def judge(self, history: History, harms: list[Harm], begin: float, healed: float) -> Result:
+    def judge(self, history: History, faults: list[Fault], begin: float, healed: float) -> Result:
         findings = self.problems[:]
         for judge in WORKLOADS[self.plan.workload]:
             findings += judge(history)
-        result = Result(self.plan, history, harms, findings, begin, time.monotonic())
+        result = Result(self.plan, history, faults, findings, begin, time.monotonic())
         for operation in history.operations:
             result.outcomes[operation.outcome] = result.outcomes.get(operation.outcome, 0) + 1
-        missing = [name for name in self.plan.nemeses if all(harm.nemesis != name for harm in harms)]
+        missing = [name for name in self.plan.nemeses if all(fault.nemesis != name for fault in faults)]
         if missing:
             findings.append(Finding(f"nothing was injected by {', '.join(missing)}", undecided=True))
         for client in self.clients:
             if not any(operation.client == client and operation.ok and operation.start > healed
                        for operation in history.operations):
-                findings.append(Finding(f"the client on {client} got nothing done after the last fault was undone"))
+                findings.append(Finding(f"the client on {client} made no progress after the last fault was undone"))
         if result.outcomes.get("ok", 0) < 10 * self.plan.seconds:
             findings.append(Finding(f"only {result.outcomes.get('ok', 0)} operations succeeded", undecided=True))
         return result

@@ -118,7 +118,7 @@ void History::write(std::uint64_t operation, std::string_view name, std::string_
   for (std::string_view left = line; !left.empty();) {
     const ssize_t written = ::write(STDOUT_FILENO, left.data(), left.size());
     if (written <= 0) {
-      // A history with a hole would be judged as if it were whole.
+      // An incomplete history would be judged as if it were complete.
       std::perror("jepsen-client: the history cannot be written");
       std::_Exit(1);
     }

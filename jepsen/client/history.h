@@ -39,12 +39,12 @@ class Json {
 
 std::uint64_t now_ns();
 
-// Any thread.
+// Thread-safe.
 class History {
  public:
   explicit History(std::string client) : client_(std::move(client)) {}
 
-  // Returns the operation's number, by which it ends.
+  // Returns the operation's number, for the calls below.
   std::uint64_t begin(std::string_view operation, const Json& arguments);
   void succeed(std::uint64_t operation, const Json& answer);
   void fail(std::uint64_t operation, const Error& error);

@@ -7,7 +7,7 @@ namespace coord::jepsen {
 namespace {
 
 // Works for a while under a lock or a leadership, and writes to the resource that it guards.
-// Returns the last time at which the holder was told that it still held.
+// Returns the last time at which held() was true.
 template <class Held>
 std::uint64_t work_while_held(Worker& worker, const Held& held, const std::string& resource) {
   std::uint64_t held_until = 0;
@@ -21,7 +21,7 @@ std::uint64_t work_while_held(Worker& worker, const Held& held, const std::strin
   return held_until;
 }
 
-// What a holder does that does not know that its time is over.
+// Imitates a holder that does not know that it has lost the lock.
 void write_too_late(Worker& worker, const Guard& over, const std::string& resource) {
   if (worker.random(4) == 0) worker.put(resource, worker.unique(), {.guard = over});
 }
@@ -144,7 +144,7 @@ void lease(Worker& worker) {
         if (renewed.error().code == ErrorCode::kLeaseNotFound) break;
       }
     }
-    // Nobody renews it any more. It is looked at until it has gone, also after the load's end.
+    // Renewals have stopped. Poll the key until the lease expires, even after the load has stopped.
     constexpr int kLooks = 1'200;
     for (int look = 0; attached && look < kLooks; ++look) {
       const auto got = worker.get(key);

@@ -11,15 +11,15 @@ void registers(Worker& worker) {
   std::map<std::string, std::optional<std::string>> seen;
   while (worker.time_left()) {
     const std::string key = fmt::format("r/{}", worker.random(6));
-    const auto dice = worker.random(100);
-    if (dice < 35) {
+    const auto roll = worker.random(100);
+    if (roll < 35) {
       if (const auto got = worker.get(key)) {
         seen[key] = got->found() ? std::optional(got->value()) : std::nullopt;
       }
-    } else if (dice < 60) {
+    } else if (roll < 60) {
       const std::string value = worker.unique();
       if (worker.put(key, value)) seen[key] = value;
-    } else if (dice < 92) {
+    } else if (roll < 92) {
       const std::string value = worker.unique();
       if (const auto swapped = worker.cas(key, seen[key], value)) {
         if (swapped->succeeded) {
@@ -64,7 +64,7 @@ namespace {
 
 constexpr std::uint64_t kAccounts = 8;
 
-// "BALANCE TAG": the tag makes each value unique, so that it tells who wrote it.
+// "BALANCE TAG": the tag makes each value unique, which identifies its writer.
 std::uint64_t balance(const std::string& value) {
   return std::stoull(value);
 }
@@ -143,7 +143,7 @@ void watch(Worker& worker) {
   const auto id = history.begin("watch", Json().text("prefix", "w/").number("from", 1));
   auto watcher = worker.client().watch(KeyRange::prefix("w/"),
                                        {.from = Revision(1), .progress = milliseconds(500)});
-  // When the load has ended, it has to come to what a linearizable read sees then.
+  // After the load has stopped, the watch must reach the revision of a linearizable read.
   constexpr std::uint64_t kCatchUpNs = 30'000'000'000;
   Revision reached;
   std::optional<Revision> last;

@@ -15,15 +15,15 @@
 namespace {
 
 using namespace coord::jepsen;
-using Life = std::function<void(Worker&)>;
+using Task = std::function<void(Worker&)>;
 
 struct Workload {
-  Life life;
-  Life last = {};   // what one more worker does when the others have ended
-  Life first = {};  // what the first worker does instead
+  Task main;
+  Task last = {};   // run by one more worker after the others have finished
+  Task first = {};  // what the first worker does instead
 };
 
-Life read_all(const char* prefix) {
+Task read_all(const char* prefix) {
   return [prefix](Worker& worker) { worker.read_at_the_end(prefix); };
 }
 
@@ -59,7 +59,7 @@ int main(int argc, char** argv) {
   app.add_option("--client", plan.client, "Name of this process in the history");
   app.add_option("--workers", workers, "Number of threads")->check(CLI::Range(1, 100));
   app.add_option("--pause-ms", pause_ms, "Mean time between two operations of a worker");
-  app.add_option("--seed", plan.seed, "Of the workers' choices");
+  app.add_option("--seed", plan.seed, "Random seed of the workers");
   CLI11_PARSE(app, argc, argv);
 
   auto parsed = coord::parse_endpoints(endpoints);
@@ -78,7 +78,7 @@ int main(int argc, char** argv) {
   for (int number = 0; number < workers; ++number) {
     threads.emplace_back([&, number] {
       Worker worker(client, history, plan, number);
-      (number == 0 && chosen.first ? chosen.first : chosen.life)(worker);
+      (number == 0 && chosen.first ? chosen.first : chosen.main)(worker);
     });
   }
   while (std::getchar() != EOF) {

@@ -23,15 +23,15 @@ class Worker {
   Worker(Client& client, History& history, const Plan& plan, int number);
 
   bool time_left() const { return !plan_.over; }
-  // Sleeps between nothing and twice the plan's pause.
+  // Sleeps for up to twice the plan's pause.
   void rest();
   void sleep(milliseconds time);
   // Between 0 and limit - 1.
   std::uint64_t random(std::uint64_t limit);
-  // A text that no other call returns, in no process of the run.
+  // A string that is unique across all processes of the run.
   std::string unique();
 
-  // Each records its call and its answer. Nothing: it failed.
+  // Each records its call and its result, and returns nullopt on failure.
   std::optional<GetResult> get(const std::string& key);
   std::optional<RangeResult> list(const std::string& prefix);
   std::optional<PutResult> put(const std::string& key, const std::string& value,
@@ -44,7 +44,7 @@ class Worker {
     std::string expected;
     std::string value;
   };
-  // Both or neither.
+  // Makes both changes in one transaction.
   std::optional<TxnResult> change(const Change& first, const Change& second);
   // Reads all keys with that prefix once the load has ended: what was acknowledged must be there.
   void read_at_the_end(const std::string& prefix);

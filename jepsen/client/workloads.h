@@ -1,11 +1,11 @@
-// What the workers of a workload do until the load ends. Each function is one worker's whole life.
+// The workloads. Each function is one worker's main loop, and runs until the load stops.
 #pragma once
 
 #include "jepsen/client/worker.h"
 
 namespace coord::jepsen {
 
-// On keys that several workers share (key_workloads.cc).
+// Workloads on keys that several workers share.
 void registers(Worker& worker);
 void set(Worker& worker);
 void read_set(Worker& worker);  // all of it, at the end
@@ -15,7 +15,7 @@ void watched_writes(Worker& worker);
 // Watches what watched_writes() changes, from the first revision on, until it has caught up.
 void watch(Worker& worker);
 
-// On what is held (hold_workloads.cc).
+// Workloads on locks, elections and leases.
 void lock(Worker& worker);
 void election(Worker& worker);
 void observe(Worker& worker);  // the leaders of that election

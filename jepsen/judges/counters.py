@@ -21,12 +21,12 @@ def judge(history: History) -> list[Finding]:
 
 
 def judge_key(key: str, increments: list[Operation], reads: list[Operation]) -> list[Finding]:
-    # What the counter was, as (revision, 0 for an increment and 1 for a read, number, operation).
+    # The observed counter values, as (revision, 0 for an increment and 1 for a read, number, operation).
     seen = [(call.answer["revision"], 0, call.answer["number"], call) for call in increments if call.ok]
     for read in reads:
         value = (read.answer["records"][key] or {"value": "0"})["value"]
         if not value.isdecimal():
-            return [Finding(f"{read.id} saw {key} as \"{value}\", which is no number", [read])]
+            return [Finding(f"{read.id} saw {key} as \"{value}\", which is not a number", [read])]
         seen.append((read.answer["revision"], 1, int(value), read))
     seen.sort(key=lambda entry: entry[:3])
     findings = [Finding(f"{first[3].id} and {second[3].id} both have revision {first[0]}", [first[3], second[3]])
@@ -37,7 +37,7 @@ def judge_key(key: str, increments: list[Operation], reads: list[Operation]) -> 
 
     open_since = sorted(call.start for call in increments if call.open)
     acknowledged = 0
-    unanswered = 0  # of those without an answer, how many have certainly been counted
+    unanswered = 0  # how many increments without a response have certainly been counted
     for revision, kind, number, operation in seen:
         acknowledged += kind == 0
         extra = number - acknowledged

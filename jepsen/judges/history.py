@@ -1,4 +1,4 @@
-"""What the clients of a run did and were told, as the judges read it."""
+"""The requests and responses that a run's clients recorded, as the judges read them."""
 
 from __future__ import annotations
 
@@ -14,8 +14,8 @@ Json = dict[str, Any]
 class Operation:
     """One call of a client.
 
-    `end` is infinite as long as no answer came, and for an answer that leaves the outcome open: such an
-    operation may take effect at any later time, or never.
+    `end` is infinite if no response came, or if the response leaves the outcome open: such an operation may take
+    effect at any later time, or never.
     """
 
     id: str
@@ -81,10 +81,10 @@ def parse(lines: Iterable[str]) -> History:
 
 
 def check_order(positions: Iterable[tuple[tuple[int, int], Operation]], unit: str) -> list[Finding]:
-    """Checks that an order that the answers claim agrees with real time.
+    """Checks that the order that the responses claim agrees with real time.
 
-    Each operation took effect at one moment between its start and its end. So none may have ended before one
-    that the order puts in front of it had begun. Operations of equal position may have any order.
+    Each operation took effect between its start and its end, so none may end before one that is ordered ahead of it
+    has started. Operations of equal position may have any order.
     """
     findings: list[Finding] = []
     latest: tuple[int, Operation] | None = None  # of all with a smaller position: the one that began last

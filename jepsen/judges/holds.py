@@ -1,4 +1,4 @@
-"""Judges locks and elections: one holder at a time, growing tokens, no write with a token that is over."""
+"""Judges locks and elections: one holder at a time, growing tokens, no write with a stale token."""
 
 from __future__ import annotations
 
@@ -35,9 +35,9 @@ class Holds:
             if grant.ok:
                 other = self.grants.setdefault(grant.answer["token"], grant)
                 if other is not grant:
-                    self.object(f"token {grant.answer['token']} was given to {other.id} and {grant.id}", other, grant)
+                    self.report(f"token {grant.answer['token']} was given to {other.id} and {grant.id}", other, grant)
 
-    def object(self, text: str, *operations: Operation) -> None:
+    def report(self, text: str, *operations: Operation) -> None:
         self.findings.append(Finding(f"{self.name}: {text}", list(operations)))
 
     def judge(self) -> list[Finding]:
@@ -57,7 +57,7 @@ class Holds:
         return self.findings
 
     def held_until(self, token: int) -> float:
-        """The last time at which the holder was told that it still held."""
+        """The last time at which the holder believed that it held the lock."""
         release = self.releases.get(token)
         return float(release.call["held_until"]) / 1e9 if release is not None else 0.0
 
@@ -65,7 +65,7 @@ class Holds:
         previous: tuple[float, Operation] | None = None  # who held longest so far, and until when
         for token, grant in sorted(self.grants.items(), key=lambda entry: entry[1].answered):
             if previous is not None and grant.answered < previous[0]:
-                self.object(f"{grant.id} got it with token {token}, and {previous[1].id} still held it "
+                self.report(f"{grant.id} got it with token {token}, and {previous[1].id} still held it "
                             f"{previous[0] - grant.answered:.3f} s later", previous[1], grant)
             if previous is None or self.held_until(token) > previous[0]:
                 previous = self.held_until(token), grant
@@ -77,28 +77,28 @@ class Holds:
             token, revision = write.call["guard"], write.answer["revision"]
             newest = bisect_right(tokens, revision)
             if newest > 0 and tokens[newest - 1] > token:
-                self.object(f"{write.id} wrote with token {token} at revision {revision}, when token "
+                self.report(f"{write.id} wrote with token {token} at revision {revision}, when token "
                             f"{tokens[newest - 1]} had been granted", write, self.grants[tokens[newest - 1]])
             release = self.releases.get(token)
             if release is not None and release.ok and release.answered < write.start:
-                self.object(f"{write.id} wrote with token {token}, which had been given back", release, write)
+                self.report(f"{write.id} wrote with token {token}, which had been released", release, write)
 
     def judge_leader(self, leader: Operation) -> None:
-        """Whoever is said to lead campaigned with that value, and has not resigned before the question."""
+        """The reported leader campaigned with that value, and had not resigned before the query."""
         token = leader.answer["token"]
         self.judge_name(leader, token, leader.answer["value"])
         release = self.releases.get(token)
         if release is not None and release.ok and release.answered < leader.start:
-            self.object(f"{leader.id} was told that token {token} leads, which had resigned", release, leader)
+            self.report(f"{leader.id} saw that token {token} leads, which had resigned", release, leader)
 
     def judge_name(self, operation: Operation, token: int, value: str) -> None:
         campaign = next((attempt for attempt in self.attempts if attempt.call.get("value") == value), None)
         if campaign is None or (campaign.ok and campaign.answer["token"] != token):
-            self.object(f"{operation.id} was told that \"{value}\" leads with token {token}, which is not so",
+            self.report(f"{operation.id} saw that \"{value}\" leads with token {token}, which is wrong",
                         operation, *([campaign] if campaign is not None else []))
 
     def judge_observer(self, observer: Operation) -> None:
-        """It is told of leaders in their order, and never again of one that it was told had gone."""
+        """An observer sees leaders in order, and never sees one again after its departure."""
         newest, gone = 0, False
         for update in observer.observed:
             if update["observed"] == "nobody":
@@ -107,14 +107,14 @@ class Holds:
             token = update["token"]
             self.judge_name(observer, token, update["value"])
             if token < newest or (token == newest and gone):
-                self.object(f"{observer.id} was told that token {token} leads, after {newest} "
+                self.report(f"{observer.id} saw that token {token} leads, after {newest} "
                             + ("had gone" if gone else "did"), observer)
                 return
             newest, gone = token, False
         if observer.answer.get("error"):
-            self.object(f"{observer.id} ended: {observer.answer['message']}", observer)
+            self.report(f"{observer.id} ended: {observer.answer['message']}", observer)
 
     def judge_vacancy(self, leader: Operation) -> None:
         for token, grant in self.grants.items():
             if grant.answered < leader.start and leader.answered < self.held_until(token):
-                self.object(f"{leader.id} was told that nobody leads, while {grant.id} did", grant, leader)
+                self.report(f"{leader.id} saw that nobody leads, while {grant.id} did", grant, leader)

@@ -1,12 +1,12 @@
 """Judges operations on keys: strict serializability, over all keys at once.
 
-Every answer names a revision, and revisions are promised to be the order in which writes took effect. So the
-order need not be searched for: the operations are replayed in the order that the answers claim, each answer is
-compared with what the replay has, and the order is compared with real time. If both agree, the claimed order
-proves the history right; if not, an answer was wrong.
+Every response carries a revision, and revisions are guaranteed to be the order in which writes took effect. So no
+search is needed: the operations are replayed in the claimed order, each response is compared with the replay, and the
+order is compared with real time. If both agree, the claimed order proves the history valid; if not, a response was
+wrong.
 
-A write whose outcome is unknown took effect if somebody saw its value, which is unique, at the revision that
-was seen with it. If nobody did, it is left out, unless a record's version counts it.
+A write whose outcome is unknown took effect if some operation saw its unique value, at the revision that came with the
+value. Otherwise it is left out, unless a record's version counts it.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ BEFORE, CHANGE, READ = 0, 1, 2
 
 @dataclass
 class Observation:
-    """What an operation was told about a key. Without `whole`, only the value is known."""
+    """What an operation saw of a key. Without `whole`, only the value is known."""
 
     operation: Operation
     record: Json | None
@@ -155,7 +155,7 @@ def changed(state: State, write: Operation, key: str, revision: int) -> State:
 
 
 def compare(state: State, seen: Observation, hidden: list[Operation]) -> str | None:
-    """What is wrong with an observation; nothing if it agrees. `state` learns what only hidden writes explain."""
+    """What is wrong with an observation, or None. Updates `state` if only hidden writes explain it."""
     known, record = state.record, seen.record
     if record is None:
         if known is None:
@@ -163,15 +163,15 @@ def compare(state: State, seen: Observation, hidden: list[Operation]) -> str | N
         if any(None in write.call["put"].values() for write in hidden):
             state.record = None
             return None
-        return f"saw no value, where {describe(known)} belongs"
+        return f"saw no value, expected {describe(known)}"
     if known is None:
-        return f"saw {describe(record)}, where no value belongs"
+        return f"saw {describe(record)}, expected no value"
     if record["value"] != known["value"] or record.get("revision", known["revision"]) != known["revision"]:
-        return f"saw {describe(record)}, where {describe(known)} belongs"
+        return f"saw {describe(record)}, expected {describe(known)}"
     if seen.whole and record != known:
         if not hidden:
-            return (f"saw version {record['version']}, created at {record['created']}, where version "
-                    f"{known['version']}, created at {known['created']}, belongs")
+            return (f"saw version {record['version']}, created at {record['created']}, expected version "
+                    f"{known['version']}, created at {known['created']}")
         state.record = record
     return None
 
@@ -182,7 +182,7 @@ def describe(record: Json) -> str:
 
 
 def judge_bank(history: History) -> list[Finding]:
-    """Whoever reads all accounts at once sees the same sum, whatever the revisions say."""
+    """Every read of all accounts sees the same sum, regardless of revisions."""
     findings = []
     reads = [read for read in history.named("read") if read.ok and read.call.get("prefix") == "b/"]
     accounts = max((len(read.answer["records"]) for read in reads), default=0)

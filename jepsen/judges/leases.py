@@ -1,4 +1,4 @@
-"""Judges leases: none ends before its TTL after the last acknowledged renewal, and each ends some time."""
+"""Judges leases: none expires before its TTL after the last acknowledged renewal, and each expires eventually."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections import defaultdict
 
 from judges.history import Finding, History, Operation
 
-# A lease whose renewals have stopped goes on through changes of the leader, which count its TTL anew.
+# Seconds. Generous, because each new leader restarts the TTL of a lease that is no longer renewed.
 OVERDUE = 40.0
 
 

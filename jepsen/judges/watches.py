@@ -1,4 +1,4 @@
-"""Judges watches: every change once, in order, up to the revision that the watch says it has reached."""
+"""Judges watches: every change once, in order, up to the revision that the watch reports having reached."""
 
 from __future__ import annotations
 
@@ -8,8 +8,8 @@ from judges.history import Finding, History, Json, Operation
 
 Change = tuple[int, str]  # revision, key
 
-# The client of this name reaches every member at all times. So a change comes to its watch within some seconds of
-# a cluster that serves, also if the member that it watched at was cut off.
+# This client always reaches every member. So while the cluster is serving, its watch must receive each change within
+# a few seconds, even if the member that it was connected to is cut off.
 OUTSIDE = "outside"
 SILENCE = 5
 
@@ -22,7 +22,7 @@ def judge(history: History) -> list[Finding]:
     writes = list(history.named("write"))
     writers = {(key, value): write for write in writes for key, value in write.call["put"].items()
                if value is not None}
-    # Every change that an acknowledged write or any watch tells of, with the one that told of it.
+    # Every change that an acknowledged write or any watch reports, with the operation that reported it.
     changes: dict[Change, tuple[str | None, Operation]] = {}
     for write in writes:
         if write.ok and write.answer["succeeded"]:
@@ -32,13 +32,13 @@ def judge(history: History) -> list[Finding]:
     for watch in watches:
         for event in events_of(watch):
             change, value = (event["revision"], event["key"]), event["value"]
-            known, teller = changes.setdefault(change, (value, watch))
+            known, reporter = changes.setdefault(change, (value, watch))
             if known != value:
-                findings.append(Finding(f"{watch.id} was told that {change[1]} became {value} at revision "
-                                        f"{change[0]}; {teller.id} says {known}", [watch, teller]))
+                findings.append(Finding(f"{watch.id} saw that {change[1]} became {value} at revision "
+                                        f"{change[0]}; {reporter.id} says {known}", [watch, reporter]))
             write_ = writers.get((change[1], value))
             if value is not None and (write_ is None or write_.outcome == "notApplied"):
-                findings.append(Finding(f"{watch.id} was told of a change of {change[1]} that was never made: "
+                findings.append(Finding(f"{watch.id} received a change of {change[1]} that was never made: "
                                         f"{value}", [watch] + ([write_] if write_ is not None else [])))
     for watch in watches:
         findings += judge_watch(watch, changes)
@@ -50,7 +50,7 @@ def judge(history: History) -> list[Finding]:
 def judge_silence(watch: Operation, writes: list[Operation]) -> list[Finding]:
     """Looks for seconds in a row in which writes were acknowledged, and the watch lacked an earlier one."""
     served = {int(write.answered) for write in writes}
-    arrivals: list[tuple[int, float]] = []  # revisions that it came to, and when
+    arrivals: list[tuple[int, float]] = []  # the revisions that it reached, and when
     for update in watch.observed:
         if not arrivals or update["revision"] > arrivals[-1][0]:
             arrivals.append((update["revision"], update["at"]))
@@ -62,7 +62,7 @@ def judge_silence(watch: Operation, writes: list[Operation]) -> list[Finding]:
         for second in range(first, int(min(arrived, first + 3600))):
             silent = silent + 1 if second in served else 0
             if silent > SILENCE:
-                return [Finding(f"{watch.id} was not told of {write.id} for {arrived - write.answered:.1f} s, while "
+                return [Finding(f"{watch.id} did not receive {write.id} for {arrived - write.answered:.1f} s, while "
                                 f"the cluster served others", [watch, write])]
     return []
 
@@ -73,15 +73,15 @@ def events_of(watch: Operation) -> list[Json]:
 
 def judge_watch(watch: Operation, changes: dict[Change, tuple[str | None, Operation]]) -> list[Finding]:
     seen: set[Change] = set()
-    reached = 0  # everything up to this revision has been told
+    reached = 0  # everything up to this revision has been delivered
     newest = 0
     for update in watch.observed:
         for event in update["events"]:
             change = (event["revision"], event["key"])
             if change in seen:
-                return [Finding(f"{watch.id} was told twice of {change[1]} at revision {change[0]}", [watch])]
+                return [Finding(f"{watch.id} received {change[1]} at revision {change[0]} twice", [watch])]
             if change[0] <= reached or change[0] < newest:
-                return [Finding(f"{watch.id} was told of revision {change[0]} after it had come to "
+                return [Finding(f"{watch.id} received revision {change[0]} after it had reached "
                                 f"{max(reached, newest)}", [watch])]
             seen.add(change)
             newest = change[0]
@@ -90,12 +90,12 @@ def judge_watch(watch: Operation, changes: dict[Change, tuple[str | None, Operat
     missing = sorted(change for change in changes if change[0] <= reached and change not in seen)
     if missing:
         revision, key = missing[0]
-        teller = changes[missing[0]][1]
-        return [Finding(f"{watch.id} came to revision {reached} without {len(missing)} changes; the first is of "
-                        f"{key} at revision {revision}, which {teller.id} tells of", [watch, teller])]
+        reporter = changes[missing[0]][1]
+        return [Finding(f"{watch.id} reached revision {reached} without {len(missing)} changes; the first is of "
+                        f"{key} at revision {revision}, which {reporter.id} reports", [watch, reporter])]
     if watch.outcome != "ok":
         return [Finding(f"{watch.id} ended: {watch.answer.get('message', 'its client is gone')}", [watch])]
     if reached < watch.answer["wanted"]:
-        return [Finding(f"{watch.id} fell silent at revision {reached}: {watch.answer['wanted']} was there 30 s "
+        return [Finding(f"{watch.id} stalled at revision {reached}: {watch.answer['wanted']} was there 30 s "
                         f"before it gave up", [watch])]
     return []

@@ -1,4 +1,4 @@
-"""What an operator does: hands over the leadership, removes members and adds them anew."""
+"""Operator actions: leadership transfer, and removing and re-adding a member."""
 
 from __future__ import annotations
 
@@ -9,10 +9,10 @@ from world.members import Member, wait_until
 
 
 class Transfer(Nemesis):
-    def harm(self, world: World) -> str:
+    def inject(self, world: World) -> str:
         target = world.random.choice(world.cluster.members).name
         done = world.cluster.coordctl("leader", "transfer", target)
-        return f"handed the leadership to {target}" if done.returncode == 0 else ""
+        return f"transferred leadership to {target}" if done.returncode == 0 else ""
 
     def undo(self, world: World) -> None:
         pass
@@ -24,11 +24,11 @@ class Membership(Nemesis):
     def __init__(self) -> None:
         self.removed: Member | None = None
 
-    def harm(self, world: World) -> str:
+    def inject(self, world: World) -> str:
         member = world.one()
         if world.cluster.coordctl("member", "remove", member.name, timeout=10).returncode != 0:
             return ""
-        member.may_end = True
+        member.may_exit = True
         self.removed = member
         return f"removed {member.name}, to add it again"
 

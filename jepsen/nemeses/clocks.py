@@ -1,4 +1,4 @@
-"""Harm to clocks: the time of day jumps, or all time runs faster or slower (libfaketime)."""
+"""Clock faults: the time of day jumps, or all clocks run faster or slower (libfaketime)."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Jump(Nemesis):
         member.environment = {"LD_PRELOAD": str(LIBRARY), "FAKETIME_TIMESTAMP_FILE": str(file),
                               "FAKETIME_CACHE_DURATION": "1", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
 
-    def harm(self, world: World) -> str:
+    def inject(self, world: World) -> str:
         member = world.one()
         seconds = world.random.choice([-36000, -60, -1, 1, 60, 36000])
         member.log.with_suffix(".clock").write_text(f"{seconds:+}\n")
@@ -33,12 +33,12 @@ class Jump(Nemesis):
 
 
 class Drift(Nemesis):
-    """Restarts a member under a clock of another speed, the one that it measures time by included."""
+    """Restarts a member with clocks of a different speed, including the monotonic clock."""
 
     def __init__(self) -> None:
         self.drifting: tuple[Member, dict[str, str]] | None = None  # and its environment before
 
-    def harm(self, world: World) -> str:
+    def inject(self, world: World) -> str:
         member = world.one()
         speed = world.random.choice([2 - FASTEST, FASTEST])
         self.drifting = member, member.environment

@@ -1,4 +1,4 @@
-"""Harm to disks: power that goes, no space, writes that hang, damaged files."""
+"""Disk faults: power cuts, no space, writes that hang, damaged files."""
 
 from __future__ import annotations
 
@@ -9,18 +9,18 @@ from world.members import Member
 
 
 class Power(Nemesis):
-    """The machine is gone at once, with all that was not synced. Two times of five, all of them are."""
+    """Cuts the power, which loses all unsynced data. Two times out of five, of all members."""
 
     def __init__(self) -> None:
         self.off: list[Member] = []
 
-    def harm(self, world: World) -> str:
+    def inject(self, world: World) -> str:
         everywhere = world.random.random() < 0.4
         self.off = world.cluster.members[:] if everywhere else world.some(len(world.cluster.members) - 1)
         self.victims = len(self.off)
         for member in self.off:
-            member.notice_end()
-            member.may_end = True
+            member.check_exit()
+            member.may_exit = True
             member.disk.cut_power()
         for member in self.off:
             member.kill()
@@ -36,7 +36,7 @@ class Power(Nemesis):
 
 
 class Full(Nemesis):
-    def harm(self, world: World) -> str:
+    def inject(self, world: World) -> str:
         victims = world.some()
         for member in victims:
             member.disk.fill()
@@ -54,7 +54,7 @@ class Slow(Nemesis):
         self.over = threading.Event()
         self.threads: list[threading.Thread] = []
 
-    def harm(self, world: World) -> str:
+    def inject(self, world: World) -> str:
         victims = world.some()
         longest = world.random.choice([0.05, 0.5, 5.0])
         self.over.clear()
@@ -79,12 +79,12 @@ class Slow(Nemesis):
 
 
 class Damage(Nemesis):
-    """Some bytes of one member's files change while it is stopped. It is rebuilt if it does not start."""
+    """Flips bits in one of a member's files while it is stopped, restarts it, and later rebuilds it."""
 
     def __init__(self) -> None:
         self.damaged: Member | None = None
 
-    def harm(self, world: World) -> str:
+    def inject(self, world: World) -> str:
         member = self.damaged = world.random.choice(world.cluster.members)
         member.kill()
         member.wait()
@@ -98,14 +98,14 @@ class Damage(Nemesis):
                 file.seek(place)
                 file.write(bytes([byte ^ 1 << world.random.randrange(8)]))
         member.start()
-        member.may_end = True
+        member.may_exit = True
         return f"damaged {path.relative_to(member.data)} of {member.name}"
 
     def undo(self, world: World) -> None:
         member, self.damaged = self.damaged, None
         if member is None:
             return
-        # It may also find the damage later, when it reads there: so it is rebuilt in any case.
+        # It may detect the damage only when it reads that part, so it is always rebuilt.
         member.stop()
         member.start("--rebuild", "--initial-cluster", member.seeds)
         if not world.cluster.wait_until_healthy(60):

@@ -1,4 +1,4 @@
-"""What a nemesis is: it does one kind of harm to the world, and undoes it."""
+"""The base class of nemeses: each injects one kind of fault, and undoes it."""
 
 from __future__ import annotations
 
@@ -30,18 +30,18 @@ class World:
 
 
 class Nemesis(ABC):
-    # Harm to links goes together with any other; of the rest, one at a time is done.
+    # A network fault can be combined with any other; the rest run one at a time.
     on_links = False
-    # How many members the last harm was done to, where the report counts them.
+    # How many members the last fault affected, if the report counts them.
     victims = 0
 
     @abstractmethod
-    def harm(self, world: World) -> str:
-        """Does it, and says what it did; nothing if nothing could be done."""
+    def inject(self, world: World) -> str:
+        """Injects the fault and describes it. Returns an empty string if nothing could be done."""
 
     @abstractmethod
     def undo(self, world: World) -> None:
-        """Makes it as if nothing had been done. May be called without harm before it."""
+        """Undoes the fault. May be called without a preceding inject()."""
 
 
 def names(members: list[Member]) -> str:

@@ -1,4 +1,4 @@
-"""Harm to processes: killed, stopped for a while, replaced by another version."""
+"""Process faults: killed, paused, replaced by another version."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from nemeses.nemesis import Nemesis, World, names
 
 
 class Kill(Nemesis):
-    def harm(self, world: World) -> str:
+    def inject(self, world: World) -> str:
         victims = world.some() if world.random.random() < 0.5 else [world.one()]
         for member in victims:
             member.kill()
@@ -22,7 +22,7 @@ class Kill(Nemesis):
 
 
 class Pause(Nemesis):
-    def harm(self, world: World) -> str:
+    def inject(self, world: World) -> str:
         victims = world.some() if world.random.random() < 0.5 else [world.one()]
         for member in victims:
             member.signal(signal.SIGSTOP)
@@ -34,9 +34,9 @@ class Pause(Nemesis):
 
 
 class Upgrade(Nemesis):
-    """One to three more members go on with the new version, one after the other, the leader last."""
+    """Restarts one to three more members with the new version, one at a time, the leader last."""
 
-    def harm(self, world: World) -> str:
+    def inject(self, world: World) -> str:
         leader = world.cluster.leader()
         old = sorted((member for member in world.cluster.members if member.binaries != world.new_binaries),
                      key=lambda member: member.name == leader)[:world.random.randint(1, 3)]

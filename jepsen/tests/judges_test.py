@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Each judge accepts what may happen, and objects to each kind of violation."""
+"""Each judge accepts valid histories, and rejects each kind of violation."""
 
 from __future__ import annotations
 
@@ -56,13 +56,13 @@ class Judged(unittest.TestCase):
         findings = type(self).judge(History(operations))
         self.assertEqual([finding.text for finding in findings], [])
 
-    def objects(self, words: str, *operations: Operation) -> None:
+    def rejects(self, words: str, *operations: Operation) -> None:
         findings = type(self).judge(History(operations))
         self.assertTrue(any(words in finding.text for finding in findings),
                         f"no '{words}' in {[finding.text for finding in findings]}")
 
     def notices_changes(self, good: list[Operation], but: Callable[[Operation, Any], bool]) -> None:
-        """Changes one answer after the other in one place, but for those that prove nothing."""
+        """Changes each field of each response in turn; every change must be rejected, unless `but` exempts it."""
         self.accepts(*good)
         for operation in good:
             for change in changes(operation.answer):
@@ -89,30 +89,30 @@ class Keys(Judged):
                      get(10, 11, record("a", 2, 2, 1), 2))
 
     def test_stale_read(self) -> None:
-        self.objects("took effect before", put(1, 2, "a", 1), put(3, 4, "b", 2, record("a", 1)),
+        self.rejects("took effect before", put(1, 2, "a", 1), put(3, 4, "b", 2, record("a", 1)),
                      get(5, 6, record("a", 1), 1), get(7, 8, record("b", 2, 2, 1), 2))
 
     def test_stale_read_that_claims_a_new_revision(self) -> None:
-        self.objects("belongs", put(1, 2, "a", 1), put(3, 4, "b", 2, record("a", 1)), get(5, 6, record("a", 1), 2))
+        self.rejects(", expected", put(1, 2, "a", 1), put(3, 4, "b", 2, record("a", 1)), get(5, 6, record("a", 1), 2))
 
     def test_lost_write(self) -> None:
-        self.objects("belongs", put(1, 2, "a", 1), get(5, 6, None, 2))
+        self.rejects(", expected", put(1, 2, "a", 1), get(5, 6, None, 2))
 
     def test_lost_write_under_another_one(self) -> None:
-        self.objects("belongs", put(1, 2, "a", 1), put(3, 4, "b", 2, None), get(5, 6, record("b", 2), 2))
+        self.rejects(", expected", put(1, 2, "a", 1), put(3, 4, "b", 2, None), get(5, 6, record("b", 2), 2))
 
     def test_lost_write_that_only_the_version_shows(self) -> None:
-        self.objects("version", put(1, 2, "a", 1), cas(3, 4, "a", "b", 2), get(5, 6, record("b", 2, 1, 1), 2))
+        self.rejects("version", put(1, 2, "a", 1), cas(3, 4, "a", "b", 2), get(5, 6, record("b", 2, 1, 1), 2))
 
     def test_value_from_nowhere(self) -> None:
-        self.objects("nobody wrote", put(1, 2, "a", 1), get(3, 4, record("z", 2), 2))
+        self.rejects("nobody wrote", put(1, 2, "a", 1), get(3, 4, record("z", 2), 2))
 
     def test_cas_that_should_have_failed(self) -> None:
-        self.objects("belongs", put(1, 2, "a", 1), cas(3, 4, "z", "b", 2), put(0, 9, "z", 3, record("b", 2, 2, 1)),
+        self.rejects(", expected", put(1, 2, "a", 1), cas(3, 4, "z", "b", 2), put(0, 9, "z", 3, record("b", 2, 2, 1)),
                      get(10, 11, record("z", 3, 3, 1), 3))
 
     def test_cas_that_should_have_succeeded(self) -> None:
-        self.objects("belongs", put(1, 2, "a", 1), put(1, 9, "z", 5, record("a", 1)),
+        self.rejects(", expected", put(1, 2, "a", 1), put(1, 9, "z", 5, record("a", 1)),
                      cas(3, 4, "a", "b", 2, False, record("z", 5, 2, 1)), get(10, 11, record("z", 5, 2, 1), 5))
 
     def test_unknown_outcome_may_take_effect_late_or_never(self) -> None:
@@ -121,46 +121,46 @@ class Keys(Judged):
         self.accepts(lost, get(3, 4, None, 0))
 
     def test_unknown_outcome_takes_effect_once(self) -> None:
-        self.objects("belongs", put(1, 2, "a", 0, outcome="unknown"), get(3, 4, record("a", 1), 1),
+        self.rejects(", expected", put(1, 2, "a", 0, outcome="unknown"), get(3, 4, record("a", 1), 1),
                      put(5, 6, "b", 2, record("a", 1)), get(7, 8, record("a", 3, 3, 1), 3))
 
     def test_unknown_outcome_seen_before_it_was_asked_for(self) -> None:
-        self.objects("took effect before", get(1, 2, record("a", 1), 1), put(3, 4, "a", 0, outcome="unknown"))
+        self.rejects("took effect before", get(1, 2, record("a", 1), 1), put(3, 4, "a", 0, outcome="unknown"))
 
     def test_unknown_delete(self) -> None:
         lost = put(3, 4, None, 0, outcome="unknown")
         self.accepts(put(1, 2, "a", 1), lost, get(5, 6, record("a", 1), 1), get(7, 8, None, 2))
-        self.objects("belongs", put(1, 2, "a", 1), lost, get(5, 6, None, 2), get(7, 8, record("a", 1), 3))
+        self.rejects(", expected", put(1, 2, "a", 1), lost, get(5, 6, None, 2), get(7, 8, record("a", 1), 3))
 
     def test_write_that_was_reported_as_not_applied(self) -> None:
         self.accepts(put(1, 2, "a", 0, outcome="notApplied"), get(3, 4, None, 0))
-        self.objects("not applied", put(1, 2, "a", 0, outcome="notApplied"), get(3, 4, record("a", 1), 1))
+        self.rejects("not applied", put(1, 2, "a", 0, outcome="notApplied"), get(3, 4, record("a", 1), 1))
 
     def test_two_writes_of_one_revision(self) -> None:
-        self.objects("both have revision", put(1, 2, "a", 1), put(1, 2, "b", 1, key="l"),
+        self.rejects("both have revision", put(1, 2, "a", 1), put(1, 2, "b", 1, key="l"),
                      get(3, 4, record("a", 1), 1), get(3, 4, record("b", 1), 1, "l"))
 
     def test_last_write_that_nobody_read(self) -> None:
-        self.objects("nobody read", put(1, 2, "a", 1))
+        self.rejects("nobody read", put(1, 2, "a", 1))
 
     def test_missing_element_of_a_list(self) -> None:
         def listed(records: Json) -> Operation:
             return op("read", 5, 6, {"prefix": "s/"}, {"revision": 2, "more": False, "records": records})
         one, two = put(1, 2, "a", 1, key="s/a"), put(3, 4, "b", 2, key="s/b")
         self.accepts(one, two, listed({"s/a": record("a", 1), "s/b": record("b", 2)}))
-        self.objects("belongs", one, two, listed({"s/b": record("b", 2)}))
+        self.rejects(", expected", one, two, listed({"s/b": record("b", 2)}))
 
     def test_half_a_transaction(self) -> None:
         lost = op("write", 1, 2, {"put": {"x": "1", "y": "2"}}, outcome="unknown")
         self.accepts(lost, get(3, 4, record("1", 1), 1, "x"), get(3, 4, record("2", 1), 1, "y"))
-        self.objects("belongs", lost, get(3, 4, record("1", 1), 1, "x"), get(3, 4, None, 1, "y"))
+        self.rejects(", expected", lost, get(3, 4, record("1", 1), 1, "x"), get(3, 4, None, 1, "y"))
 
     def test_every_changed_answer_is_noticed(self) -> None:
         good = [put(1, 2, "a", 1), cas(3, 4, "a", "b", 2), get(5, 6, record("b", 2, 2, 1), 2),
                 put(7, 8, "c", 3, record("b", 2, 2, 1)), cas(9, 10, "a", "d", 3, False, record("c", 3, 3, 1)),
                 put(11, 12, None, 4, record("c", 3, 3, 1)), get(13, 14, None, 4), put(15, 16, "e", 5),
                 get(17, 18, record("e", 5), 5), get(19, 20, record("e", 5), 5)]
-        # That nothing happened before the last read, nobody can know.
+        # Nothing can show that no other write came before the last read.
         self.notices_changes(good, but=lambda operation, change: operation is good[-1])
 
 
@@ -183,8 +183,8 @@ class Bank(Judged):
             return op("read", 1, 2, {"prefix": "b/"}, {"records": {
                 f"b/{number}": record(value, 1) for number, value in enumerate(values)}})
         self.accepts(accounts("90 x", "110 y"), accounts("100 x"), accounts("100 x", "100 y"))
-        self.objects("saw 190", accounts("90 x", "100 y"), accounts("90 x", "110 y"))
-        self.objects("nobody")
+        self.rejects("saw 190", accounts("90 x", "100 y"), accounts("90 x", "110 y"))
+        self.rejects("nobody")
 
 
 class Counters(Judged):
@@ -197,18 +197,18 @@ class Counters(Judged):
 
     def test_each_counts_once(self) -> None:
         self.accepts(self.add(1, 2, 1, 1), self.add(3, 4, 2, 2), get(5, 6, record("2", 2), 2))
-        self.objects("at most 0 more", self.add(1, 2, 1, 1), self.add(3, 4, 3, 3), get(5, 6, record("3", 3), 3))
-        self.objects("at least", self.add(1, 2, 1, 1), self.add(3, 4, 1, 2), get(5, 6, record("1", 2), 2))
-        self.objects("at least", self.add(1, 2, 1, 1), self.add(3, 4, 2, 2), get(5, 6, record("1", 3), 3))
-        self.objects("nobody read", self.add(1, 2, 1, 1))
+        self.rejects("at most 0 more", self.add(1, 2, 1, 1), self.add(3, 4, 3, 3), get(5, 6, record("3", 3), 3))
+        self.rejects("at least", self.add(1, 2, 1, 1), self.add(3, 4, 1, 2), get(5, 6, record("1", 2), 2))
+        self.rejects("at least", self.add(1, 2, 1, 1), self.add(3, 4, 2, 2), get(5, 6, record("1", 3), 3))
+        self.rejects("nobody read", self.add(1, 2, 1, 1))
 
     def test_unknown_counts_once_or_never(self) -> None:
         lost = self.add(1, 2, 0, 0, "unknown")
         self.accepts(lost, self.add(3, 4, 1, 1), get(5, 6, record("1", 1), 1))
         self.accepts(lost, self.add(3, 4, 2, 2), get(5, 6, record("2", 2), 2))
         self.accepts(lost, self.add(3, 4, 1, 1), get(5, 6, record("2", 2), 2))
-        self.objects("at most 1 more", lost, self.add(3, 4, 3, 3), get(5, 6, record("3", 3), 3))
-        self.objects("at least", lost, self.add(3, 4, 2, 2), self.add(5, 6, 2, 3), get(7, 8, record("2", 3), 3))
+        self.rejects("at most 1 more", lost, self.add(3, 4, 3, 3), get(5, 6, record("3", 3), 3))
+        self.rejects("at least", lost, self.add(3, 4, 2, 2), self.add(5, 6, 2, 3), get(7, 8, record("2", 3), 3))
 
     def test_every_changed_answer_is_noticed(self) -> None:
         good = [self.add(1, 2, 1, 1), self.add(3, 4, 2, 2), get(5, 6, record("2", 2), 2), self.add(7, 8, 3, 3),
@@ -218,7 +218,7 @@ class Counters(Judged):
             "records" in change and change["records"]["k"]["value"] == "2"))
 
     def test_refused_never_counts(self) -> None:
-        self.objects("at most 0 more", self.add(1, 2, 0, 0, "notApplied"), get(3, 4, record("1", 1), 1))
+        self.rejects("at most 0 more", self.add(1, 2, 0, 0, "notApplied"), get(3, 4, record("1", 1), 1))
 
 
 class Holds(Judged):
@@ -237,17 +237,17 @@ class Holds(Judged):
                      self.grant(1, 5, 20), put(5.1, 5.2, "b", 21, guard=20), self.release(6, 7, 20, 5.5))
 
     def test_two_holders(self) -> None:
-        self.objects("still held it", self.grant(1, 2, 10), self.release(8, 9, 10, 7), self.grant(1, 5, 20))
+        self.rejects("still held it", self.grant(1, 2, 10), self.release(8, 9, 10, 7), self.grant(1, 5, 20))
 
     def test_token_twice(self) -> None:
-        self.objects("was given to", self.grant(1, 2, 10), self.release(3, 4, 10, 2), self.grant(1, 5, 10))
+        self.rejects("was given to", self.grant(1, 2, 10), self.release(3, 4, 10, 2), self.grant(1, 5, 10))
 
     def test_token_that_shrinks(self) -> None:
-        self.objects("took effect before", self.grant(1, 2, 20), self.release(3, 4, 20, 2), self.grant(5, 6, 10))
+        self.rejects("took effect before", self.grant(1, 2, 20), self.release(3, 4, 20, 2), self.grant(5, 6, 10))
 
-    def test_write_with_a_token_that_is_over(self) -> None:
-        self.objects("had been granted", self.grant(1, 2, 10), self.grant(1, 5, 20), put(5, 6, "a", 21, guard=10))
-        self.objects("given back", self.grant(1, 2, 10), self.release(3, 4, 10, 2), put(5, 6, "a", 21, guard=10))
+    def test_write_with_a_stale_token(self) -> None:
+        self.rejects("had been granted", self.grant(1, 2, 10), self.grant(1, 5, 20), put(5, 6, "a", 21, guard=10))
+        self.rejects("been released", self.grant(1, 2, 10), self.release(3, 4, 10, 2), put(5, 6, "a", 21, guard=10))
         self.accepts(self.grant(1, 2, 10), self.grant(1, 5, 20), put(5, 6, "a", 0, guard=10, outcome="notApplied"))
 
     def test_leaders(self) -> None:
@@ -255,10 +255,10 @@ class Holds(Judged):
             return op("leader", start, end, {"name": "k"}, {"token": token, "value": value})
         first, over = self.grant(1, 2, 10, value="a"), self.release(5, 6, 10, 4)
         self.accepts(first, leads(3, 4, 10, "a"), over)
-        self.objects("not so", first, leads(3, 4, 10, "b"), over)
-        self.objects("not so", first, leads(3, 4, 11, "a"), over)
-        self.objects("had resigned", first, over, leads(7, 8, 10, "a"))
-        self.objects("took effect before", first, over, self.grant(7, 8, 20, value="b"), leads(9, 10, 10, "a"))
+        self.rejects("is wrong", first, leads(3, 4, 10, "b"), over)
+        self.rejects("is wrong", first, leads(3, 4, 11, "a"), over)
+        self.rejects("had resigned", first, over, leads(7, 8, 10, "a"))
+        self.rejects("took effect before", first, over, self.grant(7, 8, 20, value="b"), leads(9, 10, 10, "a"))
 
     def test_observer(self) -> None:
         def observe(*seen: tuple[int, str] | None) -> Operation:
@@ -269,14 +269,14 @@ class Holds(Judged):
         grants = [self.grant(1, 2, 10, value="a"), self.release(3, 4, 10, 2.5), self.grant(5, 6, 20, value="b")]
         self.accepts(*grants, observe((10, "a"), None, (20, "b"), None))
         self.accepts(*grants, observe(None, (20, "b")))
-        self.objects("after 20 did", *grants, observe((20, "b"), (10, "a")))
-        self.objects("had gone", *grants, observe((10, "a"), None, (10, "a")))
-        self.objects("not so", *grants, observe((10, "b")))
+        self.rejects("after 20 did", *grants, observe((20, "b"), (10, "a")))
+        self.rejects("had gone", *grants, observe((10, "a"), None, (10, "a")))
+        self.rejects("is wrong", *grants, observe((10, "b")))
 
     def test_vacancy(self) -> None:
         vacant = op("leader", 3, 3.5, {"name": "k"}, {"token": None})
         self.accepts(vacant, self.grant(1, 3.2, 10), self.release(5, 6, 10, 4))
-        self.objects("nobody leads", self.grant(1, 2, 10), vacant, self.release(5, 6, 10, 4))
+        self.rejects("nobody leads", self.grant(1, 2, 10), vacant, self.release(5, 6, 10, 4))
 
     def test_every_changed_answer_is_noticed(self) -> None:
         self.notices_changes([
@@ -295,18 +295,18 @@ class Leases(Judged):
 
     def test_ends_after_its_ttl(self) -> None:
         self.accepts(*self.life(get(2, 2.1, record("alive", 1), 1), get(3.1, 3.2, None, 2)))
-        self.objects("before its TTL", *self.life(get(2, 2.1, None, 2)))
+        self.rejects("before its TTL", *self.life(get(2, 2.1, None, 2)))
 
     def test_renewal_counts(self) -> None:
         renewed = op("renew", 2, 2.1, {"lease": 7}, {"ttl_ms": 2000})
         self.accepts(*self.life(renewed, get(4.1, 4.2, None, 2)))
-        self.objects("before its TTL", *self.life(renewed, get(3.8, 3.9, None, 2)))
+        self.rejects("before its TTL", *self.life(renewed, get(3.8, 3.9, None, 2)))
         refused = op("renew", 2, 2.1, {"lease": 7}, {"error": "leaseNotFound"}, "notApplied")
-        self.objects("before its TTL", *self.life(refused))
+        self.rejects("before its TTL", *self.life(refused))
 
     def test_never_ends(self) -> None:
-        self.objects("still found", *self.life(get(60, 61, record("alive", 1), 1)))
-        self.objects("nobody saw", *self.life(get(2, 3, record("alive", 1), 1)))
+        self.rejects("still found", *self.life(get(60, 61, record("alive", 1), 1)))
+        self.rejects("nobody saw", *self.life(get(2, 3, record("alive", 1), 1)))
 
 
 class Watches(Judged):
@@ -322,32 +322,32 @@ class Watches(Judged):
     def test_every_change_once_in_order(self) -> None:
         writes = [put(1, 2, "a", 1), put(3, 4, "b", 2, record("a", 1)), put(5, 6, "c", 3, record("b", 2, 2, 1))]
         self.accepts(*writes, self.watch((1, [(1, "a")]), (3, [(2, "b"), (3, "c")])))
-        self.objects("without 1 changes", *writes, self.watch((1, [(1, "a")]), (3, [(3, "c")])))
-        self.objects("twice", *writes, self.watch((3, [(1, "a"), (2, "b"), (3, "c")]), (3, [(3, "c")])))
-        self.objects("after it had come to", *writes, self.watch((3, [(2, "b"), (1, "a"), (3, "c")])))
-        self.objects("after it had come to", *writes, self.watch((1, []), (3, [(1, "a"), (2, "b"), (3, "c")])))
-        self.objects("became", *writes, self.watch((3, [(1, "a"), (2, "c"), (3, "c")])))
-        self.objects("fell silent", *writes, self.watch((2, [(1, "a"), (2, "b")])))
-        self.objects("never made", *writes, self.watch((4, [(1, "a"), (2, "b"), (3, "c"), (4, "z")])))
-        self.objects("never made", put(1, 2, "a", 0, outcome="notApplied"), self.watch((3, [(1, "a")])))
-        self.objects("nobody watched", *writes)
+        self.rejects("without 1 changes", *writes, self.watch((1, [(1, "a")]), (3, [(3, "c")])))
+        self.rejects("twice", *writes, self.watch((3, [(1, "a"), (2, "b"), (3, "c")]), (3, [(3, "c")])))
+        self.rejects("after it had reached", *writes, self.watch((3, [(2, "b"), (1, "a"), (3, "c")])))
+        self.rejects("after it had reached", *writes, self.watch((1, []), (3, [(1, "a"), (2, "b"), (3, "c")])))
+        self.rejects("became", *writes, self.watch((3, [(1, "a"), (2, "c"), (3, "c")])))
+        self.rejects("stalled", *writes, self.watch((2, [(1, "a"), (2, "b")])))
+        self.rejects("never made", *writes, self.watch((4, [(1, "a"), (2, "b"), (3, "c"), (4, "z")])))
+        self.rejects("never made", put(1, 2, "a", 0, outcome="notApplied"), self.watch((3, [(1, "a")])))
+        self.rejects("nobody watched", *writes)
 
-    def test_unknown_write_that_only_one_watch_tells_of(self) -> None:
+    def test_unknown_write_that_only_one_watch_reports(self) -> None:
         lost = put(1, 2, "a", 0, outcome="unknown")
         self.accepts(lost, self.watch((3, [(2, "a")])), self.watch((3, [(2, "a")])))
-        self.objects("without 1 changes", lost, self.watch((3, [(2, "a")])), self.watch((3, [])))
+        self.rejects("without 1 changes", lost, self.watch((3, [(2, "a")])), self.watch((3, [])))
 
     def test_watch_that_is_silent_while_others_are_served(self) -> None:
-        def watched(seconds: int, told_at: float) -> list[Operation]:
+        def watched(seconds: int, received_at: float) -> list[Operation]:
             writes = [put(second, second + 0.5, str(second), second + 1, record(str(second - 1), second, second, 1)
                           if second else None) for second in range(seconds)]
             watch = self.watch((seconds, [(second + 1, str(second)) for second in range(seconds)]), reached=seconds)
-            watch.observed[0]["at"] = told_at
+            watch.observed[0]["at"] = received_at
             watch.id = "outside.1"
             return [*writes, watch]
         self.accepts(*watched(20, 5))
         self.accepts(*watched(5, 30))  # nobody was served
-        self.objects("while the cluster served others", *watched(20, 19))
+        self.rejects("while the cluster served others", *watched(20, 19))
 
 
 class Parsing(unittest.TestCase):

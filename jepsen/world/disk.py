@@ -17,12 +17,12 @@ LOOP_CTL_GET_FREE, LOOP_CONFIGURE, LOOP_GET_STATUS64, LO_FLAGS_AUTOCLEAR = 0x4C8
 FS_IOC_SHUTDOWN, SHUTDOWN_WITHOUT_LOG_FLUSH = 0x8004587D, 2
 FIFREEZE, FITHAW = 0xC0045877, 0xC0045878
 
-# What this run's loop devices are called. The number is taken here, when the run is still among all processes.
+# The name of this run's loop devices. The pid is read at import, before the run enters its PID namespace.
 OWNER = f"coord-jepsen-{os.getpid()}"
 
 
 def loop_device(size: int) -> tuple[int, str]:
-    """A device on a file that has no name, and its open descriptor: with the last of them, both are gone."""
+    """A loop device on an unlinked file, and its descriptor. Both disappear when the last user closes it."""
     with tempfile.TemporaryFile(prefix="coord-jepsen-") as image:
         image.truncate(size)
         while True:
@@ -34,12 +34,12 @@ def loop_device(size: int) -> tuple[int, str]:
             try:
                 fcntl.ioctl(device, LOOP_CONFIGURE, config)
                 return device, path
-            except OSError:  # somebody else was faster
+            except OSError:  # another process took the device first
                 os.close(device)
 
 
 def left_behind() -> list[str]:
-    """Devices of runs that were killed while a disk hung: nothing on such a disk can end, so they stay."""
+    """Devices of runs that were killed while a disk was frozen: processes on it cannot exit, so the device stays."""
     devices = []
     for entry in Path("/sys/block").glob("loop*/loop"):
         path = f"/dev/{entry.parent.name}"
@@ -52,7 +52,7 @@ def left_behind() -> list[str]:
 
 
 def release(device: str) -> None:
-    """Lets what hangs there go on, and so end. To be called in mounts of the caller's own."""
+    """Thaws the device, so that the blocked processes can exit. Call it in a private mount namespace."""
     path = Path("/run/left-behind")
     path.mkdir(exist_ok=True)
     sh("mount", device, str(path))
@@ -90,7 +90,7 @@ class Disk:
         control(self.path, FS_IOC_SHUTDOWN, struct.pack("I", SHUTDOWN_WITHOUT_LOG_FLUSH))
 
     def restore_power(self) -> None:
-        """Nobody may have files open there."""
+        """No file on it may be open."""
         sh("umount", str(self.path))
         sh("mount", self.device, str(self.path))
 
@@ -101,7 +101,7 @@ class Disk:
         control(self.path, FITHAW, struct.pack("I", 0))
 
     def fill(self) -> None:
-        """Leaves no block to anybody."""
+        """Uses up every free block."""
         with open(self.path / "filler", "wb", buffering=0) as filler:
             for piece in (MEGABYTE, 4096):
                 try:

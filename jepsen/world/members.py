@@ -29,8 +29,8 @@ class Member:
         self.seeds = seeds
         self.environment: dict[str, str] = {}
         self.process: subprocess.Popen[bytes] | None = None
-        self.may_end = False  # a fault under way allows it to end by itself
-        self.ends: list[str] = []  # the times that it ended although nothing allowed that
+        self.may_exit = False  # the current fault allows it to exit by itself
+        self.unexpected_exits: list[str] = []  # its unexpected exits
 
     @property
     def data(self) -> Path:
@@ -40,8 +40,8 @@ class Member:
         """Does nothing if it runs."""
         if self.running():
             return
-        self.notice_end()
-        self.may_end = False
+        self.check_exit()
+        self.may_exit = False
         with open(self.log, "ab") as log:
             self.process = subprocess.Popen(
                 [*self.prefix, str(self.binaries / "coordd"), "--name", self.name, "--data-dir", str(self.data),
@@ -57,20 +57,20 @@ class Member:
             self.process.send_signal(number)
 
     def kill(self) -> None:
-        self.notice_end()
-        self.may_end = True
+        self.check_exit()
+        self.may_exit = True
         self.signal(signal.SIGKILL)
 
     def stop(self) -> None:
-        """Returns when it has ended, by force if it does not follow."""
-        self.notice_end()
-        self.may_end = True
+        """Sends SIGTERM and waits for the exit; kills it after a timeout."""
+        self.check_exit()
+        self.may_exit = True
         self.signal(signal.SIGCONT)
         self.signal(signal.SIGTERM)
         self.wait(12.0)
 
     def wait(self, seconds: float = 30.0) -> int | None:
-        """Its exit code; it is killed if it has not ended by then."""
+        """Its exit code; it is killed if it has not exited by then."""
         if self.process is None:
             return None
         try:
@@ -79,13 +79,13 @@ class Member:
             self.process.kill()
             return self.process.wait()
 
-    def notice_end(self) -> None:
-        """Keeps why it has ended, if nothing that was done to it explains that."""
-        if self.may_end or self.process is None or self.process.poll() is None:
+    def check_exit(self) -> None:
+        """Records the exit, if no injected fault explains it."""
+        if self.may_exit or self.process is None or self.process.poll() is None:
             return
-        self.may_end = True  # noticed
+        self.may_exit = True  # noticed
         lines = self.log.read_text(errors="replace").splitlines()
-        self.ends.append(f"{self.name} ended by itself with exit code {self.process.returncode}: "
+        self.unexpected_exits.append(f"{self.name} exited unexpectedly with code {self.process.returncode}: "
                          + " / ".join(lines[-2:]))
 
 
@@ -99,12 +99,12 @@ class Cluster:
         return next(member for member in self.members if member.name == name)
 
     def coordctl(self, *words: str, timeout: int = 5) -> subprocess.CompletedProcess[str]:
-        """From the run's own place in the network, which no fault touches."""
+        """Runs from the harness's own address, which no fault affects."""
         command = [str(self.binaries / "coordctl"), "--endpoints", self.endpoints, "--timeout", f"{timeout}s"]
         return subprocess.run([*command, *words], capture_output=True, text=True, stdin=subprocess.DEVNULL)
 
     def status(self) -> list[dict[str, Any]]:
-        """Of each member that answers."""
+        """The status of each member that responds."""
         lines = self.coordctl("-o", "json", "status", timeout=1).stdout.splitlines()
         return [entry for entry in map(json.loads, lines) if entry.get("revision") is not None]
 

@@ -1,4 +1,4 @@
-"""One network namespace a node, joined by a bridge; what each node does not hear is said with nftables."""
+"""One network namespace per node, joined by a bridge. nftables rules drop packets."""
 
 from __future__ import annotations
 
@@ -43,11 +43,11 @@ class Network:
         """
         return ["nsenter", f"--net=/run/netns/{node}", "--"]
 
-    def drop(self, unheard: Mapping[str, Iterable[str]], percent: int = 100) -> None:
-        """From now on each node misses that share of the packets from the nodes named, and of no others."""
-        chance = "" if percent == 100 else f"numgen random mod 100 < {percent}"
+    def drop(self, blocked: Mapping[str, Iterable[str]], percent: int = 100) -> None:
+        """From now on each node drops that share of the packets from the nodes named, and no others."""
+        sample = "" if percent == 100 else f"numgen random mod 100 < {percent}"
         for node in self.address:
-            rules = [f"ip saddr {self.address[other]} {chance} drop" for other in unheard.get(node, ())]
+            rules = [f"ip saddr {self.address[other]} {sample} drop" for other in blocked.get(node, ())]
             sh(*self.on(node), "nft", "-f", "-", stdin=RULES.format(rules="\n".join(rules)))
 
     def heal(self) -> None:

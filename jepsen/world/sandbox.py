@@ -1,4 +1,4 @@
-"""A world of the run's own: mounts, networks and processes that end with it, however it ends.
+"""A sandbox for one run: mounts, networks and processes that disappear with it, however it exits.
 
 Everything that a run makes lives in namespaces of the kernel. When the run's first process is gone, also by
 `kill -9`, the kernel ends every other process in them and removes the networks, mounts and loop devices.
@@ -24,7 +24,7 @@ class CannotTest(Exception):
 
 
 def sh(*words: str, stdin: str | None = None) -> str:
-    """Runs a program of the system and returns what it prints; an error names what it said."""
+    """Runs a program and returns its output. On failure, raises an error with its standard error."""
     try:
         done = subprocess.run(words, input=stdin, capture_output=True, text=True)
     except OSError as error:
@@ -35,13 +35,13 @@ def sh(*words: str, stdin: str | None = None) -> str:
 
 
 def enter() -> None:
-    """Goes on in a child process, inside the new world. This process waits, and ends as the child does."""
+    """Continues in a child process inside the sandbox. The parent waits, and exits with the child's code."""
     user, group = os.geteuid(), os.getegid()
     flags = CLONE_NEWNS | CLONE_NEWPID | CLONE_NEWNET | (CLONE_NEWUSER if user != 0 else 0)
     if libc.unshare(flags) != 0:
         raise CannotTest("this needs root, or a kernel that lets users make namespaces: "
                          + os.strerror(ctypes.get_errno()))
-    if user != 0:  # root in a world of its own
+    if user != 0:  # become root in the user namespace
         Path("/proc/self/setgroups").write_text("deny")
         Path("/proc/self/uid_map").write_text(f"0 {user} 1")
         Path("/proc/self/gid_map").write_text(f"0 {group} 1")
@@ -65,10 +65,10 @@ def interrupt(_signal: int, _frame: FrameType | None) -> None:
 
 
 def wait_for(child: int) -> int:
-    def pass_on(number: int, _frame: FrameType | None) -> None:
+    def forward(number: int, _frame: FrameType | None) -> None:
         os.kill(child, number)
 
-    signal.signal(signal.SIGTERM, pass_on)
+    signal.signal(signal.SIGTERM, forward)
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # a terminal sends it to the child as well
     _, status = os.waitpid(child, 0)
     return os.waitstatus_to_exitcode(status) if os.WIFEXITED(status) else 1

@@ -18,7 +18,7 @@ using namespace coord::jepsen;
 using Task = std::function<void(Worker&)>;
 
 struct Workload {
-  Task main;
+  Task regular;
   Task last = {};   // run by one more worker after the others have finished
   Task first = {};  // what the first worker does instead
 };
@@ -78,7 +78,7 @@ int main(int argc, char** argv) {
   for (int number = 0; number < workers; ++number) {
     threads.emplace_back([&, number] {
       Worker worker(client, history, plan, number);
-      (number == 0 && chosen.first ? chosen.first : chosen.main)(worker);
+      (number == 0 && chosen.first ? chosen.first : chosen.regular)(worker);
     });
   }
   while (std::getchar() != EOF) {

@@ -86,7 +86,7 @@ class Member:
         self.may_exit = True  # noticed
         lines = self.log.read_text(errors="replace").splitlines()
         self.unexpected_exits.append(f"{self.name} exited unexpectedly with code {self.process.returncode}: "
-                         + " / ".join(lines[-2:]))
+                                     + " / ".join(lines[-2:]))
 
 
 class Cluster:

@@ -1,0 +1,32 @@
+# Runs the commands and examples of the README and the manuals: see `run --help`.
+set(run ${CMAKE_CURRENT_SOURCE_DIR}/run)
+set(pages README.md service/MANUAL.md client/MANUAL.md)
+list(TRANSFORM pages PREPEND ${PROJECT_SOURCE_DIR}/ OUTPUT_VARIABLE page_files)
+
+add_custom_command(
+  OUTPUT examples.cc
+  COMMAND ${run} generate ${CMAKE_CURRENT_BINARY_DIR}/examples.cc
+  DEPENDS ${run} pages.py ${page_files}
+  VERBATIM)
+add_executable(manual-examples ${CMAKE_CURRENT_BINARY_DIR}/examples.cc)
+set_target_properties(manual-examples PROPERTIES UNITY_BUILD OFF)
+target_link_libraries(manual-examples PRIVATE coord)
+
+function(manual_test name)
+  add_test(NAME Manual.${name} COMMAND ${run} ${ARGN} --bin $<TARGET_FILE_DIR:coordd>)
+  set_tests_properties(Manual.${name} PROPERTIES
+                       LABELS integration RUN_SERIAL TRUE TIMEOUT 180 SKIP_RETURN_CODE 77)
+endfunction()
+manual_test(ReadmeCommands_Work commands README.md)
+manual_test(ServiceManualCommands_Work commands service/MANUAL.md)
+manual_test(ClientManualCommands_Work commands client/MANUAL.md)
+manual_test(CppExamples_Work examples)
+manual_test(SettingsErrorCodesAndFlags_MatchTheProduct reference)
+
+set(config ${PROJECT_SOURCE_DIR}/jepsen/setup.cfg)
+add_test(NAME Manual.PythonFiles_HaveNoFindings
+         COMMAND sh -c "mypy --config-file=${config} --cache-dir=/dev/null --scripts-are-modules \
+                          tests/manual/run .ci/lint && flake8 --config=${config} tests/manual/run tests/manual .ci/lint"
+         WORKING_DIRECTORY ${PROJECT_SOURCE_DIR})
+set_tests_properties(Manual.PythonFiles_HaveNoFindings PROPERTIES
+                     LABELS lint ENVIRONMENT MYPYPATH=jepsen:tests/manual)

@@ -1,0 +1,87 @@
+"""Extracts code blocks, shell commands and table rows from a Markdown page."""
+
+from __future__ import annotations
+
+import re
+import subprocess
+from dataclasses import dataclass
+from pathlib import Path
+
+FENCE = re.compile(r"^ *```(\w*)\n(.*?)^ *```$", re.MULTILINE | re.DOTALL)
+
+
+class PageError(Exception):
+    """A page disagrees with the product, or breaks the conventions that make it testable."""
+
+
+@dataclass
+class Block:
+    language: str
+    line: int  # of its first line of code
+    text: str
+
+
+@dataclass
+class Command:
+    place: str  # PAGE:LINE
+    text: str  # without its trailing comment and its trailing &
+    background: bool
+    host: str | None
+    exit_code: int
+    until_interrupted: bool
+
+
+class Page:
+    def __init__(self, root: Path, name: str) -> None:
+        self.name = name
+        self.text = (root / name).read_text(encoding="utf-8")
+        self.blocks = [Block(match[1], self.text.count("\n", 0, match.start(2)) + 1, match[2])
+                       for match in FENCE.finditer(self.text)]
+
+    def commands(self) -> list[Command]:
+        """The commands of all `sh` blocks, in order. A command may span several lines."""
+        commands = []
+        for block in self.blocks:
+            if block.language != "sh":
+                continue
+            pending: list[str] = []
+            for number, line in enumerate(block.text.splitlines(), block.line):
+                if not pending and re.fullmatch(r"\s*(#.*)?", line):
+                    continue
+                pending.append(line)
+                if is_complete("\n".join(pending)):
+                    commands.append(parse_command(f"{self.name}:{number - len(pending) + 1}", pending))
+                    pending = []
+            if pending:
+                raise PageError(f"{self.name}:{block.line}: the block ends in an incomplete command: {pending[0]}")
+        return commands
+
+    def table(self, first_heading: str) -> list[list[str]]:
+        """The rows of the table whose first column has this heading, without backquotes."""
+        for table in re.findall(r"(?:^\|.*\n)+", self.text, re.MULTILINE):
+            rows = [[cell.strip() for cell in re.split(r"(?<!\\)\|", line)[1:-1]]
+                    for line in table.replace("`", "").splitlines()]
+            if rows[0][0] == first_heading:
+                return rows[2:]
+        raise PageError(f"{self.name}: there is no table whose first heading is '{first_heading}'")
+
+    def inline_code(self) -> list[str]:
+        return [" ".join(span.split()) for span in re.findall(r"`([^`]+)`", FENCE.sub("", self.text))]
+
+
+def is_complete(text: str) -> bool:
+    # For an unfinished here-document, bash only warns.
+    return not text.endswith("\\") and not subprocess.run(["bash", "-n", "-c", text], capture_output=True).stderr
+
+
+def parse_command(place: str, lines: list[str]) -> Command:
+    # Only the first and the last line can have annotations: the others may be a here-document.
+    comments = ""
+    for index in {0, len(lines) - 1}:
+        lines[index], *comment = re.split(r"\s+# ", lines[index], maxsplit=1)
+        comments += " ".join(comment) + "\n"
+    text = "\n".join(lines).strip()
+    host = re.search(r"\bon (10\.0\.0\.\d+)", comments)
+    exit_code = re.search(r"\bexit code (\d+)", comments)
+    return Command(place, text.removesuffix("&").rstrip(), text.endswith("&"), host[1] if host else None,
+                   int(exit_code[1]) if exit_code else 0, "until Ctrl-C" in comments)

@@ -10,7 +10,7 @@
 #include <thread>
 #include <vector>
 
-#include "jepsen/client/workloads.h"
+#include "jepsen/client/worker.h"
 
 namespace {
 

@@ -1,4 +1,4 @@
-#include "jepsen/client/workloads.h"
+#include "jepsen/client/worker.h"
 
 #include <fmt/format.h>
 

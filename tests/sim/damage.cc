@@ -1,4 +1,4 @@
-#include "tests/sim/damage.h"
+#include "tests/sim/nemesis.h"
 
 #include <algorithm>
 

@@ -96,7 +96,7 @@ class Member final : private raft::PeerLinks,
   void jump_wall_clock(Duration by) { wall_offset_ += by; }
   // Stops its clock drift.
   void steady_clock();
-  // The nemesis may damage its disk: see damage.h.
+  // The nemesis may damage its disk: see nemesis.h.
   bool may_be_damaged = false;
   // The disk was damaged, whether or not the member has detected it.
   bool damaged = false;

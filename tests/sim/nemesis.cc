@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "raft/core/describe.h"
-#include "tests/sim/damage.h"
 #include "tests/sim/stage.h"
 
 namespace coord::sim {

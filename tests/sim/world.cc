@@ -1,6 +1,6 @@
 #include "tests/sim/world.h"
 
-#include "tests/sim/damage.h"
+#include "tests/sim/nemesis.h"
 
 namespace coord::sim {
 

@@ -9,7 +9,7 @@
 #include <utility>
 
 #include "client/coordctl/text.h"
-#include "raft/base/nearest.h"
+#include "raft/base/text.h"
 
 namespace coord::ctl {
 

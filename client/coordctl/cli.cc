@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "client/coordctl/text.h"
-#include "raft/base/duration.h"
+#include "raft/base/text.h"
 
 namespace coord::ctl {
 

@@ -11,7 +11,7 @@
 #include "client/coordctl/console.h"
 #include "client/coordctl/members.h"
 #include "client/coordctl/text.h"
-#include "raft/base/size.h"
+#include "raft/base/text.h"
 
 namespace coord::ctl {
 

@@ -7,7 +7,7 @@
 
 #include "client/coordctl/commands.h"
 #include "client/coordctl/text.h"
-#include "raft/base/duration.h"
+#include "raft/base/text.h"
 
 namespace coord::ctl {
 

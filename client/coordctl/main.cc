@@ -17,7 +17,7 @@
 #include "client/coordctl/cli.h"
 #include "client/coordctl/commands.h"
 #include "client/coordctl/text.h"
-#include "raft/base/nearest.h"
+#include "raft/base/text.h"
 
 namespace coord::ctl {
 

@@ -13,7 +13,7 @@
 #include "client/coordctl/commands.h"
 #include "client/coordctl/console.h"
 #include "client/coordctl/text.h"
-#include "raft/base/size.h"
+#include "raft/base/text.h"
 #include "service/backup/backup_file.h"
 #include "service/backup/recover.h"
 #include "service/backup/restore.h"

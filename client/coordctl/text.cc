@@ -11,7 +11,7 @@
 
 #include "client/coordctl/json.h"
 #include "coord/values.h"
-#include "raft/base/duration.h"
+#include "raft/base/text.h"
 
 namespace coord::ctl {
 

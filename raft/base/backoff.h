@@ -51,7 +51,4 @@ class Cooldown {
   Time end_{};
 };
 
-template <class Clock>
-using GrowingPause = Cooldown<Clock>;
-
 }  // namespace coord

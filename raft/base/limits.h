@@ -86,7 +86,7 @@ inline constexpr std::uint64_t kLeaseTtlMsMax = 10ull * 365 * 24 * 3600 * 1000; 
 // later entries, or is rejected if it must be atomic. Not enforced below feature level 2.
 inline constexpr std::size_t kWriteKeysMax = 10'000;
 // Keys that one write scans to count, read or delete them.
-inline constexpr std::size_t kWriteLooksMax = 10 * kWriteKeysMax;
+inline constexpr std::size_t kWriteKeysScannedMax = 10 * kWriteKeysMax;
 // The minimum accounted size of a change in the history. This also bounds the number of changes.
 inline constexpr std::uint64_t kChangeBytesMin = kKiB / 2;
 

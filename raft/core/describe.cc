@@ -141,7 +141,7 @@ struct FactDescriber {
   std::string operator()(const TransferFailed& fact) const {
     return fmt::format("{} did not take over", fact.target);
   }
-  std::string operator()(const SnapshotTaken& fact) const {
+  std::string operator()(const SnapshotRestored& fact) const {
     return fmt::format("continues from snapshot {}{}", fact.last,
                        fact.kept ? ", keeping later entries" : "");
   }

@@ -134,7 +134,7 @@ void Core::Impl::on(const Message& message, const AppendReply& reply) {
     // then starts another snapshot.
     if (peer->in_snapshot() && (peer->has_snapshot() || peer->next() >= log_first_)) {
       peer->end_snapshot();
-      out_.transfers.push_back({.peer = message.from, .wanted = false});
+      out_.snapshot_transfers.push_back({.peer = message.from, .wanted = false});
     }
     if (news) {
       count_replicas(*leader);

@@ -73,7 +73,7 @@ struct Load {
 // or when leadership ends. The driver reads the newest snapshot off the event loop and steps it in
 // chunks (SnapshotRead) as fast as the peer stores them (`Output::stored`), resending lost ones.
 // If the log is meanwhile cut beyond that snapshot, the core outputs a stop and then a new start.
-struct Transfer {
+struct SnapshotTransfer {
   MemberId peer;
   bool wanted = false;
   Index at_least{};  // the snapshot must reach this index for the log to continue from it
@@ -156,7 +156,7 @@ struct TransferFailed {
   MemberId target;
 };
 // The log continues from an installed snapshot; `kept` if later entries were kept (Raft §5.1).
-struct SnapshotTaken {
+struct SnapshotRestored {
   LogId last;
   bool kept;
 };
@@ -176,7 +176,7 @@ using Fact =
     std::variant<BecameFollower, BecamePreCandidate, BecameCandidate, BecameLeader,
                  LeadershipConfirmed, SteppedDown, LeaderLearned, Truncated, MessageRefused,
                  PeerNeedsSnapshot, ConfigurationChanged, Removed, TransferStarted, TransferFailed,
-                 SnapshotTaken, EntriesForgotten, StateContradicted>;
+                 SnapshotRestored, EntriesForgotten, StateContradicted>;
 
 struct Output {
   std::vector<Message> send;
@@ -187,7 +187,7 @@ struct Output {
   std::vector<ProposalAnswer> proposals;
   std::vector<ReadAnswer> reads;
   std::vector<Load> loads;
-  std::vector<Transfer> transfers;
+  std::vector<SnapshotTransfer> snapshot_transfers;
   std::vector<StoredByPeer> stored;
   std::vector<ArrivedChunk> chunks;
   std::optional<Install> install;
@@ -195,7 +195,7 @@ struct Output {
 
   bool empty() const {
     return send.empty() && !durable && held.empty() && committed.empty() && proposals.empty() &&
-           reads.empty() && loads.empty() && transfers.empty() && stored.empty() &&
+           reads.empty() && loads.empty() && snapshot_transfers.empty() && stored.empty() &&
            chunks.empty() && !install && facts.empty();
   }
 };

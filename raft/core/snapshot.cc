@@ -17,7 +17,7 @@ namespace coord::raft {
 void Core::Impl::begin_snapshot(MemberId id, Progress& peer) {
   peer.begin_snapshot();
   report(PeerNeedsSnapshot{id});
-  out_.transfers.push_back({.peer = id, .wanted = true, .at_least = log_first_.prev()});
+  out_.snapshot_transfers.push_back({.peer = id, .wanted = true, .at_least = log_first_.prev()});
 }
 
 void Core::Impl::on(SnapshotRead event) {
@@ -114,7 +114,7 @@ void Core::Impl::on(const SnapshotInstalled& event) {
   }
   durability_.state_holds(last.index);
   handed_out_ = applied_ = last.index;
-  report(SnapshotTaken{last, keeps});
+  report(SnapshotRestored{last, keeps});
   advance_commit(last.index);
   if (changes) configuration_changed();
   if (!leader().is_zero() && !std::holds_alternative<Leader>(role_)) {

@@ -123,7 +123,7 @@ void FactLog::on(const StateContradicted& fact) {
                 fact.theirs, fact.committed);
 }
 
-void FactLog::on(const SnapshotTaken& fact) {
+void FactLog::on(const SnapshotRestored& fact) {
   logger_.info("installed the leader's snapshot at entry {}{}", fact.last,
                fact.kept ? "; later log entries are kept" : "");
 }

@@ -32,7 +32,7 @@ class FactLog {
   void on(const Removed& fact);
   void on(const TransferStarted& fact);
   void on(const TransferFailed& fact);
-  void on(const SnapshotTaken& fact);
+  void on(const SnapshotRestored& fact);
   void on(const EntriesForgotten& fact);
   void on(const StateContradicted& fact);
   void log_leader(Term term, MemberId leader);

@@ -53,7 +53,7 @@ class Node::Impl {
     return result_of(core_.propose(time(), std::move(command)));
   }
 
-  void read_gate(ReadBarriers::Done done) {
+  void read_barrier(ReadBarriers::Done done) {
     if (closing_) return done(cancelled());
     barriers_.add(std::move(done));
     wants_output_ = true;
@@ -151,7 +151,7 @@ class Node::Impl {
   }
 
   void execute_snapshot_output(Output& output) {
-    for (const Transfer& transfer : output.transfers) {
+    for (const SnapshotTransfer& transfer : output.snapshot_transfers) {
       if (!transfer.wanted) {
         if (senders_.erase(transfer.peer) == 0) continue;
         resuming_.insert(transfer.peer);
@@ -385,13 +385,13 @@ Result<LogId> Node::change_configuration(Configuration target) {
 Status Node::transfer_leadership(MemberId target) {
   return impl_->transfer_leadership(target);
 }
-void Node::read_gate(std::function<void(Status)> done) {
+void Node::read_barrier(std::function<void(Status)> done) {
   read_index([done = std::move(done)](Result<Index> index) {
     done(index.ok() ? Status::success() : Status(std::move(index).error()));
   });
 }
 void Node::read_index(std::function<void(Result<Index>)> done) {
-  impl_->read_gate(std::move(done));
+  impl_->read_barrier(std::move(done));
 }
 
 CoreStatus Node::status() const {

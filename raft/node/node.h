@@ -119,7 +119,7 @@ class Node {
   // §6.4), or with kNotLeader, kNoQuorum or kCancelled. Works on any member: followers and learners
   // ask the leader for the read index. Concurrent reads share one round. `done` runs exactly once,
   // within pump() or ~Node(), and may call the node.
-  void read_gate(std::function<void(Status)> done);
+  void read_barrier(std::function<void(Status)> done);
   // The same, but also passes the read index to `done`.
   void read_index(std::function<void(Result<Index>)> done);
 

@@ -49,11 +49,11 @@ struct SnapshotSender::State {
   }
   // Invalidates the snapshot, so that the next transfer opens a new one.
   void fail_and_invalidate(Error error) {
-    snapshot->spoil();
+    snapshot->invalidate();
     fail(std::move(error));
   }
   bool whole() const { return stored == snapshot->size(); }
-  void schedule_probe(Instant from) { probe_at = from + options.patience; }
+  void schedule_probe(Instant from) { probe_at = from + options.probe_timeout; }
   // A peer that has the whole snapshot must still confirm that it is working on it.
   bool waits_for_answer() const { return !in_flight.empty() || whole(); }
   bool wants_to_read() const {
@@ -115,7 +115,8 @@ void SnapshotSender::stored(const StoredByPeer& report, Instant now) {
   state.answered = report.number;
   // Otherwise probes would pile up on a link where each chunk takes longer than the probe timeout.
   const Duration took = now - std::exchange(state.waits_since, now);
-  state.schedule_probe(now + std::min(took, kProbeTimeoutExtensionMax * state.options.patience));
+  state.schedule_probe(now +
+                       std::min(took, kProbeTimeoutExtensionMax * state.options.probe_timeout));
   state.probing = false;
 
   if (report.received == 0 && state.whole() && ++state.rejections == kRejectionsMax) {
@@ -146,7 +147,7 @@ Status SnapshotSender::run(Instant now) {
     state.number = static_cast<std::uint64_t>(now.time_since_epoch().count());
     state.answered = state.number;
   }
-  if (now - *state.progress_at >= state.options.give_up) {
+  if (now - *state.progress_at >= state.options.progress_timeout) {
     return make_error(ErrorCode::kDeadlineExceeded, "no progress after {} of {} bytes",
                       state.stored, state.snapshot->size());
   }

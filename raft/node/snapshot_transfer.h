@@ -19,12 +19,12 @@ struct SnapshotSendOptions {
   std::uint64_t bytes_per_second = 128 * limits::kMiB;
   // A peer that has not replied for this long (longer if its last reply was slow) is sent one chunk
   // to probe its progress.
-  Duration patience = seconds(1);
+  Duration probe_timeout = seconds(1);
   // After this long without progress the transfer fails, and restarts with a newer snapshot.
   // Replies from a peer that has the whole snapshot count as progress, because verifying and
   // installing take time. If the peer asks for it from the start twice, the sender's copy is
   // considered corrupt.
-  Duration give_up = seconds(30);
+  Duration progress_timeout = seconds(30);
 };
 
 // Sends a snapshot to one peer in chunks, with a sliding window and a rate limit, resuming from the

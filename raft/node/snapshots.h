@@ -31,7 +31,7 @@ class Snapshot {
   virtual void read(std::uint64_t offset, std::size_t bytes_max,
                     std::function<void(Result<Bytes>)> done) = 0;
   // Marks the snapshot as unusable: open() no longer returns it.
-  virtual void spoil() = 0;
+  virtual void invalidate() = 0;
 };
 
 class SnapshotStore {

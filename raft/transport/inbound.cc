@@ -64,7 +64,7 @@ rpc::Task<void> PeerBootstrap::answer(GreetContext context) {
   const Status admitted = co_await std::move(admitting);
   auto results = context.getResults();
   if (admitted.ok()) {
-    connection_.greeted();
+    connection_.handshake_done();
     const MemberId from(context.getParams().getGreeting().getFrom());
     results.setSession(kj::heap<InboundConnection>(state_, connection_, from));
     results.setIncarnation(state_->options.incarnation.value());
@@ -77,8 +77,9 @@ rpc::Task<void> PeerBootstrap::answer(GreetContext context) {
 rpc::Task<Status> PeerBootstrap::admit(schema::Greeting::Reader greeting) {
   if (Status checked = check(greeting); !checked.ok()) co_return checked;
   const MemberId from(greeting.getFrom());
-  if (state_->handlers.meet) {
-    auto verification = state_->handlers.meet({from, Incarnation(greeting.getIncarnation())});
+  if (state_->handlers.verify_peer) {
+    auto verification =
+        state_->handlers.verify_peer({from, Incarnation(greeting.getIncarnation())});
     Status verified = co_await kj::mv(verification);
     if (!verified.ok()) co_return verified;
     if (!state_->open()) co_return stopping();
@@ -97,8 +98,9 @@ Status PeerBootstrap::check(schema::Greeting::Reader greeting) const {
                       greeting.getProtocol());
   }
   if (greeting.getCluster() != options.cluster.value()) {
-    if (greeting.getTo() == options.self.value() && state_->handlers.claimed) {
-      state_->handlers.claimed(ClusterId(greeting.getCluster()), greeting.getAddress().cStr());
+    if (greeting.getTo() == options.self.value() && state_->handlers.dialled_by_other_cluster) {
+      state_->handlers.dialled_by_other_cluster(ClusterId(greeting.getCluster()),
+                                                greeting.getAddress().cStr());
     }
     return make_error(ErrorCode::kWrongCluster, "this is cluster {:016x}, not {:016x}",
                       options.cluster.value(), greeting.getCluster());
@@ -141,7 +143,7 @@ kj::Promise<void> InboundConnection::deliver(DeliverContext context) {
   const Status received =
       receive_all(context.getParams().getMessages(), member_, state_->options, state_->handlers);
   if (!received.ok()) {
-    if (state_->handlers.trouble) state_->handlers.trouble(member_, received.error());
+    if (state_->handlers.invalid_input) state_->handlers.invalid_input(member_, received.error());
     return KJ_EXCEPTION(FAILED, received.error().message.c_str());
   }
   context.releaseParams();

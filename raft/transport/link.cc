@@ -118,7 +118,7 @@ rpc::Task<void> Link::connect_once() {
     co_return failed(failure);
   }
   up(*connection, std::move(session).value());
-  if (handlers_.greeted) handlers_.greeted(peer_);
+  if (handlers_.handshake_done) handlers_.handshake_done(peer_);
 
   bool closed_by_peer = false;
   {
@@ -147,8 +147,8 @@ rpc::Task<Result<schema::PeerSession::Client>> Link::handshake(rpc::Connection& 
     if (handlers_.refused) handlers_.refused(peer_, error);
     co_return error;
   }
-  if (handlers_.meet) {
-    auto verification = handlers_.meet({peer_, Incarnation(response.getIncarnation())});
+  if (handlers_.verify_peer) {
+    auto verification = handlers_.verify_peer({peer_, Incarnation(response.getIncarnation())});
     const Status verified = co_await kj::mv(verification);
     if (!verified.ok()) co_return verified.error();
   }
@@ -283,9 +283,9 @@ void Link::deliver(schema::PeerSession::Client& session, std::span<const Message
         if (exception.getType() == kj::Exception::Type::DISCONNECTED) return;
         answered(bytes);
         report_loss();
-        if (handlers_.trouble) {
-          handlers_.trouble(peer_, make_error(ErrorCode::kInvalidArgument, "{}",
-                                              exception.getDescription().cStr()));
+        if (handlers_.invalid_input) {
+          handlers_.invalid_input(peer_, make_error(ErrorCode::kInvalidArgument, "{}",
+                                                    exception.getDescription().cStr()));
         }
       }));
 }
@@ -299,7 +299,7 @@ void Link::answered(std::size_t bytes) {
 
 void Link::receive_replies(capnp::List<schema::Message>::Reader replies) {
   const Status received = receive_all(replies, peer_, options_, handlers_);
-  if (!received.ok() && handlers_.trouble) handlers_.trouble(peer_, received.error());
+  if (!received.ok() && handlers_.invalid_input) handlers_.invalid_input(peer_, received.error());
 }
 
 void Link::report_loss() {

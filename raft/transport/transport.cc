@@ -138,7 +138,7 @@ class Transport::Impl final : public Admission {
     // A removed member's address may now belong to its replacement.
     if (kind == PeerKind::kLeaving && error.code == ErrorCode::kWrongMember) return;
     const bool by_a_member = kind == PeerKind::kMember;
-    const auto& handler = by_a_member ? handlers_.refused : handlers_.trouble;
+    const auto& handler = by_a_member ? handlers_.refused : handlers_.invalid_input;
     if (handler) handler(member, error);
   }
 

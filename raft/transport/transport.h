@@ -103,13 +103,13 @@ class Transport {
     // handshake.
     std::function<capnp::Capability::Client()> service;
     // Optional, for logging: the peer sent invalid input.
-    std::function<void(MemberId, const Error&)> trouble;
+    std::function<void(MemberId, const Error&)> invalid_input;
     // Optional: decides whether to accept the peer. Called on each handshake, inbound or
     // outbound. Until the promise resolves, the handshake is not accepted and no message of that
     // connection is processed.
-    std::function<kj::Promise<Status>(const Introduction&)> meet;
+    std::function<kj::Promise<Status>(const Introduction&)> verify_peer;
     // Optional: the member has accepted our handshake.
-    std::function<void(MemberId)> greeted;
+    std::function<void(MemberId)> handshake_done;
     // Optional: the member refused our handshake at its configured address. A refusal by a guest or
     // a removed member proves nothing, and is reported as invalid input instead.
     std::function<void(MemberId, const Error&)> refused;
@@ -118,7 +118,7 @@ class Transport {
     std::function<void(MemberId, const DialFailure&)> dial_failed;
     // Optional: a member of another cluster dialled this member as one of its own. `address` is the
     // one in its handshake.
-    std::function<void(ClusterId, const std::string& address)> claimed;
+    std::function<void(ClusterId, const std::string& address)> dialled_by_other_cluster;
     // Optional: returns this member's identity, for Peer.identify.
     std::function<Identification()> identify;
   };

@@ -11,13 +11,13 @@ namespace coord::rpc {
 struct Server::Peer::State {
   // All null once the connection is closed.
   Connection* connection = nullptr;
-  kj::Own<kj::PromiseFulfiller<void>> greeted;
+  kj::Own<kj::PromiseFulfiller<void>> handshake_done;
   kj::Own<kj::PromiseFulfiller<void>> drop;
 };
 
-void Server::Peer::greeted() const {
+void Server::Peer::handshake_done() const {
   if (state_->connection != nullptr) state_->connection->admit();
-  if (state_->greeted.get() != nullptr) state_->greeted->fulfill();
+  if (state_->handshake_done.get() != nullptr) state_->handshake_done->fulfill();
 }
 
 void Server::Peer::drop() const {
@@ -66,23 +66,23 @@ Task<void> Server::run(kj::Own<kj::AsyncIoStream> stream) {
   Peer peer;
   peer.state_ = std::make_shared<Peer::State>();
   peer.address_ = address_of(*stream);
-  auto greeted = kj::newPromiseAndFulfiller<void>();
+  auto handshake_done = kj::newPromiseAndFulfiller<void>();
   auto drop = kj::newPromiseAndFulfiller<void>();
-  peer.state_->greeted = kj::mv(greeted.fulfiller);
+  peer.state_->handshake_done = kj::mv(handshake_done.fulfiller);
   peer.state_->drop = kj::mv(drop.fulfiller);
   auto connection =
       Connection::server(kj::mv(stream), timer_, bootstrap_(peer), options_.connection);
   peer.state_->connection = connection.get();
   KJ_DEFER({
     peer.state_->connection = nullptr;
-    peer.state_->greeted = nullptr;
+    peer.state_->handshake_done = nullptr;
     peer.state_->drop = nullptr;
   });
   auto over = connection->on_disconnect().exclusiveJoin(kj::mv(drop.promise)).fork();
   if (options_.handshake_timeout > Duration::zero()) {
     bool in_time = true;
     const auto timeout = options_.handshake_timeout.count() * kj::NANOSECONDS;
-    co_await greeted.promise.exclusiveJoin(over.addBranch())
+    co_await handshake_done.promise.exclusiveJoin(over.addBranch())
         .exclusiveJoin(timer_.afterDelay(timeout).then([&in_time] { in_time = false; }));
     if (!in_time) co_return;
   }

@@ -38,7 +38,7 @@ class Server final : private kj::TaskSet::ErrorHandler {
   class Peer {
    public:
     // The handshake (or login) succeeded: cancels the handshake timeout.
-    void greeted() const;
+    void handshake_done() const;
     // Closes the connection in a later turn.
     void drop() const;
     // See MessageStream::backlog().

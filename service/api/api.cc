@@ -28,11 +28,11 @@ Api::Api(ApiOptions options, ApiDependencies dependencies)
 
 Api::~Api() = default;
 
-schema::Coord::Client Api::client_door(ClientPeer peer) {
+schema::Coord::Client Api::client_capability(ClientPeer peer) {
   return make_client_capability(*context_, std::move(peer));
 }
 
-capnp::Capability::Client Api::member_door() {
+capnp::Capability::Client Api::peer_capability() {
   return make_peer_capability(*context_);
 }
 
@@ -63,8 +63,8 @@ void Api::on_reloaded() {
   context_->locks.on_reloaded();
 }
 
-Status Api::may_be_sent_state(MemberId member) const {
-  return context_->levels.may_be_sent_state(member);
+Status Api::may_receive_snapshot(MemberId member) const {
+  return context_->levels.may_receive_snapshot(member);
 }
 
 kj::Promise<Status> Api::publish_self(MemberRecord record) {

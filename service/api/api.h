@@ -34,9 +34,9 @@ class Api {
   Api& operator=(const Api&) = delete;
 
   // The bootstrap capability of a client's connection.
-  schema::Coord::Client client_door(ClientPeer peer);
+  schema::Coord::Client client_capability(ClientPeer peer);
   // The Forward capability, for peers.
-  capnp::Capability::Client member_door();
+  capnp::Capability::Client peer_capability();
 
   // A member's name, or its id if the name is unknown.
   std::string name_of(MemberId member) const;
@@ -55,7 +55,7 @@ class Api {
   void on_reloaded();
 
   // Fails with kUnsupported if that member is too old for this member's snapshot format.
-  Status may_be_sent_state(MemberId member) const;
+  Status may_receive_snapshot(MemberId member) const;
 
   // Stores this member's record in the state, through the leader, unless it is already there.
   // Resolves after one attempt.

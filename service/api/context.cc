@@ -13,7 +13,7 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
       deps(std::move(deps_in)),
       validator(options.limits),
       leader({deps.node, deps.clock, deps.peer_service, deps.why_no_leader, deps.describe},
-             options.self, options.leader_patience, options.limits.waiting_calls_max),
+             options.self, options.leader_timeout, options.limits.waiting_calls_max),
       forwarder(leader, deps.clock, [this] { return not_leader(); }),
       barrier(deps.node, leader, deps.clock, options.limits.waiting_calls_max),
       scheduler(deps.applier, deps.clock, options.limits.scan_keys_per_slice),

@@ -42,7 +42,7 @@ struct ApiOptions {
   // The longest that a request may ask for.
   Duration deadline_max = std::chrono::hours(1);
   // How long requests wait while there is no leader; see LeaderTracker.
-  Duration leader_patience = seconds(3);
+  Duration leader_timeout = seconds(3);
   // Names of the initial members, used until they publish their records.
   std::map<MemberId, std::string> names;
   std::uint64_t seed = 0;  // for lease ids that the server chooses

@@ -12,7 +12,7 @@
 #include "raft/base/result.h"
 #include "raft/base/types.h"
 #include "schema/coord.capnp.h"
-#include "service/state/reserved.h"
+#include "service/state/state.h"
 
 namespace coord::service {
 

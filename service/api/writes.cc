@@ -14,7 +14,7 @@
 #include "service/api/codec.h"
 #include "service/api/forward.h"
 #include "service/replica/commands.h"
-#include "service/state/reply_codec.h"
+#include "service/state/sessions.h"
 
 namespace coord::service {
 

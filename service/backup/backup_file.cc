@@ -13,7 +13,7 @@
 #include <utility>
 
 #include "raft/storage/posix_file_system.h"
-#include "service/server/durable_file.h"
+#include "service/server/data_directory.h"
 #include "service/server/random.h"
 #include "service/state/records.h"
 #include "service/state/state.h"

@@ -118,7 +118,7 @@ Result<SurvivingState> recover_state(const fs::path& data_directory, const fs::p
                                      const std::function<bool(const SurvivingState&)>& confirm) {
   std::error_code error;
   const fs::path backup = fs::absolute(given, error);
-  const auto identity = DataDirectory::look(data_directory);
+  const auto identity = DataDirectory::read_identity(data_directory);
   if (!identity.ok()) return identity.error();
   if (!*identity) {
     return make_error(ErrorCode::kInvalidArgument, "{} is not the data directory of a member",

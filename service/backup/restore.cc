@@ -10,7 +10,6 @@
 #include "raft/base/hash.h"
 #include "service/backup/backup_file.h"
 #include "service/server/data_directory.h"
-#include "service/server/durable_file.h"
 #include "service/server/random.h"
 #include "service/state/records.h"
 #include "service/store/files.h"

@@ -7,10 +7,10 @@
 //     also the compaction revision. So no client of the old cluster sees a revision or a fencing
 //     token decrease, and a resumed watch fails with kCompacted.
 //
-// The log starts after the state, so the first start needs no probation
-// (service/server/probation.h): the member cannot have lost a vote or an acknowledged entry. That
-// holds only once. A member that later loses its directory must be rebuilt from the others, never
-// from the file again.
+// The log starts after the state, so the first start needs no quorum of peers
+// (service/server/first_start_quorum.h): the member cannot have lost a vote or an acknowledged
+// entry. That holds only once. A member that later loses its directory must be rebuilt from the
+// others, never from the file again.
 #pragma once
 
 #include <cstdint>

@@ -21,18 +21,18 @@ Error not_leading() {
   return make_error(ErrorCode::kNotLeader, "this member is not the leader");
 }
 
-Error already_compacted(Revision line, Revision oldest) {
+Error already_compacted(Revision compact_to, Revision oldest) {
   Error error = make_error(ErrorCode::kCompacted,
                            "history before revision {} is already compacted; the oldest revision "
                            "kept is {}",
-                           line, oldest);
+                           compact_to, oldest);
   error.revision = oldest;
   return error;
 }
 
-Error in_the_future(Revision line, Revision newest) {
+Error in_the_future(Revision compact_to, Revision newest) {
   Error error = make_error(ErrorCode::kFutureRevision,
-                           "revision {} is in the future, the newest is {}", line, newest);
+                           "revision {} is in the future, the newest is {}", compact_to, newest);
   error.revision = newest;
   return error;
 }
@@ -44,11 +44,11 @@ Error too_many(std::size_t waiting) {
   return error;
 }
 
-Error still_compacting(Revision line, Revision oldest) {
+Error still_compacting(Revision compact_to, Revision oldest) {
   Error error = make_error(ErrorCode::kDeadlineExceeded,
                            "compaction has reached revision {}; the leader continues to {} in the "
                            "background",
-                           oldest, line);
+                           oldest, compact_to);
   error.outcome = Outcome::kUnknown;
   return error;
 }
@@ -113,8 +113,8 @@ void Compactor::advance_idle_clock(const Stamp& stamp) {
 }
 
 std::uint64_t Compactor::backlog() const {
-  const Revision line = state_.compacted();
-  return target() > line ? target() - line : 0;
+  const Revision compact_to = state_.compacted();
+  return target() > compact_to ? target() - compact_to : 0;
 }
 
 // --- Proposing compactions -----------------------------------------------------------------------
@@ -143,8 +143,8 @@ void Compactor::advance() {
   const Duration since =
       std::min<Duration>(now - std::exchange(allowed_at_, now), 4 * options_.tick);
   proposed_ = std::max(proposed_, state_.compacted());
-  const Revision line = target();
-  if (line <= proposed_ || !may_propose_()) {
+  const Revision compact_to = target();
+  if (compact_to <= proposed_ || !may_propose_()) {
     allowance_ = 0;
     // The target is reached, but deletes of an already compacted revision remain to be purged.
     if (may_propose_() && in_flight_.empty() && state_.compacting()) {
@@ -153,25 +153,27 @@ void Compactor::advance() {
     return;
   }
   const auto seconds_of = [](Duration time) { return std::chrono::duration<double>(time).count(); };
-  const double wanted_rate = static_cast<double>(line - proposed_) / seconds_of(options_.catch_up);
+  const double wanted_rate =
+      static_cast<double>(compact_to - proposed_) / seconds_of(options_.catch_up);
   const double rate = std::clamp(wanted_rate, static_cast<double>(options_.rate_min),
                                  static_cast<double>(options_.rate_max));
   allowance_ += rate * seconds_of(since);
   // The allowance may go negative, so the last part of a backlog is not delayed.
-  while (proposed_ < line && in_flight_.size() < limits::kCompactCommandsMax && allowance_ > 0) {
-    const CompactionStep step = state_.compaction_step(proposed_, line, limits::kCompactDeletesMax,
-                                                       limits::kCompactBytesMax);
-    allowance_ -= static_cast<double>(step.line - proposed_ + step.deletes);
-    proposed_ = step.line;
-    tasks_.add(propose(step.line));
+  while (proposed_ < compact_to && in_flight_.size() < limits::kCompactCommandsMax &&
+         allowance_ > 0) {
+    const CompactionStep step = state_.compaction_step(
+        proposed_, compact_to, limits::kCompactDeletesMax, limits::kCompactBytesMax);
+    allowance_ -= static_cast<double>(step.compact_to - proposed_ + step.deletes);
+    proposed_ = step.compact_to;
+    tasks_.add(propose(step.compact_to));
   }
 }
 
-rpc::Task<void> Compactor::propose(Revision line) {
+rpc::Task<void> Compactor::propose(Revision compact_to) {
   const std::uint64_t round = round_;
   const std::uint64_t number = ++newest_;
   in_flight_.insert(number);
-  Bytes command = encode_compact(line, committer_.stamp());
+  Bytes command = encode_compact(compact_to, committer_.stamp());
   auto committing = committer_.commit(std::move(command), clock_.now() + options_.commit_timeout);
   const auto result = co_await kj::mv(committing);
   if (round != round_) co_return;
@@ -196,15 +198,16 @@ void Compactor::on_compacted(Revision oldest_kept) {
 
 // --- Explicit requests ---------------------------------------------------------------------------
 
-kj::Promise<Status> Compactor::compact(Revision line, Instant deadline) {
+kj::Promise<Status> Compactor::compact(Revision compact_to, Instant deadline) {
   if (shut_down_) return Status(shutting_down());
   if (!leads_) return Status(not_leading());
-  if (line > state_.revision()) return Status(in_the_future(line, state_.revision()));
-  if (line <= state_.compacted()) return Status(already_compacted(line, state_.compacted()));
+  if (compact_to > state_.revision()) return Status(in_the_future(compact_to, state_.revision()));
+  if (compact_to <= state_.compacted())
+    return Status(already_compacted(compact_to, state_.compacted()));
   if (waiting_.size() >= options_.waiting_max) return Status(too_many(waiting_.size()));
-  wanted_ = std::max(wanted_, line);
+  wanted_ = std::max(wanted_, compact_to);
   auto waiter = kj::newPromiseAndFulfiller<Status>();
-  waiting_.emplace(line, Waiting{kj::mv(waiter.fulfiller), deadline, newest_});
+  waiting_.emplace(compact_to, Waiting{kj::mv(waiter.fulfiller), deadline, newest_});
   sweeper_.wake();
   run_now();
   return kj::mv(waiter.promise);
@@ -232,7 +235,7 @@ void Compactor::on_fact(const raft::Fact& fact) {
 void Compactor::stop_leading(const Error& reason) {
   leads_ = false;
   wanted_ = {};
-  for (auto& [line, waiting] : waiting_) {
+  for (auto& [compact_to, waiting] : waiting_) {
     Error error = reason;
     if (may_be_applied_since(waiting.since)) error.outcome = Outcome::kUnknown;
     waiting.answer->fulfill(Status(std::move(error)));

@@ -57,11 +57,11 @@ class Compactor final : private kj::TaskSet::ErrorHandler {
   Compactor(const Compactor&) = delete;
   Compactor& operator=(const Compactor&) = delete;
 
-  // Compacts up to `line`, and resolves once that is applied here. Leader only. Errors: kNotLeader,
-  // kFutureRevision, kCompacted (already compacted that far), kDeadlineExceeded (outcome unknown:
-  // compaction continues), kShuttingDown, kOverloaded. The outcome is also unknown once a command
-  // proposed after this call may still be applied, by any leader.
-  kj::Promise<Status> compact(Revision line, Instant deadline);
+  // Compacts up to `compact_to`, and resolves once that is applied here. Leader only. Errors:
+  // kNotLeader, kFutureRevision, kCompacted (already compacted that far), kDeadlineExceeded
+  // (outcome unknown: compaction continues), kShuttingDown, kOverloaded. The outcome is also
+  // unknown once a command proposed after this call may still be applied, by any leader.
+  kj::Promise<Status> compact(Revision compact_to, Instant deadline);
 
   // As in NodeObserver and StateObserver.
   void on_fact(const raft::Fact& fact);
@@ -92,7 +92,7 @@ class Compactor final : private kj::TaskSet::ErrorHandler {
   void advance_idle_clock(const Stamp& stamp);
   Revision target() const { return std::max(due_, wanted_); }
   void advance();
-  rpc::Task<void> propose(Revision line);
+  rpc::Task<void> propose(Revision compact_to);
   bool may_be_applied_since(std::uint64_t proposal) const;
   void stop_leading(const Error& reason);
   bool sweep();

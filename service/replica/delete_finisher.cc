@@ -25,11 +25,11 @@ rpc::Task<void> DeleteFinisher::run() {
     for (const State::Removing& removing : state_.removals()) {
       const std::uint64_t number = removing.removal.number;
       const auto before = seen.find(number);
-      if (before != seen.end() && before->second == removing.last_part) {
+      if (before != seen.end() && before->second == removing.last_batch) {
         auto finishing = finish(removing.removal);
         co_await std::move(finishing);
       } else {
-        now.emplace(number, removing.last_part);
+        now.emplace(number, removing.last_batch);
       }
     }
     seen = std::move(now);

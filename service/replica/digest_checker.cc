@@ -9,19 +9,19 @@ namespace {
 using Digests = capnp::Response<schema::Forward::DigestsResults>;
 
 kj::Duration interval() {
-  return DigestWatch::kInterval.count() * kj::MILLISECONDS;
+  return DigestChecker::kInterval.count() * kj::MILLISECONDS;
 }
 
 }  // namespace
 
-DigestWatch::DigestWatch(const DigestHistory& history, kj::Timer& timer, Service service,
-                         Handlers handlers)
+DigestChecker::DigestChecker(const DigestHistory& history, kj::Timer& timer, Service service,
+                             Handlers handlers)
     : history_(history),
       timer_(timer),
       service_(std::move(service)),
       handlers_(std::move(handlers)) {}
 
-void DigestWatch::set_others(const std::vector<MemberId>& others) {
+void DigestChecker::set_others(const std::vector<MemberId>& others) {
   const std::set<MemberId> now(others.begin(), others.end());
   std::erase_if(polls_, [&](const auto& entry) { return !now.contains(entry.first); });
   std::erase_if(different_, [&](MemberId other) { return !now.contains(other); });
@@ -30,7 +30,7 @@ void DigestWatch::set_others(const std::vector<MemberId>& others) {
   }
 }
 
-rpc::Task<void> DigestWatch::poll(MemberId other) {
+rpc::Task<void> DigestChecker::poll(MemberId other) {
   while (true) {
     co_await timer_.afterDelay(interval());
     auto service = service_(other);
@@ -50,7 +50,7 @@ rpc::Task<void> DigestWatch::poll(MemberId other) {
   }
 }
 
-void DigestWatch::compare(MemberId other, capnp::List<schema::StateDigest>::Reader theirs) {
+void DigestChecker::compare(MemberId other, capnp::List<schema::StateDigest>::Reader theirs) {
   // Compare at the latest common index: digests that diverge once stay different.
   for (unsigned i = theirs.size(); i-- > 0;) {
     const Index index(theirs[i].getIndex());

@@ -73,7 +73,7 @@ class DigestHistory {
   Digests older_;
 };
 
-class DigestWatch {
+class DigestChecker {
  public:
   static constexpr milliseconds kInterval{1000};
 
@@ -87,8 +87,8 @@ class DigestWatch {
   using Service = std::function<kj::Maybe<capnp::Capability::Client>(MemberId)>;
 
   // References must outlive this object.
-  DigestWatch(const DigestHistory& history, kj::Timer& timer, Service service, Handlers handlers);
-  DigestWatch(const DigestWatch&) = delete;
+  DigestChecker(const DigestHistory& history, kj::Timer& timer, Service service, Handlers handlers);
+  DigestChecker(const DigestChecker&) = delete;
 
   // Sets the other voters. A majority is counted over them and this member.
   void set_others(const std::vector<MemberId>& others);

@@ -63,7 +63,7 @@ std::string FeatureLevels::behind() const {
   return text;
 }
 
-Status FeatureLevels::may_be_sent_state(MemberId member) const {
+Status FeatureLevels::may_receive_snapshot(MemberId member) const {
   if (deps_.state.level() >= kStateFormatLevel) return Status::success();
   const auto known = known_.find(member);
   if (known != known_.end() && known->second >= kStateFormatLevel) return Status::success();

@@ -69,7 +69,7 @@ class FeatureLevels {
 
   // Fails with kUnsupported if the member is too old for the current snapshot format, or has not
   // reported its level yet. Leader only.
-  Status may_be_sent_state(MemberId member) const;
+  Status may_receive_snapshot(MemberId member) const;
 
   // The leader delays a new cluster's first write until the level is decided, so that its revision
   // does not depend on how fast the members respond. Waits at most a second, once per term.

@@ -13,7 +13,7 @@ CheckpointScheduler::CheckpointScheduler(State& state, Store& store, raft::Node&
       written_(state.position().applied.index) {}
 
 void CheckpointScheduler::poll(Instant now) {
-  if (store_.checkpointing()) return store_.go_on();
+  if (store_.checkpointing()) return store_.retry_checkpoint();
   if (due(now)) write();
 }
 

@@ -8,8 +8,8 @@
 #include <string_view>
 #include <utility>
 
-#include "raft/base/duration.h"
 #include "raft/base/hash.h"
+#include "raft/base/text.h"
 #include "schema/rpc/busy_poll.h"
 #include "service/server/addresses.h"
 #include "service/server/data_directory.h"

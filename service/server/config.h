@@ -13,7 +13,7 @@
 #include "raft/base/limits.h"
 #include "raft/base/result.h"
 #include "raft/base/types.h"
-#include "service/api/request_limits.h"
+#include "service/api/validate.h"
 
 namespace coord::service {
 

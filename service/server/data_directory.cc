@@ -50,7 +50,7 @@ Status same_identity(const fs::path& path, const Identity& found, const Identity
 
 // Verifies the identity file, or creates it. Returns true if it was created.
 Result<bool> establish_identity(const fs::path& path, const Identity& wanted) {
-  const auto found = DataDirectory::look(path);
+  const auto found = DataDirectory::read_identity(path);
   if (!found) return found.error();
   if (*found) {
     if (Status same = same_identity(path, **found, wanted); !same.ok()) return same.error();
@@ -132,7 +132,7 @@ Result<Identity> parse_identity(const std::string& text) {
   return identity;
 }
 
-Result<std::optional<Identity>> DataDirectory::look(const fs::path& path) {
+Result<std::optional<Identity>> DataDirectory::read_identity(const fs::path& path) {
   const fs::path file = path / "identity";
   const auto text = read_file(file);
   if (!text) return text.error();
@@ -206,7 +206,7 @@ Status DataDirectory::mark_begun() {
 // Recorded incarnations are never deleted: the old list may be used again, and peers then rely on
 // this member to recognize one that has lost its disk (first_start_quorum.h).
 Status DataDirectory::start_over(const Identity& identity) {
-  const auto found = look(path_);
+  const auto found = read_identity(path_);
   if (!found) return found.error();
   CHECK(*found && (*found)->incarnation == identity.incarnation, "not of this directory");
   std::error_code error;

@@ -66,7 +66,7 @@ class DataDirectory {
  public:
   // Reads the identity without locking or modifying the directory; nullopt if it has none yet.
   // Errors: kCorrupt, kIo, kUnsupported.
-  static Result<std::optional<Identity>> look(const std::filesystem::path& path);
+  static Result<std::optional<Identity>> read_identity(const std::filesystem::path& path);
   // Locks the directory and creates whatever is missing. Errors: kInUse, kWrongCluster,
   // kWrongMember, kCorrupt, kIo. After mark_removed() or mark_damaged() it fails with
   // kMemberRemoved or kCorrupt and the stored message. It also fails with kCorrupt if the member

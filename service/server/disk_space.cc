@@ -10,7 +10,7 @@
 #include <utility>
 #include <variant>
 
-#include "raft/base/size.h"
+#include "raft/base/text.h"
 
 namespace coord::service {
 
@@ -46,7 +46,7 @@ Result<DiskUsage> read_disk_usage(const std::filesystem::path& directory) {
                    .available = std::uint64_t{system.f_bavail} * system.f_frsize};
 }
 
-DiskShares disk_budget(std::uint64_t disk_bytes) {
+DiskBudget disk_budget(std::uint64_t disk_bytes) {
   // A file system that does not report its size is treated as unlimited.
   if (disk_bytes == 0) return {.log_bytes_kept = UINT64_MAX};
   constexpr std::uint64_t kLeast = 4 * limits::kMiB;

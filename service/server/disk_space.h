@@ -34,7 +34,7 @@ struct DiskUsage {
 Result<DiskUsage> read_disk_usage(const std::filesystem::path& directory);
 
 // Disk budgets of a member's components, scaled down on small disks.
-struct DiskShares {
+struct DiskBudget {
   std::size_t checkpoint_bytes = limits::kCheckpointBytes;
   std::size_t segment_bytes = limits::kSegmentBytes;
   std::size_t uncommitted_bytes = limits::kUncommittedBytesMax;
@@ -44,7 +44,7 @@ struct DiskShares {
   // at most a quarter of the disk.
   std::uint64_t reserve = 0;
 };
-DiskShares disk_budget(std::uint64_t disk_bytes);
+DiskBudget disk_budget(std::uint64_t disk_bytes);
 
 // In order of severity.
 enum class DiskLevel : std::uint8_t {

@@ -102,7 +102,7 @@ void LocalMembership::refused(MemberId other, const Error& error) {
 // If a cluster of one has grown and its first member loses its disk, that member starts a new
 // cluster of one, and the others still dial it. Only a brand-new, empty cluster can be in that
 // situation. The claim is unauthenticated, so a cluster that holds data only logs it.
-void LocalMembership::claimed(ClusterId other, const std::string& address) {
+void LocalMembership::dialled_by_other_cluster(ClusterId other, const std::string& address) {
   if (!is_a_new_cluster_of_one()) return log_claim(other, address);
   if (std::exchange(stopping_, true)) return;
   Error error = make_error(

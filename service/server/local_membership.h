@@ -60,7 +60,7 @@ class LocalMembership {
   rpc::Task<Status> admit(raft::Introduction other);
   void on_handshake(MemberId other);
   void refused(MemberId other, const Error& error);
-  void claimed(ClusterId other, const std::string& address);
+  void dialled_by_other_cluster(ClusterId other, const std::string& address);
 
   // While false, no Raft message is sent or received.
   bool participates() const { return first_start_.reached(); }

@@ -5,7 +5,7 @@
 
 #include <utility>
 
-#include "raft/transport/identify.h"
+#include "raft/transport/transport.h"
 #include "service/server/addresses.h"
 #include "service/server/initial_cluster.h"
 #include "service/server/logging.h"
@@ -95,7 +95,7 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
       StateSnapshots::Options{
           .directory = std::move(parts.snapshot_directory),
           .initial = std::move(parts.configuration),
-          .may_be_sent_to = [this](MemberId peer) { return api_->may_be_sent_state(peer); },
+          .may_be_sent_to = [this](MemberId peer) { return api_->may_receive_snapshot(peer); },
           .disk_bytes_max = [this] { return space_.temporary_bytes_max(); },
           .build = std::move(parts.build_state),
           .random = environment_.random,
@@ -129,7 +129,7 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
       *watch_source_, environment_.timer,
       [this](schema::Header::Builder header) { api_->fill(header); },
       [this](Duration timeout) { return api_->read_index(timeout); },
-      WatchOptions{.contact_patience = leader_patience(),
+      WatchOptions{.quorum_timeout = leader_timeout(),
                    .key_bytes_max = config_.limits.key_bytes_max});
   compactor_ = std::make_unique<Compactor>(
       *state_, *applier_, clock(), [this] { return store_->has_room(); },
@@ -143,20 +143,20 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
                                                  transport_options(), transport_handlers());
   links_.attach(transport_.get());
   peers_listening_ = keep_listening(transport_->listen(kj::mv(parts.peers)), "members");
-  digests_ = std::make_unique<DigestWatch>(
+  digests_ = std::make_unique<DigestChecker>(
       applier_->digests(), environment_.timer,
       [this](MemberId other) { return transport_->service_of(other); },
-      DigestWatch::Handlers{.differs =
-                                [this](MemberId other, const Error& error) {
-                                  peers_.protocol_error(environment_.now(), other, error);
-                                },
-                            .outvoted = [this](const Error& error) { environment_.die(error); }});
+      DigestChecker::Handlers{.differs =
+                                  [this](MemberId other, const Error& error) {
+                                    peers_.protocol_error(environment_.now(), other, error);
+                                  },
+                              .outvoted = [this](const Error& error) { environment_.die(error); }});
   clients_ = std::make_unique<rpc::Server>(
       environment_.timer,
       [this](rpc::Server::Peer peer) {
-        return api_->client_door({.address = peer.address(),
-                                  .logged_in = [peer] { peer.greeted(); },
-                                  .backlog = [peer] { return peer.backlog(); }});
+        return api_->client_capability({.address = peer.address(),
+                                        .logged_in = [peer] { peer.handshake_done(); },
+                                        .backlog = [peer] { return peer.backlog(); }});
       },
       client_options());
   clients_listening_ = keep_listening(clients_->listen(kj::mv(parts.clients)), "clients");
@@ -248,13 +248,13 @@ raft::Transport::Handlers Member::transport_handlers() {
       .receive = [this](raft::Message message) { receive(std::move(message)); },
       .closed = [this](MemberId peer) { node_->peer_closed(peer); },
       .unreachable = [this](MemberId peer) { node_->peer_unreachable(peer); },
-      .service = [this] { return api_->member_door(); },
-      .trouble =
+      .service = [this] { return api_->peer_capability(); },
+      .invalid_input =
           [this](MemberId peer, const Error& error) {
             peers_.protocol_error(environment_.now(), peer, error);
           },
-      .meet = [this](const raft::Introduction& other) { return membership_.admit(other); },
-      .greeted =
+      .verify_peer = [this](const raft::Introduction& other) { return membership_.admit(other); },
+      .handshake_done =
           [this](MemberId peer) {
             peers_.reached(peer);
             membership_.on_handshake(peer);
@@ -265,8 +265,10 @@ raft::Transport::Handlers Member::transport_handlers() {
             peers_.failed(environment_.now(), peer,
                           explain(failure, membership_.identity(), api_->name_of(peer)));
           },
-      .claimed = [this](ClusterId cluster,
-                        const std::string& address) { membership_.claimed(cluster, address); },
+      .dialled_by_other_cluster =
+          [this](ClusterId cluster, const std::string& address) {
+            membership_.dialled_by_other_cluster(cluster, address);
+          },
       .identify = [this] { return identify(); }};
 }
 
@@ -295,7 +297,7 @@ raft::Identification Member::identify() const {
 }
 
 // A successful election takes at most a few timeouts. With no leader by then, there is no quorum.
-Duration Member::leader_patience() const {
+Duration Member::leader_timeout() const {
   return 4 * config_.election + seconds(1);
 }
 
@@ -304,7 +306,7 @@ ApiOptions Member::api_options() const {
   options.cluster = membership_.identity().cluster;
   options.self = membership_.identity().member;
   options.limits = config_.limits;
-  options.leader_patience = leader_patience();
+  options.leader_timeout = leader_timeout();
   options.seed = environment_.random();
   for (const auto& [id, member] : membership_.identity().initial) {
     options.names.emplace(id, member.name);

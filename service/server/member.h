@@ -20,7 +20,7 @@
 #include "schema/rpc/server.h"
 #include "service/api/api.h"
 #include "service/replica/compactor.h"
-#include "service/replica/digest_watch.h"
+#include "service/replica/digest_checker.h"
 #include "service/server/adapters.h"
 #include "service/server/checkpoints.h"
 #include "service/server/config.h"
@@ -83,7 +83,7 @@ struct MemberParts {
   std::unique_ptr<State> state;
   raft::Restored restored;
   Incarnations::Known met;
-  DiskShares shares;
+  DiskBudget shares;
   std::size_t cached_log_bytes = raft::CoreOptions().cached_log_bytes_max;
 };
 
@@ -118,7 +118,7 @@ class Member {
   raft::CoreOptions core_options(std::size_t cached_log_bytes) const;
   raft::TransportOptions transport_options() const;
   raft::Transport::Handlers transport_handlers();
-  Duration leader_patience() const;
+  Duration leader_timeout() const;
   ApiOptions api_options() const;
   ApiDependencies api_dependencies();
   LocalMembership::Handlers membership_handlers(std::function<void(const Error&)> ended);
@@ -140,7 +140,7 @@ class Member {
 
   MemberEnvironment environment_;
   ServerConfig config_;
-  const DiskShares budget_;
+  const DiskBudget budget_;
   DiskSpace space_;
   // While space is short: the current history limit, and the checkpoint at which it was last
   // halved.
@@ -171,7 +171,7 @@ class Member {
   std::unique_ptr<Compactor> compactor_;
   std::unique_ptr<Api> api_;
   std::unique_ptr<raft::Transport> transport_;
-  std::unique_ptr<DigestWatch> digests_;
+  std::unique_ptr<DigestChecker> digests_;
   std::unique_ptr<rpc::Server> clients_;
   StallTracker stalls_;
   bool publishing_ = false;

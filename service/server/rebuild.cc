@@ -14,7 +14,7 @@
 
 #include "raft/storage/log.h"
 #include "raft/storage/posix_file_system.h"
-#include "raft/transport/identify.h"
+#include "raft/transport/transport.h"
 #include "schema/coord.capnp.h"
 #include "schema/rpc/connection.h"
 #include "schema/rpc/task.h"
@@ -284,7 +284,7 @@ Status begin_rebuild(rpc::Loop& loop, const ServerConfig& config) {
   auto data = DataDirectory::lock(config.data_dir);
   if (!data) return data.error();
   std::optional<Identity> identity;
-  if (const auto owner = DataDirectory::look(config.data_dir); owner.ok()) {
+  if (const auto owner = DataDirectory::read_identity(config.data_dir); owner.ok()) {
     identity = *owner;
   } else {
     spdlog::warn("{}; this member is known by its name, {}", owner.error().message, config.name);

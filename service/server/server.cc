@@ -116,7 +116,7 @@ raft::Configuration initial_configuration(const Identity& identity, const std::s
 
 // Returns the identity in the data directory, or a new one if there is none.
 Result<Identity> identity_of(rpc::Loop& loop, const ServerConfig& config) {
-  auto found = DataDirectory::look(config.data_dir);
+  auto found = DataDirectory::read_identity(config.data_dir);
   if (!found) return found.error();
   if (!*found) return config.join.empty() ? first_identity(config) : find_cluster(loop, config);
   Identity identity = std::move(**found);

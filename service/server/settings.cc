@@ -7,9 +7,8 @@
 #include <filesystem>
 #include <utility>
 
-#include "raft/base/duration.h"
 #include "raft/base/limits.h"
-#include "raft/base/nearest.h"
+#include "raft/base/text.h"
 #include "service/server/addresses.h"
 #include "service/server/settings_file.h"
 #include "service/state/printable.h"

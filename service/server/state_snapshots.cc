@@ -4,9 +4,9 @@
 #include <utility>
 
 #include "raft/base/check.h"
-#include "raft/base/size.h"
+#include "raft/base/text.h"
 #include "service/server/logging.h"
-#include "service/state/summary.h"
+#include "service/state/state.h"
 #include "service/store/stored_tables.h"
 
 namespace coord::service {
@@ -40,7 +40,7 @@ class SentSnapshot final : public raft::Snapshot {
     worker_->run([file = file_, offset, bytes] { return read_from(*file, offset, bytes); },
                  std::move(done));
   }
-  void spoil() override { damaged_ = true; }
+  void invalidate() override { damaged_ = true; }
   bool is_damaged() const { return damaged_; }
 
  private:

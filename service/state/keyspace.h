@@ -92,7 +92,7 @@ class Keyspace {
     return limits::kWriteKeysMax - std::min(limits::kWriteKeysMax, changes_in_command_);
   }
   // How many records one write may scan.
-  std::size_t scan_max() const { return bounded_ ? limits::kWriteLooksMax : SIZE_MAX; }
+  std::size_t scan_max() const { return bounded_ ? limits::kWriteKeysScannedMax : SIZE_MAX; }
 
   // Completes the write. If it made changes, advances the revision and notifies the observer.
   void finish();

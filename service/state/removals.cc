@@ -38,7 +38,7 @@ std::string encode(const Removal& removal) {
       .bytes(removal.author)
       .u64(removal.session.value())
       .u64(removal.sequence.value())
-      .u64(removal.last_part.value());
+      .u64(removal.last_batch.value());
   return record;
 }
 
@@ -58,7 +58,7 @@ bool decode(std::string_view bytes, Removal& removal) {
   removal.author = in.bytes();
   removal.session = LeaseId(in.u64());
   removal.sequence = Sequence(in.u64());
-  removal.last_part = Index(in.u64());
+  removal.last_batch = Index(in.u64());
   return in.complete() && removal.kind <= KeyRange::Kind::kToEnd;
 }
 
@@ -99,7 +99,7 @@ void Removals::save(std::uint64_t number, const Removal& removal) {
 
 // Assigns a number that has never been used, even across restarts.
 Unfinished Removals::add(Removal removal, Index at) {
-  removal.last_part = at;
+  removal.last_batch = at;
   const std::uint64_t first = at.value() << kNumberBits;
   const std::uint64_t next = removals_.empty() ? 0 : removals_.rbegin()->first + 1;
   const std::uint64_t number = std::max(first, next);
@@ -139,7 +139,7 @@ WriteResult Removals::run_next_batch(const Unfinished& removal, Index at, std::u
   const auto found = removals_.find(removal.number);
   if (found == removals_.end()) return {keys_.revision(), finished_already()};
   Removal& next = found->second;
-  next.last_part = at;
+  next.last_batch = at;
   WriteResult result;
   const Status guarded =
       next.token.is_zero() ? Status::success() : locks_.check_guard(next.guard, next.token);

@@ -39,7 +39,7 @@ struct Removal {
   std::string author{};
   LeaseId session{};
   Sequence sequence{};
-  Index last_part{};  // the entry that ran the latest batch
+  Index last_batch{};  // the entry that ran the latest batch
 };
 
 class Removals {

@@ -331,7 +331,7 @@ std::size_t State::lease_count() const {
 std::vector<State::Removing> State::removals() const {
   std::vector<Removing> list;
   for (const auto& [number, removal] : impl_->removals().all()) {
-    list.push_back({{number}, removal.last_part});
+    list.push_back({{number}, removal.last_batch});
   }
   return list;
 }

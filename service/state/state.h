@@ -134,7 +134,7 @@ struct HistoryQuery {
 };
 
 struct CompactionStep {
-  Revision line;            // the next compaction revision
+  Revision compact_to;      // the next compaction revision
   std::size_t deletes = 0;  // roughly how many deletes precede it; at most `deletes_max`
 };
 
@@ -225,7 +225,7 @@ class State {
   // the next batch.
   struct Removing {
     Unfinished removal;
-    Index last_part;
+    Index last_batch;
   };
   std::vector<Removing> removals() const;
 

@@ -31,7 +31,7 @@ Status Draft::scan(const KeyRange& range, const Visit& visit) const {
   return make_error(ErrorCode::kTooManyOperations,
                     "a transaction may scan at most {} keys to count, read or delete them, "
                     "including deleted keys that are still in the history",
-                    limits::kWriteLooksMax);
+                    limits::kWriteKeysScannedMax);
 }
 
 void Draft::scan(const KeyRange& range, LiveKeys& stored, const Visit& visit) const {

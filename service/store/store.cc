@@ -159,7 +159,7 @@ class Store::Impl {
     return static_cast<double>(active_->bytes()) < part * static_cast<double>(checkpoint_bytes_);
   }
   bool storage_full() const { return storage_full_; }
-  void go_on() {
+  void retry_checkpoint() {
     if (std::exchange(storage_full_, false)) step();
   }
 
@@ -445,8 +445,8 @@ bool Store::has_room() const {
 bool Store::storage_full() const {
   return impl_->storage_full();
 }
-void Store::go_on() {
-  impl_->go_on();
+void Store::retry_checkpoint() {
+  impl_->retry_checkpoint();
 }
 void Store::save(std::filesystem::path file, std::function<void(Result<Saved>)> done) {
   impl_->save(std::move(file), std::move(done));

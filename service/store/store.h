@@ -67,7 +67,7 @@ class Store final : public Tables {
   bool has_room() const;
   // True if a checkpoint is paused because the disk is full. retry_checkpoint() resumes it.
   bool storage_full() const;
-  void go_on();
+  void retry_checkpoint();
 
   // Writes a snapshot to a file, at a bounded rate, as of the running checkpoint or else the last
   // one. One at a time.

@@ -24,7 +24,7 @@ WatchHub::Impl::Impl(const WatchSource& source, kj::Timer& timer, FillHeader fil
       options_(options),
       revision_(source.revision()),
       shared_{source, ChangeRing(revision_.next()), revision_, options.batch_bytes_max},
-      quorum_(source, timer, std::move(read_index), options.contact_patience,
+      quorum_(source, timer, std::move(read_index), options.quorum_timeout,
               {.needed = [this] { return !watches_.empty(); },
                .confirmed = [this] { send_progress(); },
                .lost = [this](const Error& error) { fail_all(error); }}),

@@ -38,7 +38,7 @@ struct WatchOptions {
   // happens when the client resumes from a member that was slightly ahead.
   Duration future_revision_timeout = seconds(1);
   // Quorum is considered lost when a read barrier does not succeed within this time.
-  Duration contact_patience = seconds(3);
+  Duration quorum_timeout = seconds(3);
   std::size_t ring_bytes_max = limits::kWatchRingBytesMax;
   std::size_t batch_bytes_max = limits::kWatchBatchBytesMax;
   std::size_t watches_max = limits::kWatchesMax;

@@ -5,7 +5,7 @@
 #include <CLI/CLI.hpp>
 #include <cstdlib>
 
-#include "raft/base/duration.h"
+#include "raft/base/text.h"
 
 namespace coord::bench {
 

@@ -168,7 +168,7 @@ TEST_F(Backup, Recover_RestoresTheDataOfOneSurvivingDisk) {
   const RunResult recovered = agreed();
   ASSERT_EQ(recovered.exit_code, 0) << recovered.err;
   EXPECT_THAT(recovered.err, HasSubstr("n2 has revision"));
-  EXPECT_THAT(recovered.err, HasSubstr("whether all of them were committed"));
+  EXPECT_THAT(recovered.err, HasSubstr("may not have been committed"));
 
   Cluster restored;
   restore(restored, path("backup"));

@@ -232,7 +232,7 @@ TEST_F(Membership, Removal_IsRefusedWithAReason_WhenItWouldLoseTheQuorum) {
   }));
   refused = ctl({"member", "remove", cluster_->name(other)});
   EXPECT_EQ(refused.exit_code, 8) << refused.err;
-  EXPECT_NE(refused.err.find(cluster_->name(silent) + " cannot be heard"), std::string::npos)
+  EXPECT_NE(refused.err.find(cluster_->name(silent) + " cannot be reached"), std::string::npos)
       << refused.err;
   EXPECT_EQ(names().size(), 3u);
   // The dead member can be removed.
@@ -304,13 +304,13 @@ TEST_F(Membership, InvalidChanges_AreRefusedWithAReason) {
   refused({"member", "add", "n9", "--peer", cluster_->peer(fresh)}, "is named 'n2', not 'n9'");
   refused({"member", "add", "n2", "--peer", "127.0.0.1:1"}, "start n2 there first");
   refused({"member", "add", "n2", "--peer", cluster_->peer(0)}, "is named 'n1', not 'n2'");
-  refused({"member", "add", "n2", "--peer", cluster_->endpoint(fresh)}, "not a port for members");
+  refused({"member", "add", "n2", "--peer", cluster_->endpoint(fresh)}, "not a peer port");
   for (const std::string change : {"add", "update"}) {
     const std::string name = change == "add" ? "n2" : "n1";
     refused({"member", change, name, "--peer", "http://127.0.0.1:1"}, "is HOST:PORT, not");
     refused({"member", change, name, "--peer", "0.0.0.0:1"}, "nobody can dial 0.0.0.0:1");
   }
-  refused({"member", "remove", "n1"}, "only member that votes");
+  refused({"member", "remove", "n1"}, "is the only voter");
   refused({"member", "promote", "n2"}, "no member named n2");
   EXPECT_EQ(names(), std::vector<std::string>{"n1"});
   // A learner serves clients and can be promoted later.

@@ -91,7 +91,7 @@ TEST(FirstStart, ReportsAClientPortUsedAsPeerAddress) {
   Cluster cluster;
   cluster.advertise_peer(2, cluster.endpoint(2));
   cluster.start_all();
-  EXPECT_TRUE(logs(cluster, 0, "is it one for clients?")) << cluster.log(0);
+  EXPECT_TRUE(logs(cluster, 0, "is it a client port?")) << cluster.log(0);
 }
 
 TEST(Members, OutageAndRecovery_AreLoggedOnceEach) {

@@ -46,8 +46,7 @@ const std::vector<Row>& table() {
       // Offline tools for files and directories, used without a running member.
       {"service/backup",
        {"raft/base", "raft/core", "raft/storage", "raft/node/durable_log.h", "service/state",
-        "service/store", "service/server/data_directory.h", "service/server/durable_file.h",
-        "service/server/random.h"},
+        "service/store", "service/server/data_directory.h", "service/server/random.h"},
        {"fmt", "posix"}},
       {"service/watch",
        {"raft/base", "raft/core", "raft/node", "service/state", "schema", "schema/rpc"},

@@ -3,8 +3,8 @@
 #include <algorithm>
 
 #include "raft/base/hash.h"
+#include "raft/core/core.h"
 #include "raft/core/describe.h"
-#include "raft/core/invariants.h"
 
 namespace coord::sim {
 

@@ -182,7 +182,7 @@ void Clients::serve_read(Member& at, std::uint32_t number) {
   Attempt& attempt = attempts_[number];
   attempt.term = at.node().term();
   attempt.on_follower = at.role() != raft::RoleName::kLeader;
-  at.read_gate([this, &at, number](Status status) {
+  at.read_barrier([this, &at, number](Status status) {
     Attempt& answered = attempts_[number];
     if (!status.ok()) {
       // An exiting process cancels its read barriers, but sends no reply.
@@ -287,7 +287,7 @@ void Clients::finish(std::uint32_t number, std::optional<Answer> answer, bool fa
   } else {
     stage_.reached(Situation::kOutcomeUnknown);
   }
-  stage_.tell("client {}: {}", client.session, describe(operation));
+  stage_.log_event("client {}: {}", client.session, describe(operation));
   client.current.reset();
   if (stopped_) return;
   stage_.after(exponential(stage_.client_rng, stage_.swarm.think_mean),
@@ -352,7 +352,7 @@ void Clients::probe() {
                ClientStep{ClientStep::What::kProbe, 0, 0, 0});
   Member& at = member(anyone());
   if (!at.running() || at.paused()) return;
-  at.read_gate([](const Status&) {});
+  at.read_barrier([](const Status&) {});
 }
 
 // -------------------------------------------------------------------------------------------------
@@ -392,7 +392,7 @@ void Clients::check_history() const {
     for (const Operation& operation : histories_[key]) {
       if (operation.request.op != Op::kNothing) history.push_back(operation);
     }
-    const Judgement judgement = judge(history);
+    const LinearizabilityResult judgement = judge(history);
     if (judgement.verdict == Verdict::kLinearizable) continue;
     std::string text;
     for (const Operation& operation : history) text += "\n    " + describe(operation);

@@ -121,8 +121,8 @@ class Search {
     link();
   }
 
-  Judgement run() {
-    Judgement judgement;
+  LinearizabilityResult run() {
+    LinearizabilityResult judgement;
     while (known_left_ > 0) {
       if (++judgement.steps > steps_max_) {
         judgement.verdict = Verdict::kUndecided;
@@ -300,7 +300,7 @@ class Search {
 
 }  // namespace
 
-Judgement judge(const std::vector<Operation>& history, std::uint64_t steps_max) {
+LinearizabilityResult judge(const std::vector<Operation>& history, std::uint64_t steps_max) {
   return Search(history, steps_max).run();
 }
 

@@ -33,7 +33,7 @@ struct Operation {
 
 enum class Verdict : std::uint8_t { kLinearizable, kNotLinearizable, kUndecided };
 
-struct Judgement {
+struct LinearizabilityResult {
   Verdict verdict = Verdict::kLinearizable;
   // States that were visited.
   std::uint64_t steps = 0;
@@ -42,7 +42,8 @@ struct Judgement {
 };
 
 // Gives up with kUndecided after `steps_max` steps.
-Judgement judge(const std::vector<Operation>& history, std::uint64_t steps_max = 2'000'000);
+LinearizabilityResult judge(const std::vector<Operation>& history,
+                            std::uint64_t steps_max = 2'000'000);
 
 std::string describe(const Operation& operation);
 

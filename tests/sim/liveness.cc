@@ -12,7 +12,7 @@
 namespace coord::sim {
 
 void World::stop_faults() {
-  stage_.tell("no more faults");
+  stage_.log_event("no more faults");
   stage_.healed = true;
   network_.stop_faults();
   stage_.swarm.sync_mean = std::min<Duration>(stage_.swarm.sync_mean, milliseconds(1));
@@ -181,10 +181,10 @@ void World::expect_stable_with_deaf_member() {
   // Deaf to all, or to the leader only, in which case it receives the replies to its campaign.
   const Member* leader = nemesis_.leader();
   if (leader && leader->id() != deaf && stage_.nemesis_rng.chance(1, 2)) {
-    stage_.tell("{} receives nothing from {}", deaf, leader->id());
+    stage_.log_event("{} receives nothing from {}", deaf, leader->id());
     network_.deafen(deaf.value(), leader->id().value());
   } else {
-    stage_.tell("{} receives nothing", deaf);
+    stage_.log_event("{} receives nothing", deaf);
     network_.deafen(deaf.value(), std::nullopt);
   }
   // If it leads, the others must elect another leader first. If not, its log may be up to date, so

@@ -8,7 +8,7 @@
 #include "raft/core/quorum.h"
 #include "raft/node/durable_log.h"
 #include "raft/storage/format.h"
-#include "raft/storage/recovery.h"
+#include "raft/storage/segment.h"
 #include "tests/sim/stage.h"
 
 namespace coord::sim {
@@ -131,8 +131,8 @@ void Member::check_tail() {
 void Member::begin(std::unique_ptr<raft::Log> log) {
   auto restored = raft::restore(*log, flushed_.applied(), flushed_.configuration(), installed_);
   if (!restored.ok()) return refuse(restored.error());
-  stage_.tell("{} starts with {} entries after {}, {}", id_, restored->entries.size(),
-              restored->applied, raft::describe(restored->hard_state));
+  stage_.log_event("{} starts with {} entries after {}, {}", id_, restored->entries.size(),
+                   restored->applied, raft::describe(restored->hard_state));
   checker_.started(id_, *restored, installed_.index);
   if (flushed_.applied().index > stage_.swarm.base.index) {
     stage_.reached(Situation::kRestartedFromFlush);
@@ -173,7 +173,7 @@ void Member::begin(std::unique_ptr<raft::Log> log) {
 }
 
 void Member::refuse(const Error& error) {
-  stage_.tell("{} refuses to start: {}", id_, error.message);
+  stage_.log_event("{} refuses to start: {}", id_, error.message);
   if (disk_full) return exit_on_error(error);
   if (!damaged) violated("member {} refuses to start: {}", id_, error.message);
   stage_.reached(Situation::kDamageFound);
@@ -182,7 +182,7 @@ void Member::refuse(const Error& error) {
 }
 
 void Member::exit_on_error(const Error& error) {
-  stage_.tell("{} stops: {}", id_, error.message);
+  stage_.log_event("{} stops: {}", id_, error.message);
   stage_.reached(Situation::kStoppedByDisk);
   files_.kill(stage_.nemesis_rng.next());
   end_process();
@@ -195,8 +195,9 @@ void Member::crash(End end) {
   end_process();
   const std::uint64_t seed = stage_.nemesis_rng.next();
   const auto loss = end == End::kPowerCut ? files_.power_cut(seed) : files_.kill(seed);
-  stage_.tell("{} {}{}{}", id_, end == End::kPowerCut ? "loses power" : "is killed",
-              loss.cut_short ? " in the middle of it" : "", loss.torn ? ", a write is torn" : "");
+  stage_.log_event("{} {}{}{}", id_, end == End::kPowerCut ? "loses power" : "is killed",
+                   loss.cut_short ? " in the middle of it" : "",
+                   loss.torn ? ", a write is torn" : "");
   if (writing) stage_.reached(Situation::kCrashWithWritesPending);
   if (loss.torn) stage_.reached(Situation::kTornBatch);
 }
@@ -217,13 +218,13 @@ void Member::end_process() {
 }
 
 void Member::pause() {
-  stage_.tell("{} pauses", id_);
+  stage_.log_event("{} pauses", id_);
   paused_ = true;
 }
 
 void Member::resume() {
   if (!paused_) return;
-  stage_.tell("{} resumes", id_);
+  stage_.log_event("{} resumes", id_);
   paused_ = false;
   // All that has arrived meanwhile is one turn.
   const Life life = life_;
@@ -252,7 +253,7 @@ void Member::run(std::function<void()> work) {
 }
 
 void Member::receive(raft::Message message, Instant sent) {
-  if (stage_.trace.has_words()) stage_.tell("[{}] {}", id_, raft::describe(message));
+  if (stage_.trace.keeps_text()) stage_.log_event("[{}] {}", id_, raft::describe(message));
   // Like the transport, which refuses the handshake of a removed member.
   if (state_.is_removed(message.from)) return observer_.on_refused(message.from);
   step([this, sent, message = std::move(message)](raft::Node& node) mutable {
@@ -314,7 +315,7 @@ void Member::note(const Receipt& receipt, bool may_listen) {
 
 void Member::hint(PeerHint::What what, MemberId peer) {
   const bool closed = what == PeerHint::What::kClosed;
-  stage_.tell("[{}] {} {}", id_, peer, closed ? "closed" : "unreachable");
+  stage_.log_event("[{}] {} {}", id_, peer, closed ? "closed" : "unreachable");
   if (closed && !paused_ && node_->leader() == peer) {
     stage_.reached(Situation::kConnectionCloseHint);
   }
@@ -332,7 +333,7 @@ void Member::handle(const DiskDone& action) {
     if (damaged && error.code == ErrorCode::kCorrupt) stage_.reached(Situation::kDamageFound);
     return exit_on_error(error);
   }
-  if (stage_.trace.has_words()) stage_.tell("[{}] disk done", id_);
+  if (stage_.trace.keeps_text()) stage_.log_event("[{}] disk done", id_);
   step([completion = std::move(*completion)](raft::Node& node) { completion(node); });
 }
 
@@ -351,7 +352,7 @@ void Member::handle(const Work& action) {
 
 // Atomic, like the replacement of a file.
 void Member::install(State state) {
-  stage_.tell("[{}] its state is now as of {}", id_, state.applied());
+  stage_.log_event("[{}] its state is now as of {}", id_, state.applied());
   stage_.reached(Situation::kSnapshotInstalled);
   checker_.installed(id_, state);
   installed_ = state.applied();
@@ -402,7 +403,7 @@ void Member::pump() {
   const Index applied = node_->applied();
   const bool tick = local() >= node_->deadline();
   node_->pump(local());
-  if (tick) stage_.tell("[{}] tick", id_);
+  if (tick) stage_.log_event("[{}] tick", id_);
   check_after_events((tick ? 1 : 0) + (node_->applied() > applied ? 1 : 0));
   checker_.knows_committed(id_, before_.term, before_.commit, before_.configuration);
   checker_.after_turn(before_, local());
@@ -410,7 +411,7 @@ void Member::pump() {
   check_reads();
   events_since_turn_ = 0;
   if (removed_) {
-    stage_.tell("{} was removed and exits", id_);
+    stage_.log_event("{} was removed and exits", id_);
     halted_ = true;
     files_.kill(stage_.nemesis_rng.next());
     end_process();

@@ -73,7 +73,7 @@ class Member final : private raft::PeerLinks,
 
   // --- Client calls; only while running and not paused ---
   Result<raft::LogId> propose(Bytes command);
-  void read_gate(std::function<void(Status)> done);
+  void read_barrier(std::function<void(Status)> done);
   // Operator calls.
   Result<raft::LogId> change(const raft::Configuration& target);
   Status transfer(MemberId target);

@@ -40,7 +40,7 @@ void Member::apply(std::span<const raft::Entry> entries) {
 }
 
 void Member::on_fact(const raft::Fact& fact) {
-  if (stage_.trace.has_words()) stage_.tell("[{}]   {}", id_, raft::describe(fact));
+  if (stage_.trace.keeps_text()) stage_.log_event("[{}]   {}", id_, raft::describe(fact));
   if (const auto* leader = std::get_if<raft::BecameLeader>(&fact)) {
     checker_.leads(id_, leader->term, local());
     observer_.on_leads(*this, leader->term);
@@ -56,7 +56,7 @@ void Member::on_fact(const raft::Fact& fact) {
                                      : Situation::kDiskTooSlowToLead);
   } else if (std::holds_alternative<raft::Truncated>(fact)) {
     stage_.reached(Situation::kLogTruncated);
-  } else if (const auto* taken = std::get_if<raft::SnapshotTaken>(&fact)) {
+  } else if (const auto* taken = std::get_if<raft::SnapshotRestored>(&fact)) {
     if (taken->kept) stage_.reached(Situation::kSnapshotAmidAppends);
   } else if (std::holds_alternative<raft::TransferFailed>(fact)) {
     stage_.reached(Situation::kTransferFailed);
@@ -101,10 +101,10 @@ bool Member::may_read_under_lease() const {
          local() < *before_.lease_end;
 }
 
-void Member::read_gate(std::function<void(Status)> done) {
+void Member::read_barrier(std::function<void(Status)> done) {
   ++reads_waiting_;
-  node_->read_gate([this, done = std::move(done),
-                    read = checker_.read_asked(node_->status(), stage_.now)](Status status) {
+  node_->read_barrier([this, done = std::move(done),
+                       read = checker_.read_asked(node_->status(), stage_.now)](Status status) {
     --reads_waiting_;
     if (status.ok()) {
       checker_.read_answered(read, node_->status(), node_->applied(), stage_.now);

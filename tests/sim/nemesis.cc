@@ -51,7 +51,7 @@ void Nemesis::handle(const Trouble& trouble) {
   // others.
   Prng rng = stage_.nemesis_rng.split();
   const bool kept = stage_.plan.troubles.has(++stage_.troubles);
-  if (kept) stage_.tell("trouble {}", stage_.troubles);
+  if (kept) stage_.log_event("trouble {}", stage_.troubles);
   const Swarm& swarm = stage_.swarm;
   switch (trouble.what) {
     case What::kCrash:
@@ -116,7 +116,7 @@ void Nemesis::handle(const Crash& action) {
   if (!member.is(action.life) || stage_.healed) return;
   Prng rng = stage_.nemesis_rng.split();
   if (!stage_.plan.troubles.has(++stage_.troubles)) return;
-  stage_.tell("trouble {}", stage_.troubles);
+  stage_.log_event("trouble {}", stage_.troubles);
   crash(member, rng);
 }
 
@@ -152,7 +152,7 @@ void Nemesis::crash_someone(Prng rng) {
   if (rng.chance(1, 3)) victim = &leader_or_anyone(rng);
   crash(*victim, rng);
   if (!rng.chance(1, 20)) return;
-  stage_.tell("everybody loses power");
+  stage_.log_event("everybody loses power");
   for (const auto& member : members_) {
     if (member->down()) continue;
     member->crash(Member::End::kPowerCut);
@@ -215,7 +215,7 @@ void Nemesis::jump_wall_clock(Prng rng) {
 // The network
 
 void Nemesis::begin_partition(Prng rng) {
-  stage_.tell("a partition begins");
+  stage_.log_event("a partition begins");
   stage_.reached(Situation::kPartition);
   // Cutting off a leader that has clients is what makes logs diverge.
   const std::uint64_t favourite = leader_or_anyone(rng).number();
@@ -224,7 +224,7 @@ void Nemesis::begin_partition(Prng rng) {
 
 void Nemesis::heal_partition() {
   if (stage_.now < cut_off_until_) return;
-  stage_.tell("the partition heals");
+  stage_.log_event("the partition heals");
   network_.heal_partition();
 }
 
@@ -233,8 +233,8 @@ void Nemesis::clog_someone(Prng rng) {
   std::optional<std::uint64_t> to;
   if (rng.chance(1, 2)) to = anyone(rng).number();
   const Duration time = up_to(rng, stage_.swarm.clog_max);
-  stage_.tell("what {} sends {} is clogged for {} ms", member.id(),
-              to ? "to " + std::to_string(*to) : "to anybody", time / milliseconds(1));
+  stage_.log_event("what {} sends {} is clogged for {} ms", member.id(),
+                   to ? "to " + std::to_string(*to) : "to anybody", time / milliseconds(1));
   stage_.reached(Situation::kClog);
   network_.clog(member.number(), to, stage_.now + time);
 }
@@ -243,7 +243,7 @@ void Nemesis::reset_someone(Prng rng) {
   const Member& member = leader_or_anyone(rng);
   const Member& peer = anyone(rng);
   if (&member == &peer) return;
-  stage_.tell("the connection from {} to {} is reset", member.id(), peer.id());
+  stage_.log_event("the connection from {} to {} is reset", member.id(), peer.id());
   stage_.reached(Situation::kReset);
   network_.reset(rng, member.number(), peer.number());
   for (const auto what : {PeerHint::What::kUnreachable, PeerHint::What::kClosed}) {
@@ -256,7 +256,7 @@ void Nemesis::reset_someone(Prng rng) {
 
 void Nemesis::break_connections(Prng rng) {
   const Member& peer = leader_or_anyone(rng);
-  stage_.tell("connections with {} are closed", peer.id());
+  stage_.log_event("connections with {} are closed", peer.id());
   for (const auto& member : members_) {
     if (member.get() == &peer || rng.chance(1, 6)) continue;
     stage_.after(
@@ -270,7 +270,7 @@ void Nemesis::break_connections(Prng rng) {
 
 void Nemesis::fill_disk(Prng rng) {
   Member& member = anyone(rng);
-  stage_.tell("the disk of {} is full", member.id());
+  stage_.log_event("the disk of {} is full", member.id());
   stage_.reached(Situation::kDiskFull);
   member.files().set_capacity(member.files().bytes_in_use());
   member.disk_full = true;
@@ -281,7 +281,7 @@ void Nemesis::damage_someone(Prng rng) {
   Member& member = anyone(rng);
   if (!member.may_be_damaged || member.halted()) return;
   if (const auto what = damage(member.files(), rng)) {
-    stage_.tell("the disk of {} is damaged: {}", member.id(), *what);
+    stage_.log_event("the disk of {} is damaged: {}", member.id(), *what);
     stage_.reached(Situation::kDamageDone);
     member.damaged = true;
   }
@@ -351,7 +351,7 @@ std::optional<raft::Configuration> Nemesis::draw_target(Prng& rng, const Member&
 // The isolated leader appends more entries than the others will have when it rejoins. They may have
 // cut their logs by then, so it receives a snapshot that is shorter than its own log.
 void Nemesis::cut_off_with_work(Prng& rng, Member& leader) {
-  stage_.tell("{} is cut off", leader.id());
+  stage_.log_event("{} is cut off", leader.id());
   std::array<bool, kMembersMax> alone{};
   alone[leader.number()] = true;
   network_.heal_partition();
@@ -380,9 +380,10 @@ void Nemesis::change_members_once(Prng& rng, Member& leader) {
   const auto target = draw_target(rng, leader);
   if (!target) return;
   const raft::Configuration before = leader.node().status().configuration;
-  stage_.tell("{} is asked to change the membership to {}", leader.id(), raft::describe(*target));
+  stage_.log_event("{} is asked to change the membership to {}", leader.id(),
+                   raft::describe(*target));
   if (const auto done = leader.change(*target); !done.ok()) {
-    stage_.tell("refused: {}", done.error().message);
+    stage_.log_event("refused: {}", done.error().message);
     stage_.reached(Situation::kChangeRefused);
     return;
   }
@@ -403,7 +404,7 @@ void Nemesis::transfer(Prng rng) {
   if (leader == nullptr) return;
   const MemberId target =
       rng.chance(1, 3) ? MemberId{} : any_of(leader->node().status().configuration.voters, rng);
-  stage_.tell("{} is asked to transfer leadership to {}", leader->id(), target);
+  stage_.log_event("{} is asked to transfer leadership to {}", leader->id(), target);
   if (leader->transfer(target).ok()) transferred_from_ = leader->node().term();
 }
 
@@ -420,7 +421,7 @@ void Nemesis::unseat(Prng rng, MemberId receiver) {
     if (successor == nullptr || member.flushed() < successor->flushed()) successor = &member;
   }
   if (successor == nullptr) return;
-  stage_.tell("{} is asked to transfer leadership to {}", leader->id(), successor->id());
+  stage_.log_event("{} is asked to transfer leadership to {}", leader->id(), successor->id());
   if (leader->transfer(successor->id()).ok()) transferred_from_ = leader->node().term();
 }
 

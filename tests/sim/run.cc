@@ -25,7 +25,7 @@ namespace {
 const Trace* current_trace = nullptr;
 }
 
-void show_when_aborted(const Trace* trace) {
+void set_current_trace(const Trace* trace) {
   current_trace = trace;
 }
 
@@ -39,14 +39,14 @@ void print_current_trace() {
 RunResult run(const Plan& plan, std::size_t trace_lines) {
   RunResult result;
   World world(plan, trace_lines);
-  show_when_aborted(&world.stage().trace);
+  set_current_trace(&world.stage().trace);
   try {
     world.run();
   } catch (const Violation& violation) {
     result.violation = violation.what();
   }
   const Stage& stage = world.stage();
-  show_when_aborted(nullptr);
+  set_current_trace(nullptr);
   result.trace_hash = stage.trace.hash();
   result.events = stage.events;
   result.coverage = stage.coverage;

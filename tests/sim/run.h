@@ -29,7 +29,7 @@ struct RunResult {
 RunResult run(const Plan& plan, std::size_t trace_lines = 0);
 
 // Sets the trace that print_current_trace() prints; null for none.
-void show_when_aborted(const Trace* trace);
+void set_current_trace(const Trace* trace);
 // Prints the newest trace lines of the current run to standard error, for use when the process
 // aborts.
 void print_current_trace();

@@ -40,7 +40,7 @@ class SimSnapshot final : public raft::Snapshot {
   }
   // Nothing to do: simulated snapshots are intact at the sender, and every open() creates a new
   // one.
-  void spoil() override {}
+  void invalidate() override {}
 
  private:
   Stage& stage_;

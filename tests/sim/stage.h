@@ -53,7 +53,7 @@ class Trace {
   // With `lines_max` zero, no text is kept.
   explicit Trace(std::size_t lines_max) : lines_max_(lines_max) {}
 
-  bool has_words() const { return lines_max_ > 0; }
+  bool keeps_text() const { return lines_max_ > 0; }
   void add(Instant now, const std::string& line) {
     if (lines_.size() == lines_max_) lines_.pop_front();
     lines_.push_back(fmt::format(
@@ -102,8 +102,8 @@ struct Stage {
   }
   void reached(Situation situation) { coverage.reached(situation); }
   template <class... Args>
-  void tell(fmt::format_string<Args...> format, Args&&... args) {
-    if (trace.has_words()) [[unlikely]]
+  void log_event(fmt::format_string<Args...> format, Args&&... args) {
+    if (trace.keeps_text()) [[unlikely]]
       trace.add(now, fmt::format(format, std::forward<Args>(args)...));
   }
 

@@ -147,8 +147,8 @@ void draw_operator(Prng& prng, Swarm& swarm) {
   swarm.snapshots.chunk_bytes = prng.between(64, 2000);
   swarm.snapshots.window_bytes = swarm.snapshots.chunk_bytes * prng.between(1, 8);
   swarm.snapshots.bytes_per_second = prng.chance(1, 4) ? prng.between(20'000, 1'000'000) : 1 << 30;
-  swarm.snapshots.patience = between(prng, milliseconds(50), seconds(1));
-  swarm.snapshots.give_up = between(prng, seconds(2), seconds(10));
+  swarm.snapshots.probe_timeout = between(prng, milliseconds(50), seconds(1));
+  swarm.snapshots.progress_timeout = between(prng, seconds(2), seconds(10));
   if (prng.chance(1, 2)) swarm.snapshot_mean = between(prng, milliseconds(1), milliseconds(1500));
   if (prng.chance(1, 2)) swarm.unseated_leaders = prng.between(100, 700);
   const bool changes = prng.chance(2, 5);

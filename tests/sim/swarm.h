@@ -7,7 +7,7 @@
 #include <vector>
 
 #include "raft/core/core.h"
-#include "raft/node/snapshot_sender.h"
+#include "raft/node/snapshot_transfer.h"
 
 namespace coord::sim {
 

@@ -18,7 +18,7 @@ World::World(const Plan& plan, std::size_t trace_lines)
   for (const MemberId id : draw_damageable(stage_.nemesis_rng, stage_.swarm.configuration)) {
     at(id.value()).may_be_damaged = true;
   }
-  stage_.tell("{}", describe(stage_.swarm));
+  stage_.log_event("{}", describe(stage_.swarm));
   if (!stage_.swarm.base.index.is_zero()) stage_.reached(Situation::kNumbersAtTheEdge);
 }
 

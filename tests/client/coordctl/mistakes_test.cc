@@ -116,8 +116,8 @@ TEST_F(Mistakes, BadKeysAndValues_AreExplained) {
       {32, {"put", "a", "-"}, megabyte, 8, {"1100000 bytes", "--max-value-bytes"}},
       {33, {"put", long_key, "a"}, "", 8, {"5000 bytes", "--max-key-bytes"}},
       {35, {"cas", "prevtest", "--expect", "x", "--set", "y"}, "", 4, {"\"prevtest\" is \"e\""}},
-      {36, {"get", "a", "--rev", "99999"}, "", 1, {"99999 is not there yet"}},
-      {37, {"get", "config/a", "--rev", "1"}, "", 1, {"is gone", "the oldest kept is 3"}},
+      {36, {"get", "a", "--rev", "99999"}, "", 1, {"99999 does not exist yet"}},
+      {37, {"get", "config/a", "--rev", "1"}, "", 1, {"is compacted", "the oldest kept is 3"}},
       {39, {"put", "a", "b", "--lease", "5"}, "", 3, {"there is no lease 5"}},
       {41, {"lock", "job", "echo", "-n", "ran"}, "", 0, {"ran"}},
       {42, {"lock", "job", "echo hi | wc"}, "", 127, {"cannot run echo hi | wc", "sh -c '...'"}},
@@ -157,7 +157,7 @@ TEST_F(Mistakes, PeerPortAsEndpoint_IsExplained) {
                    {"--timeout", "500ms", "--endpoints", cluster_.peer(0), "get", "a"},
                    "",
                    7,
-                   {"does not serve clients", "a port for members"}}});
+                   {"does not serve clients", "a peer port"}}});
 }
 
 TEST_F(Mistakes, PortOrDirectoryInUse_IsReportedByCoordd) {

@@ -48,7 +48,7 @@ void Cluster::serve(MemberId id, Node& node, const Load& load) {
 
 void Cluster::transfer_snapshots(MemberId id, Node& node, const Output& output) {
   const int self = static_cast<int>(id.value());
-  for (const Transfer& transfer : output.transfers) {
+  for (const SnapshotTransfer& transfer : output.snapshot_transfers) {
     if (!transfer.wanted) {
       node.outgoing.erase(transfer.peer);
     } else if (node.outgoing.try_emplace(transfer.peer).second && options_.fast_snapshots) {

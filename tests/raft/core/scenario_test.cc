@@ -81,7 +81,7 @@ COORD_PROPERTY(Scenario, AnyFaults_PreserveSafety, kCases) {
     }
     return false;
   };
-  RC_CLASSIFY(has(SnapshotTaken{}), "a snapshot was installed");
+  RC_CLASSIFY(has(SnapshotRestored{}), "a snapshot was installed");
   RC_CLASSIFY(has(Truncated{}), "a log was truncated");
   RC_CLASSIFY(has(Removed{}), "a member was removed");
   RC_CLASSIFY(has(TransferStarted{}), "leadership was transferred");

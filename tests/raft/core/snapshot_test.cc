@@ -154,7 +154,7 @@ TEST(Snapshot, OlderThanTheCommitIndex_IsAcknowledged_ButNotInstalled) {
   const auto sent = cluster.take(2, 1);
   ASSERT_EQ(sent.size(), 1u);
   EXPECT_EQ(std::get<AppendReply>(sent[0].body).match, Index(3));
-  EXPECT_EQ(cluster.count<SnapshotTaken>(2), 0);
+  EXPECT_EQ(cluster.count<SnapshotRestored>(2), 0);
 }
 
 TEST(Snapshot, ObsoleteOnArrival_IsNotInstalled) {
@@ -164,7 +164,7 @@ TEST(Snapshot, ObsoleteOnArrival_IsNotInstalled) {
   const LogId old{cluster.core(2).term(), Index(3)};
   cluster.step(2, SnapshotReceived{old, cluster.configuration(2)});
   EXPECT_FALSE(cluster.is_installing(2));
-  EXPECT_EQ(cluster.count<SnapshotTaken>(2), 0);
+  EXPECT_EQ(cluster.count<SnapshotRestored>(2), 0);
 }
 
 TEST(Snapshot, ObsoleteAfterVerification_IsNotAcknowledgedByALeaderToItself) {
@@ -200,7 +200,7 @@ TEST(Snapshot, IsFollowedByANewerOne_WhenTheLogWasCutFurther) {
     cluster.deliver();
   }
   EXPECT_FALSE(cluster.is_sending_snapshot(1, 3));
-  EXPECT_EQ(cluster.count<SnapshotTaken>(3), 2);
+  EXPECT_EQ(cluster.count<SnapshotRestored>(3), 2);
   EXPECT_EQ(cluster.commands(3), cluster.commands(1));
 }
 
@@ -261,7 +261,7 @@ TEST(Snapshot, NothingIsApplied_WhileItIsInstalled) {
   EXPECT_TRUE(cluster.commands(3).empty());
   cluster.install(3);
   EXPECT_EQ(cluster.commands(3), cluster.commands(1));
-  EXPECT_FALSE(last_fact<SnapshotTaken>(cluster, 3)->kept);
+  EXPECT_FALSE(last_fact<SnapshotRestored>(cluster, 3)->kept);
   cluster.run(milliseconds(200));
   EXPECT_EQ(cluster.core(1).status().peers.at(Cluster::id(3)).match,
             cluster.core(1).status().last.index);
@@ -291,7 +291,7 @@ TEST(Snapshot, LaterAcknowledgedEntries_AreKept) {
   EXPECT_TRUE(cluster.commands(3).empty()) << "nothing is applied before the install";
   EXPECT_EQ(cluster.core(3).commit(), cluster.core(1).commit());
   cluster.install(3);
-  EXPECT_TRUE(last_fact<SnapshotTaken>(cluster, 3)->kept);
+  EXPECT_TRUE(last_fact<SnapshotRestored>(cluster, 3)->kept);
   EXPECT_EQ(cluster.terms(3), cluster.terms(1));
   EXPECT_EQ(cluster.commands(3), cluster.commands(1)) << "and the later entries are applied";
 }

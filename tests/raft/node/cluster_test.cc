@@ -25,7 +25,7 @@ TEST(ThreeNodes, Read_SeesEveryAcknowledgedWrite_OnAnyMember) {
     cluster.put(i);
     for (std::uint64_t id = 1; id <= 3; ++id) {
       bool done = false;
-      cluster.node(id).read_gate([&](Status status) {
+      cluster.node(id).read_barrier([&](Status status) {
         done = true;
         ASSERT_TRUE(status.ok()) << status.error().message;
         ASSERT_FALSE(cluster.commands(MemberId(id)).empty());
@@ -74,7 +74,7 @@ TEST(ThreeNodes, PartitionedLeader_ServesNoReads_AndDropsUncommittedEntries) {
   cluster.cut_off.insert(old);
   ASSERT_TRUE(cluster.node(old).propose(command(666)).ok());
   std::optional<Status> answer;
-  cluster.node(old).read_gate([&](Status status) { answer = status; });
+  cluster.node(old).read_barrier([&](Status status) { answer = status; });
   cluster.put(2);
   ASSERT_TRUE(cluster.run_until([&] { return answer.has_value(); }));
   EXPECT_FALSE(answer->ok());

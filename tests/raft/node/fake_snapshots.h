@@ -48,7 +48,7 @@ class FakeSnapshot final : public Snapshot {
       done(cut_off ? Bytes() : Bytes::copy_of(std::string(size, 's')));
     });
   }
-  void spoil() override { invalidated = true; }
+  void invalidate() override { invalidated = true; }
   bool broken = false;
   bool cut_off = false;  // shorter than size()
   bool invalidated = false;

@@ -253,7 +253,7 @@ TEST_F(NodeTest, ProposalFromWithinTheObserver_IsAllowed) {
 TEST_F(NodeTest, Read_WaitsForItsOwnRound_OnTheLeader) {
   lead_three();
   int open = 0;
-  node_->read_gate([&](Status status) {
+  node_->read_barrier([&](Status status) {
     EXPECT_TRUE(status.ok());
     ++open;
   });
@@ -274,7 +274,7 @@ TEST_F(NodeTest, Read_WaitsUntilTheCommitIndexIsApplied) {
   acknowledge(2);
   acknowledge(3);  // committed, but not durable here and so not applied
   bool open = false;
-  node_->read_gate([&](Status status) { open = status.ok(); });
+  node_->read_barrier([&](Status status) { open = status.ok(); });
   pump();
   acknowledge(2);
   EXPECT_FALSE(open);
@@ -285,7 +285,7 @@ TEST_F(NodeTest, Read_WaitsUntilTheCommitIndexIsApplied) {
 TEST_F(NodeTest, ReadsOfOneTurn_ShareOneRound) {
   lead_three();
   int open = 0;
-  for (int i = 0; i < 100; ++i) node_->read_gate([&](Status status) { open += status.ok(); });
+  for (int i = 0; i < 100; ++i) node_->read_barrier([&](Status status) { open += status.ok(); });
   pump();
   EXPECT_EQ(links_.sent.size(), 2u) << "one heartbeat per peer";
   acknowledge(2);
@@ -295,7 +295,7 @@ TEST_F(NodeTest, ReadsOfOneTurn_ShareOneRound) {
 TEST_F(NodeTest, Reads_AreRefusedOnce_WhenTheLeaderLosesQuorum) {
   lead_three();
   int answers = 0;
-  node_->read_gate([&](Status status) {
+  node_->read_barrier([&](Status status) {
     ++answers;
     ASSERT_FALSE(status.ok());
     EXPECT_EQ(status.error().code, ErrorCode::kNotLeader);
@@ -308,7 +308,7 @@ TEST_F(NodeTest, Reads_AreRefusedOnce_WhenTheLeaderLosesQuorum) {
 TEST_F(NodeTest, Read_WithoutALeader_IsRefused) {
   start(voters({1, 2, 3}));
   std::optional<ErrorCode> code;
-  node_->read_gate([&](Status status) { code = status.error().code; });
+  node_->read_barrier([&](Status status) { code = status.error().code; });
   for (int i = 0; i < 60 && !code; ++i) pass(milliseconds(50));
   EXPECT_EQ(code, ErrorCode::kNoQuorum);
 }
@@ -317,11 +317,11 @@ TEST_F(NodeTest, PendingReads_AreCancelled_WhenTheNodeIsDestroyed) {
   lead_three();
   std::vector<ErrorCode> codes;
   const auto note = [&](Status status) { codes.push_back(status.error().code); };
-  node_->read_gate(note);
+  node_->read_barrier(note);
   pump();
-  node_->read_gate([&, node = node_.get()](Status status) {
+  node_->read_barrier([&, node = node_.get()](Status status) {
     note(status);
-    node->read_gate(note);
+    node->read_barrier(note);
   });
   node_.reset();
   EXPECT_EQ(codes, std::vector<ErrorCode>(3, ErrorCode::kCancelled));
@@ -330,9 +330,9 @@ TEST_F(NodeTest, PendingReads_AreCancelled_WhenTheNodeIsDestroyed) {
 TEST_F(NodeTest, ReadFromWithinARead_IsServed) {
   lead_alone();
   int open = 0;
-  node_->read_gate([&](Status) {
+  node_->read_barrier([&](Status) {
     ++open;
-    node_->read_gate([&](Status) { ++open; });
+    node_->read_barrier([&](Status) { ++open; });
   });
   pump();
   pump();

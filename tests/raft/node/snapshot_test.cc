@@ -59,8 +59,8 @@ class SnapshotSenderTest : public ::testing::Test {
   SnapshotSendOptions options_{.chunk_bytes = 100,
                                .window_bytes = 300,
                                .bytes_per_second = 1'000'000'000'000,
-                               .patience = seconds(1),
-                               .give_up = seconds(10)};
+                               .probe_timeout = seconds(1),
+                               .progress_timeout = seconds(10)};
   Instant now_ = kStart;
   std::vector<SnapshotChunk> sent_;
   std::map<std::uint64_t, std::uint64_t> chunk_number_by_end_;

@@ -65,7 +65,7 @@ class WriterLogTest : public ::testing::Test {
   }
   bool read() {
     bool open = false;
-    node_->read_gate([&](Status status) { open = status.ok(); });
+    node_->read_barrier([&](Status status) { open = status.ok(); });
     return run_until([&] { return open; });
   }
   template <class Condition>

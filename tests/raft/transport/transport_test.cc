@@ -62,13 +62,15 @@ class Member {
     handlers.receive = [this](Message message) { received.push_back(std::move(message)); };
     handlers.closed = [this](MemberId member) { closed.push_back(member); };
     handlers.unreachable = [this](MemberId member) { unreachable.push_back(member); };
-    handlers.trouble = [this](MemberId, const Error& error) { trouble.push_back(error); };
+    handlers.invalid_input = [this](MemberId, const Error& error) {
+      invalid_input.push_back(error);
+    };
     handlers.refused = [this](MemberId, const Error& error) { refused.push_back(error); };
-    handlers.greeted = [this](MemberId member) { greeted.push_back(member); };
+    handlers.handshake_done = [this](MemberId member) { handshake_done.push_back(member); };
     handlers.dial_failed = [this](MemberId, const DialFailure& failure) {
       failures.push_back(failure);
     };
-    handlers.meet = [this](const Introduction& other) -> kj::Promise<Status> {
+    handlers.verify_peer = [this](const Introduction& other) -> kj::Promise<Status> {
       verified.push_back(other);
       if (verification_waits) {
         auto verification = kj::newPromiseAndFulfiller<Status>();
@@ -120,9 +122,9 @@ class Member {
   std::vector<Message> received;
   std::vector<MemberId> closed;
   std::vector<MemberId> unreachable;
-  std::vector<Error> trouble;
+  std::vector<Error> invalid_input;
   std::vector<Error> refused;
-  std::vector<MemberId> greeted;
+  std::vector<MemberId> handshake_done;
   std::vector<DialFailure> failures;
   std::vector<Introduction> verified;
   bool refuses = false;
@@ -354,7 +356,7 @@ TEST_F(TransportTest, WrongMember_IsRefused) {
   ASSERT_TRUE(eventually([&] { return !a_.failures.empty(); }));
   ASSERT_TRUE(a_.failures[0].found);
   EXPECT_EQ(a_.failures[0].found->member, kB);
-  EXPECT_EQ(std::count(a_.greeted.begin(), a_.greeted.end(), MemberId(9)), 0);
+  EXPECT_EQ(std::count(a_.handshake_done.begin(), a_.handshake_done.end(), MemberId(9)), 0);
 }
 
 TEST_F(TransportTest, RejectedPeer_IsRefused_InBothDirections) {
@@ -367,10 +369,10 @@ TEST_F(TransportTest, RejectedPeer_IsRefused_InBothDirections) {
   EXPECT_EQ(b_.failures[0].error.code, ErrorCode::kMemberRemoved);
   EXPECT_FALSE(a_.transport->connected(kB));
   EXPECT_FALSE(b_.transport->connected(kA));
-  EXPECT_TRUE(a_.greeted.empty());
+  EXPECT_TRUE(a_.handshake_done.empty());
   b_.refuses = false;
   ASSERT_TRUE(eventually([&] { return connected(); }));
-  EXPECT_EQ(a_.greeted, std::vector<MemberId>{kB});
+  EXPECT_EQ(a_.handshake_done, std::vector<MemberId>{kB});
 }
 
 TEST_F(TransportTest, Handshake_Waits_WhileThePeerCheckIsPending) {
@@ -381,8 +383,8 @@ TEST_F(TransportTest, Handshake_Waits_WhileThePeerCheckIsPending) {
   ASSERT_TRUE(eventually([&] { return b_.verifications.size() == 2; })) << "inbound and outbound";
   a_.transport->send({beat(1)});
   run_for(milliseconds(50));
-  EXPECT_TRUE(a_.greeted.empty());
-  EXPECT_TRUE(b_.greeted.empty());
+  EXPECT_TRUE(a_.handshake_done.empty());
+  EXPECT_TRUE(b_.handshake_done.empty());
   EXPECT_TRUE(b_.received.empty());
   EXPECT_FALSE(b_.transport->connected(kA));
   for (auto& verification : b_.verifications) verification->fulfill(Status());
@@ -411,7 +413,7 @@ TEST_F(TransportTest, PeerCheck_AdmitsNobody_WhenTheTransportIsDestroyed) {
   b_.stop();
   for (auto& verification : b_.verifications) verification->fulfill(Status());
   run_for(milliseconds(50));
-  EXPECT_TRUE(a_.greeted.empty());
+  EXPECT_TRUE(a_.handshake_done.empty());
 }
 
 TEST_F(TransportTest, BothSides_SendTheirIncarnation) {
@@ -457,8 +459,8 @@ TEST_F(TransportTest, Refusal_CountsFromAMember_AndNotFromAGuest) {
   b_.start({});
   a_.start({{kB, b_.port}});
   // B admits A as a guest and dials A's address; A answers that B was removed.
-  ASSERT_TRUE(eventually([&] { return !b_.trouble.empty(); }));
-  EXPECT_EQ(b_.trouble[0].code, ErrorCode::kMemberRemoved);
+  ASSERT_TRUE(eventually([&] { return !b_.invalid_input.empty(); }));
+  EXPECT_EQ(b_.invalid_input[0].code, ErrorCode::kMemberRemoved);
   EXPECT_TRUE(b_.refused.empty());
   b_.know({{kA, a_.port}});
   ASSERT_TRUE(eventually([&] { return !b_.refused.empty(); }));
@@ -539,7 +541,7 @@ TEST_F(TransportTest, MessageWithTheWrongSender_IsRefused) {
   Message forged = beat(1);
   forged.from = MemberId(3);
   a_.transport->send({std::move(forged)});
-  ASSERT_TRUE(eventually([&] { return !b_.trouble.empty() && !a_.unreachable.empty(); }));
+  ASSERT_TRUE(eventually([&] { return !b_.invalid_input.empty() && !a_.unreachable.empty(); }));
   EXPECT_TRUE(b_.received.empty());
   a_.transport->send({beat(2)});
   ASSERT_TRUE(eventually([&] { return b_.received.size() == 1; }));

@@ -25,7 +25,7 @@ class Answer final : public schema::Peer::Server {
 
  protected:
   kj::Promise<void> greet(GreetContext) override {
-    peer_.greeted();
+    peer_.handshake_done();
     return kj::READY_NOW;
   }
 

@@ -30,7 +30,7 @@ class Echo final : public schema::Peer::Server {
 
  private:
   Task<void> answer(GreetContext context) {
-    peer_.greeted();
+    peer_.handshake_done();
     const auto greeting = context.getParams().getGreeting();
     ++pending_;
     KJ_DEFER(--pending_);

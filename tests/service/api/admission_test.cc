@@ -71,7 +71,7 @@ class Admission : public testing::Test {
 };
 
 TEST_F(Admission, Refusal_StopsEveryMethodOfEveryService) {
-  auto bootstrap = member_.api().client_door({.address = "client:2"});
+  auto bootstrap = member_.api().client_capability({.address = "client:2"});
   expect_all_refused(kj::cp(bootstrap), capnp::Schema::from<schema::Coord>());
   const Admit refusing = std::exchange(member_.admit, admit_all);
   const auto login = cluster_.wait(bootstrap.loginRequest().send());

@@ -154,7 +154,7 @@ kj::Maybe<capnp::Capability::Client> TestCluster::peer_service(MemberId from, Me
   if (!linked(from, to)) return nullptr;
   auto& cut = cuts_[to];
   if (cut.get() == nullptr) cut = kj::refcounted<Cut>([this, to] { return old_.contains(to); });
-  return capnp::membrane(member(to.value()).api().member_door(), cut->addRef());
+  return capnp::membrane(member(to.value()).api().peer_capability(), cut->addRef());
 }
 
 // --- A member ----------------------------------------------------------------------------------
@@ -171,7 +171,7 @@ class TextSnapshot final : public raft::Snapshot {
     done(Bytes::copy_of(
         std::string_view(text_).substr(offset, std::min<std::size_t>(bytes_max, 4))));
   }
-  void spoil() override {}
+  void invalidate() override {}
 
  private:
   const std::string text_;
@@ -242,7 +242,8 @@ TestMember::TestMember(TestCluster& cluster, MemberId self,
           },
           .admit = [this](const Caller& caller,
                           const ListAccesses& accesses) { return admit(caller, accesses); }});
-  login_ = api_->client_door({.address = "client:1"}).loginRequest().send().wait(cluster.scope());
+  login_ =
+      api_->client_capability({.address = "client:1"}).loginRequest().send().wait(cluster.scope());
   KJ_IF_MAYBE (login, login_) services_ = login;
 }
 

@@ -18,7 +18,7 @@
 #include "service/replica/compactor.h"
 #include "service/replica/lease_keeper.h"
 #include "service/watch/watch_hub.h"
-#include "tests/raft/node/no_snapshots.h"
+#include "tests/raft/node/fake_snapshots.h"
 #include "tests/service/state/map_tables.h"
 
 namespace coord::service {
@@ -65,7 +65,7 @@ class TestMember final : public StateObserver, public raft::NodeObserver, public
   schema::Maintenance::Client maintenance() { return services_->getServices().getMaintenance(); }
   schema::Membership::Client membership() { return services_->getServices().getMembership(); }
   // The capability that a peer gets.
-  schema::Forward::Client forward() { return api_->member_door().castAs<schema::Forward>(); }
+  schema::Forward::Client forward() { return api_->peer_capability().castAs<schema::Forward>(); }
 
   // Installs the other member's state as a snapshot. The node is bypassed, so isolate this member.
   void install_snapshot_of(TestMember& other);

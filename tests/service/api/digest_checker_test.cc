@@ -81,8 +81,8 @@ class DigestCheckerTest : public testing::Test {
           if (found == members_.end()) return nullptr;
           return capnp::Capability::Client(found->second);
         },
-        DigestWatch::Handlers{.differs = [this](MemberId, const Error&) { ++differs_; },
-                              .outvoted = [this](const Error&) { ++outvoted_; }});
+        DigestChecker::Handlers{.differs = [this](MemberId, const Error&) { ++differs_; },
+                                .outvoted = [this](const Error&) { ++outvoted_; }});
     watch_->set_others({kSecond, kThird});
   }
 
@@ -102,7 +102,7 @@ class DigestCheckerTest : public testing::Test {
   std::map<MemberId, schema::Forward::Client> members_;
   int differs_ = 0;
   int outvoted_ = 0;
-  std::optional<DigestWatch> watch_;
+  std::optional<DigestChecker> watch_;
 };
 
 TEST_F(DigestCheckerTest, EqualStates_ReportNothing_EvenWhenAPeerLags) {

@@ -268,7 +268,7 @@ class ClientConnection {
     rpc::ConnectionOptions options;
     options.messages.message_bytes_max = limits::kConfigurableRequestBytesMax + limits::kMiB;
     server_ = rpc::Connection::server(kj::mv(pipe.ends[0]), cluster.timer(),
-                                      member.api().client_door({}), options);
+                                      member.api().client_capability({}), options);
     client_ = rpc::Connection::client(kj::mv(pipe.ends[1]), cluster.timer());
   }
   schema::Kv::Client kv() {

@@ -17,7 +17,7 @@ namespace {
 class Scheduling : public testing::TestWithParam<unsigned> {
  protected:
   schema::Kv::Client connect(ClientPeer peer = {}) {
-    auto login = entry_->api().client_door(std::move(peer)).loginRequest().send();
+    auto login = entry_->api().client_capability(std::move(peer)).loginRequest().send();
     return cluster_.wait(kj::mv(login)).getServices().getKv();
   }
 

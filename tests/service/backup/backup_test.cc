@@ -110,7 +110,7 @@ TEST_F(Backups, Restore_CreatesMembersOfOneNewCluster) {
     const auto restored = restore_member(
         file_, {.data_directory = in(name), .name = name, .initial_cluster = kMembers});
     ASSERT_TRUE(restored.ok()) << restored.error().message;
-    const auto identity = DataDirectory::look(in(name));
+    const auto identity = DataDirectory::read_identity(in(name));
     ASSERT_TRUE(identity.ok() && *identity);
     EXPECT_EQ((*identity)->name, name);
     EXPECT_EQ((*identity)->cluster, restored->cluster);

@@ -52,17 +52,17 @@ TEST_F(DataDirectories, Open_Fails_ForAnotherMemberOrCluster) {
 }
 
 TEST_F(DataDirectories, ReadIdentity_NeitherLocksNorCreates) {
-  const auto unowned = DataDirectory::look(path_ / "none");
+  const auto unowned = DataDirectory::read_identity(path_ / "none");
   ASSERT_TRUE(unowned.ok());
   EXPECT_FALSE(unowned->has_value());
   EXPECT_FALSE(fs::exists(path_ / "none"));
   auto holder = DataDirectory::open(path_, self_);
   ASSERT_TRUE(holder.ok());
-  const auto found = DataDirectory::look(path_);
+  const auto found = DataDirectory::read_identity(path_);
   ASSERT_TRUE(found.ok());
   EXPECT_EQ(*found, self_);
   std::ofstream(path_ / "identity", std::ios::app) << "x";
-  EXPECT_EQ(DataDirectory::look(path_).error().code, ErrorCode::kCorrupt);
+  EXPECT_EQ(DataDirectory::read_identity(path_).error().code, ErrorCode::kCorrupt);
 }
 
 TEST_F(DataDirectories, Open_FailsWithTheStoredReason_WhenMarkedRemoved) {

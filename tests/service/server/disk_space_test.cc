@@ -77,9 +77,9 @@ TEST(DiskLevel, IsOnlyFull_WhenTheReserveExceedsTheDisk) {
             kFull);
 }
 
-TEST(DiskShares, LeavesMoreThanHalfForData_OnSmallDisks) {
+TEST(DiskBudget, LeavesMoreThanHalfForData_OnSmallDisks) {
   for (const std::uint64_t mib : {160, 500, 1000, 4000}) {
-    const DiskShares shares = disk_budget(mib * kMiB);
+    const DiskBudget shares = disk_budget(mib * kMiB);
     // The log: the tail, the part kept for lagging members, the current segment and two spares.
     const std::uint64_t log =
         shares.log_tail_bytes + shares.log_bytes_kept + 3 * shares.segment_bytes;
@@ -90,8 +90,8 @@ TEST(DiskShares, LeavesMoreThanHalfForData_OnSmallDisks) {
   }
 }
 
-TEST(DiskShares, IsTheDefault_OnLargeDisks) {
-  const DiskShares shares = disk_budget(20'000 * kMiB);
+TEST(DiskBudget, IsTheDefault_OnLargeDisks) {
+  const DiskBudget shares = disk_budget(20'000 * kMiB);
   EXPECT_EQ(shares.checkpoint_bytes, limits::kCheckpointBytes);
   EXPECT_EQ(shares.segment_bytes, limits::kSegmentBytes);
   EXPECT_EQ(shares.uncommitted_bytes, limits::kUncommittedBytesMax);

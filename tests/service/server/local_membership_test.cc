@@ -49,7 +49,7 @@ class NewClusterOfOne : public testing::Test {
                             .describe = [](MemberId) { return "somebody"; }});
   }
   void claim() {
-    membership_.claimed(kOther, "127.0.0.1:2");
+    membership_.dialled_by_other_cluster(kOther, "127.0.0.1:2");
     pass();
   }
   void pass() {

@@ -197,7 +197,7 @@ TEST(StateSnapshots, ShareOneFile_UnlessItIsDamagedOrTooOld) {
   Sender sender(stored_state);
   const auto first = sender.open();
   EXPECT_EQ(sender.open(), first) << "concurrent transfers share it";
-  first->spoil();
+  first->invalidate();
   const auto second = sender.open();
   EXPECT_NE(second, first);
   EXPECT_NE(second->id(), first->id());

@@ -197,28 +197,29 @@ TEST(History, PreviousOf_IsWhatAChangeReplaced) {
 }
 
 TEST(Compaction, ReadsFromTheCompactionRevisionOn_AreUnchanged) {
-  for (std::uint64_t line = 1; line <= 5; ++line) {
+  for (std::uint64_t compact_to = 1; compact_to <= 5; ++compact_to) {
     Machine m;
     make_history(m);
     std::vector<std::string> before;
-    for (std::uint64_t r = line; r <= 5; ++r)
+    for (std::uint64_t r = compact_to; r <= 5; ++r)
       before.push_back(m.read(with_prefix(""), Revision(r)));
-    const Lines changes = changes_from(m, line);
-    m.apply(compact(line));
-    for (std::uint64_t r = line; r <= 5; ++r) {
-      EXPECT_EQ(m.read(with_prefix(""), Revision(r)), before[r - line]) << line << " " << r;
+    const Lines changes = changes_from(m, compact_to);
+    m.apply(compact(compact_to));
+    for (std::uint64_t r = compact_to; r <= 5; ++r) {
+      EXPECT_EQ(m.read(with_prefix(""), Revision(r)), before[r - compact_to])
+          << compact_to << " " << r;
     }
-    EXPECT_EQ(changes_from(m, line), changes);
-    if (line > 1) {
-      EXPECT_EQ(m.read(with_prefix(""), Revision(line - 1)), "compacted");
-      EXPECT_EQ(changes_from(m, line - 1), Lines{"compacted"});
+    EXPECT_EQ(changes_from(m, compact_to), changes);
+    if (compact_to > 1) {
+      EXPECT_EQ(m.read(with_prefix(""), Revision(compact_to - 1)), "compacted");
+      EXPECT_EQ(changes_from(m, compact_to - 1), Lines{"compacted"});
       EXPECT_EQ(m.state()
-                    .range({.range = with_prefix(""), .revision = Revision(line - 1)})
+                    .range({.range = with_prefix(""), .revision = Revision(compact_to - 1)})
                     .error()
                     .revision,
-                Revision(line));
+                Revision(compact_to));
     }
-    EXPECT_EQ(m.state().compacted(), Revision(line));
+    EXPECT_EQ(m.state().compacted(), Revision(compact_to));
     EXPECT_EQ(m.read(with_prefix("")), "a=3 b=2 c=1");
   }
 }
@@ -293,7 +294,9 @@ TEST(Compaction, Step_RespectsTheByteLimit_InWholeRevisions) {
   make_history(m);  // 1, 1, 1, 3 and 1 changes
   const auto step = [&](std::uint64_t from, std::uint64_t target, std::uint64_t bytes,
                         std::size_t deletes = SIZE_MAX) {
-    return m.state().compaction_step(Revision(from), Revision(target), deletes, bytes).line.value();
+    return m.state()
+        .compaction_step(Revision(from), Revision(target), deletes, bytes)
+        .compact_to.value();
   };
   EXPECT_EQ(step(2, 5, 1 * kChangeBytes), 3u);
   EXPECT_EQ(step(2, 5, 2 * kChangeBytes), 4u);
@@ -316,7 +319,9 @@ TEST(Compaction, Step_RespectsTheDeleteLimit) {
   m.write(erase(prefix("")));                                                 // 6: three
   m.write_all({put("a", "1"), erase(single("a")), put("a", "1")});            // 7 to 9
   const auto step = [&](std::uint64_t from, std::size_t deletes) {
-    return m.state().compaction_step(Revision(from), Revision(9), deletes, UINT64_MAX).line.value();
+    return m.state()
+        .compaction_step(Revision(from), Revision(9), deletes, UINT64_MAX)
+        .compact_to.value();
   };
   EXPECT_EQ(step(0, 0), 5u);
   EXPECT_EQ(step(0, 1), 6u);
@@ -388,7 +393,7 @@ TEST(Level, RaisedInAnEmptyState_MakesItRevisionOne) {
   EXPECT_EQ(m.read(with_prefix(""), Revision(1)), "");
   EXPECT_EQ(changes_from(m, 0), Lines{});
   m.apply(compact(1));
-  EXPECT_EQ(m.state().compaction_step(Revision(), Revision(1), 1, 1).line, Revision(1));
+  EXPECT_EQ(m.state().compaction_step(Revision(), Revision(1), 1, 1).compact_to, Revision(1));
   m.write(put("a", "1"));
   EXPECT_EQ(m.state().revision(), Revision(2));
   EXPECT_EQ(m.read(with_prefix(""), Revision(1)), "");

@@ -88,13 +88,13 @@ TEST_F(Bounded, Delete_ContinuesInLaterEntries_WhenOverTheLimit) {
 }
 
 TEST_F(Bounded, Delete_ContinuesInLaterEntries_WhenThereAreManyTombstones) {
-  const std::size_t size = limits::kWriteLooksMax + 10;
+  const std::size_t size = limits::kWriteKeysScannedMax + 10;
   fill(size);
   finish(begin(erase(prefix("big/"))));
   m.write(put(name(size), "last"));
   m.tables().take_steps();
   const WriteResult first = m.write(erase(prefix("big/")));
-  EXPECT_LE(m.tables().take_steps().reads, limits::kWriteLooksMax + 100);
+  EXPECT_LE(m.tables().take_steps().reads, limits::kWriteKeysScannedMax + 100);
   EXPECT_EQ(expect<DeleteResult>(finish(first)).deleted, 1u);
 }
 
@@ -211,7 +211,7 @@ TEST_F(Bounded, Transaction_HasOneScanLimitForAllOperations) {
     m.tables().take_steps();
     const WriteResult result =
         m.write(txn({.compares = std::move(compares), .then = std::move(then)}));
-    EXPECT_LE(m.tables().take_steps().reads, limits::kWriteLooksMax + 100);
+    EXPECT_LE(m.tables().take_steps().reads, limits::kWriteKeysScannedMax + 100);
     if (!result.failed()) return std::string("fine");
     EXPECT_EQ(expect<Error>(result).outcome, Outcome::kNotApplied);
     return std::string(to_string(error_of(result)));

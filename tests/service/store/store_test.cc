@@ -238,7 +238,7 @@ TEST(Store, FullDisk_StopsTheCheckpoint_UntilThereIsSpace) {
   f.store->set_checkpoint_bytes(1);
   f.store->put(kTable, "later", "3");
   EXPECT_TRUE(f.store->has_room()) << "in-flight writes must apply, because reads wait for them";
-  f.store->go_on();
+  f.store->retry_checkpoint();
   while (!f.store->storage_full()) f.queue.run_one();
   f.open();  // with room
   EXPECT_EQ(f.get("generation"), "1") << "the log has the rest";

@@ -99,7 +99,7 @@ void Judge::finish() const {
     std::vector<Operation> history;
     std::copy_if(all.begin(), all.end(), std::back_inserter(history),
                  [](const Operation& each) { return each.request.op != Op::kNothing; });
-    const Judgement judgement = judge(history);
+    const LinearizabilityResult judgement = judge(history);
     if (judgement.verdict == Verdict::kNotLinearizable) {
       violated("the history of '{}' is not linearizable: {}", key, judgement.explanation);
     }

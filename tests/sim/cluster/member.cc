@@ -193,7 +193,7 @@ const service::Member& Member::server() const {
 void Member::set_suspended(bool suspended) {
   constexpr std::int64_t kAlmostStopped = -990'000;
   if (!runs() || std::exchange(suspended_, suspended) == suspended) return;
-  simulation_.tell("{} {}", name(host()), suspended ? "is suspended" : "resumes");
+  simulation_.log_event("{} {}", name(host()), suspended ? "is suspended" : "resumes");
   network_.set_power(host(), !suspended);
   process_->set_clock(suspended ? kAlmostStopped : options_.clock_drift);
 }
@@ -228,7 +228,7 @@ void Member::start() {
   process->data.emplace(std::move(*data));
   auto parts = open_parts(*process, identity);
   if (!parts.ok() && undo_damage_ && parts.error().code == ErrorCode::kCorrupt) {
-    simulation_.tell("{} finds its disk damaged", name(host));
+    simulation_.log_event("{} finds its disk damaged", name(host));
     simulation_.reached(Situation::kClusterDamageFound);
     damage_found_ = true;
     return;
@@ -239,7 +239,7 @@ void Member::start() {
   parts->clients = network_.listen(host, config.advertise_client);
   parts->peers = network_.listen(host, config.advertise_peer);
   parts->met = service::Incarnations::read(process->data->met()).value();
-  simulation_.tell("{} starts", name(host));
+  simulation_.log_event("{} starts", name(host));
   process->member.emplace(process->environment(), config, *process->data, identity,
                           std::move(*parts),
                           [&process = *process](const Error& error) { process.end(error); });
@@ -295,8 +295,8 @@ Result<service::MemberParts> Member::open_parts(Running& process,
 
 void Member::end(Disk::End end) {
   if (!runs()) return;
-  simulation_.tell("{} {}", name(options_.host),
-                   end == Disk::End::kPowerCut ? "loses power" : "is killed");
+  simulation_.log_event("{} {}", name(options_.host),
+                        end == Disk::End::kPowerCut ? "loses power" : "is killed");
   // Without power nobody is told that connections end.
   if (end == Disk::End::kPowerCut) network_.set_power(options_.host, false);
   process_.reset();
@@ -314,13 +314,13 @@ bool Member::damage(Prng& dice) {
   if (record->second.empty()) return false;
   undo_damage_ = [&table, sound = *record] { table[sound.first] = sound.second; };
   record->second[dice.below(record->second.size())] ^= 1;
-  simulation_.tell("a bit of the state of {} changes", name(options_.host));
+  simulation_.log_event("a bit of the state of {} changes", name(options_.host));
   return true;
 }
 
 void Member::repair() {
   CHECK(damage_found_);
-  simulation_.tell("the disk of {} is repaired", name(options_.host));
+  simulation_.log_event("the disk of {} is repaired", name(options_.host));
   std::exchange(undo_damage_, nullptr)();
   damage_found_ = false;
   start();
@@ -331,7 +331,7 @@ bool Member::awaits_first_start() const {
 }
 
 void Member::stopped(const Error& error) {
-  simulation_.tell("{} ends: {}", name(options_.host), error.message);
+  simulation_.log_event("{} ends: {}", name(options_.host), error.message);
   removed_ = error.code == ErrorCode::kMemberRemoved;
   if (!removed_) simulation_.fail("{} ends: {}", name(options_.host), error.message);
   end(Disk::End::kKilled);

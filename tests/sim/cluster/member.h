@@ -24,7 +24,7 @@ class Member {
     std::size_t initial_members = 3;  // hosts 1 to that; beyond it: it joins later
     std::filesystem::path directory;  // for the few small files that are not simulated
     service::ServerConfig config;     // limits, history, timeouts
-    service::DiskShares shares;
+    service::DiskBudget shares;
     std::int64_t clock_drift = 0;  // in millionths
   };
 

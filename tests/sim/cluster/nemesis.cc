@@ -26,7 +26,7 @@ void Nemesis::again(Duration mean, Move move) {
     const Prng dice = simulation_.nemesis_dice.split();
     again(mean, move);
     if (!simulation_.plan.troubles.has(++simulation_.troubles)) return;
-    simulation_.tell("trouble {}", simulation_.troubles);
+    simulation_.log_event("trouble {}", simulation_.troubles);
     (this->*move)(dice);
   });
 }
@@ -103,13 +103,13 @@ void Nemesis::partition(Prng dice) {
     }
   }
   simulation_.reached(one_way ? Situation::kClusterOneWayCut : Situation::kClusterPartition);
-  simulation_.tell("partition {}{}", shape, one_way ? ", one way" : "");
+  simulation_.log_event("partition {}{}", shape, one_way ? ", one way" : "");
   const Duration time =
       swarm_.long_isolation ? swarm_.partition_max : up_to(dice, swarm_.partition_max);
   partition_ends_ = simulation_.now() + time;
   simulation_.after(time, [this, number = ++partition_] {
     if (number != partition_ || simulation_.healed) return;
-    simulation_.tell("the partition ends");
+    simulation_.log_event("the partition ends");
     network_.heal();
   });
 }
@@ -168,7 +168,7 @@ void Nemesis::suspend(Prng dice) {
 // Often for longer than its sessions last.
 void Nemesis::cut_client(Prng dice) {
   const Host client = kFirstClient + static_cast<Host>(dice.below(swarm_.clients));
-  simulation_.tell("client {} is cut off", client);
+  simulation_.log_event("client {} is cut off", client);
   simulation_.reached(Situation::kClusterClientCut);
   for (const auto& member : members_) {
     network_.cut(client, member->host());

@@ -12,7 +12,7 @@ rpc::Task<bool> change(ClientHost& host, op::ChangeMembers wish) {
   auto changing = answer<Result<MemberChanged>>(
       [&](auto handler) { internal::async(host.engine(), std::move(wish), std::move(handler)); });
   const auto changed = co_await kj::mv(changing);
-  if (!changed.ok()) host.simulation().tell("no change: {}", changed.error().message);
+  if (!changed.ok()) host.simulation().log_event("no change: {}", changed.error().message);
   co_return changed.ok();
 }
 
@@ -58,10 +58,10 @@ rpc::Task<void> operate(ClientHost& host, ClusterOperator cluster) {
     if (!co_await std::move(thinking) || simulation.healed) break;
     const std::uint64_t what = cluster.changes ? host.dice().below(3) : 0;
     if (!simulation.plan.troubles.has(++simulation.troubles)) continue;
-    simulation.tell("trouble {}: {}", simulation.troubles,
-                    what == 0   ? "a transfer"
-                    : what == 1 ? "a new member"
-                                : "a removal");
+    simulation.log_event("trouble {}: {}", simulation.troubles,
+                         what == 0   ? "a transfer"
+                         : what == 1 ? "a new member"
+                                     : "a removal");
     auto doing = what == 0   ? transfer(host)
                  : what == 1 ? add_member(host, cluster)
                              : remove_member(host, cluster);

@@ -57,7 +57,7 @@ class World {
   Simulation& simulation() { return simulation_; }
 
   void run() {
-    simulation_.tell("{}", describe(swarm_));
+    simulation_.log_event("{}", describe(swarm_));
     for (const auto& member : members_) {
       simulation_.after(up_to(simulation_.nemesis_dice, seconds(1)),
                         [&starting = *member] { starting.start(); });
@@ -82,7 +82,7 @@ class World {
       }
     };
     pass(simulation_.plan.with_faults);
-    simulation_.tell("everything is healed");
+    simulation_.log_event("everything is healed");
     nemesis_.heal();
     const Revision when_healed = truth_.newest();
     expect_progress();
@@ -169,7 +169,7 @@ class World {
       const std::uint64_t which = simulation_.nemesis_dice.below(swarm_.clients);
       if (simulation_.plan.troubles.has(++simulation_.troubles)) {
         const Host host = clients_[which]->host();
-        simulation_.tell("trouble {}: client {} is gone", simulation_.troubles, host);
+        simulation_.log_event("trouble {}: client {} is gone", simulation_.troubles, host);
         simulation_.reached(Situation::kClusterClientCrash);
         network_.set_power(host, false);
         clients_[which]->stop();
@@ -219,10 +219,10 @@ class World {
       for (const auto& member : members_) {
         if (!member->runs()) continue;
         const raft::CoreStatus core = member->server().node().status();
-        simulation_.tell("{}: term {}, leader {}, last index {}, commit {}, applied {}, level {}",
-                         Member::name(member->host()), core.term, core.leader, core.last.index,
-                         core.commit, member->server().node().applied(),
-                         member->server().state().level());
+        simulation_.log_event(
+            "{}: term {}, leader {}, last index {}, commit {}, applied {}, level {}",
+            Member::name(member->host()), core.term, core.leader, core.last.index, core.commit,
+            member->server().node().applied(), member->server().state().level());
       }
       violated("a client makes no progress in the healed cluster");
     }
@@ -322,13 +322,13 @@ RunResult run(const Plan& plan, std::size_t trace_lines) {
   RunResult result;
   World world(plan, trace_lines);
   Simulation& simulation = world.simulation();
-  show_when_aborted(&simulation.trace);
+  set_current_trace(&simulation.trace);
   try {
     world.run();
   } catch (const Violation& violation) {
     result.violation = violation.what();
   }
-  show_when_aborted(nullptr);
+  set_current_trace(nullptr);
   result.trace_hash = simulation.trace.hash();
   result.events = simulation.events;
   result.coverage = simulation.coverage;

@@ -18,10 +18,8 @@
 #include "raft/base/prng.h"
 #include "raft/base/types.h"
 #include "tests/sim/coverage.h"
-#include "tests/sim/dice.h"
 #include "tests/sim/plan.h"
 #include "tests/sim/stage.h"
-#include "tests/sim/trace.h"
 
 namespace coord::sim::cluster {
 
@@ -82,8 +80,8 @@ class Simulation {
     if (!violation_) violation_ = fmt::format(format, std::forward<Args>(args)...);
   }
   template <class... Args>
-  void tell(fmt::format_string<Args...> format, Args&&... args) {
-    if (trace.has_words()) [[unlikely]]
+  void log_event(fmt::format_string<Args...> format, Args&&... args) {
+    if (trace.keeps_text()) [[unlikely]]
       trace.add(now_, fmt::format(format, std::forward<Args>(args)...));
   }
   void reached(Situation situation) { coverage.reached(situation); }

@@ -5,7 +5,7 @@
 
 #include "raft/base/limits.h"
 #include "raft/base/prng.h"
-#include "tests/sim/dice.h"
+#include "tests/sim/stage.h"
 
 namespace coord::sim::cluster {
 

@@ -161,7 +161,7 @@ void Member::drain(Outcome& outcome, bool fast_disk) {
     for (const ProposalAnswer& answer : output.proposals) {
       outcome.refused = outcome.refused || std::holds_alternative<Refusal>(answer.answer);
     }
-    CHECK(output.transfers.empty() && output.loads.empty(), "no log is cut here");
+    CHECK(output.snapshot_transfers.empty() && output.loads.empty(), "no log is cut here");
     for (Message& message : output.send) release(outcome, std::move(message));
     std::move(output.held.begin(), output.held.end(), std::back_inserter(held_));
     if (output.durable) {

@@ -1,1 +1,0 @@
-#include "raft/base/backoff.h"

@@ -1,1 +1,0 @@
-#include "raft/core/core.h"

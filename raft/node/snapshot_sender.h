@@ -1,1 +1,0 @@
-#include "raft/node/snapshot_transfer.h"

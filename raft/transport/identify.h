@@ -1,1 +1,0 @@
-#include "raft/transport/transport.h"

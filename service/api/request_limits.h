@@ -1,1 +1,0 @@
-#include "service/api/validate.h"

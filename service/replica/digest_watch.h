@@ -1,1 +1,0 @@
-#include "service/replica/digest_checker.h"

@@ -1,1 +1,0 @@
-#include "service/server/data_directory.h"

@@ -1,1 +1,0 @@
-#include "service/state/sessions.h"

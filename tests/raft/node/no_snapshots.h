@@ -1,1 +1,0 @@
-#include "tests/raft/node/fake_snapshots.h"

@@ -1,1 +1,0 @@
-#include "tests/sim/stage.h"

@@ -31,6 +31,9 @@ find_program(CCACHE ccache)
 if(CCACHE)
   set(CMAKE_CXX_COMPILER_LAUNCHER ${CCACHE})
 endif()
+# A relative __FILE__ keeps the build's path out of messages, and lets ccache reuse objects from
+# another checkout.
+add_compile_options(-fmacro-prefix-map=${CMAKE_SOURCE_DIR}/=)
 
 add_compile_options(-Wall -Wextra -Wpedantic)
 # When optimizing, g++ 12 gives false warnings for the empty alternative of kj::Maybe and std::variant

@@ -44,24 +44,24 @@ Status check_empty(const fs::path& directory) {
 
 // Deterministic, so that all members compute the same id. A single member gets a random id: it need
 // not agree with anyone, and a later restore in its place must not be mistaken for it.
-ClusterId new_cluster(const BackupLabel& label, const NewMember& member) {
-  if (member.initial_cluster.size() == 1) return random_id<ClusterId>();
+ClusterId new_cluster(const BackupLabel& label, const RestoreOptions& options) {
+  if (options.initial_cluster.size() == 1) return random_id<ClusterId>();
   std::string canonical =
-      fmt::format("{:016x} {:016x} {} ", label.cluster.value(), label.id, member.attempt);
-  for (const auto& [name, address] : member.initial_cluster)
+      fmt::format("{:016x} {:016x} {} ", label.cluster.value(), label.id, options.attempt);
+  for (const auto& [name, address] : options.initial_cluster)
     canonical += name + "=" + address + ",";
   return ClusterId(std::max<std::uint64_t>(hash64(canonical), 1));  // zero means none
 }
 
-Identity identity_of(const BackupLabel& label, const NewMember& member) {
-  Identity identity{.cluster = new_cluster(label, member),
+Identity identity_of(const BackupLabel& label, const RestoreOptions& options) {
+  Identity identity{.cluster = new_cluster(label, options),
                     .member = {},
-                    .name = member.name,
+                    .name = options.name,
                     .incarnation = random_id<Incarnation>()};
   std::uint64_t id = 0;
-  for (const auto& [name, address] : member.initial_cluster) {
+  for (const auto& [name, address] : options.initial_cluster) {
     identity.initial.emplace(MemberId(++id), InitialMember{name, address});
-    if (name == member.name) identity.member = MemberId(id);
+    if (name == options.name) identity.member = MemberId(id);
   }
   return identity;
 }
@@ -148,47 +148,47 @@ Result<Meta> build_state(const fs::path& backup, std::uint64_t attempt, const fs
 
 }  // namespace
 
-Result<RestoredMember> restore_member(const fs::path& backup, const NewMember& given) {
+Result<RestoreResult> restore_member(const fs::path& backup, const RestoreOptions& given) {
   std::error_code error;
-  NewMember member = given;
-  member.data_directory = fs::absolute(given.data_directory, error);
-  if (!member.initial_cluster.contains(member.name)) {
+  RestoreOptions options = given;
+  options.data_directory = fs::absolute(given.data_directory, error);
+  if (!options.initial_cluster.contains(options.name)) {
     return make_error(ErrorCode::kInvalidArgument, "the member list does not contain {}",
-                      member.name);
+                      options.name);
   }
-  if (member.attempt == 0 || member.attempt > kAttemptsMax) {
+  if (options.attempt == 0 || options.attempt > kAttemptsMax) {
     return make_error(ErrorCode::kInvalidArgument, "the attempt number must be from 1 to {}",
                       kAttemptsMax);
   }
-  if (Status empty = check_empty(member.data_directory); !empty.ok()) return empty.error();
+  if (Status empty = check_empty(options.data_directory); !empty.ok()) return empty.error();
   // Verify before writing anything: build_state() trusts the records.
   const auto summary = read_backup(backup);
   if (!summary.ok()) return summary.error();
-  if (summary->epoch + member.attempt > limits::kEpochMax ||
-      summary->revision.value() + member.attempt * kRevisionsSkipped > limits::kRevisionMax) {
+  if (summary->epoch + options.attempt > limits::kEpochMax ||
+      summary->revision.value() + options.attempt * kRevisionsSkipped > limits::kRevisionMax) {
     return make_error(ErrorCode::kUnsupported, "{} was restored too often: its epoch is {}",
                       backup.string(), summary->epoch);
   }
-  fs::create_directories(member.data_directory, error);
+  fs::create_directories(options.data_directory, error);
   if (error) {
-    return make_error(ErrorCode::kIo, "cannot create {}: {}", member.data_directory.string(),
+    return make_error(ErrorCode::kIo, "cannot create {}: {}", options.data_directory.string(),
                       error.message());
   }
-  const auto meta = build_state(backup, member.attempt, member.data_directory / "state");
+  const auto meta = build_state(backup, options.attempt, options.data_directory / "state");
   if (!meta.ok()) return meta.error();
-  for (const fs::path& directory : {member.data_directory / "state", member.data_directory,
-                                    member.data_directory.parent_path()}) {
+  for (const fs::path& directory : {options.data_directory / "state", options.data_directory,
+                                    options.data_directory.parent_path()}) {
     if (Status synced = sync_directory(directory); !synced.ok()) return synced.error();
   }
   // Written last, because coordd refuses a directory that has no identity.
-  const Identity identity = identity_of(summary->label, member);
-  Status written = replace_file(member.data_directory / "identity", to_text(identity));
+  const Identity identity = identity_of(summary->label, options);
+  Status written = replace_file(options.data_directory / "identity", to_text(identity));
   if (!written.ok()) return written.error();
-  return RestoredMember{.cluster = identity.cluster,
-                        .member = identity.member,
-                        .epoch = meta->epoch,
-                        .revision = meta->revision,
-                        .keys = summary->keys};
+  return RestoreResult{.cluster = identity.cluster,
+                       .member = identity.member,
+                       .epoch = meta->epoch,
+                       .revision = meta->revision,
+                       .keys = summary->keys};
 }
 
 }  // namespace coord::service

@@ -30,7 +30,7 @@ inline constexpr std::uint64_t kAttemptsMax = 1000;
 static_assert(kRevisionsSkipped * kAttemptsMax < limits::kRevisionMax / 32);
 static_assert(kAttemptsMax < limits::kEpochMax);
 
-struct NewMember {
+struct RestoreOptions {
   std::filesystem::path data_directory;  // must be empty or not exist
   std::string name;
   std::map<std::string, std::string> initial_cluster;  // all members: name -> peer HOST:PORT
@@ -39,7 +39,7 @@ struct NewMember {
   std::uint64_t attempt = 1;
 };
 
-struct RestoredMember {
+struct RestoreResult {
   ClusterId cluster;
   MemberId member;
   std::uint64_t epoch = 0;
@@ -49,6 +49,7 @@ struct RestoredMember {
 
 // Errors: as read_backup(), and kInUse (the directory is not empty), kInvalidArgument, kIo,
 // kStorageFull. A failure leaves a directory that both coordd and another restore refuse.
-Result<RestoredMember> restore_member(const std::filesystem::path& backup, const NewMember& member);
+Result<RestoreResult> restore_member(const std::filesystem::path& backup,
+                                     const RestoreOptions& options);
 
 }  // namespace coord::service

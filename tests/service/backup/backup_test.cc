@@ -160,7 +160,7 @@ TEST_F(Backups, Restore_SkipsPastAllRevisionsOfTheOldCluster) {
 
 TEST_F(Backups, SecondRestore_CreatesAnotherCluster_WithHigherRevisions) {
   save();
-  NewMember member{.data_directory = in("first"), .name = "n1", .initial_cluster = kMembers};
+  RestoreOptions member{.data_directory = in("first"), .name = "n1", .initial_cluster = kMembers};
   const auto first = restore_member(file_, member);
   member.data_directory = in("second");
   member.attempt = 2;
@@ -174,7 +174,8 @@ TEST_F(Backups, SecondRestore_CreatesAnotherCluster_WithHigherRevisions) {
 TEST_F(Backups, Restore_RefusesANonEmptyDirectory) {
   save();
   fs::create_directories(in("n1") / "lost+found");
-  const NewMember member{.data_directory = in("n1"), .name = "n1", .initial_cluster = kMembers};
+  const RestoreOptions member{
+      .data_directory = in("n1"), .name = "n1", .initial_cluster = kMembers};
   ASSERT_TRUE(restore_member(file_, member).ok());
   const std::string identity = content_of(in("n1") / "identity");
   EXPECT_EQ(restore_member(file_, member).error().code, ErrorCode::kInUse);

@@ -30,14 +30,14 @@ rpc::Task<ClusterInfo> ask(rpc::Loop& loop, std::string address) {
     found.members.push_back({.id = MemberId(member.getId()),
                              .name = member.getName().cStr(),
                              .peer_address = member.getPeerAddress().cStr(),
-                             .client_address = member.getClientAddress().cStr(),
-                             .learner = member.getLearner()});
+                             .client_address = member.getClientAddress().cStr()});
+    if (member.getLearner()) found.learners.insert(MemberId(member.getId()));
   }
   co_return found;
 }
 
 Status check_name_and_address_unused(const ClusterInfo& found, const ServerConfig& config) {
-  for (const ClusterInfo::Member& member : found.members) {
+  for (const MemberRecord& member : found.members) {
     if (member.name == config.name) {
       return make_error(ErrorCode::kMemberExists,
                         "the cluster has a member named '{}' already, at {}: choose another "

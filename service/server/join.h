@@ -3,6 +3,7 @@
 // they wait.
 #pragma once
 
+#include <set>
 #include <string>
 #include <utility>
 #include <vector>
@@ -14,6 +15,7 @@
 #include "schema/rpc/task.h"
 #include "service/server/config.h"
 #include "service/server/data_directory.h"
+#include "service/state/results.h"
 
 namespace coord::service {
 
@@ -34,15 +36,9 @@ class ClusterConnection {
 rpc::Task<kj::Own<ClusterConnection>> dial_cluster(rpc::Loop& loop, std::string address);
 
 struct ClusterInfo {
-  struct Member {
-    MemberId id;
-    std::string name;
-    std::string peer_address;
-    std::string client_address;  // empty until the member has published it
-    bool learner = false;
-  };
   ClusterId id;
-  std::vector<Member> members;
+  std::vector<MemberRecord> members;
+  std::set<MemberId> learners;
 };
 // Fetches the cluster's id and members from a client address. Error: kUnreachable.
 Result<ClusterInfo> describe_cluster(rpc::Loop& loop, const std::string& address);

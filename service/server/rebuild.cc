@@ -220,10 +220,10 @@ auto with_retries(rpc::Loop& loop, const Try& attempt) {
 
 // The members that correspond to this directory: by id, or by name in case the identity file is
 // lost or an earlier rebuild already replaced it.
-std::vector<ClusterInfo::Member> previous_members(const ClusterInfo& cluster,
-                                                  const std::optional<Identity>& identity,
-                                                  const std::string& name) {
-  std::vector<ClusterInfo::Member> previous;
+std::vector<MemberRecord> previous_members(const ClusterInfo& cluster,
+                                           const std::optional<Identity>& identity,
+                                           const std::string& name) {
+  std::vector<MemberRecord> previous;
   for (const auto& member : cluster.members) {
     // Member ids are unique only within a cluster.
     const bool has_id =
@@ -236,7 +236,7 @@ std::vector<ClusterInfo::Member> previous_members(const ClusterInfo& cluster,
 }
 
 Status check_that_none_runs(rpc::Loop& loop, const std::vector<std::string>& others,
-                            const std::vector<ClusterInfo::Member>& previous) {
+                            const std::vector<MemberRecord>& previous) {
   // Retry, because a member that has just stopped counts as active for an election timeout.
   return with_retries(loop, [&]() -> Status {
     const auto progress =
@@ -261,7 +261,7 @@ Status check_that_none_runs(rpc::Loop& loop, const std::vector<std::string>& oth
 }
 
 Status remove_from_cluster(rpc::Loop& loop, const std::vector<std::string>& others,
-                           const ClusterInfo::Member& old_member) {
+                           const MemberRecord& old_member) {
   return with_retries(loop, [&]() -> Status {
     const auto removed = ask_any<MemberId>(loop, others,
                                            [&old_member](schema::Membership::Client members) {
@@ -307,8 +307,7 @@ Status begin_rebuild(rpc::Loop& loop, const ServerConfig& config) {
                   is_of_the_cluster ? std::optional(identity->cluster) : std::nullopt);
   if (!found) return found.error();
   const auto& [cluster, asked_at] = *found;
-  const std::vector<ClusterInfo::Member> previous =
-      previous_members(cluster, identity, config.name);
+  const std::vector<MemberRecord> previous = previous_members(cluster, identity, config.name);
   if (previous.size() == cluster.members.size()) {
     return make_error(
         ErrorCode::kInvalidArgument,
@@ -322,7 +321,7 @@ Status begin_rebuild(rpc::Loop& loop, const ServerConfig& config) {
         std::any_of(previous.begin(), previous.end(),
                     [&](const auto& old_member) { return old_member.id == member.id; });
     if (is_previous) {
-      next.learner = member.learner;
+      next.learner = cluster.learners.contains(member.id);
     } else if (!member.client_address.empty() && member.client_address != asked_at) {
       next.others.push_back(member.client_address);
     }

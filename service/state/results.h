@@ -168,11 +168,15 @@ struct LockRecord {
   Revision revision;
 };
 
+// A member as the cluster has it on record. Stored, and part of the digest. For what a running
+// server reports about itself, see raft::Identification.
 struct MemberRecord {
-  MemberId id;
-  std::string name;
-  std::string peer_address;
-  std::string client_address;
+  MemberId id = {};
+  std::string name = {};
+  std::string peer_address = {};
+  std::string client_address = {};  // empty until the member has published it
+
+  friend bool operator==(const MemberRecord&, const MemberRecord&) = default;
 };
 
 }  // namespace coord::service

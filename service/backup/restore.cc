@@ -60,7 +60,7 @@ Identity identity_of(const BackupLabel& label, const RestoreOptions& options) {
                     .incarnation = random_id<Incarnation>()};
   std::uint64_t id = 0;
   for (const auto& [name, address] : options.initial_cluster) {
-    identity.initial.emplace(MemberId(++id), InitialMember{name, address});
+    identity.add_initial(MemberId(++id), name, address);
     if (name == options.name) identity.member = MemberId(id);
   }
   return identity;

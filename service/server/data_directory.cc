@@ -122,9 +122,9 @@ Result<Identity> parse_identity(const std::string& text) {
   identity.incarnation = Incarnation(incarnation_id);
   for (std::string word; in >> word && word == "initial";) {
     std::uint64_t id = 0;
-    InitialMember initial;
-    in >> id >> initial.name >> initial.peer_address;
-    identity.initial.emplace(MemberId(id), std::move(initial));
+    std::string initial_name, peer_address;
+    in >> id >> initial_name >> peer_address;
+    identity.add_initial(MemberId(id), initial_name, peer_address);
   }
   if (to_text(identity) != text) {
     return make_error(ErrorCode::kCorrupt, "checksum mismatch: the file is corrupt or was edited");

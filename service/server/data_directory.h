@@ -26,15 +26,9 @@
 #include <vector>
 #include "raft/base/result.h"
 #include "raft/base/types.h"
+#include "service/state/results.h"
 
 namespace coord::service {
-
-struct InitialMember {
-  std::string name;
-  std::string peer_address;
-
-  friend bool operator==(const InitialMember&, const InitialMember&) = default;
-};
 
 struct Identity {
   ClusterId cluster;
@@ -42,9 +36,13 @@ struct Identity {
   std::string name;
   Incarnation incarnation;
   // The cluster's initial members. Empty for a member that joined later: it gets the configuration
-  // from the log.
-  std::map<MemberId, InitialMember> initial = {};
+  // from the log. Fill it with add_initial(): the file stores no client addresses, and an identity
+  // must equal what is read back.
+  std::map<MemberId, MemberRecord> initial = {};
 
+  void add_initial(MemberId id, const std::string& member_name, const std::string& peer_address) {
+    initial.emplace(id, MemberRecord{.id = id, .name = member_name, .peer_address = peer_address});
+  }
   bool joined() const { return initial.empty(); }
 
   friend bool operator==(const Identity&, const Identity&) = default;

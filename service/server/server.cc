@@ -97,7 +97,7 @@ Identity first_identity(const ServerConfig& config) {
                     .name = config.name,
                     .incarnation = random_id<Incarnation>()};
   for (const auto& [name, address] : config.initial_cluster) {
-    identity.initial.emplace(config.member_id(name), InitialMember{name, address});
+    identity.add_initial(config.member_id(name), name, address);
   }
   return identity;
 }

@@ -26,11 +26,15 @@ class DataDirectories : public testing::Test {
 
   const test::TemporaryDirectory directory_;
   const fs::path& path_ = directory_.path();
-  const Identity self_{.cluster = ClusterId(0xabc),
-                       .member = MemberId(2),
-                       .name = "n2",
-                       .incarnation = Incarnation(0x123),
-                       .initial = {{MemberId(1), {"n1", "h:1"}}, {MemberId(2), {"n2", "h:2"}}}};
+  const Identity self_ = [] {
+    Identity identity{.cluster = ClusterId(0xabc),
+                      .member = MemberId(2),
+                      .name = "n2",
+                      .incarnation = Incarnation(0x123)};
+    identity.add_initial(MemberId(1), "n1", "h:1");
+    identity.add_initial(MemberId(2), "n2", "h:2");
+    return identity;
+  }();
 };
 
 TEST_F(DataDirectories, Open_Succeeds_ForTheSameMember) {

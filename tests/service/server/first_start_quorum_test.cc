@@ -11,7 +11,7 @@ Identity member_one_of(std::uint64_t members) {
   Identity identity{
       .cluster = ClusterId(1), .member = MemberId(1), .name = "n1", .incarnation = Incarnation(1)};
   for (std::uint64_t id = 1; id <= members; ++id) {
-    identity.initial.emplace(MemberId(id), InitialMember{"n" + std::to_string(id), "h:1"});
+    identity.add_initial(MemberId(id), "n" + std::to_string(id), "h:1");
   }
   return identity;
 }

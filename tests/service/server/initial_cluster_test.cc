@@ -60,7 +60,8 @@ TEST(MemberLists, AreComparedByName) {
 TEST(KnownMembers, ComeFromTheNewestConfiguration) {
   Identity identity{
       .cluster = ClusterId(1), .member = MemberId(1), .name = "n1", .incarnation = {}};
-  identity.initial = {{MemberId(1), {"n1", "h:1"}}, {MemberId(2), {"n2", "h:2"}}};
+  identity.add_initial(MemberId(1), "n1", "h:1");
+  identity.add_initial(MemberId(2), "n2", "h:2");
   const auto of = [](std::map<MemberId, std::string> addresses) {
     raft::Configuration configuration;
     for (const auto& [id, address] : addresses) configuration.voters.push_back(id);

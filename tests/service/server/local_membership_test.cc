@@ -34,7 +34,7 @@ class NewClusterOfOne : public testing::Test {
 
   LocalMembership make(int starts) {
     Identity identity{.cluster = ClusterId(77), .member = kSelf, .name = "n1", .incarnation = {}};
-    identity.initial.emplace(kSelf, InitialMember{"n1", "127.0.0.1:1"});
+    identity.add_initial(kSelf, "n1", "127.0.0.1:1");
     for (int i = 0; i < starts; ++i) {
       data_.reset();
       data_.emplace(DataDirectory::open(directory_.path(), identity).value());

@@ -143,8 +143,7 @@ class DialFailureMessage : public testing::Test {
  protected:
   DialFailureMessage() {
     for (std::uint64_t id = 1; id <= 3; ++id) {
-      self_.initial.emplace(MemberId(id),
-                            InitialMember{fmt::format("n{}", id), fmt::format("h:{}", id)});
+      self_.add_initial(MemberId(id), fmt::format("n{}", id), fmt::format("h:{}", id));
     }
   }
   std::string of(const raft::Identification& found) const {

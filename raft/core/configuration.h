@@ -1,6 +1,7 @@
 // The cluster's membership (Raft §4.3) and its encoding in the log.
 #pragma once
 
+#include <cstdint>
 #include <map>
 #include <optional>
 #include <span>
@@ -43,5 +44,21 @@ bool is_sound(const Configuration& configuration);
 Bytes encode(const Configuration& configuration);
 // Returns nullopt unless the bytes encode a sound configuration.
 std::optional<Configuration> decode_configuration(std::span<const std::byte> bytes);
+
+// What a server reports about itself (Peer.identify), possibly before it is a member. The core does
+// not use it: it is here so that code that changes the membership need not depend on the transport.
+struct Identification {
+  ClusterId cluster;
+  MemberId member;
+  std::string name;
+  Incarnation incarnation;
+  bool empty = false;  // it is not in any configuration yet
+  std::string version;
+  std::string client_address;
+  // The cluster's initial members as NAME=HOST:PORT,...; empty if it joined later, or if not
+  // reported.
+  std::string initial_cluster = {};
+  std::uint16_t feature_level = 1;  // the highest that it supports
+};
 
 }  // namespace coord::raft

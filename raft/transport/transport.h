@@ -31,6 +31,7 @@
 
 #include "raft/base/limits.h"
 #include "raft/base/result.h"
+#include "raft/core/configuration.h"
 #include "raft/core/message.h"
 #include "schema/peer.capnp.h"
 #include "schema/rpc/connection.h"
@@ -65,21 +66,6 @@ struct TransportOptions {
 struct Introduction {
   MemberId member;
   Incarnation incarnation;
-};
-
-// A member's answer to Peer.identify.
-struct Identification {
-  ClusterId cluster;
-  MemberId member;
-  std::string name;
-  Incarnation incarnation;
-  bool empty = false;  // it is not in any configuration yet
-  std::string version;
-  std::string client_address;
-  // The cluster's initial members as NAME=HOST:PORT,...; empty if it joined later, or if not
-  // reported.
-  std::string initial_cluster = {};
-  std::uint16_t feature_level = 1;  // the highest that it supports
 };
 
 // Why an attempt to connect to a member failed.

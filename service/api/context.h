@@ -10,6 +10,7 @@
 #include <string>
 
 #include "raft/base/prng.h"
+#include "raft/core/configuration.h"
 #include "raft/node/node.h"
 #include "raft/node/snapshots.h"
 #include "schema/coord.capnp.h"
@@ -61,17 +62,6 @@ struct ServerStats {
   microseconds loop_stall_max{0};
 };
 
-// The identity of the server at a peer address.
-struct FoundMember {
-  ClusterId cluster;
-  MemberId id;
-  std::string name;
-  std::string client_address;
-  std::string version;
-  bool empty = false;  // it belongs to no configuration yet
-  std::uint16_t feature_level = 1;
-};
-
 struct ApiDependencies {
   raft::Node& node;
   State& state;
@@ -85,8 +75,8 @@ struct ApiDependencies {
   std::function<std::optional<Error>()> refuse_writes;
   std::function<ServerStats()> stats;
   // Fetches the identity of the server at a peer address. Fails with kUnreachable.
-  std::function<kj::Promise<Result<FoundMember>>(std::string address, Duration timeout)> identify =
-      {};
+  std::function<kj::Promise<Result<raft::Identification>>(std::string address, Duration timeout)>
+      identify = {};
   // For messages: why this member is not serving. Nullopt if it is.
   std::function<std::optional<std::string>()> why_it_does_not_serve = {};
   // For messages: why there is no leader, naming the missing members.

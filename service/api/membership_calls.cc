@@ -21,7 +21,7 @@ rpc::Task<Status> probe_locally(Context& api, ProbeCall call) {
   api.fill(out.initHeader());
   auto identity = out.initIdentity();
   identity.setCluster(found->cluster.value());
-  identity.setId(found->id.value());
+  identity.setId(found->member.value());
   identity.setName(to_text(found->name));
   identity.setClientAddress(to_text(found->client_address));
   identity.setVersion(to_text(found->version));

@@ -44,7 +44,8 @@ Status check(const Context& api, schema::NewMember::Reader wanted) {
 
 // Checks that the server found at `address` may be added as the requested member.
 Status check(const Context& api, const raft::Configuration& configuration,
-             const std::string& wanted_name, const std::string& address, const FoundMember& found) {
+             const std::string& wanted_name, const std::string& address,
+             const raft::Identification& found) {
   if (found.cluster != api.options.cluster) {
     return make_error(
         ErrorCode::kWrongCluster,
@@ -57,7 +58,7 @@ Status check(const Context& api, const raft::Configuration& configuration,
                       found.name, wanted_name);
   }
   for (const MemberId id : configuration.members()) {
-    if (id == found.id || api.member(id).name != wanted_name) continue;
+    if (id == found.member || api.member(id).name != wanted_name) continue;
     return make_error(ErrorCode::kMemberExists, "the cluster has a member named '{}' already",
                       wanted_name);
   }
@@ -68,8 +69,8 @@ Status check(const Context& api, const raft::Configuration& configuration,
                       address, found.version, found.feature_level, api.levels.needed(),
                       api.deps.stats().version);
   }
-  if (configuration.contains(found.id)) return {};
-  if (api.deps.state.was_removed(found.id)) {
+  if (configuration.contains(found.member)) return {};
+  if (api.deps.state.was_removed(found.member)) {
     return make_error(ErrorCode::kMemberRemoved,
                       "the member at {} was removed from this cluster: start it with an empty data "
                       "directory and --join",
@@ -86,11 +87,11 @@ Status check(const Context& api, const raft::Configuration& configuration,
 }
 
 // Publishes the new member's name and addresses for clients, before it can do so itself.
-rpc::Task<Status> publish(Context& api, const FoundMember& found, const std::string& address,
-                          Instant deadline) {
+rpc::Task<Status> publish(Context& api, const raft::Identification& found,
+                          const std::string& address, Instant deadline) {
   capnp::MallocMessageBuilder message;
   auto record = message.initRoot<schema::MemberInfo>();
-  record.setId(found.id.value());
+  record.setId(found.member.value());
   record.setName(to_text(found.name));
   record.setPeerAddress(to_text(address));
   record.setClientAddress(to_text(found.client_address));
@@ -99,19 +100,20 @@ rpc::Task<Status> publish(Context& api, const FoundMember& found, const std::str
 }
 
 Result<MemberPlan> plan_new_member(const Context& api, const raft::Configuration& now,
-                                   schema::NewMember::Reader wanted, const FoundMember& found) {
+                                   schema::NewMember::Reader wanted,
+                                   const raft::Identification& found) {
   const std::string address = wanted.getPeerAddress();
   if (Status status = check(api, now, wanted.getName(), address, found); !status.ok()) {
     return status.error();
   }
-  return plan_learner(now, found.id, address, names(api));
+  return plan_learner(now, found.member, address, names(api));
 }
 
 // --- Making a change -----------------------------------------------------------------------------
 
 // Probes the address in the change, if it has one. Planning needs the result.
-rpc::Task<Result<std::optional<FoundMember>>> probe_address(Context& api,
-                                                            schema::MemberChange::Reader change) {
+rpc::Task<Result<std::optional<raft::Identification>>> probe_address(
+    Context& api, schema::MemberChange::Reader change) {
   if (change.isAddLearner()) {
     const auto wanted = change.getAddLearner();
     if (Status status = check(api, wanted); !status.ok()) co_return status.error();
@@ -119,7 +121,7 @@ rpc::Task<Result<std::optional<FoundMember>>> probe_address(Context& api,
     auto asking = probe(api, address);
     const auto found = co_await std::move(asking);
     if (!found) co_return found.error();
-    co_return std::optional<FoundMember>(*found);
+    co_return std::optional<raft::Identification>(*found);
   }
   if (change.isUpdateAddress()) {
     const MemberId id(change.getUpdateAddress().getId());
@@ -129,16 +131,16 @@ rpc::Task<Result<std::optional<FoundMember>>> probe_address(Context& api,
     auto asking = probe(api, address);
     const auto found = co_await std::move(asking);
     if (!found && found.error().code == ErrorCode::kOverloaded) co_return found.error();
-    if (found.ok() && (found->id != id || found->cluster != api.options.cluster)) {
+    if (found.ok() && (found->member != id || found->cluster != api.options.cluster)) {
       co_return make_error(ErrorCode::kWrongMember, "the server at {} is not {} but '{}'", address,
                            api.name_of(id), found->name);
     }
   }
-  co_return std::optional<FoundMember>();
+  co_return std::optional<raft::Identification>();
 }
 
 Result<MemberPlan> plan_change(const Context& api, schema::MemberChange::Reader change,
-                               const std::optional<FoundMember>& found) {
+                               const std::optional<raft::Identification>& found) {
   const auto now = configuration_of_leader(api);
   if (!now) return now.error();
   if (change.isAddLearner()) return plan_new_member(api, *now, change.getAddLearner(), *found);
@@ -294,7 +296,7 @@ rpc::Task<Result<ChangedMembers>> change_members(Context& api, schema::MemberCha
   }
 }
 
-rpc::Task<Result<FoundMember>> probe(Context& api, std::string address) {
+rpc::Task<Result<raft::Identification>> probe(Context& api, std::string address) {
   if (api.probes >= kProbesMax) co_return too_many_probes();
   ++api.probes;
   KJ_DEFER(--api.probes);

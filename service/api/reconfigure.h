@@ -26,6 +26,6 @@ rpc::Task<Result<ChangedMembers>> change_members(Context& api, schema::MemberCha
 
 // Fetches the identity of the server at a peer address. Each probe takes a connection, so their
 // number is limited. Errors: kUnreachable, kOverloaded.
-rpc::Task<Result<FoundMember>> probe(Context& api, std::string address);
+rpc::Task<Result<raft::Identification>> probe(Context& api, std::string address);
 
 }  // namespace coord::service

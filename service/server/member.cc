@@ -315,35 +315,37 @@ ApiOptions Member::api_options() const {
 }
 
 ApiDependencies Member::api_dependencies() {
-  return {
-      .node = *node_,
-      .state = *state_,
-      .applier = *applier_,
-      .leases = *leases_,
-      .watches = *watches_,
-      .compactor = *compactor_,
-      .clock = clock(),
-      .peer_service = [this](MemberId peer) -> kj::Maybe<capnp::Capability::Client> {
-        if (transport_ == nullptr) return nullptr;  // shutting down
-        return transport_->service_of(peer);
-      },
-      .refuse_writes = [this]() -> std::optional<Error> {
-        if (store_->has_room() || applier_->pending() < kWritesWaitingMax) return std::nullopt;
-        Error error =
-            make_error(ErrorCode::kOverloaded, "the disk is too slow: the write backlog is full");
-        error.retry_after = milliseconds(100);
-        return error;
-      },
-      .stats = [this] { return stats(); },
-      .identify = [this](std::string address,
-                         Duration timeout) { return identify_peer(std::move(address), timeout); },
-      .why_it_does_not_serve = [this] { return membership_.why_it_does_not_serve(); },
-      .why_no_leader = [this] { return why_no_leader(); },
-      .describe = [this](MemberId member) { return peers_.describe(member); },
-      .room = [this]() -> const Room& { return space_.room(); },
-      .take_snapshot = [this]() -> kj::Promise<Result<std::shared_ptr<raft::Snapshot>>> {
-        return take_snapshot();
-      }};
+  return {.node = *node_,
+          .state = *state_,
+          .applier = *applier_,
+          .leases = *leases_,
+          .watches = *watches_,
+          .compactor = *compactor_,
+          .clock = clock(),
+          .peer_service = [this](MemberId peer) -> kj::Maybe<capnp::Capability::Client> {
+            if (transport_ == nullptr) return nullptr;  // shutting down
+            return transport_->service_of(peer);
+          },
+          .refuse_writes = [this]() -> std::optional<Error> {
+            if (store_->has_room() || applier_->pending() < kWritesWaitingMax) return std::nullopt;
+            Error error = make_error(ErrorCode::kOverloaded,
+                                     "the disk is too slow: the write backlog is full");
+            error.retry_after = milliseconds(100);
+            return error;
+          },
+          .stats = [this] { return stats(); },
+          .identify =
+              [this](std::string address, Duration timeout) {
+                return raft::identify(environment_.network, environment_.timer, std::move(address),
+                                      timeout);
+              },
+          .why_it_does_not_serve = [this] { return membership_.why_it_does_not_serve(); },
+          .why_no_leader = [this] { return why_no_leader(); },
+          .describe = [this](MemberId member) { return peers_.describe(member); },
+          .room = [this]() -> const Room& { return space_.room(); },
+          .take_snapshot = [this]() -> kj::Promise<Result<std::shared_ptr<raft::Snapshot>>> {
+            return take_snapshot();
+          }};
 }
 
 std::string Member::why_no_leader() const {
@@ -374,20 +376,6 @@ rpc::Task<void> Member::poll_waiting_peers() {
       }
     }
   }
-}
-
-rpc::Task<Result<FoundMember>> Member::identify_peer(std::string address, Duration timeout) {
-  auto asking =
-      raft::identify(environment_.network, environment_.timer, std::move(address), timeout);
-  auto found = co_await std::move(asking);
-  if (!found) co_return found.error();
-  co_return FoundMember{.cluster = found->cluster,
-                        .id = found->member,
-                        .name = std::move(found->name),
-                        .client_address = std::move(found->client_address),
-                        .version = std::move(found->version),
-                        .empty = found->empty,
-                        .feature_level = found->feature_level};
 }
 
 void Member::receive(raft::Message message) {

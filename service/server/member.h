@@ -123,7 +123,6 @@ class Member {
   ApiDependencies api_dependencies();
   LocalMembership::Handlers membership_handlers(std::function<void(const Error&)> ended);
   raft::Identification identify() const;
-  rpc::Task<Result<FoundMember>> identify_peer(std::string address, Duration timeout);
 
   void disconnect();
   void receive(raft::Message message);

@@ -84,17 +84,18 @@ std::string TestCluster::address_of(MemberId member) {
   return fmt::format("127.0.0.1:{}", member.value());
 }
 
-Result<FoundMember> TestCluster::identify(const std::string& address) {
+Result<raft::Identification> TestCluster::identify(const std::string& address) {
   for (const auto& member : members_) {
     if (address_of(member->id()) != address) continue;
     const auto name = names_.find(member->id());
-    return FoundMember{
+    return raft::Identification{
         .cluster = kCluster,
-        .id = member->id(),
+        .member = member->id(),
         .name = name != names_.end() ? name->second : fmt::format("n{}", member->id()),
-        .client_address = fmt::format("client-of-n{}:1", member->id()),
-        .version = "test",
+        .incarnation = {},
         .empty = member->node().status().configuration.members().empty(),
+        .version = "test",
+        .client_address = fmt::format("client-of-n{}:1", member->id()),
         .feature_level = old_.contains(member->id()) ? std::uint16_t{1} : kFeatureLevel};
   }
   return make_error(ErrorCode::kUnreachable, "{} cannot be reached: nobody there", address);
@@ -228,7 +229,8 @@ TestMember::TestMember(TestCluster& cluster, MemberId self,
           .peer_service = [this](MemberId to) { return cluster_.peer_service(self_, to); },
           .refuse_writes = [this] { return refuse_writes; },
           .stats = [] { return ServerStats{.version = "this-one"}; },
-          .identify = [this](std::string address, Duration) -> kj::Promise<Result<FoundMember>> {
+          .identify = [this](std::string address,
+                             Duration) -> kj::Promise<Result<raft::Identification>> {
             if (cluster_.probes_hang) return kj::NEVER_DONE;
             return cluster_.identify(address);
           },

@@ -170,7 +170,7 @@ class TestCluster {
     return !isolated_.contains(a) && !isolated_.contains(b);
   }
   kj::Maybe<capnp::Capability::Client> peer_service(MemberId from, MemberId to);
-  Result<FoundMember> identify(const std::string& address);
+  Result<raft::Identification> identify(const std::string& address);
 
   const CompactorOptions history_;
   kj::EventLoop loop_;

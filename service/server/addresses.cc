@@ -79,8 +79,8 @@ Result<std::vector<std::string>> parse_addresses(std::string_view text) {
   return addresses;
 }
 
-Result<std::map<std::string, std::string>> parse_cluster(std::string_view text) {
-  std::map<std::string, std::string> cluster;
+Result<MemberList> parse_cluster(std::string_view text) {
+  MemberList cluster;
   std::map<std::string, std::string> by_address;
   for (const std::string& part : split(text)) {
     if (part.empty()) return empty_part(text);

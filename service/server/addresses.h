@@ -10,6 +10,9 @@
 
 namespace coord::service {
 
+// The value of --initial-cluster: member name to HOST:PORT of the peer port.
+using MemberList = std::map<std::string, std::string>;
+
 // From where an address can be dialled.
 enum class Reach {
   kNowhere,      // a wildcard (0.0.0.0, [::], *), valid only for listening
@@ -27,7 +30,7 @@ std::string with_host_of(std::string_view host_from, std::string_view port_from)
 Result<std::vector<std::string>> parse_addresses(std::string_view text);
 // Parses "NAME=HOST:PORT,NAME=HOST:PORT". Rejects duplicate names, duplicate addresses and
 // wildcards.
-Result<std::map<std::string, std::string>> parse_cluster(std::string_view text);
+Result<MemberList> parse_cluster(std::string_view text);
 
 Status check_member_name(std::string_view name);
 

@@ -4,7 +4,6 @@
 
 #include <cstdint>
 #include <filesystem>
-#include <map>
 #include <optional>
 #include <string>
 #include <variant>
@@ -14,6 +13,7 @@
 #include "raft/base/result.h"
 #include "raft/base/types.h"
 #include "service/api/validate.h"
+#include "service/server/addresses.h"
 
 namespace coord::service {
 
@@ -29,7 +29,7 @@ struct ServerConfig {
   std::string advertise_client;
   std::string advertise_peer;
   // Name to peer address of every initial member, including this one. Empty if this member joins.
-  std::map<std::string, std::string> initial_cluster;
+  MemberList initial_cluster;
   bool initial_cluster_given = false;
   // Client addresses of members of the cluster to join.
   std::vector<std::string> join;

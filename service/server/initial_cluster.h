@@ -11,13 +11,11 @@
 
 #include "raft/base/result.h"
 #include "raft/core/core.h"
+#include "service/server/addresses.h"
 #include "service/server/data_directory.h"
 #include "service/state/state.h"
 
 namespace coord::service {
-
-// Name to HOST:PORT of the peer port.
-using MemberList = std::map<std::string, std::string>;
 
 // "n1=HOST:PORT,n2=HOST:PORT"
 std::string to_text(const MemberList& list);

@@ -12,7 +12,7 @@ namespace coord::ctl {
 
 namespace {
 
-struct Completion {
+struct CompletionCandidate {
   std::string text;
   std::string help;
 };
@@ -20,12 +20,12 @@ struct Completion {
 // The completions after a command ("coordctl lease grant") or a flag ("coordctl get --output").
 struct CompletionPoint {
   std::string path;
-  std::vector<Completion> words;
+  std::vector<CompletionCandidate> words;
 };
 
 // The values of an option whose type is written like simple|json.
-std::vector<Completion> values_of(const CLI::Option& option) {
-  std::vector<Completion> values;
+std::vector<CompletionCandidate> values_of(const CLI::Option& option) {
+  std::vector<CompletionCandidate> values;
   std::string type = option.get_type_name();
   if (type.find('|') == std::string::npos) return values;
   for (std::size_t end = 0; end != std::string::npos; type.erase(0, end + 1)) {
@@ -36,8 +36,8 @@ std::vector<Completion> values_of(const CLI::Option& option) {
   return values;
 }
 
-void add_word(CompletionPoint& point, Completion word) {
-  const auto same = [&](const Completion& other) { return other.text == word.text; };
+void add_word(CompletionPoint& point, CompletionCandidate word) {
+  const auto same = [&](const CompletionCandidate& other) { return other.text == word.text; };
   if (std::none_of(point.words.begin(), point.words.end(), same)) {
     point.words.push_back(std::move(word));
   }
@@ -49,9 +49,9 @@ void add_options(const CLI::App& from, CompletionPoint& point,
                  std::vector<CompletionPoint>& points) {
   for (const CLI::Option* option : from.get_options()) {
     if (option->get_group().empty()) continue;
-    const std::vector<Completion> values = values_of(*option);
+    const std::vector<CompletionCandidate> values = values_of(*option);
     if (option->get_positional()) {
-      for (const Completion& value : values) add_word(point, value);
+      for (const CompletionCandidate& value : values) add_word(point, value);
       continue;
     }
     std::vector<std::string> names;
@@ -151,7 +151,8 @@ std::string bash_script(const std::vector<CompletionPoint>& points) {
   std::string table;
   for (const CompletionPoint& point : points) {
     std::string words;
-    for (const Completion& word : point.words) words += (words.empty() ? "" : " ") + word.text;
+    for (const CompletionCandidate& word : point.words)
+      words += (words.empty() ? "" : " ") + word.text;
     table += fmt::format("    [{}]={}\n", in_quotes(point.path), in_quotes(words));
   }
   return fmt::format(kBash, fmt::arg("table", table));
@@ -161,7 +162,7 @@ std::string zsh_script(const std::vector<CompletionPoint>& points) {
   std::string table;
   for (const CompletionPoint& point : points) {
     std::string lines;
-    for (const Completion& word : point.words) {
+    for (const CompletionCandidate& word : point.words) {
       std::string help = word.help;
       std::replace(help.begin(), help.end(), '\n', ' ');
       lines += (lines.empty() ? "" : "\n") + word.text + (help.empty() ? "" : ":" + help);

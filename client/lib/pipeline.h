@@ -31,7 +31,7 @@ class Deadlines final : private kj::TaskSet::ErrorHandler {
   void remove(Request& request);
 
  private:
-  using TimeoutList = List<Request, &Request::deadline_link>;
+  using TimeoutList = List<Request, &Request::deadline_hook>;
 
   void arm();
   void expire_due();
@@ -80,7 +80,7 @@ class Pipeline : private kj::TaskSet::ErrorHandler {
   void close();
 
  protected:
-  using Queue = List<Request, &Request::queue_link>;
+  using Queue = List<Request, &Request::queue_hook>;
 
   // Moves as many requests as fit in one RPC from the front of the queue into the batch; none if
   // they cannot be sent yet.

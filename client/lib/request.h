@@ -16,7 +16,7 @@
 namespace coord::internal {
 
 template <class T>
-struct Link {
+struct ListHook {
   T* previous = nullptr;
   T* next = nullptr;
   bool linked = false;
@@ -24,33 +24,33 @@ struct Link {
 
 // Intrusive doubly linked list: inserts without allocating and removes in constant time. It does
 // not own its elements; remove an element before destroying it.
-template <class T, Link<T> T::*kLink>
+template <class T, ListHook<T> T::*kHook>
 class List {
  public:
   bool empty() const { return first_ == nullptr; }
   std::size_t size() const { return size_; }
   T* first() const { return first_; }
-  static T* after(const T& element) { return (element.*kLink).next; }
+  static T* after(const T& element) { return (element.*kHook).next; }
 
   void push_back(T& element) { insert_before(nullptr, element); }
 
   // A null `position` appends.
   void insert_before(T* position, T& element) {
-    Link<T>& link = element.*kLink;
-    CHECK(!link.linked);
-    T* previous = position == nullptr ? last_ : (position->*kLink).previous;
-    link = {previous, position, true};
-    (previous == nullptr ? first_ : (previous->*kLink).next) = &element;
-    (position == nullptr ? last_ : (position->*kLink).previous) = &element;
+    ListHook<T>& hook = element.*kHook;
+    CHECK(!hook.linked);
+    T* previous = position == nullptr ? last_ : (position->*kHook).previous;
+    hook = {previous, position, true};
+    (previous == nullptr ? first_ : (previous->*kHook).next) = &element;
+    (position == nullptr ? last_ : (position->*kHook).previous) = &element;
     ++size_;
   }
 
   void remove(T& element) {
-    Link<T>& link = element.*kLink;
-    CHECK(link.linked);
-    (link.previous == nullptr ? first_ : (link.previous->*kLink).next) = link.next;
-    (link.next == nullptr ? last_ : (link.next->*kLink).previous) = link.previous;
-    link = {};
+    ListHook<T>& hook = element.*kHook;
+    CHECK(hook.linked);
+    (hook.previous == nullptr ? first_ : (hook.previous->*kHook).next) = hook.next;
+    (hook.next == nullptr ? last_ : (hook.next->*kHook).previous) = hook.previous;
+    hook = {};
     --size_;
   }
 
@@ -79,8 +79,8 @@ class Request : public Job {
   // Zero: the client's default.
   virtual milliseconds timeout() const = 0;
 
-  Link<Request> queue_link;     // Pipeline: waiting to be sent
-  Link<Request> deadline_link;  // Deadlines
+  ListHook<Request> queue_hook;     // Pipeline: waiting to be sent
+  ListHook<Request> deadline_hook;  // Deadlines
   Pipeline* pipeline = nullptr;
   // The batch that it is in, and its slot there; null while it is queued.
   Batch* batch = nullptr;

@@ -83,13 +83,14 @@ using ChangeCall =
     capnp::CallContext<schema::Membership::ChangeParams, schema::Membership::ChangeResults>;
 using ProgressCall =
     capnp::CallContext<schema::Membership::ProgressParams, schema::Membership::ProgressResults>;
-using TransferCall =
+using LeadershipTransferCall =
     capnp::CallContext<schema::Membership::TransferParams, schema::Membership::TransferResults>;
 
 rpc::Task<void> serve_probe(Context& api, ProbeCall call, Forwarding forwarding);
 rpc::Task<void> serve_change(Context& api, ChangeCall call, Forwarding forwarding);
 rpc::Task<void> serve_progress(Context& api, ProgressCall call, Forwarding forwarding);
-rpc::Task<void> serve_transfer(Context& api, TransferCall call, Forwarding forwarding);
+rpc::Task<void> serve_leadership_transfer(Context& api, LeadershipTransferCall call,
+                                          Forwarding forwarding);
 
 // --- peer_calls.cc -------------------------------------------------------------------------------
 

@@ -11,7 +11,7 @@ namespace {
 
 constexpr milliseconds kTransferPoll{1};
 
-struct TransferRequest {
+struct LeadershipTransferRequest {
   // Makes a request without a target idempotent: it is done once another member than `from` leads.
   // Zero: the current leader.
   MemberId from;
@@ -40,7 +40,7 @@ Error no_reachable_target(const Context& api, MemberId target) {
 }
 
 // Returns nullopt while the transfer is in progress.
-std::optional<Result<MemberId>> end_of_transfer(const Context& api, MemberId target, Term begun) {
+std::optional<Result<MemberId>> transfer_outcome(const Context& api, MemberId target, Term begun) {
   const raft::CoreStatus core = api.deps.node.status();
   if (!core.leader.is_zero() && core.leader != core.self) return core.leader;
   const bool still_leader = core.role == raft::RoleName::kLeader && core.transferring_to.is_zero();
@@ -57,7 +57,7 @@ std::optional<Result<MemberId>> end_of_transfer(const Context& api, MemberId tar
 // Returns the new leader. Errors: kNotLeader; kMemberNotFound, kInvalidArgument, kUnreachable
 // (nothing was started); kDeadlineExceeded with outcome unknown (the transfer is unfinished or has
 // failed, but a late message may still make the target campaign).
-rpc::Task<Result<MemberId>> transfer_leadership(Context& api, TransferRequest wanted,
+rpc::Task<Result<MemberId>> transfer_leadership(Context& api, LeadershipTransferRequest wanted,
                                                 Instant deadline) {
   MemberId target = wanted.target;
   const raft::CoreStatus core = api.deps.node.status();
@@ -73,7 +73,7 @@ rpc::Task<Result<MemberId>> transfer_leadership(Context& api, TransferRequest wa
   target = api.deps.node.status().transferring_to;
   for (;;) {
     co_await api.deps.clock.timer.afterDelay(kTransferPoll.count() * kj::MILLISECONDS);
-    if (auto end = end_of_transfer(api, target, core.term)) co_return std::move(*end);
+    if (auto end = transfer_outcome(api, target, core.term)) co_return std::move(*end);
     if (api.deps.clock.now() < deadline) continue;
     Error error =
         make_error(ErrorCode::kDeadlineExceeded,
@@ -83,9 +83,9 @@ rpc::Task<Result<MemberId>> transfer_leadership(Context& api, TransferRequest wa
   }
 }
 
-rpc::Task<Status> transfer_locally(Context& api, TransferCall call, Instant deadline) {
-  const TransferRequest wanted{.from = MemberId(call.getParams().getFrom()),
-                               .target = MemberId(call.getParams().getTarget())};
+rpc::Task<Status> transfer_locally(Context& api, LeadershipTransferCall call, Instant deadline) {
+  const LeadershipTransferRequest wanted{.from = MemberId(call.getParams().getFrom()),
+                                         .target = MemberId(call.getParams().getTarget())};
   auto transferring = transfer_leadership(api, wanted, deadline);
   const auto leader = co_await std::move(transferring);
   if (!leader) co_return leader.error();
@@ -97,7 +97,8 @@ rpc::Task<Status> transfer_locally(Context& api, TransferCall call, Instant dead
 
 }  // namespace
 
-rpc::Task<void> serve_transfer(Context& api, TransferCall call, Forwarding forwarding) {
+rpc::Task<void> serve_leadership_transfer(Context& api, LeadershipTransferCall call,
+                                          Forwarding forwarding) {
   call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   auto local = [&] { return transfer_locally(api, call, deadline); };

@@ -92,9 +92,9 @@ void join(RangeResult& whole, RangeResult next) {
 
 // The reads of one call. All see the revision at which the first began, even if they take several
 // turns of the loop.
-class Reading {
+class ReadBatch {
  public:
-  Reading(Context& api, capnp::List<schema::Read>::Reader reads, std::size_t bytes_max)
+  ReadBatch(Context& api, capnp::List<schema::Read>::Reader reads, std::size_t bytes_max)
       : api_(api), reads_(reads), bytes_max_(bytes_max), revision_(api.deps.state.revision()) {
     results_.reserve(reads.size());
   }
@@ -179,7 +179,7 @@ class Reading {
   std::string cursor_;
 };
 
-void answer(const Context& api, ReadCall& call, const Reading& reading, const Got& got) {
+void answer(const Context& api, ReadCall& call, const ReadBatch& reading, const Got& got) {
   const auto& results = reading.results();
   auto out = call.getResults(
       capnp::MessageSize{reading.bytes() / sizeof(capnp::word) + results.size() * 12 + 64, 0});
@@ -198,7 +198,7 @@ void answer(const Context& api, ReadCall& call, const Reading& reading, const Go
 // `reading` is empty before the first slice, so that a queued read does not pick a revision that
 // could be compacted while it waits.
 Scheduler::Slice read_slice(Context& api, capnp::List<schema::Read>::Reader reads, Lane lane,
-                            std::optional<Reading>& reading) {
+                            std::optional<ReadBatch>& reading) {
   const RequestLimits& limits = api.options.limits;
   if (lane == Lane::kLarge) {
     if (!reading) reading.emplace(api, reads, limits.response_bytes_max);
@@ -257,7 +257,7 @@ rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call) {
   if (!status.ok()) {
     co_return refuse(api, call, status.error());
   }
-  std::optional<Reading> reading;
+  std::optional<ReadBatch> reading;
   auto slice = [&](Lane lane) { return read_slice(api, reads, lane, reading); };
   auto scheduled = api.scheduler.read(flow, Lane::kSmall, deadline, std::ref(slice));
   const Status read = co_await std::move(scheduled);

@@ -164,7 +164,7 @@ class MembershipService final : public Service<schema::Membership> {
   }
   kj::Promise<void> transfer(TransferContext call) override {
     if (!admit(call, Action::kAdminister)) return kj::READY_NOW;
-    return serve_transfer(api(), call, forwarding());
+    return serve_leadership_transfer(api(), call, forwarding());
   }
 };
 

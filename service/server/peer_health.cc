@@ -55,7 +55,7 @@ std::string explain(const raft::DialFailure& failure, const Identity& self,
   return fmt::format("{} belongs to another cluster, with the members {}", who, to_text(*theirs));
 }
 
-bool PeerHealth::RateLimiter::try_acquire(Instant now) {
+bool PeerHealth::LogLimiter::try_acquire(Instant now) {
   if (now - begin_ >= kLinesWindow) {
     begin_ = now;
     lines_ = 0;

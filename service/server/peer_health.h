@@ -62,7 +62,7 @@ class PeerHealth {
   std::string why_no_leader(const raft::Configuration& configuration) const;
 
  private:
-  class RateLimiter {
+  class LogLimiter {
    public:
     bool try_acquire(Instant now);
     // Until the current window ends.
@@ -81,7 +81,7 @@ class PeerHealth {
     std::optional<std::string> reported;  // the logged cause, until recovery is logged
     std::string last_protocol_error;      // the last protocol error logged
     std::string waits_for;
-    RateLimiter limiter;
+    LogLimiter limiter;
   };
 
   std::optional<Line> pending_line(Instant now, MemberId id, Peer& peer) const;
@@ -89,7 +89,7 @@ class PeerHealth {
   const MemberId self_;
   const std::function<std::string(MemberId)> name_of_;
   std::map<MemberId, Peer> peers_;
-  RateLimiter non_member_limiter_;
+  LogLimiter non_member_limiter_;
   std::vector<Line> lines_;
 };
 

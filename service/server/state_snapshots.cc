@@ -138,14 +138,14 @@ void StateSnapshots::saved(const Result<Store::Saved>& saved) {
 
 void StateSnapshots::begin_receiving(const raft::SnapshotChunk& chunk) {
   discard();
-  incoming_ = std::make_shared<Incoming>();
+  incoming_ = std::make_shared<IncomingSnapshot>();
   incoming_->last = chunk.last;
   incoming_->size = chunk.size;
   incoming_->id = chunk.id;
 }
 
 // On the worker.
-Status StateSnapshots::write(Incoming& incoming, std::uint64_t offset, const Bytes& data) {
+Status StateSnapshots::write(IncomingSnapshot& incoming, std::uint64_t offset, const Bytes& data) {
   if (incoming.failure) return *incoming.failure;
   const auto step = [&]() -> Status {
     if (incoming.file == nullptr) {
@@ -223,7 +223,7 @@ void StateSnapshots::finish(raft::LogId last, std::function<void(Result<Received
 }
 
 // On the worker.
-Result<std::shared_ptr<Database>> StateSnapshots::build(const Incoming& incoming) const {
+Result<std::shared_ptr<Database>> StateSnapshots::build(const IncomingSnapshot& incoming) const {
   auto database = options_.build(incoming_file_, options_.directory / "in" / "database");
   if (!database.ok()) {
     return make_error(database.error().code, "the snapshot with entry {}: {}", incoming.last,

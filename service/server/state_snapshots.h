@@ -60,7 +60,7 @@ class StateSnapshots final : public raft::SnapshotStore {
 
  private:
   // A snapshot that is being received.
-  struct Incoming {
+  struct IncomingSnapshot {
     raft::LogId last;
     std::uint64_t size = 0;
     std::uint64_t id = 0;
@@ -69,14 +69,14 @@ class StateSnapshots final : public raft::SnapshotStore {
     std::shared_ptr<raft::File> file;   // worker thread only
     std::optional<Error> failure = {};  // worker thread only
   };
-  using IncomingPtr = std::shared_ptr<Incoming>;
+  using IncomingPtr = std::shared_ptr<IncomingSnapshot>;
 
   Status check_space(std::uint64_t bytes) const;
   void save();
   void saved(const Result<Store::Saved>& saved);
   void begin_receiving(const raft::SnapshotChunk& chunk);
-  Status write(Incoming& incoming, std::uint64_t offset, const Bytes& data);
-  Result<std::shared_ptr<Database>> build(const Incoming& incoming) const;
+  Status write(IncomingSnapshot& incoming, std::uint64_t offset, const Bytes& data);
+  Result<std::shared_ptr<Database>> build(const IncomingSnapshot& incoming) const;
   Result<Received> verify(Database& database, raft::LogId last) const;
 
   Store& store_;

@@ -270,9 +270,9 @@ ExitCode get(Context& context, const GetArguments& arguments) {
 
 ExitCode del(Context& context, const DeleteArguments& arguments) {
   if (arguments.dry_run) return del_dry_run(context, arguments);
-  const Result<bool> go_on = confirm_deletion(context, arguments);
-  if (!go_on) return context.out().fail(go_on.error());
-  if (!*go_on) return not_confirmed(context.out());
+  const Result<bool> proceed = confirm_deletion(context, arguments);
+  if (!proceed) return context.out().fail(proceed.error());
+  if (!*proceed) return not_confirmed(context.out());
   Result<DeleteResult> result =
       context.client().del_range(range_of(arguments), {.guard = arguments.guard});
   if (!result && result.error().code == ErrorCode::kStorageFull && arguments.prefix) {

@@ -48,7 +48,7 @@ class Connection final {
 
   // These are valid only before close().
   // When data last arrived from the member.
-  kj::TimePoint last_received() const { return rpc_->heard(); }
+  kj::TimePoint last_received() const { return rpc_->last_received(); }
   schema::Kv::Client& kv() { return *kv_; }
   schema::Watch::Client& watch() { return *watch_; }
   schema::Lease::Client& lease() { return *lease_; }

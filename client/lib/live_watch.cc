@@ -30,7 +30,7 @@ void LiveWatch::begin_generation() {
 }
 
 void LiveWatch::end_generation() {
-  for (auto& waiter : std::exchange(room_, {})) waiter->fulfill();
+  for (auto& waiter : std::exchange(space_waiters_, {})) waiter->fulfill();
 }
 
 void LiveWatch::set_start(Revision start) {
@@ -118,7 +118,7 @@ void LiveWatch::on_progress(Revision revision) {
 void LiveWatch::end(Error error) {
   if (error_.has_value()) return;
   error_ = std::move(error);
-  for (auto& waiter : std::exchange(room_, {})) waiter->fulfill();
+  for (auto& waiter : std::exchange(space_waiters_, {})) waiter->fulfill();
   deliver();
 }
 
@@ -126,10 +126,10 @@ bool LiveWatch::full() const {
   return ready_bytes_ > kReadyBytesMax && !ended();
 }
 
-kj::Promise<void> LiveWatch::room() {
+kj::Promise<void> LiveWatch::wait_for_space() {
   if (!full()) return kj::READY_NOW;
   auto paf = kj::newPromiseAndFulfiller<void>();
-  room_.push_back(kj::mv(paf.fulfiller));
+  space_waiters_.push_back(kj::mv(paf.fulfiller));
   return kj::mv(paf.promise);
 }
 
@@ -163,7 +163,7 @@ void LiveWatch::deliver() {
     }
   }
   if (ready_bytes_ <= kReadyBytesMax / 2) {
-    for (auto& waiter : std::exchange(room_, {})) waiter->fulfill();
+    for (auto& waiter : std::exchange(space_waiters_, {})) waiter->fulfill();
   }
   if (!ready_.empty() || !error_.has_value()) return;
   if (push && !error_delivered_) push_.call(*error_);

@@ -101,7 +101,7 @@ class Watches::OwnSink final : public schema::WatchSink::Server {
     subscription_->take(batch);
     if (subscription_->left || !subscription_->watch->full()) return kj::READY_NOW;
     // Restart the idle timeout when the member is allowed to send again.
-    return subscription_->watch->room().then(
+    return subscription_->watch->wait_for_space().then(
         [subscription = subscription_, &environment = environment_] {
           subscription->last_received = environment.clock();
         });
@@ -150,7 +150,7 @@ class Watches::SharedSink final : public schema::WatchSink::Server {
       subscription->last_received = environment_.clock();
       subscription->take(batch);
       const LiveWatch& watch = *subscription->watch;
-      if (!subscription->left && watch.full() && !watch.holds_back()) hold(subscription);
+      if (!subscription->left && watch.full() && !watch.is_blocking_sender()) hold(subscription);
     }
     return kj::READY_NOW;
   }
@@ -159,7 +159,7 @@ class Watches::SharedSink final : public schema::WatchSink::Server {
   // Pauses one watch at the member. The others on this sink continue.
   void hold(const std::shared_ptr<Subscription>& subscription) {
     subscription->hold(true);
-    subscription->watch->room()
+    subscription->watch->wait_for_space()
         .then([subscription, &environment = environment_] {
           if (subscription->left) return;
           subscription->last_received = environment.clock();
@@ -293,10 +293,10 @@ rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
       watch->set_start(Revision(answer.getStartRevision()));
       subscription->handle = answer.getHandle();
       // The buffer may have filled before this response was processed.
-      if (group != nullptr && watch->holds_back()) subscription->hold(true);
+      if (group != nullptr && watch->is_blocking_sender()) subscription->hold(true);
       while (!watch->ended()) {
         // A member under backpressure is expected to be silent.
-        if (watch->holds_back()) subscription->last_received = environment_.clock();
+        if (watch->is_blocking_sender()) subscription->last_received = environment_.clock();
         const Duration silence = environment_.clock() - subscription->last_received;
         if (silence >= silence_max) break;
         const bool ended =

@@ -42,7 +42,7 @@ class LiveWatch final {
 
   // Starts a subscription to one member, from the current position.
   void begin_generation();
-  // Ends that subscription and fulfills its pending room() promises.
+  // Ends that subscription and fulfills its pending wait_for_space() promises.
   void end_generation();
   // Records that a member accepted the watch from `start`. Only the first member decides what "from
   // now" means; otherwise a resumed watch would miss the events in between.
@@ -56,11 +56,12 @@ class LiveWatch final {
   void end(Error error);
   bool ended() const { return error_.has_value(); }
 
-  // Backpressure: full() when the buffer exceeds its limit; room() resolves at half the limit.
+  // Backpressure: full() when the buffer exceeds its limit; wait_for_space() resolves at half the
+  // limit.
   bool full() const;
-  kj::Promise<void> room();
-  // True while the member is waiting for room().
-  bool holds_back() const { return !room_.empty(); }
+  kj::Promise<void> wait_for_space();
+  // True while the member is waiting for wait_for_space().
+  bool is_blocking_sender() const { return !space_waiters_.empty(); }
 
   // Requests the next update. At most one pull can be pending.
   void pull(CompletionPtr<Result<WatchUpdate>> completion);
@@ -101,7 +102,7 @@ class LiveWatch final {
   bool error_delivered_ = false;
   CompletionPtr<Result<WatchUpdate>> puller_;
   std::uint64_t pull_number_ = 0;
-  std::vector<kj::Own<kj::PromiseFulfiller<void>>> room_;
+  std::vector<kj::Own<kj::PromiseFulfiller<void>>> space_waiters_;
 };
 
 class Watches final : private kj::TaskSet::ErrorHandler {

@@ -10,11 +10,11 @@
 
 namespace coord::raft {
 
-void SubmitLatency::note(Time begun, Time returned) {
-  slow_count_ = returned - begun >= kSlow ? slow_count_ + 1 : 0;
-  if (slow_count_ < kSlowCountMax && returned - begun < kTooSlow) return;
+void SubmitLatency::note(Time start, Time returned) {
+  slow_count_ = returned - start >= kSlow ? slow_count_ + 1 : 0;
+  if (slow_count_ < kSlowCountMax && returned - start < kTooSlow) return;
   slow_count_ = 0;
-  start_cooldown(begun, returned);
+  start_cooldown(start, returned);
 }
 
 std::unique_ptr<BackgroundWrite> BackgroundWrite::open() {
@@ -44,12 +44,12 @@ void BackgroundWrite::begin(int file, std::uint64_t offset, std::span<const std:
   ::io_set_eventfd(&control_, descriptor_);
   iocb* control = &control_;
   const auto start = std::chrono::steady_clock::now();
-  const int begun = ::io_submit(context_, 1, &control);
+  const int submitted = ::io_submit(context_, 1, &control);
   const auto now = std::chrono::steady_clock::now();
   latency_.note(start, now);
-  if (begun != 1) {
+  if (submitted != 1) {
     latency_.start_cooldown(start, now);
-    result_ = begun;
+    result_ = submitted;
     ::eventfd_write(descriptor_, 1);
   }
 }

@@ -32,7 +32,7 @@ class SubmitLatency {
   static constexpr std::chrono::seconds kCooldownMax{1};
 
   bool allow(Time now) const { return cooldown_.is_over(now); }
-  void note(Time begun, Time returned);
+  void note(Time start, Time returned);
   void start_cooldown(Time since, Time now) { cooldown_.begin(since, now); }
 
  private:

@@ -150,7 +150,7 @@ kj::Promise<void> InboundConnection::deliver(DeliverContext context) {
   context.allowCancellation();
 
   auto paf = kj::newPromiseAndFulfiller<void>();
-  const std::uint64_t number = ++calls_begun_;
+  const std::uint64_t number = ++calls_started_;
   calls_.emplace(number, OpenCall{context, state_->timer.now(), kj::mv(paf.fulfiller)});
   if (calls_.size() > kOpenCallsMax) reply({});
   if (!closing_overdue_) {

@@ -128,7 +128,7 @@ class InboundConnection final : public schema::PeerSession::Server {
   const MemberId member_;
   // Keyed by sequence number, so the oldest is first.
   std::map<std::uint64_t, OpenCall> calls_;
-  std::uint64_t calls_begun_ = 0;
+  std::uint64_t calls_started_ = 0;
   bool closing_overdue_ = false;
   kj::Promise<void> closer_ = nullptr;
 };

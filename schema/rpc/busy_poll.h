@@ -35,9 +35,9 @@ class BusyPoll {
 
   // Records the duration of a wait, polling and sleeping combined.
   void note_wait(Duration time) { mean_wait_ += (time - mean_wait_) / 8; }
-  // Records that other threads had the CPU from `begun` to `ended`.
-  void note_yield(Instant begun, Instant ended) {
-    if (ended - begun >= kSlowYield) cooldown_.begin(begun, ended);
+  // Records that other threads had the CPU from `start` to `ended`.
+  void note_yield(Instant start, Instant ended) {
+    if (ended - start >= kSlowYield) cooldown_.begin(start, ended);
   }
 
  private:

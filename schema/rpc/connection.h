@@ -50,8 +50,8 @@ class Connection {
   // See MessageStream::backlog().
   kj::Maybe<kj::Promise<void>> backlog() { return messages_.backlog(); }
 
-  // See MessageStream::heard().
-  kj::TimePoint heard() const { return messages_.heard(); }
+  // See MessageStream::last_received().
+  kj::TimePoint last_received() const { return messages_.last_received(); }
 
   kj::AsyncIoStream& stream() { return *stream_; }
 

@@ -28,7 +28,7 @@ MessageStream::MessageStream(kj::AsyncIoStream& stream, kj::Timer& timer,
       ours_(dynamic_cast<Stream*>(&stream)),
       timer_(timer),
       options_(options),
-      heard_(timer.now()),
+      last_received_(timer.now()),
       tasks_(*this) {
   if (ours_ == nullptr) other_written_ = kj::Promise<void>(kj::READY_NOW).fork();
 }
@@ -74,7 +74,7 @@ Task<MessageStream::Received> MessageStream::receive_from_ours(capnp::ReaderOpti
     }
     if (!ours_->buffered().empty()) continue;
     if (!co_await ours_->fill()) break;
-    heard_ = timer_.now();
+    last_received_ = timer_.now();
   }
   if (!assembler.empty()) {
     kj::throwFatalException(
@@ -88,7 +88,7 @@ Task<MessageStream::Received> MessageStream::receive_from_other(capnp::ReaderOpt
   options.traversalLimitInWords = std::min<std::uint64_t>(
       options.traversalLimitInWords, options_.message_bytes_max / sizeof(capnp::word));
   auto received = co_await capnp::tryReadMessage(stream_, options);
-  heard_ = timer_.now();
+  last_received_ = timer_.now();
   co_return kj::mv(received);
 }
 

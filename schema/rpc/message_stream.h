@@ -53,7 +53,7 @@ class MessageStream : private kj::TaskSet::ErrorHandler {
   // Null if the write backlog is small; otherwise a promise that resolves when it is.
   kj::Maybe<kj::Promise<void>> backlog();
   // When bytes last arrived, even of an incomplete message. Initially the time of construction.
-  kj::TimePoint heard() const { return heard_; }
+  kj::TimePoint last_received() const { return last_received_; }
   // Shuts down writing. Resolves when all output is sent, except what the stream itself buffers.
   kj::Promise<void> end();
 
@@ -77,7 +77,7 @@ class MessageStream : private kj::TaskSet::ErrorHandler {
   MessageStreamOptions options_;
   kj::Maybe<kj::Exception> broken_;
   kj::Maybe<kj::Own<kj::PromiseFulfiller<void>>> admitted_;  // a read waits for it
-  kj::TimePoint heard_;
+  kj::TimePoint last_received_;
   bool watching_for_stall_ = false;
   // For other stream types, which allow one write at a time.
   kj::Canceler other_reads_;

@@ -40,8 +40,8 @@ std::string Api::name_of(MemberId member) const {
   return context_->name_of(member);
 }
 
-const Room& Api::room() const {
-  return context_->levels.room();
+const SpaceStatus& Api::space_status() const {
+  return context_->levels.space_status();
 }
 kj::Promise<Result<Index>> Api::read_index(Duration timeout) {
   return run_read_barrier(*context_, context_->deps.clock.now() + timeout);

@@ -40,8 +40,8 @@ class Api {
 
   // A member's name, or its id if the name is unknown.
   std::string name_of(MemberId member) const;
-  // As FeatureLevels::room().
-  const Room& room() const;
+  // As FeatureLevels::space_status().
+  const SpaceStatus& space_status() const;
   // Runs a read barrier. Resolves with the read index once this member has applied everything
   // committed before the call. Errors as for ReadBarrier::wait().
   kj::Promise<Result<Index>> read_index(Duration timeout);

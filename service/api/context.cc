@@ -19,7 +19,7 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
       scheduler(deps.applier, deps.clock, options.limits.scan_keys_per_slice),
       locks(deps.state, deps.clock, options.limits.waiting_calls_max),
       levels({deps.node, deps.state, deps.applier, deps.clock, deps.peer_service,
-              [this](MemberId member) { return name_of(member); }, deps.room}),
+              [this](MemberId member) { return name_of(member); }, deps.space_status}),
       finisher(deps.state, deps.applier, scheduler, deps.clock),
       random(options.seed) {}
 

@@ -78,13 +78,13 @@ struct ApiDependencies {
   std::function<kj::Promise<Result<raft::Identification>>(std::string address, Duration timeout)>
       identify = {};
   // For messages: why this member is not serving. Nullopt if it is.
-  std::function<std::optional<std::string>()> why_it_does_not_serve = {};
+  std::function<std::optional<std::string>()> why_not_serving = {};
   // For messages: why there is no leader, naming the missing members.
   std::function<std::string()> why_no_leader = {};
   // For messages: a peer's name and, if it is unreachable, the reason.
   std::function<std::string(MemberId)> describe = {};
   // The room on this member's disk; see FeatureLevels.
-  std::function<const Room&()> room = {};
+  std::function<const SpaceStatus&()> space_status = {};
   // Writes a snapshot of the current state, or of a slightly later one.
   std::function<kj::Promise<Result<std::shared_ptr<raft::Snapshot>>>()> take_snapshot = {};
   Admit admit = admit_all;

@@ -196,18 +196,17 @@ class ForwardService final : public Service<schema::Forward> {
     using Wire = schema::MemberCondition::Room;
     auto condition = call.getResults().initCondition();
     condition.setLevel(kFeatureLevel);
-    if (!api().deps.room) return kj::READY_NOW;
-    const Room& room = api().deps.room();
-    condition.setRoom(room.amount == Room::Amount::kEnough  ? Wire::ENOUGH
-                      : room.amount == Room::Amount::kShort ? Wire::SHORT
-                                                            : Wire::NONE);
-    condition.setNoRoom(to_text(room.reason));
+    if (!api().deps.space_status) return kj::READY_NOW;
+    const SpaceStatus& space_status = api().deps.space_status();
+    condition.setRoom(space_status.amount == SpaceStatus::Amount::kEnough  ? Wire::ENOUGH
+                      : space_status.amount == SpaceStatus::Amount::kShort ? Wire::SHORT
+                                                                           : Wire::NONE);
+    condition.setNoRoom(to_text(space_status.reason));
     return kj::READY_NOW;
   }
   kj::Promise<void> waitsFor(WaitsForContext call) override {
     if (!admit(call, Action::kInspect)) return kj::READY_NOW;
-    const auto reason =
-        api().deps.why_it_does_not_serve ? api().deps.why_it_does_not_serve() : std::nullopt;
+    const auto reason = api().deps.why_not_serving ? api().deps.why_not_serving() : std::nullopt;
     if (reason) call.getResults().setReason(to_text(*reason));
     return kj::READY_NOW;
   }

@@ -62,8 +62,7 @@ void serve_members(Context& api, MembersCall call) {
   api.fill(out.initHeader());
   if (ids.empty()) {
     // Clients call this first. They must not mistake a server that has not joined for a member.
-    const auto idle =
-        api.deps.why_it_does_not_serve ? api.deps.why_it_does_not_serve() : std::nullopt;
+    const auto idle = api.deps.why_not_serving ? api.deps.why_not_serving() : std::nullopt;
     return api.fail(
         make_error(ErrorCode::kNoQuorum, "{}", idle.value_or("this server is not a member")),
         out.initFailure());
@@ -96,8 +95,7 @@ rpc::Task<void> serve_health(Context& api, HealthCall call) {
   call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   Status status;
-  const auto idle =
-      api.deps.why_it_does_not_serve ? api.deps.why_it_does_not_serve() : std::nullopt;
+  const auto idle = api.deps.why_not_serving ? api.deps.why_not_serving() : std::nullopt;
   if (idle) {
     status = make_error(ErrorCode::kNoQuorum, "{}", *idle);
   } else if (call.getParams().getLinearizable()) {

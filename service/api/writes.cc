@@ -88,37 +88,39 @@ bool adds_data(schema::Write::Reader write) {
   return true;
 }
 
-bool deletes_too_much(const State& state, const Room& room, schema::Write::Reader write) {
-  if (room.delete_bytes_max == UINT64_MAX) return false;
+bool deletes_too_much(const State& state, const SpaceStatus& space_status,
+                      schema::Write::Reader write) {
+  if (space_status.delete_bytes_max == UINT64_MAX) return false;
   if (!write.isDelete() || write.getDelete().getRange().isSingle()) return false;
   const auto range = state.range(
-      {.range = decode(write.getDelete().getRange()), .bytes_max = room.delete_bytes_max});
+      {.range = decode(write.getDelete().getRange()), .bytes_max = space_status.delete_bytes_max});
   return range.ok() && range->more;
 }
 
 // Rejects a write for which there is not enough disk space.
-Status check_room(const State& state, const Room& room, schema::Write::Reader write) {
-  if (room.amount == Room::Amount::kNone && adds_data(write)) {
+Status check_space(const State& state, const SpaceStatus& space_status,
+                   schema::Write::Reader write) {
+  if (space_status.amount == SpaceStatus::Amount::kNone && adds_data(write)) {
     return make_error(ErrorCode::kStorageFull,
-                      "{}; delete or compact something, or free space there", room.reason);
+                      "{}; delete or compact something, or free space there", space_status.reason);
   }
-  if (deletes_too_much(state, room, write)) {
+  if (deletes_too_much(state, space_status, write)) {
     return make_error(ErrorCode::kStorageFull,
                       "{}; that is too little for such a large delete: delete it in parts",
-                      room.reason);
+                      space_status.reason);
   }
   return Status::success();
 }
 
-Error compacting_first(const Room& room) {
+Error compacting_first(const SpaceStatus& space_status) {
   Error error = make_error(ErrorCode::kOverloaded,
-                           "{}; deletes wait until more history is compacted", room.reason);
+                           "{}; deletes wait until more history is compacted", space_status.reason);
   error.retry_after = milliseconds(100);
   return error;
 }
 
 Result<Validated> validate_writes(const Context& api, Request& request) {
-  const Room& room = api.levels.room();
+  const SpaceStatus& space_status = api.levels.space_status();
   try {
     const auto params = request.params();
     const auto writes = params.getWrites();
@@ -131,8 +133,9 @@ Result<Validated> validate_writes(const Context& api, Request& request) {
     validated.valid.reserve(writes.size());
     for (unsigned i = 0; i < writes.size(); ++i) {
       Status status = api.validator.check(writes[i]);
-      if (status.ok() && room.deletes_wait && writes[i].isDelete()) return compacting_first(room);
-      if (status.ok()) status = check_room(api.deps.state, room, writes[i]);
+      if (status.ok() && space_status.deletes_wait && writes[i].isDelete())
+        return compacting_first(space_status);
+      if (status.ok()) status = check_space(api.deps.state, space_status, writes[i]);
       if (!status.ok()) {
         validated.refused.push_back({i, status.error()});
       } else {

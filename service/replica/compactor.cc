@@ -113,8 +113,8 @@ void Compactor::advance_idle_clock(const Stamp& stamp) {
 }
 
 std::uint64_t Compactor::backlog() const {
-  const Revision compact_to = state_.compacted();
-  return target() > compact_to ? target() - compact_to : 0;
+  const Revision compacted = state_.compacted();
+  return target() > compacted ? target() - compacted : 0;
 }
 
 // --- Proposing compactions -----------------------------------------------------------------------

@@ -22,14 +22,15 @@ constexpr milliseconds kPollBackoffMax{1000};
 constexpr milliseconds kFirstWriteWaitMax{1000};
 constexpr seconds kCommitTime{5};
 
-Room decode(schema::MemberCondition::Reader condition) {
-  Room room{.amount = Room::Amount::kNone, .reason = condition.getNoRoom().cStr()};
+SpaceStatus decode(schema::MemberCondition::Reader condition) {
+  SpaceStatus space_status{.amount = SpaceStatus::Amount::kNone,
+                           .reason = condition.getNoRoom().cStr()};
   if (condition.getRoom() == schema::MemberCondition::Room::SHORT) {
-    room.amount = Room::Amount::kShort;
+    space_status.amount = SpaceStatus::Amount::kShort;
   } else if (condition.getRoom() == schema::MemberCondition::Room::ENOUGH) {
-    room = {};
+    space_status = {};
   }
-  return room;
+  return space_status;
 }
 
 }  // namespace
@@ -108,8 +109,8 @@ void FeatureLevels::stop() {
   known_.clear();
   raising_to_ = 0;
   waited_ = false;
-  rooms_.clear();
-  room_of_majority_ = {};
+  space_statuses_.clear();
+  majority_space_status_ = {};
 }
 
 rpc::Task<void> FeatureLevels::run() {
@@ -123,7 +124,7 @@ rpc::Task<void> FeatureLevels::run() {
       if (member != core.self) answers.add(poll(member));
     }
     co_await kj::joinPromises(answers.releaseAsArray());
-    update_majority_room();
+    update_majority_space_status();
     if (deps_.state.level() < kFeatureLevel && deps_.node.confirmed_leader()) {
       auto raising = raise_level();
       co_await std::move(raising);
@@ -146,30 +147,33 @@ rpc::Task<void> FeatureLevels::raise_level() {
   }
 }
 
-const Room& FeatureLevels::room() const {
-  static const Room kEnough;
-  const Room& own = deps_.room ? deps_.room() : kEnough;
-  return room_of_majority_.amount < own.amount ? room_of_majority_ : own;
+const SpaceStatus& FeatureLevels::space_status() const {
+  static const SpaceStatus kEnough;
+  const SpaceStatus& own = deps_.space_status ? deps_.space_status() : kEnough;
+  return majority_space_status_.amount < own.amount ? majority_space_status_ : own;
 }
 
-// Counts this member as having enough room, because room() checks the local disk on every call.
-void FeatureLevels::update_majority_room() {
+// Counts this member as having enough room, because space_status() checks the local disk on every
+// call.
+void FeatureLevels::update_majority_space_status() {
   const raft::CoreStatus core = deps_.node.status();
-  Room majority;
-  majority.amount =
-      raft::reached_by_quorum(core.configuration, Room::Amount::kEnough, [&](MemberId member) {
-        const auto room = rooms_.find(member);
-        return room == rooms_.end() ? Room::Amount::kEnough : room->second.amount;
+  SpaceStatus majority;
+  majority.amount = raft::reached_by_quorum(
+      core.configuration, SpaceStatus::Amount::kEnough, [&](MemberId member) {
+        const auto space_status = space_statuses_.find(member);
+        return space_status == space_statuses_.end() ? SpaceStatus::Amount::kEnough
+                                                     : space_status->second.amount;
       });
-  for (const auto& [member, room] : rooms_) {
-    if (room.amount > majority.amount || room.reason.empty()) continue;
+  for (const auto& [member, space_status] : space_statuses_) {
+    if (space_status.amount > majority.amount || space_status.reason.empty()) continue;
     if (!majority.reason.empty()) majority.reason += "; ";
-    majority.reason += room.reason;
+    majority.reason += space_status.reason;
   }
   // Unresponsive members must not be reported as full disks.
-  if (majority.reason.empty()) majority.amount = Room::Amount::kEnough;
-  if (majority.amount < Room::Amount::kEnough) majority.delete_bytes_max = Room::kDeleteBytesMin;
-  room_of_majority_ = std::move(majority);
+  if (majority.reason.empty()) majority.amount = SpaceStatus::Amount::kEnough;
+  if (majority.amount < SpaceStatus::Amount::kEnough)
+    majority.delete_bytes_max = SpaceStatus::kDeleteBytesMin;
+  majority_space_status_ = std::move(majority);
 }
 
 kj::Promise<void> FeatureLevels::poll(MemberId member) {
@@ -181,14 +185,14 @@ kj::Promise<void> FeatureLevels::poll(MemberId member) {
         .then(
             [this, member](capnp::Response<schema::Forward::ConditionResults>&& answer) {
               known_[member] = std::max<std::uint16_t>(1, answer.getCondition().getLevel());
-              rooms_[member] = decode(answer.getCondition());
+              space_statuses_[member] = decode(answer.getCondition());
             },
             [this, member](kj::Exception&& broken) {
               mark_unresponsive(member);
               // The first release does not implement this call.
               if (broken.getType() != kj::Exception::Type::UNIMPLEMENTED) return;
               known_[member] = 1;
-              rooms_.erase(member);
+              space_statuses_.erase(member);
             });
   }
   mark_unresponsive(member);
@@ -198,7 +202,7 @@ kj::Promise<void> FeatureLevels::poll(MemberId member) {
 // Records that the member did not respond.
 void FeatureLevels::mark_unresponsive(MemberId member) {
   known_.erase(member);
-  rooms_[member] = {.amount = Room::Amount::kNone, .reason = {}};
+  space_statuses_[member] = {.amount = SpaceStatus::Amount::kNone, .reason = {}};
 }
 
 std::optional<std::uint16_t> FeatureLevels::lowest_supported_level() const {

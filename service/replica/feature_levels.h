@@ -28,7 +28,7 @@
 namespace coord::service {
 
 // The room for new data on a member's disk.
-struct Room {
+struct SpaceStatus {
   enum class Amount : std::uint8_t { kNone, kShort, kEnough };  // short: history must be compacted
 
   Amount amount = Amount::kEnough;
@@ -52,7 +52,7 @@ class FeatureLevels {
     std::function<kj::Maybe<capnp::Capability::Client>(MemberId)> peer_service;
     std::function<std::string(MemberId)> name_of;
     // The room on this member's disk. Null: always enough.
-    std::function<const Room&()> room = {};
+    std::function<const SpaceStatus&()> space_status = {};
   };
 
   explicit FeatureLevels(Dependencies dependencies) : deps_(std::move(dependencies)) {}
@@ -77,7 +77,7 @@ class FeatureLevels {
   rpc::Task<void> decided();
 
   // This member's room. On the leader, the room of a majority if that is less.
-  const Room& room() const;
+  const SpaceStatus& space_status() const;
 
   void on_fact(const raft::Fact& fact);
   void shut_down() { stop(); }
@@ -86,7 +86,7 @@ class FeatureLevels {
   rpc::Task<void> run();
   rpc::Task<void> raise_level();
   kj::Promise<void> poll(MemberId member);
-  void update_majority_room();
+  void update_majority_space_status();
   void mark_unresponsive(MemberId member);
   // The highest level that all members support. Nullopt until all have responded.
   std::optional<std::uint16_t> lowest_supported_level() const;
@@ -95,9 +95,9 @@ class FeatureLevels {
   const Dependencies deps_;
   // Levels reported in this term. Unresponsive members have no entry.
   std::map<MemberId, std::uint16_t> known_;
-  // Room of each polled member. kNone with an empty reason means no response.
-  std::map<MemberId, Room> rooms_;
-  Room room_of_majority_;
+  // The status of each polled member. kNone with an empty reason means no response.
+  std::map<MemberId, SpaceStatus> space_statuses_;
+  SpaceStatus majority_space_status_;
   std::uint16_t raising_to_ = 0;
   bool waited_ = false;
   std::optional<rpc::Task<void>> running_;

@@ -70,7 +70,7 @@ Result<bool> establish_identity(const fs::path& path, const Identity& wanted) {
 }
 
 // The incarnations that this member recorded while it had an identity in `cluster`.
-fs::path met_path_for(const fs::path& path, ClusterId cluster) {
+fs::path incarnations_path_for(const fs::path& path, ClusterId cluster) {
   return path / fmt::format("met-{:016x}", cluster.value());
 }
 
@@ -176,16 +176,17 @@ Result<DataDirectory> DataDirectory::open(const fs::path& given, const Identity&
   if (!is_new) return is_new.error();
   directory.is_new_ = *is_new;
   // Left by a start_over() that was interrupted, or that returned to this cluster.
-  if (Status found = rename_if_exists(met_path_for(path, identity.cluster), directory.met());
+  if (Status found =
+          rename_if_exists(incarnations_path_for(path, identity.cluster), directory.incarnations());
       !found.ok()) {
     return found.error();
   }
   if (const auto unusable = directory.why_unusable()) return *unusable;
-  const auto begun = marker_exists(path / "begun");
-  if (!begun) return begun.error();
-  directory.begun_ = *begun;
+  const auto has_participated = marker_exists(path / "begun");
+  if (!has_participated) return has_participated.error();
+  directory.has_participated_ = *has_participated;
   std::error_code error;
-  if (directory.begun_ &&
+  if (directory.has_participated_ &&
       (!fs::exists(directory.log(), error) || fs::is_empty(directory.log(), error))) {
     return make_error(ErrorCode::kCorrupt,
                       "the data directory {} has lost its log, and with it this member's vote and "
@@ -195,10 +196,10 @@ Result<DataDirectory> DataDirectory::open(const fs::path& given, const Identity&
   return directory;
 }
 
-Status DataDirectory::mark_begun() {
-  if (begun_) return Status::success();
+Status DataDirectory::mark_participated() {
+  if (has_participated_) return Status::success();
   Status marked = replace_file(path_ / "begun", "this member has a log\n");
-  begun_ = marked.ok();
+  has_participated_ = marked.ok();
   return marked;
 }
 
@@ -210,7 +211,7 @@ Status DataDirectory::start_over(const Identity& identity) {
   if (!found) return found.error();
   CHECK(*found && (*found)->incarnation == identity.incarnation, "not of this directory");
   std::error_code error;
-  // This must come first: `begun` without a log is treated as corruption.
+  // This must come first: the file `begun` without a log is treated as corruption.
   fs::remove(path_ / "begun", error);
   if (!error) {
     if (Status synced = sync_directory(path_); !synced.ok()) return synced;
@@ -222,14 +223,16 @@ Status DataDirectory::start_over(const Identity& identity) {
     return make_error(ErrorCode::kIo, "cannot empty the data directory {}: {}", path_.string(),
                       error.message());
   }
-  begun_ = false;
-  if (Status kept = rename_if_exists(met(), met_path_for(path_, (*found)->cluster)); !kept.ok()) {
+  has_participated_ = false;
+  if (Status kept =
+          rename_if_exists(incarnations(), incarnations_path_for(path_, (*found)->cluster));
+      !kept.ok()) {
     return kept;
   }
   if (Status written = replace_file(path_ / "identity", to_text(identity)); !written.ok()) {
     return written;
   }
-  return rename_if_exists(met_path_for(path_, identity.cluster), met());
+  return rename_if_exists(incarnations_path_for(path_, identity.cluster), incarnations());
 }
 
 Status DataDirectory::mark_removed(const std::string& why) const {
@@ -308,14 +311,14 @@ DataDirectory::DataDirectory(DataDirectory&& other) noexcept
     : path_(std::move(other.path_)),
       lock_(std::exchange(other.lock_, -1)),
       is_new_(other.is_new_),
-      begun_(other.begun_),
+      has_participated_(other.has_participated_),
       is_being_rebuilt_(other.is_being_rebuilt_) {}
 
 DataDirectory& DataDirectory::operator=(DataDirectory&& other) noexcept {
   std::swap(path_, other.path_);
   std::swap(lock_, other.lock_);
   std::swap(is_new_, other.is_new_);
-  std::swap(begun_, other.begun_);
+  std::swap(has_participated_, other.has_participated_);
   std::swap(is_being_rebuilt_, other.is_being_rebuilt_);
   return *this;
 }

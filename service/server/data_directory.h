@@ -68,7 +68,7 @@ class DataDirectory {
   // Locks the directory and creates whatever is missing. Errors: kInUse, kWrongCluster,
   // kWrongMember, kCorrupt, kIo. After mark_removed() or mark_damaged() it fails with
   // kMemberRemoved or kCorrupt and the stored message. It also fails with kCorrupt if the member
-  // has begun and its log is missing, because its vote and acknowledged entries are lost.
+  // has participated and its log is missing, because its vote and acknowledged entries are lost.
   static Result<DataDirectory> open(const std::filesystem::path& path, const Identity& identity);
 
   // Only takes the lock; checks neither owner nor contents. Errors: kInUse, kIo.
@@ -82,12 +82,12 @@ class DataDirectory {
   std::filesystem::path log() const { return path_ / "log"; }
   std::filesystem::path state() const { return path_ / "state"; }
   std::filesystem::path snapshot() const { return path_ / "snapshot"; }
-  std::filesystem::path met() const { return path_ / "met"; }
+  std::filesystem::path incarnations() const { return path_ / "met"; }
   // The directory had no identity before open().
   bool is_new() const { return is_new_; }
-  // This member has been allowed to take part in consensus.
-  bool begun() const { return begun_; }
-  [[nodiscard]] Status mark_begun();
+  // This member has been allowed to take part in consensus (the marker `begun`).
+  bool has_participated() const { return has_participated_; }
+  [[nodiscard]] Status mark_participated();
   // Replaces the identity with one of another cluster, and deletes log and state. Used when the
   // member list is corrected before the member has voted or stored an entry. The incarnation must
   // stay the same, because peers may have recorded it.
@@ -118,7 +118,7 @@ class DataDirectory {
   std::filesystem::path path_;
   int lock_ = -1;
   bool is_new_ = false;
-  bool begun_ = false;
+  bool has_participated_ = false;
   bool is_being_rebuilt_ = false;
 };
 

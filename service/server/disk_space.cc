@@ -25,9 +25,9 @@ std::uint64_t fraction_of(std::uint64_t disk_bytes, std::uint64_t part, std::uin
   return std::clamp<std::uint64_t>(disk_bytes / part / limits::kMiB * limits::kMiB, least, most);
 }
 
-Room::Amount amount_at(DiskLevel level) {
-  if (level >= DiskLevel::kFull) return Room::Amount::kNone;
-  return level == DiskLevel::kShort ? Room::Amount::kShort : Room::Amount::kEnough;
+SpaceStatus::Amount amount_at(DiskLevel level) {
+  if (level >= DiskLevel::kFull) return SpaceStatus::Amount::kNone;
+  return level == DiskLevel::kShort ? SpaceStatus::Amount::kShort : SpaceStatus::Amount::kEnough;
 }
 
 }  // namespace
@@ -97,12 +97,13 @@ void DiskSpace::poll(const DiskUsage& inside, bool has_history_to_compact) {
   reserve_ = configured_reserve_.value_or(disk_budget(usage_.total).reserve);
   const DiskLevel before =
       std::exchange(level_, disk_level(usage_, reserve_, has_history_to_compact, level_));
-  room_ = {.amount = amount_at(level_), .reason = {}};
+  space_status_ = {.amount = amount_at(level_), .reason = {}};
   if (level_ >= DiskLevel::kLow) {
-    room_.reason = fmt::format("the disk of {} {} full: {}", member_,
-                               level_ >= DiskLevel::kFull ? "is" : "is almost", describe_space());
-    room_.deletes_wait = usage_.free() < reserve_ / 2 && has_history_to_compact;
-    room_.delete_bytes_max = std::max(Room::kDeleteBytesMin, usage_.free() / 8);
+    space_status_.reason =
+        fmt::format("the disk of {} {} full: {}", member_,
+                    level_ >= DiskLevel::kFull ? "is" : "is almost", describe_space());
+    space_status_.deletes_wait = usage_.free() < reserve_ / 2 && has_history_to_compact;
+    space_status_.delete_bytes_max = std::max(SpaceStatus::kDeleteBytesMin, usage_.free() / 8);
   }
   if (level_ != before) log_change(before);
 }

@@ -77,7 +77,7 @@ class DiskSpace {
   std::uint64_t reserve() const { return reserve_; }
   DiskLevel level() const { return level_; }
   // The level in the form that the leader and this member's API use.
-  const Room& room() const { return room_; }
+  const SpaceStatus& space_status() const { return space_status_; }
   // Whether a message may be passed to the core. If not, it is dropped as if lost, and the leader
   // resends it later. Heartbeats and votes always pass.
   bool may_receive(const raft::Message& message) const;
@@ -94,7 +94,7 @@ class DiskSpace {
   std::uint64_t reserve_ = 0;
   DiskUsage usage_;
   DiskLevel level_ = DiskLevel::kEnough;
-  Room room_;
+  SpaceStatus space_status_;
 };
 
 }  // namespace coord::service

@@ -16,7 +16,7 @@
 //   g  1  2  2  3  4   = n - majority + 1
 //
 // The cost: a cluster's first start needs more than a majority. Reaching the quorum is persisted
-// (DataDirectory::mark_begun()), so a restart does not wait again. The start order does not
+// (DataDirectory::mark_participated()), so a restart does not wait again. The start order does not
 // matter, because a member accepts handshakes before it has been accepted itself.
 //
 // Limitation: the peer that holds the record must not lose its disk at the same time. Two members
@@ -41,11 +41,12 @@ namespace coord::service {
 
 class FirstStartQuorum {
  public:
-  // `begun`: the quorum was already reached with this disk.
-  FirstStartQuorum(const Identity& identity, const raft::Restored& restored, bool begun) {
+  // `has_participated`: the quorum was already reached with this disk.
+  FirstStartQuorum(const Identity& identity, const raft::Restored& restored,
+                   bool has_participated) {
     const bool new_disk = restored.hard_state == raft::HardState{} && restored.entries.empty() &&
                           restored.applied == raft::LogId{};
-    if (begun || !new_disk || identity.initial.size() < 2) return;
+    if (has_participated || !new_disk || identity.initial.size() < 2) return;
     for (const auto& [id, member] : identity.initial) {
       if (id != identity.member) others_.insert(id);
     }

@@ -112,7 +112,7 @@ kj::Promise<Status> Incarnations::wait_until_written(std::uint64_t sequence) {
 void Incarnations::write() {
   writing_ = true;
   Known known;
-  for (const auto& [member, met] : known_) known.emplace(member, met.incarnation);
+  for (const auto& [member, record] : known_) known.emplace(member, record.incarnation);
   disk_.run(
       [file = file_, text = to_text(known)] { return replace_file(file, text); },
       [this, through = last_sequence_](const Status& status) { on_written(through, status); });

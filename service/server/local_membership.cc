@@ -14,14 +14,14 @@ constexpr kj::Duration kClaimLogInterval = 10 * kj::MINUTES;
 }
 
 LocalMembership::LocalMembership(DataDirectory& data, Identity identity, std::string peer_address,
-                                 const Incarnations::Known& met, FirstStartQuorum first_start,
-                                 const State& state, kj::Timer& timer, Worker& disk,
-                                 Handlers handlers)
+                                 const Incarnations::Known& incarnations,
+                                 FirstStartQuorum first_start, const State& state, kj::Timer& timer,
+                                 Worker& disk, Handlers handlers)
     : data_(data),
       identity_(std::move(identity)),
       peer_address_(std::move(peer_address)),
       handlers_(std::move(handlers)),
-      incarnations_(data.met(), met, disk, handlers_.failed),
+      incarnations_(data.incarnations(), incarnations, disk, handlers_.failed),
       first_start_(std::move(first_start)),
       state_(state),
       timer_(timer),
@@ -31,7 +31,7 @@ LocalMembership::LocalMembership(DataDirectory& data, Identity identity, std::st
 void LocalMembership::begin(const raft::Configuration& configuration) {
   apply_configuration(configuration);
   if (first_start_.reached()) start_participating();
-  if (const auto why = why_it_does_not_serve()) spdlog::info("{}", *why);
+  if (const auto why = why_not_serving()) spdlog::info("{}", *why);
 }
 
 void LocalMembership::on_fact(const raft::Fact& fact) {
@@ -72,9 +72,9 @@ rpc::Task<Status> LocalMembership::admit(raft::Introduction other) {
   };
   if (state_.was_removed(other.member)) co_return removed();
   auto admission = incarnations_.admit(other.member, other.incarnation);
-  Status met = co_await std::move(admission);
-  if (met.ok() && state_.was_removed(other.member)) co_return removed();
-  co_return met;
+  Status admitted = co_await std::move(admission);
+  if (admitted.ok() && state_.was_removed(other.member)) co_return removed();
+  co_return admitted;
 }
 
 void LocalMembership::on_handshake(MemberId other) {
@@ -142,7 +142,7 @@ void LocalMembership::log_claim(ClusterId other, const std::string& address) {
 
 // Must run before the first message, vote or entry.
 void LocalMembership::start_participating() {
-  if (Status status = data_.mark_begun(); !status.ok()) handlers_.failed(status.error());
+  if (Status status = data_.mark_participated(); !status.ok()) handlers_.failed(status.error());
 }
 
 void LocalMembership::removed() {
@@ -186,7 +186,7 @@ rpc::Task<void> LocalMembership::mark_and_stop(Error error) {
   handlers_.ended(error);
 }
 
-std::optional<std::string> LocalMembership::why_it_does_not_serve() const {
+std::optional<std::string> LocalMembership::why_not_serving() const {
   if (!first_start_.reached()) return first_start_.text(handlers_.describe);
   if (is_member_) return std::nullopt;
   if (!identity_.joined()) return "this member is not in the cluster's configuration";

@@ -45,8 +45,8 @@ class LocalMembership {
   // `peer_address` is this member's advertised address. `disk` runs writes that must not block the
   // loop, and must outlive this object.
   LocalMembership(DataDirectory& data, Identity identity, std::string peer_address,
-                  const Incarnations::Known& met, FirstStartQuorum first_start, const State& state,
-                  kj::Timer& timer, Worker& disk, Handlers handlers);
+                  const Incarnations::Known& incarnations, FirstStartQuorum first_start,
+                  const State& state, kj::Timer& timer, Worker& disk, Handlers handlers);
   LocalMembership(const LocalMembership&) = delete;
   LocalMembership& operator=(const LocalMembership&) = delete;
 
@@ -69,7 +69,7 @@ class LocalMembership {
     return participates() && incarnations_.accepts_from(member);
   }
   // Returns nullopt if this member can serve requests.
-  std::optional<std::string> why_it_does_not_serve() const;
+  std::optional<std::string> why_not_serving() const;
 
  private:
   void start_participating();

@@ -78,8 +78,8 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
       state_(std::move(parts.state)),
       disk_(environment_.post, environment_.run),
       peers_(identity.member, [this](MemberId member) { return api_->name_of(member); }),
-      membership_(data, identity, config.advertise_peer, parts.met,
-                  FirstStartQuorum(identity, parts.restored, data.begun()), *state_,
+      membership_(data, identity, config.advertise_peer, parts.incarnations,
+                  FirstStartQuorum(identity, parts.restored, data.has_participated()), *state_,
                   environment_.timer, disk_, membership_handlers(std::move(ended))),
       applier_(std::make_unique<Applier>(*state_, clock())),
       links_([this] { return membership_.participates(); }),
@@ -339,17 +339,17 @@ ApiDependencies Member::api_dependencies() {
                 return raft::identify(environment_.network, environment_.timer, std::move(address),
                                       timeout);
               },
-          .why_it_does_not_serve = [this] { return membership_.why_it_does_not_serve(); },
+          .why_not_serving = [this] { return membership_.why_not_serving(); },
           .why_no_leader = [this] { return why_no_leader(); },
           .describe = [this](MemberId member) { return peers_.describe(member); },
-          .room = [this]() -> const Room& { return space_.room(); },
+          .space_status = [this]() -> const SpaceStatus& { return space_.space_status(); },
           .take_snapshot = [this]() -> kj::Promise<Result<std::shared_ptr<raft::Snapshot>>> {
             return take_snapshot();
           }};
 }
 
 std::string Member::why_no_leader() const {
-  if (const auto idle = membership_.why_it_does_not_serve()) return *idle;
+  if (const auto idle = membership_.why_not_serving()) return *idle;
   return peers_.why_no_leader(node_->status().configuration);
 }
 
@@ -414,16 +414,17 @@ void Member::check_disk_space() {
                .checkpoint_blocked = store_->storage_full()},
               has_history);
   checkpoints_->set_low_space(space_.level() >= DiskLevel::kShort);
-  const Room& room = api_->room();
-  const bool refuses = node_->confirmed_leader() && room.amount == Room::Amount::kNone;
+  const SpaceStatus& space_status = api_->space_status();
+  const bool refuses =
+      node_->confirmed_leader() && space_status.amount == SpaceStatus::Amount::kNone;
   if (refuses != std::exchange(refuses_data_, refuses)) {
     if (refuses) {
-      spdlog::error("the leader refuses new data: {}", room.reason);
+      spdlog::error("the leader refuses new data: {}", space_status.reason);
     } else {
       spdlog::info("this member has stopped refusing new data");
     }
   }
-  if (room.amount == Room::Amount::kEnough) {
+  if (space_status.amount == SpaceStatus::Amount::kEnough) {
     history_bytes_ = space_.reserve();
     compacted_at_checkpoint_.reset();
   } else if (node_->confirmed_leader()) {

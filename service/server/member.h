@@ -82,7 +82,7 @@ struct MemberParts {
   std::unique_ptr<Observers> observers;
   std::unique_ptr<State> state;
   raft::Restored restored;
-  Incarnations::Known met;
+  Incarnations::Known incarnations;
   DiskBudget shares;
   std::size_t cached_log_bytes = raft::CoreOptions().cached_log_bytes_max;
 };

@@ -212,9 +212,9 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
       !checked.ok()) {
     return checked.error();
   }
-  auto met = Incarnations::read(data->met());
-  if (!met) return met.error();
-  (*parts)->met = std::move(*met);
+  auto incarnations = Incarnations::read(data->incarnations());
+  if (!incarnations) return incarnations.error();
+  (*parts)->incarnations = std::move(*incarnations);
   spdlog::info(
       "coordd {}: serving clients on {}, members on {}, member {} of cluster {:016x}, "
       "data in {}",

@@ -59,7 +59,7 @@ void Watcher::rescan() {
 
 std::optional<WatchBatch> Watcher::next_batch(WatchBudget& budget) {
   if (mode_ == Mode::kListing) return list(budget);
-  WatchEvents batch = std::exchange(begun_, {});
+  WatchEvents batch = std::exchange(partial_batch_, {});
   std::optional<Error> failure;
   bool room = true;
   while (room && !idle() && !failure && budget.left()) {
@@ -78,7 +78,7 @@ std::optional<WatchBatch> Watcher::next_batch(WatchBudget& budget) {
     }
   }
   if (room && !failure && ends_mid_revision(batch)) {
-    begun_ = std::move(batch);
+    partial_batch_ = std::move(batch);
     return std::nullopt;
   }
   // Deliver the events found before a failure first. The next call hits the failure again.
@@ -90,7 +90,8 @@ std::optional<WatchBatch> Watcher::next_batch(WatchBudget& budget) {
 
 std::optional<Revision> Watcher::progress() const {
   if (mode_ == Mode::kListing) return std::nullopt;
-  if (!begun_.events.empty()) return begun_.events.front().change.mod_revision.prev();
+  if (!partial_batch_.events.empty())
+    return partial_batch_.events.front().change.mod_revision.prev();
   if (idle()) return std::max(shared_.offered, next_.prev());
   return (live() ? hits_.front() : next_).prev();
 }

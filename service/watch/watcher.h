@@ -106,12 +106,12 @@ class Watcher {
 
   Mode mode_;
   // The next revision to examine. All earlier ones, and the first `offset_` changes of this one,
-  // have been delivered or are in `begun_`.
+  // have been delivered or are in `partial_batch_`.
   Revision next_;
   std::uint32_t offset_ = 0;
   // Events of a revision that was not finished within the turn. They wait, because a batch must
   // state whether its last revision continues.
-  WatchEvents begun_;
+  WatchEvents partial_batch_;
   // While live: matching revisions that are not yet delivered, in order.
   std::deque<Revision> hits_;
   // While listing: the current interval, and the position in it.

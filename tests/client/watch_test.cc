@@ -359,12 +359,12 @@ TEST_F(LiveWatchTest, Backpressure_IsLifted_WhenTheSubscriptionEnds) {
   large.current.value = std::string(2'000'000, 'x');
   slow.on_events({large}, false);
   bool waits = true;
-  auto room = slow.room().then([&] { waits = false; }).eagerlyEvaluate(nullptr);
+  auto room = slow.wait_for_space().then([&] { waits = false; }).eagerlyEvaluate(nullptr);
   settle();
-  EXPECT_TRUE(waits && slow.holds_back());
+  EXPECT_TRUE(waits && slow.is_blocking_sender());
   slow.end_generation();
   settle();
-  EXPECT_FALSE(waits || slow.holds_back());
+  EXPECT_FALSE(waits || slow.is_blocking_sender());
 }
 
 }  // namespace

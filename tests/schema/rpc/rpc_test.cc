@@ -297,13 +297,13 @@ TEST_F(RpcTest, PartialMessage_UpdatesTheReceiveTime) {
   auto pipe = make_pipe(loop_);
   auto connection = Connection::client(kj::mv(pipe.ends[0]), loop_.timer());
   const auto peer = connection->bootstrap();
-  const kj::TimePoint made = connection->heard();
+  const kj::TimePoint made = connection->last_received();
   run_for(milliseconds(1));
-  EXPECT_EQ(connection->heard(), made);
+  EXPECT_EQ(connection->last_received(), made);
   const std::string part(4, '\0');
   pipe.ends[1]->write(part.data(), part.size()).wait(scope());
   run_for(milliseconds(1));
-  EXPECT_GT(connection->heard(), made);
+  EXPECT_GT(connection->last_received(), made);
 }
 
 TEST_F(RpcTest, LargeMessages_Arrive_HoweverTheyAreSplit) {

@@ -234,7 +234,7 @@ TestMember::TestMember(TestCluster& cluster, MemberId self,
             if (cluster_.probes_hang) return kj::NEVER_DONE;
             return cluster_.identify(address);
           },
-          .room = [this]() -> const Room& { return room; },
+          .space_status = [this]() -> const SpaceStatus& { return space_status; },
           .take_snapshot = [this]() -> kj::Promise<Result<std::shared_ptr<raft::Snapshot>>> {
             return cluster_.timer()
                 .afterDelay(snapshot_takes.count() * kj::MILLISECONDS)

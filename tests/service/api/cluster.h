@@ -75,7 +75,7 @@ class TestMember final : public StateObserver, public raft::NodeObserver, public
   std::optional<Error> refuse_writes;
   Admit admit = admit_all;
   // The room on its disk.
-  Room room;
+  SpaceStatus space_status;
   // The contents of the member's snapshot, and the time that writing it takes.
   std::string snapshot;
   milliseconds snapshot_takes{0};

@@ -13,12 +13,12 @@ namespace {
 using testing::HasSubstr;
 
 const std::optional<ErrorCode> kDone;
-Room full() {
-  Room room;
-  room.amount = Room::Amount::kNone;
-  room.reason = "the disk of n1 is full";
-  room.delete_bytes_max = Room::kDeleteBytesMin;
-  return room;
+SpaceStatus full() {
+  SpaceStatus space_status;
+  space_status.amount = SpaceStatus::Amount::kNone;
+  space_status.reason = "the disk of n1 is full";
+  space_status.delete_bytes_max = SpaceStatus::kDeleteBytesMin;
+  return space_status;
 }
 
 class FullDisk : public testing::Test {
@@ -57,7 +57,7 @@ class FullDisk : public testing::Test {
       }
     });
   }
-  void fill_disk(std::size_t member) { cluster_.member(member).room = full(); }
+  void fill_disk(std::size_t member) { cluster_.member(member).space_status = full(); }
   // The leader polls the other members' disks once a second.
   void let_it_be_known() { cluster_.run(milliseconds(2500)); }
 
@@ -77,7 +77,7 @@ TEST_F(FullDisk, Leader_RejectsNewData_AndAcceptsWritesThatFreeSpace) {
   const auto lock = [](schema::Write::Builder write) { fill_acquire(write, "l", 7, false); };
   ASSERT_EQ(code_of(grant(false)), kDone);
   ASSERT_EQ(code_of(lock), kDone);
-  leader.room = full();
+  leader.space_status = full();
   EXPECT_EQ(put("k"), ErrorCode::kStorageFull);
   EXPECT_THAT(message_, HasSubstr(full().reason));
   EXPECT_EQ(transact(true), ErrorCode::kStorageFull);
@@ -88,12 +88,12 @@ TEST_F(FullDisk, Leader_RejectsNewData_AndAcceptsWritesThatFreeSpace) {
   EXPECT_EQ(transact(false), kDone);
   EXPECT_EQ(del("k"), kDone);
   EXPECT_EQ(code_of([](schema::Write::Builder write) { write.setLeaseRevoke(7); }), kDone);
-  leader.room = {};
+  leader.space_status = {};
   EXPECT_EQ(put("k"), kDone);
 }
 
 TEST_F(FullDisk, CallWithAPutAndADelete_RejectsOnlyThePut) {
-  cluster_.leader().room = full();
+  cluster_.leader().space_status = full();
   auto request = cluster_.leader().kv().writeRequest();
   auto writes = request.initWrites(2);
   fill_put(writes[0], "k", "v");
@@ -105,16 +105,16 @@ TEST_F(FullDisk, CallWithAPutAndADelete_RejectsOnlyThePut) {
 
 TEST_F(FullDisk, LargeDelete_IsAcceptedOnlyInParts) {
   for (char c = 'a'; c < 'g'; ++c) ASSERT_EQ(put({'k', c}, std::string(1'000'000, 'v')), kDone);
-  cluster_.leader().room = full();
+  cluster_.leader().space_status = full();
   EXPECT_EQ(del("k"), ErrorCode::kStorageFull);
   EXPECT_THAT(message_, HasSubstr("in parts"));
   EXPECT_EQ(del("ka"), kDone);
 }
 
 TEST_F(FullDisk, Deletes_MustRetry_WhileHistoryIsCompacted) {
-  Room& room = cluster_.leader().room;
-  room = full();
-  room.deletes_wait = true;
+  SpaceStatus& space_status = cluster_.leader().space_status;
+  space_status = full();
+  space_status.deletes_wait = true;
   auto request = cluster_.leader().kv().writeRequest();
   request.initWrites(1)[0].initDelete().initRange().setBegin(bytes("k"));
   const auto response = cluster_.wait(request.send());
@@ -131,7 +131,7 @@ TEST_F(FullDisk, Writes_AreRejected_ForTwoFullFollowersButNotOne) {
   let_it_be_known();
   EXPECT_EQ(put("k"), ErrorCode::kStorageFull);
   EXPECT_THAT(message_, HasSubstr(full().reason));
-  cluster_.member(leader % 3 + 1).room = {};
+  cluster_.member(leader % 3 + 1).space_status = {};
   let_it_be_known();
   EXPECT_EQ(put("k"), kDone);
 }

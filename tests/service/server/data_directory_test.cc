@@ -102,13 +102,13 @@ TEST_F(DataDirectories, ResetForRebuild_KeepsOnlyThePlanAndTheNewIdentity) {
   {
     auto holder = DataDirectory::open(path_, self_);
     ASSERT_TRUE(holder.ok());
-    ASSERT_TRUE(holder->mark_begun().ok());
+    ASSERT_TRUE(holder->mark_participated().ok());
     ASSERT_TRUE(holder->mark_damaged("a file is damaged").ok());
     fs::create_directories(holder->log() / "segment");
-    std::ofstream(holder->met()) << "x";
+    std::ofstream(holder->incarnations()) << "x";
     ASSERT_TRUE(holder->reset_for_rebuild(fresh, plan).ok());
     EXPECT_FALSE(fs::exists(holder->log()));
-    EXPECT_FALSE(fs::exists(holder->met()));
+    EXPECT_FALSE(fs::exists(holder->incarnations()));
   }
   EXPECT_EQ(error(self_), ErrorCode::kCorrupt);
   auto again = DataDirectory::open(path_, fresh);
@@ -138,26 +138,26 @@ TEST_F(DataDirectories, Open_Fails_WhenTheResetForRebuildWasInterrupted) {
 
 // The member list is corrected before the cluster has started.
 TEST_F(DataDirectories, StartOver_ChangesTheCluster_AndKeepsRecordedIncarnations) {
-  const auto met = [this] { return std::ifstream(path_ / "met").good(); };
+  const auto has_incarnations = [this] { return std::ifstream(path_ / "met").good(); };
   Identity corrected = self_;
   corrected.cluster = ClusterId(0xdef);
   {
     auto directory = DataDirectory::open(path_, self_);
     ASSERT_TRUE(directory.ok());
-    ASSERT_TRUE(directory->mark_begun().ok());
+    ASSERT_TRUE(directory->mark_participated().ok());
     fs::create_directories(directory->log() / "segment");
-    std::ofstream(directory->met()) << "x";
+    std::ofstream(directory->incarnations()) << "x";
     ASSERT_TRUE(directory->start_over(corrected).ok());
-    EXPECT_FALSE(directory->begun());
+    EXPECT_FALSE(directory->has_participated());
     EXPECT_FALSE(fs::exists(directory->log()));
-    EXPECT_FALSE(met()) << "member ids differ between clusters";
+    EXPECT_FALSE(has_incarnations()) << "member ids differ between clusters";
   }
   EXPECT_EQ(error(self_), ErrorCode::kWrongCluster);
   auto again = DataDirectory::open(path_, corrected);
   ASSERT_TRUE(again.ok());
   // And back.
   ASSERT_TRUE(again->start_over(self_).ok());
-  EXPECT_TRUE(met());
+  EXPECT_TRUE(has_incarnations());
 }
 
 TEST_F(DataDirectories, Open_RestoresIncarnations_WhenStartOverWasInterrupted) {

@@ -104,10 +104,11 @@ TEST(DiskSpace, Reason_NamesMemberDirectoryAndSizes) {
   const test::TemporaryDirectory directory;
   DiskSpace space(directory.path(), "n1", std::uint64_t{1} << 60);
   space.poll({}, false);
-  EXPECT_EQ(space.room().amount, Room::Amount::kNone);
-  EXPECT_NE(space.room().reason.find("the disk of n1 is full"), std::string::npos);
-  EXPECT_NE(space.room().reason.find(directory.path().string()), std::string::npos);
-  EXPECT_NE(space.room().reason.find("1.0 EiB"), std::string::npos) << space.room().reason;
+  EXPECT_EQ(space.space_status().amount, SpaceStatus::Amount::kNone);
+  EXPECT_NE(space.space_status().reason.find("the disk of n1 is full"), std::string::npos);
+  EXPECT_NE(space.space_status().reason.find(directory.path().string()), std::string::npos);
+  EXPECT_NE(space.space_status().reason.find("1.0 EiB"), std::string::npos)
+      << space.space_status().reason;
 }
 
 TEST(DiskLevel, Exhausted_AcceptsOnlySmallEntries) {

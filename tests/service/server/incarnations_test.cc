@@ -24,14 +24,14 @@ class IncarnationsTest : public testing::Test {
   std::unique_ptr<Incarnations> open(const std::filesystem::path& file) {
     const auto known = Incarnations::read(file);
     EXPECT_TRUE(known.ok()) << known.error().message;
-    auto met = std::make_unique<Incarnations>(file, *known, disk_,
-                                              [this](const Error& error) { failed_ = error; });
-    met->set_members(members_);
-    return met;
+    auto incarnations = std::make_unique<Incarnations>(
+        file, *known, disk_, [this](const Error& error) { failed_ = error; });
+    incarnations->set_members(members_);
+    return incarnations;
   }
   // Runs the disk's completions until the call finishes.
-  Status admit(Incarnations& met, MemberId member, Incarnation incarnation) {
-    auto admission = met.admit(member, incarnation).promise();
+  Status admit(Incarnations& incarnations, MemberId member, Incarnation incarnation) {
+    auto admission = incarnations.admit(member, incarnation).promise();
     while (!admission.poll(scope_)) queue_.run_one();
     return admission.wait(scope_);
   }
@@ -49,30 +49,32 @@ class IncarnationsTest : public testing::Test {
 
 TEST_F(IncarnationsTest, FirstIncarnation_IsKeptAcrossRestarts) {
   {
-    const auto met = open();
-    EXPECT_TRUE(admit(*met, kMember, Incarnation(7)).ok());
-    EXPECT_TRUE(admit(*met, kMember, Incarnation(7)).ok());
-    EXPECT_EQ(admit(*met, kMember, Incarnation(8)).error().code, ErrorCode::kWrongIncarnation);
+    const auto incarnations = open();
+    EXPECT_TRUE(admit(*incarnations, kMember, Incarnation(7)).ok());
+    EXPECT_TRUE(admit(*incarnations, kMember, Incarnation(7)).ok());
+    EXPECT_EQ(admit(*incarnations, kMember, Incarnation(8)).error().code,
+              ErrorCode::kWrongIncarnation);
   }
-  const auto met = open();
-  EXPECT_EQ(admit(*met, kMember, Incarnation(8)).error().code, ErrorCode::kWrongIncarnation);
-  EXPECT_TRUE(admit(*met, kMember, Incarnation(7)).ok());
+  const auto incarnations = open();
+  EXPECT_EQ(admit(*incarnations, kMember, Incarnation(8)).error().code,
+            ErrorCode::kWrongIncarnation);
+  EXPECT_TRUE(admit(*incarnations, kMember, Incarnation(7)).ok());
   EXPECT_TRUE(queue_.empty()) << "it was written again";
 }
 
 TEST_F(IncarnationsTest, Record_IsDurableBeforeTheMemberIsAccepted) {
-  const auto met = open();
-  auto admission = met->admit(kMember, Incarnation(7)).promise();
+  const auto incarnations = open();
+  auto admission = incarnations->admit(kMember, Incarnation(7)).promise();
   queue_.await_one();
   EXPECT_FALSE(admission.poll(scope_)) << "the write has not been reported yet";
-  EXPECT_FALSE(met->accepts_from(kMember));
-  auto again = met->admit(kMember, Incarnation(7)).promise();
+  EXPECT_FALSE(incarnations->accepts_from(kMember));
+  auto again = incarnations->admit(kMember, Incarnation(7)).promise();
   EXPECT_FALSE(again.poll(scope_)) << "a second handshake must wait too";
-  EXPECT_FALSE(admit(*met, kMember, Incarnation(8)).ok());
+  EXPECT_FALSE(admit(*incarnations, kMember, Incarnation(8)).ok());
   queue_.run_one();
   EXPECT_TRUE(admission.wait(scope_).ok());
   EXPECT_TRUE(again.wait(scope_).ok());
-  EXPECT_TRUE(met->accepts_from(kMember));
+  EXPECT_TRUE(incarnations->accepts_from(kMember));
   // A crash now.
   const auto after = open();
   EXPECT_FALSE(admit(*after, kMember, Incarnation(8)).ok());
@@ -80,14 +82,14 @@ TEST_F(IncarnationsTest, Record_IsDurableBeforeTheMemberIsAccepted) {
 
 TEST_F(IncarnationsTest, Record_GoesIntoTheNextWrite_WhenOneIsInProgress) {
   members_.learners = {MemberId(3), MemberId(4)};
-  const auto met = open();
-  auto first = met->admit(kMember, Incarnation(7)).promise();
-  auto second = met->admit(MemberId(3), Incarnation(7)).promise();
-  auto third = met->admit(MemberId(4), Incarnation(7)).promise();
+  const auto incarnations = open();
+  auto first = incarnations->admit(kMember, Incarnation(7)).promise();
+  auto second = incarnations->admit(MemberId(3), Incarnation(7)).promise();
+  auto third = incarnations->admit(MemberId(4), Incarnation(7)).promise();
   queue_.run_one();
   EXPECT_TRUE(first.wait(scope_).ok());
   EXPECT_FALSE(second.poll(scope_));
-  EXPECT_FALSE(met->accepts_from(MemberId(3)));
+  EXPECT_FALSE(incarnations->accepts_from(MemberId(3)));
   queue_.run_one();
   EXPECT_TRUE(second.wait(scope_).ok());
   EXPECT_TRUE(third.wait(scope_).ok());
@@ -97,18 +99,18 @@ TEST_F(IncarnationsTest, Record_GoesIntoTheNextWrite_WhenOneIsInProgress) {
 }
 
 TEST_F(IncarnationsTest, NonMember_IsRecordedOnceItBecomesAMember) {
-  const auto met = open();
-  EXPECT_TRUE(admit(*met, kNonMember, Incarnation(7)).ok());
-  EXPECT_TRUE(admit(*met, kNonMember, Incarnation(8)).ok()) << "not binding yet";
-  EXPECT_TRUE(met->accepts_from(kNonMember));
+  const auto incarnations = open();
+  EXPECT_TRUE(admit(*incarnations, kNonMember, Incarnation(7)).ok());
+  EXPECT_TRUE(admit(*incarnations, kNonMember, Incarnation(8)).ok()) << "not binding yet";
+  EXPECT_TRUE(incarnations->accepts_from(kNonMember));
   EXPECT_FALSE(std::filesystem::exists(file_));
   members_.learners = {kNonMember};
-  met->set_members(members_);
-  EXPECT_FALSE(met->accepts_from(kNonMember)) << "it is not on the disk yet";
+  incarnations->set_members(members_);
+  EXPECT_FALSE(incarnations->accepts_from(kNonMember)) << "it is not on the disk yet";
   queue_.run_one();
-  EXPECT_TRUE(met->accepts_from(kNonMember));
-  EXPECT_FALSE(admit(*met, kNonMember, Incarnation(7)).ok());
-  EXPECT_TRUE(admit(*met, kNonMember, Incarnation(8)).ok());
+  EXPECT_TRUE(incarnations->accepts_from(kNonMember));
+  EXPECT_FALSE(admit(*incarnations, kNonMember, Incarnation(7)).ok());
+  EXPECT_TRUE(admit(*incarnations, kNonMember, Incarnation(8)).ok());
   const auto after = open();
   EXPECT_FALSE(admit(*after, kNonMember, Incarnation(7)).ok());
 }
@@ -118,11 +120,11 @@ TEST_F(IncarnationsTest, Messages_AreDropped_FromAnUnrecordedMember) {
 }
 
 TEST_F(IncarnationsTest, Record_IsKept_WhenTheMemberIsRemoved) {
-  const auto met = open();
-  ASSERT_TRUE(admit(*met, kMember, Incarnation(7)).ok());
+  const auto incarnations = open();
+  ASSERT_TRUE(admit(*incarnations, kMember, Incarnation(7)).ok());
   members_.voters = {MemberId(1)};
-  met->set_members(members_);
-  EXPECT_FALSE(admit(*met, kMember, Incarnation(8)).ok());
+  incarnations->set_members(members_);
+  EXPECT_FALSE(admit(*incarnations, kMember, Incarnation(8)).ok());
 }
 
 TEST_F(IncarnationsTest, DamagedFile_IsRefused) {
@@ -134,12 +136,13 @@ TEST_F(IncarnationsTest, DamagedFile_IsRefused) {
 }
 
 TEST_F(IncarnationsTest, WriteFailure_RejectsTheMember) {
-  const auto met = open(directory_.path() / "none" / "met");
-  EXPECT_EQ(admit(*met, kMember, Incarnation(7)).error().code, ErrorCode::kIo);
+  const auto incarnations = open(directory_.path() / "none" / "met");
+  EXPECT_EQ(admit(*incarnations, kMember, Incarnation(7)).error().code, ErrorCode::kIo);
   ASSERT_TRUE(failed_);
   EXPECT_EQ(failed_->code, ErrorCode::kIo);
-  EXPECT_FALSE(met->accepts_from(kMember));
-  EXPECT_EQ(admit(*met, kMember, Incarnation(7)).error().code, ErrorCode::kIo) << "still not";
+  EXPECT_FALSE(incarnations->accepts_from(kMember));
+  EXPECT_EQ(admit(*incarnations, kMember, Incarnation(7)).error().code, ErrorCode::kIo)
+      << "still not";
 }
 
 }  // namespace

@@ -40,7 +40,7 @@ class NewClusterOfOne : public testing::Test {
       data_.emplace(DataDirectory::open(directory_.path(), identity).value());
     }
     return LocalMembership(*data_, identity, "127.0.0.1:1",
-                           Incarnations::read(data_->met()).value(),
+                           Incarnations::read(data_->incarnations()).value(),
                            FirstStartQuorum(identity, {}, false), machine_.state(), timer_, disk_,
                            {.peers = [](const auto&) {},
                             .other_voters = [](const auto&) {},

@@ -36,7 +36,7 @@ std::string to_text(const BackupLabel& label) {
 
 Result<BackupLabel> parse_label(const std::string& text, const fs::path& file) {
   if (text.empty()) {
-    return make_error(ErrorCode::kCorrupt, "{} is incomplete: the label at it is truncated",
+    return make_error(ErrorCode::kCorrupt, "{} is incomplete: the label at its end is missing",
                       file.string());
   }
   std::istringstream in(text);

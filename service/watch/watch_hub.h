@@ -6,9 +6,9 @@
 // state's history in slices until it catches up. So nothing is queued for a slow watch, and a watch
 // costs nothing while its ranges are idle.
 //
-// Watches need contact with a majority (contact.h). A read barrier runs before a watch starts, so
-// that "from now on" does not start in the past. When contact is lost, all watches fail with
-// kNoQuorum, and clients resume on another member.
+// Watches need contact with a majority (quorum_monitor.h). A read barrier runs before a watch
+// starts, so that "from now on" does not start in the past. When contact is lost, all watches fail
+// with kNoQuorum, and clients resume on another member.
 //
 // A watch has one batch in flight at a time. The next is built when Cap'n Proto's flow control
 // allows it.
@@ -26,7 +26,7 @@
 
 #include "raft/base/limits.h"
 #include "schema/coord.capnp.h"
-#include "service/watch/contact.h"
+#include "service/watch/quorum_monitor.h"
 #include "service/watch/source.h"
 
 namespace coord::service {

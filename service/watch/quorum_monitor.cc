@@ -1,4 +1,4 @@
-#include "service/watch/contact.h"
+#include "service/watch/quorum_monitor.h"
 
 #include <algorithm>
 

@@ -1,4 +1,4 @@
-// Very large requests against real members, and what a bystander notices of them: nothing but
+// Very large requests against real members. An unrelated client must see no effect except some
 // latency. COORD_LARGE_SCALE=10 runs the full size: a million keys, 5,000 waiters, 1,500 readers.
 #include <fmt/format.h>
 #include <gtest/gtest.h>
@@ -44,8 +44,8 @@ class Bystander {
     thread_ = {};
     EXPECT_TRUE(lock_.held());
     EXPECT_EQ(term(), term_) << "leadership moved";
-    fmt::print("{} puts beside it, the slowest in {} ms\n", puts_, slowest_.count());
-    // The full size is for a quiet machine.
+    fmt::print("{} concurrent puts, the slowest took {} ms\n", puts_, slowest_.count());
+    // The full size assumes an otherwise idle machine.
     EXPECT_LE(slowest_.count(), scaled(1) > 1 ? 500 : 2000);
   }
 
@@ -74,7 +74,7 @@ class Bystander {
 };
 
 // Many clients, each with its own connections and session, on one thread. With a thread each they
-// would take the processors from the members, which a fleet on other machines does not.
+// would compete with the members for CPU, which clients on other machines do not.
 class Fleet {
  public:
   // Returns when all are connected.
@@ -173,7 +173,7 @@ class LargeRequests : public testing::Test {
   std::deque<Client> clients_;
 };
 
-TEST_F(LargeRequests, DeleteThatIsWatchedReadAndCompacted_BesideALongQueue_DisturbsNobody) {
+TEST_F(LargeRequests, LargeDelete_DoesNotStallOthers_WhenWatchedReadAndCompactedWithALongQueue) {
   const std::uint64_t keys = scaled(30'000);
   const std::uint64_t waiters = scaled(500);
   const KeyRange doomed = KeyRange::prefix("doomed/");
@@ -209,7 +209,7 @@ TEST_F(LargeRequests, DeleteThatIsWatchedReadAndCompacted_BesideALongQueue_Distu
   fleet.expect_all_succeed();
 }
 
-TEST_F(LargeRequests, FleetThatReadsOneLargeValue_DisturbsNobody) {
+TEST_F(LargeRequests, ManyReadsOfALargeValue_DoNotStallOthers) {
   const std::string value(1'000'000, 'v');
   ASSERT_TRUE(connect().put("large", value).ok());
   Fleet fleet(cluster_, scaled(150));
@@ -222,7 +222,7 @@ TEST_F(LargeRequests, FleetThatReadsOneLargeValue_DisturbsNobody) {
   fleet.expect_all_succeed();
 }
 
-TEST_F(LargeRequests, BatchOfTransactionsThatCount_DisturbsNobody) {
+TEST_F(LargeRequests, ManyCountingTransactions_DoNotStallOthers) {
   Client& client = connect();
   fill(client, "counted/", 90'000);
 

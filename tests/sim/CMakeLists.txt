@@ -6,10 +6,10 @@ coord_library(sim_core
   DEPS raft_node raft_transport fault_file_system)
 
 coord_library(sim_cluster
-  SOURCES cluster/client.cc cluster/disk.cc cluster/holders.cc cluster/judge.cc cluster/member.cc cluster/nemesis.cc
-          cluster/network.cc cluster/operator.cc cluster/registers.cc cluster/run.cc cluster/simulation.cc
-          cluster/swarm.cc cluster/transactions.cc cluster/large_requests.cc
-          cluster/truth.cc cluster/watchers.cc
+  SOURCES cluster/checker.cc cluster/client.cc cluster/disk.cc cluster/holders.cc
+          cluster/large_requests.cc cluster/member.cc cluster/nemesis.cc cluster/network.cc
+          cluster/operator.cc cluster/registers.cc cluster/run.cc cluster/simulation.cc
+          cluster/swarm.cc cluster/transactions.cc cluster/truth.cc cluster/watchers.cc
   DEPS sim_core service_server coord memory_database)
 
 add_executable(coord-sim coord_sim.cc)

@@ -6,14 +6,14 @@
 
 namespace coord::sim::cluster {
 
-ClientHost::ClientHost(Surroundings around, Host host, ClientOptions options)
-    : Process(around.simulation),
-      around_(around),
+ClientHost::ClientHost(Context context, Host host, ClientOptions options)
+    : Process(context.simulation),
+      context_(context),
       host_(host),
-      dice_(around.simulation.client_dice.split()),
-      random_(around.simulation.seeds.split()),
-      network_(around.network.at(host)),
-      failures_(around.simulation),
+      rng_(context.simulation.client_rng.split()),
+      random_(context.simulation.seeds.split()),
+      network_(context.network.at(host)),
+      failures_(context.simulation),
       work_(failures_) {
   const auto engine =
       internal::Engine::attach(internal::Environment{.network = *network_,
@@ -32,23 +32,23 @@ ClientHost::~ClientHost() {
 }
 
 rpc::Task<bool> ClientHost::think(Duration mean) {
-  const Duration pause = exponential(dice_, mean);
+  const Duration pause = exponential(rng_, mean);
   co_await timer().afterDelay(pause.count() * kj::NANOSECONDS);
   co_return !stopped_;
 }
 
 bool ClientHost::may_begin() {
-  Simulation& simulation = around_.simulation;
+  Simulation& simulation = context_.simulation;
   return simulation.plan.operations.has(++simulation.operations);
 }
 
-void ClientHost::add_watch(std::weak_ptr<Untold> untold) {
+void ClientHost::add_watch(std::weak_ptr<Undelivered> undelivered) {
   std::erase_if(watches_, [](const auto& watch) { return watch.expired(); });
   watching_since = simulation().now();
-  watches_.push_back(std::move(untold));
+  watches_.push_back(std::move(undelivered));
 }
 
-std::optional<Revision> ClientHost::untold() const {
+std::optional<Revision> ClientHost::undelivered() const {
   std::optional<Revision> oldest;
   for (const auto& weak : watches_) {
     const auto watch = weak.lock();

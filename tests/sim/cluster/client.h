@@ -1,5 +1,5 @@
-// A host with a client: libcoord as it is shipped, on a simulated network and clock, and what a
-// program does with it.
+// A simulated client host: the shipped libcoord on a simulated network and clock, and the workloads
+// that run on it.
 #pragma once
 
 #include <kj/async.h>
@@ -12,19 +12,19 @@
 #include "client/lib/environment.h"
 #include "coord/client.h"
 #include "schema/rpc/task.h"
-#include "tests/sim/cluster/holdings.h"
-#include "tests/sim/cluster/judge.h"
+#include "tests/sim/cluster/checker.h"
+#include "tests/sim/cluster/holder_checker.h"
 #include "tests/sim/cluster/network.h"
 #include "tests/sim/cluster/simulation.h"
 
 namespace coord::sim::cluster {
 
-// The answer of an operation, for a coroutine: start([&](auto handler) { client.async_put(...,
-// handler); })
+// Turns an asynchronous call into a promise that a coroutine can await. `start` is, for example,
+// [&](auto handler) { client.async_put(..., handler); }
 template <class Response, class Start>
 kj::Promise<Response> answer(Start&& start) {
   auto paf = kj::newPromiseAndFulfiller<Response>();
-  // In a pointer whose destructor throws nothing, as that of a handler must not.
+  // Held in a shared_ptr because a handler's destructor must not throw.
   auto fulfiller = std::make_shared<kj::Own<kj::PromiseFulfiller<Response>>>(kj::mv(paf.fulfiller));
   std::forward<Start>(start)(
       [fulfiller](Response response) { (*fulfiller)->fulfill(kj::mv(response)); });
@@ -33,43 +33,43 @@ kj::Promise<Response> answer(Start&& start) {
 
 class ClientHost final : public Process {
  public:
-  // What all clients work with.
-  struct Surroundings {
+  // Shared by all clients.
+  struct Context {
     Simulation& simulation;
     Network& network;
     Truth& truth;
-    Judge& judge;
-    Holdings& holdings;
+    Checker& checker;
+    HolderChecker& holder_checker;
   };
 
-  ClientHost(Surroundings around, Host host, ClientOptions options);
+  ClientHost(Context context, Host host, ClientOptions options);
   ~ClientHost() override;
 
-  // What it does until it ends. To be called once the host is there.
+  // Runs a workload in the background. Call it after construction.
   void begin(rpc::Task<void> work) { work_.add(std::move(work)); }
-  // No operation begins any more; the one under way is waited for.
+  // No new operations start; the one in flight may finish.
   void stop() { stopped_ = true; }
   bool stopped() const { return stopped_; }
 
   Client& client() { return *client_; }
   internal::EnginePtr engine() const { return engine_.lock(); }
   Host host() const { return host_; }
-  Simulation& simulation() { return around_.simulation; }
-  Truth& truth() { return around_.truth; }
-  Judge& judge() { return around_.judge; }
-  Holdings& holdings() { return around_.holdings; }
-  Prng& dice() { return dice_; }
-  // For about so long. False: nothing more is to be begun.
+  Simulation& simulation() { return context_.simulation; }
+  Truth& truth() { return context_.truth; }
+  Checker& checker() { return context_.checker; }
+  HolderChecker& holder_checker() { return context_.holder_checker; }
+  Prng& rng() { return rng_; }
+  // Sleeps for a random time with that mean. Returns false if the client has been stopped.
   rpc::Task<bool> think(Duration mean);
-  // Whether the plan has the next operation.
+  // Numbers the next operation, and returns whether the plan includes it.
   bool may_begin();
 
-  // Of a watch: the oldest revision of which something is still to be told.
-  using Untold = std::function<std::optional<Revision>()>;
-  // It is asked for as long as it lives.
-  void add_watch(std::weak_ptr<Untold> untold);
-  // Of all watches of this client.
-  std::optional<Revision> untold() const;
+  // Returns the oldest revision with events that a watch has not delivered yet.
+  using Undelivered = std::function<std::optional<Revision>()>;
+  // Registers a watch until the pointer expires.
+  void add_watch(std::weak_ptr<Undelivered> undelivered);
+  // The oldest undelivered revision among this client's watches.
+  std::optional<Revision> undelivered() const;
   // Its watches had no chance to deliver anything before this.
   Instant watching_since{};
   std::uint64_t acknowledged_puts = 0;
@@ -79,55 +79,55 @@ class ClientHost final : public Process {
    public:
     explicit Failures(Simulation& simulation) : simulation_(simulation) {}
     void taskFailed(kj::Exception&& exception) override {
-      simulation_.fail("a client's program fails: {}", exception.getDescription().cStr());
+      simulation_.fail("a client workload failed: {}", exception.getDescription().cStr());
     }
 
    private:
     Simulation& simulation_;
   };
 
-  const Surroundings around_;
+  const Context context_;
   const Host host_;
-  Prng dice_;
+  Prng rng_;
   Prng random_;
   kj::Own<kj::Network> network_;
-  std::weak_ptr<internal::Engine> engine_;  // the client's
+  std::weak_ptr<internal::Engine> engine_;  // owned by client_
   std::optional<Client> client_;
   bool stopped_ = false;
-  std::vector<std::weak_ptr<Untold>> watches_;
+  std::vector<std::weak_ptr<Undelivered>> watches_;
   Failures failures_;
   kj::TaskSet work_;
 };
 
-// --- What clients do ---
+// --- Workloads ---
 
-// Some members take no value of that size.
+// The value size limit of some members.
 inline constexpr std::size_t kLargeValueBytes = 3000;
 
-// How often a counter was asked to go up.
+// Increments of the counter, by outcome.
 struct Counted {
   std::uint64_t acknowledged = 0;
   std::uint64_t unknown = 0;
 };
 
-// Reads and writes of single keys, judged one by one and as histories.
+// Reads and writes of single keys, checked individually and as histories.
 rpc::Task<void> use_registers(ClientHost& host, std::shared_ptr<std::uint64_t> uses);
 // Reads that any member may answer, at a steady rate even while some are stuck.
 rpc::Task<void> use_relaxed_reads(ClientHost& host);
-// Watches all keys that begin with `prefix`: every event once, in order, and none left out.
+// Watches a prefix: every event must arrive exactly once and in order.
 rpc::Task<void> use_watches(ClientHost& host, std::string prefix);
 // One such watch, of the changes after a revision.
 rpc::Task<void> watch_after(ClientHost& host, std::string prefix, Revision after);
 // One of: a delete of very many keys, a read far back, a long queue for a lock.
 rpc::Task<void> use_large_requests(ClientHost& host);
-// Transfers between accounts, which never change what there is in all of them together.
+// Transfers between accounts; the total must never change.
 rpc::Task<void> use_accounts(ClientHost& host);
-// Counts up, exactly once for each time it is told to, and gives things numbers.
+// Increments a counter, exactly once per request, and creates sequential keys.
 rpc::Task<void> use_counters(ClientHost& host, std::shared_ptr<Counted> counted);
-// Holds locks, leaderships and sessions, and writes what only a holder may.
+// Acquires locks, leaderships and sessions, and makes guarded writes.
 rpc::Task<void> use_holds(ClientHost& host);
 
-// What an operator has to do with: a cluster that can grow.
+// The operator workload's options, and its access to the cluster.
 struct ClusterOperator {
   struct Added {
     MemberId id;
@@ -135,10 +135,10 @@ struct ClusterOperator {
     std::string peer_address;
   };
   Duration every;
-  bool changes = false;  // of the members; else leadership is handed over only
-  // Starts a member that waits to be added; nothing: there are enough.
+  bool changes = false;  // membership changes too; otherwise only leadership transfers
+  // Starts a member that waits to be added. Returns nothing if the cluster is at its maximum size.
   std::function<std::optional<Added>()> add;
-  std::function<MemberId(Prng&)> anyone;
+  std::function<MemberId(Prng&)> random_member;
 };
 rpc::Task<void> operate(ClientHost& host, ClusterOperator cluster);
 

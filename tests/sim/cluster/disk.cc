@@ -11,9 +11,9 @@ Disk::Disk(Simulation& simulation) : simulation_(simulation) {
 void Disk::run(Work job) {
   jobs_.push_back(std::move(job));
   if (std::exchange(busy_, true)) return;
-  // Never within the call that asks for it.
-  simulation_.after(Duration(0), [this, life = life_] {
-    if (life == life_) work();
+  // The job must not run inside this call.
+  simulation_.after(Duration(0), [this, generation = generation_] {
+    if (generation == generation_) work();
   });
 }
 
@@ -26,19 +26,19 @@ void Disk::work() {
   job();
   in_job_ = false;
   const bool idle = files.operations() == before;
-  simulation_.after(idle ? Duration(0) : exponential(simulation_.disk_dice, mean),
-                    [this, life = life_] {
-                      if (life == life_) done();
+  simulation_.after(idle ? Duration(0) : exponential(simulation_.disk_rng, mean),
+                    [this, generation = generation_] {
+                      if (generation == generation_) done();
                     });
 }
 
 void Disk::done() {
   files.finish();
-  const std::uint64_t life = life_;
+  const std::uint64_t generation = generation_;
   for (const Work& work : std::exchange(posted_, {})) {
-    if (life == life_) work();
+    if (generation == generation_) work();
   }
-  if (life != life_) return;
+  if (generation != generation_) return;
   busy_ = !jobs_.empty();
   if (busy_) work();
 }
@@ -49,11 +49,11 @@ bool Disk::post(Work& work) {
 }
 
 void Disk::end(End end) {
-  ++life_;
+  ++generation_;
   busy_ = false;
   jobs_.clear();
   posted_.clear();
-  const std::uint64_t seed = simulation_.disk_dice.next();
+  const std::uint64_t seed = simulation_.disk_rng.next();
   if (end == End::kPowerCut) {
     files.power_cut(seed);
   } else {

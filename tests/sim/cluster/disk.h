@@ -1,5 +1,5 @@
-// A disk of a simulated host, and the thread that waits for it: jobs run one after the other, each
-// for as long as a disk may take, and what they post reaches the loop when that time is over.
+// A simulated disk with its worker thread. Jobs run one at a time and take random virtual time;
+// what a job posts reaches the event loop when that time has passed.
 #pragma once
 
 #include <deque>
@@ -20,17 +20,17 @@ class Disk {
   Disk(const Disk&) = delete;
   Disk& operator=(const Disk&) = delete;
 
-  // As service::Worker::Run.
+  // Implements service::Worker::Run.
   void run(Work job);
-  // Of a job that runs: it is posted when the disk has done it. False: none does.
+  // Defers `work` until the running job completes. Returns false if no job is running.
   bool post(Work& work);
 
-  // The process is gone, and whatever it wanted.
+  // The process has died: drops its queued jobs and deferred work.
   enum class End { kKilled, kPowerCut };
   void end(End end);
 
   raft::testing::FaultFileSystem files;
-  // Of one job, on average.
+  // Mean duration of a job.
   Duration mean = milliseconds(1);
 
  private:
@@ -42,7 +42,7 @@ class Disk {
   std::vector<Work> posted_;
   bool busy_ = false;
   bool in_job_ = false;
-  std::uint64_t life_ = 0;
+  std::uint64_t generation_ = 0;
 };
 
 }  // namespace coord::sim::cluster

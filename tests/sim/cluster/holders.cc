@@ -6,11 +6,11 @@ namespace {
 
 constexpr Duration kHold = milliseconds(150);
 
-// A write that only the holder's token lets through, with that token in it.
+// A write guarded by a fencing token. The value starts with the token.
 rpc::Task<void> write_guarded(ClientHost& host, std::string key, Guard guard) {
-  Judge& judge = host.judge();
-  const Revision told = judge.told();
-  const std::string value = fmt::format("{} {}", guard.token, judge.unique_value());
+  Checker& checker = host.checker();
+  const Revision seen = checker.seen();
+  const std::string value = fmt::format("{} {}", guard.token, checker.unique_value());
   PutOptions options;
   options.guard = guard;
   auto answering = answer<Result<PutResult>>([&](auto handler) {
@@ -21,27 +21,28 @@ rpc::Task<void> write_guarded(ClientHost& host, std::string key, Guard guard) {
     if (result.error().code == ErrorCode::kStaleToken) {
       host.simulation().reached(Situation::kClusterFenced);
     }
-    judge.wrote(value, told, result.error());
+    checker.wrote(value, seen, result.error());
   } else {
-    judge.wrote(value, told, result->revision);
+    checker.wrote(value, seen, result->revision);
   }
 }
 
 template <class Hold>
 rpc::Task<void> use_hold(ClientHost& host, std::string name, Hold hold) {
   const LeaseId session = hold.session().id();
-  host.holdings().granted(name, session);
-  const Holdings::Belief belief(host.holdings(), name, session, [&] { return hold.held(); });
+  host.holder_checker().granted(name, session);
+  const HolderChecker::Belief belief(host.holder_checker(), name, session,
+                                     [&] { return hold.held(); });
   while (hold.held()) {
     auto writing = write_guarded(host, "guarded/" + name, hold.guard());
     co_await std::move(writing);
     auto thinking = host.think(kHold);
-    if (!co_await std::move(thinking) || host.dice().chance(1, 3)) break;
+    if (!co_await std::move(thinking) || host.rng().chance(1, 3)) break;
   }
   if (!hold.held()) host.simulation().reached(Situation::kClusterHoldLost);
-  // A write that is still on its way then is none of the holder's any more.
+  // A delayed write can arrive after the release.
   const Guard guard = hold.guard();
-  const bool late = host.dice().chance(1, 4);
+  const bool late = host.rng().chance(1, 4);
   auto releasing = answer<Status>([&](auto handler) {
     if constexpr (std::is_same_v<Hold, Lock>) {
       hold.async_release(std::move(handler));
@@ -50,15 +51,15 @@ rpc::Task<void> use_hold(ClientHost& host, std::string name, Hold hold) {
     }
   });
   (void)co_await kj::mv(releasing);
-  // What is given back guards nothing any more, and must not let everything through for that.
+  // The guard of a released lock must reject writes, not become unconditional.
   const Guard guards[] = {guard, hold.guard()};
   if (late) {
-    auto writing = write_guarded(host, "guarded/" + name, guards[host.dice().below(2)]);
+    auto writing = write_guarded(host, "guarded/" + name, guards[host.rng().below(2)]);
     co_await std::move(writing);
   }
 }
 
-// As an operator would. Unless a fault is in the way, the holder must notice soon.
+// Breaks the lock as an operator would. In a run without faults, the holder must notice soon.
 rpc::Task<void> break_lock(ClientHost& host, Lock lock) {
   auto holding = host.think(kHold);
   (void)co_await std::move(holding);
@@ -72,7 +73,7 @@ rpc::Task<void> break_lock(ClientHost& host, Lock lock) {
   if (!lock.held()) {
     host.simulation().reached(Situation::kClusterBreakNoticed);
   } else if (host.simulation().troubles == 0) {
-    host.simulation().fail("client {} has not noticed for a second that its lock was broken",
+    host.simulation().fail("client {} did not notice within 1 s that its lock was broken",
                            host.host());
   }
   auto writing = write_guarded(host, "guarded/" + guard.lock.name, guard);
@@ -81,14 +82,14 @@ rpc::Task<void> break_lock(ClientHost& host, Lock lock) {
 
 rpc::Task<void> lock_once(ClientHost& host, std::string name) {
   LockOptions options;
-  options.wait = milliseconds(host.dice().below(3000));
+  options.wait = milliseconds(host.rng().below(3000));
   auto locking = answer<Result<Lock>>([&](auto handler) {
     host.client().async_lock(name, std::move(options), std::move(handler));
   });
   auto lock = co_await kj::mv(locking);
   if (!lock.ok()) co_return;
   host.simulation().reached(Situation::kClusterLocked);
-  const bool broken = host.dice().chance(1, 5);
+  const bool broken = host.rng().chance(1, 5);
   auto using_it =
       broken ? break_lock(host, std::move(*lock)) : use_hold(host, name, std::move(*lock));
   co_await std::move(using_it);
@@ -96,7 +97,7 @@ rpc::Task<void> lock_once(ClientHost& host, std::string name) {
 
 rpc::Task<void> lead_once(ClientHost& host, std::string election) {
   CampaignOptions options;
-  options.wait = milliseconds(host.dice().below(3000));
+  options.wait = milliseconds(host.rng().below(3000));
   auto campaigning = answer<Result<Leadership>>([&](auto handler) {
     host.client().async_campaign(election, fmt::format("c{}", host.host()), std::move(options),
                                  std::move(handler));
@@ -111,25 +112,25 @@ rpc::Task<void> lead_once(ClientHost& host, std::string election) {
 // A key that lives as long as its session.
 rpc::Task<void> attach_once(ClientHost& host) {
   SessionOptions options;
-  options.ttl = milliseconds(1000 + host.dice().below(2000));
+  options.ttl = milliseconds(1000 + host.rng().below(2000));
   auto opening = answer<Result<Session>>([&](auto handler) {
     host.client().async_open_session(std::move(options), std::move(handler));
   });
   const auto session = co_await kj::mv(opening);
   if (!session.ok()) co_return;
-  const Holdings::Belief belief(host.holdings(), "", session->id(),
-                                [&] { return session->alive(); });
-  Judge& judge = host.judge();
-  const Revision told = judge.told();
-  const std::string value = judge.unique_value();
+  const HolderChecker::Belief belief(host.holder_checker(), "", session->id(),
+                                     [&] { return session->alive(); });
+  Checker& checker = host.checker();
+  const Revision seen = checker.seen();
+  const std::string value = checker.unique_value();
   PutOptions put;
   put.lease = session->id();
   auto putting = answer<Result<PutResult>>([&](auto handler) {
-    host.client().async_put(Holdings::attached_key(session->id()), value, std::move(put),
+    host.client().async_put(HolderChecker::attached_key(session->id()), value, std::move(put),
                             std::move(handler));
   });
   const auto result = co_await kj::mv(putting);
-  judge.wrote(value, told, result.ok() ? Result<Revision>(result->revision) : result.error());
+  checker.wrote(value, seen, result.ok() ? Result<Revision>(result->revision) : result.error());
   auto thinking = host.think(seconds(2));
   (void)co_await std::move(thinking);
 }
@@ -140,8 +141,8 @@ rpc::Task<void> use_holds(ClientHost& host) {
   while (true) {
     auto thinking = host.think(milliseconds(100));
     if (!co_await std::move(thinking)) break;
-    const std::uint64_t what = host.dice().below(3);
-    const std::string name = fmt::format("{}", host.dice().below(2));
+    const std::uint64_t what = host.rng().below(3);
+    const std::string name = fmt::format("{}", host.rng().below(2));
     if (!host.may_begin()) continue;
     auto doing = what == 0   ? lock_once(host, name)
                  : what == 1 ? lead_once(host, name)

@@ -1,4 +1,4 @@
-// Requests that are too large for one turn of a member's loop. Members count what each turn does.
+// Requests too large for one turn of a member's event loop. member.cc checks the work per turn.
 #include <kj/vector.h>
 
 #include "tests/sim/cluster/client.h"
@@ -13,7 +13,7 @@ constexpr std::size_t kBusyKeyChanges = 8000;
 constexpr std::size_t kPutsAtOnce = 1000;
 constexpr std::size_t kQueueLength = 250;
 
-// False: some keys may be missing, or may still come.
+// Returns false if some keys may be missing or still in flight.
 rpc::Task<bool> fill_prefix(ClientHost& host) {
   for (std::size_t next = 0; next < kLargeKeys && !host.stopped();) {
     Txn txn;
@@ -28,12 +28,12 @@ rpc::Task<bool> fill_prefix(ClientHost& host) {
 }
 
 rpc::Task<void> list_prefix(ClientHost& host) {
-  const Revision told = host.judge().told();
+  const Revision seen = host.checker().seen();
   auto listing = answer<Result<RangeResult>>([&](auto handler) {
     host.client().async_range(KeyRange::prefix("large/"), {}, std::move(handler));
   });
   const auto all = co_await kj::mv(listing);
-  if (all.ok()) host.judge().read_range("large/", told, all->revision, all->items);
+  if (all.ok()) host.checker().read_range("large/", seen, all->revision, all->items);
 }
 
 // The delete races with a list, and is watched both live and from the history.
@@ -41,7 +41,8 @@ rpc::Task<void> delete_prefix(ClientHost& host) {
   auto filling = fill_prefix(host);
   const bool filled = co_await std::move(filling);
   if (!filled) co_return;
-  // A cluster stays at level 1, where a delete applies whole, until all members have been up.
+  // A cluster stays at feature level 1, where a delete is not split, until all members have been
+  // up.
   while (host.truth().level < 2) {
     auto thinking = host.think(milliseconds(500));
     if (!co_await std::move(thinking)) co_return;
@@ -80,7 +81,7 @@ rpc::Task<void> read_far_back(ClientHost& host) {
       [&](auto handler) { host.client().async_get("busy", options, std::move(handler)); });
   const auto result = co_await kj::mv(reading);
   if (!result.ok() || options.revision.is_zero()) co_return;
-  host.judge().read_past("busy", options.revision, result->record);
+  host.checker().read_past("busy", options.revision, result->record);
   host.simulation().reached(Situation::kClusterDeepRead);
 }
 

@@ -12,8 +12,8 @@ namespace {
 
 constexpr ClusterId kCluster{0xc1};
 
-// Work takes no virtual time, so it is counted. The bound is the budgets of watches and of reads
-// together. Changes of keys are bounded in truth.cc.
+// Work takes no virtual time, so it is counted. The bound is the sum of the watch and read budgets.
+// truth.cc bounds the keys changed per revision.
 constexpr std::size_t kReadsPerTurnMax = 7000;
 constexpr std::pair<service::Table, const char*> kMetered[] = {
     {service::Table::kChanges, "the history"}, {service::Table::kLocks, "locks"}};
@@ -24,10 +24,11 @@ raft::Configuration configuration_of(const service::State& state,
   return applied ? raft::decode_configuration(applied->payload.span()).value() : initial;
 }
 
-// Tells the truth of what is applied, and passes it on.
-class Witness final : public service::StateObserver {
+// Records applied changes in the Truth, then forwards them.
+class TruthRecorder final : public service::StateObserver {
  public:
-  Witness(Simulation& simulation, Truth& truth, std::uint64_t member, service::StateObserver& next)
+  TruthRecorder(Simulation& simulation, Truth& truth, std::uint64_t member,
+                service::StateObserver& next)
       : simulation_(simulation), truth_(truth), member_(member), next_(next) {}
 
   void on_changes(Revision revision, std::span<const service::Change> changes) override {
@@ -61,10 +62,10 @@ class Witness final : public service::StateObserver {
   service::StateObserver& next_;
 };
 
-// A member owns its files' interface; the files are the disk's.
-class Borrowed final : public raft::FileSystem {
+// A non-owning wrapper: a member owns its FileSystem, but the files must outlive the process.
+class BorrowedFileSystem final : public raft::FileSystem {
  public:
-  explicit Borrowed(raft::FileSystem& files) : files_(files) {}
+  explicit BorrowedFileSystem(raft::FileSystem& files) : files_(files) {}
   Result<std::unique_ptr<raft::File>> open(const std::filesystem::path& path, Mode mode) override {
     return files_.open(path, mode);
   }
@@ -101,7 +102,7 @@ std::string Member::peer_address(Host host) {
   return fmt::format("n{}:4702", host);
 }
 
-// A process: what is gone with it.
+// One run of the server process: everything that a crash destroys.
 class Member::Running final : public Process {
  public:
   explicit Running(Member& host)
@@ -142,7 +143,7 @@ class Member::Running final : public Process {
       if (*alive) work();
     });
   }
-  // By itself; not within the call that says so.
+  // The process exits by itself. Deferred, because the exit destroys the caller.
   void end(const Error& error) {
     if (std::exchange(ending_, true)) return;
     host_.simulation_.after(Duration(0), [this, alive = alive_, error] {
@@ -163,7 +164,7 @@ class Member::Running final : public Process {
   void set_clock(std::int64_t drift) { set_drift(drift); }
 
   std::optional<service::DataDirectory> data;
-  std::unique_ptr<Witness> witness;
+  std::unique_ptr<TruthRecorder> recorder;
   std::optional<MeteredTables> tables;
   std::optional<service::Member> member;
 
@@ -219,22 +220,22 @@ void Member::start() {
   config.advertise_peer = peer_address(host);
   config.storage_reserve = 0;
   auto data = service::DataDirectory::open(config.data_dir, identity);
-  // It crashed between noting its removal and ending.
+  // It crashed between recording its removal and exiting.
   removed_ = !data.ok() && data.error().code == ErrorCode::kMemberRemoved;
   if (removed_) return;
   CHECK(data.ok(), "{}", data.error().message);
-  // The log is on a simulated disk; without one here the directory would be taken for damaged.
+  // The log is on a simulated disk; without a stand-in the directory would look damaged.
   std::filesystem::create_directories(config.data_dir / "log" / "simulated");
   process->data.emplace(std::move(*data));
   auto parts = open_parts(*process, identity);
   if (!parts.ok() && undo_damage_ && parts.error().code == ErrorCode::kCorrupt) {
-    simulation_.log_event("{} finds its disk damaged", name(host));
+    simulation_.log_event("{} detects corruption", name(host));
     simulation_.reached(Situation::kClusterDamageFound);
     damage_found_ = true;
     return;
   }
   if (!parts.ok())
-    return simulation_.fail("{} does not start: {}", name(host), parts.error().message);
+    return simulation_.fail("{} fails to start: {}", name(host), parts.error().message);
   network_.set_power(host, true);
   parts->clients = network_.listen(host, config.advertise_client);
   parts->peers = network_.listen(host, config.advertise_peer);
@@ -254,12 +255,12 @@ Result<service::MemberParts> Member::open_parts(Running& process,
     parts.configuration.addresses.emplace(id, member.peer_address);
   }
   parts.snapshot_directory = process.data->snapshot();
-  parts.state_files = std::make_unique<Borrowed>(state_disk_.files);
+  parts.state_files = std::make_unique<BorrowedFileSystem>(state_disk_.files);
   parts.shares = options_.shares;
-  // Else the whole log of a run stays in memory, and nobody ever needs a snapshot.
+  // Otherwise the whole log stays in memory, and no member ever needs a snapshot.
   parts.cached_log_bytes = options_.shares.log_tail_bytes;
   parts.build_state = [this](const auto& file, const auto& directory) {
-    databases_.at(directory) = {};  // of a snapshot that came to nothing
+    databases_.at(directory) = {};  // left over from a failed snapshot
     return service::load_snapshot(state_disk_.files, file, databases_.opener(), directory);
   };
   parts.run_log = [this](std::function<void()> job) { log_disk_.run(std::move(job)); };
@@ -282,9 +283,10 @@ Result<service::MemberParts> Member::open_parts(Running& process,
   if (!store.ok()) return store.error();
   parts.store = std::move(*store);
   parts.observers = std::make_unique<service::Observers>();
-  process.witness = std::make_unique<Witness>(simulation_, truth_, options_.host, *parts.observers);
+  process.recorder =
+      std::make_unique<TruthRecorder>(simulation_, truth_, options_.host, *parts.observers);
   process.tables.emplace(*parts.store);
-  parts.state = std::make_unique<service::State>(*process.tables, *process.witness);
+  parts.state = std::make_unique<service::State>(*process.tables, *process.recorder);
   auto restored = raft::restore(*parts.log, parts.state->position().applied,
                                 configuration_of(*parts.state, parts.configuration),
                                 parts.store->installed_at());
@@ -297,7 +299,7 @@ void Member::end(Disk::End end) {
   if (!runs()) return;
   simulation_.log_event("{} {}", name(options_.host),
                         end == Disk::End::kPowerCut ? "loses power" : "is killed");
-  // Without power nobody is told that connections end.
+  // After a power cut, the other ends of its connections are not notified.
   if (end == Disk::End::kPowerCut) network_.set_power(options_.host, false);
   process_.reset();
   suspended_ = false;
@@ -305,16 +307,16 @@ void Member::end(Disk::End end) {
   state_disk_.end(end);
 }
 
-bool Member::damage(Prng& dice) {
+bool Member::damage(Prng& rng) {
   auto& tables = databases_.at("/state").tables;
-  auto& table = tables[dice.below(tables.size())];
+  auto& table = tables[rng.below(tables.size())];
   if (runs() || table.empty()) return false;
   auto record = table.begin();
-  std::advance(record, static_cast<std::ptrdiff_t>(dice.below(table.size())));
+  std::advance(record, static_cast<std::ptrdiff_t>(rng.below(table.size())));
   if (record->second.empty()) return false;
-  undo_damage_ = [&table, sound = *record] { table[sound.first] = sound.second; };
-  record->second[dice.below(record->second.size())] ^= 1;
-  simulation_.log_event("a bit of the state of {} changes", name(options_.host));
+  undo_damage_ = [&table, original = *record] { table[original.first] = original.second; };
+  record->second[rng.below(record->second.size())] ^= 1;
+  simulation_.log_event("a bit flips in the state of {}", name(options_.host));
   return true;
 }
 
@@ -331,9 +333,9 @@ bool Member::awaits_first_start() const {
 }
 
 void Member::stopped(const Error& error) {
-  simulation_.log_event("{} ends: {}", name(options_.host), error.message);
+  simulation_.log_event("{} exits: {}", name(options_.host), error.message);
   removed_ = error.code == ErrorCode::kMemberRemoved;
-  if (!removed_) simulation_.fail("{} ends: {}", name(options_.host), error.message);
+  if (!removed_) simulation_.fail("{} exits: {}", name(options_.host), error.message);
   end(Disk::End::kKilled);
 }
 

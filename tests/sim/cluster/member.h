@@ -1,5 +1,5 @@
-// A member of a simulated cluster: a host with disks, on which the member as it is shipped
-// (service/server/member.h) starts, crashes and starts again.
+// A simulated member: a host with disks, on which the shipped server (service/server/member.h)
+// starts, crashes and restarts.
 #pragma once
 
 #include <filesystem>
@@ -20,12 +20,12 @@ namespace coord::sim::cluster {
 class Member {
  public:
   struct Options {
-    Host host = 1;                    // also the member's number
-    std::size_t initial_members = 3;  // hosts 1 to that; beyond it: it joins later
+    Host host = 1;                    // also the member id
+    std::size_t initial_members = 3;  // hosts 1 to this; higher ones join later
     std::filesystem::path directory;  // for the few small files that are not simulated
     service::ServerConfig config;     // limits, history, timeouts
     service::DiskBudget shares;
-    std::int64_t clock_drift = 0;  // in millionths
+    std::int64_t clock_drift = 0;  // in ppm
   };
 
   Member(Simulation& simulation, Network& network, Truth& truth, Options options);
@@ -40,25 +40,25 @@ class Member {
   void start();
   void end(Disk::End end);
   bool runs() const { return process_ != nullptr; }
-  // It was removed from the cluster, and has ended for good.
+  // It was removed from the cluster, and has exited permanently.
   bool removed() const { return removed_; }
 
-  // Changes a bit of the state on the disk of a member that is down. False: there is none.
-  bool damage(Prng& dice);
-  // It has found the damage, and stays down.
+  // Flips a bit in the stored state of a stopped member. Returns false if nothing was flipped.
+  bool damage(Prng& rng);
+  // It has detected the damage, and stays down.
   bool damage_found() const { return damage_found_; }
   // Flips the bit back and starts a member that has found the damage.
   void repair();
   // It is running, and has not yet been accepted by enough members to join consensus.
   bool awaits_first_start() const;
 
-  // Of the process that runs.
+  // Requires runs().
   const service::Member& server() const;
   MemberId id() const { return MemberId(options_.host); }
   Host host() const { return options_.host; }
   void set_disk_mean(Duration mean) { log_disk_.mean = state_disk_.mean = mean; }
   void set_wall_offset(Duration offset) { wall_offset_ = offset; }
-  // As a suspended machine: it has no network and its monotonic clock all but stops.
+  // A suspended machine has no network, and its monotonic clock almost stops.
   void set_suspended(bool suspended);
   bool suspended() const { return suspended_; }
 

@@ -1,4 +1,4 @@
-// Tables that count the records read from them, and pass every call on.
+// A Tables wrapper that counts the records read.
 #pragma once
 
 #include <array>

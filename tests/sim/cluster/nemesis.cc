@@ -8,26 +8,26 @@
 namespace coord::sim::cluster {
 
 void Nemesis::start() {
-  again(swarm_.partition_every, &Nemesis::partition);
-  again(swarm_.reset_every, &Nemesis::reset);
-  again(swarm_.crash_every, &Nemesis::crash);
-  again(swarm_.slow_disk_every, &Nemesis::slow_disk);
-  again(swarm_.damage_every, &Nemesis::damage);
-  again(swarm_.suspend_every, &Nemesis::suspend);
-  again(swarm_.client_cut_every, &Nemesis::cut_client);
-  again(swarm_.clock_jump_every, &Nemesis::jump_clock);
+  repeat(swarm_.partition_every, &Nemesis::partition);
+  repeat(swarm_.reset_every, &Nemesis::reset);
+  repeat(swarm_.crash_every, &Nemesis::crash);
+  repeat(swarm_.slow_disk_every, &Nemesis::slow_disk);
+  repeat(swarm_.damage_every, &Nemesis::damage);
+  repeat(swarm_.suspend_every, &Nemesis::suspend);
+  repeat(swarm_.client_cut_every, &Nemesis::cut_client);
+  repeat(swarm_.clock_jump_every, &Nemesis::jump_clock);
 }
 
-void Nemesis::again(Duration mean, Move move) {
+void Nemesis::repeat(Duration mean, Injector inject) {
   if (mean == Duration(0)) return;
-  const Duration pause = exponential(simulation_.nemesis_dice, mean);
-  simulation_.after(pause, [this, mean, move] {
+  const Duration pause = exponential(simulation_.nemesis_rng, mean);
+  simulation_.after(pause, [this, mean, inject] {
     if (simulation_.healed) return;
-    const Prng dice = simulation_.nemesis_dice.split();
-    again(mean, move);
+    const Prng rng = simulation_.nemesis_rng.split();
+    repeat(mean, inject);
     if (!simulation_.plan.troubles.has(++simulation_.troubles)) return;
     simulation_.log_event("trouble {}", simulation_.troubles);
-    (this->*move)(dice);
+    (this->*inject)(rng);
   });
 }
 
@@ -47,13 +47,14 @@ void Nemesis::heal() {
   });
 }
 
-// Progress is promised only to a majority of sound disks, and a first start needs more than that.
+// Progress is guaranteed only with a majority of undamaged members, and a first start needs more.
 bool Nemesis::is_needed(const Member& damaged) const {
   return std::ranges::any_of(members_, [&](const auto& member) {
     if (!member->runs()) return false;
-    const auto is_sound = [&](MemberId id) { return id != damaged.id(); };
+    const auto is_undamaged = [&](MemberId id) { return id != damaged.id(); };
     return member->awaits_first_start() ||
-           !raft::reached_by_quorum(member->server().node().status().configuration, true, is_sound);
+           !raft::reached_by_quorum(member->server().node().status().configuration, true,
+                                    is_undamaged);
   });
 }
 
@@ -65,26 +66,26 @@ Member* Nemesis::leader() {
   return nullptr;
 }
 
-Member& Nemesis::anyone(Prng& dice) {
-  return *members_[dice.below(members_.size())];
+Member& Nemesis::random_member(Prng& rng) {
+  return *members_[rng.below(members_.size())];
 }
 
-Member& Nemesis::somebody(Prng& dice) {
-  Member& other = anyone(dice);
-  Member* const leads = leader();
-  return leads != nullptr && dice.chance(1, 2) ? *leads : other;
+Member& Nemesis::pick_target(Prng& rng) {
+  Member& other = random_member(rng);
+  Member* const current_leader = leader();
+  return current_leader != nullptr && rng.chance(1, 2) ? *current_leader : other;
 }
 
-// One member, a part of them, a chain or a ring of those who reach each other; both ways or one.
-void Nemesis::partition(Prng dice) {
+// Isolates one member, splits the cluster, or leaves a bridge or a ring; in one or both directions.
+void Nemesis::partition(Prng rng) {
   if (swarm_.long_isolation && simulation_.now() < partition_ends_) return;
   network_.heal();
   const auto count = static_cast<Host>(members_.size());
-  const std::uint64_t shape = swarm_.long_isolation ? 0 : dice.below(4);
-  const Host alone = somebody(dice).host();
-  const std::uint64_t side = 1 + dice.below((std::uint64_t{1} << count) - 1);
-  const bool one_way = dice.chance(1, 3);
-  const auto parted = [&](Host a, Host b) {
+  const std::uint64_t shape = swarm_.long_isolation ? 0 : rng.below(4);
+  const Host alone = pick_target(rng).host();
+  const std::uint64_t side = 1 + rng.below((std::uint64_t{1} << count) - 1);
+  const bool one_way = rng.chance(1, 3);
+  const auto separated = [&](Host a, Host b) {
     switch (shape) {
       case 0:
         return a == alone || b == alone;
@@ -98,14 +99,14 @@ void Nemesis::partition(Prng dice) {
   };
   for (Host a = 1; a <= count; ++a) {
     for (Host b = 1; b <= count; ++b) {
-      if (a == b || !parted(a, b) || (one_way && a < b)) continue;
+      if (a == b || !separated(a, b) || (one_way && a < b)) continue;
       network_.cut(a, b);
     }
   }
   simulation_.reached(one_way ? Situation::kClusterOneWayCut : Situation::kClusterPartition);
   simulation_.log_event("partition {}{}", shape, one_way ? ", one way" : "");
   const Duration time =
-      swarm_.long_isolation ? swarm_.partition_max : up_to(dice, swarm_.partition_max);
+      swarm_.long_isolation ? swarm_.partition_max : up_to(rng, swarm_.partition_max);
   partition_ends_ = simulation_.now() + time;
   simulation_.after(time, [this, number = ++partition_] {
     if (number != partition_ || simulation_.healed) return;
@@ -114,81 +115,81 @@ void Nemesis::partition(Prng dice) {
   });
 }
 
-void Nemesis::reset(Prng dice) {
-  const Host one = somebody(dice).host();
+void Nemesis::reset(Prng rng) {
+  const Host one = pick_target(rng).host();
   // Another member, or all of the clients.
-  const Host other = anyone(dice).host();
+  const Host other = random_member(rng).host();
   if (one != other) return network_.reset(one, other);
   for (Host client = kFirstClient; client < kFirstClient + swarm_.clients; ++client) {
     network_.reset(one, client);
   }
 }
 
-void Nemesis::crash(Prng dice) {
-  const bool all = dice.chance(1, 10);
-  if (!all) return end(somebody(dice), dice);
-  for (const auto& member : members_) end(*member, dice);
+void Nemesis::crash(Prng rng) {
+  const bool all = rng.chance(1, 10);
+  if (!all) return end(pick_target(rng), rng);
+  for (const auto& member : members_) end(*member, rng);
 }
 
 void Nemesis::crash_leader_now() {
-  // Not within the call that applies an entry, but before anything that it sends arrives.
+  // After the entry has been applied, but before any message that the leader sends arrives.
   simulation_.after(Duration(0), [this] {
-    Prng dice = simulation_.nemesis_dice.split();
-    Member* const leads = leader();
-    if (simulation_.healed || leads == nullptr || dice.chance(1, 2)) return;
-    if (simulation_.plan.troubles.has(++simulation_.troubles)) end(*leads, dice);
+    Prng rng = simulation_.nemesis_rng.split();
+    Member* const current_leader = leader();
+    if (simulation_.healed || current_leader == nullptr || rng.chance(1, 2)) return;
+    if (simulation_.plan.troubles.has(++simulation_.troubles)) end(*current_leader, rng);
   });
 }
 
-void Nemesis::end(Member& member, Prng& dice) {
-  const bool power = dice.chance(1, 2);
-  // Whoever watches over it may start it again at once.
-  const Duration down = dice.chance(1, 3) ? milliseconds(20) : up_to(dice, swarm_.down_max);
+void Nemesis::end(Member& member, Prng& rng) {
+  const bool power = rng.chance(1, 2);
+  // A supervisor may restart it immediately.
+  const Duration down = rng.chance(1, 3) ? milliseconds(20) : up_to(rng, swarm_.down_max);
   if (!member.runs()) return;
   simulation_.reached(power ? Situation::kClusterPowerCut : Situation::kClusterKill);
   member.end(power ? Disk::End::kPowerCut : Disk::End::kKilled);
   simulation_.after(down, [&member] { member.start(); });
 }
 
-void Nemesis::slow_disk(Prng dice) {
-  Member& member = somebody(dice);
-  member.set_disk_mean(between(dice, milliseconds(20), milliseconds(300)));
+void Nemesis::slow_disk(Prng rng) {
+  Member& member = pick_target(rng);
+  member.set_disk_mean(between(rng, milliseconds(20), milliseconds(300)));
   simulation_.reached(Situation::kClusterSlowDisk);
-  simulation_.after(up_to(dice, seconds(4)),
+  simulation_.after(up_to(rng, seconds(4)),
                     [this, &member] { member.set_disk_mean(swarm_.disk_mean); });
 }
 
-void Nemesis::suspend(Prng dice) {
-  Member& member = somebody(dice);
+void Nemesis::suspend(Prng rng) {
+  Member& member = pick_target(rng);
   member.set_suspended(true);
   if (member.suspended()) simulation_.reached(Situation::kClusterSuspended);
-  simulation_.after(up_to(dice, swarm_.down_max / 2), [&member] { member.set_suspended(false); });
+  simulation_.after(up_to(rng, swarm_.down_max / 2), [&member] { member.set_suspended(false); });
 }
 
-// Often for longer than its sessions last.
-void Nemesis::cut_client(Prng dice) {
-  const Host client = kFirstClient + static_cast<Host>(dice.below(swarm_.clients));
+// Often for longer than its sessions' TTL.
+void Nemesis::cut_client(Prng rng) {
+  const Host client = kFirstClient + static_cast<Host>(rng.below(swarm_.clients));
   simulation_.log_event("client {} is cut off", client);
   simulation_.reached(Situation::kClusterClientCut);
   for (const auto& member : members_) {
     network_.cut(client, member->host());
     network_.cut(member->host(), client);
   }
-  simulation_.after(up_to(dice, swarm_.partition_max), [this, client] { network_.heal(client); });
+  simulation_.after(up_to(rng, swarm_.partition_max), [this, client] { network_.heal(client); });
 }
 
-void Nemesis::jump_clock(Prng dice) {
-  Member& member = somebody(dice);
-  member.set_wall_offset(up_to(dice, std::chrono::hours(10)));
+void Nemesis::jump_clock(Prng rng) {
+  Member& member = pick_target(rng);
+  member.set_wall_offset(up_to(rng, std::chrono::hours(10)));
   simulation_.reached(Situation::kClusterClockJump);
 }
 
-// Of one member in a run, so that a majority has sound disks.
-void Nemesis::damage(Prng dice) {
-  Member& member = anyone(dice);
+// At most one member per run, so that a majority stays undamaged.
+void Nemesis::damage(Prng rng) {
+  Member& member = random_member(rng);
   if (std::exchange(damaged_, true) || members_.size() < 3) return;
   member.end(Disk::End::kKilled);
-  member.damage(dice);
+  member.damage(rng);
   member.start();
 }
 

@@ -1,5 +1,5 @@
-// What goes wrong in a cluster of whole members. Every move has a number, and a plan may leave some
-// out; the dice are drawn all the same.
+// Fault injection for the cluster simulation. Each injected fault has a number, and a plan may skip
+// it; its random generator is split off in either case, so later faults do not change.
 #pragma once
 
 #include <memory>
@@ -18,35 +18,35 @@ class Nemesis {
       : simulation_(simulation), network_(network), swarm_(swarm), members_(members) {}
 
   void start();
-  // Nothing is wrong any more, and nothing goes wrong.
+  // Ends all faults and stops injecting new ones.
   void heal();
-  // That runs, and leads with the others' confirmation; null: nobody does.
+  // The running leader that a majority has confirmed, or null.
   Member* leader();
-  // With some probability, at this very moment.
+  // Crashes the leader at the current instant, with probability 1/2.
   void crash_leader_now();
 
  private:
-  using Move = void (Nemesis::*)(Prng);
-  void again(Duration mean, Move move);
-  void partition(Prng dice);
-  void reset(Prng dice);
-  void crash(Prng dice);
-  void slow_disk(Prng dice);
-  void suspend(Prng dice);
-  void cut_client(Prng dice);
-  void jump_clock(Prng dice);
-  void damage(Prng dice);
-  void end(Member& member, Prng& dice);
+  using Injector = void (Nemesis::*)(Prng);
+  void repeat(Duration mean, Injector inject);
+  void partition(Prng rng);
+  void reset(Prng rng);
+  void crash(Prng rng);
+  void slow_disk(Prng rng);
+  void suspend(Prng rng);
+  void cut_client(Prng rng);
+  void jump_clock(Prng rng);
+  void damage(Prng rng);
+  void end(Member& member, Prng& rng);
   bool is_needed(const Member& damaged) const;
-  Member& anyone(Prng& dice);
-  // As often as not the leader.
-  Member& somebody(Prng& dice);
+  Member& random_member(Prng& rng);
+  // The leader half of the time, otherwise a random member.
+  Member& pick_target(Prng& rng);
 
   Simulation& simulation_;
   Network& network_;
   const Swarm& swarm_;
   std::vector<std::unique_ptr<Member>>& members_;
-  std::uint64_t partition_ = 0;  // the newest
+  std::uint64_t partition_ = 0;  // the number of the newest partition
   Instant partition_ends_{};
   bool damaged_ = false;
 };

@@ -11,10 +11,10 @@ namespace coord::sim::cluster {
 
 namespace {
 
-// As much is taken from a writer whose reader does not read.
+// A writer blocks when this many bytes are unread.
 constexpr std::size_t kWindowBytes = 256 * 1024;
-// A lost packet is sent again after so long.
-constexpr Duration kSentAgain = milliseconds(200);
+// The retransmission timeout.
+constexpr Duration kRetransmitDelay = milliseconds(200);
 
 kj::Exception disconnected(const char* why) {
   return kj::Exception(kj::Exception::Type::DISCONNECTED, __FILE__, __LINE__, kj::heapString(why));
@@ -28,32 +28,32 @@ kj::Exception disconnected(const char* why) {
 class Reader;
 
 struct Network::Connection {
-  struct Piece {
+  struct Segment {
     Instant sent;
-    std::vector<kj::byte> bytes;  // none: the end
+    std::vector<kj::byte> bytes;  // empty: end of stream
   };
-  // What comes to one of its two ends.
+  // The receiving state of one end.
   struct Side {
     Host host = 0;
-    std::deque<Piece> under_way;
-    bool arriving = false;  // the first of them is scheduled
+    std::deque<Segment> in_flight;
+    bool arriving = false;  // the arrival of the first one is scheduled
     std::vector<kj::byte> received;
-    std::size_t taken = 0;  // of these
-    std::size_t bytes = 0;  // under way, or received and not taken
+    std::size_t taken = 0;  // bytes of `received` that have been read
+    std::size_t bytes = 0;  // in flight, or received and unread
     bool ended = false;
     bool broken = false;
-    bool closed = false;  // nobody has this end any more
+    bool closed = false;  // this end's stream has been destroyed
     Reader* reader = nullptr;
-    std::vector<kj::Own<kj::PromiseFulfiller<void>>> writers;  // at the other end
+    std::vector<kj::Own<kj::PromiseFulfiller<void>>> writers;  // blocked at the other end
 
-    std::size_t take(kj::byte* target, std::size_t most);
+    std::size_t take(kj::byte* target, std::size_t max_bytes);
     void release_writers();
   };
   Side sides[2];
 };
 
-std::size_t Network::Connection::Side::take(kj::byte* target, std::size_t most) {
-  const std::size_t count = std::min(most, received.size() - taken);
+std::size_t Network::Connection::Side::take(kj::byte* target, std::size_t max_bytes) {
+  const std::size_t count = std::min(max_bytes, received.size() - taken);
   if (count > 0) std::memcpy(target, received.data() + taken, count);
   taken += count;
   bytes -= count;
@@ -75,30 +75,30 @@ void Network::Connection::Side::release_writers() {
   }
 }
 
-// A read that waits.
+// A pending read.
 class Reader final {
  public:
   using Side = Network::Connection::Side;
   Reader(kj::PromiseFulfiller<std::size_t>& fulfiller, std::shared_ptr<void> connection, Side& side,
-         kj::byte* buffer, std::size_t least, std::size_t most)
+         kj::byte* buffer, std::size_t min_bytes, std::size_t max_bytes)
       : fulfiller_(fulfiller),
         connection_(kj::mv(connection)),
         side_(side),
         buffer_(buffer),
-        least_(least),
-        most_(most) {
+        min_bytes_(min_bytes),
+        max_bytes_(max_bytes) {
     side_.reader = this;
-    look();
+    poll();
   }
   ~Reader() {
     if (side_.reader == this) side_.reader = nullptr;
   }
   Reader(const Reader&) = delete;
 
-  void look() {
+  void poll() {
     if (side_.reader != this) return;
-    got_ += side_.take(buffer_ + got_, most_ - got_);
-    if (got_ >= least_ || side_.ended) {
+    got_ += side_.take(buffer_ + got_, max_bytes_ - got_);
+    if (got_ >= min_bytes_ || side_.ended) {
       side_.reader = nullptr;
       fulfiller_.fulfill(kj::cp(got_));
     } else if (side_.broken) {
@@ -112,8 +112,8 @@ class Reader final {
   const std::shared_ptr<void> connection_;
   Side& side_;
   kj::byte* const buffer_;
-  const std::size_t least_;
-  const std::size_t most_;
+  const std::size_t min_bytes_;
+  const std::size_t max_bytes_;
   std::size_t got_ = 0;
 };
 
@@ -127,19 +127,21 @@ class End final : public kj::AsyncIoStream {
     own().release_writers();
   }
 
-  kj::Promise<std::size_t> tryRead(void* buffer, std::size_t least, std::size_t most) override {
+  kj::Promise<std::size_t> tryRead(void* buffer, std::size_t min_bytes,
+                                   std::size_t max_bytes) override {
     return kj::newAdaptedPromise<std::size_t, Reader>(std::shared_ptr<void>(connection_), own(),
-                                                      static_cast<kj::byte*>(buffer), least, most);
+                                                      static_cast<kj::byte*>(buffer), min_bytes,
+                                                      max_bytes);
   }
   kj::Promise<void> write(const void* buffer, std::size_t size) override {
     if (own().broken) return disconnected("connection reset");
     put(static_cast<const kj::byte*>(buffer), size);
-    return room();
+    return wait_for_window();
   }
   kj::Promise<void> write(kj::ArrayPtr<const kj::ArrayPtr<const kj::byte>> pieces) override {
     if (own().broken) return disconnected("connection reset");
     for (const auto& piece : pieces) put(piece.begin(), piece.size());
-    return room();
+    return wait_for_window();
   }
   kj::Promise<void> whenWriteDisconnected() override { return kj::NEVER_DONE; }
   void shutdownWrite() override { finish(); }
@@ -155,10 +157,10 @@ class End final : public kj::AsyncIoStream {
   Network::Connection::Side& own() { return connection_->sides[side_]; }
   Network::Connection::Side& other() { return connection_->sides[1 - side_]; }
 
-  // What leaves at the same moment travels together.
+  // Bytes written at the same instant arrive together.
   void put(const kj::byte* data, std::size_t size) {
     if (size == 0) return;
-    auto& way = other().under_way;
+    auto& way = other().in_flight;
     const Instant now = network_.simulation_.now();
     if (way.empty() || way.back().sent != now || way.back().bytes.empty()) {
       way.push_back({now, {}});
@@ -169,10 +171,10 @@ class End final : public kj::AsyncIoStream {
   }
   void finish() {
     if (std::exchange(finished_, true)) return;
-    other().under_way.push_back({network_.simulation_.now(), {}});
+    other().in_flight.push_back({network_.simulation_.now(), {}});
     network_.send(connection_, 1 - side_);
   }
-  kj::Promise<void> room() {
+  kj::Promise<void> wait_for_window() {
     if (other().bytes < kWindowBytes) return kj::READY_NOW;
     auto paf = kj::newPromiseAndFulfiller<void>();
     other().writers.push_back(kj::mv(paf.fulfiller));
@@ -186,13 +188,13 @@ class End final : public kj::AsyncIoStream {
 };
 
 Duration Network::delay() {
-  return Duration(1000) + exponential(simulation_.network_dice, delay_mean);
+  return Duration(1000) + exponential(simulation_.network_rng, delay_mean);
 }
 
-// The first of what is under way arrives some time; the others come after it.
+// Schedules the next arrival. Only one is scheduled at a time, which keeps the order.
 void Network::send(const ConnectionPtr& connection, int to) {
   auto& side = connection->sides[to];
-  if (side.arriving || side.under_way.empty()) return;
+  if (side.arriving || side.in_flight.empty()) return;
   side.arriving = true;
   simulation_.after(delay(), [this, connection, to] { arrive(connection, to); });
 }
@@ -201,21 +203,21 @@ void Network::arrive(const ConnectionPtr& connection, int to) {
   auto& side = connection->sides[to];
   auto& other = connection->sides[1 - to];
   side.arriving = false;
-  if (side.broken) return side.under_way.clear();
-  if (!passes(other.host, side.host)) {
+  if (side.broken) return side.in_flight.clear();
+  if (!reachable(other.host, side.host)) {
     side.arriving = true;
-    return simulation_.after(kSentAgain + delay(),
+    return simulation_.after(kRetransmitDelay + delay(),
                              [this, connection, to] { arrive(connection, to); });
   }
   if (side.closed) {
-    // Bytes for somebody who is gone: a host that runs says so.
-    side.under_way.clear();
+    // Data for a closed socket: the host replies with a reset.
+    side.in_flight.clear();
     if (!other.closed) break_side(connection, 1 - to);
     return;
   }
-  while (!side.under_way.empty() && side.under_way.front().sent < simulation_.now()) {
-    auto piece = kj::mv(side.under_way.front());
-    side.under_way.pop_front();
+  while (!side.in_flight.empty() && side.in_flight.front().sent < simulation_.now()) {
+    auto piece = kj::mv(side.in_flight.front());
+    side.in_flight.pop_front();
     simulation_.trace.mix(piece.bytes.size() << 8 | side.host);
     if (piece.bytes.empty()) {
       side.ended = true;
@@ -223,15 +225,15 @@ void Network::arrive(const ConnectionPtr& connection, int to) {
       side.received.insert(side.received.end(), piece.bytes.begin(), piece.bytes.end());
     }
   }
-  if (side.reader != nullptr) side.reader->look();
+  if (side.reader != nullptr) side.reader->poll();
   send(connection, to);
 }
 
 void Network::break_side(const ConnectionPtr& connection, int side) {
   auto& broken = connection->sides[side];
   if (std::exchange(broken.broken, true)) return;
-  broken.under_way.clear();
-  if (broken.reader != nullptr) broken.reader->look();
+  broken.in_flight.clear();
+  if (broken.reader != nullptr) broken.reader->poll();
   connection->sides[1 - side].release_writers();
 }
 
@@ -325,13 +327,13 @@ class Address final : public kj::NetworkAddress {
 void Network::dial(
     Host from, std::string address,
     std::shared_ptr<kj::Own<kj::PromiseFulfiller<kj::Own<kj::AsyncIoStream>>>> dialling) {
-  const Duration there_and_back = delay() + delay();
-  simulation_.after(there_and_back, [this, from, address = kj::mv(address), dialling]() mutable {
+  const Duration round_trip = delay() + delay();
+  simulation_.after(round_trip, [this, from, address = kj::mv(address), dialling]() mutable {
     auto& fulfiller = **dialling;
     if (!fulfiller.isWaiting()) return;
     // The host's number is in its name: see Member.
     const Host to = static_cast<Host>(std::atoi(address.c_str() + 1));
-    if (!passes(from, to) || !passes(to, from)) {
+    if (!reachable(from, to) || !reachable(to, from)) {
       return simulation_.after(seconds(1), [this, from, address = kj::mv(address), dialling] {
         dial(from, address, dialling);
       });

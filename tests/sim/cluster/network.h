@@ -1,5 +1,5 @@
-// Connections between the hosts of a simulated cluster, as TCP has them: bytes arrive in order and
-// late, wait while the way is cut, and are lost only with their connection.
+// Simulated TCP connections: bytes arrive in order after a delay, wait during a partition, and are
+// lost only when the connection breaks.
 #pragma once
 
 #include <kj/async-io.h>
@@ -16,7 +16,7 @@
 namespace coord::sim::cluster {
 
 using Host = std::uint32_t;
-// Members have numbers below it.
+// Member hosts have lower numbers.
 inline constexpr Host kFirstClient = 100;
 
 class Network {
@@ -27,15 +27,15 @@ class Network {
   Network(const Network&) = delete;
   Network& operator=(const Network&) = delete;
 
-  // From one host to another, on average, if nothing else is said.
+  // Mean one-way delay.
   Duration delay_mean = milliseconds(1);
 
-  // What a process of that host takes for its network.
+  // The kj::Network for processes on that host.
   kj::Own<kj::Network> at(Host host);
-  // "HOST:PORT" of that host, whatever the name.
+  // `address` is "HOST:PORT".
   kj::Own<kj::ConnectionReceiver> listen(Host host, std::string address);
 
-  // One way. Connections stay, and what is under way waits.
+  // Cuts one direction. Connections stay open, and bytes in flight wait.
   void cut(Host from, Host to) { cut_.insert({from, to}); }
   void heal() { cut_.clear(); }
   void heal(Host host) {
@@ -43,9 +43,9 @@ class Network {
                   [host](const auto& way) { return way.first == host || way.second == host; });
   }
   bool is_cut(Host from, Host to) const { return cut_.contains({from, to}); }
-  // Breaks every connection between them; both sides hear of it.
+  // Resets every connection between the two hosts; both ends are notified.
   void reset(Host one, Host other);
-  // Without power a host says nothing: whoever is connected to it finds out by himself.
+  // A host without power sends nothing: the other ends must detect that by timeout.
   void set_power(Host host, bool on);
 
  private:
@@ -54,7 +54,7 @@ class Network {
   friend class Receiver;
   using ConnectionPtr = std::shared_ptr<Connection>;
 
-  bool passes(Host from, Host to) const {
+  bool reachable(Host from, Host to) const {
     return !cut_.contains({from, to}) && !off_.contains(from) && !off_.contains(to);
   }
   Duration delay();

@@ -7,16 +7,18 @@ namespace {
 
 constexpr milliseconds kOperatorTimeout{5000};
 
-rpc::Task<bool> change(ClientHost& host, op::ChangeMembers wish) {
-  wish.timeout = kOperatorTimeout;
-  auto changing = answer<Result<MemberChanged>>(
-      [&](auto handler) { internal::async(host.engine(), std::move(wish), std::move(handler)); });
+rpc::Task<bool> change(ClientHost& host, op::ChangeMembers request) {
+  request.timeout = kOperatorTimeout;
+  auto changing = answer<Result<MemberChanged>>([&](auto handler) {
+    internal::async(host.engine(), std::move(request), std::move(handler));
+  });
   const auto changed = co_await kj::mv(changing);
-  if (!changed.ok()) host.simulation().log_event("no change: {}", changed.error().message);
+  if (!changed.ok())
+    host.simulation().log_event("membership change failed: {}", changed.error().message);
   co_return changed.ok();
 }
 
-// A new member, which has to catch up before it can vote.
+// Adds a learner, and promotes it when it has caught up.
 rpc::Task<void> add_member(ClientHost& host, const ClusterOperator& cluster) {
   const auto added = cluster.add();
   if (!added) co_return;
@@ -36,7 +38,7 @@ rpc::Task<void> add_member(ClientHost& host, const ClusterOperator& cluster) {
 }
 
 rpc::Task<void> remove_member(ClientHost& host, const ClusterOperator& cluster) {
-  op::ChangeMembers removing{op::RemoveMember{cluster.anyone(host.dice())}, {}};
+  op::ChangeMembers removing{op::RemoveMember{cluster.random_member(host.rng())}, {}};
   auto doing = change(host, std::move(removing));
   if (co_await std::move(doing)) host.simulation().reached(Situation::kClusterMemberRemoved);
 }
@@ -56,7 +58,7 @@ rpc::Task<void> operate(ClientHost& host, ClusterOperator cluster) {
   while (true) {
     auto thinking = host.think(cluster.every);
     if (!co_await std::move(thinking) || simulation.healed) break;
-    const std::uint64_t what = cluster.changes ? host.dice().below(3) : 0;
+    const std::uint64_t what = cluster.changes ? host.rng().below(3) : 0;
     if (!simulation.plan.troubles.has(++simulation.troubles)) continue;
     simulation.log_event("trouble {}: {}", simulation.troubles,
                          what == 0   ? "a transfer"

@@ -4,7 +4,7 @@ namespace coord::sim::cluster {
 
 namespace {
 
-// Histories stay short enough to be judged.
+// Keeps histories short enough for the linearizability check.
 constexpr std::uint64_t kUsesPerKey = 64;
 constexpr Duration kThink = milliseconds(60);
 
@@ -17,31 +17,31 @@ Object object_of(const std::optional<KeyValue>& found) {
   return {.version = found->version, .value = number_of(found->value)};
 }
 
-// An operation of a history.
+// Records one operation in a register's history.
 class Entry {
  public:
-  Entry(Judge& judge, const std::string& key, std::uint64_t client, Request request)
-      : judge_(judge), history_(judge.history(key)), place_(history_.size()) {
-    history_.push_back({.client = client, .request = request, .called = judge.next_moment()});
+  Entry(Checker& checker, const std::string& key, std::uint64_t client, Request request)
+      : checker_(checker), history_(checker.history(key)), place_(history_.size()) {
+    history_.push_back({.client = client, .request = request, .called = checker.next_timestamp()});
   }
   void answered(const Answer& answer) {
-    history_[place_].answered = judge_.next_moment();
+    history_[place_].answered = checker_.next_timestamp();
     history_[place_].answer = answer;
   }
-  // It never happened.
+  // The operation had no effect.
   void failed() { history_[place_].request = {}; }
 
  private:
-  Judge& judge_;
+  Checker& checker_;
   std::vector<Operation>& history_;
   const std::size_t place_;
 };
 
 rpc::Task<void> put(ClientHost& host, std::string key) {
-  Judge& judge = host.judge();
-  const std::string value = judge.unique_value();
-  const Revision told = judge.told();
-  Entry entry(judge, key, host.host(), {.op = Op::kPut, .value = number_of(value)});
+  Checker& checker = host.checker();
+  const std::string value = checker.unique_value();
+  const Revision seen = checker.seen();
+  Entry entry(checker, key, host.host(), {.op = Op::kPut, .value = number_of(value)});
   PutOptions options;
   options.want_previous = true;
   auto answering = answer<Result<PutResult>>([&](auto handler) {
@@ -49,11 +49,11 @@ rpc::Task<void> put(ClientHost& host, std::string key) {
   });
   const auto result = co_await kj::mv(answering);
   if (!result.ok()) {
-    judge.wrote(value, told, result.error());
+    checker.wrote(value, seen, result.error());
     if (result.error().outcome == Outcome::kNotApplied) entry.failed();
     co_return;
   }
-  judge.wrote(value, told, result->revision);
+  checker.wrote(value, seen, result->revision);
   ++host.acknowledged_puts;
   const std::uint64_t before = result->previous ? result->previous->version : 0;
   Answer answer{.done = true};
@@ -61,10 +61,10 @@ rpc::Task<void> put(ClientHost& host, std::string key) {
   entry.answered(answer);
 }
 
-rpc::Task<void> get(ClientHost& host, std::string key, std::optional<KeyValue>& seen) {
-  Judge& judge = host.judge();
-  const Revision told = judge.told();
-  Entry entry(judge, key, host.host(), {.op = Op::kGet});
+rpc::Task<void> get(ClientHost& host, std::string key, std::optional<KeyValue>& last_read) {
+  Checker& checker = host.checker();
+  const Revision seen = checker.seen();
+  Entry entry(checker, key, host.host(), {.op = Op::kGet});
   auto answering = answer<Result<GetResult>>(
       [&](auto handler) { host.client().async_get(key, {}, std::move(handler)); });
   const auto result = co_await kj::mv(answering);
@@ -73,27 +73,27 @@ rpc::Task<void> get(ClientHost& host, std::string key, std::optional<KeyValue>& 
     co_return;
   }
   host.simulation().reached(Situation::kClusterRead);
-  judge.read(key, told, result->revision, result->record);
+  checker.read(key, seen, result->revision, result->record);
   Answer answer{.done = true};
   answer.object = object_of(result->record);
   entry.answered(answer);
-  seen = result->record;
+  last_read = result->record;
 }
 
-// As it was at some time, or as any member has it.
-rpc::Task<void> get_less(ClientHost& host, std::string key) {
-  Judge& judge = host.judge();
+// A historical read, or one with relaxed consistency.
+rpc::Task<void> get_relaxed(ClientHost& host, std::string key) {
+  Checker& checker = host.checker();
   GetOptions options;
   Revision wanted;
-  const std::uint64_t what = host.dice().below(5);
-  if (what == 0 && !judge.told().is_zero()) {
-    options.revision = Revision(1 + host.dice().below(judge.told().value()));
+  const std::uint64_t what = host.rng().below(5);
+  if (what == 0 && !checker.seen().is_zero()) {
+    options.revision = Revision(1 + host.rng().below(checker.seen().value()));
   } else if (what == 1) {
-    wanted = judge.told();
+    wanted = checker.seen();
     options.consistency = Consistency::at_least(wanted);
   } else if (what >= 3) {
-    const milliseconds staleness(50 + host.dice().below(500));
-    wanted = judge.told_ago(staleness);
+    const milliseconds staleness(50 + host.rng().below(500));
+    wanted = checker.seen_ago(staleness);
     options.consistency = Consistency::max_staleness(staleness);
   } else {
     options.consistency = Consistency::local();
@@ -113,31 +113,33 @@ rpc::Task<void> get_less(ClientHost& host, std::string key) {
     host.simulation().reached(Situation::kClusterStaleRead);
   }
   if (past) {
-    judge.read_past(key, result->revision, result->record);
+    checker.read_past(key, result->revision, result->record);
   } else {
-    judge.read(key, wanted, result->revision, result->record);
+    checker.read(key, wanted, result->revision, result->record);
   }
 }
 
-rpc::Task<void> compare_and_swap(ClientHost& host, std::string key, std::optional<KeyValue> seen) {
-  Judge& judge = host.judge();
-  const std::string value = judge.unique_value();
-  const Revision told = judge.told();
+rpc::Task<void> compare_and_swap(ClientHost& host, std::string key,
+                                 std::optional<KeyValue> last_read) {
+  Checker& checker = host.checker();
+  const std::string value = checker.unique_value();
+  const Revision seen = checker.seen();
   Request request{.op = Op::kCompareAndSwap, .value = number_of(value)};
-  request.expected_version = seen ? seen->version : 0;
-  Entry entry(judge, key, host.host(), request);
-  const Expect expect = seen ? Expect::mod_revision(seen->mod_revision) : Expect::absent();
+  request.expected_version = last_read ? last_read->version : 0;
+  Entry entry(checker, key, host.host(), request);
+  const Expect expect =
+      last_read ? Expect::mod_revision(last_read->mod_revision) : Expect::absent();
   auto answering = answer<Result<CasResult>>(
       [&](auto handler) { host.client().async_cas(key, expect, value, {}, std::move(handler)); });
   const auto result = co_await kj::mv(answering);
   if (!result.ok()) {
-    judge.wrote(value, told, result.error());
+    checker.wrote(value, seen, result.error());
     if (result.error().outcome == Outcome::kNotApplied) entry.failed();
     co_return;
   }
   Answer answer{.done = result->succeeded};
   if (result->succeeded) {
-    judge.wrote(value, told, result->revision);
+    checker.wrote(value, seen, result->revision);
     host.simulation().reached(Situation::kClusterSwapped);
     answer.object = {.version = request.expected_version + 1, .value = request.value};
   } else {
@@ -153,34 +155,34 @@ rpc::Task<void> use_relaxed_reads(ClientHost& host) {
   while (true) {
     auto thinking = host.think(kThink);
     if (!co_await std::move(thinking)) break;
-    if (host.may_begin()) host.begin(get_less(host, "counter"));
+    if (host.may_begin()) host.begin(get_relaxed(host, "counter"));
   }
 }
 
 rpc::Task<void> use_registers(ClientHost& host, std::shared_ptr<std::uint64_t> uses) {
   std::string last_key;
-  std::optional<KeyValue> seen;
+  std::optional<KeyValue> last_read;
   while (true) {
     auto thinking = host.think(kThink);
     if (!co_await std::move(thinking)) break;
-    // One key after the other; two are in use at a time.
+    // Two keys are in use at a time; then the next two.
     const std::uint64_t use = (*uses)++;
     const std::string key = fmt::format("register/{}", use / (2 * kUsesPerKey) * 2 + use % 2);
-    if (key != last_key) seen.reset();
+    if (key != last_key) last_read.reset();
     last_key = key;
-    const std::uint64_t what = host.dice().below(7);
+    const std::uint64_t what = host.rng().below(7);
     if (!host.may_begin()) continue;
     if (what == 6) {
-      auto doing = get_less(host, key);
+      auto doing = get_relaxed(host, key);
       co_await std::move(doing);
     } else if (what < 2) {
       auto doing = put(host, key);
       co_await std::move(doing);
     } else if (what < 4) {
-      auto doing = get(host, key, seen);
+      auto doing = get(host, key, last_read);
       co_await std::move(doing);
     } else {
-      auto doing = compare_and_swap(host, key, seen);
+      auto doing = compare_and_swap(host, key, last_read);
       co_await std::move(doing);
     }
   }

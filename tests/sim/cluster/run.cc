@@ -14,7 +14,7 @@ namespace coord::sim::cluster {
 
 namespace {
 
-// On a file system in memory, if there is one: nothing of it outlives the run.
+// A temporary directory for one run, in memory if possible.
 class Directory {
  public:
   Directory() {
@@ -41,10 +41,9 @@ class Directory {
 
 constexpr std::size_t kMembersMax = 7;
 constexpr std::uint64_t kRevisionsKept = 20;
-// Within which time a watch tells of a change while the cluster has a leader, whatever member it is
-// at: that one may take a few seconds to find out that it is cut off, and the client as many to go
-// on elsewhere.
-constexpr Duration kToldWithin = seconds(8);
+// While the cluster has a leader, a watch must deliver a change within this time. Its member may
+// need a few seconds to detect that it is cut off, and the client a few more to fail over.
+constexpr Duration kDeliveryTimeout = seconds(8);
 
 class World {
  public:
@@ -59,7 +58,7 @@ class World {
   void run() {
     simulation_.log_event("{}", describe(swarm_));
     for (const auto& member : members_) {
-      simulation_.after(up_to(simulation_.nemesis_dice, seconds(1)),
+      simulation_.after(up_to(simulation_.nemesis_rng, seconds(1)),
                         [&starting = *member] { starting.start(); });
     }
     for (Host i = 0; i < swarm_.clients; ++i) add_client(next_client_++);
@@ -74,23 +73,23 @@ class World {
       client.begin(use_watches(client, "register/"));
     }
     crash_clients();
-    look_at_watches();
+    check_watches();
     nemesis_.start();
     truth_.changed = [this](const Truth::Change& change) {
       if (swarm_.crash_before_answer && change.value.size() > kLargeValueBytes) {
         nemesis_.crash_leader_now();
       }
     };
-    pass(simulation_.plan.with_faults);
+    run_for(simulation_.plan.with_faults);
     simulation_.log_event("everything is healed");
     nemesis_.heal();
     const Revision when_healed = truth_.newest();
     expect_progress();
     expect_agreement();
-    judge_.finish();
-    judge_counter();
-    judge_guarded();
-    judge_history(when_healed);
+    checker_.finish();
+    check_counter();
+    check_guarded();
+    check_compaction(when_healed);
     clients_.clear();
     crashed_.clear();
   }
@@ -127,14 +126,14 @@ class World {
       options.endpoints.push_back(Member::client_address(member));
     }
     clients_.push_back(std::make_unique<ClientHost>(
-        ClientHost::Surroundings{simulation_, network_, truth_, judge_, holdings_}, host,
+        ClientHost::Context{simulation_, network_, truth_, checker_, holder_checker_}, host,
         std::move(options)));
     return *clients_.back();
   }
 
   void add_client(Host host) {
     ClientHost& client = make_client(host);
-    // Everybody reads and writes; what else a client does depends on its number.
+    // Every client reads and writes registers; its other workloads depend on its number.
     client.begin(use_registers(client, register_uses_));
     const std::uint64_t kind = (host + simulation_.plan.seed) % 4;
     if (kind < 2 && swarm_.suspend_every > Duration(0)) client.begin(use_relaxed_reads(client));
@@ -144,32 +143,33 @@ class World {
     client.begin(use_watches(client, kind % 2 == 0 ? "register/" : "guarded/"));
   }
 
-  void look_at_watches() {
+  void check_watches() {
     const Instant now = simulation_.now();
-    if (nemesis_.leader() == nullptr) led_since_ = now;
+    if (nemesis_.leader() == nullptr) has_leader_since_ = now;
     for (const auto& client : clients_) {
       if (network_.is_cut(client->host(), 1)) client->watching_since = now;
-      const auto untold = client->untold();
-      if (!untold) continue;
-      if (now - std::max({truth_.time_of(*untold), led_since_, client->watching_since}) <
-          kToldWithin)
+      const auto undelivered = client->undelivered();
+      if (!undelivered) continue;
+      if (now -
+              std::max({truth_.time_of(*undelivered), has_leader_since_, client->watching_since}) <
+          kDeliveryTimeout)
         continue;
-      simulation_.fail("client {} has not been told of revision {} for {} s", client->host(),
-                       *untold, std::chrono::duration<double>(kToldWithin).count());
+      simulation_.fail("client {} has not received revision {} after {} s", client->host(),
+                       *undelivered, std::chrono::duration<double>(kDeliveryTimeout).count());
     }
-    simulation_.after(milliseconds(500), [this] { look_at_watches(); });
+    simulation_.after(milliseconds(500), [this] { check_watches(); });
   }
 
-  // A client is gone, and what it held goes when its sessions end. Another one comes.
+  // Crashes a client and starts a new one. Its locks are released when its sessions expire.
   void crash_clients() {
     if (swarm_.client_crash_every == Duration(0)) return;
-    const Duration pause = exponential(simulation_.nemesis_dice, swarm_.client_crash_every);
+    const Duration pause = exponential(simulation_.nemesis_rng, swarm_.client_crash_every);
     simulation_.after(pause, [this] {
       if (simulation_.healed) return;
-      const std::uint64_t which = simulation_.nemesis_dice.below(swarm_.clients);
+      const std::uint64_t which = simulation_.nemesis_rng.below(swarm_.clients);
       if (simulation_.plan.troubles.has(++simulation_.troubles)) {
         const Host host = clients_[which]->host();
-        simulation_.log_event("trouble {}: client {} is gone", simulation_.troubles, host);
+        simulation_.log_event("trouble {}: client {} crashes", simulation_.troubles, host);
         simulation_.reached(Situation::kClusterClientCrash);
         network_.set_power(host, false);
         clients_[which]->stop();
@@ -193,20 +193,22 @@ class World {
       members_.back()->start();
       return ClusterOperator::Added{MemberId(host), Member::name(host), Member::peer_address(host)};
     };
-    cluster.anyone = [this](Prng& dice) { return members_[dice.below(members_.size())]->id(); };
+    cluster.random_member = [this](Prng& rng) {
+      return members_[rng.below(members_.size())]->id();
+    };
     ClientHost& client = make_client(next_client_++);
     client.begin(operate(client, std::move(cluster)));
   }
 
   std::int64_t draw_drift() {
     return static_cast<std::int64_t>(
-               simulation_.clock_dice.below(2 * static_cast<std::uint64_t>(swarm_.drift_max) + 1)) -
+               simulation_.clock_rng.below(2 * static_cast<std::uint64_t>(swarm_.drift_max) + 1)) -
            swarm_.drift_max;
   }
 
-  void pass(Duration time) { simulation_.run_until(simulation_.now() + time); }
+  void run_for(Duration time) { simulation_.run_until(simulation_.now() + time); }
 
-  // Every client is answered, by a cluster that nothing is wrong with.
+  // In the healed cluster, every client must complete writes.
   void expect_progress() {
     const auto writers = std::span(clients_).first(swarm_.clients);
     for (const auto& client : writers) client->acknowledged_puts = 0;
@@ -240,37 +242,38 @@ class World {
         const auto other = member->server().state().position();
         if (position.applied != other.applied) return false;
         if (position.digest != other.digest) {
-          simulation_.fail("{} holds another state than the leader after {}",
+          simulation_.fail("the state of {} differs from the leader's after entry {}",
                            Member::name(member->host()), position.applied);
         }
       }
       return true;
     };
-    pass(seconds(6));
+    run_for(seconds(6));
     if (!simulation_.run_until(simulation_.now() + seconds(10), agree)) {
-      violated("the members do not come to the same entry");
+      violated("the members do not converge on one applied index");
     }
-    const auto all_told = [&] {
+    const auto all_delivered = [&] {
       return std::none_of(clients_.begin(), clients_.end(),
-                          [](const auto& client) { return client->untold().has_value(); });
+                          [](const auto& client) { return client->undelivered().has_value(); });
     };
-    if (!simulation_.run_until(simulation_.now() + seconds(10), all_told)) {
-      violated("a watch is not told of everything");
+    if (!simulation_.run_until(simulation_.now() + seconds(10), all_delivered)) {
+      violated("a watch has not delivered all events");
     }
   }
 
-  // A counter went up once for each time it was told to, whatever became of the answers.
-  void judge_counter() const {
+  // Each increment was applied exactly once if acknowledged, at most once if its outcome is
+  // unknown.
+  void check_counter() const {
     const auto counter = truth_.at("counter", truth_.newest());
     const std::uint64_t count = counter ? std::stoull(counter->value) : 0;
     if (count < counted_->acknowledged || count > counted_->acknowledged + counted_->unknown) {
-      violated("a counter stands at {} after {} increments and {} whose outcome is unknown", count,
-               counted_->acknowledged, counted_->unknown);
+      violated("the counter is {} after {} acknowledged increments and {} with unknown outcome",
+               count, counted_->acknowledged, counted_->unknown);
     }
   }
 
-  // What is too old goes, however often members were started anew.
-  void judge_history(Revision when_healed) {
+  // Old history must be compacted, however often members were restarted.
+  void check_compaction(Revision when_healed) {
     if (when_healed.value() <= kRevisionsKept) return;
     const Revision old(when_healed.value() - kRevisionsKept);
     const auto compacted = [&] {
@@ -278,19 +281,19 @@ class World {
       return leader != nullptr && leader->server().state().compacted() >= old;
     };
     if (!simulation_.run_until(simulation_.now() + swarm_.history_keep + seconds(5), compacted)) {
-      violated("the history before revision {} is too old, and is not compacted", old);
+      violated("the history before revision {} has expired but is not compacted", old);
     }
   }
 
-  // Tokens only grow along the writes that they let through.
-  void judge_guarded() const {
+  // The fencing tokens of a key's guarded writes must never decrease.
+  void check_guarded() const {
     std::map<std::string, std::uint64_t> tokens;
     for (const auto& [revision, changes] : truth_.changes()) {
       for (const Truth::Change& change : changes) {
         if (!change.key.starts_with("guarded/") || change.deleted) continue;
         const std::uint64_t token = std::stoull(change.value);
         if (token < std::exchange(tokens[change.key], token)) {
-          violated("revision {} changes '{}' by the token {}, and a later one had been used",
+          violated("revision {} writes '{}' with token {}, after a write with a newer token",
                    revision, change.key, token);
         }
       }
@@ -302,15 +305,15 @@ class World {
   const Swarm swarm_;
   Network network_{simulation_};
   Truth truth_{simulation_};
-  Judge judge_{simulation_, truth_};
-  Holdings holdings_{simulation_, truth_};
+  Checker checker_{simulation_, truth_};
+  HolderChecker holder_checker_{simulation_, truth_};
   const std::shared_ptr<Counted> counted_ = std::make_shared<Counted>();
   std::vector<std::unique_ptr<Member>> members_;
   std::vector<std::unique_ptr<ClientHost>> clients_;
-  // Without power, and so without a network. What they ran still uses their clocks.
+  // Powered off, so without a network. Kept because their coroutines still use their clocks.
   std::vector<std::unique_ptr<ClientHost>> crashed_;
   Host next_client_ = kFirstClient;
-  Instant led_since_{};
+  Instant has_leader_since_{};
   Nemesis nemesis_{simulation_, network_, swarm_, members_};
   const std::shared_ptr<std::uint64_t> register_uses_ = std::make_shared<std::uint64_t>(0);
 };

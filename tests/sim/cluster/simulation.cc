@@ -9,7 +9,7 @@ namespace coord::sim::cluster {
 namespace {
 
 constexpr std::int64_t kMillion = 1'000'000;
-// Nothing goes on for so many turns without time passing.
+// More turns than this without time advancing are a livelock.
 constexpr int kTurnsMax = 100'000;
 
 kj::TimePoint to_kj(Instant time) {
@@ -24,11 +24,11 @@ Instant from_kj(kj::TimePoint time) {
 // -------------------------------------------------------------------------------------------------
 // Clocks
 
-// Clocks begin anywhere, so that nobody can compare two of them.
+// Each clock starts at a random offset, so comparing two processes' clocks is a visible bug.
 Process::Process(Simulation& simulation)
     : simulation_(simulation),
       set_at_(simulation.now()),
-      shown_(simulation.now() + seconds(1000 + simulation.clock_dice.below(1000))),
+      shown_(simulation.now() + seconds(1000 + simulation.clock_rng.below(1000))),
       timer_(kj::heap<kj::TimerImpl>(to_kj(shown_))) {
   simulation_.processes_.push_back(this);
 }
@@ -53,7 +53,7 @@ void Process::set_drift(std::int64_t drift) {
   drift_ = drift;
 }
 
-// Rounded up, so that the timer is due then.
+// Rounded up, so that the timer is due at the returned time.
 std::optional<Instant> Process::next_timer() {
   KJ_IF_MAYBE (next, timer_->nextEvent()) {
     const Duration left = std::max(from_kj(*next) - shown_, Duration(0));
@@ -75,8 +75,8 @@ void Process::advance() {
 Simulation::Simulation(const Plan& plan_in, std::size_t trace_lines)
     : plan(plan_in), trace(trace_lines) {
   Prng prng(plan.seed ^ 0xc105);
-  for (Prng* dice : {&network_dice, &disk_dice, &clock_dice, &client_dice, &nemesis_dice, &seeds}) {
-    *dice = prng.split();
+  for (Prng* rng : {&network_rng, &disk_rng, &clock_rng, &client_rng, &nemesis_rng, &seeds}) {
+    *rng = prng.split();
   }
 }
 
@@ -107,7 +107,7 @@ bool Simulation::run_until(Instant end, const std::function<bool()>& done) {
       auto event = events_.extract(events_.begin());
       ++this->events;
       event.mapped()();
-      // Each arrives in a turn of its own.
+      // Each event gets its own turn.
       settle();
     }
   }
@@ -124,7 +124,7 @@ void Simulation::settle() {
   do {
     scope_.poll();
     for (std::size_t i = 0; i < processes_.size(); ++i) processes_[i]->end_turn();
-    CHECK(++turns < kTurnsMax, "the loop does not come to rest");
+    CHECK(++turns < kTurnsMax, "the event loop never becomes idle");
   } while (loop_.isRunnable());
   if (violation_) throw Violation(*violation_);
 }

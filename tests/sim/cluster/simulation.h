@@ -1,8 +1,8 @@
-// Virtual time for whole members and clients in one thread: what is scheduled, the clocks of the
-// processes, the dice of each concern, and what is written down about the run.
+// The scheduler of the cluster simulation: virtual time, the event queue, each process's clock, one
+// random generator per concern, and the trace. Everything runs in one thread.
 //
-// Nothing waits for anything real. The run goes from one event to the next; after each, everything
-// that KJ has runnable runs, and every process ends its turn, as in schema/rpc/loop.h.
+// Time jumps from one event to the next. After each event, all runnable KJ events run and every
+// process ends its turn, as in schema/rpc/loop.h.
 #pragma once
 
 #include <kj/async.h>
@@ -25,7 +25,7 @@ namespace coord::sim::cluster {
 
 class Simulation;
 
-// A process with a clock of its own. It may start late, and run fast or slow.
+// A process with its own clock, which has an offset and may drift.
 class Process {
  public:
   explicit Process(Simulation& simulation);
@@ -34,13 +34,13 @@ class Process {
   Process& operator=(const Process&) = delete;
 
   kj::Timer& timer() { return *timer_; }
-  Instant now() const;  // by its clock
+  Instant now() const;  // on this process's clock
 
-  // After everything that was runnable has run.
+  // Called when all runnable events have run.
   virtual void end_turn() {}
 
  protected:
-  // In millionths more or less than real time.
+  // In ppm, relative to virtual time.
   void set_drift(std::int64_t drift);
 
  private:
@@ -66,15 +66,14 @@ class Simulation {
   Simulation& operator=(const Simulation&) = delete;
 
   Instant now() const { return now_; }
-  // Runs `work` outside of all KJ events. What is due at the same moment keeps its order.
+  // Runs `work` outside any KJ event. Work due at the same instant runs in the order scheduled.
   void after(Duration delay, Work work);
   // Throws a Violation if fail() was called meanwhile.
   void run_until(Instant end);
-  // The same, and ends early when `done` says so, which is the result.
+  // The same, but returns true as soon as `done` does.
   bool run_until(Instant end, const std::function<bool()>& done);
 
-  // Something that must hold does not. May be called from within KJ events, which would swallow an
-  // exception.
+  // Records a violation. Does not throw, because a KJ event would swallow the exception.
   template <class... Args>
   void fail(fmt::format_string<Args...> format, Args&&... args) {
     if (!violation_) violation_ = fmt::format(format, std::forward<Args>(args)...);
@@ -89,27 +88,27 @@ class Simulation {
   const Plan plan;
   Trace trace;
   Coverage coverage;
-  // From then on nothing goes wrong any more.
+  // No more faults are injected once this is set.
   bool healed = false;
   // Decisions that came up so far; the plan may leave some out.
   std::uint32_t troubles = 0;
   std::uint32_t operations = 0;
   std::uint64_t events = 0;
 
-  Prng network_dice{0};
-  Prng disk_dice{0};
-  Prng clock_dice{0};
-  Prng client_dice{0};
-  Prng nemesis_dice{0};
-  Prng seeds{0};  // for what draws numbers of its own
+  Prng network_rng{0};
+  Prng disk_rng{0};
+  Prng clock_rng{0};
+  Prng client_rng{0};
+  Prng nemesis_rng{0};
+  Prng seeds{0};  // seeds the generators of members, clients and databases
 
  private:
   friend class Process;
   void settle();
   void advance(Instant to);
 
-  // Of processes that ended: what other processes had asked of them is dropped a few turns later,
-  // and may still wait for time to pass.
+  // Timers of dead processes. Calls that other processes made to them are dropped a few turns
+  // later, and may still be waiting on these timers.
   std::vector<kj::Own<kj::TimerImpl>> stopped_timers_;
   Instant now_{};
   std::uint64_t next_event_ = 0;

@@ -10,21 +10,21 @@
 namespace coord::sim::cluster {
 
 Swarm draw_cluster_swarm(const Plan& plan) {
-  Prng dice(plan.seed ^ 0x5a12);
+  Prng rng(plan.seed ^ 0x5a12);
   Swarm swarm;
   constexpr std::array<std::uint64_t, 8> kMembers = {1, 2, 3, 3, 3, 3, 4, 5};
-  swarm.members = kMembers[dice.below(kMembers.size())];
-  swarm.clients = 2 + dice.below(4);
-  swarm.delay_mean = microseconds(50 << dice.below(8));  // to 6.4 ms
-  swarm.disk_mean = microseconds(100 << dice.below(7));
-  swarm.drift_max = dice.chance(1, 3) ? 80'000 : 100;
-  swarm.checkpoint_bytes = (16 << dice.below(5)) * limits::kKiB;
-  swarm.log_bytes_kept = (2 << dice.below(8)) * limits::kKiB;
-  swarm.history_keep = seconds(2 + dice.below(8));
-  // Few kinds of faults in most runs, so that each shows what it does by itself.
+  swarm.members = kMembers[rng.below(kMembers.size())];
+  swarm.clients = 2 + rng.below(4);
+  swarm.delay_mean = microseconds(50 << rng.below(8));  // to 6.4 ms
+  swarm.disk_mean = microseconds(100 << rng.below(7));
+  swarm.drift_max = rng.chance(1, 3) ? 80'000 : 100;
+  swarm.checkpoint_bytes = (16 << rng.below(5)) * limits::kKiB;
+  swarm.log_bytes_kept = (2 << rng.below(8)) * limits::kKiB;
+  swarm.history_keep = seconds(2 + rng.below(8));
+  // Most runs have few kinds of faults, so that one kind does not mask another.
   const auto sometimes = [&](std::uint64_t percent, Duration low, Duration high) {
-    const Duration every = between(dice, low, high);
-    return dice.chance(percent, 100) ? every : Duration(0);
+    const Duration every = between(rng, low, high);
+    return rng.chance(percent, 100) ? every : Duration(0);
   };
   swarm.partition_every = sometimes(60, seconds(2), seconds(8));
   swarm.reset_every = sometimes(40, milliseconds(300), seconds(5));
@@ -37,10 +37,10 @@ Swarm draw_cluster_swarm(const Plan& plan) {
   swarm.suspend_every = sometimes(25, seconds(2), seconds(8));
   swarm.client_cut_every = sometimes(25, seconds(3), seconds(10));
   swarm.clock_jump_every = sometimes(25, seconds(2), seconds(8));
-  swarm.long_isolation = dice.chance(1, 3);
-  swarm.crash_before_answer = dice.chance(1, 5);
+  swarm.long_isolation = rng.chance(1, 3);
+  swarm.crash_before_answer = rng.chance(1, 5);
   swarm.large = plan.seed % 16 == 3;
-  // The database in memory copies itself for each checkpoint.
+  // The in-memory database copies itself for each checkpoint.
   if (swarm.large) swarm.checkpoint_bytes = 2 * limits::kMiB;
   if (plan.members) swarm.members = std::min(swarm.members, *plan.members);
   if (plan.clients) swarm.clients = std::min(swarm.clients, *plan.clients);
@@ -52,8 +52,8 @@ std::string describe(const Swarm& swarm) {
     return std::chrono::duration<double, std::milli>(time).count();
   };
   return fmt::format(
-      "{} members, {} clients; network {} ms, disk {} ms, clocks off by {} ppm; every s: partition "
-      "{}, reset {}, crash {}, slow disk {}, transfer {}, change of members {}, suspend {}, client "
+      "{} members, {} clients; network {} ms, disk {} ms, clock drift {} ppm; every s: partition "
+      "{}, reset {}, crash {}, slow disk {}, transfer {}, membership change {}, suspend {}, client "
       "cut {}{}",
       swarm.members, swarm.clients, ms(swarm.delay_mean), ms(swarm.disk_mean), swarm.drift_max,
       ms(swarm.partition_every) / 1000, ms(swarm.reset_every) / 1000, ms(swarm.crash_every) / 1000,

@@ -1,4 +1,4 @@
-// The dice of a run of whole members: how large the cluster is, how slow, and what goes wrong.
+// The random parameters of a cluster run: size, latencies, and which faults occur how often.
 #pragma once
 
 #include <string>
@@ -14,7 +14,7 @@ struct Swarm {
   milliseconds election{500};
   Duration delay_mean = milliseconds(1);  // of the network
   Duration disk_mean = milliseconds(1);
-  std::int64_t drift_max = 0;  // of clocks, in millionths, either way
+  std::int64_t drift_max = 0;  // of clocks, in ppm, in either direction
   std::size_t checkpoint_bytes = 0;
   std::uint64_t log_bytes_kept = 0;
   milliseconds history_keep{0};
@@ -26,10 +26,10 @@ struct Swarm {
   Duration crash_every{0};
   Duration down_max = seconds(3);
   Duration slow_disk_every{0};
-  Duration damage_every{0};  // at rest, in one member
+  Duration damage_every{0};  // corruption at rest, in one member
   Duration client_crash_every{0};
   Duration transfer_every{0};
-  Duration change_every{0};  // of the members
+  Duration change_every{0};  // membership changes
   Duration suspend_every{0};
   Duration client_cut_every{0};
   Duration clock_jump_every{0};

@@ -7,24 +7,24 @@ void Truth::applied(std::uint64_t member, Revision revision,
   if (changes.size() > limits::kWriteKeysMax) {
     simulation_.fail("revision {} changes {} keys", revision, changes.size());
   }
-  std::vector<Change> told;
+  std::vector<Change> copies;
   for (const service::Change& change : changes) {
-    told.push_back({.deleted = change.deleted,
-                    .key = std::string(change.key),
-                    .value = std::string(change.value),
-                    .version = change.version});
+    copies.push_back({.deleted = change.deleted,
+                      .key = std::string(change.key),
+                      .value = std::string(change.value),
+                      .version = change.version});
   }
-  const auto [known, first] = changes_.try_emplace(revision, told);
+  const auto [known, first] = changes_.try_emplace(revision, copies);
   if (!first) {
-    if (known->second != told) {
-      simulation_.fail("member {} has applied something else as revision {} than others did",
-                       member, revision);
+    if (known->second != copies) {
+      simulation_.fail("member {} applied different changes at revision {} than the others", member,
+                       revision);
     }
     return;
   }
   applied_at_[revision] = simulation_.now();
-  simulation_.trace.mix(revision.value() << 8 | told.size());
-  for (const Change& change : told) {
+  simulation_.trace.mix(revision.value() << 8 | copies.size());
+  for (const Change& change : copies) {
     changed(change);
     keys_[change.key][revision] = change;
     if (!change.deleted) values_.emplace(change.value, revision);

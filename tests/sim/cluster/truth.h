@@ -1,6 +1,6 @@
-// What the members have agreed on: every change of every key, by revision, as the first member that
-// applied it told. The others must tell the same, and clients are judged by it: whatever they are
-// told is what was true at the revision that they are told with.
+// The ground truth: every change of every key, by revision, as reported by the first member that
+// applied it. The other members must report the same, and clients' responses are checked against
+// it.
 #pragma once
 
 #include <functional>
@@ -31,7 +31,7 @@ class Truth {
 
   void applied(std::uint64_t member, Revision revision, std::span<const service::Change> changes);
 
-  // Told once for each, by the first member that applies it.
+  // Called once for each change and each ended lease, when the first member applies it.
   std::function<void(const Change&)> changed = [](const Change&) {};
   std::function<void(LeaseId)> lease_over = [](LeaseId) {};
   void lease_ended(LeaseId lease) {
@@ -41,15 +41,15 @@ class Truth {
   // The highest feature level that a member has reached.
   std::uint16_t level = 1;
 
-  // Nothing: there was no such key then.
+  // Returns nothing if the key did not exist at that revision.
   std::optional<Change> at(const std::string& key, Revision revision) const;
-  // All that began with `prefix`, in order.
+  // The keys with this prefix at that revision, in order.
   std::vector<Change> range(const std::string& prefix, Revision revision) const;
   Revision newest() const { return changes_.empty() ? Revision() : changes_.rbegin()->first; }
   const std::map<Revision, std::vector<Change>>& changes() const { return changes_; }
   // When it was first applied.
   Instant time_of(Revision revision) const { return applied_at_.at(revision); }
-  // Where a value was written, if it was; each is written by one operation only.
+  // The revisions that wrote this value. Only one operation writes each value.
   std::vector<Revision> written(const std::string& value) const;
 
  private:

@@ -4,13 +4,13 @@ namespace coord::sim::cluster {
 
 namespace {
 
-// What one watch has to tell next, out of the truth.
+// The events that a watch must deliver next, according to the Truth.
 class Expected {
  public:
   Expected(ClientHost& host, std::string prefix)
       : simulation_(host.simulation()), truth_(host.truth()), prefix_(std::move(prefix)) {}
 
-  // Everything behind that revision is to come.
+  // Expects all changes after that revision.
   void begin(Revision after) {
     revision_ = after + 1;
     next_ = 0;
@@ -23,24 +23,24 @@ class Expected {
       ++next_;
       return;
     }
-    simulation_.fail("a watch of '{}' tells of '{}' at revision {}, and {} is next", prefix_,
+    simulation_.fail("a watch of '{}' delivered '{}' at revision {}, expected {}", prefix_,
                      event.current.key, event.current.mod_revision, describe(wanted));
   }
-  // All up to that revision has been told.
+  // The watch claims to have delivered everything up to that revision.
   void reached(Revision revision) {
     const Truth::Change* left = next();
     if (left != nullptr && revision_ <= revision) {
-      simulation_.fail("a watch of '{}' says that it has come to revision {}, and {} is next",
-                       prefix_, revision, describe(left));
+      simulation_.fail("a watch of '{}' reported progress to revision {}, but skipped {}", prefix_,
+                       revision, describe(left));
     }
     if (revision > truth_.newest()) {
-      simulation_.fail("a watch of '{}' has come to revision {}, and there is {} only", prefix_,
-                       revision, truth_.newest());
+      simulation_.fail("a watch of '{}' reported progress to revision {}, but the newest is {}",
+                       prefix_, revision, truth_.newest());
     }
     if (revision >= revision_) begin(revision);
   }
-  // The oldest revision of which something is still to be told.
-  std::optional<Revision> untold() {
+  // The oldest revision with undelivered events.
+  std::optional<Revision> undelivered() {
     return next() != nullptr ? std::optional(revision_) : std::nullopt;
   }
 
@@ -67,26 +67,27 @@ class Expected {
   const Truth& truth_;
   const std::string prefix_;
   Revision revision_;
-  std::size_t next_ = 0;  // of its changes
+  std::size_t next_ = 0;  // index into the changes of revision_
 };
 
 bool same_list(const std::vector<KeyValue>& listed, const std::vector<Truth::Change>& all) {
   return std::equal(listed.begin(), listed.end(), all.begin(), all.end(),
-                    [](const KeyValue& told, const Truth::Change& change) {
-                      return told.key == change.key && told.value == change.value;
+                    [](const KeyValue& item, const Truth::Change& change) {
+                      return item.key == change.key && item.value == change.value;
                     });
 }
 
-// Until it ends by itself, or the client stops.
-rpc::Task<void> follow(ClientHost& host, std::string prefix, Revision told, bool with_list) {
+// Follows one watch until it fails or is cancelled.
+rpc::Task<void> follow(ClientHost& host, std::string prefix, Revision seen, bool with_list) {
   Expected expected(host, prefix);
   WatchOptions options;
   options.list = with_list;
-  if (!with_list) options.from = told + 1;
-  expected.begin(told);
+  if (!with_list) options.from = seen + 1;
+  expected.begin(seen);
   auto watcher = host.client().watch(KeyRange::prefix(prefix), options);
-  const auto untold = std::make_shared<ClientHost::Untold>([&] { return expected.untold(); });
-  host.add_watch(untold);
+  const auto undelivered =
+      std::make_shared<ClientHost::Undelivered>([&] { return expected.undelivered(); });
+  host.add_watch(undelivered);
   std::vector<KeyValue> listed;
   while (true) {
     auto answering =
@@ -97,7 +98,7 @@ rpc::Task<void> follow(ClientHost& host, std::string prefix, Revision told, bool
       if (code == ErrorCode::kCompacted) {
         host.simulation().reached(Situation::kClusterWatchCompacted);
       } else if (code != ErrorCode::kCancelled) {
-        host.simulation().fail("a watch ends: {}", update.error().message);
+        host.simulation().fail("a watch failed: {}", update.error().message);
       }
       co_return;
     }
@@ -110,12 +111,13 @@ rpc::Task<void> follow(ClientHost& host, std::string prefix, Revision told, bool
         break;
       case WatchUpdate::Kind::kListEnd:
         if (!same_list(listed, host.truth().range(prefix, update->revision))) {
-          host.simulation().fail("a watch lists {} keys below '{}' at revision {}, and not those",
-                                 listed.size(), prefix, update->revision);
+          host.simulation().fail(
+              "a watch listed {} keys for '{}' at revision {}, and the list is wrong",
+              listed.size(), prefix, update->revision);
         }
-        if (update->revision < told) {
-          host.simulation().fail("a watch lists '{}' as of revision {}, and {} was known", prefix,
-                                 update->revision, told);
+        if (update->revision < seen) {
+          host.simulation().fail("a watch listed '{}' at revision {}, but {} had been seen", prefix,
+                                 update->revision, seen);
         }
         host.simulation().reached(Situation::kClusterListed);
         expected.begin(update->revision);
@@ -145,8 +147,8 @@ rpc::Task<void> watch_after(ClientHost& host, std::string prefix, Revision after
 
 rpc::Task<void> use_watches(ClientHost& host, std::string prefix) {
   while (!host.stopped()) {
-    const bool with_list = host.dice().chance(1, 2);
-    auto following = follow(host, prefix, host.judge().told(), with_list);
+    const bool with_list = host.rng().chance(1, 2);
+    auto following = follow(host, prefix, host.checker().seen(), with_list);
     co_await std::move(following);
     auto thinking = host.think(milliseconds(100));
     (void)co_await std::move(thinking);

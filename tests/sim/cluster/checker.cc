@@ -1,4 +1,4 @@
-#include "tests/sim/cluster/judge.h"
+#include "tests/sim/cluster/checker.h"
 
 #include <algorithm>
 
@@ -16,24 +16,24 @@ std::string describe(const std::optional<KeyValue>& found) {
 
 }  // namespace
 
-void Judge::check_newness(const char* what, const std::string& key, Revision told,
-                          Revision revision) {
-  if (revision < told) {
-    simulation_.fail("{} of '{}' is answered as of revision {}, and {} was known when it was asked",
-                     what, key, revision, told);
+void Checker::check_freshness(const char* what, const std::string& key, Revision seen,
+                              Revision revision) {
+  if (revision < seen) {
+    simulation_.fail("{} of '{}' returned revision {}, but {} had been seen before the request",
+                     what, key, revision, seen);
   }
-  told_ = std::max(told_, revision);
-  told_at_[simulation_.now()] = told_;
+  seen_ = std::max(seen_, revision);
+  seen_at_[simulation_.now()] = seen_;
 }
 
-Revision Judge::told_ago(Duration ago) const {
-  const auto later = told_at_.lower_bound(simulation_.now() - ago);
-  return later == told_at_.begin() ? Revision() : std::prev(later)->second;
+Revision Checker::seen_ago(Duration ago) const {
+  const auto later = seen_at_.lower_bound(simulation_.now() - ago);
+  return later == seen_at_.begin() ? Revision() : std::prev(later)->second;
 }
 
-void Judge::wrote(const std::string& value, Revision told, const Result<Revision>& outcome) {
+void Checker::wrote(const std::string& value, Revision seen, const Result<Revision>& outcome) {
   if (outcome.ok()) {
-    check_newness("a write", value, told, *outcome);
+    check_freshness("a write", value, seen, *outcome);
     simulation_.reached(Situation::kClusterWrite);
   } else {
     simulation_.reached(outcome.error().outcome == Outcome::kUnknown
@@ -43,32 +43,33 @@ void Judge::wrote(const std::string& value, Revision told, const Result<Revision
   writes_.push_back({value, outcome});
 }
 
-void Judge::read(const std::string& key, Revision told, Revision revision,
-                 const std::optional<KeyValue>& found) {
-  check_newness("a read", key, told, revision);
+void Checker::read(const std::string& key, Revision seen, Revision revision,
+                   const std::optional<KeyValue>& found) {
+  check_freshness("a read", key, seen, revision);
   read_past(key, revision, found);
 }
 
-void Judge::read_past(const std::string& key, Revision revision,
-                      const std::optional<KeyValue>& found) {
+void Checker::read_past(const std::string& key, Revision revision,
+                        const std::optional<KeyValue>& found) {
   const auto change = truth_.at(key, revision);
   if (found.has_value() == change.has_value() && (!found || same(*found, *change))) return;
   simulation_.fail(
-      "'{}' is {} at revision {}, and a client is told {}", key,
+      "'{}' is {} at revision {}, but a client read {}", key,
       change ? fmt::format("'{}', version {}", change->value, change->version) : "nothing",
       revision, describe(found));
 }
 
-void Judge::read_range(const std::string& prefix, Revision told, Revision revision,
-                       const std::vector<KeyValue>& found) {
-  check_newness("a read", prefix, told, revision);
+void Checker::read_range(const std::string& prefix, Revision seen, Revision revision,
+                         const std::vector<KeyValue>& found) {
+  check_freshness("a read", prefix, seen, revision);
   const auto changes = truth_.range(prefix, revision);
   if (std::equal(found.begin(), found.end(), changes.begin(), changes.end(), same)) return;
-  simulation_.fail("there are {} keys below '{}' at revision {}, and a client is told of {} others",
-                   changes.size(), prefix, revision, found.size());
+  simulation_.fail(
+      "{} keys have prefix '{}' at revision {}, but a client read a different list of {}",
+      changes.size(), prefix, revision, found.size());
 }
 
-void Judge::finish() const {
+void Checker::finish() const {
   for (const Write& write : writes_) {
     const auto written = truth_.written(write.value);
     if (written.size() > 1) {
@@ -77,34 +78,34 @@ void Judge::finish() const {
     }
     if (write.outcome.ok()) {
       if (written.empty()) {
-        violated("'{}' was acknowledged with revision {} and never written", write.value,
+        violated("'{}' was acknowledged with revision {} but never written", write.value,
                  *write.outcome);
       }
       if (written[0] != *write.outcome) {
-        violated("'{}' was acknowledged with revision {} and written as {}", write.value,
+        violated("'{}' was acknowledged with revision {} but written at {}", write.value,
                  *write.outcome, written[0]);
       }
       continue;
     }
     const Error& error = write.outcome.error();
     if (error.outcome == Outcome::kNotApplied && !written.empty()) {
-      violated("'{}' is said not to be applied ({}), and is revision {}", write.value,
+      violated("'{}' was reported as not applied ({}), but written at revision {}", write.value,
                error.message, written[0]);
     }
     if (error.outcome == Outcome::kApplied && written.empty()) {
-      violated("'{}' is said to be applied ({}), and is not", write.value, error.message);
+      violated("'{}' was reported as applied ({}), but never written", write.value, error.message);
     }
   }
   for (const auto& [key, all] : histories_) {
     std::vector<Operation> history;
     std::copy_if(all.begin(), all.end(), std::back_inserter(history),
                  [](const Operation& each) { return each.request.op != Op::kNothing; });
-    const LinearizabilityResult judgement = judge(history);
-    if (judgement.verdict == Verdict::kNotLinearizable) {
-      violated("the history of '{}' is not linearizable: {}", key, judgement.explanation);
+    const LinearizabilityResult result = judge(history);
+    if (result.verdict == Verdict::kNotLinearizable) {
+      violated("the history of '{}' is not linearizable: {}", key, result.explanation);
     }
-    if (judgement.verdict == Verdict::kUndecided) {
-      violated("the history of '{}' takes too long to judge", key);
+    if (result.verdict == Verdict::kUndecided) {
+      violated("the history of '{}' takes too long to check", key);
     }
   }
 }

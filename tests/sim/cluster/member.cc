@@ -209,8 +209,7 @@ void Member::start() {
                              .incarnation = Incarnation(1000 + host)};
   if (host <= options_.initial_members) {
     for (Host other = 1; other <= options_.initial_members; ++other) {
-      identity.initial.emplace(MemberId(other),
-                               service::InitialMember{name(other), peer_address(other)});
+      identity.add_initial(MemberId(other), name(other), peer_address(other));
     }
   }
   service::ServerConfig config = options_.config;
@@ -239,7 +238,7 @@ void Member::start() {
   network_.set_power(host, true);
   parts->clients = network_.listen(host, config.advertise_client);
   parts->peers = network_.listen(host, config.advertise_peer);
-  parts->met = service::Incarnations::read(process->data->met()).value();
+  parts->incarnations = service::Incarnations::read(process->data->incarnations()).value();
   simulation_.log_event("{} starts", name(host));
   process->member.emplace(process->environment(), config, *process->data, identity,
                           std::move(*parts),
@@ -329,7 +328,7 @@ void Member::repair() {
 }
 
 bool Member::awaits_first_start() const {
-  return runs() && options_.host <= options_.initial_members && !process_->data->begun();
+  return runs() && options_.host <= options_.initial_members && !process_->data->has_participated();
 }
 
 void Member::stopped(const Error& error) {

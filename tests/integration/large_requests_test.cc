@@ -9,8 +9,10 @@
 #include <atomic>
 #include <cstdlib>
 #include <deque>
+#include <fstream>
 #include <functional>
 #include <future>
+#include <limits>
 #include <thread>
 
 #include "client/lib/handles.h"
@@ -147,6 +149,15 @@ class LargeRequests : public testing::Test {
         ClientOptions{.endpoints = cluster_.endpoint_list(), .timeout = seconds(120)});
   }
 
+  // Some virtual machines reclaim idle pages within a minute, and then each record costs a disk
+  // read.
+  void warm_page_cache() const {
+    for (int member = 0; member < cluster_.size(); ++member) {
+      std::ifstream state(cluster_.data_directory(member) + "/state/data.mdb", std::ios::binary);
+      ASSERT_TRUE(state.ignore(std::numeric_limits<std::streamsize>::max()).eof());
+    }
+  }
+
   static Revision fill(Client& client, const std::string& prefix, std::uint64_t keys) {
     Revision last;
     for (std::uint64_t next = 0; next < keys;) {
@@ -183,6 +194,7 @@ TEST_F(LargeRequests, LargeDelete_DoesNotStallOthers_WhenWatchedReadAndCompacted
   Lock crowded = client.lock("crowded").value();
 
   Fleet fleet(cluster_, waiters);
+  warm_page_cache();
   const Bystander bystander(cluster_);
   // Each releases the lock as soon as it has it.
   fleet.start_all(milliseconds(1), [&](Client& waiter) {

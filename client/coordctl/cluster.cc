@@ -146,7 +146,8 @@ StatusReplies query_statuses(Client& client, ClusterId cluster,
       continue;
     }
     if (status->info.client_address.empty()) status->info.client_address = addresses[i];
-    answers.statuses.emplace(status->info.id, *std::move(status));
+    const MemberId id = status->info.id;
+    answers.statuses.emplace(id, *std::move(status));
   }
   return answers;
 }

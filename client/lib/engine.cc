@@ -142,7 +142,7 @@ void Engine::submit(std::unique_ptr<Job> job) {
   {
     std::lock_guard lock(mutex_);
     if (!stopped_) {
-      inbox_.push(std::move(job));
+      inbox_.push(std::exchange(job, nullptr));
       sleeping = note_work();
     }
   }

@@ -60,7 +60,7 @@ class TypedWrite final : public WriteRequest {
     if constexpr (requires { op_.options.guard; }) {
       if (auto error = check_guard(op_.options.guard.get())) return fail(std::move(*error));
     }
-    self.release();
+    static_cast<void>(self.release());
     if constexpr (requires { op_.options.retry; }) {
       switch (op_.options.retry) {
         case Retry::kDefault:
@@ -112,7 +112,7 @@ class TypedRead final : public ReadRequest {
       : op_(std::move(op)), completion_(std::move(completion)) {}
 
   void run(std::unique_ptr<Job> self, Core& core) override {
-    self.release();
+    static_cast<void>(self.release());
     core.reads(consistency()).submit(std::unique_ptr<Request>(this));
   }
 

@@ -38,7 +38,7 @@ class OwningReader final : private BytesHolder, public capnp::FlatArrayMessageRe
         capnp::FlatArrayMessageReader(
             kj::arrayPtr(reinterpret_cast<const capnp::word*>(bytes.data()), bytes.size() / kWord),
             options) {}
-  ~OwningReader() noexcept {}
+  ~OwningReader() noexcept override {}
 };
 
 }  // namespace

@@ -52,7 +52,7 @@ class VatNetwork::Outgoing final : public capnp::OutgoingRpcMessage {
 class VatNetwork::Link final : public VatNetwork::Connection, public kj::Refcounted {
  public:
   explicit Link(VatNetwork& network) : network_(network) {}
-  ~Link() noexcept {
+  ~Link() noexcept override {
     network_.link_ = nullptr;
     network_.disconnect_->fulfill();
   }

@@ -107,7 +107,8 @@ void TestCluster::step() {
   scope_.poll();
   for (raft::Message& message : std::exchange(messages_, {})) {
     if (!linked(message.from, message.to) || muted_.contains(message.from)) continue;
-    member(message.to.value()).receive(std::move(message));
+    TestMember& to = member(message.to.value());
+    to.receive(std::move(message));
   }
   for (const auto& member : members_) member->turn(now_);
   scope_.poll();

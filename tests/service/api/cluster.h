@@ -45,7 +45,7 @@ class TestMember final : public StateObserver, public raft::NodeObserver, public
  public:
   TestMember(TestCluster& cluster, MemberId self, const raft::Configuration& configuration,
              RequestLimits limits);
-  ~TestMember() noexcept;
+  ~TestMember() noexcept override;
 
   raft::Node& node() { return *node_; }
   State& state() { return *state_; }

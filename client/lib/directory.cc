@@ -34,7 +34,7 @@ Directory::Directory(Environment& environment, std::vector<std::string> endpoint
   }
   update_refusal();
   // A random start spreads clients with the same endpoint list over the members.
-  if (!endpoints_.empty()) round_robin_ = environment_.random() % endpoints_.size();
+  if (!endpoints_.empty()) next_pick_ = next_connect_ = environment_.random() % endpoints_.size();
   refresh_periodically();
 }
 
@@ -90,9 +90,9 @@ std::shared_ptr<Connection> Directory::pick_leader() {
 std::shared_ptr<Connection> Directory::pick_any() {
   for (const bool learner : {false, true}) {
     for (std::size_t i = 0; i < endpoints_.size(); ++i) {
-      Endpoint& endpoint = *endpoints_[(round_robin_ + i) % endpoints_.size()];
+      Endpoint& endpoint = *endpoints_[(next_pick_ + i) % endpoints_.size()];
       if (endpoint.connection == nullptr || is_learner(endpoint) != learner) continue;
-      round_robin_ = (round_robin_ + i + 1) % endpoints_.size();
+      next_pick_ = (next_pick_ + i + 1) % endpoints_.size();
       return endpoint.connection;
     }
   }
@@ -134,12 +134,12 @@ Directory::Endpoint* Directory::next_candidate() {
   for (const bool learner : {false, true}) {
     if (learner && voters) break;
     for (std::size_t i = 0; i < endpoints_.size(); ++i) {
-      Endpoint& endpoint = *endpoints_[(round_robin_ + i) % endpoints_.size()];
+      Endpoint& endpoint = *endpoints_[(next_connect_ + i) % endpoints_.size()];
       if (is_learner(endpoint) != learner) continue;
       if (endpoint.connection != nullptr || endpoint.connecting) {
         voters = true;
       } else if (endpoint.not_before <= now) {
-        round_robin_ = (round_robin_ + i + 1) % endpoints_.size();
+        next_connect_ = (next_connect_ + i + 1) % endpoints_.size();
         return &endpoint;
       }
     }

@@ -169,13 +169,16 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   bool leader_unreachable_ = false;
   bool refreshing_ = false;         // a membership refresh is in progress
   Term term_;                       // newest term seen; leaders of older terms are ignored
-  std::size_t round_robin_ = 0;     // round-robin position for picks and connection attempts
   bool wanted_ = false;             // a request is waiting for a connection
   bool racing_ = false;             // a timer will start the next attempt
   bool urgent_ = false;             // a connection was lost: try all endpoints at once
   bool asking_ = false;             // a leader lookup is in progress
   bool waiting_for_voter_ = false;  // a timer will wake the waiters
   bool closed_ = false;
+  // Round-robin positions in endpoints_. They are separate because connection attempts would
+  // otherwise move the next pick back to the member that has just rejected a request.
+  std::size_t next_pick_ = 0;
+  std::size_t next_connect_ = 0;
   // Between attempts to reach configured endpoints that have not been seen in our cluster.
   Backoff check_backoff_{milliseconds(250), seconds(10)};
   // Between leader lookups. It grows only while the reported leader is unreachable.

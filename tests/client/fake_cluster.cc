@@ -589,6 +589,10 @@ class WatchService final : public schema::Watch::Server {
     auto answer = context.getResults();
     head(member_, answer.initHeader());
     ++member_.watch_calls;
+    if (member_.isolated) {
+      fail(answer.initFailure(), ErrorCode::kNoQuorum, schema::Outcome::NOT_APPLIED, "no majority");
+      return member_.cluster().timer().afterDelay(1 * kj::SECONDS);
+    }
     std::uint64_t from = wanted.getFromRevision();
     if (from > member_.revision() + 1) {
       fail(answer.initFailure(), ErrorCode::kFutureRevision, schema::Outcome::NOT_APPLIED,

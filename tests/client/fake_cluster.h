@@ -161,6 +161,8 @@ class Member final {
   milliseconds login_delay{0};
   // If set, the member lags and this is its newest revision.
   std::optional<std::uint64_t> lags_at;
+  // Rejects new watches after a second, like a member that has lost the majority.
+  bool isolated = false;
   // Network delay of watch batches. They arrive even if the watch has ended meanwhile.
   milliseconds delivery_delay{0};
   // Supports shared watch sinks; false: like the first release.

@@ -241,6 +241,20 @@ TEST_P(WatchAtAnyVersion, Watch_StartsElsewhere_WhenTheFirstMemberLags) {
   EXPECT_EQ(received, (Received{"k@5"}));
 }
 
+TEST_P(WatchAtAnyVersion, Watch_LeavesAnIsolatedMember_WhenOtherEndpointsAreDead) {
+  ASSERT_TRUE(put("k", "").ok());
+  destroy_client();
+  options.endpoints.insert(options.endpoints.end(), {"gone1:1", "gone2:1"});
+  member(0).isolated = true;
+  member(1).up = member(2).up = false;
+  auto watcher = client().watch({KeyRange::prefix("k")}, {.from = Revision(1)}, record());
+  ASSERT_TRUE(pass_until([&] { return member(0).watch_calls == 1; }));
+  member(1).up = member(2).up = true;
+  ASSERT_TRUE(pass_until([&] { return !received.empty(); }));
+  EXPECT_EQ(received, (Received{"k@1"}));
+  EXPECT_EQ(member(0).watch_calls, 1u);
+}
+
 TEST_P(WatchAtAnyVersion, Watch_Fails_WhenItsStartIsInTheFuture) {
   ASSERT_TRUE(put("k", "").ok());
   auto watcher = client().watch({KeyRange::prefix("k")}, {.from = Revision(3)}, record());

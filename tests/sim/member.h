@@ -38,7 +38,7 @@ class Member final : private raft::PeerLinks,
 
   // A member outside the initial configuration starts with an empty one.
   Member(Stage& stage, Checker& checker, Observer& observer, MemberId id);
-  ~Member();
+  ~Member() override;
 
   // --- The process ---
   enum class End { kPowerCut, kKilled };

@@ -16,7 +16,7 @@ namespace coord::sim {
 class World final : public Member::Observer {
  public:
   World(const Plan& plan, std::size_t trace_lines);
-  ~World();
+  ~World() override;
 
   // Injects faults for the plan's duration, heals, requires progress, and checks the history.
   // Throws a Violation.

@@ -7,3 +7,9 @@ set_tests_properties(Packages_Work_WhenInstalledIntoABareSystem PROPERTIES
 add_test(NAME Completion_OffersCommandsFlagsAndValues
          COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/completion $<TARGET_FILE:coordctl>)
 set_tests_properties(Completion_OffersCommandsFlagsAndValues PROPERTIES LABELS package)
+
+add_test(NAME CMakeInstall_PutsFilesWhereTheManualSays
+         COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/install ${PROJECT_BINARY_DIR})
+# Serial, because it writes the same unit file in the build directory as packaging does.
+set_tests_properties(CMakeInstall_PutsFilesWhereTheManualSays PROPERTIES
+                     LABELS package RUN_SERIAL TRUE)

@@ -69,7 +69,7 @@ class World {
     }
     // Other calls would make a client leave an isolated member, and take its watches along.
     if (swarm_.long_isolation) {
-      ClientHost& client = make_client(next_client_++);
+      ClientHost& client = make_client(next_client_++, /*mostly_idle=*/true);
       client.begin(use_watches(client, "register/"));
     }
     crash_clients();
@@ -114,14 +114,14 @@ class World {
     members_.back()->set_disk_mean(swarm_.disk_mean);
   }
 
-  ClientHost& make_client(Host host) {
+  ClientHost& make_client(Host host, bool mostly_idle = false) {
     ClientOptions options;
     options.name = fmt::format("c{}", host);
     options.endpoints.clear();
-    // A client discovers new members through the ones it knows. If it may be cut off until all
-    // of those have been removed, it needs the future addresses too.
+    // A client discovers new members from the responses of those that it knows. If it may be cut
+    // off or idle until all of those have been removed, it needs the future addresses too.
     const bool may_miss_changes =
-        swarm_.change_every > Duration(0) && swarm_.client_cut_every > Duration(0);
+        swarm_.change_every > Duration(0) && (mostly_idle || swarm_.client_cut_every > Duration(0));
     for (Host member = 1; member <= (may_miss_changes ? kMembersMax : members_.size()); ++member) {
       options.endpoints.push_back(Member::client_address(member));
     }

@@ -182,24 +182,28 @@ Error cancelled() {
 }  // namespace
 
 void Watches::open(std::shared_ptr<LiveWatch> watch) {
-  open_.push_back(watch);
   auto paf = kj::newPromiseAndFulfiller<void>();
-  watch->stopper = kj::mv(paf.fulfiller);
+  open_.push_back({watch, kj::mv(paf.fulfiller)});
   tasks_.add(run(watch).promise().exclusiveJoin(kj::mv(paf.promise)));
 }
 
 void Watches::cancel(LiveWatch& watch) {
   watch.end(cancelled());
-  if (watch.stopper.get() != nullptr) watch.stopper->fulfill();
-  std::erase_if(open_, [&](const auto& other) { return other.get() == &watch; });
+  const auto found = std::ranges::find(open_, &watch, [](Open& open) { return open.watch.get(); });
+  if (found == open_.end()) return;
+  found->stopper->fulfill();
+  open_.erase(found);
 }
 
 void Watches::close() {
-  for (auto& watch : std::exchange(open_, {})) cancel(*watch);
+  for (Open& open : std::exchange(open_, {})) {
+    open.watch->end(cancelled());
+    open.stopper->fulfill();
+  }
 }
 
 void Watches::disable_callbacks() {
-  for (const auto& watch : open_) watch->disable_callbacks();
+  for (const Open& open : open_) open.watch->disable_callbacks();
 }
 
 void Watches::next(std::shared_ptr<LiveWatch> watch, std::optional<milliseconds> timeout,
@@ -238,7 +242,7 @@ rpc::Task<void> Watches::run(std::shared_ptr<LiveWatch> watch) {
     if (useful) backoff.reset();
     co_await environment_.timer.afterDelay(to_kj(backoff.next()));
   }
-  std::erase(open_, watch);
+  cancel(*watch);
 }
 
 rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,

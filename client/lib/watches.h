@@ -21,6 +21,7 @@
 
 namespace coord::internal {
 
+// The last reference may be dropped on any thread, so a watch that has ended holds no KJ object.
 class LiveWatch final {
  public:
   LiveWatch(std::vector<KeyRange> ranges, WatchOptions options, WatchCallback callback)
@@ -74,9 +75,6 @@ class LiveWatch final {
   // Any thread. Stops further callbacks: see WatchPush::close().
   void disable_callbacks() { push_.close(); }
 
-  // Asks the coroutine to stop.
-  kj::Own<kj::PromiseFulfiller<void>> stopper;
-
  private:
   static std::string name_of(const std::vector<KeyRange>& ranges);
   void enqueue(WatchUpdate update, std::size_t bytes);
@@ -120,6 +118,10 @@ class Watches final : private kj::TaskSet::ErrorHandler {
   void disable_callbacks();
 
  private:
+  struct Open {
+    std::shared_ptr<LiveWatch> watch;
+    kj::Own<kj::PromiseFulfiller<void>> stopper;  // cancels the watch's coroutine
+  };
   struct Subscription;
   struct Group;
   class OwnSink;
@@ -138,7 +140,7 @@ class Watches final : private kj::TaskSet::ErrorHandler {
 
   Environment& environment_;
   Directory& directory_;
-  std::vector<std::shared_ptr<LiveWatch>> open_;
+  std::vector<Open> open_;
   std::vector<std::shared_ptr<Group>> groups_;  // one for each connection that has had watches
   kj::TaskSet tasks_;
 };

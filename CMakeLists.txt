@@ -71,14 +71,17 @@ include_directories(${CMAKE_SOURCE_DIR})
 find_package(Threads REQUIRED)
 # Makes the CapnProto package use static libraries. A short operation spends much of its time on
 # instruction cache misses, and shared objects add to them.
-foreach(name kj kj-async capnp capnp-json capnp-rpc)
+foreach(name kj kj-async kj-http capnp capnp-json capnp-rpc)
   find_library(CapnProto_${name}_IMPORTED_LOCATION lib${name}.a)
 endforeach()
 find_package(CapnProto REQUIRED)
 find_package(fmt REQUIRED)
 find_package(spdlog REQUIRED)
 find_package(absl REQUIRED)
+find_package(nlohmann_json REQUIRED)
+find_package(OpenSSL REQUIRED)
 find_package(PkgConfig REQUIRED)
+pkg_check_modules(ARGON2 REQUIRED IMPORTED_TARGET libargon2)
 pkg_check_modules(LMDB REQUIRED IMPORTED_TARGET lmdb)
 find_library(AIO_LIBRARY aio REQUIRED)
 

@@ -317,12 +317,21 @@ struct Consistency {
   }
 }
 
+struct Origin {
+  # Who requested a write, as established by the member that received it.
+  author @0 :Text;            # for the history of keys
+  user @1 :Text;              # empty: not logged in
+  tokenHash @2 :Data;         # of the user's login; empty: a client certificate
+  address @3 :Text;           # the client's HOST:PORT, for logs
+}
+
 interface Kv {
-  write @0 (writes :List(Write), deadlineMs :UInt32)
+  write @0 (writes :List(Write), deadlineMs :UInt32, origin :Origin)
         -> (header :Header, results :List(WriteResult), failure :Failure);
   # `deadlineMs` counts from when the server receives the call; 0: the server's default. At the
   # deadline, unanswered writes fail, with outcome unknown if they were proposed. `failure`, if
-  # present, applies to every write of the call.
+  # present, applies to every write of the call. `origin` is set by a member that forwards the call,
+  # and ignored on the client port.
 
   read @1 (reads :List(Read), consistency :Consistency, deadlineMs :UInt32)
        -> (header :Header, results :List(ReadResult), failure :Failure, got :Consistency);
@@ -425,6 +434,7 @@ struct LeaseInfo {
   keys @7 :UInt64;            # attached keys
   locks @8 :List(LockName);   # held
   grantedAtMs @9 :UInt64;     # wall clock of the leader that granted it, since 1970
+  owner @10 :Text;            # the user who granted it; empty: none
 }
 
 interface Lease {
@@ -515,6 +525,16 @@ struct MemberStatus {
   levelWaitsFor @20 :Text;    # leader only: which members block raising the level, and why
   diskFreeBytes @21 :UInt64;  # free on the data directory's disk, plus within the state file
   diskReserveBytes @22 :UInt64;  # below this, new data is rejected; 0: no reserve, or unknown
+  quotas @23 :List(QuotaStatus);  # those that are on
+  warnings @24 :List(Text);   # human-readable, e.g. that plain text is served beyond loopback
+}
+
+struct QuotaStatus {
+  name @0 :Text;              # the setting, e.g. "max-prefix-keys"
+  prefix @1 :Data;            # for a quota on a key prefix
+  limit @2 :UInt64;
+  used @3 :UInt64;            # for a quota on each client: by the client that uses most
+  refused @4 :UInt64;         # requests that this member refused for it since it started
 }
 
 interface Cluster {
@@ -538,6 +558,10 @@ interface Maintenance {
   # A backup: the whole state as a file (format: service/store). It includes all writes acknowledged
   # before the call or, with `local`, the answering member's local state. Only a few can be open at
   # a time (overloaded). One that is not read for a minute is closed.
+
+  logLevel @2 (level :Text) -> (header :Header, level :Text, failure :Failure);
+  # Sets the answering member's log level until it restarts, unless `level` is empty, and returns
+  # the level in effect.
 }
 
 interface SnapshotReader {
@@ -613,7 +637,95 @@ interface Membership {
 }
 
 # ---------------------------------------------------------------------------------------------
+# Access control. Needs feature level 3.
+
+enum Right {
+  read @0;                    # keys: read, compare, watch, history
+  write @1;                   # keys: put, delete
+  lock @2;                    # names of locks and elections: acquire, campaign, inspect
+  admin @3;                   # everything, whatever other rules say; has no range
+}
+
+struct Rule {
+  # A user may access a range if the user's roles together allow all of it, and none of them denies
+  # any part of it.
+  right @0 :Right;
+  range @1 :KeyRange;
+  deny @2 :Bool;
+}
+
+struct RoleInfo {
+  name @0 :Text;
+  rules @1 :List(Rule);
+}
+
+struct UserInfo {
+  name @0 :Text;
+  roles @1 :List(Text);
+  hasPassword @2 :Bool;       # otherwise only a client certificate can stand for this user
+}
+
+struct AuthChange {
+  # Repeating a completed change succeeds, except adding (userExists, roleExists) and removing
+  # (userNotFound, roleNotFound). The role "admin" always exists and cannot be changed.
+  union {
+    enable @0 :Void;          # needs a user with the right `admin`; the last one cannot lose it
+    disable @1 :Void;
+    addUser @2 :Account;
+    setPassword @3 :Account;  # ends the user's logins; users may change their own
+    removeUser @4 :Text;
+    grantRole @5 :Grant;
+    revokeRole @6 :Grant;
+    addRole @7 :Text;
+    removeRole @8 :Text;      # also revokes it from its users
+    setRules @9 :RoleInfo;    # each replaces the role's rule with the same right and range
+    unsetRules @10 :RoleInfo; # removes the role's rules with the same right and range
+  }
+  struct Account {
+    user @0 :Text;
+    password @1 :Data;        # empty: none. Between members and in the log: its hash
+  }
+  struct Grant {
+    user @0 :Text;
+    role @1 :Text;
+  }
+}
+
+struct Login {
+  user @0 :Text;              # empty: not logged in
+  token @1 :Text;             # a secret, returned only by the login that created it
+  ttlMs @2 :UInt64;           # until the token expires; 0: there is no token
+  admin @3 :Bool;
+  enabled @4 :Bool;           # access control is on
+}
+
+interface Auth {
+  status @0 () -> (header :Header, login :Login, failure :Failure);
+  # This connection's login, and whether access control is on.
+  renew @1 (deadlineMs :UInt32) -> (header :Header, login :Login, failure :Failure);
+  # Restarts the TTL of this connection's token, for all connections that use it.
+  logout @2 (deadlineMs :UInt32) -> (header :Header, failure :Failure);
+  # Invalidates this connection's token.
+  change @3 (change :AuthChange, deadlineMs :UInt32)
+         -> (header :Header, unconfirmed :List(Text), failure :Failure);
+  # Returns when every member that responds has applied the change. `unconfirmed` names the others.
+  users @4 (after :Text, deadlineMs :UInt32)
+        -> (header :Header, users :List(UserInfo), more :Bool, failure :Failure);
+  roles @5 (after :Text, deadlineMs :UInt32)
+        -> (header :Header, roles :List(RoleInfo), more :Bool, failure :Failure);
+  # Both list by name. With `more`, continue after the last one.
+}
+
+# ---------------------------------------------------------------------------------------------
 # Login
+
+struct Credentials {
+  union {
+    none @0 :Void;            # the client certificate, if there is one
+    password @1 :AuthChange.Account;  # creates a token
+    token @2 :Text;
+  }
+}
 
 struct ClientInfo {
   name @0 :Text;
@@ -624,7 +736,11 @@ struct ClientInfo {
 
 interface Coord {
   # The bootstrap capability of the client port.
-  login @0 (client :ClientInfo) -> (header :Header, services :Services, failure :Failure);
+  login @0 (client :ClientInfo, credentials :Credentials)
+        -> (header :Header, services :Services, failure :Failure, login :Login);
+  # Fails with unauthenticated for wrong credentials. Without any it succeeds, but while access
+  # control is on the services refuse. A later login changes the user of the whole connection. A
+  # member from before feature level 3 ignores `credentials`.
 }
 
 struct Services {
@@ -636,4 +752,5 @@ struct Services {
   maintenance @5 :Maintenance;
   membership @6 :Membership;
   watchesAreShared @7 :Bool;  # `watch` supports share()
+  auth @8 :Auth;              # absent on a member from before feature level 3
 }

@@ -19,12 +19,30 @@ struct Command {
     raiseLevel @7 :UInt16;    # the new feature level, which all members support; `version` must be
                               # this level too
     goOn @10 :UInt64;         # the next part of a delete that is too large for one entry
+    auth @13 :AuthCommand;    # from level 3 on
   }
   # From level 2 on:
   clockMs @8 :UInt64;         # total time for which the cluster has had a leader: the newest
                               # clockMs applied when this leader took office, plus its monotonic
                               # time since. The age of history is measured by it.
   author @9 :Text;            # who requested it; empty: unknown
+  # From level 3 on, for `writes` and `auth`: as in Api.Origin.
+  user @11 :Text;
+  tokenHash @12 :Data;
+}
+
+struct AuthCommand {
+  union {
+    change @0 :Api.AuthChange;
+    addToken @1 :NewToken;
+    renewToken @2 :UInt64;    # the command's token expires this many ms after its stamp
+    removeToken @3 :Void;     # the command's token
+  }
+  struct NewToken {
+    # Creates the command's token for the command's user.
+    ttlMs @0 :UInt64;
+    passwordHash @1 :Data;    # the one that the login matched; fails if it has changed since
+  }
 }
 
 struct Expiry {

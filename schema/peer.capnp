@@ -4,6 +4,7 @@
 using Cxx = import "/capnp/c++.capnp";
 $Cxx.namespace("coord::schema");
 using Api = import "coord.capnp";
+using Log = import "log.capnp";
 
 interface Peer {
   # The bootstrap capability of the peer port.
@@ -61,6 +62,13 @@ interface Forward extends(Api.Kv, Api.Lease, Api.Maintenance, Api.Membership) {
   condition @3 () -> (condition :MemberCondition);
   # What the leader must know about each member. Any member answers, but the first release does not
   # implement this call.
+
+  commitAuth @4 (command :Log.AuthCommand, origin :Api.Origin, deadlineMs :UInt32)
+             -> (index :UInt64, unconfirmed :List(Text), failure :Api.Failure);
+  # Commits a change of users, roles or tokens; see Auth.change. `index`: at or after its entry.
+
+  awaitApplied @5 (index :UInt64, deadlineMs :UInt32) -> (failure :Api.Failure);
+  # Returns when this member has applied that entry. Any member answers.
 }
 
 struct MemberCondition {

@@ -29,6 +29,8 @@ ExitCode exit_code_of(const Error& error) {
     case ErrorCode::kLockNotFound:
     case ErrorCode::kNoLeaderElected:
     case ErrorCode::kMemberNotFound:
+    case ErrorCode::kUserNotFound:
+    case ErrorCode::kRoleNotFound:
       return ExitCode::kNotFound;
 
     case ErrorCode::kLockNotHeld:
@@ -57,6 +59,7 @@ ExitCode exit_code_of(const Error& error) {
     case ErrorCode::kNotCaughtUp:
     case ErrorCode::kWouldLoseQuorum:
     case ErrorCode::kStorageFull:
+    case ErrorCode::kQuotaExceeded:
     case ErrorCode::kPermissionDenied:
     case ErrorCode::kUnauthenticated:
       return ExitCode::kRefused;
@@ -71,6 +74,8 @@ ExitCode exit_code_of(const Error& error) {
     case ErrorCode::kUnsupported:
     case ErrorCode::kLeaseExists:
     case ErrorCode::kMemberExists:
+    case ErrorCode::kUserExists:
+    case ErrorCode::kRoleExists:
     case ErrorCode::kMemberRemoved:
     case ErrorCode::kWrongIncarnation:
     case ErrorCode::kReplyDiscarded:
@@ -79,6 +84,7 @@ ExitCode exit_code_of(const Error& error) {
     case ErrorCode::kCancelled:
     case ErrorCode::kWrongCluster:
     case ErrorCode::kWrongMember:
+    case ErrorCode::kTls:
     case ErrorCode::kIo:
     case ErrorCode::kCorrupt:
     case ErrorCode::kInUse:

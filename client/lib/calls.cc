@@ -31,6 +31,10 @@ Meaning meaning_of(ErrorCode code) {
     case ErrorCode::kUnsupported:
     case ErrorCode::kMemberNotFound:
     case ErrorCode::kMemberExists:
+    case ErrorCode::kUserNotFound:
+    case ErrorCode::kUserExists:
+    case ErrorCode::kRoleNotFound:
+    case ErrorCode::kRoleExists:
     case ErrorCode::kChangeInFlight:
     case ErrorCode::kNotCaughtUp:
     case ErrorCode::kWouldLoseQuorum:
@@ -54,12 +58,14 @@ Meaning meaning_of(ErrorCode code) {
     case ErrorCode::kReplyDiscarded:
     case ErrorCode::kInternal:
     case ErrorCode::kStorageFull:
+    case ErrorCode::kQuotaExceeded:
     case ErrorCode::kPermissionDenied:
     case ErrorCode::kUnauthenticated:
     case ErrorCode::kWrongCluster:
     case ErrorCode::kWrongMember:
     case ErrorCode::kMemberRemoved:
     case ErrorCode::kWrongIncarnation:
+    case ErrorCode::kTls:
     case ErrorCode::kIo:
     case ErrorCode::kCorrupt:
     case ErrorCode::kInUse:

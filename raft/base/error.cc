@@ -66,6 +66,14 @@ std::string_view to_string(ErrorCode code) {
       return "memberNotFound";
     case ErrorCode::kMemberExists:
       return "memberExists";
+    case ErrorCode::kUserNotFound:
+      return "userNotFound";
+    case ErrorCode::kUserExists:
+      return "userExists";
+    case ErrorCode::kRoleNotFound:
+      return "roleNotFound";
+    case ErrorCode::kRoleExists:
+      return "roleExists";
     case ErrorCode::kNotLeader:
       return "notLeader";
     case ErrorCode::kNoQuorum:
@@ -90,6 +98,8 @@ std::string_view to_string(ErrorCode code) {
       return "notCaughtUp";
     case ErrorCode::kWouldLoseQuorum:
       return "wouldLoseQuorum";
+    case ErrorCode::kQuotaExceeded:
+      return "quotaExceeded";
     case ErrorCode::kPermissionDenied:
       return "permissionDenied";
     case ErrorCode::kUnauthenticated:
@@ -102,6 +112,8 @@ std::string_view to_string(ErrorCode code) {
       return "memberRemoved";
     case ErrorCode::kWrongIncarnation:
       return "wrongIncarnation";
+    case ErrorCode::kTls:
+      return "tls";
     case ErrorCode::kIo:
       return "io";
     case ErrorCode::kCorrupt:

@@ -42,6 +42,10 @@ enum class ErrorCode : std::uint16_t {
   kNumberOverflow = 32,
   kMemberNotFound = 33,
   kMemberExists = 34,
+  kUserNotFound = 35,
+  kUserExists = 36,
+  kRoleNotFound = 37,
+  kRoleExists = 38,
   // The cluster cannot serve the request now; a retry, later or on another member, may succeed.
   kNotLeader = 40,
   kNoQuorum = 41,
@@ -55,6 +59,7 @@ enum class ErrorCode : std::uint16_t {
   kChangeInFlight = 49,
   kNotCaughtUp = 50,
   kWouldLoseQuorum = 51,
+  kQuotaExceeded = 52,  // of a key prefix
   // The identity of the caller or of the server.
   kPermissionDenied = 60,
   kUnauthenticated = 61,
@@ -62,6 +67,7 @@ enum class ErrorCode : std::uint16_t {
   kWrongMember = 63,
   kMemberRemoved = 64,
   kWrongIncarnation = 65,  // a new disk under an existing member's id
+  kTls = 66,               // a certificate was refused, or only one side uses TLS
   // The local disk.
   kIo = 80,
   kCorrupt = 81,

@@ -23,7 +23,10 @@ bool same(const MemberRecord& a, const MemberRecord& b) {
 
 Api::Api(ApiOptions options, ApiDependencies dependencies)
     : context_(std::make_unique<Context>(std::move(options), std::move(dependencies))) {
-  context_->deps.applier.after_apply([context = context_.get()] { context->locks.after_apply(); });
+  context_->deps.applier.after_apply([context = context_.get()] {
+    context->locks.after_apply();
+    context->prefix_quotas.after_apply();
+  });
 }
 
 Api::~Api() = default;
@@ -61,6 +64,7 @@ void Api::on_lock_changed(const LockName& name, LeaseId lease) {
 void Api::on_reloaded() {
   context_->deps.applier.on_reloaded();
   context_->locks.on_reloaded();
+  context_->prefix_quotas.on_reloaded();
 }
 
 Status Api::may_receive_snapshot(MemberId member) const {

@@ -20,6 +20,8 @@ struct ClientPeer {
   std::string address = {};                 // HOST:PORT
   std::function<void()> logged_in = [] {};  // called at each login
   Flow::Backlog backlog = {};
+  bool encrypted = false;
+  std::string certificate_name = {};  // the common name of a verified client certificate
 };
 
 // The bootstrap capabilities of one connection. The context must outlive them.
@@ -37,6 +39,9 @@ class Api {
   schema::Coord::Client client_capability(ClientPeer peer);
   // The Forward capability, for peers.
   capnp::Capability::Client peer_capability();
+
+  // For metrics.
+  const Context& context() const { return *context_; }
 
   // A member's name, or its id if the name is unknown.
   std::string name_of(MemberId member) const;

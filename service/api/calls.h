@@ -24,8 +24,9 @@ using HistoryCall = capnp::CallContext<schema::Kv::HistoryParams, schema::Kv::Hi
 using RevisionAtCall =
     capnp::CallContext<schema::Kv::RevisionAtParams, schema::Kv::RevisionAtResults>;
 
-rpc::Task<void> serve_write(Context& api, Flow& flow, WriteCall call, Forwarding forwarding);
-rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call);
+rpc::Task<void> serve_write(Context& api, Flow& flow, WriteCall call, const Caller& caller,
+                            schema::Origin::Reader origin);
+rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, const Caller& caller);
 rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call);
 rpc::Task<void> serve_revision_at(Context& api, RevisionAtCall call);
 
@@ -72,6 +73,10 @@ using CompactCall =
 using SnapshotCall =
     capnp::CallContext<schema::Maintenance::SnapshotParams, schema::Maintenance::SnapshotResults>;
 
+using LogLevelCall =
+    capnp::CallContext<schema::Maintenance::LogLevelParams, schema::Maintenance::LogLevelResults>;
+
+void serve_log_level(Context& api, LogLevelCall call);
 rpc::Task<void> serve_compact(Context& api, CompactCall call, Forwarding forwarding);
 rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call);
 
@@ -112,6 +117,10 @@ rpc::Task<Status> publish_locally(Context& api, schema::MemberInfo::Reader membe
 rpc::Task<Status> publish_self(Context& api, MemberRecord record, Instant deadline);
 
 // --- Helpers for handlers ------------------------------------------------------------------------
+
+inline Forwarding forwarding_for(const Caller& caller) {
+  return caller.kind == Caller::Kind::kClient ? Forwarding::kAllowed : Forwarding::kRefused;
+}
 
 // Responds to any call with a header and a failure.
 template <class Call>

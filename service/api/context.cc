@@ -21,6 +21,9 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
       levels({deps.node, deps.state, deps.applier, deps.clock, deps.peer_service,
               [this](MemberId member) { return name_of(member); }, deps.space_status}),
       finisher(deps.state, deps.applier, scheduler, deps.clock),
+      client_quotas(options.limits.clients, deps.clock.now),
+      prefix_quotas(options.limits.prefixes, deps.state, deps.clock),
+      requests({.slow = options.slow_request, .log = deps.warn}, deps.clock.now),
       random(options.seed) {}
 
 Instant Context::deadline(std::uint32_t ms) const {
@@ -47,7 +50,14 @@ void Context::fail(Error error, schema::Failure::Builder failure) const {
   if (error.leader_hint.empty() && !leads.is_zero() && leads != options.self) {
     error.leader_hint = member(leads).client_address;
   }
+  requests.count_error(error.code);
   encode(error, failure);
+}
+
+std::vector<QuotaUsage> Context::quotas() const {
+  std::vector<QuotaUsage> all = client_quotas.usage();
+  for (QuotaUsage& quota : prefix_quotas.usage()) all.push_back(std::move(quota));
+  return all;
 }
 
 Error Context::not_leader() const {

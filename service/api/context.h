@@ -3,11 +3,13 @@
 
 #include <cstddef>
 #include <cstdint>
+#include <filesystem>
 #include <functional>
 #include <map>
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "raft/base/prng.h"
 #include "raft/core/configuration.h"
@@ -25,6 +27,7 @@
 #include "service/replica/leader_tracker.h"
 #include "service/replica/lock_waiters.h"
 #include "service/replica/read_barrier.h"
+#include "service/replica/request_stats.h"
 #include "service/replica/scheduler.h"
 #include "service/state/state.h"
 
@@ -46,7 +49,10 @@ struct ApiOptions {
   Duration leader_timeout = seconds(3);
   // Names of the initial members, used until they publish their records.
   std::map<MemberId, std::string> names;
-  std::uint64_t seed = 0;  // for lease ids that the server chooses
+  std::uint64_t seed = 0;    // for lease ids that the server chooses
+  Duration slow_request{0};  // longer requests are logged; zero: none
+  Duration token_ttl = std::chrono::hours(1);
+  std::filesystem::path audit_log = {};  // empty: none
 };
 
 // The server's own statistics, for status().
@@ -60,6 +66,7 @@ struct ServerStats {
   std::uint64_t connections = 0;
   std::uint64_t watches = 0;
   microseconds loop_stall_max{0};
+  std::vector<std::string> warnings = {};
 };
 
 struct ApiDependencies {
@@ -87,6 +94,15 @@ struct ApiDependencies {
   std::function<const SpaceStatus&()> space_status = {};
   // Writes a snapshot of the current state, or of a slightly later one.
   std::function<kj::Promise<Result<std::shared_ptr<raft::Snapshot>>>()> take_snapshot = {};
+  // Writes a warning to the member's log.
+  std::function<void(const std::string&)> warn = [](const std::string&) {};
+  // Sets the log level, unless the argument is empty, and returns the level in effect.
+  std::function<Result<std::string>(std::string_view)> log_level = {};
+  // For work off the loop: see Worker. If `post` is null, such work runs on the loop.
+  std::function<void(std::function<void()>)> post = {};
+  std::function<void(std::function<void()>)> run = {};
+  // Unpredictable in coordd.
+  std::function<std::uint64_t()> random = {};
   Admit admit = admit_all;
 };
 
@@ -105,6 +121,8 @@ struct Context {
   // Encodes the error, adding the leader's address if another member is known to lead.
   void fail(Error error, schema::Failure::Builder failure) const;
   Error not_leader() const;
+  // The quotas that are on.
+  std::vector<QuotaUsage> quotas() const;
   // A member's published record, or else its id and initial name.
   MemberRecord member(MemberId id) const;
   // A member's name, or its id if the name is unknown.
@@ -123,6 +141,9 @@ struct Context {
   LockWaiters locks;
   FeatureLevels levels;
   DeleteFinisher finisher;
+  ClientQuotas client_quotas;
+  PrefixQuotas prefix_quotas;
+  mutable RequestStats requests;
   Prng random;
   std::size_t probes = 0;     // in flight
   std::size_t snapshots = 0;  // open for reading by clients

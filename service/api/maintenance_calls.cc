@@ -108,6 +108,17 @@ class SnapshotDownload final : public schema::SnapshotReader::Server {
 
 }  // namespace
 
+void serve_log_level(Context& api, LogLevelCall call) {
+  const auto wanted = call.getParams().getLevel();
+  const Result<std::string> level = api.deps.log_level
+                                        ? api.deps.log_level({wanted.cStr(), wanted.size()})
+                                        : make_error(ErrorCode::kUnsupported, "there is no log");
+  if (!level) return refuse(api, call, level.error());
+  auto out = call.getResults();
+  api.fill(out.initHeader());
+  out.setLevel(to_text(*level));
+}
+
 rpc::Task<void> serve_compact(Context& api, CompactCall call, Forwarding forwarding) {
   call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());

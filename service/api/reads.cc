@@ -243,13 +243,16 @@ std::size_t answer_history(const Context& api, HistoryCall& call) {
 
 }  // namespace
 
-rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call) {
+rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, const Caller& caller) {
   call.allowCancellation();
   const auto params = call.getParams();
   const auto reads = params.getReads();
   if (Status status = api.validator.check_call_size(reads.size(), 0); !status.ok()) {
     co_return refuse(api, call, status.error());
   }
+  RequestTimer timer(api.requests, caller.author);
+  timer.add(Operation::kGet, reads.size());
+  timer.enter(Stage::kReadBarrier);
   Got got;
   const Instant deadline = api.deadline(params.getDeadlineMs());
   auto barrier = wait_for_consistency(api, params.getConsistency(), deadline, got);
@@ -258,7 +261,11 @@ rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call) {
     co_return refuse(api, call, status.error());
   }
   std::optional<ReadBatch> reading;
-  auto slice = [&](Lane lane) { return read_slice(api, reads, lane, reading); };
+  timer.enter(Stage::kQueued);
+  auto slice = [&](Lane lane) {
+    timer.enter(Stage::kServing);
+    return read_slice(api, reads, lane, reading);
+  };
   auto scheduled = api.scheduler.read(flow, Lane::kSmall, deadline, std::ref(slice));
   const Status read = co_await std::move(scheduled);
   if (!read.ok()) co_return refuse(api, call, read.error());

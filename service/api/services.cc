@@ -2,6 +2,7 @@
 // handler (calls.h).
 #include <kj/debug.h>
 
+#include <algorithm>
 #include <memory>
 #include <utility>
 
@@ -14,17 +15,60 @@ namespace coord::service {
 
 namespace {
 
+// "billing (10.0.0.7)". The client chooses the name, so it is shortened and kept to plain ASCII.
+std::string author_of(capnp::Text::Reader name, const std::string& host) {
+  constexpr std::size_t kNameBytesMax = 40;
+  std::string plain(name.cStr(), std::min(name.size(), kNameBytesMax));
+  std::ranges::replace_if(
+      plain, [](char c) { return c < ' ' || c > '~' || c == '(' || c == ')'; }, '?');
+  return plain.empty() ? fmt::format("({})", host) : fmt::format("{} ({})", plain, host);
+}
+
 // Shared by all services of one connection.
 struct ApiConnection {
-  Context& api;
-  const Caller caller;
-  Flow flow = {};
+  ApiConnection(Context& context, Caller who, Flow::Backlog backlog)
+      : api(context), caller(std::move(who)), flow{.backlog = std::move(backlog)} {}
 
+  // `operations`: what the call counts towards the client's rate limit.
   template <class Request>
-  Status admit(const Request& request) const {
+  Status admit(const Request& request, std::size_t operations) const {
+    if (operations > 0 && caller.kind == Caller::Kind::kClient) {
+      if (Status status = api.client_quotas.take_operations(caller.account, operations);
+          !status.ok()) {
+        return status;
+      }
+    }
     return api.deps.admit(caller, [&request] { return AccessList::of(request); });
   }
+
+  // Takes a slot among the connections at the first login, and names the author.
+  Status log_in(schema::ClientInfo::Reader client) {
+    if (slot == nullptr) {
+      auto added = api.client_quotas.add_connection(caller.account);
+      if (!added) return added.error();
+      slot = std::move(*added);
+    }
+    caller.author = author_of(client.getName(), caller.account);
+    auto out = origin.initRoot<schema::Origin>();
+    out.setAuthor(to_text(caller.author));
+    out.setAddress(to_text(caller.address));
+    return Status::success();
+  }
+
+  Context& api;
+  Caller caller;
+  Flow flow;
+  ClientQuotas::Slot slot;
+  capnp::MallocMessageBuilder origin{32};
 };
+
+// The operations in a call. A malformed or oversized call is left to validation.
+template <class List>
+std::size_t count_of(const List& list) {
+  std::size_t size = 1;
+  kj::runCatchingExceptions([&] { size = list().size(); });
+  return std::clamp<std::size_t>(size, 1, limits::kCallOperationsMax);
+}
 
 template <class Interface>
 class Service : public Interface::Server {
@@ -35,10 +79,14 @@ class Service : public Interface::Server {
  protected:
   using Action = Access::Action;
 
+  // Renewals, lock waits and health checks are free, so that a client at its rate limit keeps its
+  // locks.
+  static constexpr std::size_t kFree = 0;
+
   // Returns false if the call was refused, and has been answered.
   template <class Call, class Request>
-  bool admit(Call& call, const Request& request) {
-    const Status status = connection_->admit(request);
+  bool admit(Call& call, const Request& request, std::size_t operations = 1) {
+    const Status status = connection_->admit(request, operations);
     if (status.ok()) return true;
     auto results = call.getResults();
     if constexpr (requires { results.initHeader(); }) api().fill(results.initHeader());
@@ -52,9 +100,14 @@ class Service : public Interface::Server {
 
   Context& api() const { return connection_->api; }
   Flow& flow() const { return connection_->flow; }
-  Forwarding forwarding() const {
-    return connection_->caller.kind == Caller::Kind::kClient ? Forwarding::kAllowed
-                                                             : Forwarding::kRefused;
+  const Caller& caller() const { return connection_->caller; }
+  Forwarding forwarding() const { return forwarding_for(caller()); }
+
+  kj::Promise<void> timed(Operation operation, kj::Promise<void> serving) {
+    if (caller().kind != Caller::Kind::kClient) return serving;
+    auto timer = kj::heap<RequestTimer>(api().requests, caller().author);
+    timer->add(operation);
+    return serving.attach(kj::mv(timer));
   }
 
   const std::shared_ptr<ApiConnection> connection_;
@@ -64,20 +117,25 @@ class KvService final : public Service<schema::Kv> {
  public:
   using Service::Service;
   kj::Promise<void> write(WriteContext call) override {
-    if (!admit(call, call.getParams())) return kj::READY_NOW;
-    return serve_write(api(), flow(), call, forwarding());
+    const auto params = call.getParams();
+    if (!admit(call, params, count_of([&] { return params.getWrites(); }))) return kj::READY_NOW;
+    const auto origin = caller().kind == Caller::Kind::kMember
+                            ? params.getOrigin()
+                            : connection_->origin.getRoot<schema::Origin>().asReader();
+    return serve_write(api(), flow(), call, caller(), origin);
   }
   kj::Promise<void> read(ReadContext call) override {
-    if (!admit(call, call.getParams())) return kj::READY_NOW;
-    return serve_read(api(), flow(), call);
+    const auto params = call.getParams();
+    if (!admit(call, params, count_of([&] { return params.getReads(); }))) return kj::READY_NOW;
+    return serve_read(api(), flow(), call, caller());
   }
   kj::Promise<void> history(HistoryContext call) override {
     if (!admit(call, call.getParams())) return kj::READY_NOW;
-    return serve_history(api(), flow(), call);
+    return timed(Operation::kHistory, serve_history(api(), flow(), call));
   }
   kj::Promise<void> revisionAt(RevisionAtContext call) override {
     if (!admit(call, Action::kInspect)) return kj::READY_NOW;
-    return serve_revision_at(api(), call);
+    return timed(Operation::kHistory, serve_revision_at(api(), call));
   }
 };
 
@@ -85,16 +143,16 @@ class LeaseService final : public Service<schema::Lease> {
  public:
   using Service::Service;
   kj::Promise<void> renew(RenewContext call) override {
-    if (!admit(call, call.getParams())) return kj::READY_NOW;
-    return serve_renew(api(), call, forwarding());
+    if (!admit(call, call.getParams(), kFree)) return kj::READY_NOW;
+    return timed(Operation::kLeaseRenew, serve_renew(api(), call, forwarding()));
   }
   kj::Promise<void> get(GetContext call) override {
     if (!admit(call, call.getParams())) return kj::READY_NOW;
-    return serve_lease_get(api(), flow(), call, forwarding());
+    return timed(Operation::kLeaseRead, serve_lease_get(api(), flow(), call, forwarding()));
   }
   kj::Promise<void> list(ListContext call) override {
     if (!admit(call, Action::kReadLeases)) return kj::READY_NOW;
-    return serve_lease_list(api(), flow(), call, forwarding());
+    return timed(Operation::kLeaseRead, serve_lease_list(api(), flow(), call, forwarding()));
   }
 };
 
@@ -102,16 +160,16 @@ class LockService final : public Service<schema::Lock> {
  public:
   using Service::Service;
   kj::Promise<void> await(AwaitContext call) override {
-    if (!admit(call, call.getParams())) return kj::READY_NOW;
+    if (!admit(call, call.getParams(), kFree)) return kj::READY_NOW;
     return serve_lock_await(api(), call);
   }
   kj::Promise<void> show(ShowContext call) override {
     if (!admit(call, call.getParams())) return kj::READY_NOW;
-    return serve_lock_show(api(), flow(), call);
+    return timed(Operation::kLockRead, serve_lock_show(api(), flow(), call));
   }
   kj::Promise<void> list(ListContext call) override {
     if (!admit(call, call.getParams())) return kj::READY_NOW;
-    return serve_lock_list(api(), flow(), call);
+    return timed(Operation::kLockRead, serve_lock_list(api(), flow(), call));
   }
 };
 
@@ -119,17 +177,17 @@ class ClusterService final : public Service<schema::Cluster> {
  public:
   using Service::Service;
   kj::Promise<void> members(MembersContext call) override {
-    if (!admit(call, Action::kInspect)) return kj::READY_NOW;
+    if (!admit(call, Action::kInspect, kFree)) return kj::READY_NOW;
     serve_members(api(), call);
     return kj::READY_NOW;
   }
   kj::Promise<void> status(StatusContext call) override {
-    if (!admit(call, Action::kInspect)) return kj::READY_NOW;
+    if (!admit(call, Action::kInspect, kFree)) return kj::READY_NOW;
     serve_status(api(), call);
     return kj::READY_NOW;
   }
   kj::Promise<void> health(HealthContext call) override {
-    if (!admit(call, Action::kInspect)) return kj::READY_NOW;
+    if (!admit(call, Action::kInspect, kFree)) return kj::READY_NOW;
     return serve_health(api(), call);
   }
 };
@@ -144,6 +202,10 @@ class MaintenanceService final : public Service<schema::Maintenance> {
   kj::Promise<void> snapshot(SnapshotContext call) override {
     if (!admit(call, Action::kAdminister)) return kj::READY_NOW;
     return serve_snapshot(api(), call);
+  }
+  kj::Promise<void> logLevel(LogLevelContext call) override {
+    if (admit(call, Action::kAdminister)) serve_log_level(api(), call);
+    return kj::READY_NOW;
   }
 };
 
@@ -224,7 +286,11 @@ class LoginService final : public Service<schema::Coord> {
       : Service(std::move(connection)), logged_in_(std::move(logged_in)) {}
 
   kj::Promise<void> login(LoginContext call) override {
-    if (!admit(call, Action::kInspect)) return kj::READY_NOW;
+    if (!admit(call, Action::kInspect, kFree)) return kj::READY_NOW;
+    if (Status status = connection_->log_in(call.getParams().getClient()); !status.ok()) {
+      refuse(api(), call, status.error());
+      return kj::READY_NOW;
+    }
     auto out = call.getResults();
     api().fill(out.initHeader());
     auto services = out.initServices();
@@ -242,9 +308,15 @@ class LoginService final : public Service<schema::Coord> {
 
  private:
   const std::function<void()> logged_in_;
-  schema::Watch::Client watch_ =
-      api().deps.watches.service([connection = connection_](schema::WatchRequest::Reader request) {
-        return connection->admit(request);
+  schema::Watch::Client watch_ = api().deps.watches.service(
+      [connection =
+           connection_](schema::WatchRequest::Reader request) -> Result<ClientQuotas::Slot> {
+        // share() has no ranges, and opens no watch.
+        const bool opens = request.hasRanges();
+        const Status status = connection->admit(request, opens ? 1 : kFree);
+        if (!status.ok()) return status.error();
+        if (!opens) return ClientQuotas::Slot();
+        return connection->api.client_quotas.add_watch(connection->caller.account);
       });
   schema::Kv::Client kv_ = kj::heap<KvService>(connection_);
   schema::Lease::Client lease_ = kj::heap<LeaseService>(connection_);
@@ -257,15 +329,16 @@ class LoginService final : public Service<schema::Coord> {
 }  // namespace
 
 schema::Coord::Client make_client_capability(Context& api, ClientPeer peer) {
-  ApiConnection connection{
-      api, {.address = std::move(peer.address)}, {.backlog = std::move(peer.backlog)}};
-  return kj::heap<LoginService>(std::make_shared<ApiConnection>(std::move(connection)),
-                                std::move(peer.logged_in));
+  Caller caller{.address = peer.address,
+                .account = peer.address.substr(0, peer.address.rfind(':'))};
+  return kj::heap<LoginService>(
+      std::make_shared<ApiConnection>(api, std::move(caller), std::move(peer.backlog)),
+      std::move(peer.logged_in));
 }
 
 schema::Forward::Client make_peer_capability(Context& api) {
-  ApiConnection connection{api, {.kind = Caller::Kind::kMember}};
-  return kj::heap<ForwardService>(std::make_shared<ApiConnection>(std::move(connection)));
+  return kj::heap<ForwardService>(std::make_shared<ApiConnection>(
+      api, Caller{.kind = Caller::Kind::kMember, .author = "another member"}, Flow::Backlog()));
 }
 
 }  // namespace coord::service

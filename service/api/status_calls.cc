@@ -51,6 +51,19 @@ void encode_server(const ServerStats& server, schema::MemberStatus::Builder out)
   out.setWatches(server.watches);
   out.setConnections(server.connections);
   out.setLoopStallMaxUs(static_cast<std::uint64_t>(server.loop_stall_max.count()));
+  auto warnings = out.initWarnings(static_cast<unsigned>(server.warnings.size()));
+  for (unsigned i = 0; i < warnings.size(); ++i) warnings.set(i, to_text(server.warnings[i]));
+}
+
+void encode_quotas(const std::vector<QuotaUsage>& quotas, schema::MemberStatus::Builder out) {
+  auto list = out.initQuotas(static_cast<unsigned>(quotas.size()));
+  for (unsigned i = 0; i < list.size(); ++i) {
+    list[i].setName(to_text(std::string(quotas[i].name)));
+    list[i].setPrefix(to_data(quotas[i].prefix));
+    list[i].setLimit(quotas[i].limit);
+    list[i].setUsed(quotas[i].used);
+    list[i].setRefused(quotas[i].refused);
+  }
 }
 
 }  // namespace
@@ -89,6 +102,7 @@ void serve_status(Context& api, StatusCall call) {
   status.setLevelKnown(kFeatureLevel);
   status.setLevelWaitsFor(to_text(api.levels.behind()));
   encode_server(api.deps.stats(), status);
+  encode_quotas(api.quotas(), status);
 }
 
 rpc::Task<void> serve_health(Context& api, HealthCall call) {

@@ -12,6 +12,8 @@
 #include "raft/base/result.h"
 #include "raft/base/types.h"
 #include "schema/coord.capnp.h"
+#include "service/replica/client_quotas.h"
+#include "service/replica/prefix_quotas.h"
 #include "service/state/state.h"
 
 namespace coord::service {
@@ -33,6 +35,8 @@ struct RequestLimits {
   std::size_t waiting_calls_max = 64 * 1024;
   // Keys that one slice of a scan examines before it yields to the loop.
   std::size_t scan_keys_per_slice = 2000;
+  ClientLimits clients = {};
+  PrefixLimits prefixes = {};
 };
 
 class RequestValidator {

@@ -24,9 +24,12 @@ namespace {
 // message, so every attempt after the first reads a copy.
 class Request {
  public:
-  explicit Request(WriteCall call) : call_(call) {}
+  Request(WriteCall call, schema::Origin::Reader origin, RequestTimer& timer)
+      : call_(call), origin_(origin), timer_(timer) {}
 
   WriteCall& call() { return call_; }
+  schema::Origin::Reader origin() const { return origin_; }
+  RequestTimer& timer() { return timer_; }
   // Call once per attempt. Throws on malformed pointers, like any read of the message.
   schema::Kv::WriteParams::Reader params() {
     if (!std::exchange(tried_, true)) return call_.getParams();
@@ -39,6 +42,8 @@ class Request {
 
  private:
   WriteCall call_;
+  schema::Origin::Reader origin_;
+  RequestTimer& timer_;
   bool tried_ = false;
   std::optional<capnp::MallocMessageBuilder> copy_;
 };
@@ -52,6 +57,7 @@ struct Validated {
   };
   std::vector<Refused> refused;  // in order of position
   std::size_t bytes = 0;
+  std::vector<PrefixQuotas::Reservation> reservations;
 };
 
 // Whether a write uses more space than it frees. Sessions are exempt: a client needs one even to
@@ -119,7 +125,23 @@ Error compacting_first(const SpaceStatus& space_status) {
   return error;
 }
 
-Result<Validated> validate_writes(const Context& api, Request& request) {
+// The retry of an applied write needs no room, and a refusal would misstate its outcome.
+Status check_room(Context& api, const SpaceStatus& space_status, schema::Write::Reader write,
+                  Validated& validated) {
+  Status status = check_space(api.deps.state, space_status, write);
+  if (status.ok()) {
+    auto reserved = api.prefix_quotas.reserve(write);
+    if (!reserved) status = reserved.error();
+    if (reserved && *reserved) validated.reservations.push_back(std::move(*reserved));
+  }
+  if (!status.ok() &&
+      api.deps.state.was_answered(LeaseId(write.getSession()), Sequence(write.getSequence()))) {
+    return Status::success();
+  }
+  return status;
+}
+
+Result<Validated> validate_writes(Context& api, Request& request) {
   const SpaceStatus& space_status = api.levels.space_status();
   try {
     const auto params = request.params();
@@ -135,7 +157,7 @@ Result<Validated> validate_writes(const Context& api, Request& request) {
       Status status = api.validator.check(writes[i]);
       if (status.ok() && space_status.deletes_wait && writes[i].isDelete())
         return compacting_first(space_status);
-      if (status.ok()) status = check_space(api.deps.state, space_status, writes[i]);
+      if (status.ok()) status = check_room(api, space_status, writes[i], validated);
       if (!status.ok()) {
         validated.refused.push_back({i, status.error()});
       } else {
@@ -227,9 +249,12 @@ std::vector<Writes> to_entries(Writes writes) {
   return entries;
 }
 
-Result<Bytes> to_command(Context& api, Writes writes, std::size_t bytes_hint) {
+Result<Bytes> to_command(Context& api, const Request& request, Writes writes,
+                         std::size_t bytes_hint) {
   try {
-    return encode_writes(writes, api.deps.applier.stamp(), bytes_hint, [&api] {
+    Stamp stamp = api.deps.applier.stamp();
+    stamp.origin = request.origin();
+    return encode_writes(writes, stamp, bytes_hint, [&api] {
       return api.random.between(1, INT64_MAX);  // fits a client's signed 64-bit integer
     });
   } catch (const kj::Exception& exception) {
@@ -292,8 +317,8 @@ Error with_unknown_outcome(Error error) {
 }
 
 // Proposes the remaining parts of a large delete, one at a time, until it has a result.
-rpc::Task<Status> finish(Context& api, schema::Write::Reader write, WriteResult& result,
-                         Instant deadline) {
+rpc::Task<Status> finish(Context& api, const Request& request, schema::Write::Reader write,
+                         WriteResult& result, Instant deadline) {
   while (const auto* removal = std::get_if<Unfinished>(&result.value)) {
     auto committing = api.scheduler.commit_bulk(
         encode_continue_delete(*removal, api.deps.applier.stamp()), deadline);
@@ -305,7 +330,7 @@ rpc::Task<Status> finish(Context& api, schema::Write::Reader write, WriteResult&
     if (write.getSession() == 0) continue;
     // Another leader finished the delete. Resending the write fetches the session's cached result.
     const Writes again(&write, 1);
-    auto command = to_command(api, again, 0);
+    auto command = to_command(api, request, again, 0);
     if (!command) co_return with_unknown_outcome(command.error());
     auto asking = api.deps.applier.commit(std::move(*command), deadline);
     next = co_await kj::mv(asking);
@@ -333,15 +358,16 @@ rpc::Task<Status> estimate(Context& api, Flow& flow, Writes entry, Instant deadl
 
 // Proposes the writes in order, and before the connection's later writes. An error applies to the
 // writes after those in `committing`.
-rpc::Task<Status> propose(Context& api, Flow& flow, const Validated& validated,
-                          Committing& committing, Instant deadline) {
+rpc::Task<Status> propose(Context& api, Flow& flow, const Request& request,
+                          const Validated& validated, Committing& committing, Instant deadline) {
   auto ordering = api.scheduler.order_writes(flow, deadline);
   const auto in_order = co_await std::move(ordering);
   if (!in_order) co_return in_order.error();
   const std::vector<Writes> entries = to_entries(validated.valid);
   std::vector<Bytes> commands;
   for (const Writes writes : entries) {
-    Result<Bytes> command = to_command(api, writes, entries.size() == 1 ? validated.bytes : 0);
+    Result<Bytes> command =
+        to_command(api, request, writes, entries.size() == 1 ? validated.bytes : 0);
     if (!command) co_return command.error();
     commands.push_back(std::move(*command));
   }
@@ -366,11 +392,13 @@ rpc::Task<Status> propose(Context& api, Flow& flow, const Validated& validated,
 }
 
 // One result for each valid write, in order.
-rpc::Task<Status> commit(Context& api, Flow& flow, const Validated& validated,
+rpc::Task<Status> commit(Context& api, Flow& flow, Request& request, const Validated& validated,
                          std::vector<WriteResult>& results, Instant deadline) {
   Committing committing;
-  auto proposing = propose(api, flow, validated, committing, deadline);
+  request.timer().enter(Stage::kQueued);
+  auto proposing = propose(api, flow, request, validated, committing, deadline);
   const Status proposed = co_await std::move(proposing);
+  request.timer().enter(Stage::kCommitting);
   std::optional<Error> failure;
   if (!proposed.ok()) failure = proposed.error();
   for (auto& promise : committing) {
@@ -387,7 +415,7 @@ rpc::Task<Status> commit(Context& api, Flow& flow, const Validated& validated,
   if (failure) co_return results.empty() ? *failure : with_unknown_outcome(*failure);
   for (std::size_t i = 0; i < results.size(); ++i) {
     if (!std::holds_alternative<Unfinished>(results[i].value)) continue;
-    auto finishing = finish(api, validated.valid[i], results[i], deadline);
+    auto finishing = finish(api, request, validated.valid[i], results[i], deadline);
     Status status = co_await std::move(finishing);
     if (!status.ok()) co_return status;
   }
@@ -407,8 +435,9 @@ rpc::Task<Status> write_locally(Context& api, Flow& flow, Request& request, Inst
     co_await std::move(deciding);
   }
   std::vector<WriteResult> results;
-  auto committed = commit(api, flow, *validated, results, deadline);
+  auto committed = commit(api, flow, request, *validated, results, deadline);
   const Status status = co_await std::move(committed);
+  request.timer().enter(Stage::kFindingLeader);
   if (status.ok()) answer(api, request.call(), *validated, results);
   co_return status;
 }
@@ -419,7 +448,9 @@ Result<ForwardedWrite> make_forwarded_write(Request& request, schema::Forward::C
                                             bool& may_queue) {
   try {
     const auto params = request.params();
-    ForwardedWrite forwarded = leader.writeRequest(params.totalSize());
+    ForwardedWrite forwarded =
+        leader.writeRequest(params.totalSize() + request.origin().totalSize());
+    forwarded.setOrigin(request.origin());
     forwarded.setWrites(params.getWrites());
     for (const auto write : params.getWrites()) may_queue = may_queue || may_be_bulk(write);
     return forwarded;
@@ -430,6 +461,8 @@ Result<ForwardedWrite> make_forwarded_write(Request& request, schema::Forward::C
 
 rpc::Task<Status> forward_write(Context& api, Flow& flow, Request& request,
                                 schema::Forward::Client leader, Instant deadline) {
+  request.timer().enter(Stage::kForwarded);
+  KJ_DEFER(request.timer().enter(Stage::kFindingLeader));
   auto ordering = api.scheduler.order_writes(flow, deadline);
   auto in_order = co_await std::move(ordering);
   if (!in_order) co_return in_order.error();
@@ -452,12 +485,54 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, Request& request,
   }
 }
 
+std::optional<Operation> operation_of(schema::Write::Which kind) {
+  switch (kind) {
+    case schema::Write::PUT:
+      return Operation::kPut;
+    case schema::Write::DELETE:
+      return Operation::kDelete;
+    case schema::Write::COMPARE_AND_SWAP:
+      return Operation::kCompareAndSwap;
+    case schema::Write::TXN:
+      return Operation::kTxn;
+    case schema::Write::LEASE_GRANT:
+      return Operation::kLeaseGrant;
+    case schema::Write::LEASE_REVOKE:
+      return Operation::kLeaseRevoke;
+    case schema::Write::LOCK_ACQUIRE:
+      return Operation::kLockAcquire;
+    case schema::Write::LOCK_RELEASE:
+    case schema::Write::LOCK_CANCEL:
+    case schema::Write::LOCK_BREAK:
+      return Operation::kLockRelease;
+    case schema::Write::PROCLAIM:
+      return Operation::kProclaim;
+  }
+  return std::nullopt;
+}
+
+// A malformed or oversized call is left to validation.
+void add_operations(WriteCall& call, RequestTimer& timer) {
+  kj::runCatchingExceptions([&] {
+    const auto writes = call.getParams().getWrites();
+    if (writes.size() > limits::kCallOperationsMax) return;
+    for (const auto write : writes) {
+      if (const auto operation = operation_of(write.which())) timer.add(*operation);
+    }
+  });
+}
+
 }  // namespace
 
-rpc::Task<void> serve_write(Context& api, Flow& flow, WriteCall call, Forwarding forwarding) {
+rpc::Task<void> serve_write(Context& api, Flow& flow, WriteCall call, const Caller& caller,
+                            schema::Origin::Reader origin) {
   call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  Request request(call);
+  const Forwarding forwarding = forwarding_for(caller);
+  RequestTimer timer(api.requests, caller.author);
+  if (caller.kind == Caller::Kind::kClient) add_operations(call, timer);
+  timer.enter(Stage::kFindingLeader);
+  Request request(call, origin, timer);
   // Forwarded calls come from many clients. The forwarding member preserves each client's order.
   std::optional<Flow> own_flow;
   if (forwarding == Forwarding::kRefused) own_flow.emplace();

@@ -2,6 +2,7 @@ coord_library(
   service_replica
   SOURCES
     applier.cc
+    client_quotas.cc
     commands.cc
     compactor.cc
     delete_finisher.cc
@@ -11,6 +12,8 @@ coord_library(
     lease_deadlines.cc
     lease_keeper.cc
     lock_waiters.cc
+    prefix_quotas.cc
     read_barrier.cc
+    request_stats.cc
     scheduler.cc
   DEPS service_state raft_node schema schema_rpc)

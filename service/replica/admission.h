@@ -20,6 +20,8 @@ struct Caller {
   enum class Kind : std::uint8_t { kClient, kMember };
   Kind kind = Kind::kClient;
   std::string address = {};  // a client's HOST:PORT
+  std::string author = {};   // recorded with its changes, and shown in logs
+  std::string account = {};  // what its quotas are counted under
 };
 
 // One access that a request makes. Holds views into the request.

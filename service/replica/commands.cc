@@ -33,13 +33,14 @@ schema::Command::Builder begin_command(capnp::MessageBuilder& message, const Sta
   command.setVersion(std::max(level, stamp.level));
   command.setStampMs(stamp.wall_ms);
   command.setClockMs(stamp.clock_ms);
+  if (stamp.origin.hasAuthor()) command.setAuthor(stamp.origin.getAuthor());
   return command;
 }
 
 Bytes encode_writes(std::span<const schema::Write::Reader> writes, const Stamp& stamp,
                     std::size_t bytes_hint, const std::function<std::uint64_t()>& lease_id) {
   // One segment, if the hint is right: fewer allocations, and near pointers throughout.
-  capnp::MallocMessageBuilder message(static_cast<unsigned>(bytes_hint / sizeof(capnp::word) + 32));
+  capnp::MallocMessageBuilder message(static_cast<unsigned>(bytes_hint / sizeof(capnp::word) + 64));
   auto list = begin_command(message, stamp).initWrites(static_cast<unsigned>(writes.size()));
   for (unsigned i = 0; i < writes.size(); ++i) {
     list.setWithCaveats(i, writes[i]);

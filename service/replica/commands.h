@@ -22,6 +22,7 @@ struct Stamp {
   std::uint64_t wall_ms = 0;
   std::uint64_t clock_ms = 0;
   std::uint16_t level = 1;  // the active feature level, which selects the rules for applying
+  schema::Origin::Reader origin = {};  // of a client's request
 };
 
 // Proposes commands and reports their outcome.

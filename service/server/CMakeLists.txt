@@ -16,6 +16,7 @@ coord_library(
     local_membership.cc
     logging.cc
     member.cc
+    monitoring.cc
     peer_health.cc
     rebuild.cc
     resource_limits.cc
@@ -27,6 +28,8 @@ coord_library(
   DEPS
     service_api
     service_data_directory
+    service_http
+    service_metrics
     service_replica
     service_migration
     service_state

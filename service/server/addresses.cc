@@ -17,26 +17,6 @@ Error bad_address(std::string_view address, const std::string& why) {
                     why);
 }
 
-std::string trim_blanks(std::string_view text) {
-  text.remove_prefix(std::min(text.find_first_not_of(" \t"), text.size()));
-  return std::string(text.substr(0, text.find_last_not_of(" \t") + 1));
-}
-
-std::vector<std::string> split(std::string_view text) {
-  std::vector<std::string> parts;
-  for (std::size_t begin = 0; begin <= text.size();) {
-    const std::size_t end = std::min(text.find(',', begin), text.size());
-    parts.push_back(trim_blanks(text.substr(begin, end - begin)));
-    begin = end + 1;
-  }
-  return parts;
-}
-
-// Empty items are not skipped: one that comes from an unset variable would silently drop a member.
-Error empty_part(std::string_view list) {
-  return make_error(ErrorCode::kInvalidArgument, "the list {} has an empty item", printable(list));
-}
-
 }  // namespace
 
 Status check_address(std::string_view address) {
@@ -70,10 +50,44 @@ std::string with_host_of(std::string_view host_from, std::string_view port_from)
          std::string(port_from.substr(port_from.rfind(':')));
 }
 
+std::string trim_blanks(std::string_view text) {
+  text.remove_prefix(std::min(text.find_first_not_of(" \t"), text.size()));
+  return std::string(text.substr(0, text.find_last_not_of(" \t") + 1));
+}
+
+Result<std::vector<std::string>> split_list(std::string_view text) {
+  std::vector<std::string> parts;
+  for (std::size_t begin = 0; begin <= text.size();) {
+    const std::size_t end = std::min(text.find(',', begin), text.size());
+    parts.push_back(trim_blanks(text.substr(begin, end - begin)));
+    // Not skipped: an item that comes from an unset variable would silently drop a member.
+    if (parts.back().empty()) {
+      return make_error(ErrorCode::kInvalidArgument, "the list {} has an empty item",
+                        printable(text));
+    }
+    begin = end + 1;
+  }
+  return parts;
+}
+
+Result<std::vector<std::string>> parse_hosts(std::string_view text) {
+  auto hosts = split_list(text);
+  if (!hosts) return hosts;
+  for (std::string& host : *hosts) {
+    if (!check_address(host + ":1").ok() || host.find(':') != std::string::npos) {
+      return make_error(ErrorCode::kInvalidArgument,
+                        "{} is not a host name: give it without a scheme or a port",
+                        printable(host));
+    }
+    for (char& c : host) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+  }
+  return hosts;
+}
+
 Result<std::vector<std::string>> parse_addresses(std::string_view text) {
-  std::vector<std::string> addresses = split(text);
-  for (const std::string& address : addresses) {
-    if (address.empty()) return empty_part(text);
+  auto addresses = split_list(text);
+  if (!addresses) return addresses;
+  for (const std::string& address : *addresses) {
     if (Status status = check_address(address); !status.ok()) return status.error();
   }
   return addresses;
@@ -82,8 +96,9 @@ Result<std::vector<std::string>> parse_addresses(std::string_view text) {
 Result<MemberList> parse_cluster(std::string_view text) {
   MemberList cluster;
   std::map<std::string, std::string> by_address;
-  for (const std::string& part : split(text)) {
-    if (part.empty()) return empty_part(text);
+  const auto parts = split_list(text);
+  if (!parts) return parts.error();
+  for (const std::string& part : *parts) {
     const auto equals = part.find('=');
     if (equals == std::string::npos) {
       return make_error(ErrorCode::kInvalidArgument, "{} is not NAME=HOST:PORT", printable(part));

@@ -26,8 +26,13 @@ Reach reach_of(std::string_view address);
 // Combines a host and a port: "10.0.0.1:1" and "10.0.0.2:4702" give "10.0.0.1:4702".
 std::string with_host_of(std::string_view host_from, std::string_view port_from);
 
-// Parses "HOST:PORT,HOST:PORT". Spaces around the commas are allowed.
+std::string trim_blanks(std::string_view text);
+// Splits a list at its commas, and drops the spaces around them. Rejects an empty item.
+Result<std::vector<std::string>> split_list(std::string_view text);
+// Parses "HOST:PORT,HOST:PORT".
 Result<std::vector<std::string>> parse_addresses(std::string_view text);
+// Parses "HOST,HOST" into lower case.
+Result<std::vector<std::string>> parse_hosts(std::string_view text);
 // Parses "NAME=HOST:PORT,NAME=HOST:PORT". Rejects duplicate names, duplicate addresses and
 // wildcards.
 Result<MemberList> parse_cluster(std::string_view text);

@@ -282,6 +282,18 @@ Status derive_limits(const Values& values, ServerConfig& config) {
       config.limits.request_bytes_max, config.limits.key_bytes_max, config.limits.value_bytes_max);
 }
 
+Status derive_quotas(const Values& values, ServerConfig& config) {
+  config.limits.clients = {.connections = values.number("max-connections"),
+                           .client_connections = values.number("max-client-connections"),
+                           .watches = values.number("max-watches"),
+                           .client_watches = values.number("max-client-watches"),
+                           .client_operations_per_second = values.number("max-client-rate")};
+  config.limits.prefixes = {
+      .keys = *parse_prefix_limits(Setting::Kind::kPrefixCounts, values.text("max-prefix-keys")),
+      .bytes = *parse_prefix_limits(Setting::Kind::kPrefixBytes, values.text("max-prefix-bytes"))};
+  return {};
+}
+
 Status derive_timing(const Values& values, ServerConfig& config) {
   config.heartbeat = milliseconds(values.number("heartbeat-ms"));
   config.election = milliseconds(values.number("election-ms"));
@@ -296,7 +308,8 @@ Result<ServerConfig> derive_config(const Values& values) {
   ServerConfig config;
   config.name = values.text("name");
   config.data_dir = values.has("data-dir") ? values.text("data-dir") : "coord-data/" + config.name;
-  for (const auto part : {derive_cluster, derive_addresses, derive_timing, derive_limits}) {
+  for (const auto part :
+       {derive_cluster, derive_addresses, derive_timing, derive_limits, derive_quotas}) {
     if (Status status = part(values, config); !status.ok()) return status.error();
   }
   if (!config.initial_cluster_given && config.join.empty()) {
@@ -304,6 +317,12 @@ Result<ServerConfig> derive_config(const Values& values) {
   }
   config.log_level = values.text("log-level");
   config.log_format = values.text("log-format") == "json" ? LogFormat::kJson : LogFormat::kText;
+  config.slow_request = milliseconds(values.number("slow-request-ms"));
+  config.listen_metrics = values.text("listen-metrics");
+  if (values.has("http-hosts")) config.http_hosts = *parse_hosts(values.text("http-hosts"));
+  config.audit_log = values.has("audit-log") ? std::filesystem::path(values.text("audit-log"))
+                                             : config.data_dir / "audit.log";
+  config.token_ttl = milliseconds(values.number("token-ttl-ms"));
   config.history_keep = *parse_duration(values.text("history-keep"));
   config.history_revisions = values.number("history-revisions");
   config.history_bytes = values.number("history-bytes");

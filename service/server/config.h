@@ -28,6 +28,8 @@ struct ServerConfig {
   // then get the host of this member's peer address, once the cluster has other members.
   std::string advertise_client;
   std::string advertise_peer;
+  std::string listen_metrics;  // empty: none
+  std::vector<std::string> http_hosts;
   // Name to peer address of every initial member, including this one. Empty if this member joins.
   MemberList initial_cluster;
   bool initial_cluster_given = false;
@@ -41,6 +43,9 @@ struct ServerConfig {
   std::optional<microseconds> busy_poll;
   std::string log_level = "info";
   LogFormat log_format = LogFormat::kText;
+  milliseconds slow_request{500};
+  std::filesystem::path audit_log;  // empty: none
+  milliseconds token_ttl{std::chrono::hours(1)};
   // History retention: at least this long, and at least this many revisions. The leader's values
   // apply.
   milliseconds history_keep{std::chrono::hours(1)};

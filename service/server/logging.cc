@@ -12,6 +12,7 @@
 #include <string>
 
 #include "service/server/data_directory.h"
+#include "service/server/settings.h"
 
 namespace coord::service {
 
@@ -105,6 +106,18 @@ void set_up_logging(const ServerConfig& config) {
   logger->flush_on(spdlog::level::info);
   spdlog::set_default_logger(std::move(logger));
   install_sigbus_handler(config);
+}
+
+Result<std::string> change_log_level(std::string_view level) {
+  if (!level.empty()) {
+    const auto known = read_value(*find_setting("log-level"), level);
+    if (!known) return known.error();
+    spdlog::set_level(spdlog::level::from_str(*known));
+    spdlog::log(std::max(spdlog::level::info, spdlog::get_level()), "the log level is now {}",
+                *known);
+  }
+  const auto name = spdlog::level::to_string_view(spdlog::get_level());
+  return read_value(*find_setting("log-level"), {name.data(), name.size()});
 }
 
 int exit_code_of(const Error& error) {

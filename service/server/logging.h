@@ -12,6 +12,10 @@ namespace coord::service {
 // Installs spdlog's default logger and the SIGBUS handler.
 void set_up_logging(const ServerConfig& config);
 
+// Sets the log level, unless `level` is empty, and returns the level in effect. Error:
+// kInvalidArgument.
+Result<std::string> change_log_level(std::string_view level);
+
 // Exit codes beyond 0, 1 and 2. A supervisor should not restart the process after these.
 inline constexpr int kExitRemoved = 4;
 inline constexpr int kExitDiskUnusable = 5;

@@ -308,6 +308,9 @@ ApiOptions Member::api_options() const {
   options.limits = config_.limits;
   options.leader_timeout = leader_timeout();
   options.seed = environment_.random();
+  options.slow_request = config_.slow_request;
+  options.token_ttl = config_.token_ttl;
+  options.audit_log = config_.audit_log;
   for (const auto& [id, member] : membership_.identity().initial) {
     options.names.emplace(id, member.name);
   }
@@ -345,7 +348,12 @@ ApiDependencies Member::api_dependencies() {
           .space_status = [this]() -> const SpaceStatus& { return space_.space_status(); },
           .take_snapshot = [this]() -> kj::Promise<Result<std::shared_ptr<raft::Snapshot>>> {
             return take_snapshot();
-          }};
+          },
+          .warn = [](const std::string& line) { spdlog::warn("{}", line); },
+          .log_level = change_log_level,
+          .post = environment_.post,
+          .run = environment_.run,
+          .random = environment_.random};
 }
 
 std::string Member::why_no_leader() const {

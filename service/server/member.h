@@ -19,6 +19,7 @@
 #include "schema/rpc/loop.h"
 #include "schema/rpc/server.h"
 #include "service/api/api.h"
+#include "service/http/server.h"
 #include "service/replica/compactor.h"
 #include "service/replica/digest_checker.h"
 #include "service/server/adapters.h"
@@ -135,6 +136,9 @@ class Member {
   MemberRecord own_record() const;
   rpc::Task<void> publish_self();
   ServerStats stats() const;
+  // In monitoring.cc.
+  std::string metrics() const;
+  rpc::Task<std::vector<http::Check>> readiness();
   rpc::Task<Result<std::shared_ptr<raft::Snapshot>>> take_snapshot();
 
   MemberEnvironment environment_;

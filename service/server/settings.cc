@@ -31,6 +31,8 @@ constexpr const char* kTiming = "Timing";
 constexpr const char* kLog = "Log";
 constexpr const char* kHistory = "History (use the same values on all members)";
 constexpr const char* kLimits = "Request limits (use the same values on all members)";
+constexpr const char* kQuotas = "Quotas (use the same values on all members)";
+constexpr const char* kAccess = "Access control";
 constexpr const char* kOther = "Other flags";
 
 std::vector<Setting> table() {
@@ -76,6 +78,17 @@ std::vector<Setting> table() {
        .group = kAddresses,
        .help = "Address at which the other members reach this one, if it is not --listen-peer",
        .default_help = "this member's address in --initial-cluster, or --listen-peer"},
+      {.name = "listen-metrics",
+       .kind = Kind::kAddress,
+       .group = kAddresses,
+       .help = "Additional address that serves only /metrics, /livez and /readyz, without a login",
+       .default_help = "none"},
+      {.name = "http-hosts",
+       .kind = Kind::kHosts,
+       .group = kAddresses,
+       .help = "Host names under which HTTP clients may reach this member, besides localhost, IP "
+               "addresses and the names in its own addresses",
+       .default_help = "none"},
 
       {.name = "initial-cluster",
        .kind = Kind::kMembers,
@@ -125,6 +138,13 @@ std::vector<Setting> table() {
        .help = "Plain text, or one JSON object per line",
        .default_value = "text",
        .choices = {"text", "json"}},
+      {.name = "slow-request-ms",
+       .kind = Kind::kMilliseconds,
+       .group = kLog,
+       .help = "Log requests that take at least this long; 0 disables this",
+       .default_value = "500",
+       .min = 0,
+       .max = 3'600'000},
 
       {.name = "history-keep",
        .kind = Kind::kDuration,
@@ -182,6 +202,67 @@ std::vector<Setting> table() {
        .default_value = std::to_string(limits::kTransactionOperationsMax),
        .min = 1,
        .max = limits::kConfigurableTransactionOperationsMax},
+
+      {.name = "max-prefix-keys",
+       .kind = Kind::kPrefixCounts,
+       .group = kQuotas,
+       .help = "Maximum number of keys under each of these prefixes",
+       .default_help = "no limit"},
+      {.name = "max-prefix-bytes",
+       .kind = Kind::kPrefixBytes,
+       .group = kQuotas,
+       .help = "Maximum size of the keys and values under each of these prefixes, without history",
+       .default_help = "no limit"},
+      {.name = "max-client-rate",
+       .kind = Kind::kCount,
+       .group = kQuotas,
+       .help = "Maximum operations per second at this member for each user, or for each address "
+               "without a login; 0 means no limit",
+       .default_value = "0",
+       .min = 0,
+       .max = 100'000'000},
+      {.name = "max-connections",
+       .kind = Kind::kCount,
+       .group = kQuotas,
+       .help = "Maximum number of client connections to this member",
+       .default_help = "10000, or what the limit on open files allows",
+       .min = 1,
+       .max = kUnbounded},
+      {.name = "max-client-connections",
+       .kind = Kind::kCount,
+       .group = kQuotas,
+       .help = "Maximum number of connections to this member from each address; 0 means no limit",
+       .default_value = "0",
+       .min = 0,
+       .max = kUnbounded},
+      {.name = "max-watches",
+       .kind = Kind::kCount,
+       .group = kQuotas,
+       .help = "Maximum number of watches at this member",
+       .default_value = std::to_string(limits::kWatchesMax),
+       .min = 1,
+       .max = kUnbounded},
+      {.name = "max-client-watches",
+       .kind = Kind::kCount,
+       .group = kQuotas,
+       .help = "Maximum number of watches at this member for each user, or for each address "
+               "without a login; 0 means no limit",
+       .default_value = "0",
+       .min = 0,
+       .max = kUnbounded},
+
+      {.name = "audit-log",
+       .kind = Kind::kFile,
+       .group = kAccess,
+       .help = "File for logins, refusals and administration, one JSON object per line",
+       .default_help = "audit.log in the data directory"},
+      {.name = "token-ttl-ms",
+       .kind = Kind::kMilliseconds,
+       .group = kAccess,
+       .help = "How long a login's token is valid unless it is renewed",
+       .default_value = "3600000",
+       .min = 1000,
+       .max = 30ull * 24 * 3'600'000},
   };
 }
 
@@ -208,7 +289,7 @@ struct Unit {
 };
 
 std::vector<Unit> units_of(Kind kind) {
-  if (kind == Kind::kMilliseconds) return {{"ms", 1}, {"s", 1000}, {"m", 60'000}};
+  if (kind == Kind::kMilliseconds) return {{"ms", 1}, {"s", 1000}, {"m", 60'000}, {"h", 3'600'000}};
   if (kind == Kind::kMicroseconds) return {{"us", 1}, {"ms", 1000}};
   if (kind == Kind::kBytes) {
     return {{"KiB", limits::kKiB}, {"MiB", limits::kMiB}, {"GiB", 1024 * limits::kMiB}};
@@ -310,6 +391,14 @@ std::string placeholder_of(const Setting& setting) {
       return "NAME";
     case Kind::kPath:
       return "DIRECTORY";
+    case Kind::kFile:
+      return "FILE";
+    case Kind::kHosts:
+      return "HOST,...";
+    case Kind::kPrefixCounts:
+      return "PREFIX=N,...";
+    case Kind::kPrefixBytes:
+      return "PREFIX=BYTES,...";
     case Kind::kAddress:
       return "HOST:PORT";
     case Kind::kAddresses:
@@ -408,6 +497,31 @@ std::string suggest_name(std::string_view written) {
   return nearest(name, names);
 }
 
+Result<std::map<std::string, std::uint64_t>> parse_prefix_limits(Kind kind, std::string_view text) {
+  std::map<std::string, std::uint64_t> by_prefix;
+  if (text.empty()) return by_prefix;
+  const auto items = split_list(text);
+  if (!items) return items.error();
+  const bool bytes = kind == Kind::kPrefixBytes;
+  for (const std::string& item : *items) {
+    const std::size_t equals = item.rfind('=');
+    const auto limit = equals == std::string::npos
+                           ? std::nullopt
+                           : parse_number(trim_blanks(item.substr(equals + 1)),
+                                          units_of(bytes ? Kind::kBytes : Kind::kCount));
+    if (!limit || *limit > kUnbounded) {
+      return make_error(ErrorCode::kInvalidArgument, "{} is not PREFIX=LIMIT, such as {}",
+                        printable(item), bytes ? "jobs/=64MiB" : "jobs/=10000");
+    }
+    const std::string prefix = trim_blanks(item.substr(0, equals));
+    if (!by_prefix.emplace(prefix, *limit).second) {
+      return make_error(ErrorCode::kInvalidArgument, "the prefix {} is given twice",
+                        printable(prefix));
+    }
+  }
+  return by_prefix;
+}
+
 Result<std::string> read_value(const Setting& setting, std::string_view written) {
   if (written.empty()) {
     if (setting.default_value.empty()) return std::string();
@@ -421,7 +535,22 @@ Result<std::string> read_value(const Setting& setting, std::string_view written)
     case Kind::kName:
       return checked(check_member_name(written));
     case Kind::kPath:
+    case Kind::kFile:
       return read_path(written);
+    case Kind::kHosts: {
+      const auto hosts = parse_hosts(written);
+      if (!hosts) return hosts.error();
+      return fmt::format("{}", fmt::join(*hosts, ","));
+    }
+    case Kind::kPrefixCounts:
+    case Kind::kPrefixBytes: {
+      const auto parsed = parse_prefix_limits(setting.kind, written);
+      if (!parsed) return parsed.error();
+      std::vector<std::string> items;
+      for (const auto& [prefix, limit] : *parsed)
+        items.push_back(fmt::format("{}={}", prefix, limit));
+      return fmt::format("{}", fmt::join(items, ","));
+    }
     case Kind::kAddress:
       return checked(check_address(written));
     case Kind::kAddresses: {

@@ -25,7 +25,9 @@ struct Setting {
   // The value's type.
   enum class Kind {
     kName,
-    kPath,
+    kPath,  // of a directory
+    kFile,
+    kHosts,      // HOST,...
     kAddress,    // HOST:PORT
     kAddresses,  // HOST:PORT,...
     kMembers,    // NAME=HOST:PORT,...
@@ -35,6 +37,8 @@ struct Setting {
     kBytes,
     kCount,
     kChoice,
+    kPrefixCounts,  // PREFIX=N,...
+    kPrefixBytes,
   };
 
   std::string name;  // "data-dir": --data-dir, COORD_DATA_DIR
@@ -52,7 +56,10 @@ struct Setting {
 
   std::string flag() const { return "--" + name; }
   std::string variable() const { return variable_of(name); }
-  bool is_list() const { return kind == Kind::kAddresses || kind == Kind::kMembers; }
+  bool is_list() const {
+    return kind == Kind::kAddresses || kind == Kind::kMembers || kind == Kind::kHosts ||
+           kind == Kind::kPrefixCounts || kind == Kind::kPrefixBytes;
+  }
 };
 
 const std::vector<Setting>& settings();
@@ -67,6 +74,10 @@ std::string suggest_name(std::string_view written);
 // table's spelling. An empty value is valid only if `default_value` is empty, and selects the
 // default. Error: kInvalidArgument.
 Result<std::string> read_value(const Setting& setting, std::string_view written);
+
+// Parses the value of a kPrefixCounts or kPrefixBytes setting. Error: kInvalidArgument.
+Result<std::map<std::string, std::uint64_t>> parse_prefix_limits(Setting::Kind kind,
+                                                                 std::string_view text);
 
 // Returns a settings file that lists and describes every setting. Those in `given` have that value;
 // the others are commented out.

@@ -35,6 +35,7 @@ class State::Impl {
   Result<Revision> revision_at(std::uint64_t time_ms) const;
   const Keyspace& keys() const { return keys_; }
   const LeaseTable& leases() const { return lease_table_; }
+  const Sessions& sessions() const { return sessions_; }
   const Locks& locks() const { return locks_; }
   const Members& members() const { return members_; }
   const Removals& removals() const { return removals_; }

@@ -79,6 +79,12 @@ void Sessions::raise_floor(LeaseId id, ReplyCache& session, Sequence floor) {
   mark_dirty(id, session);
 }
 
+bool Sessions::was_answered(LeaseId session, Sequence sequence) const {
+  const auto found = sessions_.find(session);
+  if (found == sessions_.end()) return false;
+  return sequence < found->second.floor || found->second.replies.contains(sequence);
+}
+
 void Sessions::remember(const RequestNumber& request, const WriteResult& result) {
   const auto known = sessions_.find(request.session);
   if (known == sessions_.end()) return;

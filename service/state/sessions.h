@@ -40,6 +40,7 @@ class Sessions {
   // kReplyDiscarded: the request was acknowledged, so its first attempt may have been applied.
   // kOverloaded: the session has too many unacknowledged replies.
   std::optional<WriteResult> lookup(const RequestNumber& request, Revision now);
+  bool was_answered(LeaseId session, Sequence sequence) const;
   // No effect if the write ended its own session.
   void remember(const RequestNumber& request, const WriteResult& result);
 

@@ -144,6 +144,8 @@ void State::Impl::apply_command(const raft::Entry& entry, schema::Command::Reade
     }
     case schema::Command::RAISE_LEVEL:
       return raise_level(entry, command.getRaiseLevel(), command.getStampMs());
+    case schema::Command::AUTH:
+      break;
   }
   // A newer version added this kind of command without raising the command's version.
   unknown_command(entry.id.index, command.getVersion());
@@ -326,6 +328,10 @@ std::vector<LeaseRecord> State::leases(const LeaseQuery& query) const {
 
 std::size_t State::lease_count() const {
   return impl_->leases().count();
+}
+
+bool State::was_answered(LeaseId session, Sequence sequence) const {
+  return impl_->sessions().was_answered(session, sequence);
 }
 
 std::vector<State::Removing> State::removals() const {

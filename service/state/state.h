@@ -220,6 +220,8 @@ class State {
   std::vector<LeaseRecord> leases(const LeaseQuery& query) const;
   std::vector<LeaseRecord> leases() const { return leases(LeaseQuery()); }
   std::size_t lease_count() const;
+  // True if that write of the session has been applied, so that sending it again changes nothing.
+  bool was_answered(LeaseId session, Sequence sequence) const;
 
   // The large deletes in progress, each with the entry that ran its latest batch. Command.goOn runs
   // the next batch.

@@ -326,10 +326,6 @@ void WatchHub::Impl::wake_waiting() {
 Result<WatchId> WatchHub::Impl::add(WatchSpec spec, std::shared_ptr<WatchOutlet> outlet,
                                     std::uint32_t number) {
   if (shut_down_) return make_error(ErrorCode::kShuttingDown, "this member is shutting down");
-  if (watches_.size() >= options_.watches_max) {
-    return make_error(ErrorCode::kOverloaded, "this member has reached its limit of {} watches",
-                      watches_.size());
-  }
   const Revision newest = source_.revision();
   if (is_future(spec)) {
     Error error = make_error(ErrorCode::kFutureRevision,
@@ -389,7 +385,13 @@ void WatchHub::Impl::shut_down() {
 
 WatchHub::Stats WatchHub::Impl::stats() const {
   Stats stats{.watches = watches_.size(), .ring_bytes = shared_.ring.bytes()};
-  for (const auto& [id, entry] : watches_) stats.behind += entry.watcher.live() ? 0 : 1;
+  for (const auto& [id, entry] : watches_) {
+    if (entry.watcher.idle()) continue;
+    stats.behind += entry.watcher.live() ? 0 : 1;
+    const Revision through = entry.watcher.progress().value_or(entry.watcher.spec().from.prev());
+    stats.lag_max =
+        std::max(stats.lag_max, revision_.value() - std::min(through, revision_).value());
+  }
   return stats;
 }
 

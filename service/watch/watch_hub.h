@@ -41,7 +41,6 @@ struct WatchOptions {
   Duration quorum_timeout = seconds(3);
   std::size_t ring_bytes_max = limits::kWatchRingBytesMax;
   std::size_t batch_bytes_max = limits::kWatchBatchBytesMax;
-  std::size_t watches_max = limits::kWatchesMax;
   std::size_t key_bytes_max = limits::kKeyBytesMax;  // a longer key could never match
 };
 
@@ -66,8 +65,8 @@ class WatchHub {
   void on_reloaded();
 
   // The service to hand out to a client. `admit`, if set, may refuse each call; for share() it is
-  // given a request without ranges.
-  using AdmitWatch = std::function<Status(schema::WatchRequest::Reader)>;
+  // given a request without ranges. What it returns is kept for as long as the watch exists.
+  using AdmitWatch = std::function<Result<std::shared_ptr<void>>(schema::WatchRequest::Reader)>;
   schema::Watch::Client service(AdmitWatch admit = {});
 
   // Fails all watches with kShuttingDown and rejects new ones, so that clients resume elsewhere.
@@ -77,6 +76,7 @@ class WatchHub {
     std::uint64_t watches = 0;
     std::uint64_t behind = 0;  // not live: listing, or reading history
     std::uint64_t ring_bytes = 0;
+    std::uint64_t lag_max = 0;  // revisions that the slowest watch has yet to examine
   };
   Stats stats() const;
 

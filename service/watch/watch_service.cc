@@ -49,9 +49,8 @@ class WatchHub::Service final : public schema::Watch::Server {
     const auto hub = hub_.lock();
     if (hub == nullptr) return fail(context, gone());
     auto params = context.getParams();
-    if (Status status = admit(params.getRequest()); !status.ok()) {
-      return fail(context, status.error());
-    }
+    auto admitted = admit(params.getRequest());
+    if (!admitted.ok()) return fail(context, admitted.error());
     Opening opening{.outlet = outlet_, .number = params.getRequest().getNumber()};
     if (opening.outlet == nullptr) {
       if (!params.hasSink()) return fail(context, no_sink());
@@ -60,6 +59,7 @@ class WatchHub::Service final : public schema::Watch::Server {
     auto spec = hub->parse(params.getRequest());
     if (!spec.ok()) return fail(context, spec.error());
     opening.spec = *std::move(spec);
+    opening.spec->admission = *std::move(admitted);
     context.releaseParams();
     return hub->quorum().current_revision().then(
         [this, context, opening = std::move(opening)](Result<Revision> now) mutable {
@@ -69,7 +69,7 @@ class WatchHub::Service final : public schema::Watch::Server {
 
   kj::Promise<void> share(ShareContext context) override {
     if (hub_.expired()) return fail(context, gone());
-    if (Status status = admit({}); !status.ok()) return fail(context, status.error());
+    if (const auto admitted = admit({}); !admitted.ok()) return fail(context, admitted.error());
     if (!context.getParams().hasSink()) return fail(context, no_sink());
     auto outlet = std::make_shared<WatchOutlet>(WatchOutlet{context.getParams().getSink(), true});
     auto results = context.getResults();
@@ -85,8 +85,9 @@ class WatchHub::Service final : public schema::Watch::Server {
     std::optional<WatchSpec> spec = {};
   };
 
-  Status admit(schema::WatchRequest::Reader request) const {
-    return admit_ ? admit_(request) : Status::success();
+  Result<std::shared_ptr<void>> admit(schema::WatchRequest::Reader request) const {
+    if (!admit_) return std::shared_ptr<void>();
+    return admit_(request);
   }
 
   kj::Promise<void> begin(WatchContext& context, Opening opening, const Result<Revision>& now) {

@@ -11,6 +11,7 @@
 #include <kj/time.h>
 
 #include <deque>
+#include <memory>
 #include <optional>
 
 #include "service/watch/batch.h"
@@ -30,6 +31,7 @@ struct WatchSpec {
   bool no_put = false;
   bool no_delete = false;
   kj::Duration progress_interval = 0 * kj::SECONDS;
+  std::shared_ptr<void> admission = {};  // see WatchHub::AdmitWatch
 };
 
 // The work that is still allowed in this turn of the loop.

@@ -54,10 +54,20 @@ const std::vector<Row>& table() {
       {"service/replica",
        {"raft/base", "raft/core", "raft/node", "service/state", "schema", "schema/rpc"},
        {"capnp", "kj", "fmt"}},
+      {"service/auth",
+       {"raft/base", "raft/core", "service/state", "service/replica", "service/store/worker.h",
+        "schema", "schema/rpc"},
+       {"capnp", "kj", "fmt", "json", "openssl", "argon2", "posix"}},
       {"service/api",
        {"raft/base", "raft/core", "raft/node", "service/state", "service/watch", "service/replica",
-        "schema", "schema/rpc"},
+        "service/auth", "schema", "schema/rpc"},
        {"capnp", "kj", "fmt"}},
+      // It reaches the state only through the API's capabilities.
+      {"service/http",
+       {"raft/base", "service/api/api.h", "service/api/codec.h", "service/state/printable.h",
+        "schema", "schema/rpc"},
+       {"capnp", "kj", "fmt", "json", "posix"}},
+      {"service/metrics", {"raft/base"}, {"fmt", "prometheus", "posix"}},
       {"service/server",
        {"raft", "schema", "schema/rpc", "service"},
        {"capnp", "kj", "asio", "spdlog", "fmt", "cli11", "posix", "mimalloc"}},
@@ -70,14 +80,14 @@ const std::vector<Row>& table() {
       {"client/coordctl",
        {"client", "raft/base", "coord", "service/backup", "service/server/addresses.h",
         "service/store/files.h"},
-       {"capnp", "kj", "asio", "cli11", "fmt", "posix"}},
+       {"capnp", "kj", "asio", "cli11", "fmt", "json", "openssl", "posix"}},
   };
   return rows;
 }
 
 // The external package that a header belongs to; nullopt for the standard library.
 std::optional<std::string_view> package_of(std::string_view header) {
-  static constexpr std::array<std::pair<std::string_view, std::string_view>, 18> kPrefixes = {{
+  static constexpr std::array<std::pair<std::string_view, std::string_view>, 20> kPrefixes = {{
       {"capnp/", "capnp"},
       {"kj/", "kj"},
       {"asio", "asio"},
@@ -90,6 +100,8 @@ std::optional<std::string_view> package_of(std::string_view header) {
       {"xxhash.h", "xxhash"},
       {"mimalloc", "mimalloc"},
       {"openssl/", "openssl"},
+      {"argon2.h", "argon2"},
+      {"nlohmann/", "json"},
       {"boost/", "boost"},
       {"prometheus/", "prometheus"},
       {"gtest/", "gtest"},

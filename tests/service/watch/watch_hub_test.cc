@@ -357,15 +357,6 @@ TEST(WatchHub, CapabilitiesMayOutliveTheHub) {
   EXPECT_EQ(response.getFailure().getCode(), static_cast<int>(ErrorCode::kShuttingDown));
 }
 
-TEST(WatchHub, TooManyWatches_AreRefused) {
-  Harness h({.watches_max = 2});
-  h.watch({.intervals = {single("a")}});
-  h.watch({.intervals = {single("a")}});
-  Client& third = h.watch({.intervals = {single("a")}});
-  h.run();
-  EXPECT_EQ(third.refused, ErrorCode::kOverloaded);
-}
-
 // Unwatched changes are not copied, and cost watches of other keys nothing.
 TEST(WatchHub, UnwatchedChanges_UseNoMemory) {
   Harness h;

@@ -1,0 +1,61 @@
+// The HTTP side of a member: the JSON API, health, metrics and the console. It translates requests
+// into calls of the Cap'n Proto services, in-process, so both have the same limits and outcomes.
+//
+// Loop thread.
+#pragma once
+
+#include <kj/async-io.h>
+
+#include <cstdint>
+#include <functional>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "service/api/api.h"
+
+namespace coord::service::http {
+
+struct Options {
+  // Names that a Host header may have, in lower case, besides localhost and IP addresses.
+  std::vector<std::string> hosts;
+  RequestLimits limits;
+};
+
+// One line of /readyz.
+struct Check {
+  std::string name;
+  Status status;
+};
+
+struct Dependencies {
+  Clock clock;
+  // The bootstrap capability for one connection.
+  std::function<schema::Coord::Client(ClientPeer)> connect;
+  // The body of /metrics.
+  std::function<std::string()> metrics;
+  std::function<kj::Promise<std::vector<Check>>()> readiness;
+};
+
+enum class Routes { kAll, kMonitoring };
+
+class Server final {
+ public:
+  Server(Options options, Dependencies dependencies);
+  ~Server();
+
+  // Serves one connection until it closes. The promise must be dropped before the server.
+  kj::Promise<void> serve(kj::Own<kj::AsyncIoStream> stream, ClientPeer peer, Routes routes);
+
+  struct Stats {
+    std::uint64_t connections = 0;
+    std::map<unsigned, std::uint64_t> responses;  // by status code
+  };
+  Stats stats() const;
+
+ private:
+  class Impl;
+  std::unique_ptr<Impl> impl_;
+};
+
+}  // namespace coord::service::http

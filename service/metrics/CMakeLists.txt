@@ -1,0 +1,1 @@
+coord_library(service_metrics DEPS raft_base)

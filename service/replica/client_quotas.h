@@ -1,0 +1,70 @@
+// Limits on what clients use of one member: connections, watches, and operations per second. A
+// client is a user or, without a login, a host address.
+//
+// Loop thread.
+#pragma once
+
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <memory>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "raft/base/limits.h"
+#include "raft/base/result.h"
+#include "raft/base/types.h"
+
+namespace coord::service {
+
+// One quota that is on, for `status` and metrics. As schema::QuotaStatus.
+struct QuotaUsage {
+  std::string_view name;
+  std::string prefix = {};
+  std::uint64_t limit = 0;
+  std::uint64_t used = 0;
+  std::uint64_t refused = 0;
+};
+
+// Zero means no limit.
+struct ClientLimits {
+  std::uint64_t connections = 0;
+  std::uint64_t client_connections = 0;
+  std::uint64_t watches = limits::kWatchesMax;
+  std::uint64_t client_watches = 0;
+  std::uint64_t client_operations_per_second = 0;
+};
+
+// All refusals are kOverloaded, with a time to retry.
+class ClientQuotas final {
+ public:
+  // Counts as one connection or watch until it is destroyed. May outlive the quotas.
+  using Slot = std::shared_ptr<void>;
+
+  ClientQuotas(const ClientLimits& limits, std::function<Instant()> now);
+
+  Result<Slot> add_connection(const std::string& client);
+  Result<Slot> add_watch(const std::string& client);
+  // A client may burst one second's worth of operations. A call is admitted whole if at least one
+  // operation is left, and the client then waits off the debt, so that no batch is too large.
+  Status take_operations(const std::string& client, std::size_t operations);
+
+  std::vector<QuotaUsage> usage() const;
+
+ private:
+  struct Slots;
+  static Result<Slot> add(const std::shared_ptr<Slots>& slots, const std::string& client);
+  void forget_idle_clients(Instant now);
+
+  const std::shared_ptr<Slots> connections_;
+  const std::shared_ptr<Slots> watches_;
+  const std::uint64_t rate_;
+  const std::function<Instant()> now_;
+  // A token bucket, stored as the time at which the client's bucket is full again.
+  std::map<std::string, Instant> full_at_;
+  std::size_t forget_at_size_ = 0;
+  std::uint64_t rate_refusals_ = 0;
+};
+
+}  // namespace coord::service

@@ -1,0 +1,197 @@
+#include "service/replica/prefix_quotas.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "service/state/printable.h"
+
+namespace coord::service {
+
+namespace {
+
+constexpr std::size_t kQuotaScanKeys = 2000;
+constexpr std::size_t kQuotaScanBytes = limits::kMiB;
+// The length of a sequential key's number, and of the longest counter.
+constexpr std::size_t kNumberDigits = 20;
+
+std::string_view chars_of(capnp::Data::Reader data) {
+  return {reinterpret_cast<const char*>(data.begin()), data.size()};
+}
+
+}  // namespace
+
+std::int64_t PrefixQuotas::Quota::size_of(std::string_view key, std::size_t value_bytes) const {
+  return of_bytes ? static_cast<std::int64_t>(key.size() + value_bytes) : 1;
+}
+
+PrefixQuotas::PrefixQuotas(const PrefixLimits& limits, const State& state, Clock clock)
+    : state_(state), clock_(std::move(clock)) {
+  for (const auto& [prefix, limit] : limits.keys) {
+    quotas_.push_back({.shown = {.name = "max-prefix-keys", .prefix = prefix, .limit = limit}});
+  }
+  for (const auto& [prefix, limit] : limits.bytes) {
+    quotas_.push_back({.shown = {.name = "max-prefix-bytes", .prefix = prefix, .limit = limit},
+                       .of_bytes = true});
+  }
+  reserved_->resize(quotas_.size());
+  recount();
+}
+
+// --- Counting ------------------------------------------------------------------------------------
+
+void PrefixQuotas::recount() {
+  for (Quota& quota : quotas_) quota.used = 0;
+  next_ = state_.revision().next();
+  scan_failed_ = false;
+  scanning_ = !state_.revision().is_zero();
+  scan_ = kj::READY_NOW;
+  if (scanning_) scan_ = scan(state_.revision());
+}
+
+rpc::Task<void> PrefixQuotas::scan(Revision revision) {
+  for (Quota& quota : quotas_) {
+    RangeResult slice;
+    do {
+      if (slice.more) co_await clock_.timer.afterDelay(0 * kj::SECONDS);
+      auto next =
+          state_.range({.range = {.kind = KeyRange::Kind::kPrefix, .begin = quota.shown.prefix},
+                        .revision = revision,
+                        .cursor = slice.cursor,
+                        .keys_only = !quota.of_bytes,
+                        .bytes_max = kQuotaScanBytes,
+                        .scan_max = kQuotaScanKeys,
+                        .resume = slice.resume});
+      scan_failed_ = !next.ok();
+      if (scan_failed_) co_return;
+      slice = std::move(*next);
+      for (const KeyValue& item : slice.items) {
+        if (!is_reserved(item.key)) quota.used += quota.size_of(item.key, item.value.size());
+      }
+    } while (slice.more);
+  }
+  scanning_ = false;
+}
+
+void PrefixQuotas::after_apply() {
+  if (quotas_.empty()) return;
+  const Revision end = state_.revision().next();
+  if (scan_failed_) return recount();
+  while (next_ < end) {
+    const auto next =
+        state_.changes_since(next_, SIZE_MAX, [this](Revision, std::span<const Change> changes) {
+          for (const Change& change : changes) count(change);
+        });
+    if (!next) return recount();
+    next_ = *next;
+  }
+}
+
+void PrefixQuotas::count(const Change& change) {
+  if (is_reserved(change.key)) return;
+  for (Quota& quota : quotas_) {
+    if (!change.key.starts_with(quota.shown.prefix)) continue;
+    if (!change.deleted) quota.used += quota.size_of(change.key, change.value.size());
+    if (change.previous_mod_revision.is_zero()) continue;
+    const auto previous = quota.of_bytes ? state_.previous_of(change) : std::nullopt;
+    quota.used -= quota.size_of(change.key, previous ? previous->value.size() : 0);
+  }
+}
+
+// --- Checking writes -----------------------------------------------------------------------------
+
+Result<PrefixQuotas::Reservation> PrefixQuotas::reserve(schema::Write::Reader write) {
+  Amounts amounts;
+  for (std::size_t i = 0; i < quotas_.size(); ++i) {
+    const std::int64_t added = growth(quotas_[i], write);
+    if (added == 0) continue;
+    if (Status status = check(quotas_[i], added, (*reserved_)[i]); !status.ok()) {
+      return status.error();
+    }
+    amounts.resize(quotas_.size());
+    amounts[i] = added;
+  }
+  if (amounts.empty()) return Reservation();
+  for (std::size_t i = 0; i < amounts.size(); ++i) (*reserved_)[i] += amounts[i];
+  return Reservation(reserved_.get(), [reserved = reserved_, amounts](void*) {
+    for (std::size_t i = 0; i < amounts.size(); ++i) (*reserved)[i] -= amounts[i];
+  });
+}
+
+Status PrefixQuotas::check(Quota& quota, std::int64_t growth, std::int64_t reserved) {
+  const auto limit = static_cast<std::int64_t>(quota.shown.limit);
+  if (!scanning_ && quota.used + reserved + growth <= limit) return Status::success();
+  const std::string prefix = printable(quota.shown.prefix);
+  if (scanning_ || quota.used + growth <= limit) {
+    Error error = make_error(ErrorCode::kOverloaded, "the usage of {} is not known yet ({}): {}",
+                             prefix, quota.shown.name,
+                             scanning_ ? "its keys are being counted"
+                                       : "writes in flight may take the rest of its quota");
+    error.retry_after = milliseconds(scanning_ ? 100 : 10);
+    return error;
+  }
+  ++quota.shown.refused;
+  return make_error(ErrorCode::kQuotaExceeded,
+                    "{} holds {} of at most {} {} ({}), and this write would add {}; retry after "
+                    "deleting keys there, or raise the limit",
+                    prefix, quota.used, limit, quota.of_bytes ? "bytes" : "keys", quota.shown.name,
+                    growth);
+}
+
+std::int64_t PrefixQuotas::growth(const Quota& quota, schema::Write::Reader write) const {
+  if (write.isPut()) {
+    return growth(quota, chars_of(write.getPut().getKey()), write.getPut().getValue().size());
+  }
+  if (write.isCompareAndSwap()) {
+    const auto swap = write.getCompareAndSwap();
+    return growth(quota, chars_of(swap.getKey()), swap.getValue().size());
+  }
+  return write.isTxn() ? growth(quota, write.getTxn()) : 0;
+}
+
+// That of the larger branch. Its deletes are not credited, because they may find nothing.
+std::int64_t PrefixQuotas::growth(const Quota& quota, schema::Txn::Reader txn) const {
+  std::int64_t larger = 0;
+  for (const auto branch : {txn.getThen(), txn.getElse()}) {
+    std::int64_t sum = 0;
+    for (const auto operation : branch) sum += growth(quota, operation);
+    larger = std::max(larger, sum);
+  }
+  return larger;
+}
+
+std::int64_t PrefixQuotas::growth(const Quota& quota, schema::Operation::Reader operation) const {
+  if (operation.isPut()) {
+    const auto put = operation.getPut();
+    return growth(quota, chars_of(put.getKey()), put.getValue().size());
+  }
+  if (operation.isIncrement()) {
+    return growth(quota, chars_of(operation.getIncrement().getKey()), kNumberDigits);
+  }
+  if (operation.isSequentialPut()) {
+    const auto put = operation.getSequentialPut();
+    const std::string key = std::string(chars_of(put.getPrefix())).append(kNumberDigits, '0');
+    return key.starts_with(quota.shown.prefix) ? quota.size_of(key, put.getValue().size()) : 0;
+  }
+  return operation.isTxn() ? growth(quota, operation.getTxn()) : 0;
+}
+
+std::int64_t PrefixQuotas::growth(const Quota& quota, std::string_view key,
+                                  std::size_t value_bytes) const {
+  if (!key.starts_with(quota.shown.prefix)) return 0;
+  const auto found = state_.range(
+      {.range = {.begin = key}, .keys_only = !quota.of_bytes, .bytes_max = kQuotaScanBytes});
+  const bool exists = found.ok() && !found->items.empty();
+  const std::int64_t before = exists ? quota.size_of(key, found->items.front().value.size()) : 0;
+  return std::max<std::int64_t>(0, quota.size_of(key, value_bytes) - before);
+}
+
+std::vector<QuotaUsage> PrefixQuotas::usage() const {
+  std::vector<QuotaUsage> all;
+  for (const Quota& quota : quotas_) {
+    all.emplace_back(quota.shown).used =
+        static_cast<std::uint64_t>(std::max<std::int64_t>(0, quota.used));
+  }
+  return all;
+}
+
+}  // namespace coord::service

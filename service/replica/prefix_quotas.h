@@ -1,0 +1,82 @@
+// Limits on the number of keys under a prefix, and on the bytes of their keys and values.
+//
+// Every member counts the usage from its own state: once by a scan in slices, then by following the
+// changes. The leader checks a write before it proposes it, and reserves the write's growth until
+// it is applied. Growth is judged by the state at that time, so writes that race with a delete, or
+// that an earlier leader proposed, can exceed a limit by their own size.
+//
+// Loop thread.
+#pragma once
+
+#include <kj/async.h>
+
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "schema/coord.capnp.h"
+#include "schema/rpc/task.h"
+#include "service/replica/client_quotas.h"
+#include "service/replica/clock.h"
+#include "service/state/state.h"
+
+namespace coord::service {
+
+// By prefix. A key counts for every prefix that it starts with.
+struct PrefixLimits {
+  std::map<std::string, std::uint64_t> keys;
+  std::map<std::string, std::uint64_t> bytes;
+};
+
+class PrefixQuotas final {
+ public:
+  // Holds the growth of a write. Destroy it once the write is applied or has failed. May be null,
+  // and may outlive the quotas.
+  using Reservation = std::shared_ptr<void>;
+
+  PrefixQuotas(const PrefixLimits& limits, const State& state, Clock clock);
+
+  // Must be called after every batch of entries.
+  void after_apply();
+  // See StateObserver::on_reloaded.
+  void on_reloaded() { recount(); }
+
+  // A write that adds nothing always passes. Errors: kQuotaExceeded; kOverloaded if the answer
+  // depends on writes in flight or on a count that is still running.
+  Result<Reservation> reserve(schema::Write::Reader write);
+
+  std::vector<QuotaUsage> usage() const;
+
+ private:
+  struct Quota {
+    QuotaUsage shown;  // without `used`
+    bool of_bytes = false;
+    // Can be negative while the scan has not reached a key that was deleted since.
+    std::int64_t used = 0;
+
+    std::int64_t size_of(std::string_view key, std::size_t value_bytes) const;
+  };
+  using Amounts = std::vector<std::int64_t>;  // one for each quota
+
+  void recount();
+  rpc::Task<void> scan(Revision revision);
+  void count(const Change& change);
+  std::int64_t growth(const Quota& quota, schema::Write::Reader write) const;
+  std::int64_t growth(const Quota& quota, schema::Txn::Reader txn) const;
+  std::int64_t growth(const Quota& quota, schema::Operation::Reader operation) const;
+  std::int64_t growth(const Quota& quota, std::string_view key, std::size_t value_bytes) const;
+  Status check(Quota& quota, std::int64_t growth, std::int64_t reserved);
+
+  const State& state_;
+  const Clock clock_;
+  std::vector<Quota> quotas_;
+  const std::shared_ptr<Amounts> reserved_ = std::make_shared<Amounts>();
+  Revision next_;  // the first revision whose changes are not counted
+  bool scanning_ = false;
+  bool scan_failed_ = false;  // its revision was compacted
+  kj::Promise<void> scan_ = kj::READY_NOW;
+};
+
+}  // namespace coord::service

@@ -539,10 +539,14 @@ struct QuotaStatus {
 
 interface Cluster {
   members @0 () -> (header :Header, members :List(MemberInfo), leader :UInt64, failure :Failure);
-  status @1 () -> (header :Header, status :MemberStatus);        # of the answering member
+  status @1 () -> (header :Header, status :MemberStatus, failure :Failure);
+  # Of the answering member.
   health @2 (linearizable :Bool, deadlineMs :UInt32) -> (header :Header, healthy :Bool, reason :Text);
   # Healthy: this member is in contact with a leader and, with `linearizable`, a read barrier
   # completes in time.
+  statusOf @3 (member :UInt64, deadlineMs :UInt32)
+           -> (header :Header, status :MemberStatus, failure :Failure);
+  # The status of any member, fetched by the answering one.
 }
 
 interface Maintenance {

@@ -69,6 +69,9 @@ interface Forward extends(Api.Kv, Api.Lease, Api.Maintenance, Api.Membership) {
 
   awaitApplied @5 (index :UInt64, deadlineMs :UInt32) -> (failure :Api.Failure);
   # Returns when this member has applied that entry. Any member answers.
+
+  status @6 () -> (status :Api.MemberStatus);
+  # For Cluster.statusOf. Any member answers.
 }
 
 struct MemberCondition {

@@ -1,0 +1,116 @@
+// TLS for the connections of a Loop: certificates from files, and a network that connects with
+// them. acceptor.h is the accepting side. The encryption itself happens inside rpc::Stream.
+//
+// TLS 1.2 and later, with forward secrecy and AEAD ciphers only. There is no renegotiation and no
+// session resumption, so every connection is verified against the current files.
+#pragma once
+
+#include <kj/async-io.h>
+#include <kj/exception.h>
+
+#include <chrono>
+#include <filesystem>
+#include <functional>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "raft/base/result.h"
+
+namespace coord::rpc {
+
+// PEM files. Any may be empty, but a certificate and its key come together.
+struct TlsFiles {
+  // The authorities that the other side's certificate must chain to. Without it, the connecting
+  // side uses the system's, and the accepting side asks for no certificate.
+  std::filesystem::path ca = {};
+  std::filesystem::path certificate = {};  // this side's own, followed by any intermediates
+  std::filesystem::path key = {};          // not encrypted
+
+  bool operator==(const TlsFiles&) const = default;
+};
+
+// What an X.509 certificate says.
+struct Certificate {
+  // Seconds, because certificates may be valid until the year 9999.
+  using Time = std::chrono::sys_seconds;
+
+  std::string common_name = {};  // empty unless there is exactly one, without control characters
+  // The DNS names (in lower case) and IP addresses among the subject alternative names.
+  std::vector<std::string> hosts = {};
+  Time not_before = {};
+  Time not_after = {};
+  bool for_servers = false;
+  bool for_clients = false;
+  std::string fingerprint = {};  // SHA-256, as bytes
+  // For a verified certificate of the other side: the fingerprint of the authority that it chains
+  // to.
+  std::string authority = {};
+
+  // Whether `host`, a name or an IP address, is among `hosts` or matches a wildcard there.
+  bool covers(std::string_view host) const;
+  // A member both accepts and dials, and is dialled by name. A user's certificate cannot accept.
+  bool fits_a_member() const { return for_servers && for_clients && !hosts.empty(); }
+  // For messages: "'n1'", or a host if there is no common name.
+  std::string label() const;
+  // "expired on 2031-05-01 12:00:00 UTC" or "is not valid before ...". Empty if valid at `now`.
+  std::string why_invalid_at(Time now) const;
+};
+
+// The current time, and a time as "2031-05-01 12:00:00 UTC".
+Certificate::Time certificate_clock();
+std::string format_utc(Certificate::Time time);
+
+// Receives one line for each event: files were read again, cannot be used, or are unsafe.
+struct TlsLog {
+  std::function<void(const std::string&)> info = [](const std::string&) {};
+  std::function<void(const std::string&)> warn = [](const std::string&) {};
+};
+
+// The contents of a set of TlsFiles. May be created on any thread, and then used by one thread at a
+// time.
+class TlsContext {
+ public:
+  // Fails with kTls, and a message that names the file and what is wrong with it.
+  static Result<std::shared_ptr<TlsContext>> load(TlsFiles files, TlsLog log = {});
+  ~TlsContext();
+  TlsContext(const TlsContext&) = delete;
+
+  // Reads the files again if they have changed; every new connection does this by itself. Files
+  // that cannot be used, such as a half-replaced pair, are logged once, and the previous contents
+  // stay in use. Existing connections are never affected.
+  void refresh();
+
+  const TlsFiles& files() const;
+  // This side's own, if it has one.
+  const std::optional<Certificate>& certificate() const;
+  // Those in TlsFiles::ca.
+  const std::vector<Certificate>& authorities() const;
+  // Why the files on disk are not the ones in use. Empty if they are.
+  const std::string& refresh_error() const;
+
+ private:
+  friend class TlsSession;
+  struct Impl;
+  explicit TlsContext(std::unique_ptr<Impl> impl);
+  std::unique_ptr<Impl> impl_;
+};
+
+// What to do when the other side does not speak TLS at all. A refused certificate never leads to
+// plain text.
+enum class WithoutTls { kFail, kUsePlainText };
+
+// Wraps a Loop's network, which must outlive the result. connect() resolves after a handshake in
+// which the other side's chain was verified, as well as the host (name or IP address) that was
+// given to parseAddress(). It has no timeout of its own.
+kj::Own<kj::Network> tls_network(kj::Network& network, std::shared_ptr<TlsContext> context,
+                                 WithoutTls without_tls = WithoutTls::kFail);
+
+// If the exception reports a TLS failure (a refused certificate, or a port without TLS): which
+// certificate and why. Such exceptions are DISCONNECTED. They come from connect() or, because TLS
+// 1.3 refuses a client's certificate only after the handshake, from the first read or RPC call.
+std::optional<std::string> tls_failure(const kj::Exception& exception);
+
+}  // namespace coord::rpc

@@ -62,3 +62,11 @@ endif()
     add_dependencies(tests_${label} ${name})
   endforeach()
 endfunction()
+
+# coord_python_test(NAME SCRIPT [ARGUMENT...]): an integration test on tests/http/harness.py, run by Debian's
+# Python because it may need Debian's modules. Exit code 77 means skipped.
+function(coord_python_test name script)
+  add_test(NAME ${name} COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/${script} ${ARGN})
+  set_tests_properties(${name} PROPERTIES LABELS integration RUN_SERIAL TRUE TIMEOUT 300 SKIP_RETURN_CODE 77
+    ENVIRONMENT "COORD_BIN=${CMAKE_RUNTIME_OUTPUT_DIRECTORY};PYTHONPATH=${PROJECT_SOURCE_DIR}/tests/http")
+endfunction()

@@ -30,6 +30,9 @@ class WriterLog final : public DurableLog {
   void cut(Index through) override;
 
   LogWriter::Stats stats() const { return writer_ ? writer_->stats() : LogWriter::Stats{}; }
+  DurationHistogram sync_durations() const {
+    return writer_ ? writer_->sync_durations() : DurationHistogram{};
+  }
 
  private:
   Node* node_ = nullptr;

@@ -35,12 +35,14 @@ void FactLog::note(const Fact& fact) {
 }
 
 void FactLog::note_receive_failure(const Error& error) {
+  ++counts_.snapshot_receive_failures;
   const bool persistent = error.code == ErrorCode::kStorageFull;
   if (std::exchange(logged_receive_failure_, persistent) && persistent) return;
   logger_.warn("discarding a snapshot from the leader: {}", error.message);
 }
 
 void FactLog::note_send_failure(MemberId peer, const Error& error) {
+  ++counts_.snapshot_send_failures;
   const bool persistent = error.code == ErrorCode::kStorageFull;
   if (persistent && !logged_send_failures_.insert(peer).second) return;
   if (!persistent) logged_send_failures_.erase(peer);
@@ -50,6 +52,7 @@ void FactLog::note_send_failure(MemberId peer, const Error& error) {
 void FactLog::log_leader(Term term, MemberId leader) {
   if (term == logged_term_) return;
   logged_term_ = term;
+  ++counts_.leader_changes;
   logged_send_failures_.clear();
   logged_receive_failure_ = false;
   logger_.info("term {}: {} {} leads", term, leader == self_ ? "this member" : "member", leader);
@@ -64,6 +67,7 @@ void FactLog::on(const BecamePreCandidate& fact) {
 }
 
 void FactLog::on(const BecameCandidate& fact) {
+  ++counts_.campaigns;
   logger_.debug("term {}: campaigning", fact.term);
 }
 
@@ -94,6 +98,7 @@ void FactLog::on(const MessageRefused& fact) {
 }
 
 void FactLog::on(const PeerNeedsSnapshot& fact) {
+  ++counts_.snapshots_needed;
   logger_.info("member {} needs entries that were cut from the log: sending a snapshot", fact.peer);
 }
 
@@ -124,6 +129,7 @@ void FactLog::on(const StateContradicted& fact) {
 }
 
 void FactLog::on(const SnapshotRestored& fact) {
+  ++counts_.snapshots_installed;
   logger_.info("installed the leader's snapshot at entry {}{}", fact.last,
                fact.kept ? "; later log entries are kept" : "");
 }

@@ -1,4 +1,4 @@
-// Logs the facts that the core reports. Owned by the node.
+// Logs and counts the facts that the core reports. Owned by the node.
 #pragma once
 
 #include <set>
@@ -16,6 +16,8 @@ class FactLog {
   // Log a failed snapshot transfer: from the leader, and to a peer.
   void note_receive_failure(const Error& error);
   void note_send_failure(MemberId peer, const Error& error);
+
+  const NodeCounts& counts() const { return counts_; }
 
  private:
   void on(const BecameFollower& fact);
@@ -39,6 +41,7 @@ class FactLog {
 
   const MemberId self_;
   spdlog::logger& logger_;
+  NodeCounts counts_;
   // The last term whose leader was logged: one line per term, however many facts name the leader.
   Term logged_term_{};
   // A full disk fails snapshot transfers repeatedly. These flags limit that to one log line each.

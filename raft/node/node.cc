@@ -127,6 +127,7 @@ class Node::Impl {
 
   const Core& core() const { return core_; }
   Index applied() const { return applied_; }
+  const NodeCounts& counts() const { return facts_.counts(); }
 
  private:
   static Error cancelled() {
@@ -396,6 +397,9 @@ void Node::read_index(std::function<void(Result<Index>)> done) {
 
 CoreStatus Node::status() const {
   return impl_->core().status();
+}
+const NodeCounts& Node::counts() const {
+  return impl_->counts();
 }
 const Core& Node::core() const {
   return impl_->core();

@@ -6,6 +6,7 @@
 // peer, and applies committed entries.
 #pragma once
 
+#include <cstdint>
 #include <functional>
 #include <map>
 #include <memory>
@@ -76,6 +77,16 @@ struct NodeOptions {
   std::uint64_t log_tail_bytes_max = limits::kLogTailBytesMax;
 };
 
+// What a node has seen since it was constructed.
+struct NodeCounts {
+  std::uint64_t leader_changes = 0;    // terms whose leader became known, the first included
+  std::uint64_t campaigns = 0;         // without pre-votes
+  std::uint64_t snapshots_needed = 0;  // by peers, while this member led
+  std::uint64_t snapshots_installed = 0;
+  std::uint64_t snapshot_send_failures = 0;
+  std::uint64_t snapshot_receive_failures = 0;
+};
+
 class Node {
  public:
   struct Dependencies {
@@ -124,6 +135,7 @@ class Node {
   void read_index(std::function<void(Result<Index>)> done);
 
   CoreStatus status() const;
+  const NodeCounts& counts() const;
   // For inspection by tests and simulations.
   const Core& core() const;
   RoleName role() const;

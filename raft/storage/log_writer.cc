@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <atomic>
+#include <chrono>
 #include <condition_variable>
 #include <iterator>
 #include <mutex>
@@ -30,13 +31,16 @@ struct CutRequest {
 
 using Request = std::variant<Durable, ReadRequest, CutRequest>;
 
-// Describes batches that were written together.
+// Describes batches that are written together. Construct it when the write starts.
 struct Group {
   explicit Group(std::span<const Durable> written)
       : last(written.back().ticket), batches(written.size()) {}
 
+  Duration elapsed() const { return std::chrono::steady_clock::now() - started; }
+
   Ticket last;
   std::size_t batches;
+  std::chrono::steady_clock::time_point started = std::chrono::steady_clock::now();
 };
 
 }  // namespace
@@ -79,6 +83,8 @@ class LogWriter::Impl {
             .batches = batches_.load(std::memory_order_relaxed)};
   }
 
+  const DurationHistogram& sync_durations() const { return loop_->sync_durations; }
+
  private:
   // Touched on the loop's thread only, where the completions run.
   struct LoopSide {
@@ -86,6 +92,7 @@ class LogWriter::Impl {
     // Requests pending on the writer thread. While zero, that thread does not touch the log.
     std::size_t unanswered = 0;
     bool closed = false;
+    DurationHistogram sync_durations = {};
   };
 
   // --- Loop thread ----------------------------------------------------------------------------
@@ -107,6 +114,7 @@ class LogWriter::Impl {
 
   void end_write(const Group& group, const Status& written) {
     writing_ = false;
+    loop_->sync_durations.record(group.elapsed());
     written.ok() ? note(group) : void(failed_ = written.error());
     start_queued();
     written.ok() ? loop_->handlers.persisted(group.last) : loop_->handlers.failed(written.error());
@@ -173,7 +181,10 @@ class LogWriter::Impl {
       const Status written = log_->write(batches);
       if (written.ok()) {
         note(group);
-        post(group.batches, [last = group.last](Handlers& handlers) { handlers.persisted(last); });
+        post(group.batches, [last = group.last, took = group.elapsed()](LoopSide& loop) {
+          loop.sync_durations.record(took);
+          loop.handlers.persisted(last);
+        });
       } else {
         fail(written.error());
       }
@@ -189,7 +200,7 @@ class LogWriter::Impl {
         slice.error().code != ErrorCode::kInvalidArgument) {
       fail(slice.error());
     }
-    post(1, [done = std::move(request.done), slice = std::move(slice)](Handlers&) mutable {
+    post(1, [done = std::move(request.done), slice = std::move(slice)](LoopSide&) mutable {
       done(std::move(slice));
     });
   }
@@ -199,12 +210,12 @@ class LogWriter::Impl {
     const auto first = log_->cut(request.through);
     if (!first.ok()) return fail(first.error());
     note_disk_bytes();
-    post(1, [done = std::move(request.done), first = *first](Handlers&) { done(first); });
+    post(1, [done = std::move(request.done), first = *first](LoopSide&) { done(first); });
   }
 
   void fail(const Error& error) {
     failed_ = error;
-    post(0, [error](Handlers& handlers) { handlers.failed(error); });
+    post(0, [error](LoopSide& loop) { loop.handlers.failed(error); });
   }
 
   // Posts a completion that answers `answered` requests.
@@ -213,7 +224,7 @@ class LogWriter::Impl {
     post_([loop = loop_, answered, completion = std::move(completion)]() mutable {
       if (loop->closed) return;
       loop->unanswered -= answered;
-      completion(loop->handlers);
+      completion(*loop);
     });
   }
 
@@ -277,6 +288,10 @@ void LogWriter::cut(Index through, std::function<void(Index)> done) {
 
 LogWriter::Stats LogWriter::stats() const {
   return impl_->stats();
+}
+
+const DurationHistogram& LogWriter::sync_durations() const {
+  return impl_->sync_durations();
 }
 
 }  // namespace coord::raft

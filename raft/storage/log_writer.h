@@ -10,6 +10,7 @@
 #include <functional>
 #include <memory>
 
+#include "raft/base/duration_histogram.h"
 #include "raft/storage/log.h"
 
 namespace coord::raft {
@@ -52,6 +53,8 @@ class LogWriter {
     std::uint64_t batches = 0;     // made durable so far
   };
   Stats stats() const;  // any thread
+  // How long each group of batches took to write and sync, in real time. Loop thread.
+  const DurationHistogram& sync_durations() const;
 
  private:
   class Impl;

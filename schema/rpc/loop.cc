@@ -55,6 +55,7 @@ bool Loop::Impl::wait() {
   const Instant ended = Loop::clock();
   arm_timer(ended);
   stats_.longest_turn = std::max(stats_.longest_turn, nanoseconds(ended - turn_began_));
+  turn_durations_.record(ended - turn_began_);
   // Re-arming the timer interrupts the wait, but is no reason to start a turn.
   bool found = false;
   do {
@@ -267,6 +268,9 @@ void Loop::set_busy_poll(Duration most) {
 }
 Loop::Stats Loop::take_stats() {
   return impl_->take_stats();
+}
+const DurationHistogram& Loop::turn_durations() const {
+  return impl_->turn_durations();
 }
 
 }  // namespace coord::rpc

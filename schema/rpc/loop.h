@@ -18,6 +18,7 @@
 #include <functional>
 #include <memory>
 
+#include "raft/base/duration_histogram.h"
 #include "raft/base/types.h"
 
 namespace coord::rpc {
@@ -73,6 +74,8 @@ class Loop {
     nanoseconds longest_turn{0};
   };
   Stats take_stats();
+  // The times between two waits, since the loop was constructed.
+  const DurationHistogram& turn_durations() const;
 
   // For the sockets of this folder; see loop_impl.h.
   class Impl;

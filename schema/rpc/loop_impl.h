@@ -64,6 +64,7 @@ class Loop::Impl final : public kj::EventPort {
   void run();
   void stop();
   Stats take_stats();
+  const DurationHistogram& turn_durations() const { return turn_durations_; }
 
   BusyPoll busy_poll;
   BlockPool read_blocks{limits::kStreamReadBuffer, 4};
@@ -111,6 +112,7 @@ class Loop::Impl final : public kj::EventPort {
   bool stopped_ = false;
   kj::Maybe<kj::Own<kj::PromiseFulfiller<void>>> stop_;
   Stats stats_;
+  DurationHistogram turn_durations_;
 };
 
 class Loop::Hook {

@@ -177,7 +177,8 @@ class Store::Impl {
   raft::LogId installed_at() const { return position_.installed; }
 
   Stats stats() const {
-    Stats stats{.checkpoints = checkpoints_, .overlay_bytes = active_->bytes(), .disk = {}};
+    Stats stats{
+        .checkpoints = checkpoint_durations_.count, .overlay_bytes = active_->bytes(), .disk = {}};
     try {
       stats.disk = database_->space();
     } catch (const DatabaseFailure& failure) {
@@ -185,6 +186,7 @@ class Store::Impl {
     }
     return stats;
   }
+  const DurationHistogram& checkpoint_durations() const { return checkpoint_durations_; }
 
  private:
   struct Saving {
@@ -256,6 +258,7 @@ class Store::Impl {
 
   void begin_checkpoint(raft::LogId position, bool journaled) {
     progress_ = 0;
+    checkpoint_began_ = std::chrono::steady_clock::now();
     Checkpoint::Options options{.directory = options_.directory,
                                 .base = position_,
                                 .position = position,
@@ -299,7 +302,7 @@ class Store::Impl {
     }
     if (step.durable && durable_) std::exchange(durable_, nullptr)();
     if (!*step.done) return this->step();
-    ++checkpoints_;
+    checkpoint_durations_.record(std::chrono::steady_clock::now() - checkpoint_began_);
     // Freeing this much memory would block the event loop for too long.
     writer_.run([overlay = std::shared_ptr(std::move(frozen_)),
                  checkpoint = std::exchange(checkpoint_, nullptr)] {});
@@ -386,7 +389,8 @@ class Store::Impl {
   double progress_ = 0;
   bool storage_full_ = false;
   bool stuck_ = false;  // since the disk was found full, until a step succeeds
-  std::uint64_t checkpoints_ = 0;
+  std::chrono::steady_clock::time_point checkpoint_began_;
+  DurationHistogram checkpoint_durations_;
   std::optional<Saving> saving_;  // waits for the checkpoint under way
   std::optional<Replacing> replacing_;
 
@@ -459,6 +463,9 @@ raft::LogId Store::installed_at() const {
 }
 Store::Stats Store::stats() const {
   return impl_->stats();
+}
+const DurationHistogram& Store::checkpoint_durations() const {
+  return impl_->checkpoint_durations();
 }
 
 }  // namespace coord::service

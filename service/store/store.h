@@ -13,6 +13,7 @@
 #include <functional>
 #include <memory>
 
+#include "raft/base/duration_histogram.h"
 #include "raft/base/limits.h"
 #include "raft/base/result.h"
 #include "raft/core/types.h"
@@ -90,6 +91,8 @@ class Store final : public Tables {
     Database::Space disk;
   };
   Stats stats() const;
+  // Of the finished checkpoints, in real time.
+  const DurationHistogram& checkpoint_durations() const;
 
  private:
   class Impl;

@@ -12,6 +12,7 @@ coord_library(coord SOURCES
   handles.cc
   live_watch.cc
   locks.cc
+  perform_auth.cc
   perform_cluster.cc
   perform_keys.cc
   perform_locks.cc

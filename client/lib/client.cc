@@ -217,6 +217,103 @@ Result<HealthResult> Client::health(std::string endpoint, bool linearizable, mil
   return internal::call(engine_, op::Health{std::move(endpoint), linearizable, timeout});
 }
 
+Result<std::string> Client::log_level(std::string endpoint, std::string level,
+                                      milliseconds timeout) {
+  return internal::call(engine_, op::LogLevel{std::move(endpoint), std::move(level), timeout});
+}
+
+Result<AuthStatus> Client::auth_status(milliseconds timeout) {
+  return internal::call(engine_, op::GetAuthStatus{timeout});
+}
+
+Result<LoginResult> Client::login(milliseconds timeout) {
+  return internal::call(engine_, op::Login{timeout});
+}
+
+Status Client::logout(milliseconds timeout) {
+  return internal::call(engine_, op::Logout{timeout});
+}
+
+Result<AuthChanged> Client::enable_auth(milliseconds timeout) {
+  return internal::call(engine_,
+                        op::ChangeAuth{.kind = op::ChangeAuth::Kind::kEnable, .timeout = timeout});
+}
+
+Result<AuthChanged> Client::disable_auth(milliseconds timeout) {
+  return internal::call(engine_,
+                        op::ChangeAuth{.kind = op::ChangeAuth::Kind::kDisable, .timeout = timeout});
+}
+
+Result<AuthChanged> Client::add_user(std::string user, Secret password, milliseconds timeout) {
+  return internal::call(engine_, op::ChangeAuth{.kind = op::ChangeAuth::Kind::kAddUser,
+                                                .user = std::move(user),
+                                                .password = std::move(password),
+                                                .timeout = timeout});
+}
+
+Result<AuthChanged> Client::set_password(std::string user, Secret password, milliseconds timeout) {
+  return internal::call(engine_, op::ChangeAuth{.kind = op::ChangeAuth::Kind::kSetPassword,
+                                                .user = std::move(user),
+                                                .password = std::move(password),
+                                                .timeout = timeout});
+}
+
+Result<AuthChanged> Client::remove_user(std::string user, milliseconds timeout) {
+  return internal::call(engine_, op::ChangeAuth{.kind = op::ChangeAuth::Kind::kRemoveUser,
+                                                .user = std::move(user),
+                                                .timeout = timeout});
+}
+
+Result<std::vector<UserInfo>> Client::user_list(milliseconds timeout) {
+  return internal::call(engine_, op::ListUsers{timeout});
+}
+
+Result<AuthChanged> Client::grant_role(std::string user, std::string role, milliseconds timeout) {
+  return internal::call(engine_, op::ChangeAuth{.kind = op::ChangeAuth::Kind::kGrantRole,
+                                                .user = std::move(user),
+                                                .role = std::move(role),
+                                                .timeout = timeout});
+}
+
+Result<AuthChanged> Client::revoke_role(std::string user, std::string role, milliseconds timeout) {
+  return internal::call(engine_, op::ChangeAuth{.kind = op::ChangeAuth::Kind::kRevokeRole,
+                                                .user = std::move(user),
+                                                .role = std::move(role),
+                                                .timeout = timeout});
+}
+
+Result<AuthChanged> Client::add_role(std::string role, milliseconds timeout) {
+  return internal::call(engine_, op::ChangeAuth{.kind = op::ChangeAuth::Kind::kAddRole,
+                                                .role = std::move(role),
+                                                .timeout = timeout});
+}
+
+Result<AuthChanged> Client::remove_role(std::string role, milliseconds timeout) {
+  return internal::call(engine_, op::ChangeAuth{.kind = op::ChangeAuth::Kind::kRemoveRole,
+                                                .role = std::move(role),
+                                                .timeout = timeout});
+}
+
+Result<std::vector<RoleInfo>> Client::role_list(milliseconds timeout) {
+  return internal::call(engine_, op::ListRoles{timeout});
+}
+
+Result<AuthChanged> Client::set_rules(std::string role, std::vector<AccessRule> rules,
+                                      milliseconds timeout) {
+  return internal::call(engine_, op::ChangeAuth{.kind = op::ChangeAuth::Kind::kSetRules,
+                                                .role = std::move(role),
+                                                .rules = std::move(rules),
+                                                .timeout = timeout});
+}
+
+Result<AuthChanged> Client::unset_rules(std::string role, std::vector<AccessRule> rules,
+                                        milliseconds timeout) {
+  return internal::call(engine_, op::ChangeAuth{.kind = op::ChangeAuth::Kind::kUnsetRules,
+                                                .role = std::move(role),
+                                                .rules = std::move(rules),
+                                                .timeout = timeout});
+}
+
 Result<MemberIdentity> Client::probe_member(std::string peer_address, milliseconds timeout) {
   return internal::call(engine_, op::ProbeMember{std::move(peer_address), timeout});
 }

@@ -1,6 +1,7 @@
 #include "client/lib/connection.h"
 
 #include <fmt/format.h>
+#include <kj/debug.h>
 
 #include "client/lib/convert.h"
 #include "raft/base/limits.h"
@@ -37,6 +38,7 @@ void Connection::close() {
   cluster_.reset();
   maintenance_.reset();
   membership_.reset();
+  auth_.reset();
   rpc_.reset();
 }
 
@@ -60,6 +62,8 @@ rpc::Task<Status> Connection::log_in(Environment& environment, std::string clien
   cluster_ = services.getCluster();
   maintenance_ = services.getMaintenance();
   membership_ = services.getMembership();
+  auth_ = services.hasAuth() ? services.getAuth()
+                             : schema::Auth::Client(KJ_EXCEPTION(UNIMPLEMENTED, "no logins"));
   login_info_.header = to_header(answer.getHeader());
   login_info_.watches_are_shared = services.getWatchesAreShared();
 

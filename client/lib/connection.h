@@ -56,6 +56,8 @@ class Connection final {
   schema::Cluster::Client& cluster() { return *cluster_; }
   schema::Maintenance::Client& maintenance() { return *maintenance_; }
   schema::Membership::Client& membership() { return *membership_; }
+  // Calls fail as unimplemented on a member from before logins.
+  schema::Auth::Client& auth() { return *auth_; }
 
  private:
   friend rpc::Task<Result<std::shared_ptr<Connection>>> connect(Environment& environment,
@@ -73,6 +75,7 @@ class Connection final {
   std::optional<schema::Cluster::Client> cluster_;
   std::optional<schema::Maintenance::Client> maintenance_;
   std::optional<schema::Membership::Client> membership_;
+  std::optional<schema::Auth::Client> auth_;
   LoginInfo login_info_;
 };
 

@@ -110,6 +110,7 @@ LeaseInfo to_lease_info(schema::LeaseInfo::Reader info) {
   result.attached_keys = info.getKeys();
   for (const auto lock : info.getLocks()) result.held.push_back(to_lock_name(lock));
   result.granted_at_ms = info.getGrantedAtMs();
+  result.owner = to_string(info.getOwner());
   return result;
 }
 
@@ -145,6 +146,14 @@ MemberStatus to_member_status(schema::MemberStatus::Reader status) {
   result.loop_stall_max = microseconds(status.getLoopStallMaxUs());
   result.disk_free_bytes = status.getDiskFreeBytes();
   result.disk_reserve_bytes = status.getDiskReserveBytes();
+  for (const auto quota : status.getQuotas()) {
+    result.quotas.push_back({.name = to_string(quota.getName()),
+                             .prefix = to_string(quota.getPrefix()),
+                             .limit = quota.getLimit(),
+                             .used = quota.getUsed(),
+                             .refused = quota.getRefused()});
+  }
+  for (const auto warning : status.getWarnings()) result.warnings.push_back(to_string(warning));
   return result;
 }
 

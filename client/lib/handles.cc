@@ -89,6 +89,12 @@ milliseconds Session::remaining() const {
 std::stop_token Session::stop_token() const {
   return state_ == nullptr ? std::stop_token() : state_->live->stop.get_token();
 }
+Status Session::status() const {
+  if (state_ == nullptr || state_->engine->forked()) {
+    return make_error(ErrorCode::kSessionExpired, "there is no session in this object and process");
+  }
+  return state_->live->status(state_->engine->now());
+}
 Status Session::close() {
   return internal::call(internal::engine_of(state_), op::CloseSession{state_});
 }

@@ -32,6 +32,14 @@ rpc::Task<Result<MemberStatus>> perform(Core& core, op::EndpointStatus op);
 rpc::Task<Result<Revision>> perform(Core& core, op::Compact op);
 rpc::Task<Result<SnapshotResult>> perform(Core& core, op::ReadSnapshot op);
 rpc::Task<Result<HealthResult>> perform(Core& core, op::Health op);
+rpc::Task<Result<std::string>> perform(Core& core, op::LogLevel op);
+
+rpc::Task<Result<AuthStatus>> perform(Core& core, op::GetAuthStatus op);
+rpc::Task<Result<LoginResult>> perform(Core& core, op::Login op);
+rpc::Task<Status> perform(Core& core, op::Logout op);
+rpc::Task<Result<AuthChanged>> perform(Core& core, op::ChangeAuth op);
+rpc::Task<Result<std::vector<UserInfo>>> perform(Core& core, op::ListUsers op);
+rpc::Task<Result<std::vector<RoleInfo>>> perform(Core& core, op::ListRoles op);
 
 rpc::Task<Result<MemberIdentity>> perform(Core& core, op::ProbeMember op);
 rpc::Task<Result<MemberChanged>> perform(Core& core, op::ChangeMembers op);

@@ -1,4 +1,5 @@
-// Cluster status and maintenance operations: members, status, health, compaction, snapshot.
+// Cluster status and maintenance operations: members, status, health, log level, compaction,
+// snapshot.
 #include <algorithm>
 #include <memory>
 #include <utility>
@@ -48,6 +49,9 @@ rpc::Task<Result<T>> at_endpoint(Core& core, std::string endpoint, Instant deadl
     co_return co_await core.environment().timer.timeoutAfter(to_kj(left),
                                                              attempt(*connection.value()));
   } catch (const kj::Exception& exception) {
+    if (exception.getType() == kj::Exception::Type::UNIMPLEMENTED) {
+      co_return make_error(ErrorCode::kUnsupported, "{} does not support this call", endpoint);
+    }
     reason = exception.getDescription().cStr();
   }
   co_return make_error(ErrorCode::kUnreachable, "{} does not answer: {}", endpoint, reason);
@@ -115,6 +119,7 @@ rpc::Task<Result<MemberStatus>> perform(Core& core, op::EndpointStatus op) {
   const auto attempt = [&core](Connection& connection) {
     return core.calls().send(connection, connection.cluster().statusRequest(),
                              [](auto&& answer) -> Result<MemberStatus> {
+                               if (answer.hasFailure()) return to_error(answer.getFailure());
                                MemberStatus status = to_member_status(answer.getStatus());
                                status.header = to_header(answer.getHeader());
                                return status;
@@ -177,6 +182,20 @@ rpc::Task<Result<HealthResult>> perform(Core& core, op::Health op) {
         attempt);
   }
   co_return co_await at_endpoint<HealthResult>(core, std::move(op.endpoint), deadline, attempt);
+}
+
+rpc::Task<Result<std::string>> perform(Core& core, op::LogLevel op) {
+  const auto attempt = [&core, level = std::move(op.level)](Connection& connection) {
+    auto request = connection.maintenance().logLevelRequest();
+    request.setLevel(to_text(level));
+    return core.calls().send(connection, kj::mv(request), [](auto&& answer) -> Result<std::string> {
+      if (answer.hasFailure()) return to_error(answer.getFailure());
+      return to_string(answer.getLevel());
+    });
+  };
+  const Call call{.route = Route::kAny, .deadline = core.deadline(op.timeout)};
+  if (op.endpoint.empty()) co_return co_await core.calls().retry<std::string>(call, attempt);
+  co_return co_await at_endpoint<std::string>(core, std::move(op.endpoint), call.deadline, attempt);
 }
 
 rpc::Task<Result<SnapshotResult>> perform(Core& core, op::ReadSnapshot op) {

@@ -60,6 +60,12 @@ Result<Opened> opened(schema::Kv::WriteResults::Reader answer, Instant sent) {
 
 }  // namespace
 
+Status LiveSession::status(Instant now) const {
+  if (alive(now)) return {};
+  if (ended.load(std::memory_order_acquire) && refusal.has_value()) return *refusal;
+  return make_error(ErrorCode::kSessionExpired, "the session has expired or was closed");
+}
+
 Sequence LiveSession::take_sequence() {
   answered_.push_back(false);
   return first_outstanding_ + (answered_.size() - 1);

@@ -16,6 +16,7 @@
 #include <deque>
 #include <map>
 #include <memory>
+#include <optional>
 #include <set>
 #include <stop_token>
 #include <string>
@@ -49,6 +50,10 @@ class LiveSession final {
   std::atomic<bool> ended{false};
   std::atomic<std::int64_t> valid_until_ns{0};
   std::stop_source stop;
+  // Any thread. Ok while alive(); afterwards the cause.
+  Status status(Instant now) const;
+  // The error with which a member refused the renewal. Written only before `ended` is set.
+  std::optional<Error> refusal;
 
   Instant valid_until() const {
     return Instant(Duration(valid_until_ns.load(std::memory_order_acquire)));

@@ -115,6 +115,14 @@ template void start(const EnginePtr&, op::EndpointStatus,
 template void start(const EnginePtr&, op::Compact, CompletionPtr<op::Compact::Response>);
 template void start(const EnginePtr&, op::ReadSnapshot, CompletionPtr<op::ReadSnapshot::Response>);
 template void start(const EnginePtr&, op::Health, CompletionPtr<op::Health::Response>);
+template void start(const EnginePtr&, op::LogLevel, CompletionPtr<op::LogLevel::Response>);
+template void start(const EnginePtr&, op::GetAuthStatus,
+                    CompletionPtr<op::GetAuthStatus::Response>);
+template void start(const EnginePtr&, op::Login, CompletionPtr<op::Login::Response>);
+template void start(const EnginePtr&, op::Logout, CompletionPtr<op::Logout::Response>);
+template void start(const EnginePtr&, op::ChangeAuth, CompletionPtr<op::ChangeAuth::Response>);
+template void start(const EnginePtr&, op::ListUsers, CompletionPtr<op::ListUsers::Response>);
+template void start(const EnginePtr&, op::ListRoles, CompletionPtr<op::ListRoles::Response>);
 template void start(const EnginePtr&, op::ProbeMember, CompletionPtr<op::ProbeMember::Response>);
 template void start(const EnginePtr&, op::ChangeMembers,
                     CompletionPtr<op::ChangeMembers::Response>);

@@ -1,6 +1,14 @@
 #include "coord/values.h"
 
+#include <string.h>
+
+#include <algorithm>
+#include <cctype>
 #include <charconv>
+#include <cstdlib>
+
+#include "coord/auth.h"
+#include "coord/client.h"
 
 namespace coord {
 namespace {
@@ -23,7 +31,66 @@ bool is_endpoint(std::string_view text) {
   return error == std::errc() && end == port.data() + port.size() && number != 0;
 }
 
+// Returns the environment variable; empty if it is not set.
+std::string_view variable(const char* name) {
+  const char* const value = std::getenv(name);
+  return value == nullptr ? "" : value;
+}
+
+std::optional<bool> parse_switch(std::string_view text) {
+  std::string word(text);
+  for (char& letter : word) {
+    letter = static_cast<char>(std::tolower(static_cast<unsigned char>(letter)));
+  }
+  if (word == "1" || word == "true" || word == "yes" || word == "on") return true;
+  if (word.empty() || word == "0" || word == "false" || word == "no" || word == "off") return false;
+  return std::nullopt;
+}
+
 }  // namespace
+
+Result<ClientOptions> ClientOptions::from_environment() {
+  ClientOptions options;
+  if (const std::string_view list = variable("COORDCTL_ENDPOINTS"); !list.empty()) {
+    auto endpoints = parse_endpoints(list);
+    if (!endpoints.ok()) {
+      return make_error(ErrorCode::kInvalidArgument, "COORDCTL_ENDPOINTS: {}",
+                        endpoints.error().message);
+    }
+    options.endpoints = std::move(endpoints).value();
+  }
+  const std::optional<bool> tls = parse_switch(variable("COORDCTL_TLS"));
+  if (!tls.has_value()) {
+    return make_error(ErrorCode::kInvalidArgument, "COORDCTL_TLS must be true or false, not {:?}",
+                      variable("COORDCTL_TLS"));
+  }
+  options.tls.enable = *tls;
+  options.tls.ca_file = variable("COORDCTL_TLS_CA");
+  options.tls.cert_file = variable("COORDCTL_TLS_CERT");
+  options.tls.key_file = variable("COORDCTL_TLS_KEY");
+  options.user = variable("COORDCTL_USER");
+  options.password = variable("COORDCTL_PASSWORD");
+  options.token = variable("COORDCTL_TOKEN");
+  return options;
+}
+
+Secret::~Secret() {
+  if (!bytes_.empty()) explicit_bzero(bytes_.data(), bytes_.size());
+}
+
+std::string_view to_string(AccessRight right) {
+  switch (right) {
+    case AccessRight::kRead:
+      return "read";
+    case AccessRight::kWrite:
+      return "write";
+    case AccessRight::kLock:
+      return "lock";
+    case AccessRight::kAdmin:
+      return "admin";
+  }
+  return "read";
+}
 
 std::string_view to_string(Replication replication) {
   switch (replication) {

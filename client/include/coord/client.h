@@ -6,8 +6,8 @@
 //
 // A Client owns one I/O thread and is thread-safe. Operations have two forms: blocking, which
 // returns a Result, and asynchronous, which takes an Asio completion token (asio::use_future,
-// asio::use_awaitable, a callback void(Result<T>)). Membership changes and next() with a timeout
-// have only the blocking form.
+// asio::use_awaitable, a callback void(Result<T>)). Administration of members and users, and next()
+// with a timeout, have only the blocking form.
 //
 //   auto put = co_await client.async_put("greeting", "hello", asio::use_awaitable);
 //
@@ -34,6 +34,7 @@
 #include <vector>
 
 #include "coord/async.h"
+#include "coord/auth.h"
 #include "coord/lock.h"
 #include "coord/operations.h"
 #include "coord/session.h"
@@ -56,6 +57,18 @@ struct ClientOptions {
   // False: send each write once, without a session. If the response is lost, the outcome is
   // kUnknown.
   bool exactly_once = true;
+  TlsOptions tls = {};
+  // The client logs in once with these, and then uses and renews a token.
+  std::string user = {};
+  Secret password = {};
+  // A token from Client::login(). If there is also a password, it is used once the token is
+  // refused.
+  Secret token = {};
+
+  // Returns the defaults, overridden by coordctl's variables where they are set and not empty:
+  // COORDCTL_ENDPOINTS, _TLS (true or false), _TLS_CA, _TLS_CERT, _TLS_KEY, _USER, _PASSWORD and
+  // _TOKEN. The library reads them nowhere else. kInvalidArgument names a malformed variable.
+  static Result<ClientOptions> from_environment();
 };
 
 class Client {
@@ -313,6 +326,47 @@ class Client {
     return async(op::Health{std::move(endpoint), linearizable, timeout},
                  std::forward<Token>(token));
   }
+
+  // Sets the log level of the member at `endpoint` (of any member if that is empty) until it
+  // restarts, and returns the level in effect. An empty `level` changes nothing.
+  Result<std::string> log_level(std::string endpoint, std::string level, milliseconds timeout = {});
+
+  // ---- Logins
+
+  // Returns this client's user, and whether access control is on. Needs no login.
+  Result<AuthStatus> auth_status(milliseconds timeout = {});
+  // Returns this client's token for use by other programs, after logging in if necessary. From then
+  // on the token outlives the client. No other operation needs this call.
+  Result<LoginResult> login(milliseconds timeout = {});
+  // Invalidates this client's token, for every program that uses it. A client with a password logs
+  // in again when it needs to.
+  Status logout(milliseconds timeout = {});
+
+  // ---- Users and roles, for administrators. A change returns when every member that responds has
+  // applied it.
+
+  // Turns access control on. Some user must have the right kAdmin, e.g. by the role "admin".
+  Result<AuthChanged> enable_auth(milliseconds timeout = {});
+  Result<AuthChanged> disable_auth(milliseconds timeout = {});
+  // With an empty password, only a client certificate can stand for the user.
+  Result<AuthChanged> add_user(std::string user, Secret password, milliseconds timeout = {});
+  // Invalidates the user's tokens. Users may change their own password; the client that does so
+  // continues with the new one.
+  Result<AuthChanged> set_password(std::string user, Secret password, milliseconds timeout = {});
+  Result<AuthChanged> remove_user(std::string user, milliseconds timeout = {});
+  Result<std::vector<UserInfo>> user_list(milliseconds timeout = {});
+  Result<AuthChanged> grant_role(std::string user, std::string role, milliseconds timeout = {});
+  Result<AuthChanged> revoke_role(std::string user, std::string role, milliseconds timeout = {});
+  Result<AuthChanged> add_role(std::string role, milliseconds timeout = {});
+  // Also revokes the role from its users.
+  Result<AuthChanged> remove_role(std::string role, milliseconds timeout = {});
+  Result<std::vector<RoleInfo>> role_list(milliseconds timeout = {});
+  // Adds rules to the role. Each replaces the rule with the same right and range, if there is one.
+  Result<AuthChanged> set_rules(std::string role, std::vector<AccessRule> rules,
+                                milliseconds timeout = {});
+  // Removes the role's rules with the same right and range, whether they allow or deny.
+  Result<AuthChanged> unset_rules(std::string role, std::vector<AccessRule> rules,
+                                  milliseconds timeout = {});
 
   // ---- Membership. Each call returns when the change is complete. A change with an unknown
   // outcome is safe to retry.

@@ -2,11 +2,13 @@
 // build them and pass them to internal::start().
 #pragma once
 
+#include <cstdint>
 #include <memory>
 #include <optional>
 #include <string>
 #include <vector>
 
+#include "coord/auth.h"
 #include "coord/lock.h"
 #include "coord/session.h"
 #include "coord/txn.h"
@@ -177,6 +179,56 @@ struct Health {
   using Response = Result<HealthResult>;
   std::string endpoint;
   bool linearizable;
+  milliseconds timeout;
+};
+struct LogLevel {
+  using Response = Result<std::string>;
+  std::string endpoint;
+  std::string level;
+  milliseconds timeout;
+};
+
+struct GetAuthStatus {
+  using Response = Result<AuthStatus>;
+  milliseconds timeout;
+};
+struct Login {
+  using Response = Result<LoginResult>;
+  milliseconds timeout;
+};
+struct Logout {
+  using Response = Status;
+  milliseconds timeout;
+};
+struct ChangeAuth {
+  using Response = Result<AuthChanged>;
+  enum class Kind : std::uint8_t {
+    kEnable,
+    kDisable,
+    kAddUser,
+    kSetPassword,
+    kRemoveUser,
+    kGrantRole,
+    kRevokeRole,
+    kAddRole,
+    kRemoveRole,
+    kSetRules,
+    kUnsetRules,
+  };
+  Kind kind;
+  // Each kind uses the arguments of its function in Client.
+  std::string user = {};
+  Secret password = {};
+  std::string role = {};
+  std::vector<AccessRule> rules = {};
+  milliseconds timeout{0};
+};
+struct ListUsers {
+  using Response = Result<std::vector<UserInfo>>;
+  milliseconds timeout;
+};
+struct ListRoles {
+  using Response = Result<std::vector<RoleInfo>>;
   milliseconds timeout;
 };
 

@@ -46,6 +46,9 @@ class Session {
   // Stop is requested when alive() becomes false or, if the process or machine was suspended,
   // within 0.1 s after it resumes. Never requested in a child process after fork().
   std::stop_token stop_token() const;
+  // Ok while alive(); afterwards the cause: kPermissionDenied or kUnauthenticated if a renewal was
+  // refused, otherwise kSessionExpired. For a lost lock, ask Lock::session().
+  Status status() const;
 
   // Revokes the lease now: locks are released and attached keys deleted.
   Status close();

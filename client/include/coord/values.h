@@ -307,6 +307,7 @@ struct LeaseInfo {
   std::vector<LockName> held = {};
   std::uint64_t granted_at_ms = 0;     // Unix time, by the granting leader's clock
   std::vector<std::string> keys = {};  // lease_info() only
+  std::string owner = {};              // the user who granted it; empty: none
 };
 
 // ------------------------------------------------------------------------------------------------
@@ -360,6 +361,14 @@ struct MembersResult {
   MemberId leader = {};  // zero: the responding member knows no leader
   ResponseHeader header;
 };
+// A quota that is on at one member.
+struct QuotaStatus {
+  std::string name = {};    // coordd's setting, e.g. "max-prefix-keys"
+  std::string prefix = {};  // for a quota on a key prefix
+  std::uint64_t limit = 0;
+  std::uint64_t used = 0;     // for a quota on each client: by the client that uses most
+  std::uint64_t refused = 0;  // requests refused for it since the member started
+};
 struct MemberStatus {
   MemberInfo info;
   MemberRole role = MemberRole::kFollower;
@@ -385,6 +394,8 @@ struct MemberStatus {
   std::uint64_t disk_free_bytes = 0;
   std::uint64_t disk_reserve_bytes = 0;  // new data is rejected below this; 0: none or unknown
   ResponseHeader header;
+  std::vector<QuotaStatus> quotas = {};
+  std::vector<std::string> warnings = {};  // e.g. that plain text is served beyond loopback
 };
 struct HealthResult {
   bool healthy = false;

@@ -1,0 +1,107 @@
+// Value types for TLS, logins, users and roles. See "Security" in client/MANUAL.md.
+#pragma once
+
+#include <concepts>
+#include <cstdint>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "coord/values.h"
+
+namespace coord {
+
+// A password or token. Its memory is wiped when it is overwritten or destroyed, and it cannot be
+// printed by accident. The string that it was copied from is the caller's to wipe.
+class Secret {
+ public:
+  Secret() = default;
+  template <std::convertible_to<std::string_view> Text>
+  Secret(const Text& text) {
+    const std::string_view view = text;
+    bytes_.assign(view.begin(), view.end());
+  }
+  Secret(const Secret&) = default;
+  Secret(Secret&&) noexcept = default;
+  Secret& operator=(Secret other) noexcept {
+    bytes_.swap(other.bytes_);
+    return *this;
+  }
+  ~Secret();
+
+  bool empty() const { return bytes_.empty(); }
+  std::string_view reveal() const { return {bytes_.data(), bytes_.size()}; }
+
+ private:
+  std::vector<char> bytes_;  // not a string, whose move leaves short contents behind
+};
+
+// Paths of PEM files. The files are read again when they change.
+struct TlsOptions {
+  // Use TLS. Setting any of the files implies it.
+  bool enable = false;
+  // The CA certificates that members are verified against. Empty: the system's.
+  std::string ca_file = {};
+  // The client's certificate and private key; both or neither. Without a password or token, the
+  // certificate's common name is the user.
+  std::string cert_file = {};
+  std::string key_file = {};
+
+  bool enabled() const {
+    return enable || !ca_file.empty() || !cert_file.empty() || !key_file.empty();
+  }
+};
+
+enum class AccessRight : std::uint8_t {
+  kRead,   // keys: get, compare, watch, history
+  kWrite,  // keys: put, delete
+  kLock,   // names of locks and elections: acquire, campaign, inspect
+  kAdmin,  // everything, whatever other rules say; the range is ignored
+};
+// "read", "write", "lock", "admin"
+std::string_view to_string(AccessRight right);
+
+// A user may access a range if the user's roles together allow all of it, and none of them denies
+// any part of it.
+struct AccessRule {
+  AccessRight right = AccessRight::kRead;
+  KeyRange range = KeyRange::all();
+  bool deny = false;
+
+  friend bool operator==(const AccessRule&, const AccessRule&) = default;
+};
+
+struct RoleInfo {
+  std::string name = {};
+  std::vector<AccessRule> rules = {};
+};
+
+struct UserInfo {
+  std::string name = {};
+  std::vector<std::string> roles = {};
+  bool has_password = false;  // otherwise only a client certificate can stand for this user
+};
+
+// The result of a change to users, roles or access control.
+struct AuthChanged {
+  // Names of the members that did not confirm the change in time. They may serve local reads and
+  // watches by the old rules for up to 5 s more.
+  std::vector<std::string> unconfirmed = {};
+};
+
+// The client's identity, as one member sees it.
+struct AuthStatus {
+  bool enabled = false;   // access control is on
+  std::string user = {};  // empty: not logged in
+  bool admin = false;
+  milliseconds token_ttl{0};  // until the token expires; zero: there is no token
+  ResponseHeader header = {};
+};
+
+struct LoginResult {
+  std::string user = {};
+  Secret token = {};    // for ClientOptions::token, or HTTP's "Authorization: Bearer"
+  milliseconds ttl{0};  // until it expires, unless a client renews it
+};
+
+}  // namespace coord

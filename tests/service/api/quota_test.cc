@@ -1,0 +1,234 @@
+// Quotas on prefixes and on clients, as clients see them.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "tests/service/api/cluster.h"
+#include "tests/service/state/commands.h"
+
+namespace coord::service {
+namespace {
+
+// Sends writes to a member, and keeps the last error.
+struct QuotaClient {
+  using Codes = std::vector<std::optional<ErrorCode>>;
+
+  Codes write_all(TestMember& member, const std::vector<commands::WriteFill>& writes) {
+    auto request = member.kv().writeRequest();
+    auto list = request.initWrites(static_cast<unsigned>(writes.size()));
+    for (unsigned i = 0; i < list.size(); ++i) writes[i](list[i]);
+    const auto response = cluster.wait(request.send());
+    if (response.hasFailure()) return Codes(writes.size(), keep(response.getFailure()));
+    Codes codes;
+    for (const auto result : response.getResults()) {
+      codes.push_back(result.isFailure() ? keep(result.getFailure()) : std::nullopt);
+    }
+    return codes;
+  }
+  std::optional<ErrorCode> write(const commands::WriteFill& fill) {
+    return write_all(cluster.leader(), {fill}).front();
+  }
+  std::optional<ErrorCode> keep(schema::Failure::Reader failure) {
+    error = decode(failure);
+    return error.code;
+  }
+
+  TestCluster cluster;
+  Error error = {};
+};
+
+QuotaUsage quota_at(TestMember& member, std::string_view name) {
+  for (const QuotaUsage& quota : member.api().context().quotas()) {
+    if (quota.name == name) return quota;
+  }
+  ADD_FAILURE() << name << " is not on";
+  return {};
+}
+
+RequestLimits with_prefixes(PrefixLimits prefixes) {
+  RequestLimits limits;
+  limits.prefixes = std::move(prefixes);
+  return limits;
+}
+
+RequestLimits with_clients(ClientLimits clients) {
+  RequestLimits limits;
+  limits.clients = clients;
+  return limits;
+}
+
+constexpr std::optional<ErrorCode> kAdmitted;
+
+TEST(PrefixQuota, NewKey_IsRefused_UntilOneIsDeleted) {
+  QuotaClient client{TestCluster(3, with_prefixes({.keys = {{"jobs/", 2}}, .bytes = {}}))};
+  ASSERT_EQ(client.write(commands::put("jobs/a", "1")), kAdmitted);
+  ASSERT_EQ(client.write(commands::put("jobs/b", "1")), kAdmitted);
+  EXPECT_EQ(client.write(commands::put("jobs/c", "1")), ErrorCode::kQuotaExceeded);
+  EXPECT_THAT(client.error.message, testing::HasSubstr("\"jobs/\" holds 2 of at most 2 keys"));
+  EXPECT_EQ(client.write(commands::cas_absent("jobs/c", "1")), ErrorCode::kQuotaExceeded);
+  EXPECT_EQ(client.write(commands::txn({.otherwise = {commands::op_increment("jobs/c", 1)}})),
+            ErrorCode::kQuotaExceeded);
+  EXPECT_EQ(client.write(commands::txn({.then = {commands::op_sequential_put("jobs/", "")}})),
+            ErrorCode::kQuotaExceeded);
+  EXPECT_EQ(quota_at(client.cluster.leader(), "max-prefix-keys").refused, 4u);
+
+  EXPECT_EQ(client.write(commands::put("jobs/a", "2")), kAdmitted);
+  EXPECT_EQ(client.write(commands::put("other", "1")), kAdmitted);
+  ASSERT_EQ(client.write(commands::erase(commands::single("jobs/a"))), kAdmitted);
+  EXPECT_EQ(client.write_all(client.cluster.follower(), {commands::put("jobs/c", "1")}).front(),
+            kAdmitted);
+}
+
+TEST(PrefixQuota, WritesInFlight_CannotExceedItTogether) {
+  QuotaClient client{TestCluster(3, with_prefixes({.keys = {}, .bytes = {{"", 25}}}))};
+  const auto codes = client.write_all(
+      client.cluster.leader(), {commands::put("a", "123456789"), commands::put("b", "123456789"),
+                                commands::put("c", "123456789")});
+  EXPECT_THAT(codes, testing::ElementsAre(kAdmitted, kAdmitted, ErrorCode::kOverloaded));
+  EXPECT_EQ(client.write(commands::put("c", "123456789")), ErrorCode::kQuotaExceeded);
+  EXPECT_EQ(client.write(commands::put("c", "1234")), kAdmitted);
+}
+
+TEST(PrefixQuota, RetryOfAnAppliedWrite_GetsItsOriginalReply) {
+  QuotaClient client{TestCluster(1, with_prefixes({.keys = {{"q/", 1}}, .bytes = {}}))};
+  ASSERT_EQ(client.write(commands::grant(7, {.ttl_ms = 60'000, .session = true})), kAdmitted);
+  const auto enqueue = commands::txn({.then = {commands::op_sequential_put("q/", "")}});
+  ASSERT_EQ(client.write(commands::in_session(7, 1, enqueue)), kAdmitted);
+  EXPECT_EQ(client.write(commands::in_session(7, 1, enqueue)), kAdmitted);
+  EXPECT_EQ(client.write(commands::in_session(7, 2, enqueue)), ErrorCode::kQuotaExceeded);
+}
+
+TEST(PrefixQuota, Usage_IsCountedInSlices_WhileKeysChange) {
+  QuotaClient client{TestCluster(1)};
+  TestMember& member = client.cluster.leader();
+  for (int batch = 0; batch < 5; ++batch) {
+    std::vector<commands::WriteFill> puts;
+    for (int i = 0; i < 1000; ++i)
+      puts.push_back(commands::put(fmt::format("k/{}{}", batch, i), ""));
+    client.write_all(member, puts);
+  }
+  kj::TimerImpl timer(kj::origin<kj::TimePoint>());
+  PrefixQuotas quotas({.keys = {{"k/", 5000}}, .bytes = {}}, member.state(),
+                      {.timer = timer, .now = {}, .wall_ms = {}});
+  EXPECT_LT(quotas.usage().front().used, 5000u);
+  capnp::MallocMessageBuilder message;
+  commands::put("k/new", "")(message.initRoot<schema::Write>());
+  const auto write = message.getRoot<schema::Write>().asReader();
+  EXPECT_EQ(quotas.reserve(write).error().code, ErrorCode::kOverloaded);
+
+  client.write_all(member, {commands::erase(commands::single("k/00")),
+                            commands::erase(commands::single("k/4999"))});
+  quotas.after_apply();
+  for (int turn = 1; turn < 10; ++turn) {
+    timer.advanceTo(kj::origin<kj::TimePoint>() + turn * kj::MILLISECONDS);
+    client.cluster.scope().poll();
+  }
+  EXPECT_EQ(quotas.usage().front().used, 4998u);
+  EXPECT_TRUE(quotas.reserve(write).ok());
+}
+
+TEST(PrefixQuota, Usage_EqualsWhatIsStored_AfterRandomWrites) {
+  QuotaClient client{TestCluster(1, with_prefixes({.keys = {{"a", 6}}, .bytes = {{"ab", 30}}}))};
+  TestMember& member = client.cluster.leader();
+  Prng random(1);
+  for (int step = 0; step < 300; ++step) {
+    std::string key;
+    for (std::uint64_t length = 1 + random.below(3); length > 0; --length)
+      key += "abc"[random.below(3)];
+    client.write(random.chance(1, 6) ? commands::erase(commands::prefix(key))
+                                     : commands::put(key, std::string(random.below(15), 'v')));
+    const auto stored = member.state().range(
+        {.range = {.kind = KeyRange::Kind::kPrefix, .begin = "a"}, .bytes_max = limits::kMiB});
+    std::uint64_t bytes = 0;
+    for (const KeyValue& item : stored->items) {
+      if (item.key.starts_with("ab")) bytes += item.key.size() + item.value.size();
+    }
+    ASSERT_EQ(quota_at(member, "max-prefix-keys").used, stored->items.size());
+    ASSERT_EQ(quota_at(member, "max-prefix-bytes").used, bytes);
+    ASSERT_LE(stored->items.size(), 6u);
+    ASSERT_LE(bytes, 30u);
+  }
+  EXPECT_GT(quota_at(member, "max-prefix-keys").refused, 0u);
+  EXPECT_GT(quota_at(member, "max-prefix-bytes").refused, 0u);
+}
+
+TEST(ClientQuota, Operations_AreRefusedUntilTheStatedTime_ButRenewalsAreNot) {
+  QuotaClient client{TestCluster(1, with_clients({.client_operations_per_second = 10}))};
+  ASSERT_EQ(client.write(commands::grant(7, {.ttl_ms = 60'000})), kAdmitted);
+  const std::vector<commands::WriteFill> batch(29, commands::put("k", "v"));
+  ASSERT_EQ(client.write_all(client.cluster.leader(), batch).back(), kAdmitted);
+  ASSERT_EQ(client.write(commands::put("k", "v")), ErrorCode::kOverloaded);
+  EXPECT_THAT(client.error.message, testing::HasSubstr("10 operations per second"));
+  const milliseconds wait = client.error.retry_after;
+  EXPECT_NEAR(wait.count(), 2100, 50);
+
+  client.cluster.run(wait - milliseconds(500));
+  EXPECT_EQ(client.write(commands::put("k", "v")), ErrorCode::kOverloaded);
+  auto renewal = client.cluster.leader().lease().renewRequest();
+  renewal.initIds(1).set(0, 7);
+  EXPECT_FALSE(client.cluster.wait(renewal.send()).hasFailure());
+  client.cluster.run(milliseconds(500));
+  EXPECT_EQ(client.write(commands::put("k", "v")), kAdmitted);
+}
+
+TEST(ClientQuota, Slots_AreLimitedForEachClientAndInAll_UntilReleased) {
+  ClientQuotas quotas({.watches = 3, .client_watches = 2}, [] { return Instant(); });
+  auto first = quotas.add_watch("a");
+  const auto second = quotas.add_watch("a");
+  EXPECT_THAT(quotas.add_watch("a").error().message, testing::HasSubstr("max-client-watches"));
+  const auto other = quotas.add_watch("b");
+  ASSERT_TRUE(first.ok() && second.ok() && other.ok());
+  const Error full = quotas.add_watch("c").error();
+  EXPECT_THAT(full.message, testing::HasSubstr("3 watches (max-watches)"));
+  EXPECT_GT(full.retry_after.count(), 0);
+  first->reset();
+  EXPECT_TRUE(quotas.add_watch("a").ok());
+}
+
+TEST(ClientQuota, Login_IsRefused_WhileTheAddressHasItsConnections) {
+  TestCluster cluster(1, with_clients({.client_connections = 1}));
+  Api& api = cluster.leader().api();
+  const auto refused = [&](schema::Coord::Client& connection) {
+    return cluster.wait(connection.loginRequest().send()).hasFailure();
+  };
+  auto first = api.client_capability({.address = "10.0.0.1:1"});
+  auto second = api.client_capability({.address = "10.0.0.1:2"});
+  auto elsewhere = api.client_capability({.address = "10.0.0.2:1"});
+  EXPECT_FALSE(refused(first));
+  EXPECT_FALSE(refused(first));
+  EXPECT_TRUE(refused(second));
+  EXPECT_FALSE(refused(elsewhere));
+  first = nullptr;
+  cluster.step();
+  EXPECT_FALSE(refused(second));
+}
+
+TEST(RequestTimer, SlowRequest_IsLoggedWithItsParts_AtMostOnceASecond) {
+  Instant now{};
+  std::vector<std::string> lines;
+  RequestStats stats(
+      {.slow = milliseconds(100), .log = [&](const std::string& line) { lines.push_back(line); }},
+      [&] { return now; });
+  const std::string client = "billing (10.0.0.7)";
+  const auto put = [&](milliseconds committing) {
+    RequestTimer timer(stats, client);
+    timer.add(Operation::kPut, 2);
+    timer.enter(Stage::kQueued);
+    now += milliseconds(5);
+    timer.enter(Stage::kCommitting);
+    now += committing;
+  };
+  for (const int ms : {10, 200, 200, 900}) put(milliseconds(ms));
+  EXPECT_THAT(lines, testing::ElementsAre("slow request from billing (10.0.0.7): 2 x put took 205 "
+                                          "ms (queued 5 ms, committing 200 ms)",
+                                          testing::EndsWith("900 ms); 1 more since the last")));
+  EXPECT_EQ(stats.slow_requests(), 3u);
+  EXPECT_EQ(stats.latency(Operation::kPut).count, 8u);
+  EXPECT_EQ(stats.latency(Operation::kGet).count, 0u);
+}
+
+}  // namespace
+}  // namespace coord::service

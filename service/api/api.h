@@ -22,6 +22,8 @@ struct ClientPeer {
   Flow::Backlog backlog = {};
   bool encrypted = false;
   std::string certificate_name = {};  // the common name of a verified client certificate
+  // A member's certificate was verified instead. It allows what --join and --rebuild need.
+  bool member_certificate = false;
 };
 
 // The bootstrap capabilities of one connection. The context must outlive them.

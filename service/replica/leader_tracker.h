@@ -53,6 +53,7 @@ class LeaderTracker {
   kj::Promise<void> changed() { return changed_.addBranch(); }
 
   bool is_local() const { return deps_.node.role() == raft::RoleName::kLeader; }
+  std::size_t waiting() const { return waiting_.size(); }
 
   // Must be called for every fact that the node reports.
   void on_fact(const raft::Fact& fact);

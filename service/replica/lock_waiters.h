@@ -28,6 +28,8 @@ class LockWaiters {
   kj::Promise<Result<LockStanding>> wait(const LockName& name, LeaseId lease, LockToken held,
                                          Instant deadline);
 
+  std::size_t waiting() const { return waiting_.size(); }
+
   // Called during apply(); see StateObserver.
   void on_lock_changed(const LockName& name, LeaseId lease);
   // Rechecks all waiters, because any lock may have changed.

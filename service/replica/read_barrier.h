@@ -34,6 +34,8 @@ class ReadBarrier {
   // receives them too.
   std::optional<milliseconds> staleness() const;
 
+  std::size_t waiting() const { return table_->waiting.size(); }
+
   void shut_down();
 
  private:

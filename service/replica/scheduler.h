@@ -90,6 +90,11 @@ class Scheduler final {
   // As Committer::commit(), after the previous bulk entry has been applied.
   rpc::Task<Result<CommandResults>> commit_bulk(Bytes command, Instant deadline);
 
+  std::size_t waiting(Lane lane) const {
+    return budgets_[static_cast<std::size_t>(lane)].queue.waiters();
+  }
+  std::size_t bulk_waiting() const { return bulk_.waiters(); }
+
  private:
   struct Budget {
     FifoMutex queue;

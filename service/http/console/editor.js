@@ -1,0 +1,208 @@
+// The form that creates or edits a key. It saves with compare-and-swap against the version that the
+// edit began with, so it overwrites another change only after showing it.
+
+import { swap } from "./api.js";
+import { editFormat, formatName, fromHex, fromText, parseName, toHex, toText } from "./bytes.js";
+import { button, confirmed, field, fill, form, h, input, muted, notice, toast, update } from "./dom.js";
+import { ApiError } from "./request.js";
+import { changeBlock, valueBlock } from "./value.js";
+import { failure } from "./view.js";
+
+/** @typedef {import("./bytes.js").Bytes} Bytes */
+/** @typedef {import("./api.js").Item} Item */
+/** @typedef {"lf" | "crlf" | "hex"} Format */
+
+/**
+ * @typedef {object} Draft
+ * @property {Item | null} base the version that is being replaced; null: the key must not exist
+ * @property {string} name the key as typed
+ * @property {string} text the value as typed
+ * @property {Format} format
+ * @property {boolean} changed
+ */
+
+/**
+ * Open edits by key; "" is a new key. They survive a visit to another view and an expired login.
+ * @type {Map<Bytes, Draft>}
+ */
+export const drafts = new Map();
+
+/** @type {[Format, string][]} */
+const kFormats = [
+  ["lf", "Text (LF)"],
+  ["crlf", "Text (CRLF)"],
+  ["hex", "Hexadecimal"],
+];
+
+/** @param {Bytes} value @param {Format} format */
+function textOf(value, format) {
+  return format === "hex" ? toHex(value) : (toText(value) ?? "").replace(/\r\n?/g, "\n");
+}
+
+/** @param {Draft} draft @returns {Bytes} */
+function valueOf({ text, format }) {
+  if (format === "hex") return fromHex(text);
+  return fromText(format === "crlf" ? text.replaceAll("\n", "\r\n") : text);
+}
+
+/** @param {Item | null} base @param {Bytes} key @returns {Draft} */
+export function newDraft(base, key) {
+  const format = editFormat(base?.value ?? "");
+  return { base, name: formatName(key), text: textOf(base?.value ?? "", format), format, changed: false };
+}
+
+export class Editor {
+  #id;
+  #draft;
+  #onClose;
+  #name;
+  #area = h("textarea", { class: "mono", rows: 14, spellcheck: "false", autocapitalize: "off" });
+  #format = h("select", { "aria-label": "Format" }, ...kFormats.map(([value, label]) => h("option", { value }, label)));
+  #save = h("button", "primary", "Save");
+  #warning = h("div", { class: "slot", role: "status" });
+  #problem = h("div", { class: "slot", tabindex: -1 });
+
+  /**
+   * @param {Bytes} id the key; "" lets the user name it
+   * @param {Draft} draft
+   * @param {(saved: Bytes | null) => void} onClose receives the key if it was saved
+   */
+  constructor(id, draft, onClose) {
+    this.#id = id;
+    this.#draft = draft;
+    this.#onClose = onClose;
+    drafts.set(id, draft);
+
+    this.#name = input({ class: "mono", required: true, value: draft.name });
+    this.#area.value = draft.text;
+    this.#format.value = draft.format;
+    this.#name.oninput = this.#area.oninput = () =>
+      Object.assign(draft, { name: this.#name.value, text: this.#area.value, changed: true });
+    this.#format.onchange = () => this.#convert(/** @type {Format} */ (this.#format.value));
+
+    const leased = draft.base?.lease && muted("The key keeps its lease.");
+    const actions = h("div", "row", this.#save, button("Cancel", () => this.#cancel()), leased);
+    this.element = form(
+      "stack editor",
+      () => this.#submit(draft.base),
+      this.#warning,
+      id === "" && field("Key (\\xHH stands for a byte, \\\\ for a backslash)", this.#name),
+      field("Value", this.#area),
+      h("div", "row spread", actions, this.#format),
+      this.#problem,
+    );
+    this.element.onkeydown = (event) => {
+      if (event.key === "Enter" && (event.ctrlKey || event.metaKey)) this.element.requestSubmit();
+    };
+  }
+
+  focus() {
+    if (this.#id !== "") return this.#area.focus();
+    this.#name.focus();
+    this.#name.setSelectionRange(this.#name.value.length, this.#name.value.length);
+  }
+
+  /**
+   * Warns if the key is no longer the version that the edit began with.
+   * @param {Item | null} current
+   */
+  observe(current) {
+    const stale = current?.modRevision !== this.#draft.base?.modRevision && !this.#problem.querySelector(".conflict");
+    const title = current ? `This key was changed in revision ${current.modRevision}` : "This key was deleted";
+    update(this.#warning, stale && notice("warn", title, "Your edit is kept. Save shows both versions first."));
+  }
+
+  /** @param {Format} format */
+  #convert(format) {
+    const draft = this.#draft;
+    try {
+      const value = valueOf(draft);
+      if (format !== "hex" && toText(value) === null) throw new Error("These bytes are not UTF-8 text.");
+      Object.assign(draft, { format, text: textOf(value, format) });
+      if (valueOf(draft) !== value) toast("The line ends were converted");
+      this.#area.value = draft.text;
+      fill(this.#problem);
+    } catch (error) {
+      this.#format.value = draft.format;
+      this.#show(error);
+    }
+  }
+
+  /** @param {unknown} error */
+  #show(error) {
+    if (!(error instanceof ApiError)) {
+      return fill(this.#problem, notice("bad", "Invalid value", error instanceof Error && error.message));
+    }
+    const doubt = "The value may have been saved. Saving again is safe: it cannot overwrite a later change.";
+    fill(this.#problem, failure(error));
+    if (error.outcome === "unknown") this.#problem.firstElementChild?.append(h("p", "", doubt));
+  }
+
+  async #cancel() {
+    if (!this.#draft.changed || (await confirmed("Discard your changes?", "Discard"))) this.#close(null);
+  }
+
+  /** @param {Bytes | null} saved */
+  #close(saved) {
+    if (drafts.get(this.#id) === this.#draft) drafts.delete(this.#id);
+    if (this.element.isConnected) this.#onClose(saved);
+  }
+
+  /** @param {Item | null} expected */
+  async #submit(expected) {
+    if (this.#area.readOnly) return;
+    // What is typed during the request would be lost when the editor closes.
+    this.#setBusy(true);
+    try {
+      const key = this.#key();
+      const value = valueOf(this.#draft);
+      const { succeeded, current } = await swap(key, expected, value);
+      // An equal value is usually this edit's own, from an attempt whose answer was lost.
+      if (!succeeded && current?.value !== value) return this.#showConflict(key, current, value);
+      toast("Saved");
+      this.#close(key);
+    } catch (error) {
+      this.#show(error);
+    } finally {
+      this.#setBusy(false);
+    }
+  }
+
+  #key() {
+    return this.#id || parseName(this.#draft.name);
+  }
+
+  /** @param {boolean} busy */
+  #setBusy(busy) {
+    this.#area.readOnly = this.#name.readOnly = busy;
+    this.#save.setAttribute("aria-disabled", String(busy));
+  }
+
+  /** @param {Bytes} key @param {Item | null} theirs @param {Bytes} mine */
+  #showConflict(key, theirs, mine) {
+    const base = this.#draft.base;
+    const cause = !base ? "this key already exists" : theirs ? "the key was changed meanwhile" : "the key was deleted";
+    /** @param {string} title @param {HTMLElement} content */
+    const side = (title, content) => h("div", "field", h("h3", "", title), content);
+    const show = (/** @type {Bytes} */ value, /** @type {string} */ label) =>
+      base ? changeBlock(base.value, value, label) : valueBlock(value, label);
+    const sides = h(
+      "div",
+      "sides",
+      theirs && side(`Stored now, revision ${theirs.modRevision}`, show(theirs.value, "Stored version")),
+      side("Yours", show(mine, "Your version")),
+    );
+    // The user may rename a new key first, and `theirs` is then the version of another key.
+    const overwrite = () => this.#submit(this.#key() === key ? theirs : null);
+    const choices = h(
+      "div",
+      "row",
+      button(theirs ? "Overwrite with mine" : "Create it again", overwrite, "danger"),
+      button("Discard mine", () => this.#close(null)),
+    );
+    const advice = theirs && "To keep both changes, merge them in the field above, then overwrite.";
+    fill(this.#warning);
+    fill(this.#problem, h("div", "stack conflict", notice("bad", `Not saved: ${cause}`, advice), sides, choices));
+    this.#problem.focus();
+  }
+}

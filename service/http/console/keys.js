@@ -1,0 +1,262 @@
+// The keys view: the tree, and beside it one key with its value, history and actions.
+
+import { getKey, keyHistory, swap } from "./api.js";
+import { formatName, toArray } from "./bytes.js";
+import {
+  badge, button, card, confirmed, data, empty, facts, fill, h, muted, name, notice, pageHeader, toast, update,
+} from "./dom.js";
+import { Editor, drafts, newDraft } from "./editor.js";
+import { size, timestamp } from "./format.js";
+import { childOf } from "./request.js";
+import { Tree } from "./tree.js";
+import { changeBlock, valueBlock } from "./value.js";
+import { Pages, failure, href, prefixForm, refreshing } from "./view.js";
+
+/** @typedef {import("./bytes.js").Bytes} Bytes */
+/** @typedef {import("./api.js").Item} Item */
+/** @typedef {import("./api.js").Version} Version */
+
+const kReadOnlyPrefix = "_coord/";
+
+/** @type {import("./view.js").View} */
+export function keysView(first, signal) {
+  const prefix = first.prefix ?? "";
+  const tree = new Tree(prefix, signal);
+  const detail = h("div", { class: "stack detail", tabindex: -1 });
+  const filter = h("header", "row", prefixForm("keys", prefix, "Key prefix"));
+  const browser = h("section", "card browser", filter, ...tree.elements);
+  // The right to read one key does not include listing the keys that start with it.
+  if (prefix && !prefix.endsWith("/")) {
+    const link = h("a", { href: href("keys", { prefix, key: prefix }) }, "Open the key ", name(prefix));
+    browser.append(h("footer", "", link));
+  }
+  const split = h("div", "split", browser, detail);
+  const create = h("a", "button primary", "New key");
+  let selection = childOf(signal);
+  /** @type {Bytes | undefined} */
+  let selected;
+
+  /** @param {import("./view.js").Params} params */
+  const navigate = (params) => {
+    if ((params.prefix ?? "") !== prefix) return false;
+    const { key } = params;
+    selection.abort();
+    selection = childOf(signal);
+    tree.select(key);
+    const folder = key ? key.slice(0, key.lastIndexOf("/") + 1) : prefix;
+    create.href = href("keys", { prefix, key, new: "1" });
+    split.classList.toggle("chosen", Boolean(key || params.new));
+    const back = h("a", { class: "back", href: href("keys", { prefix }) }, "← All keys");
+
+    if (params.new) {
+      const kept = drafts.get("");
+      const editor = new Editor("", kept?.changed ? kept : newDraft(null, folder), (saved) => {
+        location.hash = href("keys", { prefix, key: saved ?? key });
+      });
+      fill(detail, back, card("New key", h("div", "pad", editor.element)));
+      editor.focus();
+    } else if (key) {
+      fill(detail, back, ...new KeyPanel(key, selection.signal, () => tree.refresh()).elements);
+      // On a narrow screen the key replaces the tree, which then cannot keep the focus.
+      if (!browser.offsetParent || !browser.contains(document.activeElement)) detail.focus();
+    } else {
+      fill(detail, h("div", "card", empty("No key selected", "Choose a key to see its value and history.")));
+      if (selected) tree.focus(selected);
+    }
+    selected = key;
+    return true;
+  };
+  // The editor can take the focus only once it is in the document.
+  queueMicrotask(() => navigate(first));
+  return { element: h("div", "stack", pageHeader("Keys", create), split), navigate };
+}
+
+/**
+ * Saves a value as a file.
+ * @param {Item} item
+ */
+function download({ key, value }) {
+  const url = URL.createObjectURL(new Blob([toArray(value)], { type: "application/octet-stream" }));
+  h("a", { href: url, download: formatName(key.slice(key.lastIndexOf("/") + 1)) || "value" }).click();
+  setTimeout(() => URL.revokeObjectURL(url), 10_000);
+}
+
+class KeyPanel {
+  #key;
+  #signal;
+  #onWrite;
+  #writable;
+  /**
+   * Undefined until loaded; null if the key does not exist.
+   * @type {Item | null | undefined}
+   */
+  #item;
+  /** @type {Version[]} */
+  #versions = [];
+  /** Set when the versions must be read even if the key is unchanged. */
+  #historyStale = true;
+  /**
+   * The revisions whose values are shown.
+   * @type {Set<number>}
+   */
+  #unfolded = new Set();
+  /** @type {Editor | null} */
+  #editor = null;
+  #pages;
+  #refresh;
+  #title;
+  #actions = h("div", "row");
+  #content = h("div", "stack pad");
+  #editing = h("div", "slot pad");
+  #outcome = h("div", "slot");
+  #history = h("div", "slot");
+
+  /** @param {Bytes} key @param {AbortSignal} signal @param {() => void} onWrite */
+  constructor(key, signal, onWrite) {
+    this.#key = key;
+    this.#signal = signal;
+    this.#onWrite = onWrite;
+    this.#writable = !key.startsWith(kReadOnlyPrefix);
+    this.#pages = new Pages((cursor) => keyHistory(key, cursor, signal));
+    this.#refresh = refreshing(signal, () => this.#load(), { body: this.#content });
+    this.#title = h("h2", { tabindex: -1 }, name(key));
+    const header = h("header", "row spread", this.#title, this.#actions);
+    const main = h("section", "card key", header, this.#refresh.problem, this.#outcome, this.#content, this.#editing);
+    this.elements = [main, this.#history];
+    const draft = drafts.get(key);
+    if (draft?.changed) this.#edit(draft);
+  }
+
+  async #load() {
+    const item = await getKey(this.#key, this.#signal, this.#item);
+    // A key that is still missing may have come and gone.
+    if (item !== null && item === this.#item && !this.#historyStale) return;
+    this.#item = item;
+    this.#historyStale = true;
+    this.#editor?.observe(item);
+    this.#renderValue();
+    this.#versions = await this.#pages.load();
+    this.#historyStale = false;
+    this.#renderHistory();
+  }
+
+  #reload() {
+    this.#historyStale = true;
+    this.#refresh.now();
+  }
+
+  #renderValue() {
+    const item = this.#item;
+    this.#content.hidden = this.#actions.hidden = this.#editor !== null;
+    if (item === undefined) return;
+    const edit = () => this.#edit(newDraft(item, this.#key));
+    /** @param {string} label @param {() => unknown} action */
+    const action = (label, action, style = "") => button(label, action, { class: style, "data-id": label });
+    update(
+      this.#actions,
+      !this.#writable && badge("plain", "Read-only"),
+      this.#writable && action(item ? "Edit" : "Create", edit),
+      item && action("Download", () => download(item)),
+      item && this.#writable && action("Delete", () => this.#delete(item), "danger"),
+    );
+    if (!item) return update(this.#content, empty("This key does not exist"));
+    const details = facts([
+      ["Size", size(item.value.length)],
+      ["Version", String(item.version)],
+      ["Modified", `revision ${item.modRevision}`],
+      ["Created", `revision ${item.createRevision}`],
+      ["Lease", item.lease && h("a", { class: "mono", href: href("sessions", { id: item.lease }) }, item.lease)],
+    ]);
+    update(this.#content, valueBlock(item.value, "Value"), details);
+  }
+
+  #renderHistory() {
+    const versions = this.#versions;
+    if (versions.length === 0) return update(this.#history);
+    const rows = versions.map((version, index) => this.#versionRow(version, versions[index + 1]));
+    const compacted = versions[versions.length - 1].version !== 1;
+    const footer =
+      this.#pages.footer(() => this.#reload()) || (compacted && h("footer", "muted", "Older versions were compacted."));
+    update(this.#history, card("History", h("ol", "versions", ...rows), footer));
+  }
+
+  /** @param {Version} version @param {Version | undefined} older */
+  #versionRow(version, older) {
+    const { revision, value, author } = version;
+    const isCurrent = revision === this.#item?.modRevision;
+    const verb = value === null ? "Deleted" : version.version === 1 ? "Created" : "Changed";
+    const summary = h(
+      "summary",
+      "",
+      h("b", "", `Revision ${revision}`),
+      h("span", "", muted(author ? `${verb} by ` : verb), author && data(author)),
+      isCurrent && badge("info", "Current"),
+      timestamp(version.time),
+    );
+    // Values are drawn on demand: a page of versions can hold megabytes.
+    summary.onclick = (event) => {
+      event.preventDefault();
+      if (!this.#unfolded.delete(revision)) this.#unfolded.add(revision);
+      this.#renderHistory();
+    };
+    const open = this.#unfolded.has(revision);
+    const details = h("details", { open }, summary);
+    if (open && value === null) details.append(h("div", "muted", "The key was deleted."));
+    if (open && value !== null) {
+      const rollBack = button("Roll back to this version", () => this.#rollBack(revision, value));
+      const shown = changeBlock(older?.value ?? null, value, `Revision ${revision}`);
+      details.append(h("div", "stack", shown, this.#writable && !isCurrent && h("div", "", rollBack)));
+    }
+    return h("li", { "data-id": revision }, details);
+  }
+
+  /** @param {import("./editor.js").Draft} draft */
+  #edit(draft) {
+    this.#editor = new Editor(this.#key, draft, () => {
+      this.#editor = null;
+      fill(this.#editing);
+      this.#renderValue();
+      this.#title.focus();
+      this.#reload();
+      this.#onWrite();
+    });
+    fill(this.#outcome);
+    fill(this.#editing, this.#editor.element);
+    this.#renderValue();
+    this.#editor.focus();
+  }
+
+  /** @param {Item} item */
+  async #delete(item) {
+    const advice = h("p", "muted", "Its history can restore it until that is compacted.");
+    if (await confirmed("Delete this key?", "Delete", name(this.#key), advice)) {
+      await this.#write(item, null, "Deleted");
+    }
+  }
+
+  /** @param {number} revision @param {Bytes} value */
+  async #rollBack(revision, value) {
+    const item = this.#item ?? null;
+    const lease = item?.lease ? " The key keeps its current lease." : item ? "" : " The key will have no lease.";
+    const advice = h("p", "muted", `This writes the old value as a new revision.${lease}`);
+    const change = changeBlock(item?.value ?? null, value, "The change");
+    if (await confirmed(`Roll back to revision ${revision}?`, "Roll back", name(this.#key), change, advice)) {
+      await this.#write(item, value, "Rolled back");
+    }
+  }
+
+  /** @param {Item | null} expected what the user saw @param {Bytes | null} value @param {string} done */
+  async #write(expected, value, done) {
+    try {
+      const { succeeded } = await swap(this.#key, expected, value);
+      const advice = "The key was changed meanwhile. Check its new state, then try again.";
+      fill(this.#outcome, !succeeded && notice("bad", `Not ${done.toLowerCase()}`, advice));
+      if (succeeded) toast(done);
+    } catch (error) {
+      fill(this.#outcome, failure(error));
+    }
+    this.#title.focus();
+    this.#reload();
+    this.#onWrite();
+  }
+}

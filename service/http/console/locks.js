@@ -1,0 +1,77 @@
+// The locks view: locks and elections with their holders, fencing tokens and queues.
+
+import { list } from "./api.js";
+import { fromJson } from "./bytes.js";
+import { badge, button, card, empty, h, muted, name, pageHeader, table, update } from "./dom.js";
+import { count, timestamp } from "./format.js";
+import { processLink } from "./sessions.js";
+import { preview } from "./value.js";
+import { Pages, prefixForm, refreshing } from "./view.js";
+
+/** @typedef {import("./api.js").Lock} Lock */
+
+// The holders, and the waiters, that a lock shows at first. Each "Show more" adds ten times as many.
+const kClaimsShown = 5;
+
+/** @type {import("./view.js").View} */
+export function locksView({ prefix = "" }, signal) {
+  const header = pageHeader("Locks and elections", prefixForm("locks", prefix, "Name prefix"));
+  return { element: h("div", "stack", header, section("locks", prefix, signal), section("elections", prefix, signal)) };
+}
+
+/** @param {"locks" | "elections"} kind @param {string} prefix @param {AbortSignal} signal */
+function section(kind, prefix, signal) {
+  const body = h("div");
+  const pages = new Pages((cursor) => list(kind, { prefix, cursor }, signal));
+  /**
+   * How many holders and waiters are shown, by name.
+   * @type {Map<string, number>}
+   */
+  const limits = new Map();
+
+  /** @param {Lock} lock */
+  const block = (lock) => {
+    const id = fromJson(lock.name);
+    const limit = limits.get(id) ?? kClaimsShown;
+    const hidden = Math.max(0, lock.holders.length - limit) + Math.max(0, lock.waiters.length - limit);
+    const grow = () => {
+      limits.set(id, limit + 10 * kClaimsShown);
+      now();
+    };
+    const more =
+      hidden > 0 && h("div", "row pad", button("Show more", grow, "quiet"), muted(`${count(hidden)} not shown`));
+    return h("article", { class: "lock", "data-id": id }, heading(lock), claims(lock, limit), more);
+  };
+  const load = async () => {
+    const locks = await pages.load();
+    const title = kind === "locks" ? "No lock is held" : "No election has a leader";
+    const none = locks.length === 0 && empty(title, prefix && "with this prefix");
+    update(body, ...locks.map(block), none, pages.footer(now));
+  };
+  const { problem, now } = refreshing(signal, load, { body, hint: "Enter a prefix of names that you may lock." });
+  return card(kind === "locks" ? "Locks" : "Elections", problem, body);
+}
+
+/** @param {Lock} lock */
+function heading(lock) {
+  const kind = lock.mode
+    ? badge("plain", lock.mode)
+    : h("span", "", muted("publishes "), preview(fromJson(lock.value)));
+  const queue = lock.waiters.length > 0 && badge("warn", `${count(lock.waiters.length)} waiting`);
+  return h("header", "row", h("h3", "", name(fromJson(lock.name))), kind, queue);
+}
+
+/** @param {Lock} lock @param {number} limit */
+function claims(lock, limit) {
+  const title = lock.mode ? "Holder" : "Leader";
+  const rows = [
+    ...lock.holders.slice(0, limit).map((holder) => ({ ...holder, place: badge("good", title) })),
+    ...lock.waiters.slice(0, limit).map((waiter, index) => ({ ...waiter, place: muted(`Queued ${index + 1}`) })),
+  ];
+  return table(rows, (row) => row.session, [
+    { label: "Place", cell: (row) => row.place },
+    { label: "Session", class: "wide", cell: (row) => processLink(row, row.session) },
+    { label: "Fencing token", cell: (row) => row.token > 0 && h("span", "mono", String(row.token)) },
+    { label: "Since", cell: (row) => timestamp(row.since) },
+  ]);
+}

@@ -1,0 +1,152 @@
+// The console's entry point: finds out who is logged in, and shows the view that the address names.
+
+import { accessView, loginForm } from "./access.js";
+import { currentLogin, logOut, renewLogin } from "./api.js";
+import { chartsView } from "./charts.js";
+import { clusterView } from "./cluster.js";
+import { badge, button, byId, empty, fill, h, text, toast, update } from "./dom.js";
+import { drafts } from "./editor.js";
+import { eventsView } from "./events.js";
+import { keysView } from "./keys.js";
+import { locksView } from "./locks.js";
+import { childOf, hasToken, loginEvents, setToken } from "./request.js";
+import { sessionsView } from "./sessions.js";
+import { currentAddress, href, refreshing, sleep } from "./view.js";
+
+/** @typedef {import("./api.js").Login} Login */
+
+const kRenewalRetryMs = 2000;
+const kRenewalMsMax = 10 * 60_000;
+
+/** Ends the views, the renewals or the form that belong to the current login. */
+let scope = new AbortController();
+/**
+ * The last answer about the login; null before the first.
+ * @type {Login | null}
+ */
+let known = null;
+
+function clearPage() {
+  scope.abort();
+  scope = new AbortController();
+  for (const dialog of document.querySelectorAll("dialog")) dialog.close();
+  for (const id of ["nav", "account", "main"]) fill(byId(id));
+  return scope.signal;
+}
+
+function start() {
+  const signal = clearPage();
+  const body = h("div");
+  const load = async () => {
+    const login = await currentLogin(signal);
+    const isOtherUser = login.user !== null && known?.user && login.user !== known.user;
+    if (isOtherUser) drafts.clear();
+    known = login;
+    if (login.enabled && login.user === null) showLogin("This cluster requires a login.");
+    else showViews(login);
+  };
+  fill(byId("main"), refreshing(signal, load, { body }).problem, body);
+}
+
+/** @param {string} reason */
+function showLogin(reason) {
+  clearPage();
+  document.title = "Log in · Coord";
+  fill(byId("main"), loginForm(reason, start, !known?.enabled && button("Continue without", start)));
+  byId("main").querySelector("input")?.focus();
+}
+
+function onExpired() {
+  const reason = hasToken() ? "Your login has ended. Log in again to continue." : "This cluster requires a login.";
+  if (known && !hasToken()) known.enabled = true;
+  setToken(null);
+  showLogin(reason);
+}
+
+async function onLogOut() {
+  // Requests with the token would fail from now on.
+  clearPage();
+  await logOut().catch(() => toast("The member did not confirm the logout. The token stays valid until it expires."));
+  setToken(null);
+  drafts.clear();
+  start();
+}
+
+/** @param {AbortSignal} signal */
+async function keepRenewing(signal) {
+  while (!signal.aborted) {
+    const ttlMs = (await renewLogin(signal).catch(() => null))?.ttl_ms;
+    await sleep(ttlMs ? Math.min(ttlMs / 3, kRenewalMsMax) : kRenewalRetryMs, signal);
+  }
+}
+
+/** @param {Login} login */
+function showAccount({ user, admin }) {
+  if (user === null) {
+    const reason = "Access control is off. A login records you as the author of your changes.";
+    return fill(byId("account"), button("Log in", () => showLogin(reason), "quiet"));
+  }
+  // A client certificate has no token to give up.
+  const leave = hasToken() && button("Log out", onLogOut, "quiet");
+  const who = h("span", "", h("span", "unseen", "Logged in as "), text(user));
+  fill(byId("account"), who, admin && badge("plain", "admin"), leave);
+}
+
+/** @param {Login} login */
+function showViews(login) {
+  const signal = clearPage();
+  showAccount(login);
+  if (hasToken()) keepRenewing(signal);
+
+  // A link keeps the view's last prefix, which is all that some users may read.
+  const tabs = [
+    { id: "cluster", label: "Cluster", view: clusterView },
+    { id: "keys", label: "Keys", view: keysView },
+    { id: "locks", label: "Locks", view: locksView },
+    { id: "sessions", label: "Sessions", view: sessionsView },
+    { id: "events", label: "Events", view: eventsView },
+    { id: "charts", label: "Charts", view: chartsView },
+    { id: "access", label: "Access", view: accessView(login.enabled), hidden: login.enabled && !login.admin },
+  ].map((tab) => ({ ...tab, prefix: "" }));
+
+  /** @type {{id: string, page: import("./view.js").Page, control: AbortController} | null} */
+  let shown = null;
+  const main = byId("main");
+  const route = () => {
+    const { view, params } = currentAddress();
+    const id = view || "cluster";
+    const tab = tabs.find((other) => other.id === id);
+    if (tab) tab.prefix = params.prefix ?? "";
+    const links = tabs.filter(({ hidden }) => !hidden).map((other) => {
+      const attributes = { href: href(other.id, { prefix: other.prefix }), "aria-current": other === tab && "page" };
+      return h("a", attributes, other.label);
+    });
+    update(byId("nav"), ...links);
+    document.title = `${tab?.label ?? "Not found"} · Coord`;
+    if (shown?.id === id && shown.page.navigate?.(params)) return;
+
+    const focusedId = shown?.id === id && main.contains(document.activeElement) && document.activeElement?.id;
+    const isFirst = shown === null;
+    shown?.control.abort();
+    const control = childOf(signal);
+    const page = tab?.view(params, control.signal) ?? { element: empty("There is no such page") };
+    shown = { id, page, control };
+    fill(main, page.element);
+    if (isFirst) return;
+    ((focusedId && document.getElementById(focusedId)) || main).focus({ preventScroll: true });
+    window.scrollTo(0, 0);
+  };
+  window.addEventListener("hashchange", route, { signal });
+  route();
+}
+
+// The link's own target would replace the view's address.
+byId("skip").onclick = (event) => {
+  event.preventDefault();
+  byId("main").focus();
+};
+window.addEventListener("beforeunload", (event) => {
+  if ([...drafts.values()].some((draft) => draft.changed)) event.preventDefault();
+});
+loginEvents.addEventListener("expired", onExpired);
+start();

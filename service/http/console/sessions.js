@@ -1,0 +1,103 @@
+// The sessions view: sessions and plain leases, and one of them with its keys and locks.
+
+import { getLease, list } from "./api.js";
+import { fromJson } from "./bytes.js";
+import { badge, card, data, empty, facts, h, meter, muted, name, pageHeader, table, text, update } from "./dom.js";
+import { count, duration, timestamp } from "./format.js";
+import { Pages, href, refreshing } from "./view.js";
+
+/** @typedef {import("./api.js").Lease} Lease */
+
+const kLinksMax = 200;
+
+/** @type {import("./view.js").View} */
+export function sessionsView({ id }, signal) {
+  return { element: id ? detail(id, signal) : overview(signal) };
+}
+
+/**
+ * Names the process behind a session, and links to the session.
+ * @param {import("./api.js").Process} process @param {string} id
+ */
+export function processLink({ name, host, pid }, id) {
+  const link = h("a", { href: href("sessions", { id }) }, data(fromJson(name) || id));
+  const place = [fromJson(host), pid > 0 && `pid ${pid}`].filter(Boolean).join(", ");
+  return h("span", "", link, " ", h("span", "muted small", data(place)));
+}
+
+/** @param {Lease} lease */
+function remaining({ remaining_ms, ttl_ms }) {
+  const tone = remaining_ms < ttl_ms / 3 ? "warn" : "info";
+  const label = `${duration(remaining_ms)} of ${duration(ttl_ms)}`;
+  return h("span", "row", meter("Time left", remaining_ms, ttl_ms, tone), label);
+}
+
+/** @param {Lease} lease */
+const kindOf = (lease) => (lease.session ? badge("info", "Session") : badge("plain", "Lease"));
+
+/** @param {AbortSignal} signal */
+function overview(signal) {
+  const body = h("section", "card slot");
+  const pages = new Pages((cursor) => list("leases", { cursor }, signal));
+  const load = async () => {
+    const leases = await pages.load();
+    if (leases.length === 0) {
+      const advice = "Locks and keys can end with a session. Users see their own sessions, administrators all.";
+      return update(body, empty("No sessions", advice), pages.footer(now));
+    }
+    leases.sort((a, b) => fromJson(a.name).localeCompare(fromJson(b.name)));
+    /** @type {import("./dom.js").Column<Lease>[]} */
+    const columns = [
+      { label: "Client", cell: (lease) => processLink(lease, lease.id) },
+      { label: "Kind", cell: kindOf },
+      { label: "User", cell: (lease) => lease.owner && text(lease.owner) },
+      { label: "Keys", class: "number", cell: (lease) => count(lease.attached_keys) },
+      { label: "Locks", class: "number", cell: (lease) => count(lease.held.length) },
+      { label: "Time left", class: "wide", cell: remaining },
+    ];
+    const shown = columns.filter(({ label }) => label !== "User" || leases.some((lease) => lease.owner));
+    update(body, table(leases, (lease) => lease.id, shown), pages.footer(now));
+  };
+  const { problem, now } = refreshing(signal, load, { body });
+  return h("div", "stack", pageHeader("Sessions and leases"), problem, body);
+}
+
+/** @param {string} title @param {number} total @param {Node[]} links */
+function linkCard(title, total, links) {
+  const rest = total > links.length && h("footer", "muted", `${count(total - links.length)} more`);
+  return total > 0 && card(title, h("ul", "field pad", ...links.map((link) => h("li", "", link))), rest);
+}
+
+/** @param {string} id @param {AbortSignal} signal */
+function detail(id, signal) {
+  const body = h("div", "stack");
+  const load = async () => {
+    const lease = await getLease(id, signal);
+    if (!lease) {
+      return update(body, h("div", "card", empty("No such session or lease", "It may have expired or been revoked.")));
+    }
+    const summary = facts([
+      ["Kind", kindOf(lease)],
+      ["Id", h("span", "mono", lease.id)],
+      ["Client", lease.name && data(fromJson(lease.name))],
+      ["Host", lease.host && data(fromJson(lease.host))],
+      ["Process id", lease.pid > 0 && String(lease.pid)],
+      ["User", lease.owner && text(lease.owner)],
+      ["Granted", timestamp(lease.granted)],
+      ["Time left", remaining(lease)],
+    ]);
+    const locks = lease.held.slice(0, kLinksMax).map((lock) => {
+      const link = h("a", { href: href("locks", { prefix: fromJson(lock.name) }) }, name(fromJson(lock.name)));
+      return h("span", "", link, lock.election && muted(" (election)"));
+    });
+    const keys = (lease.keys ?? []).slice(0, kLinksMax).map(fromJson);
+    update(
+      body,
+      h("section", "card pad", summary),
+      linkCard("Locks held", lease.held.length, locks),
+      linkCard("Keys", lease.attached_keys, keys.map((key) => h("a", { href: href("keys", { key }) }, name(key)))),
+    );
+  };
+  const { problem } = refreshing(signal, load, { body });
+  return h("div", "stack", pageHeader("Session", h("a", { href: href("sessions") }, "All sessions")), problem, body);
+}

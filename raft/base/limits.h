@@ -117,6 +117,22 @@ inline constexpr std::size_t kWatchRingBytesMax = 16 * kMiB;
 inline constexpr std::size_t kRenewalsMax = 4096;  // in one command
 inline constexpr std::size_t kExpireBatchMax = 256;
 
+// Access control. All but the last affect the result of applying a command: see "State".
+inline constexpr std::size_t kAccountNameBytesMax = 128;  // of a user or role
+inline constexpr std::size_t kUsersMax = 10'000;
+inline constexpr std::size_t kRolesMax = 10'000;
+inline constexpr std::size_t kUserRolesMax = 64;
+inline constexpr std::size_t kRoleRulesMax = 1000;
+inline constexpr std::size_t kRoleBytesMax = 128 * kKiB;  // of the ranges of a role's rules
+// Beyond these, a login evicts the token that expires first.
+inline constexpr std::size_t kUserTokensMax = 25'000;
+inline constexpr std::size_t kTokensMax = 100'000;
+inline constexpr std::size_t kTokensPurgedMax = 16;  // by one command
+// A page of users or roles ends once it has about this size.
+inline constexpr std::size_t kAccountPageBytes = 128 * kKiB;
+
+static_assert(kUsersMax <= kWriteKeysMax);  // removing a role rewrites its users in one entry
+static_assert(kUserTokensMax < kTokensMax);
 static_assert(kRevisionBits + kEpochBits == 63);
 static_assert(kWatchBatchBytesMax < kWatchRingBytesMax);
 static_assert(kRenewalsMax * 8 < kEntryBytesMax);

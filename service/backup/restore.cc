@@ -12,6 +12,7 @@
 #include "service/server/data_directory.h"
 #include "service/server/random.h"
 #include "service/state/records.h"
+#include "service/state/tokens.h"
 #include "service/store/files.h"
 #include "service/store/lmdb_database.h"
 #include "service/store/snapshot.h"
@@ -94,11 +95,13 @@ class NewState {
       case Table::kMembers:
       case Table::kRemoved:
         return;
+      case Table::kAuth:
+        if (key.starts_with(kTokenRecordPrefix)) return;
+        break;
       case Table::kLeases:
       case Table::kLeaseKeys:
       case Table::kLocks:
       case Table::kSessions:
-      case Table::kAuth:
         break;
     }
     builder_.put(table, key, value);

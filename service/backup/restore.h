@@ -3,6 +3,7 @@
 //
 // The new cluster has a new id. Its state is that of the file, except:
 //   - The membership, the removed members and the history are dropped.
+//   - Tokens are dropped, because some may have been ended since. Users and roles stay.
 //   - The epoch increases by `attempt` and the revision by `attempt` * kRevisionsSkipped. That is
 //     also the compaction revision. So no client of the old cluster sees a revision or a fencing
 //     token decrease, and a resumed watch fails with kCompacted.

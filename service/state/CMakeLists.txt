@@ -1,4 +1,5 @@
 coord_library(service_state
-  SOURCES command_reader.cc history.cc keyspace.cc leases.cc locks.cc members.cc range.cc records.cc
-          removals.cc sessions.cc state.cc txn.cc writes.cc
+  SOURCES access_control.cc accesses.cc accounts.cc command_reader.cc history.cc keyspace.cc
+          leases.cc locks.cc members.cc range.cc records.cc removals.cc rules.cc sessions.cc
+          state.cc tokens.cc txn.cc writes.cc
   DEPS raft_core raft_base schema CapnProto::capnp)

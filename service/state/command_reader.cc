@@ -41,32 +41,27 @@ kj::ArrayPtr<const capnp::word> words_of(const Bytes& payload, const kj::Array<c
 CommandReader::CommandReader(const Bytes& payload)
     : copy_(aligned_copy(payload)), message_(words_of(payload, copy_), reader_options()) {}
 
-Result<KeyRange> to_range(schema::KeyRange::Reader range) {
-  KeyRange result;
-  result.begin = to_view(range.getBegin());
-  bool known = false;
+std::optional<KeyRange> to_unchecked_range(schema::KeyRange::Reader range) {
+  const std::string_view begin = to_view(range.getBegin());
   switch (range.which()) {
     case schema::KeyRange::SINGLE:
-      result.kind = KeyRange::Kind::kSingle;
-      known = true;
-      break;
+      return KeyRange{.kind = KeyRange::Kind::kSingle, .begin = begin};
     case schema::KeyRange::PREFIX:
-      result.kind = KeyRange::Kind::kPrefix;
-      known = true;
-      break;
+      return KeyRange{.kind = KeyRange::Kind::kPrefix, .begin = begin};
     case schema::KeyRange::END:
-      result.kind = KeyRange::Kind::kHalfOpen;
-      result.end = to_view(range.getEnd());
-      known = true;
-      break;
+      return KeyRange{
+          .kind = KeyRange::Kind::kHalfOpen, .begin = begin, .end = to_view(range.getEnd())};
     case schema::KeyRange::TO_END:
-      result.kind = KeyRange::Kind::kToEnd;
-      known = true;
-      break;
+      return KeyRange{.kind = KeyRange::Kind::kToEnd, .begin = begin};
   }
-  if (!known) return unsupported("kind of range");
-  if (Status status = validate(result); !status.ok()) return status.error();
-  return result;
+  return std::nullopt;
+}
+
+Result<KeyRange> to_range(schema::KeyRange::Reader range) {
+  const auto result = to_unchecked_range(range);
+  if (!result) return unsupported("kind of range");
+  if (Status status = validate(*result); !status.ok()) return status.error();
+  return *result;
 }
 
 Result<LockName> to_lock_name(schema::LockName::Reader name) {

@@ -3,6 +3,7 @@
 
 #include <capnp/serialize.h>
 
+#include <optional>
 #include <string_view>
 
 #include "raft/base/bytes.h"
@@ -38,6 +39,8 @@ inline std::string_view to_view(capnp::Text::Reader text) {
   return {text.begin(), text.size()};
 }
 
+// Nothing for an unknown kind of range.
+std::optional<KeyRange> to_unchecked_range(schema::KeyRange::Reader range);
 // Also validates the range: see validate() in state.h.
 Result<KeyRange> to_range(schema::KeyRange::Reader range);
 // Errors: kEmptyKey.

@@ -4,9 +4,11 @@
 
 #include <cstdint>
 #include <optional>
+#include <vector>
 
 #include "schema/coord.capnp.h"
 #include "schema/log.capnp.h"
+#include "service/state/access_control.h"
 #include "service/state/digest.h"
 #include "service/state/keyspace.h"
 #include "service/state/leases.h"
@@ -39,6 +41,7 @@ class State::Impl {
   const Locks& locks() const { return locks_; }
   const Members& members() const { return members_; }
   const Removals& removals() const { return removals_; }
+  const AccessControl& access() const { return access_; }
   // Includes the locks that the lease holds.
   std::optional<LeaseRecord> lease(LeaseId id) const;
   LeaseRecord with_held(LeaseRecord record) const;
@@ -50,11 +53,15 @@ class State::Impl {
                      CommandResults* results);
   void begin(schema::Command::Reader command);
   void raise_level(const raft::Entry& entry, std::uint16_t level, std::uint64_t stamp_ms);
+  Status apply_auth(schema::AuthCommand::Reader command);
 
   // Applies one write, unless its session already has a reply for it.
   WriteResult apply_write(schema::Write::Reader write);
-  // Checks the write's guard and runs it.
+  WriteResult apply_in_session(schema::Write::Reader write, const RequestNumber& request);
+  // Checks the write's accesses, except that to its session, and its guard, and runs it.
   WriteResult execute(schema::Write::Reader write);
+  Status check_accesses(schema::Write::Reader write);
+  Result<LeaseGrantResult> grant(schema::LeaseGrant::Reader grant);
   Result<decltype(WriteResult::value)> dispatch(schema::Write::Reader write);
   Result<PutResult> put(schema::Put::Reader put);
   Result<DeleteResult> erase(schema::Delete::Reader erase);
@@ -76,6 +83,7 @@ class State::Impl {
   Origin origin_;             // of the last command
   std::uint64_t raised_ms_;   // Meta::raised_ms
   std::uint64_t now_ms_ = 0;  // the current command's time, as leases and locks record it
+  Principal principal_;       // of the current command
   Digest digest_;
   TableWriter writer_;
   LeaseTable lease_table_;
@@ -85,6 +93,8 @@ class State::Impl {
   Removals removals_;
   Leases leases_;
   Members members_;
+  AccessControl access_;
+  std::vector<Access> accesses_;  // a buffer for check_accesses()
 };
 
 }  // namespace coord::service

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "raft/base/limits.h"
+#include "service/state/accounts.h"
 #include "service/state/command_reader.h"
 #include "service/state/removals.h"
 #include "service/state/sessions.h"
@@ -101,12 +102,28 @@ std::optional<ClaimId> LeaseTable::claim(LeaseId id, const LockName& name) const
 void LeaseTable::remove_claim(LeaseId id, const LockName& name) {
   writer_.erase(Table::kLeaseKeys, claim_key(id, name));
   const auto count = claim_counts_.find(id);
-  if (--count->second == 0) claim_counts_.erase(count);
+  if (--count->second.count == 0) claim_counts_.erase(count);
 }
 
 std::size_t LeaseTable::claim_count(LeaseId id) const {
   const auto count = claim_counts_.find(id);
-  return count == claim_counts_.end() ? 0 : count->second;
+  return count == claim_counts_.end() ? 0 : count->second.count;
+}
+
+bool LeaseTable::claims_checked(LeaseId id, Index rules_version) const {
+  const auto count = claim_counts_.find(id);
+  return count == claim_counts_.end() || count->second.checked_with == rules_version;
+}
+
+void LeaseTable::set_claims_checked(LeaseId id, Index rules_version) const {
+  const auto count = claim_counts_.find(id);
+  if (count != claim_counts_.end()) count->second.checked_with = rules_version;
+}
+
+std::optional<std::string> LeaseTable::next_claim(LeaseId id, const LockName& from) const {
+  std::vector<std::string> names = holdings(id, kind_of(from), 1, from.name);
+  if (names.empty()) return std::nullopt;
+  return std::move(names.front());
 }
 
 std::vector<std::string> LeaseTable::keys(LeaseId id, std::size_t max,
@@ -139,8 +156,8 @@ std::vector<std::string> LeaseTable::holdings(LeaseId id, HoldingKind kind, std:
   return names;
 }
 
-Result<LeaseGrantResult> Leases::grant(schema::LeaseGrant::Reader grant, Index at,
-                                       std::uint64_t now_ms) {
+Result<LeaseGrantResult> Leases::grant(schema::LeaseGrant::Reader grant, const UserRecord* owner,
+                                       Index at, std::uint64_t now_ms) {
   if (grant.getTtlMs() == 0) {
     return make_error(ErrorCode::kZeroTtl, "a lease needs a TTL greater than zero");
   }
@@ -172,6 +189,10 @@ Result<LeaseGrantResult> Leases::grant(schema::LeaseGrant::Reader grant, Index a
   record.nonce = grant.getNonce();
   record.granted_at_ms = now_ms;
   record.renewed_at = at;
+  if (owner != nullptr) {
+    record.owner = owner->name;
+    record.owner_added_at = owner->added_at;
+  }
   table_.add(record);
   observer_.on_lease_granted(record.id, record.ttl);
   return LeaseGrantResult{record.id, record.ttl};

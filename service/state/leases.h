@@ -18,6 +18,7 @@ namespace coord::service {
 
 class Removals;
 class Sessions;
+struct UserRecord;
 
 // The storage of leases: their records, their attached keys, and their claims on locks. A claim is
 // a hold or a position in a lock's queue.
@@ -49,20 +50,32 @@ class LeaseTable {
   void remove_claim(LeaseId id, const LockName& name);
   std::optional<ClaimId> claim(LeaseId id, const LockName& name) const;
   std::vector<LockName> claims(LeaseId id, std::size_t max = SIZE_MAX) const;
+  // The first name from `from` on, in the same namespace, on which the lease has a claim.
+  std::optional<std::string> next_claim(LeaseId id, const LockName& from) const;
 
   // Counted in memory, because a seek past the lease's last claim would walk over all erased
   // records of other leases that follow. Locks counts the existing claims when it loads.
   std::size_t claim_count(LeaseId id) const;
-  void count_claim(LeaseId id) { ++claim_counts_[id]; }
+  void count_claim(LeaseId id) { ++claim_counts_[id].count; }
+
+  // A cache for AccessControl::check_renewal(), which applying never reads: whether the lease's
+  // claims, if it has any, are allowed by that version of the rules.
+  bool claims_checked(LeaseId id, Index rules_version) const;
+  void set_claims_checked(LeaseId id, Index rules_version) const;
 
  private:
+  struct ClaimCount {
+    std::size_t count = 0;  // never zero
+    mutable Index checked_with{};
+  };
+
   void count_attached(LeaseId id, int difference);
   std::vector<std::string> holdings(LeaseId id, HoldingKind kind, std::size_t max,
                                     std::string_view from) const;
 
   TableWriter& writer_;
   std::uint64_t count_;
-  std::map<LeaseId, std::size_t> claim_counts_;
+  std::map<LeaseId, ClaimCount> claim_counts_;
   std::string buffer_;
 };
 
@@ -83,8 +96,9 @@ class Leases {
 
   // `at` is the index of the current entry. Errors: kZeroTtl, kInvalidArgument (a TTL above
   // limits::kLeaseTtlMsMax), kLeaseExists. A nonce of zero never matches an existing lease. The
-  // state never chooses the same id twice.
-  Result<LeaseGrantResult> grant(schema::LeaseGrant::Reader grant, Index at, std::uint64_t now_ms);
+  // state never chooses the same id twice. `owner` may be null; an existing lease keeps its own.
+  Result<LeaseGrantResult> grant(schema::LeaseGrant::Reader grant, const UserRecord* owner,
+                                 Index at, std::uint64_t now_ms);
   // Returns the pending removal if one entry is not enough. Errors: kLeaseNotFound.
   Result<std::optional<Unfinished>> revoke(LeaseId id, Index at, std::uint64_t now_ms);
   // Returns the TTL; nothing if there is no such lease.

@@ -12,10 +12,7 @@ namespace coord::service {
 namespace {
 
 std::string mirror_key(const LockName& name) {
-  std::string key(kReservedPrefix);
-  key += name.election ? "election/" : "lock/";
-  key += name.name;
-  return key;
+  return std::string(name.election ? kElectionMirrorPrefix : kLockMirrorPrefix).append(name.name);
 }
 
 bool can_grant(const StoredLock& lock, LockMode mode) {
@@ -51,10 +48,13 @@ void Locks::load() {
     if (at->key().front() < kFirstClaimSpace) {
       const auto lock = read_record<StoredLock>(Table::kLocks, at->key(), at->value());
       for (const LockHolder& holder : lock.holders) leases_.count_claim(holder.lease);
+      ++held_count(lock_of_key(at->key()));
     } else {
       const ClaimId id = claim_id(at->key().substr(at->key().size() - kClaimSuffixBytes));
       const auto waiter = read_record<LockWaiter>(Table::kLocks, at->key(), at->value());
-      queues_[lock_of_claim_key(at->key())].insert(id.number);
+      const LockName name = lock_of_claim_key(at->key());
+      queues_[name].insert(id.number);
+      ++waiter_count(name);
       leases_.count_claim(waiter.lease);
     }
   }
@@ -106,6 +106,7 @@ void Locks::enqueue(const LockName& name, const LockWaiter& waiter) {
   Queue& queue = queues_[name];
   const ClaimId id{.holds = false, .number = queue.empty() ? 1 : *queue.rbegin() + 1};
   queue.insert(id.number);
+  ++waiter_count(name);
   encode(waiter, buffer_);
   writer_.put(Table::kLocks, claim_key(name, id), buffer_);
   leases_.add_claim(waiter.lease, name, id);
@@ -116,6 +117,7 @@ void Locks::dequeue(const LockName& name, std::uint64_t number, LeaseId lease) {
   leases_.remove_claim(lease, name);
   const auto queue = queues_.find(name);
   queue->second.erase(number);
+  --waiter_count(name);
   if (queue->second.empty()) queues_.erase(queue);
 }
 
@@ -215,6 +217,7 @@ void Locks::grant(const LockName& name, StoredLock& lock, const LockWaiter& next
   lock.mode = next.mode;
   lock.revision = keys_.next_revision();
   lock.value = next.value;
+  if (lock.holders.empty()) ++held_count(name);
   lock.holders.push_back({next.lease, token, now_ms});
   leases_.add_claim(next.lease, name, held_with(token));
   const std::string key = mirror_key(name);
@@ -255,6 +258,7 @@ void Locks::remove(const LockName& name, LeaseId lease, ClaimId claim, std::uint
 void Locks::remove_holder(const LockName& name, StoredLock& lock, LeaseId lease) {
   leases_.remove_claim(lease, name);
   std::erase_if(lock.holders, [&](const LockHolder& holder) { return holder.lease == lease; });
+  if (lock.holders.empty()) --held_count(name);
   lock.value.clear();
   // If the lock passes to a waiter, only that grant changes the mirror key.
   if (lock.holders.empty() && waiters(name) > 0) return;

@@ -76,6 +76,7 @@ class Locks {
   LockStanding standing(const LockName& name, LeaseId lease) const;
   std::vector<LockRecord> list(bool elections, std::string_view prefix, std::string_view cursor,
                                std::size_t limit) const;
+  const LockCounts& counts() const { return counts_; }
 
   // Renumbers every queue from 1, which closes the gaps of waiters that left.
   void renumber();
@@ -87,6 +88,12 @@ class Locks {
                        __gnu_pbds::rb_tree_tag, __gnu_pbds::tree_order_statistics_node_update>;
 
   void load();
+  std::size_t& held_count(const LockName& name) {
+    return name.election ? counts_.elections : counts_.locks;
+  }
+  std::size_t& waiter_count(const LockName& name) {
+    return name.election ? counts_.election_waiters : counts_.lock_waiters;
+  }
   std::size_t waiters(const LockName& name) const;
   void for_each_waiter(const LockName& name,
                        const std::function<void(const LockWaiter&)>& visit) const;
@@ -111,6 +118,7 @@ class Locks {
   StateObserver& observer_;
   // Only locks that have waiters. Rebuilt from the tables by load().
   std::map<LockName, Queue> queues_;
+  LockCounts counts_;  // also rebuilt by load()
   std::string buffer_;
 };
 

@@ -12,6 +12,7 @@ namespace {
 constexpr std::uint8_t kRecordVersion = 1;
 constexpr std::uint8_t kHistoryVersion = 2;  // of keys, changes and Meta
 constexpr std::uint8_t kLockVersion = 2;
+constexpr std::uint8_t kOwnedLeaseVersion = 2;
 constexpr std::uint8_t kDeleted = 1;
 constexpr std::uint8_t kExisted = 2;
 constexpr std::uint8_t kCounted = 2;
@@ -160,8 +161,9 @@ bool decode(std::string_view bytes, ChangeRecord& record) {
 }
 
 void encode(const LeaseRecord& record, std::string& out) {
-  begin(out)
-      .u8(record.session ? kSession : 0)
+  const bool owned = !record.owner.empty();
+  Encoder encoder = begin(out, owned ? kOwnedLeaseVersion : kRecordVersion);
+  encoder.u8(record.session ? kSession : 0)
       .u64(static_cast<std::uint64_t>(record.ttl.count()))
       .u64(record.nonce)
       .u64(record.granted_at_ms)
@@ -170,11 +172,13 @@ void encode(const LeaseRecord& record, std::string& out) {
       .u32(record.pid)
       .bytes(record.name)
       .bytes(record.host);
+  if (owned) encoder.bytes(record.owner).u64(record.owner_added_at.value());
 }
 
 bool decode(std::string_view bytes, LeaseRecord& record) {
   Decoder in(bytes);
-  if (in.u8() != kRecordVersion) return false;
+  const std::uint8_t version = in.u8();
+  if (version != kRecordVersion && version != kOwnedLeaseVersion) return false;
   const std::uint8_t flags = in.u8();
   record.session = (flags & kSession) != 0;
   record.ttl = milliseconds(static_cast<milliseconds::rep>(in.u64()));
@@ -185,6 +189,9 @@ bool decode(std::string_view bytes, LeaseRecord& record) {
   record.pid = in.u32();
   record.name = in.bytes();
   record.host = in.bytes();
+  const bool owned = version == kOwnedLeaseVersion;
+  record.owner = owned ? in.bytes() : std::string_view();
+  record.owner_added_at = Index(owned ? in.u64() : 0);
   return in.complete() && (flags & ~kSession) == 0;
 }
 

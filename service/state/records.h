@@ -23,7 +23,8 @@
 //              landmarks are      levels u8 times revision u64, number u32
 //   kLeases    lease u64          version u8, flags u8 (1: session), ttl u64 (ms), nonce u64,
 //                                 granted at u64 (ms), renewed at u64 (index), attached keys u64,
-//                                 pid u32, name bytes, host bytes
+//                                 pid u32, name bytes, host bytes; with an owner the version is 2,
+//                                 and owner bytes, owner added at u64 follow
 //   kLeaseKeys lease u64, kind u8 (0: key, 1: lock, 2: election), name rest ->
 //                                 nothing for a key; otherwise the lease's claim, encoded like the
 //                                 end of a waiter's key in kLocks
@@ -35,6 +36,7 @@
 //                                 version u8, lease u64, since u64 (ms), mode u8, value rest
 //   kSessions  session u64        see sessions.h
 //   kMembers   member u64         version u8, name bytes, peer address bytes, client address bytes
+//   kAuth                         see accounts.h and tokens.h
 //   kRemoved   member u64 -> nothing
 //   kDeletes   as kChanges     -> key rest
 //

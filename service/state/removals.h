@@ -4,7 +4,8 @@
 // leader takes over. So a removal that was started is always finished.
 //
 // A range removal deletes the keys that existed when it started. A key that is written meanwhile
-// stays: a write that follows the delete in the log is ordered after the whole delete.
+// stays: a write that follows the delete in the log is ordered after the whole delete. The same
+// holds for a change of access rights: they are checked once, for the whole range, at the start.
 #pragma once
 
 #include <cstdint>

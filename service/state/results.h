@@ -152,6 +152,8 @@ struct LeaseRecord {
   Index renewed_at;                 // the entry that last granted or renewed it
   std::uint64_t attached_keys = 0;
   std::vector<LockName> held;
+  std::string owner = {};     // the user who granted it; empty: none
+  Index owner_added_at = {};  // that user's UserRecord::added_at
 };
 
 struct LockHolder {

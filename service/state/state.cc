@@ -54,7 +54,8 @@ State::Impl::Impl(Tables& tables, StateObserver& observer, const Meta& meta)
       sessions_(tables, writer_, digest_, lease_table_),
       removals_(writer_, keys_, lease_table_, locks_, sessions_),
       leases_(lease_table_, sessions_, removals_, observer, meta),
-      members_(writer_, observer) {
+      members_(writer_, observer),
+      access_(writer_, lease_table_, meta.applied.index) {
   CHECK_LE(epoch_, limits::kEpochMax);
   if (origin_.level > kFeatureLevel) unknown_command(applied_.index, origin_.level);
 }
@@ -100,7 +101,10 @@ void State::Impl::apply(const raft::Entry& entry, CommandResults* results) {
   } catch (const kj::Exception&) {
     if (results != nullptr) results->failure = undecodable();
   }
-  origin_.author = {};  // a view into the entry
+  // These are views into the entry.
+  origin_.author = {};
+  principal_ = {};
+  if (access_.version() == applied_.index) observer_.on_access_changed();
 }
 
 void State::Impl::apply_command(const raft::Entry& entry, schema::Command::Reader command,
@@ -144,8 +148,11 @@ void State::Impl::apply_command(const raft::Entry& entry, schema::Command::Reade
     }
     case schema::Command::RAISE_LEVEL:
       return raise_level(entry, command.getRaiseLevel(), command.getStampMs());
-    case schema::Command::AUTH:
-      break;
+    case schema::Command::AUTH: {
+      const Status status = apply_auth(command.getAuth());
+      if (results != nullptr && !status.ok()) results->failure = status.error();
+      return;
+    }
   }
   // A newer version added this kind of command without raising the command's version.
   unknown_command(entry.id.index, command.getVersion());
@@ -160,21 +167,34 @@ void State::Impl::begin(schema::Command::Reader command) {
   origin_.time_ms = std::max(origin_.time_ms, now_ms_);
   origin_.author = to_view(command.getAuthor());
   now_ms_ = origin_.time_ms;
+  if (origin_.level < kAccessControlLevel) return;
+  principal_ = {.user = to_view(command.getUser()),
+                .token_hash = to_view(command.getTokenHash()),
+                .now_ms = command.getStampMs()};
+  access_.purge_tokens(principal_.now_ms, applied_.index);
+}
+
+Status State::Impl::apply_auth(schema::AuthCommand::Reader command) {
+  if (origin_.level >= kAccessControlLevel) {
+    return access_.apply(principal_, command, applied_.index);
+  }
+  return make_error(ErrorCode::kUnsupported,
+                    "access control needs feature level {}, and the cluster is at level {}",
+                    kAccessControlLevel, origin_.level);
 }
 
 void State::Impl::raise_level(const raft::Entry& entry, std::uint16_t level,
                               std::uint64_t stamp_ms) {
   if (level > kFeatureLevel) unknown_command(entry.id.index, level);
   if (level <= origin_.level) return;
-  if (origin_.level < 2) {
-    origin_.time_ms = stamp_ms;
-    raised_ms_ = std::max<std::uint64_t>(stamp_ms, 1);
-    // So that a client can distinguish the revision of an empty state from "no revision".
-    keys_.skip_revision_zero();
-    // The numbers in lock queues have gaps where waiters left, except in a migrated state.
-    locks_.renumber();
-  }
-  origin_.level = level;
+  // Level 3 converts nothing: it only adds records.
+  if (std::exchange(origin_.level, level) >= 2) return;
+  origin_.time_ms = stamp_ms;
+  raised_ms_ = std::max<std::uint64_t>(stamp_ms, 1);
+  // So that a client can distinguish the revision of an empty state from "no revision".
+  keys_.skip_revision_zero();
+  // The numbers in lock queues have gaps where waiters left, except in a migrated state.
+  locks_.renumber();
   // Restart the digest: up to here members may have had different records for the same content.
   digest_ = Digest(0);
   digest_.mix(entry.id.index.value());
@@ -271,6 +291,11 @@ Revision State::oldest_within(std::uint64_t bytes) const {
   return before.is_zero() ? compacted() : std::min(before.next(), revision());
 }
 
+std::uint64_t State::history_bytes() const {
+  const auto oldest = change_from(impl_->keys(), compacted());
+  return oldest ? impl_->keys().change_bytes() - oldest->offset : 0;
+}
+
 CompactionStep State::compaction_step(Revision from, Revision target, std::size_t deletes_max,
                                       std::uint64_t bytes_max) const {
   return impl_->keys().compaction_step(from, target, deletes_max, bytes_max);
@@ -357,6 +382,14 @@ LockStanding State::lock_standing(const LockName& name, LeaseId lease) const {
 std::vector<LockRecord> State::locks(bool elections, std::string_view prefix,
                                      std::string_view cursor, std::size_t limit) const {
   return impl_->locks().list(elections, prefix, cursor, limit);
+}
+
+LockCounts State::lock_counts() const {
+  return impl_->locks().counts();
+}
+
+const AccessControl& State::access() const {
+  return impl_->access();
 }
 
 std::vector<MemberRecord> State::members() const {

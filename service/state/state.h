@@ -22,12 +22,16 @@
 
 namespace coord::service {
 
+class AccessControl;
+
 // The newest command version (schema/log.capnp) that this program supports. The feature level in
 // force, State::level(), is raised to it once all members support it. Commands above the level in
 // force are not proposed.
 //   1  the first release
 //   2  changes have a time, a clock and an author; time stamps never go back
-inline constexpr std::uint16_t kFeatureLevel = 2;
+//   3  access control: users, roles, tokens, and owners of leases
+inline constexpr std::uint16_t kFeatureLevel = 3;
+inline constexpr std::uint16_t kAccessControlLevel = 3;
 
 // A range of keys. `begin` and `end` are views that the caller keeps valid.
 struct KeyRange {
@@ -49,6 +53,8 @@ bool is_past(const KeyRange& range, std::string_view key);
 // The prefix of the keys that the state machine writes itself: the mirror keys of locks and
 // elections (locks.h). Clients can read and watch them, but not write them.
 inline constexpr std::string_view kReservedPrefix = "_coord/";
+inline constexpr std::string_view kLockMirrorPrefix = "_coord/lock/";
+inline constexpr std::string_view kElectionMirrorPrefix = "_coord/election/";
 
 inline bool is_reserved(std::string_view key) {
   return key.starts_with(kReservedPrefix);
@@ -86,6 +92,8 @@ class StateObserver {
   virtual void on_lock_changed(const LockName& name, LeaseId lease) = 0;
   virtual void on_member_published(const MemberRecord& member) = 0;
   virtual void on_compacted(Revision oldest_kept) = 0;
+  // The entry has changed AccessControl::version().
+  virtual void on_access_changed() {}
   // Called only by reload(): a snapshot from another member has replaced the state. The changes in
   // between are not reported, so anything derived from the state must be rebuilt.
   virtual void on_reloaded() = 0;
@@ -95,7 +103,7 @@ class StateObserver {
 struct CommandResults {
   std::vector<WriteResult> writes;                   // Command.writes
   std::vector<std::optional<milliseconds>> renewed;  // Command.renew: the TTL, nothing if unknown
-  // The command as a whole could not be decoded.
+  // The command as a whole could not be decoded, or Command.auth failed.
   std::optional<Error> failure = {};
 };
 
@@ -131,6 +139,15 @@ struct HistoryQuery {
   std::string_view key{};
   std::size_t limit = 0;      // at most limits::kHistoryItemsMax, which zero also means
   std::string_view cursor{};  // from an earlier result
+};
+
+struct LockCounts {
+  std::size_t locks = 0;      // that have a holder
+  std::size_t elections = 0;  // that have a leader
+  std::size_t lock_waiters = 0;
+  std::size_t election_waiters = 0;
+
+  friend bool operator==(const LockCounts&, const LockCounts&) = default;
 };
 
 struct CompactionStep {
@@ -173,6 +190,8 @@ class State {
   // The oldest revision from which all changes together fit in `bytes`; the newest revision, if
   // that alone is larger.
   Revision oldest_within(std::uint64_t bytes) const;
+  // The size of the changes that are kept, as oldest_within() counts it.
+  std::uint64_t history_bytes() const;
   // Plans one compaction command: how far it may advance from `from` towards `target` if it is to
   // remove at most `deletes_max` deletes and about `bytes_max` of changes, or one whole revision.
   CompactionStep compaction_step(Revision from, Revision target, std::size_t deletes_max,
@@ -237,6 +256,10 @@ class State {
   // Locks (or elections) whose name starts with `prefix`, after `cursor`, at most `limit`.
   std::vector<LockRecord> locks(bool elections, std::string_view prefix, std::string_view cursor,
                                 std::size_t limit) const;
+  LockCounts lock_counts() const;  // constant time
+
+  // See access_control.h. The reference is valid until reload().
+  const AccessControl& access() const;
 
   // The records that members have published, ordered by id.
   std::vector<MemberRecord> members() const;

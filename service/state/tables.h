@@ -21,9 +21,9 @@ enum class Table : std::uint8_t {
   kLocks = 6,      // space, name -> holders and queue
   kSessions = 7,   // session -> the replies that its client has not acknowledged
   kMembers = 8,    // member -> what it published
-  kAuth = 9,
-  kRemoved = 10,  // removed member -> nothing; its id is never reused
-  kDeletes = 11,  // revision, number within it -> the key that this change deleted
+  kAuth = 9,       // users, roles and tokens
+  kRemoved = 10,   // removed member -> nothing; its id is never reused
+  kDeletes = 11,   // revision, number within it -> the key that this change deleted
 };
 inline constexpr std::size_t kTableCount = 12;  // greater than each number in use
 

@@ -2,6 +2,7 @@
 // and validated before it changes anything.
 #include "service/state/writes.h"
 
+#include <span>
 #include <utility>
 
 #include "raft/base/limits.h"
@@ -29,14 +30,48 @@ Result<T> if_ok(const Status& status) {
   return T();
 }
 
+// What a session remembers of a write by an administrator who is not its owner. The owner could
+// fetch the real reply, with values that the owner may not read.
+WriteResult withheld(const WriteResult& result) {
+  Error error = make_error(ErrorCode::kReplyDiscarded,
+                           "this write was applied in another user's session, which does not keep "
+                           "its result");
+  error.outcome = Outcome::kApplied;
+  return {result.revision, std::move(error)};
+}
+
 }  // namespace
 
 WriteResult State::Impl::apply_write(schema::Write::Reader write) {
   if (write.getSession() == 0) return execute(write);
-  const RequestNumber request{LeaseId(write.getSession()), Sequence(write.getSequence()),
-                              Sequence(write.getFirstOutstanding())};
+  return apply_in_session(write, {LeaseId(write.getSession()), Sequence(write.getSequence()),
+                                  Sequence(write.getFirstOutstanding())});
+}
+
+WriteResult State::Impl::apply_in_session(schema::Write::Reader write,
+                                          const RequestNumber& request) {
+  const auto session = access_.enabled() ? lease_table_.find(request.session) : std::nullopt;
+  const bool foreign = session && !access_.owns(principal_.user, *session);
+  if (session) {
+    // This refusal neither reads nor changes the session, so the same request can be sent again
+    // after a new login.
+    const Access::Action needed = foreign ? Access::Action::kUseLease : Access::Action::kInspect;
+    const Status status = access_.check(principal_, {.action = needed, .lease = request.session});
+    if (!status.ok()) {
+      Error error = status.error();
+      if (sessions_.was_answered(request.session, request.sequence)) {
+        error.outcome = Outcome::kUnknown;
+      }
+      return {keys_.revision(), std::move(error)};
+    }
+  }
+  // Before the rights are checked: a retry gets its original reply even if they were revoked since.
   if (auto answer = sessions_.lookup(request, keys_.revision())) return std::move(*answer);
   WriteResult result = execute(write);
+  if (foreign && !session->owner.empty() && !result.failed()) {
+    sessions_.remember(request, withheld(result));
+    return result;
+  }
   if (const auto* removal = std::get_if<Unfinished>(&result.value)) {
     removals_.reply_to(*removal, request);
   }
@@ -47,6 +82,7 @@ WriteResult State::Impl::apply_write(schema::Write::Reader write) {
 WriteResult State::Impl::execute(schema::Write::Reader write) {
   auto result = [&]() -> Result<Value> {
     try {
+      if (Status status = check_accesses(write); !status.ok()) return status.error();
       return dispatch(write);
     } catch (const kj::Exception&) {
       return make_error(ErrorCode::kInvalidArgument, "the write cannot be decoded");
@@ -54,6 +90,13 @@ WriteResult State::Impl::execute(schema::Write::Reader write) {
   }();
   if (result.ok()) return {keys_.revision(), std::move(result).value()};
   return {keys_.revision(), std::move(result).error()};
+}
+
+Status State::Impl::check_accesses(schema::Write::Reader write) {
+  if (!access_.enabled()) return Status::success();
+  accesses_.clear();
+  list_accesses(write, accesses_);
+  return access_.check(principal_, std::span(accesses_).subspan(write.getSession() == 0 ? 0 : 1));
 }
 
 Result<Value> State::Impl::dispatch(schema::Write::Reader write) {
@@ -77,7 +120,7 @@ Result<Value> State::Impl::dispatch(schema::Write::Reader write) {
     case schema::Write::TXN:
       return as_value(txn(write.getTxn()));
     case schema::Write::LEASE_GRANT:
-      return as_value(leases_.grant(write.getLeaseGrant(), applied_.index, now_ms_));
+      return as_value(grant(write.getLeaseGrant()));
     case schema::Write::LEASE_REVOKE:
       return revoke(LeaseId(write.getLeaseRevoke()));
     case schema::Write::LOCK_ACQUIRE:
@@ -149,6 +192,14 @@ Result<Value> State::Impl::erase_range(schema::Write::Reader write) {
   }
   return std::visit([](auto result) { return Value(std::move(result)); },
                     removals_.erase(std::move(removal), applied_.index));
+}
+
+Result<LeaseGrantResult> State::Impl::grant(schema::LeaseGrant::Reader grant) {
+  // Owners are recorded while access control is off too, so that enabling it ends no session of a
+  // client that has logged in.
+  const bool known = !principal_.user.empty() && access_.authenticate(principal_).ok();
+  return leases_.grant(grant, known ? access_.user(principal_.user) : nullptr, applied_.index,
+                       now_ms_);
 }
 
 Result<Value> State::Impl::revoke(LeaseId lease) {

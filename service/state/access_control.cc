@@ -1,0 +1,309 @@
+#include "service/state/access_control.h"
+
+#include <algorithm>
+#include <string>
+#include <utility>
+
+#include "raft/base/limits.h"
+#include "service/state/command_reader.h"
+#include "service/state/leases.h"
+#include "service/state/printable.h"
+
+namespace coord::service {
+
+namespace {
+
+Error login_ended() {
+  return make_error(ErrorCode::kUnauthenticated, "the login has expired or ended: log in again");
+}
+
+bool is_owner(const UserRecord& user, const LeaseRecord& lease) {
+  return lease.owner == user.name && lease.owner_added_at == user.added_at;
+}
+
+Error not_owner(const UserRecord& user, LeaseId lease) {
+  return make_error(ErrorCode::kPermissionDenied,
+                    "lease {} does not belong to user {}: only its owner or an administrator may "
+                    "use it",
+                    lease, printable(user.name));
+}
+
+// `noun` is what the range consists of: key, lock or election.
+std::string describe_range(const KeyRange& range, std::string_view noun) {
+  switch (range.kind) {
+    case KeyRange::Kind::kSingle:
+      return fmt::format("the {} {}", noun, printable(range.begin));
+    case KeyRange::Kind::kPrefix:
+      if (range.begin.empty()) return fmt::format("all {}s", noun);
+      return fmt::format("all {}s with the prefix {}", noun, printable(range.begin));
+    case KeyRange::Kind::kHalfOpen:
+      return fmt::format("all {}s from {} to {}", noun, printable(range.begin),
+                         printable(range.end));
+    case KeyRange::Kind::kToEnd:
+      break;
+  }
+  return fmt::format("all {}s from {} on", noun, printable(range.begin));
+}
+
+Error lacks_right(const UserRecord& user, Right right, const Access& access) {
+  const char* noun = right != Right::kLock ? "key" : access.elections ? "election" : "lock";
+  return make_error(ErrorCode::kPermissionDenied, "user {} lacks the {} right on {}",
+                    printable(user.name), to_string(right), describe_range(access.range, noun));
+}
+
+// The approximate size in a response.
+std::size_t listed_bytes(const UserRecord& user) {
+  std::size_t bytes = 128 + user.name.size();
+  for (const std::string& role : user.roles) bytes += 16 + role.size();
+  return bytes;
+}
+
+std::size_t listed_bytes(const RoleRecord& role) {
+  std::size_t bytes = 128 + role.name.size();
+  for (const Rule& rule : role.rules) bytes += 64 + rule.begin.size() + rule.end.size();
+  return bytes;
+}
+
+template <class Record, class Map>
+AccountPage<Record> account_page(const Map& accounts, std::string_view after) {
+  AccountPage<Record> page;
+  auto next = accounts.upper_bound(after);
+  for (std::size_t bytes = 0; next != accounts.end() && bytes < limits::kAccountPageBytes; ++next) {
+    page.items.push_back(next->second.record);
+    bytes += listed_bytes(next->second.record);
+  }
+  page.more = next != accounts.end();
+  return page;
+}
+
+}  // namespace
+
+AccessControl::AccessControl(TableWriter& writer, const LeaseTable& leases, Index applied)
+    : leases_(leases),
+      accounts_(writer),
+      tokens_(writer, accounts_),
+      version_(applied),
+      rules_version_(applied) {}
+
+Result<const AccessControl::User*> AccessControl::identify(const Principal& who) const {
+  if (who.user.empty()) {
+    return make_error(ErrorCode::kUnauthenticated,
+                      "not logged in: this request needs a password, a token or a client "
+                      "certificate");
+  }
+  const User* user = accounts_.find_user(who.user);
+  if (who.token_hash.empty()) {
+    if (user != nullptr) return user;
+    return make_error(ErrorCode::kUnauthenticated, "there is no user {}", printable(who.user));
+  }
+  const TokenRecord* token = tokens_.find(who.token_hash);
+  // No two users have the same `password_set_at`, so this also compares the users.
+  const bool valid = user != nullptr && token != nullptr && who.now_ms < token->expires_ms &&
+                     token->password_set_at == user->record.password_set_at;
+  if (!valid) return login_ended();
+  return user;
+}
+
+Status AccessControl::authenticate(const Principal& who) const {
+  const auto user = identify(who);
+  return user.ok() ? Status::success() : Status(user.error());
+}
+
+Status AccessControl::check(const Principal& who, std::span<const Access> accesses) const {
+  if (!enabled()) return Status::success();
+  const auto user = identify(who);
+  if (!user.ok()) return user.error();
+  if (has_admin((*user)->roles)) return Status::success();
+  for (const Access& access : accesses) {
+    if (Status status = check_access(**user, access); !status.ok()) return status;
+  }
+  return Status::success();
+}
+
+// For a user who is not an administrator.
+Status AccessControl::check_access(const User& user, const Access& access) const {
+  const auto require = [&](Right right) -> Status {
+    if (allows(user.roles, right, access.range)) return Status::success();
+    return lacks_right(user.record, right, access);
+  };
+  switch (access.action) {
+    case Access::Action::kReadKeys:
+      return require(Right::kRead);
+    case Access::Action::kWriteKeys:
+      return require(Right::kWrite);
+    case Access::Action::kReadLocks:
+    case Access::Action::kUseLocks:
+      return require(Right::kLock);
+    case Access::Action::kReadLeases:
+    case Access::Action::kUseLease: {
+      const auto lease = leases_.find(access.lease);
+      if (lease && !is_owner(user.record, *lease)) return not_owner(user.record, access.lease);
+      return Status::success();
+    }
+    case Access::Action::kInspect:
+      return Status::success();
+    case Access::Action::kAdminister:
+      break;
+  }
+  return make_error(ErrorCode::kPermissionDenied, "user {} lacks the admin right",
+                    printable(user.record.name));
+}
+
+Status AccessControl::check_renewal(const Principal& who, LeaseId id) const {
+  if (!enabled()) return Status::success();
+  const auto user = identify(who);
+  if (!user.ok()) return user.error();
+  const auto lease = leases_.find(id);
+  if (!lease) return lease_not_found(id);
+  if (has_admin((*user)->roles)) return Status::success();
+  if (!is_owner((*user)->record, *lease)) return not_owner((*user)->record, id);
+  // Claims made since the last check passed the same rules when they were applied.
+  if (leases_.claims_checked(id, rules_version_)) return Status::success();
+  const Status status = check_claims(**user, id);
+  if (status.ok()) leases_.set_claims_checked(id, rules_version_);
+  return status;
+}
+
+// Skips to the end of each allowed interval, so the rules bound the work, however many locks the
+// lease has.
+Status AccessControl::check_claims(const User& owner, LeaseId lease) const {
+  std::size_t unseen = leases_.claim_count(lease);
+  for (const bool election : {false, true}) {
+    LockName from{.election = election, .name = {}};
+    while (unseen > 0) {
+      const auto name = leases_.next_claim(lease, from);
+      if (!name) break;
+      --unseen;
+      const auto end = allowed_until(owner.roles, Right::kLock, *name);
+      if (!end) {
+        Error error = lacks_right(owner.record, Right::kLock,
+                                  {.range = {.begin = *name}, .elections = election});
+        error.message += fmt::format(", which lease {} holds or awaits", lease);
+        return error;
+      }
+      if (end->empty()) break;
+      from.name = *end;
+    }
+  }
+  return Status::success();
+}
+
+Status AccessControl::check_change(const Principal& who, schema::AuthChange::Reader change) const {
+  const bool own = change.isSetPassword() && to_view(change.getSetPassword().getUser()) == who.user;
+  return check(who, Access{.action = own ? Access::Action::kInspect : Access::Action::kAdminister});
+}
+
+bool AccessControl::is_admin(std::string_view name) const {
+  const User* found = accounts_.find_user(name);
+  return found != nullptr && has_admin(found->roles);
+}
+
+bool AccessControl::owns(std::string_view name, const LeaseRecord& lease) const {
+  const UserRecord* found = user(name);
+  return found != nullptr && is_owner(*found, lease);
+}
+
+const UserRecord* AccessControl::user(std::string_view name) const {
+  const User* found = accounts_.find_user(name);
+  return found == nullptr ? nullptr : &found->record;
+}
+
+const TokenRecord* AccessControl::token(std::string_view hash) const {
+  const TokenRecord* found = tokens_.find(hash);
+  const UserRecord* owner = found == nullptr ? nullptr : user(found->user);
+  return owner != nullptr && owner->password_set_at == found->password_set_at ? found : nullptr;
+}
+
+AccountPage<UserRecord> AccessControl::users(std::string_view after) const {
+  return account_page<UserRecord>(accounts_.users(), after);
+}
+
+AccountPage<RoleRecord> AccessControl::roles(std::string_view after) const {
+  return account_page<RoleRecord>(accounts_.roles(), after);
+}
+
+void AccessControl::purge_tokens(std::uint64_t now_ms, Index at) {
+  const std::uint64_t erased = tokens_.erased();
+  tokens_.purge(now_ms);
+  if (tokens_.erased() != erased) version_ = at;
+}
+
+Status AccessControl::apply(const Principal& who, schema::AuthCommand::Reader command, Index at) {
+  const std::uint64_t erased = tokens_.erased();
+  Status status = dispatch(who, command, at);
+  if (tokens_.erased() != erased) version_ = at;
+  return status;
+}
+
+Status AccessControl::dispatch(const Principal& who, schema::AuthCommand::Reader command,
+                               Index at) {
+  switch (command.which()) {
+    case schema::AuthCommand::CHANGE:
+      return apply_change(who, command.getChange(), at);
+    case schema::AuthCommand::ADD_TOKEN:
+      return add_token(who, command.getAddToken());
+    case schema::AuthCommand::RENEW_TOKEN:
+      if (Status status = authenticate(who); !status.ok()) return status;
+      return start_token(who, command.getRenewToken());
+    case schema::AuthCommand::REMOVE_TOKEN: {
+      // Succeeds if the token is gone, so that a logout can be retried.
+      const TokenRecord* found = tokens_.find(who.token_hash);
+      if (found != nullptr && found->user != who.user) return login_ended();
+      tokens_.erase(who.token_hash);
+      return Status::success();
+    }
+  }
+  return unsupported("access control command");
+}
+
+Status AccessControl::apply_change(const Principal& who, schema::AuthChange::Reader change,
+                                   Index at) {
+  const UserRecord* affected = nullptr;
+  if (change.isRemoveUser()) affected = user(to_view(change.getRemoveUser()));
+  if (change.isSetPassword()) {
+    const auto account = change.getSetPassword();
+    affected = user(to_view(account.getUser()));
+    // A retry, since hashes are salted. The first attempt ended the token that it comes with.
+    if (affected != nullptr && affected->name == who.user && !affected->password_hash.empty() &&
+        affected->password_hash == to_view(account.getPassword()) && !authenticate(who).ok()) {
+      return Status::success();
+    }
+  }
+  if (Status status = check_change(who, change); !status.ok()) return status;
+  const Index old_password = affected == nullptr ? Index() : affected->password_set_at;
+  if (Status status = accounts_.apply(change, at); !status.ok()) return status;
+  tokens_.end_all(old_password);
+  version_ = at;
+  rules_version_ = at;
+  return Status::success();
+}
+
+Status AccessControl::add_token(const Principal& who, schema::AuthCommand::NewToken::Reader token) {
+  const UserRecord* owner = user(who.user);
+  if (owner == nullptr || owner->password_hash.empty() ||
+      owner->password_hash != to_view(token.getPasswordHash())) {
+    return make_error(ErrorCode::kUnauthenticated,
+                      "the user or the password was changed during the login");
+  }
+  // A retry finds its own token. An ended token, or another user's, must not become valid.
+  const TokenRecord* existing = tokens_.find(who.token_hash);
+  if (existing != nullptr && existing->password_set_at != owner->password_set_at) {
+    return login_ended();
+  }
+  return start_token(who, token.getTtlMs());
+}
+
+// Creates or renews the token of a user who exists.
+Status AccessControl::start_token(const Principal& who, std::uint64_t ttl_ms) {
+  if (who.token_hash.empty()) {
+    return make_error(ErrorCode::kInvalidArgument, "this login has no token");
+  }
+  if (ttl_ms == 0) return make_error(ErrorCode::kZeroTtl, "a token needs a TTL greater than zero");
+  tokens_.put(who.token_hash,
+              {.user = std::string(who.user),
+               .password_set_at = user(who.user)->password_set_at,
+               .expires_ms = who.now_ms + std::min(ttl_ms, UINT64_MAX - who.now_ms)});
+  return Status::success();
+}
+
+}  // namespace coord::service

@@ -1,0 +1,106 @@
+// Users, roles, and whether access control is on. All of it is kept in memory, and written through
+// to Table::kAuth:
+//
+//   "enabled"      version u8; present while access control is on
+//   "role ", name  version u8, rules u32 times (right u8, deny u8, kind u8, begin bytes, end bytes)
+//   "user ", name  version u8, added at u64, password set at u64, password hash bytes, roles u32
+//                  times name bytes
+#pragma once
+
+#include <functional>
+#include <map>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "raft/base/result.h"
+#include "schema/coord.capnp.h"
+#include "service/state/digest.h"
+#include "service/state/rules.h"
+
+namespace coord::service {
+
+// Always exists, has Right::kAdmin, and cannot be changed.
+inline constexpr std::string_view kAdminRole = "admin";
+
+struct RoleRecord {
+  std::string name{};
+  std::vector<Rule> rules{};  // ordered by right, then by range
+
+  friend bool operator==(const RoleRecord&, const RoleRecord&) = default;
+};
+
+struct UserRecord {
+  std::string name{};
+  std::vector<std::string> roles{};  // sorted
+  std::string password_hash{};       // opaque; empty: the user has no password
+  // Log indexes are never reused, so these distinguish a user from an earlier one of the same name,
+  // and the tokens of this password from those of earlier ones.
+  Index added_at{};
+  Index password_set_at{};
+
+  friend bool operator==(const UserRecord&, const UserRecord&) = default;
+};
+
+// Checks what does not depend on the state: names, rules and their sizes, but not the password.
+// Errors: kInvalidArgument, kEmptyKey, kReversedRange, kTooManyOperations, kUnsupported. Throws
+// kj::Exception if the change is malformed.
+Status validate(schema::AuthChange::Reader change);
+
+class Accounts final {
+ public:
+  struct Role {
+    RoleRecord record;
+    RuleIndex index;
+  };
+  struct User {
+    UserRecord record;
+    std::vector<const RuleIndex*> roles;  // of record.roles; they point into `roles_`
+  };
+  using Roles = std::map<std::string, Role, std::less<>>;
+  using Users = std::map<std::string, User, std::less<>>;
+
+  explicit Accounts(TableWriter& writer);
+  Accounts(const Accounts&) = delete;
+  Accounts& operator=(const Accounts&) = delete;
+
+  bool enabled() const { return enabled_; }
+  const Roles& roles() const { return roles_; }
+  const Users& users() const { return users_; }
+  const User* find_user(std::string_view name) const;
+
+  // `at` is the index of the current entry. An error means that nothing changed. Errors: those of
+  // validate(), kUserNotFound, kUserExists, kRoleNotFound, kRoleExists, kQuotaExceeded (a limit on
+  // their numbers), kInvalidArgument (no administrator would be left).
+  Status apply(schema::AuthChange::Reader change, Index at);
+
+ private:
+  void load();
+  Status set_enabled(bool enabled);
+  Status add_user(std::string_view name, std::string_view password_hash, Index at);
+  Status set_password(std::string_view name, std::string_view password_hash, Index at);
+  Status remove_user(std::string_view name);
+  Status grant_role(schema::AuthChange::Grant::Reader grant);
+  Status revoke_role(schema::AuthChange::Grant::Reader grant);
+  Status add_role(std::string_view name);
+  Status remove_role(std::string_view name);
+  enum class RuleEdit : std::uint8_t { kSet, kUnset };
+  Status edit_rules(schema::RoleInfo::Reader edits, RuleEdit edit);
+
+  // A change that takes away admin rights: those of `user` that come from `role`. Null: any.
+  struct AdminLoss {
+    const User* user = nullptr;
+    const RuleIndex* role = nullptr;
+  };
+  Status check_admin_remains(AdminLoss loss) const;
+  void drop_role(User& user, const Role& role);
+  void save(const UserRecord& user);
+  void save(const RoleRecord& role);
+
+  TableWriter& writer_;
+  bool enabled_ = false;  // implies that some user has Right::kAdmin
+  Roles roles_;
+  Users users_;
+};
+
+}  // namespace coord::service

@@ -82,8 +82,10 @@ void PeerHealth::reached(MemberId peer) {
 void PeerHealth::failed(Instant now, MemberId peer, const std::string& why) {
   const auto found = peers_.find(peer);
   if (found == peers_.end()) return;
+  std::string cause = sanitize(why);
   if (!found->second.error) found->second.since = now;
-  found->second.error = sanitize(why);
+  if (found->second.error != cause) found->second.cause_since = now;
+  found->second.error = std::move(cause);
   found->second.was_connected |= std::exchange(found->second.connected, false);
 }
 
@@ -109,7 +111,11 @@ std::vector<PeerHealth::Line> PeerHealth::take_lines(Instant now) {
   for (auto& [id, peer] : peers_) {
     auto line = pending_line(now, id, peer);
     if (!line || !peer.limiter.try_acquire(now)) continue;
-    peer.reported = peer.error;
+    if (peer.error) {
+      peer.reported.insert(*peer.error);
+    } else {
+      peer.reported.clear();
+    }
     if (peer.limiter.is_exhausted()) {
       line->text +=
           fmt::format(" (flapping: further changes are not logged for up to {} minutes)",
@@ -121,15 +127,21 @@ std::vector<PeerHealth::Line> PeerHealth::take_lines(Instant now) {
 }
 
 std::optional<PeerHealth::Line> PeerHealth::pending_line(Instant now, MemberId id,
-                                                         Peer& peer) const {
-  if (peer.error == peer.reported) return std::nullopt;
+                                                         const Peer& peer) const {
+  // A host that is down alternates between causes, such as "timed out" and "No route to host".
+  if (peer.error ? peer.reported.contains(*peer.error) : peer.reported.empty()) return std::nullopt;
   const std::string who = fmt::format("{} ({})", sanitize(name_of_(id)), peer.address);
   if (!peer.error) {
     return Line{.level = spdlog::level::info,
                 .text = who + (peer.was_connected ? " is back" : " can be reached now")};
   }
-  if (now - peer.since < kGrace) return std::nullopt;
-  return Line{.text = fmt::format("{} cannot be reached: {}", who, *peer.error)};
+  const bool first = peer.reported.empty();
+  if (now - (first ? peer.since : peer.cause_since) < kGrace ||
+      peer.reported.size() == kCausesMax) {
+    return std::nullopt;
+  }
+  return Line{
+      .text = fmt::format("{} {}cannot be reached: {}", who, first ? "" : "still ", *peer.error)};
 }
 
 std::string PeerHealth::describe(MemberId id) const {

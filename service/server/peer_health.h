@@ -1,5 +1,7 @@
 // Tracks which peers are unreachable and why, for log lines and error messages.
 //
+// An outage is logged once, and so is its end. A different cause gets one more line.
+//
 // Peers can flap without limit, and any host can connect and send garbage, so log lines are
 // rate-limited: per member, and for all non-members together.
 //
@@ -8,9 +10,11 @@
 
 #include <kj/async-io.h>
 #include <spdlog/common.h>
+#include <cstddef>
 #include <functional>
 #include <map>
 #include <optional>
+#include <set>
 #include <string>
 #include <vector>
 #include "raft/base/error.h"
@@ -30,6 +34,8 @@ class PeerHealth {
  public:
   // Outages shorter than this are not logged.
   static constexpr Duration kGrace = seconds(1);
+  // Of one outage, at most this many causes are logged.
+  static constexpr std::size_t kCausesMax = 4;
   // The rate limit: per member, and for all non-members together.
   static constexpr unsigned kLinesMax = 10;
   static constexpr Duration kLinesWindow = std::chrono::minutes(10);
@@ -76,15 +82,16 @@ class PeerHealth {
     std::string address;
     bool connected = false;
     bool was_connected = false;
-    std::optional<std::string> error;     // why it cannot be reached
-    Instant since{};                      // when the outage began
-    std::optional<std::string> reported;  // the logged cause, until recovery is logged
-    std::string last_protocol_error;      // the last protocol error logged
+    std::optional<std::string> error;  // why it cannot be reached
+    Instant since{};                   // when the outage began
+    Instant cause_since{};             // when `error` last changed
+    std::set<std::string> reported;    // the logged causes, until recovery is logged
+    std::string last_protocol_error;   // the last protocol error logged
     std::string waits_for;
     LogLimiter limiter;
   };
 
-  std::optional<Line> pending_line(Instant now, MemberId id, Peer& peer) const;
+  std::optional<Line> pending_line(Instant now, MemberId id, const Peer& peer) const;
 
   const MemberId self_;
   const std::function<std::string(MemberId)> name_of_;

@@ -75,12 +75,40 @@ TEST_F(PeerHealthTest, ShortOutage_IsNotLogged) {
   EXPECT_EQ(lines(), Lines{});
 }
 
-TEST_F(PeerHealthTest, NewCause_IsLogged) {
+TEST_F(PeerHealthTest, NewCause_IsLogged_WhenItLasts) {
   fail(kSecond);
   now_ += PeerHealth::kGrace;
   lines();
   fail(kSecond, "No route to host");
-  EXPECT_EQ(lines(), Lines{"n2 (h:2) cannot be reached: No route to host"});
+  EXPECT_EQ(lines(), Lines{});
+  now_ += PeerHealth::kGrace;
+  EXPECT_EQ(lines(), Lines{"n2 (h:2) still cannot be reached: No route to host"});
+}
+
+TEST_F(PeerHealthTest, AlternatingCauses_AreLoggedOnceEach_AndDoNotHideTheRecovery) {
+  peers_.reached(kSecond);
+  std::size_t logged = 0;
+  for (int i = 0; i < 50; ++i) {
+    fail(kSecond, i % 2 == 0 ? "timed out" : "No route to host");
+    now_ += 2 * PeerHealth::kGrace;
+    logged += lines().size();
+  }
+  EXPECT_EQ(logged, 2u);
+  peers_.reached(kSecond);
+  EXPECT_EQ(lines(), Lines{"n2 (h:2) is back"});
+  fail(kSecond, "timed out");
+  now_ += PeerHealth::kGrace;
+  EXPECT_EQ(lines(), Lines{"n2 (h:2) cannot be reached: timed out"});
+}
+
+TEST_F(PeerHealthTest, EverNewCauses_AreLoggedUpToALimit) {
+  std::size_t logged = 0;
+  for (int i = 0; i < 50; ++i) {
+    fail(kSecond, fmt::format("cause {}", i));
+    now_ += PeerHealth::kLinesWindow;
+    logged += lines().size();
+  }
+  EXPECT_EQ(logged, PeerHealth::kCausesMax);
 }
 
 TEST_F(PeerHealthTest, FlappingPeer_IsRateLimited_AndItsFinalStateIsLogged) {

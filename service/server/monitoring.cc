@@ -1,14 +1,236 @@
 // A member's metrics and readiness checks.
+//
+// A scrape runs on the loop, so it reads only counters: nothing here visits keys, leases or locks.
+#include <array>
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "service/api/target_configuration.h"
+#include "service/metrics/exposition.h"
+#include "service/metrics/process.h"
 #include "service/server/member.h"
 
 namespace coord::service {
 
-std::string Member::metrics() const {
-  return {};
+namespace {
+
+using metrics::Exposition;
+
+// Below one second, which is how long Kubernetes waits for a probe by default.
+constexpr milliseconds kReadinessTimeout{900};
+
+// Exported from the start, because increase() misses the first event of a series that is new.
+constexpr std::array kErrorsAlwaysExported = {
+    ErrorCode::kInternal,         ErrorCode::kNoQuorum,       ErrorCode::kDeadlineExceeded,
+    ErrorCode::kOverloaded,       ErrorCode::kStorageFull,    ErrorCode::kQuotaExceeded,
+    ErrorCode::kPermissionDenied, ErrorCode::kUnauthenticated};
+
+std::uint64_t entries_between(Index behind, Index ahead) {
+  return behind < ahead ? ahead - behind : 0;
 }
 
+void add_identity(Exposition& out, const Identity& identity, const State& state) {
+  out.gauge("coord_build_info", "The version of coordd. Always 1.", 1,
+            {{"version", version_text()}});
+  out.gauge("coord_member_info", "The identity of this member. Always 1.", 1,
+            {{"name", identity.name},
+             {"member_id", std::to_string(identity.member.value())},
+             {"cluster_id", std::to_string(identity.cluster.value())}});
+  out.gauge("coord_feature_level", "The feature level in force.", state.level());
+  out.gauge("coord_feature_level_supported", "The highest feature level of this build.",
+            kFeatureLevel);
+}
+
+void add_consensus(Exposition& out, const raft::CoreStatus& core, const raft::NodeCounts& counts) {
+  out.gauge("coord_is_leader", "1 if this member leads.", core.role == raft::RoleName::kLeader);
+  out.gauge("coord_has_leader", "1 if this member knows a leader.", !core.leader.is_zero());
+  out.gauge("coord_is_learner", "1 if this member is a learner.",
+            is_learner(core.configuration, core.self));
+  out.gauge("coord_voters", "Voters in the configuration.", core.configuration.voters.size());
+  out.gauge("coord_learners", "Learners in the configuration.", core.configuration.learners.size());
+  out.gauge("coord_term", "The current Raft term.", core.term.value());
+  out.counter("coord_leader_changes_total", "Terms whose leader became known to this member.",
+              counts.leader_changes);
+  out.counter("coord_campaigns_total", "Times that this member was a candidate.", counts.campaigns);
+
+  out.gauge("coord_last_index", "The last entry of the log.", core.last.index.value());
+  out.gauge("coord_commit_index", "The last entry known to be committed.", core.commit.value());
+  out.gauge("coord_applied_index", "The last entry applied to the state.", core.applied.value());
+  out.gauge("coord_commit_lag_entries", "Entries in the log that are not known to be committed.",
+            entries_between(core.commit, core.last.index));
+  out.gauge("coord_apply_lag_entries", "Committed entries that are not applied yet.",
+            entries_between(core.applied, core.commit));
+
+  out.counter("coord_snapshots_needed_total",
+              "Times that a peer of this leader fell behind the log and needed a snapshot.",
+              counts.snapshots_needed);
+  out.counter("coord_snapshots_installed_total", "Snapshots installed from a leader.",
+              counts.snapshots_installed);
+  for (const auto& [direction, failures] : {std::pair("send", counts.snapshot_send_failures),
+                                            {"receive", counts.snapshot_receive_failures}}) {
+    out.counter("coord_snapshot_failures_total", "Failed snapshot transfers.", failures,
+                {{"direction", direction}});
+  }
+}
+
+void add_peers(Exposition& out, const raft::CoreStatus& core, const raft::Transport& transport,
+               const Api& api) {
+  for (const MemberId peer : core.configuration.members()) {
+    if (peer == core.self) continue;
+    // A rebuilt member keeps its name and gets a new id.
+    const std::string name = api.name_of(peer);
+    const std::string id = std::to_string(peer.value());
+    const metrics::Labels labels = {{"peer", name}, {"peer_id", id}};
+    out.gauge("coord_peer_reachable", "1 if this member is connected to the peer.",
+              transport.connected(peer), labels);
+    const auto progress = core.peers.find(peer);
+    if (progress == core.peers.end()) continue;
+    out.gauge("coord_peer_lag_entries",
+              "Entries of the leader that the peer has not acknowledged. Only on the leader.",
+              entries_between(progress->second.match, core.last.index), labels);
+    out.gauge("coord_peer_receiving_snapshot",
+              "1 if the peer is being sent a snapshot. Only on the leader.",
+              progress->second.snapshot, labels);
+  }
+}
+
+void add_requests(Exposition& out, const RequestStats& requests) {
+  for (std::size_t i = 0; i < kOperations; ++i) {
+    const auto operation = static_cast<Operation>(i);
+    out.histogram("coord_request_duration_seconds",
+                  "Latency of the operations that clients sent to this member, failed ones too.",
+                  requests.latency(operation), {{"operation", to_string(operation)}});
+  }
+  std::map<ErrorCode, std::uint64_t> errors = requests.errors();
+  for (const ErrorCode code : kErrorsAlwaysExported) errors.try_emplace(code, 0);
+  for (const auto& [code, count] : errors) {
+    out.counter("coord_request_errors_total", "Requests that this member refused or that failed.",
+                count, {{"code", to_string(code)}});
+  }
+  out.counter("coord_slow_requests_total", "Requests that took at least slow-request-ms.",
+              requests.slow_requests());
+}
+
+void add_queues(Exposition& out, const Context& api) {
+  const auto add = [&out](std::string_view queue, std::size_t length) {
+    out.gauge("coord_queue_length", "Requests that wait inside this member.", length,
+              {{"queue", queue}});
+  };
+  add("leader", api.leader.waiting());
+  add("proposals", api.deps.applier.pending());
+  add("bulk_writes", api.scheduler.bulk_waiting());
+  add("write_estimates", api.scheduler.waiting(Lane::kEstimates));
+  add("read_barrier", api.barrier.waiting());
+  add("small_reads", api.scheduler.waiting(Lane::kSmall));
+  add("large_reads", api.scheduler.waiting(Lane::kLarge));
+  add("listings", api.scheduler.waiting(Lane::kListings));
+  add("locks", api.locks.waiting());
+}
+
+void add_quotas(Exposition& out, const std::vector<QuotaUsage>& quotas) {
+  for (const QuotaUsage& quota : quotas) {
+    const metrics::Labels labels = {{"quota", quota.name}, {"prefix", quota.prefix}};
+    out.gauge("coord_quota_limit", "The quota, in the unit of its setting.", quota.limit, labels);
+    out.gauge("coord_quota_used", "Use of the quota; if it is per client, by the busiest one.",
+              quota.used, labels);
+    out.counter("coord_quota_refusals_total", "Requests that the quota refused.", quota.refused,
+                labels);
+  }
+}
+
+void add_state(Exposition& out, const State& state) {
+  out.gauge("coord_revision", "The current revision.", state.revision().value());
+  out.gauge("coord_compact_revision", "The oldest revision that can be read; 0: all.",
+            state.compacted().value());
+  out.gauge("coord_leases", "Leases, sessions included.", state.lease_count());
+  const LockCounts locks = state.lock_counts();
+  out.gauge("coord_locks", "Locks that are held.", locks.locks);
+  out.gauge("coord_lock_waiters", "Leases that are queued for a lock.", locks.lock_waiters);
+  out.gauge("coord_elections", "Elections that have a leader.", locks.elections);
+  out.gauge("coord_election_waiters", "Candidates that are queued in an election.",
+            locks.election_waiters);
+  out.gauge("coord_history_bytes", "Size of the changes that are not compacted.",
+            state.history_bytes());
+}
+
+void add_watches(Exposition& out, const WatchHub::Stats& watches) {
+  out.gauge("coord_watches", "Watches that this member serves.", watches.watches);
+  out.gauge("coord_watches_behind", "Watches that are listing keys or reading history.",
+            watches.behind);
+  out.gauge("coord_watch_lag_max_revisions", "Revisions by which the slowest watch lags.",
+            watches.lag_max);
+}
+
+void add_storage(Exposition& out, const raft::WriterLog& log, const Store& store) {
+  out.histogram("coord_log_sync_duration_seconds", "Time to write and sync a group of entries.",
+                log.sync_durations());
+  out.gauge("coord_log_bytes", "Size of the log on disk.", log.stats().disk_bytes);
+  const Store::Stats stats = store.stats();
+  out.histogram("coord_checkpoint_duration_seconds", "Time to write a checkpoint of the state.",
+                store.checkpoint_durations());
+  out.gauge("coord_checkpoint_pending_bytes", "Changes in memory for the next checkpoint.",
+            stats.overlay_bytes);
+  out.gauge("coord_state_bytes", "Size of the state file.", stats.disk.file_bytes);
+  out.gauge("coord_state_free_bytes", "Reusable space in the state file.", stats.disk.free_bytes);
+}
+
+void add_disk(Exposition& out, const DiskSpace& space) {
+  out.gauge("coord_disk_size_bytes", "Size of the data directory's file system.",
+            space.usage().total);
+  out.gauge("coord_disk_free_bytes", "Free space in that file system and in the state file.",
+            space.usage().free());
+  out.gauge("coord_disk_reserve_bytes",
+            "Below this much free space, history is compacted and then new data is refused.",
+            space.reserve());
+  out.gauge("coord_disk_full", "1 if this member's disk has no room for new data.",
+            space.level() >= DiskLevel::kFull);
+}
+
+}  // namespace
+
+std::string Member::metrics() const {
+  const raft::CoreStatus core = node_->status();
+  const Context& api = api_->context();
+  Exposition out;
+  add_identity(out, membership_.identity(), *state_);
+  add_consensus(out, core, node_->counts());
+  add_peers(out, core, *transport_, *api_);
+  add_requests(out, api.requests);
+  add_queues(out, api);
+  add_quotas(out, api.quotas());
+  add_state(out, *state_);
+  add_watches(out, watches_->stats());
+  add_storage(out, *log_, *store_);
+  add_disk(out, space_);
+  metrics::add_process_metrics(out);
+  return out.text();
+}
+
+// A full disk is not checked: such a member still serves reads, and the deletes that free space.
 rpc::Task<std::vector<http::Check>> Member::readiness() {
-  co_return std::vector<http::Check>();
+  // Without a leader, answer at once instead of waiting for an election.
+  auto barrier = api_->read_index(node_->leader().is_zero() ? Duration(0) : kReadinessTimeout);
+  const Result<Index> read = co_await std::move(barrier);
+
+  std::vector<http::Check> checks;
+  const auto add = [&checks](const char* name, const std::optional<std::string>& problem) {
+    checks.push_back({.name = name, .status = Status::success()});
+    if (problem) checks.back().status = make_error(ErrorCode::kNoQuorum, "{}", *problem);
+  };
+  add("member", membership_.why_not_serving());
+  add("leader", node_->leader().is_zero() ? std::optional(why_no_leader()) : std::nullopt);
+  checks.push_back(
+      {.name = "read", .status = read.ok() ? Status::success() : Status(read.error())});
+  const bool stopping = !read.ok() && read.error().code == ErrorCode::kShuttingDown;
+  checks.push_back(
+      {.name = "shutdown", .status = stopping ? Status(read.error()) : Status::success()});
+  co_return checks;
 }
 
 }  // namespace coord::service

@@ -1,0 +1,12 @@
+// The process_* metrics that Prometheus' client libraries have in common: CPU time, memory, file
+// descriptors and start time. Linux only.
+#pragma once
+
+#include "service/metrics/exposition.h"
+
+namespace coord::service::metrics {
+
+// Leaves out what cannot be read, for example without /proc.
+void add_process_metrics(Exposition& out);
+
+}  // namespace coord::service::metrics

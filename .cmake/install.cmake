@@ -34,6 +34,8 @@ add_custom_target(installable ALL DEPENDS coordd coordctl coord_installed ${writ
 
 install(TARGETS coordd RUNTIME COMPONENT server)
 install(FILES ${installable}/coordd.8.gz DESTINATION ${CMAKE_INSTALL_MANDIR}/man8 COMPONENT server)
+install(FILES ${packaging}/monitoring/alerts.yml ${packaging}/monitoring/dashboard.json
+        DESTINATION ${CMAKE_INSTALL_DATADIR}/coord/monitoring COMPONENT server)
 install(TARGETS coordctl RUNTIME COMPONENT client)
 install(FILES ${installable}/coordctl.1.gz DESTINATION ${CMAKE_INSTALL_MANDIR}/man1 COMPONENT client)
 install(FILES ${installable}/completion.bash RENAME coordctl
@@ -106,6 +108,7 @@ its server, coordd, as a service that begins as a cluster of one on
 set(CPACK_DEBIAN_SERVER_PACKAGE_SHLIBDEPS ON)
 set(CPACK_DEBIAN_SERVER_PACKAGE_DEPENDS adduser)
 set(CPACK_DEBIAN_SERVER_PACKAGE_RECOMMENDS coord-client)
+set(CPACK_DEBIAN_SERVER_PACKAGE_SUGGESTS prometheus)
 set(CPACK_DEBIAN_SERVER_PACKAGE_CONTROL_EXTRA
     ${packaging}/postinst ${packaging}/prerm ${packaging}/postrm ${packaging}/conffiles)
 
@@ -113,6 +116,7 @@ coord_package(client coord-client database "coordination service: the command li
 coordctl elects leaders, holds locks while a command runs, reads, writes and
 watches keys, and changes the members of a Coord cluster.]])
 set(CPACK_DEBIAN_CLIENT_PACKAGE_SHLIBDEPS ON)
+set(CPACK_DEBIAN_CLIENT_PACKAGE_SUGGESTS ca-certificates)  # for TLS without --tls-ca
 
 coord_package(dev libcoord-dev libdevel "coordination service: the C++ library" [[
 libcoord elects leaders, holds locks, and reads, writes and watches keys of a
@@ -121,7 +125,7 @@ pkg-config, and examples.]])
 # Generated code works with only one version of Cap'n Proto.
 string(JOIN ", " CPACK_DEBIAN_DEV_PACKAGE_DEPENDS
   libasio-dev "libcapnp-dev (>= ${CapnProto_VERSION})" "libcapnp-dev (<< ${CapnProto_VERSION}.0~)"
-  "libfmt-dev (>= ${fmt_VERSION})" pkg-config)
+  "libfmt-dev (>= ${fmt_VERSION})" libssl-dev pkg-config)
 include(CPack)
 
 add_custom_target(packages

@@ -1,0 +1,164 @@
+# Prometheus alert rules for Coord. They expect one scrape job for each cluster, named "coord" or "coord-NAME".
+# critical: clients are failing, or are about to. warning: look at it within a day.
+groups:
+  - name: coord-availability
+    rules:
+      - alert: CoordClusterUnavailable
+        expr: sum by (job) (coord_is_leader) == 0 or sum by (job) (up{job=~"coord(-.+)?"}) == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: no member that Prometheus can reach is the leader"
+          description: Writes fail without a leader. /readyz of a running member names the missing members.
+      - alert: CoordMemberDown
+        expr: up{job=~"coord(-.+)?"} == 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot be scraped"
+          description: The cluster tolerates one failure less. Restart the member, or rebuild it.
+      - alert: CoordMemberHasNoLeader
+        expr: coord_has_leader == 0 and on (job) sum by (job) (coord_is_leader) > 0
+        for: 3m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} knows no leader, although the cluster has one"
+          description: It is cut off from its peers, or waits to be added. Its /readyz has the cause.
+      - alert: CoordPeerUnreachable
+        expr: count by (job, peer) (coord_peer_reachable == 0)
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.peer }} cannot be reached by {{ $value }} of its peers"
+          description: The logs of those peers have the cause.
+      - alert: CoordLeaderChangesOften
+        expr: max by (job) (increase(coord_leader_changes_total[15m])) > 4
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the leader changed more than 4 times in 15 minutes"
+          description: Look for packet loss and CPU starvation, or raise election-ms.
+      - alert: CoordRequestsFail
+        expr: >-
+          sum by (job, instance)
+            (rate(coord_request_errors_total{code=~"internal|noQuorum|deadlineExceeded|overloaded"}[5m]))
+          > 0.05 * sum by (job, instance) (rate(coord_request_duration_seconds_count[5m]))
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} fails more than 5% of its requests"
+          description: coord_request_errors_total has the error codes.
+
+  - name: coord-performance
+    rules:
+      - alert: CoordRequestsSlow
+        expr: >-
+          histogram_quantile(0.99, sum by (job, instance, le)
+            (rate(coord_request_duration_seconds_bucket[5m]))) > 0.5
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: 1% of the requests take more than 500 ms"
+          description: The "slow request" lines of its log show where the time goes.
+      - alert: CoordLogSyncSlow
+        expr: histogram_quantile(0.99, rate(coord_log_sync_duration_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: 1% of the log's syncs take more than 100 ms"
+          description: Every write waits for the disks of a majority. Use a faster disk, or one that is not shared.
+      - alert: CoordEventLoopBlocked
+        expr: >-
+          increase(coord_event_loop_turn_duration_seconds_count[10m])
+          - ignoring (le) increase(coord_event_loop_turn_duration_seconds_bucket{le="0.25"}[10m]) > 3
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} was blocked for more than 250 ms, repeatedly"
+          description: Longer pauses cause elections. Look for CPU starvation or swapping.
+      - alert: CoordFollowerBehind
+        expr: coord_peer_lag_entries > 10000 and coord_peer_reachable == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.peer }} is more than 10,000 entries behind the leader"
+          description: Its disk is slow or full, or its network is slow.
+      - alert: CoordApplyBehind
+        expr: coord_apply_lag_entries > 5000
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has more than 5,000 committed entries to apply"
+          description: Its reads wait for them. Check its CPU, and how long its checkpoints take.
+      - alert: CoordWatchBehind
+        expr: coord_watch_lag_max_revisions > 10000
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a watch that is more than 10,000 revisions behind"
+          description: Its client reads too slowly. The watch fails once its position is compacted.
+
+  - name: coord-resources
+    rules:
+      - alert: CoordDiskFull
+        expr: coord_disk_full == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has no disk space for new data"
+          description: New data is refused while the leader or a majority is full. Free some space, or delete keys.
+      - alert: CoordDiskLow
+        expr: coord_disk_free_bytes < 2 * coord_disk_reserve_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} is low on disk space"
+          description: Below the reserve, history is compacted early, and then new data is refused.
+      - alert: CoordQuotaNearlyUsed
+        expr: coord_quota_used / coord_quota_limit > 0.9
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses over 90% of {{ $labels.quota }}{{ with $labels.prefix }} for {{ . }}{{ end }}"
+          description: Requests beyond the quota are refused. Raise the setting, or find the client.
+      - alert: CoordFileDescriptorsLow
+        expr: process_open_fds{job=~"coord(-.+)?"} / process_max_fds > 0.8
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} uses over 80% of its file descriptors"
+          description: Raise LimitNOFILE, or find the client that keeps connections open.
+
+  - name: coord-security
+    rules:
+      - alert: CoordCertificateExpiresSoon
+        expr: coord_tls_expiry_timestamp_seconds - time() < 21 * 86400
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }}: the {{ $labels.port }} port's {{ $labels.file }} expires within 21 days"
+          description: Replace the file. The member needs no restart.
+      - alert: CoordCertificateExpires
+        expr: coord_tls_expiry_timestamp_seconds - time() < 2 * 86400
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }}: the {{ $labels.port }} port's {{ $labels.file }} expires within 2 days"
+          description: After that, new connections fail. Replace the file. The member needs no restart.
+      - alert: CoordCertificateNotReloaded
+        expr: coord_tls_reload_failed == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot use the new TLS files of its {{ $labels.port }} port"
+          description: It keeps the previous ones, but would fail to restart. Its log has the cause.
+      - alert: CoordLoginsFail
+        expr: sum by (job) (rate(coord_logins_total{result!="succeeded"}[5m])) > 0.2
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: more than 12 logins a minute fail"
+          description: A client has an old password, or someone is guessing. The audit log has the addresses.
+      - alert: CoordAuditRecordsDropped
+        expr: increase(coord_audit_records_dropped_total[15m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has dropped audit records"
+          description: Check the disk of its audit log.

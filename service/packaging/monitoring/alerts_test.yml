@@ -1,0 +1,140 @@
+# Cases for `promtool test rules`. In each, the instance or job "bad" must fire and "good" must not.
+rule_files: [alerts.yml]
+evaluation_interval: 1m
+
+tests:
+  - name: availability
+    interval: 1m
+    input_series:
+      # Healthy, but for one election. Another service's job is down.
+      - {series: 'up{job="coord",instance="good"}', values: 1x20}
+      - {series: 'coord_is_leader{job="coord",instance="good"}', values: 1x10 0 1x8}
+      - {series: 'coord_has_leader{job="coord",instance="good"}', values: 1x10 0 1x8}
+      - {series: 'coord_leader_changes_total{job="coord",instance="good"}', values: 1x10 2x9}
+      - {series: 'coord_peer_reachable{job="coord",instance="good",peer="good"}', values: 1x17 0 0 0}
+      - {series: 'up{job="coordinator",instance="good"}', values: 0x20}
+      # One member is cut off.
+      - {series: 'coord_has_leader{job="coord",instance="bad"}', values: 0x20}
+      - {series: 'coord_peer_reachable{job="coord",instance="good",peer="bad"}', values: 0x20}
+      # No quorum, and no member at all.
+      - {series: 'coord_is_leader{job="coord-minority",instance="left"}', values: 0x20}
+      - {series: 'coord_has_leader{job="coord-minority",instance="left"}', values: 0x20}
+      - {series: 'up{job="coord-gone",instance="bad"}', values: 0x20}
+      - {series: 'coord_leader_changes_total{job="coord-unstable",instance="bad"}', values: 0+1x20}
+      - {series: 'coord_request_duration_seconds_count{job="coord",instance="good"}', values: 0+1000x20}
+      - {series: 'coord_request_errors_total{job="coord",instance="good",code="overloaded"}', values: 0+10x20}
+      - {series: 'coord_request_errors_total{job="coord",instance="good",code="lockBusy"}', values: 0+500x20}
+      - {series: 'coord_request_duration_seconds_count{job="coord",instance="bad"}', values: 0+1000x20}
+      - {series: 'coord_request_errors_total{job="coord",instance="bad",code="noQuorum"}', values: 0+100x20}
+    promql_expr_test:
+      - expr: count by (alertname, job, instance, peer) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="CoordClusterUnavailable",job="coord-minority"}'}
+          - {value: 1, labels: '{alertname="CoordClusterUnavailable",job="coord-gone"}'}
+          - {value: 1, labels: '{alertname="CoordMemberDown",job="coord-gone",instance="bad"}'}
+          - {value: 1, labels: '{alertname="CoordMemberHasNoLeader",job="coord",instance="bad"}'}
+          - {value: 1, labels: '{alertname="CoordPeerUnreachable",job="coord",peer="bad"}'}
+          - {value: 1, labels: '{alertname="CoordLeaderChangesOften",job="coord-unstable"}'}
+          - {value: 1, labels: '{alertname="CoordRequestsFail",job="coord",instance="bad"}'}
+      - expr: ALERTS{alertname="CoordClusterUnavailable",job="coord",alertstate="firing"}
+        eval_time: 11m
+        exp_samples: []
+
+  - name: performance
+    interval: 1m
+    input_series:
+      - {series: 'coord_request_duration_seconds_bucket{instance="good",le="0.5"}', values: 0+995x20}
+      - {series: 'coord_request_duration_seconds_bucket{instance="good",le="1"}', values: 0+1000x20}
+      - {series: 'coord_request_duration_seconds_bucket{instance="good",le="+Inf"}', values: 0+1000x20}
+      - {series: 'coord_request_duration_seconds_bucket{instance="bad",le="0.5"}', values: 0+950x20}
+      - {series: 'coord_request_duration_seconds_bucket{instance="bad",le="1"}', values: 0+1000x20}
+      - {series: 'coord_request_duration_seconds_bucket{instance="bad",le="+Inf"}', values: 0+1000x20}
+      - {series: 'coord_log_sync_duration_seconds_bucket{instance="good",le="0.1"}', values: 0+995x20}
+      - {series: 'coord_log_sync_duration_seconds_bucket{instance="good",le="1"}', values: 0+1000x20}
+      - {series: 'coord_log_sync_duration_seconds_bucket{instance="good",le="+Inf"}', values: 0+1000x20}
+      - {series: 'coord_log_sync_duration_seconds_bucket{instance="bad",le="0.1"}', values: 0+950x20}
+      - {series: 'coord_log_sync_duration_seconds_bucket{instance="bad",le="1"}', values: 0+1000x20}
+      - {series: 'coord_log_sync_duration_seconds_bucket{instance="bad",le="+Inf"}', values: 0+1000x20}
+      - {series: 'coord_event_loop_turn_duration_seconds_bucket{instance="good",le="0.25"}', values: 0+1000x20}
+      - {series: 'coord_event_loop_turn_duration_seconds_count{instance="good"}', values: 0+1000x19 20001}
+      - {series: 'coord_event_loop_turn_duration_seconds_bucket{instance="bad",le="0.25"}', values: 0+999x20}
+      - {series: 'coord_event_loop_turn_duration_seconds_count{instance="bad"}', values: 0+1000x20}
+      # A peer that is down lags too, and has an alert of its own.
+      - {series: 'coord_peer_lag_entries{peer="good"}', values: 20000x20}
+      - {series: 'coord_peer_reachable{peer="good"}', values: 1x18 0 0}
+      - {series: 'coord_peer_lag_entries{peer="bad"}', values: 20000x20}
+      - {series: 'coord_peer_reachable{peer="bad"}', values: 1x20}
+      - {series: 'coord_apply_lag_entries{instance="good"}', values: 0x18 9000 9000}
+      - {series: 'coord_apply_lag_entries{instance="bad"}', values: 9000x20}
+      - {series: 'coord_watch_lag_max_revisions{instance="good"}', values: 500x20}
+      - {series: 'coord_watch_lag_max_revisions{instance="bad"}', values: 20000x20}
+    promql_expr_test:
+      - expr: count by (alertname, instance, peer) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="CoordRequestsSlow",instance="bad"}'}
+          - {value: 1, labels: '{alertname="CoordLogSyncSlow",instance="bad"}'}
+          - {value: 1, labels: '{alertname="CoordEventLoopBlocked",instance="bad"}'}
+          - {value: 1, labels: '{alertname="CoordFollowerBehind",peer="bad"}'}
+          - {value: 1, labels: '{alertname="CoordApplyBehind",instance="bad"}'}
+          - {value: 1, labels: '{alertname="CoordWatchBehind",instance="bad"}'}
+
+  - name: resources
+    interval: 1m
+    input_series:
+      - {series: 'coord_disk_full{instance="good"}', values: 0x20}
+      - {series: 'coord_disk_full{instance="bad"}', values: 1x20}
+      - {series: 'coord_disk_free_bytes{instance="good"}', values: 300x20}
+      - {series: 'coord_disk_reserve_bytes{instance="good"}', values: 100x20}
+      - {series: 'coord_disk_free_bytes{instance="bad"}', values: 150x20}
+      - {series: 'coord_disk_reserve_bytes{instance="bad"}', values: 100x20}
+      - {series: 'coord_quota_used{instance="good",quota="max-watches"}', values: 80x20}
+      - {series: 'coord_quota_limit{instance="good",quota="max-watches"}', values: 100x20}
+      - {series: 'coord_quota_used{instance="bad",quota="max-prefix-keys",prefix="/a/"}', values: 95x20}
+      - {series: 'coord_quota_limit{instance="bad",quota="max-prefix-keys",prefix="/a/"}', values: 100x20}
+      - {series: 'process_open_fds{job="other",instance="good"}', values: 90x20}
+      - {series: 'process_max_fds{job="other",instance="good"}', values: 100x20}
+      - {series: 'process_open_fds{job="coord",instance="bad"}', values: 90x20}
+      - {series: 'process_max_fds{job="coord",instance="bad"}', values: 100x20}
+    promql_expr_test:
+      - expr: count by (alertname, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="CoordDiskFull",instance="bad"}'}
+          - {value: 1, labels: '{alertname="CoordDiskLow",instance="bad"}'}
+          - {value: 1, labels: '{alertname="CoordQuotaNearlyUsed",instance="bad"}'}
+          - {value: 1, labels: '{alertname="CoordFileDescriptorsLow",instance="bad"}'}
+    alert_rule_test:
+      - alertname: CoordQuotaNearlyUsed
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: bad, quota: max-prefix-keys, prefix: /a/}
+            exp_annotations:
+              summary: bad uses over 90% of max-prefix-keys for /a/
+              description: Requests beyond the quota are refused. Raise the setting, or find the client.
+
+  - name: security
+    interval: 1m
+    input_series:
+      # The clock starts at 0. These expire after 30, 10 and 1 days.
+      - {series: 'coord_tls_expiry_timestamp_seconds{instance="good"}', values: 2592000x20}
+      - {series: 'coord_tls_expiry_timestamp_seconds{instance="soon"}', values: 864000x20}
+      - {series: 'coord_tls_expiry_timestamp_seconds{instance="bad"}', values: 86400x20}
+      - {series: 'coord_tls_reload_failed{instance="good"}', values: 0x19 1}
+      - {series: 'coord_tls_reload_failed{instance="bad"}', values: 1x20}
+      - {series: 'coord_logins_total{job="good",result="succeeded"}', values: 0+600x20}
+      - {series: 'coord_logins_total{job="good",result="failed"}', values: 0+1x20}
+      - {series: 'coord_logins_total{job="bad",result="throttled"}', values: 0+60x20}
+      - {series: 'coord_audit_records_dropped_total{instance="good"}', values: 7x20}
+      - {series: 'coord_audit_records_dropped_total{instance="bad"}', values: 0x18 1 1}
+    promql_expr_test:
+      - expr: count by (alertname, job, instance) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {value: 1, labels: '{alertname="CoordCertificateExpiresSoon",instance="soon"}'}
+          - {value: 1, labels: '{alertname="CoordCertificateExpiresSoon",instance="bad"}'}
+          - {value: 1, labels: '{alertname="CoordCertificateExpires",instance="bad"}'}
+          - {value: 1, labels: '{alertname="CoordCertificateNotReloaded",instance="bad"}'}
+          - {value: 1, labels: '{alertname="CoordLoginsFail",job="bad"}'}
+          - {value: 1, labels: '{alertname="CoordAuditRecordsDropped",instance="bad"}'}

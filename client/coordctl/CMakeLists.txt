@@ -6,7 +6,9 @@ coord_library(coordctl_child SOURCES child.cc signal_waiter.cc watchdog.cc
 
 # The files that include CLI11 come first, so that they share one unity batch.
 add_executable(coordctl main.cc cli.cc cli_kv.cc cli_locks.cc cli_members.cc cli_snapshot.cc
+                        cli_security.cc cert.cc certificate.cc partial_file.cc
                         completion.cc cluster.cc context.cc kv.cc lease.cc lock_hold.cc
                         lock_inspect.cc member_add.cc members.cc snapshot.cc txn.cc watch.cc)
-target_link_libraries(coordctl PRIVATE coord coordctl_text coordctl_child service_backup)
+target_link_libraries(coordctl PRIVATE coord coordctl_text coordctl_child service_backup
+                                       OpenSSL::Crypto)
 target_compile_definitions(coordctl PRIVATE COORD_VERSION="${PROJECT_VERSION}")

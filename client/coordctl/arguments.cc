@@ -240,7 +240,8 @@ void ArgumentSorter::take_flag(const std::string& word) {
     flags.push_back(word);
     return;
   }
-  if (!given_.insert(flag).second) refuse(fmt::format("{} is given twice", name));
+  const bool repeatable = flag->get_trigger_on_parse();
+  if (!given_.insert(flag).second && !repeatable) refuse(fmt::format("{} is given twice", name));
   flags.push_back(name);
   if (attached) {
     flags.push_back(word.substr(name.size()));

@@ -54,4 +54,17 @@ CLI::Option* add_count(CLI::App& command, std::uint64_t& target, const std::stri
       command, "--count", 1, [&target](std::uint64_t count) { target = count; }, help);
 }
 
+CLI::Option* add_repeatable(CLI::App& command, const std::string& name, const std::string& type,
+                            const std::function<void(const std::string&)>& take,
+                            const std::string& help) {
+  return command.add_option_function<std::string>(name, take, help)
+      ->type_name(type)
+      ->check(not_empty)
+      ->trigger_on_parse();
+}
+
+std::string not_empty(const std::string& text) {
+  return text.empty() ? "must not be empty" : "";
+}
+
 }  // namespace coord::ctl

@@ -62,6 +62,14 @@ void add_program(CLI::App& command, const std::string& help);
 
 CLI::Option* add_count(CLI::App& command, std::uint64_t& target, const std::string& help);
 
+// An option that may be given several times. `take` gets the values in command-line order.
+CLI::Option* add_repeatable(CLI::App& command, const std::string& name, const std::string& type,
+                            const std::function<void(const std::string&)>& take,
+                            const std::string& help);
+
+// A check for CLI::Option::check(). An unset variable in a script must not select a default.
+std::string not_empty(const std::string& text);
+
 // cli_kv.cc: put, get, history, del, cas, txn, watch.
 void add_keys(CLI::App& app, Action& action);
 // cli_locks.cc: lock, elect, lease, session.
@@ -69,6 +77,8 @@ void add_locks(CLI::App& app, Action& action, const Globals& globals);
 // cli_members.cc
 void add_member(CLI::App& app, Action& action);
 void add_leader(CLI::App& app, Action& action);
+// cli_security.cc: cert, user, role, auth, login, logout, whoami.
+void add_security(CLI::App& app, Action& action);
 // cli_snapshot.cc
 void add_snapshot(CLI::App& app, Action& action);
 // completion.cc

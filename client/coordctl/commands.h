@@ -2,6 +2,7 @@
 // cli_*.cc files.
 #pragma once
 
+#include <chrono>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -149,6 +150,27 @@ struct SnapshotRecoverArguments {
   bool yes = false;  // skip the confirmation
 };
 ExitCode snapshot_recover(Context& context, const SnapshotRecoverArguments& arguments);
+
+struct CertInitArguments {
+  std::string directory;
+  milliseconds lifetime = std::chrono::days(3650);
+};
+ExitCode cert_init(Context& context, const CertInitArguments& arguments);
+struct CertIssueArguments {
+  struct Subject {
+    std::string name;
+    bool member = false;  // otherwise a user
+    std::vector<std::string> hosts = {};
+  };
+  std::string directory;
+  std::vector<Subject> subjects;
+  std::vector<std::string> common_hosts;  // of every member
+  // Apple's systems reject a server certificate that is valid for more than 825 days.
+  milliseconds lifetime = std::chrono::days(730);
+  bool renew = false;
+  bool new_key = false;
+};
+ExitCode cert_issue(Context& context, const CertIssueArguments& arguments);
 
 // A member is given by its name, or by the ID that `member list` shows.
 ExitCode member_list(Context& context);

@@ -50,6 +50,9 @@ class Printer final {
   // The same for coordctl's own errors; `name` is the "error" field in JSON.
   ExitCode fail(ExitCode code, std::string_view name, std::string_view message,
                 Outcome outcome = Outcome::kNotApplied) const;
+  ExitCode usage(std::string_view message) const {
+    return fail(ExitCode::kUsage, "usage", message);
+  }
   // Prints a warning or hint on standard error. Suppressed with JSON output, whose readers expect
   // only errors there.
   void note(std::string_view text) const;

@@ -146,6 +146,7 @@ void add_commands(CLI::App& app, Action& action, const Globals& globals) {
   add_member(app, action);
   add_leader(app, action);
   add_snapshot(app, action);
+  add_security(app, action);
   add_completion(app, action);
 }
 

@@ -1,17 +1,14 @@
 // The commands snapshot save, status, restore and recover, which work on backups.
-#include <fcntl.h>
 #include <fmt/format.h>
 #include <unistd.h>
 
-#include <algorithm>
-#include <cerrno>
+#include <cstdio>
 #include <filesystem>
-#include <optional>
 #include <system_error>
-#include <utility>
 
 #include "client/coordctl/commands.h"
 #include "client/coordctl/console.h"
+#include "client/coordctl/partial_file.h"
 #include "client/coordctl/text.h"
 #include "raft/base/text.h"
 #include "service/backup/backup_file.h"
@@ -25,42 +22,6 @@ namespace coord::ctl {
 namespace {
 
 namespace fs = std::filesystem;
-
-// The backup file while it is being received. Deleted on destruction unless it was renamed.
-class PartialFile {
- public:
-  explicit PartialFile(fs::path path)
-      : path_(std::move(path)),
-        file_(::open(path_.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0640)) {
-    if (!file_.valid()) failure_ = service::file_error("create", path_);
-  }
-  ~PartialFile() {
-    if (!path_.empty() && file_.valid()) ::unlink(path_.c_str());
-  }
-  PartialFile(const PartialFile&) = delete;
-  PartialFile& operator=(const PartialFile&) = delete;
-
-  const fs::path& path() const { return path_; }
-  Status status() const { return failure_ ? Status(*failure_) : Status::success(); }
-  Status append(std::string_view data) {
-    while (!data.empty() && !failure_) {
-      const ssize_t written = ::write(file_.get(), data.data(), data.size());
-      if (written < 0 && errno == EINTR) continue;
-      if (written <= 0) failure_ = service::file_error("write", path_);
-      data.remove_prefix(static_cast<std::size_t>(std::max<ssize_t>(written, 0)));
-    }
-    return status();
-  }
-  // The contents must already be synced.
-  Status rename(const fs::path& name) {
-    return service::rename_durably(std::exchange(path_, fs::path()), name);
-  }
-
- private:
-  fs::path path_;  // empty after rename()
-  service::FileDescriptor file_;
-  std::optional<Error> failure_;
-};
 
 // Download progress, shown only on a terminal.
 class DownloadProgress {
@@ -156,7 +117,9 @@ ExitCode snapshot_save(Context& context, const SnapshotSaveArguments& arguments)
   if (!done.ok()) return out.fail(done.error());
   const auto backup = service::read_backup(partial.path());
   if (!backup) return out.fail(backup.error());
-  if (done = partial.rename(file); !done.ok()) return out.fail(done.error());
+  done = partial.rename(file);
+  if (done.ok()) done = service::sync_directory(file.parent_path());
+  if (!done.ok()) return out.fail(done.error());
   return print_backup(out, arguments.file, *backup);
 }
 

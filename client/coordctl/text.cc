@@ -197,22 +197,29 @@ std::string with_port(std::string_view endpoint) {
 
 }  // namespace
 
-Result<std::vector<std::string>> read_endpoints(std::string_view text) {
+std::vector<std::string> split_list(std::string_view text) {
   constexpr std::string_view kSeparators = ",; \t\r\n";
-  std::string list;
+  std::vector<std::string> items;
   while (true) {
     text.remove_prefix(std::min(text.find_first_not_of(kSeparators), text.size()));
-    if (text.empty()) return parse_endpoints(list);
-    const std::string_view endpoint = text.substr(0, text.find_first_of(kSeparators));
-    text.remove_prefix(endpoint.size());
-    if (const std::size_t scheme = endpoint.find("://"); scheme != std::string_view::npos) {
-      const std::string_view address = endpoint.substr(scheme + 3);
-      return make_error(ErrorCode::kInvalidArgument,
-                        "{} is a URL, not HOST:PORT, and members do not speak HTTP: write {}",
-                        endpoint, with_port(address.substr(0, address.find('/'))));
+    if (text.empty()) return items;
+    items.emplace_back(text.substr(0, text.find_first_of(kSeparators)));
+    text.remove_prefix(items.back().size());
+  }
+}
+
+Result<std::vector<std::string>> read_endpoints(std::string_view text) {
+  std::string list;
+  for (const std::string& endpoint : split_list(text)) {
+    if (const std::size_t scheme = endpoint.find("://"); scheme != std::string::npos) {
+      const std::string address = endpoint.substr(scheme + 3);
+      return make_error(ErrorCode::kInvalidArgument, "{} is a URL, not HOST:PORT: write {}{}",
+                        endpoint, with_port(address.substr(0, address.find('/'))),
+                        endpoint.starts_with("https") ? ", and pass --tls-ca FILE or --tls" : "");
     }
     list += with_port(endpoint) + ',';
   }
+  return parse_endpoints(list);
 }
 
 }  // namespace coord::ctl

@@ -1,14 +1,16 @@
 coord_library(
   service_api
   SOURCES
-    accesses.cc
     api.cc
+    auth_calls.cc
+    auth_commit.cc
     codec.cc
     context.cc
     forward.cc
     leadership_transfer.cc
     lease_calls.cc
     lock_calls.cc
+    login.cc
     maintenance_calls.cc
     membership_calls.cc
     peer_calls.cc
@@ -18,5 +20,6 @@ coord_library(
     status_calls.cc
     target_configuration.cc
     validate.cc
+    watch_permits.cc
     writes.cc
-  DEPS service_state service_watch service_replica raft_node schema schema_rpc)
+  DEPS service_auth service_state service_watch service_replica raft_node schema schema_rpc)

@@ -79,6 +79,7 @@ kj::Promise<Status> Api::publish_self(MemberRecord record) {
 }
 
 void Api::shut_down() {
+  context_->shutting_down = true;
   context_->leader.shut_down();
   context_->levels.shut_down();
   context_->finisher.shut_down();

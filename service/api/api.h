@@ -22,7 +22,7 @@ struct ClientPeer {
   Flow::Backlog backlog = {};
   bool encrypted = false;
   std::string certificate_name = {};  // the common name of a verified client certificate
-  // A member's certificate was verified instead. It allows what --join and --rebuild need.
+  // That certificate is a member's. It allows what --join and --rebuild need, without a user.
   bool member_certificate = false;
 };
 

@@ -1,5 +1,6 @@
 // The handlers of all API calls except watches, and helpers for their responses. services.cc calls
-// a handler once the call has passed admission control.
+// a handler once the call has passed the gate. A handler that is given the caller checks the
+// keys, locks and leases that the call names, after its read barrier.
 //
 // Loop thread.
 #pragma once
@@ -7,7 +8,10 @@
 #include <capnp/capability.h>
 
 #include <cstddef>
+#include <string>
+#include <string_view>
 #include <utility>
+#include <vector>
 
 #include "schema/coord.capnp.h"
 #include "schema/peer.capnp.h"
@@ -24,11 +28,10 @@ using HistoryCall = capnp::CallContext<schema::Kv::HistoryParams, schema::Kv::Hi
 using RevisionAtCall =
     capnp::CallContext<schema::Kv::RevisionAtParams, schema::Kv::RevisionAtResults>;
 
-rpc::Task<void> serve_write(Context& api, Flow& flow, WriteCall call, const Caller& caller,
-                            schema::Origin::Reader origin);
-rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, const Caller& caller);
-rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call);
-rpc::Task<void> serve_revision_at(Context& api, RevisionAtCall call);
+rpc::Task<void> serve_write(Context& api, Flow& flow, WriteCall call, CallerPtr caller);
+rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, CallerPtr caller);
+rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call, CallerPtr caller);
+rpc::Task<void> serve_revision_at(Context& api, RevisionAtCall call, CallerPtr caller);
 
 // --- lease_calls.cc ------------------------------------------------------------------------------
 
@@ -36,10 +39,9 @@ using RenewCall = capnp::CallContext<schema::Lease::RenewParams, schema::Lease::
 using LeaseGetCall = capnp::CallContext<schema::Lease::GetParams, schema::Lease::GetResults>;
 using LeaseListCall = capnp::CallContext<schema::Lease::ListParams, schema::Lease::ListResults>;
 
-rpc::Task<void> serve_renew(Context& api, RenewCall call, Forwarding forwarding);
-rpc::Task<void> serve_lease_get(Context& api, Flow& flow, LeaseGetCall call, Forwarding forwarding);
-rpc::Task<void> serve_lease_list(Context& api, Flow& flow, LeaseListCall call,
-                                 Forwarding forwarding);
+rpc::Task<void> serve_renew(Context& api, RenewCall call, CallerPtr caller);
+rpc::Task<void> serve_lease_get(Context& api, Flow& flow, LeaseGetCall call, CallerPtr caller);
+rpc::Task<void> serve_lease_list(Context& api, Flow& flow, LeaseListCall call, CallerPtr caller);
 
 // --- lock_calls.cc -------------------------------------------------------------------------------
 
@@ -48,9 +50,9 @@ using LockShowCall = capnp::CallContext<schema::Lock::ShowParams, schema::Lock::
 using LockListCall = capnp::CallContext<schema::Lock::ListParams, schema::Lock::ListResults>;
 
 // Each waits for the read barrier, and so sees every write acknowledged before the call.
-rpc::Task<void> serve_lock_await(Context& api, LockAwaitCall call);
-rpc::Task<void> serve_lock_show(Context& api, Flow& flow, LockShowCall call);
-rpc::Task<void> serve_lock_list(Context& api, Flow& flow, LockListCall call);
+rpc::Task<void> serve_lock_await(Context& api, LockAwaitCall call, CallerPtr caller);
+rpc::Task<void> serve_lock_show(Context& api, Flow& flow, LockShowCall call, CallerPtr caller);
+rpc::Task<void> serve_lock_list(Context& api, Flow& flow, LockListCall call, CallerPtr caller);
 
 // --- status_calls.cc -----------------------------------------------------------------------------
 
@@ -58,13 +60,18 @@ using MembersCall =
     capnp::CallContext<schema::Cluster::MembersParams, schema::Cluster::MembersResults>;
 using StatusCall =
     capnp::CallContext<schema::Cluster::StatusParams, schema::Cluster::StatusResults>;
+using StatusOfCall =
+    capnp::CallContext<schema::Cluster::StatusOfParams, schema::Cluster::StatusOfResults>;
 using HealthCall =
     capnp::CallContext<schema::Cluster::HealthParams, schema::Cluster::HealthResults>;
 
 // These report this member's own view, and respond even without a leader.
 void serve_members(Context& api, MembersCall call);
-void serve_status(Context& api, StatusCall call);
+void serve_status(Context& api, StatusCall call, const Caller& caller);
 rpc::Task<void> serve_health(Context& api, HealthCall call);
+void encode_status(const Context& api, schema::MemberStatus::Builder status);
+
+rpc::Task<void> serve_status_of(Context& api, StatusOfCall call, CallerPtr caller);
 
 // --- maintenance_calls.cc ------------------------------------------------------------------------
 
@@ -78,7 +85,7 @@ using LogLevelCall =
 
 void serve_log_level(Context& api, LogLevelCall call);
 rpc::Task<void> serve_compact(Context& api, CompactCall call, Forwarding forwarding);
-rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call);
+rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call, CallerPtr caller);
 
 // --- membership_calls.cc, leadership_transfer.cc -------------------------------------------------
 
@@ -96,6 +103,46 @@ rpc::Task<void> serve_change(Context& api, ChangeCall call, Forwarding forwardin
 rpc::Task<void> serve_progress(Context& api, ProgressCall call, Forwarding forwarding);
 rpc::Task<void> serve_leadership_transfer(Context& api, LeadershipTransferCall call,
                                           Forwarding forwarding);
+
+// --- auth_calls.cc -------------------------------------------------------------------------------
+
+struct ApiConnection;
+
+using AuthStatusCall = capnp::CallContext<schema::Auth::StatusParams, schema::Auth::StatusResults>;
+using AuthRenewCall = capnp::CallContext<schema::Auth::RenewParams, schema::Auth::RenewResults>;
+using LogoutCall = capnp::CallContext<schema::Auth::LogoutParams, schema::Auth::LogoutResults>;
+using AuthChangeCall = capnp::CallContext<schema::Auth::ChangeParams, schema::Auth::ChangeResults>;
+using UsersCall = capnp::CallContext<schema::Auth::UsersParams, schema::Auth::UsersResults>;
+using RolesCall = capnp::CallContext<schema::Auth::RolesParams, schema::Auth::RolesResults>;
+
+void serve_auth_status(Context& api, AuthStatusCall call, const Caller& caller);
+rpc::Task<void> serve_auth_renew(Context& api, AuthRenewCall call, CallerPtr caller);
+rpc::Task<void> serve_logout(ApiConnection& connection, LogoutCall call, CallerPtr caller);
+// Wipes the password from the request, which must happen even if the gate refuses the call.
+Secret take_password(schema::AuthChange::Reader change);
+rpc::Task<void> serve_auth_change(Context& api, AuthChangeCall call, CallerPtr caller,
+                                  Secret password);
+rpc::Task<void> serve_users(Context& api, Flow& flow, UsersCall call, CallerPtr caller);
+rpc::Task<void> serve_roles(Context& api, Flow& flow, RolesCall call, CallerPtr caller);
+
+// --- auth_commit.cc ------------------------------------------------------------------------------
+
+using CommitAuthCall =
+    capnp::CallContext<schema::Forward::CommitAuthParams, schema::Forward::CommitAuthResults>;
+using AwaitAppliedCall =
+    capnp::CallContext<schema::Forward::AwaitAppliedParams, schema::Forward::AwaitAppliedResults>;
+
+struct AuthCommitted {
+  Status status = {};
+  Index index = {};
+  std::vector<std::string> unconfirmed = {};  // members that may not have applied it yet
+};
+// The readers must outlive the task.
+rpc::Task<AuthCommitted> commit_auth(Context& api, schema::AuthCommand::Reader command,
+                                     schema::Origin::Reader origin, Instant deadline,
+                                     Forwarding forwarding = Forwarding::kAllowed);
+rpc::Task<void> serve_commit_auth(Context& api, CommitAuthCall call);
+rpc::Task<void> serve_await_applied(Context& api, AwaitAppliedCall call);
 
 // --- peer_calls.cc -------------------------------------------------------------------------------
 
@@ -139,6 +186,23 @@ rpc::Task<Status> read_linearizably(Context& api, Flow& flow, Instant deadline, 
   if (!status.ok()) co_return status;
   auto scheduled = api.scheduler.read(flow, lane, deadline, [&](Lane) { return read(); });
   co_return co_await std::move(scheduled);
+}
+
+// As read_linearizably(), if the caller's login is valid and `may()` succeeds after the barrier.
+// Otherwise answers the call with the failure.
+template <class Call, class May, class Read>
+rpc::Task<void> read_if_allowed(Context& api, Flow& flow, Call call, const Caller& caller,
+                                std::string_view method, Instant deadline, Lane lane, May may,
+                                Read read) {
+  Status allowed;
+  auto reading = read_linearizably(api, flow, deadline, lane, [&] {
+    allowed = api.gate.authenticate(caller);
+    if (allowed.ok()) allowed = may();
+    return allowed.ok() ? read() : Scheduler::Slice{.records = 1};
+  });
+  Status status = co_await std::move(reading);
+  if (status.ok()) status = api.gate.record(caller, method, allowed);
+  if (!status.ok()) refuse(api, call, status.error());
 }
 
 // Returns the final slice of a read that has built its response.

@@ -29,11 +29,6 @@ schema::Outcome encode(Outcome outcome) {
 }
 
 // List sizes are 32 bits on the wire. Responses are limited to far less.
-unsigned list_size(std::size_t size) {
-  CHECK_LE(size, std::numeric_limits<std::uint32_t>::max());
-  return static_cast<unsigned>(size);
-}
-
 void encode_records(const std::vector<KeyValue>& records,
                     capnp::List<schema::KeyValue>::Builder out) {
   for (unsigned i = 0; i < records.size(); ++i) encode(records[i], out[i]);
@@ -174,6 +169,10 @@ void encode(const MemberRecord& member, schema::MemberInfo::Builder out) {
   out.setClientAddress(to_text(member.client_address));
 }
 
+void encode(const std::vector<std::string>& texts, capnp::List<capnp::Text>::Builder out) {
+  for (unsigned i = 0; i < out.size(); ++i) out.set(i, to_text(texts[i]));
+}
+
 void encode(const LeaseRecord& lease, milliseconds remaining, schema::LeaseInfo::Builder out) {
   out.setId(lease.id.value());
   out.setTtlMs(static_cast<std::uint64_t>(lease.ttl.count()));
@@ -186,6 +185,7 @@ void encode(const LeaseRecord& lease, milliseconds remaining, schema::LeaseInfo:
   auto locks = out.initLocks(list_size(lease.held.size()));
   for (unsigned i = 0; i < lease.held.size(); ++i) encode(lease.held[i], locks[i]);
   out.setGrantedAtMs(lease.granted_at_ms);
+  if (!lease.owner.empty()) out.setOwner(to_text(lease.owner));
 }
 
 void encode(const LockRecord& lock, const State& state, schema::LockInfo::Builder out) {
@@ -262,6 +262,16 @@ Error decode(schema::Failure::Reader failure) {
   error.retry_after = milliseconds(failure.getRetryAfterMs());
   error.revision = Revision(failure.getRevision());
   return error;
+}
+
+std::string describe(capnp::DynamicStruct::Reader request) {
+  constexpr std::size_t kWordsMax = 2048;
+  try {
+    if (request.totalSize().wordCount > kWordsMax) return "(too large to show)";
+    return kj::str(request).cStr();
+  } catch (const kj::Exception&) {
+    return "(malformed)";
+  }
 }
 
 Error malformed(const kj::Exception& exception) {

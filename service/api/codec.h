@@ -2,7 +2,10 @@
 #pragma once
 
 #include <capnp/blob.h>
+#include <capnp/dynamic.h>
 
+#include <cstddef>
+#include <string>
 #include <string_view>
 #include <vector>
 
@@ -23,6 +26,10 @@ inline capnp::Text::Reader to_text(const std::string& string) {
   return {string.c_str(), string.size()};
 }
 
+inline unsigned list_size(std::size_t size) {
+  return static_cast<unsigned>(size);
+}
+
 void encode(const Error& error, schema::Failure::Builder out);
 void encode(const KeyValue& record, schema::KeyValue::Builder out);
 void encode(const RangeResult& range, schema::RangeResult::Builder out);
@@ -30,6 +37,7 @@ void encode(const WriteResult& result, schema::WriteResult::Builder out);
 void encode(const LockStanding& standing, schema::LockAcquireResult::Builder out);
 void encode(const LockName& name, schema::LockName::Builder out);
 void encode(const MemberRecord& member, schema::MemberInfo::Builder out);
+void encode(const std::vector<std::string>& texts, capnp::List<capnp::Text>::Builder out);
 void encode(const LeaseRecord& lease, milliseconds remaining, schema::LeaseInfo::Builder out);
 // Reads the details of each holder's lease from `state`.
 void encode(const LockRecord& lock, const State& state, schema::LockInfo::Builder out);
@@ -48,6 +56,9 @@ MemberRecord decode(schema::MemberInfo::Reader member);
 
 // Decodes a peer's failure. An unknown error code becomes kInternal; the outcome is kept.
 Error decode(schema::Failure::Reader failure);
+
+// A request as text, for the audit log. It must not contain values or secrets.
+std::string describe(capnp::DynamicStruct::Reader request);
 
 // The error for a request with malformed pointers.
 Error malformed(const kj::Exception& exception);

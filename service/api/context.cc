@@ -24,6 +24,11 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
       client_quotas(options.limits.clients, deps.clock.now),
       prefix_quotas(options.limits.prefixes, deps.state, deps.clock),
       requests({.slow = options.slow_request, .log = deps.warn}, deps.clock.now),
+      audit(options.audit_log,
+            {deps.clock, [this] { return name_of(options.self); }, deps.warn, deps.post, deps.run}),
+      gate({deps.state, deps.node, barrier, client_quotas, audit, deps.clock}),
+      throttle(deps.clock.now, deps.random),
+      passwords(options.password_cost, {deps.post, deps.run, deps.random}),
       random(options.seed) {}
 
 Instant Context::deadline(std::uint32_t ms) const {

@@ -18,7 +18,10 @@
 #include "schema/coord.capnp.h"
 #include "service/api/codec.h"
 #include "service/api/validate.h"
-#include "service/replica/admission.h"
+#include "service/auth/audit_log.h"
+#include "service/auth/gate.h"
+#include "service/auth/login_throttle.h"
+#include "service/auth/passwords.h"
 #include "service/replica/applier.h"
 #include "service/replica/clock.h"
 #include "service/replica/delete_finisher.h"
@@ -53,6 +56,7 @@ struct ApiOptions {
   Duration slow_request{0};  // longer requests are logged; zero: none
   Duration token_ttl = std::chrono::hours(1);
   std::filesystem::path audit_log = {};  // empty: none
+  PasswordCost password_cost = {};
 };
 
 // The server's own statistics, for status().
@@ -103,7 +107,6 @@ struct ApiDependencies {
   std::function<void(std::function<void()>)> run = {};
   // Unpredictable in coordd.
   std::function<std::uint64_t()> random = {};
-  Admit admit = admit_all;
 };
 
 // Loop thread. Must outlive every capability that refers to it.
@@ -144,9 +147,14 @@ struct Context {
   ClientQuotas client_quotas;
   PrefixQuotas prefix_quotas;
   mutable RequestStats requests;
+  AuditLog audit;
+  Gate gate;
+  LoginThrottle throttle;
+  Passwords passwords;
   Prng random;
   std::size_t probes = 0;     // in flight
   std::size_t snapshots = 0;  // open for reading by clients
+  bool shutting_down = false;
 };
 
 }  // namespace coord::service

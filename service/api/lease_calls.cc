@@ -1,8 +1,13 @@
 // The Lease service: renew, get and list. These run on the leader, because only the leader knows a
 // lease's remaining time.
+#include <capnp/orphan.h>
+
+#include <map>
+#include <type_traits>
 #include <utility>
 #include <vector>
 
+#include "service/api/api.h"
 #include "service/api/calls.h"
 #include "service/api/codec.h"
 #include "service/api/forward.h"
@@ -18,10 +23,11 @@ constexpr std::size_t kRecordsPerLease = 2;  // seeking the next lease also read
 // Limit on the keys listed for one lease. The key count is always exact.
 constexpr std::size_t kLeaseKeysMax = 10'000;
 
-rpc::Task<Status> renew_locally(Context& api, RenewCall call) {
-  std::vector<LeaseId> leases;
-  leases.reserve(call.getParams().getIds().size());
-  for (const std::uint64_t id : call.getParams().getIds()) leases.emplace_back(id);
+Error no_lease(LeaseId id) {
+  return make_error(ErrorCode::kLeaseNotFound, "there is no lease {}", id);
+}
+
+rpc::Task<Status> renew_locally(Context& api, RenewCall call, std::vector<LeaseId> leases) {
   auto renewing = api.deps.leases.renew(std::move(leases));
   const auto renewed = co_await kj::mv(renewing);
   if (!renewed) co_return renewed.error();
@@ -50,7 +56,7 @@ Result<milliseconds> remaining(const Context& api, const LeaseRecord& lease) {
 Result<std::size_t> answer_get(const Context& api, LeaseGetCall& call) {
   const LeaseId id(call.getParams().getId());
   const auto lease = api.deps.state.lease(id);
-  if (!lease) return make_error(ErrorCode::kLeaseNotFound, "there is no lease {}", id);
+  if (!lease) return no_lease(id);
   const auto left = remaining(api, *lease);
   if (!left) return left.error();
   const auto keys = api.deps.state.lease_keys(id, kLeaseKeysMax);
@@ -120,52 +126,155 @@ rpc::Task<Status> list_locally(Context& api, Flow& flow, LeaseListCall call, Ins
   co_return Status::success();
 }
 
-}  // namespace
+// --- What a user who is not an administrator sees ------------------------------------------------
 
-rpc::Task<void> serve_renew(Context& api, RenewCall call, Forwarding forwarding) {
-  call.allowCancellation();
-  const Instant deadline = api.deadline(0);
-  Status status = api.validator.check_call_size(call.getParams().getIds().size(), 0);
-  if (status.ok()) {
-    auto local = [&] { return renew_locally(api, call); };
-    auto remote = [&](schema::Forward::Client leader) {
-      auto request = leader.renewRequest();
-      request.setIds(call.getParams().getIds());
-      return forward_call(api, call, deadline, kj::mv(request));
-    };
-    auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
-    status = co_await std::move(done);
+// Removes the elements that `may` refuses. `init(size)` replaces the list.
+template <class List, class May, class Init>
+void keep_allowed(const capnp::Orphan<List> all, May may, Init init) {
+  std::vector<unsigned> kept;
+  const auto elements = all.getReader();
+  for (unsigned i = 0; i < elements.size(); ++i) {
+    if (may(elements[i]).ok()) kept.push_back(i);
   }
-  if (!status.ok()) refuse(api, call, status.error());
+  auto list = init(list_size(kept.size()));
+  for (unsigned i = 0; i < kept.size(); ++i) {
+    if constexpr (std::is_same_v<List, capnp::List<capnp::Data>>) {
+      list.set(i, elements[kept[i]]);
+    } else {
+      list.setWithCaveats(i, elements[kept[i]]);
+    }
+  }
 }
 
-rpc::Task<void> serve_lease_get(Context& api, Flow& flow, LeaseGetCall call,
-                                Forwarding forwarding) {
+// The name alone could be an earlier user's, and this member may not have the lease yet.
+bool is_own(const Context& api, const Caller& caller, schema::LeaseInfo::Reader lease) {
+  return view(lease.getOwner()) == caller.user &&
+         api.gate.may_use(caller, LeaseId(lease.getId())).ok();
+}
+
+// An administrator can attach any key or lock to a user's lease, and rights can be revoked.
+void hide_locks(const Context& api, const Caller& caller, schema::LeaseInfo::Builder info) {
+  keep_allowed(
+      info.disownLocks(),
+      [&](schema::LockName::Reader lock) {
+        return api.gate.may_lock(caller, {.begin = view(lock.getName())}, lock.getElection());
+      },
+      [&](unsigned size) { return info.initLocks(size); });
+}
+
+void hide_names(const Context& api, const Caller& caller, schema::Lease::GetResults::Builder out) {
+  hide_locks(api, caller, out.getInfo());
+  keep_allowed(
+      out.disownKeys(),
+      [&](capnp::Data::Reader key) { return api.gate.may_read(caller, {.begin = view(key)}); },
+      [&](unsigned size) { return out.initKeys(size); });
+}
+
+// Reads the leader's pages until one has a lease of the caller's: a client continues after the last
+// lease that it was given, so a page with `more` must not be empty.
+rpc::Task<Status> list_own(Context& api, LeaseListCall call, const Caller& caller,
+                           schema::Forward::Client leader, Instant deadline) {
+  try {
+    for (std::uint64_t after = call.getParams().getAfter();;) {
+      auto request = leader.listRequest();
+      request.setSessionsOnly(call.getParams().getSessionsOnly());
+      request.setAfter(after);
+      auto sent = until<capnp::Response<schema::Lease::ListResults>>(api, deadline, request.send());
+      const auto page = co_await kj::mv(sent);
+      if (page.hasFailure()) co_return decode(page.getFailure());
+      std::vector<schema::LeaseInfo::Reader> own;
+      for (const auto lease : page.getLeases()) {
+        if (is_own(api, caller, lease)) own.push_back(lease);
+        after = lease.getId();
+      }
+      if (own.empty() && page.getMore()) {
+        if (api.deps.clock.now() >= deadline) co_return leader_timed_out();
+        continue;
+      }
+      auto out = call.getResults();
+      out.setHeader(page.getHeader());
+      out.setMore(page.getMore());
+      auto list = out.initLeases(list_size(own.size()));
+      for (unsigned i = 0; i < list.size(); ++i) {
+        list.setWithCaveats(i, own[i]);
+        hide_locks(api, caller, list[i]);
+      }
+      co_return Status::success();
+    }
+  } catch (const kj::Exception& exception) {
+    co_return rpc_failure(exception);
+  }
+}
+
+}  // namespace
+
+rpc::Task<void> serve_renew(Context& api, RenewCall call, CallerPtr caller) {
   call.allowCancellation();
   const Instant deadline = api.deadline(0);
+  const auto ids = call.getParams().getIds();
+  Status status = api.validator.check_call_size(ids.size(), 0);
+  if (!status.ok()) co_return refuse(api, call, status.error());
+  // A denied renewal keeps its place with id 0, which no lease has.
+  std::vector<LeaseId> leases(ids.size());
+  std::map<unsigned, Error> denied;
+  for (unsigned i = 0; i < ids.size(); ++i) {
+    status = api.gate.record(*caller, "Lease.renew", api.gate.may_renew(*caller, LeaseId(ids[i])));
+    if (status.ok()) leases[i] = LeaseId(ids[i]);
+    if (!status.ok()) denied.emplace(i, status.error());
+  }
+  auto local = [&] { return renew_locally(api, call, leases); };
+  auto remote = [&](schema::Forward::Client leader) {
+    auto request = leader.renewRequest();
+    auto list = request.initIds(list_size(leases.size()));
+    for (unsigned i = 0; i < list.size(); ++i) list.set(i, leases[i].value());
+    return forward_call(api, call, deadline, kj::mv(request));
+  };
+  auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), local, remote);
+  status = co_await std::move(done);
+  if (!status.ok()) co_return refuse(api, call, status.error());
+  for (const auto& [position, error] : denied) {
+    auto results = call.getResults().getResults();
+    if (position < results.size()) api.fail(error, results[position].initFailure());
+  }
+}
+
+rpc::Task<void> serve_lease_get(Context& api, Flow& flow, LeaseGetCall call, CallerPtr caller) {
+  call.allowCancellation();
+  const Instant deadline = api.deadline(0);
+  const LeaseId id(call.getParams().getId());
+  Status status = api.gate.record(*caller, "Lease.get", api.gate.may_use(*caller, id));
+  const bool restricted = api.gate.restricts(*caller);
+  // The gate lets a missing lease pass, but another user could grant it before the leader answers.
+  if (status.ok() && restricted && !api.deps.state.lease_without_locks(id)) status = no_lease(id);
+  if (!status.ok()) co_return refuse(api, call, status.error());
   auto local = [&] { return get_locally(api, flow, call, deadline); };
   auto remote = [&](schema::Forward::Client leader) {
     auto request = leader.getRequest();
-    request.setId(call.getParams().getId());
+    request.setId(id.value());
     return forward_call(api, call, deadline, kj::mv(request));
   };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
-  const Status status = co_await std::move(done);
-  if (!status.ok()) refuse(api, call, status.error());
+  auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), local, remote);
+  status = co_await std::move(done);
+  if (!status.ok()) co_return refuse(api, call, status.error());
+  if (restricted) hide_names(api, *caller, call.getResults());
 }
 
-rpc::Task<void> serve_lease_list(Context& api, Flow& flow, LeaseListCall call,
-                                 Forwarding forwarding) {
+rpc::Task<void> serve_lease_list(Context& api, Flow& flow, LeaseListCall call, CallerPtr caller) {
   call.allowCancellation();
   const Instant deadline = api.deadline(0);
-  auto local = [&] { return list_locally(api, flow, call, deadline); };
+  const bool own_only = api.gate.restricts(*caller);
+  auto local = [&] {
+    if (own_only) return list_own(api, call, *caller, make_peer_capability(api), deadline);
+    return list_locally(api, flow, call, deadline);
+  };
   auto remote = [&](schema::Forward::Client leader) {
+    if (own_only) return list_own(api, call, *caller, kj::mv(leader), deadline);
     auto request = leader.listRequest();
     request.setSessionsOnly(call.getParams().getSessionsOnly());
     request.setAfter(call.getParams().getAfter());
     return forward_call(api, call, deadline, kj::mv(request));
   };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
+  auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), local, remote);
   const Status status = co_await std::move(done);
   if (!status.ok()) refuse(api, call, status.error());
 }

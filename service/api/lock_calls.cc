@@ -63,9 +63,20 @@ std::size_t answer_list(const Context& api, LockListCall& call) {
   return 2 * queue_entries;
 }
 
+Status may_inspect(const Context& api, const Caller& caller, schema::LockName::Reader lock) {
+  return api.gate.may_lock(caller, {.begin = view(lock.getName())}, lock.getElection());
+}
+
+Status check_await(Context& api, const Caller& caller, schema::Lock::AwaitParams::Reader params) {
+  Status status = api.gate.authenticate(caller);
+  if (status.ok()) status = may_inspect(api, caller, params.getLock());
+  if (status.ok()) status = api.gate.may_use(caller, LeaseId(params.getLease()));
+  return api.gate.record(caller, "Lock.await", std::move(status));
+}
+
 }  // namespace
 
-rpc::Task<void> serve_lock_await(Context& api, LockAwaitCall call) {
+rpc::Task<void> serve_lock_await(Context& api, LockAwaitCall call, CallerPtr caller) {
   call.allowCancellation();
   const auto params = call.getParams();
   const Instant deadline = api.deadline(params.getDeadlineMs());
@@ -79,32 +90,39 @@ rpc::Task<void> serve_lock_await(Context& api, LockAwaitCall call) {
   // The leader acknowledged the acquire, but this member may not have applied it yet.
   auto barrier = api.barrier.wait(deadline);
   status = co_await std::move(barrier);
+  if (status.ok()) status = check_await(api, *caller, params);
   if (!status.ok()) co_return refuse(api, call, status.error());
   auto waiting = api.locks.wait(name, lease, LockToken(params.getHeldToken()), deadline);
   const auto standing = co_await kj::mv(waiting);
   if (!standing) co_return refuse(api, call, standing.error());
+  status = check_await(api, *caller, params);
+  if (!status.ok()) co_return refuse(api, call, status.error());
   auto out = call.getResults();
   api.fill(out.initHeader());
   encode(*standing, out.initResult());
 }
 
-rpc::Task<void> serve_lock_show(Context& api, Flow& flow, LockShowCall call) {
+rpc::Task<void> serve_lock_show(Context& api, Flow& flow, LockShowCall call, CallerPtr caller) {
   call.allowCancellation();
   Status status = api.validator.check_lock(call.getParams().getLock());
   if (!status.ok()) co_return refuse(api, call, status.error());
   const Lane lane = call.getParams().getHoldersOnly() ? Lane::kSmall : Lane::kListings;
-  auto reading = read_linearizably(api, flow, api.deadline(0), lane,
-                                   [&] { return answered(call, answer_show(api, call)); });
-  status = co_await std::move(reading);
-  if (!status.ok()) refuse(api, call, status.error());
+  auto reading = read_if_allowed(
+      api, flow, call, *caller, "Lock.show", api.deadline(0), lane,
+      [&] { return may_inspect(api, *caller, call.getParams().getLock()); },
+      [&] { return answered(call, answer_show(api, call)); });
+  co_await std::move(reading);
 }
 
-rpc::Task<void> serve_lock_list(Context& api, Flow& flow, LockListCall call) {
+rpc::Task<void> serve_lock_list(Context& api, Flow& flow, LockListCall call, CallerPtr caller) {
   call.allowCancellation();
-  auto reading = read_linearizably(api, flow, api.deadline(0), Lane::kListings,
-                                   [&] { return answered(call, answer_list(api, call)); });
-  const Status status = co_await std::move(reading);
-  if (!status.ok()) refuse(api, call, status.error());
+  const KeyRange names{.kind = KeyRange::Kind::kPrefix,
+                       .begin = view(call.getParams().getPrefix())};
+  auto reading = read_if_allowed(
+      api, flow, call, *caller, "Lock.list", api.deadline(0), Lane::kListings,
+      [&] { return api.gate.may_lock(*caller, names, call.getParams().getElections()); },
+      [&] { return answered(call, answer_list(api, call)); });
+  co_await std::move(reading);
 }
 
 }  // namespace coord::service

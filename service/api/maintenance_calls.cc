@@ -34,8 +34,9 @@ constexpr milliseconds kRetryAfter{1000};
 // A snapshot that a client reads at its own pace, for a backup.
 class SnapshotDownload final : public schema::SnapshotReader::Server {
  public:
-  explicit SnapshotDownload(Context& api)
+  SnapshotDownload(Context& api, CallerPtr caller)
       : api_(api),
+        caller_(std::move(caller)),
         taking_(api.deps.take_snapshot()
                     .then([this](Opened snapshot) {
                       if (!released_) snapshot_ = std::move(snapshot);
@@ -53,6 +54,9 @@ class SnapshotDownload final : public schema::SnapshotReader::Server {
   using Opened = Result<std::shared_ptr<raft::Snapshot>>;
 
   rpc::Task<void> serve(ReadContext call) {
+    const Status allowed =
+        api_.gate.record(*caller_, "SnapshotReader.read", api_.gate.may_administer(*caller_));
+    if (!allowed.ok()) co_return fail(call, allowed.error());
     reset_idle_timer();
     if (!snapshot_) {
       co_await taking_.addBranch().exclusiveJoin(api_.deps.clock.timer.afterDelay(kAnswerAfter));
@@ -100,6 +104,7 @@ class SnapshotDownload final : public schema::SnapshotReader::Server {
   }
 
   Context& api_;
+  const CallerPtr caller_;
   std::optional<Opened> snapshot_;
   bool released_ = false;
   kj::ForkedPromise<void> taking_;
@@ -139,7 +144,7 @@ rpc::Task<void> serve_compact(Context& api, CompactCall call, Forwarding forward
   if (!status.ok()) refuse(api, call, status.error());
 }
 
-rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call) {
+rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call, CallerPtr caller) {
   call.allowCancellation();
   if (!api.deps.take_snapshot) {
     co_return refuse(api, call,
@@ -158,7 +163,7 @@ rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call) {
   }
   auto out = call.getResults();
   api.fill(out.initHeader());
-  out.setSnapshot(kj::heap<SnapshotDownload>(api));
+  out.setSnapshot(kj::heap<SnapshotDownload>(api, caller));
 }
 
 }  // namespace coord::service

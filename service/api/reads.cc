@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <functional>
 #include <optional>
+#include <string_view>
 #include <utility>
 #include <vector>
 
@@ -11,6 +12,8 @@
 namespace coord::service {
 
 namespace {
+
+constexpr std::string_view kReadMethod = "Kv.read";
 
 // The consistency that a response actually has.
 struct Got {
@@ -69,6 +72,21 @@ rpc::Task<Status> wait_for_consistency(Context& api, schema::Consistency::Reader
   return api.barrier.wait(deadline);
 }
 
+// Before a stale read: runs a barrier if this member's rules are too old, or if they deny a read
+// and so may lack a new right.
+rpc::Task<Status> refresh_rules(Context& api, const Caller& caller,
+                                capnp::List<schema::Read>::Reader reads) {
+  bool current = api.gate.check_rules_age().ok();
+  for (const auto read : reads) {
+    current = current && (!api.validator.check(read).ok() ||
+                          api.gate.may_read(caller, decode(read.getRange())).ok());
+  }
+  if (current) co_return Status::success();
+  auto catching_up = api.gate.catch_up();
+  static_cast<void>(co_await kj::mv(catching_up));
+  co_return api.gate.check_rules_age();
+}
+
 std::size_t bytes_of(const RangeResult& range) {
   constexpr std::size_t kRecordOverhead = 64;
   std::size_t bytes = 0;
@@ -94,8 +112,13 @@ void join(RangeResult& whole, RangeResult next) {
 // turns of the loop.
 class ReadBatch {
  public:
-  ReadBatch(Context& api, capnp::List<schema::Read>::Reader reads, std::size_t bytes_max)
-      : api_(api), reads_(reads), bytes_max_(bytes_max), revision_(api.deps.state.revision()) {
+  ReadBatch(Context& api, const Caller& caller, capnp::List<schema::Read>::Reader reads,
+            std::size_t bytes_max)
+      : api_(api),
+        caller_(caller),
+        reads_(reads),
+        bytes_max_(bytes_max),
+        revision_(api.deps.state.revision()) {
     results_.reserve(reads.size());
   }
 
@@ -122,6 +145,12 @@ class ReadBatch {
     if (Status status = api_.validator.check(read); !status.ok()) {
       results_.emplace_back(status.error());
       return;
+    }
+    if (api_.gate.enabled()) {
+      if (Status status = api_.gate.may_read(caller_, decode(read.getRange())); !status.ok()) {
+        results_.emplace_back(status.error());
+        return;
+      }
     }
     if (full()) {
       results_.emplace_back(make_error(ErrorCode::kOverloaded,
@@ -169,6 +198,7 @@ class ReadBatch {
   }
 
   Context& api_;
+  const Caller& caller_;
   capnp::List<schema::Read>::Reader reads_;
   std::size_t bytes_max_;
   std::size_t bytes_ = 0;
@@ -179,7 +209,8 @@ class ReadBatch {
   std::string cursor_;
 };
 
-void answer(const Context& api, ReadCall& call, const ReadBatch& reading, const Got& got) {
+void answer(Context& api, ReadCall& call, const Caller& caller, const ReadBatch& reading,
+            const Got& got) {
   const auto& results = reading.results();
   auto out = call.getResults(
       capnp::MessageSize{reading.bytes() / sizeof(capnp::word) + results.size() * 12 + 64, 0});
@@ -190,21 +221,23 @@ void answer(const Context& api, ReadCall& call, const ReadBatch& reading, const 
     if (results[i].ok()) {
       encode(*results[i], list[i].initRange());
     } else {
-      api.fail(results[i].error(), list[i].initFailure());
+      api.fail(api.gate.record(caller, kReadMethod, results[i].error()).error(),
+               list[i].initFailure());
     }
   }
 }
 
 // `reading` is empty before the first slice, so that a queued read does not pick a revision that
 // could be compacted while it waits.
-Scheduler::Slice read_slice(Context& api, capnp::List<schema::Read>::Reader reads, Lane lane,
+Scheduler::Slice read_slice(Context& api, const Caller& caller,
+                            capnp::List<schema::Read>::Reader reads, Lane lane,
                             std::optional<ReadBatch>& reading) {
   const RequestLimits& limits = api.options.limits;
   if (lane == Lane::kLarge) {
-    if (!reading) reading.emplace(api, reads, limits.response_bytes_max);
+    if (!reading) reading.emplace(api, caller, reads, limits.response_bytes_max);
     return reading->advance(limits.scan_keys_per_slice);
   }
-  reading.emplace(api, reads, std::min(Scheduler::kSmallBytes, limits.response_bytes_max));
+  reading.emplace(api, caller, reads, std::min(Scheduler::kSmallBytes, limits.response_bytes_max));
   Scheduler::Slice slice = reading->advance(Scheduler::kSmallRecords);
   if (reading->full()) slice.done = false;
   if (!slice.done) reading.reset();
@@ -243,48 +276,58 @@ std::size_t answer_history(const Context& api, HistoryCall& call) {
 
 }  // namespace
 
-rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, const Caller& caller) {
+rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, CallerPtr caller) {
   call.allowCancellation();
   const auto params = call.getParams();
   const auto reads = params.getReads();
   if (Status status = api.validator.check_call_size(reads.size(), 0); !status.ok()) {
     co_return refuse(api, call, status.error());
   }
-  RequestTimer timer(api.requests, caller.author);
+  RequestTimer timer(api.requests, caller->author);
   timer.add(Operation::kGet, reads.size());
   timer.enter(Stage::kReadBarrier);
   Got got;
   const Instant deadline = api.deadline(params.getDeadlineMs());
   auto barrier = wait_for_consistency(api, params.getConsistency(), deadline, got);
-  const Status status = co_await std::move(barrier);
-  if (!status.ok()) {
-    co_return refuse(api, call, status.error());
+  Status status = co_await std::move(barrier);
+  if (status.ok() && got.which != schema::Consistency::LINEARIZABLE && api.gate.enabled()) {
+    auto refreshing = refresh_rules(api, *caller, reads);
+    status = co_await std::move(refreshing);
   }
+  if (!status.ok()) co_return refuse(api, call, status.error());
   std::optional<ReadBatch> reading;
+  Status authenticated;
   timer.enter(Stage::kQueued);
   auto slice = [&](Lane lane) {
     timer.enter(Stage::kServing);
-    return read_slice(api, reads, lane, reading);
+    authenticated = api.gate.authenticate(*caller);
+    if (!authenticated.ok()) return Scheduler::Slice{.records = 1};
+    return read_slice(api, *caller, reads, lane, reading);
   };
   auto scheduled = api.scheduler.read(flow, Lane::kSmall, deadline, std::ref(slice));
-  const Status read = co_await std::move(scheduled);
-  if (!read.ok()) co_return refuse(api, call, read.error());
-  answer(api, call, *reading, got);
+  status = co_await std::move(scheduled);
+  if (status.ok()) status = api.gate.record(*caller, kReadMethod, authenticated);
+  if (!status.ok()) co_return refuse(api, call, status.error());
+  answer(api, call, *caller, *reading, got);
 }
 
-rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call) {
+rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call, CallerPtr caller) {
   call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  auto reading = read_linearizably(api, flow, deadline, Lane::kListings,
-                                   [&] { return answered(call, answer_history(api, call)); });
-  const Status status = co_await std::move(reading);
-  if (!status.ok()) refuse(api, call, status.error());
+  const KeyRange key{.begin = view(call.getParams().getKey())};
+  auto reading = read_if_allowed(
+      api, flow, call, *caller, "Kv.history", deadline, Lane::kListings,
+      [&] { return api.gate.may_read(*caller, key); },
+      [&] { return answered(call, answer_history(api, call)); });
+  co_await std::move(reading);
 }
 
-rpc::Task<void> serve_revision_at(Context& api, RevisionAtCall call) {
+rpc::Task<void> serve_revision_at(Context& api, RevisionAtCall call, CallerPtr caller) {
   call.allowCancellation();
   auto barrier = api.barrier.wait(api.deadline(call.getParams().getDeadlineMs()));
-  const Status status = co_await std::move(barrier);
+  Status status = co_await std::move(barrier);
+  if (status.ok())
+    status = api.gate.record(*caller, "Kv.revisionAt", api.gate.authenticate(*caller));
   if (!status.ok()) co_return refuse(api, call, status.error());
   if (Status known = api.levels.require(2, "reading by time"); !known.ok()) {
     co_return refuse(api, call, known.error());

@@ -1,66 +1,44 @@
-// The capabilities that the API hands out. Each method passes admission control, then calls its
-// handler (calls.h).
+// The capabilities that the API hands out. Each method states its rule, passes the gate
+// (service/auth/gate.h), and then calls its handler (calls.h).
 #include <kj/debug.h>
 
 #include <algorithm>
 #include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <type_traits>
 #include <utility>
 
-#include "service/api/accesses.h"
 #include "service/api/api.h"
 #include "service/api/calls.h"
-#include "service/watch/watch_hub.h"
+#include "service/api/connection.h"
 
 namespace coord::service {
 
 namespace {
 
-// "billing (10.0.0.7)". The client chooses the name, so it is shortened and kept to plain ASCII.
-std::string author_of(capnp::Text::Reader name, const std::string& host) {
-  constexpr std::size_t kNameBytesMax = 40;
-  std::string plain(name.cStr(), std::min(name.size(), kNameBytesMax));
-  std::ranges::replace_if(
-      plain, [](char c) { return c < ' ' || c > '~' || c == '(' || c == ')'; }, '?');
-  return plain.empty() ? fmt::format("({})", host) : fmt::format("{} ({})", plain, host);
+using Needs = CallRule::Needs;
+using RuleBarrier = CallRule::Barrier;
+
+// Renewals, lock waits, logins and health checks do not count towards the rate limit, so that a
+// client at its limit keeps its locks.
+constexpr std::size_t kFree = 0;
+
+constexpr CallRule open_rule(std::string_view method) {
+  return {.method = method, .needs = Needs::kNothing, .operations = kFree};
 }
-
-// Shared by all services of one connection.
-struct ApiConnection {
-  ApiConnection(Context& context, Caller who, Flow::Backlog backlog)
-      : api(context), caller(std::move(who)), flow{.backlog = std::move(backlog)} {}
-
-  // `operations`: what the call counts towards the client's rate limit.
-  template <class Request>
-  Status admit(const Request& request, std::size_t operations) const {
-    if (operations > 0 && caller.kind == Caller::Kind::kClient) {
-      if (Status status = api.client_quotas.take_operations(caller.account, operations);
-          !status.ok()) {
-        return status;
-      }
-    }
-    return api.deps.admit(caller, [&request] { return AccessList::of(request); });
-  }
-
-  // Takes a slot among the connections at the first login, and names the author.
-  Status log_in(schema::ClientInfo::Reader client) {
-    if (slot == nullptr) {
-      auto added = api.client_quotas.add_connection(caller.account);
-      if (!added) return added.error();
-      slot = std::move(*added);
-    }
-    caller.author = author_of(client.getName(), caller.account);
-    auto out = origin.initRoot<schema::Origin>();
-    out.setAuthor(to_text(caller.author));
-    out.setAddress(to_text(caller.address));
-    return Status::success();
-  }
-
-  Context& api;
-  Caller caller;
-  Flow flow;
-  ClientQuotas::Slot slot;
-  capnp::MallocMessageBuilder origin{32};
-};
+constexpr CallRule user_rule(std::string_view method, std::size_t operations = 1,
+                             RuleBarrier barrier = RuleBarrier::kNone) {
+  return {.method = method, .needs = Needs::kLogin, .barrier = barrier, .operations = operations};
+}
+constexpr CallRule admin_rule(std::string_view method, RuleBarrier barrier = RuleBarrier::kAlways) {
+  return {.method = method, .needs = Needs::kAdmin, .barrier = barrier};
+}
+constexpr CallRule also_for_members(CallRule rule) {
+  rule.for_members = true;
+  return rule;
+}
 
 // The operations in a call. A malformed or oversized call is left to validation.
 template <class List>
@@ -70,6 +48,25 @@ std::size_t count_of(const List& list) {
   return std::clamp<std::size_t>(size, 1, limits::kCallOperationsMax);
 }
 
+template <class Call>
+kj::Promise<void> refuse_at_gate(const Context& api, Call call, const Error& error) {
+  if constexpr (requires { call.getResults().initFailure(); }) {
+    refuse(api, call, error);
+    return kj::READY_NOW;
+  } else {
+    return KJ_EXCEPTION(FAILED, "refused", error.message.c_str());
+  }
+}
+
+template <class Call>
+Instant deadline_of(const Context& api, Call& call) {
+  if constexpr (requires { call.getParams().getDeadlineMs(); }) {
+    return api.deadline(call.getParams().getDeadlineMs());
+  } else {
+    return api.deadline(0);
+  }
+}
+
 template <class Interface>
 class Service : public Interface::Server {
  public:
@@ -77,65 +74,109 @@ class Service : public Interface::Server {
       : connection_(std::move(connection)) {}
 
  protected:
-  using Action = Access::Action;
+  // Calls `serve(caller)` if the gate admits the call, and otherwise answers it.
+  template <class Call, class Serve>
+  kj::Promise<void> pass(Call call, const CallRule& rule, Serve serve) {
+    const CallerPtr& caller = connection_->caller;
+    const std::optional<Status> admitted = api().gate.admit(*caller, rule);
+    if (admitted && !admitted->ok()) return refuse_at_gate(api(), call, admitted->error());
+    if (admitted) return start(serve, caller);
+    call.allowCancellation();
+    kj::Promise<Status> admitting =
+        api().gate.admit_after_barrier(caller, rule, deadline_of(api(), call));
+    return admitting.then([this, call, serve, caller](const Status& status) mutable {
+      return status.ok() ? start(serve, caller) : refuse_at_gate(api(), call, status.error());
+    });
+  }
 
-  // Renewals, lock waits and health checks are free, so that a client at its rate limit keeps its
-  // locks.
-  static constexpr std::size_t kFree = 0;
-
-  // Returns false if the call was refused, and has been answered.
-  template <class Call, class Request>
-  bool admit(Call& call, const Request& request, std::size_t operations = 1) {
-    const Status status = connection_->admit(request, operations);
-    if (status.ok()) return true;
-    auto results = call.getResults();
-    if constexpr (requires { results.initHeader(); }) api().fill(results.initHeader());
-    if constexpr (requires { results.initFailure(); }) {
-      api().fail(status.error(), results.initFailure());
-    } else {
-      kj::throwFatalException(KJ_EXCEPTION(FAILED, "refused", status.error().message.c_str()));
-    }
-    return false;
+  // As pass(), and writes the call with its parameters to the audit log.
+  template <class Call, class Serve>
+  kj::Promise<void> administer(Call call, const CallRule& rule, Serve serve) {
+    return pass(call, rule,
+                [this, call, rule, serve](const CallerPtr& caller) mutable -> kj::Promise<void> {
+                  if (!api().gate.enabled() || caller->kind != Caller::Kind::kClient) {
+                    return start(serve, caller);
+                  }
+                  auto audited = kj::heap<AuditedCall>(
+                      api().audit, caller,
+                      fmt::format("{} {}", rule.method, describe(call.getParams())));
+                  return start(serve, caller).then([call, audited = kj::mv(audited)]() mutable {
+                    auto results = call.getResults();
+                    audited->finish(results.hasFailure() ? decode(results.getFailure().asReader())
+                                                         : Status());
+                  });
+                });
   }
 
   Context& api() const { return connection_->api; }
   Flow& flow() const { return connection_->flow; }
-  const Caller& caller() const { return connection_->caller; }
-  Forwarding forwarding() const { return forwarding_for(caller()); }
+  Forwarding forwarding() const { return forwarding_for(*connection_->caller); }
 
-  kj::Promise<void> timed(Operation operation, kj::Promise<void> serving) {
-    if (caller().kind != Caller::Kind::kClient) return serving;
-    auto timer = kj::heap<RequestTimer>(api().requests, caller().author);
+  kj::Promise<void> timed(Operation operation, const CallerPtr& caller, kj::Promise<void> serving) {
+    if (caller->kind != Caller::Kind::kClient) return serving;
+    auto timer = kj::heap<RequestTimer>(api().requests, caller->author);
     timer->add(operation);
-    return serving.attach(kj::mv(timer));
+    return serving.attach(kj::mv(timer)).attach(CallerPtr(caller));
   }
 
   const std::shared_ptr<ApiConnection> connection_;
+
+ private:
+  template <class Serve>
+  static kj::Promise<void> start(Serve& serve, const CallerPtr& caller) {
+    if constexpr (std::is_void_v<decltype(serve(caller))>) {
+      serve(caller);
+      return kj::READY_NOW;
+    } else {
+      return serve(caller);
+    }
+  }
 };
 
 class KvService final : public Service<schema::Kv> {
  public:
   using Service::Service;
   kj::Promise<void> write(WriteContext call) override {
-    const auto params = call.getParams();
-    if (!admit(call, params, count_of([&] { return params.getWrites(); }))) return kj::READY_NOW;
-    const auto origin = caller().kind == Caller::Kind::kMember
-                            ? params.getOrigin()
-                            : connection_->origin.getRoot<schema::Origin>().asReader();
-    return serve_write(api(), flow(), call, caller(), origin);
+    const CallerPtr& caller = connection_->caller;
+    // The log cannot check a login that has no token against a change of its password.
+    const CallRule rule =
+        user_rule("Kv.write", count_of([&] { return call.getParams().getWrites(); }),
+                  caller->password_hash.empty() ? RuleBarrier::kNone : RuleBarrier::kAlways);
+    const std::optional<Status> admitted = api().gate.admit(*caller, rule);
+    if (admitted && !admitted->ok()) return refuse_at_gate(api(), call, admitted->error());
+    if (admitted && !connection_->admission.locked())
+      return serve_write(api(), flow(), call, caller);
+    return write_in_order(call, caller, rule);
   }
   kj::Promise<void> read(ReadContext call) override {
-    const auto params = call.getParams();
-    if (!admit(call, params, count_of([&] { return params.getReads(); }))) return kj::READY_NOW;
-    return serve_read(api(), flow(), call, caller());
+    const auto rule = user_rule("Kv.read", count_of([&] { return call.getParams().getReads(); }));
+    return pass(call, rule, [this, call](const CallerPtr& who) {
+      return serve_read(api(), flow(), call, who);
+    });
   }
   kj::Promise<void> history(HistoryContext call) override {
-    if (!admit(call, call.getParams())) return kj::READY_NOW;
-    return timed(Operation::kHistory, serve_history(api(), flow(), call));
+    return pass(call, user_rule("Kv.history"), [this, call](const CallerPtr& who) {
+      return timed(Operation::kHistory, who, serve_history(api(), flow(), call, who));
+    });
   }
   kj::Promise<void> revisionAt(RevisionAtContext call) override {
-    if (!admit(call, Action::kInspect)) return kj::READY_NOW;
-    return timed(Operation::kHistory, serve_revision_at(api(), call));
+    return pass(call, user_rule("Kv.revisionAt"), [this, call](const CallerPtr& who) {
+      return timed(Operation::kHistory, who, serve_revision_at(api(), call, who));
+    });
+  }
+
+ private:
+  // The barriers of several writes overlap, but the writes continue in the order of their arrival.
+  rpc::Task<void> write_in_order(WriteContext call, CallerPtr caller, CallRule rule) {
+    call.allowCancellation();
+    auto turn = connection_->admission.lock();
+    auto admitting = api().gate.admit_after_barrier(caller, rule, deadline_of(api(), call));
+    const Status status = co_await std::move(admitting);
+    FifoMutex::Guard guard = co_await kj::mv(turn);
+    if (!status.ok()) co_return refuse(api(), call, status.error());
+    auto writing = serve_write(api(), flow(), call, caller);
+    guard.reset();
+    co_await std::move(writing);
   }
 };
 
@@ -143,16 +184,23 @@ class LeaseService final : public Service<schema::Lease> {
  public:
   using Service::Service;
   kj::Promise<void> renew(RenewContext call) override {
-    if (!admit(call, call.getParams(), kFree)) return kj::READY_NOW;
-    return timed(Operation::kLeaseRenew, serve_renew(api(), call, forwarding()));
+    // A renewal names no user in the log, so it is decided here alone.
+    const auto rule = user_rule("Lease.renew", kFree, RuleBarrier::kAlways);
+    return pass(call, rule, [this, call](const CallerPtr& who) {
+      return timed(Operation::kLeaseRenew, who, serve_renew(api(), call, who));
+    });
   }
   kj::Promise<void> get(GetContext call) override {
-    if (!admit(call, call.getParams())) return kj::READY_NOW;
-    return timed(Operation::kLeaseRead, serve_lease_get(api(), flow(), call, forwarding()));
+    const auto rule = user_rule("Lease.get", 1, RuleBarrier::kAlways);
+    return pass(call, rule, [this, call](const CallerPtr& who) {
+      return timed(Operation::kLeaseRead, who, serve_lease_get(api(), flow(), call, who));
+    });
   }
   kj::Promise<void> list(ListContext call) override {
-    if (!admit(call, Action::kReadLeases)) return kj::READY_NOW;
-    return timed(Operation::kLeaseRead, serve_lease_list(api(), flow(), call, forwarding()));
+    const auto rule = user_rule("Lease.list", 1, RuleBarrier::kAlways);
+    return pass(call, rule, [this, call](const CallerPtr& who) {
+      return timed(Operation::kLeaseRead, who, serve_lease_list(api(), flow(), call, who));
+    });
   }
 };
 
@@ -160,16 +208,18 @@ class LockService final : public Service<schema::Lock> {
  public:
   using Service::Service;
   kj::Promise<void> await(AwaitContext call) override {
-    if (!admit(call, call.getParams(), kFree)) return kj::READY_NOW;
-    return serve_lock_await(api(), call);
+    return pass(call, user_rule("Lock.await", kFree),
+                [this, call](const CallerPtr& who) { return serve_lock_await(api(), call, who); });
   }
   kj::Promise<void> show(ShowContext call) override {
-    if (!admit(call, call.getParams())) return kj::READY_NOW;
-    return timed(Operation::kLockRead, serve_lock_show(api(), flow(), call));
+    return pass(call, user_rule("Lock.show"), [this, call](const CallerPtr& who) {
+      return timed(Operation::kLockRead, who, serve_lock_show(api(), flow(), call, who));
+    });
   }
   kj::Promise<void> list(ListContext call) override {
-    if (!admit(call, call.getParams())) return kj::READY_NOW;
-    return timed(Operation::kLockRead, serve_lock_list(api(), flow(), call));
+    return pass(call, user_rule("Lock.list"), [this, call](const CallerPtr& who) {
+      return timed(Operation::kLockRead, who, serve_lock_list(api(), flow(), call, who));
+    });
   }
 };
 
@@ -177,18 +227,20 @@ class ClusterService final : public Service<schema::Cluster> {
  public:
   using Service::Service;
   kj::Promise<void> members(MembersContext call) override {
-    if (!admit(call, Action::kInspect, kFree)) return kj::READY_NOW;
-    serve_members(api(), call);
-    return kj::READY_NOW;
+    return pass(call, also_for_members(user_rule("Cluster.members", kFree)),
+                [this, call](const CallerPtr&) { serve_members(api(), call); });
   }
   kj::Promise<void> status(StatusContext call) override {
-    if (!admit(call, Action::kInspect, kFree)) return kj::READY_NOW;
-    serve_status(api(), call);
-    return kj::READY_NOW;
+    return pass(call, also_for_members(user_rule("Cluster.status", kFree)),
+                [this, call](const CallerPtr& who) { serve_status(api(), call, *who); });
+  }
+  kj::Promise<void> statusOf(StatusOfContext call) override {
+    return pass(call, also_for_members(user_rule("Cluster.statusOf")),
+                [this, call](const CallerPtr& who) { return serve_status_of(api(), call, who); });
   }
   kj::Promise<void> health(HealthContext call) override {
-    if (!admit(call, Action::kInspect, kFree)) return kj::READY_NOW;
-    return serve_health(api(), call);
+    return pass(call, open_rule("Cluster.health"),
+                [this, call](const CallerPtr&) { return serve_health(api(), call); });
   }
 };
 
@@ -196,16 +248,20 @@ class MaintenanceService final : public Service<schema::Maintenance> {
  public:
   using Service::Service;
   kj::Promise<void> compact(CompactContext call) override {
-    if (!admit(call, Action::kAdminister)) return kj::READY_NOW;
-    return serve_compact(api(), call, forwarding());
+    return administer(call, admin_rule("Maintenance.compact"), [this, call](const CallerPtr&) {
+      return serve_compact(api(), call, forwarding());
+    });
   }
   kj::Promise<void> snapshot(SnapshotContext call) override {
-    if (!admit(call, Action::kAdminister)) return kj::READY_NOW;
-    return serve_snapshot(api(), call);
+    const auto barrier =
+        call.getParams().getLocal() ? RuleBarrier::kIfPossible : RuleBarrier::kAlways;
+    return administer(
+        call, admin_rule("Maintenance.snapshot", barrier),
+        [this, call](const CallerPtr& who) { return serve_snapshot(api(), call, who); });
   }
   kj::Promise<void> logLevel(LogLevelContext call) override {
-    if (admit(call, Action::kAdminister)) serve_log_level(api(), call);
-    return kj::READY_NOW;
+    return administer(call, admin_rule("Maintenance.logLevel", RuleBarrier::kIfPossible),
+                      [this, call](const CallerPtr&) { serve_log_level(api(), call); });
   }
 };
 
@@ -213,24 +269,66 @@ class MembershipService final : public Service<schema::Membership> {
  public:
   using Service::Service;
   kj::Promise<void> probe(ProbeContext call) override {
-    if (!admit(call, Action::kAdminister)) return kj::READY_NOW;
-    return serve_probe(api(), call, forwarding());
+    return administer(
+        call, also_for_members(admin_rule("Membership.probe")),
+        [this, call](const CallerPtr&) { return serve_probe(api(), call, forwarding()); });
   }
   kj::Promise<void> change(ChangeContext call) override {
-    if (!admit(call, Action::kAdminister)) return kj::READY_NOW;
-    return serve_change(api(), call, forwarding());
+    return administer(
+        call, also_for_members(admin_rule("Membership.change")),
+        [this, call](const CallerPtr&) { return serve_change(api(), call, forwarding()); });
   }
   kj::Promise<void> progress(ProgressContext call) override {
-    if (!admit(call, Action::kInspect)) return kj::READY_NOW;
-    return serve_progress(api(), call, forwarding());
+    return pass(
+        call, also_for_members(user_rule("Membership.progress", 1, RuleBarrier::kAlways)),
+        [this, call](const CallerPtr&) { return serve_progress(api(), call, forwarding()); });
   }
   kj::Promise<void> transfer(TransferContext call) override {
-    if (!admit(call, Action::kAdminister)) return kj::READY_NOW;
-    return serve_leadership_transfer(api(), call, forwarding());
+    return administer(call, also_for_members(admin_rule("Membership.transfer")),
+                      [this, call](const CallerPtr&) {
+                        return serve_leadership_transfer(api(), call, forwarding());
+                      });
   }
 };
 
-// What other members call. The requests that they forward go to the services above.
+class AuthService final : public Service<schema::Auth> {
+ public:
+  using Service::Service;
+  kj::Promise<void> status(StatusContext call) override {
+    return pass(call, open_rule("Auth.status"),
+                [this, call](const CallerPtr& who) { serve_auth_status(api(), call, *who); });
+  }
+  kj::Promise<void> renew(RenewContext call) override {
+    return pass(call, user_rule("Auth.renew", kFree, RuleBarrier::kAlways),
+                [this, call](const CallerPtr& who) { return serve_auth_renew(api(), call, who); });
+  }
+  kj::Promise<void> logout(LogoutContext call) override {
+    return pass(call, user_rule("Auth.logout", kFree), [this, call](const CallerPtr& who) {
+      return serve_logout(*connection_, call, who);
+    });
+  }
+  // The handler lets users change their own password, and nothing else.
+  kj::Promise<void> change(ChangeContext call) override {
+    const auto password = std::make_shared<Secret>(take_password(call.getParams().getChange()));
+    return pass(call, user_rule("Auth.change", 1, RuleBarrier::kAlways),
+                [this, call, password](const CallerPtr& who) {
+                  return serve_auth_change(api(), call, who, std::move(*password));
+                });
+  }
+  kj::Promise<void> users(UsersContext call) override {
+    return pass(
+        call, admin_rule("Auth.users", RuleBarrier::kNone),
+        [this, call](const CallerPtr& who) { return serve_users(api(), flow(), call, who); });
+  }
+  kj::Promise<void> roles(RolesContext call) override {
+    return pass(
+        call, admin_rule("Auth.roles", RuleBarrier::kNone),
+        [this, call](const CallerPtr& who) { return serve_roles(api(), flow(), call, who); });
+  }
+};
+
+// What other members call. The requests that they forward go to the services above. The peer port
+// has authenticated the member, so the gate admits everything.
 class ForwardService final : public Service<schema::Forward> {
  public:
   using Service::Service;
@@ -245,16 +343,23 @@ class ForwardService final : public Service<schema::Forward> {
   kj::Promise<void> progress(ProgressContext call) override { return membership_.progress(call); }
   kj::Promise<void> transfer(TransferContext call) override { return membership_.transfer(call); }
   kj::Promise<void> publishMember(PublishMemberContext call) override {
-    if (!admit(call, Action::kAdminister)) return kj::READY_NOW;
     return serve_publish(api(), call);
   }
+  kj::Promise<void> commitAuth(CommitAuthContext call) override {
+    return serve_commit_auth(api(), call);
+  }
+  kj::Promise<void> awaitApplied(AwaitAppliedContext call) override {
+    return serve_await_applied(api(), call);
+  }
   kj::Promise<void> digests(DigestsContext call) override {
-    if (!admit(call, Action::kInspect)) return kj::READY_NOW;
     serve_digests(api(), call);
     return kj::READY_NOW;
   }
+  kj::Promise<void> status(StatusContext call) override {
+    encode_status(api(), call.getResults().initStatus());
+    return kj::READY_NOW;
+  }
   kj::Promise<void> condition(ConditionContext call) override {
-    if (!admit(call, Action::kInspect)) return kj::READY_NOW;
     using Wire = schema::MemberCondition::Room;
     auto condition = call.getResults().initCondition();
     condition.setLevel(kFeatureLevel);
@@ -267,7 +372,6 @@ class ForwardService final : public Service<schema::Forward> {
     return kj::READY_NOW;
   }
   kj::Promise<void> waitsFor(WaitsForContext call) override {
-    if (!admit(call, Action::kInspect)) return kj::READY_NOW;
     const auto reason = api().deps.why_not_serving ? api().deps.why_not_serving() : std::nullopt;
     if (reason) call.getResults().setReason(to_text(*reason));
     return kj::READY_NOW;
@@ -282,15 +386,15 @@ class ForwardService final : public Service<schema::Forward> {
 
 class LoginService final : public Service<schema::Coord> {
  public:
-  LoginService(std::shared_ptr<ApiConnection> connection, std::function<void()> logged_in)
-      : Service(std::move(connection)), logged_in_(std::move(logged_in)) {}
+  using Service::Service;
+  kj::Promise<void> login(LoginContext call) override { return serve(call); }
 
-  kj::Promise<void> login(LoginContext call) override {
-    if (!admit(call, Action::kInspect, kFree)) return kj::READY_NOW;
-    if (Status status = connection_->log_in(call.getParams().getClient()); !status.ok()) {
-      refuse(api(), call, status.error());
-      return kj::READY_NOW;
-    }
+ private:
+  rpc::Task<void> serve(LoginContext call) {
+    call.allowCancellation();
+    auto logging_in = log_in(*connection_, call);
+    const Status status = co_await std::move(logging_in);
+    if (!status.ok()) co_return refuse(api(), call, status.error());
     auto out = call.getResults();
     api().fill(out.initHeader());
     auto services = out.initServices();
@@ -301,44 +405,36 @@ class LoginService final : public Service<schema::Coord> {
     services.setCluster(cluster_);
     services.setMaintenance(maintenance_);
     services.setMembership(membership_);
+    services.setAuth(auth_);
     services.setWatchesAreShared(true);
-    logged_in_();
-    return kj::READY_NOW;
+    connection_->peer.logged_in();
   }
 
- private:
-  const std::function<void()> logged_in_;
-  schema::Watch::Client watch_ = api().deps.watches.service(
-      [connection =
-           connection_](schema::WatchRequest::Reader request) -> Result<ClientQuotas::Slot> {
-        // share() has no ranges, and opens no watch.
-        const bool opens = request.hasRanges();
-        const Status status = connection->admit(request, opens ? 1 : kFree);
-        if (!status.ok()) return status.error();
-        if (!opens) return ClientQuotas::Slot();
-        return connection->api.client_quotas.add_watch(connection->caller.account);
-      });
+  schema::Watch::Client watch_ = make_watch_service(connection_);
   schema::Kv::Client kv_ = kj::heap<KvService>(connection_);
   schema::Lease::Client lease_ = kj::heap<LeaseService>(connection_);
   schema::Lock::Client lock_ = kj::heap<LockService>(connection_);
   schema::Cluster::Client cluster_ = kj::heap<ClusterService>(connection_);
   schema::Maintenance::Client maintenance_ = kj::heap<MaintenanceService>(connection_);
   schema::Membership::Client membership_ = kj::heap<MembershipService>(connection_);
+  schema::Auth::Client auth_ = kj::heap<AuthService>(connection_);
 };
 
 }  // namespace
 
 schema::Coord::Client make_client_capability(Context& api, ClientPeer peer) {
-  Caller caller{.address = peer.address,
-                .account = peer.address.substr(0, peer.address.rfind(':'))};
-  return kj::heap<LoginService>(
-      std::make_shared<ApiConnection>(api, std::move(caller), std::move(peer.backlog)),
-      std::move(peer.logged_in));
+  auto connection = std::make_shared<ApiConnection>(api);
+  connection->flow.backlog = std::move(peer.backlog);
+  connection->peer = std::move(peer);
+  connection->caller = anonymous_caller(*connection);
+  return kj::heap<LoginService>(std::move(connection));
 }
 
 schema::Forward::Client make_peer_capability(Context& api) {
-  return kj::heap<ForwardService>(std::make_shared<ApiConnection>(
-      api, Caller{.kind = Caller::Kind::kMember, .author = "another member"}, Flow::Backlog()));
+  auto connection = std::make_shared<ApiConnection>(api);
+  connection->caller =
+      std::make_shared<Caller>(Caller{.kind = Caller::Kind::kMember, .author = "another member"});
+  return kj::heap<ForwardService>(std::move(connection));
 }
 
 }  // namespace coord::service

@@ -1,12 +1,18 @@
 // The Cluster service: member list, status and health.
+#include <cstdint>
+#include <string>
 #include <utility>
+#include <vector>
 
 #include "service/api/calls.h"
+#include "service/api/forward.h"
 #include "service/api/target_configuration.h"
 
 namespace coord::service {
 
 namespace {
+
+constexpr std::uint32_t kStatusOfTimeoutMs = 1000;
 
 schema::Role encode(raft::RoleName role) {
   switch (role) {
@@ -51,8 +57,7 @@ void encode_server(const ServerStats& server, schema::MemberStatus::Builder out)
   out.setWatches(server.watches);
   out.setConnections(server.connections);
   out.setLoopStallMaxUs(static_cast<std::uint64_t>(server.loop_stall_max.count()));
-  auto warnings = out.initWarnings(static_cast<unsigned>(server.warnings.size()));
-  for (unsigned i = 0; i < warnings.size(); ++i) warnings.set(i, to_text(server.warnings[i]));
+  service::encode(server.warnings, out.initWarnings(list_size(server.warnings.size())));
 }
 
 void encode_quotas(const std::vector<QuotaUsage>& quotas, schema::MemberStatus::Builder out) {
@@ -64,6 +69,44 @@ void encode_quotas(const std::vector<QuotaUsage>& quotas, schema::MemberStatus::
     list[i].setUsed(quotas[i].used);
     list[i].setRefused(quotas[i].refused);
   }
+}
+
+// Removes the quotas on prefixes that the caller may not read. Cap'n Proto zeroes what is replaced.
+void hide_quotas(const Context& api, const Caller& caller, schema::MemberStatus::Builder status) {
+  if (!api.gate.restricts(caller)) return;
+  const auto all = status.disownQuotas();
+  std::vector<schema::QuotaStatus::Reader> shown;
+  for (const auto quota : all.getReader()) {
+    const KeyRange keys{.kind = KeyRange::Kind::kPrefix, .begin = view(quota.getPrefix())};
+    if (keys.begin.empty() || api.gate.may_read(caller, keys).ok()) shown.push_back(quota);
+  }
+  auto list = status.initQuotas(list_size(shown.size()));
+  for (unsigned i = 0; i < list.size(); ++i) list.setWithCaveats(i, shown[i]);
+}
+
+rpc::Task<Status> fetch_status(Context& api, MemberId member, StatusOfCall call, Instant deadline) {
+  if (!api.deps.node.status().configuration.contains(member)) {
+    co_return make_error(ErrorCode::kMemberNotFound, "the cluster has no member {}", member);
+  }
+  const std::string name = api.name_of(member);
+  auto service = api.deps.peer_service(member);
+  KJ_IF_MAYBE (capability, service) {
+    try {
+      auto sent = until<capnp::Response<schema::Forward::StatusResults>>(
+          api, deadline, capability->castAs<schema::Forward>().statusRequest().send());
+      const auto response = co_await kj::mv(sent);
+      call.getResults().setStatus(response.getStatus());
+      co_return Status::success();
+    } catch (const kj::Exception& exception) {
+      if (exception.getType() == kj::Exception::Type::UNIMPLEMENTED) {
+        co_return make_error(
+            ErrorCode::kUnsupported,
+            "{} runs an older version, which reports its status only to its own clients", name);
+      }
+    }
+  }
+  co_return make_error(ErrorCode::kUnreachable, "{} cannot reach {}", api.name_of(api.options.self),
+                       name);
 }
 
 }  // namespace
@@ -85,12 +128,9 @@ void serve_members(Context& api, MembersCall call) {
   for (unsigned i = 0; i < ids.size(); ++i) encode_member(api, configuration, ids[i], list[i]);
 }
 
-void serve_status(Context& api, StatusCall call) {
+void encode_status(const Context& api, schema::MemberStatus::Builder status) {
   const State& state = api.deps.state;
   const auto core = api.deps.node.status();
-  auto out = call.getResults();
-  api.fill(out.initHeader());
-  auto status = out.initStatus();
   encode_member(api, core.configuration, api.options.self, status.initInfo());
   encode_consensus(core, status);
   status.setAppliedIndex(api.deps.node.applied().value());
@@ -103,6 +143,29 @@ void serve_status(Context& api, StatusCall call) {
   status.setLevelWaitsFor(to_text(api.levels.behind()));
   encode_server(api.deps.stats(), status);
   encode_quotas(api.quotas(), status);
+}
+
+void serve_status(Context& api, StatusCall call, const Caller& caller) {
+  auto out = call.getResults();
+  api.fill(out.initHeader());
+  encode_status(api, out.initStatus());
+  hide_quotas(api, caller, out.getStatus());
+}
+
+rpc::Task<void> serve_status_of(Context& api, StatusOfCall call, CallerPtr caller) {
+  call.allowCancellation();
+  const MemberId member(call.getParams().getMember());
+  const std::uint32_t timeout_ms = call.getParams().getDeadlineMs();
+  const Instant deadline = api.deadline(timeout_ms == 0 ? kStatusOfTimeoutMs : timeout_ms);
+  if (member == api.options.self) {
+    encode_status(api, call.getResults().initStatus());
+  } else {
+    auto fetching = fetch_status(api, member, call, deadline);
+    const Status status = co_await std::move(fetching);
+    if (!status.ok()) co_return refuse(api, call, status.error());
+  }
+  api.fill(call.getResults().initHeader());
+  hide_quotas(api, *caller, call.getResults().getStatus());
 }
 
 rpc::Task<void> serve_health(Context& api, HealthCall call) {

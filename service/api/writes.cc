@@ -141,6 +141,16 @@ Status check_room(Context& api, const SpaceStatus& space_status, schema::Write::
   return status;
 }
 
+// Keeps a write that would be denied out of the log. As above, a retry is left to the session.
+Status check_rights(const Context& api, const Request& request, schema::Write::Reader write) {
+  Status status = api.gate.may_write(request.origin(), write);
+  if (!status.ok() &&
+      api.deps.state.was_answered(LeaseId(write.getSession()), Sequence(write.getSequence()))) {
+    return Status::success();
+  }
+  return status;
+}
+
 Result<Validated> validate_writes(Context& api, Request& request) {
   const SpaceStatus& space_status = api.levels.space_status();
   try {
@@ -155,6 +165,7 @@ Result<Validated> validate_writes(Context& api, Request& request) {
     validated.valid.reserve(writes.size());
     for (unsigned i = 0; i < writes.size(); ++i) {
       Status status = api.validator.check(writes[i]);
+      if (status.ok() && api.gate.enabled()) status = check_rights(api, request, writes[i]);
       if (status.ok() && space_status.deletes_wait && writes[i].isDelete())
         return compacting_first(space_status);
       if (status.ok()) status = check_room(api, space_status, writes[i], validated);
@@ -422,12 +433,50 @@ rpc::Task<Status> commit(Context& api, Flow& flow, Request& request, const Valid
   co_return Status::success();
 }
 
+// Records the refusals, here and by State::apply, and the locks that an administrator broke.
+void audit_writes(Context& api, const Request& request, const Validated& validated,
+                  std::span<const WriteResult> applied) {
+  if (!api.gate.enabled()) return;
+  AuditRecord record{.event = AuditRecord::Event::kRefusal,
+                     .user = view(request.origin().getUser()),
+                     .address = view(request.origin().getAddress()),
+                     .what = "Kv.write"};
+  for (const auto& refused : validated.refused) {
+    if (is_refusal(refused.error)) api.gate.record_refusal(record, refused.error);
+  }
+  for (std::size_t i = 0; i < applied.size(); ++i) {
+    const Error* error = std::get_if<Error>(&applied[i].value);
+    if (error != nullptr && is_refusal(*error)) {
+      api.gate.record_refusal(record, *error);
+    } else if (validated.valid[i].isLockBreak()) {
+      const std::string what = "Kv.write lockBreak " + describe(validated.valid[i].getLockBreak());
+      api.audit.add({AuditRecord::Event::kAdministration, record.user, record.address, what},
+                    error == nullptr ? Status() : *error);
+    }
+  }
+}
+
+// For a call of which nothing is proposed. Without a commit, only a barrier shows that no other
+// leader has granted the missing right.
+rpc::Task<Status> refuse_all(Context& api, Request& request, const Validated& validated) {
+  if (std::ranges::any_of(validated.refused, is_refusal, &Validated::Refused::error)) {
+    const Term term = api.deps.node.term();
+    auto catching_up = api.gate.catch_up();
+    const Status current = co_await kj::mv(catching_up);
+    if (api.deps.node.term() != term || !api.leader.is_local()) co_return api.not_leader();
+    if (!current.ok()) co_return current;
+  }
+  audit_writes(api, request, validated, {});
+  answer(api, request.call(), validated, {});
+  co_return Status::success();
+}
+
 rpc::Task<Status> write_locally(Context& api, Flow& flow, Request& request, Instant deadline) {
   const Result<Validated> validated = validate_writes(api, request);
   if (!validated) co_return validated.error();
   if (validated->valid.empty()) {
-    answer(api, request.call(), *validated, {});
-    co_return Status::success();
+    auto refusing = refuse_all(api, request, *validated);
+    co_return co_await std::move(refusing);
   }
   if (auto refusal = api.deps.refuse_writes()) co_return std::move(*refusal);
   if (api.levels.undecided()) {
@@ -438,8 +487,10 @@ rpc::Task<Status> write_locally(Context& api, Flow& flow, Request& request, Inst
   auto committed = commit(api, flow, request, *validated, results, deadline);
   const Status status = co_await std::move(committed);
   request.timer().enter(Stage::kFindingLeader);
-  if (status.ok()) answer(api, request.call(), *validated, results);
-  co_return status;
+  if (!status.ok()) co_return status;
+  audit_writes(api, request, *validated, results);
+  answer(api, request.call(), *validated, results);
+  co_return Status::success();
 }
 
 using ForwardedWrite = capnp::Request<schema::Kv::WriteParams, schema::Kv::WriteResults>;
@@ -524,15 +575,15 @@ void add_operations(WriteCall& call, RequestTimer& timer) {
 
 }  // namespace
 
-rpc::Task<void> serve_write(Context& api, Flow& flow, WriteCall call, const Caller& caller,
-                            schema::Origin::Reader origin) {
+rpc::Task<void> serve_write(Context& api, Flow& flow, WriteCall call, CallerPtr caller) {
   call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
-  const Forwarding forwarding = forwarding_for(caller);
-  RequestTimer timer(api.requests, caller.author);
-  if (caller.kind == Caller::Kind::kClient) add_operations(call, timer);
+  const Forwarding forwarding = forwarding_for(*caller);
+  RequestTimer timer(api.requests, caller->author);
+  const bool from_client = caller->kind == Caller::Kind::kClient;
+  if (from_client) add_operations(call, timer);
   timer.enter(Stage::kFindingLeader);
-  Request request(call, origin, timer);
+  Request request(call, from_client ? *caller->origin : call.getParams().getOrigin(), timer);
   // Forwarded calls come from many clients. The forwarding member preserves each client's order.
   std::optional<Flow> own_flow;
   if (forwarding == Forwarding::kRefused) own_flow.emplace();

@@ -1,1 +1,5 @@
-coord_library(service_auth DEPS service_state PkgConfig::ARGON2 OpenSSL::Crypto)
+coord_library(
+  service_auth
+  SOURCES audit_log.cc gate.cc login_throttle.cc passwords.cc secrets.cc
+  DEPS service_state service_replica service_store nlohmann_json::nlohmann_json PkgConfig::ARGON2
+       OpenSSL::Crypto)

@@ -38,6 +38,11 @@ Error not_reached(Revision wanted, Revision newest) {
   return error;
 }
 
+Error not_applied(Index index) {
+  return make_error(ErrorCode::kDeadlineExceeded, "this member did not apply entry {} in time",
+                    index);
+}
+
 }  // namespace
 
 Applier::Applier(State& state, Clock clock)
@@ -128,6 +133,19 @@ kj::Promise<Status> Applier::reached(Revision revision, Instant deadline) {
   return kj::mv(waiter.promise);
 }
 
+kj::Promise<Status> Applier::applied(Index index, Instant deadline) {
+  if (state_.position().applied.index >= index) return Status::success();
+  if (shut_down_) return Status(shutting_down(Outcome::kNotApplied));
+  if (index_readers_.size() >= kPendingMax) {
+    return Status(make_error(ErrorCode::kOverloaded, "{} calls are waiting for an entry",
+                             index_readers_.size()));
+  }
+  auto waiter = kj::newPromiseAndFulfiller<Status>();
+  index_readers_.emplace(index, Waiting{kj::mv(waiter.fulfiller), deadline});
+  sweeper_.wake();
+  return kj::mv(waiter.promise);
+}
+
 void Applier::on_reloaded() {
   const StatePosition position = state_.position();
   while (!pending_.empty() && pending_.begin()->first.first <= position.applied.index) {
@@ -147,6 +165,11 @@ void Applier::wake_readers() {
     readers_.begin()->second.answer->fulfill(Status::success());
     readers_.erase(readers_.begin());
   }
+  while (!index_readers_.empty() &&
+         index_readers_.begin()->first <= state_.position().applied.index) {
+    index_readers_.begin()->second.answer->fulfill(Status::success());
+    index_readers_.erase(index_readers_.begin());
+  }
 }
 
 bool Applier::sweep() {
@@ -161,7 +184,12 @@ bool Applier::sweep() {
     if (over) it->second.answer->fulfill(Status(not_reached(it->first, state_.revision())));
     it = over ? readers_.erase(it) : std::next(it);
   }
-  return !pending_.empty() || !readers_.empty();
+  for (auto it = index_readers_.begin(); it != index_readers_.end();) {
+    const bool over = it->second.deadline <= now || !it->second.answer->isWaiting();
+    if (over) it->second.answer->fulfill(Status(not_applied(it->first)));
+    it = over ? index_readers_.erase(it) : std::next(it);
+  }
+  return !pending_.empty() || !readers_.empty() || !index_readers_.empty();
 }
 
 void Applier::shut_down() {
@@ -174,6 +202,10 @@ void Applier::shut_down() {
     waiting.answer->fulfill(Status(shutting_down(Outcome::kNotApplied)));
   }
   readers_.clear();
+  for (auto& [index, waiting] : index_readers_) {
+    waiting.answer->fulfill(Status(shutting_down(Outcome::kNotApplied)));
+  }
+  index_readers_.clear();
 }
 
 }  // namespace coord::service

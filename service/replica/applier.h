@@ -56,6 +56,8 @@ class Applier final : public raft::StateMachine, public Committer {
 
   // Resolves when that revision has been applied here, or with kDeadlineExceeded.
   kj::Promise<Status> reached(Revision revision, Instant deadline);
+  // The same for a log entry.
+  kj::Promise<Status> applied(Index index, Instant deadline);
 
   // Fails all pending and future calls with kShuttingDown. The outcome is unknown for entries that
   // were already proposed.
@@ -98,6 +100,7 @@ class Applier final : public raft::StateMachine, public Committer {
   std::function<bool()> busy_;
   std::map<ProposalKey, Pending> pending_;
   std::multimap<Revision, Waiting> readers_;
+  std::multimap<Index, Waiting> index_readers_;
   bool shut_down_ = false;
   DeadlineSweeper sweeper_;
 };

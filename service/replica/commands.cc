@@ -34,6 +34,10 @@ schema::Command::Builder begin_command(capnp::MessageBuilder& message, const Sta
   command.setStampMs(stamp.wall_ms);
   command.setClockMs(stamp.clock_ms);
   if (stamp.origin.hasAuthor()) command.setAuthor(stamp.origin.getAuthor());
+  if (stamp.level >= kAccessControlLevel && stamp.origin.hasUser()) {
+    command.setUser(stamp.origin.getUser());
+    if (stamp.origin.hasTokenHash()) command.setTokenHash(stamp.origin.getTokenHash());
+  }
   return command;
 }
 
@@ -83,6 +87,12 @@ Bytes encode_compact(Revision compact_to, const Stamp& stamp) {
 Bytes encode_member(schema::MemberInfo::Reader member, const Stamp& stamp) {
   capnp::MallocMessageBuilder message;
   begin_command(message, stamp).setPublishMember(member);
+  return to_flat_bytes(message);
+}
+
+Bytes encode_auth(schema::AuthCommand::Reader command, const Stamp& stamp) {
+  capnp::MallocMessageBuilder message;
+  begin_command(message, stamp, kAccessControlLevel).setAuth(command);
   return to_flat_bytes(message);
 }
 

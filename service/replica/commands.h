@@ -61,6 +61,7 @@ Bytes encode_continue_delete(const Unfinished& removal, const Stamp& stamp);
 // Revision 0 compacts nothing: the command only carries the clock.
 Bytes encode_compact(Revision compact_to, const Stamp& stamp);
 Bytes encode_member(schema::MemberInfo::Reader member, const Stamp& stamp);
+Bytes encode_auth(schema::AuthCommand::Reader command, const Stamp& stamp);
 Bytes encode_raise_level(std::uint16_t level, const Stamp& stamp);
 
 }  // namespace coord::service

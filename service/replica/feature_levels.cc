@@ -55,11 +55,13 @@ std::string FeatureLevels::behind() const {
     const auto known = known_.find(member);
     if (member == core.self || (known != known_.end() && known->second >= kFeatureLevel)) continue;
     if (!text.empty()) text += ", ";
-    text += known == known_.end() ? fmt::format("{} does not answer", deps_.name_of(member))
-                                  : fmt::format(
-                                        "{} supports only level {}, and cannot be sent "
-                                        "a snapshot before its upgrade",
-                                        deps_.name_of(member), known->second);
+    if (known == known_.end()) {
+      text += fmt::format("{} does not answer", deps_.name_of(member));
+      continue;
+    }
+    text += fmt::format("{} supports only level {}", deps_.name_of(member), known->second);
+    if (known->second < kStateFormatLevel)
+      text += ", and cannot be sent a snapshot before its upgrade";
   }
   return text;
 }

@@ -14,6 +14,8 @@ constexpr std::size_t kSendCost = 16;
 constexpr Duration kProgressIntervalMin = milliseconds(100);
 // Longer requested intervals are clamped to this.
 constexpr Duration kProgressIntervalMax = seconds(60);
+// Permits checked after each quorum check, so that idle watches also end when a right is revoked.
+constexpr std::size_t kPermitsPerCheck = 1024;
 }  // namespace
 
 WatchHub::Impl::Impl(const WatchSource& source, kj::Timer& timer, FillHeader fill_header,
@@ -26,7 +28,11 @@ WatchHub::Impl::Impl(const WatchSource& source, kj::Timer& timer, FillHeader fil
       shared_{source, ChangeRing(revision_.next()), revision_, options.batch_bytes_max},
       quorum_(source, timer, std::move(read_index), options.quorum_timeout,
               {.needed = [this] { return !watches_.empty(); },
-               .confirmed = [this] { send_progress(); },
+               .confirmed =
+                   [this] {
+                     check_next_permits();
+                     send_progress();
+                   },
                .lost = [this](const Error& error) { fail_all(error); }}),
       tasks_(*this) {}
 
@@ -154,7 +160,7 @@ void WatchHub::Impl::run() {
 }
 
 void WatchHub::Impl::step(Entry& entry, WatchBudget& budget) {
-  if (entry.sending || entry.held) return;
+  if (entry.sending || entry.held || !check_permit(entry)) return;
   auto batch = entry.watcher.next_batch(budget);
   if (batch) {
     if (const Error* error = std::get_if<Error>(&*batch)) return fail(entry, *error);
@@ -236,6 +242,24 @@ void WatchHub::Impl::fail_all(const Error& error) {
   send_all();
 }
 
+bool WatchHub::Impl::check_permit(Entry& entry) {
+  const WatchSpec& spec = entry.watcher.spec();
+  if (spec.permit == nullptr) return true;
+  const Status status = spec.permit->check(spec.keys);
+  if (!status.ok()) fail(entry, status.error());
+  return status.ok();
+}
+
+void WatchHub::Impl::check_next_permits() {
+  for (std::size_t left = std::min(watches_.size(), kPermitsPerCheck); left > 0; --left) {
+    auto next = watches_.upper_bound(last_checked_);
+    if (next == watches_.end()) next = watches_.begin();
+    last_checked_ = next->first;
+    check_permit(next->second);
+  }
+  send_all();
+}
+
 // --- Progress -----------------------------------------------------------------------------------
 
 void WatchHub::Impl::await_progress(Entry& entry, kj::TimePoint due) {
@@ -275,7 +299,7 @@ void WatchHub::Impl::send_progress() {
     await_progress(entry, due > now ? due : now + interval);
     if (due > now) continue;
     const auto through = entry.watcher.progress();
-    if (!entry.sending && through) {
+    if (!entry.sending && through && check_permit(entry)) {
       add_to_message(entry, WatchProgress{std::min(*through, quorum_.confirmed())});
     }
   }
@@ -326,6 +350,9 @@ void WatchHub::Impl::wake_waiting() {
 Result<WatchId> WatchHub::Impl::add(WatchSpec spec, std::shared_ptr<WatchOutlet> outlet,
                                     std::uint32_t number) {
   if (shut_down_) return make_error(ErrorCode::kShuttingDown, "this member is shutting down");
+  if (spec.permit != nullptr) {
+    if (Status status = spec.permit->check(spec.keys); !status.ok()) return status.error();
+  }
   const Revision newest = source_.revision();
   if (is_future(spec)) {
     Error error = make_error(ErrorCode::kFutureRevision,

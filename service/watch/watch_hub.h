@@ -26,6 +26,7 @@
 
 #include "raft/base/limits.h"
 #include "schema/coord.capnp.h"
+#include "service/watch/key_intervals.h"
 #include "service/watch/quorum_monitor.h"
 #include "service/watch/source.h"
 
@@ -42,6 +43,14 @@ struct WatchOptions {
   std::size_t ring_bytes_max = limits::kWatchRingBytesMax;
   std::size_t batch_bytes_max = limits::kWatchBatchBytesMax;
   std::size_t key_bytes_max = limits::kKeyBytesMax;  // a longer key could never match
+};
+
+// A watch's permission to exist. The hub checks it after the watch's first read barrier, before
+// every batch, and in turn with all others while the watch is idle. An error ends the watch.
+class WatchPermit {
+ public:
+  virtual ~WatchPermit() = default;
+  virtual Status check(const KeyIntervals& keys) = 0;
 };
 
 class WatchHub {
@@ -65,8 +74,9 @@ class WatchHub {
   void on_reloaded();
 
   // The service to hand out to a client. `admit`, if set, may refuse each call; for share() it is
-  // given a request without ranges. What it returns is kept for as long as the watch exists.
-  using AdmitWatch = std::function<Result<std::shared_ptr<void>>(schema::WatchRequest::Reader)>;
+  // given a request without ranges. The permit is kept for as long as the watch exists.
+  using Admission = Result<std::shared_ptr<WatchPermit>>;
+  using AdmitWatch = std::function<kj::Promise<Admission>(schema::WatchRequest::Reader)>;
   schema::Watch::Client service(AdmitWatch admit = {});
 
   // Fails all watches with kShuttingDown and rejects new ones, so that clients resume elsewhere.

@@ -84,6 +84,9 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   void on_sent(WatchId id);
   void fail(Entry& entry, const Error& error);
   void fail_all(const Error& error);
+  // Returns false if the watch has lost its permit, and was removed.
+  bool check_permit(Entry& entry);
+  void check_next_permits();
 
   void await_progress(Entry& entry, kj::TimePoint due);
   void arm_progress();
@@ -101,6 +104,7 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   RangeIndex index_;
   std::map<WatchId, Entry> watches_;
   WatchId last_id_;
+  WatchId last_checked_;  // by check_next_permits()
   // Watches with work to do and no batch in flight. Ids of removed watches are skipped.
   std::deque<WatchId> ready_;
   std::vector<std::shared_ptr<WatchOutlet>> unsent_;

@@ -46,36 +46,18 @@ class WatchHub::Service final : public schema::Watch::Server {
 
  protected:
   kj::Promise<void> watch(WatchContext context) override {
-    const auto hub = hub_.lock();
-    if (hub == nullptr) return fail(context, gone());
-    auto params = context.getParams();
-    auto admitted = admit(params.getRequest());
-    if (!admitted.ok()) return fail(context, admitted.error());
-    Opening opening{.outlet = outlet_, .number = params.getRequest().getNumber()};
-    if (opening.outlet == nullptr) {
-      if (!params.hasSink()) return fail(context, no_sink());
-      opening.outlet = std::make_shared<WatchOutlet>(WatchOutlet{params.getSink(), false});
-    }
-    auto spec = hub->parse(params.getRequest());
-    if (!spec.ok()) return fail(context, spec.error());
-    opening.spec = *std::move(spec);
-    opening.spec->admission = *std::move(admitted);
-    context.releaseParams();
-    return hub->quorum().current_revision().then(
-        [this, context, opening = std::move(opening)](Result<Revision> now) mutable {
-          return begin(context, std::move(opening), now);
+    if (hub_.expired()) return fail(context, gone());
+    return admit(context.getParams().getRequest())
+        .then([this, context](Admission admitted) mutable {
+          return open(context, std::move(admitted));
         });
   }
 
   kj::Promise<void> share(ShareContext context) override {
     if (hub_.expired()) return fail(context, gone());
-    if (const auto admitted = admit({}); !admitted.ok()) return fail(context, admitted.error());
-    if (!context.getParams().hasSink()) return fail(context, no_sink());
-    auto outlet = std::make_shared<WatchOutlet>(WatchOutlet{context.getParams().getSink(), true});
-    auto results = context.getResults();
-    if (const auto hub = hub_.lock()) hub->fill_header(results.initHeader());
-    results.setWatch(kj::heap<Service>(hub_, std::move(outlet), admit_));
-    return kj::READY_NOW;
+    return admit({}).then([this, context](const Admission& admitted) mutable {
+      return admitted.ok() ? add_outlet(context) : fail(context, admitted.error());
+    });
   }
 
  private:
@@ -85,9 +67,39 @@ class WatchHub::Service final : public schema::Watch::Server {
     std::optional<WatchSpec> spec = {};
   };
 
-  Result<std::shared_ptr<void>> admit(schema::WatchRequest::Reader request) const {
-    if (!admit_) return std::shared_ptr<void>();
+  kj::Promise<Admission> admit(schema::WatchRequest::Reader request) const {
+    if (!admit_) return Admission(nullptr);
     return admit_(request);
+  }
+
+  kj::Promise<void> open(WatchContext& context, Admission admitted) {
+    const auto hub = hub_.lock();
+    if (hub == nullptr) return fail(context, gone());
+    auto params = context.getParams();
+    if (!admitted.ok()) return fail(context, admitted.error());
+    Opening opening{.outlet = outlet_, .number = params.getRequest().getNumber()};
+    if (opening.outlet == nullptr) {
+      if (!params.hasSink()) return fail(context, no_sink());
+      opening.outlet = std::make_shared<WatchOutlet>(WatchOutlet{params.getSink(), false});
+    }
+    auto spec = hub->parse(params.getRequest());
+    if (!spec.ok()) return fail(context, spec.error());
+    opening.spec = *std::move(spec);
+    opening.spec->permit = *std::move(admitted);
+    context.releaseParams();
+    return hub->quorum().current_revision().then(
+        [this, context, opening = std::move(opening)](Result<Revision> now) mutable {
+          return begin(context, std::move(opening), now);
+        });
+  }
+
+  kj::Promise<void> add_outlet(ShareContext& context) {
+    if (!context.getParams().hasSink()) return fail(context, no_sink());
+    auto outlet = std::make_shared<WatchOutlet>(WatchOutlet{context.getParams().getSink(), true});
+    auto results = context.getResults();
+    if (const auto hub = hub_.lock()) hub->fill_header(results.initHeader());
+    results.setWatch(kj::heap<Service>(hub_, std::move(outlet), admit_));
+    return kj::READY_NOW;
   }
 
   kj::Promise<void> begin(WatchContext& context, Opening opening, const Result<Revision>& now) {

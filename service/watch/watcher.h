@@ -19,6 +19,7 @@
 #include "service/watch/key_intervals.h"
 #include "service/watch/range_index.h"
 #include "service/watch/source.h"
+#include "service/watch/watch_hub.h"
 
 namespace coord::service {
 
@@ -31,7 +32,7 @@ struct WatchSpec {
   bool no_put = false;
   bool no_delete = false;
   kj::Duration progress_interval = 0 * kj::SECONDS;
-  std::shared_ptr<void> admission = {};  // see WatchHub::AdmitWatch
+  std::shared_ptr<WatchPermit> permit = {};  // null: always permitted
 };
 
 // The work that is still allowed in this turn of the loop.

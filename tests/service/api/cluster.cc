@@ -55,8 +55,9 @@ struct TestCluster::Cut final : public capnp::MembranePolicy, public kj::Refcoun
   kj::Own<kj::PromiseFulfiller<void>> breaker;
 };
 
-TestCluster::TestCluster(std::size_t members, RequestLimits limits, CompactorOptions history)
-    : history_(history), limits_(limits) {
+TestCluster::TestCluster(std::size_t members, RequestLimits limits, CompactorOptions history,
+                         std::function<void(ApiOptions&)> configure)
+    : history_(history), configure_(std::move(configure)), limits_(limits) {
   raft::Configuration configuration;
   for (std::size_t i = 1; i <= members; ++i) {
     configuration.voters.push_back(MemberId(i));
@@ -202,6 +203,7 @@ TestMember::TestMember(TestCluster& cluster, MemberId self,
                                                                 .logger = &silent()},
                                        cluster.now());
   applier_->attach(*node_);
+  applier_->wait_while([this] { return lags; });
   lease_source_ = std::make_unique<StateLeaseSource>(*state_);
   leases_ = std::make_unique<LeaseKeeper>(*lease_source_, *applier_, clock.timer);
   watch_source_ = std::make_unique<StateWatchSource>(*state_);
@@ -214,6 +216,8 @@ TestMember::TestMember(TestCluster& cluster, MemberId self,
   options.cluster = kCluster;
   options.self = self;
   options.limits = limits;
+  options.password_cost = kCheapPasswordCost;
+  if (cluster.configure_) cluster.configure_(options);
   for (const MemberId id : configuration.voters) {
     options.names.emplace(id, fmt::format("n{}", id));
   }
@@ -242,9 +246,7 @@ TestMember::TestMember(TestCluster& cluster, MemberId self,
                 .then([this]() -> Result<std::shared_ptr<raft::Snapshot>> {
                   return std::shared_ptr<raft::Snapshot>(std::make_shared<TextSnapshot>(snapshot));
                 });
-          },
-          .admit = [this](const Caller& caller,
-                          const ListAccesses& accesses) { return admit(caller, accesses); }});
+          }});
   login_ =
       api_->client_capability({.address = "client:1"}).loginRequest().send().wait(cluster.scope());
   KJ_IF_MAYBE (login, login_) services_ = login;

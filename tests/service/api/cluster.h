@@ -7,6 +7,7 @@
 #include <kj/timer.h>
 
 #include <deque>
+#include <functional>
 #include <map>
 #include <memory>
 #include <set>
@@ -71,9 +72,10 @@ class TestMember final : public StateObserver, public raft::NodeObserver, public
   void install_snapshot_of(TestMember& other);
   void turn(Instant now);
   void receive(raft::Message message);
+  // If set, the member replicates but applies nothing.
+  bool lags = false;
   // If set, the member rejects writes with this error.
   std::optional<Error> refuse_writes;
-  Admit admit = admit_all;
   // The room on its disk.
   SpaceStatus space_status;
   // The contents of the member's snapshot, and the time that writing it takes.
@@ -113,7 +115,8 @@ class TestMember final : public StateObserver, public raft::NodeObserver, public
 class TestCluster {
  public:
   explicit TestCluster(std::size_t members, RequestLimits limits = {},
-                       CompactorOptions history = {});
+                       CompactorOptions history = {},
+                       std::function<void(ApiOptions&)> configure = {});
   ~TestCluster() noexcept;
 
   TestMember& member(std::size_t number) { return *members_.at(number - 1); }
@@ -173,6 +176,7 @@ class TestCluster {
   Result<raft::Identification> identify(const std::string& address);
 
   const CompactorOptions history_;
+  const std::function<void(ApiOptions&)> configure_;
   kj::EventLoop loop_;
   kj::WaitScope scope_{loop_};
   kj::TimerImpl timer_{kj::origin<kj::TimePoint>()};

@@ -1,0 +1,206 @@
+// The Auth service: a connection's own login, and the administration of users and roles.
+#include <capnp/message.h>
+
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "service/api/calls.h"
+#include "service/api/connection.h"
+#include "service/state/access_control.h"
+
+namespace coord::service {
+
+namespace {
+
+// A valid change is far smaller, unless it is padded with fields that this version does not know.
+constexpr std::size_t kChangeWordsMax = 64 * 1024;
+
+template <class Change>
+auto account_of(Change change) {
+  return change.isAddUser() ? change.getAddUser() : change.getSetPassword();
+}
+
+bool has_account(schema::AuthChange::Reader change) {
+  return change.isAddUser() || change.isSetPassword();
+}
+
+// Copies the change, without its password.
+Status copy_change(schema::AuthChange::Reader change, const Secret& password,
+                   schema::AuthCommand::Builder out) {
+  try {
+    if (Status status = validate(change); !status.ok()) return status;
+    if (password.view().size() > Passwords::kPasswordBytesMax) {
+      return make_error(ErrorCode::kInvalidArgument, "a password may have at most {} bytes",
+                        Passwords::kPasswordBytesMax);
+    }
+    if (change.totalSize().wordCount > kChangeWordsMax) {
+      return make_error(ErrorCode::kRequestTooLarge, "the change is too large");
+    }
+    if (!has_account(change)) {
+      out.setChange(change);
+      return Status::success();
+    }
+    auto copy = out.initChange();
+    auto account = change.isAddUser() ? copy.initAddUser() : copy.initSetPassword();
+    account.setUser(account_of(change).getUser());
+    return Status::success();
+  } catch (const kj::Exception& exception) {
+    return malformed(exception);
+  }
+}
+
+void encode_rule(const Rule& rule, schema::Rule::Builder out) {
+  out.setRight(static_cast<schema::Right>(rule.right));
+  out.setDeny(rule.deny);
+  auto range = out.initRange();
+  range.setBegin(to_data(rule.begin));
+  switch (rule.kind) {
+    case KeyRange::Kind::kSingle:
+      return range.setSingle();
+    case KeyRange::Kind::kPrefix:
+      return range.setPrefix();
+    case KeyRange::Kind::kHalfOpen:
+      return range.setEnd(to_data(rule.end));
+    case KeyRange::Kind::kToEnd:
+      return range.setToEnd();
+  }
+}
+
+std::size_t answer_users(const Context& api, UsersCall& call) {
+  const auto page = api.deps.state.access().users(view(call.getParams().getAfter()));
+  auto out = call.getResults();
+  api.fill(out.initHeader());
+  out.setMore(page.more);
+  auto list = out.initUsers(list_size(page.items.size()));
+  for (unsigned i = 0; i < list.size(); ++i) {
+    const UserRecord& user = page.items[i];
+    list[i].setName(to_text(user.name));
+    list[i].setHasPassword(!user.password_hash.empty());
+    encode(user.roles, list[i].initRoles(list_size(user.roles.size())));
+  }
+  return list.size();
+}
+
+std::size_t answer_roles(const Context& api, RolesCall& call) {
+  const auto page = api.deps.state.access().roles(view(call.getParams().getAfter()));
+  auto out = call.getResults();
+  api.fill(out.initHeader());
+  out.setMore(page.more);
+  auto list = out.initRoles(list_size(page.items.size()));
+  for (unsigned i = 0; i < list.size(); ++i) {
+    const RoleRecord& role = page.items[i];
+    list[i].setName(to_text(role.name));
+    auto rules = list[i].initRules(list_size(role.rules.size()));
+    for (unsigned r = 0; r < rules.size(); ++r) encode_rule(role.rules[r], rules[r]);
+  }
+  return list.size();
+}
+
+template <class Call>
+rpc::Task<void> list_accounts(Context& api, Flow& flow, Call call, CallerPtr caller,
+                              std::string_view method,
+                              std::size_t (*answer)(const Context&, Call&)) {
+  call.allowCancellation();
+  auto reading = read_if_allowed(
+      api, flow, call, *caller, method, api.deadline(call.getParams().getDeadlineMs()),
+      Lane::kListings,
+      [&] {
+        const Status known = api.levels.require(kAccessControlLevel, "access control");
+        return known.ok() ? api.gate.may_administer(*caller) : known;
+      },
+      [&] { return answered(call, answer(api, call)); });
+  co_await std::move(reading);
+}
+
+}  // namespace
+
+void serve_auth_status(Context& api, AuthStatusCall call, const Caller& caller) {
+  auto out = call.getResults();
+  api.fill(out.initHeader());
+  encode_login(api, caller, out.initLogin());
+}
+
+rpc::Task<void> serve_auth_renew(Context& api, AuthRenewCall call, CallerPtr caller) {
+  call.allowCancellation();
+  Status status = api.gate.check_login(*caller);
+  if (status.ok() && !caller->token_hash.empty()) {
+    capnp::MallocMessageBuilder message(16);
+    auto command = message.initRoot<schema::AuthCommand>();
+    command.setRenewToken(token_ttl_ms(api));
+    auto committing = commit_auth(api, command.asReader(), *caller->origin,
+                                  api.deadline(call.getParams().getDeadlineMs()));
+    const AuthCommitted committed = co_await std::move(committing);
+    status = committed.status;
+  }
+  if (!status.ok()) co_return refuse(api, call, status.error());
+  auto out = call.getResults();
+  api.fill(out.initHeader());
+  encode_login(api, *caller, out.initLogin());
+}
+
+rpc::Task<void> serve_logout(ApiConnection& connection, LogoutCall call, CallerPtr caller) {
+  call.allowCancellation();
+  Context& api = connection.api;
+  Status status;
+  if (!caller->token_hash.empty()) {
+    capnp::MallocMessageBuilder message(16);
+    auto command = message.initRoot<schema::AuthCommand>();
+    command.setRemoveToken();
+    auto committing = commit_auth(api, command.asReader(), *caller->origin,
+                                  api.deadline(call.getParams().getDeadlineMs()));
+    const AuthCommitted committed = co_await std::move(committing);
+    status = committed.status;
+  }
+  if (!caller->user.empty()) {
+    api.audit.add({AuditRecord::Event::kLogout, caller->user, caller->address, "Auth.logout"},
+                  status);
+  }
+  if (!status.ok()) co_return refuse(api, call, status.error());
+  if (connection.caller == caller) connection.caller = anonymous_caller(connection);
+  api.fill(call.getResults().initHeader());
+}
+
+Secret take_password(schema::AuthChange::Reader change) {
+  return has_account(change) ? take_secret(view(account_of(change).getPassword())) : Secret();
+}
+
+rpc::Task<void> serve_auth_change(Context& api, AuthChangeCall call, CallerPtr caller,
+                                  Secret password) {
+  call.allowCancellation();
+  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
+  const auto change = call.getParams().getChange();
+  capnp::MallocMessageBuilder message;
+  auto command = message.initRoot<schema::AuthCommand>();
+  Status status = api.gate.record(*caller, "Auth.change", api.gate.may_change(*caller, change));
+  if (status.ok()) status = copy_change(change, password, command);
+  if (!status.ok()) co_return refuse(api, call, status.error());
+
+  AuditedCall audited(api.audit, caller, "Auth.change " + describe(command.getChange().asReader()));
+  if (!password.view().empty()) {
+    auto hashing = api.passwords.hash(std::move(password));
+    const Result<std::string> hash = co_await kj::mv(hashing);
+    if (!hash) {
+      audited.finish(hash.error());
+      co_return refuse(api, call, hash.error());
+    }
+    account_of(command.getChange()).setPassword(to_data(*hash));
+  }
+  auto committing = commit_auth(api, command.asReader(), *caller->origin, deadline);
+  const AuthCommitted committed = co_await std::move(committing);
+  audited.finish(committed.status);
+  auto out = call.getResults();
+  api.fill(out.initHeader());
+  encode(committed.unconfirmed, out.initUnconfirmed(list_size(committed.unconfirmed.size())));
+  if (!committed.status.ok()) api.fail(committed.status.error(), out.initFailure());
+}
+
+rpc::Task<void> serve_users(Context& api, Flow& flow, UsersCall call, CallerPtr caller) {
+  return list_accounts(api, flow, call, std::move(caller), "Auth.users", answer_users);
+}
+
+rpc::Task<void> serve_roles(Context& api, Flow& flow, RolesCall call, CallerPtr caller) {
+  return list_accounts(api, flow, call, std::move(caller), "Auth.roles", answer_roles);
+}
+
+}  // namespace coord::service

@@ -1,0 +1,163 @@
+// Commits changes of users, roles and tokens through the leader, and waits for the members to apply
+// those that can take a right away.
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+#include <kj/vector.h>
+
+#include <algorithm>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "service/api/calls.h"
+#include "service/api/codec.h"
+#include "service/api/forward.h"
+#include "service/replica/commands.h"
+
+namespace coord::service {
+
+namespace {
+
+constexpr milliseconds kConfirmTimeout{1000};
+
+// Resolves with whether the member has applied that entry in time.
+kj::Promise<bool> confirm_applied(Context& api, MemberId member, Index index) {
+  auto service = api.deps.peer_service(member);
+  KJ_IF_MAYBE (capability, service) {
+    auto request = capability->castAs<schema::Forward>().awaitAppliedRequest();
+    request.setIndex(index.value());
+    request.setDeadlineMs(static_cast<std::uint32_t>(kConfirmTimeout.count()));
+    return api.deps.clock.timer.timeoutAfter(to_kj(kConfirmTimeout), request.send())
+        .then([](capnp::Response<schema::Forward::AwaitAppliedResults>&& response) {
+          return !response.hasFailure();
+        })
+        .catch_([](kj::Exception&&) { return false; });
+  }
+  return false;
+}
+
+// The names of the members that have not applied what this one has.
+rpc::Task<std::vector<std::string>> find_unconfirmed(Context& api) {
+  const Index index = api.deps.state.position().applied.index;
+  std::vector<MemberId> others = api.deps.node.status().configuration.members();
+  std::erase(others, api.options.self);
+  kj::Vector<kj::Promise<bool>> answers;
+  for (const MemberId member : others) answers.add(confirm_applied(api, member, index));
+  auto joined = kj::joinPromises(answers.releaseAsArray());
+  const kj::Array<bool> confirmed = co_await kj::mv(joined);
+  std::vector<std::string> names;
+  for (std::size_t i = 0; i < others.size(); ++i) {
+    if (!confirmed[i]) names.push_back(api.name_of(others[i]));
+  }
+  co_return names;
+}
+
+// A member that misses `enable` would serve its keys to anyone for as long as it is cut off. This
+// also lets every member see the users first, which Gate::is_certainly_off() relies on.
+rpc::Task<Status> require_all_members(Context& api, Instant deadline) {
+  auto barrier = api.barrier.wait(deadline);
+  const Status current = co_await std::move(barrier);
+  if (!current.ok()) co_return current;
+  auto finding = find_unconfirmed(api);
+  const std::vector<std::string> missing = co_await std::move(finding);
+  if (missing.empty()) co_return Status::success();
+  co_return make_error(ErrorCode::kUnreachable,
+                       "enabling access control needs every member, but these are unreachable or "
+                       "behind: {}; start or remove them first",
+                       fmt::join(missing, ", "));
+}
+
+rpc::Task<Status> commit_auth_locally(Context& api, schema::AuthCommand::Reader command,
+                                      schema::Origin::Reader origin, Instant deadline,
+                                      AuthCommitted& committed) {
+  if (api.levels.undecided()) {
+    auto deciding = api.levels.decided();
+    co_await std::move(deciding);
+  }
+  Status status = api.levels.require(kAccessControlLevel, "access control");
+  if (status.ok() && command.isChange() && command.getChange().isEnable() && !api.gate.enabled()) {
+    auto requiring = require_all_members(api, deadline);
+    status = co_await std::move(requiring);
+  }
+  if (!status.ok()) co_return status;
+  Stamp stamp = api.deps.applier.stamp();
+  stamp.origin = origin;
+  auto committing = api.deps.applier.commit(encode_auth(command, stamp), deadline);
+  const auto applied = co_await kj::mv(committing);
+  if (!applied) co_return applied.error();
+  committed.index = api.deps.state.position().applied.index;
+  // Even if the change failed: a retry finds the user gone, but its first attempt may be
+  // unconfirmed.
+  if (command.isChange() || command.isRemoveToken()) {
+    auto finding = find_unconfirmed(api);
+    committed.unconfirmed = co_await std::move(finding);
+  }
+  if (applied->failure) co_return *applied->failure;
+  co_return Status::success();
+}
+
+rpc::Task<Status> forward_auth(Context& api, schema::Forward::Client leader,
+                               schema::AuthCommand::Reader command, schema::Origin::Reader origin,
+                               Instant deadline, AuthCommitted& committed) {
+  try {
+    auto request = leader.commitAuthRequest();
+    request.setCommand(command);
+    request.setOrigin(origin);
+    request.setDeadlineMs(api.remaining_ms(deadline));
+    auto sent =
+        until<capnp::Response<schema::Forward::CommitAuthResults>>(api, deadline, request.send());
+    const auto response = co_await kj::mv(sent);
+    committed.index = Index(response.getIndex());
+    for (const auto name : response.getUnconfirmed()) {
+      committed.unconfirmed.emplace_back(view(name));
+    }
+    if (response.hasFailure()) co_return decode(response.getFailure());
+    co_return Status::success();
+  } catch (const kj::Exception& exception) {
+    co_return rpc_failure(exception);
+  }
+}
+
+}  // namespace
+
+rpc::Task<AuthCommitted> commit_auth(Context& api, schema::AuthCommand::Reader command,
+                                     schema::Origin::Reader origin, Instant deadline,
+                                     Forwarding forwarding) {
+  AuthCommitted committed;
+  auto local = [&] { return commit_auth_locally(api, command, origin, deadline, committed); };
+  auto remote = [&](schema::Forward::Client leader) {
+    return forward_auth(api, kj::mv(leader), command, origin, deadline, committed);
+  };
+  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
+  committed.status = co_await std::move(done);
+  if (committed.status.ok() && !command.isChange() && !command.isRemoveToken()) {
+    // The caller's answer describes the token as this member sees it. It is valid either way.
+    const Instant soon = std::min(deadline, api.deps.clock.now() + kConfirmTimeout);
+    auto applying = api.deps.applier.applied(committed.index, soon);
+    static_cast<void>(co_await kj::mv(applying));
+  }
+  co_return committed;
+}
+
+rpc::Task<void> serve_commit_auth(Context& api, CommitAuthCall call) {
+  call.allowCancellation();
+  const auto params = call.getParams();
+  auto committing = commit_auth(api, params.getCommand(), params.getOrigin(),
+                                api.deadline(params.getDeadlineMs()), Forwarding::kRefused);
+  const auto committed = co_await std::move(committing);
+  auto out = call.getResults();
+  if (!committed.status.ok()) encode(committed.status.error(), out.initFailure());
+  out.setIndex(committed.index.value());
+  encode(committed.unconfirmed, out.initUnconfirmed(list_size(committed.unconfirmed.size())));
+}
+
+rpc::Task<void> serve_await_applied(Context& api, AwaitAppliedCall call) {
+  call.allowCancellation();
+  const auto params = call.getParams();
+  auto applying =
+      api.deps.applier.applied(Index(params.getIndex()), api.deadline(params.getDeadlineMs()));
+  const Status status = co_await kj::mv(applying);
+  if (!status.ok()) encode(status.error(), call.getResults().initFailure());
+}
+
+}  // namespace coord::service

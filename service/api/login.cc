@@ -1,0 +1,258 @@
+// Coord.login: finds out who the client is, from a password, a token or a certificate.
+#include <capnp/message.h>
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <memory>
+#include <string>
+#include <string_view>
+#include <utility>
+
+#include "raft/base/limits.h"
+#include "service/api/calls.h"
+#include "service/api/connection.h"
+#include "service/state/access_control.h"
+#include "service/state/printable.h"
+
+namespace coord::service {
+
+namespace {
+
+constexpr milliseconds kTokenCommitTimeout{2000};
+
+// The result of a login. The first three are as in Caller.
+struct LoginIdentity {
+  std::string user = {};
+  std::string token_hash = {};
+  std::string password_hash = {};
+  Secret new_token = Secret();
+};
+
+struct LoginCredentials {
+  schema::Credentials::Which kind = schema::Credentials::NONE;
+  std::string user = {};
+  Secret secret = Secret();
+};
+
+std::string host_of(const ClientPeer& peer) {
+  return peer.address.substr(0, peer.address.rfind(':'));
+}
+
+// "billing (10.0.0.7)". The client chooses the name, so it is shortened and kept to plain ASCII.
+std::string author_of(capnp::Text::Reader name, const std::string& host) {
+  constexpr std::size_t kNameBytesMax = 40;
+  std::string plain(name.cStr(), std::min(name.size(), kNameBytesMax));
+  std::ranges::replace_if(
+      plain, [](char c) { return c < ' ' || c > '~' || c == '(' || c == ')'; }, '?');
+  return plain.empty() ? fmt::format("({})", host) : fmt::format("{} ({})", plain, host);
+}
+
+CallerPtr make_caller(const ApiConnection& connection, const LoginIdentity& identity) {
+  const bool anonymous = identity.user.empty();
+  auto caller = std::make_shared<Caller>();
+  caller->address = connection.peer.address;
+  caller->author = anonymous ? connection.anonymous_author : identity.user;
+  caller->account = anonymous ? host_of(connection.peer) : "user " + identity.user;
+  caller->user = identity.user;
+  caller->token_hash = identity.token_hash;
+  caller->password_hash = identity.password_hash;
+  caller->member_certificate = connection.peer.member_certificate;
+  capnp::MallocMessageBuilder message(64);
+  auto origin = message.initRoot<schema::Origin>();
+  origin.setAuthor(to_text(caller->author));
+  origin.setAddress(to_text(caller->address));
+  if (!anonymous) origin.setUser(to_text(caller->user));
+  if (!caller->token_hash.empty()) origin.setTokenHash(to_data(caller->token_hash));
+  caller->origin = capnp::clone(origin.asReader());
+  return caller;
+}
+
+LoginCredentials take_credentials(schema::Credentials::Reader given) {
+  LoginCredentials credentials{.kind = given.which()};
+  if (given.isToken()) credentials.secret = take_secret(view(given.getToken()));
+  if (given.isPassword()) {
+    // Too long a name stays too long, and so matches no user.
+    credentials.user =
+        view(given.getPassword().getUser()).substr(0, limits::kAccountNameBytesMax + 1);
+    credentials.secret = take_secret(view(given.getPassword().getPassword()));
+  }
+  return credentials;
+}
+
+rpc::Task<Status> by_certificate(Context& api, const ClientPeer& peer, LoginIdentity& identity) {
+  const std::string& name = peer.certificate_name;
+  if (api.deps.state.access().user(name) == nullptr && !api.gate.is_certainly_off()) {
+    auto catching_up = api.gate.catch_up();
+    const Status current = co_await kj::mv(catching_up);
+    if (!current.ok() && api.gate.enabled() && !peer.member_certificate) co_return current;
+  }
+  if (api.deps.state.access().user(name) != nullptr) identity.user = name;
+  if (!identity.user.empty() || !api.gate.enabled() || peer.member_certificate)
+    co_return Status::success();
+  co_return make_error(ErrorCode::kUnauthenticated,
+                       "the client certificate is for {}, but there is no such user",
+                       printable(name));
+}
+
+Status find_token(const Context& api, const std::string& hash, LoginIdentity& identity) {
+  const AccessControl& access = api.deps.state.access();
+  const TokenRecord* token = access.token(hash);
+  if (token == nullptr || token->expires_ms <= api.deps.clock.wall_ms()) {
+    return make_error(ErrorCode::kUnauthenticated,
+                      "the token is unknown or has expired: log in again");
+  }
+  identity.user = token->user;
+  identity.token_hash = hash;
+  return Status::success();
+}
+
+// Not throttled: tokens cannot be guessed, and a whole fleet's may expire at once.
+rpc::Task<Status> by_token(Context& api, const Secret& token, LoginIdentity& identity) {
+  const Result<std::string> hash = hash_token(token.view());
+  if (!hash) co_return hash.error();
+  if (find_token(api, *hash, identity).ok()) co_return Status::success();
+  auto catching_up = api.gate.catch_up();
+  const Status current = co_await kj::mv(catching_up);
+  const Status found = find_token(api, *hash, identity);
+  co_return found.ok() || current.ok() ? found : current;
+}
+
+// If the token cannot be committed, the login goes on without one.
+rpc::Task<Status> add_token(Context& api, const ApiConnection& connection,
+                            LoginIdentity& identity) {
+  LoginIdentity next{.user = identity.user, .new_token = make_token(api.deps.random)};
+  next.token_hash = *hash_token(next.new_token.view());
+  const CallerPtr caller = make_caller(connection, next);
+  capnp::MallocMessageBuilder message(64);
+  auto command = message.initRoot<schema::AuthCommand>();
+  command.initAddToken().setTtlMs(token_ttl_ms(api));
+  command.getAddToken().setPasswordHash(to_data(identity.password_hash));
+  auto committing = commit_auth(api, command.asReader(), *caller->origin,
+                                api.deps.clock.now() + kTokenCommitTimeout);
+  const AuthCommitted committed = co_await std::move(committing);
+  if (committed.status.ok()) identity = std::move(next);
+  if (!committed.status.ok() && is_refusal(committed.status.error())) co_return committed.status;
+  co_return Status::success();
+}
+
+// An unknown user, a user without a password and a wrong password all take the same steps.
+rpc::Task<Status> by_password(Context& api, const ApiConnection& connection,
+                              LoginCredentials& credentials, LoginIdentity& identity) {
+  if (api.gate.is_certainly_off()) co_return Status::success();
+  auto catching_up = api.gate.catch_up();
+  const Status current = co_await kj::mv(catching_up);
+  if (!current.ok() && current.error().code != ErrorCode::kNoQuorum) co_return current;
+  const UserRecord* user = api.deps.state.access().user(credentials.user);
+  if (user == nullptr && !api.gate.enabled()) co_return Status::success();
+  const std::string hash = user == nullptr ? "" : user->password_hash;
+
+  const std::string host = host_of(connection.peer);
+  const auto attempt = api.throttle.admit({.user = credentials.user, .host = host});
+  if (!attempt) co_return attempt.error();
+  auto verification = api.passwords.verify(credentials.user, hash, std::move(credentials.secret));
+  if (verification.is_new_guess) api.throttle.charge(*attempt);
+  const Result<bool> matches = co_await kj::mv(verification.matches);
+  if (!matches) co_return matches.error();
+  if (!*matches) co_return make_error(ErrorCode::kUnauthenticated, "wrong user name or password");
+  if (verification.is_new_guess) api.throttle.refund(*attempt);
+
+  identity.user = credentials.user;
+  identity.password_hash = hash;
+  if (!current.ok()) co_return Status::success();
+  auto adding = add_token(api, connection, identity);
+  co_return co_await std::move(adding);
+}
+
+rpc::Task<Status> without_credentials(Status status) {
+  co_return status;
+}
+
+// Sets `how` to the kind of credentials, for the audit log.
+rpc::Task<Status> identify_client(ApiConnection& connection, LoginCredentials& credentials,
+                                  LoginIdentity& identity, std::string_view& how) {
+  Context& api = connection.api;
+  switch (credentials.kind) {
+    case schema::Credentials::NONE:
+      if (connection.peer.certificate_name.empty()) return without_credentials(Status::success());
+      how = "certificate";
+      credentials.user = connection.peer.certificate_name;
+      return by_certificate(api, connection.peer, identity);
+    case schema::Credentials::PASSWORD:
+      how = "password";
+      return by_password(api, connection, credentials, identity);
+    case schema::Credentials::TOKEN:
+      how = "token";
+      return by_token(api, credentials.secret, identity);
+  }
+  return without_credentials(
+      make_error(ErrorCode::kUnsupported, "this member does not know that kind of credentials"));
+}
+
+}  // namespace
+
+// The message is the receiver's to change: it is either a receive buffer or a local request.
+Secret take_secret(std::string_view in_request) {
+  Secret secret(in_request.substr(0, Passwords::kPasswordBytesMax + 1));
+  wipe(const_cast<char*>(in_request.data()), in_request.size());
+  return secret;
+}
+
+CallerPtr anonymous_caller(const ApiConnection& connection) {
+  return make_caller(connection, {});
+}
+
+std::uint64_t token_ttl_ms(const Context& api) {
+  return static_cast<std::uint64_t>(std::chrono::ceil<milliseconds>(api.options.token_ttl).count());
+}
+
+rpc::Task<Status> log_in(ApiConnection& connection, LoginCall call) {
+  Context& api = connection.api;
+  const std::string host = host_of(connection.peer);
+  connection.anonymous_author = author_of(call.getParams().getClient().getName(), host);
+  LoginCredentials credentials = take_credentials(call.getParams().getCredentials());
+  if (connection.slot == nullptr) {
+    auto added = api.client_quotas.add_connection(host);
+    if (!added) co_return added.error();
+    connection.slot = std::move(*added);
+  }
+  const std::uint64_t number = ++connection.logins_begun;
+  LoginIdentity identity;
+  std::string_view how;
+  auto identifying = identify_client(connection, credentials, identity, how);
+  const Status status = co_await std::move(identifying);
+  // A valid token continues a login that is already recorded.
+  const bool is_new = !identity.user.empty() && credentials.kind != schema::Credentials::TOKEN;
+  if (is_new || !status.ok()) {
+    api.gate.record_login(
+        {AuditRecord::Event::kLogin, credentials.user, connection.peer.address, how}, status);
+  }
+  if (!status.ok()) co_return status;
+  const CallerPtr caller = make_caller(connection, identity);
+  if (number > connection.login_in_effect) {
+    connection.login_in_effect = number;
+    connection.caller = caller;
+  }
+  auto out = call.getResults().initLogin();
+  encode_login(api, *caller, out);
+  if (const std::string_view token = identity.new_token.view(); !token.empty()) {
+    std::ranges::copy(token, out.initToken(list_size(token.size())).begin());
+    // Correct even if this member has not applied the token yet.
+    out.setUser(to_text(caller->user));
+    if (out.getTtlMs() == 0) out.setTtlMs(token_ttl_ms(api));
+  }
+  co_return Status::success();
+}
+
+void encode_login(const Context& api, const Caller& caller, schema::Login::Builder out) {
+  const AccessControl& access = api.deps.state.access();
+  out.setEnabled(access.enabled());
+  const std::uint64_t now_ms = api.deps.clock.wall_ms();
+  if (caller.user.empty() || !api.gate.check_login(caller).ok()) return;
+  out.setUser(to_text(caller.user));
+  out.setAdmin(access.is_admin(caller.user));
+  if (const TokenRecord* token = access.token(caller.token_hash)) {
+    out.setTtlMs(token->expires_ms - std::min(now_ms, token->expires_ms));
+  }
+}
+
+}  // namespace coord::service

@@ -1,0 +1,70 @@
+// Connects watches to the gate.
+#include <memory>
+#include <optional>
+#include <utility>
+
+#include "service/api/connection.h"
+#include "service/watch/watch_hub.h"
+
+namespace coord::service {
+
+namespace {
+
+constexpr CallRule kWatchRule{.method = "Watch.watch", .needs = CallRule::Needs::kLogin};
+constexpr CallRule kShareRule{
+    .method = "Watch.share", .needs = CallRule::Needs::kLogin, .operations = 0};
+
+class CallerPermit final : public WatchPermit {
+ public:
+  CallerPermit(Gate& gate, CallerPtr caller, ClientQuotas::Slot slot)
+      : gate_(gate), caller_(std::move(caller)), slot_(std::move(slot)) {}
+
+  Status check(const KeyIntervals& keys) override {
+    if (!gate_.enabled()) return Status::success();
+    return gate_.record(*caller_, kWatchRule.method, decide(keys));
+  }
+
+ private:
+  Status decide(const KeyIntervals& keys) {
+    if (Status status = gate_.check_rules_age(); !status.ok()) return status;
+    if (Status status = gate_.authenticate(*caller_); !status.ok()) return status;
+    if (allowed_by_ == gate_.rules_version()) return Status::success();
+    for (const KeyInterval& interval : keys.list()) {
+      if (Status status = gate_.may_read(*caller_, interval.range()); !status.ok()) return status;
+    }
+    allowed_by_ = gate_.rules_version();
+    return Status::success();
+  }
+
+  Gate& gate_;
+  const CallerPtr caller_;
+  const ClientQuotas::Slot slot_;
+  std::optional<std::uint64_t> allowed_by_;  // the version of the rules
+};
+
+// `opens` is false for share(), which opens no watch.
+rpc::Task<WatchHub::Admission> admit_watch(Context& api, CallerPtr caller, bool opens) {
+  const CallRule rule = opens ? kWatchRule : kShareRule;
+  std::optional<Status> admitted = api.gate.admit(*caller, rule);
+  if (!admitted) {
+    auto admitting = api.gate.admit_after_barrier(caller, rule, api.deadline(0));
+    admitted = co_await std::move(admitting);
+  }
+  if (!admitted->ok()) co_return admitted->error();
+  if (!opens) co_return WatchHub::Admission(nullptr);
+  auto slot = api.client_quotas.add_watch(caller->account);
+  if (!slot) co_return slot.error();
+  co_return WatchHub::Admission(std::make_shared<CallerPermit>(api.gate, caller, std::move(*slot)));
+}
+
+}  // namespace
+
+schema::Watch::Client make_watch_service(std::shared_ptr<ApiConnection> connection) {
+  WatchHub& hub = connection->api.deps.watches;
+  return hub.service([connection = std::move(connection)](
+                         schema::WatchRequest::Reader request) -> kj::Promise<WatchHub::Admission> {
+    return admit_watch(connection->api, connection->caller, request.hasRanges());
+  });
+}
+
+}  // namespace coord::service

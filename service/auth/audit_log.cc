@@ -1,0 +1,191 @@
+#include "service/auth/audit_log.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <cerrno>
+#include <nlohmann/json.hpp>
+#include <system_error>
+#include <utility>
+
+#include "service/state/printable.h"
+
+namespace coord::service {
+
+namespace {
+
+using AuditJson = nlohmann::ordered_json;
+
+constexpr std::size_t kAuditNameBytesMax = 256;
+constexpr std::size_t kAuditTextBytesMax = 16 * 1024;
+constexpr std::size_t kSummariesMax = 100;
+
+std::string_view event_name(AuditRecord::Event event) {
+  switch (event) {
+    case AuditRecord::Event::kLogin:
+      return "login";
+    case AuditRecord::Event::kLogout:
+      return "logout";
+    case AuditRecord::Event::kRefusal:
+      return "refusal";
+    case AuditRecord::Event::kAdministration:
+      return "admin";
+  }
+  return "unknown";
+}
+
+std::string truncated(std::string_view text, std::size_t bytes_max) {
+  return std::string(text.substr(0, bytes_max)) + (text.size() > bytes_max ? "..." : "");
+}
+
+// As 2026-01-31T23:59:59.123Z.
+std::string audit_time(std::uint64_t ms) {
+  std::string time = printable_time(ms - ms % 1000);
+  return time.insert(time.size() - 1, fmt::format(".{:03}", ms % 1000));
+}
+
+AuditJson begin_line(const AuditLog::Dependencies& deps, std::string_view event) {
+  return {
+      {"time", audit_time(deps.clock.wall_ms())}, {"member", deps.member_name()}, {"event", event}};
+}
+
+// Pure ASCII, so that no text can end the line or control a terminal.
+std::string to_line(const AuditJson& json) {
+  return json.dump(-1, ' ', true, AuditJson::error_handler_t::replace) + '\n';
+}
+
+// O_NONBLOCK: a named pipe without a reader must fail rather than block the worker.
+Status append_lines(const std::filesystem::path& path, std::string_view lines) {
+  const auto failure = [&path](int code) {
+    return make_error(ErrorCode::kIo, "cannot write the audit log {}: {}", path.string(),
+                      std::generic_category().message(code));
+  };
+  const int file = ::open(path.c_str(), O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC | O_NONBLOCK,
+                          S_IRUSR | S_IWUSR);
+  if (file < 0) return failure(errno);
+  const off_t size = ::lseek(file, 0, SEEK_END);
+  int code = 0;
+  while (!lines.empty() && code == 0) {
+    const ssize_t written = ::write(file, lines.data(), lines.size());
+    if (written < 0 && errno != EINTR) code = errno;
+    if (written > 0) lines.remove_prefix(static_cast<std::size_t>(written));
+  }
+  // Remove a partial line, which would corrupt the next one.
+  if (code != 0 && size >= 0 && ::ftruncate(file, size) != 0 && errno != EINVAL) code = errno;
+  if (::close(file) != 0 && code == 0) code = errno;
+  if (code != 0) return failure(code);
+  return Status::success();
+}
+
+}  // namespace
+
+AuditLog::AuditLog(std::filesystem::path path, Dependencies dependencies)
+    : path_(std::move(path)), deps_(std::move(dependencies)) {}
+
+AuditLog::~AuditLog() {
+  closing_ = true;
+  worker_.reset();
+  end_window();
+  if (writing_ && !writing_->attempted) queued_.lines.insert(0, writing_->lines);
+  if (queued_.lines.empty()) return;
+  const Status status = append_lines(path_, queued_.lines);
+  if (!status.ok() && !failing_) deps_.warn(status.error().message);
+}
+
+void AuditLog::add(const AuditRecord& record, const Status& outcome) {
+  if (path_.empty()) return;
+  const bool refused = !outcome.ok() && record.event != AuditRecord::Event::kAdministration;
+  if (refused && summarize(record)) return;
+  AuditJson json = begin_line(deps_, event_name(record.event));
+  json["user"] = truncated(record.user, kAuditNameBytesMax);
+  json["address"] = truncated(record.address, kAuditNameBytesMax);
+  json["what"] = truncated(record.what, kAuditTextBytesMax);
+  if (outcome.ok()) {
+    json["outcome"] = "ok";
+  } else {
+    const Error& error = outcome.error();
+    json["outcome"] = error.outcome == Outcome::kUnknown ? "unknown" : to_string(error.code);
+    json["reason"] = truncated(error.message, kAuditTextBytesMax);
+  }
+  enqueue(to_line(json));
+}
+
+bool AuditLog::summarize(const AuditRecord& record) {
+  if (refusals_++ == 0) window_.emplace(end_window_later());
+  if (refusals_ <= kRefusalsPerWindow) return false;
+  SummaryKey key(record.event, truncated(record.user, kAuditNameBytesMax),
+                 record.address.substr(0, record.address.rfind(':')));
+  if (summaries_.size() >= kSummariesMax && !summaries_.contains(key)) {
+    key = SummaryKey(record.event, "*", "*");
+  }
+  ++summaries_[key];
+  return true;
+}
+
+rpc::Task<void> AuditLog::end_window_later() {
+  co_await deps_.clock.timer.afterDelay(to_kj(kWindow));
+  end_window();
+}
+
+void AuditLog::end_window() {
+  refusals_ = 0;
+  for (const auto& [key, count] : std::exchange(summaries_, {})) {
+    const auto& [event, user, host] = key;
+    AuditJson json = begin_line(deps_, event_name(event));
+    json["user"] = user;
+    json["address"] = host;
+    json["what"] = "further refusals, not listed one by one";
+    json["outcome"] = "refused";
+    json["count"] = count;
+    enqueue(to_line(json));
+  }
+}
+
+void AuditLog::enqueue(const std::string& line) {
+  if (queued_.lines.size() + line.size() > kQueuedBytesMax) {
+    ++dropped_;
+    if (unreported_++ == 0) deps_.warn("the audit log's disk is too slow: records are dropped");
+    return;
+  }
+  report_lost();
+  queued_.lines += line;
+  ++queued_.records;
+  flush();
+}
+
+void AuditLog::report_lost() {
+  if (unreported_ == 0) return;
+  AuditJson json = begin_line(deps_, "lost");
+  json["count"] = unreported_;
+  queued_.lines += to_line(json);
+  queued_.reported += std::exchange(unreported_, 0);
+}
+
+void AuditLog::flush() {
+  if (writing_ || closing_ || queued_.lines.empty()) return;
+  writing_ = std::make_shared<Batch>(std::exchange(queued_, {}));
+  auto job = [path = path_, batch = writing_] {
+    batch->attempted = true;
+    return append_lines(path, batch->lines);
+  };
+  if (!deps_.post) return on_written(job());
+  if (!worker_) worker_.emplace(deps_.post, deps_.run);
+  worker_->run(std::move(job), [this](const Status& status) { on_written(status); });
+}
+
+void AuditLog::on_written(const Status& status) {
+  const auto batch = std::exchange(writing_, nullptr);
+  if (status.ok()) {
+    report_lost();
+  } else {
+    dropped_ += batch->records;
+    unreported_ += batch->records + batch->reported;
+    if (!failing_) deps_.warn(status.error().message + "; records are lost until it works again");
+  }
+  failing_ = !status.ok();
+  flush();
+}
+
+}  // namespace coord::service

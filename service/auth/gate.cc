@@ -1,0 +1,240 @@
+#include "service/auth/gate.h"
+
+#include <utility>
+
+#include "raft/base/text.h"
+#include "service/state/access_control.h"
+
+namespace coord::service {
+
+namespace {
+
+constexpr milliseconds kCatchUpTimeout{1000};
+constexpr std::size_t kCatchingUpMax = 16 * 1024;
+constexpr milliseconds kGateRetryAfter{200};
+
+Principal principal_of(const Caller& caller, std::uint64_t now_ms) {
+  return {.user = caller.user, .token_hash = caller.token_hash, .now_ms = now_ms};
+}
+
+std::string_view origin_field(kj::ArrayPtr<const kj::byte> bytes) {
+  return {reinterpret_cast<const char*>(bytes.begin()), bytes.size()};
+}
+
+Error with_retry_delay(Error error) {
+  error.retry_after = kGateRetryAfter;
+  return error;
+}
+
+}  // namespace
+
+Gate::Gate(Dependencies dependencies) : deps_(std::move(dependencies)) {}
+
+bool Gate::enabled() const {
+  return deps_.state.access().enabled();
+}
+
+// --- Where a call enters -------------------------------------------------------------------------
+
+std::optional<Status> Gate::admit(const Caller& caller, const CallRule& rule) {
+  if (caller.kind == Caller::Kind::kMember) return Status::success();
+  if (rule.operations > 0) {
+    Status status = deps_.quotas.take_operations(caller.account, rule.operations);
+    if (!status.ok()) return status;
+  }
+  if (needs_barrier(rule) || !decide(caller, rule).ok()) return std::nullopt;
+  return Status::success();
+}
+
+rpc::Task<Status> Gate::admit_after_barrier(CallerPtr caller, CallRule rule, Instant deadline) {
+  const bool allowed = decide(*caller, rule).ok();
+  if (allowed && !needs_barrier(rule)) co_return Status::success();
+  const bool required = rule.barrier == CallRule::Barrier::kAlways;
+  auto barrier =
+      allowed && required ? kj::Promise<Status>(deps_.barrier.wait(deadline)) : catch_up();
+  const Status current = co_await kj::mv(barrier);
+  const Status decided = decide(*caller, rule);
+  // On outdated rules, a user is sent to another member rather than refused.
+  const bool undecided =
+      decided.ok() ? required
+                   : !caller->user.empty() && rule.barrier != CallRule::Barrier::kIfPossible;
+  if (!current.ok() && undecided) co_return current;
+  co_return record(*caller, rule.method, decided);
+}
+
+bool Gate::needs_barrier(const CallRule& rule) const {
+  return rule.barrier != CallRule::Barrier::kNone && !is_certainly_off();
+}
+
+Status Gate::decide(const Caller& caller, const CallRule& rule) const {
+  if (rule.for_members && caller.member_certificate) return Status::success();
+  switch (rule.needs) {
+    case CallRule::Needs::kNothing:
+      return Status::success();
+    case CallRule::Needs::kLogin:
+      return authenticate(caller);
+    case CallRule::Needs::kAdmin:
+      break;
+  }
+  return may_administer(caller);
+}
+
+// --- The rules -----------------------------------------------------------------------------------
+
+bool Gate::applies_to(const Caller& caller) const {
+  return caller.kind == Caller::Kind::kClient && enabled();
+}
+
+Status Gate::check_login(const Caller& caller) const {
+  const AccessControl& access = deps_.state.access();
+  Status status = access.authenticate(principal_of(caller, deps_.clock.wall_ms()));
+  if (!status.ok() || caller.password_hash.empty()) return status;
+  if (access.user(caller.user)->password_hash == caller.password_hash) return status;
+  return make_error(ErrorCode::kUnauthenticated, "the password has changed: log in again");
+}
+
+Status Gate::authenticate(const Caller& caller) const {
+  return applies_to(caller) ? check_login(caller) : Status::success();
+}
+
+Status Gate::may_administer(const Caller& caller) const {
+  if (Status status = authenticate(caller); !status.ok()) return status;
+  return check(caller, {.action = Access::Action::kAdminister});
+}
+
+// Omits the token, so that a batch of a thousand reads looks it up once, in authenticate().
+Status Gate::check(const Caller& caller, const Access& access) const {
+  if (!applies_to(caller)) return Status::success();
+  return deps_.state.access().check({.user = caller.user}, access);
+}
+
+Status Gate::may_read(const Caller& caller, const KeyRange& keys) const {
+  return check(caller, {.action = Access::Action::kReadKeys, .range = keys});
+}
+
+Status Gate::may_lock(const Caller& caller, const KeyRange& names, bool elections) const {
+  return check(caller,
+               {.action = Access::Action::kReadLocks, .range = names, .elections = elections});
+}
+
+Status Gate::may_use(const Caller& caller, LeaseId lease) const {
+  return check(caller, {.action = Access::Action::kUseLease, .lease = lease});
+}
+
+Status Gate::may_renew(const Caller& caller, LeaseId lease) const {
+  if (!applies_to(caller)) return Status::success();
+  return deps_.state.access().check_renewal({.user = caller.user}, lease);
+}
+
+Status Gate::may_change(const Caller& caller, schema::AuthChange::Reader change) const {
+  return deps_.state.access().check_change({.user = caller.user}, change);
+}
+
+Status Gate::may_write(schema::Origin::Reader origin, schema::Write::Reader write) const {
+  if (!enabled() || !leads_and_is_current()) return Status::success();
+  accesses_.clear();
+  list_accesses(write, accesses_);
+  return deps_.state.access().check({.user = origin_field(origin.getUser().asBytes()),
+                                     .token_hash = origin_field(origin.getTokenHash()),
+                                     .now_ms = deps_.clock.wall_ms()},
+                                    accesses_);
+}
+
+bool Gate::restricts(const Caller& caller) const {
+  return applies_to(caller) && !deps_.state.access().is_admin(caller.user);
+}
+
+std::uint64_t Gate::rules_version() const {
+  return deps_.state.access().rules_version().value();
+}
+
+// --- The age of this member's rules --------------------------------------------------------------
+
+bool Gate::leads_and_is_current() const {
+  return deps_.node.role() == raft::RoleName::kLeader &&
+         deps_.state.position().applied.term == deps_.node.term();
+}
+
+Status Gate::check_rules_age() const {
+  const auto age = deps_.barrier.staleness();
+  if (age && *age < kRulesAgeMax) return Status::success();
+  return with_retry_delay(
+      make_error(ErrorCode::kNoQuorum,
+                 "this member has not reached a majority within {}, so its access rules may be "
+                 "outdated",
+                 format_duration(kRulesAgeMax)));
+}
+
+// Access control is enabled only after every member has applied its first user. That excludes a
+// member that has since joined, or restarted from an older checkpoint, until it has caught up once.
+bool Gate::is_certainly_off() const {
+  return deps_.state.access().user_count() == 0 &&
+         (deps_.barrier.staleness().has_value() || leads_and_is_current());
+}
+
+kj::Promise<Status> Gate::catch_up() {
+  if (catching_up_.size() >= kCatchingUpMax) {
+    return Status(with_retry_delay(make_error(
+        ErrorCode::kOverloaded, "{} calls are waiting to be authorized", catching_up_.size())));
+  }
+  auto waiter = kj::newPromiseAndFulfiller<Status>();
+  catching_up_.push_back(kj::mv(waiter.fulfiller));
+  if (!std::exchange(running_barriers_, true)) barriers_.emplace(run_barriers());
+  return kj::mv(waiter.promise);
+}
+
+rpc::Task<void> Gate::run_barriers() {
+  while (!catching_up_.empty()) {
+    auto waiters = std::exchange(catching_up_, {});
+    auto barrier = deps_.barrier.wait(deps_.clock.now() + kCatchUpTimeout);
+    const Status status = co_await std::move(barrier);
+    // Those who came meanwhile share a failure, so that nobody waits for two timeouts.
+    if (!status.ok()) {
+      for (auto& waiter : std::exchange(catching_up_, {})) waiters.push_back(kj::mv(waiter));
+    }
+    for (auto& waiter : waiters) waiter->fulfill(Status(status));
+  }
+  running_barriers_ = false;
+}
+
+// --- Counting and auditing -----------------------------------------------------------------------
+
+Status Gate::record(const Caller& caller, std::string_view method, Status status) {
+  if (!status.ok() && is_refusal(status.error())) {
+    record_refusal({AuditRecord::Event::kRefusal, caller.user, caller.address, method},
+                   status.error());
+  }
+  return status;
+}
+
+void Gate::record_refusal(const AuditRecord& record, const Error& error) {
+  ++(error.code == ErrorCode::kUnauthenticated ? stats_.unauthenticated : stats_.denied);
+  deps_.audit.add(record, error);
+}
+
+void Gate::record_login(const AuditRecord& record, const Status& outcome) {
+  if (outcome.ok()) {
+    ++stats_.logins;
+  } else {
+    ++(outcome.error().code == ErrorCode::kOverloaded ? stats_.throttled_logins
+                                                      : stats_.failed_logins);
+  }
+  deps_.audit.add(record, outcome);
+}
+
+AuditedCall::AuditedCall(AuditLog& audit, CallerPtr caller, std::string what)
+    : audit_(audit), caller_(std::move(caller)), what_(std::move(what)) {}
+
+AuditedCall::~AuditedCall() {
+  if (caller_ == nullptr) return;
+  Error error = make_error(ErrorCode::kCancelled, "the call ended without a response");
+  error.outcome = Outcome::kUnknown;
+  finish(error);
+}
+
+void AuditedCall::finish(const Status& outcome) {
+  const CallerPtr caller = std::exchange(caller_, nullptr);
+  audit_.add({AuditRecord::Event::kAdministration, caller->user, caller->address, what_}, outcome);
+}
+
+}  // namespace coord::service

@@ -1,0 +1,176 @@
+// The gate that every call of every protocol passes: rate quota, authentication, and rules. The
+// rules are in the replicated state; the gate adds when this member's copy may be trusted.
+//
+// Promise P9: nothing succeeds that began after a revocation was acknowledged.
+//   - Writes carry their user and token, and State::apply decides on them in log order.
+//   - Linearizable reads, lock waits, renewals and administration are decided after a read barrier.
+//   - Stale reads and watches use the local rules. A change is acknowledged only after the members
+//     that respond have applied it. The others serve these for kRulesAgeMax after their last
+//     barrier.
+// A refusal also waits for a barrier, because the token or the right may be newer than this member.
+//
+// Loop thread.
+#pragma once
+
+#include <kj/async.h>
+
+#include <cstddef>
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "raft/base/result.h"
+#include "schema/coord.capnp.h"
+#include "schema/rpc/task.h"
+#include "service/auth/audit_log.h"
+#include "service/replica/client_quotas.h"
+#include "service/replica/clock.h"
+#include "service/replica/read_barrier.h"
+#include "service/state/accesses.h"
+#include "service/state/state.h"
+
+namespace coord::service {
+
+// Who makes a call. A login creates a new one, so a call or a watch keeps the one it began with.
+struct Caller {
+  // A member calls on the peer port, for itself or with a request that it admitted and forwards.
+  enum class Kind : std::uint8_t { kClient, kMember };
+  Kind kind = Kind::kClient;
+  std::string address = {};         // a client's HOST:PORT
+  std::string author = {};          // recorded with its changes, and shown in logs
+  std::string account = {};         // what its rate and its watches are counted under
+  std::string user = {};            // empty: not logged in
+  std::string token_hash = {};      // empty: a certificate, or a login that made no token
+  std::string password_hash = {};   // the one that a login without a token matched
+  bool member_certificate = false;  // see ClientPeer
+  // The same, as it is sent with a write.
+  kj::Own<schema::Origin::Reader> origin = {};
+};
+using CallerPtr = std::shared_ptr<const Caller>;
+
+// What a method requires before its handler runs. The handler checks the keys, locks and leases.
+struct CallRule {
+  enum class Needs : std::uint8_t { kNothing, kLogin, kAdmin };
+  enum class Barrier : std::uint8_t {
+    kNone,        // the handler runs one, or the call only reports this member's view
+    kIfPossible,  // an operator needs the call when there is no quorum
+    kAlways,
+  };
+  std::string_view method;
+  Needs needs = Needs::kAdmin;
+  Barrier barrier = Barrier::kNone;
+  std::size_t operations = 1;  // towards the rate limit
+  bool for_members = false;    // a member's certificate is enough
+};
+
+class Gate final {
+ public:
+  static constexpr seconds kRulesAgeMax{5};
+
+  struct Dependencies {
+    const State& state;
+    const raft::Node& node;
+    ReadBarrier& barrier;
+    ClientQuotas& quotas;
+    AuditLog& audit;
+    Clock clock;
+  };
+  explicit Gate(Dependencies dependencies);
+
+  bool enabled() const;
+
+  // --- Where a call enters. These record their refusals. ---
+
+  // Nullopt if the decision needs a barrier: continue with admit_after_barrier().
+  std::optional<Status> admit(const Caller& caller, const CallRule& rule);
+  rpc::Task<Status> admit_after_barrier(CallerPtr caller, CallRule rule, Instant deadline);
+
+  // --- By this member's rules, as they are now. All succeed while access control is off. ---
+
+  Status authenticate(const Caller& caller) const;
+  Status may_administer(const Caller& caller) const;
+  // These assume that authenticate() has succeeded.
+  Status may_read(const Caller& caller, const KeyRange& keys) const;
+  Status may_lock(const Caller& caller, const KeyRange& names, bool elections) const;
+  Status may_use(const Caller& caller, LeaseId lease) const;
+  // Also fails if the lease holds a lock that its owner may no longer hold.
+  Status may_renew(const Caller& caller, LeaseId lease) const;
+  Status may_change(const Caller& caller, schema::AuthChange::Reader change) const;
+  // What State::apply would decide. Succeeds if this member may be missing an earlier change.
+  Status may_write(schema::Origin::Reader origin, schema::Write::Reader write) const;
+  // Whether answers must be filtered for the caller.
+  bool restricts(const Caller& caller) const;
+  // Changes whenever the answer of may_read() may.
+  std::uint64_t rules_version() const;
+
+  // Whether the login is still valid, even while access control is off.
+  Status check_login(const Caller& caller) const;
+
+  // --- The age of this member's rules ---
+
+  // Fails with kNoQuorum if the last barrier is older than kRulesAgeMax.
+  Status check_rules_age() const;
+  // True if access control cannot have been enabled without this member's knowledge.
+  bool is_certainly_off() const;
+  // A read barrier that gives up after a second. One runs at a time and all callers share the next,
+  // so a flood of bad credentials costs little and leaves room for reads.
+  kj::Promise<Status> catch_up();
+
+  // --- Counting and auditing ---
+
+  // Returns `status`. If that is kUnauthenticated or kPermissionDenied, records the refusal.
+  Status record(const Caller& caller, std::string_view method, Status status);
+  void record_refusal(const AuditRecord& record, const Error& error);
+  void record_login(const AuditRecord& record, const Status& outcome);
+
+  struct Stats {
+    std::uint64_t logins = 0;
+    std::uint64_t failed_logins = 0;
+    std::uint64_t throttled_logins = 0;
+    std::uint64_t unauthenticated = 0;
+    std::uint64_t denied = 0;
+  };
+  const Stats& stats() const { return stats_; }
+
+ private:
+  bool needs_barrier(const CallRule& rule) const;
+  bool applies_to(const Caller& caller) const;
+  // Whether this member leads, and has applied all entries of earlier leaders.
+  bool leads_and_is_current() const;
+  Status check(const Caller& caller, const Access& access) const;
+  Status decide(const Caller& caller, const CallRule& rule) const;
+  rpc::Task<void> run_barriers();
+
+  const Dependencies deps_;
+  Stats stats_;
+  mutable std::vector<Access> accesses_;  // of the last write; kept to save an allocation
+  std::vector<kj::Own<kj::PromiseFulfiller<Status>>> catching_up_;  // wait for the next barrier
+  bool running_barriers_ = false;
+  std::optional<rpc::Task<void>> barriers_;
+};
+
+// Writes an administrative call to the audit log when it ends. If the client abandons the call, its
+// outcome is unknown.
+class AuditedCall final {
+ public:
+  AuditedCall(AuditLog& audit, CallerPtr caller, std::string what);
+  ~AuditedCall();
+  AuditedCall(const AuditedCall&) = delete;
+  AuditedCall& operator=(const AuditedCall&) = delete;
+
+  void finish(const Status& outcome);
+
+ private:
+  AuditLog& audit_;
+  CallerPtr caller_;  // null once it is written
+  const std::string what_;
+};
+
+inline bool is_refusal(const Error& error) {
+  return error.code == ErrorCode::kUnauthenticated || error.code == ErrorCode::kPermissionDenied;
+}
+
+}  // namespace coord::service

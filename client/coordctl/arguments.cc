@@ -22,9 +22,19 @@ struct Suggestion {
 
 // Commands familiar from etcd, ZooKeeper, Consul or a shell, and their equivalents here.
 constexpr auto kCommands = std::to_array<Suggestion>({
-    {"ls", "get PREFIX --prefix --keys-only"},
-    {"list", "get PREFIX --prefix --keys-only"},
+    {"list", "ls"},
+    {"dir", "ls"},
     {"keys", "get PREFIX --prefix --keys-only"},
+    {"count", "get PREFIX --prefix --count"},
+    {"size", "du"},
+    {"copy", "cp"},
+    {"move", "mv"},
+    {"rename", "mv"},
+    {"dump", "export"},
+    {"load", "import"},
+    {"users", "user list"},
+    {"roles", "role list"},
+    {"passwd", "user passwd"},
     {"read", "get"},
     {"cat", "get"},
     {"set", "put"},
@@ -61,12 +71,11 @@ constexpr auto kCommands = std::to_array<Suggestion>({
     {"lease remove", "lease revoke"},
     {"lease kill", "lease revoke"},
     {"lease ls", "lease list"},
-    {"session show", "lease ttl ID"},
-    {"session kill", "lease revoke ID"},
-    {"session close", "lease revoke ID"},
-    {"session revoke", "lease revoke ID"},
-    {"session delete", "lease revoke ID"},
-    {"session rm", "lease revoke ID"},
+    {"session get", "session show"},
+    {"session close", "session kill"},
+    {"session revoke", "session kill"},
+    {"session delete", "session kill"},
+    {"session rm", "session kill"},
     {"session ls", "session list"},
     {"member rm", "member remove"},
     {"member delete", "member remove"},
@@ -76,6 +85,19 @@ constexpr auto kCommands = std::to_array<Suggestion>({
     {"member move", "member update"},
     {"leader move", "leader transfer"},
     {"leader get", "leader show"},
+    {"user create", "user add"},
+    {"user delete", "user remove"},
+    {"user get", "user list"},
+    {"user grant-role", "user grant"},
+    {"user revoke-role", "user revoke"},
+    {"role create", "role add"},
+    {"role delete", "role remove"},
+    {"role get", "role list"},
+    {"role grant", "role allow"},
+    {"role grant-permission", "role allow"},
+    {"role revoke", "role unset"},
+    {"role revoke-permission", "role unset"},
+    {"cert renew", "cert issue --renew"},
 });
 
 constexpr auto kFlags = std::to_array<Suggestion>({
@@ -100,6 +122,13 @@ constexpr auto kFlags = std::to_array<Suggestion>({
     {"-y", "--yes"},
     {"--force", "--yes"},
     {"--value", "--set"},
+    {"--cacert", "--tls-ca"},
+    {"--cert", "--tls-cert"},
+    {"--key", "--tls-key"},
+    {"--password", "--password-file"},
+    {"--prefix", "--add-prefix"},
+    {"--at", "--add-prefix"},
+    {"--days", "--valid-for"},
 });
 
 constexpr auto kExtraArgumentsAdvice = std::to_array<Suggestion>({
@@ -319,10 +348,6 @@ void ArgumentSorter::check_texts() const {
       refuse_flag(texts_[i].word);
   }
   if (texts_.size() > taken.size()) refuse_extra_arguments();
-  const CLI::Option* const missing = texts_.size() < taken.size() ? taken[texts_.size()] : nullptr;
-  if (missing != nullptr && missing->get_required() && missing->get_name(true) == "VALUE") {
-    refuse("VALUE is required; - reads it from standard input");
-  }
 }
 
 CLI::Option* ArgumentSorter::find_flag(const std::string& name) const {
@@ -385,6 +410,10 @@ void ArgumentSorter::refuse_extra_arguments() const {
   const std::vector<const CLI::Option*> taken = positionals();
   Words names;
   for (const CLI::Option* each : taken) names.push_back(each->get_name(true));
+  if (path_of(*command_) == "coordctl user add" || path_of(*command_) == "coordctl user passwd") {
+    // Without repeating the word, which is probably a password.
+    refuse("only NAME is an argument: type the password at the prompt, or pass --password-stdin");
+  }
   Words surplus;
   for (std::size_t i = taken.size(); i < texts_.size(); ++i) {
     surplus.push_back(brief(texts_[i].word));

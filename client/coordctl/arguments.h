@@ -26,6 +26,8 @@ class ArgumentSorter final {
   bool wants_help() const { return wants_help_; }
   // The program that the command is to run, and its arguments. CLI11 never sees them.
   const std::vector<std::string>& program() const { return program_; }
+  // True if the flag, which takes a value, is on the command line and not just in the environment.
+  bool was_given(const CLI::Option* flag) const { return given_.contains(flag); }
   // Warnings about input that is valid but probably not what the user meant.
   const std::vector<std::string>& notes() const { return notes_; }
 

@@ -67,4 +67,11 @@ std::string not_empty(const std::string& text) {
   return text.empty() ? "must not be empty" : "";
 }
 
+std::string no_password_in(const std::string& name) {
+  if (name.find(':') == std::string::npos) return "";
+  return "must be a name, not NAME:PASSWORD, because other users can see command lines: type the "
+         "password at the prompt, or use --password-file or COORDCTL_PASSWORD to log in and "
+         "--password-stdin to set one";
+}
+
 }  // namespace coord::ctl

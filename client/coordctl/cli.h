@@ -69,8 +69,10 @@ CLI::Option* add_repeatable(CLI::App& command, const std::string& name, const st
 
 // A check for CLI::Option::check(). An unset variable in a script must not select a default.
 std::string not_empty(const std::string& text);
+// The same for a user name: refuses NAME:PASSWORD without repeating it.
+std::string no_password_in(const std::string& name);
 
-// cli_kv.cc: put, get, history, del, cas, txn, watch.
+// cli_kv.cc: put, get, history, del, cas, txn, watch, ls, du, cp, mv, export, import.
 void add_keys(CLI::App& app, Action& action);
 // cli_locks.cc: lock, elect, lease, session.
 void add_locks(CLI::App& app, Action& action, const Globals& globals);

@@ -1,8 +1,9 @@
-// Flags and help of put, get, history, del, cas, txn and watch.
+// Flags and help of the commands on keys.
 #include <fmt/format.h>
 
 #include <chrono>
 #include <cstdlib>
+#include <memory>
 #include <optional>
 #include <string>
 
@@ -56,10 +57,22 @@ std::uint64_t now_ms() {
 
 void add_put(CLI::App& app, Action& action) {
   CLI::App& command = *app.add_subcommand("put", "Set the value of a key");
-  auto arguments = bind_arguments<PutArguments>(command, action, put);
+  auto arguments = std::make_shared<PutArguments>();
   command.add_option("KEY", arguments->key)->required();
-  command.add_option("VALUE", arguments->value, "The value; - reads it from standard input")
-      ->required();
+  auto* value =
+      command.add_option("VALUE", arguments->value, "The value; - reads it from standard input");
+  auto* file =
+      command.add_option("--file", arguments->file, "Take the value from this file, byte for byte")
+          ->type_name("FILE")
+          ->check(not_empty)
+          ->excludes(value);
+  command.callback([&action, arguments, value, file] {
+    if (value->count() + file->count() == 0) {
+      throw CLI::ValidationError(
+          "VALUE is required; - reads it from standard input, --file from a file");
+    }
+    action = [arguments](Context& context) { return put(context, *arguments); };
+  });
   add_number(command, "--lease", arguments->lease,
              "Attach the key to this lease, so that it expires with the lease");
   command.add_flag("--prev", arguments->want_previous, "Also print the previous value");
@@ -69,7 +82,7 @@ void add_put(CLI::App& app, Action& action) {
       "environment that lock and elect set. To pass them explicitly, use\n"
       "--guard lock:NAME:TOKEN or --guard election:NAME:TOKEN.\n\n"
       "  coordctl put greeting hello\n"
-      "  coordctl put certificate - < certificate.der\n"
+      "  coordctl put certificate --file certificate.der\n"
       "  coordctl put worker/7 busy --lease 4711\n"
       "  coordctl lock report -- sh -c './report.sh | coordctl put report - --guard lock'");
 }
@@ -83,6 +96,9 @@ void add_get(CLI::App& app, Action& action) {
       command, "--limit", 0, [arguments](std::uint64_t limit) { arguments->limit = limit; },
       "With --prefix: print at most N keys");
   command.add_option("--from", arguments->from, "With --prefix: start at this key")
+      ->type_name("KEY")
+      ->needs(prefix);
+  command.add_option("--to", arguments->to, "With --prefix: stop before this key")
       ->type_name("KEY")
       ->needs(prefix);
   auto* count = command.add_flag("--count", arguments->count, "Print only the number of keys");
@@ -135,8 +151,22 @@ void add_del(CLI::App& app, Action& action) {
   CLI::App& command = *app.add_subcommand("del", "Delete a key, or all keys with a prefix");
   auto arguments = bind_arguments<DeleteArguments>(command, action, del);
   command.add_option("KEY", arguments->key, "The key, or the prefix")->required();
-  command.add_flag("--prefix", arguments->prefix, "Every key that starts with KEY");
-  command.add_flag("--dry-run", arguments->dry_run, "Only print how many keys would be deleted");
+  auto* prefix = command.add_flag("--prefix", arguments->prefix, "Every key that starts with KEY");
+  auto* dry_run = command.add_flag("--dry-run", arguments->dry_run,
+                                   "Only print how many keys would be deleted");
+  command.add_flag("--prev", arguments->want_previous, "Also print the deleted keys and values");
+  auto* value =
+      command
+          .add_option_function<std::string>(
+              "--expect", [arguments](const std::string& text) { arguments->expect_value = text; },
+              "Delete only if the key has this value; else exit code 4")
+          ->type_name("VALUE");
+  auto* revision = add_number(
+      command, "--expect-rev", 1,
+      [arguments](std::uint64_t number) { arguments->expect_revision = number; },
+      "Delete only if the key was last changed at this revision; else exit code 4");
+  value->excludes(revision);
+  for (CLI::Option* condition : {value, revision}) condition->excludes(prefix)->excludes(dry_run);
   command.add_flag("--yes", arguments->yes,
                    "With --prefix on a terminal: do not ask for confirmation");
   add_guard(command, arguments->guard);
@@ -173,7 +203,7 @@ void add_cas(CLI::App& app, Action& action) {
 void add_txn(CLI::App& app, Action& action) {
   CLI::App& command =
       *app.add_subcommand("txn", "Run several operations atomically, with conditions");
-  add_guard(command, bind_arguments<TxnArguments>(command, action, txn)->guard);
+  add_guard(command, bind_arguments<TxnArguments>(command, action, run_txn)->guard);
   command.footer(kTxnHelp);
 }
 
@@ -187,6 +217,8 @@ void add_watch(CLI::App& app, Action& action) {
   command.add_flag("--list", arguments->list,
                    "First list the existing keys (as of --rev, if given), then the later changes");
   add_count(command, arguments->count, "Exit after N changes");
+  command.add_flag("--prev", arguments->want_previous,
+                   "After each change, print the old value in a line of the type `previous`");
   command.add_flag("--until-now", arguments->until_now,
                    "Exit after the changes up to the current revision; for use with --rev");
   command.footer(
@@ -203,6 +235,109 @@ void add_watch(CLI::App& app, Action& action) {
       "  coordctl watch site.conf --list -- sh -c 'cat > site.conf && nginx -s reload'");
 }
 
+void add_ls(CLI::App& app, Action& action) {
+  CLI::App& command = *app.add_subcommand("ls", "List one level of the tree of keys");
+  auto arguments = bind_arguments<ListArguments>(command, action, ls);
+  command.add_option("PREFIX", arguments->prefix,
+                     "The parent, with or without its final separator; default: the top");
+  command.add_option("--separator", arguments->separator, "What separates the levels; default: /")
+      ->check(not_empty);
+  add_number(command, "--rev", arguments->revision, "List as of this revision");
+  command.footer(
+      "Prints the keys directly below PREFIX, and each subtree once, with a final separator. The\n"
+      "size of the subtrees does not affect the time. For all levels, use get --prefix "
+      "--keys-only.\n\n"
+      "  coordctl ls config/");
+}
+
+void add_du(CLI::App& app, Action& action) {
+  CLI::App& command =
+      *app.add_subcommand("du", "Print the number and size of the keys with a prefix");
+  command.add_option("PREFIX", *bind_argument<std::string>(command, action, du),
+                     "Default: every key");
+  command.footer(
+      "The size is that of the keys and their current values, which du reads. get --prefix "
+      "--count\n"
+      "is faster if the number is enough.");
+}
+
+void add_copy(CLI::App& app, Action& action, bool move) {
+  CLI::App& command = move ? *app.add_subcommand("mv", "Rename a key atomically")
+                           : *app.add_subcommand("cp", "Copy a key atomically");
+  auto arguments = bind_arguments<CopyArguments>(command, action, copy_key);
+  arguments->move = move;
+  command.add_option("SOURCE", arguments->source, "An existing key")->required();
+  command.add_option("TARGET", arguments->target, "The new key")->required();
+  command.add_flag("--overwrite", arguments->overwrite,
+                   "Replace TARGET if it exists; without this, that is exit code 4");
+  add_guard(command, arguments->guard);
+  command.footer(
+      "TARGET gets the value and the lease of SOURCE. To copy a whole prefix, not atomically:\n\n"
+      "  coordctl export old/ | coordctl import --strip-prefix old/ --add-prefix new/");
+}
+
+void add_export(CLI::App& app, Action& action) {
+  CLI::App& command =
+      *app.add_subcommand("export", "Write the keys with a prefix as JSON lines, or as files");
+  auto arguments = bind_arguments<ExportArguments>(command, action, export_keys);
+  command.add_option("PREFIX", arguments->prefix, "\"\" for every key")->required();
+  auto* directory =
+      command
+          .add_option("--dir", arguments->directory, "Write each value to a file in this directory")
+          ->type_name("DIR")
+          ->check(not_empty);
+  command
+      .add_flag("--overwrite", arguments->overwrite,
+                "Allow a --dir that is not empty, and replace files in it")
+      ->needs(directory);
+  command.add_flag("--leased", arguments->leased, "Include the keys that have a lease");
+  add_number(command, "--rev", arguments->revision, "Export as of this revision");
+  command.add_flag("--stale", arguments->stale,
+                   "Read the contacted member's local state; works without a quorum");
+  command.footer(
+      "All keys are read at one revision. Each line is {\"key\": ..., \"value\": ...}, with\n"
+      "{\"base64\": ...} for bytes that are not UTF-8. Keys under _coord/ are never exported.\n\n"
+      "With --dir, a file's path is its key after the last slash of PREFIX, and only you can read\n"
+      "it. A key that cannot be a file there (a/../b, a//b, a/b beside a, one behind a symbolic\n"
+      "link) is reported and left out, and the exit code is 1.\n\n"
+      "  coordctl export config/ > config.jsonl\n"
+      "  coordctl export config/ --dir config");
+}
+
+void add_import(CLI::App& app, Action& action) {
+  CLI::App& command =
+      *app.add_subcommand("import", "Put the keys of an export, or the files of a directory");
+  auto arguments = bind_arguments<ImportArguments>(command, action, import_keys);
+  auto* file = command
+                   .add_option("FILE", arguments->file,
+                               "JSON lines from export or get -o json; default: standard input")
+                   ->check(not_empty);
+  command
+      .add_option("--dir", arguments->directory,
+                  "Put each file below this directory; its path there is the key")
+      ->type_name("DIR")
+      ->check(not_empty)
+      ->excludes(file);
+  command
+      .add_option("--strip-prefix", arguments->strip_prefix,
+                  "Remove this from the start of every key")
+      ->type_name("PREFIX");
+  command.add_option("--add-prefix", arguments->add_prefix, "Then put this before every key")
+      ->type_name("PREFIX");
+  command.add_flag("--dry-run", arguments->dry_run, "Only check the input, and count its keys");
+  add_guard(command, arguments->guard);
+  command.footer(
+      "Checks all of the input first, keeping a copy in TMPDIR, so a bad line changes nothing. "
+      "Then\n"
+      "writes the keys in order, up to 128 in a transaction; an error says how many were written.\n"
+      "Existing keys are overwritten, and no key gets a lease. --dir skips symbolic links, "
+      "special\n"
+      "files and .git.\n\n"
+      "  coordctl import config.jsonl\n"
+      "  coordctl import --dir config --add-prefix config/\n"
+      "  coordctl export test/ | coordctl import --strip-prefix test/ --add-prefix live/");
+}
+
 }  // namespace
 
 void add_keys(CLI::App& app, Action& action) {
@@ -213,6 +348,12 @@ void add_keys(CLI::App& app, Action& action) {
   add_cas(app, action);
   add_txn(app, action);
   add_watch(app, action);
+  add_ls(app, action);
+  add_du(app, action);
+  add_copy(app, action, false);
+  add_copy(app, action, true);
+  add_export(app, action);
+  add_import(app, action);
 }
 
 }  // namespace coord::ctl

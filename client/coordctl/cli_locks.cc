@@ -45,7 +45,7 @@ void add_lease(CLI::App& app, Action& action) {
 
 void add_session(CLI::App& app, Action& action) {
   CLI::App& session =
-      *app.add_subcommand("session", "Inspect sessions, the leases of running clients");
+      *app.add_subcommand("session", "Inspect or end sessions, the leases of running clients");
   session.require_subcommand(1);
   session.footer("  coordctl session list");
   session.fallthrough();
@@ -53,6 +53,12 @@ void add_session(CLI::App& app, Action& action) {
       *session.add_subcommand("list", "List all sessions with their clients and locks");
   list.fallthrough();
   list.callback([&action] { action = session_list; });
+  CLI::App& show = *session.add_subcommand("show", "Show a session's client, locks and keys");
+  CLI::App& kill =
+      *session.add_subcommand("kill", "End a session: release its locks and delete its keys");
+  const std::string help = "The session ID, as printed by `session list`";
+  add_number(show, "ID", *bind_argument<LeaseId>(show, action, session_show), help)->required();
+  add_number(kill, "ID", *bind_argument<LeaseId>(kill, action, session_kill), help)->required();
 }
 
 // The flags that lock and elect have in common.
@@ -120,6 +126,8 @@ void add_lock(CLI::App& app, Action& action, const Globals& globals) {
       "COORD_LOCK_TOKEN (the fencing token, which increases with every holder) and\n"
       "COORD_LOCK_SESSION. coordctl forwards signals to the command and exits with its exit\n"
       "code. Exit code 5 means that the lock was not acquired, or was lost.\n\n"
+      "A coordctl that the command runs uses the same endpoints, TLS files and user. With --user\n"
+      "it gets a token that ends with the command, never the password.\n\n"
       "The lock is released when the command exits; a daemon that the command started keeps\n"
       "running without the lock. If the lock cannot be renewed, or coordctl is killed, the\n"
       "command's process group gets SIGTERM, and SIGKILL before anyone else can acquire the\n"

@@ -1,6 +1,4 @@
 // Flags and help of cert, user, role, auth, login, logout and whoami.
-#include <fmt/format.h>
-
 #include <cstddef>
 #include <memory>
 #include <string>
@@ -101,10 +99,161 @@ void add_cert(CLI::App& app, Action& action) {
   add_cert_issue(cert, action);
 }
 
+void add_password_flags(CLI::App& command, AccountArguments& arguments) {
+  auto* input = command.add_flag("--password-stdin", arguments.password_stdin,
+                                 "Read the new password from standard input instead of a prompt");
+  command
+      .add_flag("--no-password", arguments.no_password,
+                "No password: only a client certificate logs in as this user")
+      ->excludes(input);
+}
+
+void add_grant(CLI::App& command, GrantArguments& arguments) {
+  command.add_option("NAME", arguments.user, "The user")->required();
+  command.add_option("ROLE", arguments.role, "The role")->required();
+}
+
+void add_user(CLI::App& app, Action& action) {
+  CLI::App& user = *app.add_subcommand("user", "Manage users and their roles");
+  user.require_subcommand(1);
+
+  CLI::App& add = *user.add_subcommand("add", "Create a user");
+  auto account = bind_arguments<AccountArguments>(add, action, user_add);
+  add.add_option("NAME", account->name, "The new user")
+      ->required()
+      ->check(not_empty)
+      ->check(no_password_in);
+  add_repeatable(
+      add, "--role", "ROLE,...",
+      [account](const std::string& list) {
+        for (const std::string& role : split_list(list)) account->roles.push_back(role);
+      },
+      "Grant these roles; admin is built in");
+  add_password_flags(add, *account);
+  add.footer(
+      "  coordctl user add root --role admin --no-password\n"
+      "  coordctl user add billing --role billing --password-stdin < billing.password");
+
+  CLI::App& passwd = *user.add_subcommand("passwd", "Change a password, and end the user's logins");
+  auto changed = bind_arguments<AccountArguments>(passwd, action, user_passwd);
+  passwd.add_option("NAME", changed->name, "The user; default: the one who is logged in")
+      ->check(not_empty)
+      ->check(no_password_in);
+  add_password_flags(passwd, *changed);
+
+  CLI::App& remove = *user.add_subcommand("remove", "Remove a user, and end the user's logins");
+  remove.add_option("NAME", *bind_argument<std::string>(remove, action, user_remove), "The user")
+      ->required();
+  user.add_subcommand("list", "List the users and their roles")->callback([&action] {
+    action = user_list;
+  });
+  CLI::App& grant = *user.add_subcommand("grant", "Give a user a role");
+  add_grant(grant, *bind_arguments<GrantArguments>(grant, action, user_grant));
+  CLI::App& revoke = *user.add_subcommand("revoke", "Take a role away from a user");
+  add_grant(revoke, *bind_arguments<GrantArguments>(revoke, action, user_revoke));
+}
+
+void add_rule(CLI::App& command, Action& action, RuleArguments::Change change,
+              const std::string& footer) {
+  auto arguments = bind_arguments<RuleArguments>(command, action, role_change);
+  arguments->change = change;
+  command.add_option("ROLE", arguments->role, "The role")->required();
+  command
+      .add_option("RIGHTS", arguments->rights,
+                  "read, write or lock, or several with commas; or admin")
+      ->required();
+  auto* key = command.add_option("PREFIX", arguments->key,
+                                 "The start of the keys, or of the names of locks and elections");
+  const std::vector<CLI::Option*> extents = {
+      command.add_flag("--prefix", arguments->prefix,
+                       "PREFIX is a prefix even if it ends within a word, or has a *"),
+      command.add_flag("--key", arguments->single, "Only the key or name that equals PREFIX"),
+      command.add_option("--to", arguments->to, "The range from PREFIX up to, but without, END")
+          ->type_name("END")
+          ->check(not_empty),
+      command.add_flag("--to-end", arguments->to_end, "PREFIX and everything that sorts after it"),
+      command.add_flag("--all", arguments->all, "Every key or name, instead of PREFIX")
+          ->excludes(key)};
+  for (std::size_t i = 0; i < extents.size(); ++i) {
+    for (std::size_t j = 0; j < i; ++j) extents[i]->excludes(extents[j]);
+  }
+  command.footer(footer);
+}
+
+void add_role(CLI::App& app, Action& action) {
+  CLI::App& role = *app.add_subcommand("role", "Manage roles, which hold rights on keys and locks");
+  role.require_subcommand(1);
+  CLI::App& add = *role.add_subcommand("add", "Create a role without rights");
+  add.add_option("ROLE", *bind_argument<std::string>(add, action, role_add), "The new role")
+      ->required();
+  CLI::App& remove = *role.add_subcommand("remove", "Remove a role, also from its users");
+  remove.add_option("ROLE", *bind_argument<std::string>(remove, action, role_remove), "The role")
+      ->required();
+  role.add_subcommand("list", "List the roles, one line per rule")->callback([&action] {
+    action = role_list;
+  });
+  add_rule(
+      *role.add_subcommand("allow", "Give a role rights"), action, RuleArguments::Change::kAllow,
+      "read covers get, watch, history and comparisons; write covers put and del; lock covers\n"
+      "locks and elections. None includes another. admin is everything, and takes no PREFIX.\n"
+      "A PREFIX such as app also covers apple, so it needs --prefix or --key.\n\n"
+      "  coordctl role allow billing read,write,lock billing/\n"
+      "  coordctl role allow billing read config/currency --key\n"
+      "  coordctl role allow auditor read --all");
+  add_rule(
+      *role.add_subcommand("deny", "Forbid what this or another role allows"), action,
+      RuleArguments::Change::kDeny,
+      "A denial beats what any of a user's roles allows, except admin. A request for a range is\n"
+      "refused if any part of it is denied. To take back a right, use role unset.\n\n"
+      "  coordctl role deny auditor read secrets/");
+  add_rule(*role.add_subcommand("unset", "Remove rules made by allow or deny"), action,
+           RuleArguments::Change::kUnset,
+           "Name the keys as the rule does. Exit code 3 if the role has no such rule.\n\n"
+           "  coordctl role unset billing write billing/");
+}
+
+void add_auth(CLI::App& app, Action& action) {
+  CLI::App& auth = *app.add_subcommand("auth", "Turn access control on or off");
+  auth.require_subcommand(1);
+  auth.add_subcommand("enable", "Require a login and rights for every request")
+      ->footer(
+          "Needs an administrator first:\n\n"
+          "  coordctl user add root --role admin\n"
+          "  coordctl auth enable")
+      ->callback([&action] { action = auth_enable; });
+  CLI::App& disable =
+      *auth.add_subcommand("disable", "Allow every request; users and roles are kept");
+  disable.add_flag("--yes",
+                   bind_arguments<AuthDisableArguments>(disable, action, auth_disable)->yes,
+                   "On a terminal: do not ask for confirmation");
+  auth.add_subcommand("status", "Print whether access control is on")->callback([&action] {
+    action = auth_status;
+  });
+}
+
+void add_logins(CLI::App& app, Action& action) {
+  app.add_subcommand("login", "Log in as --user, and print a token for COORDCTL_TOKEN")
+      ->footer(
+          "The token saves later commands the password and the time to verify it. It also works "
+          "for\n"
+          "HTTP, as Authorization: Bearer TOKEN.\n\n"
+          "  export COORDCTL_TOKEN=$(coordctl login --user root)")
+      ->callback([&action] { action = login; });
+  app.add_subcommand("logout", "Invalidate the token in COORDCTL_TOKEN")->callback([&action] {
+    action = logout;
+  });
+  app.add_subcommand("whoami", "Print the user who is logged in; exit code 3 if there is none")
+      ->callback([&action] { action = whoami; });
+}
+
 }  // namespace
 
 void add_security(CLI::App& app, Action& action) {
   add_cert(app, action);
+  add_user(app, action);
+  add_role(app, action);
+  add_auth(app, action);
+  add_logins(app, action);
 }
 
 }  // namespace coord::ctl

@@ -1,4 +1,4 @@
-// The commands status, health, compact and version.
+// The commands status, health, log-level, compact and version.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -17,7 +17,19 @@ namespace coord::ctl {
 
 namespace {
 
+Json json_of_quota(const QuotaStatus& quota) {
+  return Json::object({{"name", Json::bytes(quota.name)},
+                       {"prefix", Json::bytes(quota.prefix)},
+                       {"limit", Json::number(quota.limit)},
+                       {"used", Json::number(quota.used)},
+                       {"refused", Json::number(quota.refused)}});
+}
+
 Json json_of_member(const MemberStatus& status) {
+  Json::Array quotas;
+  for (const QuotaStatus& quota : status.quotas) quotas.push_back(json_of_quota(quota));
+  Json::Array warnings;
+  for (const std::string& warning : status.warnings) warnings.push_back(Json::bytes(warning));
   return Json::object({
       {"name", Json::bytes(status.info.name)},
       {"id", Json::number(status.info.id)},
@@ -41,6 +53,8 @@ Json json_of_member(const MemberStatus& status) {
       {"loop_stall_max_us", Json::number(std::int64_t{status.loop_stall_max.count()})},
       {"disk_free_bytes", Json::number(status.disk_free_bytes)},
       {"disk_reserve_bytes", Json::number(status.disk_reserve_bytes)},
+      {"quotas", std::move(quotas)},
+      {"warnings", std::move(warnings)},
   });
 }
 
@@ -152,6 +166,25 @@ StatusReplies query_statuses(Client& client, ClusterId cluster,
   return answers;
 }
 
+// Scripts count the lines of `status`, so the quotas that every member has by default appear only
+// when they need attention, or with --quotas.
+void print_quotas(const Printer& out, const StatusReplies& answers, bool all) {
+  std::vector<TableRow> rows = {{"NAME", "QUOTA", "PREFIX", "USED", "LIMIT", "REFUSED"}};
+  for (const auto& [id, status] : answers.statuses) {
+    for (const QuotaStatus& quota : status.quotas) {
+      const bool by_default = quota.name == "max-connections" || quota.name == "max-watches";
+      if (by_default && !all && quota.refused == 0 && quota.used < quota.limit / 2) continue;
+      rows.push_back({escape(status.info.name), escape(quota.name),
+                      quota.prefix.empty() ? "-" : escape(quota.prefix), fmt::to_string(quota.used),
+                      fmt::to_string(quota.limit), fmt::to_string(quota.refused)});
+    }
+  }
+  if (rows.size() == 1) return;
+  std::sort(rows.begin() + 1, rows.end());
+  out.line("");
+  print_table(out, rows);
+}
+
 // The members whose free disk space is less than twice the reserve.
 std::vector<MemberStatus> low_on_disk(const StatusReplies& answers) {
   std::vector<MemberStatus> found;
@@ -183,7 +216,7 @@ std::vector<MemberStatus> low_on_disk(Context& context, const MembersResult& mem
 
 }  // namespace
 
-ExitCode status(Context& context) {
+ExitCode status(Context& context, const StatusArguments& arguments) {
   const Result<MembersResult> found = context.client().members();
   if (!found) return context.out().fail(found.error());
   const std::vector<MemberInfo>& members = found->members;
@@ -202,8 +235,22 @@ ExitCode status(Context& context) {
                               : row_of(member, answers.error_of(member)));
     }
   }
-  if (!context.out().json()) print_table(context.out(), rows);
+  if (!context.out().json()) {
+    print_table(context.out(), rows);
+    print_quotas(context.out(), answers, arguments.quotas);
+  }
+  for (const MemberInfo& member : members) {
+    // The table says only "unreachable", which would hide that the member is up and refuses.
+    const Error error = answers.error_of(member);
+    const bool refuses = error.code == ErrorCode::kTls || exit_code_of(error) == ExitCode::kRefused;
+    if (refuses && !answers.statuses.contains(member.id)) {
+      context.out().note(fmt::format("{}: {}", display_name(member), error.message));
+    }
+  }
   for (const auto& [id, status] : answers.statuses) {
+    for (const std::string& warning : status.warnings) {
+      context.out().note(fmt::format("{}: {}", display_name(status.info), warning));
+    }
     if (status.feature_level_waits_for.empty()) continue;
     context.out().note(fmt::format("some features of this version are not enabled yet: {}",
                                    escape(status.feature_level_waits_for)));
@@ -265,6 +312,38 @@ ExitCode health(Context& context, const HealthArguments& arguments) {
   if (arguments.strict) return out.fail(ExitCode::kUnavailable, name, text);
   out.note(text);
   return ExitCode::kOk;
+}
+
+ExitCode log_level(Context& context, const LogLevelArguments& arguments) {
+  const Printer& out = context.out();
+  const Result<MembersResult> found = context.client().members();
+  if (!found) return out.fail(found.error());
+  std::vector<MemberInfo> members = found->members;
+  if (!arguments.member.empty()) {
+    const Result<MemberInfo> member = find_member(members, arguments.member);
+    if (!member) return out.fail(member.error());
+    members = {*member};
+  }
+  ExitCode code = ExitCode::kOk;
+  for (const MemberInfo& member : members) {
+    // An empty address would select any member.
+    const Result<std::string> level =
+        member.client_address.empty()
+            ? Result<std::string>(StatusReplies().error_of(member))
+            : context.client().log_level(member.client_address, arguments.level);
+    if (!level) {
+      Error error = level.error();
+      if (error.code == ErrorCode::kInvalidArgument) return out.usage(error.message);
+      error.message = fmt::format("{}: {}", display_name(member), error.message);
+      code = out.fail(error);
+    } else if (out.json()) {
+      out.object(
+          Json::object({{"name", Json::bytes(member.name)}, {"level", Json::bytes(*level)}}));
+    } else {
+      out.line(fmt::format("{}\t{}", escape(member.name), escape(*level)));
+    }
+  }
+  return code;
 }
 
 ExitCode compact(Context& context, Revision revision) {

@@ -18,6 +18,7 @@ namespace coord::ctl {
 struct PutArguments {
   std::string key;
   std::string value;
+  std::string file;  // if not empty, the value is this file's contents
   LeaseId lease;
   bool want_previous = false;
   Guard guard = {};
@@ -28,6 +29,7 @@ struct GetArguments {
   std::string key;
   bool prefix = false;
   std::string from = {};    // with prefix: the first key to print
+  std::string to = {};      // with prefix: the first key not to print
   std::uint64_t limit = 0;  // 0: all
   bool count = false;       // print only the number of keys
   Revision revision;        // 0: the newest
@@ -55,6 +57,10 @@ struct DeleteArguments {
   bool prefix = false;
   bool dry_run = false;
   bool yes = false;  // skip the confirmation
+  bool want_previous = false;
+  // At most one of the two, and only for a single key.
+  std::optional<std::string> expect_value = {};
+  std::optional<std::uint64_t> expect_revision = {};
   Guard guard = {};
 };
 ExitCode del(Context& context, const DeleteArguments& arguments);
@@ -74,7 +80,7 @@ ExitCode cas(Context& context, const CasArguments& arguments);
 struct TxnArguments {
   Guard guard = {};
 };
-ExitCode txn(Context& context, const TxnArguments& arguments);
+ExitCode run_txn(Context& context, const TxnArguments& arguments);
 
 struct WatchArguments {
   std::string key;
@@ -83,9 +89,45 @@ struct WatchArguments {
   bool list = false;
   std::uint64_t count = 0;  // events; 0: unlimited
   bool until_now = false;
+  bool want_previous = false;
 };
 // Runs Globals::program for each change, if there is one.
 ExitCode watch(Context& context, const WatchArguments& arguments);
+
+struct ListArguments {
+  std::string prefix;
+  std::string separator = "/";
+  Revision revision;  // 0: the newest
+};
+ExitCode ls(Context& context, const ListArguments& arguments);
+ExitCode du(Context& context, std::string prefix);
+struct CopyArguments {
+  std::string source;
+  std::string target;
+  bool move = false;
+  bool overwrite = false;
+  Guard guard = {};
+};
+ExitCode copy_key(Context& context, const CopyArguments& arguments);
+
+struct ExportArguments {
+  std::string prefix;
+  std::string directory;  // empty: JSON lines on standard output
+  bool overwrite = false;
+  bool leased = false;  // include keys with a lease
+  Revision revision;    // 0: the newest
+  bool stale = false;
+};
+ExitCode export_keys(Context& context, const ExportArguments& arguments);
+struct ImportArguments {
+  std::string file = "-";
+  std::string directory;  // if not empty, instead of the file
+  std::string strip_prefix;
+  std::string add_prefix;
+  bool dry_run = false;
+  Guard guard = {};
+};
+ExitCode import_keys(Context& context, const ImportArguments& arguments);
 
 ExitCode lease_grant(Context& context, milliseconds ttl);
 ExitCode lease_revoke(Context& context, LeaseId id);
@@ -97,6 +139,8 @@ ExitCode lease_keepalive(Context& context, const KeepaliveArguments& arguments);
 ExitCode lease_ttl(Context& context, LeaseId id);
 ExitCode lease_list(Context& context);
 ExitCode session_list(Context& context);
+ExitCode session_show(Context& context, LeaseId id);
+ExitCode session_kill(Context& context, LeaseId id);
 
 struct LockArguments {
   std::string name;
@@ -172,6 +216,51 @@ struct CertIssueArguments {
 };
 ExitCode cert_issue(Context& context, const CertIssueArguments& arguments);
 
+struct AccountArguments {
+  std::string name;  // for user_passwd, empty: the user who is logged in
+  std::vector<std::string> roles;
+  bool no_password = false;
+  bool password_stdin = false;
+};
+ExitCode user_add(Context& context, const AccountArguments& arguments);
+ExitCode user_passwd(Context& context, const AccountArguments& arguments);
+ExitCode user_remove(Context& context, std::string name);
+ExitCode user_list(Context& context);
+struct GrantArguments {
+  std::string user;
+  std::string role;
+};
+ExitCode user_grant(Context& context, const GrantArguments& arguments);
+ExitCode user_revoke(Context& context, const GrantArguments& arguments);
+
+ExitCode role_add(Context& context, std::string name);
+ExitCode role_remove(Context& context, std::string name);
+ExitCode role_list(Context& context);
+struct RuleArguments {
+  enum class Change : std::uint8_t { kAllow, kDeny, kUnset };
+  Change change = Change::kAllow;
+  std::string role;
+  std::string rights;  // as typed: "read,write"
+  std::string key;
+  // At most one of the five. With none, `key` is a prefix.
+  bool prefix = false;
+  bool single = false;
+  std::string to;
+  bool to_end = false;
+  bool all = false;
+};
+ExitCode role_change(Context& context, const RuleArguments& arguments);
+
+ExitCode auth_enable(Context& context);
+struct AuthDisableArguments {
+  bool yes = false;  // skip the confirmation
+};
+ExitCode auth_disable(Context& context, const AuthDisableArguments& arguments);
+ExitCode auth_status(Context& context);
+ExitCode whoami(Context& context);
+ExitCode login(Context& context);
+ExitCode logout(Context& context);
+
 // A member is given by its name, or by the ID that `member list` shows.
 ExitCode member_list(Context& context);
 struct MemberAddArguments {
@@ -201,11 +290,19 @@ ExitCode leader_show(Context& context);
 // An empty name lets the leader choose the most up-to-date voter.
 ExitCode leader_transfer(Context& context, std::string name);
 
-ExitCode status(Context& context);
+struct StatusArguments {
+  bool quotas = false;  // also those that are on by default and far from their limit
+};
+ExitCode status(Context& context, const StatusArguments& arguments);
 struct HealthArguments {
   bool strict = false;  // fail if a voter is unreachable or a disk is nearly full
 };
 ExitCode health(Context& context, const HealthArguments& arguments);
+struct LogLevelArguments {
+  std::string level;   // empty: only print it
+  std::string member;  // empty: all
+};
+ExitCode log_level(Context& context, const LogLevelArguments& arguments);
 ExitCode version(Context& context);
 
 }  // namespace coord::ctl

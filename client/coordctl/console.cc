@@ -153,6 +153,10 @@ constexpr auto kNextSteps = std::to_array<NextStep>({
     {ErrorCode::kRequestTooLarge, "coordd --max-request-bytes sets the limit"},
     {ErrorCode::kTooManyOperations, "coordd --max-txn-operations sets the limit"},
     {ErrorCode::kUnreachable, "check --endpoints or COORDCTL_ENDPOINTS"},
+    {ErrorCode::kUnauthenticated,
+     "log in with --user, a token in COORDCTL_TOKEN, or --tls-cert and --tls-key"},
+    {ErrorCode::kPermissionDenied, "an administrator can grant rights with coordctl role allow"},
+    {ErrorCode::kTls, "check --tls-ca, --tls-cert and --tls-key"},
 });
 
 }  // namespace
@@ -195,21 +199,25 @@ void print_table(const Printer& out, const std::vector<TableRow>& rows) {
   }
 }
 
-Result<std::string> read_standard_input() {
+Result<std::string> read_value(int file, std::string_view name) {
   std::string bytes;
   std::array<char, 65536> buffer;
-  while (const std::size_t size = std::fread(buffer.data(), 1, buffer.size(), stdin)) {
-    bytes.append(buffer.data(), size);
+  while (const ssize_t size = ::read(file, buffer.data(), buffer.size())) {
+    if (size < 0 && errno == EINTR) continue;
+    if (size < 0)
+      return make_error(ErrorCode::kIo, "cannot read {}: {}", name, std::strerror(errno));
+    bytes.append(buffer.data(), static_cast<std::size_t>(size));
     if (bytes.size() > limits::kConfigurableRequestBytesMax) {
       return make_error(ErrorCode::kRequestTooLarge,
-                        "standard input has more than {} bytes, which no server accepts",
+                        "{} has more than {} bytes, which no server accepts", name,
                         limits::kConfigurableRequestBytesMax);
     }
   }
-  if (std::ferror(stdin) != 0) {
-    return make_error(ErrorCode::kIo, "cannot read standard input: {}", std::strerror(errno));
-  }
   return bytes;
+}
+
+Result<std::string> read_standard_input() {
+  return read_value(STDIN_FILENO, "standard input");
 }
 
 Result<std::string> value_of(const std::string& argument) {

@@ -70,7 +70,8 @@ using TableRow = std::vector<std::string>;
 // Prints aligned columns. Every row must have as many fields as the first.
 void print_table(const Printer& out, const std::vector<TableRow>& rows);
 
-// Reads standard input to EOF. Fails with kRequestTooLarge beyond the largest possible request.
+// Both read to EOF, and fail with kRequestTooLarge beyond the largest possible request.
+Result<std::string> read_value(int file, std::string_view name);
 Result<std::string> read_standard_input();
 
 // Returns the argument itself, or standard input for "-".

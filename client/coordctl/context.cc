@@ -2,22 +2,116 @@
 
 #include <fmt/format.h>
 
+#include <algorithm>
+#include <cstdlib>
+#include <filesystem>
 #include <string>
+#include <system_error>
+
+#include "client/coordctl/password.h"
+#include "client/coordctl/text.h"
 
 namespace coord::ctl {
 
+namespace {
+
+bool is_loopback(const std::string& endpoint) {
+  return endpoint.starts_with("127.") || endpoint.starts_with("localhost:") ||
+         endpoint.starts_with("[::1]");
+}
+
+}  // namespace
+
+Status Context::load_credentials(Credentials wanted) {
+  Globals& given = globals_;
+  if (given.tls.cert_file.empty() != given.tls.key_file.empty()) {
+    return make_error(ErrorCode::kInvalidArgument, "--tls-cert and --tls-key go together");
+  }
+  // A nested coordctl gets only what child_environment() returns.
+  for (const char* name : {"COORDCTL_USER", "COORDCTL_PASSWORD_FILE"}) ::unsetenv(name);
+  const bool password_given = !given.password.empty() || !given.password_file.empty();
+  if (wanted == Credentials::kToken) given.user.clear();
+  if (given.user.empty()) {
+    given.password = {};
+    if (!password_given || !given.token.empty() || wanted == Credentials::kToken) return {};
+    return make_error(ErrorCode::kInvalidArgument,
+                      "there is a password but no user: pass --user, or set COORDCTL_USER");
+  }
+  // The token may be another user's, left over in the shell.
+  if (given.user_is_flag || password_given || wanted == Credentials::kPassword) given.token = {};
+  if (!given.token.empty()) {
+    given.user.clear();
+    return {};
+  }
+  if (!given.tls.enabled() &&
+      !std::all_of(given.endpoints.begin(), given.endpoints.end(), is_loopback)) {
+    out_.note("the password is sent unencrypted; --tls-ca or --tls encrypts it");
+  }
+  if (given.password_file.empty() && !given.password.empty()) return {};
+  if (given.password_file.empty() && !can_prompt()) {
+    return make_error(
+        ErrorCode::kInvalidArgument,
+        "there is no terminal to ask for the password of {}: pass --password-file, or "
+        "set COORDCTL_PASSWORD",
+        brief(given.user));
+  }
+  Result<Secret> password =
+      given.password_file.empty()
+          ? prompt_for_password(fmt::format("Password of {}: ", escape(given.user)))
+          : read_password_file(out_, given.password_file);
+  if (!password) return password.error();
+  given.password = *std::move(password);
+  return {};
+}
+
+ClientOptions Context::anonymous_options() const {
+  return {.endpoints = globals_.endpoints,
+          .timeout = globals_.timeout,
+          .name = "coordctl",
+          .tls = globals_.tls};
+}
+
 Client& Context::client(milliseconds session_ttl) {
   if (!client_) {
-    client_.emplace(ClientOptions{.endpoints = globals_.endpoints,
-                                  .timeout = globals_.timeout,
-                                  .name = "coordctl",
-                                  .session_ttl = session_ttl});
+    ClientOptions options = anonymous_options();
+    options.session_ttl = session_ttl;
+    options.user = globals_.user;
+    options.password = globals_.password;
+    options.token = globals_.token;
+    client_.emplace(std::move(options));
   }
   return *client_;
 }
 
-std::pair<std::string, std::string> Context::endpoints_variable() const {
-  return {"COORDCTL_ENDPOINTS", fmt::format("{}", fmt::join(globals_.endpoints, ","))};
+void Context::close_client() {
+  client_.reset();
+  if (lent_token_.empty()) return;
+  // With a second client, because the first needed the token to close its session.
+  ClientOptions options = anonymous_options();
+  options.token = std::exchange(lent_token_, {});
+  constexpr milliseconds kTimeout{1000};  // after that, the token is left to expire
+  (void)Client(std::move(options)).logout(kTimeout);
+}
+
+Context::Variables Context::child_environment(Variables variables) {
+  variables.emplace_back("COORDCTL_ENDPOINTS",
+                         fmt::format("{}", fmt::join(globals_.endpoints, ",")));
+  const auto add_file = [&](const char* name, const std::string& file) {
+    std::error_code ignored;
+    if (!file.empty()) variables.emplace_back(name, std::filesystem::absolute(file, ignored));
+  };
+  if (globals_.tls.enable) variables.emplace_back("COORDCTL_TLS", "true");
+  add_file("COORDCTL_TLS_CA", globals_.tls.ca_file);
+  add_file("COORDCTL_TLS_CERT", globals_.tls.cert_file);
+  add_file("COORDCTL_TLS_KEY", globals_.tls.key_file);
+  if (has_password()) {
+    Result<LoginResult> login = client().login();
+    if (login) lent_token_ = std::move(login->token);
+    if (!login) out_.note("cannot get a token for the command: " + login.error().message);
+  }
+  const Secret& token = has_password() ? lent_token_ : globals_.token;
+  if (!token.empty()) variables.emplace_back("COORDCTL_TOKEN", token.reveal());
+  return variables;
 }
 
 Json::Object json_of(const KeyValue& record) {

@@ -1,6 +1,7 @@
 // Context: what every command gets, namely the global flags, the client and the output.
 #pragma once
 
+#include <cstdint>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -18,27 +19,45 @@ struct Globals {
   std::vector<std::string> endpoints = {"127.0.0.1:4701"};
   milliseconds timeout{5000};
   bool json = false;
+  TlsOptions tls;
+  std::string user;
+  bool user_is_flag = false;  // from --user, not from the environment
+  std::string password_file;
+  Secret password;
+  Secret token;
   // The program that the command runs and its arguments, verbatim. Empty: none.
   std::vector<std::string> program;
 };
 
 class Context final {
  public:
+  using Variables = std::vector<std::pair<std::string, std::string>>;
+  enum class Credentials : std::uint8_t { kAny, kPassword, kToken };
+
   explicit Context(Globals globals) : globals_(std::move(globals)), out_(globals_.json) {}
 
   const Globals& globals() const { return globals_; }
   const Printer& out() const { return out_; }
+  // Chooses between the password and the token, and reads or asks for the password. Call it before
+  // client(), and before signals are blocked.
+  Status load_credentials(Credentials wanted);
+  bool has_password() const { return !globals_.password.empty(); }
   // Creates the client on first use; later calls ignore `session_ttl`.
   Client& client(milliseconds session_ttl = milliseconds(10'000));
   // Cancels outstanding operations; no client callback runs after this returns.
-  void close_client() { client_.reset(); }
-  // COORDCTL_ENDPOINTS for a child process, so that a nested coordctl uses the same cluster.
-  std::pair<std::string, std::string> endpoints_variable() const;
+  // Ends the login whose token child_environment() gave out.
+  void close_client();
+  // Adds the variables with which a nested coordctl reaches the same cluster as the same user, from
+  // any directory. They hold a token, never the password.
+  Variables child_environment(Variables variables);
 
  private:
+  ClientOptions anonymous_options() const;
+
   Globals globals_;
   Printer out_;
   std::optional<Client> client_;
+  Secret lent_token_;
 };
 
 // The fields that `get` and `watch` print.

@@ -1,28 +1,21 @@
 // The commands put, get, history, del and cas.
+#include <fcntl.h>
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <optional>
 #include <utility>
+#include <variant>
 
 #include "client/coordctl/commands.h"
 #include "client/coordctl/console.h"
 #include "client/coordctl/text.h"
+#include "client/coordctl/tree.h"
+#include "service/store/files.h"
 
 namespace coord::ctl {
 
 namespace {
-
-// The range of keys with `prefix`, starting at `from` (empty: all of them).
-KeyRange prefix_from(std::string prefix, std::string from) {
-  if (from <= prefix) return KeyRange::prefix(std::move(prefix));
-  // The smallest key above all keys with the prefix.
-  std::string end = std::move(prefix);
-  while (!end.empty() && end.back() == '\xff') end.pop_back();
-  if (end.empty()) return KeyRange::from(std::move(from));
-  end.back() = static_cast<char>(static_cast<unsigned char>(end.back()) + 1);
-  if (from > end) from = end;
-  return KeyRange::between(std::move(from), std::move(end));
-}
 
 // Counts the keys in the range, at the revision and with the consistency of `options`.
 Result<std::uint64_t> count_keys(Client& client, const KeyRange& range, RangeOptions options = {}) {
@@ -122,7 +115,7 @@ ExitCode get_prefix(Context& context, const GetArguments& arguments) {
                           .limit = arguments.limit,
                           .keys_only = arguments.keys_only,
                           .consistency = consistency_of(arguments)};
-  const KeyRange range = prefix_from(arguments.key, arguments.from);
+  const KeyRange range = prefix_from(arguments.key, arguments.from, arguments.to);
   while (true) {
     Result<RangeResult> page = context.client().range(range, options);
     if (!page) return context.out().fail(page.error());
@@ -142,8 +135,8 @@ ExitCode get_prefix(Context& context, const GetArguments& arguments) {
 }
 
 ExitCode get_count(Context& context, const GetArguments& arguments) {
-  const KeyRange range =
-      arguments.prefix ? prefix_from(arguments.key, arguments.from) : KeyRange::key(arguments.key);
+  const KeyRange range = arguments.prefix ? prefix_from(arguments.key, arguments.from, arguments.to)
+                                          : KeyRange::key(arguments.key);
   const Result<std::uint64_t> count =
       count_keys(context.client(), range,
                  {.revision = arguments.revision, .consistency = consistency_of(arguments)});
@@ -163,6 +156,22 @@ void note_file_name(const Printer& out, const PutArguments& arguments) {
   out.note(fmt::format("stored the text {}; to store a file's contents: coordctl put {} - < {}",
                        brief(arguments.value), shell_word(arguments.key),
                        shell_word(arguments.value.substr(1))));
+}
+
+Result<std::string> value_to_put(const PutArguments& arguments) {
+  if (arguments.file.empty()) return value_of(arguments.value);
+  if (arguments.file == "-") return read_standard_input();
+  const service::FileDescriptor file(::open(arguments.file.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!file.valid()) return service::file_error("open", arguments.file);
+  return read_value(file.get(), arguments.file);
+}
+
+ExitCode compare_failed(const Printer& out, const std::string& key,
+                        const std::optional<KeyValue>& current) {
+  return out.fail(ExitCode::kCompareFailed, "compareFailed",
+                  current ? fmt::format("compare failed: {} is {} (mod revision {})", brief(key),
+                                        brief(current->value), current->mod_revision)
+                          : fmt::format("compare failed: there is no key {}", brief(key)));
 }
 
 KeyRange range_of(const DeleteArguments& arguments) {
@@ -211,6 +220,40 @@ void note_after_deletion(Context& context, const DeleteArguments& arguments,
   }
 }
 
+void print_deleted(const Printer& out, const DeleteArguments& arguments,
+                   const DeleteResult& result) {
+  if (out.json()) {
+    Json::Object fields = {{"revision", Json::number(result.revision)},
+                           {"deleted", Json::number(result.deleted)}};
+    Json::Array previous;
+    for (const KeyValue& record : result.previous) previous.emplace_back(json_of(record));
+    if (arguments.want_previous) fields.emplace_back("previous", std::move(previous));
+    return out.object(Json(std::move(fields)));
+  }
+  out.line(fmt::format("deleted {}, revision {}", result.deleted, result.revision));
+  for (const KeyValue& record : result.previous)
+    out.line(escape(record.key) + '\t' + escape(record.value));
+}
+
+ExitCode del_if(Context& context, const DeleteArguments& arguments) {
+  const std::string& key = arguments.key;
+  const Compare expected = arguments.expect_value
+                               ? txn::value(key) == *arguments.expect_value
+                               : txn::mod_revision(key) == Revision(*arguments.expect_revision);
+  const Result<TxnResult> result = context.client().txn(
+      Txn().when(expected).then(txn::del(key, {.want_previous = arguments.want_previous})),
+      {.guard = arguments.guard});
+  if (!result) return context.out().fail(result.error());
+  if (!result->succeeded) return compare_failed(context.out(), key, result->actual());
+  DeleteResult deleted{.revision = result->revision, .deleted = 1};
+  for (const TxnOperationResult& each : result->results) {
+    if (const auto* done = std::get_if<TxnOperationResult::Delete>(&each.what))
+      deleted.previous = done->previous;
+  }
+  print_deleted(context.out(), arguments, deleted);
+  return ExitCode::kOk;
+}
+
 // A full disk limits the size of a delete, so delete the range one page at a time.
 Result<DeleteResult> delete_in_parts(Context& context, const DeleteArguments& arguments) {
   context.out().note("the disk is full: deleting in parts, each with its own revision");
@@ -232,7 +275,7 @@ Result<DeleteResult> delete_in_parts(Context& context, const DeleteArguments& ar
 }  // namespace
 
 ExitCode put(Context& context, const PutArguments& arguments) {
-  Result<std::string> value = value_of(arguments.value);
+  Result<std::string> value = value_to_put(arguments);
   if (!value) return context.out().fail(value.error());
   const Result<PutResult> result = context.client().put(arguments.key, std::move(*value),
                                                         {.lease = arguments.lease,
@@ -269,22 +312,19 @@ ExitCode get(Context& context, const GetArguments& arguments) {
 }
 
 ExitCode del(Context& context, const DeleteArguments& arguments) {
+  if (arguments.expect_value || arguments.expect_revision) return del_if(context, arguments);
   if (arguments.dry_run) return del_dry_run(context, arguments);
   const Result<bool> proceed = confirm_deletion(context, arguments);
   if (!proceed) return context.out().fail(proceed.error());
   if (!*proceed) return not_confirmed(context.out());
-  Result<DeleteResult> result =
-      context.client().del_range(range_of(arguments), {.guard = arguments.guard});
-  if (!result && result.error().code == ErrorCode::kStorageFull && arguments.prefix) {
+  Result<DeleteResult> result = context.client().del_range(
+      range_of(arguments), {.want_previous = arguments.want_previous, .guard = arguments.guard});
+  if (!result && result.error().code == ErrorCode::kStorageFull && arguments.prefix &&
+      !arguments.want_previous) {
     result = delete_in_parts(context, arguments);
   }
   if (!result) return context.out().fail(result.error());
-  if (context.out().json()) {
-    context.out().object(Json::object({{"revision", Json::number(result->revision)},
-                                       {"deleted", Json::number(result->deleted)}}));
-  } else {
-    context.out().line(fmt::format("deleted {}, revision {}", result->deleted, result->revision));
-  }
+  print_deleted(context.out(), arguments, *result);
   note_after_deletion(context, arguments, *result);
   return ExitCode::kOk;
 }
@@ -312,12 +352,7 @@ ExitCode cas(Context& context, const CasArguments& arguments) {
     context.out().line(fmt::format("revision {}", result->revision));
   }
   if (result->succeeded) return ExitCode::kOk;
-  return context.out().fail(
-      ExitCode::kCompareFailed, "compareFailed",
-      result->current
-          ? fmt::format("compare failed: {} is {} (mod revision {})", brief(arguments.key),
-                        brief(result->current->value), result->current->mod_revision)
-          : fmt::format("compare failed: there is no key {}", brief(arguments.key)));
+  return compare_failed(context.out(), arguments.key, result->current);
 }
 
 ExitCode history(Context& context, const HistoryArguments& arguments) {

@@ -1,4 +1,4 @@
-// The commands lease grant, revoke, keepalive, ttl and list, and session list.
+// The commands lease grant, revoke, keepalive, ttl and list, and session list, show and kill.
 #include <fmt/format.h>
 
 #include <algorithm>
@@ -32,6 +32,7 @@ Json::Object json_of_lease(const LeaseInfo& lease) {
   fields.emplace_back("pid", Json::number(std::uint64_t{lease.pid}));
   fields.emplace_back("attached_keys", Json::number(lease.attached_keys));
   fields.emplace_back("held", std::move(locks));
+  fields.emplace_back("owner", lease.owner.empty() ? Json() : Json::bytes(lease.owner));
   return fields;
 }
 
@@ -45,6 +46,7 @@ std::string text_of(const LeaseInfo& lease) {
   for (const LockName& held : lease.held) {
     text += fmt::format("\t{} {}", held.election ? "leads" : "holds", escape(held.name));
   }
+  if (!lease.owner.empty()) text += "\towner " + escape(lease.owner);
   return text;
 }
 
@@ -60,6 +62,14 @@ ExitCode print_all(Context& context, const Result<std::vector<LeaseInfo>>& lease
   if (!leases) return context.out().fail(leases.error());
   for (const LeaseInfo& lease : *leases) print(context.out(), lease);
   return ExitCode::kOk;
+}
+
+Status check_session(Context& context, LeaseId id) {
+  const Result<LeaseInfo> lease = context.client().lease_info(id);
+  if (!lease) return lease.error();
+  if (lease->session) return {};
+  return make_error(ErrorCode::kLeaseNotFound, "{} is a lease, not a session: use coordctl lease",
+                    id);
 }
 
 }  // namespace
@@ -122,6 +132,16 @@ ExitCode lease_list(Context& context) {
 
 ExitCode session_list(Context& context) {
   return print_all(context, context.client().session_list());
+}
+
+ExitCode session_show(Context& context, LeaseId id) {
+  const Status found = check_session(context, id);
+  return found ? lease_ttl(context, id) : context.out().fail(found.error());
+}
+
+ExitCode session_kill(Context& context, LeaseId id) {
+  const Status found = check_session(context, id);
+  return found ? lease_revoke(context, id) : context.out().fail(found.error());
 }
 
 }  // namespace coord::ctl

@@ -125,8 +125,11 @@ struct Holding {
 };
 
 ExitCode lost(Context& context, const Holding& holding, std::string_view then) {
+  const Status session = holding.session.status();
+  const bool refused = !session && exit_code_of(session.error()) == ExitCode::kRefused;
   return context.out().fail(ExitCode::kNotHeld, holding.lost_name,
-                            fmt::format("{} was lost{}", holding.what, then));
+                            fmt::format("{} was lost{}{}", holding.what,
+                                        refused ? " (" + session.error().message + ")" : "", then));
 }
 
 // Without a command, standard output is the only link to the caller, so release the lock when the
@@ -163,7 +166,7 @@ ExitCode hold_while_running(Context& context, SignalWaiter& signals, const Holdi
   const milliseconds notice = std::min(holding.session.ttl() / 5, milliseconds(5'000));
   const Result<ChildResult> child =
       run_child(signals, {.command = command,
-                          .environment = holding.environment,
+                          .environment = context.child_environment(holding.environment),
                           .lost = token,
                           .remaining = [&holding] { return holding.session.remaining(); },
                           .notice = notice,
@@ -213,7 +216,7 @@ ExitCode after_release(Context& context, const Holding& holding, const Status& r
   return was_lost ? lost(context, holding, " before it was released") : code;
 }
 
-Holding holding_of(const Context& context, const LockArguments& arguments, const Lock& lock) {
+Holding holding_of(const LockArguments& arguments, const Lock& lock) {
   const std::string token = fmt::to_string(lock.token());
   const LeaseId session = lock.session().id();
   return {
@@ -226,14 +229,13 @@ Holding holding_of(const Context& context, const LockArguments& arguments, const
       .text = fmt::format("{}\ttoken {}", escape(arguments.name), token),
       .environment = {{"COORD_LOCK_NAME", arguments.name},
                       {"COORD_LOCK_TOKEN", token},
-                      {"COORD_LOCK_SESSION", fmt::to_string(session)},
-                      context.endpoints_variable()},
+                      {"COORD_LOCK_SESSION", fmt::to_string(session)}},
       .session = lock.session(),
   };
 }
 
-Holding holding_of(const Context& context, const ElectArguments& arguments,
-                   const std::string& value, const Leadership& leadership) {
+Holding holding_of(const ElectArguments& arguments, const std::string& value,
+                   const Leadership& leadership) {
   const std::string token = fmt::to_string(leadership.token());
   const LeaseId session = leadership.session().id();
   return {
@@ -247,8 +249,7 @@ Holding holding_of(const Context& context, const ElectArguments& arguments,
       .environment = {{"COORD_ELECTION_NAME", arguments.name},
                       {"COORD_ELECTION_VALUE", value},
                       {"COORD_ELECTION_TOKEN", token},
-                      {"COORD_ELECTION_SESSION", fmt::to_string(session)},
-                      context.endpoints_variable()},
+                      {"COORD_ELECTION_SESSION", fmt::to_string(session)}},
       .session = leadership.session(),
   };
 }
@@ -269,7 +270,7 @@ ExitCode lock(Context& context, const LockArguments& arguments) {
   if (!acquired) return interrupted(context, "the lock " + brief(arguments.name));
   if (!*acquired) return context.out().fail(acquired->error());
   Lock& lock = **acquired;
-  const Holding holding = holding_of(context, arguments, lock);
+  const Holding holding = holding_of(arguments, lock);
   const ExitCode code = hold(context, signals, holding, lock.stop_token(), arguments.command);
   return after_release(context, holding, lock.release(), code);
 }
@@ -288,7 +289,7 @@ ExitCode elect(Context& context, const ElectArguments& arguments) {
   if (!elected) return interrupted(context, "the leadership of " + brief(arguments.name));
   if (!*elected) return context.out().fail(elected->error());
   Leadership& leadership = **elected;
-  const Holding holding = holding_of(context, arguments, *value, leadership);
+  const Holding holding = holding_of(arguments, *value, leadership);
   const ExitCode code = hold(context, signals, holding, leadership.stop_token(), arguments.command);
   return after_release(context, holding, leadership.resign(), code);
 }

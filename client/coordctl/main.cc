@@ -16,6 +16,7 @@
 #include "client/coordctl/arguments.h"
 #include "client/coordctl/cli.h"
 #include "client/coordctl/commands.h"
+#include "client/coordctl/password.h"
 #include "client/coordctl/text.h"
 #include "raft/base/text.h"
 
@@ -24,8 +25,10 @@ namespace coord::ctl {
 namespace {
 
 void add_cluster(CLI::App& app, Action& action) {
-  app.add_subcommand("status", "Show the role and log position of each member")
-      ->callback([&action] { action = status; });
+  CLI::App& show =
+      *app.add_subcommand("status", "Show the role, log position and quotas of each member");
+  show.add_flag("--quotas", bind_arguments<StatusArguments>(show, action, status)->quotas,
+                "Also show the limits on connections and watches while they are far from reached");
   CLI::App& check =
       *app.add_subcommand("health", "Check that the cluster is available; exit code 7 if not");
   check.add_flag("--strict", bind_arguments<HealthArguments>(check, action, health)->strict,
@@ -49,6 +52,14 @@ void add_cluster(CLI::App& app, Action& action) {
       "is 6 and the compaction continues. Without this command, history is discarded according\n"
       "to coordd --history-keep.\n\n"
       "  coordctl compact 120000");
+  CLI::App& log = *app.add_subcommand("log-level", "Show or set the log level of the members");
+  auto level = bind_arguments<LogLevelArguments>(log, action, log_level);
+  log.add_option("LEVEL", level->level, "A value of coordd --log-level; it lasts until a restart")
+      ->check(not_empty);
+  log.add_option("--member", level->member, "Only this member")
+      ->type_name("NAME")
+      ->check(not_empty);
+  log.footer("  coordctl log-level debug --member n2");
   app.add_subcommand("version", "Print coordctl's version")->callback([&action] {
     action = version;
   });
@@ -79,6 +90,40 @@ void add_globals(CLI::App& app, Globals& globals) {
          "Output format: text, or one JSON object per line; default: simple")
       ->type_name("simple|json")
       ->envname("COORDCTL_OUTPUT");
+}
+
+void add_credentials(CLI::App& app, Globals& globals) {
+  const auto add_path = [&](const char* name, const char* variable, std::string& path,
+                            const char* help) {
+    app.add_option(name, path, help)->type_name("FILE")->envname(variable)->check(not_empty);
+  };
+  add_path("--tls-ca", "COORDCTL_TLS_CA", globals.tls.ca_file,
+           "Use TLS, and verify the members with this CA certificate");
+  app.add_flag("--tls", globals.tls.enable, "Use TLS; without --tls-ca, trust the system's CAs")
+      ->envname("COORDCTL_TLS");
+  add_path("--tls-cert", "COORDCTL_TLS_CERT", globals.tls.cert_file,
+           "A client certificate; its common name is the user");
+  add_path("--tls-key", "COORDCTL_TLS_KEY", globals.tls.key_file, "The key of --tls-cert");
+  app.add_option("--user", globals.user, "Log in as this user, with a password")
+      ->type_name("NAME")
+      ->envname("COORDCTL_USER")
+      ->check(not_empty)
+      ->check(no_password_in);
+  add_path("--password-file", "COORDCTL_PASSWORD_FILE", globals.password_file,
+           "A file with the password of --user");
+}
+
+// A command that needs no cluster must not ask for a password.
+Status load_credentials(Context& context, const CLI::App& command) {
+  const std::string path = path_of(command);
+  const auto is = [&](const char* name) {
+    return path.starts_with(std::string("coordctl ") + name);
+  };
+  if (is("cert") || is("completion") || is("version") || (is("snapshot") && !is("snapshot save")))
+    return {};
+  return context.load_credentials(is("login")    ? Context::Credentials::kPassword
+                                  : is("logout") ? Context::Credentials::kToken
+                                                 : Context::Credentials::kAny);
 }
 
 // Finds the output format without CLI11, so that a parse error can be reported in that format.
@@ -120,7 +165,7 @@ int print_help(const CLI::App& command) {
 // Otherwise a misspelled variable would be ignored silently, and the wrong cluster contacted.
 void warn_about_unknown_variables(const CLI::App& app, const Printer& out) {
   constexpr std::string_view kPrefix = "COORDCTL_";
-  std::vector<std::string> known;
+  std::vector<std::string> known = {"PASSWORD", "TOKEN"};
   for (const CLI::Option* option : app.get_options()) {
     if (!option->get_envname().empty())
       known.push_back(option->get_envname().substr(kPrefix.size()));
@@ -128,8 +173,9 @@ void warn_about_unknown_variables(const CLI::App& app, const Printer& out) {
   for (char** variable = environ; *variable != nullptr; ++variable) {
     const std::string name(*variable, std::strcspn(*variable, "="));
     const bool ours = name.rfind(kPrefix, 0) == 0;
-    // COORD_ is the prefix of coordd, which has no settings with these names.
-    if (!ours && name.rfind("COORD_", 0) != 0) continue;
+    // COORD_ is the prefix of coordd, which has TLS settings of its own but none with these names.
+    if (!ours && name != "COORD_ENDPOINTS" && name != "COORD_TIMEOUT" && name != "COORD_OUTPUT")
+      continue;
     const std::string typed = name.substr(name.find('_') + 1);
     const bool exact = std::find(known.begin(), known.end(), typed) != known.end();
     const std::string meant = exact ? typed : ours ? nearest(typed, known) : std::string();
@@ -156,11 +202,14 @@ int run_command_line(int argc, const char* const* argv) {
   app.footer(
       std::string(
           "Durations need a unit: 500ms, 10s, 2m. For details, see coordctl COMMAND --help.\n"
-          "Put -- before an argument that begins with a dash.\n\n") +
+          "Put -- before an argument that begins with a dash.\n\n"
+          "The password of --user comes from --password-file, COORDCTL_PASSWORD or a prompt.\n"
+          "COORDCTL_TOKEN takes a token from coordctl login instead of both.\n\n") +
       kExitCodeHelp);
   Globals globals;
   Action action;
   add_globals(app, globals);
+  add_credentials(app, globals);
   add_commands(app, action, globals);
   const std::vector<std::string> typed(argv + std::min(argc, 1), argv + argc);
   std::vector<std::string> words;
@@ -176,8 +225,13 @@ int run_command_line(int argc, const char* const* argv) {
   }
   warn_about_unknown_variables(app, Printer(globals.json));
   for (const std::string& note : sorter.notes()) Printer(globals.json).note(note);
+  globals.user_is_flag = sorter.was_given(app.get_option("--user"));
+  globals.password = take_secret_variable("COORDCTL_PASSWORD");
+  globals.token = take_secret_variable("COORDCTL_TOKEN");
   Context context(std::move(globals));
-  ExitCode code = action(context);
+  const Status loaded = load_credentials(context, sorter.command());
+  ExitCode code = loaded ? action(context) : context.out().usage(loaded.error().message);
+  context.close_client();
   if (!context.out().finish()) {
     const Outcome outcome = code == ExitCode::kOk ? Outcome::kApplied : Outcome::kNotApplied;
     const ExitCode unwritten =

@@ -90,7 +90,7 @@ std::string failure_message(const TxnText& text, const TxnResult& result) {
 
 }  // namespace
 
-ExitCode txn(Context& context, const TxnArguments& arguments) {
+ExitCode run_txn(Context& context, const TxnArguments& arguments) {
   if (is_interactive()) context.out().note("type the transaction and finish with Ctrl-D");
   const Result<std::string> input = read_standard_input();
   if (!input) return context.out().fail(input.error());

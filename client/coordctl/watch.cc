@@ -36,12 +36,17 @@ void print_event(const Printer& out, const WatchEvent& event) {
   if (out.json()) {
     Json::Object fields = {{"type", event.deleted ? "delete" : "put"}};
     for (Json::Member& field : json_of(record)) fields.push_back(std::move(field));
+    if (event.previous) fields.emplace_back("previous", json_of(*event.previous));
     out.object(Json(std::move(fields)));
   } else if (event.deleted) {
     out.line(fmt::format("{}\tdelete\t{}", record.mod_revision, escape(record.key)));
   } else {
     out.line(fmt::format("{}\tput\t{}\t{}", record.mod_revision, escape(record.key),
                          escape(record.value)));
+  }
+  if (event.previous && !out.json()) {
+    out.line(fmt::format("{}\tprevious\t{}\t{}", record.mod_revision, escape(record.key),
+                         escape(event.previous->value)));
   }
 }
 
@@ -66,7 +71,7 @@ Status replace_standard_input(std::string_view bytes) {
 class ChangeHandler final {
  public:
   // Construct this before the client, whose threads must inherit the signal mask.
-  explicit ChangeHandler(const Context& context) : context_(context) {
+  explicit ChangeHandler(Context& context) : context_(context) {
     if (!context.globals().program.empty()) signals_.emplace(SignalWaiter::Signals::kAll);
   }
 
@@ -112,10 +117,10 @@ class ChangeHandler final {
     }
     const Result<ChildResult> child = run_child(
         *signals_, {.command = program,
-                    .environment = {{"COORD_WATCH_KEY", record.key},
-                                    {"COORD_WATCH_TYPE", type},
-                                    {"COORD_WATCH_REVISION", fmt::to_string(record.mod_revision)},
-                                    context_.endpoints_variable()}});
+                    .environment = context_.child_environment(
+                        {{"COORD_WATCH_KEY", record.key},
+                         {"COORD_WATCH_TYPE", type},
+                         {"COORD_WATCH_REVISION", fmt::to_string(record.mod_revision)}})});
     if (!child) return end(out.fail(child.error()));
     exit_code_ = static_cast<ExitCode>(child->exit_code);
     if (!child->failure.empty()) {
@@ -134,7 +139,7 @@ class ChangeHandler final {
     return false;
   }
 
-  const Context& context_;
+  Context& context_;
   std::optional<SignalWaiter> signals_;
   ExitCode exit_code_ = ExitCode::kOk;
 };
@@ -239,6 +244,7 @@ ExitCode watch(Context& context, const WatchArguments& arguments) {
     }
     options.progress = kProgress;
   }
+  options.want_previous = arguments.want_previous;
   Watcher watcher = context.client().watch(range, std::move(options));
   note_prefix(context, arguments);
   return follow(context, handler, std::move(watcher), Limit(arguments.count, last));

@@ -1,0 +1,50 @@
+// LineReader: reads a text file line by line, as editors and shells of any system write it.
+//
+// Lines end with LF, CRLF or CR. A byte order mark is dropped, and UTF-16 (from PowerShell's `>`)
+// is converted to UTF-8. Memory is bounded by the longest line, and is wiped because the text may
+// be a password.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "raft/base/result.h"
+
+namespace coord::ctl {
+
+class LineReader final {
+ public:
+  // Borrows the file descriptor.
+  LineReader(int file, std::size_t line_bytes_max);
+  ~LineReader();
+  LineReader(const LineReader&) = delete;
+  LineReader& operator=(const LineReader&) = delete;
+
+  // Returns the next line without its end, valid until the next call; nullopt after the last.
+  Result<std::optional<std::string_view>> next();
+  // Of the line that next() last returned or failed on, from 1.
+  std::uint64_t line_number() const { return line_number_; }
+
+ private:
+  enum class Encoding : std::uint8_t { kUnknown, kUtf8, kUtf16Little, kUtf16Big };
+
+  Status refill();
+  void detect_encoding();
+  void decode_utf16();
+
+  const int file_;
+  const std::size_t line_bytes_max_;
+  Encoding encoding_ = Encoding::kUnknown;
+  std::string raw_;   // read, but not yet decoded
+  std::string text_;  // decoded; consumed up to position_
+  std::size_t position_ = 0;
+  std::string line_;
+  std::uint64_t line_number_ = 0;
+  bool at_end_ = false;    // of the file
+  bool after_cr_ = false;  // the last line ended with CR, so a following LF belongs to it
+};
+
+}  // namespace coord::ctl

@@ -1,0 +1,22 @@
+// Keys as a tree: prefixes and scans of them. tree.cc also has the commands ls, du, cp and mv.
+#pragma once
+
+#include <functional>
+#include <string>
+
+#include "coord/client.h"
+
+namespace coord::ctl {
+
+// The smallest key above all keys with the prefix. Empty if there is none.
+std::string prefix_end(std::string prefix);
+
+// The keys with `prefix` that are at least `from` and below `to`. An empty bound does not limit.
+KeyRange prefix_from(std::string prefix, std::string from, const std::string& to = {});
+
+// Visits every key of the range in order, as of one revision, and returns that revision. Holds one
+// page at a time. An error of `visit` ends the scan.
+Result<Revision> for_each_key(Client& client, const KeyRange& range, RangeOptions options,
+                              const std::function<Status(const KeyValue&)>& visit);
+
+}  // namespace coord::ctl

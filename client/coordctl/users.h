@@ -1,0 +1,18 @@
+// Reporting that is shared by the commands on users (users.cc) and on roles (roles.cc).
+#pragma once
+
+#include <string>
+
+#include "client/coordctl/context.h"
+
+namespace coord::ctl {
+
+// Prints the error, or `text` and a warning about the members that did not confirm the change. In
+// JSON, prints `fields` and those members.
+ExitCode report_auth_change(const Printer& out, const Result<AuthChanged>& changed,
+                            Json::Object fields, const std::string& text);
+
+// Fails with kRoleNotFound, and suggests a similar name.
+Result<RoleInfo> find_role(Client& client, const std::string& name);
+
+}  // namespace coord::ctl

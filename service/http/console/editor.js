@@ -56,7 +56,7 @@ export class Editor {
   #draft;
   #onClose;
   #name;
-  #area = h("textarea", { class: "mono", rows: 14, spellcheck: "false", autocapitalize: "off" });
+  #area = h("textarea", { class: "mono", spellcheck: "false", autocapitalize: "off" });
   #format = h("select", { "aria-label": "Format" }, ...kFormats.map(([value, label]) => h("option", { value }, label)));
   #save = h("button", "primary", "Save");
   #warning = h("div", { class: "slot", role: "status" });
@@ -75,6 +75,7 @@ export class Editor {
 
     this.#name = input({ class: "mono", required: true, value: draft.name });
     this.#area.value = draft.text;
+    this.#area.rows = Math.max(8, draft.text.split("\n", 24).length + 1);
     this.#format.value = draft.format;
     this.#name.oninput = this.#area.oninput = () =>
       Object.assign(draft, { name: this.#name.value, text: this.#area.value, changed: true });

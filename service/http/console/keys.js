@@ -189,8 +189,8 @@ class KeyPanel {
       "summary",
       "",
       h("b", "", `Revision ${revision}`),
-      h("span", "", muted(author ? `${verb} by ` : verb), author && data(author)),
       isCurrent && badge("info", "Current"),
+      h("span", "author", muted(author ? `${verb} by ` : verb), author && data(author)),
       timestamp(version.time),
     );
     // Values are drawn on demand: a page of versions can hold megabytes.

@@ -70,7 +70,7 @@ function claims(lock, limit) {
   ];
   return table(rows, (row) => row.session, [
     { label: "Place", cell: (row) => row.place },
-    { label: "Session", class: "wide", cell: (row) => processLink(row, row.session) },
+    { label: "Session", cell: (row) => processLink(row, row.session) },
     { label: "Fencing token", cell: (row) => row.token > 0 && h("span", "mono", String(row.token)) },
     { label: "Since", cell: (row) => timestamp(row.since) },
   ]);

@@ -31,6 +31,11 @@ export class Tree {
   #open = new Map();
   /** @type {Bytes | undefined} */
   #selected;
+  /**
+   * The folder whose page was just turned: its first entry gets the focus.
+   * @type {Bytes | null}
+   */
+  #turned = null;
   #body = h("nav", { class: "tree", "aria-label": "Keys" });
   #root;
   #signal;
@@ -97,6 +102,11 @@ export class Tree {
     if (start !== folder.starts[folder.starts.length - 1]) return; // The user turned the page.
     Object.assign(folder, page);
     this.#render();
+    if (this.#turned === path) {
+      this.#turned = null;
+      const nodes = this.#nodes().filter((node) => !node.classList.contains("more"));
+      nodes.find((node) => node.closest("ul")?.dataset.id === path)?.focus();
+    }
     for (const entry of page.entries) if (entry.isFolder) await this.#load(entry.path);
   }
 
@@ -116,13 +126,14 @@ export class Tree {
     const turn = (label, to) => {
       const action = () => {
         folder.starts = to;
+        this.#turned = path;
         this.refresh();
       };
       return h("li", { "data-id": label }, button(`${label} ${kPageEntries}`, action, "node more"));
     };
     return h(
       "ul",
-      "",
+      { "data-id": path },
       starts.length > 1 && turn("Previous", starts.slice(0, -1)),
       ...folder.entries.map((entry) => this.#item(path, entry)),
       next !== null && turn("Next", [...starts, next]),

@@ -9,6 +9,7 @@ set(CMAKE_FIND_PACKAGE_TARGETS_GLOBAL ON)
 find_package(Threads REQUIRED)
 find_package(CapnProto REQUIRED)
 find_package(fmt REQUIRED)
+find_package(OpenSSL 3 REQUIRED)
 
 set(CAPNPC_SRC_PREFIX ${PROJECT_SOURCE_DIR})
 set(CAPNPC_OUTPUT_DIR ${PROJECT_BINARY_DIR})
@@ -20,7 +21,8 @@ add_library(coord::coord ALIAS coord)
 set_target_properties(coord PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 12)
 target_compile_features(coord PUBLIC cxx_std_20)
 target_compile_definitions(coord PUBLIC ${COORD_ASIO_DEFINITIONS})
-target_link_libraries(coord PUBLIC CapnProto::capnp-rpc fmt::fmt Threads::Threads)
+target_link_libraries(coord PUBLIC CapnProto::capnp-rpc fmt::fmt OpenSSL::SSL OpenSSL::Crypto
+                                   Threads::Threads)
 # The parent project's warning flags do not apply to our sources.
 target_compile_options(coord PRIVATE -w)
 # The public headers use some of raft/base, and nothing else of this tree.

@@ -4,11 +4,11 @@
 
 #include <utility>
 
-#include "schema/rpc/socket_address.h"
-
 namespace coord::rpc {
 
 struct Server::Peer::State {
+  Remote remote;
+  std::function<void()> admit;
   // All null once the connection is closed.
   Connection* connection = nullptr;
   kj::Own<kj::PromiseFulfiller<void>> handshake_done;
@@ -16,6 +16,7 @@ struct Server::Peer::State {
 };
 
 void Server::Peer::handshake_done() const {
+  state_->admit();
   if (state_->connection != nullptr) state_->connection->admit();
   if (state_->handshake_done.get() != nullptr) state_->handshake_done->fulfill();
 }
@@ -29,49 +30,34 @@ kj::Maybe<kj::Promise<void>> Server::Peer::backlog() const {
   return state_->connection->backlog();
 }
 
+const Remote& Server::Peer::remote() const {
+  return state_->remote;
+}
+
 Server::Server(kj::Timer& timer, Bootstrap bootstrap, ServerOptions options)
-    : timer_(timer), bootstrap_(std::move(bootstrap)), options_(options), tasks_(*this) {}
+    : timer_(timer),
+      bootstrap_(std::move(bootstrap)),
+      options_(std::move(options)),
+      acceptor_(timer, {options_.connections_max, options_.handshake_timeout, options_.tls},
+                [this](Arrival arrival) { return serve(std::move(arrival)).promise(); }) {}
 
 Server::~Server() noexcept {}
 
 kj::Promise<void> Server::listen(kj::Own<kj::ConnectionReceiver> receiver) {
-  return accept_from(kj::mv(receiver));
+  return acceptor_.listen(kj::mv(receiver));
 }
 
-Task<void> Server::accept_from(kj::Own<kj::ConnectionReceiver> receiver) {
-  while (true) serve(co_await receiver->accept());
-}
-
-void Server::serve(kj::Own<kj::AsyncIoStream> stream) {
-  if (connections_ >= options_.connections_max) return;
-  tasks_.add(run(kj::mv(stream)));
-}
-
-namespace {
-
-std::string address_of(kj::AsyncIoStream& stream) {
-  SocketAddress address;
-  kj::uint length = sizeof(address.storage);
-  // Not every stream has one.
-  kj::runCatchingExceptions(
-      [&] { stream.getpeername(reinterpret_cast<sockaddr*>(&address.storage), &length); });
-  return address.to_string();
-}
-
-}  // namespace
-
-Task<void> Server::run(kj::Own<kj::AsyncIoStream> stream) {
-  ++connections_;
-  KJ_DEFER(--connections_);
+Task<void> Server::serve(Arrival arrival) {
   Peer peer;
   peer.state_ = std::make_shared<Peer::State>();
-  peer.address_ = address_of(*stream);
+  peer.state_->remote = std::move(arrival.remote);
+  peer.state_->admit = std::move(arrival.admit);
   auto handshake_done = kj::newPromiseAndFulfiller<void>();
   auto drop = kj::newPromiseAndFulfiller<void>();
   peer.state_->handshake_done = kj::mv(handshake_done.fulfiller);
   peer.state_->drop = kj::mv(drop.fulfiller);
   auto connection =
-      Connection::server(kj::mv(stream), timer_, bootstrap_(peer), options_.connection);
+      Connection::server(kj::mv(arrival.stream), timer_, bootstrap_(peer), options_.connection);
   peer.state_->connection = connection.get();
   KJ_DEFER({
     peer.state_->connection = nullptr;
@@ -88,8 +74,5 @@ Task<void> Server::run(kj::Own<kj::AsyncIoStream> stream) {
   }
   co_await over.addBranch();
 }
-
-// A broken connection is the peer's problem, and was already reported to the calls on it.
-void Server::taskFailed(kj::Exception&&) {}
 
 }  // namespace coord::rpc

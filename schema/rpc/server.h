@@ -1,7 +1,7 @@
 // Accepts connections and serves a bootstrap capability on each, with limits on connections,
-// message size and outstanding calls (message_stream.h, connection.h). Closes a connection that
-// does not complete its handshake in time, or sends invalid Cap'n Proto. A failure of one
-// connection affects neither the others nor the listener.
+// message size and outstanding calls (acceptor.h, message_stream.h, connection.h). Closes a
+// connection that does not complete its handshake in time, or sends invalid Cap'n Proto. A failure
+// of one connection affects neither the others nor the listener.
 //
 // Destroying the server drops every connection. A call that is running then, or whose client
 // disconnects, runs to completion unless it called context.allowCancellation(). Every call that may
@@ -18,6 +18,7 @@
 #include <memory>
 #include <string>
 
+#include "schema/rpc/acceptor.h"
 #include "schema/rpc/connection.h"
 #include "schema/rpc/task.h"
 
@@ -25,13 +26,15 @@ namespace coord::rpc {
 
 struct ServerOptions {
   std::size_t connections_max = 10'000;
-  // Time allowed from accept until the handshake completes; zero: unlimited.
+  // Time allowed until the first byte, and from then until the handshake completes; zero:
+  // unlimited.
   Duration handshake_timeout = seconds(5);
   ConnectionOptions connection{
       .messages = {.unadmitted_bytes_max = 64 * limits::kKiB, .hold_reads = true}};
+  AcceptorTls tls = {};
 };
 
-class Server final : private kj::TaskSet::ErrorHandler {
+class Server final {
  public:
   // A handle to a connection, for the code that serves it. May be copied and kept; its calls do
   // nothing once the connection is closed.
@@ -43,14 +46,12 @@ class Server final : private kj::TaskSet::ErrorHandler {
     void drop() const;
     // See MessageStream::backlog().
     kj::Maybe<kj::Promise<void>> backlog() const;
-    // HOST:PORT of the other side, for logs.
-    const std::string& address() const { return address_; }
+    const Remote& remote() const;
 
    private:
     friend class Server;
     struct State;
     std::shared_ptr<State> state_;
-    std::string address_;
   };
   // Creates the bootstrap capability of a new connection.
   using Bootstrap = std::function<capnp::Capability::Client(Peer)>;
@@ -61,20 +62,17 @@ class Server final : private kj::TaskSet::ErrorHandler {
 
   // Accepts until the promise is dropped, or accepting fails permanently.
   kj::Promise<void> listen(kj::Own<kj::ConnectionReceiver> receiver);
-  void serve(kj::Own<kj::AsyncIoStream> stream);
+  // Serves a connection of the caller's own Acceptor until it closes, or the promise is dropped.
+  Task<void> serve(Arrival arrival);
 
-  std::size_t connections() const { return connections_; }
+  // The connections of listen().
+  std::size_t connections() const { return acceptor_.connections(); }
 
  private:
-  Task<void> accept_from(kj::Own<kj::ConnectionReceiver> receiver);
-  Task<void> run(kj::Own<kj::AsyncIoStream> stream);
-  void taskFailed(kj::Exception&& exception) override;
-
   kj::Timer& timer_;
   Bootstrap bootstrap_;
   ServerOptions options_;
-  std::size_t connections_ = 0;
-  kj::TaskSet tasks_;
+  Acceptor acceptor_;
 };
 
 }  // namespace coord::rpc

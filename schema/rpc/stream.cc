@@ -83,7 +83,8 @@ Stream::Stream(Loop::Impl& loop, Socket socket)
 
 Stream::~Stream() noexcept {
   *self_ = nullptr;
-  if (!out_.empty() && write_error_ == nullptr && !waiting_writable_) flush();
+  if (tls_ != nullptr) shutdown_ = true;  // sends close_notify, unless output is cut short
+  if ((shutdown_ || !out_.empty()) && write_error_ == nullptr && !waiting_writable_) flush();
   if (reading_ || dirty_ || lingering_) loop_.forget(*this);
   if (reader_ != nullptr) {
     if (!reader_->ready()) reader_->fail(KJ_EXCEPTION(DISCONNECTED, "the stream was destroyed"));
@@ -123,6 +124,10 @@ void Stream::start_reader(ReadNode& reader) {
     reader_->detach();
   }
   reader_ = &reader;
+  continue_reader(reader);
+}
+
+void Stream::continue_reader(ReadNode& reader) {
   if (take_buffered(reader)) return reader.finish(false);
   if (end_of_file_) return reader.finish(true);
   KJ_IF_MAYBE (error, read_error_) return reader.fail(kj::cp(*error));
@@ -195,6 +200,7 @@ void Stream::await_readable() {
 void Stream::receive() {
   // No read is pending: leave the data in the kernel until one is.
   if (reader_ == nullptr || reader_->ready()) return;
+  if (tls_ != nullptr && tls_->established()) return receive_encrypted(*reader_);
   receive_into(*reader_);
 }
 
@@ -272,7 +278,7 @@ kj::Maybe<kj::Exception> Stream::post(kj::ArrayPtr<const kj::ArrayPtr<const kj::
     sent -= skipped;
     out_.append(piece.begin() + skipped, piece.size() - skipped);
   }
-  if (out_.size() > limits::kStreamWriteBufferMax && !waiting_writable_) {
+  if (unsent_bytes() > limits::kStreamWriteBufferMax && !waiting_writable_) {
     flush();
     KJ_IF_MAYBE (error, write_error_) return kj::cp(*error);
   }
@@ -287,6 +293,7 @@ kj::Maybe<kj::Exception> Stream::post(kj::ArrayPtr<const kj::ArrayPtr<const kj::
 
 // Returns the number of bytes that the kernel accepted.
 std::size_t Stream::send_at_once(kj::ArrayPtr<const kj::ArrayPtr<const kj::byte>> pieces) {
+  if (tls_ != nullptr) return 0;
   std::size_t bytes = 0;
   for (const auto& piece : pieces) bytes += piece.size();
   if (bytes <= kGatheredBytesMax || pieces.size() > kPiecesMax) return 0;
@@ -313,7 +320,7 @@ void Stream::flush_overdue() {
 
 kj::Promise<void> Stream::drained(std::size_t bytes_max) {
   KJ_IF_MAYBE (error, write_error_) return kj::cp(*error);
-  if (out_.size() <= bytes_max) return kj::READY_NOW;
+  if (unsent_bytes() <= bytes_max) return kj::READY_NOW;
   auto paf = kj::newPromiseAndFulfiller<void>();
   writers_.emplace(bytes_max, kj::mv(paf.fulfiller));
   return kj::mv(paf.promise);
@@ -329,23 +336,27 @@ void Stream::flush_now() {
 }
 
 void Stream::flush() {
-  send_some();
+  if (tls_ != nullptr) {
+    send_encrypted();
+  } else {
+    send_queue(out_);
+  }
   release_writers();
-  if (out_.empty()) {
+  if (unsent_bytes() == 0) {
     finish_shutdown();
   } else if (write_error_ == nullptr) {
     wait_writable();
   }
 }
 
-void Stream::send_some() {
-  while (!out_.empty() && write_error_ == nullptr) {
+void Stream::send_queue(WriteQueue& queue) {
+  while (!queue.empty() && write_error_ == nullptr) {
     std::array<iovec, kPiecesMax> room;
-    const auto pieces = std::span(room).first(out_.front(room));
+    const auto pieces = std::span(room).first(queue.front(room));
     std::size_t offered = 0;
     for (const iovec& piece : pieces) offered += piece.iov_len;
     const std::size_t sent = send(pieces);
-    out_.consume(sent);
+    queue.consume(sent);
     if (sent < offered) return;
   }
 }
@@ -395,6 +406,7 @@ void Stream::open_write_side() {
 void Stream::fail_write(const kj::Exception& why) {
   write_error_ = kj::cp(why);
   out_.clear();
+  if (tls_ != nullptr) tls_->output().clear();
   auto writers = std::exchange(writers_, {});
   for (auto& [bytes_max, writer] : writers) writer->reject(kj::cp(why));
   KJ_IF_MAYBE (disconnect, disconnect_) (*disconnect)->fulfill();
@@ -407,7 +419,8 @@ void Stream::break_off(const kj::Exception& why) {
 }
 
 void Stream::release_writers() {
-  for (auto at = writers_.lower_bound(out_.size()); at != writers_.end(); at = writers_.erase(at)) {
+  const std::size_t unsent = unsent_bytes();
+  for (auto at = writers_.lower_bound(unsent); at != writers_.end(); at = writers_.erase(at)) {
     at->second->fulfill();
   }
 }
@@ -419,6 +432,7 @@ void Stream::finish_shutdown() {
 void Stream::shutdownWrite() {
   if (shutdown_) return;
   shutdown_ = true;
+  if (tls_ != nullptr) return need_flush();  // of close_notify
   if (out_.empty()) finish_shutdown();
 }
 

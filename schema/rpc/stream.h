@@ -19,6 +19,7 @@
 
 #include "schema/rpc/buffers.h"
 #include "schema/rpc/loop_impl.h"
+#include "schema/rpc/tls_session.h"
 
 namespace coord::rpc {
 
@@ -65,8 +66,15 @@ class Stream final : public kj::AsyncIoStream {
   void consume(std::size_t bytes);
   kj::Promise<bool> fill();
 
+  // Switches a stream to TLS, before anything is written or consumed. Call continue_handshake(),
+  // and again after each fill(), until it returns true; it throws if the handshake fails. From then
+  // on, all reads and writes are of plain text.
+  void start_tls(TlsContext& context, const TlsRole& role);
+  bool continue_handshake();
+  const TlsSession* tls() const { return tls_.get(); }
+
   // The bytes still queued, and the total that the kernel has accepted.
-  std::size_t unsent_bytes() const { return out_.size(); }
+  std::size_t unsent_bytes() const { return out_.size() + (tls_ ? tls_->output().size() : 0); }
   std::uint64_t sent_bytes() const { return sent_bytes_; }
 
   // Called by the loop before it waits.
@@ -84,7 +92,7 @@ class Stream final : public kj::AsyncIoStream {
   std::size_t send_at_once(kj::ArrayPtr<const kj::ArrayPtr<const kj::byte>> pieces);
   void need_flush();
   void flush();
-  void send_some();
+  void send_queue(WriteQueue& queue);
   std::size_t send(std::span<iovec> pieces);
   void fail_write(const kj::Exception& why);
   void release_writers();
@@ -92,6 +100,7 @@ class Stream final : public kj::AsyncIoStream {
   bool hung_up() const;
 
   void start_reader(ReadNode& reader);
+  void continue_reader(ReadNode& reader);
   bool take_buffered(ReadNode& reader);
   void wait_readable();
   void wait_writable();
@@ -102,10 +111,17 @@ class Stream final : public kj::AsyncIoStream {
   void put_back(const std::byte* data, std::size_t bytes);
   void drop_buffer();
 
+  // In stream_tls.cc.
+  void receive_encrypted(ReadNode& reader);
+  void decrypt(std::span<const std::byte> cipher);
+  void send_encrypted();
+
   Loop::Impl& loop_;
   Socket socket_;
   // Asio's handlers hold and check this: null once the stream is destroyed.
   std::shared_ptr<Stream*> self_;
+  // Null without TLS. It lies between the socket and the buffers below, which hold plain text.
+  std::unique_ptr<TlsSession> tls_;
 
   // Read side. Bytes [in_begin_, in_end_) of in_ are received but not consumed; in_ is held only
   // while there are any.

@@ -93,6 +93,7 @@ Status PeerBootstrap::check(schema::Greeting::Reader greeting) const {
   if (!state_->open()) return stopping();
   const TransportOptions& options = state_->options;
   const MemberId from(greeting.getFrom());
+  if (Status status = authenticate(std::nullopt); !status.ok()) return status;
   if (greeting.getProtocol() != kProtocol) {
     return make_error(ErrorCode::kUnsupported, "peer protocol version {} is not supported",
                       greeting.getProtocol());
@@ -112,12 +113,21 @@ Status PeerBootstrap::check(schema::Greeting::Reader greeting) const {
   if (from.is_zero() || from == options.self) {
     return make_error(ErrorCode::kWrongMember, "a peer cannot have member ID {}", from);
   }
-  return {};
+  return authenticate(PeerClaim{from, greeting.getAddress().cStr()});
+}
+
+Status PeerBootstrap::authenticate(const std::optional<PeerClaim>& claim) const {
+  if (!state_->handlers.authenticate) return {};
+  return state_->handlers.authenticate(connection_.remote(), claim);
 }
 
 kj::Promise<void> PeerBootstrap::identify(IdentifyContext context) {
   if (!state_->open() || !state_->handlers.identify) {
     return KJ_EXCEPTION(DISCONNECTED, "this member is stopping");
+  }
+  if (const Status status = authenticate(std::nullopt); !status.ok()) {
+    return kj::Exception(kj::Exception::Type::FAILED, __FILE__, __LINE__,
+                         kj::str(status.error().message.c_str()));
   }
   const Identification self = state_->handlers.identify();
   auto out = context.getResults().initIdentity();

@@ -8,6 +8,7 @@
 
 #include <map>
 #include <memory>
+#include <optional>
 #include <span>
 
 #include "raft/transport/transport.h"
@@ -81,6 +82,7 @@ class PeerBootstrap final : public schema::Peer::Server {
   rpc::Task<void> answer(GreetContext context);
   rpc::Task<Status> admit(schema::Greeting::Reader greeting);
   Status check(schema::Greeting::Reader greeting) const;
+  Status authenticate(const std::optional<PeerClaim>& claim) const;
 
   std::shared_ptr<InboundPeers> state_;
   rpc::Server::Peer connection_;

@@ -8,6 +8,7 @@
 #include "raft/transport/codec.h"
 #include "raft/transport/protocol.h"
 #include "raft/transport/transport.h"
+#include "schema/rpc/stream.h"
 
 namespace coord::raft {
 
@@ -108,6 +109,11 @@ rpc::Task<void> Link::connect_once() {
   const auto connect_timeout = std::max(timeout, kConnectTimeoutMin);
   auto address = co_await resolve(connect_timeout);
   auto stream = co_await timer_.timeoutAfter(connect_timeout, address->connect());
+  if (Status status = authenticate(*stream); !status.ok()) {
+    DialFailure failure;
+    failure.error = status.error();
+    co_return failed(failure);
+  }
   auto connection = rpc::Connection::client(kj::mv(stream), timer_, connection_options(options_));
   auto session = co_await timer_.timeoutAfter(timeout, handshake(*connection).promise());
   if (!session.ok()) {
@@ -128,6 +134,15 @@ rpc::Task<void> Link::connect_once() {
         .exclusiveJoin(until_silent());
   }
   if (closed_by_peer && handlers_.closed) handlers_.closed(peer_);
+}
+
+// TLS has verified the host, but several members may share one.
+Status Link::authenticate(kj::AsyncIoStream& stream) const {
+  const auto* ours = dynamic_cast<rpc::Stream*>(&stream);
+  if (!handlers_.authenticate || ours == nullptr || ours->tls() == nullptr) return {};
+  const rpc::Remote remote{
+      .address = address_, .encrypted = true, .certificate = ours->tls()->peer_certificate()};
+  return handlers_.authenticate(remote, PeerClaim{peer_, address_});
 }
 
 rpc::Task<Result<schema::PeerSession::Client>> Link::handshake(rpc::Connection& connection) {

@@ -18,6 +18,7 @@ constexpr Duration kHandshakeTimeout = seconds(2);
 rpc::ServerOptions server_options(const TransportOptions& options) {
   rpc::ServerOptions server;
   server.connections_max = options.connections_max;
+  server.tls = options.tls;
   server.handshake_timeout = kHandshakeTimeout;
   server.connection = connection_options(options);
   server.connection.messages.hold_reads = true;

@@ -34,6 +34,7 @@
 #include "raft/core/configuration.h"
 #include "raft/core/message.h"
 #include "schema/peer.capnp.h"
+#include "schema/rpc/acceptor.h"
 #include "schema/rpc/connection.h"
 #include "schema/rpc/task.h"
 
@@ -60,12 +61,21 @@ struct TransportOptions {
   // Limit on accepted connections.
   std::size_t connections_max = 1024;
   std::uint64_t seed = 0;  // for the redial jitter
+  // For accepted connections. Dialled ones use TLS if the network does.
+  rpc::AcceptorTls tls = {};
 };
 
 // The peer's identity as presented in the handshake.
 struct Introduction {
   MemberId member;
   Incarnation incarnation;
+};
+
+// The member that the other side of a connection should be: the one dialled, or the one that its
+// handshake names.
+struct PeerClaim {
+  MemberId member;
+  std::string address;
 };
 
 // Why an attempt to connect to a member failed.
@@ -107,6 +117,9 @@ class Transport {
     std::function<void(ClusterId, const std::string& address)> dialled_by_other_cluster;
     // Optional: returns this member's identity, for Peer.identify.
     std::function<Identification()> identify;
+    // Optional: decides by TLS alone whether to talk to the other side, before anything that it
+    // says is believed. There is no claim if it only asks for this member's identity.
+    std::function<Status(const rpc::Remote&, const std::optional<PeerClaim>&)> authenticate = {};
   };
 
   Transport(kj::Network& network, kj::Timer& timer, TransportOptions options, Handlers handlers);

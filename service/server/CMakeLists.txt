@@ -8,6 +8,7 @@ coord_library(
   service_server
   SOURCES
     checkpoints.cc
+    client_port.cc
     config.cc
     disk_space.cc
     incarnations.cc
@@ -16,6 +17,7 @@ coord_library(
     local_membership.cc
     logging.cc
     member.cc
+    member_tls.cc
     monitoring.cc
     peer_health.cc
     rebuild.cc

@@ -13,6 +13,7 @@
 #include "service/api/api.h"
 #include "service/replica/compactor.h"
 #include "service/replica/lease_keeper.h"
+#include "service/server/key_counter.h"
 #include "service/server/local_membership.h"
 #include "service/state/state.h"
 #include "service/watch/watch_hub.h"
@@ -24,16 +25,18 @@ class Observers final : public StateObserver, public raft::NodeObserver {
  public:
   // Must be called once, before any entry is applied.
   void attach(LocalMembership& place, Api& api, Compactor& compactor, LeaseKeeper& leases,
-              WatchHub& watches) {
+              WatchHub& watches, KeyCounter& keys) {
     membership_ = &place;
     api_ = &api;
     compactor_ = &compactor;
     leases_ = &leases;
     watches_ = &watches;
+    keys_ = &keys;
   }
 
   void on_changes(Revision revision, std::span<const Change> changes) override {
     watches_->on_changes(revision, changes);
+    keys_->on_changes(changes);
   }
   void on_lease_granted(LeaseId lease, milliseconds ttl) override {
     leases_->on_lease_granted(lease, ttl);
@@ -49,6 +52,7 @@ class Observers final : public StateObserver, public raft::NodeObserver {
     api_->on_reloaded();
     leases_->on_reloaded();
     watches_->on_reloaded();
+    keys_->on_reloaded();
   }
 
   void on_fact(const raft::Fact& fact) override {
@@ -64,6 +68,7 @@ class Observers final : public StateObserver, public raft::NodeObserver {
   Compactor* compactor_ = nullptr;
   LeaseKeeper* leases_ = nullptr;
   WatchHub* watches_ = nullptr;
+  KeyCounter* keys_ = nullptr;
 };
 
 // Sends the node's messages through the transport.

@@ -45,6 +45,11 @@ Reach reach_of(std::string_view address) {
   return Reach::kNetwork;
 }
 
+std::string host_of(std::string_view address) {
+  const auto parsed = rpc::parse_host_and_port(address);
+  return parsed.ok() ? parsed->host : std::string();
+}
+
 std::string with_host_of(std::string_view host_from, std::string_view port_from) {
   return std::string(host_from.substr(0, host_from.rfind(':'))) +
          std::string(port_from.substr(port_from.rfind(':')));

@@ -23,6 +23,8 @@ enum class Reach {
 Status check_address(std::string_view address);
 // Returns kNowhere for a malformed address.
 Reach reach_of(std::string_view address);
+// The host, without the brackets of an IPv6 address. Empty for a malformed address.
+std::string host_of(std::string_view address);
 // Combines a host and a port: "10.0.0.1:1" and "10.0.0.2:4702" give "10.0.0.1:4702".
 std::string with_host_of(std::string_view host_from, std::string_view port_from);
 

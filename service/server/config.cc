@@ -266,6 +266,65 @@ Status derive_addresses(const Values& values, ServerConfig& config) {
   return {};
 }
 
+// `prefix` is "tls" or "peer-tls". Files that are not set come from `inherited`.
+Result<PortTls> derive_port_tls(const Values& values, const std::string& prefix,
+                                const rpc::TlsFiles& inherited) {
+  const std::string cert = prefix + "-cert";
+  const std::string key = prefix + "-key";
+  const std::string mode = prefix + "-mode";
+  if (values.has(cert) != values.has(key)) {
+    return invalid("{}: {} and {} must be given together",
+                   location_of(values, {values.has(cert) ? cert.c_str() : key.c_str()}), cert, key);
+  }
+  PortTls tls{.files = inherited};
+  if (values.has(prefix + "-ca")) tls.files.ca = values.text(prefix + "-ca");
+  if (values.has(cert)) {
+    tls.files.certificate = values.text(cert);
+    tls.files.key = values.text(key);
+  }
+  if (values.text(mode) == "off") return tls;
+  if (!tls.files.certificate.empty()) {
+    tls.mode = values.text(mode) == "optional" ? TlsMode::kOptional : TlsMode::kRequired;
+  } else if (values.has(mode)) {
+    return invalid("{}: TLS needs {} and {}", location_of(values, {mode.c_str()}), cert, key);
+  }
+  return tls;
+}
+
+// A setting that would silently protect nothing is an error.
+Status derive_tls(const Values& values, ServerConfig& config) {
+  const auto clients = derive_port_tls(values, "tls", {});
+  if (!clients) return clients.error();
+  const auto peers = derive_port_tls(values, "peer-tls", clients->files);
+  if (!peers) return peers.error();
+  config.client_tls = *clients;
+  config.peer_tls = *peers;
+  config.client_certificates_required = values.text("tls-client-certs") == "required";
+  if (peers->mode != TlsMode::kOff && peers->files.ca.empty()) {
+    return invalid(
+        "{}: members verify each other by a CA: add tls-ca or peer-tls-ca, or set peer-tls-mode to "
+        "off for TLS with clients only",
+        location_of(values, {"peer-tls-cert", "tls-cert"}));
+  }
+  if (values.has("peer-tls-ca") && peers->files.certificate.empty()) {
+    return invalid("{}: a CA alone does not turn TLS on: add peer-tls-cert and peer-tls-key",
+                   location_of(values, {"peer-tls-ca"}));
+  }
+  if (config.client_certificates_required &&
+      (clients->mode != TlsMode::kRequired || clients->files.ca.empty())) {
+    return invalid(
+        "{}: requiring client certificates needs tls-cert, tls-key and tls-ca, and a tls-mode that "
+        "refuses plain text",
+        location_of(values, {"tls-client-certs"}));
+  }
+  // Not an error: the variable may be meant for coordctl, which uses the same name.
+  if (values.has("tls-ca") && peers->files.certificate.empty()) {
+    config.warnings.push_back(fmt::format("{} has no effect without tls-cert and tls-key",
+                                          location_of(values, {"tls-ca"})));
+  }
+  return {};
+}
+
 Status derive_limits(const Values& values, ServerConfig& config) {
   config.limits.key_bytes_max = values.number("max-key-bytes");
   config.limits.value_bytes_max = values.number("max-value-bytes");
@@ -308,8 +367,8 @@ Result<ServerConfig> derive_config(const Values& values) {
   ServerConfig config;
   config.name = values.text("name");
   config.data_dir = values.has("data-dir") ? values.text("data-dir") : "coord-data/" + config.name;
-  for (const auto part :
-       {derive_cluster, derive_addresses, derive_timing, derive_limits, derive_quotas}) {
+  for (const auto part : {derive_cluster, derive_addresses, derive_tls, derive_timing,
+                          derive_limits, derive_quotas}) {
     if (Status status = part(values, config); !status.ok()) return status.error();
   }
   if (!config.initial_cluster_given && config.join.empty()) {

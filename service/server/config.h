@@ -12,12 +12,21 @@
 #include "raft/base/limits.h"
 #include "raft/base/result.h"
 #include "raft/base/types.h"
+#include "schema/rpc/tls.h"
 #include "service/api/validate.h"
 #include "service/server/addresses.h"
 
 namespace coord::service {
 
 enum class LogFormat { kText, kJson };
+
+// kOptional serves both TLS and plain text, and dials plain text only where TLS is not spoken.
+enum class TlsMode { kOff, kOptional, kRequired };
+
+struct PortTls {
+  TlsMode mode = TlsMode::kOff;
+  rpc::TlsFiles files = {};  // unless the mode is kOff, with a certificate and a key
+};
 
 struct ServerConfig {
   std::string name;
@@ -30,6 +39,9 @@ struct ServerConfig {
   std::string advertise_peer;
   std::string listen_metrics;  // empty: none
   std::vector<std::string> http_hosts;
+  PortTls client_tls;
+  PortTls peer_tls;
+  bool client_certificates_required = false;
   // Name to peer address of every initial member, including this one. Empty if this member joins.
   MemberList initial_cluster;
   bool initial_cluster_given = false;

@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 #include <sys/file.h>
 #include <unistd.h>
+#include <algorithm>
 #include <cerrno>
 #include <cstring>
 #include <fstream>
@@ -269,7 +270,26 @@ Result<std::optional<RebuildPlan>> DataDirectory::rebuild_plan() const {
   return std::optional(std::move(plan));
 }
 
-Status DataDirectory::reset_for_rebuild(const Identity& identity, const RebuildPlan& plan) {
+namespace {
+
+// Whether `entry` is `file`, a directory above it, or a rotated copy such as audit.log.1.
+bool holds_or_continues(const fs::path& entry, const fs::path& file) {
+  std::error_code error;
+  const std::string name = entry.filename().string();
+  for (fs::path at = fs::absolute(file, error); at.has_relative_path(); at = at.parent_path()) {
+    if (!fs::equivalent(at.parent_path(), entry.parent_path(), error)) continue;
+    const std::string kept = at.filename().string();
+    if (name == kept) return true;
+    const bool rotated = name.starts_with(kept + ".") || name.starts_with(kept + "-");
+    if (rotated && at.filename() == file.filename()) return true;
+  }
+  return false;
+}
+
+}  // namespace
+
+Status DataDirectory::reset_for_rebuild(const Identity& identity, const RebuildPlan& plan,
+                                        const std::vector<fs::path>& keep) {
   std::string text =
       fmt::format("{:016x} {}\n", plan.member.value(), plan.learner ? "learner" : "voter");
   for (const std::string& address : plan.others) text += address + "\n";
@@ -279,7 +299,10 @@ Status DataDirectory::reset_for_rebuild(const Identity& identity, const RebuildP
   std::error_code error;
   for (const auto& entry : fs::directory_iterator(path_, error)) {
     const fs::path name = entry.path().filename();
-    if (!error && name != "lock" && name != "rebuild") fs::remove_all(entry.path(), error);
+    const bool kept = std::ranges::any_of(keep, [&](const fs::path& file) {
+      return !file.empty() && holds_or_continues(entry.path(), file);
+    });
+    if (!error && !kept && name != "lock" && name != "rebuild") fs::remove_all(entry.path(), error);
   }
   if (error) {
     return make_error(ErrorCode::kIo, "cannot empty the data directory {}: {}", path_.string(),

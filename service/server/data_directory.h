@@ -109,7 +109,9 @@ class DataDirectory {
   Result<std::optional<RebuildPlan>> rebuild_plan() const;
   // Deletes all contents and writes the new identity. If it is interrupted, open() rejects the
   // directory.
-  [[nodiscard]] Status reset_for_rebuild(const Identity& identity, const RebuildPlan& plan);
+  // The files in `keep` and their rotated copies stay.
+  [[nodiscard]] Status reset_for_rebuild(const Identity& identity, const RebuildPlan& plan,
+                                         const std::vector<std::filesystem::path>& keep = {});
   [[nodiscard]] Status end_rebuild();
 
  private:

@@ -17,13 +17,16 @@ namespace {
 
 constexpr auto kAskTimeout = 5 * kj::SECONDS;
 
-rpc::Task<ClusterInfo> ask(rpc::Loop& loop, std::string address) {
-  auto dialling = dial_cluster(loop, address);
+[[noreturn]] void throw_failure(schema::Failure::Reader failure) {
+  kj::throwFatalException(kj::Exception(kj::Exception::Type::FAILED, __FILE__, __LINE__,
+                                        kj::str(to_error(failure).message.c_str())));
+}
+
+rpc::Task<ClusterInfo> ask(Dialer dialer, std::string address) {
+  auto dialling = dial_cluster(dialer, address);
   const auto connection = co_await std::move(dialling);
   auto members = co_await connection->services().getCluster().membersRequest().send();
-  if (members.hasFailure()) {
-    kj::throwFatalException(KJ_EXCEPTION(FAILED, members.getFailure().getMessage()));
-  }
+  if (members.hasFailure()) throw_failure(members.getFailure());
   ClusterInfo found;
   found.id = connection->cluster();
   for (const auto member : members.getMembers()) {
@@ -56,23 +59,39 @@ Status check_name_and_address_unused(const ClusterInfo& found, const ServerConfi
 
 }  // namespace
 
-rpc::Task<kj::Own<ClusterConnection>> dial_cluster(rpc::Loop& loop, std::string address) {
+Error to_error(schema::Failure::Reader failure) {
+  Error error =
+      make_error(static_cast<ErrorCode>(failure.getCode()), "{}", failure.getMessage().cStr());
+  if (error.code == ErrorCode::kTls) {
+    error.message =
+        "it accepts only TLS: start this member with --tls-cert, --tls-key and --tls-ca";
+  } else if (error.code == ErrorCode::kUnauthenticated ||
+             error.code == ErrorCode::kPermissionDenied) {
+    error.message =
+        "access control is on, so --join and --rebuild need TLS on the client ports and a member's "
+        "certificate from a CA in their --tls-ca. Without TLS, disable access control meanwhile";
+  }
+  return error;
+}
+
+rpc::Task<kj::Own<ClusterConnection>> dial_cluster(Dialer dialer, std::string address) {
   auto parsed =
-      co_await loop.network().parseAddress(kj::StringPtr(address.c_str(), address.size()));
+      co_await dialer.client_ports.parseAddress(kj::StringPtr(address.c_str(), address.size()));
   auto stream = co_await parsed->connect();
-  auto connection = rpc::Connection::client(kj::mv(stream), loop.timer());
+  auto connection = rpc::Connection::client(kj::mv(stream), dialer.loop.timer());
   auto login = connection->bootstrap().castAs<schema::Coord>().loginRequest();
   login.initClient().setName("coordd");
   auto logged_in = co_await login.send();
+  if (logged_in.hasFailure()) throw_failure(logged_in.getFailure());
   co_return kj::heap<ClusterConnection>(kj::mv(connection), kj::mv(logged_in));
 }
 
-Result<ClusterInfo> describe_cluster(rpc::Loop& loop, const std::string& address) {
+Result<ClusterInfo> describe_cluster(Dialer dialer, const std::string& address) {
   std::string reason;
   try {
-    ClusterInfo found = loop.timer()
-                            .timeoutAfter(kAskTimeout, ask(loop, address).promise())
-                            .wait(loop.wait_scope());
+    ClusterInfo found = dialer.loop.timer()
+                            .timeoutAfter(kAskTimeout, ask(dialer, address).promise())
+                            .wait(dialer.loop.wait_scope());
     if (!found.id.is_zero()) return found;
     reason = "it belongs to no cluster";
   } catch (const kj::Exception& exception) {
@@ -97,10 +116,10 @@ Identity new_identity(const ClusterInfo& cluster, const std::string& name) {
   return identity;
 }
 
-Result<Identity> find_cluster(rpc::Loop& loop, const ServerConfig& config) {
+Result<Identity> find_cluster(Dialer dialer, const ServerConfig& config) {
   std::string reasons;
   for (const std::string& address : config.join) {
-    const auto found = describe_cluster(loop, address);
+    const auto found = describe_cluster(dialer, address);
     if (!found) {
       reasons += (reasons.empty() ? "" : "; ") + found.error().message;
       continue;

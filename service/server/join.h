@@ -19,6 +19,13 @@
 
 namespace coord::service {
 
+// How this member reaches the others: each network uses TLS if that kind of port does.
+struct Dialer {
+  rpc::Loop& loop;
+  kj::Network& client_ports;
+  kj::Network& peer_ports;
+};
+
 // A logged-in connection to a member's client port.
 class ClusterConnection {
  public:
@@ -33,7 +40,11 @@ class ClusterConnection {
   kj::Own<rpc::Connection> connection_;
   Login login_;
 };
-rpc::Task<kj::Own<ClusterConnection>> dial_cluster(rpc::Loop& loop, std::string address);
+// Throws if the member cannot be reached, or refuses the login.
+rpc::Task<kj::Own<ClusterConnection>> dial_cluster(Dialer dialer, std::string address);
+
+// Converts a failure, and adds what to do if access control has refused this member.
+Error to_error(schema::Failure::Reader failure);
 
 struct ClusterInfo {
   ClusterId id;
@@ -41,12 +52,12 @@ struct ClusterInfo {
   std::set<MemberId> learners;
 };
 // Fetches the cluster's id and members from a client address. Error: kUnreachable.
-Result<ClusterInfo> describe_cluster(rpc::Loop& loop, const std::string& address);
+Result<ClusterInfo> describe_cluster(Dialer dialer, const std::string& address);
 // Creates an identity with an unused member id and a new incarnation.
 Identity new_identity(const ClusterInfo& cluster, const std::string& name);
 
 // Creates an identity in the cluster at `config.join`. Errors: kUnreachable (no address responds),
 // kMemberExists (the name or the peer address is taken).
-Result<Identity> find_cluster(rpc::Loop& loop, const ServerConfig& config);
+Result<Identity> find_cluster(Dialer dialer, const ServerConfig& config);
 
 }  // namespace coord::service

@@ -134,6 +134,7 @@ int main(int argc, char** argv) {
   // If SIGHUP was already ignored (nohup), it stays so. Otherwise run() installs a handler.
   const bool ignores_hangup = std::signal(SIGHUP, SIG_IGN) == SIG_IGN;
   raise_descriptor_limit();
+  keep_memory_out_of_core_dumps();
   const auto parsed = parse_config(
       std::vector<std::string>(argv + 1, argv + argc),
       [](const char* variable) -> const char* { return std::getenv(variable); }, variables_set());

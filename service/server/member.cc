@@ -11,6 +11,7 @@
 #include "service/server/logging.h"
 #include "service/server/random.h"
 #include "service/server/resource_limits.h"
+#include "service/state/access_control.h"
 
 namespace coord::service {
 
@@ -27,16 +28,6 @@ constexpr std::uint64_t kHistoryBytesMin = limits::kMiB;
 constexpr seconds kCompactTimeout{10};
 // Loop turns of at least this length are logged.
 constexpr milliseconds kStallToReport{100};
-
-// Accepts messages up to the largest configurable size, so that a request above this member's limit
-// gets a descriptive error.
-rpc::ServerOptions client_options() {
-  rpc::ServerOptions options;
-  options.connections_max = connection_limits(descriptor_limit()).clients;
-  options.connection.messages.message_bytes_max =
-      limits::kConfigurableRequestBytesMax + limits::kMiB;
-  return options;
-}
 
 kj::Promise<void> keep_listening(kj::Promise<void> listening, const char* what) {
   return listening.eagerlyEvaluate([what](kj::Exception&& error) {
@@ -60,6 +51,7 @@ MemberEnvironment real_environment(rpc::Loop& loop) {
               },
           .random = random_seed,
           .longest_turn = [&loop] { return Duration(loop.take_stats().longest_turn); },
+          .turn_durations = [&loop] { return loop.turn_durations(); },
           .post = [&loop](std::function<void()> work) { loop.post(std::move(work)); },
           .die = [](const Error& error) { die(error); }};
 }
@@ -68,6 +60,10 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
                Identity identity, MemberParts parts, std::function<void(const Error&)> ended)
     : environment_(std::move(environment)),
       config_(config),
+      connection_limits_(connection_limits(descriptor_limit(), config.limits.clients.connections)),
+      tls_(parts.tls != nullptr ? std::move(parts.tls)
+                                : std::shared_ptr<MemberTls>(*MemberTls::load(
+                                      config, environment_.network, environment_.now))),
       budget_(parts.shares),
       space_(std::filesystem::absolute(config.data_dir), config.name, config.storage_reserve),
       started_(environment_.now()),
@@ -86,6 +82,7 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
       wakeup_(environment_.timer),
       peers_listening_(kj::READY_NOW),
       clients_listening_(kj::READY_NOW),
+      monitoring_listening_(kj::READY_NOW),
       publishing_task_(kj::READY_NOW),
       periodic_tasks_(kj::READY_NOW),
       peer_polling_(kj::READY_NOW),
@@ -137,9 +134,10 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
                        .revisions_kept = config_.history_revisions,
                        .history_bytes = config_.history_bytes});
   api_ = std::make_unique<Api>(api_options(), api_dependencies());
-  observers_->attach(membership_, *api_, *compactor_, *leases_, *watches_);
+  keys_ = std::make_unique<KeyCounter>(*state_, environment_.timer);
+  observers_->attach(membership_, *api_, *compactor_, *leases_, *watches_, *keys_);
 
-  transport_ = std::make_unique<raft::Transport>(environment_.network, environment_.timer,
+  transport_ = std::make_unique<raft::Transport>(tls_->peer_network(), environment_.timer,
                                                  transport_options(), transport_handlers());
   links_.attach(transport_.get());
   peers_listening_ = keep_listening(transport_->listen(kj::mv(parts.peers)), "members");
@@ -151,14 +149,14 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
                                     peers_.protocol_error(environment_.now(), other, error);
                                   },
                               .outvoted = [this](const Error& error) { environment_.die(error); }});
-  clients_ = std::make_unique<rpc::Server>(
-      environment_.timer,
-      [this](rpc::Server::Peer peer) {
-        return api_->client_capability({.address = peer.address(),
-                                        .logged_in = [peer] { peer.handshake_done(); },
-                                        .backlog = [peer] { return peer.backlog(); }});
-      },
-      client_options());
+  http_ = std::make_unique<http::Server>(http_options(), http_dependencies());
+  clients_ = std::make_unique<ClientPort>(
+      environment_.timer, connection_limits_, *tls_, *http_,
+      [this](ClientPeer peer) { return api_->client_capability(std::move(peer)); });
+  if (parts.monitoring.get() != nullptr) {
+    monitoring_listening_ =
+        keep_listening(clients_->listen_for_monitoring(kj::mv(parts.monitoring)), "metrics");
+  }
   clients_listening_ = keep_listening(clients_->listen(kj::mv(parts.clients)), "clients");
   membership_.begin(node_->status().configuration);
   check_disk_space();
@@ -180,11 +178,12 @@ void Member::finish(kj::WaitScope& scope) {
 
 void Member::disconnect() {
   links_.attach(nullptr);
-  for (auto* task : {&peers_listening_, &clients_listening_, &publishing_task_, &periodic_tasks_,
-                     &peer_polling_, &compacting_}) {
+  for (auto* task : {&peers_listening_, &clients_listening_, &monitoring_listening_,
+                     &publishing_task_, &periodic_tasks_, &peer_polling_, &compacting_}) {
     *task = kj::READY_NOW;
   }
   clients_.reset();
+  http_.reset();
   digests_.reset();
   transport_.reset();
 }
@@ -238,7 +237,8 @@ raft::TransportOptions Member::transport_options() const {
   options.silence_timeout = 2 * config_.election;
   // Longer than a leader needs to notify a removed member of its removal.
   options.linger = 8 * config_.election;
-  options.connections_max = connection_limits(descriptor_limit()).members;
+  options.connections_max = connection_limits_.members;
+  options.tls = tls_->for_peer_port();
   options.seed = environment_.random();
   return options;
 }
@@ -269,7 +269,27 @@ raft::Transport::Handlers Member::transport_handlers() {
           [this](ClusterId cluster, const std::string& address) {
             membership_.dialled_by_other_cluster(cluster, address);
           },
-      .identify = [this] { return identify(); }};
+      .identify = [this] { return identify(); },
+      .authenticate =
+          [this](const rpc::Remote& remote, const std::optional<raft::PeerClaim>& claim) {
+            if (!claim || !remote.certificate) return tls_->admit_peer(remote, std::nullopt);
+            return tls_->admit_peer(remote, claimed_member(*claim));
+          }};
+}
+
+// What the configuration says about a member counts, not what the other side says.
+ClaimedMember Member::claimed_member(const raft::PeerClaim& claim) const {
+  ClaimedMember claimed{.peer_address = claim.address};
+  const auto addresses = node_->status().configuration.addresses;
+  for (const auto& [member, address] : addresses) {
+    if (member == claim.member) {
+      claimed.name = api_->name_of(member);
+      claimed.peer_address = address;
+    } else {
+      claimed.other_names.insert(api_->name_of(member));
+    }
+  }
+  return claimed;
 }
 
 LocalMembership::Handlers Member::membership_handlers(std::function<void(const Error&)> ended) {
@@ -306,6 +326,7 @@ ApiOptions Member::api_options() const {
   options.cluster = membership_.identity().cluster;
   options.self = membership_.identity().member;
   options.limits = config_.limits;
+  options.limits.clients.connections = connection_limits_.logins;
   options.leader_timeout = leader_timeout();
   options.seed = environment_.random();
   options.slow_request = config_.slow_request;
@@ -339,7 +360,7 @@ ApiDependencies Member::api_dependencies() {
           .stats = [this] { return stats(); },
           .identify =
               [this](std::string address, Duration timeout) {
-                return raft::identify(environment_.network, environment_.timer, std::move(address),
+                return raft::identify(tls_->peer_network(), environment_.timer, std::move(address),
                                       timeout);
               },
           .why_not_serving = [this] { return membership_.why_not_serving(); },
@@ -354,6 +375,26 @@ ApiDependencies Member::api_dependencies() {
           .post = environment_.post,
           .run = environment_.run,
           .random = environment_.random};
+}
+
+http::Options Member::http_options() const {
+  http::Options options{.hosts = tls_->client_hosts(), .limits = config_.limits};
+  options.hosts.insert(options.hosts.end(), config_.http_hosts.begin(), config_.http_hosts.end());
+  for (const std::string& address :
+       {config_.listen_client, config_.advertise_client, config_.listen_peer,
+        config_.advertise_peer, config_.listen_metrics}) {
+    if (const auto hosts = parse_hosts(host_of(address))) {
+      options.hosts.insert(options.hosts.end(), hosts->begin(), hosts->end());
+    }
+  }
+  return options;
+}
+
+http::Dependencies Member::http_dependencies() {
+  return {.clock = clock(),
+          .connect = [this](ClientPeer peer) { return api_->client_capability(std::move(peer)); },
+          .metrics = [this] { return metrics(); },
+          .readiness = [this] { return readiness().promise(); }};
 }
 
 std::string Member::why_no_leader() const {
@@ -407,6 +448,7 @@ rpc::Task<void> Member::run_periodic_tasks() {
                    std::chrono::duration_cast<milliseconds>(longest).count());
     }
     check_disk_space();
+    tls_->refresh();
     checkpoints_->poll(environment_.now());
     for (const PeerHealth::Line& line : peers_.take_lines(environment_.now())) {
       spdlog::log(line.level, "{}", line.text);
@@ -513,9 +555,10 @@ ServerStats Member::stats() const {
   stats.state_bytes = store_->stats().disk.file_bytes;
   stats.disk_free_bytes = space_.usage().free();
   stats.disk_reserve_bytes = space_.reserve();
-  stats.connections = clients_->connections();
+  stats.connections = clients_->stats().connections;
   stats.watches = watches_->stats().watches;
   stats.loop_stall_max = stalls_.longest();
+  stats.warnings = tls_->warnings(state_->access().enabled());
   return stats;
 }
 

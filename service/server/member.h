@@ -11,25 +11,29 @@
 #include <memory>
 #include <optional>
 #include <string>
+#include <vector>
+#include "raft/base/duration_histogram.h"
 #include "raft/base/error.h"
 #include "raft/base/types.h"
 #include "raft/node/durable_log.h"
 #include "raft/node/node.h"
 #include "raft/transport/transport.h"
 #include "schema/rpc/loop.h"
-#include "schema/rpc/server.h"
 #include "service/api/api.h"
 #include "service/http/server.h"
 #include "service/replica/compactor.h"
 #include "service/replica/digest_checker.h"
 #include "service/server/adapters.h"
 #include "service/server/checkpoints.h"
+#include "service/server/client_port.h"
 #include "service/server/config.h"
 #include "service/server/data_directory.h"
 #include "service/server/disk_space.h"
 #include "service/server/incarnations.h"
+#include "service/server/key_counter.h"
 #include "service/server/local_membership.h"
 #include "service/server/loop_timing.h"
+#include "service/server/member_tls.h"
 #include "service/server/peer_health.h"
 #include "service/server/state_snapshots.h"
 #include "service/server/storage.h"
@@ -51,6 +55,8 @@ struct MemberEnvironment {
   std::function<std::uint64_t()> random;
   // The longest loop turn since the previous call.
   std::function<Duration()> longest_turn;
+  // The durations of all loop turns so far; null: not measured.
+  std::function<DurationHistogram()> turn_durations = {};
   Worker::Post post;
   // Runs background jobs in place of threads; null: use threads.
   Worker::Run run = {};
@@ -64,6 +70,8 @@ MemberEnvironment real_environment(rpc::Loop& loop);
 struct MemberParts {
   kj::Own<kj::ConnectionReceiver> clients;
   kj::Own<kj::ConnectionReceiver> peers;
+  kj::Own<kj::ConnectionReceiver> monitoring;  // may be null
+  std::shared_ptr<MemberTls> tls;              // null if the configuration has no TLS
   raft::Configuration configuration;
   std::filesystem::path log_directory;
   std::filesystem::path state_directory;
@@ -119,9 +127,12 @@ class Member {
   raft::CoreOptions core_options(std::size_t cached_log_bytes) const;
   raft::TransportOptions transport_options() const;
   raft::Transport::Handlers transport_handlers();
+  ClaimedMember claimed_member(const raft::PeerClaim& claim) const;
   Duration leader_timeout() const;
   ApiOptions api_options() const;
   ApiDependencies api_dependencies();
+  http::Options http_options() const;
+  http::Dependencies http_dependencies();
   LocalMembership::Handlers membership_handlers(std::function<void(const Error&)> ended);
   raft::Identification identify() const;
 
@@ -137,12 +148,15 @@ class Member {
   rpc::Task<void> publish_self();
   ServerStats stats() const;
   // In monitoring.cc.
+  class Scrape;
   std::string metrics() const;
   rpc::Task<std::vector<http::Check>> readiness();
   rpc::Task<Result<std::shared_ptr<raft::Snapshot>>> take_snapshot();
 
   MemberEnvironment environment_;
   ServerConfig config_;
+  const ConnectionLimits connection_limits_;
+  const std::shared_ptr<MemberTls> tls_;
   const DiskBudget budget_;
   DiskSpace space_;
   // While space is short: the current history limit, and the checkpoint at which it was last
@@ -172,15 +186,18 @@ class Member {
   std::unique_ptr<StateWatchSource> watch_source_;
   std::unique_ptr<WatchHub> watches_;
   std::unique_ptr<Compactor> compactor_;
+  std::unique_ptr<KeyCounter> keys_;
   std::unique_ptr<Api> api_;
   std::unique_ptr<raft::Transport> transport_;
   std::unique_ptr<DigestChecker> digests_;
-  std::unique_ptr<rpc::Server> clients_;
+  std::unique_ptr<http::Server> http_;
+  std::unique_ptr<ClientPort> clients_;
   StallTracker stalls_;
   bool publishing_ = false;
   WakeupTimer wakeup_;
   kj::Promise<void> peers_listening_;
   kj::Promise<void> clients_listening_;
+  kj::Promise<void> monitoring_listening_;
   kj::Promise<void> publishing_task_;
   kj::Promise<void> periodic_tasks_;
   kj::Promise<void> peer_polling_;

@@ -34,10 +34,6 @@ constexpr auto kDialTimeout = 2 * kj::SECONDS;
 constexpr int kTries = 6;
 constexpr auto kRetryDelay = 500 * kj::MILLISECONDS;
 
-Error to_error(schema::Failure::Reader failure) {
-  return make_error(static_cast<ErrorCode>(failure.getCode()), "{}", failure.getMessage().cStr());
-}
-
 // --- Requests to the other members' client ports -------------------------------------------------
 
 template <class T>
@@ -45,15 +41,15 @@ using Ask = std::function<rpc::Task<Result<T>>(schema::Membership::Client)>;
 
 // Tries the addresses in order and returns the first response.
 template <class T>
-rpc::Task<Result<T>> ask_any(rpc::Loop& loop, std::vector<std::string> addresses, Ask<T> ask) {
+rpc::Task<Result<T>> ask_any(Dialer dialer, std::vector<std::string> addresses, Ask<T> ask) {
   std::string reasons;
   for (const std::string& address : addresses) {
     try {
-      auto dialling = dial_cluster(loop, address);
-      auto dialled = loop.timer().timeoutAfter(kDialTimeout, std::move(dialling).promise());
+      auto dialling = dial_cluster(dialer, address);
+      auto dialled = dialer.loop.timer().timeoutAfter(kDialTimeout, std::move(dialling).promise());
       const auto connection = co_await kj::mv(dialled);
       auto asking = ask(connection->services().getMembership());
-      auto asked = loop.timer().timeoutAfter(kAnswerTimeout, std::move(asking).promise());
+      auto asked = dialer.loop.timer().timeoutAfter(kAnswerTimeout, std::move(asking).promise());
       co_return co_await kj::mv(asked);
     } catch (const kj::Exception& exception) {
       reasons +=
@@ -144,7 +140,7 @@ std::set<std::string> known_peers(const ServerConfig& config, const DataDirector
 // The cluster's description, and the client address that returned it. `wanted` is the required
 // cluster id, if known.
 using DescribedAt = std::pair<ClusterInfo, std::string>;
-Result<DescribedAt> find_others(rpc::Loop& loop, const ServerConfig& config,
+Result<DescribedAt> find_others(Dialer dialer, const ServerConfig& config,
                                 const std::set<std::string>& peers,
                                 std::vector<std::string> clients, std::optional<ClusterId> wanted) {
   std::string reasons;
@@ -152,9 +148,10 @@ Result<DescribedAt> find_others(rpc::Loop& loop, const ServerConfig& config,
     reasons += (reasons.empty() ? "" : "; ") + reason;
   };
   for (const std::string& peer : peers) {
-    const auto found = raft::identify(loop.network(), loop.timer(), peer, kIdentifyTimeout)
-                           .promise()
-                           .wait(loop.wait_scope());
+    const auto found =
+        raft::identify(dialer.peer_ports, dialer.loop.timer(), peer, kIdentifyTimeout)
+            .promise()
+            .wait(dialer.loop.wait_scope());
     if (!found.ok()) {
       note(found.error().message);
     } else if (found->client_address.empty()) {
@@ -165,7 +162,7 @@ Result<DescribedAt> find_others(rpc::Loop& loop, const ServerConfig& config,
   }
   for (const std::string& client : clients) {
     if (client == config.advertise_client) continue;
-    auto found = describe_cluster(loop, client);
+    auto found = describe_cluster(dialer, client);
     if (!found.ok()) {
       note(found.error().message);
     } else if (wanted && found->id != *wanted) {
@@ -209,10 +206,10 @@ bool is_transient(const Error& error) {
 
 // Retries transient errors up to kTries times, running the loop in between.
 template <class Try>
-auto with_retries(rpc::Loop& loop, const Try& attempt) {
+auto with_retries(Dialer dialer, const Try& attempt) {
   auto result = attempt();
   for (int tries = 1; tries < kTries && !result.ok() && is_transient(result.error()); ++tries) {
-    loop.timer().afterDelay(kRetryDelay).wait(loop.wait_scope());
+    dialer.loop.timer().afterDelay(kRetryDelay).wait(dialer.loop.wait_scope());
     result = attempt();
   }
   return result;
@@ -235,12 +232,12 @@ std::vector<MemberRecord> previous_members(const ClusterInfo& cluster,
   return previous;
 }
 
-Status check_that_none_runs(rpc::Loop& loop, const std::vector<std::string>& others,
+Status check_that_none_runs(Dialer dialer, const std::vector<std::string>& others,
                             const std::vector<MemberRecord>& previous) {
   // Retry, because a member that has just stopped counts as active for an election timeout.
-  return with_retries(loop, [&]() -> Status {
+  return with_retries(dialer, [&]() -> Status {
     const auto progress =
-        ask_any<AllProgress>(loop, others, ask_progress).promise().wait(loop.wait_scope());
+        ask_any<AllProgress>(dialer, others, ask_progress).promise().wait(dialer.loop.wait_scope());
     if (!progress.ok()) {
       return make_error(progress.error().code,
                         "the other members have no quorum without this one, so nothing was "
@@ -260,10 +257,10 @@ Status check_that_none_runs(rpc::Loop& loop, const std::vector<std::string>& oth
   });
 }
 
-Status remove_from_cluster(rpc::Loop& loop, const std::vector<std::string>& others,
+Status remove_from_cluster(Dialer dialer, const std::vector<std::string>& others,
                            const MemberRecord& old_member) {
-  return with_retries(loop, [&]() -> Status {
-    const auto removed = ask_any<MemberId>(loop, others,
+  return with_retries(dialer, [&]() -> Status {
+    const auto removed = ask_any<MemberId>(dialer, others,
                                            [&old_member](schema::Membership::Client members) {
                                              return ask_change(std::move(members),
                                                                [id = old_member.id](auto change) {
@@ -271,16 +268,25 @@ Status remove_from_cluster(rpc::Loop& loop, const std::vector<std::string>& othe
                                                                });
                                            })
                              .promise()
-                             .wait(loop.wait_scope());
+                             .wait(dialer.loop.wait_scope());
     if (removed.ok() || removed.error().code == ErrorCode::kMemberNotFound) return {};
     return make_error(removed.error().code, "the old {} cannot be removed from the cluster: {}",
                       old_member.name, removed.error().message);
   });
 }
 
+// Files that may lie in the data directory, and that the cluster cannot give back.
+std::vector<std::filesystem::path> files_to_keep(const ServerConfig& config) {
+  std::vector<std::filesystem::path> files = {config.audit_log, config.data_dir / "audit.log"};
+  for (const rpc::TlsFiles& tls : {config.client_tls.files, config.peer_tls.files}) {
+    files.insert(files.end(), {tls.ca, tls.certificate, tls.key});
+  }
+  return files;
+}
+
 }  // namespace
 
-Status begin_rebuild(rpc::Loop& loop, const ServerConfig& config) {
+Status begin_rebuild(Dialer dialer, const ServerConfig& config) {
   auto data = DataDirectory::lock(config.data_dir);
   if (!data) return data.error();
   std::optional<Identity> identity;
@@ -303,7 +309,7 @@ Status begin_rebuild(rpc::Loop& loop, const ServerConfig& config) {
   std::vector<std::string> clients = config.join;
   if (*plan) clients.insert(clients.end(), (*plan)->others.begin(), (*plan)->others.end());
   const auto found =
-      find_others(loop, config, known_peers(config, *data, identity), std::move(clients),
+      find_others(dialer, config, known_peers(config, *data, identity), std::move(clients),
                   is_of_the_cluster ? std::optional(identity->cluster) : std::nullopt);
   if (!found) return found.error();
   const auto& [cluster, asked_at] = *found;
@@ -326,7 +332,7 @@ Status begin_rebuild(rpc::Loop& loop, const ServerConfig& config) {
       next.others.push_back(member.client_address);
     }
   }
-  if (Status status = check_that_none_runs(loop, next.others, previous); !status.ok())
+  if (Status status = check_that_none_runs(dialer, next.others, previous); !status.ok())
     return status;
 
   spdlog::warn(
@@ -335,21 +341,21 @@ Status begin_rebuild(rpc::Loop& loop, const ServerConfig& config) {
       config.name, unusable ? unusable->message : "its data directory shows no damage",
       config.data_dir.string());
   for (const auto& old_member : previous) {
-    if (Status status = remove_from_cluster(loop, next.others, old_member); !status.ok())
+    if (Status status = remove_from_cluster(dialer, next.others, old_member); !status.ok())
       return status;
   }
   const Identity fresh = new_identity(cluster, config.name);
   next.member = fresh.member;
-  return data->reset_for_rebuild(fresh, next);
+  return data->reset_for_rebuild(fresh, next, files_to_keep(config));
 }
 
 namespace {
 
 // Attempts the next step: add as a learner, then promote. Returns true when the rebuild is
 // complete.
-rpc::Task<Result<bool>> advance(rpc::Loop& loop, const ServerConfig& config,
+rpc::Task<Result<bool>> advance(Dialer dialer, const ServerConfig& config,
                                 const RebuildPlan& plan) {
-  auto asking = ask_any<AllProgress>(loop, plan.others, ask_progress);
+  auto asking = ask_any<AllProgress>(dialer, plan.others, ask_progress);
   const auto progress = co_await std::move(asking);
   if (!progress.ok()) co_return progress.error();
   const auto self =
@@ -365,7 +371,7 @@ rpc::Task<Result<bool>> advance(rpc::Loop& loop, const ServerConfig& config,
     wanted.setPeerAddress(config.advertise_peer.c_str());
   };
   auto changing =
-      ask_any<MemberId>(loop, plan.others, [&change](schema::Membership::Client members) {
+      ask_any<MemberId>(dialer, plan.others, [&change](schema::Membership::Client members) {
         return ask_change(std::move(members), change);
       });
   const auto changed = co_await std::move(changing);
@@ -373,11 +379,11 @@ rpc::Task<Result<bool>> advance(rpc::Loop& loop, const ServerConfig& config,
   co_return !must_join;
 }
 
-rpc::Task<void> finish(rpc::Loop& loop, const ServerConfig& config, DataDirectory& data,
+rpc::Task<void> finish(Dialer dialer, const ServerConfig& config, DataDirectory& data,
                        RebuildPlan plan) {
   std::string logged;
   for (;;) {
-    auto advancing = advance(loop, config, plan);
+    auto advancing = advance(dialer, config, plan);
     const auto done = co_await std::move(advancing);
     if (done.ok() && *done) break;
     const std::string problem =
@@ -386,7 +392,7 @@ rpc::Task<void> finish(rpc::Loop& loop, const ServerConfig& config, DataDirector
       spdlog::warn("the rebuild is blocked and will retry: {}", printable(problem));
     }
     logged = problem;
-    co_await loop.timer().afterDelay(kRetryDelay);
+    co_await dialer.loop.timer().afterDelay(kRetryDelay);
   }
   if (const Status ended = data.end_rebuild(); !ended.ok()) {
     spdlog::error("{}", ended.error().message);
@@ -398,13 +404,13 @@ rpc::Task<void> finish(rpc::Loop& loop, const ServerConfig& config, DataDirector
 
 }  // namespace
 
-kj::Promise<void> finish_rebuild(rpc::Loop& loop, const ServerConfig& config, DataDirectory& data) {
+kj::Promise<void> finish_rebuild(Dialer dialer, const ServerConfig& config, DataDirectory& data) {
   const auto plan = data.rebuild_plan();
   if (!plan.ok()) spdlog::error("{}", plan.error().message);
   if (!plan.ok() || !*plan) return kj::READY_NOW;
   RebuildPlan next = **plan;
   next.others.insert(next.others.end(), config.join.begin(), config.join.end());
-  return finish(loop, config, data, std::move(next))
+  return finish(dialer, config, data, std::move(next))
       .promise()
       .eagerlyEvaluate([](kj::Exception&& error) {
         spdlog::error("the rebuild failed and will resume at the next start: {}",

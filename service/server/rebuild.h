@@ -21,19 +21,19 @@
 #include <kj/async.h>
 
 #include "raft/base/result.h"
-#include "schema/rpc/loop.h"
 #include "service/server/config.h"
 #include "service/server/data_directory.h"
+#include "service/server/join.h"
 
 namespace coord::service {
 
 // Performs the steps up to writing the new identity, running the loop while it waits. Errors, none
 // of which loses data: kInUse (the member is running), kUnreachable, kNoQuorum (the others are no
 // majority), kInvalidArgument (no other member is known).
-[[nodiscard]] Status begin_rebuild(rpc::Loop& loop, const ServerConfig& config);
+[[nodiscard]] Status begin_rebuild(Dialer dialer, const ServerConfig& config);
 
 // Performs the remaining steps while the member runs on `data`. Does nothing if no rebuild is in
 // progress. All arguments must outlive the promise.
-kj::Promise<void> finish_rebuild(rpc::Loop& loop, const ServerConfig& config, DataDirectory& data);
+kj::Promise<void> finish_rebuild(Dialer dialer, const ServerConfig& config, DataDirectory& data);
 
 }  // namespace coord::service

@@ -3,6 +3,7 @@
 #include <sched.h>
 #include <sys/resource.h>
 #include <algorithm>
+#include <array>
 #include <fstream>
 #include <limits>
 #include <string>
@@ -25,6 +26,15 @@ void raise_descriptor_limit() {
   limit.rlim_cur = limit.rlim_max;
   // If this fails, fewer connections are accepted.
   static_cast<void>(::setrlimit(RLIMIT_NOFILE, &limit));
+}
+
+void keep_memory_out_of_core_dumps(const std::filesystem::path& filter) {
+  // The second is the default of kernels that leave out ELF headers.
+  constexpr std::array kKernelDefaults = {0x33u, 0x23u};
+  unsigned mask = 0;
+  std::ifstream(filter) >> std::hex >> mask;
+  // ELF headers identify the build.
+  if (std::ranges::count(kKernelDefaults, mask) > 0) std::ofstream(filter) << "0x10";
 }
 
 double cgroup_processors(const std::filesystem::path& root,

@@ -12,18 +12,20 @@
 #include "service/server/initial_cluster.h"
 #include "service/server/join.h"
 #include "service/server/member.h"
+#include "service/server/member_tls.h"
 #include "service/server/peer_health.h"
 #include "service/server/random.h"
 #include "service/server/rebuild.h"
+#include "service/server/resource_limits.h"
 
 namespace coord::service {
 
 class Server::Impl {
  public:
-  Impl(rpc::Loop& loop, const ServerConfig& config, DataDirectory data, Identity identity,
+  Impl(Dialer dialer, const ServerConfig& config, DataDirectory data, Identity identity,
        MemberParts parts, std::function<void(const Error&)> ended)
       : data_(std::move(data)),
-        checking_(check_loopback_listener(loop.network(), config.listen_peer,
+        checking_(check_loopback_listener(dialer.loop.network(), config.listen_peer,
                                           bound_address(*parts.peers),
                                           addresses_of_others(parts.restored, identity.member))
                       .promise()
@@ -32,11 +34,11 @@ class Server::Impl {
                       })
                       .eagerlyEvaluate(nullptr)),
         config_(config),
-        loop_(loop),
-        member_(real_environment(loop), config, data_, std::move(identity), std::move(parts),
+        loop_(dialer.loop),
+        member_(real_environment(loop_), config, data_, std::move(identity), std::move(parts),
                 std::move(ended)),
-        turn_end_(loop.on_turn_end([this] { member_.end_turn(); })),
-        rebuilding_(finish_rebuild(loop, config_, data_)) {}
+        turn_end_(loop_.on_turn_end([this] { member_.end_turn(); })),
+        rebuilding_(finish_rebuild(dialer, config_, data_)) {}
   ~Impl() {
     rebuilding_ = kj::READY_NOW;
     turn_end_.reset();
@@ -88,6 +90,16 @@ std::string with_port(const std::string& address, std::uint16_t port) {
   return address.substr(0, address.size() - free_port.size()) + ":" + std::to_string(port);
 }
 
+void warn_of_too_few_descriptors(const ServerConfig& config) {
+  const std::uint64_t wanted = config.limits.clients.connections;
+  const std::uint64_t possible = connection_limits(descriptor_limit(), wanted).logins;
+  if (possible >= wanted) return;
+  spdlog::warn(
+      "max-connections is {}, but the limit of {} open files allows only {}: raise it (ulimit -n, "
+      "LimitNOFILE)",
+      wanted, descriptor_limit(), possible);
+}
+
 Identity first_identity(const ServerConfig& config) {
   // A cluster of one gets a random id: it need not agree with any peer, and if it grows, a new
   // cluster started on an empty disk at the same address must not be mistaken for it.
@@ -115,10 +127,10 @@ raft::Configuration initial_configuration(const Identity& identity, const std::s
 }
 
 // Returns the identity in the data directory, or a new one if there is none.
-Result<Identity> identity_of(rpc::Loop& loop, const ServerConfig& config) {
+Result<Identity> identity_of(Dialer dialer, const ServerConfig& config) {
   auto found = DataDirectory::read_identity(config.data_dir);
   if (!found) return found.error();
-  if (!*found) return config.join.empty() ? first_identity(config) : find_cluster(loop, config);
+  if (!*found) return config.join.empty() ? first_identity(config) : find_cluster(dialer, config);
   Identity identity = std::move(**found);
   // Use the configured name, so that DataDirectory::open() rejects another member's directory.
   identity.name = config.name;
@@ -197,10 +209,20 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
   config.advertise_client = with_port(config.advertise_client, clients->port);
   config.listen_peer = with_port(config.listen_peer, peers->port);
   config.advertise_peer = with_port(config.advertise_peer, peers->port);
-  if (config.rebuild) {
-    if (Status begun = begin_rebuild(loop, config); !begun.ok()) return begun.error();
+  kj::Own<kj::ConnectionReceiver> monitoring;
+  if (!config.listen_metrics.empty()) {
+    auto listener = listen_on(loop, "metrics", config.listen_metrics);
+    if (!listener) return listener.error();
+    config.listen_metrics = with_port(config.listen_metrics, listener->port);
+    monitoring = kj::mv(listener->receiver);
   }
-  auto identity = identity_of(loop, config);
+  auto tls = MemberTls::load(config, loop.network(), [&loop] { return loop.now(); });
+  if (!tls) return tls.error();
+  const Dialer dialer{loop, (*tls)->client_network(), (*tls)->peer_network()};
+  if (config.rebuild) {
+    if (Status begun = begin_rebuild(dialer, config); !begun.ok()) return begun.error();
+  }
+  auto identity = identity_of(dialer, config);
   if (!identity) return identity.error();
   // Only after binding the ports, so that a failure to bind leaves no trace in the directory.
   auto data = DataDirectory::open(config.data_dir, *identity);
@@ -221,6 +243,11 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
       version_text(), with_bound_address(config.listen_client, *clients->receiver),
       with_bound_address(config.listen_peer, *peers->receiver), identity->member,
       identity->cluster.value(), config.data_dir.string());
+  if (monitoring.get() != nullptr) {
+    spdlog::info("serving metrics on {}", with_bound_address(config.listen_metrics, *monitoring));
+  }
+  (*tls)->log_setup();
+  warn_of_too_few_descriptors(config);
   if (data->is_new() && !config.initial_cluster_given && config.join.empty()) {
     spdlog::warn(
         "starting a new cluster of one, because neither --initial-cluster nor --join was given. If "
@@ -230,8 +257,11 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
   }
   (*parts)->clients = kj::mv(clients->receiver);
   (*parts)->peers = kj::mv(peers->receiver);
-  return std::unique_ptr<Server>(new Server(std::make_unique<Impl>(
-      loop, config, std::move(*data), std::move(*identity), std::move(**parts), std::move(ended))));
+  (*parts)->monitoring = kj::mv(monitoring);
+  (*parts)->tls = std::move(*tls);
+  return std::unique_ptr<Server>(
+      new Server(std::make_unique<Impl>(dialer, config, std::move(*data), std::move(*identity),
+                                        std::move(**parts), std::move(ended))));
 }
 
 Server::Server(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}

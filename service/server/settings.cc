@@ -32,6 +32,7 @@ constexpr const char* kLog = "Log";
 constexpr const char* kHistory = "History (use the same values on all members)";
 constexpr const char* kLimits = "Request limits (use the same values on all members)";
 constexpr const char* kQuotas = "Quotas (use the same values on all members)";
+constexpr const char* kTlsGroup = "TLS (PEM files, read again when they change)";
 constexpr const char* kAccess = "Access control";
 constexpr const char* kOther = "Other flags";
 
@@ -250,6 +251,58 @@ std::vector<Setting> table() {
        .default_value = "0",
        .min = 0,
        .max = kUnbounded},
+
+      {.name = "tls-cert",
+       .kind = Kind::kFile,
+       .group = kTlsGroup,
+       .help =
+           "Certificate of this member, followed by any intermediates. Turns TLS on for clients "
+           "and members",
+       .default_help = "none"},
+      {.name = "tls-key",
+       .kind = Kind::kFile,
+       .group = kTlsGroup,
+       .help = "Private key of --tls-cert, not encrypted",
+       .default_help = "none"},
+      {.name = "tls-ca",
+       .kind = Kind::kFile,
+       .group = kTlsGroup,
+       .help = "Authorities that issue the certificates of clients and members",
+       .default_help = "none"},
+      {.name = "tls-client-certs",
+       .kind = Kind::kChoice,
+       .group = kTlsGroup,
+       .help = "Whether clients must present a certificate",
+       .default_value = "optional",
+       .choices = {"optional", "required"}},
+      {.name = "tls-mode",
+       .kind = Kind::kChoice,
+       .group = kTlsGroup,
+       .help = "TLS on the client port; optional also serves plain text, while clients move to TLS",
+       .default_help = "required with a certificate, otherwise off",
+       .choices = {"required", "optional", "off"}},
+      {.name = "peer-tls-cert",
+       .kind = Kind::kFile,
+       .group = kTlsGroup,
+       .help = "Certificate for connections between members",
+       .default_help = "--tls-cert"},
+      {.name = "peer-tls-key",
+       .kind = Kind::kFile,
+       .group = kTlsGroup,
+       .help = "Private key of --peer-tls-cert",
+       .default_help = "--tls-key"},
+      {.name = "peer-tls-ca",
+       .kind = Kind::kFile,
+       .group = kTlsGroup,
+       .help = "Authorities that issue the certificates of members",
+       .default_help = "--tls-ca"},
+      {.name = "peer-tls-mode",
+       .kind = Kind::kChoice,
+       .group = kTlsGroup,
+       .help = "TLS between members; optional also uses plain text with members that have no "
+               "certificate yet",
+       .default_help = "required with a certificate, otherwise off",
+       .choices = {"required", "optional", "off"}},
 
       {.name = "audit-log",
        .kind = Kind::kFile,

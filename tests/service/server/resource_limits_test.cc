@@ -13,17 +13,43 @@ namespace {
 TEST(ConnectionLimits, AlwaysLeaveAReserve) {
   for (const std::uint64_t limit : {0u, 1u, 64u, 256u, 1024u, 4096u, 20'000u, 1'048'576u}) {
     const ConnectionLimits shares = connection_limits(limit);
-    const std::uint64_t left = limit - shares.clients - shares.members;
+    const std::uint64_t left = limit - shares.clients - shares.members - shares.monitoring;
     EXPECT_GE(left, std::min(kDescriptorReserve, limit / 2)) << limit;
     EXPECT_LE(left, limit) << limit;
   }
 }
 
 TEST(ConnectionLimits, AreUsableAtTheDefaultLimit_AndCappedAtLargeOnes) {
-  EXPECT_EQ(connection_limits(1024).clients, 576u);
+  EXPECT_EQ(connection_limits(1024).logins, 506u);
   EXPECT_EQ(connection_limits(1024).members, 192u);
-  EXPECT_EQ(connection_limits(1'048'576).clients, kClientConnectionsMax);
+  EXPECT_EQ(connection_limits(1'048'576).logins, kClientConnectionsMax);
   EXPECT_EQ(connection_limits(UINT64_MAX).members, kMemberConnectionsMax);
+}
+
+TEST(ConnectionLimits, FollowTheSetting_AsFarAsDescriptorsAllow) {
+  EXPECT_EQ(connection_limits(1'048'576, 50'000).logins, 50'000u);
+  EXPECT_EQ(connection_limits(1'048'576, 3).logins, 3u);
+  EXPECT_EQ(connection_limits(1024, 50'000).logins, connection_limits(1024).logins);
+}
+
+TEST(ConnectionLimits, LeaveRoomToDeliverRefusals) {
+  for (const std::uint64_t limit : {256u, 1024u, 1'048'576u}) {
+    EXPECT_GT(connection_limits(limit).clients, connection_limits(limit).logins) << limit;
+    EXPECT_GT(connection_limits(limit).monitoring, 0u) << limit;
+  }
+}
+
+TEST(CoreDumps, LoseTheirMemory_UnlessTheOperatorChoseAFilter) {
+  test::TemporaryDirectory directory;
+  const auto filter_after = [file = directory.path() / "filter"](const char* before) {
+    std::ofstream(file) << before;
+    keep_memory_out_of_core_dumps(file);
+    std::string after;
+    std::ifstream(file) >> after;
+    return after;
+  };
+  EXPECT_EQ(filter_after("00000033\n"), "0x10");
+  EXPECT_EQ(filter_after("0000003f\n"), "0000003f");
 }
 
 class ControlGroupsTest : public testing::Test {

@@ -1,0 +1,292 @@
+#include "service/server/member_tls.h"
+
+#include <fmt/format.h>
+#include <spdlog/spdlog.h>
+
+#include <algorithm>
+#include <chrono>
+#include <utility>
+
+#include "service/server/addresses.h"
+
+namespace coord::service {
+
+namespace {
+
+// At most this many different refusals are logged per window.
+constexpr std::size_t kRefusalsLoggedMax = 20;
+constexpr seconds kRefusalWindow{60};
+constexpr std::chrono::days kExpiryNotice{30};
+
+rpc::TlsLog tls_log() {
+  return {.info = [](const std::string& line) { spdlog::info("{}", line); },
+          .warn = [](const std::string& line) { spdlog::warn("{}", line); }};
+}
+
+// Certificates with short lives are renewed by machines, usually after two thirds of their time.
+bool expires_soon(const rpc::Certificate& certificate, rpc::Certificate::Time now) {
+  const seconds life = certificate.not_after - certificate.not_before;
+  return certificate.not_after - now < std::min<seconds>(kExpiryNotice, life / 5);
+}
+
+bool has_authority(const rpc::TlsContext& context, const std::string& fingerprint) {
+  return std::ranges::any_of(context.authorities(), [&](const rpc::Certificate& authority) {
+    return authority.fingerprint == fingerprint;
+  });
+}
+
+bool serves_plain_text_to_network(const PortTls& tls, const std::string& listen) {
+  return tls.mode != TlsMode::kRequired && reach_of(listen) != Reach::kThisMachine;
+}
+
+Status check_fits_a_member(const rpc::Certificate& certificate) {
+  if (certificate.fits_a_member()) return {};
+  return make_error(ErrorCode::kTls,
+                    "the certificate {} is not a member's, which needs a host name or address and "
+                    "the key usages serverAuth and clientAuth",
+                    certificate.label());
+}
+
+}  // namespace
+
+Status check_member_certificate(const rpc::Certificate& certificate, const ClaimedMember& claimed) {
+  if (Status status = check_fits_a_member(certificate); !status.ok()) return status;
+  const bool named = !claimed.name.empty();
+  if (named && (certificate.common_name == claimed.name || certificate.covers(claimed.name))) {
+    return {};
+  }
+  if (named && claimed.other_names.contains(certificate.common_name)) {
+    return make_error(ErrorCode::kTls, "the certificate {} belongs to another member, not to {}",
+                      certificate.label(), claimed.name);
+  }
+  if (certificate.covers(host_of(claimed.peer_address))) return {};
+  // The address of an unknown member is the other side's text, and stays out of the log.
+  if (!named) {
+    return make_error(ErrorCode::kTls,
+                      "the certificate {} is not for the host of the advertised peer address",
+                      certificate.label());
+  }
+  return make_error(ErrorCode::kTls,
+                    "the certificate {} is neither for the member {} nor for its host {}",
+                    certificate.label(), claimed.name, host_of(claimed.peer_address));
+}
+
+// ---- Loading
+
+MemberTls::MemberTls(const ServerConfig& config, kj::Network& network, std::function<Instant()> now)
+    : config_(config), network_(network), now_(std::move(now)) {}
+
+Result<std::unique_ptr<MemberTls>> MemberTls::load(const ServerConfig& config, kj::Network& network,
+                                                   std::function<Instant()> now) {
+  std::unique_ptr<MemberTls> tls(new MemberTls(config, network, std::move(now)));
+  if (Status status = tls->load_contexts(); !status.ok()) return status.error();
+  if (Status status = tls->load_client_network(); !status.ok()) return status.error();
+  return tls;
+}
+
+Status MemberTls::load_contexts() {
+  if (config_.client_tls.mode != TlsMode::kOff) {
+    auto loaded = rpc::TlsContext::load(config_.client_tls.files, tls_log());
+    if (!loaded) return loaded.error();
+    clients_ = std::move(*loaded);
+  }
+  if (config_.peer_tls.mode == TlsMode::kOff) return {};
+  if (clients_ != nullptr && clients_->files() == config_.peer_tls.files) {
+    peers_ = clients_;
+  } else {
+    auto loaded = rpc::TlsContext::load(config_.peer_tls.files, tls_log());
+    if (!loaded) return loaded.error();
+    peers_ = std::move(*loaded);
+  }
+  const bool optional = config_.peer_tls.mode == TlsMode::kOptional;
+  peer_network_ = rpc::tls_network(
+      network_, peers_, optional ? rpc::WithoutTls::kUsePlainText : rpc::WithoutTls::kFail);
+  return {};
+}
+
+// Assumes that the other members' client ports are set up like this one. They refuse a certificate
+// that their CA file does not vouch for, so it is better to present none than the wrong one.
+Status MemberTls::load_client_network() {
+  if (clients_ == nullptr) return {};
+  const auto vouched_for = [this](const rpc::Certificate& authority) {
+    return has_authority(*clients_, authority.fingerprint);
+  };
+  rpc::TlsFiles files = clients_->files();
+  if (peers_ != nullptr && std::ranges::any_of(peers_->authorities(), vouched_for)) {
+    files.certificate = peers_->files().certificate;
+    files.key = peers_->files().key;
+  } else if (!clients_->certificate()->for_clients) {
+    files = {.ca = files.ca};
+  }
+  std::shared_ptr<rpc::TlsContext> context = clients_;
+  if (files != clients_->files()) {
+    auto loaded = rpc::TlsContext::load(std::move(files));
+    if (!loaded) return loaded.error();
+    context = std::move(*loaded);
+  }
+  const bool optional = config_.client_tls.mode == TlsMode::kOptional;
+  client_network_ = rpc::tls_network(
+      network_, context, optional ? rpc::WithoutTls::kUsePlainText : rpc::WithoutTls::kFail);
+  return {};
+}
+
+void MemberTls::refresh() {
+  if (clients_ != nullptr) clients_->refresh();
+  if (peers_ != nullptr && peers_ != clients_) peers_->refresh();
+  std::vector<std::string> due = expiry_warnings();
+  for (const std::string& warning : due) {
+    if (std::ranges::count(expiry_logged_, warning) == 0) spdlog::warn("{}", warning);
+  }
+  expiry_logged_ = std::move(due);
+}
+
+// ---- Accepting
+
+rpc::AcceptorTls MemberTls::for_client_port() {
+  return {.context = clients_,
+          .client_certificates = config_.client_certificates_required
+                                     ? rpc::ClientCertificates::kRequired
+                                     : rpc::ClientCertificates::kOptional,
+          .failed = std::bind_front(&MemberTls::log_refusal, this, "client")};
+}
+
+rpc::AcceptorTls MemberTls::for_peer_port() {
+  return {.context = peers_,
+          .client_certificates = rpc::ClientCertificates::kRequired,
+          .failed = std::bind_front(&MemberTls::log_refusal, this, "peer")};
+}
+
+rpc::AcceptorTls MemberTls::for_monitoring_port() {
+  return {.context = clients_, .failed = std::bind_front(&MemberTls::log_refusal, this, "metrics")};
+}
+
+bool MemberTls::admits_client(const rpc::Remote& remote) {
+  if (remote.encrypted || config_.client_tls.mode != TlsMode::kRequired) return true;
+  log_refusal("client", remote.address, "the client uses plain text, but --tls-mode is required");
+  return false;
+}
+
+// The client port may also trust authorities that have no say over who is a member.
+bool MemberTls::is_of_a_member(const rpc::Certificate& certificate) const {
+  return certificate.fits_a_member() &&
+         (peers_ == nullptr || has_authority(*peers_, certificate.authority));
+}
+
+Status MemberTls::admit_peer(const rpc::Remote& remote,
+                             const std::optional<ClaimedMember>& claimed) {
+  Status status;
+  if (remote.certificate) {
+    status = claimed ? check_member_certificate(*remote.certificate, *claimed)
+                     : check_fits_a_member(*remote.certificate);
+  } else if (config_.peer_tls.mode == TlsMode::kRequired) {
+    status = make_error(ErrorCode::kTls,
+                        "the peer port of {} accepts only TLS, and the other side has no "
+                        "certificate (--tls-cert or --peer-tls-cert)",
+                        config_.name);
+  }
+  if (!status.ok()) log_refusal("peer", remote.address, status.error().message);
+  return status;
+}
+
+void MemberTls::log_refusal(const char* port, const std::string& address,
+                            const std::string& reason) {
+  if (const Instant now = now_(); now - refusals_since_ >= kRefusalWindow) {
+    refusals_since_ = now;
+    refusals_logged_.clear();
+  }
+  if (refusals_logged_.size() == kRefusalsLoggedMax) return;
+  if (!refusals_logged_.insert(port + host_of(address) + reason).second) return;
+  spdlog::warn("TLS with {} failed on the {} port: {}{}", address, port, reason,
+               refusals_logged_.size() == kRefusalsLoggedMax
+                   ? " (no more such failures are logged for up to a minute)"
+                   : "");
+}
+
+// ---- Reporting
+
+std::vector<MemberTls::InUse> MemberTls::certificates() const {
+  std::vector<InUse> all;
+  const auto add = [&all](const rpc::TlsContext* context, const char* own, const char* ca) {
+    if (context == nullptr) return;
+    all.push_back({own, context->files().certificate, *context->certificate()});
+    if (context->authorities().empty()) return;
+    all.push_back(
+        {ca, context->files().ca,
+         *std::ranges::max_element(context->authorities(), {}, &rpc::Certificate::not_after)});
+  };
+  add(clients_.get(), "client", "client-ca");
+  add(peers_.get(), "peer", "peer-ca");
+  return all;
+}
+
+std::vector<std::string> MemberTls::client_hosts() const {
+  return clients_ == nullptr ? std::vector<std::string>() : clients_->certificate()->hosts;
+}
+
+std::optional<std::string> MemberTls::plain_text_warning() const {
+  const bool clients = serves_plain_text_to_network(config_.client_tls, config_.listen_client);
+  const bool peers = serves_plain_text_to_network(config_.peer_tls, config_.listen_peer);
+  if (!clients && !peers) return std::nullopt;
+  return fmt::format(
+      "serving plain text beyond loopback, to {}{}{}: see the TLS settings in "
+      "coordd --help",
+      clients ? "clients on " + config_.listen_client : "", clients && peers ? " and to " : "",
+      peers ? "members on " + config_.listen_peer : "");
+}
+
+std::vector<std::string> MemberTls::expiry_warnings() const {
+  std::vector<std::string> warnings;
+  std::set<std::filesystem::path> seen;
+  for (const auto& [use, file, certificate] : certificates()) {
+    if (!seen.insert(file).second) continue;
+    const auto now = rpc::certificate_clock();
+    std::string problem = certificate.why_invalid_at(now);
+    if (problem.empty() && expires_soon(certificate, now)) {
+      problem = "expires on " + rpc::format_utc(certificate.not_after);
+    }
+    if (problem.empty()) continue;
+    warnings.push_back(
+        fmt::format("the certificate {} in {} {}", certificate.label(), file.string(), problem));
+  }
+  return warnings;
+}
+
+std::vector<std::string> MemberTls::warnings(bool access_control) const {
+  std::vector<std::string> warnings = expiry_warnings();
+  for (const auto* context : {clients_.get(), peers_ == clients_ ? nullptr : peers_.get()}) {
+    if (context == nullptr || context->refresh_error().empty()) continue;
+    warnings.push_back("the previous TLS files stay in use, because " + context->refresh_error());
+  }
+  if (auto plain = plain_text_warning()) warnings.push_back(std::move(*plain));
+  if (access_control && serves_plain_text_to_network(config_.peer_tls, config_.listen_peer)) {
+    warnings.push_back(
+        fmt::format("access control is on, but anyone who reaches the peer port {} can bypass it, "
+                    "because that port does not require TLS",
+                    config_.listen_peer));
+  }
+  return warnings;
+}
+
+void MemberTls::log_setup() const {
+  if (const auto plain = plain_text_warning()) spdlog::warn("{}", *plain);
+  const auto check = [](const rpc::TlsContext& context, const char* who, const std::string& address,
+                        TlsMode mode) {
+    const rpc::Certificate& own = *context.certificate();
+    const std::string file = context.files().certificate.string();
+    spdlog::info("TLS is {} for {}, with the certificate {} in {}, valid until {}",
+                 mode == TlsMode::kRequired ? "required" : "optional", who, own.label(), file,
+                 rpc::format_utc(own.not_after));
+    if (address.empty() || own.covers(host_of(address))) return;
+    spdlog::warn("{} that dial {} will refuse the certificate {} in {}: it lacks that host", who,
+                 address, own.label(), file);
+  };
+  if (clients_) check(*clients_, "clients", config_.advertise_client, config_.client_tls.mode);
+  if (peers_ == nullptr) return;
+  check(*peers_, "members", config_.advertise_peer, config_.peer_tls.mode);
+  if (const Status fits = check_fits_a_member(*peers_->certificate()); !fits.ok()) {
+    spdlog::warn("other members will refuse {}: {}", peers_->files().certificate.string(),
+                 fits.error().message);
+  }
+}
+
+}  // namespace coord::service

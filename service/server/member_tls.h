@@ -1,0 +1,100 @@
+// A member's use of TLS: the certificates of its ports, what it accepts, how it dials other
+// members, and what it warns of. Without certificates, all of it is plain text. Loop thread.
+#pragma once
+
+#include <kj/async-io.h>
+
+#include <functional>
+#include <map>
+#include <memory>
+#include <optional>
+#include <set>
+#include <string>
+#include <vector>
+
+#include "raft/base/result.h"
+#include "raft/base/types.h"
+#include "schema/rpc/acceptor.h"
+#include "schema/rpc/tls.h"
+#include "service/server/config.h"
+
+namespace coord::service {
+
+// The member that the other side of a peer connection says it is.
+struct ClaimedMember {
+  std::string name = {};  // empty if it is not in this member's configuration
+  std::string peer_address = {};
+  std::set<std::string> other_names = {};  // of the rest of the configuration
+};
+
+// Accepts a certificate that has the member's name. Since many authorities issue certificates only
+// for hosts, it also accepts one for the member's host, unless it is named after another member.
+// Error: kTls.
+Status check_member_certificate(const rpc::Certificate& certificate, const ClaimedMember& claimed);
+
+class MemberTls final {
+ public:
+  struct InUse {
+    const char* use;  // "client", "peer", "client-ca" or "peer-ca"
+    std::filesystem::path file;
+    rpc::Certificate certificate;  // for a CA file, the one that expires last
+  };
+
+  // Reads the files. `network` must outlive the result. Error: kTls.
+  static Result<std::unique_ptr<MemberTls>> load(const ServerConfig& config, kj::Network& network,
+                                                 std::function<Instant()> now);
+  MemberTls(const MemberTls&) = delete;
+
+  // Notices changed files even while nobody connects, and logs certificates that are due.
+  void refresh();
+
+  rpc::AcceptorTls for_client_port();
+  rpc::AcceptorTls for_peer_port();
+  // Asks for no certificate. That port also always accepts plain text, because probes cannot be
+  // given a CA everywhere.
+  rpc::AcceptorTls for_monitoring_port();
+
+  // For dialling the peer ports and the client ports of other members.
+  kj::Network& peer_network() { return peer_network_.get() ? *peer_network_ : network_; }
+  kj::Network& client_network() { return client_network_.get() ? *client_network_ : network_; }
+
+  // False, and logged, for plain text at a client port that requires TLS.
+  bool admits_client(const rpc::Remote& remote);
+  // Whether a certificate that the client port has verified is a member's.
+  bool is_of_a_member(const rpc::Certificate& certificate) const;
+  // For a peer connection in either direction. Without a claim, any member passes. Logs a refusal.
+  // Error: kTls.
+  Status admit_peer(const rpc::Remote& remote, const std::optional<ClaimedMember>& claimed);
+
+  std::vector<InUse> certificates() const;
+  // The host names in the certificate of the client port.
+  std::vector<std::string> client_hosts() const;
+  // For status.
+  std::vector<std::string> warnings(bool access_control) const;
+  // Logs, once, the ports that serve plain text and the certificates that others will refuse.
+  void log_setup() const;
+
+ private:
+  MemberTls(const ServerConfig& config, kj::Network& network, std::function<Instant()> now);
+
+  Status load_contexts();
+  Status load_client_network();
+  std::optional<std::string> plain_text_warning() const;
+  std::vector<std::string> expiry_warnings() const;
+  void log_refusal(const char* port, const std::string& address, const std::string& reason);
+
+  const ServerConfig config_;
+  kj::Network& network_;
+  const std::function<Instant()> now_;
+  // Null for a port without TLS. One context if both ports use the same files.
+  std::shared_ptr<rpc::TlsContext> clients_;
+  std::shared_ptr<rpc::TlsContext> peers_;
+  kj::Own<kj::Network> client_network_;
+  kj::Own<kj::Network> peer_network_;
+  std::vector<std::string> expiry_logged_;
+  // The refusals that were logged since `refusals_since_`, without the clients' ports.
+  std::set<std::string> refusals_logged_;
+  Instant refusals_since_{};
+};
+
+}  // namespace coord::service

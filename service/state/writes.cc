@@ -56,7 +56,8 @@ WriteResult State::Impl::apply_in_session(schema::Write::Reader write,
     // This refusal neither reads nor changes the session, so the same request can be sent again
     // after a new login.
     const Access::Action needed = foreign ? Access::Action::kUseLease : Access::Action::kInspect;
-    const Status status = access_.check(principal_, {.action = needed, .lease = request.session});
+    const Status status =
+        access_.check(principal_, Access{.action = needed, .lease = request.session});
     if (!status.ok()) {
       Error error = status.error();
       if (sessions_.was_answered(request.session, request.sequence)) {

@@ -10,6 +10,7 @@
 #include "service/server/data_directory.h"
 #include "service/store/lmdb_database.h"
 #include "service/store/snapshot.h"
+#include "tests/service/state/auth_commands.h"
 #include "tests/service/state/machine.h"
 #include "tests/temporary_directory.h"
 
@@ -42,6 +43,10 @@ class Backups : public ::testing::Test {
                   put("c", "3", {.lease = 7}), put("gone", "x"), acquire(lock("l"), 7)});
     m_.set_now(6000);
     m_.write(erase(single("gone")));
+    write_file();
+  }
+
+  void write_file() {
     m_.state().save();
     raft::PosixFileSystem files;
     const auto written =
@@ -156,6 +161,28 @@ TEST_F(Backups, Restore_SkipsPastAllRevisionsOfTheOldCluster) {
   EXPECT_EQ(machine.get("b"), "b=3");
   EXPECT_GT(token_of(machine.write_all({grant(8), acquire(lock("other"), 8)})[1]).value(),
             first.value());
+}
+
+TEST_F(Backups, Restore_KeepsUsersAndOwners_ButNoTokens) {
+  for (const CommandFill& command :
+       {raise_level(kAccessControlLevel), add_user("root"), grant_role("root", "admin"),
+        add_user("ann", "hash"), add_role("app"), allow("app", Right::kWrite, prefix("app/")),
+        grant_role("ann", "app"), enable_auth(), as("ann", "token", add_token("hash", 1000)),
+        as("ann", "token", writes({grant(7)}))}) {
+    ASSERT_FALSE(m_.apply(command).failure);
+  }
+  write_file();
+  ASSERT_TRUE(
+      restore_member(file_, {.data_directory = in("n1"), .name = "n1", .initial_cluster = kMembers})
+          .ok());
+  Machine machine;
+  load(in("n1"), machine);
+  const auto writing = writes({put("app/a", "1", {.lease = 7}), put("other", "1")});
+  EXPECT_EQ(error_of(machine.apply(as("ann", "token", writing)).writes.at(0)),
+            ErrorCode::kUnauthenticated);
+  ASSERT_FALSE(machine.apply(as("ann", "new", add_token("hash", 1000))).failure);
+  machine.apply(as("ann", "new", writing));
+  EXPECT_EQ(machine.read(with_prefix("")), "app/a=1");
 }
 
 TEST_F(Backups, SecondRestore_CreatesAnotherCluster_WithHigherRevisions) {

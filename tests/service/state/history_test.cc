@@ -613,5 +613,15 @@ TEST(HistoryOfAKey, Cursor_IsValidOnlyForItsKey_AndEndsAtTheCompactionRevision) 
   EXPECT_EQ(rest->compacted, Revision(6));
 }
 
+TEST(HistoryBytes, CountTheChangesThatAreKept) {
+  Machine m;
+  m.apply(raise_level());
+  EXPECT_EQ(m.state().history_bytes(), 0u);
+  m.write_all({put("a", "1"), put("b", "2"), put("c", "3")});
+  EXPECT_EQ(m.state().history_bytes(), 3 * limits::kChangeBytesMin);
+  m.apply(compact(m.state().revision().value()));
+  EXPECT_EQ(m.state().history_bytes(), limits::kChangeBytesMin);
+}
+
 }  // namespace
 }  // namespace coord::service

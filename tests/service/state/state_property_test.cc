@@ -158,6 +158,17 @@ void check_leases(State& state, const Model& model) {
   }
 }
 
+void check_counts(const State& state) {
+  LockCounts listed;
+  for (const bool elections : {false, true}) {
+    for (const LockRecord& lock : state.locks(elections, "", "", SIZE_MAX)) {
+      ++(elections ? listed.elections : listed.locks);
+      (elections ? listed.election_waiters : listed.lock_waiters) += lock.waiters.size();
+    }
+  }
+  RC_ASSERT((state.lock_counts() == listed));
+}
+
 void check_locks(State& state, const Model& model) {
   const std::size_t count =
       state.locks(false, "", "", 100).size() + state.locks(true, "", "", 100).size();
@@ -296,6 +307,7 @@ RC_GTEST_PROP(StateProperty, MatchesTheReferenceModel, (const Seeds& seeds)) {
   check_searches(machine.state(), model);
   check_leases(machine.state(), model);
   check_locks(machine.state(), model);
+  check_counts(machine.state());
   check_tables(machine, model);
 }
 
@@ -322,6 +334,7 @@ RC_GTEST_PROP(StateProperty, RestartsAndDiscardedResults_ChangeNothing, (const S
     step(commands::random_command(seed, straight.state().revision().value(),
                                   straight.state().position().applied.index.value()));
     if (seed % 3 == 0) restarted.restart();
+    check_counts(restarted.state());
     if (seed % 5 == 0) unheard.state().save();
   }
   straight.restart();

@@ -8,10 +8,12 @@ coord_library(coord SOURCES
   directory.cc
   directory_cluster_check.cc
   directory_discovery.cc
+  directory_logins.cc
   engine.cc
   handles.cc
   live_watch.cc
   locks.cc
+  logins.cc
   perform_auth.cc
   perform_cluster.cc
   perform_keys.cc
@@ -40,7 +42,8 @@ add_library(coord_installed STATIC $<TARGET_OBJECTS:coord> $<TARGET_OBJECTS:sche
 set_target_properties(coord_installed PROPERTIES
   OUTPUT_NAME coord EXPORT_NAME coord LINKER_LANGUAGE CXX
   ARCHIVE_OUTPUT_DIRECTORY ${CMAKE_CURRENT_BINARY_DIR}/installed)
-target_link_libraries(coord_installed INTERFACE CapnProto::capnp-rpc fmt::fmt Threads::Threads)
+target_link_libraries(coord_installed INTERFACE
+  CapnProto::capnp-rpc fmt::fmt OpenSSL::SSL OpenSSL::Crypto Threads::Threads)
 target_compile_definitions(coord_installed INTERFACE ${COORD_ASIO_DEFINITIONS})
 target_compile_features(coord_installed INTERFACE cxx_std_20)
 # Types that the public headers share with the server are installed under coord/base.

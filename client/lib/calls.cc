@@ -38,6 +38,9 @@ Meaning meaning_of(ErrorCode code) {
     case ErrorCode::kChangeInFlight:
     case ErrorCode::kNotCaughtUp:
     case ErrorCode::kWouldLoseQuorum:
+    case ErrorCode::kQuotaExceeded:
+    case ErrorCode::kPermissionDenied:
+    case ErrorCode::kUnauthenticated:
       return Meaning::kRefusal;
 
     case ErrorCode::kLeaseNotFound:
@@ -58,9 +61,6 @@ Meaning meaning_of(ErrorCode code) {
     case ErrorCode::kReplyDiscarded:
     case ErrorCode::kInternal:
     case ErrorCode::kStorageFull:
-    case ErrorCode::kQuotaExceeded:
-    case ErrorCode::kPermissionDenied:
-    case ErrorCode::kUnauthenticated:
     case ErrorCode::kWrongCluster:
     case ErrorCode::kWrongMember:
     case ErrorCode::kMemberRemoved:

@@ -23,6 +23,8 @@ namespace coord::internal {
 constexpr Duration kAttemptTimeout = seconds(1);
 // A mutating call is not retried with less than 1/kLastAttemptDivisor of its timeout left.
 constexpr int kLastAttemptDivisor = 8;
+// Quotas are per member. A request that any member can serve is retried this often before it waits.
+constexpr unsigned kOverloadedTriesElsewhere = 2;
 // Bounds pagination, whatever a server responds.
 constexpr std::size_t kPagesMax = 100'000;
 
@@ -98,12 +100,13 @@ class Calls final {
       const Duration delay = backoff.next();
       std::shared_ptr<Connection> connection;
       try {
-        connection = co_await environment_.timer.timeoutAfter(
+        auto picked = co_await environment_.timer.timeoutAfter(
             left(call.deadline), directory_.wait_for(call.route).promise());
+        if (!picked.ok()) co_return with_outcome(in_doubt, picked.error());
+        connection = std::move(picked).value();
       } catch (const kj::Exception& exception) {
         co_return with_outcome(in_doubt, no_connection_error(exception, std::move(last)));
       }
-      if (connection == nullptr) co_return with_outcome(in_doubt, *directory_.refusal());
       if (connection->closed()) continue;
       // With so little time left, a retry would only turn a known outcome into an unknown one.
       const bool late = call.deadline - environment_.clock() < whole / kLastAttemptDivisor;
@@ -117,7 +120,9 @@ class Calls final {
             co_await environment_.timer.timeoutAfter(limit, begin<T>(attempt, *connection, again));
         if (result.ok()) co_return result;
         if (call.changes && result.error().outcome == Outcome::kNotApplied) in_doubt.end();
-        if (is_final(call, result.error().code))
+        const bool logs_in = result.error().code == ErrorCode::kUnauthenticated &&
+                             directory_.log_in_again(connection);
+        if (!logs_in && is_final(call, result.error().code))
           co_return with_outcome(in_doubt, std::move(result).error());
         last = std::move(result).error();
         if (last.code == ErrorCode::kNotLeader || last.code == ErrorCode::kNoQuorum ||
@@ -142,6 +147,12 @@ class Calls final {
       }
       if (broken) directory_.lost(connection);
       if (environment_.clock() >= call.deadline) co_return with_outcome(in_doubt, std::move(last));
+      if (const Duration rest = rest_after(last, call, tries); rest > delay) {
+        const bool over = to_kj(rest) >= left(call.deadline);
+        co_await environment_.timer.afterDelay(std::min(left(call.deadline), to_kj(rest)));
+        if (over) co_return with_outcome(in_doubt, std::move(last));
+        continue;
+      }
       // After a lost connection, try another member immediately, unless failures keep recurring.
       if (!broken || tries > 2) {
         co_await environment_.timer.afterDelay(
@@ -154,6 +165,8 @@ class Calls final {
   bool refused() const { return directory_.refusal().has_value(); }
   // Why no member is reachable; empty if one is.
   std::string connect_error() const { return directory_.connect_error(); }
+  ErrorCode connect_error_code() const { return directory_.connect_error_code(); }
+  bool connected() const { return directory_.has_connection(); }
 
  private:
   template <class T, class Attempt>
@@ -167,6 +180,12 @@ class Calls final {
   static bool is_final(const Call& call, ErrorCode code) {
     const bool late = code == ErrorCode::kUnreachable || code == ErrorCode::kDeadlineExceeded;
     return !is_transient(code) || (late && call.leader_waits);
+  }
+  // The delay that an overloaded member asked for, unless other members are worth trying first.
+  static Duration rest_after(const Error& error, const Call& call, unsigned tries) {
+    if (error.code != ErrorCode::kOverloaded) return Duration(0);
+    if (call.route == Route::kAny && tries < kOverloadedTriesElsewhere) return Duration(0);
+    return std::min<Duration>(error.retry_after, call.attempt_timeout);
   }
   // Without a leader, a healthy member is silent because it is waiting for one.
   Error no_answer(const Call& call, const Connection& connection) const {
@@ -191,7 +210,7 @@ class Calls final {
       return make_error(ErrorCode::kCancelled, "the client was closed");
     }
     const std::string connect_error = directory_.connect_error();
-    return connect_error.empty() ? last : make_error(ErrorCode::kUnreachable, "{}", connect_error);
+    return connect_error.empty() ? last : make_error(connect_error_code(), "{}", connect_error);
   }
   kj::Duration left(Instant deadline) const {
     return to_kj(std::max(Duration(0), deadline - environment_.clock()));

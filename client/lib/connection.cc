@@ -3,8 +3,11 @@
 #include <fmt/format.h>
 #include <kj/debug.h>
 
+#include <algorithm>
+
 #include "client/lib/convert.h"
 #include "raft/base/limits.h"
+#include "schema/rpc/tls.h"
 
 namespace coord::internal {
 
@@ -16,6 +19,17 @@ rpc::ConnectionOptions connection_options() {
   rpc::ConnectionOptions options;
   options.messages.message_bytes_max = 3 * limits::kConfigurableRequestBytesMax;
   return options;
+}
+
+void encode_credentials(schema::Credentials::Builder target, const Connection::Credentials& from) {
+  if (!from.token.empty()) {
+    auto token = target.initToken(static_cast<unsigned>(from.token.size()));
+    std::copy(from.token.begin(), from.token.end(), token.begin());
+  } else if (!from.password.empty()) {
+    auto account = target.initPassword();
+    account.setUser(to_text(from.user));
+    account.setPassword(to_data(from.password));
+  }
 }
 
 }  // namespace
@@ -42,19 +56,70 @@ void Connection::close() {
   rpc_.reset();
 }
 
-rpc::Task<Status> Connection::log_in(Environment& environment, std::string client_name) {
+void Connection::require_open() const {
+  if (closed()) kj::throwFatalException(KJ_EXCEPTION(DISCONNECTED, "the connection was closed"));
+}
+
+kj::Promise<void> Connection::ping() {
+  require_open();
+  return rpc_->bootstrap().whenResolved();
+}
+
+rpc::Task<Connection::LoginReply> Connection::log_in(Environment& environment,
+                                                     const std::string& client_name,
+                                                     const Credentials& credentials) {
+  require_open();
   auto request = rpc_->bootstrap().castAs<schema::Coord>().loginRequest();
-  auto info = request.initClient();
-  info.setName(to_text(client_name));
-  info.setHost(to_text(environment.host));
-  info.setPid(environment.pid);
+  auto client = request.initClient();
+  client.setName(to_text(client_name));
+  client.setHost(to_text(environment.host));
+  client.setPid(environment.pid);
+  encode_credentials(request.initCredentials(), credentials);
   auto login = request.send();
   // Pipelined with the login, in the same round trip.
   auto members = login.getServices().getCluster().membersRequest().send();
 
   auto answer = co_await kj::Promise<capnp::Response<schema::Coord::LoginResults>>(kj::mv(login));
-  if (answer.hasFailure()) co_return to_error(answer.getFailure());
-  auto services = answer.getServices();
+  LoginReply reply{.cluster = ClusterId(answer.getHeader().getClusterId())};
+  if (answer.hasFailure()) {
+    reply.status = to_error(answer.getFailure());
+    co_return reply;
+  }
+  token_number = 0;
+  const auto identity = answer.getLogin();
+  reply.user = to_string(identity.getUser());
+  reply.token = std::string_view(identity.getToken().cStr(), identity.getToken().size());
+  reply.ttl = token_ttl(identity);
+
+  auto known =
+      co_await kj::Promise<capnp::Response<schema::Cluster::MembersResults>>(kj::mv(members));
+  require_open();
+  LoginInfo info;
+  info.header = to_header(answer.getHeader());
+  info.watches_are_shared = answer.getServices().getWatchesAreShared();
+  info.knows_logins = answer.getServices().hasAuth();
+  info.user = reply.user;
+  info.locked_out = identity.getEnabled() && reply.user.empty();
+  if (known.hasFailure()) {
+    // Without the right to list members, the connection still serves the calls that are open to
+    // all, and refuses the others at once.
+    Error error = to_error(known.getFailure());
+    if (error.code != ErrorCode::kUnauthenticated && error.code != ErrorCode::kPermissionDenied) {
+      reply.status = std::move(error);
+      co_return reply;
+    }
+  } else {
+    for (const auto member : known.getMembers()) info.members.push_back(to_member_info(member));
+    info.members_version = Index(known.getHeader().getMembers());
+    info.leader = MemberId(known.getLeader());
+  }
+  adopt(answer.getServices());
+  login_info_ = std::move(info);
+  ++logins_;
+  co_return reply;
+}
+
+void Connection::adopt(schema::Services::Reader services) {
   kv_ = services.getKv();
   watch_ = services.getWatch();
   lease_ = services.getLease();
@@ -64,43 +129,37 @@ rpc::Task<Status> Connection::log_in(Environment& environment, std::string clien
   membership_ = services.getMembership();
   auth_ = services.hasAuth() ? services.getAuth()
                              : schema::Auth::Client(KJ_EXCEPTION(UNIMPLEMENTED, "no logins"));
-  login_info_.header = to_header(answer.getHeader());
-  login_info_.watches_are_shared = services.getWatchesAreShared();
-
-  auto known =
-      co_await kj::Promise<capnp::Response<schema::Cluster::MembersResults>>(kj::mv(members));
-  if (known.hasFailure()) co_return to_error(known.getFailure());
-  for (const auto member : known.getMembers()) {
-    login_info_.members.push_back(to_member_info(member));
-  }
-  login_info_.members_version = Index(known.getHeader().getMembers());
-  login_info_.leader = MemberId(known.getLeader());
-  co_return Status();
 }
 
-rpc::Task<Result<std::shared_ptr<Connection>>> connect(Environment& environment,
-                                                       std::string address, std::string client_name,
-                                                       std::string& pending_step) {
-  ErrorCode code = ErrorCode::kUnreachable;
-  std::string reason;
-  try {
-    pending_step = fmt::format("{} cannot be reached: its name is still being looked up", address);
-    auto resolved = co_await environment.network.parseAddress(address.c_str());
-    pending_step = fmt::format("{} does not answer", address);
-    auto stream = co_await resolved->connect();
-    auto connection = std::make_shared<Connection>(address, kj::mv(stream), environment.timer);
-    Status status = co_await connection->log_in(environment, client_name);
-    if (!status.ok()) co_return status.error();
-    co_return connection;
-  } catch (const kj::Exception& exception) {
-    if (exception.getType() == kj::Exception::Type::UNIMPLEMENTED) {
-      code = ErrorCode::kUnsupported;
-      reason = "the server there does not serve clients (is it a peer port?)";
-    } else {
-      reason = exception.getDescription().cStr();
-    }
+rpc::Task<Result<std::shared_ptr<Connection>>> Dialer::dial(std::string address,
+                                                            std::string& pending_step) {
+  if (tls_.enabled() && tls_network_.get() == nullptr) {
+    const rpc::TlsFiles files{
+        .ca = tls_.ca_file, .certificate = tls_.cert_file, .key = tls_.key_file};
+    auto context = rpc::TlsContext::load(files);
+    if (!context.ok()) co_return context.error();
+    tls_network_ = rpc::tls_network(environment_.network, std::move(context).value());
   }
-  co_return make_error(code, "{} cannot be reached: {}", address, reason);
+  kj::Network& network = tls_.enabled() ? *tls_network_ : environment_.network;
+  pending_step = fmt::format("{} cannot be reached: its name is still being looked up", address);
+  auto resolved = co_await network.parseAddress(address.c_str());
+  pending_step = fmt::format("{} does not answer", address);
+  auto stream = co_await resolved->connect();
+  co_return std::make_shared<Connection>(address, kj::mv(stream), environment_.timer);
+}
+
+Error connect_failure(const std::string& address, const kj::Exception& exception) {
+  if (const auto reason = rpc::tls_failure(exception)) {
+    return make_error(ErrorCode::kTls, "{}: {}", address, *reason);
+  }
+  if (exception.getType() == kj::Exception::Type::UNIMPLEMENTED) {
+    return make_error(
+        ErrorCode::kUnsupported,
+        "{} cannot be reached: the server there does not serve clients (is it a peer port?)",
+        address);
+  }
+  return make_error(ErrorCode::kUnreachable, "{} cannot be reached: {}", address,
+                    exception.getDescription().cStr());
 }
 
 }  // namespace coord::internal

@@ -1,4 +1,5 @@
-// A logged-in connection to one member, with the member's identity and service capabilities.
+// A connection to one member, with the member's identity and service capabilities, and the Dialer
+// that opens it.
 //
 // Shared by everything with calls outstanding on it; only the Directory closes it. After close() or
 // a disconnect, every outstanding and later call fails. I/O thread.
@@ -6,11 +7,16 @@
 
 #include <kj/async-io.h>
 
+#include <cstdint>
 #include <memory>
 #include <optional>
 #include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
 
 #include "client/lib/environment.h"
+#include "coord/auth.h"
 #include "coord/values.h"
 #include "schema/coord.capnp.h"
 #include "schema/rpc/connection.h"
@@ -27,6 +33,23 @@ class Connection final {
     Index members_version;  // see Header.members
     MemberId leader;
     bool watches_are_shared = false;  // see schema::Watch.share
+    bool knows_logins = false;
+    std::string user;  // empty: anonymous
+    // Anonymous while access control is on. `members` and `leader` are then unknown.
+    bool locked_out = false;
+  };
+  // A password, a token, or neither.
+  struct Credentials {
+    std::string user = {};
+    std::string_view password = {};
+    std::string_view token = {};
+  };
+  struct LoginReply {
+    Status status = {};
+    ClusterId cluster = {};  // also set if the login failed
+    std::string user = {};
+    Secret token = {};  // if this login created one
+    milliseconds ttl{0};
   };
 
   Connection(std::string address, kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer);
@@ -39,14 +62,25 @@ class Connection final {
   const LoginInfo& login_info() const { return login_info_; }
   bool closed() const { return rpc_ == nullptr; }
   void close();
+  // Throws DISCONNECTED after close(), as a call would.
+  void require_open() const;
+  // Resolves when the member has responded at all.
+  kj::Promise<void> ping();
+  // May be repeated. The credentials are read before it returns. Throws if the connection fails.
+  rpc::Task<LoginReply> log_in(Environment& environment, const std::string& client_name,
+                               const Credentials& credentials);
   // Fulfilled when the member has closed its end.
   kj::Promise<void> on_disconnect() { return rpc_->on_disconnect(); }
 
   // Rate limits: the earliest times for the next liveness probe and the next membership query.
   Instant next_probe{};
   Instant next_query{};
+  // Identifies the token of the last successful login, for Logins. Zero: none that it keeps.
+  std::uint64_t token_number = 0;
+  // The number of successful logins.
+  std::uint64_t logins() const { return logins_; }
 
-  // These are valid only before close().
+  // These are valid only after a login, and before close().
   // When data last arrived from the member.
   kj::TimePoint last_received() const { return rpc_->last_received(); }
   schema::Kv::Client& kv() { return *kv_; }
@@ -60,11 +94,7 @@ class Connection final {
   schema::Auth::Client& auth() { return *auth_; }
 
  private:
-  friend rpc::Task<Result<std::shared_ptr<Connection>>> connect(Environment& environment,
-                                                                std::string address,
-                                                                std::string client_name,
-                                                                std::string& pending_step);
-  rpc::Task<Status> log_in(Environment& environment, std::string client_name);
+  void adopt(schema::Services::Reader services);
 
   std::string address_;
   std::unique_ptr<rpc::Connection> rpc_;
@@ -77,13 +107,28 @@ class Connection final {
   std::optional<schema::Membership::Client> membership_;
   std::optional<schema::Auth::Client> auth_;
   LoginInfo login_info_;
+  std::uint64_t logins_ = 0;
 };
 
-// Fails with kUnreachable, kUnsupported (not a client port), or the member's login error.
-// `pending_step` always describes the pending step, as the error message for a caller that times
-// out.
-rpc::Task<Result<std::shared_ptr<Connection>>> connect(Environment& environment,
-                                                       std::string address, std::string client_name,
-                                                       std::string& pending_step);
+// Opens connections, over TLS if the options say so.
+class Dialer final {
+ public:
+  Dialer(Environment& environment, TlsOptions tls)
+      : environment_(environment), tls_(std::move(tls)) {}
+
+  // Fails with kTls if the TLS files cannot be used, and throws if the address cannot be reached.
+  // `pending_step` always describes the pending step, as the message for a caller that times out.
+  rpc::Task<Result<std::shared_ptr<Connection>>> dial(std::string address,
+                                                      std::string& pending_step);
+
+ private:
+  Environment& environment_;
+  const TlsOptions tls_;
+  kj::Own<kj::Network> tls_network_;  // null until the files have been loaded
+};
+
+// Converts an exception of dial() or a login: kTls, kUnsupported (not a client port) or
+// kUnreachable.
+Error connect_failure(const std::string& address, const kj::Exception& exception);
 
 }  // namespace coord::internal

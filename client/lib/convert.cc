@@ -1,5 +1,8 @@
 #include "client/lib/convert.h"
 
+#include <algorithm>
+#include <cstdint>
+
 namespace coord::internal {
 
 Error to_error(schema::Failure::Reader failure) {
@@ -155,6 +158,11 @@ MemberStatus to_member_status(schema::MemberStatus::Reader status) {
   }
   for (const auto warning : status.getWarnings()) result.warnings.push_back(to_string(warning));
   return result;
+}
+
+milliseconds token_ttl(schema::Login::Reader login) {
+  constexpr std::uint64_t kCenturyMs = 100ull * 365 * 24 * 3600 * 1000;
+  return milliseconds(std::min(login.getTtlMs(), kCenturyMs));
 }
 
 Consistency to_consistency(schema::Consistency::Reader consistency) {

@@ -8,14 +8,17 @@ namespace {
 constexpr Duration kBatchCheckInterval = milliseconds(100);
 // How long close() waits for the servers to confirm that the sessions are revoked.
 constexpr Duration kCloseTimeout = milliseconds(500);
+// The same for the logout. The token expires on its own too.
+constexpr Duration kLogoutTimeout = milliseconds(200);
 
 }  // namespace
 
 Core::Core(Environment environment, ClientOptions options, std::weak_ptr<Engine> engine)
     : environment_(std::move(environment)),
+      logins_(environment_, options),
       options_(std::move(options)),
       engine_(std::move(engine)),
-      directory_(environment_, options_.endpoints, options_.name, [this] { schedule_turn(); }),
+      directory_(environment_, logins_, options_, [this] { schedule_turn(); }),
       calls_(environment_, directory_),
       sessions_(environment_, calls_, {.ttl = options_.session_ttl, .name = options_.name},
                 [this] { schedule_turn(); }),
@@ -24,8 +27,10 @@ Core::Core(Environment environment, ClientOptions options, std::weak_ptr<Engine>
       linearizable_(parts(), Route::kLeader),
       relaxed_(parts(), Route::kAny),
       locks_(environment_, calls_, sessions_, writes_),
-      watches_(environment_, directory_),
-      tasks_(*this) {}
+      watches_(environment_, directory_, options_.timeout),
+      tasks_(*this) {
+  tasks_.add(logins_.keep_alive(calls_));
+}
 
 Core::~Core() = default;
 
@@ -104,6 +109,7 @@ rpc::Task<void> Core::shut_down() {
   } catch (const kj::Exception&) {
     // The sessions expire on their own within one TTL.
   }
+  co_await logins_.close(calls_, environment_.clock() + kLogoutTimeout);
   directory_.close();
 }
 

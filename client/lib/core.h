@@ -14,6 +14,7 @@
 #include "client/lib/environment.h"
 #include "client/lib/job.h"
 #include "client/lib/locks.h"
+#include "client/lib/logins.h"
 #include "client/lib/pipeline.h"
 #include "client/lib/reads.h"
 #include "client/lib/sessions.h"
@@ -54,7 +55,8 @@ class Core final : private kj::TaskSet::ErrorHandler {
   void submit(std::unique_ptr<Job> job);
   void submit(JobList jobs);
 
-  // Cancels outstanding operations, revokes the sessions, and calls `done`. Later calls do nothing.
+  // Cancels outstanding operations, revokes the sessions, logs out, and calls `done`. Later calls
+  // do nothing.
   void close(std::function<void()> done);
 
   // Runs a coroutine and completes the operation with its result.
@@ -73,6 +75,7 @@ class Core final : private kj::TaskSet::ErrorHandler {
   const ClientOptions& options() const { return options_; }
   Environment& environment() { return environment_; }
   Directory& directory() { return directory_; }
+  Logins& logins() { return logins_; }
   Calls& calls() { return calls_; }
   Sessions& sessions() { return sessions_; }
   Locks& locks() { return locks_; }
@@ -104,7 +107,8 @@ class Core final : private kj::TaskSet::ErrorHandler {
   void taskFailed(kj::Exception&& exception) override;
 
   Environment environment_;
-  const ClientOptions options_;
+  Logins logins_;
+  const ClientOptions options_;  // without the secrets, which logins_ has taken
   const std::weak_ptr<Engine> engine_;
   JobList jobs_;
   bool scheduled_ = false;

@@ -9,21 +9,26 @@ namespace {
 // The next endpoint is tried if the previous one has not responded within this time.
 constexpr Duration kStagger = milliseconds(30);
 constexpr Duration kConnectTimeout = milliseconds(2000);
+// A password login may wait for another one, for the hash, and for a quorum.
+constexpr Duration kPasswordConnectTimeout = milliseconds(6000);
+// How long a connection that has failed to log in again stays open for the calls in flight.
+constexpr Duration kDrainTime = seconds(1);
 constexpr Duration kReconnectDelay = milliseconds(20);
 
 }  // namespace
 
-Directory::Directory(Environment& environment, std::vector<std::string> endpoints,
-                     std::string client_name, std::function<void()> changed)
+Directory::Directory(Environment& environment, Logins& logins, const ClientOptions& options,
+                     std::function<void()> changed)
     : environment_(environment),
-      client_name_(std::move(client_name)),
+      logins_(logins),
+      dialer_(environment, options.tls),
       changed_(std::move(changed)),
       tasks_(*this) {
-  for (std::string& address : endpoints) {
+  for (const std::string& address : options.endpoints) {
     if (find(address) != nullptr) continue;
     endpoints_.push_back(std::make_unique<Endpoint>());
     Endpoint& endpoint = *endpoints_.back();
-    endpoint.address = std::move(address);
+    endpoint.address = address;
     endpoint.configured = true;
     const Status usable = check_endpoint(endpoint.address);
     if (usable.ok()) continue;
@@ -48,11 +53,12 @@ void Directory::close() {
   for (auto& endpoint : endpoints_) {
     if (endpoint->connection != nullptr) endpoint->connection->close();
     endpoint->connection.reset();
+    if (endpoint->logging_in != nullptr) endpoint->logging_in->close();
   }
 }
 
 std::shared_ptr<Connection> Directory::pick(Route route) {
-  if (closed_ || refusal_.has_value()) return nullptr;
+  if (closed_ || refusal().has_value()) return nullptr;
   // The first request triggers the cluster check, and waits for it.
   if (!std::exchange(check_started_, true)) check_endpoints();
   std::shared_ptr<Connection> connection;
@@ -62,14 +68,16 @@ std::shared_ptr<Connection> Directory::pick(Route route) {
 }
 
 void Directory::connect_to_others() {
+  if (rejected_until_.has_value()) return;
   wanted_ = true;
   connect_next();
 }
 
-rpc::Task<std::shared_ptr<Connection>> Directory::wait_for(Route route) {
+rpc::Task<Result<std::shared_ptr<Connection>>> Directory::wait_for(Route route) {
   while (true) {
     auto connection = pick(route);
-    if (connection != nullptr || refusal_.has_value()) co_return connection;
+    if (connection != nullptr) co_return connection;
+    if (refusal_.has_value()) co_return *refusal_;
     auto paf = kj::newPromiseAndFulfiller<void>();
     waiters_.push_back(kj::mv(paf.fulfiller));
     co_await kj::mv(paf.promise);
@@ -157,9 +165,10 @@ rpc::Task<void> Directory::connect_to(Endpoint& endpoint) {
   // `endpoint` stays valid: discovered endpoints are removed only while idle.
   std::optional<Error> error;
   try {
-    auto attempt =
-        connect(environment_, endpoint.address, client_name_, endpoint.pending_step).promise();
-    auto result = co_await environment_.timer.timeoutAfter(to_kj(kConnectTimeout), kj::mv(attempt));
+    const bool slow = logins_.needs_password() || endpoint.logging_in != nullptr;
+    const Duration timeout = slow ? kPasswordConnectTimeout : kConnectTimeout;
+    auto attempt = open(endpoint.address, endpoint.pending_step, endpoint.logging_in).promise();
+    auto result = co_await environment_.timer.timeoutAfter(to_kj(timeout), kj::mv(attempt));
     Status status = result.ok() ? admit(endpoint, **result) : Status(result.error());
     if (status.ok()) {
       connected(endpoint, std::move(result).value());
@@ -175,6 +184,8 @@ rpc::Task<void> Directory::connect_to(Endpoint& endpoint) {
 void Directory::connected(Endpoint& endpoint, std::shared_ptr<Connection> connection) {
   endpoint.connecting = false;
   endpoint.failures = 0;
+  endpoint.failure = ErrorCode::kUnreachable;
+  endpoint.logging_in = nullptr;
   endpoint.backoff.reset();
   endpoint.connect_error.clear();
   endpoint.belongs = true;
@@ -195,13 +206,18 @@ void Directory::failed(Endpoint& endpoint, Error error) {
   endpoint.connect_error = std::move(error.message);
   endpoint.foreign = error.code == ErrorCode::kWrongCluster;
   endpoint.unusable = error.code == ErrorCode::kUnsupported;
+  endpoint.failure = error.code;
+  ++endpoint.failures;
+  if (auto connection = std::exchange(endpoint.logging_in, nullptr)) {
+    after(error.code == ErrorCode::kUnreachable ? Duration(0) : kDrainTime,
+          [connection] { connection->close(); });
+  }
   update_refusal();
   const Duration backoff = endpoint.backoff.next();
-  ++endpoint.failures;
   // Jitter keeps clients that failed together from retrying together.
   const auto jitter =
       Duration(environment_.random() % static_cast<std::uint64_t>(backoff.count() / 2));
-  endpoint.not_before = environment_.clock() + backoff / 2 + jitter;
+  endpoint.not_before = std::max(environment_.clock() + backoff / 2 + jitter, retry_time(error));
   if (leader_ == &endpoint) mark_leader_unreachable();
   // Try the next endpoint now instead of after kStagger.
   if (wanted_) {
@@ -247,11 +263,17 @@ std::string Directory::connect_error() const {
     const std::string& connect_error = endpoint->connecting && endpoint->connect_error.empty()
                                            ? endpoint->pending_step
                                            : endpoint->connect_error;
-    if (connect_error.empty()) continue;
+    // Unusable TLS files give every endpoint the same message.
+    if (connect_error.empty() || connect_error == all) continue;
     if (!all.empty()) all += "; ";
     all += connect_error;
   }
   return all;
+}
+
+bool Directory::has_connection() const {
+  return std::any_of(endpoints_.begin(), endpoints_.end(),
+                     [](const auto& endpoint) { return endpoint->connection != nullptr; });
 }
 
 std::vector<std::string> Directory::addresses() const {

@@ -24,6 +24,7 @@
 
 #include "client/lib/connection.h"
 #include "client/lib/environment.h"
+#include "client/lib/logins.h"
 #include "raft/base/backoff.h"
 
 namespace coord::internal {
@@ -37,17 +38,26 @@ enum class Route : std::uint8_t {
 class Directory final : private kj::TaskSet::ErrorHandler {
  public:
   // `changed` is called when requests that found no connection should try again.
-  Directory(Environment& environment, std::vector<std::string> endpoints, std::string client_name,
+  Directory(Environment& environment, Logins& logins, const ClientOptions& options,
             std::function<void()> changed);
   ~Directory();
 
   // Returns null if there is no connection yet; `changed` is then called later.
   std::shared_ptr<Connection> pick(Route route);
-  // Like pick(), but waits. Returns null only if refusal() is set.
-  rpc::Task<std::shared_ptr<Connection>> wait_for(Route route);
+  // Like pick(), but waits. Fails only with refusal().
+  rpc::Task<Result<std::shared_ptr<Connection>>> wait_for(Route route);
   // Set while every request must fail immediately: the endpoints belong to different clusters
-  // (kWrongCluster), or none is usable.
-  const std::optional<Error>& refusal() const { return refusal_; }
+  // (kWrongCluster), none is usable, or none accepts the client (kUnauthenticated, kTls). The last
+  // kind ends after a while, so that the caller's request makes another attempt.
+  const std::optional<Error>& refusal();
+  // Returns a logged-in connection that the Directory does not manage: a new one, unless one is
+  // given. For `pending_step`, see Dialer::dial().
+  rpc::Task<Result<std::shared_ptr<Connection>>> open(
+      std::string address, std::string& pending_step,
+      std::shared_ptr<Connection> connection = nullptr);
+  // Handles a kUnauthenticated response. Returns true if the request should be retried: the
+  // connection is then logged in again before it is picked.
+  bool log_in_again(const std::shared_ptr<Connection>& connection);
 
   // Drops a connection that has failed or is unresponsive.
   void lost(const std::shared_ptr<Connection>& connection);
@@ -67,6 +77,9 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   bool knows_leader() const { return leader_ != nullptr; }
   // A message that explains why nothing is connected; empty if something is.
   std::string connect_error() const;
+  // The code for that message: kUnreachable, unless members respond but refuse the client.
+  ErrorCode connect_error_code() const;
+  bool has_connection() const;
   // All configured and discovered addresses, reachable or not.
   std::vector<std::string> addresses() const;
   // The logged-in connection to that address, or null.
@@ -86,11 +99,13 @@ class Directory final : private kj::TaskSet::ErrorHandler {
     bool connecting = false;
     Instant connecting_since{};
     std::shared_ptr<Connection> connection;
+    std::shared_ptr<Connection> logging_in;  // the former `connection`, during log_in_again()
     unsigned failures = 0;
+    ErrorCode failure = ErrorCode::kUnreachable;  // of the last attempt, if it failed
     Backoff backoff{milliseconds(20), milliseconds(500)};
     Instant not_before{};       // end of the backoff after a failure
     std::string connect_error;  // why the last attempt failed
-    std::string pending_step;   // pending step of the current attempt: see connect()
+    std::string pending_step;   // pending step of the current attempt: see Dialer::dial()
     // A member of our cluster has responded at this address at some time.
     bool belongs = false;
     // The last attempt reached a member of another cluster.
@@ -112,6 +127,10 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   void failed(Endpoint& endpoint, Error error);
   void drop(Endpoint& endpoint);
   rpc::Task<void> watch_connection(std::shared_ptr<Connection> connection);
+
+  // Refused logins (directory_logins.cc).
+  Instant retry_time(const Error& error) const;
+  void check_rejection();
 
   // Cluster check (directory_cluster_check.cc).
   Status admit(const Endpoint& endpoint, const Connection& connection);
@@ -153,7 +172,8 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   void taskFailed(kj::Exception&& exception) override;
 
   Environment& environment_;
-  std::string client_name_;
+  Logins& logins_;
+  Dialer dialer_;
   std::function<void()> changed_;
   std::vector<std::unique_ptr<Endpoint>> endpoints_;
   Endpoint* leader_ = nullptr;
@@ -165,6 +185,9 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   std::vector<MemberInfo> members_;  // the newest known membership
   Index members_version_;            // version of members_
   Index members_version_seen_;       // newest version seen in a header
+  // Set if check_rejection() caused refusal_. Nothing connects until a request comes after this
+  // time.
+  std::optional<Instant> rejected_until_;
   // The leader is unreachable from here, so polling for it is of little use until it changes.
   bool leader_unreachable_ = false;
   bool refreshing_ = false;         // a membership refresh is in progress

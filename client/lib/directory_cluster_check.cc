@@ -108,6 +108,7 @@ void Directory::check_endpoints() {
   for (auto& endpoint : endpoints_) {
     if (!endpoint->configured || endpoint->belongs) continue;
     missing = true;
+    if (rejected_until_.has_value()) continue;
     if (!endpoint->connecting && endpoint->not_before <= environment_.clock()) {
       start_connecting(*endpoint);
     }
@@ -121,6 +122,7 @@ void Directory::check_endpoints() {
 // Recomputes refusal_.
 void Directory::update_refusal() {
   refusal_.reset();
+  rejected_until_.reset();
   const auto all = [this](auto holds) {
     return std::all_of(endpoints_.begin(), endpoints_.end(),
                        [&](const auto& endpoint) { return holds(*endpoint); });
@@ -128,11 +130,15 @@ void Directory::update_refusal() {
   if (endpoints_.empty()) {
     refusal_ = make_error(ErrorCode::kInvalidArgument,
                           "no endpoint is given: ClientOptions::endpoints is empty");
+  } else if (logins_.options_error().has_value()) {
+    refusal_ = logins_.options_error();
   } else if (cluster_.is_zero() &&
              all([](const Endpoint& endpoint) { return endpoint.unusable; })) {
     refusal_ = make_error(ErrorCode::kUnreachable, "{}", connect_error());
   } else if (all([](const Endpoint& endpoint) { return endpoint.foreign; })) {
     refusal_ = make_error(ErrorCode::kWrongCluster, "{}", connect_error());
+  } else {
+    check_rejection();
   }
   // A running client continues while a majority of the endpoints are in its cluster, because then
   // no client with the same endpoints can be using another cluster.

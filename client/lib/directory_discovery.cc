@@ -236,8 +236,13 @@ rpc::Task<void> Directory::query_members(std::shared_ptr<Connection> connection,
         to_kj(kAskTimeout), kj::Promise<capnp::Response<schema::Cluster::MembersResults>>(
                                 connection->cluster().membersRequest().send()));
     connection->next_query = next_query(sent, environment_.clock());
-    // A server that is not a member has no membership to report.
-    if (answer.hasFailure()) co_return;
+    if (answer.hasFailure()) {
+      // Otherwise the server is not a member, and has no membership to report.
+      if (to_error(answer.getFailure()).code == ErrorCode::kUnauthenticated) {
+        log_in_again(connection);
+      }
+      co_return;
+    }
     ClusterView view{.members = {},
                      .members_version = Index(answer.getHeader().getMembers()),
                      .leader = MemberId(answer.getLeader()),

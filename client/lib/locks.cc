@@ -46,7 +46,8 @@ bool proves_lost(const PollResult& answer, LockToken token) {
   return granted == nullptr || granted->token != token;
 }
 
-Error expired() {
+Error expired(const LiveSession& session) {
+  if (session.refusal.has_value()) return *session.refusal;
   return make_error(ErrorCode::kSessionExpired, "the session has expired or was closed");
 }
 
@@ -70,7 +71,7 @@ rpc::Task<Result<std::shared_ptr<LiveLock>>> Locks::acquire(Acquire wanted) {
       session = std::move(found).value();
     }
   } else if (!session->alive(environment_.clock())) {
-    co_return expired();
+    co_return expired(*session);
   } else if (!session->names.insert(name).second) {
     co_return make_error(ErrorCode::kLockBusy, "this session already holds or is waiting for {}",
                          wanted.lock.name);
@@ -81,7 +82,7 @@ rpc::Task<Result<std::shared_ptr<LiveLock>>> Locks::acquire(Acquire wanted) {
   if (status.ok()) {
     if (const auto* granted = std::get_if<Granted>(&*status)) {
       auto hold = std::make_shared<LiveLock>(session, wanted.lock, granted->token);
-      if (!session->alive(environment_.clock())) co_return expired();
+      if (!session->alive(environment_.clock())) co_return expired(*session);
       session->locks.emplace(hold->token, hold);
       new_locks_.push_back(hold);
       if (new_locks_.size() == 1) tasks_.add(monitor_new_locks());
@@ -95,7 +96,8 @@ rpc::Task<Result<std::shared_ptr<LiveLock>>> Locks::acquire(Acquire wanted) {
     co_return make_error(ErrorCode::kLockBusy, "{} is held by somebody else", wanted.lock.name);
   }
   const Error& error = status.error();
-  const bool never_queued = is_refusal(error.code) && error.outcome == Outcome::kNotApplied;
+  const bool never_queued =
+      !queued && is_refusal(error.code) && error.outcome == Outcome::kNotApplied;
   if (is_definitive(error.code) || never_queued) {
     session->names.erase(name);
   } else if (session->alive(environment_.clock())) {
@@ -136,7 +138,7 @@ rpc::Task<Result<LockStatus>> Locks::enter(Acquire wanted, std::shared_ptr<LiveS
     if (std::holds_alternative<Queued>(*status)) co_return co_await leave(wanted.lock, session);
     // This member does not see us in the queue: it lags, or the lock was broken. Acquiring again is
     // correct in both cases, and harmless if we are still queued.
-    if (!session->alive(environment_.clock())) co_return expired();
+    if (!session->alive(environment_.clock())) co_return expired(*session);
   }
 }
 
@@ -144,7 +146,7 @@ rpc::Task<Result<LockStatus>> Locks::await(LockName lock, std::shared_ptr<LiveSe
                                            Instant until, std::shared_ptr<StopSignal> stop) {
   while (true) {
     const Instant now = environment_.clock();
-    if (!session->alive(now)) co_return expired();
+    if (!session->alive(now)) co_return expired(*session);
     if (now >= until || stop->requested()) co_return LockStatus(Queued());
     const milliseconds poll =
         until - now < kPoll ? std::chrono::ceil<milliseconds>(until - now) : kPoll;
@@ -188,10 +190,11 @@ rpc::Task<void> Locks::release_until_confirmed(LockName lock,
 
 rpc::Task<Status> Locks::release(std::shared_ptr<LiveLock> hold, milliseconds timeout) {
   if (hold->gone.exchange(true)) {
+    if (hold->session->refusal.has_value()) co_return *hold->session->refusal;
     co_return make_error(ErrorCode::kLockNotHeld, "{} is no longer held", hold->lock.name);
   }
   auto session = hold->session;
-  if (!session->alive(environment_.clock())) co_return expired();
+  if (!session->alive(environment_.clock())) co_return expired(*session);
   ReleaseWrite write{.lock = hold->lock, .lease = session->id, .token = hold->token};
   Status status = co_await writes_.write(std::move(write), session, timeout);
   if (status.ok() || is_definitive(status.error().code)) {

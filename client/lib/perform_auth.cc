@@ -198,7 +198,7 @@ rpc::Task<Result<AuthStatus>> perform(Core& core, op::GetAuthStatus op) {
                                return AuthStatus{.enabled = login.getEnabled(),
                                                  .user = to_string(login.getUser()),
                                                  .admin = login.getAdmin(),
-                                                 .token_ttl = milliseconds(login.getTtlMs()),
+                                                 .token_ttl = token_ttl(login),
                                                  .header = to_header(answer.getHeader())};
                              });
   };
@@ -206,12 +206,12 @@ rpc::Task<Result<AuthStatus>> perform(Core& core, op::GetAuthStatus op) {
   co_return co_await core.calls().retry<AuthStatus>(call, attempt);
 }
 
-rpc::Task<Result<LoginResult>> perform(Core&, op::Login) {
-  co_return make_error(ErrorCode::kUnauthenticated, "this client has no token");
+rpc::Task<Result<LoginResult>> perform(Core& core, op::Login op) {
+  return core.logins().share_token(core.calls(), core.deadline(op.timeout));
 }
 
-rpc::Task<Status> perform(Core&, op::Logout) {
-  co_return make_error(ErrorCode::kUnauthenticated, "this client has no token");
+rpc::Task<Status> perform(Core& core, op::Logout op) {
+  return core.logins().log_out(core.calls(), core.deadline(op.timeout));
 }
 
 rpc::Task<Result<AuthChanged>> perform(Core& core, op::ChangeAuth op) {
@@ -237,7 +237,14 @@ rpc::Task<Result<AuthChanged>> perform(Core& core, op::ChangeAuth op) {
   const Call call{.deadline = deadline,
                   .attempt_timeout = core.timeout_or_default(op.timeout),
                   .changes = true};
-  co_return co_await core.calls().retry<AuthChanged>(call, attempt);
+  const bool sets_password = op.kind == AuthKind::kSetPassword;
+  if (sets_password) core.logins().begin_password_change(op.user, op.password);
+  auto changed = co_await core.calls().retry<AuthChanged>(call, attempt);
+  if (sets_password) {
+    core.logins().end_password_change(op.user, op.password,
+                                      changed.ok() ? Outcome::kApplied : changed.error().outcome);
+  }
+  co_return changed;
 }
 
 rpc::Task<Result<std::vector<UserInfo>>> perform(Core& core, op::ListUsers op) {

@@ -20,7 +20,7 @@ rpc::Task<Result<std::shared_ptr<Connection>>> to_endpoint(Core& core, std::stri
   const Duration left = std::max(Duration(0), deadline - environment.clock());
   std::string pending_step;
   try {
-    auto attempt = connect(environment, endpoint, core.options().name, pending_step).promise();
+    auto attempt = core.directory().open(endpoint, pending_step).promise();
     auto made = co_await environment.timer.timeoutAfter(to_kj(left), kj::mv(attempt));
     if (!made.ok()) {
       Error error = made.error();
@@ -37,17 +37,15 @@ rpc::Task<Result<std::shared_ptr<Connection>>> to_endpoint(Core& core, std::stri
   co_return make_error(ErrorCode::kUnreachable, "{}", pending_step);
 }
 
-// Makes one attempt at that endpoint, without failover.
 template <class T, class Attempt>
-rpc::Task<Result<T>> at_endpoint(Core& core, std::string endpoint, Instant deadline,
-                                 Attempt attempt) {
-  auto connection = co_await to_endpoint(core, endpoint, deadline);
-  if (!connection.ok()) co_return connection.error();
+rpc::Task<Result<T>> attempt_once(Core& core, Connection& connection, Instant deadline,
+                                  Attempt& attempt) {
+  const std::string& endpoint = connection.address();
   std::string reason;
   try {
+    connection.require_open();
     const Duration left = std::max(Duration(0), deadline - core.environment().clock());
-    co_return co_await core.environment().timer.timeoutAfter(to_kj(left),
-                                                             attempt(*connection.value()));
+    co_return co_await core.environment().timer.timeoutAfter(to_kj(left), attempt(connection));
   } catch (const kj::Exception& exception) {
     if (exception.getType() == kj::Exception::Type::UNIMPLEMENTED) {
       co_return make_error(ErrorCode::kUnsupported, "{} does not support this call", endpoint);
@@ -55,6 +53,19 @@ rpc::Task<Result<T>> at_endpoint(Core& core, std::string endpoint, Instant deadl
     reason = exception.getDescription().cStr();
   }
   co_return make_error(ErrorCode::kUnreachable, "{} does not answer: {}", endpoint, reason);
+}
+
+// Makes one attempt at that endpoint, without failover, and another if the token has expired.
+template <class T, class Attempt>
+rpc::Task<Result<T>> at_endpoint(Core& core, std::string endpoint, Instant deadline,
+                                 Attempt attempt) {
+  for (bool first = true;; first = false) {
+    auto connection = co_await to_endpoint(core, endpoint, deadline);
+    if (!connection.ok()) co_return connection.error();
+    auto result = co_await attempt_once<T>(core, **connection, deadline, attempt);
+    const bool refused = !result.ok() && result.error().code == ErrorCode::kUnauthenticated;
+    if (!first || !refused || !core.directory().log_in_again(*connection)) co_return result;
+  }
 }
 
 // Timeout for each snapshot chunk.

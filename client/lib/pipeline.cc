@@ -14,6 +14,10 @@ constexpr std::size_t kBatchesInFlightMax = 32;
 constexpr int kRetryCutoffDivisor = 8;
 constexpr milliseconds kPauseMin{5};
 constexpr milliseconds kPauseMax{50};
+// Bounds the pause that an overloaded member asks for.
+constexpr Duration kOverloadPauseMax = seconds(10);
+// How long batches are sent one at a time after such a pause, or after a refused token.
+constexpr Duration kSerialTime = seconds(1);
 // A live leader responds or rejects within a few heartbeats.
 constexpr Duration kSuspectAfter = milliseconds(400);
 // A failed leader has usually been replaced by this time. A leader that is only busy must not be
@@ -91,12 +95,13 @@ void Pipeline::submit(std::unique_ptr<Request> request) {
 }
 
 void Pipeline::flush() {
+  if (queue_.empty()) return;
   if (const std::optional<Error> refusal = parts_.directory.refusal()) {
     while (Request* request = queue_.pop_front()) {
       finish(std::unique_ptr<Request>(request), *refusal);
     }
   }
-  while (!queue_.empty() && batches_.size() < kBatchesInFlightMax) {
+  while (!queue_.empty() && batches_.size() < batches_max()) {
     if (paused_) return;  // flushed again when the pause ends
     auto connection = parts_.directory.pick(route_);
     if (connection == nullptr) return;  // flushed again when the Directory has one
@@ -110,6 +115,10 @@ void Pipeline::flush() {
     batch.sent = parts_.environment.clock();
     send(batch);
   }
+}
+
+std::size_t Pipeline::batches_max() const {
+  return now() < serial_until_ ? 1 : kBatchesInFlightMax;
 }
 
 void Pipeline::take(Batch& batch) {
@@ -202,9 +211,20 @@ void Pipeline::attempt_failed(std::unique_ptr<Request> request, Batch& batch, Er
   const bool again = error.outcome == Outcome::kNotApplied ||
                      (error.outcome == Outcome::kUnknown && repeatable(*request));
   // With so little time left, a retry would only turn a known outcome into an unknown one.
-  const Duration left = request->deadline - parts_.environment.clock();
+  const bool overloaded = error.code == ErrorCode::kOverloaded;
+  const Duration rest =
+      std::min<Duration>(error.retry_after, overloaded ? kOverloadPauseMax : Duration(kPauseMax));
+  const Duration left = request->deadline - now() - (overloaded ? rest : Duration(0));
   const bool too_late = left < Duration(request->deadline_class) / kRetryCutoffDivisor;
-  if (!again || too_late || !is_transient(error.code)) {
+  const bool logs_in =
+      error.code == ErrorCode::kUnauthenticated && parts_.directory.log_in_again(batch.connection);
+  if (logs_in || (overloaded && rest > Duration(0))) serial_until_ = now() + rest + kSerialTime;
+  if (overloaded) {
+    // Also if this request fails now: the next one would be refused too.
+    pause(rest);
+    overload_ = error;
+  }
+  if (!again || too_late || !(logs_in || is_transient(error.code))) {
     return finish(std::move(request), std::move(error));
   }
 
@@ -213,7 +233,7 @@ void Pipeline::attempt_failed(std::unique_ptr<Request> request, Batch& batch, Er
                            error.code == ErrorCode::kShuttingDown;
   const bool elsewhere =
       not_leading && parts_.directory.not_leader(batch.connection, error.leader_hint);
-  if (!elsewhere) pause(error.retry_after);
+  if (!elsewhere) pause(rest);
   request->last_error = std::move(error);
   requeue(std::move(request));
 }
@@ -247,12 +267,16 @@ void Pipeline::expire(Request& request) {
   std::unique_ptr<Request> owned(&request);
   Error error;
   if (auto missing = blocking_error(request)) request.last_error = std::move(missing);
-  if (request.last_error.has_value() && is_transient(request.last_error->code)) {
+  if (!request.last_error.has_value()) request.last_error = overload_;
+  const std::string connect_error = parts_.directory.connect_error();
+  const ErrorCode connect_code = parts_.directory.connect_error_code();
+  if (!connect_error.empty() && connect_code != ErrorCode::kUnreachable) {
+    error = make_error(connect_code, "{}", connect_error);
+  } else if (request.last_error.has_value() && is_transient(request.last_error->code)) {
     error = *request.last_error;
   } else {
     error = make_error(ErrorCode::kDeadlineExceeded, "no answer within {} ms",
                        request.deadline_class.count());
-    const std::string connect_error = parts_.directory.connect_error();
     if (!connect_error.empty()) {
       error.code = ErrorCode::kUnreachable;
       error.message += " (" + connect_error + ")";
@@ -263,15 +287,16 @@ void Pipeline::expire(Request& request) {
   owned->fail(std::move(error));
 }
 
-void Pipeline::pause(milliseconds at_least) {
+void Pipeline::pause(Duration at_least) {
   if (paused_) return;
   const Duration most = backoff_.next();
   const Duration jitter{static_cast<std::int64_t>(
       parts_.environment.random() % static_cast<std::uint64_t>((most - kPauseMin / 2).count()))};
-  const Duration wait = std::max<Duration>(kPauseMin / 2 + jitter, std::min(at_least, kPauseMax));
+  const Duration wait = std::max<Duration>(kPauseMin / 2 + jitter, at_least);
   paused_ = true;
   tasks_.add(parts_.environment.timer.afterDelay(to_kj(wait)).then([this] {
     paused_ = false;
+    overload_.reset();
     parts_.schedule();
   }));
 }

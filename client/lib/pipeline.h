@@ -12,6 +12,7 @@
 #include <list>
 #include <map>
 #include <memory>
+#include <optional>
 #include <vector>
 
 #include "client/lib/directory.h"
@@ -118,7 +119,8 @@ class Pipeline : private kj::TaskSet::ErrorHandler {
  private:
   void on_lost(Batch& batch, const kj::Exception& exception);
   void end(Batch& batch);
-  void pause(milliseconds at_least);
+  void pause(Duration at_least);
+  std::size_t batches_max() const;
   void settle(Request& request);
   void cancel(Request& request);
   void taskFailed(kj::Exception&& exception) override;
@@ -131,6 +133,11 @@ class Pipeline : private kj::TaskSet::ErrorHandler {
   // Set during the backoff after a transient error. Cleared by the timer, not by reading the clock,
   // which runs slightly ahead of the timer.
   bool paused_ = false;
+  // The error that caused the pause, if a member was overloaded. It explains the timeouts of the
+  // requests that were never sent.
+  std::optional<Error> overload_;
+  // Until then only one batch is in flight, so that none can overtake a refused one.
+  Instant serial_until_{};
   Backoff backoff_;
   kj::TaskSet tasks_;
 };

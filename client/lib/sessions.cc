@@ -146,7 +146,8 @@ rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::wait_for_default(Insta
     if (late) {
       if (open_error_.has_value()) co_return *open_error_;
       const std::string reason = calls_.connect_error();
-      co_return make_error(ErrorCode::kUnreachable, "no session could be opened in time{}",
+      co_return make_error(reason.empty() ? ErrorCode::kUnreachable : calls_.connect_error_code(),
+                           "no session could be opened in time{}",
                            reason.empty() ? reason : ": " + reason);
     }
   }
@@ -316,6 +317,11 @@ rpc::Task<void> Sessions::renew(std::shared_ptr<LiveSession> session) {
     } else if (sent.error().code == ErrorCode::kLeaseNotFound ||
                sent.error().code == ErrorCode::kSessionExpired) {
       lose(*session, Loss::kByServer);
+    } else if (sent.error().code == ErrorCode::kPermissionDenied ||
+               sent.error().code == ErrorCode::kUnauthenticated) {
+      session->refusal = make_error(sent.error().code, "the session could not be renewed: {}",
+                                    sent.error().message);
+      lose(*session, Loss::kByRefusal);
     }
   }
 }

@@ -103,8 +103,9 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
 
   rpc::Task<Result<std::shared_ptr<LiveSession>>> open(SessionOptions options, Instant deadline);
   rpc::Task<Status> close(std::shared_ptr<LiveSession> session, Instant deadline);
-  // Marks a session as lost, because the local clock or a server says it has expired.
-  enum class Loss : std::uint8_t { kByClock, kByServer };
+  // Marks a session as lost, because the local clock or a server says it has expired, or because
+  // its renewal was refused.
+  enum class Loss : std::uint8_t { kByClock, kByServer, kByRefusal };
   void lose(LiveSession& session, Loss loss);
   // The error from the last attempt to open a session, if it failed.
   const std::optional<Error>& open_error() const { return open_error_; }

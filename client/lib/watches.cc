@@ -17,6 +17,7 @@ constexpr Duration kSilenceMin = seconds(1);
 constexpr milliseconds kWatchOpenTimeout{2'000};
 constexpr Duration kReopenPauseMin = milliseconds(5);
 constexpr Duration kReopenPauseMax = milliseconds(200);
+constexpr Duration kOverloadedWatchPauseMax = seconds(10);
 
 std::vector<WatchEvent> events_of(schema::WatchBatch::Reader batch) {
   std::vector<WatchEvent> result;
@@ -122,10 +123,13 @@ class Watches::OwnSink final : public schema::WatchSink::Server {
 // The watches on one connection, which share a sink.
 struct Watches::Group {
   std::weak_ptr<Connection> connection;
+  std::uint64_t login = 0;  // Connection::logins(): each login has its own group
   std::map<std::uint32_t, std::shared_ptr<Subscription>> subscriptions = {};
   std::uint32_t last_number = 0;
   // Watches opened through this capability deliver to the shared sink.
   std::optional<schema::Watch::Client> service = {};
+  // Resolves when the member has responded to share(): to its error, if it refused.
+  std::optional<kj::ForkedPromise<std::optional<Error>>> refusal = {};
 };
 
 class Watches::SharedSink final : public schema::WatchSink::Server {
@@ -230,23 +234,37 @@ rpc::Task<void> Watches::time_out(std::shared_ptr<LiveWatch> watch, std::uint64_
 rpc::Task<void> Watches::run(std::shared_ptr<LiveWatch> watch) {
   Backoff backoff(kReopenPauseMin, kReopenPauseMax);
   backoff.next();  // the shortest delay is only for a subscription that worked
+  const Instant deadline = environment_.clock() + timeout_;
+  unsigned overloads = 0;  // in a row
   while (!watch->ended()) {
     auto connection = co_await directory_.wait_for(Route::kAny);
-    if (connection == nullptr) {
-      watch->end(*directory_.refusal());
+    if (!connection.ok()) {
+      watch->end(connection.error());
       break;
     }
-    if (connection->closed()) continue;
-    const bool useful = co_await serve(watch, kj::mv(connection));
+    if ((*connection)->closed()) continue;
+    std::optional<Error> overload;
+    const bool useful = co_await serve(watch, std::move(connection).value(), overload);
     if (watch->ended()) break;
     if (useful) backoff.reset();
-    co_await environment_.timer.afterDelay(to_kj(backoff.next()));
+    Duration pause = backoff.next();
+    overloads = overload.has_value() ? overloads + 1 : 0;
+    if (overloads > kOverloadedTriesElsewhere) {
+      pause = std::clamp<Duration>(overload->retry_after, pause, kOverloadedWatchPauseMax);
+      // A watch that has started must resume, however long that takes.
+      if (!watch->position_is_known() && environment_.clock() + pause > deadline) {
+        watch->end(std::move(*overload));
+        break;
+      }
+    }
+    co_await environment_.timer.afterDelay(to_kj(pause));
   }
   cancel(*watch);
 }
 
 rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
-                               std::shared_ptr<Connection> connection) {
+                               std::shared_ptr<Connection> connection,
+                               std::optional<Error>& overload) {
   const WatchOptions& options = watch->options();
   const milliseconds progress = options.progress.count() > 0 ? options.progress : kProgressDefault;
   const Duration silence_max = kSilenceMin + 3 * Duration(progress);
@@ -286,6 +304,7 @@ rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
   });
 
   std::optional<Error> failure;
+  bool broken = false;
   try {
     auto answer = co_await environment_.timer.timeoutAfter(
         to_kj(kWatchOpenTimeout),
@@ -317,12 +336,27 @@ rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
     if (exception.getType() == kj::Exception::Type::OVERLOADED) {
       directory_.suspect(connection, Route::kAny);
     } else if (exception.getType() != kj::Exception::Type::UNIMPLEMENTED) {
-      directory_.lost(connection);
+      broken = true;
     } else {
       failure =
           make_error(ErrorCode::kUnsupported, "{} does not serve watches", connection->address());
     }
-    if (!failure.has_value()) co_return false;
+    if (!failure.has_value() && !broken) co_return false;
+  }
+  if (broken) {
+    if (group != nullptr) failure = co_await refusal_of(group);
+    if (!failure.has_value()) {
+      directory_.lost(connection);
+      co_return false;
+    }
+  }
+  if (failure.has_value() && failure->code == ErrorCode::kUnauthenticated &&
+      directory_.log_in_again(connection)) {
+    co_return false;
+  }
+  if (failure.has_value() && failure->code == ErrorCode::kOverloaded) {
+    overload = failure;
+    directory_.connect_to_others();
   }
   if (failure.has_value() && failure->code == ErrorCode::kFutureRevision) {
     // A position that came from a member exists, so this member is only lagging.
@@ -346,17 +380,38 @@ std::shared_ptr<Watches::Group> Watches::group_of(const std::shared_ptr<Connecti
   if (!connection->login_info().watches_are_shared) return nullptr;
   std::erase_if(groups_, [](const auto& group) {
     const auto known = group->connection.lock();
-    return known == nullptr || known->closed();
+    return known == nullptr || known->closed() || known->logins() != group->login;
   });
   for (const auto& group : groups_) {
     if (group->connection.lock() == connection) return group;
   }
-  auto group = std::make_shared<Group>(Group{.connection = connection});
+  auto group =
+      std::make_shared<Group>(Group{.connection = connection, .login = connection->logins()});
   auto request = connection->watch().shareRequest();
   request.setSink(kj::heap<SharedSink>(group, environment_, directory_));
-  group->service = request.send().getWatch();
+  auto sharing = request.send();
+  group->service = sharing.getWatch();
+  group->refusal = sharing
+                       .then([](auto&& answer) -> std::optional<Error> {
+                         if (!answer.hasFailure()) return std::nullopt;
+                         return to_error(answer.getFailure());
+                       })
+                       .fork();
   groups_.push_back(group);
   return group;
+}
+
+// A watch is pipelined on share(), so a refusal of the latter looks like a broken connection.
+rpc::Task<std::optional<Error>> Watches::refusal_of(std::shared_ptr<Group> group) {
+  try {
+    auto refusal = co_await environment_.timer.timeoutAfter(to_kj(kWatchOpenTimeout),
+                                                            group->refusal->addBranch());
+    if (refusal.has_value()) std::erase(groups_, group);
+    co_return refusal;
+  } catch (const kj::Exception&) {
+    // The connection is broken.
+  }
+  co_return std::nullopt;
 }
 
 rpc::Task<bool> Watches::is_future(std::shared_ptr<Connection> connection, Revision from) {

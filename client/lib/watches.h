@@ -105,8 +105,9 @@ class LiveWatch final {
 
 class Watches final : private kj::TaskSet::ErrorHandler {
  public:
-  Watches(Environment& environment, Directory& directory)
-      : environment_(environment), directory_(directory), tasks_(*this) {}
+  // A new watch fails if members refuse it as overloaded for `timeout`.
+  Watches(Environment& environment, Directory& directory, milliseconds timeout)
+      : environment_(environment), directory_(directory), timeout_(timeout), tasks_(*this) {}
   ~Watches() { close(); }
 
   void open(std::shared_ptr<LiveWatch> watch);
@@ -129,7 +130,11 @@ class Watches final : private kj::TaskSet::ErrorHandler {
 
   rpc::Task<void> run(std::shared_ptr<LiveWatch> watch);
   // Runs one subscription to one member. Returns false if it failed, so that the caller backs off.
-  rpc::Task<bool> serve(std::shared_ptr<LiveWatch> watch, std::shared_ptr<Connection> connection);
+  // Sets `overload` if the member refused it with kOverloaded.
+  rpc::Task<bool> serve(std::shared_ptr<LiveWatch> watch, std::shared_ptr<Connection> connection,
+                        std::optional<Error>& overload);
+  // The error with which the member refused the group's shared sink, if it did.
+  rpc::Task<std::optional<Error>> refusal_of(std::shared_ptr<Group> group);
   // Returns null for a member of the first release, which needs one sink per watch.
   std::shared_ptr<Group> group_of(const std::shared_ptr<Connection>& connection);
   // True if the cluster, not just this member, has not reached the revision before `from`.
@@ -140,6 +145,7 @@ class Watches final : private kj::TaskSet::ErrorHandler {
 
   Environment& environment_;
   Directory& directory_;
+  const milliseconds timeout_;
   std::vector<Open> open_;
   std::vector<std::shared_ptr<Group>> groups_;  // one for each connection that has had watches
   kj::TaskSet tasks_;

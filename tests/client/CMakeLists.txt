@@ -1,9 +1,9 @@
 # Tests of the client library.
-coord_library(client_test_support SOURCES fake_cluster.cc simulated_client.cc
+coord_library(client_test_support SOURCES fake_access.cc fake_cluster.cc simulated_client.cc
               DEPS coord GTest::gtest)
 
 coord_test(client_test SOURCES calls_test.cc discovery_test.cc membership_test.cc one_cluster_test.cc
-                              write_test.cc lock_test.cc watch_test.cc
+                              write_test.cc lock_test.cc login_test.cc watch_test.cc
            DEPS client_test_support coord LABELS unit)
 
 coord_test(client_threads_test SOURCES released_test.cc threads_test.cc

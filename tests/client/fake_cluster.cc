@@ -335,6 +335,24 @@ void head(Member& member, schema::Header::Builder header) {
   header.setMembers(member.cluster().members_version);
 }
 
+using fake::fail;
+using CallerPtr = std::shared_ptr<Caller>;
+
+// Answers the call with the error, if there is one.
+template <class Context>
+bool refuse_with(const std::optional<Error>& error, Member& member, Context& context) {
+  if (!error.has_value()) return false;
+  head(member, context.getResults().initHeader());
+  fail(context.getResults().initFailure(), *error);
+  return true;
+}
+
+// Answers the call if access control or the rate limit refuses it.
+template <class Context>
+bool refused(Member& member, const Caller& caller, Context& context, std::size_t operations = 0) {
+  return refuse_with(member.cluster().access.check(caller, operations), member, context);
+}
+
 kj::Promise<void> serve_late(Member& member, milliseconds delay = milliseconds(200)) {
   auto paf = kj::newPromiseAndFulfiller<void>();
   // The cluster owns this promise, because a call may outlive the timer.
@@ -347,13 +365,14 @@ kj::Promise<void> serve_late(Member& member, milliseconds delay = milliseconds(2
 
 class KvService final : public schema::Kv::Server {
  public:
-  explicit KvService(Member& member) : member_(member) {}
+  KvService(Member& member, CallerPtr caller) : member_(member), caller_(std::move(caller)) {}
 
   kj::Promise<void> write(WriteContext context) override {
     if (member_.stopped) return member_.silence();
     ++member_.write_calls;
     Cluster& cluster = member_.cluster();
     const auto writes = context.getParams().getWrites();
+    if (refused(member_, *caller_, context, writes.size())) return kj::READY_NOW;
     member_.writes += writes.size();
     Fault fault = Fault::kServe;
     if (!member_.faults.empty()) {
@@ -422,6 +441,7 @@ class KvService final : public schema::Kv::Server {
     if (member_.stopped) return member_.silence();
     ++member_.read_calls;
     const auto reads = context.getParams().getReads();
+    if (refused(member_, *caller_, context, reads.size())) return kj::READY_NOW;
     auto answer = context.getResults();
     head(member_, answer.initHeader());
     answer.setGot(context.getParams().getConsistency());
@@ -440,11 +460,12 @@ class KvService final : public schema::Kv::Server {
 
  private:
   Member& member_;
+  const CallerPtr caller_;
 };
 
 class LeaseService final : public schema::Lease::Server {
  public:
-  explicit LeaseService(Member& member) : member_(member) {}
+  LeaseService(Member& member, CallerPtr caller) : member_(member), caller_(std::move(caller)) {}
 
   kj::Promise<void> renew(RenewContext context) override {
     if (member_.stopped || !member_.renews) return member_.silence();
@@ -452,6 +473,7 @@ class LeaseService final : public schema::Lease::Server {
       --member_.renewals_to_ignore;
       return member_.silence();
     }
+    if (refused(member_, *caller_, context)) return kj::READY_NOW;
     State& state = member_.cluster().state;
     const auto ids = context.getParams().getIds();
     auto answer = context.getResults();
@@ -476,6 +498,7 @@ class LeaseService final : public schema::Lease::Server {
 
  private:
   Member& member_;
+  const CallerPtr caller_;
 };
 
 class LockService final : public schema::Lock::Server {
@@ -539,8 +562,9 @@ class LockService final : public schema::Lock::Server {
   Member& member_;
 };
 
-// Backpressure state of one watch on a shared sink.
+// The state of one watch: its backpressure on a shared sink, and the identity that opened it.
 struct Hold {
+  Caller caller = {};
   bool held = false;
   kj::ForkedPromise<void> released = kj::Promise<void>(kj::READY_NOW).fork();
   kj::Own<kj::PromiseFulfiller<void>> release = {};
@@ -571,12 +595,15 @@ class WatchHandleService final : public schema::WatchHandle::Server {
 
 class WatchService final : public schema::Watch::Server {
  public:
-  explicit WatchService(Member& member, kj::Maybe<schema::WatchSink::Client> shared = nullptr)
-      : member_(member), shared_(kj::mv(shared)) {}
+  WatchService(Member& member, CallerPtr caller,
+               kj::Maybe<schema::WatchSink::Client> shared = nullptr)
+      : member_(member), caller_(std::move(caller)), shared_(kj::mv(shared)) {}
 
   kj::Promise<void> share(ShareContext context) override {
     KJ_REQUIRE(member_.shares_watches, "unknown to the first release");
-    context.getResults().setWatch(kj::heap<WatchService>(member_, context.getParams().getSink()));
+    if (refused(member_, *caller_, context)) return kj::READY_NOW;
+    context.getResults().setWatch(
+        kj::heap<WatchService>(member_, caller_, context.getParams().getSink()));
     return kj::READY_NOW;
   }
 
@@ -589,6 +616,9 @@ class WatchService final : public schema::Watch::Server {
     auto answer = context.getResults();
     head(member_, answer.initHeader());
     ++member_.watch_calls;
+    if (refused(member_, *caller_, context) || refuse_with(member_.watch_error, member_, context)) {
+      return kj::READY_NOW;
+    }
     if (member_.isolated) {
       fail(answer.initFailure(), ErrorCode::kNoQuorum, schema::Outcome::NOT_APPLIED, "no majority");
       return member_.cluster().timer().afterDelay(1 * kj::SECONDS);
@@ -610,6 +640,7 @@ class WatchService final : public schema::Watch::Server {
     auto sink = context.getParams().getSink();
     KJ_IF_MAYBE (shared, shared_) sink = *shared;
     const auto hold = std::make_shared<Hold>();
+    hold->caller = *caller_;
     kj::Promise<void> task = kj::NEVER_DONE;
     if (const auto delay = member_.delivery_delay.count(); delay > 0) {
       auto late = member_.cluster().timer().afterDelay(delay * kj::MILLISECONDS);
@@ -665,6 +696,11 @@ class WatchService final : public schema::Watch::Server {
       return hold->released.addBranch().then(
           [this, sink, wanted, from, hold]() mutable { return follow(sink, wanted, from, hold); });
     }
+    if (const auto error = member_.cluster().access.check(hold->caller)) {
+      auto call = sink.deliverRequest();
+      fail(batch_for(wanted, call.initBatch()).initFailure(), *error);
+      return call.send();
+    }
     State& state = member_.cluster().state;
     std::vector<const Change*> events;
     for (const Change& change : state.history) {
@@ -701,15 +737,17 @@ class WatchService final : public schema::Watch::Server {
   }
 
   Member& member_;
+  const CallerPtr caller_;
   kj::Maybe<schema::WatchSink::Client> shared_;
 };
 
 class ClusterService final : public schema::Cluster::Server {
  public:
-  explicit ClusterService(Member& member) : member_(member) {}
+  ClusterService(Member& member, CallerPtr caller) : member_(member), caller_(std::move(caller)) {}
 
   kj::Promise<void> members(MembersContext context) override {
     if (member_.stopped) return member_.silence();
+    if (refused(member_, *caller_, context)) return kj::READY_NOW;
     Cluster& cluster = member_.cluster();
     auto answer = context.getResults();
     head(member_, answer.initHeader());
@@ -732,6 +770,7 @@ class ClusterService final : public schema::Cluster::Server {
 
   kj::Promise<void> status(StatusContext context) override {
     if (member_.stopped) return member_.silence();
+    if (refused(member_, *caller_, context)) return kj::READY_NOW;
     auto answer = context.getResults();
     head(member_, answer.initHeader());
     auto info = answer.initStatus().initInfo();
@@ -742,6 +781,7 @@ class ClusterService final : public schema::Cluster::Server {
 
  private:
   Member& member_;
+  const CallerPtr caller_;
 };
 
 // Serves a leader-only call, injecting the next scripted fault.
@@ -895,6 +935,52 @@ class MaintenanceService final : public schema::Maintenance::Server {
   Member& member_;
 };
 
+class AuthService final : public schema::Auth::Server {
+ public:
+  AuthService(Member& member, CallerPtr caller) : member_(member), caller_(std::move(caller)) {}
+
+  kj::Promise<void> status(StatusContext context) override {
+    access().describe(*caller_, context.getResults().initLogin());
+    return kj::READY_NOW;
+  }
+
+  kj::Promise<void> renew(RenewContext context) override {
+    refuse_with(access().renew(*caller_, context.getResults().initLogin()), member_, context);
+    return kj::READY_NOW;
+  }
+
+  kj::Promise<void> logout(LogoutContext) override {
+    access().tokens.erase(std::exchange(*caller_, {}).token);
+    return kj::READY_NOW;
+  }
+
+  kj::Promise<void> change(ChangeContext context) override {
+    if (refused(member_, *caller_, context)) return kj::READY_NOW;
+    auto answer = context.getResults();
+    return serve_with(member_.cluster().auth_faults, member_, answer, [&] {
+      refuse_with(access().change(context.getParams().getChange()), member_, context);
+    });
+  }
+
+  // Two to a page.
+  kj::Promise<void> users(UsersContext context) override {
+    if (refused(member_, *caller_, context)) return kj::READY_NOW;
+    auto next = access().passwords.upper_bound(context.getParams().getAfter().cStr());
+    const auto left = std::distance(next, access().passwords.end());
+    context.getResults().setMore(left > 2);
+    for (auto user : context.getResults().initUsers(left > 2 ? 2 : static_cast<unsigned>(left))) {
+      user.setName((next++)->first.c_str());
+    }
+    return kj::READY_NOW;
+  }
+
+ private:
+  AccessControl& access() { return member_.cluster().access; }
+
+  Member& member_;
+  const CallerPtr caller_;
+};
+
 class LoginService final : public schema::Coord::Server {
  public:
   explicit LoginService(Member& member) : member_(member) {}
@@ -911,12 +997,20 @@ class LoginService final : public schema::Coord::Server {
   kj::Promise<void> serve(LoginContext context) {
     auto answer = context.getResults();
     head(member_, answer.initHeader());
+    std::optional<Error> error = member_.login_error;
+    if (!error.has_value() && member_.knows_logins) {
+      Cluster& cluster = member_.cluster();
+      error = cluster.access.log_in(context.getParams().getCredentials(),
+                                    cluster.leader() != nullptr, *caller_, answer.initLogin());
+    }
+    if (refuse_with(error, member_, context)) return kj::READY_NOW;
     auto services = answer.initServices();
-    services.setKv(kj::heap<KvService>(member_));
-    services.setWatch(kj::heap<WatchService>(member_));
-    services.setLease(kj::heap<LeaseService>(member_));
+    if (member_.knows_logins) services.setAuth(kj::heap<AuthService>(member_, caller_));
+    services.setKv(kj::heap<KvService>(member_, caller_));
+    services.setWatch(kj::heap<WatchService>(member_, caller_));
+    services.setLease(kj::heap<LeaseService>(member_, caller_));
     services.setLock(kj::heap<LockService>(member_));
-    services.setCluster(kj::heap<ClusterService>(member_));
+    services.setCluster(kj::heap<ClusterService>(member_, caller_));
     services.setMaintenance(kj::heap<MaintenanceService>(member_));
     services.setMembership(kj::heap<MembershipService>(member_));
     services.setWatchesAreShared(member_.shares_watches);
@@ -924,6 +1018,7 @@ class LoginService final : public schema::Coord::Server {
   }
 
   Member& member_;
+  const CallerPtr caller_ = std::make_shared<Caller>();
 };
 
 }  // namespace
@@ -951,14 +1046,17 @@ std::uint64_t Member::revision() const {
 
 void Member::serve(kj::Own<kj::AsyncIoStream> stream) {
   ++connections;
+  if (mute) return unread_.push_back(kj::mv(stream));
   links_.push_back(kj::heap<Link>(*this, kj::mv(stream)));
 }
 
 void Member::cut() {
   links_.clear();
+  unread_.clear();
 }
 
-Cluster::Cluster(kj::Timer& timer, std::size_t members) : timer_(timer), tasks_(*this) {
+Cluster::Cluster(kj::Timer& timer, std::size_t members)
+    : access(timer), timer_(timer), tasks_(*this) {
   for (std::size_t i = 1; i <= members; ++i) {
     members_.push_back(std::make_unique<Member>(*this, i, "member" + std::to_string(i) + ":1"));
   }

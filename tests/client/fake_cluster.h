@@ -22,6 +22,7 @@
 
 #include "raft/base/error.h"
 #include "schema/coord.capnp.h"
+#include "tests/client/fake_access.h"
 
 namespace coord::fake {
 
@@ -141,6 +142,8 @@ class Member final {
   bool up = true;
   // Accepts connections but never responds, like a process under SIGSTOP.
   bool stopped = false;
+  // The same for new connections, which do not even get their bootstrap capability.
+  bool mute = false;
   // One per upcoming write call; kServe once empty.
   std::deque<Fault> faults;
   // Rejects each write with this code during validation, like a member with different limits or a
@@ -167,6 +170,11 @@ class Member final {
   milliseconds delivery_delay{0};
   // Supports shared watch sinks; false: like the first release.
   bool shares_watches = true;
+  // False: ignores credentials, like a member from before feature level 3.
+  bool knows_logins = true;
+  // Refuse every login, or every new watch.
+  std::optional<Error> login_error;
+  std::optional<Error> watch_error;
   std::uint64_t cluster_id = 1;
   std::size_t write_calls = 0;
   std::size_t read_calls = 0;
@@ -183,6 +191,7 @@ class Member final {
  private:
   struct Link;
   std::vector<kj::Own<Link>> links_;
+  std::vector<kj::Own<kj::AsyncIoStream>> unread_;
 };
 
 class Cluster final : private kj::TaskSet::ErrorHandler {
@@ -210,6 +219,9 @@ class Cluster final : private kj::TaskSet::ErrorHandler {
   State state;
   Membership membership;
   Compaction compaction;
+  AccessControl access;
+  // One per upcoming Auth.change, at any member; kServe once empty.
+  std::deque<Fault> auth_faults;
   // The half-open range of Member indexes that are currently in the cluster.
   std::pair<std::size_t, std::size_t> present{0, SIZE_MAX};
   // Increment this when changing `present`.

@@ -67,7 +67,8 @@ class [[nodiscard]] Lock {
   bool held() const;
   std::stop_token stop_token() const;
 
-  // Releases the lock. Fails with kLockNotHeld or kSessionExpired if it was no longer held.
+  // Releases the lock. Fails with kLockNotHeld or the error of Session::status() if it was no
+  // longer held.
   Status release();
   template <class Token>
   auto async_release(Token&& token);

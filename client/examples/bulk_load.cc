@@ -29,7 +29,7 @@ int main(int argc, char** argv) {
     return 1;
   }
 
-  coord::Client client(endpoints);
+  coord::Client client(coord::example::client_options(endpoints));
   std::deque<std::future<coord::Result<coord::PutResult>>> outstanding;
   long stored = 0;
   // Waits for the oldest put. Returns false if it failed.

@@ -45,15 +45,12 @@ int main(int argc, char** argv) {
        coord::example::number("--ttl-ms", "session TTL: how long a dead leader stays elected",
                               ttl_ms)});
 
-  auto parsed = coord::parse_endpoints(endpoints);
-  if (!parsed.ok()) {
-    std::fprintf(stderr, "%s\n", parsed.error().message.c_str());
-    return 2;
-  }
+  coord::ClientOptions options = coord::example::client_options(endpoints);
+  options.name = name;
+  options.session_ttl = milliseconds(ttl_ms);
   coord::example::StopOnSignal signals;
   const std::stop_token stop = signals.token();
-  coord::Client client(
-      {.endpoints = std::move(parsed).value(), .name = name, .session_ttl = milliseconds(ttl_ms)});
+  coord::Client client(std::move(options));
 
   while (!stop.stop_requested()) {
     say(name, "campaigns");

@@ -12,6 +12,7 @@
 #include <stop_token>
 #include <string>
 #include <thread>
+#include <utility>
 #include <vector>
 
 #include "coord/client.h"
@@ -82,6 +83,19 @@ inline std::string parse(int argc, char** argv, const char* argument, const char
 inline std::string default_endpoints() {
   const char* given = std::getenv("COORDCTL_ENDPOINTS");
   return given != nullptr && *given != '\0' ? given : "127.0.0.1:4701";
+}
+
+// Options for those endpoints, with TLS and credentials from the environment. Exits with 2 if
+// either is malformed.
+inline ClientOptions client_options(const std::string& endpoints) {
+  auto parsed = parse_endpoints(endpoints);
+  auto options = ClientOptions::from_environment();
+  if (!parsed.ok() || !options.ok()) {
+    std::fprintf(stderr, "%s\n", (parsed.ok() ? options.error() : parsed.error()).message.c_str());
+    std::exit(2);
+  }
+  options->endpoints = std::move(parsed).value();
+  return std::move(options).value();
 }
 
 // Requests stop on SIGINT or SIGTERM. Create it before any other thread, so that all threads

@@ -61,14 +61,11 @@ int main(int argc, char** argv) {
        coord::example::number("--ttl-ms", "session TTL: how long a dead worker keeps the lock",
                               ttl_ms)});
 
-  auto parsed = coord::parse_endpoints(endpoints);
-  if (!parsed.ok()) {
-    std::fprintf(stderr, "%s\n", parsed.error().message.c_str());
-    return 2;
-  }
+  coord::ClientOptions options = coord::example::client_options(endpoints);
+  options.name = name;
+  options.session_ttl = milliseconds(ttl_ms);
   coord::example::StopOnSignal signals;
-  coord::Client client(
-      {.endpoints = std::move(parsed).value(), .name = name, .session_ttl = milliseconds(ttl_ms)});
+  coord::Client client(std::move(options));
 
   for (int round = 1; round <= rounds;) {
     auto done = add_one(client, lock, key, milliseconds(think_ms), signals.token());

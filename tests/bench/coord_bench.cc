@@ -81,11 +81,21 @@ class LoadSlot final : public Slot {
   Lock lock_;
 };
 
+ClientOptions client_options(const Options& options) {
+  const char* const password = options.user.empty() ? nullptr : std::getenv("COORDCTL_PASSWORD");
+  return {.endpoints = options.endpoints,
+          .name = "coord-bench",
+          .tls = {.ca_file = options.tls_ca,
+                  .cert_file = options.tls_cert,
+                  .key_file = options.tls_key},
+          .user = options.user,
+          .password = password == nullptr ? "" : password};
+}
+
 class LoadClient {
  public:
   LoadClient(const Options& options, std::latch& done, int number)
-      : client_(std::make_unique<Client>(
-            ClientOptions{.endpoints = options.endpoints, .name = "coord-bench"})) {
+      : client_(std::make_unique<Client>(client_options(options))) {
     for (int i = 0; i < options.outstanding; ++i) {
       slots_.push_back(
           std::make_unique<LoadSlot>(options, *client_, meter_, done, Slot::number(number, i)));
@@ -128,7 +138,7 @@ void fill(const Options& options) {
   constexpr std::uint64_t kTransactionBytes = 1 << 20;
   const std::uint64_t puts = std::clamp<std::uint64_t>(
       kTransactionBytes / std::max<std::uint64_t>(options.value_bytes, 1), 1, 100);
-  Client client({.endpoints = options.endpoints, .name = "coord-bench"});
+  Client client(client_options(options));
   const std::string value(options.value_bytes, 'v');
   for (std::uint64_t next = 0; next < options.keys;) {
     Txn txn;
@@ -139,7 +149,7 @@ void fill(const Options& options) {
 }
 
 void require_cluster(const Options& options) {
-  Client client({.endpoints = options.endpoints, .name = "coord-bench"});
+  Client client(client_options(options));
   if (const auto read = client.get("bench/ready"); !read) fail(read.error());
 }
 
@@ -162,6 +172,7 @@ int main(int argc, char** argv) {
                     {.program = "coord-bench",
                      .description = "Load for a Coord cluster",
                      .ops = {"put", "get", "get-stale", "mixed", "lock", "lock-contended", "watch"},
-                     .default_endpoint = "127.0.0.1:4701"});
+                     .default_endpoint = "127.0.0.1:4701",
+                     .security = true});
   print(options, measure(options));
 }

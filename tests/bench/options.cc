@@ -49,6 +49,12 @@ Options parse_options(int argc, const char* const* argv, const OptionsFormat& fo
   add_duration(app, "--duration", options.duration, "How long to measure (10s)");
   add_duration(app, "--warmup", options.warmup, "Load before the measurement begins (1s)");
   app.add_flag("--json", options.json, "Print one JSON object per line");
+  if (format.security) {
+    app.add_option("--tls-ca", options.tls_ca, "Use TLS, and verify members against this CA file");
+    app.add_option("--tls-cert", options.tls_cert, "The client's certificate file");
+    app.add_option("--tls-key", options.tls_key, "The key file of that certificate");
+    app.add_option("--user", options.user, "Log in as this user, with COORDCTL_PASSWORD");
+  }
   try {
     app.parse(argc, argv);
   } catch (const CLI::ParseError& error) {

@@ -22,6 +22,11 @@ struct Options {
   // Load before the measurement begins.
   std::chrono::milliseconds warmup{1'000};
   bool json = false;
+  // With OptionsFormat::security. The password comes from the environment.
+  std::string tls_ca;
+  std::string tls_cert;
+  std::string tls_key;
+  std::string user;
 };
 
 struct OptionsFormat {
@@ -29,6 +34,7 @@ struct OptionsFormat {
   std::string description;
   std::vector<std::string> ops;
   std::string default_endpoint;
+  bool security = false;  // the program has the flags for TLS and a user
 };
 
 // Exits with code 2 on a usage error, and with 0 after --help.

@@ -1,6 +1,6 @@
 # The two libraries hold what can be tested without a cluster.
 coord_library(coordctl_text SOURCES arguments.cc console.cc json.cc line_reader.cc password.cc
-                                    record.cc text.cc txn_parser.cc
+                                    record.cc suggestions.cc text.cc txn_parser.cc
               DEPS coord raft_base CapnProto::capnp-json nlohmann_json::nlohmann_json)
 coord_library(coordctl_child SOURCES child.cc signal_waiter.cc watchdog.cc
               DEPS raft_base Threads::Threads)

@@ -1,5 +1,6 @@
 coord_test(coordctl_text_test
-           SOURCES arguments_test.cc console_test.cc json_test.cc text_test.cc txn_parser_test.cc
+           SOURCES arguments_test.cc console_test.cc input_test.cc json_test.cc text_test.cc
+                   txn_parser_test.cc
            DEPS coordctl_text LABELS unit)
 coord_test(coordctl_child_test SOURCES child_test.cc DEPS coordctl_child LABELS threads)
 
@@ -12,6 +13,9 @@ if(TARGET coordctl AND TARGET coordd)
   coord_test(coordctl_mistakes_test SOURCES mistakes_test.cc DEPS integration_support
              LABELS integration)
   add_dependencies(coordctl_mistakes_test coordctl coordd)
+  coord_test(coordctl_shell_test SOURCES security_test.cc transfer_test.cc
+             DEPS integration_support OpenSSL::Crypto LABELS integration)
+  add_dependencies(coordctl_shell_test coordctl coordd)
   coord_test(coordctl_degraded_test SOURCES degraded_test.cc DEPS integration_support integration_load
              LABELS integration)
   add_dependencies(coordctl_degraded_test coordctl coordd)

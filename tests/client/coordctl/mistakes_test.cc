@@ -59,7 +59,7 @@ class MistakesWithThreeMembers : public Mistakes {
 TEST_F(Mistakes, UnknownCommand_GetsASuggestion) {
   expect_answers({
       {1, {"gte", "a"}, "", 2, {"\"gte\"", "did you mean get?"}},
-      {2, {"ls"}, "", 2, {"did you mean get PREFIX --prefix --keys-only?"}},
+      {2, {"list"}, "", 2, {"did you mean ls?"}},
       {3, {"delete", "a"}, "", 2, {"did you mean del?"}},
       {4, {"set", "a", "b"}, "", 2, {"did you mean put?"}},
       {5, {"help"}, "", 0, {"Usage: coordctl", "watch", "Exit codes"}},
@@ -68,7 +68,7 @@ TEST_F(Mistakes, UnknownCommand_GetsASuggestion) {
       {6, {"--version"}, "", 0, {"coordctl 0."}},
       {40, {"lease", "show", "5"}, "", 2, {"\"show\"", "did you mean lease ttl?"}},
       {40, {"member", "rm", "n3"}, "", 2, {"\"rm\"", "did you mean member remove?"}},
-      {40, {"session", "kill", "5"}, "", 2, {"\"kill\"", "did you mean lease revoke ID?"}},
+      {40, {"session", "close", "5"}, "", 2, {"\"close\"", "did you mean session kill?"}},
   });
 }
 

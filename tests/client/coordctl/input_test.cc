@@ -1,0 +1,161 @@
+// The files that people give to coordctl: lines, passwords and import records.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+#include <rapidcheck/gtest.h>
+#include <sys/socket.h>
+#include <unistd.h>
+
+#include <array>
+#include <cstddef>
+#include <cstdlib>
+#include <string>
+#include <vector>
+
+#include "client/coordctl/json.h"
+#include "client/coordctl/line_reader.h"
+#include "client/coordctl/password.h"
+#include "client/coordctl/record.h"
+
+namespace coord::ctl {
+namespace {
+
+using namespace std::string_literals;
+using ::testing::ElementsAre;
+using ::testing::HasSubstr;
+
+// A file whose every read() returns at most `step` bytes, as a slow pipe's may.
+class SlowInput {
+ public:
+  SlowInput(const std::string& bytes, std::size_t step) {
+    EXPECT_EQ(::socketpair(AF_UNIX, SOCK_SEQPACKET | SOCK_NONBLOCK, 0, ends_.data()), 0);
+    for (std::size_t at = 0; at < bytes.size(); at += step) {
+      const std::string piece = bytes.substr(at, step);
+      EXPECT_GT(::write(ends_[1], piece.data(), piece.size()), 0);
+    }
+    ::close(ends_[1]);
+  }
+  ~SlowInput() { ::close(ends_[0]); }
+  SlowInput(const SlowInput&) = delete;
+  SlowInput& operator=(const SlowInput&) = delete;
+
+  int file() const { return ends_[0]; }
+
+ private:
+  std::array<int, 2> ends_{};
+};
+
+// The lines, and then the error if there is one.
+std::vector<std::string> read_lines(const std::string& bytes, std::size_t step = 1000) {
+  const SlowInput input(bytes, step);
+  LineReader reader(input.file(), 16);
+  std::vector<std::string> all;
+  while (true) {
+    const auto line = reader.next();
+    if (!line) all.push_back(std::to_string(reader.line_number()) + ": " + line.error().message);
+    if (!line || !*line) return all;
+    all.emplace_back(**line);
+  }
+}
+
+std::string utf16_bytes(const std::u16string& text, bool little) {
+  std::string bytes;
+  for (const char16_t unit : text) {
+    bytes += static_cast<char>(little ? unit & 0xff : unit >> 8);
+    bytes += static_cast<char>(little ? unit >> 8 : unit & 0xff);
+  }
+  return bytes;
+}
+
+std::string password_in(const std::string& bytes) {
+  const SlowInput input(bytes, 1000);
+  const Result<Secret> password = read_password(Printer(true), input.file(), "f");
+  return password ? std::string(password->reveal()) : password.error().message;
+}
+
+std::string refusal_of(const std::string& line) {
+  const Result<Record> record = parse_record(line);
+  return record ? "accepted" : record.error().message;
+}
+
+TEST(LineReader, Lines_AreTheSame_InEveryEncodingAndAtEverySplit) {
+  const std::u16string wide = u"a\r\n\r\n\u00e9\u20ac\U0001F600\r\nz";
+  const std::string text = "\u00e9\u20ac\U0001F600";
+  for (const std::string& bytes :
+       {"a\n\n" + text + "\nz\n", "a\r\n\r\n" + text + "\r\nz\r\n", "a\r\r" + text + "\rz",
+        "\ufeffa\n\n" + text + "\nz", utf16_bytes(u"\ufeff" + wide, true),
+        utf16_bytes(u"\ufeff" + wide, false), utf16_bytes(wide, true), utf16_bytes(wide, false)}) {
+    for (const std::size_t step : {1, 2, 3, 5, 1000}) {
+      EXPECT_THAT(read_lines(bytes, step), ElementsAre("a", "", text, "z")) << step;
+    }
+  }
+}
+
+TEST(LineReader, Error_NamesTheLine_WhenItIsTooLongOrCutShort) {
+  EXPECT_THAT(read_lines("a\n" + std::string(17, 'x'), 3),
+              ElementsAre("a", "2: the line is longer than 16 bytes"));
+  EXPECT_THAT(read_lines(utf16_bytes(u"\ufeffa\n", true) + "b"),
+              ElementsAre("a", "2: the UTF-16 text ends within a character"));
+}
+
+RC_GTEST_PROP(LineReader, Lines_DoNotDependOnTheSplit, (std::string bytes)) {
+  const std::string marked = *rc::gen::element(""s, "\xff\xfe"s, "\xfe\xff"s) + bytes.substr(0, 60);
+  RC_ASSERT(read_lines(marked, 1) == read_lines(marked));
+}
+
+TEST(PasswordFile, Password_ExcludesWhatEditorsAdd) {
+  for (const std::string& bytes : {"p w"s, "p w\n"s, "p w\r\n"s, "\ufeffp w\r\n\r\n"s,
+                                   "\np w\n \n"s, utf16_bytes(u"\ufeffp w\r\n", true)}) {
+    EXPECT_EQ(password_in(bytes), "p w");
+  }
+  EXPECT_EQ(password_in(" p \n"), " p ");
+}
+
+TEST(PasswordFile, File_IsRefused_WhenItHasNoLineOrTwo) {
+  EXPECT_EQ(password_in("\r\n"), "f is empty");
+  EXPECT_EQ(password_in("user\nsecret\n"),
+            "f:2: there is a second line; the password must be the only one");
+}
+
+TEST(PasswordVariable, Value_IsWipedFromTheEnvironment) {
+  static std::string variable;
+  variable = "COORD_TEST_SECRET=hunter2";
+  ::putenv(variable.data());
+  EXPECT_EQ(take_secret_variable("COORD_TEST_SECRET").reveal(), "hunter2");
+  EXPECT_EQ(std::getenv("COORD_TEST_SECRET"), nullptr);
+  EXPECT_EQ(variable, "COORD_TEST_SECRET=" + std::string(7, '\0'));
+}
+
+RC_GTEST_PROP(ImportRecord, AnyBytes_SurviveExportAndImport,
+              (const std::vector<char>& key, const std::vector<char>& value, bool ascii)) {
+  Record sent{.key = {key.begin(), key.end()}, .value = {value.begin(), value.end()}};
+  for (char& c : sent.value) c = ascii ? static_cast<char>(c & 0x7f) : c;
+  const Result<Record> record = parse_record(
+      Json::object({{"key", Json::bytes(sent.key)}, {"value", Json::bytes(sent.value)}}).text());
+  RC_ASSERT(record.ok());
+  RC_ASSERT(record->key == sent.key);
+  RC_ASSERT(record->value == sent.value);
+}
+
+RC_GTEST_PROP(ImportRecord, Line_IsRefused_WhenCutShortOrExtended, (char extra)) {
+  const std::string line = R"({"key":"a","value":{"base64":"/w=="},"lease":"7"})";
+  RC_ASSERT(parse_record(line)->leased);
+  RC_ASSERT(!parse_record(line.substr(0, *rc::gen::inRange<std::size_t>(0, line.size()))).ok());
+  RC_ASSERT(!parse_record(line + extra + "x").ok());
+}
+
+TEST(ImportRecord, Refusal_NamesTheCause) {
+  EXPECT_THAT(refusal_of(R"({"key":"a"})"), HasSubstr("\"value\" is missing"));
+  EXPECT_THAT(refusal_of(R"({"key":"a","value":5})"), HasSubstr("not a JSON number"));
+  EXPECT_THAT(refusal_of(R"({"key":"a","value":{"x":1}})"), HasSubstr("not a JSON object"));
+  EXPECT_THAT(refusal_of(R"({"key":"a","value":1e999})"), HasSubstr("out of range"));
+  EXPECT_THAT(refusal_of(R"({"key":"a","value":"","ttl":5})"), HasSubstr("unknown field \"ttl\""));
+  EXPECT_THAT(refusal_of(R"({"key":"a","value":{"base64":"a b!"}})"), HasSubstr("base64"));
+  EXPECT_THAT(refusal_of("{\"key\":\"caf\xe9\",\"value\":\"\"}"), HasSubstr("not UTF-8"));
+  EXPECT_THAT(refusal_of(R"([{"key":"a","value":"b"}])"), HasSubstr("jq -c '.[]'"));
+  EXPECT_THAT(refusal_of("{"), HasSubstr("jq -c ."));
+  EXPECT_THAT(refusal_of("{'key':'a'}"), HasSubstr("at byte 2"));
+  EXPECT_THAT(refusal_of(R"({"key":"a","value":"b"})" + "\0x"s), HasSubstr("invalid JSON"));
+}
+
+}  // namespace
+}  // namespace coord::ctl

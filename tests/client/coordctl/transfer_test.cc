@@ -1,0 +1,184 @@
+// export, import, and the commands that treat keys as a tree, against a real member.
+#include <gmock/gmock.h>
+#include <gtest/gtest.h>
+
+#include <string>
+
+#include "tests/client/coordctl/shell.h"
+
+namespace coord::test {
+namespace {
+
+using ::testing::EndsWith;
+using ::testing::HasSubstr;
+using ::testing::StartsWith;
+
+using Transfer = ShellTest;
+
+std::string record(const std::string& key, const std::string& value = "v") {
+  return R"({"key":")" + key + R"(","value":")" + value + "\"}\n";
+}
+
+// Sorted by key, as export prints them.
+std::string records(const std::string& prefix, int count, const std::string& value = "v") {
+  std::string text;
+  for (int i = 0; i < count; ++i) text += record(prefix + std::to_string(10000 + i), value);
+  return text;
+}
+
+TEST_F(Transfer, Export_ReturnsWhatWasImported_AcrossPagesAndPrefixes) {
+  serve();
+  const auto data = [](const std::string& prefix) {
+    return records(prefix, 300, std::string(10'000, 'x')) + R"({"key":")" + prefix +
+           R"(z\u0000","value":{"base64":"/wA="}})" + "\n";
+  };
+  EXPECT_THAT(out("coordctl import", data("a/")), StartsWith("imported 301 keys"));
+  out("coordctl export a/ | coordctl import --strip-prefix a/ --add-prefix b/");
+  EXPECT_TRUE(out("coordctl export b/") == data("b/"));
+  EXPECT_EQ(out("coordctl -o json get a/ --prefix | coordctl import --dry-run --add-prefix c/"),
+            "would import 301 keys\n");
+  EXPECT_EQ(out("coordctl get c/ --prefix --count"), "0\n");
+  expect_error("coordctl export a/ > /dev/full", 1, "disk is full");
+}
+
+TEST_F(Transfer, Export_ShowsOneRevision_WhenKeysChangeMeanwhile) {
+  serve();
+  const std::string data = records("a/", 300, std::string(10'000, 'x'));
+  out("coordctl import", data);
+  // The full pipe holds the export in its first page while the keys are deleted.
+  EXPECT_EQ(out("coordctl export a/ | { read -r _; coordctl del a/ --prefix >&2; wc -l; }"),
+            "299\n");
+}
+
+TEST_F(Transfer, Export_LeavesOutLocksAndLeasedKeys) {
+  serve();
+  out("coordctl put a v; coordctl put worker v --lease $(coordctl lease grant 1h)");
+  const RunResult result = sh("coordctl lock job -- coordctl export ''");
+  EXPECT_EQ(result.out, record("a"));
+  EXPECT_THAT(result.err, HasSubstr("left out 1 key with a lease"));
+  expect_error("coordctl export w --leased | coordctl import --add-prefix x/", 0,
+               "1 key will not expire");
+  EXPECT_EQ(json_field(out("coordctl -o json get x/worker"), "lease"), "0");
+}
+
+TEST_F(Transfer, Import_WritesNothing_WhenALateLineIsBad) {
+  serve({"--max-value-bytes", "100", "--max-key-bytes", "50"});
+  const std::string good = records("a/", 200);
+  expect_error("coordctl import", 1, "line 202: invalid JSON", good + "\noops\n");
+  expect_error("cat > f; coordctl import f", 8,
+               "f:201: ", good + record("b", std::string(101, 'x')));
+  expect_error("coordctl import", 8, "line 201: ", good + record(std::string(51, 'k')));
+  expect_error("coordctl import", 8, "line 201: keys under _coord/", good + record("_coord/x"));
+  expect_error("coordctl import --strip-prefix a/", 1, "nothing was imported", good + record("b"));
+  EXPECT_EQ(out("coordctl get '' --prefix --count"), "0\n");
+}
+
+TEST_F(Transfer, Import_SaysHowFarItGot_WhenAQuotaStopsIt) {
+  serve({"--max-txn-operations", "20", "--max-prefix-keys", "q/=150"});
+  const RunResult result = sh("coordctl import", records("q/", 400));
+  EXPECT_EQ(result.exit_code, 8);
+  const int count = std::stoi(out("coordctl get q/ --prefix --count"));
+  EXPECT_THAT(result.err, HasSubstr("line " + std::to_string(count + 1) + ": "));
+  EXPECT_THAT(result.err, HasSubstr("the first " + std::to_string(count) + " of 400 keys"));
+  EXPECT_EQ(out("coordctl export q/"), records("q/", count));
+  EXPECT_THAT(out("coordctl status"),
+              ::testing::ContainsRegex("n1 +max-prefix-keys +q/ +[0-9]+ +150"));
+  EXPECT_THAT(out("coordctl -o json status"),
+              HasSubstr(R"("name":"max-prefix-keys","prefix":"q/")"));
+}
+
+TEST_F(Transfer, Import_KeepsTheLastValue_WhenAKeyRepeats) {
+  serve();
+  out("coordctl import", record("a", "1") + record("a", "2"));
+  EXPECT_EQ(out("coordctl get a"), "2\n");
+}
+
+TEST_F(Transfer, Folder_SurvivesTheRoundTrip_WithoutLinksAndSpecialFiles) {
+  serve();
+  out(R"(mkdir -p in/sub in/.git outside; printf 'a\0\377' > in/sub/bin; : > in/.empty
+         echo s > outside/secret; echo g > in/.git/config; mkfifo in/pipe
+         ln -s ../outside in/dir; ln -s ../outside/secret in/file)");
+  expect_error("coordctl import --dir in --add-prefix c", 2, "did you mean --add-prefix c/?");
+  expect_error("coordctl import --dir in --add-prefix c/", 0, "skipped in/file: a symbolic link");
+  EXPECT_EQ(out("coordctl get '' --prefix --keys-only"), "c/.empty\nc/sub/bin\n");
+  out("umask 0; coordctl export c/ --dir back; cmp in/sub/bin back/sub/bin; test -f back/.empty");
+  EXPECT_EQ(out("find back -perm /077"), "");
+  expect_error("coordctl export c/ --dir back", 1, "--overwrite");
+}
+
+TEST_F(Transfer, ExportToFolder_StaysInside_WhateverTheKeys) {
+  serve();
+  std::string data = record("k/" + path("outside/absolute"));
+  for (const char* key : {"../escaped", "a//b", "./c", "both", "both/below", "end/", "n\\u0000ul",
+                          "dir/x", "file", "hard", "pipe", ".git/config", "ok/fine"}) {
+    data += record(std::string("k/") + key);
+  }
+  out("coordctl import", data + record("k/" + std::string(256, 'x')));
+  out("mkdir to outside; echo old > outside/f; ln outside/f to/hard; mkfifo to/pipe;"
+      "ln -s ../outside to/dir; ln -s ../outside/f to/file");
+  const RunResult result = sh("coordctl export k/ --dir to --overwrite");
+  EXPECT_EQ(result.exit_code, 1);
+  EXPECT_THAT(result.out, StartsWith("exported 3 keys"));
+  for (const char* cause : {"\"..\"", "two slashes", "to/both is a file, not a directory", "NUL",
+                            "to/dir is a symbolic link", "special file", "left out 12 keys"}) {
+    EXPECT_THAT(result.err, HasSubstr(cause));
+  }
+  EXPECT_EQ(out("find . -type f | LC_ALL=C sort; cat outside/f"),
+            "./outside/f\n./to/both\n./to/hard\n./to/ok/fine\nold\n");
+}
+
+TEST_F(Transfer, Ls_PrintsEachChildOnce_WhenSubtreesAndLevelsExceedAPage) {
+  serve();
+  out("coordctl import", records("t/big/", 500) + records("t/flat", 200) + record("t/big") +
+                             record("t/big0") + record("t/z/y/x") + record("u:v"));
+  const std::string listed = out("coordctl ls t");
+  EXPECT_THAT(listed, StartsWith("t/big\nt/big/\nt/big0\nt/flat10000\n"));
+  EXPECT_THAT(listed, EndsWith("t/flat10199\nt/z/\n"));
+  EXPECT_EQ(lines(listed).size(), 204U);
+  EXPECT_EQ(out("coordctl ls"), "t/\nu:v\n");
+  EXPECT_EQ(out("coordctl -o json ls u --separator :"), "{\"key\":\"u:v\",\"prefix\":false}\n");
+  EXPECT_THAT(out("coordctl du t/big/"), StartsWith("keys 500\tbytes 6000\t"));
+  EXPECT_EQ(out("coordctl get t/ --prefix --from t/big/10100 --to t/big/10103 --count"), "3\n");
+}
+
+TEST_F(Transfer, CopyAndMove_KeepTheTarget_UnlessAskedToOverwrite) {
+  serve();
+  out("printf 1 > f; coordctl put a --file f; coordctl put b 2; coordctl cp a c");
+  expect_error("coordctl mv a b", 4, "--overwrite");
+  expect_error("coordctl mv a a --overwrite", 2, "the same key");
+  expect_error("coordctl cp none d", 3, "there is no key");
+  EXPECT_EQ(out("coordctl get '' --prefix"), "a\t1\nb\t2\nc\t1\n");
+  EXPECT_EQ(out("coordctl mv a b --overwrite"), "revision 5\n");
+  EXPECT_EQ(out("coordctl watch '' --prefix --rev 5 --until-now --prev | sort"),
+            "5\tdelete\ta\n5\tprevious\ta\t1\n5\tprevious\tb\t2\n5\tput\tb\t1\n");
+}
+
+TEST_F(Transfer, Delete_Applies_OnlyWhenTheExpectationHolds) {
+  serve();
+  out("coordctl put a 1; coordctl put b 2");
+  expect_error("coordctl del a --expect 2", 4, "\"a\" is \"1\" (mod revision 2)");
+  expect_error("coordctl del a --expect-rev 3", 4, "compare failed");
+  EXPECT_EQ(out("coordctl del a --expect-rev 2 --prev"), "deleted 1, revision 4\na\t1\n");
+  out("coordctl del b --expect 2");
+  expect_error("coordctl del b --expect 2", 4, "there is no key");
+}
+
+TEST_F(Transfer, SessionKill_ReleasesTheLock_ButSparesAPlainLease) {
+  serve();
+  expect_error("coordctl session kill $(coordctl lease grant 1h)", 3, "not a session");
+  const RunResult result =
+      sh(R"(coordctl lock job -- sh -c 'coordctl session show $COORD_LOCK_SESSION
+      coordctl session kill $COORD_LOCK_SESSION; exec sleep 20')");
+  EXPECT_THAT(result.out, HasSubstr("holds job"));
+  EXPECT_EQ(result.exit_code, 5);
+}
+
+TEST_F(Transfer, LogLevel_IsSetAndShown) {
+  serve();
+  out("coordctl log-level debug --member n1");
+  EXPECT_EQ(out("coordctl log-level"), "n1\tdebug\n");
+  expect_error("coordctl log-level loud", 2, "loud");
+}
+
+}  // namespace
+}  // namespace coord::test

@@ -213,7 +213,8 @@ Result<std::vector<std::string>> read_endpoints(std::string_view text) {
   for (const std::string& endpoint : split_list(text)) {
     if (const std::size_t scheme = endpoint.find("://"); scheme != std::string::npos) {
       const std::string address = endpoint.substr(scheme + 3);
-      return make_error(ErrorCode::kInvalidArgument, "{} is a URL, not HOST:PORT: write {}{}",
+      return make_error(ErrorCode::kInvalidArgument,
+                        "{} is a URL, not HOST:PORT, and coordctl does not use HTTP: write {}{}",
                         endpoint, with_port(address.substr(0, address.find('/'))),
                         endpoint.starts_with("https") ? ", and pass --tls-ca FILE or --tls" : "");
     }

@@ -325,7 +325,13 @@ ExitCode log_level(Context& context, const LogLevelArguments& arguments) {
     members = {*member};
   }
   ExitCode code = ExitCode::kOk;
-  for (const MemberInfo& member : members) {
+  for (MemberInfo& member : members) {
+    if (member.client_address.empty()) {
+      // A member that has just started may be one of the endpoints.
+      const StatusReplies answers =
+          query_statuses(context.client(), found->header.cluster, context.globals().endpoints);
+      if (answers.statuses.contains(member.id)) member = answers.statuses.at(member.id).info;
+    }
     // An empty address would select any member.
     const Result<std::string> level =
         member.client_address.empty()

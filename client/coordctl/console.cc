@@ -164,10 +164,13 @@ constexpr auto kNextSteps = std::to_array<NextStep>({
 ExitCode Printer::fail(const Error& error) const {
   const auto next = std::find_if(kNextSteps.begin(), kNextSteps.end(),
                                  [&](const NextStep& each) { return each.code == error.code; });
-  error_line(
-      to_string(error.code),
-      next == kNextSteps.end() ? error.message : fmt::format("{}; {}", error.message, next->text),
-      error.outcome);
+  const bool has_hint =
+      error.code == ErrorCode::kTls && error.message.find("--tls") != std::string::npos;
+  error_line(to_string(error.code),
+             next == kNextSteps.end() || has_hint
+                 ? error.message
+                 : fmt::format("{}; {}", error.message, next->text),
+             error.outcome);
   return exit_code_of(error);
 }
 

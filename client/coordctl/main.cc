@@ -1,5 +1,6 @@
 // The entry point: declares the global flags, parses the command line and runs the command.
 #include <fmt/format.h>
+#include <strings.h>
 #include <unistd.h>
 
 #include <CLI/CLI.hpp>
@@ -100,7 +101,13 @@ void add_credentials(CLI::App& app, Globals& globals) {
   add_path("--tls-ca", "COORDCTL_TLS_CA", globals.tls.ca_file,
            "Use TLS, and verify the members with this CA certificate");
   app.add_flag("--tls", globals.tls.enable, "Use TLS; without --tls-ca, trust the system's CAs")
-      ->envname("COORDCTL_TLS");
+      ->envname("COORDCTL_TLS")
+      ->check([](const std::string& text) {
+        for (const char* word : {"true", "false", "1", "0", "yes", "no", "on", "off"}) {
+          if (::strcasecmp(text.c_str(), word) == 0) return std::string();
+        }
+        return "must be true or false, not " + brief(text);
+      });
   add_path("--tls-cert", "COORDCTL_TLS_CERT", globals.tls.cert_file,
            "A client certificate; its common name is the user");
   add_path("--tls-key", "COORDCTL_TLS_KEY", globals.tls.key_file, "The key of --tls-cert");

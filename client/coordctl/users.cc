@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
+#include <chrono>
 #include <cstdint>
 #include <utility>
 #include <vector>
@@ -215,7 +216,7 @@ ExitCode login(Context& context) {
     out.line(result->token.reveal());
   }
   out.note(fmt::format("put the token in COORDCTL_TOKEN; it expires in {} unless it is renewed",
-                       format_duration(result->ttl)));
+                       format_duration(std::chrono::round<std::chrono::seconds>(result->ttl))));
   return ExitCode::kOk;
 }
 

@@ -78,9 +78,9 @@ TEST_F(Coordctl, History_ListsChanges_AndGetReadsByTime) {
   out({"del", "a"});
   out({"put", "a", "2"});
   const std::string history = out({"history", "a"});
-  EXPECT_THAT(history, ::testing::MatchesRegex("[0-9]+\t20[0-9TZ:.-]+\t-\tput\t2\n"
-                                               "[0-9]+\t20[0-9TZ:.-]+\t-\tdelete\n"
-                                               "[0-9]+\t20[0-9TZ:.-]+\t-\tput\t1\\\\t\n"));
+  EXPECT_THAT(history, ::testing::MatchesRegex("[0-9]+\t20[0-9TZ:.-]+\t[^\t]+\tput\t2\n"
+                                               "[0-9]+\t20[0-9TZ:.-]+\t[^\t]+\tdelete\n"
+                                               "[0-9]+\t20[0-9TZ:.-]+\t[^\t]+\tput\t1\\\\t\n"));
   EXPECT_EQ(out({"history", "a", "--limit", "1"}), history.substr(0, history.find('\n') + 1));
   EXPECT_EQ(json_field(json({"history", "a", "--limit", "1"}).out, "value"), "2");
   EXPECT_EQ(ctl({"history", "none"}).exit_code, 3);

@@ -92,6 +92,7 @@ TEST_F(Credentials, Password_IsRefusedAndNotRepeated_OnTheCommandLine) {
     EXPECT_THAT(result.err, Not(HasSubstr("hunter2")));
   }
   expect_error("coordctl --user ada whoami", 2, "no terminal");
+  expect_error("COORDCTL_TLS=maybe coordctl whoami", 2, "COORDCTL_TLS: must be true or false");
   expect_error("COORDCTL_PASSWORD=x coordctl whoami", 2, "no user");
   EXPECT_EQ(sh("COORDCTL_USER=ada COORD_TLS_CA=x coordctl version").err, "");
 }

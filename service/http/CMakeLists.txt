@@ -1,3 +1,22 @@
+file(GLOB embedded RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS
+     console/*.html console/*.js console/*.css console/*.svg)
+list(APPEND embedded openapi.json)
+list(JOIN embedded "," embedded_names)
+set(embedded_source ${CMAKE_CURRENT_BINARY_DIR}/embedded_files.cc)
+add_custom_command(
+  OUTPUT ${embedded_source}
+  COMMAND ${CMAKE_COMMAND} -DFILES=${embedded_names} -DOUTPUT=${embedded_source}
+          -P ${CMAKE_CURRENT_SOURCE_DIR}/embed.cmake
+  DEPENDS embed.cmake ${embedded}
+  COMMENT "Embedding the console and openapi.json"
+  VERBATIM)
+# A change to the console then compiles nothing else.
+set_source_files_properties(${embedded_source} PROPERTIES SKIP_UNITY_BUILD_INCLUSION ON
+                                                          SKIP_LINTING ON)
+
 coord_library(service_http
-  SOURCES server.cc
-  DEPS service_api CapnProto::kj-http nlohmann_json::nlohmann_json)
+  SOURCES arguments.cc connection.cc exchange.cc identity.cc json_writer.cc memory_budget.cc
+          origin.cc request.cc response.cc server.cc syntax.cc websocket.cc
+          files.cc leases.cc locks.cc maintenance.cc members.cc reads.cc routes.cc translate.cc
+          txn.cc users.cc watch.cc watch_encoder.cc writes.cc ${embedded_source}
+  DEPS service_api schema_rpc CapnProto::kj-http nlohmann_json::nlohmann_json OpenSSL::Crypto)

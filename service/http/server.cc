@@ -1,16 +1,141 @@
 #include "service/http/server.h"
 
+#include <kj/debug.h>
+
+#include <algorithm>
+#include <list>
+#include <optional>
+#include <utility>
+
+#include "service/http/connection.h"
+#include "service/http/exchange.h"
+#include "service/http/identity.h"
+#include "service/http/routes.h"
+
 namespace coord::service::http {
 
-class Server::Impl {};
+namespace {
 
-Server::Server(Options, Dependencies) {}
-Server::~Server() = default;
-kj::Promise<void> Server::serve(kj::Own<kj::AsyncIoStream>, ClientPeer, Routes) {
-  return kj::READY_NOW;
+constexpr kj::Duration kFirstRequestTimeout = 10 * kj::SECONDS;
+// Longer than the usual timeouts of connection pools and proxies, so that they close first.
+constexpr kj::Duration kIdleTimeout = 120 * kj::SECONDS;
+constexpr kj::Duration kDeadlineCheckInterval = 1 * kj::SECONDS;
+// Pipelined requests that one connection is served in one turn of the loop.
+constexpr std::size_t kRequestsPerTurn = 32;
+
+// Skips the empty lines that may precede a request. Returns whether one has begun.
+bool request_begun(Connection& connection) {
+  const std::string_view input = connection.input();
+  connection.consume(std::min(input.find_first_not_of("\r\n"), input.size()));
+  return !connection.input().empty();
 }
+
+// A call that throws may have had its effect.
+Response internal_error(const Request& request, const kj::Exception& exception) {
+  Error error = make_error(ErrorCode::kInternal, "the request failed inside the server: {}",
+                           exception.getDescription().cStr());
+  if (request.method() != Method::GET) error.outcome = Outcome::kUnknown;
+  return error;
+}
+
+}  // namespace
+
+class Server::Impl {
+ public:
+  Impl(Options options, Dependencies dependencies)
+      : budgets_{{dependencies.clock.timer, options.buffered_bytes_max},
+                 {dependencies.clock.timer, options.buffered_bytes_max}},
+        shared_{std::move(options), std::move(dependencies)},
+        checking_(check_deadlines()) {}
+
+  rpc::Task<void> serve(kj::Own<kj::AsyncIoStream> stream, ClientPeer peer, Routes routes) {
+    std::optional<Identity> identity;
+    identity.emplace([this, &peer] { return shared_.dependencies.connect(peer); }, timer());
+    Connection connection(kj::mv(stream), timer(), budgets_);
+    const auto place = connections_.insert(connections_.end(), &connection);
+    KJ_DEFER(connections_.erase(place));
+
+    auto aborted = connection.when_aborted().fork();
+    auto serving = serve_requests(connection, *identity, peer, routes).promise();
+    co_await ignore_failure(serving.exclusiveJoin(aborted.addBranch()));
+    // The client must not wait for the logout, nor keep its slot while the connection lingers.
+    auto released = ignore_failure(identity->release())
+                        .then([&identity] { identity.reset(); })
+                        .eagerlyEvaluate(nullptr);
+    co_await ignore_failure(aborted.addBranch().exclusiveJoin(connection.close()));
+    co_await kj::mv(released);
+  }
+
+  Stats stats() const {
+    return {.connections = connections_.size(), .responses = shared_.responses};
+  }
+
+ private:
+  // A client may disappear at any moment.
+  static kj::Promise<void> ignore_failure(kj::Promise<void> promise) {
+    return promise.catch_([](kj::Exception&&) {});
+  }
+
+  kj::Timer& timer() const { return shared_.dependencies.clock.timer; }
+
+  rpc::Task<void> serve_requests(Connection& connection, Identity& identity, const ClientPeer& peer,
+                                 Routes routes) {
+    std::size_t pipelined = 0;
+    for (bool first = true;; first = false) {
+      const kj::TimePoint deadline = timer().now() + (first ? kFirstRequestTimeout : kIdleTimeout);
+      while (!request_begun(connection)) {
+        if (connection.input_ended() || timer().now() >= deadline) co_return;
+        pipelined = 0;
+        co_await connection.await_input(deadline);
+      }
+      if (++pipelined % kRequestsPerTurn == 0) co_await timer().afterDelay(0 * kj::SECONDS);
+      const bool reusable = co_await serve_request(connection, identity, peer, routes);
+      if (!reusable) co_return;
+    }
+  }
+
+  // Returns whether the connection can carry another request.
+  rpc::Task<bool> serve_request(Connection& connection, Identity& identity, const ClientPeer& peer,
+                                Routes routes) {
+    Exchange exchange(shared_, connection, identity, peer, routes);
+    std::optional<Response> response = co_await exchange.read_head();
+    if (!response) {
+      try {
+        response = co_await dispatch(exchange);
+      } catch (const kj::Exception& exception) {
+        response = internal_error(exchange.request, exception);
+        exchange.close_afterwards();
+      }
+    }
+    co_await exchange.respond(*std::move(response));
+    connection.request_memory().resize(0);
+    co_return exchange.is_reusable();
+  }
+
+  rpc::Task<void> check_deadlines() {
+    while (true) {
+      co_await timer().afterDelay(kDeadlineCheckInterval);
+      for (Connection* connection : connections_) connection->check_deadlines();
+    }
+  }
+
+  Connection::Budgets budgets_;
+  Shared shared_;
+  std::list<Connection*> connections_;
+  rpc::Task<void> checking_;
+};
+
+Server::Server(Options options, Dependencies dependencies)
+    : impl_(std::make_unique<Impl>(std::move(options), std::move(dependencies))) {}
+
+Server::~Server() = default;
+
+kj::Promise<void> Server::serve(kj::Own<kj::AsyncIoStream> stream, ClientPeer peer, Routes routes) {
+  return impl_->serve(kj::mv(stream), std::move(peer), routes);
+}
+
 Server::Stats Server::stats() const {
-  return {};
+  return impl_->stats();
 }
 
 }  // namespace coord::service::http

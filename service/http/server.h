@@ -6,20 +6,26 @@
 
 #include <kj/async-io.h>
 
+#include <cstddef>
 #include <cstdint>
 #include <functional>
+#include <map>
 #include <memory>
 #include <string>
 #include <vector>
 
+#include "raft/base/limits.h"
 #include "service/api/api.h"
 
 namespace coord::service::http {
 
 struct Options {
-  // Names that a Host header may have, in lower case, besides localhost and IP addresses.
+  // Names that a Host header may have, in lower case, besides localhost and IP addresses. "*."
+  // at the start stands for one label.
   std::vector<std::string> hosts;
   RequestLimits limits;
+  // For the large requests of all connections together, and again for their large responses.
+  std::size_t buffered_bytes_max = 128 * coord::limits::kMiB;
 };
 
 // One line of /readyz.

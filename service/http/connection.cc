@@ -1,0 +1,139 @@
+#include "service/http/connection.h"
+
+#include <algorithm>
+#include <array>
+#include <utility>
+
+#include "raft/base/limits.h"
+#include "schema/rpc/stream.h"
+
+namespace coord::service::http {
+
+namespace {
+
+// An idle connection holds a small buffer. A large one is used while reads fill it.
+constexpr std::size_t kSmallReadBytes = 1 * limits::kKiB;
+constexpr std::size_t kLargeReadBytes = 16 * limits::kKiB;
+// Input that is buffered without being asked for.
+constexpr std::size_t kReadAheadBytes = 2 * limits::kKiB;
+// Each piece of output must be taken within the write timeout.
+constexpr std::size_t kWritePieceBytes = 128 * limits::kKiB;
+constexpr kj::Duration kLinger = 5 * kj::SECONDS;
+
+kj::ArrayPtr<const kj::byte> as_piece(std::string_view bytes) {
+  return kj::arrayPtr(bytes.data(), bytes.size()).asBytes();
+}
+
+}  // namespace
+
+kj::Promise<void> Signal::wait() {
+  auto pair = kj::newPromiseAndFulfiller<void>();
+  waiter_ = kj::mv(pair.fulfiller);
+  return kj::mv(pair.promise);
+}
+
+void Signal::notify() {
+  if (waiter_.get() == nullptr) return;
+  waiter_->fulfill();
+  waiter_ = nullptr;
+}
+
+Connection::Connection(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, Budgets& budgets)
+    : stream_(kj::mv(stream)),
+      socket_(dynamic_cast<rpc::Stream*>(stream_.get())),
+      timer_(timer),
+      request_memory_(budgets.requests, [this] { aborted_.notify(); }),
+      response_memory_(budgets.responses, [this] { aborted_.notify(); }),
+      receiving_(receive()) {}
+
+void Connection::consume(std::size_t bytes) {
+  consumed_ += bytes;
+  if (consumed_ == input_.size()) {
+    input_.clear();
+    consumed_ = 0;
+    if (input_.capacity() > kReadAheadBytes) input_.shrink_to_fit();
+  }
+  if (input().size() < kReadAheadBytes) room_.notify();
+}
+
+kj::Promise<void> Connection::await_input(std::optional<kj::TimePoint> deadline) {
+  if (input_ended_) return kj::READY_NOW;
+  input_wanted_ = true;
+  input_deadline_ = deadline;
+  room_.notify();
+  return arrived_.wait();
+}
+
+kj::Promise<void> Connection::when_input_ends() {
+  if (input_ended_) return kj::READY_NOW;
+  return ended_.wait();
+}
+
+rpc::Task<void> Connection::write(std::string_view head, std::string_view body) {
+  while (!head.empty() || !body.empty()) {
+    const std::string_view part = body.substr(0, kWritePieceBytes);
+    const std::array pieces = {as_piece(head), as_piece(part)};
+    const auto used = kj::arrayPtr(pieces.data(), 2).slice(head.empty(), part.empty() ? 1 : 2);
+    write_deadline_ = timer_.now() + kWriteTimeout;
+    co_await stream_->write(used);
+    if (socket_ != nullptr && socket_->unsent_bytes() > MemoryBudget::kFreeBytes) {
+      co_await drained(MemoryBudget::kFreeBytes);
+    }
+    head = {};
+    body.remove_prefix(part.size());
+  }
+  write_deadline_.reset();
+}
+
+rpc::Task<void> Connection::close() {
+  write_deadline_ = timer_.now() + kWriteTimeout;
+  co_await drained(0);
+  write_deadline_.reset();
+  stream_->shutdownWrite();
+  const kj::TimePoint deadline = timer_.now() + kLinger;
+  while (!input_ended_ && timer_.now() < deadline) {
+    consume(input().size());
+    co_await await_input(deadline);
+  }
+}
+
+void Connection::check_deadlines() {
+  const kj::TimePoint now = timer_.now();
+  if (input_deadline_ && now >= *input_deadline_) arrived_.notify();
+  if (write_deadline_ && now >= *write_deadline_) aborted_.notify();
+}
+
+rpc::Task<void> Connection::receive() {
+  std::array<char, kSmallReadBytes> small;
+  kj::Array<char> large;
+  try {
+    while (true) {
+      while (!input_wanted_ && input().size() >= kReadAheadBytes) co_await room_.wait();
+      kj::ArrayPtr<char> buffer =
+          large == nullptr ? kj::arrayPtr(small.data(), small.size()) : large.asPtr();
+      const std::size_t bytes = co_await stream_->tryRead(buffer.begin(), 1, buffer.size());
+      if (bytes == 0) break;
+      input_.erase(0, std::exchange(consumed_, 0));
+      input_.append(buffer.begin(), bytes);
+      if (bytes < buffer.size()) {
+        large = nullptr;
+      } else if (large == nullptr) {
+        large = kj::heapArray<char>(kLargeReadBytes);
+      }
+      input_wanted_ = false;
+      arrived_.notify();
+    }
+  } catch (const kj::Exception&) {
+    // A reset ends the input like a close. The next write fails.
+  }
+  input_ended_ = true;
+  arrived_.notify();
+  ended_.notify();
+}
+
+kj::Promise<void> Connection::drained(std::size_t bytes_max) {
+  if (socket_ == nullptr) return kj::READY_NOW;
+  return socket_->drained(bytes_max);
+}
+
+}  // namespace coord::service::http

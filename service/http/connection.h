@@ -1,0 +1,95 @@
+// One client's byte stream, with deadlines and bounded buffers. Loop thread.
+//
+// A read is pending nearly all the time, so that the end of the stream is noticed while a request
+// waits. Deadlines are checked by the server once a second: a request needs no timer of its own.
+#pragma once
+
+#include <kj/async-io.h>
+#include <kj/timer.h>
+
+#include <cstddef>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "schema/rpc/task.h"
+#include "service/http/memory_budget.h"
+
+namespace coord::rpc {
+class Stream;
+}
+
+namespace coord::service::http {
+
+// Wakes the one coroutine that waits for it, if any.
+class Signal final {
+ public:
+  Signal() = default;
+  ~Signal() noexcept {}
+
+  kj::Promise<void> wait();
+  void notify();
+
+ private:
+  kj::Own<kj::PromiseFulfiller<void>> waiter_;
+};
+
+class Connection final {
+ public:
+  // A client that takes no output for this long is disconnected.
+  static constexpr kj::Duration kWriteTimeout = 30 * kj::SECONDS;
+
+  struct Budgets {
+    MemoryBudget requests;
+    MemoryBudget responses;
+  };
+
+  Connection(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, Budgets& budgets);
+  ~Connection() noexcept {}
+
+  // What has been received but not consumed. Valid until the next co_await or consume().
+  std::string_view input() const { return std::string_view(input_).substr(consumed_); }
+  void consume(std::size_t bytes);
+  // Resolves when there is more input, the input has ended, or the deadline has passed.
+  kj::Promise<void> await_input(std::optional<kj::TimePoint> deadline = std::nullopt);
+  bool input_ended() const { return input_ended_; }
+  // Resolves when the client has closed its side. It may still be reading.
+  kj::Promise<void> when_input_ends();
+
+  // Resolves when little output is left unsent. Throws if the client is gone. One write at a time.
+  rpc::Task<void> write(std::string_view head, std::string_view body = {});
+  // Sends what is left, and waits a while for the client to close: closing with unread input resets
+  // the connection, which can destroy the last response.
+  rpc::Task<void> close();
+
+  // What the current request, and the response being written, hold.
+  MemoryBudget::Share& request_memory() { return request_memory_; }
+  MemoryBudget::Share& response_memory() { return response_memory_; }
+
+  // Resolves when the connection must be dropped: it was evicted, or a write timed out.
+  kj::Promise<void> when_aborted() { return aborted_.wait(); }
+  void check_deadlines();
+
+ private:
+  rpc::Task<void> receive();
+  kj::Promise<void> drained(std::size_t bytes_max);
+
+  kj::Own<kj::AsyncIoStream> stream_;
+  rpc::Stream* const socket_;  // the same stream, if it is one that queues its output
+  kj::Timer& timer_;
+  std::string input_;
+  std::size_t consumed_ = 0;
+  bool input_wanted_ = false;  // the buffered input is not enough, however much it is
+  bool input_ended_ = false;
+  std::optional<kj::TimePoint> input_deadline_;
+  std::optional<kj::TimePoint> write_deadline_;
+  Signal arrived_;
+  Signal ended_;
+  Signal room_;
+  Signal aborted_;
+  MemoryBudget::Share request_memory_;
+  MemoryBudget::Share response_memory_;
+  rpc::Task<void> receiving_;  // last, because it uses the others
+};
+
+}  // namespace coord::service::http

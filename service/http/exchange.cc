@@ -1,0 +1,180 @@
+#include "service/http/exchange.h"
+
+#include <fmt/chrono.h>
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <ctime>
+#include <utility>
+
+#include "raft/base/limits.h"
+
+namespace coord::service::http {
+
+namespace {
+
+// Enough for the longest key and the end of its range, with every byte escaped.
+constexpr std::size_t kHeadBytesMax = 64 * limits::kKiB;
+static_assert(kHeadBytesMax > 2 * 3 * limits::kConfigurableKeyBytesMax);
+
+// For a whole head, and for any pause in a body.
+constexpr kj::Duration kReadTimeout = 10 * kj::SECONDS;
+// A body may take kReadTimeout, plus a second for each of these.
+constexpr std::size_t kBodyBytesPerSecondMin = 16 * limits::kKiB;
+
+Response too_slow(std::string_view part) {
+  return problem(408, "requestTimeout", fmt::format("the request's {} arrived too slowly", part));
+}
+
+Response body_too_large(std::size_t bytes_max) {
+  return bad_request(fmt::format("this request's body may have at most {} bytes", bytes_max), 413);
+}
+
+Response out_of_buffers(std::string_view what) {
+  return make_error(ErrorCode::kOverloaded, "this member is buffering too many large {}", what);
+}
+
+const std::string& date_header(Shared& shared) {
+  const std::uint64_t now_s = shared.dependencies.clock.wall_ms() / 1000;
+  if (now_s != shared.date_s) {
+    shared.date_s = now_s;
+    shared.date_header = fmt::format("Date: {:%a, %d %b %Y %H:%M:%S} GMT\r\n",
+                                     fmt::gmtime(static_cast<std::time_t>(now_s)));
+  }
+  return shared.date_header;
+}
+
+}  // namespace
+
+rpc::Task<std::optional<Response>> Exchange::read_head() {
+  const kj::TimePoint deadline = timer().now() + kReadTimeout;
+  std::size_t size = head_size(connection.input(), 0);
+  while (size == 0 && connection.input().size() <= kHeadBytesMax) {
+    const std::size_t searched = connection.input().size();
+    if (connection.input_ended()) co_return bad_request("the request ends within its headers");
+    if (timer().now() >= deadline) co_return too_slow("headers");
+    if (!connection.request_memory().resize(searched)) co_return out_of_buffers("requests");
+    co_await connection.await_input(deadline);
+    size = head_size(connection.input(), searched);
+  }
+  if (size == 0 || size > kHeadBytesMax) {
+    co_return bad_request(
+        fmt::format("the URL and the headers may have at most {} bytes", kHeadBytesMax), 431);
+  }
+  if (!connection.request_memory().resize(size)) co_return out_of_buffers("requests");
+  auto refusal = request.parse(connection.input().substr(0, size));
+  connection.consume(size);
+  keep_alive_ = !refusal && request.wants_keep_alive();
+  body_read_ = !request.has_body();
+  head_bytes_ = size;
+  co_return refusal;
+}
+
+rpc::Task<std::optional<Response>> Exchange::read_body(std::size_t bytes_max) {
+  if (request.content_length() > bytes_max) co_return body_too_large(bytes_max);
+  if (request.header(Header::kExpect) && !request.is_http_1_0()) {
+    co_await connection.write("HTTP/1.1 100 Continue\r\n\r\n");
+  }
+  BodyDecoder decoder(request.is_chunked() ? std::nullopt
+                                           : std::optional(request.content_length()));
+  const kj::TimePoint start = timer().now();
+  while (true) {
+    const auto used = decoder.decode(connection.input(), body);
+    if (!used) co_return bad_request("the body's chunks are malformed");
+    connection.consume(*used);
+    if (body.size() > bytes_max || decoder.remaining() > bytes_max - body.size()) {
+      co_return body_too_large(bytes_max);
+    }
+    if (!connection.request_memory().resize(head_bytes_ + body.capacity()))
+      co_return out_of_buffers("requests");
+    if (decoder.done()) break;
+    if (connection.input_ended()) co_return bad_request("the request ends within its body");
+
+    const auto earned = static_cast<std::int64_t>(body.size() / kBodyBytesPerSecondMin);
+    const kj::TimePoint deadline =
+        std::min(timer().now(), start + earned * kj::SECONDS) + kReadTimeout;
+    co_await connection.await_input(deadline);
+    if (timer().now() >= deadline) co_return too_slow("body");
+  }
+  connection.request_memory().pin();
+  body_read_ = true;
+  co_return std::nullopt;
+}
+
+void Exchange::drop_body() {
+  std::string().swap(body);
+  arguments.reset();
+  // Emptying the share makes it evictable again.
+  connection.request_memory().resize(0);
+  connection.request_memory().resize(head_bytes_);
+}
+
+rpc::Task<void> Exchange::respond(Response response) {
+  if (begun_) co_return;
+  drop_body();
+  const bool is_read = request.method() == Method::GET || request.method() == Method::HEAD;
+  if (!connection.response_memory().resize(response.body.size())) {
+    // The result of a write must not turn into an error that invites a retry.
+    Error lost = make_error(ErrorCode::kReplyDiscarded,
+                            "the result was dropped: this member is buffering too many large ones");
+    lost.outcome = response.status < 400 ? Outcome::kApplied : Outcome::kNotApplied;
+    response = is_read ? out_of_buffers("responses") : Response(lost);
+    connection.response_memory().resize(0);
+  }
+  const std::string head = start_response(response, response.body.size());
+  if (request.method() == Method::HEAD) response.body.clear();
+  co_await connection.write(head, response.body);
+  connection.response_memory().resize(0);
+  ended_ = true;
+}
+
+rpc::Task<void> Exchange::begin(Response head, std::optional<std::uint64_t> length) {
+  const std::string text = start_response(head, length);
+  co_await connection.write(text);
+}
+
+rpc::Task<void> Exchange::send(std::string part) {
+  if (part.empty() || request.method() == Method::HEAD) co_return;
+  std::string chunk_size;
+  if (chunked_) {
+    chunk_size = fmt::format("{:x}\r\n", part.size());
+    part += "\r\n";
+  }
+  // A stream cannot be refused any more. Its parts count, so that a slow reader is evicted.
+  connection.response_memory().resize(part.size());
+  co_await connection.write(chunk_size, part);
+  connection.response_memory().resize(0);
+}
+
+rpc::Task<void> Exchange::end() {
+  if (chunked_ && request.method() != Method::HEAD) co_await connection.write("0\r\n\r\n");
+  ended_ = true;
+}
+
+std::string Exchange::start_response(const Response& response,
+                                     std::optional<std::uint64_t> length) {
+  begun_ = true;
+  ++shared.responses[response.status];
+  if (response.status == 401) identity.invalidate();
+  std::string head = format_head(response);
+  head += date_header(shared);
+  const bool upgrades = response.status == 101;
+  // The next request could not be told from an unread body.
+  if (!body_read_ || upgrades || (!length && request.is_http_1_0())) keep_alive_ = false;
+  if (upgrades) {
+    head += "Connection: Upgrade\r\n";
+  } else if (!keep_alive_) {
+    head += "Connection: close\r\n";
+  } else if (request.is_http_1_0()) {
+    head += "Connection: keep-alive\r\n";
+  }
+  chunked_ = !length && !upgrades && !request.is_http_1_0();
+  if (chunked_) head += "Transfer-Encoding: chunked\r\n";
+  if (length && response.status != 204 && response.status != 304) {
+    head.append("Content-Length: ").append(fmt::format_int(*length).c_str()).append("\r\n");
+  }
+  head += "\r\n";
+  return head;
+}
+
+}  // namespace coord::service::http

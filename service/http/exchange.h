@@ -1,0 +1,91 @@
+// One request and its response: what a handler works with. Loop thread.
+#pragma once
+
+#include <kj/timer.h>
+
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "schema/rpc/task.h"
+#include "service/http/arguments.h"
+#include "service/http/connection.h"
+#include "service/http/identity.h"
+#include "service/http/request.h"
+#include "service/http/response.h"
+#include "service/http/server.h"
+
+namespace coord::service::http {
+
+// What the exchanges of all connections share.
+struct Shared {
+  const Options options;
+  const Dependencies dependencies;
+  std::map<unsigned, std::uint64_t> responses = {};  // by status code
+  std::uint64_t date_s = 0;                          // since 1970
+  std::string date_header = {};                      // for date_s
+};
+
+// The longest wait that a request may ask for.
+inline constexpr milliseconds kWaitMax = std::chrono::hours(1);
+
+class Exchange final {
+ public:
+  Exchange(Shared& server, Connection& client, Identity& login, const ClientPeer& origin,
+           Routes allowed)
+      : shared(server), connection(client), identity(login), peer(origin), routes(allowed) {}
+
+  // These return the refusal if the request is malformed, too large, too slow or cut off.
+  rpc::Task<std::optional<Response>> read_head();
+  rpc::Task<std::optional<Response>> read_body(std::size_t bytes_max);
+
+  // Frees the body and the arguments, before a long wait.
+  void drop_body();
+
+  // Sends a whole response. Does nothing if one has been begun.
+  rpc::Task<void> respond(Response response);
+  // A response in parts. Unless end() is called, the connection closes, and the client can tell
+  // that the response is incomplete. After status 101, the parts are sent as they are.
+  rpc::Task<void> begin(Response head, std::optional<std::uint64_t> length = std::nullopt);
+  rpc::Task<void> send(std::string part);
+  rpc::Task<void> end();
+
+  // Whether the connection can carry another request.
+  bool is_reusable() const { return keep_alive_ && ended_; }
+  void close_afterwards() { keep_alive_ = false; }
+
+  schema::Services::Reader services() const { return identity.services(); }
+  const RequestLimits& limits() const { return shared.options.limits; }
+  kj::Timer& timer() const { return shared.dependencies.clock.timer; }
+  // Resolves in the next turn of the loop.
+  kj::Promise<void> yield() const { return timer().afterDelay(0 * kj::SECONDS); }
+
+  Shared& shared;
+  Connection& connection;
+  Identity& identity;
+  const ClientPeer& peer;
+  const Routes routes;
+
+  Request request;
+  // The router sets these before it calls the handler.
+  std::vector<std::string> captures;  // the decoded variable parts of the path
+  std::optional<Arguments> arguments;
+  std::string body;
+  std::uint32_t deadline_ms = 0;  // for calls; 0: the services' default
+
+ private:
+  std::string start_response(const Response& response, std::optional<std::uint64_t> length);
+
+  std::size_t head_bytes_ = 0;
+  bool keep_alive_ = false;
+  bool body_read_ = false;
+  bool begun_ = false;
+  bool chunked_ = false;  // the response
+  bool ended_ = false;
+};
+
+}  // namespace coord::service::http

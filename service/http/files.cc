@@ -1,0 +1,47 @@
+#include "service/http/files.h"
+
+#include <algorithm>
+#include <string>
+
+#include "service/http/routes.h"
+#include "service/state/printable.h"
+
+namespace coord::service::http {
+
+namespace {
+
+std::string_view type_of_file(std::string_view name) {
+  if (name.ends_with(".html")) return "text/html; charset=utf-8";
+  if (name.ends_with(".js")) return "text/javascript; charset=utf-8";
+  if (name.ends_with(".css")) return "text/css; charset=utf-8";
+  return name.ends_with(".svg") ? "image/svg+xml" : kJsonType;
+}
+
+// The query is ignored: links collect parameters on their way.
+Response file_response(const Request& request, std::string_view name) {
+  const auto files = embedded_files();
+  const auto file = std::ranges::find(files, name, &EmbeddedFile::name);
+  if (file == files.end())
+    return problem(404, "unknownRoute", "there is no file " + printable(name));
+  // Searching also finds the weak tag that a compressing proxy makes of it.
+  const std::string_view cached = request.header(Header::kIfNoneMatch).value_or("");
+  const bool unchanged = cached == "*" || cached.find(file->etag) != std::string_view::npos;
+  Response response =
+      unchanged ? Response("", "", 304) : Response(type_of_file(name), std::string(file->content));
+  response.add_header("ETag", file->etag);
+  response.is_console = name.starts_with("console/");
+  return response;
+}
+
+}  // namespace
+
+rpc::Task<Response> get_openapi(Exchange& exchange) {
+  co_return file_response(exchange.request, "openapi.json");
+}
+
+rpc::Task<Response> get_console_file(Exchange& exchange) {
+  const std::string name = exchange.captures.empty() ? "index.html" : exchange.captures.front();
+  co_return file_response(exchange.request, "console/" + name);
+}
+
+}  // namespace coord::service::http

@@ -1,6 +1,7 @@
 // A member's metrics and readiness checks.
 //
-// A scrape runs on the loop, so it reads only counters: nothing here visits keys, leases or locks.
+// A scrape runs on the loop, so it reads counters: its cost does not grow with keys, leases or
+// locks.
 #include <array>
 #include <cstddef>
 #include <cstdint>
@@ -30,6 +31,7 @@ constexpr std::array kErrorsAlwaysExported = {
     ErrorCode::kInternal,         ErrorCode::kNoQuorum,       ErrorCode::kDeadlineExceeded,
     ErrorCode::kOverloaded,       ErrorCode::kStorageFull,    ErrorCode::kQuotaExceeded,
     ErrorCode::kPermissionDenied, ErrorCode::kUnauthenticated};
+constexpr std::array kStatusesAlwaysExported = {200U, 429U, 500U, 503U};
 
 std::uint64_t entries_between(Index behind, Index ahead) {
   return behind < ahead ? ahead - behind : 0;
@@ -144,7 +146,58 @@ void add_quotas(Exposition& out, const std::vector<QuotaUsage>& quotas) {
   }
 }
 
-void add_state(Exposition& out, const State& state) {
+void add_connections(Exposition& out, const ClientPort::Stats& port) {
+  for (const auto& [protocol, open] :
+       {std::pair("rpc", port.rpc_connections),
+        {"http", port.http_connections},
+        {"unknown", port.connections - port.rpc_connections - port.http_connections}}) {
+    out.gauge("coord_client_connections", "Open connections of the client port.", open,
+              {{"protocol", protocol}});
+  }
+  out.gauge("coord_client_connections_encrypted",
+            "Open connections of the client port that use TLS.", port.encrypted_connections);
+  out.counter("coord_client_connections_accepted_total",
+              "Connections that the client port accepted.", port.totals.accepted);
+  out.counter("coord_client_connections_refused_total",
+              "Connections that were closed because the client port was at its limit.",
+              port.totals.refused);
+  out.counter("coord_tls_handshakes_total", "Completed TLS handshakes on the client port.",
+              port.totals.tls_handshakes);
+  out.counter("coord_tls_handshake_failures_total", "Failed TLS handshakes on the client port.",
+              port.totals.tls_failures);
+}
+
+void add_http(Exposition& out, std::map<unsigned, std::uint64_t> responses) {
+  for (const unsigned code : kStatusesAlwaysExported) responses.try_emplace(code, 0);
+  for (const auto& [code, count] : responses) {
+    out.counter("coord_http_responses_total",
+                "HTTP responses, those to scrapes and probes included.", count,
+                {{"code", std::to_string(code)}});
+  }
+}
+
+void add_security(Exposition& out, const Context& api, const MemberTls& tls) {
+  for (const MemberTls::InUse& used : tls.certificates()) {
+    out.gauge("coord_tls_expiry_timestamp_seconds",
+              "When a certificate in use expires; of a CA file, the last one.",
+              used.certificate.not_after.time_since_epoch(), {{"certificate", used.use}});
+  }
+  out.gauge("coord_access_control_enabled", "1 if access control is on.", api.gate.enabled());
+  const Gate::Stats& gate = api.gate.stats();
+  for (const auto& [result, count] : {std::pair("succeeded", gate.logins),
+                                      {"failed", gate.failed_logins},
+                                      {"throttled", gate.throttled_logins}}) {
+    out.counter("coord_logins_total", "Logins at this member.", count, {{"result", result}});
+  }
+  out.counter("coord_audit_records_dropped_total",
+              "Audit records lost to a full queue or a failed write.", api.audit.dropped());
+}
+
+void add_state(Exposition& out, const State& state, KeyCounter& keys) {
+  if (const auto count = keys.count()) {
+    out.gauge("coord_keys", "Keys, without the reserved ones. Absent while they are being counted.",
+              *count);
+  }
   out.gauge("coord_revision", "The current revision.", state.revision().value());
   out.gauge("coord_compact_revision", "The oldest revision that can be read; 0: all.",
             state.compacted().value());
@@ -204,10 +257,18 @@ std::string Member::metrics() const {
   add_requests(out, api.requests);
   add_queues(out, api);
   add_quotas(out, api.quotas());
-  add_state(out, *state_);
+  add_connections(out, clients_->stats());
+  add_http(out, http_->stats().responses);
+  add_security(out, api, *tls_);
+  add_state(out, *state_, *keys_);
   add_watches(out, watches_->stats());
   add_storage(out, *log_, *store_);
   add_disk(out, space_);
+  if (environment_.turn_durations) {
+    out.histogram("coord_event_loop_turn_duration_seconds",
+                  "Time that the event loop worked between two waits.",
+                  environment_.turn_durations());
+  }
   metrics::add_process_metrics(out);
   return out.text();
 }
@@ -227,9 +288,9 @@ rpc::Task<std::vector<http::Check>> Member::readiness() {
   add("leader", node_->leader().is_zero() ? std::optional(why_no_leader()) : std::nullopt);
   checks.push_back(
       {.name = "read", .status = read.ok() ? Status::success() : Status(read.error())});
-  const bool stopping = !read.ok() && read.error().code == ErrorCode::kShuttingDown;
+  const bool stopping = api_->context().shutting_down;
   checks.push_back(
-      {.name = "shutdown", .status = stopping ? Status(read.error()) : Status::success()});
+      {.name = "shutdown", .status = stopping ? Status(shutting_down()) : Status::success()});
   co_return checks;
 }
 

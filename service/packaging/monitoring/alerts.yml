@@ -134,21 +134,14 @@ groups:
         expr: coord_tls_expiry_timestamp_seconds - time() < 21 * 86400
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.instance }}: the {{ $labels.port }} port's {{ $labels.file }} expires within 21 days"
-          description: Replace the file. The member needs no restart.
+          summary: "{{ $labels.instance }}: the {{ $labels.certificate }} certificate expires within 21 days"
+          description: Replace the file; no restart is needed. If that is done, `coordctl status` says why it is not used.
       - alert: CoordCertificateExpires
         expr: coord_tls_expiry_timestamp_seconds - time() < 2 * 86400
         labels: {severity: critical}
         annotations:
-          summary: "{{ $labels.instance }}: the {{ $labels.port }} port's {{ $labels.file }} expires within 2 days"
+          summary: "{{ $labels.instance }}: the {{ $labels.certificate }} certificate expires within 2 days"
           description: After that, new connections fail. Replace the file. The member needs no restart.
-      - alert: CoordCertificateNotReloaded
-        expr: coord_tls_reload_failed == 1
-        for: 10m
-        labels: {severity: warning}
-        annotations:
-          summary: "{{ $labels.instance }} cannot use the new TLS files of its {{ $labels.port }} port"
-          description: It keeps the previous ones, but would fail to restart. Its log has the cause.
       - alert: CoordLoginsFail
         expr: sum by (job) (rate(coord_logins_total{result!="succeeded"}[5m])) > 0.2
         for: 10m

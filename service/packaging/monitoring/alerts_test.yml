@@ -121,8 +121,6 @@ tests:
       - {series: 'coord_tls_expiry_timestamp_seconds{instance="good"}', values: 2592000x20}
       - {series: 'coord_tls_expiry_timestamp_seconds{instance="soon"}', values: 864000x20}
       - {series: 'coord_tls_expiry_timestamp_seconds{instance="bad"}', values: 86400x20}
-      - {series: 'coord_tls_reload_failed{instance="good"}', values: 0x19 1}
-      - {series: 'coord_tls_reload_failed{instance="bad"}', values: 1x20}
       - {series: 'coord_logins_total{job="good",result="succeeded"}', values: 0+600x20}
       - {series: 'coord_logins_total{job="good",result="failed"}', values: 0+1x20}
       - {series: 'coord_logins_total{job="bad",result="throttled"}', values: 0+60x20}
@@ -135,6 +133,5 @@ tests:
           - {value: 1, labels: '{alertname="CoordCertificateExpiresSoon",instance="soon"}'}
           - {value: 1, labels: '{alertname="CoordCertificateExpiresSoon",instance="bad"}'}
           - {value: 1, labels: '{alertname="CoordCertificateExpires",instance="bad"}'}
-          - {value: 1, labels: '{alertname="CoordCertificateNotReloaded",instance="bad"}'}
           - {value: 1, labels: '{alertname="CoordLoginsFail",job="bad"}'}
           - {value: 1, labels: '{alertname="CoordAuditRecordsDropped",instance="bad"}'}

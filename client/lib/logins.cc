@@ -205,7 +205,7 @@ rpc::Task<void> Logins::keep_alive(Calls& calls) {
     };
     const auto ttl = co_await calls.retry<milliseconds>(call, attempt);
     if (ttl.ok() && ttl->count() > 0) backoff.reset();
-    // A token that is refused stays so. Leave further attempts to the application's requests.
+    // Do not repeat a refused login in the background: the next request does that.
     if (!ttl.ok() && ttl.error().code == ErrorCode::kUnauthenticated) renew_at_ = Instant::max();
     co_await environment_.timer.afterDelay(to_kj(backoff.next()));
   }
@@ -272,7 +272,7 @@ rpc::Task<Status> Logins::log_out(Calls& calls, Instant deadline) {
   };
   const Call call{.deadline = deadline, .attempt_timeout = kPasswordWait, .changes = true};
   const auto done = co_await calls.retry<bool>(call, attempt);
-  // A token that is refused is as good as logged out.
+  // A refused token is already invalid.
   if (!done.ok() && done.error().code != ErrorCode::kUnauthenticated) co_return done.error();
   if (number == token_number_ || (done.ok() && *done)) forget_token();
   co_return Status();

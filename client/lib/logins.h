@@ -1,7 +1,7 @@
 // Logins: the client's credentials and its token. I/O thread.
 //
-// A password is sent once, and buys a token. Every other connection presents that token, which is
-// renewed in the background. If a member refuses the token, the password buys a new one.
+// The password is sent once, in exchange for a token. Every other connection presents that token,
+// which is renewed in the background. If a member refuses it, the password is sent again.
 //
 // A password login gives no token without a quorum, or while access control is off and the user
 // does not exist. The next connection then sends the password again.

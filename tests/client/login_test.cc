@@ -363,6 +363,22 @@ TEST_F(LoginTest, RateLimitedClient_KeepsOrderLockAndConnections_WithoutSpinning
   EXPECT_EQ(member(0).connections, 1u);
 }
 
+TEST_F(LoginTest, Batches_AreSentOneAtATime_AfterARefusal) {
+  ASSERT_TRUE(put("a", "1").ok());
+  access.rate = 10;
+  ASSERT_TRUE(put("a", "2").ok());
+  std::vector<std::optional<Result<PutResult>>> results(200);
+  for (auto& result : results) client().async_put("k", "v", into(result));
+  settle();
+  ASSERT_GT(access.rate_refusals, 0u);
+  access.rate = 0;
+  member(0).faults = {Fault::kServeLate};
+  const std::size_t calls = member(0).write_calls;
+  pass(milliseconds(200));
+  EXPECT_EQ(member(0).write_calls, calls + 1);
+  for (auto& result : results) EXPECT_TRUE(wait(result).ok());
+}
+
 TEST_F(LoginTest, RateLimit_IsTheError_OfWritesThatTimeOut) {
   ASSERT_TRUE(put("a", "1").ok());
   access.rate = 1;

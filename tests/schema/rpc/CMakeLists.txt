@@ -5,6 +5,7 @@ coord_test(schema_rpc_loop_test
            DEPS schema_rpc LABELS unit threads)
 coord_test(schema_rpc_stream_test SOURCES happy_eyeballs_test.cc stream_test.cc DEPS schema_rpc LABELS unit)
 coord_test(schema_rpc_rpc_test SOURCES rpc_test.cc DEPS schema schema_rpc LABELS unit)
+coord_test(schema_rpc_tls_test SOURCES tls_context_test.cc tls_test.cc DEPS schema_rpc LABELS unit)
 coord_test(schema_rpc_speed_test SOURCES rpc_speed_test.cc DEPS schema schema_rpc LABELS integration)
 
 add_library(bad_names MODULE bad_names.cc)

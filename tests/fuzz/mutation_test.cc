@@ -1,0 +1,62 @@
+// Runs each fuzz target on its seeds, and on mutations of them from a fixed random seed.
+#include <gtest/gtest.h>
+
+#include <cstddef>
+#include <string>
+#include <vector>
+
+#include "raft/base/prng.h"
+#include "tests/fuzz/targets.h"
+
+namespace coord::fuzz {
+namespace {
+
+constexpr int kMutantsPerSeed = 150;
+
+void mutate(std::string& input, Prng& random) {
+  if (input.empty()) return;
+  const std::size_t at = random.between(0, input.size() - 1);
+  const std::size_t length = random.between(1, 16);
+  switch (random.between(0, 7)) {
+    case 0:
+      input.resize(at);
+      break;
+    case 1:
+      input.erase(at, length);
+      break;
+    case 2:
+      input.insert(at, input.substr(random.between(0, at), length));
+      break;
+    case 3:
+      input[at] = random.between(0, 1) == 0 ? '\0' : '\xff';
+      break;
+    default:
+      input[at] = static_cast<char>(input[at] ^ (1 << random.between(0, 7)));
+  }
+}
+
+void run_mutants(const Target& target) {
+  Prng random(20'261'225);
+  const std::vector<std::string> seeds = target.seeds();
+  ASSERT_FALSE(seeds.empty());
+  for (const std::string& seed : seeds) {
+    ASSERT_GT(seed.size(), 1u);
+    target.run(seed);
+    for (int i = 0; i < kMutantsPerSeed; ++i) {
+      std::string input = seed;
+      for (auto edits = random.between(1, 4); edits > 0; --edits) mutate(input, random);
+      ASSERT_NO_THROW(target.run(input)) << testing::PrintToString(input);
+    }
+  }
+}
+
+TEST(Fuzz, Rpc_AnswersOrCloses_WhenInputIsMutated) {
+  run_mutants(rpc_target);
+}
+
+TEST(Fuzz, TlsSetUp_RefusesCleanly_WhenInputIsMutated) {
+  run_mutants(tls_target);
+}
+
+}  // namespace
+}  // namespace coord::fuzz

@@ -66,7 +66,10 @@ function onExpired() {
 async function onLogOut() {
   // Requests with the token would fail from now on.
   clearPage();
-  await logOut().catch(() => toast("The member did not confirm the logout. The token stays valid until it expires."));
+  await logOut().catch(() => {
+    // After a 401 the token is gone, as intended.
+    if (hasToken()) toast("The member did not confirm the logout. The token stays valid until it expires.");
+  });
   setToken(null);
   drafts.clear();
   start();

@@ -53,18 +53,25 @@ def save():
     browser.gone(".editor")
 
 
+def load_page():
+    browser.driver.get("about:blank")
+    browser.driver.get(f"{member.url}/#/none")
+
+
 class ConsoleTest(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        load_page()
+
     def setUp(self):
         self.requested = []
         browser.resize(*DESKTOP)
-        browser.driver.get("about:blank")
-        browser.driver.get(f"{member.url}/#/none")
+        browser.go("#/none")
         browser.find("main", "no such page")
 
     def tearDown(self):
         self.assertEqual(browser.errors(), [])
         requested = [url for url in self.requested + browser.requests() if url.startswith(("http", "ws"))]
-        self.assertTrue(requested)
         self.assertEqual([url for url in requested if not url.startswith(f"{member.url}/")], [])
 
 
@@ -125,7 +132,7 @@ class KeysTest(ConsoleTest):
         browser.click("Delete", "dialog button")
         browser.find(".key", "does not exist")
         self.assertEqual(member.request("GET", f"/v1/kv/{quote(key)}").status, 404)
-        browser.click(f"Revision {first}", "summary")
+        browser.click(f"Revision {first} Created", "summary")
         browser.click("Roll back to")
         browser.inspect("roll-back")
         browser.click("Roll back", "dialog button")
@@ -366,6 +373,7 @@ class LoginTest(ConsoleTest):
         call("POST", "/v1/roles/payments/rules", {"right": "write", "key": "config/payments/frozen", "deny": True})
 
     def setUp(self):
+        load_page()
         super().setUp()
         call("PUT", "/v1/auth", {"enabled": True})
         self.addCleanup(call, "PUT", "/v1/auth", {"enabled": False}, ROOT_LOGIN)

@@ -188,9 +188,11 @@ class KeyPanel {
     const summary = h(
       "summary",
       "",
-      h("b", "", `Revision ${revision}`),
+      h("b", "", `Revision ${revision} `),
       isCurrent && badge("info", "Current"),
+      " ",
       h("span", "author", muted(author ? `${verb} by ` : verb), author && data(author)),
+      " ",
       timestamp(version.time),
     );
     // Values are drawn on demand: a page of versions can hold megabytes.

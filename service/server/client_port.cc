@@ -98,7 +98,8 @@ rpc::Task<void> ClientPort::serve(rpc::Arrival arrival) {
 
 kj::Promise<void> ClientPort::serve_http(rpc::Arrival arrival, http::Routes routes) {
   ClientPeer peer = describe(arrival.remote);
-  peer.logged_in = std::move(arrival.admit);
+  // The monitoring port has no logins, so its oldest connection always makes room.
+  if (routes == http::Routes::kAll) peer.logged_in = std::move(arrival.admit);
   return http_.serve(kj::mv(arrival.stream), std::move(peer), routes);
 }
 

@@ -14,6 +14,7 @@
 #include "raft/base/types.h"
 #include "schema/rpc/tls.h"
 #include "service/api/validate.h"
+#include "service/auth/passwords.h"
 #include "service/server/addresses.h"
 
 namespace coord::service {
@@ -58,6 +59,7 @@ struct ServerConfig {
   milliseconds slow_request{500};
   std::filesystem::path audit_log;  // empty: none
   milliseconds token_ttl{std::chrono::hours(1)};
+  PasswordCost password_cost = {};  // no setting: the simulation makes it cheap
   // History retention: at least this long, and at least this many revisions. The leader's values
   // apply.
   milliseconds history_keep{std::chrono::hours(1)};

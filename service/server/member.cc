@@ -331,6 +331,7 @@ ApiOptions Member::api_options() const {
   options.seed = environment_.random();
   options.slow_request = config_.slow_request;
   options.token_ttl = config_.token_ttl;
+  options.password_cost = config_.password_cost;
   options.audit_log = config_.audit_log;
   for (const auto& [id, member] : membership_.identity().initial) {
     options.names.emplace(id, member.name);

@@ -148,7 +148,6 @@ class Member {
   rpc::Task<void> publish_self();
   ServerStats stats() const;
   // In monitoring.cc.
-  class Scrape;
   std::string metrics() const;
   rpc::Task<std::vector<http::Check>> readiness();
   rpc::Task<Result<std::shared_ptr<raft::Snapshot>>> take_snapshot();

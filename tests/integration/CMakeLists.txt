@@ -22,3 +22,5 @@ endforeach()
 add_dependencies(integration_limits_test coord-bench)
 target_compile_definitions(integration_upgrade_test PRIVATE
                            COORD_MIGRATION_DATA="${CMAKE_SOURCE_DIR}/tests/service/migration")
+
+coord_python_test(Tls.WorksWithRealMembers tls_test.py)

@@ -249,10 +249,11 @@ TEST_F(RpcTest, ClientThatReadsNoAnswers_StopsBeingRead_UntilItDoes) {
 TEST_F(RpcTest, Backlog_LastsUntilTheClientHasReadItsAnswers) {
   start();
   auto stream = dial();
+  const std::string requests = requests_for_megabytes(30);
+  stream->write(requests.data(), 1).wait(scope());
   ASSERT_TRUE(eventually([&] { return last_peer_.has_value(); }));
   EXPECT_TRUE(last_peer_->backlog() == nullptr);
-  const std::string requests = requests_for_megabytes(30);
-  stream->write(requests.data(), requests.size()).wait(scope());
+  stream->write(requests.data() + 1, requests.size() - 1).wait(scope());
   ASSERT_TRUE(eventually([&] { return last_peer_->backlog() != nullptr; }));
   auto backlog = last_peer_->backlog();
   KJ_IF_MAYBE (taken, backlog) {

@@ -505,6 +505,65 @@ TEST(Config, ProcessorsAllowed_RespectsTheAffinityMask) {
   EXPECT_LE(processors_allowed(), CPU_COUNT(&before));
 }
 
+TEST(Config, HttpAndAccessSettings_AreParsed) {
+  EXPECT_EQ(good({"--data-dir=d"}).audit_log, "d/audit.log");
+  const ServerConfig config =
+      good({"--listen-metrics=127.0.0.1:9", "--http-hosts=A.example, b", "--slow-request-ms=2s",
+            "--audit-log=a.jsonl", "--token-ttl-ms=5m"});
+  EXPECT_EQ(config.listen_metrics, "127.0.0.1:9");
+  EXPECT_EQ(config.http_hosts, (std::vector<std::string>{"a.example", "b"}));
+  EXPECT_EQ(config.slow_request, seconds(2));
+  EXPECT_EQ(config.audit_log, "a.jsonl");
+  EXPECT_EQ(config.token_ttl, seconds(300));
+  for (const char* bad : {"--listen-metrics=9", "--http-hosts=a,,b", "--token-ttl-ms=5"}) {
+    EXPECT_EQ(refused({bad}).exit_code, 2) << bad;
+  }
+}
+
+TEST(Config, Quotas_AreParsed) {
+  EXPECT_EQ(good({}).limits.clients.connections, 0u);
+  const RequestLimits limits =
+      good({"--max-prefix-keys=/a/=10,/b/=20", "--max-prefix-bytes=/a/=2KiB", "--max-connections=7",
+            "--max-client-connections=3", "--max-client-watches=4", "--max-client-rate=5"})
+          .limits;
+  EXPECT_EQ(limits.prefixes.keys.at("/b/"), 20u);
+  EXPECT_EQ(limits.prefixes.bytes.at("/a/"), 2048u);
+  EXPECT_EQ(limits.clients.connections, 7u);
+  EXPECT_EQ(limits.clients.client_connections, 3u);
+  EXPECT_EQ(limits.clients.client_watches, 4u);
+  EXPECT_EQ(limits.clients.client_operations_per_second, 5u);
+  EXPECT_EQ(refused({"--max-prefix-keys=/a/"}).exit_code, 2);
+}
+
+TEST(Config, Tls_SecuresBothPorts_UnlessOneIsSetApart) {
+  const ServerConfig both = good({"--tls-cert=c", "--tls-key=k", "--tls-ca=a"});
+  EXPECT_EQ(both.client_tls.mode, TlsMode::kRequired);
+  EXPECT_EQ(both.peer_tls.mode, TlsMode::kRequired);
+  EXPECT_EQ(both.peer_tls.files, (rpc::TlsFiles{"a", "c", "k"}));
+  EXPECT_EQ(
+      good({"--tls-cert=c", "--tls-key=k", "--tls-ca=a", "--tls-mode=optional"}).peer_tls.mode,
+      TlsMode::kRequired);
+  EXPECT_EQ(good({"--tls-cert=c", "--tls-key=k", "--peer-tls-mode=off"}).peer_tls.mode,
+            TlsMode::kOff);
+  const ServerConfig peers = good({"--peer-tls-cert=c", "--peer-tls-key=k", "--peer-tls-ca=a"});
+  EXPECT_EQ(peers.client_tls.mode, TlsMode::kOff);
+  EXPECT_EQ(peers.peer_tls.mode, TlsMode::kRequired);
+}
+
+TEST(Config, Tls_IsRefused_WhenItWouldProtectNothing) {
+  const std::vector<std::pair<std::vector<std::string>, const char*>> cases = {
+      {{"--tls-cert=c"}, "must be given together"},
+      {{"--tls-cert=c", "--tls-key=k"}, "add tls-ca"},
+      {{"--peer-tls-mode=required"}, "needs peer-tls-cert"},
+      {{"--peer-tls-ca=a"}, "does not turn TLS on"},
+      {{"--tls-cert=c", "--tls-key=k", "--tls-ca=a", "--tls-mode=optional",
+        "--tls-client-certs=required"},
+       "refuses plain text"}};
+  for (const auto& [flags, words] : cases) {
+    EXPECT_NE(refused(flags).text.find(words), std::string::npos) << refused(flags).text;
+  }
+}
+
 TEST(Config, HelpAndVersion_PrintAndExitWith0) {
   EXPECT_EQ(refused({"--help"}).exit_code, 0);
   EXPECT_NE(refused({"--help"}).text.find("--initial-cluster"), std::string::npos);

@@ -1,0 +1,159 @@
+"""TLS with real members: protocols, refusals, exchanged certificates, membership, and the move from plain text."""
+
+import os
+import shutil
+import socket
+import ssl
+import subprocess
+import threading
+import unittest
+
+from harness import BIN, Cluster, Member, eventually
+
+
+class TlsTest(unittest.TestCase):
+    def prepare(self, size):
+        """A cluster that is not started yet, and certificates for n1 to n4 and the user root."""
+        self.cluster = Cluster(size)
+        self.addCleanup(self.cluster.close)
+        self.certs = self.cluster.directory / "certs"
+        self.ca = str(self.certs / "ca.crt")
+        self.cert("init", self.certs)
+        self.cert("issue", self.certs, "--user", "root", "--member", ",".join(f"n{n}=127.0.0.1" for n in range(1, 5)))
+        return self.cluster.members
+
+    def start(self, size, *flags):
+        for member in self.prepare(size):
+            member.flags += [*self.files(member.name), *flags]
+        self.cluster.ctl_flags = self.files("root")
+        self.cluster.start()
+        return self.cluster.members
+
+    def cert(self, *arguments):
+        subprocess.run([BIN / "coordctl", "cert", *arguments], check=True, capture_output=True)
+
+    def files(self, name, prefix="--tls"):
+        return [f"{prefix}-ca", self.ca, f"{prefix}-cert", f"{self.certs}/{name}.crt",
+                f"{prefix}-key", f"{self.certs}/{name}.key"]
+
+    def handshake(self, member):
+        """Returns the serial number of the member's certificate."""
+        context = ssl.create_default_context(cafile=self.ca)
+        with socket.create_connection(("127.0.0.1", member.port), 30) as plain:
+            with context.wrap_socket(plain, server_hostname="127.0.0.1") as secured:
+                return secured.getpeercert()["serialNumber"]
+
+    def refusal(self, *flags):
+        self.cluster.ctl_flags = list(flags)
+        done = self.cluster.coordctl("--timeout", "2s", "put", "k", "v", check=False)
+        self.assertNotEqual(done.returncode, 0)
+        return done.stderr
+
+    def expect_log(self, member, text):
+        eventually(f"{member.name} logs '{text}'", lambda: text in member.log())
+
+    def test_Port_AcceptsOnlyCurrentProtocolsAndCiphers(self):
+        member, = self.start(1)
+
+        def connects(*flags):
+            return subprocess.run(["openssl", "s_client", "-connect", member.address, *flags], timeout=30,
+                                  stdin=subprocess.DEVNULL, capture_output=True).returncode == 0
+        self.assertTrue(connects("-tls1_3", "-alpn", "h2,http/1.1"))
+        self.assertTrue(connects("-tls1_2"))
+        for version in "-tls1", "-tls1_1":
+            self.assertFalse(connects(version, "-cipher", "ALL:@SECLEVEL=0"))
+        self.expect_log(member, "only versions before TLS 1.2")
+        self.assertFalse(connects("-tls1_2", "-cipher", "ALL:eNULL:!ECDHE+AESGCM:!ECDHE+CHACHA20:@SECLEVEL=0"))
+        self.expect_log(member, "no acceptable cipher")
+
+    def test_Clients_LearnWhyTheyAreRefused(self):
+        member, = self.start(1, "--tls-client-certs", "required")
+        self.assertIn("accepts only TLS", self.refusal())
+        answer = member.request("GET", "/livez")
+        self.assertEqual((answer.status, answer.body), (400, b"This port accepts only TLS: use https://.\n"))
+        self.assertIn("requires a client certificate", self.refusal("--tls-ca", self.ca))
+
+        other = self.cluster.directory / "other"
+        self.cert("init", other)
+        self.cert("issue", other, "--user", "eve")
+        self.assertIn("'n1' was issued by an unknown authority", self.refusal("--tls-ca", f"{other}/ca.crt"))
+        eve = "--tls-cert", f"{other}/eve.crt", "--tls-key", f"{other}/eve.key"
+        self.assertIn("refused the certificate 'eve'", self.refusal("--tls-ca", self.ca, *eve))
+        self.expect_log(member, "the client's certificate 'eve' was issued by an unknown authority")
+        self.assertEqual(member.log().count("the client uses plain text"), 1)
+
+    def test_Certificates_AreExchangedUnderLoad_WithoutAFailure(self):
+        members = self.start(3)
+        done, outcomes = threading.Event(), []
+
+        def load():
+            while not done.is_set():
+                outcomes.append(self.cluster.coordctl("put", "k", "v", check=False))
+        thread = threading.Thread(target=load)
+        thread.start()
+        self.addCleanup(thread.join)
+        self.addCleanup(done.set)
+        staged = shutil.copytree(self.certs, self.cluster.directory / "staged")
+        for member in members:
+            before = self.handshake(member)
+            self.cert("issue", staged, "--member", f"{member.name}=127.0.0.1", "--renew", "--new-key")
+            for file, changed in (f"{member.name}.key", False), (f"{member.name}.crt", True):
+                os.replace(staged / file, self.certs / file)
+                wanted = len(outcomes) + 3
+                eventually("more writes are done", lambda: len(outcomes) >= wanted)
+                self.assertEqual(self.handshake(member) != before, changed)
+        self.assertEqual([outcome.stderr for outcome in outcomes if outcome.returncode != 0], [])
+
+    def test_PeerPort_RefusesAllButTheMembersOwnCertificate(self):
+        first, second, third = self.prepare(3)
+        for member in first, second:
+            member.flags += self.files(member.name)
+            member.start()
+        plain = third.flags
+        for flags, reason in (([], "accepts only TLS"), (self.files("root"), "'root' is not a member's"),
+                              (self.files("n2"), "'n2' belongs to another member")):
+            third.flags = plain + flags
+            third.start()
+            self.expect_log(first, reason)
+            self.expect_log(third, reason)
+            third.kill()
+        third.flags = plain + self.files("n3")
+        self.cluster.ctl_flags = ["--tls-ca", self.ca]
+        self.cluster.start()
+
+    def test_Cluster_GrowsAndRebuilds_WithAccessControlOn(self):
+        members = self.start(3)
+        for command in "user add root --no-password", "user grant root admin", "auth enable":
+            self.cluster.coordctl(*command.split())
+        joiner = Member("n4", self.cluster.directory)
+        joiner.flags = ["--join", members[0].address, *self.files("n4")]
+        members.append(joiner)
+        joiner.start()
+        self.expect_log(joiner, "serving clients")
+        self.cluster.coordctl("member", "add", "n4", "--peer", joiner.peer_address)
+        self.cluster.start()
+
+        lost = self.cluster.follower()
+        lost.kill()
+        (lost.data / "audit.log.1").write_text("kept")
+        lost.flags.append("--rebuild")
+        lost.start()
+        self.expect_log(lost, "rebuild complete")
+        self.assertEqual((lost.data / "audit.log.1").read_text(), "kept")
+
+    def test_PlainCluster_MovesToTls_ByTwoRollingRestarts(self):
+        members = self.prepare(3)
+        self.cluster.start()
+        plain = members[0].flags
+        for modes in ["--tls-mode", "optional", "--peer-tls-mode", "optional"], []:
+            for member in members:
+                member.stop()
+                self.cluster.coordctl("put", "k", member.name)
+                member.flags = [*plain, *self.files(member.name), *modes]
+                self.cluster.start()
+            self.cluster.ctl_flags = ["--tls-ca", self.ca]
+        self.assertIn("accepts only TLS", self.refusal())
+
+
+if __name__ == "__main__":
+    unittest.main()

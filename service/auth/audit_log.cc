@@ -88,6 +88,7 @@ AuditLog::~AuditLog() {
   closing_ = true;
   worker_.reset();
   end_window();
+  report_lost();
   if (writing_ && !writing_->attempted) queued_.lines.insert(0, writing_->lines);
   if (queued_.lines.empty()) return;
   const Status status = append_lines(path_, queued_.lines);

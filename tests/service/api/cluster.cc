@@ -246,7 +246,8 @@ TestMember::TestMember(TestCluster& cluster, MemberId self,
                 .then([this]() -> Result<std::shared_ptr<raft::Snapshot>> {
                   return std::shared_ptr<raft::Snapshot>(std::make_shared<TextSnapshot>(snapshot));
                 });
-          }});
+          },
+          .random = [random = std::make_shared<Prng>(self.value())] { return random->next(); }});
   login_ =
       api_->client_capability({.address = "client:1"}).loginRequest().send().wait(cluster.scope());
   KJ_IF_MAYBE (login, login_) services_ = login;

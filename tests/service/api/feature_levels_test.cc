@@ -104,7 +104,8 @@ TEST_F(Levels, OlderNewMember_IsRejected_NamingBothVersions) {
   EXPECT_EQ(static_cast<ErrorCode>(refused.getFailure().getCode()), ErrorCode::kUnsupported);
   EXPECT_THAT(refused.getFailure().getMessage().cStr(),
               HasSubstr("runs version test, which supports feature level 1, and this cluster is at "
-                        "level 2: start it with version this-one"));
+                        "level " +
+                        std::to_string(kFeatureLevel) + ": start it with version this-one"));
   cluster_.upgrade(late.id());
   EXPECT_FALSE(add().hasFailure());
 }

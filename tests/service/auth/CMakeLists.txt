@@ -1,0 +1,5 @@
+coord_test(
+  service_auth_test
+  SOURCES audit_log_test.cc passwords_test.cc
+  DEPS service_auth
+  LABELS unit)

@@ -1,0 +1,370 @@
+"""The HTTP API against a real cluster. Every response is checked against the OpenAPI document that the
+server serves, and every operation in that document must be used."""
+
+import asyncio
+import base64
+import concurrent.futures
+import json
+import re
+import subprocess
+import time
+import unittest
+from urllib.parse import quote
+
+import jsonschema
+import websockets
+
+from harness import Cluster, Member, eventually
+
+JSON = {"Accept": "application/json"}
+cluster = Cluster(flags=["--http-hosts", "Coord.Example", "--max-prefix-keys", "full/=1"])
+document = {}
+used = set()
+
+
+def setUpModule():
+    unittest.addModuleCleanup(cluster.close)
+    cluster.start()
+    document.update(cluster.members[0].request("GET", "/v1/openapi.json").json())
+
+
+def resolved(node):
+    return resolver().resolve(node["$ref"])[1] if "$ref" in node else node
+
+
+def resolver():
+    return jsonschema.RefResolver.from_schema(document)
+
+
+def conforms(value, schema):
+    jsonschema.Draft202012Validator(schema, resolver=resolver()).validate(value)
+
+
+def template_of(path):
+    def pattern(template):
+        return re.sub(r"{\w+}", "[^/]+", re.sub(r"{(key|name)}$", ".*", template))
+    return next(template for template in document["paths"] if re.fullmatch(pattern(template), path))
+
+
+def call(method, target, body=None, headers=None, status=200, member=None):
+    """Sends a request to a follower, and checks the response. Returns its JSON, or else the response."""
+    response = (member or call.member).request(method, target, body, headers)
+    assert response.status == status, f"{method} {target}: {response.status} {response.body[:300]}"
+    template = template_of(target.partition("?")[0])
+    responses = document["paths"][template][method.lower()]["responses"]
+    assert status >= 400 or str(status) in responses, f"{method} {template} does not document {status}"
+    if status < 400:
+        used.add((method.lower(), template))
+    if not response.body or template in ("/", "/console/{file}"):
+        return response
+    kind = response.headers.get_content_type()
+    content = resolved(responses.get(str(status)) or responses["default"])["content"][kind]
+    if not kind.endswith("json"):
+        return response
+    conforms(response.json(), content["schema"])
+    return response.json()
+
+
+def session(ttl="1m"):
+    return call("POST", "/v1/sessions", {"ttl": ttl, "name": "test"}, status=201)["id"]
+
+
+def messages(stream):
+    """Yields (id, message) from an event stream."""
+    fields = {}
+    for line in stream:
+        name, _, value = line.decode().rstrip("\n").partition(":")
+        if name:
+            fields[name] = value.strip()
+        elif "data" in fields:
+            message = json.loads(fields["data"])
+            conforms(message, {"$ref": "#/components/schemas/WatchMessage"})
+            yield fields.get("id"), message
+            fields = {}
+
+
+class Case(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        call.member = cluster.follower()
+
+
+class Keys(Case):
+    def test_value_and_key_are_exact_bytes(self):
+        key, value = b"bytes/\xff\x00 +?#%/../\r\n", bytes(range(256))
+        path = "/v1/kv/" + quote(key, safe="")
+        revision = call("PUT", path, value)["revision"]
+        raw = call("GET", path)
+        self.assertEqual((raw.body, raw.headers["ETag"]), (value, f'"{revision}"'))
+        self.assertEqual(raw.headers["X-Content-Type-Options"], "nosniff")
+        record = call("GET", "/v1/kv/?key=" + quote(key, safe=""), headers=JSON)
+        self.assertEqual([base64.b64decode(record[field]["base64"]) for field in ("key", "value")], [key, value])
+        self.assertEqual(call.member.request("HEAD", path).headers["Content-Length"], "256")
+        self.assertEqual(call("DELETE", path)["deleted"], 1)
+        self.assertEqual(call("GET", path, status=404)["code"], "notFound")
+
+    def test_rpc_clients_see_the_same_keys(self):
+        call("PUT", "/v1/kv/shared", "from http")
+        self.assertEqual(cluster.coordctl("get", "shared", "--value-only").stdout, "from http")
+        cluster.coordctl("put", "shared", "from rpc")
+        versions = call("GET", "/v1/history/shared")["versions"]
+        self.assertEqual([version["value"] for version in versions], ["from rpc", "from http"])
+        self.assertEqual(versions[0]["author"], "coordctl (127.0.0.1)")
+
+    def test_preconditions_are_compare_and_swap(self):
+        first = call("PUT", "/v1/kv/cas", "1", {"If-None-Match": "*"})["revision"]
+        refused = call("PUT", "/v1/kv/cas", "x", {"If-None-Match": "*"}, 412)
+        self.assertEqual((refused["found"], refused["found_mod_revision"], refused["outcome"]),
+                         ("1", first, "notApplied"))
+        call("GET", "/v1/kv/cas", None, {"If-None-Match": f'"{first}"'}, 304)
+        second = call("PUT", "/v1/kv/cas", "2", {"If-Match": f'"{first}"'})["revision"]
+        call("DELETE", "/v1/kv/cas", None, {"If-Match": f'"{first}"'}, 412)
+        self.assertEqual(call("GET", f"/v1/kv/cas?revision={first}").body, b"1")
+        self.assertEqual(call("GET", "/v1/kv/cas?at=0s").body, b"2")
+        self.assertEqual(call("GET", f"/v1/kv/cas?consistency=at-least:{second}").body, b"2")
+        call("DELETE", "/v1/kv/cas", None, {"If-Match": f'"{second}"'})
+        self.assertIsNone(call("PUT", "/v1/kv/cas", "3", {"If-Match": "*"}, 412)["found"])
+
+    def test_pages_show_one_revision(self):
+        keys = [f"tree/{folder}/{leaf}" for folder in "abc" for leaf in "12"] + ["tree/z"]
+        call("POST", "/v1/txn", {"then": [{"op": "put", "key": key, "value": ""} for key in keys]})
+        page = call("GET", "/v1/kv/tree/?prefix&limit=3")
+        call("PUT", "/v1/kv/tree/y", "")
+        seen = page["items"]
+        while page["more"]:
+            page = call("GET", f"/v1/kv/tree/?prefix&limit=3&cursor={quote(page['cursor'])}")
+            seen += page["items"]
+        self.assertEqual([item["key"] for item in seen], keys)
+        level = call("GET", "/v1/kv/tree/?prefix&separator=/&keys_only")
+        self.assertEqual(level["prefixes"], ["tree/a/", "tree/b/", "tree/c/"])
+        self.assertEqual(call("GET", "/v1/kv/tree/?prefix&count_only")["count"], 8)
+        self.assertEqual(call("DELETE", "/v1/kv/tree/?prefix")["deleted"], 8)
+
+    def test_idempotency_key_applies_once_at_any_member(self):
+        owner = session()
+        add = {"then": [{"op": "increment", "key": "once"}]}
+        answers = [call("POST", "/v1/txn", add, {"Idempotency-Key": f"{owner}/1"}, member=member)
+                   for member in cluster.members]
+        self.assertEqual(answers, [answers[0]] * 3)
+        call("POST", "/v1/txn", add, {"Idempotency-Key": f"{owner}/2"})
+        late = call.member.request("POST", "/v1/txn", add, {"Idempotency-Key": f"{owner}/1"})
+        self.assertEqual(late.json()["code"], "replyDiscarded")
+        self.assertEqual(call("GET", "/v1/kv/once").body, b"2")
+
+    def test_mistakes_are_named_and_change_nothing(self):
+        call("PUT", "/v1/kv/full/one", "")
+        for method, target, body, status, hint in [
+                ("DELETE", "/v1/kv/full/?prefx", None, 400, "prefx"),
+                ("DELETE", "/v1/kv/?prefix", None, 400, "all"),
+                ("GET", "/v1/kv/a?limit=many&prefix", None, 400, "limit"),
+                ("GET", "/v1/kv/a%zz", None, 400, "%"),
+                ("POST", "/v1/txn", '{"then": [', 400, "JSON"),
+                ("POST", "/v1/txn", {"than": []}, 400, "than"),
+                ("PUT", "/v1/kv/a?lease=12345", "", 404, "lease"),
+                ("PUT", "/v1/kv/" + "k" * 5000, "", 413, "4096"),
+                ("PUT", "/v1/kv/full/two", "", 507, "max-prefix-keys")]:
+            with self.subTest(target[:40]):
+                response = call.member.request(method, target, body)
+                self.assertEqual(response.headers.get_content_type(), "application/problem+json")
+                self.assertEqual((response.status, response.json()["outcome"]), (status, "notApplied"))
+                self.assertIn(hint, response.json()["message"])
+        self.assertEqual(call("GET", "/v1/kv/full/?prefix&count_only")["count"], 1)
+
+    def test_other_sites_can_do_nothing(self):
+        own = call.member.address
+        for headers in [{"Origin": "http://evil.example"}, {"Origin": "null"}, {"Origin": "http://127.0.0.1:1"},
+                        {"Origin": f"http://{own}.evil.example"}, {"Host": "evil.example"},
+                        {"Host": "localhost.evil.example", "Origin": "http://localhost.evil.example"},
+                        {"Sec-Fetch-Site": "cross-site"}]:
+            with self.subTest(headers):
+                call("PUT", "/v1/kv/site", "x", headers, 403)
+                call("GET", "/v1/kv/site", None, headers, 403)
+        call("GET", "/v1/kv/site", status=404)
+        for headers in [{"Origin": f"http://{own}"}, {"Host": "localhost:1"}, {"Host": "[::1]:4701"},
+                        {"Host": "coord.EXAMPLE:4701"}]:
+            call("PUT", "/v1/kv/site", "x", headers)
+
+    def test_curl_uploads_without_delay_in_every_style(self):
+        value = b"v" * 1_000_000
+        for flags in [["-H", "Expect: 100-continue", "--expect100-timeout", "60"], ["--http1.0"], ["--http2"],
+                      ["-H", "Transfer-Encoding: chunked"]]:
+            with self.subTest(flags):
+                subprocess.run(["curl", "-fsS", "-m", "20", "-X", "PUT", "--data-binary", "@-", *flags,
+                                f"{call.member.url}/v1/kv/upload"], input=value, check=True, capture_output=True)
+                self.assertEqual(call("DELETE", "/v1/kv/upload?previous")["previous"][0]["value"], value.decode())
+
+
+class Watches(Case):
+    def stream(self, target, headers=None):
+        connection = call.member.connect()
+        self.addCleanup(connection.close)
+        connection.request("GET", target, headers={"Accept": "text/event-stream", **(headers or {})})
+        response = connection.getresponse()
+        self.assertEqual((response.status, response.headers.get_content_type()), (200, "text/event-stream"))
+        return messages(response)
+
+    def test_event_stream_lists_follows_and_resumes(self):
+        call("PUT", "/v1/kv/sse/old", "line\n\ndata: forged\r\n")
+        stream = self.stream("/v1/kv/sse/?prefix&list")
+        self.assertEqual(next(stream)[1]["events"][0]["value"], "line\n\ndata: forged\r\n")
+        start = next(id for id, message in stream if message["type"] == "progress")
+        large = [{"op": "put", "key": f"sse/{i}", "value": "v" * 100_000} for i in range(10)]
+        revisions = [call("POST", "/v1/txn", {"then": large})["revision"], call("DELETE", "/v1/kv/sse/old")["revision"]]
+        for source in (stream, self.stream("/v1/kv/sse/?prefix&list", {"Last-Event-ID": start})):
+            changes = ((int(id), len(message["events"])) for id, message in source if message["type"] == "change")
+            self.assertEqual([next(changes), next(changes)], list(zip(revisions, [10, 1])))
+
+    def test_websocket_gets_the_same_messages(self):
+        async def watch():
+            async with websockets.connect(f"ws://{call.member.address}/v1/kv/ws") as socket:
+                self.assertEqual(json.loads(await socket.recv())["type"], "progress")
+                call("PUT", "/v1/kv/ws", b"\xff")
+                await (await socket.ping())
+                return json.loads(await socket.recv())
+        message = asyncio.run(asyncio.wait_for(watch(), 30))
+        conforms(message, {"$ref": "#/components/schemas/WatchMessage"})
+        self.assertEqual(message["events"][0]["value"], {"base64": "/w=="})
+
+    def test_long_poll_returns_at_a_change_or_empty(self):
+        idle = call("GET", "/v1/kv/poll?wait=50ms")
+        self.assertEqual(idle["events"], [])
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            polling = pool.submit(call, "GET", f"/v1/kv/poll?wait=1m&after={idle['revision']}")
+            revision = call("PUT", "/v1/kv/poll", "x")["revision"]
+            self.assertEqual([event["mod_revision"] for event in polling.result(20)["events"]], [revision])
+
+    def test_compacted_history_is_gone(self):
+        old, new = (call("PUT", "/v1/kv/gone", value)["revision"] for value in "12")
+        call("POST", f"/v1/compact?revision={new}")
+        self.assertEqual(call("GET", f"/v1/kv/gone?wait=1s&after={old - 1}", status=410)["revision"], new)
+
+
+class Locks(Case):
+    def test_lease_takes_its_keys_along(self):
+        lease = call("POST", "/v1/leases?ttl=1m", status=201)["id"]
+        call("PUT", f"/v1/kv/leased?lease={lease}", "")
+        call("POST", f"/v1/leases/{lease}/renew")
+        self.assertEqual(call("GET", f"/v1/leases/{lease}")["keys"], ["leased"])
+        self.assertIn(lease, [each["id"] for each in call("GET", "/v1/leases")["leases"]])
+        call("DELETE", f"/v1/leases/{lease}")
+        call("GET", "/v1/kv/leased", status=404)
+        call("POST", f"/v1/leases/{lease}/renew", status=404)
+
+    def test_lock_is_exclusive_queued_and_fenced(self):
+        first, second = session(), session()
+        token = call("POST", f"/v1/locks/a/b?session={first}")["token"]
+        self.assertEqual(call("POST", f"/v1/locks/a/b?session={second}&wait=50ms", status=409)["code"], "lockBusy")
+        self.assertEqual(call("GET", "/v1/locks/a/b")["waiters"], [])
+        call("PUT", f"/v1/kv/fenced?guard=lock:a/b:{token}", "1")
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            waiting = pool.submit(call, "POST", "/v1/locks/a/b", {"session": second, "wait": "1m"})
+            eventually("it is queued", lambda: call("GET", "/v1/locks?prefix=a/")["locks"][0]["waiters"])
+            call("DELETE", f"/v1/locks/a/b?session={first}")
+            self.assertGreater(waiting.result(20)["token"], token)
+        self.assertEqual(call("PUT", f"/v1/kv/fenced?guard=lock:a/b:{token}", "2", status=409)["code"], "staleToken")
+        call("POST", f"/v1/sessions/{second}/renew")
+        self.assertEqual(call("GET", f"/v1/sessions/{second}")["held"], [{"name": "a/b", "election": False}])
+        self.assertIn(second, [each["id"] for each in call("GET", "/v1/sessions")["sessions"]])
+        call("DELETE", f"/v1/sessions/{second}")
+        call("GET", "/v1/locks/a/b", status=404)
+
+    def test_leader_publishes_a_value(self):
+        leader = session()
+        token = call("POST", "/v1/elections/e", {"session": leader, "value": "one"})["token"]
+        call("PUT", "/v1/elections/e", {"session": leader, "token": token, "value": "two"})
+        self.assertEqual(call("GET", "/v1/elections/e")["value"], "two")
+        self.assertIn("two", cluster.coordctl("elect", "--leader", "e").stdout)
+        call("DELETE", f"/v1/elections/e?session={leader}")
+        self.assertEqual(call("GET", "/v1/elections")["elections"], [])
+
+
+class Operations(Case):
+    def test_pages(self):
+        for target in ("/livez", "/readyz?verbose", "/metrics", "/v1/openapi.json"):
+            call("GET", target)
+        page = call("GET", "/")
+        self.assertIn("default-src 'none'", page.headers["Content-Security-Policy"])
+        call("GET", "/" + re.search(r'console/[^"]+', page.body.decode())[0])
+
+    def test_status_and_log_level(self):
+        self.assertIn("max-prefix-keys", [quota["name"] for quota in call("GET", "/v1/status")["quotas"]])
+        for member in cluster.members:
+            self.assertEqual(call("GET", f"/v1/members/{member.name}/status")["endpoint"], member.address)
+        call("PUT", "/v1/log-level?level=Debug")
+        self.assertEqual(call("GET", "/v1/log-level")["level"], "debug")
+        call("PUT", "/v1/log-level?level=loud", status=400)
+        call("PUT", "/v1/log-level?level=info")
+
+    def test_snapshot_is_a_valid_backup(self):
+        file = cluster.directory / "backup"
+        file.write_bytes(call("GET", "/v1/snapshot").body)
+        cluster.coordctl("snapshot", "status", str(file))
+
+    def test_members_change(self):
+        def add(name):
+            member = Member(name, cluster.directory)
+            member.flags = ["--join", call.member.address]
+            member.start()
+            self.addCleanup(member.kill)
+            eventually("it waits", lambda: "waits to be added" in member.log())
+            call("POST", "/v1/members", {"name": name, "peer": member.peer_address}, status=201)
+            eventually("it has caught up", lambda: call("GET", f"/v1/members/{name}?progress").get("caught_up"))
+            return member
+        fourth = add("n4")
+        call("PATCH", "/v1/members/n4", {"peer": fourth.peer_address})
+        call("POST", "/v1/members/n4/promote")
+        add("n5")
+        call("POST", "/v1/members/n4/replace?with=n5")
+        call("DELETE", "/v1/members/n5")
+        self.assertEqual([member["name"] for member in call("GET", "/v1/members")["members"]], ["n1", "n2", "n3"])
+        self.assertEqual(call("POST", f"/v1/leader?to={call.member.name}")["name"], call.member.name)
+        self.assertEqual(call("GET", "/v1/leader")["name"], call.member.name)
+
+    def test_users_and_roles(self):
+        call("POST", "/v1/users", {"name": "ada", "password": "first"}, status=201)
+        call("PUT", "/v1/users/ada/password", {"password": "second"})
+        call("PUT", "/v1/users/ada/roles/admin")
+        call("POST", "/v1/roles?name=reader", status=201)
+        call("POST", "/v1/roles/reader/rules", {"right": "read", "key": "a/", "prefix": True})
+        self.assertEqual(len(call("GET", "/v1/roles")["roles"][1]["rules"]), 1)
+        call("DELETE", "/v1/roles/reader/rules", {"right": "read", "key": "a/", "prefix": True})
+        call("DELETE", "/v1/roles/reader")
+        call("POST", "/v1/login", {"user": "ada", "password": "first"}, status=401)
+        ada = {"Authorization": "Bearer " + call("POST", "/v1/login", {"user": "ada", "password": "second"})["token"]}
+        call("PUT", "/v1/auth", {"enabled": True})
+        call("POST", "/v1/login/renew", None, ada)
+        self.assertEqual(call("GET", "/v1/auth", None, ada)["user"], "ada")
+        call("PUT", "/v1/auth", {"enabled": False}, ada)
+        call("POST", "/v1/logout", None, ada, 204)
+        call("DELETE", "/v1/users/ada/roles/admin")
+        self.assertEqual(call("GET", "/v1/users")["users"], [{"name": "ada", "roles": [], "has_password": True}])
+        call("DELETE", "/v1/users/ada")
+
+
+class Quorum(Case):
+    def test_without_a_quorum_only_local_reads_work(self):
+        call("PUT", "/v1/kv/local", "x")
+        call("GET", "/v1/kv/local")
+        others = [member for member in cluster.members if member is not call.member]
+        for member in others:
+            member.kill()
+        self.addCleanup(cluster.start)
+        started = time.monotonic()
+        response = call.member.request("GET", "/v1/kv/local?timeout=1s")
+        self.assertLess(time.monotonic() - started, 4)
+        self.assertEqual(response.status, 503)
+        self.assertGreaterEqual(int(response.headers["Retry-After"]), 1)
+        self.assertEqual(call("GET", "/v1/kv/local?consistency=local").body, b"x")
+        call("GET", "/livez")
+        call("GET", "/readyz", status=503)
+
+
+def check_coverage():
+    unused = {(method, path) for path, item in document["paths"].items() for method in item} - used
+    assert not unused, f"documented but not tested: {sorted(unused)}"
+
+
+if __name__ == "__main__":
+    if not unittest.main(exit=False).result.wasSuccessful():
+        raise SystemExit(1)
+    check_coverage()

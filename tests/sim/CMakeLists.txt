@@ -6,7 +6,7 @@ coord_library(sim_core
   DEPS raft_node raft_transport fault_file_system)
 
 coord_library(sim_cluster
-  SOURCES cluster/checker.cc cluster/client.cc cluster/disk.cc cluster/holders.cc
+  SOURCES cluster/access.cc cluster/checker.cc cluster/client.cc cluster/disk.cc cluster/holders.cc
           cluster/large_requests.cc cluster/member.cc cluster/nemesis.cc cluster/network.cc
           cluster/operator.cc cluster/registers.cc cluster/run.cc cluster/simulation.cc
           cluster/swarm.cc cluster/transactions.cc cluster/truth.cc cluster/watchers.cc

@@ -238,6 +238,14 @@ std::string_view to_string(Situation situation) {
       return "a key was read thousands of changes back";
     case Situation::kClusterLongQueue:
       return "a long queue for a lock was served";
+    case Situation::kClusterAuthorized:
+      return "a user with the right was served";
+    case Situation::kClusterRevoked:
+      return "a user was refused after a revocation";
+    case Situation::kClusterWatchRevoked:
+      return "a revocation ended a watch";
+    case Situation::kClusterRevocationLagged:
+      return "a member that was cut off served a local read by the old rules";
     case Situation::kCount:
       break;
   }

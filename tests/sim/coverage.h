@@ -120,6 +120,10 @@ enum class Situation : std::uint8_t {
   kClusterPartialEvents,
   kClusterDeepRead,
   kClusterLongQueue,
+  kClusterAuthorized,
+  kClusterRevoked,
+  kClusterWatchRevoked,
+  kClusterRevocationLagged,
   kCount,
 };
 

@@ -46,7 +46,7 @@ class ClientHost final : public Process {
   ~ClientHost() override;
 
   // Runs a workload in the background. Call it after construction.
-  void begin(rpc::Task<void> work) { work_.add(std::move(work)); }
+  void begin(kj::Promise<void> work) { work_.add(std::move(work)); }
   // No new operations start; the one in flight may finish.
   void stop() { stopped_ = true; }
   bool stopped() const { return stopped_; }
@@ -54,6 +54,7 @@ class ClientHost final : public Process {
   Client& client() { return *client_; }
   internal::EnginePtr engine() const { return engine_.lock(); }
   Host host() const { return host_; }
+  kj::Network& network() { return *network_; }
   Simulation& simulation() { return context_.simulation; }
   Truth& truth() { return context_.truth; }
   Checker& checker() { return context_.checker; }
@@ -126,6 +127,11 @@ rpc::Task<void> use_accounts(ClientHost& host);
 rpc::Task<void> use_counters(ClientHost& host, std::shared_ptr<Counted> counted);
 // Acquires locks, leaderships and sessions, and makes guarded writes.
 rpc::Task<void> use_holds(ClientHost& host);
+
+// The name and password with which all clients log in, in runs with access control.
+inline constexpr const char* kAdministrator = "root";
+// Turns access control on, then grants and revokes rights. `members` returns how many there are.
+rpc::Task<void> administer_access(ClientHost& host, std::function<Host()> members);
 
 // The operator workload's options, and its access to the cluster.
 struct ClusterOperator {

@@ -72,6 +72,11 @@ class World {
       ClientHost& client = make_client(next_client_++, /*mostly_idle=*/true);
       client.begin(use_watches(client, "register/"));
     }
+    if (swarm_.access) {
+      ClientHost& client = make_client(next_client_++);
+      client.begin(
+          administer_access(client, [this] { return static_cast<Host>(members_.size()); }));
+    }
     crash_clients();
     check_watches();
     nemesis_.start();
@@ -101,6 +106,8 @@ class World {
     options.initial_members = swarm_.members;
     options.directory = directory_.path();
     options.config.election = swarm_.election;
+    options.config.token_ttl = seconds(15);
+    options.config.password_cost = service::kCheapPasswordCost;
     options.config.history_keep = swarm_.history_keep;
     options.config.history_revisions = kRevisionsKept;
     if (host % 2 == 0) options.config.limits.value_bytes_max = kLargeValueBytes;
@@ -118,6 +125,10 @@ class World {
     ClientOptions options;
     options.name = fmt::format("c{}", host);
     options.endpoints.clear();
+    if (swarm_.access) {
+      options.user = kAdministrator;
+      options.password = kAdministrator;
+    }
     // A client discovers new members from the responses of those that it knows. If it may be cut
     // off or idle until all of those have been removed, it needs the future addresses too.
     const bool may_miss_changes =

@@ -41,6 +41,8 @@ struct Swarm {
 
   // One more client makes very large requests. That is slow, so few runs have it.
   bool large = false;
+  // Access control is turned on during the run, with tokens that must be renewed often.
+  bool access = false;
 };
 
 Swarm draw_cluster_swarm(const Plan& plan);

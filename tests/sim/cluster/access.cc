@@ -1,0 +1,262 @@
+// Revocations race with requests at every member.
+//
+// An administrator turns access control on, and then creates one tenant after another and revokes
+// its access again. For each tenant and member, a probe sends requests to just that member. It
+// speaks RPC itself, because libcoord would move to another member.
+#include "client/lib/handles.h"
+#include "schema/rpc/connection.h"
+#include "service/api/codec.h"
+#include "tests/sim/cluster/client.h"
+#include "tests/sim/cluster/member.h"
+
+namespace coord::sim::cluster {
+
+namespace {
+
+using AuthKind = op::ChangeAuth::Kind;
+
+constexpr const char* kTenantKey = "tenant/key";
+// How long a member that is cut off may serve local reads by the old rules.
+constexpr Duration kRevocationLag = seconds(5);
+constexpr kj::Duration kProbeTimeout = 2 * kj::SECONDS;
+
+struct Tenant {
+  std::uint64_t number = 0;
+  std::string name = {};                  // of the user and the role, and the password
+  bool revoking = false;                  // the revocation has been sent
+  std::optional<Instant> revoked = {};    // when it was acknowledged
+  std::optional<AuthChanged> reply = {};  // empty: the first reply was lost
+
+  bool may_lag(Host member) const {
+    return !reply || std::ranges::count(reply->unconfirmed, Member::name(member)) > 0;
+  }
+};
+
+// Repeats a change until it has been made. Returns nothing if only an earlier attempt made it.
+rpc::Task<std::optional<AuthChanged>> insist(ClientHost& host, op::ChangeAuth change) {
+  while (true) {
+    auto changing = answer<Result<AuthChanged>>(
+        [&](auto handler) { internal::async(host.engine(), change, std::move(handler)); });
+    const auto changed = co_await kj::mv(changing);
+    if (changed.ok()) co_return *changed;
+    const ErrorCode code = changed.error().code;
+    if (code == ErrorCode::kUserExists || code == ErrorCode::kRoleExists ||
+        code == ErrorCode::kUserNotFound) {
+      co_return std::nullopt;
+    }
+    host.simulation().log_event("a change of access failed: {}", changed.error().message);
+    auto thinking = host.think(milliseconds(300));
+    if (!co_await std::move(thinking)) co_await kj::Promise<void>(kj::NEVER_DONE);
+  }
+}
+
+// The administrator writes the tenant's number after the revocation. Events are in log order, so no
+// watch of that tenant may deliver it, whatever its member's lag.
+class TenantSink final : public schema::WatchSink::Server {
+ public:
+  TenantSink(Simulation& simulation, std::shared_ptr<const Tenant> tenant)
+      : simulation_(simulation), tenant_(std::move(tenant)) {}
+
+  kj::Promise<void> deliver(DeliverContext context) override {
+    const auto batch = context.getParams().getBatch();
+    if (batch.isFailure() &&
+        service::decode(batch.getFailure()).code == ErrorCode::kPermissionDenied) {
+      simulation_.reached(Situation::kClusterWatchRevoked);
+    }
+    if (!batch.isEvents()) return kj::READY_NOW;
+    for (const auto event : batch.getEvents()) {
+      const std::string value(service::view(event.getCurrent().getValue()));
+      if (value.empty() || std::stoull(value) < tenant_->number) continue;
+      simulation_.fail("a watch of {} delivered a change made after its revocation", tenant_->name);
+    }
+    return kj::READY_NOW;
+  }
+  kj::Promise<void> done(DoneContext) override { return kj::READY_NOW; }
+
+ private:
+  Simulation& simulation_;
+  const std::shared_ptr<const Tenant> tenant_;
+};
+
+enum class Probe : std::uint8_t { kPut, kGet, kLocalGet, kHistory };
+
+template <class Response>
+Status status_of_batch(const Response& response) {
+  if (response.hasFailure()) return service::decode(response.getFailure());
+  const auto result = response.getResults()[0];
+  return result.isFailure() ? service::decode(result.getFailure()) : Status::success();
+}
+
+kj::Promise<Status> send_probe(schema::Kv::Client kv, Probe probe) {
+  const auto key = service::to_data(kTenantKey);
+  if (probe == Probe::kPut) {
+    auto request = kv.writeRequest();
+    request.initWrites(1)[0].initPut().setKey(key);
+    return request.send().then([](auto&& response) { return status_of_batch(response); });
+  }
+  if (probe == Probe::kHistory) {
+    auto request = kv.historyRequest();
+    request.setKey(key);
+    request.setLimit(1);
+    return request.send().then([](auto&& response) {
+      return response.hasFailure() ? service::decode(response.getFailure()) : Status::success();
+    });
+  }
+  auto request = kv.readRequest();
+  request.initReads(1)[0].initRange().setBegin(key);
+  if (probe == Probe::kLocalGet) request.initConsistency().setLocal();
+  return request.send().then([](auto&& response) { return status_of_batch(response); });
+}
+
+void check_probe(Simulation& simulation, const Tenant& tenant, Host member, Probe probe,
+                 Instant began, const Status& status) {
+  const bool too_late = tenant.revoked && began > *tenant.revoked;
+  if (!status.ok()) {
+    if (status.error().code != ErrorCode::kPermissionDenied &&
+        status.error().code != ErrorCode::kUnauthenticated) {
+      return;
+    }
+    if (too_late) simulation.reached(Situation::kClusterRevoked);
+    if (!tenant.revoking && status.error().code == ErrorCode::kPermissionDenied) {
+      simulation.fail("{} refuses {}, who has the right: {}", Member::name(member), tenant.name,
+                      status.error().message);
+    }
+  } else if (!too_late) {
+    simulation.reached(Situation::kClusterAuthorized);
+  } else if (probe == Probe::kLocalGet && tenant.may_lag(member) &&
+             began <= *tenant.revoked + kRevocationLag) {
+    simulation.reached(Situation::kClusterRevocationLagged);
+  } else {
+    simulation.fail("{} serves request {} of {}, sent {} ms after the revocation was acknowledged",
+                    Member::name(member), static_cast<int>(probe), tenant.name,
+                    std::chrono::duration_cast<milliseconds>(began - *tenant.revoked).count());
+  }
+}
+
+bool keeps_probing(ClientHost& host, const Tenant& tenant) {
+  return !host.stopped() && (!tenant.revoked || host.simulation().now() <
+                                                    *tenant.revoked + kRevocationLag + seconds(2));
+}
+
+// One connection. Throws when it breaks or stalls. Logs in with `token`, or else sets it.
+rpc::Task<void> probe_connection(ClientHost& host, std::shared_ptr<const Tenant> tenant,
+                                 Host member, std::string& token) {
+  auto connecting = host.network()
+                        .parseAddress(Member::client_address(member).c_str())
+                        .then([](kj::Own<kj::NetworkAddress> address) {
+                          return address->connect().attach(kj::mv(address));
+                        });
+  auto stream = co_await host.timer().timeoutAfter(kProbeTimeout, kj::mv(connecting));
+  auto connection = rpc::Connection::client(kj::mv(stream), host.timer());
+  auto request = connection->bootstrap().castAs<schema::Coord>().loginRequest();
+  if (token.empty()) {
+    auto account = request.initCredentials().initPassword();
+    account.setUser(service::to_text(tenant->name));
+    account.setPassword(service::to_data(tenant->name));
+  } else {
+    request.initCredentials().setToken(service::to_text(token));
+  }
+  auto logging_in = host.timer().timeoutAfter(
+      kProbeTimeout, kj::Promise<capnp::Response<schema::Coord::LoginResults>>(request.send()));
+  const auto login = co_await kj::mv(logging_in);
+  if (login.hasFailure()) co_return;
+  if (token.empty()) token = login.getLogin().getToken();
+
+  auto watch = login.getServices().getWatch().watchRequest();
+  watch.initRequest().initRanges(1)[0].setBegin(service::to_data(kTenantKey));
+  watch.setSink(kj::heap<TenantSink>(host.simulation(), tenant));
+  const auto watching = watch.send();
+  while (keeps_probing(host, *tenant)) {
+    const auto probe = static_cast<Probe>(host.rng().below(4));
+    const Instant began = host.simulation().now();
+    // Each in a task of its own, so that local reads go on while the others wait for a quorum.
+    auto checked = send_probe(login.getServices().getKv(), probe)
+                       .then([&host, tenant, member, probe, began](const Status& status) {
+                         check_probe(host.simulation(), *tenant, member, probe, began, status);
+                       });
+    host.begin(checked.catch_([](kj::Exception&&) {}));
+    auto pausing = host.think(milliseconds(tenant->revoking && !tenant->revoked ? 10 : 200))
+                       .promise()
+                       .exclusiveJoin(connection->on_disconnect().then([] { return false; }));
+    if (!co_await kj::mv(pausing)) break;
+  }
+}
+
+rpc::Task<void> probe_member(ClientHost& host, std::shared_ptr<const Tenant> tenant, Host member) {
+  std::string token;
+  while (keeps_probing(host, *tenant)) {
+    auto probing =
+        probe_connection(host, tenant, member, token).promise().catch_([](kj::Exception&&) {});
+    co_await kj::mv(probing);
+    auto thinking = host.think(milliseconds(700));
+    (void)co_await std::move(thinking);
+  }
+}
+
+rpc::Task<void> make_changes(ClientHost& host, std::vector<op::ChangeAuth> changes) {
+  for (op::ChangeAuth& change : changes) {
+    auto changing = insist(host, std::move(change));
+    (void)co_await std::move(changing);
+  }
+}
+
+std::vector<AccessRule> tenant_rules(bool deny) {
+  return {{AccessRight::kRead, KeyRange::prefix("tenant/"), deny},
+          {AccessRight::kWrite, KeyRange::prefix("tenant/"), deny}};
+}
+
+op::ChangeAuth draw_revocation(Prng& rng, const std::string& name) {
+  const std::vector<op::ChangeAuth> all = {
+      {.kind = AuthKind::kRevokeRole, .user = name, .role = name},
+      {.kind = AuthKind::kSetRules, .role = name, .rules = tenant_rules(/*deny=*/true)},
+      {.kind = AuthKind::kSetPassword, .user = name, .password = "another"},
+      {.kind = AuthKind::kRemoveUser, .user = name}};
+  return all[rng.below(all.size())];
+}
+
+rpc::Task<void> create_tenant(ClientHost& host, const std::string& name) {
+  return make_changes(host,
+                      {{.kind = AuthKind::kAddRole, .role = name},
+                       {.kind = AuthKind::kSetRules, .role = name, .rules = tenant_rules(false)},
+                       {.kind = AuthKind::kAddUser, .user = name, .password = name},
+                       {.kind = AuthKind::kGrantRole, .user = name, .role = name}});
+}
+
+rpc::Task<void> enable_access_control(ClientHost& host) {
+  return make_changes(
+      host, {{.kind = AuthKind::kAddUser, .user = kAdministrator, .password = kAdministrator},
+             {.kind = AuthKind::kGrantRole, .user = kAdministrator, .role = "admin"},
+             {.kind = AuthKind::kEnable}});
+}
+
+}  // namespace
+
+rpc::Task<void> administer_access(ClientHost& host, std::function<Host()> members) {
+  auto enabling = enable_access_control(host);
+  co_await std::move(enabling);
+  for (std::uint64_t number = 1; !host.stopped(); ++number) {
+    const auto tenant = std::make_shared<Tenant>();
+    tenant->number = number;
+    tenant->name = fmt::format("tenant{}", number);
+    auto creating = create_tenant(host, tenant->name);
+    co_await std::move(creating);
+    for (Host member = 1; member <= members(); ++member) {
+      host.begin(probe_member(host, tenant, member));
+    }
+    auto thinking = host.think(seconds(2));
+    if (!co_await std::move(thinking)) break;
+
+    host.simulation().log_event("the access of {} is being revoked", tenant->name);
+    tenant->revoking = true;
+    auto revoking = insist(host, draw_revocation(host.rng(), tenant->name));
+    tenant->reply = co_await std::move(revoking);
+    tenant->revoked = host.simulation().now();
+    host.simulation().log_event("the access of {} is revoked", tenant->name);
+    auto marking = answer<Result<PutResult>>([&](auto handler) {
+      host.client().async_put(kTenantKey, std::to_string(number), {}, std::move(handler));
+    });
+    (void)co_await kj::mv(marking);
+  }
+}
+
+}  // namespace coord::sim::cluster

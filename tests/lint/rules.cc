@@ -66,7 +66,7 @@ const std::vector<Row>& table() {
       {"service/http",
        {"raft/base", "service/api/api.h", "service/api/codec.h", "service/state/printable.h",
         "schema", "schema/rpc"},
-       {"capnp", "kj", "fmt", "json", "posix"}},
+       {"capnp", "kj", "fmt", "json", "openssl", "posix"}},
       {"service/metrics", {"raft/base"}, {"fmt", "prometheus", "posix"}},
       {"service/server",
        {"raft", "schema", "schema/rpc", "service"},

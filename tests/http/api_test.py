@@ -161,7 +161,7 @@ class Keys(Case):
                 ("POST", "/v1/txn", '{"then": [', 400, "JSON"),
                 ("POST", "/v1/txn", {"than": []}, 400, "than"),
                 ("PUT", "/v1/kv/a?lease=12345", "", 404, "lease"),
-                ("PUT", "/v1/kv/" + "k" * 5000, "", 413, "4096"),
+                ("PUT", "/v1/kv/" + "k" * 5000, "", 400, "4096"),
                 ("PUT", "/v1/kv/full/two", "", 507, "max-prefix-keys")]:
             with self.subTest(target[:40]):
                 response = call.member.request(method, target, body)

@@ -22,8 +22,8 @@ call() {  # call PATH SECONDS: sends a POST that is safe to repeat, until a memb
   done
 }
 
-field() {  # field NAME: a number in $answer, or nothing if it is null
-  value=${answer#*\""$1"\":} && value=${value#\"}
+field() {  # field NAME: the last such number in $answer, or nothing if it is null
+  value=${answer##*\""$1"\":} && value=${value#\"}
   echo "${value%%[!0-9]*}"
 }
 
@@ -47,16 +47,15 @@ echo "holding the lock with token $token"
 after=
 while :; do
   for url in $urls; do
-    while answer=$(curl -s -m 7 -w ' %{http_code} %header{coord-revision}' \
-      "$url/v1/kv/$prefix?prefix&wait=${after:+5s&after=}${after:-0}"); do
+    while answer=$(curl -s -m 7 -w ' %{http_code}' "$url/v1/kv/$prefix?prefix&wait=${after:+5s&after=}${after:-0}"); do
       case $answer in
-        *' 200 '*[0-9]) ;;
-        *' 410 '*) echo "$answer" >&2 && exit 1 ;;
+        *' 200') ;;
+        *' 410') echo "$answer" >&2 && exit 1 ;;
         *) break ;;
       esac
       [ -n "$after" ] || echo watching
-      after=${answer##* }
-      case $answer in *'"events":[]'*) ;; *) printf '%s\n' "${answer% 200 *}" ;; esac
+      after=$(field revision)
+      case $answer in *'"events":[]'*) ;; *) printf '%s\n' "${answer% 200}" ;; esac
     done
     sleep 0.1
   done

@@ -58,5 +58,13 @@ TEST(Fuzz, TlsSetUp_RefusesCleanly_WhenInputIsMutated) {
   run_mutants(tls_target);
 }
 
+TEST(Fuzz, Http_AnswersOrCloses_WhenInputIsMutated) {
+  run_mutants(http_target);
+}
+
+TEST(Fuzz, Login_AdmitsOnlyExactCredentials_WhenInputIsMutated) {
+  run_mutants(login_target);
+}
+
 }  // namespace
 }  // namespace coord::fuzz

@@ -1,0 +1,2 @@
+coord_python_test(Monitoring.MetricsReadinessAndLogs_FollowTheCluster member_test.py)
+coord_python_test(Monitoring.DashboardAndAlerts_WorkInPrometheus prometheus_test.py)

@@ -210,10 +210,12 @@ rpc::Task<Status> log_in(ApiConnection& connection, LoginCall call) {
   const std::string host = host_of(connection.peer);
   connection.anonymous_author = author_of(call.getParams().getClient().getName(), host);
   LoginCredentials credentials = take_credentials(call.getParams().getCredentials());
-  if (connection.slot == nullptr) {
+  // Held here too, because a concurrent login that fails gives the connection's slot up.
+  ClientQuotas::Slot slot = connection.slot;
+  if (slot == nullptr) {
     auto added = api.client_quotas.add_connection(host);
     if (!added) co_return added.error();
-    connection.slot = std::move(*added);
+    connection.slot = slot = std::move(*added);
   }
   const std::uint64_t number = ++connection.logins_begun;
   LoginIdentity identity;
@@ -227,6 +229,7 @@ rpc::Task<Status> log_in(ApiConnection& connection, LoginCall call) {
         {AuditRecord::Event::kLogin, credentials.user, connection.peer.address, how}, status);
   }
   if (!status.ok()) co_return status;
+  connection.slot = slot;
   const CallerPtr caller = make_caller(connection, identity);
   if (number > connection.login_in_effect) {
     connection.login_in_effect = number;

@@ -253,15 +253,20 @@ class MaintenanceService final : public Service<schema::Maintenance> {
     });
   }
   kj::Promise<void> snapshot(SnapshotContext call) override {
-    const auto barrier =
-        call.getParams().getLocal() ? RuleBarrier::kIfPossible : RuleBarrier::kAlways;
+    const auto barrier = call.getParams().getLocal() ? local_barrier() : RuleBarrier::kAlways;
     return administer(
         call, admin_rule("Maintenance.snapshot", barrier),
         [this, call](const CallerPtr& who) { return serve_snapshot(api(), call, who); });
   }
   kj::Promise<void> logLevel(LogLevelContext call) override {
-    return administer(call, admin_rule("Maintenance.logLevel", RuleBarrier::kIfPossible),
+    return administer(call, admin_rule("Maintenance.logLevel", local_barrier()),
                       [this, call](const CallerPtr&) { serve_log_level(api(), call); });
+  }
+
+ private:
+  // These calls work without a quorum, unless that could admit a revoked administrator.
+  RuleBarrier local_barrier() const {
+    return api().gate.enabled() ? RuleBarrier::kAlways : RuleBarrier::kIfPossible;
   }
 };
 
@@ -269,14 +274,14 @@ class MembershipService final : public Service<schema::Membership> {
  public:
   using Service::Service;
   kj::Promise<void> probe(ProbeContext call) override {
-    return administer(
-        call, also_for_members(admin_rule("Membership.probe")),
-        [this, call](const CallerPtr&) { return serve_probe(api(), call, forwarding()); });
+    return administer(call, admin_rule("Membership.probe"), [this, call](const CallerPtr&) {
+      return serve_probe(api(), call, forwarding());
+    });
   }
   kj::Promise<void> change(ChangeContext call) override {
-    return administer(
-        call, also_for_members(admin_rule("Membership.change")),
-        [this, call](const CallerPtr&) { return serve_change(api(), call, forwarding()); });
+    return administer(call, admin_rule("Membership.change"), [this, call](const CallerPtr&) {
+      return serve_change(api(), call, forwarding());
+    });
   }
   kj::Promise<void> progress(ProgressContext call) override {
     return pass(
@@ -284,10 +289,9 @@ class MembershipService final : public Service<schema::Membership> {
         [this, call](const CallerPtr&) { return serve_progress(api(), call, forwarding()); });
   }
   kj::Promise<void> transfer(TransferContext call) override {
-    return administer(call, also_for_members(admin_rule("Membership.transfer")),
-                      [this, call](const CallerPtr&) {
-                        return serve_leadership_transfer(api(), call, forwarding());
-                      });
+    return administer(call, admin_rule("Membership.transfer"), [this, call](const CallerPtr&) {
+      return serve_leadership_transfer(api(), call, forwarding());
+    });
   }
 };
 
@@ -394,6 +398,11 @@ class LoginService final : public Service<schema::Coord> {
     call.allowCancellation();
     auto logging_in = log_in(*connection_, call);
     const Status status = co_await std::move(logging_in);
+    // A stranger's connection stays subject to the port's timeout and eviction, and takes no slot,
+    // so that strangers cannot lock out the users.
+    const Caller& caller = *connection_->caller;
+    const bool stranger = api().gate.enabled() && caller.user.empty() && !caller.member_certificate;
+    if (stranger) connection_->slot = nullptr;
     if (!status.ok()) co_return refuse(api(), call, status.error());
     auto out = call.getResults();
     api().fill(out.initHeader());
@@ -407,7 +416,7 @@ class LoginService final : public Service<schema::Coord> {
     services.setMembership(membership_);
     services.setAuth(auth_);
     services.setWatchesAreShared(true);
-    connection_->peer.logged_in();
+    if (!stranger) connection_->peer.logged_in();
   }
 
   schema::Watch::Client watch_ = make_watch_service(connection_);

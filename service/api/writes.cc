@@ -317,6 +317,9 @@ void answer(const Context& api, WriteCall& call, const Validated& validated,
     } else {
       bytes += size;
       encode(result, results[i]);
+      if (const auto* error = std::get_if<Error>(&result.value)) {
+        api.requests.count_error(error->code);
+      }
     }
   }
 }

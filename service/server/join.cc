@@ -69,7 +69,10 @@ Error to_error(schema::Failure::Reader failure) {
              error.code == ErrorCode::kPermissionDenied) {
     error.message =
         "access control is on, so --join and --rebuild need TLS on the client ports and a member's "
-        "certificate from a CA in their --tls-ca. Without TLS, disable access control meanwhile";
+        "certificate from a CA in their --tls-ca. --rebuild also needs an administrator named like "
+        "that certificate, until it is complete: coordctl user add NAME --role admin "
+        "--no-password. "
+        "Without TLS, disable access control meanwhile";
   }
   return error;
 }

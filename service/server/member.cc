@@ -279,7 +279,10 @@ raft::Transport::Handlers Member::transport_handlers() {
 
 // What the configuration says about a member counts, not what the other side says.
 ClaimedMember Member::claimed_member(const raft::PeerClaim& claim) const {
-  ClaimedMember claimed{.peer_address = claim.address};
+  // A removed member goes on to the handshake, which notifies it of its removal.
+  ClaimedMember claimed{
+      .peer_address = claim.address,
+      .may_be_unknown = node_->leader().is_zero() || state_->was_removed(claim.member)};
   const auto addresses = node_->status().configuration.addresses;
   for (const auto& [member, address] : addresses) {
     if (member == claim.member) {

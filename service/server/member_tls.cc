@@ -59,6 +59,10 @@ Status check_member_certificate(const rpc::Certificate& certificate, const Claim
     return make_error(ErrorCode::kTls, "the certificate {} belongs to another member, not to {}",
                       certificate.label(), claimed.name);
   }
+  if (!named && !claimed.may_be_unknown) {
+    return make_error(ErrorCode::kTls, "the certificate {} was shown for a member that is unknown",
+                      certificate.label());
+  }
   if (certificate.covers(host_of(claimed.peer_address))) return {};
   // The address of an unknown member is the other side's text, and stays out of the log.
   if (!named) {

@@ -25,6 +25,9 @@ struct ClaimedMember {
   std::string name = {};  // empty if it is not in this member's configuration
   std::string peer_address = {};
   std::set<std::string> other_names = {};  // of the rest of the configuration
+  // A member without a leader may have missed changes of the configuration, and must accept one
+  // that it does not know. With a leader it receives them.
+  bool may_be_unknown = true;
 };
 
 // Accepts a certificate that has the member's name. Since many authorities issue certificates only

@@ -42,6 +42,7 @@ std::string describe_range(const KeyRange& range, std::string_view noun) {
     case KeyRange::Kind::kToEnd:
       break;
   }
+  if (range.begin.empty()) return fmt::format("all {}s", noun);
   return fmt::format("all {}s from {} on", noun, printable(range.begin));
 }
 

@@ -104,7 +104,6 @@ void State::Impl::apply(const raft::Entry& entry, CommandResults* results) {
   // These are views into the entry.
   origin_.author = {};
   principal_ = {};
-  if (access_.version() == applied_.index) observer_.on_access_changed();
 }
 
 void State::Impl::apply_command(const raft::Entry& entry, schema::Command::Reader command,

@@ -92,8 +92,6 @@ class StateObserver {
   virtual void on_lock_changed(const LockName& name, LeaseId lease) = 0;
   virtual void on_member_published(const MemberRecord& member) = 0;
   virtual void on_compacted(Revision oldest_kept) = 0;
-  // The entry has changed AccessControl::version().
-  virtual void on_access_changed() {}
   // Called only by reload(): a snapshot from another member has replaced the state. The changes in
   // between are not reported, so anything derived from the state must be rebuilt.
   virtual void on_reloaded() = 0;

@@ -138,6 +138,10 @@ class TlsTest(unittest.TestCase):
         (lost.data / "audit.log.1").write_text("kept")
         lost.flags.append("--rebuild")
         lost.start()
+        self.expect_log(lost, "--rebuild also needs an administrator")
+        lost.kill()
+        self.cluster.coordctl("user", "add", lost.name, "--role", "admin", "--no-password")
+        lost.start()
         self.expect_log(lost, "rebuild complete")
         self.assertEqual((lost.data / "audit.log.1").read_text(), "kept")
 

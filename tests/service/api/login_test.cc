@@ -3,6 +3,7 @@
 #include <gtest/gtest.h>
 #include <unistd.h>
 
+#include <deque>
 #include <filesystem>
 #include <fstream>
 #include <iterator>
@@ -95,9 +96,22 @@ TEST(Login, Certificate_StandsForItsUser_OrForAMember) {
   EXPECT_EQ(member.send(member.services().getCluster().membersRequest()), "ok");
   auto remove = member.services().getMembership().changeRequest();
   remove.initChange().setRemove(9);
-  EXPECT_EQ(member.send(kj::mv(remove)), "memberNotFound");
+  EXPECT_EQ(member.send(kj::mv(remove)), "unauthenticated");
   EXPECT_EQ(member.read("app/a"), "unauthenticated");
   EXPECT_EQ(member.send(member.services().getMaintenance().snapshotRequest()), "unauthenticated");
+}
+
+TEST(Login, Strangers_TakeNoConnectionSlot_WhileAccessControlIsOn) {
+  SecuredCluster secured(1, [](ApiOptions& options) { options.limits.clients.connections = 8; });
+  secured.enable();
+  std::deque<TestClient> strangers;
+  int admitted = 0;
+  for (int i = 0; i < 20; ++i) {
+    ClientPeer peer{.address = "stranger:1", .logged_in = [&admitted] { ++admitted; }};
+    ASSERT_EQ(strangers.emplace_back(secured.cluster, secured.leader, peer).log_in(), "ok");
+  }
+  EXPECT_EQ(admitted, 0);
+  EXPECT_EQ(secured.connect(secured.leader, "worker").read("app/a"), "ok");
 }
 
 TEST(Login, RateLimit_CountsEachUser_WhateverTheAddress) {

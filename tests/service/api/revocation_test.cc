@@ -110,7 +110,7 @@ TEST_F(Revocation, IsolatedMember_RefusesLocalReadsAndWatches_AfterFiveSeconds) 
   EXPECT_EQ(worker_.read_local("app/a"), "noQuorum");
   EXPECT_EQ(watched->verdict, "noQuorum");
 
-  // An operator can still look at the member and save its state.
+  // An operator can still look at the member, but its data needs current rules.
   TestClient admin = secured_.connect(follower_, "root");
   EXPECT_EQ(admin.login().getTtlMs(), 0U);
   EXPECT_FALSE(admin.login().hasToken());
@@ -118,7 +118,7 @@ TEST_F(Revocation, IsolatedMember_RefusesLocalReadsAndWatches_AfterFiveSeconds) 
   EXPECT_EQ(admin.send(admin.services().getCluster().membersRequest()), "ok");
   auto snapshot = admin.services().getMaintenance().snapshotRequest();
   snapshot.setLocal(true);
-  EXPECT_EQ(admin.send(kj::mv(snapshot)), "ok");
+  EXPECT_EQ(admin.send(kj::mv(snapshot)), "noQuorum");
   EXPECT_EQ(TestClient(cluster_, follower_).log_in(TestClient::password("root", "wrong")),
             "unauthenticated");
 

@@ -32,6 +32,8 @@ TEST(MemberCertificate, IsAccepted_ByNameOrHost_UnlessItIsAnothersOrAUsers) {
   const ClaimedMember unknown{.peer_address = "10.0.0.9:1"};
   EXPECT_TRUE(check_member_certificate(member_certificate("n9", "10.0.0.9"), unknown).ok());
   EXPECT_FALSE(check_member_certificate(member_certificate("", "10.0.0.8"), unknown).ok());
+  const ClaimedMember with_leader{.peer_address = "10.0.0.9:1", .may_be_unknown = false};
+  EXPECT_FALSE(check_member_certificate(member_certificate("n9", "10.0.0.9"), with_leader).ok());
 }
 
 class MemberTlsTest : public testing::Test {

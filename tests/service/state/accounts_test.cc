@@ -345,10 +345,7 @@ TEST_F(Logins, Version_Increases_WhenADecisionMayChange) {
   const auto changes = [&](const CommandFill& command) {
     const Index version = access().version();
     const Index rules = access().rules_version();
-    m_.observer().take();
     m_.apply(command);
-    const auto lines = m_.observer().take();
-    EXPECT_EQ(!lines.empty() && lines.back() == "access changed", access().version() > version);
     return access().rules_version() > rules ? "rules"
            : access().version() > version   ? "tokens"
                                             : "";

@@ -43,9 +43,6 @@ void RecordingObserver::on_member_published(const MemberRecord& member) {
 void RecordingObserver::on_compacted(Revision oldest_kept) {
   lines_.push_back(fmt::format("compacted {}", oldest_kept));
 }
-void RecordingObserver::on_access_changed() {
-  lines_.push_back("access changed");
-}
 void RecordingObserver::on_reloaded() {
   lines_.push_back("reloaded");
 }

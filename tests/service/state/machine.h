@@ -24,7 +24,6 @@ class RecordingObserver final : public StateObserver {
   void on_lock_changed(const LockName& name, LeaseId lease) override;
   void on_member_published(const MemberRecord& member) override;
   void on_compacted(Revision oldest_kept) override;
-  void on_access_changed() override;
   void on_reloaded() override;
 
   // The lines since the last call.

@@ -1,0 +1,211 @@
+// The parsers, on examples and on seeded random input.
+#include <fmt/format.h>
+#include <gtest/gtest.h>
+#include <rapidcheck.h>
+#include <rapidcheck/detail/TestListenerAdapter.h>
+
+#include <nlohmann/json.hpp>
+#include <sstream>
+#include <string>
+#include <vector>
+
+#include "service/http/arguments.h"
+#include "service/http/json_writer.h"
+#include "service/http/request.h"
+#include "service/http/syntax.h"
+#include "service/http/translate.h"
+#include "service/http/websocket.h"
+
+namespace coord::service::http {
+namespace {
+
+template <class Property>
+void expect_always(Property property) {
+  rc::detail::TestParams params;
+  params.seed = 47;
+  params.maxSuccess = 300;
+  rc::detail::TestListenerAdapter quiet;
+  const auto result =
+      rc::detail::checkTestable(property, rc::detail::TestMetadata(), params, quiet);
+  if (result.template is<rc::detail::SuccessResult>()) return;
+  std::ostringstream message;
+  rc::detail::printResultMessage(result, message);
+  ADD_FAILURE() << message.str();
+}
+
+// Random bytes seldom get past a parser's first check. These are made of its own pieces.
+std::string made_of(const std::vector<std::string>& pieces, const std::string& seed) {
+  std::string text;
+  for (const char c : seed) text += pieces[static_cast<unsigned char>(c) % pieces.size()];
+  return text;
+}
+
+unsigned status_of_head(const std::string& head) {
+  Request request;
+  const auto refusal = request.parse(head);
+  return refusal ? refusal->status : 0;
+}
+
+std::string error_of_body(std::string_view body) {
+  Arguments arguments;
+  arguments.add_body(body, 20);
+  arguments.bytes("value");
+  const Status status = arguments.finish();
+  return status.ok() ? "" : status.error().message;
+}
+
+TEST(HttpSyntax, Encodings_RoundTrip) {
+  expect_always([](const std::string& bytes) {
+    std::string escaped;
+    for (const char c : bytes) escaped += fmt::format("%{:02X}", static_cast<unsigned char>(c));
+    RC_ASSERT(percent_decode(escaped, Plus::kLiteral).value() == bytes);
+    RC_ASSERT(from_base64(to_base64(bytes)).value() == bytes);
+    RC_ASSERT(from_hex(to_hex(bytes)).value() == bytes);
+  });
+  EXPECT_EQ(percent_decode("a+b", Plus::kLiteral), "a+b");
+  EXPECT_EQ(percent_decode("a+b", Plus::kSpace), "a b");
+  for (const char* bad : {"%", "%4", "%zz", "a%4g"})
+    EXPECT_FALSE(percent_decode(bad, Plus::kSpace));
+}
+
+TEST(HttpSyntax, Time_IsReadAsRfc3339) {
+  EXPECT_EQ(parse_time("1970-01-02T00:00:01.5Z"), 86'401'500u);
+  EXPECT_EQ(parse_time("1970-01-01T02:00:00+01:00"), 3'600'000u);
+  EXPECT_EQ(parse_time("1970-01-01T02:00:00 01:00"), 3'600'000u);
+  EXPECT_EQ(parse_time("1970-01-01t00:00:00.000999-00:01"), 60'000u);
+  for (const char* bad :
+       {"2026-02-30T00:00:00Z", "2026-01-01T00:00:00", "2026-01-01T00:00:00.Z",
+        "2026-01-01T00:00:00.5", "1969-12-31T00:00:00Z", "2026-01-01T24:00:00Z"}) {
+    EXPECT_FALSE(parse_time(bad)) << bad;
+  }
+  expect_always([](std::uint64_t number) {
+    const std::uint64_t ms = number % 200'000'000'000'000;
+    RC_ASSERT(parse_time(format_time(ms)).value() == ms);
+  });
+}
+
+TEST(HttpSyntax, Lists_IgnoreCaseAndItemsOfWeightZero) {
+  EXPECT_TRUE(lists("text/html, Application/JSON; q=0.5", "application/json"));
+  EXPECT_FALSE(lists("application/json;q=0.0, */*", "application/json"));
+  EXPECT_FALSE(lists("application/jsonl", "application/json"));
+}
+
+TEST(HttpJson, Writer_AgreesWithTheLibrary_OnAnyBytes) {
+  const std::vector<std::string> pieces = {"a",    "\"",   "\\",   "\n",   "\x01", "é",    "😀",
+                                           "\xc0", "\xe0", "\xed", "\xf4", "\x80", "\xa0", "\x90"};
+  expect_always([&](const std::string& seed) {
+    const std::string bytes = made_of(pieces, seed.substr(0, 5));
+    JsonWriter writer;
+    writer.object().bytes("bytes", bytes).text("text", bytes).array("empty").end_array();
+    const auto json = nlohmann::json::parse(writer.end_object().take());
+    const bool valid = json["text"] == bytes;
+    RC_ASSERT(is_utf8(bytes) == valid);
+    Arguments arguments;
+    arguments.add_body(json.dump(), 20);
+    RC_ASSERT(arguments.bytes("bytes").value() == bytes);
+  });
+}
+
+TEST(HttpArguments, Body_IsRefusedWithTheCause) {
+  EXPECT_EQ(error_of_body("\xef\xbb\xbf{\"value\": \"v\"}\r\n"), "");
+  EXPECT_EQ(error_of_body("{\n  \"value\": secret}"),
+            "the body is not valid JSON at line 2, column 12");
+  EXPECT_EQ(error_of_body(R"({"value": "a", "value": "b"})"),
+            "the body repeats the field \"value\"");
+  EXPECT_EQ(error_of_body(std::string(100'000, '[')), "the body is nested too deeply");
+  EXPECT_EQ(error_of_body("[0,1,2,3,4,5,6,7,8,9,0,1,2,3,4,5,6,7,8,9]"),
+            "the body has more than 20 values");
+  EXPECT_EQ(error_of_body("[]"), "the body must be a JSON object");
+  EXPECT_EQ(error_of_body(R"({"valeu": 1})"),
+            R"("valeu" is not a field of this request: did you mean "value"?)");
+  EXPECT_EQ(error_of_body(R"({"value": {"base64": "!"}})"), R"("value" is not valid base64)");
+}
+
+TEST(HttpRange, PrefixWithBounds_HasExactlyTheKeysThatMeetAll) {
+  expect_always([](const std::string& seed) {
+    const auto word = [&](std::size_t i) {
+      return made_of({"", "a", "b", "\xff"}, seed.substr(std::min(2 * i, seed.size()), 2));
+    };
+    const std::string prefix = word(0), key = word(1) + word(2);
+    const std::string from = std::min(word(3), word(4)), end = std::max(word(3), word(4));
+    Arguments arguments("prefix&from=" + from + "&end=" + end);
+    const Range range = read_range(arguments, prefix);
+    RC_ASSERT(range.begin <= range.end);
+    RC_ASSERT((key >= range.begin && key < range.end) ==
+              (key.starts_with(prefix) && key >= from && key < end));
+  });
+}
+
+TEST(HttpRequest, Head_IsRefused_WhenItsFramingIsAmbiguous) {
+  const auto status = [](const std::string& headers) {
+    return status_of_head("PUT / HTTP/1.1\r\nHost: h\r\n" + headers + "\r\n");
+  };
+  EXPECT_EQ(status("content-length:  3 \r\n"), 0u);
+  for (const char* bad :
+       {"Content-Length: 3\r\nContent-Length: 4\r\n", "Content-Length: +3\r\n",
+        "Content-Length:\r\n", "Content-Length: 99999999999999999999\r\n", "Content-Length : 3\r\n",
+        "A: b\r\n folded\r\n", "Content-Length: 3\r\nTransfer-Encoding: chunked\r\n",
+        "A: b\rC: d\r\n", "Host: again\r\n"}) {
+    EXPECT_EQ(status(bad), 400u) << bad;
+  }
+  EXPECT_EQ(status("Transfer-Encoding: gzip, chunked\r\n"), 501u);
+  EXPECT_EQ(status_of_head("GET / HTTP/1.1\r\n\r\n"), 400u);
+  EXPECT_EQ(status_of_head("GET /a b HTTP/1.0\r\n\r\n"), 400u);
+  EXPECT_EQ(status_of_head("GET / HTTP/1.0\n\n"), 0u);
+  EXPECT_EQ(status_of_head("BREW / HTTP/1.0\r\n\r\n"), 501u);
+}
+
+TEST(HttpRequest, AcceptedHead_HasAHostAndOneFraming) {
+  const std::vector<std::string> pieces = {"\r\nHost: h",
+                                           "\r\nContent-Length: 1",
+                                           "\r\nTransfer-Encoding: chunked",
+                                           "\r\nA:",
+                                           "\n",
+                                           "\r",
+                                           " ",
+                                           std::string(1, '\0'),
+                                           "\xff"};
+  expect_always([&](const std::string& seed) {
+    const std::string input = "PUT /x HTTP/1.1" + made_of(pieces, seed.substr(0, 4)) + "\r\n\r\n";
+    Request request;
+    if (request.parse(input.substr(0, head_size(input, 0)))) return;
+    RC_ASSERT(request.host().starts_with("h"));
+    RC_ASSERT(!request.is_chunked() || request.content_length() == 0u);
+  });
+}
+
+TEST(HttpRequest, ChunkedBody_IsTheSame_HoweverItArrives) {
+  expect_always([](const std::vector<std::string>& chunks, std::uint8_t step) {
+    std::string content, wire;
+    for (const std::string& chunk : chunks) {
+      if (!chunk.empty()) wire += fmt::format("{:X};x=y\r\n{}\r\n", chunk.size(), chunk);
+      content += chunk;
+    }
+    wire += "0\r\nTrailer: t\r\n\r\n";
+    BodyDecoder decoder(std::nullopt);
+    std::string body, input;
+    for (std::size_t at = 0; at < wire.size(); at += step + 1u) {
+      RC_ASSERT(!decoder.done());
+      input += wire.substr(at, step + 1u);
+      input.erase(0, decoder.decode(input, body).value());
+    }
+    RC_ASSERT(decoder.done() && input.empty() && body == content);
+  });
+  for (const char* bad : {"x\r\n", "1\r\nab\r\n", "1\na\r\n", "-1\r\n", "11111111111111111\r\n"}) {
+    std::string body;
+    EXPECT_FALSE(BodyDecoder(std::nullopt).decode(bad, body)) << bad;
+  }
+}
+
+TEST(HttpWebSocket, Frames_AreConsumedOrClose_OnAnyBytes) {
+  expect_always([](const std::string& seed) {
+    const std::string input = made_of({"\x89\x81mask.", "\x8a\x80mask", "\x89", "\xfd", "x"}, seed);
+    std::string out;
+    const FramesRead read = answer_frames(input, out);
+    RC_ASSERT(read.bytes <= input.size() && out.size() <= input.size() + 4);
+    RC_ASSERT(input.size() - read.bytes < 131u);
+  });
+}
+
+}  // namespace
+}  // namespace coord::service::http

@@ -29,11 +29,6 @@ namespace {
 constexpr int kLabelVersion = 1;
 constexpr std::size_t kLabelBytesMax = 4096;
 
-std::string to_text(const BackupLabel& label) {
-  return with_checksum(fmt::format("coord-backup {}\ncluster {:016x}\nid {:016x}\nsaved {}\n",
-                                   kLabelVersion, label.cluster.value(), label.id, label.saved_ms));
-}
-
 Result<BackupLabel> parse_label(const std::string& text, const fs::path& file) {
   if (text.empty()) {
     return make_error(ErrorCode::kCorrupt, "{} is incomplete: the label at its end is missing",
@@ -52,7 +47,7 @@ Result<BackupLabel> parse_label(const std::string& text, const fs::path& file) {
   }
   in >> cluster >> std::hex >> cluster_id >> id >> label.id >> saved >> std::dec >> label.saved_ms;
   label.cluster = ClusterId(cluster_id);
-  if (to_text(label) != text) {
+  if (label_text(label) != text) {
     return make_error(ErrorCode::kCorrupt, "{} is damaged in the label at its end", file.string());
   }
   return label;
@@ -111,10 +106,15 @@ BackupLabel new_label(ClusterId cluster) {
               std::chrono::duration_cast<std::chrono::milliseconds>(now).count())};
 }
 
+std::string label_text(const BackupLabel& label) {
+  return with_checksum(fmt::format("coord-backup {}\ncluster {:016x}\nid {:016x}\nsaved {}\n",
+                                   kLabelVersion, label.cluster.value(), label.id, label.saved_ms));
+}
+
 Status add_label(const fs::path& file, const BackupLabel& label) {
   const FileDescriptor opened(::open(file.c_str(), O_WRONLY | O_APPEND | O_CLOEXEC));
   if (!opened.valid()) return file_error("open", file);
-  const std::string text = to_text(label);
+  const std::string text = label_text(label);
   if (::write(opened.get(), text.data(), text.size()) != static_cast<ssize_t>(text.size())) {
     return file_error("write", file);
   }

@@ -12,6 +12,7 @@
 #include <cstdint>
 #include <filesystem>
 #include <functional>
+#include <string>
 
 #include "raft/base/result.h"
 #include "raft/core/types.h"
@@ -41,6 +42,8 @@ struct BackupSummary {
 
 // A label for a backup of that cluster, taken now.
 BackupLabel new_label(ClusterId cluster);
+// What must follow a snapshot to make it a backup.
+std::string label_text(const BackupLabel& label);
 // Turns a snapshot file into a backup by appending the label. Durable when it returns.
 [[nodiscard]] Status add_label(const std::filesystem::path& file, const BackupLabel& label);
 

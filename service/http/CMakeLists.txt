@@ -19,4 +19,5 @@ coord_library(service_http
           origin.cc request.cc response.cc server.cc syntax.cc websocket.cc
           files.cc leases.cc locks.cc maintenance.cc members.cc reads.cc routes.cc translate.cc
           txn.cc users.cc watch.cc watch_encoder.cc writes.cc ${embedded_source}
-  DEPS service_api schema_rpc CapnProto::kj-http nlohmann_json::nlohmann_json OpenSSL::Crypto)
+  DEPS service_api service_backup schema_rpc CapnProto::kj-http nlohmann_json::nlohmann_json
+       OpenSSL::Crypto)

@@ -72,7 +72,7 @@ rpc::Task<std::optional<Response>> Exchange::read_head() {
 
 rpc::Task<std::optional<Response>> Exchange::read_body(std::size_t bytes_max) {
   if (request.content_length() > bytes_max) co_return body_too_large(bytes_max);
-  if (request.header(Header::kExpect) && !request.is_http_1_0()) {
+  if (request.lists(Header::kExpect, "100-continue") && !request.is_http_1_0()) {
     co_await connection.write("HTTP/1.1 100 Continue\r\n\r\n");
   }
   BodyDecoder decoder(request.is_chunked() ? std::nullopt
@@ -140,8 +140,9 @@ rpc::Task<void> Exchange::send(std::string part) {
     chunk_size = fmt::format("{:x}\r\n", part.size());
     part += "\r\n";
   }
-  // A stream cannot be refused any more. Its parts count, so that a slow reader is evicted.
-  connection.response_memory().resize(part.size());
+  // A stream cannot be refused any more. Its parts count, so that a slow reader is evicted, and
+  // count twice, because its source holds the next part.
+  connection.response_memory().resize(2 * part.size());
   co_await connection.write(chunk_size, part);
   connection.response_memory().resize(0);
 }

@@ -1,5 +1,6 @@
 #include "service/http/identity.h"
 
+#include <capnp/message.h>
 #include <openssl/crypto.h>
 
 #include <utility>
@@ -94,7 +95,7 @@ rpc::Task<Status> Identity::log_in(const Request& request) {
   if (authorization_) wipe(*authorization_);
   authorization_ = authorization;
   name_ = client_name(request);
-  login_.emplace(kj::mv(reply));
+  services_ = capnp::clone(reply.getServices());
   current_ = true;
   co_return Status::success();
 }

@@ -36,7 +36,7 @@ class Identity final {
   // Logs in with the request's Authorization header or, without one, with the client certificate.
   rpc::Task<Status> log_in(const Request& request);
   // Valid after a successful log_in(), until the next one.
-  schema::Services::Reader services() const { return login_->getServices(); }
+  schema::Services::Reader services() const { return *services_; }
 
   // Logs in for a token that belongs to the client. The next request logs in again.
   rpc::Task<LoginReply> create_token(const Request& request, std::string user,
@@ -60,8 +60,8 @@ class Identity final {
   const std::function<schema::Coord::Client()> connect_;
   kj::Timer& timer_;
   std::optional<schema::Coord::Client> coord_;
-  std::optional<LoginReply> login_;
-  bool current_ = false;  // the services' user is that of authorization_
+  kj::Own<schema::Services::Reader> services_;  // a copy: the reply's message has 8 KiB
+  bool current_ = false;                        // the services' user is that of authorization_
   std::optional<std::string> authorization_;
   std::string name_;
   std::string own_token_;  // from a Basic login; if set, the services use it

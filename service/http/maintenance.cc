@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "service/api/codec.h"
+#include "service/backup/backup_file.h"
 #include "service/http/routes.h"
 
 namespace coord::service::http {
@@ -15,8 +16,10 @@ constexpr std::string_view kTextType = "text/plain; charset=utf-8";
 constexpr std::string_view kMetricsType = "text/plain; version=0.0.4; charset=utf-8";
 constexpr kj::Duration kSnapshotPollInterval = 50 * kj::MILLISECONDS;
 
-// Sends the file once the member has written it. A failure after that cuts the response short.
-rpc::Task<Response> send_snapshot(Exchange& exchange, schema::SnapshotReader::Client reader) {
+// Sends the file and its label once the member has written it. A failure after that cuts the
+// response short.
+rpc::Task<Response> send_snapshot(Exchange& exchange, schema::SnapshotReader::Client reader,
+                                  std::string label) {
   std::uint64_t offset = 0;
   while (true) {
     co_await exchange.identity.keep_alive();
@@ -34,13 +37,14 @@ rpc::Task<Response> send_snapshot(Exchange& exchange, schema::SnapshotReader::Cl
     if (offset == 0) {
       Response head(kBytesType, "");
       head.add_header("Content-Disposition", "attachment; filename=\"coord.backup\"");
-      co_await exchange.begin(std::move(head), reply.getSize());
+      co_await exchange.begin(std::move(head), reply.getSize() + label.size());
     }
     co_await exchange.send(std::string(view(reply.getData())));
     offset += reply.getData().size();
     if (offset >= reply.getSize() || exchange.request.method() == Method::HEAD) break;
     co_await exchange.yield();
   }
+  co_await exchange.send(std::move(label));
   co_await exchange.end();
   co_return Response();
 }
@@ -84,7 +88,8 @@ rpc::Task<Response> get_snapshot(Exchange& exchange) {
   if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
   const auto reply = co_await call.send();
   if (reply.hasFailure()) co_return reply.getFailure();
-  Response response = co_await send_snapshot(exchange, reply.getSnapshot());
+  std::string label = label_text(new_label(ClusterId(reply.getHeader().getClusterId())));
+  Response response = co_await send_snapshot(exchange, reply.getSnapshot(), std::move(label));
   co_return response;
 }
 

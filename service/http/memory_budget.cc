@@ -27,7 +27,8 @@ bool MemoryBudget::Share::resize(std::size_t bytes) {
   bytes_ = bytes;
   while (budget_.bytes_ > budget_.bytes_max_ && !budget_.evictable_.empty()) {
     Share& oldest = *budget_.evictable_.front();
-    if (&oldest == this || now - oldest.since_ < kEvictableAfter) break;
+    const bool overdrawn = budget_.bytes_ / 2 > budget_.bytes_max_;
+    if (&oldest == this || (now - oldest.since_ < kEvictableAfter && !overdrawn)) break;
     oldest.resize(0);
     oldest.evict_();
   }

@@ -1,7 +1,8 @@
 // A limit on the memory that all connections together hold for slow clients.
 //
 // When it is exceeded, connections that have held their memory for seconds are closed, oldest
-// first, so that slow clients cannot lock out the others. Loop thread.
+// first, so that slow clients cannot lock out the others. Streams cannot be refused and go on
+// beyond the limit; at twice the limit, the oldest are closed whatever their age. Loop thread.
 #pragma once
 
 #include <kj/timer.h>

@@ -65,20 +65,6 @@ bool has_control_character(std::string_view line) {
       line, [](char c) { return static_cast<unsigned char>(c) < ' ' && c != '\t'; });
 }
 
-std::optional<Response> check_header_lines(std::string_view lines) {
-  for (std::size_t number = 2;; ++number) {
-    const std::string_view line = take_line(lines);
-    if (line.empty()) return std::nullopt;
-    if (number > kHeaderLinesMax + 1) {
-      return bad_request(fmt::format("the request has more than {} headers", kHeaderLinesMax), 431);
-    }
-    const std::string_view name = line.substr(0, line.find_first_of(": \t"));
-    if (name.empty() || !line.substr(name.size()).starts_with(':') || has_control_character(line)) {
-      return bad_request(fmt::format("line {} of the request is not NAME: VALUE", number));
-    }
-  }
-}
-
 }  // namespace
 
 std::size_t head_size(std::string_view input, std::size_t searched) {
@@ -116,6 +102,7 @@ std::optional<Response> Request::parse(std::string_view head) {
 }
 
 std::optional<std::string_view> Request::header(Header name) const {
+  if ((empty_headers_ >> static_cast<unsigned>(name) & 1) != 0) return "";
   const auto value = headers_.get(known_headers().ids[static_cast<std::size_t>(name)]);
   KJ_IF_MAYBE (text, value) return trim({text->begin(), text->size()});
   return std::nullopt;
@@ -141,6 +128,24 @@ std::optional<Response> Request::check_request_line(std::string_view line) {
   http_1_0_ = line == "HTTP/1.0";
   if (http_1_0_ || line == "HTTP/1.1") return std::nullopt;
   return bad_request("this server speaks HTTP/1.1 and HTTP/1.0 only", 505);
+}
+
+std::optional<Response> Request::check_header_lines(std::string_view lines) {
+  for (std::size_t number = 2;; ++number) {
+    const std::string_view line = take_line(lines);
+    if (line.empty()) return std::nullopt;
+    if (number > kHeaderLinesMax + 1) {
+      return bad_request(fmt::format("the request has more than {} headers", kHeaderLinesMax), 431);
+    }
+    const std::string_view name = line.substr(0, line.find_first_of(": \t"));
+    if (name.empty() || !line.substr(name.size()).starts_with(':') || has_control_character(line)) {
+      return bad_request(fmt::format("line {} of the request is not NAME: VALUE", number));
+    }
+    if (!trim(line.substr(name.size() + 1)).empty()) continue;
+    for (std::size_t i = 0; i < kHeaderNames.size(); ++i) {
+      if (equals_ignoring_case(name, kHeaderNames[i])) empty_headers_ |= 1u << i;
+    }
+  }
 }
 
 std::optional<Response> Request::read_target(std::string_view target) {
@@ -175,7 +180,7 @@ std::optional<Response> Request::read_framing() {
   if (!bytes) return bad_request("Content-Length must be one decimal number");
   content_length_ = *bytes;
   const auto expectation = header(Header::kExpect);
-  if (expectation && !equals_ignoring_case(*expectation, "100-continue")) {
+  if (expectation && !expectation->empty() && !equals_ignoring_case(*expectation, "100-continue")) {
     return bad_request("the only supported expectation is 100-continue", 417);
   }
   return std::nullopt;

@@ -74,11 +74,15 @@ class Request final {
 
  private:
   std::optional<Response> check_request_line(std::string_view line);
+  std::optional<Response> check_header_lines(std::string_view lines);
   std::optional<Response> read_target(std::string_view target);
   std::optional<Response> read_framing();
 
   std::vector<char> head_;  // the views below, and the headers, point into it
   kj::HttpHeaders headers_;
+  // A bit for each Header that has an empty value, which kj-http reports as absent. An empty
+  // If-Match must not make a write unconditional.
+  std::uint32_t empty_headers_ = 0;
   Method method_ = Method::GET;
   std::string_view path_;
   std::string_view query_;

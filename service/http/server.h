@@ -25,7 +25,7 @@ struct Options {
   std::vector<std::string> hosts;
   RequestLimits limits;
   // For the large requests of all connections together, and again for their large responses.
-  std::size_t buffered_bytes_max = 128 * coord::limits::kMiB;
+  std::size_t buffered_bytes_max = 48 * coord::limits::kMiB;
 };
 
 // One line of /readyz.

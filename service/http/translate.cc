@@ -69,8 +69,9 @@ Range read_range(Arguments& arguments, std::string key) {
   if (const auto last = prefix ? prefix_end(key) : std::nullopt) {
     // Bounds outside the prefix make the range empty, not reversed.
     begin = std::min(begin, *last);
-    end = std::clamp(end.value_or(*last), key, *last);
+    end = std::min(end.value_or(*last), *last);
   }
+  if (prefix && end) end = std::max(*end, key);
   return {.kind = end ? Range::Kind::kBounded : Range::Kind::kToEnd,
           .begin = std::move(begin),
           .end = end.value_or("")};

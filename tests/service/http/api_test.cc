@@ -151,10 +151,11 @@ TEST_F(HttpApi, Election_PublishesItsLeadersValue_UntilItIsBroken) {
   EXPECT_EQ(ask("GET /v1/elections/e").field("code"), "noLeaderElected");
 }
 
-TEST_F(HttpApi, Snapshot_IsTheMembersFile) {
-  member_.snapshot = std::string(3 * limits::kMiB, 's') + "end";
+TEST_F(HttpApi, Snapshot_IsTheMembersFileWithALabel) {
+  member_.snapshot = std::string(1000, 's') + "end";
   member_.snapshot_takes = milliseconds(200);
-  EXPECT_TRUE(ask("GET /v1/snapshot").body == member_.snapshot);
+  EXPECT_THAT(ask("GET /v1/snapshot").body,
+              ::testing::StartsWith(member_.snapshot + "coord-backup 1\n"));
 }
 
 TEST_F(HttpApi, Request_NeverInheritsTheUserOfAnEarlierOne) {

@@ -163,6 +163,20 @@ TEST_F(HttpWatch, SlowReader_LosesNothing_ButIsClosed_WhenItTakesNothing) {
   EXPECT_EQ(watches(), 0u);
 }
 
+TEST_F(HttpWatch, StalledStreams_AreClosedAtOnce_WhenTheyHoldTwiceTheBudget) {
+  std::vector<std::unique_ptr<TestClient>> stalled;
+  for (int i = 0; i < 10; ++i) {
+    open_stream("");
+    message();
+    watcher_->set_reading(false);
+    stalled.push_back(std::move(watcher_));
+  }
+  put("w/k", std::string(kBufferedBytesMax / 3 - 1000, 'v'));
+  cluster_.run(milliseconds(100));
+  EXPECT_EQ(watches(), 3u);
+  put("small", "is still served");
+}
+
 TEST_F(HttpWatch, Stream_EndsWithAnError_WhenTheMemberShutsDown) {
   open_stream("");
   message();

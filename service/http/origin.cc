@@ -36,6 +36,21 @@ bool is_own_origin(std::string_view origin, std::string_view host, bool encrypte
   return is("https://") || (!encrypted && is("http://"));
 }
 
+// Images, scripts and links have no Origin header. Browsers send Sec-Fetch-Site only over TLS and
+// to localhost, and a page can withhold its Referer. What still passes is a GET whose response the
+// page cannot read.
+bool is_from_another_page(const Request& request, bool encrypted) {
+  if (const auto site = request.header(Header::kSecFetchSite)) {
+    return site != "none" && site != "same-origin";
+  }
+  if (const auto referer = request.header(Header::kReferer)) {
+    const std::size_t path = referer->find('/', std::string_view("https://").size());
+    return !is_own_origin(referer->substr(0, path), request.host(), encrypted);
+  }
+  return request.path().starts_with("/v1/") &&
+         request.header(Header::kAccept).value_or("").starts_with("image/");
+}
+
 }  // namespace
 
 Status check_host(std::string_view host, const std::vector<std::string>& names) {
@@ -64,11 +79,10 @@ Status check_origin(const Request& request, bool encrypted) {
                       "requests from pages of another origin are refused: {} is not this server",
                       printable(*origin));
   }
-  // Images, scripts and links have no Origin header.
-  const std::string_view site = request.header(Header::kSecFetchSite).value_or("none");
-  const bool opens_console = request.method() == Method::GET && request.path() == "/" &&
-                             request.header(Header::kSecFetchMode) == "navigate";
-  if (site == "none" || site == "same-origin" || opens_console) return Status::success();
+  const bool opens_console =
+      request.method() == Method::GET && request.path() == "/" &&
+      request.header(Header::kSecFetchMode).value_or("navigate") == "navigate";
+  if (opens_console || !is_from_another_page(request, encrypted)) return Status::success();
   return make_error(ErrorCode::kPermissionDenied,
                     "requests from pages of another origin are refused");
 }

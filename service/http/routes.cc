@@ -18,6 +18,26 @@ namespace {
 
 using RouteKind = Route::Kind;
 
+// Applies ?timeout to a handler whose call has no deadline of its own.
+template <Handler* kHandler>
+rpc::Task<Response> with_timeout(Exchange& exchange) {
+  kj::Promise<Response> handling = kHandler(exchange);
+  if (const std::uint32_t ms = exchange.deadline_ms; ms != 0) {
+    Error late = make_error(ErrorCode::kDeadlineExceeded, "there was no answer within {} ms", ms);
+    if (exchange.request.method() == Method::POST) late.outcome = Outcome::kUnknown;
+    handling = handling.exclusiveJoin(
+        exchange.timer().afterDelay(ms * kj::MILLISECONDS).then([late] { return Response(late); }));
+  }
+  Response response = co_await kj::mv(handling);
+  co_return response;
+}
+
+// A condition that is ignored would make a write unconditional.
+bool has_unusable_condition(const Request& request, const Route& route) {
+  return route.method != Method::GET && route.path != "/v1/kv/{key}" &&
+         (request.header(Header::kIfMatch) || request.header(Header::kIfNoneMatch));
+}
+
 // The first match wins, so the most frequent requests come first.
 constexpr auto kRoutes = std::to_array<Route>({
     {Method::GET, "/v1/kv/{key}", get_keys},
@@ -26,23 +46,23 @@ constexpr auto kRoutes = std::to_array<Route>({
     {Method::POST, "/v1/txn", run_txn},
     {Method::GET, "/v1/history/{key}", get_history},
 
-    {Method::GET, "/v1/leases", list_leases},
+    {Method::GET, "/v1/leases", with_timeout<list_leases>},
     {Method::POST, "/v1/leases", create_lease},
-    {Method::GET, "/v1/leases/{id}", get_lease},
+    {Method::GET, "/v1/leases/{id}", with_timeout<get_lease>},
     {Method::DELETE, "/v1/leases/{id}", revoke_lease},
-    {Method::POST, "/v1/leases/{id}/renew", renew_lease},
-    {Method::GET, "/v1/sessions", list_sessions},
+    {Method::POST, "/v1/leases/{id}/renew", with_timeout<renew_lease>},
+    {Method::GET, "/v1/sessions", with_timeout<list_sessions>},
     {Method::POST, "/v1/sessions", create_session},
-    {Method::GET, "/v1/sessions/{id}", get_lease},
+    {Method::GET, "/v1/sessions/{id}", with_timeout<get_lease>},
     {Method::DELETE, "/v1/sessions/{id}", revoke_lease},
-    {Method::POST, "/v1/sessions/{id}/renew", renew_lease},
+    {Method::POST, "/v1/sessions/{id}/renew", with_timeout<renew_lease>},
 
-    {Method::GET, "/v1/locks", list_locks},
-    {Method::GET, "/v1/locks/{name}", get_lock},
+    {Method::GET, "/v1/locks", with_timeout<list_locks>},
+    {Method::GET, "/v1/locks/{name}", with_timeout<get_lock>},
     {Method::POST, "/v1/locks/{name}", acquire_lock},
     {Method::DELETE, "/v1/locks/{name}", release_lock},
-    {Method::GET, "/v1/elections", list_locks},
-    {Method::GET, "/v1/elections/{name}", get_lock},
+    {Method::GET, "/v1/elections", with_timeout<list_locks>},
+    {Method::GET, "/v1/elections/{name}", with_timeout<get_lock>},
     {Method::POST, "/v1/elections/{name}", acquire_lock},
     {Method::PUT, "/v1/elections/{name}", proclaim},
     {Method::DELETE, "/v1/elections/{name}", release_lock},
@@ -197,6 +217,9 @@ rpc::Task<Response> dispatch(Exchange& exchange) {
   const Route* route = find_route(exchange, captures);
   if (Status status = check_sender(exchange, route); !status.ok()) co_return status.error();
   if (route == nullptr) co_return no_route(exchange);
+  if (has_unusable_condition(exchange.request, *route)) {
+    co_return bad_request("If-Match and If-None-Match apply only to /v1/kv");
+  }
   for (const std::string_view capture : captures) {
     auto bytes = percent_decode(capture, Plus::kLiteral);
     if (!bytes) {

@@ -33,6 +33,13 @@ bool parse_idempotency_key(std::string_view text, schema::Write::Builder out) {
   return out.getSession() != 0 && out.getSequence() != 0;
 }
 
+// An expired session has lost its replies, so an earlier attempt may have been applied.
+Error error_of_write(schema::Failure::Reader failure, bool numbered) {
+  Error error = decode(failure);
+  if (numbered && error.code == ErrorCode::kSessionExpired) error.outcome = Outcome::kUnknown;
+  return error;
+}
+
 }  // namespace
 
 std::string read_subject(Exchange& exchange, std::string_view name) {
@@ -188,10 +195,11 @@ void SingleWrite::read_options() {
 }
 
 rpc::Task<std::optional<Response>> SingleWrite::send(schema::WriteResult::Which expected) {
+  const bool numbered = write_.getSession() != 0;
   auto reply = co_await call_.send();
   if (reply.hasFailure()) co_return Response(reply.getFailure());
   reply_.emplace(kj::mv(reply));
-  if (result().isFailure()) co_return Response(result().getFailure());
+  if (result().isFailure()) co_return Response(error_of_write(result().getFailure(), numbered));
   if (result().which() != expected) co_return reused_idempotency_key();
   co_return std::nullopt;
 }

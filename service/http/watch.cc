@@ -160,6 +160,18 @@ rpc::Task<Response> long_poll(Exchange& exchange, WatchFeed& feed, milliseconds 
   co_return Response();
 }
 
+// An EventSource reconnects after a stream has ended, but gives up for good at any status but 200.
+Response refuse_watch(const Exchange& exchange, WatchFormat format, const Error& error) {
+  const unsigned status = status_of(error.code);
+  const bool resumes =
+      format == WatchFormat::kEventStream && exchange.request.header(Header::kLastEventId);
+  if (!resumes || (status != 429 && status != 503)) return error;
+  WatchEncoder encoder({.format = format});
+  encoder.take();
+  encoder.fail(error);
+  return Response(kEventStreamType, "retry: 1000\n\n" + encoder.take());
+}
+
 }  // namespace
 
 bool is_watch(const Exchange& exchange) {
@@ -185,7 +197,7 @@ rpc::Task<Response> watch_keys(Exchange& exchange) {
   call.setSink(kj::heap<FeedSink>(feed));
   // The reply holds the handle, whose release ends the watch.
   const auto reply = co_await call.send();
-  if (reply.hasFailure()) co_return reply.getFailure();
+  if (reply.hasFailure()) co_return refuse_watch(exchange, format, decode(reply.getFailure()));
   options.after = reply.getStartRevision() - 1;
   feed->encoder.emplace(options);
 

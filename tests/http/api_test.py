@@ -149,6 +149,9 @@ class Keys(Case):
         call("POST", "/v1/txn", add, {"Idempotency-Key": f"{owner}/2"})
         late = call.member.request("POST", "/v1/txn", add, {"Idempotency-Key": f"{owner}/1"})
         self.assertEqual(late.json()["code"], "replyDiscarded")
+        call("DELETE", f"/v1/sessions/{owner}")
+        self.assertEqual(call("POST", "/v1/txn", add, {"Idempotency-Key": f"{owner}/2"}, 410)["outcome"], "unknown")
+        call("POST", "/v1/txn", add, {"If-Match": '"1"'}, 400)
         self.assertEqual(call("GET", "/v1/kv/once").body, b"2")
 
     def test_mistakes_are_named_and_change_nothing(self):
@@ -175,13 +178,14 @@ class Keys(Case):
         for headers in [{"Origin": "http://evil.example"}, {"Origin": "null"}, {"Origin": "http://127.0.0.1:1"},
                         {"Origin": f"http://{own}.evil.example"}, {"Host": "evil.example"},
                         {"Host": "localhost.evil.example", "Origin": "http://localhost.evil.example"},
-                        {"Sec-Fetch-Site": "cross-site"}]:
+                        {"Sec-Fetch-Site": "cross-site"}, {"Referer": "http://evil.example/page"},
+                        {"Accept": "image/avif,image/webp,*/*"}]:
             with self.subTest(headers):
                 call("PUT", "/v1/kv/site", "x", headers, 403)
                 call("GET", "/v1/kv/site", None, headers, 403)
         call("GET", "/v1/kv/site", status=404)
         for headers in [{"Origin": f"http://{own}"}, {"Host": "localhost:1"}, {"Host": "[::1]:4701"},
-                        {"Host": "coord.EXAMPLE:4701"}]:
+                        {"Host": "coord.EXAMPLE:4701"}, {"Referer": f"http://{own}/"}]:
             call("PUT", "/v1/kv/site", "x", headers)
 
     def test_curl_uploads_without_delay_in_every_style(self):
@@ -352,6 +356,10 @@ class Quorum(Case):
         started = time.monotonic()
         response = call.member.request("GET", "/v1/kv/local?timeout=1s")
         self.assertLess(time.monotonic() - started, 4)
+        call("POST", "/v1/sessions/1/renew?timeout=10ms", status=503)
+        resuming = call.member.request("GET", "/v1/kv/local",
+                                       headers={"Accept": "text/event-stream", "Last-Event-ID": "1"})
+        self.assertEqual([message["type"] for _, message in messages(resuming.body.splitlines(True))], ["error"])
         self.assertEqual(response.status, 503)
         self.assertGreaterEqual(int(response.headers["Retry-After"]), 1)
         self.assertEqual(call("GET", "/v1/kv/local?consistency=local").body, b"x")

@@ -64,8 +64,8 @@ const std::vector<Row>& table() {
        {"capnp", "kj", "fmt"}},
       // It reaches the state only through the API's capabilities.
       {"service/http",
-       {"raft/base", "service/api/api.h", "service/api/codec.h", "service/state/printable.h",
-        "schema", "schema/rpc"},
+       {"raft/base", "service/api/api.h", "service/api/codec.h", "service/backup/backup_file.h",
+        "service/state/printable.h", "schema", "schema/rpc"},
        {"capnp", "kj", "fmt", "json", "openssl", "posix"}},
       {"service/metrics", {"raft/base"}, {"fmt", "prometheus", "posix"}},
       {"service/server",

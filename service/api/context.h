@@ -155,6 +155,9 @@ struct Context {
   std::size_t probes = 0;     // in flight
   std::size_t snapshots = 0;  // open for reading by clients
   bool shutting_down = false;
+  // Cap'n Proto drops a closed connection's calls only in later turns. Last, so that those are
+  // cancelled before what they use is destroyed.
+  kj::Canceler calls;
 };
 
 }  // namespace coord::service

@@ -80,13 +80,14 @@ class Service : public Interface::Server {
     const CallerPtr& caller = connection_->caller;
     const std::optional<Status> admitted = api().gate.admit(*caller, rule);
     if (admitted && !admitted->ok()) return refuse_at_gate(api(), call, admitted->error());
-    if (admitted) return start(serve, caller);
+    if (admitted) return api().calls.wrap(start(serve, caller));
     call.allowCancellation();
     kj::Promise<Status> admitting =
         api().gate.admit_after_barrier(caller, rule, deadline_of(api(), call));
-    return admitting.then([this, call, serve, caller](const Status& status) mutable {
-      return status.ok() ? start(serve, caller) : refuse_at_gate(api(), call, status.error());
-    });
+    return api().calls.wrap(
+        admitting.then([this, call, serve, caller](const Status& status) mutable {
+          return status.ok() ? start(serve, caller) : refuse_at_gate(api(), call, status.error());
+        }));
   }
 
   // As pass(), and writes the call with its parameters to the audit log.
@@ -144,9 +145,10 @@ class KvService final : public Service<schema::Kv> {
                   caller->password_hash.empty() ? RuleBarrier::kNone : RuleBarrier::kAlways);
     const std::optional<Status> admitted = api().gate.admit(*caller, rule);
     if (admitted && !admitted->ok()) return refuse_at_gate(api(), call, admitted->error());
-    if (admitted && !connection_->admission.locked())
-      return serve_write(api(), flow(), call, caller);
-    return write_in_order(call, caller, rule);
+    auto writing = admitted && !connection_->admission.locked()
+                       ? serve_write(api(), flow(), call, caller)
+                       : write_in_order(call, caller, rule);
+    return api().calls.wrap(std::move(writing).promise());
   }
   kj::Promise<void> read(ReadContext call) override {
     const auto rule = user_rule("Kv.read", count_of([&] { return call.getParams().getReads(); }));
@@ -391,7 +393,9 @@ class ForwardService final : public Service<schema::Forward> {
 class LoginService final : public Service<schema::Coord> {
  public:
   using Service::Service;
-  kj::Promise<void> login(LoginContext call) override { return serve(call); }
+  kj::Promise<void> login(LoginContext call) override {
+    return api().calls.wrap(serve(call).promise());
+  }
 
  private:
   rpc::Task<void> serve(LoginContext call) {

@@ -21,11 +21,11 @@ constexpr Duration kRevocationLag = seconds(5);
 constexpr kj::Duration kProbeTimeout = 2 * kj::SECONDS;
 
 struct Tenant {
-  std::uint64_t number = 0;
   std::string name = {};                  // of the user and the role, and the password
   bool revoking = false;                  // the revocation has been sent
   std::optional<Instant> revoked = {};    // when it was acknowledged
   std::optional<AuthChanged> reply = {};  // empty: the first reply was lost
+  std::uint64_t marker = UINT64_MAX;      // the value that was written after the revocation
 
   bool may_lag(Host member) const {
     return !reply || std::ranges::count(reply->unconfirmed, Member::name(member)) > 0;
@@ -50,8 +50,8 @@ rpc::Task<std::optional<AuthChanged>> insist(ClientHost& host, op::ChangeAuth ch
   }
 }
 
-// The administrator writes the tenant's number after the revocation. Events are in log order, so no
-// watch of that tenant may deliver it, whatever its member's lag.
+// The administrator writes an increasing number after the revocation. Events are in log order, so
+// no watch of that tenant may deliver it, whatever its member's lag.
 class TenantSink final : public schema::WatchSink::Server {
  public:
   TenantSink(Simulation& simulation, std::shared_ptr<const Tenant> tenant)
@@ -66,7 +66,7 @@ class TenantSink final : public schema::WatchSink::Server {
     if (!batch.isEvents()) return kj::READY_NOW;
     for (const auto event : batch.getEvents()) {
       const std::string value(service::view(event.getCurrent().getValue()));
-      if (value.empty() || std::stoull(value) < tenant_->number) continue;
+      if (value.empty() || std::stoull(value) < tenant_->marker) continue;
       simulation_.fail("a watch of {} delivered a change made after its revocation", tenant_->name);
     }
     return kj::READY_NOW;
@@ -236,7 +236,6 @@ rpc::Task<void> administer_access(ClientHost& host, std::function<Host()> member
   co_await std::move(enabling);
   for (std::uint64_t number = 1; !host.stopped(); ++number) {
     const auto tenant = std::make_shared<Tenant>();
-    tenant->number = number;
     tenant->name = fmt::format("tenant{}", number);
     auto creating = create_tenant(host, tenant->name);
     co_await std::move(creating);
@@ -252,9 +251,10 @@ rpc::Task<void> administer_access(ClientHost& host, std::function<Host()> member
     tenant->reply = co_await std::move(revoking);
     tenant->revoked = host.simulation().now();
     host.simulation().log_event("the access of {} is revoked", tenant->name);
-    auto marking = answer<Result<PutResult>>([&](auto handler) {
-      host.client().async_put(kTenantKey, std::to_string(number), {}, std::move(handler));
-    });
+    const std::string marker = host.checker().unique_value();
+    tenant->marker = std::stoull(marker);
+    auto marking = answer<Result<PutResult>>(
+        [&](auto handler) { host.client().async_put(kTenantKey, marker, {}, std::move(handler)); });
     (void)co_await kj::mv(marking);
   }
 }

@@ -67,11 +67,13 @@ std::string http_request(const std::string& line, const std::string& body = "",
 }
 
 std::vector<std::string> http_seeds() {
-  const std::string put = http_request("PUT /v1/kv/a%2Fb?previous", "value", "If-None-Match: *\r\n");
+  const std::string put =
+      http_request("PUT /v1/kv/a%2Fb?previous", "value", "If-None-Match: *\r\n");
   return {
       put + http_request("GET /v1/kv/a?prefix&separator=/&limit=2&consistency=at-least:1") +
           http_request("GET /v1/history/a/b") +
-          http_request("GET /v1/kv/a/b?at=2024-05-01T14:30:00Z", "", "Accept: application/json\r\n") +
+          http_request("GET /v1/kv/a/b?at=2024-05-01T14:30:00Z", "",
+                       "Accept: application/json\r\n") +
           http_request("DELETE /v1/kv/a/b", "", "If-Match: \"2\", W/\"3\"\r\n"),
       http_request("POST /v1/txn?guard=lock:l:1",
                    R"({"compares":[{"key":"k","op":"<","version":1}],"then":[{"op":"put","key":)"
@@ -79,7 +81,8 @@ std::vector<std::string> http_seeds() {
                    R"("increment","key":"n","by":-1}]}]})",
                    "Idempotency-Key: \"7/1\"\r\n"),
       "PUT /v1/kv/c HTTP/1.1\r\nHost: [::1]:1\r\nOrigin: http://[::1]:1\r\nExpect: 100-continue\r\n"
-      "Transfer-Encoding: chunked\r\n\r\n3;x=y\r\nabc\r\n0\r\n\r\nGET /readyz?verbose HTTP/1.0\r\n\r\n",
+      "Transfer-Encoding: chunked\r\n\r\n3;x=y\r\nabc\r\n0\r\n\r\nGET /readyz?verbose "
+      "HTTP/1.0\r\n\r\n",
       put + http_request("GET /v1/kv/?prefix&list&previous&progress=1s", "",
                          "Accept: text/event-stream;q=0.9, */*\r\nLast-Event-ID: 1\r\n"),
       put + http_request("GET /v1/kv/a/b?wait=5ms&after=0"),

@@ -24,7 +24,8 @@ struct TlsTarget {
 
 Task<void> handshake_as_client(Stream& stream) {
   while (!stream.continue_handshake()) {
-    if (co_await stream.fill()) continue;
+    const bool open = co_await stream.fill();
+    if (open) continue;
     // Not a TLS failure: a server that is full or stopping does this too, so a retry may succeed.
     kj::throwFatalException(kj::Exception(
         kj::Exception::Type::DISCONNECTED, __FILE__, __LINE__,

@@ -1,7 +1,7 @@
 // The samples of one scrape, and their text in Prometheus' exposition format 0.0.4.
 //
-// Samples with the same name form a family, wherever they are added. They must have the same type
-// and help, and different labels.
+// Samples with the same name form a family, in any order. They must have the same type and help,
+// and different labels.
 #pragma once
 
 #include <prometheus/metric_family.h>

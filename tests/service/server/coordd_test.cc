@@ -301,8 +301,8 @@ TEST_F(Coordd, ClosesExcessConnections_AndKeepsADescriptorReserve) {
   for (const char* port : {"serving clients on ", "members on "}) {
     const std::string address = address_after(output, port);
     for (long i = 0; i < kLimit; ++i) streams.push_back(connect_to(address));
-    // The last one was accepted, and closed.
-    pollfd closed{streams.back(), POLLIN, 0};
+    // The oldest one has made room.
+    pollfd closed{*(streams.end() - kLimit), POLLIN, 0};
     EXPECT_EQ(::poll(&closed, 1, 1500), 1) << port;
   }
   const auto open =

@@ -87,7 +87,8 @@ class Upgrade : public testing::TestWithParam<const char*> {
                 written_.answer("keys-at-" + revision));
     const std::regex since(R"re("since":"[^"]*",)re");
     EXPECT_EQ(std::regex_replace(ask({"lock", "--list"}), since, ""), written_.answer("locks"));
-    const std::regex remaining(R"re("remaining_ms":[0-9]*,)re");
+    // Old leases have no owner, and the old version had no field for it.
+    const std::regex remaining(R"re("remaining_ms":[0-9]*,|,"owner":null)re");
     EXPECT_EQ(std::regex_replace(ask({"lease", "list"}), remaining, ""), written_.answer("leases"));
   }
 

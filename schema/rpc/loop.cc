@@ -44,9 +44,11 @@ Loop::Impl::~Impl() {
   kernel_timer_.reset();
   mailbox_.reset();
   io_.reset();
-  timer_ = nullptr;
   wait_scope_.reset();
+  // This drops detached tasks, such as the calls of closed connections, which may wait on the
+  // timer.
   kj_loop_.reset();
+  timer_ = nullptr;
 }
 
 bool Loop::Impl::wait() {

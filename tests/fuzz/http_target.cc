@@ -86,6 +86,7 @@ std::vector<std::string> http_seeds() {
       put + http_request("GET /v1/kv/?prefix&list&previous&progress=1s", "",
                          "Accept: text/event-stream;q=0.9, */*\r\nLast-Event-ID: 1\r\n"),
       put + http_request("GET /v1/kv/a/b?wait=5ms&after=0"),
+      http_request("GET /v1/kv/future?wait=5ms&after=99"),
       put +
           "GET /v1/kv/a?prefix&list HTTP/1.1\r\nHost: coord.example\r\nUpgrade: websocket\r\n"
           "Connection: Upgrade\r\nSec-WebSocket-Version: 13\r\n"

@@ -217,5 +217,19 @@ TEST_P(LoopTest, AnotherThreadsExecutor_WakesTheLoop) {
 INSTANTIATE_TEST_SUITE_P(Loops, LoopTest, testing::Values(Duration(0), BusyPoll::kUsual),
                          [](const auto& info) { return info.index == 0 ? "Sleeping" : "Polling"; });
 
+// Cap'n Proto detaches the calls of a closed connection. AddressSanitizer checks the order.
+TEST(LoopTeardown, DetachedTask_IsDropped_WhileItsTimerExists) {
+  bool dropped = false;
+  {
+    Loop loop;
+    loop.timer()
+        .afterDelay(1 * kj::HOURS)
+        .attach(kj::defer([&dropped] { dropped = true; }))
+        .detach([](kj::Exception&&) {});
+    loop.wait_scope().poll();
+  }
+  EXPECT_TRUE(dropped);
+}
+
 }  // namespace
 }  // namespace coord::rpc

@@ -177,9 +177,9 @@ class TestCluster {
 
   const CompactorOptions history_;
   const std::function<void(ApiOptions&)> configure_;
+  kj::TimerImpl timer_{kj::origin<kj::TimePoint>()};  // outlives the loop's detached tasks
   kj::EventLoop loop_;
   kj::WaitScope scope_{loop_};
-  kj::TimerImpl timer_{kj::origin<kj::TimePoint>()};
   Instant now_{};
   RequestLimits limits_;
   std::set<MemberId> isolated_;

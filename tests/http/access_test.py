@@ -224,7 +224,7 @@ class Revocations(SecuredCluster):
             if self.member.request("GET", "/v1/kv/own/k?consistency=local&timeout=100ms", None, owner).status != 200:
                 break
             self.assertLess(began - cut, 5.1)
-            time.sleep(0.05)
+            time.sleep(0.05)  # the polling interval
         self.assertEqual(self.call("GET", "/v1/status")["name"], "n1")
 
 

@@ -60,7 +60,7 @@ def eventually(what: str, attempt: Callable[[], T | None], seconds: float = 30) 
             failure = f" ({error!r})"
         if time.monotonic() > deadline:
             raise AssertionError(f"timed out waiting until {what}{failure}")
-        time.sleep(0.02)
+        time.sleep(0.02)  # the polling interval
 
 
 @dataclass

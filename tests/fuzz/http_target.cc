@@ -69,6 +69,10 @@ std::string http_request(const std::string& line, const std::string& body = "",
 std::vector<std::string> http_seeds() {
   const std::string put =
       http_request("PUT /v1/kv/a%2Fb?previous", "value", "If-None-Match: *\r\n");
+  const std::string chunked =
+      "PUT /v1/kv/c HTTP/1.1\r\nHost: [::1]:1\r\nOrigin: http://[::1]:1\r\nExpect: 100-continue\r\n"
+      "Transfer-Encoding: chunked\r\n\r\n3;x=y\r\nabc\r\n0\r\n\r\nGET /readyz?verbose "
+      "HTTP/1.0\r\n\r\n";
   return {
       put + http_request("GET /v1/kv/a?prefix&separator=/&limit=2&consistency=at-least:1") +
           http_request("GET /v1/history/a/b") +
@@ -80,9 +84,7 @@ std::vector<std::string> http_seeds() {
                    R"({"base64":"/w=="},"value":"\u00e9"}],"else":[{"op":"txn","then":[{"op":)"
                    R"("increment","key":"n","by":-1}]}]})",
                    "Idempotency-Key: \"7/1\"\r\n"),
-      "PUT /v1/kv/c HTTP/1.1\r\nHost: [::1]:1\r\nOrigin: http://[::1]:1\r\nExpect: 100-continue\r\n"
-      "Transfer-Encoding: chunked\r\n\r\n3;x=y\r\nabc\r\n0\r\n\r\nGET /readyz?verbose "
-      "HTTP/1.0\r\n\r\n",
+      chunked,
       put + http_request("GET /v1/kv/?prefix&list&previous&progress=1s", "",
                          "Accept: text/event-stream;q=0.9, */*\r\nLast-Event-ID: 1\r\n"),
       put + http_request("GET /v1/kv/a/b?wait=5ms&after=0"),

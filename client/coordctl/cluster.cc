@@ -18,7 +18,8 @@ namespace coord::ctl {
 namespace {
 
 Json json_of_quota(const QuotaStatus& quota) {
-  return Json::object({{"name", Json::bytes(quota.name)},
+  // Not "name": scripts that match text would take it for the member's.
+  return Json::object({{"setting", Json::bytes(quota.name)},
                        {"prefix", Json::bytes(quota.prefix)},
                        {"limit", Json::number(quota.limit)},
                        {"used", Json::number(quota.used)},

@@ -133,7 +133,7 @@ Response leader_response(const MemberList& list, std::uint64_t leader, std::uint
 void write_quotas(JsonWriter& json, capnp::List<schema::QuotaStatus>::Reader quotas) {
   json.array("quotas");
   for (const auto quota : quotas) {
-    json.object().text("name", view(quota.getName()));
+    json.object().text("setting", view(quota.getName()));
     if (quota.getPrefix().size() == 0) {
       json.null("prefix");
     } else {

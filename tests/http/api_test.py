@@ -291,7 +291,7 @@ class Operations(Case):
         call("GET", "/" + re.search(r'console/[^"]+', page.body.decode())[0])
 
     def test_status_and_log_level(self):
-        self.assertIn("max-prefix-keys", [quota["name"] for quota in call("GET", "/v1/status")["quotas"]])
+        self.assertIn("max-prefix-keys", [quota["setting"] for quota in call("GET", "/v1/status")["quotas"]])
         for member in cluster.members:
             self.assertEqual(call("GET", f"/v1/members/{member.name}/status")["endpoint"], member.address)
         call("PUT", "/v1/log-level?level=Debug")

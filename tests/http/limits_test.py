@@ -136,7 +136,7 @@ class Limits(unittest.TestCase):
                 break
         self.assertEqual((response.status, response.headers["Retry-After"]), (429, "1"))
         self.cluster.coordctl("put", "k", "the library waits and retries")
-        quotas = {quota["name"]: quota for quota in self.member.request("GET", "/v1/status").json()["quotas"]}
+        quotas = {quota["setting"]: quota for quota in self.member.request("GET", "/v1/status").json()["quotas"]}
         for name in ("max-client-rate", "max-client-watches", "max-client-connections"):
             self.assertGreater(quotas[name]["refused"], 0)
 

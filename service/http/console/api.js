@@ -20,7 +20,7 @@ import { ApiError, readEvents, requestJson, requestText } from "./request.js";
  * @typedef {{name: string, id: string, role: "leader" | "voter" | "learner", endpoint: string, active?: boolean,
  *   replication?: string, behind?: number}} Member
  * @typedef {{cluster: string, member: string, leader: string | null, term: number, members: Member[]}} Members
- * @typedef {{name: string, prefix: JsonBytes | null, limit: number, used: number, refused: number}} Quota
+ * @typedef {{setting: string, prefix: JsonBytes | null, limit: number, used: number, refused: number}} Quota
  * @typedef {{role: string, commit_index: number, applied_index: number, revision: number,
  *   compact_revision: number, version: string, feature_level_waits_for: string | null, uptime_ms: number,
  *   log_bytes: number, state_bytes: number, leases: number, watches: number, connections: number,

@@ -150,7 +150,7 @@ function memberCard(cluster, rows) {
  */
 function quotaCard(rows) {
   /** @param {import("./api.js").Quota} quota */
-  const idOf = (quota) => `${quota.name} ${quota.limit} ${fromJson(quota.prefix)}`;
+  const idOf = (quota) => `${quota.setting} ${quota.limit} ${fromJson(quota.prefix)}`;
   /** @type {Map<string, import("./api.js").Quota>} */
   const merged = new Map();
   for (const quota of rows.flatMap((row) => row.status?.quotas ?? [])) {
@@ -166,7 +166,7 @@ function quotaCard(rows) {
     return h("span", "row", meter(`Use of ${name}`, used, limit, tone), `${amount(used)} of ${amount(limit)}`);
   };
   /** @param {import("./api.js").Quota} quota */
-  const title = (quota) => h("span", "", quota.name, quota.prefix && muted(" on "), name(fromJson(quota.prefix)));
+  const title = (quota) => h("span", "", quota.setting, quota.prefix && muted(" on "), name(fromJson(quota.prefix)));
   return card(
     "Quotas",
     table([...merged.values()], idOf, [

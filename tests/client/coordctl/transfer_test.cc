@@ -84,7 +84,7 @@ TEST_F(Transfer, Import_SaysHowFarItGot_WhenAQuotaStopsIt) {
   EXPECT_THAT(out("coordctl status"),
               ::testing::ContainsRegex("n1 +max-prefix-keys +q/ +[0-9]+ +150"));
   EXPECT_THAT(out("coordctl -o json status"),
-              HasSubstr(R"("name":"max-prefix-keys","prefix":"q/")"));
+              HasSubstr(R"("setting":"max-prefix-keys","prefix":"q/")"));
 }
 
 TEST_F(Transfer, Import_KeepsTheLastValue_WhenAKeyRepeats) {

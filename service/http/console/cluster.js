@@ -160,10 +160,10 @@ function quotaCard(rows) {
   if (merged.size === 0) return null;
 
   /** @param {import("./api.js").Quota} quota */
-  const use = ({ name, used, limit }) => {
-    const amount = name.includes("bytes") ? size : count;
+  const use = ({ setting, used, limit }) => {
+    const amount = setting.includes("bytes") ? size : count;
     const tone = used >= limit ? "bad" : used >= 0.8 * limit ? "warn" : "info";
-    return h("span", "row", meter(`Use of ${name}`, used, limit, tone), `${amount(used)} of ${amount(limit)}`);
+    return h("span", "row", meter(`Use of ${setting}`, used, limit, tone), `${amount(used)} of ${amount(limit)}`);
   };
   /** @param {import("./api.js").Quota} quota */
   const title = (quota) => h("span", "", quota.setting, quota.prefix && muted(" on "), name(fromJson(quota.prefix)));

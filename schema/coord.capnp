@@ -89,6 +89,7 @@ struct Write {
     lockCancel @12 :LockCancel;
     proclaim @13 :Proclaim;
     lockBreak @14 :LockBreak;
+    begin @15 :Void;          # from level 3 on: raises revision 0 to 1, without changing a key
   }
 }
 
@@ -97,6 +98,9 @@ struct Put {
   value @1 :Data;
   lease @2 :UInt64;           # lease to attach to; 0: none (a put always replaces the attachment)
   wantPrevious @3 :Bool;
+  # From level 3 on. Both fail with keyNotFound if the key does not exist.
+  keepValue @4 :Bool;         # `value` is unused
+  keepLease @5 :Bool;         # `lease` is unused
 }
 
 struct Delete {
@@ -135,6 +139,11 @@ struct Compare {
     count @8 :Count;          # number of keys in a range; `key` is unused
   }
   struct Count { range @0 :KeyRange; count @1 :UInt64; }
+  # From level 3 on:
+  each @9 :KeyRange;          # instead of `key`: every key of this range must satisfy the compare;
+                              # an empty range compares like a missing key
+  skipReserved @10 :Bool;     # `each` passes over the keys under `_coord/`
+  valueNeedsKey @11 :Bool;    # notEqual also fails for the value of a missing key
 }
 
 struct Txn {
@@ -143,6 +152,8 @@ struct Txn {
   compares @0 :List(Compare);
   then @1 :List(Operation);
   else @2 :List(Operation);
+  comparesFirst @3 :Bool;     # from level 3 on, in the outermost transaction: nested compares,
+                              # keepValue and keepLease are decided on the state before it
 }
 
 struct Operation {
@@ -161,6 +172,22 @@ struct Get {
   limit @1 :UInt32;           # 0: as many as a response may hold
   keysOnly @2 :Bool;
   countOnly @3 :Bool;
+  # From level 3 on:
+  revision @4 :UInt64;        # 0: the newest, with the changes of earlier operations
+  skipReserved @5 :Bool;      # passes over the keys under `_coord/`
+  selection @6 :Selection;    # if present, `count` is of the whole range, and a result that does
+                              # not fit in the response fails the transaction instead of being cut
+}
+
+struct Selection {
+  # Filters and sorts the keys of a range, before the limit applies. Ties are in key order.
+  enum Attribute { key @0; version @1; createRevision @2; modRevision @3; value @4; }
+  sortBy @0 :Attribute;
+  descending @1 :Bool;
+  minModRevision @2 :UInt64;  # the bounds are inclusive; 0: none
+  maxModRevision @3 :UInt64;
+  minCreateRevision @4 :UInt64;
+  maxCreateRevision @5 :UInt64;
 }
 
 struct Increment {
@@ -239,6 +266,7 @@ struct WriteResult {
     lockCancel @10 :LockAcquireResult;
     proclaim @11 :Void;
     lockBreak @12 :Void;
+    begin @13 :Void;
   }
 }
 
@@ -290,6 +318,8 @@ struct Read {
   cursor @3 :Data;            # from an earlier result, to continue; absent: from the beginning
   keysOnly @4 :Bool;
   countOnly @5 :Bool;
+  skipReserved @6 :Bool;      # passes over the keys under `_coord/`; a member from before feature
+                              # level 3 ignores it
 }
 
 struct ReadResult {
@@ -323,6 +353,7 @@ struct Origin {
   user @1 :Text;              # empty: not logged in
   tokenHash @2 :Data;         # of the user's login; empty: a client certificate
   address @3 :Text;           # the client's HOST:PORT, for logs
+  etcd @4 :Bool;              # it came by etcd's protocol, whose default size limits are higher
 }
 
 interface Kv {
@@ -375,6 +406,7 @@ struct WatchRequest {
   noDelete @5 :Bool;
   progressMs @6 :UInt32;      # report progress at least this often; 0: the server's default
   number @7 :UInt32;          # with a shared sink: the client's number for this watch in batches
+  awaitStart @8 :Bool;        # a future `fromRevision` is no error: the watch is silent until then
 }
 
 struct WatchEvent {
@@ -418,6 +450,8 @@ interface Watch {
 interface WatchHandle {
   hold @0 (held :Bool);
   # With a shared sink: pauses or resumes this watch, for a slow consumer. The others continue.
+  requestProgress @1 ();
+  # Makes the watch report its progress as soon as it has caught up.
 }
 
 # ---------------------------------------------------------------------------------------------
@@ -499,6 +533,7 @@ struct MemberInfo {
   peerAddress @2 :Text;
   clientAddress @3 :Text;     # empty until the member has published it
   learner @4 :Bool;
+  etcdUrl @5 :Text;           # where etcd's clients reach it; empty until published (level 3)
 }
 
 struct MemberStatus {
@@ -566,6 +601,17 @@ interface Maintenance {
   logLevel @2 (level :Text) -> (header :Header, level :Text, failure :Failure);
   # Sets the answering member's log level until it restarts, unless `level` is empty, and returns
   # the level in effect.
+
+  alarms @3 (raise :List(Alarm), clear :List(Alarm), deadlineMs :UInt32)
+         -> (header :Header, before :List(Alarm), after :List(Alarm), failure :Failure);
+  # Lists the alarms, and changes them; needs feature level 3. While any is raised, writes that add
+  # data fail with storageFull. A member whose disk is full is listed with noSpace until it has room.
+}
+
+struct Alarm {
+  enum Kind { noSpace @0; corrupt @1; }
+  member @0 :UInt64;
+  kind @1 :Kind;
 }
 
 interface SnapshotReader {

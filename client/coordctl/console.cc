@@ -31,6 +31,7 @@ ExitCode exit_code_of(const Error& error) {
     case ErrorCode::kMemberNotFound:
     case ErrorCode::kUserNotFound:
     case ErrorCode::kRoleNotFound:
+    case ErrorCode::kKeyNotFound:
       return ExitCode::kNotFound;
 
     case ErrorCode::kLockNotHeld:

@@ -34,6 +34,7 @@ Meaning meaning_of(ErrorCode code) {
     case ErrorCode::kUserNotFound:
     case ErrorCode::kUserExists:
     case ErrorCode::kRoleNotFound:
+    case ErrorCode::kKeyNotFound:
     case ErrorCode::kRoleExists:
     case ErrorCode::kChangeInFlight:
     case ErrorCode::kNotCaughtUp:

@@ -74,6 +74,8 @@ std::string_view to_string(ErrorCode code) {
       return "roleNotFound";
     case ErrorCode::kRoleExists:
       return "roleExists";
+    case ErrorCode::kKeyNotFound:
+      return "keyNotFound";
     case ErrorCode::kNotLeader:
       return "notLeader";
     case ErrorCode::kNoQuorum:

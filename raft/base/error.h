@@ -46,6 +46,7 @@ enum class ErrorCode : std::uint16_t {
   kUserExists = 36,
   kRoleNotFound = 37,
   kRoleExists = 38,
+  kKeyNotFound = 39,
   // The cluster cannot serve the request now; a retry, later or on another member, may succeed.
   kNotLeader = 40,
   kNoQuorum = 41,

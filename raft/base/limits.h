@@ -22,6 +22,11 @@ inline constexpr std::size_t kTransactionDepthMax = 8;  // also enforced on appl
 inline constexpr std::size_t kResponseBytesMax = 2 * kMiB;  // also when applying a transaction
 inline constexpr std::size_t kNameBytesMax = 1 * kKiB;      // of a lock, election or session
 
+// The defaults for etcd's clients. Kubernetes stores objects of up to 1.5 MiB.
+inline constexpr std::size_t kEtcdKeyBytesMax = 8 * kKiB;
+inline constexpr std::size_t kEtcdValueBytesMax = 3 * kMiB / 2;
+inline constexpr std::size_t kEtcdRequestBytesMax = 2 * kMiB;
+
 // The range of limits that coordd's configuration accepts. The minimum request size is what the
 // client library batches into one call when many small writes are queued.
 inline constexpr std::size_t kConfigurableKeyBytesMax = 8 * kKiB;

@@ -24,6 +24,7 @@ struct ClientPeer {
   std::string certificate_name = {};  // the common name of a verified client certificate
   // That certificate is a member's. It allows what --join and --rebuild need, without a user.
   bool member_certificate = false;
+  bool etcd = false;  // it speaks etcd's protocol: see for_etcd()
 };
 
 // The bootstrap capabilities of one connection. The context must outlive them.

@@ -115,6 +115,16 @@ Status RequestValidator::check(schema::Read::Reader read) const {
   return ok();
 }
 
+RequestLimits for_etcd(RequestLimits given) {
+  const auto raise = [](std::size_t& limit, std::size_t by_default, std::size_t to) {
+    if (limit == by_default) limit = to;
+  };
+  raise(given.key_bytes_max, limits::kKeyBytesMax, limits::kEtcdKeyBytesMax);
+  raise(given.value_bytes_max, limits::kValueBytesMax, limits::kEtcdValueBytesMax);
+  raise(given.request_bytes_max, limits::kRequestBytesMax, limits::kEtcdRequestBytesMax);
+  return given;
+}
+
 Status RequestValidator::check(schema::Write::Reader write) const {
   RETURN_IF_FAILED(check_numbers(write));
   if (write.hasGuard()) RETURN_IF_FAILED(check_lock(write.getGuard().getLock()));
@@ -169,6 +179,8 @@ Status RequestValidator::check_body(schema::Write::Reader write) const {
       return check_lock(write.getLockCancel().getLock());
     case schema::Write::LOCK_BREAK:
       return check_lock(write.getLockBreak().getLock());
+    case schema::Write::BEGIN:
+      return Status::success();
     case schema::Write::PROCLAIM: {
       const auto proclaim = write.getProclaim();
       const std::string_view name = view(proclaim.getElection());

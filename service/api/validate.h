@@ -39,6 +39,9 @@ struct RequestLimits {
   PrefixLimits prefixes = {};
 };
 
+// The limits for etcd's clients: the sizes that are at their defaults become etcd's.
+RequestLimits for_etcd(RequestLimits limits);
+
 class RequestValidator {
  public:
   explicit RequestValidator(const RequestLimits& limits) : limits_(limits) {}

@@ -89,6 +89,7 @@ bool adds_data(schema::Write::Reader write) {
     case schema::Write::LOCK_RELEASE:
     case schema::Write::LOCK_CANCEL:
     case schema::Write::LOCK_BREAK:
+    case schema::Write::BEGIN:
       return false;
   }
   return true;
@@ -561,6 +562,8 @@ std::optional<Operation> operation_of(schema::Write::Which kind) {
       return Operation::kLockRelease;
     case schema::Write::PROCLAIM:
       return Operation::kProclaim;
+    case schema::Write::BEGIN:
+      break;
   }
   return std::nullopt;
 }

@@ -146,6 +146,7 @@ unsigned status_of(ErrorCode code) {
     case kMemberNotFound:
     case kUserNotFound:
     case kRoleNotFound:
+    case kKeyNotFound:
       return 404;
     case kLeaseExists:
     case kReplyDiscarded:

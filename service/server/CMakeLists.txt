@@ -30,7 +30,7 @@ coord_library(
   DEPS
     service_api
     service_data_directory
-    service_http
+    service_etcd service_http
     service_metrics
     service_replica
     service_migration

@@ -134,6 +134,8 @@ Result<Value> State::Impl::dispatch(schema::Write::Reader write) {
       return as_value(proclaim(write.getProclaim()));
     case schema::Write::LOCK_BREAK:
       return as_value(lock_break(write.getLockBreak()));
+    case schema::Write::BEGIN:
+      break;
   }
   return unsupported("kind of write");
 }

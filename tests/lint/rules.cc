@@ -67,6 +67,11 @@ const std::vector<Row>& table() {
        {"raft/base", "service/api/api.h", "service/api/codec.h", "service/backup/backup_file.h",
         "service/state/printable.h", "schema", "schema/rpc"},
        {"capnp", "kj", "fmt", "json", "openssl", "posix"}},
+      // As service/http, whose connections also carry the JSON gateway.
+      {"service/etcd",
+       {"raft/base", "service/api/api.h", "service/api/codec.h", "service/http",
+        "service/state/printable.h", "service/state/selection.h", "schema", "schema/rpc"},
+       {"capnp", "kj", "fmt", "nghttp2", "protobuf", "json"}},
       {"service/metrics", {"raft/base"}, {"fmt", "prometheus", "posix"}},
       {"service/server",
        {"raft", "schema", "schema/rpc", "service"},
@@ -87,7 +92,7 @@ const std::vector<Row>& table() {
 
 // The external package that a header belongs to; nullopt for the standard library.
 std::optional<std::string_view> package_of(std::string_view header) {
-  static constexpr std::array<std::pair<std::string_view, std::string_view>, 20> kPrefixes = {{
+  static constexpr std::array<std::pair<std::string_view, std::string_view>, 22> kPrefixes = {{
       {"capnp/", "capnp"},
       {"kj/", "kj"},
       {"asio", "asio"},
@@ -102,6 +107,8 @@ std::optional<std::string_view> package_of(std::string_view header) {
       {"openssl/", "openssl"},
       {"argon2.h", "argon2"},
       {"nlohmann/", "json"},
+      {"nghttp2/", "nghttp2"},
+      {"google/protobuf/", "protobuf"},
       {"boost/", "boost"},
       {"prometheus/", "prometheus"},
       {"gtest/", "gtest"},

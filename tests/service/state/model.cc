@@ -227,6 +227,8 @@ Model::Value Model::execute(schema::Write::Reader write) {
       }
       return failure(ErrorCode::kStaleToken);
     }
+    case schema::Write::BEGIN:
+      break;
   }
   return failure(ErrorCode::kUnsupported);
 }

@@ -1,0 +1,15 @@
+# The generated code is a library of its own: it is slow to compile and rarely changes.
+set(generated ${CMAKE_CURRENT_BINARY_DIR}/etcd.pb.cc ${CMAKE_CURRENT_BINARY_DIR}/etcd.pb.h)
+add_custom_command(
+  OUTPUT ${generated}
+  COMMAND protobuf::protoc --proto_path=${PROJECT_SOURCE_DIR} --cpp_out=${PROJECT_BINARY_DIR}
+          ${CMAKE_CURRENT_SOURCE_DIR}/etcd.proto
+  DEPENDS etcd.proto
+  VERBATIM)
+coord_library(service_etcd_messages SOURCES ${generated} DEPS protobuf::libprotobuf)
+target_include_directories(service_etcd_messages SYSTEM PUBLIC ${PROJECT_BINARY_DIR})
+target_compile_options(service_etcd_messages PRIVATE -w)
+
+coord_library(service_etcd
+  SOURCES call.cc convert.cc logins.cc status.cc
+  DEPS service_api service_etcd_messages service_http schema_rpc PkgConfig::NGHTTP2)

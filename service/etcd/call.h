@@ -1,0 +1,103 @@
+// One call, as its handler sees it, whether it came by gRPC or through the JSON gateway.
+//
+// The transport owns the call and its handler's task. It drops the task when the client cancels,
+// the deadline passes, a message is malformed or the connection closes. Loop thread.
+#pragma once
+
+#include <google/protobuf/message.h>
+#include <kj/async.h>
+
+#include <cstdint>
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+
+#include "schema/rpc/task.h"
+#include "service/etcd/etcd.pb.h"
+#include "service/etcd/logins.h"
+#include "service/etcd/shared.h"
+#include "service/etcd/status.h"
+
+namespace coord::service::etcd {
+
+using Message = google::protobuf::Message;
+
+class Call {
+ public:
+  Call(Shared& server, Logins& connection) : shared(server), logins(connection) {}
+  Call(const Call&) = delete;
+
+  // Replaces `request` with the client's next message. False if the client has sent its last one;
+  // it may still be listening. One at a time.
+  virtual rpc::Task<bool> receive(Message& request) = 0;
+  // Queues a message. A stream must await drained() before it produces more.
+  virtual void send(const Message& response) = 0;
+  // Resolves when little is unsent. Several may wait.
+  virtual kj::Promise<void> drained() = 0;
+
+  schema::Services::Reader services() const { return login->services(); }
+  // For calls of the services. 0, their default, if the client has set no deadline.
+  std::uint32_t deadline_ms() const;
+
+  Shared& shared;
+  Logins& logins;
+  // From the request's metadata.
+  std::string token;
+  std::optional<Instant> deadline;
+  bool requires_leader = false;
+  // Set by serve() before the handler runs.
+  LoginPtr login;
+
+ protected:
+  ~Call() noexcept {}
+};
+
+// Receives the requests and sends the responses.
+using Handler = rpc::Task<CallStatus>(Call& call);
+
+struct Method {
+  enum class Kind : std::uint8_t {
+    kData,     // its revisions must be etcd's, which start at 1
+    kCluster,  // works without a quorum if its handler does
+    kOpen,     // the same, and the client's token is ignored
+  };
+  enum class Shape : std::uint8_t { kUnary, kServerStream, kBothStreams };
+
+  std::string_view path;          // "/etcdserverpb.KV/Put"
+  std::string_view gateway_path;  // "/kv/put", which follows "/v3"; empty: none
+  Handler* handler;
+  Kind kind = Kind::kData;
+  Shape shape = Shape::kUnary;
+};
+
+// Null if there is no such method.
+const Method* find_method(std::string_view path);
+std::span<const Method> all_methods();
+
+// Logs in, and runs the method's handler. Does not throw.
+rpc::Task<CallStatus> serve(const Method& method, Call& call);
+
+namespace internal {
+
+template <class Request, class Response>
+rpc::Task<CallStatus> serve_unary(Call& call,
+                                  rpc::Task<CallStatus> (*work)(Call&, const Request&, Response&)) {
+  Request request;
+  const bool received = co_await call.receive(request);
+  if (!received) co_return KnownError{Code::kInternal, "the call has no request message"};
+  Response response;
+  CallStatus status = co_await work(call, request, response);
+  if (status.ok()) call.send(response);
+  co_return status;
+}
+
+}  // namespace internal
+
+// The handler for `rpc::Task<CallStatus> work(Call&, const Request&, Response&)`.
+template <auto work>
+rpc::Task<CallStatus> unary(Call& call) {
+  return internal::serve_unary(call, work);
+}
+
+}  // namespace coord::service::etcd

@@ -1,0 +1,22 @@
+// The tables of methods, and the handlers that others build on.
+#pragma once
+
+#include <span>
+
+#include "service/etcd/call.h"
+
+namespace coord::service::etcd {
+
+std::span<const Method> kv_methods();
+std::span<const Method> watch_methods();
+std::span<const Method> lease_methods();
+std::span<const Method> lock_methods();
+std::span<const Method> member_methods();
+std::span<const Method> maintenance_methods();
+std::span<const Method> auth_methods();
+
+rpc::Task<CallStatus> read_range(Call& call, const pb::RangeRequest& request,
+                                 pb::RangeResponse& response);
+rpc::Task<CallStatus> run_txn(Call& call, const pb::TxnRequest& request, pb::TxnResponse& response);
+
+}  // namespace coord::service::etcd

@@ -1,0 +1,54 @@
+// What the calls of all connections share. Loop thread.
+#pragma once
+
+#include <kj/async.h>
+
+#include <functional>
+#include <string>
+#include <string_view>
+#include <utility>
+
+#include "service/api/api.h"
+
+namespace coord::service::etcd {
+
+// The version of etcd that Coord reports. Clients parse it, and enable features by it:
+// kube-apiserver needs 3.5.13 to serve consistent reads from its cache.
+inline constexpr std::string_view kEtcdVersion = "3.5.21";
+
+struct Options {
+  RequestLimits limits;  // as for_etcd() returns them
+  std::string peer_scheme = "http";
+};
+
+struct Dependencies {
+  Clock clock;
+  // The bootstrap capability for one login.
+  std::function<schema::Coord::Client(ClientPeer)> connect;
+  // Whether this member knows a leader.
+  std::function<bool()> has_leader;
+};
+
+// Must be destroyed before the services that `connect` returns.
+class Shared final : private kj::TaskSet::ErrorHandler {
+ public:
+  Shared(Options given, Dependencies provided)
+      : options(std::move(given)), dependencies(std::move(provided)), tasks_(*this) {}
+  ~Shared() noexcept {}
+
+  kj::Timer& timer() const { return dependencies.clock.timer; }
+  // For work that must go on after its call has been cancelled. Its failure is ignored.
+  void detach(kj::Promise<void> task) { tasks_.add(kj::mv(task)); }
+
+  const Options options;
+  const Dependencies dependencies;
+  // The cluster's revision is known to be at least 1: see Write.begin.
+  bool begun = false;
+
+ private:
+  void taskFailed(kj::Exception&&) override {}
+
+  kj::TaskSet tasks_;
+};
+
+}  // namespace coord::service::etcd

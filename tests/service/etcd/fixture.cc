@@ -1,0 +1,98 @@
+#include "tests/service/etcd/fixture.h"
+
+#include <google/protobuf/text_format.h>
+
+#include "raft/base/check.h"
+
+namespace coord::service::etcd {
+
+void TestCall::start(std::string_view path) {
+  const Method* method = find_method(path);
+  CHECK(method != nullptr);
+  serving_ = serve(*method, *this)
+                 .promise()
+                 .then([this](CallStatus status) { status_ = std::move(status); })
+                 .eagerlyEvaluate(nullptr);
+}
+
+void TestCall::write(const Message& request) {
+  requests_.push_back(request.SerializeAsString());
+  if (readable_.get() != nullptr) readable_->fulfill();
+}
+
+void TestCall::half_close() {
+  half_closed_ = true;
+  if (readable_.get() != nullptr) readable_->fulfill();
+}
+
+void TestCall::set_stalled(bool stalled) {
+  stalled_ = stalled;
+  if (stalled) return;
+  for (auto& waiter : std::exchange(draining_, {})) waiter->fulfill();
+}
+
+CallStatus TestCall::finish() {
+  cluster_.scope().poll();
+  for (int i = 0; i < 60'000 && !ended(); ++i) cluster_.step();
+  return status_.value_or(CallStatus{Code::kUnknown, "the call has not ended"});
+}
+
+rpc::Task<bool> TestCall::receive(Message& request) {
+  while (requests_.empty() && !half_closed_) {
+    auto pair = kj::newPromiseAndFulfiller<void>();
+    readable_ = kj::mv(pair.fulfiller);
+    co_await kj::mv(pair.promise);
+  }
+  if (requests_.empty()) co_return false;
+  EXPECT_TRUE(request.ParseFromString(requests_.front()));
+  requests_.pop_front();
+  co_return true;
+}
+
+void TestCall::send(const Message& response) {
+  responses_.push_back(response.SerializeAsString());
+}
+
+kj::Promise<void> TestCall::drained() {
+  if (!stalled_) return kj::READY_NOW;
+  auto pair = kj::newPromiseAndFulfiller<void>();
+  draining_.push_back(kj::mv(pair.fulfiller));
+  return kj::mv(pair.promise);
+}
+
+bool TestCall::read_into(Message& response, milliseconds patience) {
+  const Instant end = cluster_.now() + patience;
+  while (responses_.empty() && !ended() && cluster_.now() < end) cluster_.step();
+  if (responses_.empty()) return false;
+  EXPECT_TRUE(response.ParseFromString(responses_.front()));
+  responses_.pop_front();
+  return true;
+}
+
+Dependencies dependencies_of(TestCluster& cluster, TestMember& member) {
+  return {
+      .clock = cluster.clock(),
+      .connect =
+          [&member](ClientPeer peer) { return member.api().client_capability(std::move(peer)); },
+      .has_leader = [&member] { return !member.node().leader().is_zero(); }};
+}
+
+TestClient::TestClient(TestCluster& cluster, TestMember& member, ClientPeer peer)
+    : cluster_(cluster),
+      shared_({.limits = for_etcd(member.api().context().options.limits)},
+              dependencies_of(cluster, member)),
+      logins_(shared_, std::move(peer)) {}
+
+std::unique_ptr<TestCall> TestClient::open(std::string_view path) {
+  auto call = std::make_unique<TestCall>(cluster_, shared_, logins_);
+  call->token = token;
+  call->requires_leader = requires_leader;
+  call->start(path);
+  return call;
+}
+
+void parse_into(Message& message, const std::string& text) {
+  EXPECT_TRUE(google::protobuf::TextFormat::ParseFromString(text, &message)) << text;
+}
+
+}  // namespace coord::service::etcd

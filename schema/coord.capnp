@@ -474,7 +474,11 @@ struct LeaseInfo {
 interface Lease {
   renew @0 (ids :List(UInt64)) -> (header :Header, results :List(RenewResult), failure :Failure);
   # Answered when the renewals have been committed.
-  get @1 (id :UInt64) -> (header :Header, info :LeaseInfo, keys :List(Data), failure :Failure);
+  get @1 (id :UInt64, withoutKeys :Bool, limit :UInt32, after :Data)
+      -> (header :Header, info :LeaseInfo, keys :List(Data), failure :Failure, more :Bool);
+  # Lists the attached keys greater than `after`, in order: 10,000 at most, or a page of up to
+  # `limit`. With `more`, continue after the last one. A member from before feature level 3 ignores
+  # all parameters but `id`.
   list @2 (sessionsOnly :Bool, after :UInt64)
        -> (header :Header, leases :List(LeaseInfo), failure :Failure, more :Bool);
   # Leases with ids greater than `after`, in order. With `more`, continue after the last one.

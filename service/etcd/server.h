@@ -1,0 +1,62 @@
+// The gRPC side of a member: serves etcd's methods on HTTP/2 connections. Loop thread.
+#pragma once
+
+#include <kj/async-io.h>
+
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <memory>
+#include <string_view>
+#include <utility>
+
+#include "raft/base/limits.h"
+#include "service/api/api.h"
+#include "service/etcd/shared.h"
+#include "service/etcd/status.h"
+
+namespace coord::service::etcd {
+
+// What all connections together may hold.
+struct Capacity {
+  // Request messages that are incomplete or unread, and again those that are being served.
+  std::size_t request_bytes = 64 * limits::kMiB;
+  // Responses that their clients have not taken. One response may be larger.
+  std::size_t response_bytes = 64 * limits::kMiB;
+  std::size_t calls = 100'000;
+};
+
+// Must be destroyed before the services that Dependencies::connect returns.
+class Server final {
+ public:
+  Server(Options options, Dependencies dependencies, Capacity capacity = {});
+  ~Server();
+
+  // For the JSON gateway, whose calls must end before the server.
+  Shared& shared();
+
+  // Serves one connection, from the HTTP/2 preface until it closes. The promise does not fail, and
+  // must be dropped before the server.
+  kj::Promise<void> serve(kj::Own<kj::AsyncIoStream> stream, ClientPeer peer);
+  // The same, but every call ends with `status`, and the connection is closed after some seconds.
+  kj::Promise<void> refuse(kj::Own<kj::AsyncIoStream> stream, CallStatus status);
+
+  // Sends the clients elsewhere: streams end, unary calls may finish, and new ones are refused.
+  void shut_down();
+
+  struct Stats {
+    std::uint64_t connections = 0;
+    std::uint64_t calls = 0;  // in progress
+    std::uint64_t request_bytes = 0;
+    std::uint64_t response_bytes = 0;
+    // Calls that have ended, by the method's path (empty: an unknown one) and their code.
+    std::map<std::pair<std::string_view, Code>, std::uint64_t> ended = {};
+  };
+  Stats stats() const;
+
+ private:
+  class Impl;
+  std::unique_ptr<Impl> impl_;
+};
+
+}  // namespace coord::service::etcd

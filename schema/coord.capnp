@@ -753,6 +753,7 @@ struct Login {
   ttlMs @2 :UInt64;           # until the token expires; 0: there is no token
   admin @3 :Bool;
   enabled @4 :Bool;           # access control is on
+  fullTtlMs @5 :UInt64;       # what ttlMs is after a renewal
 }
 
 interface Auth {
@@ -765,11 +766,12 @@ interface Auth {
   change @3 (change :AuthChange, deadlineMs :UInt32)
          -> (header :Header, unconfirmed :List(Text), failure :Failure);
   # Returns when every member that responds has applied the change. `unconfirmed` names the others.
-  users @4 (after :Text, deadlineMs :UInt32)
+  users @4 (after :Text, deadlineMs :UInt32, only :Text)
         -> (header :Header, users :List(UserInfo), more :Bool, failure :Failure);
-  roles @5 (after :Text, deadlineMs :UInt32)
+  roles @5 (after :Text, deadlineMs :UInt32, only :Text)
         -> (header :Header, roles :List(RoleInfo), more :Bool, failure :Failure);
-  # Both list by name. With `more`, continue after the last one.
+  # Both list by name, for administrators. With `more`, continue after the last one. With `only`,
+  # the list has that one (userNotFound, roleNotFound); users may ask for themselves and their roles.
 }
 
 # ---------------------------------------------------------------------------------------------

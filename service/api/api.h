@@ -25,6 +25,8 @@ struct ClientPeer {
   // That certificate is a member's. It allows what --join and --rebuild need, without a user.
   bool member_certificate = false;
   bool etcd = false;  // it speaks etcd's protocol: see for_etcd()
+  // Connections that share this count as one towards the quotas. Null: it counts by itself.
+  std::shared_ptr<std::weak_ptr<void>> shared_slot = {};
 };
 
 // The bootstrap capabilities of one connection. The context must outlive them.

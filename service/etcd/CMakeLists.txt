@@ -11,5 +11,5 @@ target_include_directories(service_etcd_messages SYSTEM PUBLIC ${PROJECT_BINARY_
 target_compile_options(service_etcd_messages PRIVATE -w)
 
 coord_library(service_etcd
-  SOURCES call.cc convert.cc logins.cc status.cc
+  SOURCES batcher.cc range_memory.cc call.cc convert.cc logins.cc status.cc
   DEPS service_api service_etcd_messages service_http schema_rpc PkgConfig::NGHTTP2)

@@ -14,8 +14,10 @@ constexpr std::size_t kLoginsKept = 8;
 
 }  // namespace
 
-Login::Login(Shared&, std::string token, schema::Services::Reader services)
-    : token_(std::move(token)), services_(capnp::clone(services)) {}
+Login::Login(Shared& shared, std::string token, schema::Services::Reader services)
+    : token_(std::move(token)),
+      services_(capnp::clone(services)),
+      batcher_(shared, services.getKv()) {}
 
 Login::~Login() noexcept {}
 

@@ -15,6 +15,7 @@
 #include "raft/base/result.h"
 #include "schema/coord.capnp.h"
 #include "schema/rpc/task.h"
+#include "service/etcd/batcher.h"
 #include "service/etcd/shared.h"
 
 namespace coord::service::etcd {
@@ -27,10 +28,12 @@ class Login final {
 
   const std::string& token() const { return token_; }
   schema::Services::Reader services() const { return *services_; }
+  Batcher& batcher() { return batcher_; }
 
  private:
   const std::string token_;
   kj::Own<schema::Services::Reader> services_;  // a copy: the reply's message has 8 KiB
+  Batcher batcher_;
 };
 using LoginPtr = std::shared_ptr<Login>;
 

@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "service/api/api.h"
+#include "service/etcd/range_memory.h"
 
 namespace coord::service::etcd {
 
@@ -19,6 +20,7 @@ inline constexpr std::string_view kEtcdVersion = "3.5.21";
 struct Options {
   RequestLimits limits;  // as for_etcd() returns them
   std::string peer_scheme = "http";
+  RangeMemory::Limits range_memory = {};
 };
 
 struct Dependencies {
@@ -44,6 +46,8 @@ class Shared final : private kj::TaskSet::ErrorHandler {
   const Dependencies dependencies;
   // The cluster's revision is known to be at least 1: see Write.begin.
   bool begun = false;
+  RangeMemory range_memory{options.range_memory, timer()};
+  RememberedCounts range_counts;
 
  private:
   void taskFailed(kj::Exception&&) override {}

@@ -1,0 +1,190 @@
+#include "service/etcd/batcher.h"
+
+#include <algorithm>
+#include <chrono>
+#include <cstdint>
+#include <type_traits>
+#include <utility>
+#include <vector>
+
+#include "raft/base/limits.h"
+#include "service/api/codec.h"
+
+namespace coord::service::etcd {
+
+namespace {
+
+// Larger batches save nothing, and reads in them would no longer count as small ones.
+constexpr std::size_t kBatchOperationsMax = 128;
+// Well below every request limit, so only a write that is alone can exceed one.
+constexpr std::size_t kBatchBytesMax = limits::kConfigurableRequestBytesMin / 4;
+// Below the size at which Kv.write omits the results of later writes.
+constexpr std::size_t kBatchResultBytesMax =
+    2 * limits::kConfigurableRequestBytesMax - limits::kMiB;
+
+// The rate quota admits a call as a whole, and refuses all calls until that debt is paid. A batch
+// is therefore at most what the quota allows in 10 ms.
+std::size_t batch_operations_max(const RequestLimits& allowed) {
+  std::size_t most = std::min(kBatchOperationsMax, allowed.call_operations_max);
+  if (const std::size_t rate = allowed.clients.client_operations_per_second; rate != 0) {
+    most = std::min(most, rate / 100);
+  }
+  return std::max<std::size_t>(most, 1);
+}
+
+Error call_broken(const kj::Exception& exception) {
+  Error error = make_error(ErrorCode::kConnectionLost, "{}", exception.getDescription().cStr());
+  error.outcome = Outcome::kUnknown;
+  return error;
+}
+
+}  // namespace
+
+template <class Operation, class OperationResult>
+class Batcher::Batch final {
+ public:
+  using Fill = std::function<void(typename Operation::Builder)>;
+
+  Batch(Batcher& batcher, Freshness freshness)
+      : batcher_(batcher),
+        freshness_(freshness),
+        end_of_turn_(kj::evalLast([this] { send(); }).eagerlyEvaluate(nullptr)) {}
+  ~Batch() noexcept {}
+
+  bool has_room(Weight weight, std::optional<Instant> deadline) const {
+    const RequestLimits& allowed = batcher_.shared_.options.limits;
+    const std::size_t result_bytes = (weight_.values_returned + weight.values_returned) *
+                                     (allowed.key_bytes_max + allowed.value_bytes_max);
+    // Without a deadline the services' default applies, which may be earlier or later.
+    return !sent_ && !weight_.has_range && !weight.has_range &&
+           deadline.has_value() == deadline_.has_value() &&
+           entries_.size() < batcher_.operations_max_ &&
+           weight_.request_bytes + weight.request_bytes <= kBatchBytesMax &&
+           result_bytes <= kBatchResultBytesMax;
+  }
+
+  kj::Promise<Answer<OperationResult>> add(Weight weight, std::optional<Instant> deadline,
+                                           Fill fill) {
+    weight_.request_bytes += weight.request_bytes;
+    weight_.values_returned += weight.values_returned;
+    weight_.has_range = weight.has_range;
+    deadline_ = std::max(deadline_, deadline);
+    auto pair = kj::newPromiseAndFulfiller<Answer<OperationResult>>();
+    entries_.push_back({std::move(fill), kj::mv(pair.fulfiller)});
+    return kj::mv(pair.promise);
+  }
+
+  void send() {
+    if (std::exchange(sent_, true)) return;
+    std::erase_if(entries_, [](Entry& entry) { return !entry.answer->isWaiting(); });
+    call_ =
+        kj::evalNow([this] {
+          return make_request().send().then([this](auto reply) { this->answer(kj::mv(reply)); });
+        }).eagerlyEvaluate([this](kj::Exception&& exception) { fail(call_broken(exception)); });
+  }
+
+ private:
+  struct Entry {
+    Fill fill;
+    kj::Own<kj::PromiseFulfiller<Answer<OperationResult>>> answer;
+  };
+
+  auto make_request() {
+    const capnp::MessageSize size{weight_.request_bytes / sizeof(capnp::word) + 16, 0};
+    const unsigned count = list_size(entries_.size());
+    if constexpr (std::is_same_v<Operation, schema::Write>) {
+      auto request = batcher_.kv_.writeRequest(size);
+      fill(request.initWrites(count));
+      request.setDeadlineMs(deadline_ms());
+      return request;
+    } else {
+      auto request = batcher_.kv_.readRequest(size);
+      fill(request.initReads(count));
+      convert(freshness_, request.initConsistency());
+      request.setDeadlineMs(deadline_ms());
+      return request;
+    }
+  }
+
+  void fill(typename capnp::List<Operation>::Builder operations) {
+    for (unsigned i = 0; i < operations.size(); ++i) entries_[i].fill(operations[i]);
+  }
+
+  std::uint32_t deadline_ms() const {
+    if (!deadline_) return 0;
+    const Instant now = batcher_.shared_.dependencies.clock.now();
+    const auto left = std::chrono::ceil<milliseconds>(*deadline_ - now);
+    return static_cast<std::uint32_t>(std::clamp<std::int64_t>(left.count(), 1, UINT32_MAX));
+  }
+
+  template <class Reply>
+  void answer(Reply received) {
+    if (received.hasFailure()) return fail(decode(received.getFailure()));
+    const auto reply = std::make_shared<Reply>(kj::mv(received));
+    const auto header = reply->getHeader();
+    const auto results = reply->getResults();
+    for (unsigned i = 0; i < entries_.size(); ++i) {
+      const auto result = results[i];
+      if (result.isFailure()) {
+        entries_[i].answer->fulfill({.error = decode(result.getFailure())});
+      } else {
+        entries_[i].answer->fulfill({.header = header, .result = result, .message = reply});
+      }
+    }
+  }
+
+  void fail(const Error& error) {
+    for (Entry& entry : entries_) entry.answer->fulfill({.error = error});
+  }
+
+  Batcher& batcher_;
+  const Freshness freshness_;
+  std::vector<Entry> entries_;
+  Weight weight_;
+  std::optional<Instant> deadline_;
+  bool sent_ = false;
+  kj::Promise<void> end_of_turn_;
+  kj::Promise<void> call_ = nullptr;
+};
+
+Batcher::Batcher(Shared& shared, schema::Kv::Client kv)
+    : shared_(shared),
+      kv_(kj::mv(kv)),
+      operations_max_(batch_operations_max(shared.options.limits)) {}
+
+template <class SomeBatch>
+std::shared_ptr<SomeBatch> Batcher::batch_for(std::weak_ptr<SomeBatch>& newest, Freshness freshness,
+                                              Weight weight, std::optional<Instant> deadline) {
+  std::shared_ptr<SomeBatch> batch = newest.lock();
+  if (batch && batch->has_room(weight, deadline)) return batch;
+  if (batch) batch->send();  // keeps the order of arrival
+  batch = std::make_shared<SomeBatch>(*this, freshness);
+  newest = batch;
+  return batch;
+}
+
+kj::Promise<Answer<schema::WriteResult>> Batcher::write(Weight weight,
+                                                        std::optional<Instant> deadline,
+                                                        FillWrite fill) {
+  auto batch = batch_for(writes_, Freshness::kLinearizable, weight, deadline);
+  auto answer = batch->add(weight, deadline, std::move(fill));
+  return answer.attach(std::move(batch));
+}
+
+kj::Promise<Answer<schema::ReadResult>> Batcher::read(Freshness freshness,
+                                                      std::optional<Instant> deadline,
+                                                      FillRead fill) {
+  const Weight weight{.request_bytes = 128};  // only sizes the message: reads have no byte limit
+  auto& newest = freshness == Freshness::kSerializable ? serializable_reads_ : linearizable_reads_;
+  auto batch = batch_for(newest, freshness, weight, deadline);
+  auto answer = batch->add(weight, deadline, std::move(fill));
+  return answer.attach(std::move(batch));
+}
+
+void convert(Batcher::Freshness freshness, schema::Consistency::Builder out) {
+  if (freshness == Batcher::Freshness::kLinearizable) return out.setLinearizable();
+  // This member's state, but not from before Write.begin: etcd's clients know no revision 0.
+  out.setAtLeast(1);
+}
+
+}  // namespace coord::service::etcd

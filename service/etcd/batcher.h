@@ -1,0 +1,78 @@
+// Joins the writes of one login that arrive in one turn of the loop into one Kv.write call, and its
+// reads of single keys into one Kv.read call. Loop thread.
+//
+// A batch is sent when the loop has nothing else to do, or when the next operation does not fit, so
+// nothing waits for a timer. Nothing joins a batch that has been sent: a read's barrier begins
+// after the read arrived. Each operation keeps its own outcome. A batch has the latest deadline of
+// its operations, and is cancelled when all of them are.
+#pragma once
+
+#include <kj/async.h>
+
+#include <cstddef>
+#include <functional>
+#include <memory>
+#include <optional>
+
+#include "schema/coord.capnp.h"
+#include "service/etcd/shared.h"
+
+namespace coord::service::etcd {
+
+// What the services answered to one operation.
+template <class OperationResult>
+struct Answer {
+  // Of the operation or of its whole call. If it is set, the readers are empty.
+  std::optional<Error> error = {};
+  schema::Header::Reader header = {};
+  typename OperationResult::Reader result = {};
+  std::shared_ptr<void> message = {};  // what the readers point into
+};
+
+// Upper bounds on what an operation adds to its call.
+struct Weight {
+  std::size_t request_bytes = 0;
+  std::size_t values_returned = 0;
+  bool has_range = false;  // it may take long and return much, so it gets a call of its own
+};
+
+class Batcher final {
+ public:
+  // An operation's `fill` runs before its promise resolves, and never after the promise is dropped.
+  using FillWrite = std::function<void(schema::Write::Builder)>;
+  using FillRead = std::function<void(schema::Read::Builder)>;
+  enum class Freshness { kLinearizable, kSerializable };
+
+  Batcher(Shared& shared, schema::Kv::Client kv);
+  ~Batcher() noexcept {}
+
+  // The promises do not reject, and must be dropped before the batcher.
+  kj::Promise<Answer<schema::WriteResult>> write(Weight weight, std::optional<Instant> deadline,
+                                                 FillWrite fill);
+  // Fails with kOverloaded if the values of the other reads have filled the response.
+  kj::Promise<Answer<schema::ReadResult>> read(Freshness freshness, std::optional<Instant> deadline,
+                                               FillRead fill);
+
+ private:
+  template <class Operation, class OperationResult>
+  class Batch;
+  using WriteBatch = Batch<schema::Write, schema::WriteResult>;
+  using ReadBatch = Batch<schema::Read, schema::ReadResult>;
+
+  template <class SomeBatch>
+  std::shared_ptr<SomeBatch> batch_for(std::weak_ptr<SomeBatch>& newest, Freshness freshness,
+                                       Weight weight, std::optional<Instant> deadline);
+
+  Shared& shared_;
+  schema::Kv::Client kv_;
+  const std::size_t operations_max_;
+  // The newest batch of each kind. The promises of its operations own it.
+  std::weak_ptr<WriteBatch> writes_;
+  std::weak_ptr<ReadBatch> linearizable_reads_;
+  std::weak_ptr<ReadBatch> serializable_reads_;
+};
+
+// Sets what a first read of that freshness requires.
+void convert(Batcher::Freshness freshness, schema::Consistency::Builder out);
+
+}  // namespace coord::service::etcd

@@ -26,6 +26,7 @@ struct LoginIdentity {
   std::string token_hash = {};
   std::string password_hash = {};
   Secret new_token = Secret();
+  bool awaits_user = false;  // `user` is a certificate's name, and does not exist yet
 };
 
 struct LoginCredentials {
@@ -51,8 +52,9 @@ CallerPtr make_caller(const ApiConnection& connection, const LoginIdentity& iden
   const bool anonymous = identity.user.empty();
   auto caller = std::make_shared<Caller>();
   caller->address = connection.peer.address;
-  caller->author = anonymous ? connection.anonymous_author : identity.user;
-  caller->account = anonymous ? host_of(connection.peer) : "user " + identity.user;
+  const bool known = !anonymous && !identity.awaits_user;
+  caller->author = known ? identity.user : connection.anonymous_author;
+  caller->account = known ? "user " + identity.user : host_of(connection.peer);
   caller->user = identity.user;
   caller->token_hash = identity.token_hash;
   caller->password_hash = identity.password_hash;
@@ -86,7 +88,12 @@ rpc::Task<Status> by_certificate(Context& api, const ClientPeer& peer, LoginIden
     const Status current = co_await kj::mv(catching_up);
     if (!current.ok() && api.gate.enabled() && !peer.member_certificate) co_return current;
   }
-  if (api.deps.state.access().user(name) != nullptr) identity.user = name;
+  const bool exists = api.deps.state.access().user(name) != nullptr;
+  // etcd's clients cannot log in again with a certificate. They keep its name, which the gate looks
+  // up at each call, so that their connections and watches go on when access control is enabled.
+  identity.awaits_user =
+      !exists && peer.etcd && !api.gate.enabled() && name.size() <= limits::kAccountNameBytesMax;
+  if (exists || identity.awaits_user) identity.user = name;
   if (!identity.user.empty() || !api.gate.enabled() || peer.member_certificate)
     co_return Status::success();
   co_return make_error(ErrorCode::kUnauthenticated,
@@ -117,6 +124,15 @@ rpc::Task<Status> by_token(Context& api, const Secret& token, LoginIdentity& ide
   co_return found.ok() || current.ok() ? found : current;
 }
 
+// etcd's clients go on sending a token that has ended, or that etcd gave them, until it is refused.
+// While access control is off, they could not get another.
+rpc::Task<Status> by_etcd_token(Context& api, const Secret& token, LoginIdentity& identity) {
+  auto finding = by_token(api, token, identity);
+  const Status status = co_await std::move(finding);
+  const bool ignored = !status.ok() && is_refusal(status.error()) && !api.gate.enabled();
+  co_return ignored ? Status::success() : status;
+}
+
 // If the token cannot be committed, the login goes on without one.
 rpc::Task<Status> add_token(Context& api, const ApiConnection& connection,
                             LoginIdentity& identity) {
@@ -142,6 +158,8 @@ rpc::Task<Status> by_password(Context& api, const ApiConnection& connection,
   auto catching_up = api.gate.catch_up();
   const Status current = co_await kj::mv(catching_up);
   if (!current.ok() && current.error().code != ErrorCode::kNoQuorum) co_return current;
+  // etcd's clients only want a token, and get none without a quorum or while access control is off.
+  if (connection.peer.etcd && (!current.ok() || !api.gate.enabled())) co_return current;
   const UserRecord* user = api.deps.state.access().user(credentials.user);
   if (user == nullptr && !api.gate.enabled()) co_return Status::success();
   const std::string hash = user == nullptr ? "" : user->password_hash;
@@ -182,6 +200,7 @@ rpc::Task<Status> identify_client(ApiConnection& connection, LoginCredentials& c
       return by_password(api, connection, credentials, identity);
     case schema::Credentials::TOKEN:
       how = "token";
+      if (connection.peer.etcd) return by_etcd_token(api, credentials.secret, identity);
       return by_token(api, credentials.secret, identity);
   }
   return without_credentials(
@@ -212,10 +231,13 @@ rpc::Task<Status> log_in(ApiConnection& connection, LoginCall call) {
   LoginCredentials credentials = take_credentials(call.getParams().getCredentials());
   // Held here too, because a concurrent login that fails gives the connection's slot up.
   ClientQuotas::Slot slot = connection.slot;
+  const auto& shared_slot = connection.peer.shared_slot;
+  if (slot == nullptr && shared_slot != nullptr) slot = shared_slot->lock();
   if (slot == nullptr) {
     auto added = api.client_quotas.add_connection(host);
     if (!added) co_return added.error();
     connection.slot = slot = std::move(*added);
+    if (shared_slot != nullptr) *shared_slot = slot;
   }
   const std::uint64_t number = ++connection.logins_begun;
   LoginIdentity identity;
@@ -223,7 +245,8 @@ rpc::Task<Status> log_in(ApiConnection& connection, LoginCall call) {
   auto identifying = identify_client(connection, credentials, identity, how);
   const Status status = co_await std::move(identifying);
   // A valid token continues a login that is already recorded.
-  const bool is_new = !identity.user.empty() && credentials.kind != schema::Credentials::TOKEN;
+  const bool is_new = !identity.user.empty() && !identity.awaits_user &&
+                      credentials.kind != schema::Credentials::TOKEN;
   if (is_new || !status.ok()) {
     api.gate.record_login(
         {AuditRecord::Event::kLogin, credentials.user, connection.peer.address, how}, status);
@@ -249,6 +272,7 @@ rpc::Task<Status> log_in(ApiConnection& connection, LoginCall call) {
 void encode_login(const Context& api, const Caller& caller, schema::Login::Builder out) {
   const AccessControl& access = api.deps.state.access();
   out.setEnabled(access.enabled());
+  out.setFullTtlMs(token_ttl_ms(api));
   const std::uint64_t now_ms = api.deps.clock.wall_ms();
   if (caller.user.empty() || !api.gate.check_login(caller).ok()) return;
   out.setUser(to_text(caller.user));

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 #include <chrono>
+#include <cstddef>
+#include <memory>
 #include <utility>
 #include <vector>
 
@@ -25,14 +27,38 @@ rpc::Task<CallStatus> begin_revisions(Call& call) {
   co_return CallStatus();
 }
 
+rpc::Task<Status> log_in(Call& call, std::string token) {
+  call.login = call.logins.find(token);
+  if (call.login) co_return Status::success();
+  auto logging_in = call.logins.log_in(token);
+  auto login = co_await kj::mv(logging_in);
+  if (!login) co_return login.error();
+  call.login = std::move(*login);
+  co_return Status::success();
+}
+
+void normalize_token(const Method& method, std::string& token) {
+  constexpr std::string_view kScheme = "Bearer ";
+  // Longer than any of Coord's, so that cutting it makes no token valid.
+  constexpr std::size_t kTokenBytesMax = 128;
+  if (token.starts_with(kScheme)) token.erase(0, kScheme.size());
+  if (token.size() > kTokenBytesMax) token.resize(kTokenBytesMax);
+  if (method.kind == Method::Kind::kOpen) token = Logins::kNoCredentials;
+}
+
 rpc::Task<CallStatus> log_in_and_serve(const Method& method, Call& call) {
-  if (method.kind == Method::Kind::kOpen) call.token.clear();
+  normalize_token(method, call.token);
   call.login = call.logins.find(call.token);
   if (!call.login) {
-    auto login = co_await call.logins.log_in(call.token);
-    if (!login) co_return to_status(login.error());
-    call.login = std::move(*login);
+    Status status = co_await log_in(call, call.token);
+    if (!status.ok() && method.kind == Method::Kind::kOptionalLogin) {
+      auto logging_in = log_in(call, std::string(Logins::kNoCredentials));
+      status = co_await std::move(logging_in);
+    }
+    if (!status.ok()) co_return to_status(status.error());
   }
+  std::optional<rpc::Task<void>> renewing;
+  if (call.login->expires()) renewing.emplace(call.login->keep_alive());
   if (method.kind == Method::Kind::kData && !call.shared.begun) {
     CallStatus status = co_await begin_revisions(call);
     if (!status.ok()) co_return status;
@@ -42,10 +68,22 @@ rpc::Task<CallStatus> log_in_and_serve(const Method& method, Call& call) {
 
 }  // namespace
 
+void Call::send_joined(std::vector<std::string> parts, const Message& last) {
+  const std::unique_ptr<Message> whole(last.New());
+  for (std::string& part : parts) whole->MergeFromString(std::exchange(part, {}));
+  whole->MergeFrom(last);
+  send(*whole);
+}
+
 std::uint32_t Call::deadline_ms() const {
   if (!deadline) return 0;
   const auto left = std::chrono::ceil<milliseconds>(*deadline - shared.dependencies.clock.now());
   return static_cast<std::uint32_t>(std::clamp<std::int64_t>(left.count(), 1, UINT32_MAX));
+}
+
+CallStatus Call::refine(CallStatus status) const {
+  if (!token.empty() || status != CallStatus(kInvalidToken)) return status;
+  return logins.has_certificate() ? kPermissionDenied : kNoUser;
 }
 
 std::span<const Method> all_methods() {
@@ -73,10 +111,13 @@ rpc::Task<CallStatus> serve(const Method& method, Call& call) {
   try {
     status = co_await log_in_and_serve(method, call);
   } catch (const kj::Exception& exception) {
-    status = {Code::kInternal, exception.getDescription().cStr()};
+    // The services cancel their calls when the member stops. A write may have been applied.
+    status = kTimedOut;
+    if (exception.getType() != kj::Exception::Type::DISCONNECTED) {
+      status = {Code::kInternal, exception.getDescription().cStr()};
+    }
   }
-  if (call.token.empty() && status == CallStatus(kInvalidToken)) status = kNoUser;
-  co_return status;
+  co_return call.refine(std::move(status));
 }
 
 }  // namespace coord::service::etcd

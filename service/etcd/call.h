@@ -12,6 +12,7 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "schema/rpc/task.h"
 #include "service/etcd/etcd.pb.h"
@@ -33,12 +34,18 @@ class Call {
   virtual rpc::Task<bool> receive(Message& request) = 0;
   // Queues a message. A stream must await drained() before it produces more.
   virtual void send(const Message& response) = 0;
+  // Queues one large message: the serialized `parts` followed by `last`, which protobuf merges.
+  // A transport that can send the parts as they are overrides this.
+  virtual void send_joined(std::vector<std::string> parts, const Message& last);
   // Resolves when little is unsent. Several may wait.
   virtual kj::Promise<void> drained() = 0;
 
   schema::Services::Reader services() const { return login->services(); }
   // For calls of the services. 0, their default, if the client has set no deadline.
   std::uint32_t deadline_ms() const;
+  // Replaces kInvalidToken with etcd's error for a client that has sent no token. serve() does this
+  // for the status of the call; a handler needs it for errors that it reports in a message.
+  CallStatus refine(CallStatus status) const;
 
   Shared& shared;
   Logins& logins;
@@ -58,9 +65,10 @@ using Handler = rpc::Task<CallStatus>(Call& call);
 
 struct Method {
   enum class Kind : std::uint8_t {
-    kData,     // its revisions must be etcd's, which start at 1
-    kCluster,  // works without a quorum if its handler does
-    kOpen,     // the same, and the client's token is ignored
+    kData,           // its revisions must be etcd's, which start at 1
+    kCluster,        // works without a quorum if its handler does
+    kOptionalLogin,  // the same, and a client whose credentials are refused goes on as a stranger
+    kOpen,           // the same, and the client's token and certificate are ignored
   };
   enum class Shape : std::uint8_t { kUnary, kServerStream, kBothStreams };
 

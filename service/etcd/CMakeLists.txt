@@ -12,4 +12,5 @@ target_compile_options(service_etcd_messages PRIVATE -w)
 
 coord_library(service_etcd
   SOURCES batcher.cc range_memory.cc call.cc convert.cc logins.cc status.cc
+          kv.cc kv_operations.cc range.cc range_pages.cc
   DEPS service_api service_etcd_messages service_http schema_rpc PkgConfig::NGHTTP2)

@@ -128,7 +128,10 @@ class Batcher::Batch final {
       if (result.isFailure()) {
         entries_[i].answer->fulfill({.error = decode(result.getFailure())});
       } else {
-        entries_[i].answer->fulfill({.header = header, .result = result, .message = reply});
+        entries_[i].answer->fulfill({.header = header,
+                                     .member_id = batcher_.member_id_,
+                                     .result = result,
+                                     .message = reply});
       }
     }
   }
@@ -147,9 +150,10 @@ class Batcher::Batch final {
   kj::Promise<void> call_ = nullptr;
 };
 
-Batcher::Batcher(Shared& shared, schema::Kv::Client kv)
+Batcher::Batcher(Shared& shared, schema::Coord::LoginResults::Reader login)
     : shared_(shared),
-      kv_(kj::mv(kv)),
+      kv_(login.getServices().getKv()),
+      member_id_(login.getHeader().getMemberId()),
       operations_max_(batch_operations_max(shared.options.limits)) {}
 
 template <class SomeBatch>

@@ -10,6 +10,7 @@
 #include <kj/async.h>
 
 #include <cstddef>
+#include <cstdint>
 #include <functional>
 #include <memory>
 #include <optional>
@@ -25,6 +26,7 @@ struct Answer {
   // Of the operation or of its whole call. If it is set, the readers are empty.
   std::optional<Error> error = {};
   schema::Header::Reader header = {};
+  std::uint64_t member_id = 0;  // this member; the header of a write is the leader's
   typename OperationResult::Reader result = {};
   std::shared_ptr<void> message = {};  // what the readers point into
 };
@@ -43,8 +45,10 @@ class Batcher final {
   using FillRead = std::function<void(schema::Read::Builder)>;
   enum class Freshness { kLinearizable, kSerializable };
 
-  Batcher(Shared& shared, schema::Kv::Client kv);
+  Batcher(Shared& shared, schema::Coord::LoginResults::Reader login);
   ~Batcher() noexcept {}
+
+  std::uint64_t member_id() const { return member_id_; }
 
   // The promises do not reject, and must be dropped before the batcher.
   kj::Promise<Answer<schema::WriteResult>> write(Weight weight, std::optional<Instant> deadline,
@@ -65,6 +69,7 @@ class Batcher final {
 
   Shared& shared_;
   schema::Kv::Client kv_;
+  const std::uint64_t member_id_;
   const std::size_t operations_max_;
   // The newest batch of each kind. The promises of its operations own it.
   std::weak_ptr<WriteBatch> writes_;

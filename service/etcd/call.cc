@@ -90,7 +90,7 @@ std::span<const Method> all_methods() {
   static const std::vector<Method> methods = [] {
     std::vector<Method> all;
     for (const std::span<const Method> table : {
-             std::span<const Method>(),
+             kv_methods(),
          }) {
       all.insert(all.end(), table.begin(), table.end());
     }

@@ -24,7 +24,7 @@ bool is_stranger(schema::Login::Reader login) {
 Login::Login(Shared& shared, schema::Coord::LoginResults::Reader reply)
     : shared_(shared),
       services_(capnp::clone(reply.getServices())),
-      batcher_(shared, reply.getServices().getKv()) {
+      batcher_(shared, reply) {
   schedule_renewal(reply.getLogin());
 }
 

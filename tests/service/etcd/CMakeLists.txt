@@ -1,5 +1,6 @@
 coord_test(
   service_etcd_test
   SOURCES fixture.cc
+          batcher_test.cc kv_fixture.cc range_test.cc
   DEPS service_etcd test_api
   LABELS unit)

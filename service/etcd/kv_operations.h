@@ -1,0 +1,38 @@
+// Gets, puts and deletes, alone or in a transaction: etcd's checks of them, and their translation
+// to and from the services' messages.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+
+#include "schema/coord.capnp.h"
+#include "service/etcd/batcher.h"
+#include "service/etcd/etcd.pb.h"
+#include "service/etcd/status.h"
+
+namespace coord::service::etcd {
+
+// The errors that etcd reports before it looks at the store, in its order.
+CallStatus check(const pb::RangeRequest& request);
+CallStatus check(const pb::PutRequest& request);
+CallStatus check(const pb::DeleteRequest& request);
+
+// SIZE_MAX if there is none.
+std::size_t limit_of(const pb::RangeRequest& request);
+
+// What an operation or a compare takes in the services' message, beside its keys and its value.
+inline constexpr std::size_t kOperationBytes = 192;
+Weight weight_of(const pb::PutRequest& request);
+Weight weight_of(const pb::DeleteRequest& request);
+
+void convert(const pb::PutRequest& request, schema::Put::Builder out);
+void convert(const pb::DeleteRequest& request, schema::Delete::Builder out);
+// These leave the header alone.
+void convert(schema::PutResult::Reader result, pb::PutResponse& out);
+void convert(schema::DeleteResult::Reader result, pb::DeleteResponse& out);
+
+void set_revision(std::uint64_t revision, pb::Header& header);
+// The header of a write has the write's revision, not the newest.
+void convert(const Answer<schema::WriteResult>& answer, pb::Header& out);
+
+}  // namespace coord::service::etcd

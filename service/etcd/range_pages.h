@@ -1,0 +1,88 @@
+// Reads of any number of pages and ranges that all see one revision. Loop thread.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <memory>
+#include <span>
+#include <string_view>
+
+#include "schema/rpc/task.h"
+#include "service/etcd/call.h"
+#include "service/etcd/convert.h"
+
+namespace coord::service::etcd {
+
+// One Read of the services.
+struct PageQuery {
+  Keys keys;
+  std::uint64_t revision = 0;  // 0: the snapshot's
+  std::uint32_t limit = 0;
+  bool keys_only = false;
+  bool count_only = false;
+  std::string_view cursor = {};
+};
+
+// The query for all keys of a request, without its limit.
+PageQuery query_of(const pb::RangeRequest& request);
+void convert(const PageQuery& query, schema::Read::Builder out);
+
+using ReadReply = std::shared_ptr<capnp::Response<schema::Kv::ReadResults>>;
+
+// The store at the revision that the first read finds. Nothing keeps that revision from being
+// compacted.
+class Snapshot final {
+ public:
+  Snapshot(Call& call, Batcher::Freshness freshness) : call_(call), freshness_(freshness) {}
+
+  // One Kv.read. Pass each result that is a failure to status_of().
+  rpc::Task<CallStatus> read(std::span<const PageQuery> queries, ReadReply& reply);
+  CallStatus status_of(const PageQuery& query, schema::Failure::Reader failure);
+
+  // If `status` says that the snapshot's own revision was compacted, forgets that revision and
+  // returns true: the caller must begin again. After a few times it changes `status` instead.
+  bool restart_after(CallStatus& status);
+
+  // These two are valid after the first read.
+  std::uint64_t revision() const { return revision_; }
+  const pb::Header& header() const { return header_; }
+
+ private:
+  kj::Promise<capnp::Response<schema::Kv::ReadResults>> send(std::span<const PageQuery> queries);
+  void pin(std::span<const PageQuery> queries, schema::Kv::ReadResults::Reader reply);
+
+  Call& call_;
+  const Batcher::Freshness freshness_;
+  std::uint64_t revision_ = 0;  // 0 until the first read
+  pb::Header header_;
+  bool compacted_ = false;  // revision_ can no longer be read
+  int restarts_ = 0;
+};
+
+// The pages of one range, in key order.
+class Pages final {
+ public:
+  // Converting this many keys takes well under a millisecond.
+  static constexpr std::size_t kKeysMax = 1000;
+
+  Pages(Snapshot& snapshot, const PageQuery& query) : snapshot_(snapshot), query_(query) {}
+
+  // Reads the next page, of at most that many keys. It may be empty without being the last.
+  rpc::Task<CallStatus> next(std::size_t keys_max = kKeysMax);
+  // Passes over the remaining keys, and only counts them.
+  rpc::Task<CallStatus> count_rest();
+
+  bool done() const { return reply_ != nullptr && !page_.getMore(); }
+  // These describe the last page that was read, and are valid until the next.
+  capnp::List<schema::KeyValue>::Reader items() const { return page_.getItems(); }
+  std::uint64_t count_so_far() const { return page_.getCount(); }
+  std::uint64_t revision() const { return page_.getRevision(); }
+
+ private:
+  Snapshot& snapshot_;
+  PageQuery query_;
+  ReadReply reply_;
+  schema::RangeResult::Reader page_;  // in reply_
+};
+
+}  // namespace coord::service::etcd

@@ -1,0 +1,123 @@
+#include "tests/service/etcd/kv_fixture.h"
+
+#include <utility>
+
+namespace coord::service::etcd {
+
+namespace {
+
+class RecordingKv final : public schema::Kv::Server {
+ public:
+  RecordingKv(KvClient& client, schema::Kv::Client real) : client_(client), real_(kj::mv(real)) {}
+
+  kj::Promise<void> write(WriteContext call) override {
+    call.allowCancellation();
+    const auto params = call.getParams();
+    client_.seen.writes.push_back(params.getWrites().size());
+    auto request = real_.writeRequest();
+    request.setWrites(params.getWrites());
+    request.setDeadlineMs(params.getDeadlineMs());
+    return request.send().then([call](auto reply) mutable { call.setResults(reply); });
+  }
+
+  kj::Promise<void> read(ReadContext call) override {
+    call.allowCancellation();
+    const auto params = call.getParams();
+    client_.seen.reads.push_back(params.getReads().size());
+    for (const auto one : params.getReads()) client_.seen.counts += one.getCountOnly();
+    return client_.before_read().then([this, call, params] {
+      auto request = real_.readRequest();
+      request.setReads(params.getReads());
+      request.setConsistency(params.getConsistency());
+      request.setDeadlineMs(params.getDeadlineMs());
+      return request.send().then([call = call](auto reply) mutable { call.setResults(reply); });
+    });
+  }
+
+ private:
+  KvClient& client_;
+  schema::Kv::Client real_;
+};
+
+class RecordingLogin final : public schema::Coord::Server {
+ public:
+  RecordingLogin(KvClient& client, schema::Coord::Client real)
+      : client_(client), real_(kj::mv(real)) {}
+
+  kj::Promise<void> login(LoginContext call) override {
+    auto request = real_.loginRequest();
+    request.setClient(call.getParams().getClient());
+    return request.send().then([this, call](auto reply) mutable {
+      call.setResults(reply);
+      call.getResults().getServices().setKv(
+          kj::heap<RecordingKv>(client_, reply.getServices().getKv()));
+    });
+  }
+
+ private:
+  KvClient& client_;
+  schema::Coord::Client real_;
+};
+
+Dependencies recording(KvClient& client, Dependencies real) {
+  real.connect = [&client, connect = real.connect](ClientPeer peer) -> schema::Coord::Client {
+    return kj::heap<RecordingLogin>(client, connect(std::move(peer)));
+  };
+  return real;
+}
+
+}  // namespace
+
+KvClient::KvClient(TestCluster& cluster, TestMember& member, RangeMemory::Limits memory)
+    : cluster_(cluster),
+      shared_({.limits = for_etcd(member.api().context().options.limits), .range_memory = memory},
+              recording(*this, dependencies_of(cluster, member))),
+      logins_(shared_, {.address = "test:1"}) {
+  range("key: 'log in'");
+  seen = {};
+}
+
+std::unique_ptr<TestCall> KvClient::start(std::string_view method, const Message& request,
+                                          std::optional<milliseconds> timeout) {
+  auto call = std::make_unique<TestCall>(cluster_, shared_, logins_);
+  if (timeout) call->deadline = cluster_.now() + *timeout;
+  call->write(request);
+  call->half_close();
+  call->start(fmt::format("/etcdserverpb.KV/{}", method));
+  return call;
+}
+
+std::unique_ptr<TestCall> KvClient::start_put(const std::string& key, const std::string& value,
+                                              std::optional<milliseconds> timeout) {
+  pb::PutRequest request;
+  request.set_key(key);
+  request.set_value(value);
+  return start("Put", request, timeout);
+}
+
+std::unique_ptr<TestCall> KvClient::start_range(const std::string& text) {
+  return start("Range", parse<pb::RangeRequest>(text));
+}
+
+std::int64_t KvClient::put(const std::string& key, const std::string& value) {
+  return response_of<pb::PutResponse>(start_put(key, value)).header().revision();
+}
+
+void KvClient::put_many(int count, const std::string& value) {
+  std::vector<std::unique_ptr<TestCall>> calls;
+  for (int i = 0; i < count; ++i) calls.push_back(start_put(key(i), value));
+  for (const auto& call : calls) EXPECT_TRUE(call->finish().ok());
+  seen = {};
+}
+
+pb::RangeResponse KvClient::range(const std::string& text) {
+  return response_of<pb::RangeResponse>(start_range(text));
+}
+
+std::string keys_of(const pb::RangeResponse& response) {
+  std::string keys;
+  for (const pb::KeyValue& item : response.kvs()) keys += (keys.empty() ? "" : " ") + item.key();
+  return keys;
+}
+
+}  // namespace coord::service::etcd

@@ -1,0 +1,156 @@
+#include <fmt/format.h>
+#include <gtest/gtest.h>
+
+#include <memory>
+#include <string>
+
+#include "service/etcd/range_pages.h"
+#include "tests/service/etcd/kv_fixture.h"
+
+namespace coord::service::etcd {
+namespace {
+
+class EtcdRange : public testing::Test {
+ protected:
+  static constexpr int kManyKeys = Pages::kKeysMax + 200;
+  const std::string all = "key: 'k' range_end: 'l' ";
+
+  // Holds back the Kv.read with that number, counted from 1, until the result is fulfilled.
+  kj::Own<kj::PromiseFulfiller<void>> hold_read(std::size_t number) {
+    auto pair = kj::newPromiseAndFulfiller<void>();
+    auto held = std::make_shared<kj::Promise<void>>(kj::mv(pair.promise));
+    kv.before_read = [this, number, held]() -> kj::Promise<void> {
+      if (kv.seen.reads.size() == number) return kj::mv(*held);
+      return kj::READY_NOW;
+    };
+    return kj::mv(pair.fulfiller);
+  }
+
+  CallStatus compact(std::int64_t revision) {
+    return kv.start("Compact", parse<pb::CompactRequest>(fmt::format("revision: {}", revision)))
+        ->finish();
+  }
+
+  TestCluster cluster{1};
+  KvClient kv{cluster, cluster.leader()};
+};
+
+TEST_F(EtcdRange, Count_IsOfTheWholeRange_WhenThereIsALimit) {
+  kv.put_many(3);
+  const auto page = kv.range(all + "limit: 2");
+  EXPECT_EQ(keys_of(page), "k00000 k00001");
+  EXPECT_EQ(page.count(), 3);
+  EXPECT_TRUE(page.more());
+  EXPECT_FALSE(kv.range(all + "limit: 3").more());
+  EXPECT_EQ(kv.range(all + "limit: 1 count_only: true").count(), 3);
+  EXPECT_EQ(kv.range("key: 'l' range_end: 'k'").count(), 0);
+}
+
+TEST_F(EtcdRange, Header_HasTheNewestRevision_WhenThePastIsRead) {
+  kv.put_many(3);
+  for (const std::string& keys : {all, std::string("key: 'k00000' ")}) {
+    const auto past = kv.range(keys + "revision: 2");
+    EXPECT_EQ(keys_of(past), "k00000");
+    EXPECT_EQ(past.header().revision(), 4);
+    EXPECT_EQ(kv.start_range(keys + "revision: 5")->finish(), CallStatus(kFutureRevision));
+  }
+}
+
+TEST_F(EtcdRange, Compact_KeepsItsRevisionReadable) {
+  kv.put_many(3);
+  EXPECT_TRUE(compact(0).ok());
+  EXPECT_EQ(compact(5), CallStatus(kFutureRevision));
+  EXPECT_TRUE(compact(3).ok());
+  for (const int old : {3, 0, -1}) EXPECT_EQ(compact(old), CallStatus(kCompacted));
+  EXPECT_EQ(kv.range(all + "revision: 3").count(), 2);
+  EXPECT_EQ(kv.start_range(all + "revision: 2")->finish(), CallStatus(kCompacted));
+}
+
+TEST_F(EtcdRange, Pages_SeeOneRevision_WhenKeysChangeBetweenThem) {
+  kv.put_many(kManyKeys);
+  auto second_page = hold_read(2);
+  const auto call = kv.start_range(all);
+  cluster.run(milliseconds(20));
+  const std::int64_t changed = kv.put(kv.key(kManyKeys - 1), "new");
+  second_page->fulfill();
+
+  const auto response = kv.response_of<pb::RangeResponse>(call);
+  ASSERT_EQ(response.kvs_size(), kManyKeys);
+  for (int i = 0; i < kManyKeys; ++i) ASSERT_EQ(response.kvs(i).key(), kv.key(i));
+  EXPECT_EQ(response.kvs().rbegin()->value(), "v");
+  EXPECT_EQ(response.header().revision(), changed - 1);
+}
+
+TEST_F(EtcdRange, ReadOfTheNewest_BeginsAgain_WhenCompactionOvertakesIt) {
+  kv.put_many(kManyKeys);
+  auto second_page = hold_read(2);
+  const auto call = kv.start_range(all);
+  cluster.run(milliseconds(20));
+  const std::int64_t changed = kv.put(kv.key(0), "new");
+  ASSERT_TRUE(compact(changed).ok());
+  second_page->fulfill();
+
+  const auto response = kv.response_of<pb::RangeResponse>(call);
+  ASSERT_EQ(response.kvs_size(), kManyKeys);
+  EXPECT_EQ(response.kvs(0).value(), "new");
+  EXPECT_EQ(response.header().revision(), changed);
+}
+
+TEST_F(EtcdRange, Paging_CountsTheKeysOnce) {
+  kv.put_many(500);
+  for (int first = 0; first < 500; first += 100) {
+    const std::string begin = first == 0 ? "k" : kv.key(first - 1) + "\\000";
+    const auto page =
+        kv.range(fmt::format("key: '{}' range_end: 'l' limit: 100 revision: 501", begin));
+    EXPECT_EQ(page.count(), 500 - first);
+    EXPECT_EQ(page.more(), first < 400);
+    kv.put(kv.key(1000 + first));
+  }
+  EXPECT_EQ(kv.seen.counts, 1u);
+
+  // The count holds for neither another revision nor another end.
+  EXPECT_EQ(kv.range("key: 'k00099' range_end: 'l' limit: 1 revision: 501").count(), 401);
+  EXPECT_EQ(kv.range("key: 'k00099' range_end: 'l' limit: 1").count(), 406);
+  EXPECT_EQ(kv.range("key: 'k00099' range_end: 'k004' limit: 1 revision: 501").count(), 301);
+}
+
+TEST_F(EtcdRange, Response_IsRefused_WhenItExceedsTheLimit) {
+  kv.put_many(10, std::string(limits::kMiB, 'x'));
+  KvClient small(cluster, cluster.leader(), {.response_bytes_max = 8 * limits::kMiB});
+  const CallStatus status = small.start_range(all)->finish();
+  EXPECT_EQ(status.code, Code::kResourceExhausted);
+  EXPECT_NE(status.message.find("more than 8 MiB"), std::string::npos) << status.message;
+  EXPECT_EQ(small.range(all + "limit: 7").kvs_size(), 7);
+}
+
+TEST_F(EtcdRange, LargeRanges_TakeTurns_WhenThePoolIsFull) {
+  kv.put_many(4, std::string(limits::kMiB, 'x'));
+  KvClient small(cluster, cluster.leader(), {.pool_bytes = limits::kMiB, .waiting_max = 1});
+  const auto unread = small.start_range(all);
+  unread->set_stalled(true);
+  cluster.run(milliseconds(50));
+  const auto waiting = small.start_range(all);
+  cluster.run(milliseconds(50));
+
+  EXPECT_EQ(small.start_range(all)->finish().code, Code::kResourceExhausted);
+  EXPECT_EQ(small.range(all + "keys_only: true").kvs_size(), 4);
+  EXPECT_FALSE(waiting->ended());
+  unread->set_stalled(false);
+  EXPECT_EQ(small.response_of<pb::RangeResponse>(waiting).kvs_size(), 4);
+}
+
+TEST(EtcdRangeWithQuota, Range_Finishes_WhenItHasMorePagesThanTheQuotaAllows) {
+  TestCluster cluster(1,
+                      {.response_bytes_max = 1000, .clients = {.client_operations_per_second = 5}});
+  KvClient kv(cluster, cluster.leader());
+  for (int i = 0; i < 8; ++i) {
+    cluster.run(milliseconds(200));
+    kv.put(kv.key(i), std::string(1000, 'x'));
+  }
+  cluster.run(milliseconds(200));
+  EXPECT_EQ(kv.range("key: 'k' range_end: 'l'").kvs_size(), 8);
+  EXPECT_GT(kv.seen.reads.size(), 8u);
+}
+
+}  // namespace
+}  // namespace coord::service::etcd

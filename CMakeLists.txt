@@ -49,8 +49,10 @@ if(COORD_WERROR)
   add_compile_options(-Werror)
 endif()
 if(COORD_SANITIZE)
-  # -O1: sanitized simulations must be fast enough to cover many seeds.
-  add_compile_options(-O1 -fsanitize=${COORD_SANITIZE} -fno-omit-frame-pointer)
+  add_compile_options(-fsanitize=${COORD_SANITIZE} -fno-omit-frame-pointer)
+  if(COORD_FUZZ)
+    add_compile_options(-O1)
+  endif()
   add_link_options(-fsanitize=${COORD_SANITIZE})
   if(COORD_SANITIZE MATCHES "thread")
     # g++ warns that ThreadSanitizer ignores fences. Asio uses some, but along with mutexes.
@@ -96,4 +98,12 @@ if(COORD_TESTS)
   enable_testing()
   add_subdirectory(tests)
   add_subdirectory(jepsen)
+  # Optimizing makes a sanitized build almost three times slower, so only the code in which the
+  # simulators spend their time is optimized.
+  if(COORD_SANITIZE MATCHES "address")
+    foreach(target raft_base raft_core raft_storage raft_node service_state service_store sim_core
+                   fault_file_system coord-exhaust raft_core_exhaustive)
+      target_compile_options(${target} PRIVATE -O1)
+    endforeach()
+  endif()
 endif()

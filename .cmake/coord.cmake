@@ -31,13 +31,17 @@ function(coord_fast_malloc target)
 endfunction()
 
 # coord_test(NAME SOURCES a.cc ... DEPS lib ... LABELS unit|property|sim|integration|threads ...
-#            [TIMEOUT seconds])
-# One GoogleTest binary. Each of its tests is registered with ctest by name.
+#            [TIMEOUT seconds] [OPTIMIZED])
+# One GoogleTest binary. Each of its tests is registered with ctest by name. OPTIMIZED: they measure speed.
 function(coord_test name)
-  cmake_parse_arguments(arg "" "TIMEOUT" "SOURCES;DEPS;LABELS" ${ARGN})
+  cmake_parse_arguments(arg "OPTIMIZED" "TIMEOUT" "SOURCES;DEPS;LABELS" ${ARGN})
   add_executable(${name} ${arg_SOURCES})
   target_link_libraries(${name} PRIVATE ${arg_DEPS} GTest::gtest_main GTest::gmock rapidcheck
                                         rapidcheck_gtest)
+  # Most tests take far longer to optimize than to run. The libraries that they test stay optimized.
+  if(NOT arg_OPTIMIZED AND NOT "sim" IN_LIST arg_LABELS AND NOT "property" IN_LIST arg_LABELS)
+    target_compile_options(${name} PRIVATE -O0)
+  endif()
   if(NOT arg_TIMEOUT)
     set(arg_TIMEOUT 120)
   endif()

@@ -6,7 +6,8 @@ coord_test(schema_rpc_loop_test
 coord_test(schema_rpc_stream_test SOURCES happy_eyeballs_test.cc stream_test.cc DEPS schema_rpc LABELS unit)
 coord_test(schema_rpc_rpc_test SOURCES rpc_test.cc DEPS schema schema_rpc LABELS unit)
 coord_test(schema_rpc_tls_test SOURCES tls_context_test.cc tls_test.cc DEPS schema_rpc LABELS unit)
-coord_test(schema_rpc_speed_test SOURCES rpc_speed_test.cc DEPS schema schema_rpc LABELS integration)
+coord_test(schema_rpc_speed_test SOURCES rpc_speed_test.cc DEPS schema schema_rpc LABELS integration
+           OPTIMIZED)
 
 add_library(bad_names MODULE bad_names.cc)
 target_link_libraries(bad_names PRIVATE ${CMAKE_DL_LIBS})

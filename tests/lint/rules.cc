@@ -70,7 +70,8 @@ const std::vector<Row>& table() {
       // As service/http, whose connections also carry the JSON gateway.
       {"service/etcd",
        {"raft/base", "service/api/api.h", "service/api/codec.h", "service/http",
-        "service/state/printable.h", "service/state/selection.h", "schema", "schema/rpc"},
+        "service/replica/clock.h", "service/replica/scheduler.h", "service/state/printable.h",
+        "service/state/selection.h", "schema", "schema/rpc"},
        {"capnp", "kj", "fmt", "nghttp2", "protobuf", "json"}},
       {"service/metrics", {"raft/base"}, {"fmt", "prometheus", "posix"}},
       {"service/server",

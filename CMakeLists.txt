@@ -102,7 +102,7 @@ if(COORD_TESTS)
   # simulators spend their time is optimized.
   if(COORD_SANITIZE MATCHES "address")
     foreach(target raft_base raft_core raft_storage raft_node service_state service_store sim_core
-                   fault_file_system coord-exhaust raft_core_exhaustive)
+                   fault_file_system raft_core_test_cluster raft_core_exhaustive)
       target_compile_options(${target} PRIVATE -O1)
     endforeach()
   endif()

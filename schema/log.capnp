@@ -20,6 +20,7 @@ struct Command {
                               # this level too
     goOn @10 :UInt64;         # the next part of a delete that is too large for one entry
     auth @13 :AuthCommand;    # from level 3 on
+    alarms @14 :AlarmChange;  # from level 3 on
   }
   # From level 2 on:
   clockMs @8 :UInt64;         # total time for which the cluster has had a leader: the newest
@@ -43,6 +44,11 @@ struct AuthCommand {
     ttlMs @0 :UInt64;
     passwordHash @1 :Data;    # the one that the login matched; fails if it has changed since
   }
+}
+
+struct AlarmChange {
+  raise @0 :List(Api.Alarm);
+  clear @1 :List(Api.Alarm);  # applied first
 }
 
 struct Expiry {

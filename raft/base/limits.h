@@ -26,6 +26,12 @@ inline constexpr std::size_t kNameBytesMax = 1 * kKiB;      // of a lock, electi
 inline constexpr std::size_t kEtcdKeyBytesMax = 8 * kKiB;
 inline constexpr std::size_t kEtcdValueBytesMax = 3 * kMiB / 2;
 inline constexpr std::size_t kEtcdRequestBytesMax = 2 * kMiB;
+// For a transaction with `comparesFirst`, also on apply. Each level takes two of the 64 levels of
+// pointers that Cap'n Proto reads.
+inline constexpr std::size_t kEtcdTransactionDepthMax = 24;
+// Keys and values in its reply. With the framing of all keys that it may scan, the reply fits in a
+// message between members.
+inline constexpr std::size_t kEtcdReplyBytesMax = 8 * kMiB;
 
 // The range of limits that coordd's configuration accepts. The minimum request size is what the
 // client library batches into one call when many small writes are queued.
@@ -92,6 +98,9 @@ inline constexpr std::uint64_t kLeaseTtlMsMax = 10ull * 365 * 24 * 3600 * 1000; 
 inline constexpr std::size_t kWriteKeysMax = 10'000;
 // Keys that one write scans to count, read or delete them.
 inline constexpr std::size_t kWriteKeysScannedMax = 10 * kWriteKeysMax;
+// Values that the puts of one transaction keep, and so copy to the history.
+inline constexpr std::size_t kKeptValueBytesMax = 8 * kMiB;
+inline constexpr std::size_t kAlarmsMax = 128;
 // The minimum accounted size of a change in the history. This also bounds the number of changes.
 inline constexpr std::uint64_t kChangeBytesMin = kKiB / 2;
 
@@ -142,6 +151,11 @@ static_assert(kRevisionBits + kEpochBits == 63);
 static_assert(kWatchBatchBytesMax < kWatchRingBytesMax);
 static_assert(kRenewalsMax * 8 < kEntryBytesMax);
 static_assert(kKeyBytesMax + kValueBytesMax < kRequestBytesMax);
+static_assert(kEtcdKeyBytesMax + kEtcdValueBytesMax < kEtcdRequestBytesMax);
+static_assert(kEtcdKeyBytesMax <= kConfigurableKeyBytesMax);
+static_assert(kEtcdRequestBytesMax <= kConfigurableRequestBytesMax);
+static_assert(kEtcdReplyBytesMax + 80 * kWriteKeysScannedMax < 2 * kEntryBytesMax);
+static_assert(kConfigurableRequestBytesMax <= kKeptValueBytesMax);
 static_assert(kConfigurableRequestBytesMin <= kRequestBytesMax);
 static_assert(kRequestBytesMax <= kConfigurableRequestBytesMax);
 static_assert(kEntryBytesMax < kUncommittedBytesMax);

@@ -21,5 +21,6 @@ coord_library(
     target_configuration.cc
     validate.cc
     watch_permits.cc
+    write_costs.cc
     writes.cc
   DEPS service_auth service_state service_watch service_replica raft_node schema schema_rpc)

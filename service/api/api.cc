@@ -14,11 +14,6 @@ rpc::Task<Result<Index>> run_read_barrier(Context& api, Instant deadline) {
   if (!status.ok()) co_return status.error();
   co_return index;
 }
-
-bool same(const MemberRecord& a, const MemberRecord& b) {
-  return a.id == b.id && a.name == b.name && a.peer_address == b.peer_address &&
-         a.client_address == b.client_address;
-}
 }  // namespace
 
 Api::Api(ApiOptions options, ApiDependencies dependencies)
@@ -72,8 +67,10 @@ Status Api::may_receive_snapshot(MemberId member) const {
 }
 
 kj::Promise<Status> Api::publish_self(MemberRecord record) {
+  // The state would drop it. Once the level rises, the record differs and is published again.
+  if (context_->deps.state.level() < kEtcdLevel) record.etcd_url.clear();
   for (const MemberRecord& published : context_->deps.state.members()) {
-    if (same(published, record)) return Status::success();
+    if (published == record) return Status::success();
   }
   return coord::service::publish_self(*context_, std::move(record), context_->deadline(0));
 }

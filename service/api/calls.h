@@ -83,6 +83,13 @@ using SnapshotCall =
 using LogLevelCall =
     capnp::CallContext<schema::Maintenance::LogLevelParams, schema::Maintenance::LogLevelResults>;
 
+using AlarmsCall =
+    capnp::CallContext<schema::Maintenance::AlarmsParams, schema::Maintenance::AlarmsResults>;
+
+rpc::Task<void> serve_alarms(Context& api, AlarmsCall call, Forwarding forwarding);
+// For messages: names a raised alarm, and says how to clear it. Requires that there is one.
+std::string describe_alarms(const Context& api);
+
 void serve_log_level(Context& api, LogLevelCall call);
 rpc::Task<void> serve_compact(Context& api, CompactCall call, Forwarding forwarding);
 rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call, CallerPtr caller);

@@ -149,6 +149,7 @@ void encode(const WriteResult& result, schema::WriteResult::Builder out) {
           [&](const LockCancelResult& lock) { encode(lock.standing, out.initLockCancel()); },
           [&](const ProclaimResult&) { out.setProclaim(); },
           [&](const LockBreakResult&) { out.setLockBreak(); },
+          [&](const BeginResult&) { out.setBegin(); },
           [&](const Unfinished& removal) {
             check_failed(__FILE__, __LINE__, "only finished deletes are encoded",
                          fmt::format("removal {}", removal.number));
@@ -167,6 +168,7 @@ void encode(const MemberRecord& member, schema::MemberInfo::Builder out) {
   out.setName(to_text(member.name));
   out.setPeerAddress(to_text(member.peer_address));
   out.setClientAddress(to_text(member.client_address));
+  if (!member.etcd_url.empty()) out.setEtcdUrl(to_text(member.etcd_url));
 }
 
 void encode(const std::vector<std::string>& texts, capnp::List<capnp::Text>::Builder out) {
@@ -235,6 +237,7 @@ MemberRecord decode(schema::MemberInfo::Reader member) {
   record.name = std::string(view(member.getName()));
   record.peer_address = std::string(view(member.getPeerAddress()));
   record.client_address = std::string(view(member.getClientAddress()));
+  record.etcd_url = std::string(view(member.getEtcdUrl()));
   return record;
 }
 

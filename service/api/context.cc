@@ -12,6 +12,8 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
     : options(std::move(options_in)),
       deps(std::move(deps_in)),
       validator(options.limits),
+      etcd_limits(for_etcd(options.limits)),
+      etcd_validator(etcd_limits),
       leader({deps.node, deps.clock, deps.peer_service, deps.why_no_leader, deps.describe},
              options.self, options.leader_timeout, options.limits.waiting_calls_max),
       forwarder(leader, deps.clock, [this] { return not_leader(); }),

@@ -137,6 +137,8 @@ struct Context {
   ApiOptions options;
   ApiDependencies deps;
   RequestValidator validator;
+  const RequestLimits etcd_limits;
+  RequestValidator etcd_validator;  // for writes with Origin.etcd
   LeaderTracker leader;
   Forwarder forwarder;
   ReadBarrier barrier;

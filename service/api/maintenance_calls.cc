@@ -1,12 +1,18 @@
-// The Maintenance service: compaction on request, and snapshots for backups.
+// The Maintenance service: compaction on request, alarms, and snapshots for backups.
+#include <fmt/format.h>
+
 #include <memory>
 #include <optional>
+#include <set>
+#include <string>
 #include <utility>
+#include <vector>
 
 #include "raft/base/limits.h"
 #include "service/api/calls.h"
 #include "service/api/codec.h"
 #include "service/api/forward.h"
+#include "service/replica/commands.h"
 #include "service/replica/compactor.h"
 
 namespace coord::service {
@@ -21,6 +27,53 @@ rpc::Task<Status> compact_locally(Context& api, CompactCall call, Instant deadli
   auto out = call.getResults();
   api.fill(out.initHeader());
   out.setCompactRevision(api.deps.state.compacted().value());
+  co_return Status::success();
+}
+
+// Adds an alarm for each full disk. Those are not replicated, and end when the disk has room.
+void answer_alarms(const Context& api, AlarmsCall& call, const std::vector<Alarm>& before,
+                   const std::vector<Alarm>& after) {
+  const auto list = [full = api.levels.full_members()](const std::vector<Alarm>& raised,
+                                                       auto init) {
+    std::set<Alarm> all(raised.begin(), raised.end());
+    for (const MemberId member : full) all.insert({member, Alarm::Kind::kNoSpace});
+    auto items = init(list_size(all.size()));
+    unsigned next = 0;
+    for (const Alarm& alarm : all) {
+      auto item = items[next++];
+      item.setMember(alarm.member.value());
+      item.setKind(alarm.kind == Alarm::Kind::kNoSpace ? schema::Alarm::Kind::NO_SPACE
+                                                       : schema::Alarm::Kind::CORRUPT);
+    }
+  };
+  auto out = call.getResults();
+  api.fill(out.initHeader());
+  list(before, [&](unsigned size) { return out.initBefore(size); });
+  list(after, [&](unsigned size) { return out.initAfter(size); });
+}
+
+rpc::Task<Status> alarms_locally(Context& api, AlarmsCall call, Instant deadline) {
+  if (api.levels.undecided()) {
+    auto deciding = api.levels.decided();
+    co_await std::move(deciding);
+  }
+  // A new leader may not have applied the level or the alarms yet.
+  auto barrier = api.barrier.wait(deadline);
+  Status status = co_await std::move(barrier);
+  if (status.ok()) status = api.levels.require(kEtcdLevel, "an alarm");
+  if (!status.ok()) co_return status;
+  const auto raise = call.getParams().getRaise();
+  const auto clear = call.getParams().getClear();
+  if (raise.size() == 0 && clear.size() == 0) {
+    answer_alarms(api, call, api.deps.state.alarms(), api.deps.state.alarms());
+    co_return Status::success();
+  }
+  Bytes command = encode_alarms(raise, clear, api.deps.applier.stamp());
+  auto committing = api.deps.applier.commit(std::move(command), deadline);
+  const auto applied = co_await kj::mv(committing);
+  if (!applied) co_return applied.error();
+  if (applied->failure) co_return *applied->failure;
+  answer_alarms(api, call, applied->alarms_before, applied->alarms_after);
   co_return Status::success();
 }
 
@@ -112,6 +165,34 @@ class SnapshotDownload final : public schema::SnapshotReader::Server {
 };
 
 }  // namespace
+
+rpc::Task<void> serve_alarms(Context& api, AlarmsCall call, Forwarding forwarding) {
+  call.allowCancellation();
+  const auto params = call.getParams();
+  const Instant deadline = api.deadline(params.getDeadlineMs());
+  Status status = api.validator.check_call_size(params.getRaise().size() + params.getClear().size(),
+                                                params.totalSize().wordCount * sizeof(capnp::word));
+  if (!status.ok()) co_return refuse(api, call, status.error());
+  auto local = [&] { return alarms_locally(api, call, deadline); };
+  auto remote = [&](schema::Forward::Client leader) {
+    auto request = leader.alarmsRequest();
+    request.setRaise(params.getRaise());
+    request.setClear(params.getClear());
+    request.setDeadlineMs(api.remaining_ms(deadline));
+    return forward_call(api, call, deadline, kj::mv(request));
+  };
+  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
+  status = co_await std::move(done);
+  if (!status.ok()) refuse(api, call, status.error());
+}
+
+std::string describe_alarms(const Context& api) {
+  const Alarm& alarm = api.deps.state.alarms().front();
+  return fmt::format(
+      "new data is refused while the alarm {} is raised for {}; clear it with `etcdctl alarm "
+      "disarm`",
+      alarm.kind == Alarm::Kind::kNoSpace ? "NOSPACE" : "CORRUPT", api.name_of(alarm.member));
+}
 
 void serve_log_level(Context& api, LogLevelCall call) {
   const auto wanted = call.getParams().getLevel();

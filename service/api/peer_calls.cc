@@ -35,7 +35,7 @@ Status check(const Context& api, schema::MemberInfo::Reader member) {
   }
   const std::size_t longest = api.options.limits.name_bytes_max;
   if (member.getName().size() > longest || member.getPeerAddress().size() > longest ||
-      member.getClientAddress().size() > longest) {
+      member.getClientAddress().size() > longest || member.getEtcdUrl().size() > longest) {
     return make_error(ErrorCode::kInvalidArgument, "a member's name or address is too long");
   }
   return Status::success();

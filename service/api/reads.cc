@@ -179,6 +179,7 @@ class ReadBatch {
     query.resume = whole.resume;
     query.keys_only = read.getKeysOnly();
     query.count_only = read.getCountOnly();
+    query.skip_reserved = read.getSkipReserved();
     query.bytes_max = bytes_max_ - bytes_;
     query.scan_max = records_max;
     auto slice = api_.deps.state.range(query);

@@ -264,6 +264,15 @@ class MaintenanceService final : public Service<schema::Maintenance> {
     return administer(call, admin_rule("Maintenance.logLevel", local_barrier()),
                       [this, call](const CallerPtr&) { serve_log_level(api(), call); });
   }
+  kj::Promise<void> alarms(AlarmsContext call) override {
+    const auto serve = [this, call](const CallerPtr&) {
+      return serve_alarms(api(), call, forwarding());
+    };
+    if (call.getParams().getRaise().size() == 0 && call.getParams().getClear().size() == 0) {
+      return pass(call, user_rule("Maintenance.alarms", 1, RuleBarrier::kAlways), serve);
+    }
+    return administer(call, admin_rule("Maintenance.alarms"), serve);
+  }
 
  private:
   // These calls work without a quorum, unless that could admit a revoked administrator.
@@ -321,15 +330,16 @@ class AuthService final : public Service<schema::Auth> {
                   return serve_auth_change(api(), call, who, std::move(*password));
                 });
   }
+  // These two handlers check the right to administer, after their barrier.
   kj::Promise<void> users(UsersContext call) override {
-    return pass(
-        call, admin_rule("Auth.users", RuleBarrier::kNone),
-        [this, call](const CallerPtr& who) { return serve_users(api(), flow(), call, who); });
+    return pass(call, user_rule("Auth.users"), [this, call](const CallerPtr& who) {
+      return serve_users(api(), flow(), call, who);
+    });
   }
   kj::Promise<void> roles(RolesContext call) override {
-    return pass(
-        call, admin_rule("Auth.roles", RuleBarrier::kNone),
-        [this, call](const CallerPtr& who) { return serve_roles(api(), flow(), call, who); });
+    return pass(call, user_rule("Auth.roles"), [this, call](const CallerPtr& who) {
+      return serve_roles(api(), flow(), call, who);
+    });
   }
 };
 
@@ -344,6 +354,7 @@ class ForwardService final : public Service<schema::Forward> {
   kj::Promise<void> get(GetContext call) override { return lease_.get(call); }
   kj::Promise<void> list(ListContext call) override { return lease_.list(call); }
   kj::Promise<void> compact(CompactContext call) override { return maintenance_.compact(call); }
+  kj::Promise<void> alarms(AlarmsContext call) override { return maintenance_.alarms(call); }
   kj::Promise<void> probe(ProbeContext call) override { return membership_.probe(call); }
   kj::Promise<void> change(ChangeContext call) override { return membership_.change(call); }
   kj::Promise<void> progress(ProgressContext call) override { return membership_.progress(call); }

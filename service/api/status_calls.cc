@@ -141,7 +141,9 @@ void encode_status(const Context& api, schema::MemberStatus::Builder status) {
   status.setLevel(state.level());
   status.setLevelKnown(kFeatureLevel);
   status.setLevelWaitsFor(to_text(api.levels.behind()));
-  encode_server(api.deps.stats(), status);
+  ServerStats server = api.deps.stats();
+  if (!state.alarms().empty()) server.warnings.push_back(describe_alarms(api));
+  encode_server(server, status);
   encode_quotas(api.quotas(), status);
 }
 

@@ -2,6 +2,8 @@
 
 #include <capnp/schema.h>
 
+#include <algorithm>
+
 #include "service/api/codec.h"
 
 namespace coord::service {
@@ -17,7 +19,49 @@ Status unknown_operation() {
                     "this server does not support the operation: it is older than the client");
 }
 
+bool keeps_value_or_lease(schema::Put::Reader put) {
+  return put.getKeepValue() || put.getKeepLease();
+}
+
+bool txn_has_etcd_fields(schema::Txn::Reader txn) {
+  if (txn.getComparesFirst()) return true;
+  for (const auto compare : txn.getCompares()) {
+    if (compare.hasEach() || compare.getValueNeedsKey()) return true;
+  }
+  for (const auto branch : {txn.getThen(), txn.getElse()}) {
+    for (const auto operation : branch) {
+      if (operation.isPut() && keeps_value_or_lease(operation.getPut())) return true;
+      if (operation.isTxn() && txn_has_etcd_fields(operation.getTxn())) return true;
+      if (!operation.isGet()) continue;
+      const auto get = operation.getGet();
+      if (get.getRevision() != 0 || get.getSkipReserved() || get.hasSelection()) return true;
+    }
+  }
+  return false;
+}
+
 }  // namespace
+
+bool has_etcd_fields(schema::Write::Reader write) {
+  if (write.isPut()) return keeps_value_or_lease(write.getPut());
+  return write.isTxn() && txn_has_etcd_fields(write.getTxn());
+}
+
+RequestLimits for_etcd(RequestLimits given) {
+  const auto raise = [](std::size_t& limit, std::size_t by_default, std::size_t to) {
+    if (limit == by_default) limit = to;
+  };
+  raise(given.key_bytes_max, limits::kKeyBytesMax, limits::kEtcdKeyBytesMax);
+  raise(given.value_bytes_max, limits::kValueBytesMax, limits::kEtcdValueBytesMax);
+  raise(given.request_bytes_max, limits::kRequestBytesMax, limits::kEtcdRequestBytesMax);
+  raise(given.transaction_depth_max, limits::kTransactionDepthMax,
+        limits::kEtcdTransactionDepthMax);
+  given.count_longest_list = true;
+  return given;
+}
+
+RequestValidator::RequestValidator(const RequestLimits& limits)
+    : limits_(limits), stored_key_bytes_max_(for_etcd(limits).key_bytes_max) {}
 
 // Returns from the enclosing function if the check fails.
 #define RETURN_IF_FAILED(expression)                               \
@@ -37,17 +81,17 @@ Status RequestValidator::check_call_size(std::size_t operations, std::size_t byt
   return ok();
 }
 
-Status RequestValidator::check_key(std::string_view key) const {
+Status RequestValidator::check_key(std::string_view key, std::size_t bytes_max) const {
   if (key.empty()) return make_error(ErrorCode::kEmptyKey, "the key is empty");
-  if (key.size() > limits_.key_bytes_max) {
+  if (key.size() > bytes_max) {
     return make_error(ErrorCode::kKeyTooLarge, "the key has {} bytes, {} are allowed", key.size(),
-                      limits_.key_bytes_max);
+                      bytes_max);
   }
   return ok();
 }
 
 Status RequestValidator::check_written_key(std::string_view key) const {
-  RETURN_IF_FAILED(check_key(key));
+  RETURN_IF_FAILED(check_key(key, limits_.key_bytes_max));
   if (key.starts_with(kReservedPrefix)) {
     return make_error(ErrorCode::kReservedKey, "keys under {} can only be read", kReservedPrefix);
   }
@@ -69,11 +113,11 @@ Status RequestValidator::check_put(std::string_view key, std::string_view value)
 
 Status RequestValidator::check_range(schema::KeyRange::Reader range) const {
   const std::string_view begin = view(range.getBegin());
-  if (range.isSingle()) return check_key(begin);
+  if (range.isSingle()) return check_key(begin, stored_key_bytes_max_);
   const std::string_view end = range.isEnd() ? view(range.getEnd()) : std::string_view();
-  if (std::max(begin.size(), end.size()) > limits_.key_bytes_max) {
+  if (std::max(begin.size(), end.size()) > stored_key_bytes_max_) {
     return make_error(ErrorCode::kKeyTooLarge, "an end of the range has {} bytes, {} are allowed",
-                      std::max(begin.size(), end.size()), limits_.key_bytes_max);
+                      std::max(begin.size(), end.size()), stored_key_bytes_max_);
   }
   switch (range.which()) {
     case schema::KeyRange::SINGLE:
@@ -109,20 +153,10 @@ Status RequestValidator::check_lock(schema::LockName::Reader lock) const {
 Status RequestValidator::check(schema::Read::Reader read) const {
   RETURN_IF_FAILED(check_range(read.getRange()));
   // A cursor is a key plus the state machine's own fields.
-  if (read.getCursor().size() > limits_.key_bytes_max + 64) {
+  if (read.getCursor().size() > stored_key_bytes_max_ + 64) {
     return make_error(ErrorCode::kInvalidArgument, "the cursor was not issued by this server");
   }
   return ok();
-}
-
-RequestLimits for_etcd(RequestLimits given) {
-  const auto raise = [](std::size_t& limit, std::size_t by_default, std::size_t to) {
-    if (limit == by_default) limit = to;
-  };
-  raise(given.key_bytes_max, limits::kKeyBytesMax, limits::kEtcdKeyBytesMax);
-  raise(given.value_bytes_max, limits::kValueBytesMax, limits::kEtcdValueBytesMax);
-  raise(given.request_bytes_max, limits::kRequestBytesMax, limits::kEtcdRequestBytesMax);
-  return given;
 }
 
 Status RequestValidator::check(schema::Write::Reader write) const {
@@ -165,7 +199,7 @@ Status RequestValidator::check_body(schema::Write::Reader write) const {
     }
     case schema::Write::TXN: {
       std::size_t operations = 0;
-      return check_txn(write.getTxn(), 1, operations);
+      return check_txn(write.getTxn(), {}, operations);
     }
     case schema::Write::LEASE_GRANT:
       return check_grant(write.getLeaseGrant());
@@ -203,38 +237,50 @@ Status RequestValidator::check_delete(schema::Delete::Reader remove) const {
   return ok();
 }
 
-Status RequestValidator::check_txn(schema::Txn::Reader txn, std::size_t depth,
+Status RequestValidator::check_txn(schema::Txn::Reader txn, Nesting nesting,
                                    std::size_t& operations) const {
-  if (depth > limits_.transaction_depth_max) {
+  if (nesting.depth > limits_.transaction_depth_max) {
     return make_error(ErrorCode::kTooManyOperations,
                       "transactions are nested deeper than {} levels",
                       limits_.transaction_depth_max);
   }
   // Count before visiting anything, so that a huge list is rejected at no cost.
-  operations += txn.getCompares().size() + txn.getThen().size() + txn.getElse().size();
-  if (operations > limits_.transaction_operations_max) {
+  const auto lists = {txn.getCompares().size(), txn.getThen().size(), txn.getElse().size()};
+  for (const std::size_t size : lists) operations += size;
+  nesting.longest_lists += std::max(lists);
+  const auto check_count = [](std::size_t count, std::size_t max) -> Status {
+    if (count <= max) return ok();
     return make_error(ErrorCode::kTooManyOperations,
-                      "the transaction has {} operations or more, {} are allowed", operations,
-                      limits_.transaction_operations_max);
+                      "the transaction has {} operations or more, {} are allowed", count, max);
+  };
+  const std::size_t max = limits_.transaction_operations_max;
+  if (limits_.count_longest_list) {
+    RETURN_IF_FAILED(check_count(nesting.longest_lists, max));
+    // That alone would allow a tree of any size.
+    RETURN_IF_FAILED(
+        check_count(operations, std::max(3 * max, limits::kConfigurableTransactionOperationsMax)));
+  } else {
+    RETURN_IF_FAILED(check_count(operations, max));
   }
+  ++nesting.depth;
   for (const auto compare : txn.getCompares()) RETURN_IF_FAILED(check_compare(compare));
-  RETURN_IF_FAILED(check_branch(txn.getThen(), depth, operations));
-  return check_branch(txn.getElse(), depth, operations);
+  RETURN_IF_FAILED(check_branch(txn.getThen(), nesting, operations));
+  return check_branch(txn.getElse(), nesting, operations);
 }
 
 Status RequestValidator::check_branch(capnp::List<schema::Operation>::Reader branch,
-                                      std::size_t depth, std::size_t& operations) const {
+                                      Nesting nesting, std::size_t& operations) const {
   for (const auto operation : branch) {
-    RETURN_IF_FAILED(check_operation(operation, depth, operations));
+    RETURN_IF_FAILED(check_operation(operation, nesting, operations));
   }
   return ok();
 }
 
-Status RequestValidator::check_operation(schema::Operation::Reader operation, std::size_t depth,
+Status RequestValidator::check_operation(schema::Operation::Reader operation, Nesting nesting,
                                          std::size_t& operations) const {
   switch (operation.which()) {
     case schema::Operation::GET:
-      return check_range(operation.getGet().getRange());
+      return check_get(operation.getGet());
     case schema::Operation::PUT:
       return check_put(view(operation.getPut().getKey()), view(operation.getPut().getValue()));
     case schema::Operation::DELETE:
@@ -252,9 +298,16 @@ Status RequestValidator::check_operation(schema::Operation::Reader operation, st
       return check_put(prefix, view(put.getValue()));
     }
     case schema::Operation::TXN:
-      return check_txn(operation.getTxn(), depth + 1, operations);
+      return check_txn(operation.getTxn(), nesting, operations);
   }
   return unknown_operation();
+}
+
+Status RequestValidator::check_get(schema::Get::Reader get) const {
+  // A number from the wire may be outside of the enum.
+  if (get.getSelection().getSortBy() > schema::Selection::Attribute::VALUE)
+    return unknown_operation();
+  return check_range(get.getRange());
 }
 
 Status RequestValidator::check_compare(schema::Compare::Reader compare) const {
@@ -285,11 +338,16 @@ Status RequestValidator::check_compare(schema::Compare::Reader compare) const {
     case schema::Compare::EXISTS:
       break;
     case schema::Compare::COUNT:
+      if (compare.hasEach()) {
+        return make_error(ErrorCode::kInvalidArgument,
+                          "a count is of one range, not of each key in a range");
+      }
       return check_range(compare.getCount().getRange());
     default:
       return unknown_operation();
   }
-  return check_key(view(compare.getKey()));
+  if (compare.hasEach()) return check_range(compare.getEach());
+  return check_key(view(compare.getKey()), stored_key_bytes_max_);
 }
 
 Status RequestValidator::check_grant(schema::LeaseGrant::Reader grant) const {

@@ -37,14 +37,21 @@ struct RequestLimits {
   std::size_t scan_keys_per_slice = 2000;
   ClientLimits clients = {};
   PrefixLimits prefixes = {};
+  // transaction_operations_max limits the longest of a transaction's three lists instead of their
+  // sum, and a nested transaction gets what its parent leaves.
+  bool count_longest_list = false;
 };
 
-// The limits for etcd's clients: the sizes that are at their defaults become etcd's.
+// The limits for etcd's clients: those that are at their defaults become etcd's.
 RequestLimits for_etcd(RequestLimits limits);
+
+// True if the write has a field that a member below kEtcdLevel would ignore, and so would apply a
+// different write.
+bool has_etcd_fields(schema::Write::Reader write);
 
 class RequestValidator {
  public:
-  explicit RequestValidator(const RequestLimits& limits) : limits_(limits) {}
+  explicit RequestValidator(const RequestLimits& limits);
 
   // Checks one write. check_call_size() checks a call's total.
   [[nodiscard]] Status check(schema::Write::Reader write) const;
@@ -55,17 +62,24 @@ class RequestValidator {
   [[nodiscard]] Status check_call_size(std::size_t operations, std::size_t bytes) const;
 
  private:
+  // Where a transaction is within its write.
+  struct Nesting {
+    std::size_t depth = 1;
+    std::size_t longest_lists = 0;  // summed over the transactions around it
+  };
+
   Status check_body(schema::Write::Reader write) const;
   Status check_put(std::string_view key, std::string_view value) const;
-  Status check_key(std::string_view key) const;
+  Status check_key(std::string_view key, std::size_t bytes_max) const;
   Status check_written_key(std::string_view key) const;
   Status check_value(std::string_view value) const;
   Status check_delete(schema::Delete::Reader remove) const;
-  Status check_txn(schema::Txn::Reader txn, std::size_t depth, std::size_t& operations) const;
+  Status check_txn(schema::Txn::Reader txn, Nesting nesting, std::size_t& operations) const;
+  Status check_get(schema::Get::Reader get) const;
   Status check_compare(schema::Compare::Reader compare) const;
-  Status check_operation(schema::Operation::Reader operation, std::size_t depth,
+  Status check_operation(schema::Operation::Reader operation, Nesting nesting,
                          std::size_t& operations) const;
-  Status check_branch(capnp::List<schema::Operation>::Reader branch, std::size_t depth,
+  Status check_branch(capnp::List<schema::Operation>::Reader branch, Nesting nesting,
                       std::size_t& operations) const;
   Status check_grant(schema::LeaseGrant::Reader grant) const;
   Status check_acquire(schema::LockAcquire::Reader acquire) const;
@@ -73,6 +87,8 @@ class RequestValidator {
   Status check_numbers(schema::Write::Reader write) const;
 
   const RequestLimits& limits_;
+  // For keys that are only read, compared or deleted: any client may have written them.
+  const std::size_t stored_key_bytes_max_;
 };
 
 }  // namespace coord::service

@@ -13,6 +13,7 @@
 #include "service/api/calls.h"
 #include "service/api/codec.h"
 #include "service/api/forward.h"
+#include "service/api/write_costs.h"
 #include "service/replica/commands.h"
 #include "service/state/sessions.h"
 
@@ -130,6 +131,9 @@ Error compacting_first(const SpaceStatus& space_status) {
 Status check_room(Context& api, const SpaceStatus& space_status, schema::Write::Reader write,
                   Validated& validated) {
   Status status = check_space(api.deps.state, space_status, write);
+  if (!api.deps.state.alarms().empty() && adds_data(write)) {
+    status = make_error(ErrorCode::kStorageFull, "{}", describe_alarms(api));
+  }
   if (status.ok()) {
     auto reserved = api.prefix_quotas.reserve(write);
     if (!reserved) status = reserved.error();
@@ -154,18 +158,23 @@ Status check_rights(const Context& api, const Request& request, schema::Write::R
 
 Result<Validated> validate_writes(Context& api, Request& request) {
   const SpaceStatus& space_status = api.levels.space_status();
+  const RequestValidator& validator =
+      request.origin().getEtcd() ? api.etcd_validator : api.validator;
+  const bool below_etcd_level = api.deps.state.level() < kEtcdLevel;
   try {
     const auto params = request.params();
     const auto writes = params.getWrites();
     Validated validated;
     validated.bytes = params.totalSize().wordCount * sizeof(capnp::word);
-    if (Status status = api.validator.check_call_size(writes.size(), validated.bytes);
-        !status.ok()) {
+    if (Status status = validator.check_call_size(writes.size(), validated.bytes); !status.ok()) {
       return status.error();
     }
     validated.valid.reserve(writes.size());
     for (unsigned i = 0; i < writes.size(); ++i) {
-      Status status = api.validator.check(writes[i]);
+      Status status = validator.check(writes[i]);
+      if (status.ok() && below_etcd_level && (writes[i].isBegin() || has_etcd_fields(writes[i]))) {
+        status = api.levels.require(kEtcdLevel, "etcd's protocol");
+      }
       if (status.ok() && api.gate.enabled()) status = check_rights(api, request, writes[i]);
       if (status.ok() && space_status.deletes_wait && writes[i].isDelete())
         return compacting_first(space_status);
@@ -183,67 +192,6 @@ Result<Validated> validate_writes(Context& api, Request& request) {
 }
 
 using Writes = std::span<const schema::Write::Reader>;
-
-// --- Estimating how many records a write reads, to keep bulk entries apart (scheduler.h) ---------
-
-using RangeQueries = std::vector<RangeQuery>;
-
-void add_range(schema::KeyRange::Reader range, std::size_t limit, RangeQueries& queries) {
-  if (range.isSingle()) return;
-  queries.push_back(
-      {.range = decode(range), .limit = limit, .keys_only = true, .count_only = limit == 0});
-}
-
-void add_ranges(schema::Txn::Reader txn, RangeQueries& queries) {
-  for (const auto compare : txn.getCompares()) {
-    // Reading one key more than the operand decides the comparison.
-    if (compare.isCount()) {
-      add_range(compare.getCount().getRange(), compare.getCount().getCount() + 1, queries);
-    }
-  }
-  for (const auto branch : {txn.getThen(), txn.getElse()}) {
-    for (const auto operation : branch) {
-      if (operation.isGet()) {
-        const auto get = operation.getGet();
-        add_range(get.getRange(), get.getCountOnly() ? 0 : get.getLimit(), queries);
-      }
-      if (operation.isDelete()) add_range(operation.getDelete().getRange(), 0, queries);
-      if (operation.isTxn()) add_ranges(operation.getTxn(), queries);
-    }
-  }
-}
-
-RangeQueries ranges_of(schema::Write::Reader write) {
-  RangeQueries queries;
-  if (write.isDelete()) add_range(write.getDelete().getRange(), 0, queries);
-  if (write.isTxn()) add_ranges(write.getTxn(), queries);
-  return queries;
-}
-
-// Whether the write reads, counts or deletes a range of keys.
-bool has_range(schema::Write::Reader write) {
-  return !ranges_of(write).empty();
-}
-
-// Whether the write's cost depends on the amount of data: it has a range, or revokes a lease.
-bool may_be_bulk(schema::Write::Reader write) {
-  return write.isLeaseRevoke() || has_range(write);
-}
-
-// The number of records now in those ranges or that lease, counted up to about `max`.
-std::size_t estimate_records(const State& state, schema::Write::Reader write, std::size_t max) {
-  if (write.isLeaseRevoke()) {
-    const auto lease = state.lease_without_locks(LeaseId(write.getLeaseRevoke()));
-    return lease ? std::min<std::size_t>(lease->attached_keys, max) : 0;
-  }
-  std::size_t records = 0;
-  for (RangeQuery& query : ranges_of(write)) {
-    if (records >= max) break;
-    query.scan_max = max - records;
-    if (const auto found = state.range(query)) records += 1 + found->scanned;
-  }
-  return records;
-}
 
 // --- Proposing -----------------------------------------------------------------------------------
 
@@ -475,7 +423,26 @@ rpc::Task<Status> refuse_all(Context& api, Request& request, const Validated& va
   co_return Status::success();
 }
 
+// Gives a new cluster time to reach the level that etcd's clients need, and a new leader time to
+// apply it.
+rpc::Task<Status> await_etcd_level(Context& api, Instant deadline) {
+  auto barrier = api.barrier.wait(deadline);
+  const Status current = co_await std::move(barrier);
+  if (!current.ok()) co_return current;
+  auto deciding = api.levels.decided();
+  co_await std::move(deciding);
+  auto insisting = api.levels.insist(deadline);
+  co_await std::move(insisting);
+  if (!api.leader.is_local()) co_return api.not_leader();
+  co_return Status::success();
+}
+
 rpc::Task<Status> write_locally(Context& api, Flow& flow, Request& request, Instant deadline) {
+  if (api.deps.state.level() < kEtcdLevel && request.origin().getEtcd()) {
+    auto waiting = await_etcd_level(api, deadline);
+    const Status waited = co_await std::move(waiting);
+    if (!waited.ok()) co_return waited;
+  }
   const Result<Validated> validated = validate_writes(api, request);
   if (!validated) co_return validated.error();
   if (validated->valid.empty()) {
@@ -514,6 +481,32 @@ Result<ForwardedWrite> make_forwarded_write(Request& request, schema::Forward::C
   }
 }
 
+// An older leader would ignore the new fields of a write. A newer one checks the level itself.
+rpc::Task<Status> check_leader_level(Context& api, ForwardedWrite& forwarded,
+                                     schema::Forward::Client leader, Instant deadline) {
+  bool needed = false;
+  try {
+    for (const auto write : forwarded.getWrites().asReader())
+      needed = needed || has_etcd_fields(write);
+  } catch (const kj::Exception& exception) {
+    co_return malformed(exception);
+  }
+  if (!needed) co_return Status::success();
+  try {
+    auto sent = until<capnp::Response<schema::Forward::ConditionResults>>(
+        api, deadline, leader.conditionRequest().send());
+    const auto response = co_await kj::mv(sent);
+    if (response.getCondition().getLevel() >= kEtcdLevel) co_return Status::success();
+  } catch (const kj::Exception& exception) {
+    // The write has not been sent, so the forwarder may try again.
+    if (exception.getType() != kj::Exception::Type::UNIMPLEMENTED) co_return api.not_leader();
+  }
+  co_return make_error(
+      ErrorCode::kUnsupported,
+      "etcd's protocol needs feature level {} on all members, and {} runs an older version",
+      kEtcdLevel, api.name_of(api.deps.node.leader()));
+}
+
 rpc::Task<Status> forward_write(Context& api, Flow& flow, Request& request,
                                 schema::Forward::Client leader, Instant deadline) {
   request.timer().enter(Stage::kForwarded);
@@ -524,6 +517,11 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, Request& request,
   bool may_queue = false;
   Result<ForwardedWrite> forwarded = make_forwarded_write(request, leader, may_queue);
   if (!forwarded) co_return forwarded.error();
+  if (api.deps.state.level() < kEtcdLevel) {
+    auto checking = check_leader_level(api, *forwarded, leader, deadline);
+    const Status supported = co_await std::move(checking);
+    if (!supported.ok()) co_return supported;
+  }
   try {
     forwarded->setDeadlineMs(api.remaining_ms(deadline));
     auto sent = until<capnp::Response<schema::Kv::WriteResults>>(api, deadline, forwarded->send());

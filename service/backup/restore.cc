@@ -117,8 +117,8 @@ class NewState {
     } else if (key == kMembersKey) {
       // The members have changed.
       encode(MembersRecord{read_record<MembersRecord>(Table::kMeta, key, value).at.next()}, record);
-    } else if (key == kConfigurationKey) {
-      return;
+    } else if (key == kConfigurationKey || key == kAlarmsKey) {
+      return;  // both are about the old members
     } else {
       record = value;
     }

@@ -96,6 +96,22 @@ Bytes encode_auth(schema::AuthCommand::Reader command, const Stamp& stamp) {
   return to_flat_bytes(message);
 }
 
+Bytes encode_alarms(capnp::List<schema::Alarm>::Reader raise,
+                    capnp::List<schema::Alarm>::Reader clear, const Stamp& stamp) {
+  capnp::MallocMessageBuilder message;
+  auto change = begin_command(message, stamp, kEtcdLevel).initAlarms();
+  // Field by field, so that nothing else that a client put in the message reaches the log.
+  const auto copy = [](auto from, auto to) {
+    for (unsigned i = 0; i < from.size(); ++i) {
+      to[i].setMember(from[i].getMember());
+      to[i].setKind(from[i].getKind());
+    }
+  };
+  copy(raise, change.initRaise(raise.size()));
+  copy(clear, change.initClear(clear.size()));
+  return to_flat_bytes(message);
+}
+
 Bytes encode_raise_level(std::uint16_t level, const Stamp& stamp) {
   capnp::MallocMessageBuilder message;
   begin_command(message, stamp, level).setRaiseLevel(level);

@@ -62,6 +62,8 @@ Bytes encode_continue_delete(const Unfinished& removal, const Stamp& stamp);
 Bytes encode_compact(Revision compact_to, const Stamp& stamp);
 Bytes encode_member(schema::MemberInfo::Reader member, const Stamp& stamp);
 Bytes encode_auth(schema::AuthCommand::Reader command, const Stamp& stamp);
+Bytes encode_alarms(capnp::List<schema::Alarm>::Reader raise,
+                    capnp::List<schema::Alarm>::Reader clear, const Stamp& stamp);
 Bytes encode_raise_level(std::uint16_t level, const Stamp& stamp);
 
 }  // namespace coord::service

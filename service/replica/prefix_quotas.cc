@@ -138,9 +138,7 @@ Status PrefixQuotas::check(Quota& quota, std::int64_t growth, std::int64_t reser
 }
 
 std::int64_t PrefixQuotas::growth(const Quota& quota, schema::Write::Reader write) const {
-  if (write.isPut()) {
-    return growth(quota, chars_of(write.getPut().getKey()), write.getPut().getValue().size());
-  }
+  if (write.isPut()) return growth(quota, write.getPut());
   if (write.isCompareAndSwap()) {
     const auto swap = write.getCompareAndSwap();
     return growth(quota, chars_of(swap.getKey()), swap.getValue().size());
@@ -160,10 +158,7 @@ std::int64_t PrefixQuotas::growth(const Quota& quota, schema::Txn::Reader txn) c
 }
 
 std::int64_t PrefixQuotas::growth(const Quota& quota, schema::Operation::Reader operation) const {
-  if (operation.isPut()) {
-    const auto put = operation.getPut();
-    return growth(quota, chars_of(put.getKey()), put.getValue().size());
-  }
+  if (operation.isPut()) return growth(quota, operation.getPut());
   if (operation.isIncrement()) {
     return growth(quota, chars_of(operation.getIncrement().getKey()), kNumberDigits);
   }
@@ -173,6 +168,10 @@ std::int64_t PrefixQuotas::growth(const Quota& quota, schema::Operation::Reader 
     return key.starts_with(quota.shown.prefix) ? quota.size_of(key, put.getValue().size()) : 0;
   }
   return operation.isTxn() ? growth(quota, operation.getTxn()) : 0;
+}
+
+std::int64_t PrefixQuotas::growth(const Quota& quota, schema::Put::Reader put) const {
+  return put.getKeepValue() ? 0 : growth(quota, chars_of(put.getKey()), put.getValue().size());
 }
 
 std::int64_t PrefixQuotas::growth(const Quota& quota, std::string_view key,

@@ -66,6 +66,7 @@ class PrefixQuotas final {
   std::int64_t growth(const Quota& quota, schema::Write::Reader write) const;
   std::int64_t growth(const Quota& quota, schema::Txn::Reader txn) const;
   std::int64_t growth(const Quota& quota, schema::Operation::Reader operation) const;
+  std::int64_t growth(const Quota& quota, schema::Put::Reader put) const;
   std::int64_t growth(const Quota& quota, std::string_view key, std::size_t value_bytes) const;
   Status check(Quota& quota, std::int64_t growth, std::int64_t reserved);
 

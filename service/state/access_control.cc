@@ -209,6 +209,11 @@ const UserRecord* AccessControl::user(std::string_view name) const {
   return found == nullptr ? nullptr : &found->record;
 }
 
+const RoleRecord* AccessControl::role(std::string_view name) const {
+  const auto found = accounts_.roles().find(name);
+  return found == accounts_.roles().end() ? nullptr : &found->second.record;
+}
+
 const TokenRecord* AccessControl::token(std::string_view hash) const {
   const TokenRecord* found = tokens_.find(hash);
   const UserRecord* owner = found == nullptr ? nullptr : user(found->user);

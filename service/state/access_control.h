@@ -74,6 +74,7 @@ class AccessControl final {
 
   // Null if there is none. Valid until the next entry is applied.
   const UserRecord* user(std::string_view name) const;
+  const RoleRecord* role(std::string_view name) const;
   // Null if there is none or it has ended. It may have expired. Valid as above.
   const TokenRecord* token(std::string_view hash) const;
   // The names after `after`, as many as fit in a response. The roles include kAdminRole.

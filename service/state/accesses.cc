@@ -61,6 +61,8 @@ class WriteAccesses {
     for (const auto compare : txn.getCompares()) {
       if (compare.isCount()) {
         add_keys(Action::kReadKeys, compare.getCount().getRange());
+      } else if (compare.hasEach()) {
+        add_keys(Action::kReadKeys, compare.getEach());
       } else {
         add_keys(Action::kReadKeys, single(compare.getKey()));
       }
@@ -94,7 +96,7 @@ class WriteAccesses {
   void add(schema::Put::Reader put) {
     if (put.getWantPrevious()) add_keys(Action::kReadKeys, single(put.getKey()));
     add_keys(Action::kWriteKeys, single(put.getKey()));
-    add_lease(put.getLease());
+    if (!put.getKeepLease()) add_lease(put.getLease());
   }
 
   void add(schema::Delete::Reader erase) {

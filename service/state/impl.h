@@ -9,6 +9,7 @@
 #include "schema/coord.capnp.h"
 #include "schema/log.capnp.h"
 #include "service/state/access_control.h"
+#include "service/state/alarms.h"
 #include "service/state/digest.h"
 #include "service/state/keyspace.h"
 #include "service/state/leases.h"
@@ -40,6 +41,7 @@ class State::Impl {
   const Sessions& sessions() const { return sessions_; }
   const Locks& locks() const { return locks_; }
   const Members& members() const { return members_; }
+  const Alarms& alarms() const { return alarms_; }
   const Removals& removals() const { return removals_; }
   const AccessControl& access() const { return access_; }
   // Includes the locks that the lease holds.
@@ -54,6 +56,7 @@ class State::Impl {
   void begin(schema::Command::Reader command);
   void raise_level(const raft::Entry& entry, std::uint16_t level, std::uint64_t stamp_ms);
   Status apply_auth(schema::AuthCommand::Reader command);
+  void change_alarms(schema::AlarmChange::Reader change, CommandResults* results);
 
   // Applies one write, unless its session already has a reply for it.
   WriteResult apply_write(schema::Write::Reader write);
@@ -64,6 +67,7 @@ class State::Impl {
   Result<LeaseGrantResult> grant(schema::LeaseGrant::Reader grant);
   Result<decltype(WriteResult::value)> dispatch(schema::Write::Reader write);
   Result<PutResult> put(schema::Put::Reader put);
+  Result<PutResult> put_keeping(schema::Put::Reader put);
   Result<DeleteResult> erase(schema::Delete::Reader erase);
   Result<decltype(WriteResult::value)> erase_range(schema::Write::Reader write);
   Result<decltype(WriteResult::value)> revoke(LeaseId lease);
@@ -93,6 +97,7 @@ class State::Impl {
   Removals removals_;
   Leases leases_;
   Members members_;
+  Alarms alarms_;
   AccessControl access_;
   std::vector<Access> accesses_;  // a buffer for check_accesses()
 };

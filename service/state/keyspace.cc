@@ -134,10 +134,17 @@ void Keyspace::skip_revision_zero() {
   observer_.on_changes(revision_, {});
 }
 
+void skip_reserved_keys(const Tables& tables, std::unique_ptr<Cursor>& cursor) {
+  if (cursor->valid() && is_reserved(cursor->key()))
+    cursor = tables.seek(Table::kKeys, kReservedEnd);
+}
+
 LiveKeys::LiveKeys(const Tables& tables, const KeyRange& range, Options options)
-    : range_(range),
+    : tables_(tables),
+      range_(range),
       cursor_(tables.seek(Table::kKeys, std::max(range.begin, options.from))),
-      scan_max_(options.scan_max) {
+      scan_max_(options.scan_max),
+      skip_reserved_(options.skip_reserved) {
   skip_tombstones();
 }
 
@@ -148,7 +155,9 @@ void LiveKeys::next() {
 
 void LiveKeys::skip_tombstones() {
   valid_ = false;
-  for (; cursor_->valid() && !is_past(range_, cursor_->key()); cursor_->next()) {
+  for (;; cursor_->next()) {
+    if (skip_reserved_) skip_reserved_keys(tables_, cursor_);
+    if (!cursor_->valid() || is_past(range_, cursor_->key())) return;
     if (scanned_ == scan_max_) {
       hit_limit_ = true;
       return;

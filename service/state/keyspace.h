@@ -131,12 +131,16 @@ class Keyspace {
   std::string key_buffer_;
 };
 
+// If the cursor of kKeys is at a reserved key, moves it past all of them, with one seek.
+void skip_reserved_keys(const Tables& tables, std::unique_ptr<Cursor>& cursor);
+
 // Iterates over the live keys of a range, in order. A write to any table invalidates it.
 class LiveKeys {
  public:
   struct Options {
     std::string_view from = {};       // skip the keys before this one
     std::size_t scan_max = SIZE_MAX;  // records, including tombstones
+    bool skip_reserved = false;
   };
   LiveKeys(const Tables& tables, const KeyRange& range) : LiveKeys(tables, range, Options()) {}
   LiveKeys(const Tables& tables, const KeyRange& range, Options options);
@@ -154,6 +158,7 @@ class LiveKeys {
  private:
   void skip_tombstones();
 
+  const Tables& tables_;
   KeyRange range_;
   std::unique_ptr<Cursor> cursor_;
   KeyRecord record_;
@@ -161,6 +166,7 @@ class LiveKeys {
   bool hit_limit_ = false;
   std::size_t scanned_ = 0;
   std::size_t scan_max_;
+  bool skip_reserved_;
 };
 
 KeyValue to_key_value(std::string_view key, const KeyRecord& record);

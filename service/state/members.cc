@@ -43,11 +43,12 @@ void Members::configure(const raft::Entry& entry) {
   change_at(entry.id.index);
 }
 
-void Members::publish(Index at, schema::MemberInfo::Reader member) {
-  const MemberRecord record{.id = MemberId(member.getId()),
-                            .name = std::string(to_view(member.getName())),
-                            .peer_address = std::string(to_view(member.getPeerAddress())),
-                            .client_address = std::string(to_view(member.getClientAddress()))};
+void Members::publish(Index at, schema::MemberInfo::Reader member, std::uint16_t level) {
+  MemberRecord record{.id = MemberId(member.getId()),
+                      .name = std::string(to_view(member.getName())),
+                      .peer_address = std::string(to_view(member.getPeerAddress())),
+                      .client_address = std::string(to_view(member.getClientAddress()))};
+  if (level >= kEtcdLevel) record.etcd_url = to_view(member.getEtcdUrl());
   if (was_removed(record.id)) return;
   std::string bytes;
   encode(record, bytes);

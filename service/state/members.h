@@ -2,6 +2,7 @@
 // member published, and the ids of removed members.
 #pragma once
 
+#include <cstdint>
 #include <optional>
 #include <vector>
 
@@ -22,7 +23,7 @@ class Members {
   // voters starts with a joint configuration, which includes the old voters. Drops the published
   // records of members that are not in the configuration.
   void configure(const raft::Entry& entry);
-  void publish(Index at, schema::MemberInfo::Reader member);
+  void publish(Index at, schema::MemberInfo::Reader member, std::uint16_t level);
 
   Index version() const { return version_; }
   std::vector<MemberRecord> published() const;

@@ -37,10 +37,6 @@ bool KeyRange::contains(std::string_view key) const {
   return key >= begin && !is_past(*this, key);
 }
 
-namespace {
-constexpr std::string_view kReservedEnd = "_coord0";  // the first key after the reserved ones
-}  // namespace
-
 bool is_reserved(const KeyRange& range) {
   switch (range.kind) {
     case KeyRange::Kind::kSingle:
@@ -136,6 +132,17 @@ Result<PagePosition> start_of(const Keyspace& keys, const RangeQuery& query) {
   return decoded;
 }
 
+// Returns false if the page ends before this key.
+bool add_key(const Keyspace& keys, std::string_view key, const KeyRecord& newest,
+             PastSearch& search, Page& page) {
+  const auto record = record_as_of(keys, newest, search);
+  if (!search.suspended()) return !record || page.offer(key, *record);
+  page.stop_before(key);
+  return false;
+}
+
+}  // namespace
+
 Status check_revision(const Keyspace& keys, Revision revision) {
   if (revision > keys.revision()) {
     Error error = make_error(ErrorCode::kFutureRevision,
@@ -147,17 +154,6 @@ Status check_revision(const Keyspace& keys, Revision revision) {
   if (revision < keys.compacted()) return compacted_error(revision, keys.compacted());
   return Status::success();
 }
-
-// Returns false if the page ends before this key.
-bool add_key(const Keyspace& keys, std::string_view key, const KeyRecord& newest,
-             PastSearch& search, Page& page) {
-  const auto record = record_as_of(keys, newest, search);
-  if (!search.suspended()) return !record || page.offer(key, *record);
-  page.stop_before(key);
-  return false;
-}
-
-}  // namespace
 
 Result<RangeResult> read_range(const Keyspace& keys, const RangeQuery& query) {
   if (Status status = validate(query.range); !status.ok()) return status.error();
@@ -176,10 +172,12 @@ Result<RangeResult> read_range(const Keyspace& keys, const RangeQuery& query) {
     // By far the most frequent read, and it needs no table cursor.
     ++search.steps;
     const auto newest = keys.newest(query.range.begin);
-    if (newest) add_key(keys, query.range.begin, *newest, search, page);
+    const bool skipped = query.skip_reserved && is_reserved(query.range.begin);
+    if (newest && !skipped) add_key(keys, query.range.begin, *newest, search, page);
   } else {
-    const auto cursor = keys.tables().seek(Table::kKeys, start->key);
-    for (; cursor->valid() && !is_past(query.range, cursor->key()); cursor->next()) {
+    for (auto cursor = keys.tables().seek(Table::kKeys, start->key);; cursor->next()) {
+      if (query.skip_reserved) skip_reserved_keys(keys.tables(), cursor);
+      if (!cursor->valid() || is_past(query.range, cursor->key())) break;
       if (query.scan_max != 0 && search.steps >= query.scan_max) {
         page.stop_before(cursor->key());
         break;

@@ -59,6 +59,9 @@ class Page {
   RangeResult result_;
 };
 
+// Errors: kFutureRevision, kCompacted.
+Status check_revision(const Keyspace& keys, Revision revision);
+
 // Implements State::range.
 Result<RangeResult> read_range(const Keyspace& keys, const RangeQuery& query);
 

@@ -13,6 +13,7 @@ constexpr std::uint8_t kRecordVersion = 1;
 constexpr std::uint8_t kHistoryVersion = 2;  // of keys, changes and Meta
 constexpr std::uint8_t kLockVersion = 2;
 constexpr std::uint8_t kOwnedLeaseVersion = 2;
+constexpr std::uint8_t kMemberWithUrlVersion = 2;
 constexpr std::uint8_t kDeleted = 1;
 constexpr std::uint8_t kExisted = 2;
 constexpr std::uint8_t kCounted = 2;
@@ -239,15 +240,20 @@ bool decode(std::string_view bytes, LockWaiter& record) {
 }
 
 void encode(const MemberRecord& record, std::string& out) {
-  begin(out).bytes(record.name).bytes(record.peer_address).bytes(record.client_address);
+  const bool has_url = !record.etcd_url.empty();
+  Encoder encoder = begin(out, has_url ? kMemberWithUrlVersion : kRecordVersion);
+  encoder.bytes(record.name).bytes(record.peer_address).bytes(record.client_address);
+  if (has_url) encoder.bytes(record.etcd_url);
 }
 
 bool decode(std::string_view bytes, MemberRecord& record) {
   Decoder in(bytes);
-  if (in.u8() != kRecordVersion) return false;
+  const std::uint8_t version = in.u8();
+  if (version != kRecordVersion && version != kMemberWithUrlVersion) return false;
   record.name = in.bytes();
   record.peer_address = in.bytes();
   record.client_address = in.bytes();
+  record.etcd_url = version == kMemberWithUrlVersion ? in.bytes() : std::string_view();
   return in.complete();
 }
 
@@ -310,6 +316,27 @@ bool decode(std::string_view bytes, MembersRecord& record) {
   Decoder in(bytes);
   if (in.u8() != kRecordVersion) return false;
   record.at = Index(in.u64());
+  return in.complete();
+}
+
+void encode(const AlarmsRecord& record, std::string& out) {
+  Encoder encoder = begin(out);
+  encoder.u32(static_cast<std::uint32_t>(record.raised.size()));
+  for (const Alarm& alarm : record.raised) {
+    encoder.u64(alarm.member.value()).u8(static_cast<std::uint8_t>(alarm.kind));
+  }
+}
+
+bool decode(std::string_view bytes, AlarmsRecord& record) {
+  Decoder in(bytes);
+  if (in.u8() != kRecordVersion) return false;
+  record.raised.clear();
+  for (std::uint32_t left = in.u32(); left > 0 && in.ok(); --left) {
+    Alarm& alarm = record.raised.emplace_back();
+    alarm.member = MemberId(in.u64());
+    alarm.kind = static_cast<Alarm::Kind>(in.u8());
+    if (alarm.kind > Alarm::Kind::kCorrupt) return false;
+  }
   return in.complete();
 }
 

@@ -8,6 +8,7 @@
 //                                 level u16, clock u64 (ms), time u64 (ms), raised at u64 (ms)
 //              "configuration"    version u8, its entry's term u64, index u64, payload rest
 //              "members"          version u8, index u64 of the entry that last changed them
+//              "alarms"           version u8, alarms u32 times member u64, kind u8
 //              "removal ", u64    see removals.cc
 //   kKeys      key                version u8 (2), flags u8 (1: deleted, 2: changes are counted),
 //                                 create revision u64, modified: revision u64, number u32; key
@@ -35,7 +36,8 @@
 //              standing u8 (1: waits), number u64 ->
 //                                 version u8, lease u64, since u64 (ms), mode u8, value rest
 //   kSessions  session u64        see sessions.h
-//   kMembers   member u64         version u8, name bytes, peer address bytes, client address bytes
+//   kMembers   member u64         version u8, name bytes, peer address bytes, client address
+//                                 bytes; with a URL the version is 2, and etcd URL bytes follow
 //   kAuth                         see accounts.h and tokens.h
 //   kRemoved   member u64 -> nothing
 //   kDeletes   as kChanges     -> key rest
@@ -185,6 +187,12 @@ struct MembersRecord {
 };
 inline constexpr std::string_view kMembersKey = "members";
 
+// Absent while no alarm is raised.
+struct AlarmsRecord {
+  std::vector<Alarm> raised{};  // in order
+};
+inline constexpr std::string_view kAlarmsKey = "alarms";
+
 // These overwrite `out`.
 void encode(const KeyRecord& record, std::string& out);
 void encode(const ChangeRecord& record, std::string& out);
@@ -195,6 +203,7 @@ void encode(const MemberRecord& record, std::string& out);  // without `id`
 void encode(const Meta& record, std::string& out);
 void encode(const ConfigurationRecord& record, std::string& out);
 void encode(const MembersRecord& record, std::string& out);
+void encode(const AlarmsRecord& record, std::string& out);
 
 // These return false if the bytes are not a valid record of that type.
 [[nodiscard]] bool decode(std::string_view bytes, KeyRecord& record);
@@ -206,6 +215,7 @@ void encode(const MembersRecord& record, std::string& out);
 [[nodiscard]] bool decode(std::string_view bytes, Meta& record);
 [[nodiscard]] bool decode(std::string_view bytes, ConfigurationRecord& record);
 [[nodiscard]] bool decode(std::string_view bytes, MembersRecord& record);
+[[nodiscard]] bool decode(std::string_view bytes, AlarmsRecord& record);
 
 // Aborts the process: a table returned something other than what was written.
 [[noreturn]] void unreadable_record(Table table, std::string_view key);

@@ -123,6 +123,7 @@ struct LockCancelResult {
 struct LockReleaseResult {};
 struct LockBreakResult {};
 struct ProclaimResult {};
+struct BeginResult {};
 
 // A large delete has run its first batch and is listed in State::removals(). Never sent to clients.
 struct Unfinished {
@@ -134,7 +135,7 @@ struct WriteResult {
   Revision revision;
   std::variant<Error, PutResult, DeleteResult, CompareAndSwapResult, TxnResult, LeaseGrantResult,
                LeaseRevokeResult, LockAcquireResult, LockReleaseResult, LockCancelResult,
-               ProclaimResult, LockBreakResult, Unfinished>
+               ProclaimResult, LockBreakResult, Unfinished, BeginResult>
       value;
 
   bool failed() const { return std::holds_alternative<Error>(value); }
@@ -177,8 +178,18 @@ struct MemberRecord {
   std::string name = {};
   std::string peer_address = {};
   std::string client_address = {};  // empty until the member has published it
+  std::string etcd_url = {};        // the same, and empty below kEtcdLevel
 
   friend bool operator==(const MemberRecord&, const MemberRecord&) = default;
+};
+
+// As Alarm in schema/coord.capnp. The numbers are stored.
+struct Alarm {
+  enum class Kind : std::uint8_t { kNoSpace = 0, kCorrupt = 1 };
+  MemberId member = {};
+  Kind kind = Kind::kNoSpace;
+
+  friend auto operator<=>(const Alarm&, const Alarm&) = default;
 };
 
 }  // namespace coord::service

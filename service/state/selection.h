@@ -14,7 +14,8 @@
 
 namespace coord::service {
 
-// As Selection in schema/coord.capnp.
+// As Selection in schema/coord.capnp. An Item is KeyValue (results.h), or a type with the same
+// `key`, `value`, `version`, `create_revision` and `mod_revision`, whose strings may be views.
 struct Selection {
   enum class Attribute : std::uint8_t { kKey, kVersion, kCreateRevision, kModRevision, kValue };
   // Inclusive. Zero: no bound.
@@ -31,23 +32,55 @@ struct Selection {
   bool descending = false;
   Bounds modified{};
   Bounds created{};
+
+  template <class Item>
+  bool admits(const Item& item) const {
+    return modified.contain(item.mod_revision) && created.contain(item.create_revision);
+  }
+
+  // Ties are in ascending key order.
+  template <class Item>
+  bool precedes(const Item& a, const Item& b) const {
+    const std::strong_ordering order = descending ? compare(b, a) : compare(a, b);
+    return std::is_eq(order) ? a.key < b.key : std::is_lt(order);
+  }
+
+  // Ascending, by `sort_by` alone.
+  template <class Item>
+  std::strong_ordering compare(const Item& a, const Item& b) const {
+    switch (sort_by) {
+      case Attribute::kKey:
+        break;
+      case Attribute::kVersion:
+        return a.version <=> b.version;
+      case Attribute::kCreateRevision:
+        return a.create_revision.value() <=> b.create_revision.value();
+      case Attribute::kModRevision:
+        return a.mod_revision.value() <=> b.mod_revision.value();
+      case Attribute::kValue:
+        return std::string_view(a.value) <=> std::string_view(b.value);
+    }
+    return std::string_view(a.key) <=> std::string_view(b.key);
+  }
 };
 
-// Keeps the first `limit` items in the selection's order, in a heap, and never more than that. Ties
-// are in ascending key order. Item is KeyValue (results.h), or a type with the same `key`, `value`,
-// `version`, `create_revision` and `mod_revision`, whose strings may be views.
+// Keeps the first `limit` items in the selection's order, in a heap, and never more than that.
 template <class Item>
 class Selector {
  public:
+  struct Order {
+    Selection selection;
+
+    bool operator()(const Item& a, const Item& b) const { return selection.precedes(a, b); }
+  };
+
   // A limit of zero keeps every item that passes the filter.
   Selector(const Selection& selection, std::size_t limit)
       : order_{selection}, limit_(limit == 0 ? SIZE_MAX : limit) {}
 
   // In any order, each key once.
   void offer(Item item) {
-    const Selection& selection = order_.selection;
-    if (!selection.modified.contain(item.mod_revision)) return;
-    if (!selection.created.contain(item.create_revision)) return;
+    if (!order_.selection.admits(item)) return;
     if (items_.size() < limit_) {
       items_.push_back(std::move(item));
       return;
@@ -72,31 +105,6 @@ class Selector {
   }
 
  private:
-  struct Order {
-    Selection selection;
-
-    bool operator()(const Item& a, const Item& b) const {
-      const std::strong_ordering order = selection.descending ? compare(b, a) : compare(a, b);
-      return std::is_eq(order) ? a.key < b.key : std::is_lt(order);
-    }
-
-    std::strong_ordering compare(const Item& a, const Item& b) const {
-      switch (selection.sort_by) {
-        case Selection::Attribute::kKey:
-          break;
-        case Selection::Attribute::kVersion:
-          return a.version <=> b.version;
-        case Selection::Attribute::kCreateRevision:
-          return a.create_revision.value() <=> b.create_revision.value();
-        case Selection::Attribute::kModRevision:
-          return a.mod_revision.value() <=> b.mod_revision.value();
-        case Selection::Attribute::kValue:
-          return std::string_view(a.value) <=> std::string_view(b.value);
-      }
-      return std::string_view(a.key) <=> std::string_view(b.key);
-    }
-  };
-
   Order order_;
   std::size_t limit_;
   std::vector<Item> items_;  // once `more_` is set, a heap with the last item in order on top

@@ -55,6 +55,7 @@ State::Impl::Impl(Tables& tables, StateObserver& observer, const Meta& meta)
       removals_(writer_, keys_, lease_table_, locks_, sessions_),
       leases_(lease_table_, sessions_, removals_, observer, meta),
       members_(writer_, observer),
+      alarms_(writer_),
       access_(writer_, lease_table_, meta.applied.index) {
   CHECK_LE(epoch_, limits::kEpochMax);
   if (origin_.level > kFeatureLevel) unknown_command(applied_.index, origin_.level);
@@ -133,7 +134,7 @@ void State::Impl::apply_command(const raft::Entry& entry, schema::Command::Reade
       }
       return;
     case schema::Command::PUBLISH_MEMBER:
-      return members_.publish(applied_.index, command.getPublishMember());
+      return members_.publish(applied_.index, command.getPublishMember(), origin_.level);
     case schema::Command::COMPACT:
       return keys_.compact(Revision(command.getCompact()));
     case schema::Command::GO_ON: {
@@ -152,6 +153,8 @@ void State::Impl::apply_command(const raft::Entry& entry, schema::Command::Reade
       if (results != nullptr && !status.ok()) results->failure = status.error();
       return;
     }
+    case schema::Command::ALARMS:
+      return change_alarms(command.getAlarms(), results);
   }
   // A newer version added this kind of command without raising the command's version.
   unknown_command(entry.id.index, command.getVersion());
@@ -180,6 +183,15 @@ Status State::Impl::apply_auth(schema::AuthCommand::Reader command) {
   return make_error(ErrorCode::kUnsupported,
                     "access control needs feature level {}, and the cluster is at level {}",
                     kAccessControlLevel, origin_.level);
+}
+
+void State::Impl::change_alarms(schema::AlarmChange::Reader change, CommandResults* results) {
+  if (results != nullptr) results->alarms_before = alarms_.raised();
+  const Status status =
+      origin_.level >= kEtcdLevel ? alarms_.change(change) : Status(unsupported("command"));
+  if (results == nullptr) return;
+  results->alarms_after = alarms_.raised();
+  if (!status.ok()) results->failure = status.error();
 }
 
 void State::Impl::raise_level(const raft::Entry& entry, std::uint16_t level,
@@ -340,8 +352,9 @@ std::optional<LeaseRecord> State::lease_without_locks(LeaseId id) const {
   return impl_->leases().find(id);
 }
 
-std::vector<std::string> State::lease_keys(LeaseId id, std::size_t max) const {
-  return impl_->leases().keys(id, max);
+std::vector<std::string> State::lease_keys(LeaseId id, std::size_t max,
+                                           std::string_view from) const {
+  return impl_->leases().keys(id, max, from);
 }
 
 std::vector<LeaseRecord> State::leases(const LeaseQuery& query) const {
@@ -389,6 +402,10 @@ LockCounts State::lock_counts() const {
 
 const AccessControl& State::access() const {
   return impl_->access();
+}
+
+const std::vector<Alarm>& State::alarms() const {
+  return impl_->alarms().raised();
 }
 
 std::vector<MemberRecord> State::members() const {

@@ -29,9 +29,11 @@ class AccessControl;
 // force are not proposed.
 //   1  the first release
 //   2  changes have a time, a clock and an author; time stamps never go back
-//   3  access control: users, roles, tokens, and owners of leases
+//   3  access control: users, roles, tokens, and owners of leases; what etcd's clients need:
+//      more kinds of comparisons, gets and puts, the members' URLs, and alarms
 inline constexpr std::uint16_t kFeatureLevel = 3;
 inline constexpr std::uint16_t kAccessControlLevel = 3;
+inline constexpr std::uint16_t kEtcdLevel = 3;
 
 // A range of keys. `begin` and `end` are views that the caller keeps valid.
 struct KeyRange {
@@ -53,6 +55,7 @@ bool is_past(const KeyRange& range, std::string_view key);
 // The prefix of the keys that the state machine writes itself: the mirror keys of locks and
 // elections (locks.h). Clients can read and watch them, but not write them.
 inline constexpr std::string_view kReservedPrefix = "_coord/";
+inline constexpr std::string_view kReservedEnd = "_coord0";  // the first key after them
 inline constexpr std::string_view kLockMirrorPrefix = "_coord/lock/";
 inline constexpr std::string_view kElectionMirrorPrefix = "_coord/election/";
 
@@ -101,8 +104,11 @@ class StateObserver {
 struct CommandResults {
   std::vector<WriteResult> writes;                   // Command.writes
   std::vector<std::optional<milliseconds>> renewed;  // Command.renew: the TTL, nothing if unknown
-  // The command as a whole could not be decoded, or Command.auth failed.
+  // The command as a whole could not be decoded, or Command.auth or Command.alarms failed.
   std::optional<Error> failure = {};
+  // Command.alarms: those that were raised before it, and after it.
+  std::vector<Alarm> alarms_before = {};
+  std::vector<Alarm> alarms_after = {};
 };
 
 // The state's position in the log. save() stores it in the tables, and a restart resumes from it.
@@ -127,6 +133,7 @@ struct RangeQuery {
   std::string_view cursor{};  // from an earlier result
   bool keys_only = false;
   bool count_only = false;
+  bool skip_reserved = false;
   std::size_t bytes_max = 0;
   // The scan stops after this many records, and returns `more` and a cursor. Zero: no limit.
   std::size_t scan_max = 0;
@@ -228,7 +235,8 @@ class State {
   std::optional<LeaseRecord> lease(LeaseId id) const;
   // Leaves `held` empty, and so reads one record however many locks the lease has.
   std::optional<LeaseRecord> lease_without_locks(LeaseId id) const;
-  std::vector<std::string> lease_keys(LeaseId id, std::size_t max = SIZE_MAX) const;
+  std::vector<std::string> lease_keys(LeaseId id, std::size_t max = SIZE_MAX,
+                                      std::string_view from = {}) const;
   // In the order of their ids.
   struct LeaseQuery {
     LeaseId after{};  // only greater ids
@@ -258,6 +266,9 @@ class State {
 
   // See access_control.h. The reference is valid until reload().
   const AccessControl& access() const;
+
+  // The raised alarms, in order. The reference is valid until the next apply() or reload().
+  const std::vector<Alarm>& alarms() const;
 
   // The records that members have published, ordered by id.
   std::vector<MemberRecord> members() const;

@@ -5,196 +5,51 @@
 #include <vector>
 
 #include "service/state/command_reader.h"
+#include "service/state/compare.h"
 #include "service/state/printable.h"
 #include "service/state/range.h"
+#include "service/state/selection.h"
 #include "service/state/state.h"
 #include "service/state/writes.h"
 
 namespace coord::service {
 
-std::optional<KeyRecord> Draft::find(std::string_view key) const {
-  const auto own = entries_.find(key);
-  if (own == entries_.end()) return keys_.find(key);
-  if (own->second.record.deleted) return std::nullopt;
-  return own->second.record;
-}
-
-Status Draft::scan(const KeyRange& range, const Visit& visit) const {
-  if (range.kind == KeyRange::Kind::kSingle) {
-    if (const auto record = find(range.begin)) visit(range.begin, *record);
-    return Status::success();
-  }
-  LiveKeys stored(keys_.tables(), range, {.scan_max = keys_.scan_max() - scanned_});
-  scan(range, stored, visit);
-  scanned_ += stored.scanned();
-  if (!stored.hit_limit()) return Status::success();
-  return make_error(ErrorCode::kTooManyOperations,
-                    "a transaction may scan at most {} keys to count, read or delete them, "
-                    "including deleted keys that are still in the history",
-                    limits::kWriteKeysScannedMax);
-}
-
-void Draft::scan(const KeyRange& range, LiveKeys& stored, const Visit& visit) const {
-  auto own = entries_.lower_bound(range.begin);
-  while (!stored.hit_limit()) {
-    const bool has_own = own != entries_.end() && !is_past(range, own->first);
-    if (has_own && (!stored.valid() || own->first <= stored.key())) {
-      if (stored.valid() && own->first == stored.key()) stored.next();
-      if (!own->second.record.deleted && !visit(own->first, own->second.record)) return;
-      ++own;
-    } else if (stored.valid()) {
-      if (!visit(stored.key(), stored.record())) return;
-      stored.next();
-    } else {
-      return;
-    }
-  }
-}
-
-Draft::Entry& Draft::touch(std::string_view key) {
-  const auto own = entries_.find(key);
-  if (own != entries_.end()) return own->second;
-  const auto order = static_cast<std::uint32_t>(entries_.size());
-  Entry& entry = entries_[std::string(key)];
-  entry.order = order;
-  return entry;
-}
-
-void Draft::put(std::string_view key, std::string_view value, LeaseId lease) {
-  const auto old = find(key);
-  const Revision created = old ? old->create_revision : keys_.next_revision();
-  const std::uint64_t version = old ? old->version + 1 : 1;
-  Entry& entry = touch(key);
-  entry.value = value;
-  entry.record = {.create_revision = created,
-                  .modified = {keys_.next_revision(), entry.order},
-                  .version = version,
-                  .lease = lease,
-                  .value = entry.value};
-}
-
-void Draft::erase(std::string_view key) {
-  if (!find(key)) return;
-  Entry& entry = touch(key);
-  entry.value.clear();
-  entry.record = {.deleted = true, .modified = {keys_.next_revision(), entry.order}};
-}
-
-Status Draft::check_size() const {
-  if (!keys_.bounded() || entries_.size() <= limits::kWriteKeysMax) return Status::success();
-  return make_error(ErrorCode::kTooManyOperations,
-                    "this transaction would change {} keys, the limit is {}; a delete outside of a "
-                    "transaction may be of any size",
-                    entries_.size(), limits::kWriteKeysMax);
-}
-
-void Draft::commit(Keyspace& keys) const {
-  using Touched = decltype(entries_)::const_iterator;
-  std::vector<Touched> in_order(entries_.size());
-  for (auto entry = entries_.begin(); entry != entries_.end(); ++entry) {
-    in_order[entry->second.order] = entry;
-  }
-  for (const Touched& entry : in_order) keys.set(entry->first, entry->second.record);
-}
-
 namespace {
 
-using Operator = schema::Compare::Operator;
-
-// The result of one comparison of a transaction.
-struct Comparison {
-  bool holds = false;
-  std::optional<KeyRecord> met;  // the key's record, valid until the next change of the draft
-  std::uint64_t met_count = 0;   // count compares only
+// A key of a selection. The views are valid until the next change of the draft.
+struct SelectedKey {
+  std::string_view key;
+  std::string_view value;
+  Revision create_revision;
+  Revision mod_revision;
+  std::uint64_t version = 0;
+  LeaseId lease;
 };
 
-template <class T>
-Result<bool> holds(const T& left, Operator op, const T& right) {
-  switch (op) {
-    case Operator::EQUAL:
-      return left == right;
-    case Operator::NOT_EQUAL:
-      return left != right;
-    case Operator::LESS:
-      return left < right;
-    case Operator::LESS_OR_EQUAL:
-      return left <= right;
-    case Operator::GREATER:
-      return left > right;
-    case Operator::GREATER_OR_EQUAL:
-      return left >= right;
+Result<Selection::Attribute> to_attribute(schema::Selection::Attribute attribute) {
+  switch (attribute) {
+    case schema::Selection::Attribute::KEY:
+      return Selection::Attribute::kKey;
+    case schema::Selection::Attribute::VERSION:
+      return Selection::Attribute::kVersion;
+    case schema::Selection::Attribute::CREATE_REVISION:
+      return Selection::Attribute::kCreateRevision;
+    case schema::Selection::Attribute::MOD_REVISION:
+      return Selection::Attribute::kModRevision;
+    case schema::Selection::Attribute::VALUE:
+      return Selection::Attribute::kValue;
   }
-  return unsupported("compare operator");
+  return unsupported("sort order");
 }
 
-Result<bool> existence_holds(bool exists, Operator op, bool wanted) {
-  if (op != Operator::EQUAL && op != Operator::NOT_EQUAL) {
-    return make_error(ErrorCode::kInvalidArgument,
-                      "an existence comparison supports only equal and not equal");
-  }
-  return (op == Operator::EQUAL) == (exists == wanted);
-}
-
-Result<bool> value_holds(const std::optional<KeyRecord>& record, Operator op,
-                         std::string_view wanted) {
-  if (record) return holds(record->value, op, wanted);
-  // Evaluated anyway, so that an unknown operator fails whether or not the key exists.
-  auto known = holds(std::string_view(), op, wanted);
-  if (!known.ok()) return known;
-  return op == Operator::NOT_EQUAL;
-}
-
-Result<Comparison> evaluate_count(const Draft& draft, schema::Compare::Reader compare) {
-  const auto range = to_range(compare.getCount().getRange());
-  if (!range.ok()) return range.error();
-  Comparison result;
-  // Counting one key more than the operand decides the comparison, whatever the operator.
-  const std::uint64_t enough = draft.bounded() ? compare.getCount().getCount() : UINT64_MAX;
-  Status scanned = draft.scan(
-      *range, [&](std::string_view, const KeyRecord&) { return ++result.met_count <= enough; });
-  if (!scanned.ok()) return scanned.error();
-  const auto outcome =
-      holds(result.met_count, compare.getOperator(), compare.getCount().getCount());
-  if (!outcome.ok()) return outcome.error();
-  result.holds = *outcome;
-  return result;
-}
-
-Result<bool> key_holds(const std::optional<KeyRecord>& met, schema::Compare::Reader compare) {
-  const KeyRecord record = met.value_or(KeyRecord());
-  const Operator op = compare.getOperator();
-  switch (compare.which()) {
-    case schema::Compare::VALUE:
-      return value_holds(met, op, to_view(compare.getValue()));
-    case schema::Compare::VERSION:
-      return holds(record.version, op, compare.getVersion());
-    case schema::Compare::CREATE_REVISION:
-      return holds(record.create_revision.value(), op, compare.getCreateRevision());
-    case schema::Compare::MOD_REVISION:
-      return holds(record.modified.revision.value(), op, compare.getModRevision());
-    case schema::Compare::LEASE:
-      return holds(record.lease.value(), op, compare.getLease());
-    case schema::Compare::EXISTS:
-      return existence_holds(met.has_value(), op, compare.getExists());
-    case schema::Compare::COUNT:
-      break;
-  }
-  return unsupported("kind of compare");
-}
-
-// Errors: kEmptyKey, kReversedRange, kInvalidArgument (the operator does not apply to the operand),
-// kUnsupported. A missing key has revisions, version and lease 0, and no value: comparing its value
-// is false, except with notEqual.
-Result<Comparison> evaluate(const Draft& draft, schema::Compare::Reader compare) {
-  if (compare.isCount()) return evaluate_count(draft, compare);
-  const std::string_view key = to_view(compare.getKey());
-  if (key.empty()) return make_error(ErrorCode::kEmptyKey, "a key must not be empty");
-  Comparison result;
-  result.met = draft.find(key);
-  const auto outcome = key_holds(result.met, compare);
-  if (!outcome.ok()) return outcome.error();
-  result.holds = *outcome;
-  return result;
+Result<Selection> to_selection(schema::Selection::Reader given) {
+  const auto sort_by = to_attribute(given.getSortBy());
+  if (!sort_by.ok()) return sort_by.error();
+  return Selection{
+      .sort_by = *sort_by,
+      .descending = given.getDescending(),
+      .modified = {Revision(given.getMinModRevision()), Revision(given.getMaxModRevision())},
+      .created = {Revision(given.getMinCreateRevision()), Revision(given.getMaxCreateRevision())}};
 }
 
 template <class T>
@@ -220,14 +75,28 @@ Result<std::int64_t> parse_number(std::string_view key, std::string_view value) 
 
 }  // namespace
 
-Result<TxnResult> Txn::run(schema::Txn::Reader txn) {
-  return run_nested(txn, 1);
+Txn::Txn(const Keyspace& keys, const LeaseTable& leases, std::uint64_t last_sequential,
+         schema::Txn::Reader request)
+    : keys_(keys),
+      leases_(leases),
+      request_(request),
+      compares_first_(request.getComparesFirst() && keys.level() >= kEtcdLevel),
+      draft_(keys, {.count_own_keys = compares_first_}),
+      budget_(compares_first_ ? limits::kEtcdReplyBytesMax : limits::kResponseBytesMax),
+      last_sequential_(last_sequential) {}
+
+Result<TxnResult> Txn::run() {
+  auto result = run_nested(request_, 1);
+  if (result.ok() && !unreadable_.ok()) return unreadable_.error();
+  return result;
 }
 
 Result<TxnResult> Txn::run_nested(schema::Txn::Reader txn, std::size_t depth) {
-  if (depth > limits::kTransactionDepthMax) {
+  const std::size_t depth_max =
+      compares_first_ ? limits::kEtcdTransactionDepthMax : limits::kTransactionDepthMax;
+  if (depth > depth_max) {
     return make_error(ErrorCode::kTooManyOperations, "transactions are nested more than {} deep",
-                      limits::kTransactionDepthMax);
+                      depth_max);
   }
   TxnResult result;
   if (Status status = compare(txn, result); !status.ok()) return status.error();
@@ -241,16 +110,16 @@ Result<TxnResult> Txn::run_nested(schema::Txn::Reader txn, std::size_t depth) {
 
 Status Txn::compare(schema::Txn::Reader txn, TxnResult& result) {
   const auto compares = txn.getCompares();
+  const CompareWith with = compares_first_ ? CompareWith::kStored : CompareWith::kDraft;
   for (std::uint32_t i = 0; i < compares.size(); ++i) {
-    const auto comparison = evaluate(draft_, compares[i]);
+    const auto comparison = evaluate(draft_, with, compares[i]);
     if (!comparison.ok()) return comparison.error();
     if (comparison->holds) continue;
     result.failed_compare = i;
     result.met_count = comparison->met_count;
     if (!comparison->met) return Status::success();
-    const std::string_view key = to_view(compares[i].getKey());
-    result.met = to_key_value(key, *comparison->met);
-    return budget_.spend(key.size() + comparison->met->value.size());
+    result.met = to_key_value(comparison->key, *comparison->met);
+    return budget_.spend(comparison->key.size() + comparison->met->value.size());
   }
   result.succeeded = true;
   return Status::success();
@@ -282,6 +151,18 @@ Result<OperationResult> Txn::operate(schema::Operation::Reader operation, std::s
 Result<RangeResult> Txn::get(schema::Get::Reader get) {
   const auto range = to_range(get.getRange());
   if (!range.ok()) return range.error();
+  ScanView view;
+  if (keys_.level() >= kEtcdLevel) {
+    view = {.revision = Revision(get.getRevision()), .skip_reserved = get.getSkipReserved()};
+    const Status readable =
+        view.revision.is_zero() ? Status() : check_revision(keys_, view.revision);
+    if (!readable.ok()) {
+      if (!compares_first_) return readable.error();
+      if (unreadable_.ok()) unreadable_ = readable;
+      return RangeResult();
+    }
+    if (get.hasSelection()) return select(get, *range, view);
+  }
   // A single key is returned whole or fails. A longer range can be continued in another read.
   const bool single = range->kind == KeyRange::Kind::kSingle;
   Page page({.limit = get.getLimit(),
@@ -289,18 +170,48 @@ Result<RangeResult> Txn::get(schema::Get::Reader get) {
              .at_least_one = single,
              .keys_only = get.getKeysOnly(),
              .count_only = get.getCountOnly()});
-  Status scanned = draft_.scan(*range, [&](std::string_view key, const KeyRecord& record) {
+  Status scanned = draft_.scan(*range, view, [&](std::string_view key, const KeyRecord& record) {
     return page.offer(key, record);
   });
   if (!scanned.ok()) return scanned.error();
   if (Status status = budget_.spend(page.bytes()); !status.ok()) return status.error();
-  return std::move(page).finish(keys_.revision());
+  return std::move(page).finish(view.revision.is_zero() ? keys_.revision() : view.revision);
+}
+
+Result<RangeResult> Txn::select(schema::Get::Reader get, const KeyRange& range,
+                                const ScanView& view) {
+  const auto selection = to_selection(get.getSelection());
+  if (!selection.ok()) return selection.error();
+  RangeResult result;
+  result.revision = view.revision.is_zero() ? keys_.revision() : view.revision;
+  Selector<SelectedKey> selector(*selection, get.getLimit());
+  Status scanned = draft_.scan(range, view, [&](std::string_view key, const KeyRecord& record) {
+    ++result.count;
+    if (get.getCountOnly()) return true;
+    selector.offer({key, record.value, record.create_revision, record.modified.revision,
+                    record.version, record.lease});
+    return true;
+  });
+  if (!scanned.ok()) return scanned.error();
+  const auto value_of = [&](const SelectedKey& item) {
+    return get.getKeysOnly() ? std::string_view() : item.value;
+  };
+  for (const SelectedKey& item : selector.kept()) {
+    Status status = budget_.spend(item.key.size() + value_of(item).size());
+    if (!status.ok()) return status.error();
+  }
+  result.more = selector.more();
+  for (const SelectedKey& item : std::move(selector).take_sorted()) {
+    result.items.push_back({std::string(item.key), std::string(value_of(item)),
+                            item.create_revision, item.mod_revision, item.version, item.lease});
+  }
+  return result;
 }
 
 Result<PutResult> Txn::put(schema::Put::Reader put) {
   const std::string_view key = to_view(put.getKey());
-  const LeaseId lease(put.getLease());
-  if (Status status = check_put(leases_, key, lease); !status.ok()) return status.error();
+  const auto contents = contents_of(put);
+  if (!contents.ok()) return contents.error();
   PutResult result;
   const auto previous = put.getWantPrevious() ? draft_.find(key) : std::nullopt;
   if (previous) {
@@ -308,8 +219,26 @@ Result<PutResult> Txn::put(schema::Put::Reader put) {
     if (!status.ok()) return status.error();
     result.previous = to_key_value(key, *previous);
   }
-  draft_.put(key, to_view(put.getValue()), lease);
+  draft_.put(key, contents->value, contents->lease);
   return result;
+}
+
+// Validates the put.
+Result<PutContents> Txn::contents_of(schema::Put::Reader put) {
+  const std::string_view key = to_view(put.getKey());
+  if (!keeps_part(keys_, put)) {
+    const LeaseId lease(put.getLease());
+    if (Status status = check_put(leases_, key, lease); !status.ok()) return status.error();
+    return PutContents{to_view(put.getValue()), lease};
+  }
+  if (Status status = check_put(leases_, key, {}); !status.ok()) return status.error();
+  const auto current = compares_first_ ? keys_.find(key) : draft_.find(key);
+  auto contents = keep_part(leases_, put, current);
+  if (contents.ok() && put.getKeepValue()) kept_bytes_ += contents->value.size();
+  if (kept_bytes_ <= limits::kKeptValueBytesMax) return contents;
+  return make_error(ErrorCode::kRequestTooLarge,
+                    "the values that this transaction keeps exceed {} bytes",
+                    limits::kKeptValueBytesMax);
 }
 
 Result<DeleteResult> Txn::erase(schema::Delete::Reader erase) {
@@ -317,7 +246,9 @@ Result<DeleteResult> Txn::erase(schema::Delete::Reader erase) {
   if (!range.ok()) return range.error();
   if (Status status = Deletion::check(*range); !status.ok()) return status.error();
   Deletion deletion(erase.getWantPrevious(), budget_);
-  Status scanned = draft_.scan(*range, [&](std::string_view key, const KeyRecord& record) {
+  // No delete removes reserved keys, but in existing logs they count towards the scan limit.
+  const ScanView view{.skip_reserved = compares_first_};
+  Status scanned = draft_.scan(*range, view, [&](std::string_view key, const KeyRecord& record) {
     return deletion.offer(key, record);
   });
   if (!scanned.ok()) return scanned.error();

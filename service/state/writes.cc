@@ -8,6 +8,7 @@
 #include "raft/base/limits.h"
 #include "service/state/command_reader.h"
 #include "service/state/impl.h"
+#include "service/state/printable.h"
 #include "service/state/state.h"
 #include "service/state/txn.h"
 
@@ -110,6 +111,7 @@ Result<Value> State::Impl::dispatch(schema::Write::Reader write) {
   }
   switch (write.which()) {
     case schema::Write::PUT:
+      if (keeps_part(keys_, write.getPut())) return as_value(put_keeping(write.getPut()));
       return as_value(put(write.getPut()));
     case schema::Write::DELETE:
       if (write.getDelete().getRange().isSingle() || write.getDelete().getWantPrevious()) {
@@ -135,7 +137,9 @@ Result<Value> State::Impl::dispatch(schema::Write::Reader write) {
     case schema::Write::LOCK_BREAK:
       return as_value(lock_break(write.getLockBreak()));
     case schema::Write::BEGIN:
-      break;
+      if (origin_.level < kEtcdLevel) break;
+      // Raising the level has ended revision 0. The write's purpose is to wait for that level.
+      return Value(BeginResult());
   }
   return unsupported("kind of write");
 }
@@ -151,6 +155,22 @@ Result<PutResult> State::Impl::put(schema::Put::Reader put) {
     result.previous = to_key_value(key, *newest);
   }
   keys_.put(key, value, lease, newest);
+  keys_.finish();
+  return result;
+}
+
+Result<PutResult> State::Impl::put_keeping(schema::Put::Reader put) {
+  const std::string_view key = to_view(put.getKey());
+  const LeaseId given(put.getKeepLease() ? 0 : put.getLease());
+  if (Status status = check_put(lease_table_, key, given); !status.ok()) return status.error();
+  const auto current = keys_.find(key);
+  const auto contents = keep_part(lease_table_, put, current);
+  if (!contents.ok()) return contents.error();
+  PutResult result;
+  if (put.getWantPrevious()) result.previous = to_key_value(key, *current);
+  // A kept value is a view into the tables, which the put invalidates.
+  const std::string value(contents->value);
+  keys_.put(key, value, contents->lease, current);
   keys_.finish();
   return result;
 }
@@ -248,8 +268,8 @@ Result<CompareAndSwapResult> State::Impl::compare_and_swap(schema::CompareAndSwa
 }
 
 Result<TxnResult> State::Impl::txn(schema::Txn::Reader request) {
-  Txn txn(keys_, lease_table_, last_sequential_);
-  auto result = txn.run(request);
+  Txn txn(keys_, lease_table_, last_sequential_, request);
+  auto result = txn.run();
   if (!result.ok()) return result;
   if (Status status = txn.draft().check_size(); !status.ok()) return status.error();
   txn.draft().commit(keys_);
@@ -309,6 +329,18 @@ Status check_put(const LeaseTable& leases, std::string_view key, LeaseId lease) 
   }
   if (!lease.is_zero() && !leases.exists(lease)) return lease_not_found(lease);
   return Status::success();
+}
+
+Result<PutContents> keep_part(const LeaseTable& leases, schema::Put::Reader put,
+                              const std::optional<KeyRecord>& current) {
+  if (!current) {
+    return make_error(ErrorCode::kKeyNotFound, "there is no key {}",
+                      printable(to_view(put.getKey())));
+  }
+  // Even a kept lease may have ended, if a large removal has not reached this key yet.
+  const LeaseId lease = put.getKeepLease() ? current->lease : LeaseId(put.getLease());
+  if (!lease.is_zero() && !leases.exists(lease)) return lease_not_found(lease);
+  return PutContents{put.getKeepValue() ? current->value : to_view(put.getValue()), lease};
 }
 
 Status Deletion::check(const KeyRange& range) {

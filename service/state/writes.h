@@ -3,12 +3,14 @@
 
 #include <algorithm>
 #include <cstddef>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
 
 #include "raft/base/limits.h"
 #include "raft/base/result.h"
+#include "schema/coord.capnp.h"
 #include "service/state/keyspace.h"
 #include "service/state/leases.h"
 #include "service/state/results.h"
@@ -20,21 +22,25 @@ namespace coord::service {
 // The limit is the same on every member, because exceeding it fails the write.
 class ReplyBudget {
  public:
+  explicit ReplyBudget(std::size_t bytes = limits::kResponseBytesMax)
+      : total_(bytes), left_(bytes) {}
+
   std::size_t left() const { return left_; }
 
   // Errors: kRequestTooLarge.
   Status spend(std::size_t bytes) {
-    const bool first = left_ == limits::kResponseBytesMax;
+    const bool first = left_ == total_;
     if (bytes > left_ && !first) {
       return make_error(ErrorCode::kRequestTooLarge,
-                        "the reply to this write would exceed {} bytes", limits::kResponseBytesMax);
+                        "the reply to this write would exceed {} bytes", total_);
     }
     left_ -= std::min(left_, bytes);
     return Status::success();
   }
 
  private:
-  std::size_t left_ = limits::kResponseBytesMax;
+  std::size_t total_;
+  std::size_t left_;
 };
 
 // Collects the keys of a delete: the caller offers it the live keys of the range.
@@ -64,5 +70,20 @@ class Deletion {
 
 // Validates a put. Errors: kEmptyKey, kReservedKey, kLeaseNotFound.
 Status check_put(const LeaseTable& leases, std::string_view key, LeaseId lease);
+
+// True if the put has `keepValue` or `keepLease`, and the feature level gives them their meaning.
+inline bool keeps_part(const Keyspace& keys, schema::Put::Reader put) {
+  return (put.getKeepValue() || put.getKeepLease()) && keys.level() >= kEtcdLevel;
+}
+
+// The value and lease that a put stores.
+struct PutContents {
+  std::string_view value;
+  LeaseId lease;
+};
+// For a put that keeps a part of `current`. The value may be a view into that record. Errors:
+// kKeyNotFound, kLeaseNotFound.
+Result<PutContents> keep_part(const LeaseTable& leases, schema::Put::Reader put,
+                              const std::optional<KeyRecord>& current);
 
 }  // namespace coord::service

@@ -1,0 +1,21 @@
+// Estimates how many records a write reads, to keep bulk entries apart (replica/scheduler.h).
+#pragma once
+
+#include <cstddef>
+
+#include "schema/coord.capnp.h"
+#include "service/state/state.h"
+
+namespace coord::service {
+
+// Whether the write reads, counts or deletes a range of keys, reads the past, or keeps a value.
+bool has_range(schema::Write::Reader write);
+
+// Whether the write's cost depends on the amount of data: it has a range, or revokes a lease.
+bool may_be_bulk(schema::Write::Reader write);
+
+// The number of records now in those ranges or that lease, counted up to about `max`. A value that
+// is kept counts as a record for each KiB.
+std::size_t estimate_records(const State& state, schema::Write::Reader write, std::size_t max);
+
+}  // namespace coord::service

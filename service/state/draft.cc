@@ -1,0 +1,122 @@
+#include "service/state/draft.h"
+
+#include <vector>
+
+#include "raft/base/limits.h"
+#include "service/state/history.h"
+#include "service/state/state.h"
+
+namespace coord::service {
+
+std::optional<KeyRecord> Draft::find(std::string_view key) const {
+  const auto own = entries_.find(key);
+  if (own == entries_.end()) return keys_.find(key);
+  if (own->second.record.deleted) return std::nullopt;
+  return own->second.record;
+}
+
+Status Draft::scan(const KeyRange& range, const ScanView& view, const Visit& visit) const {
+  const bool within_limit =
+      view.revision.is_zero() ? scan_newest(range, view, visit) : scan_past(range, view, visit);
+  if (within_limit) return Status::success();
+  return make_error(ErrorCode::kTooManyOperations,
+                    "a transaction may scan at most {} keys to count, read or delete them, "
+                    "including deleted keys that are still in the history",
+                    limits::kWriteKeysScannedMax);
+}
+
+bool Draft::scan_newest(const KeyRange& range, const ScanView& view, const Visit& visit) const {
+  if (range.kind == KeyRange::Kind::kSingle) {
+    if (view.skip_reserved && is_reserved(range.begin)) return true;
+    if (const auto record = find(range.begin)) visit(range.begin, *record);
+    return true;
+  }
+  LiveKeys stored(keys_.tables(), range,
+                  {.scan_max = keys_.scan_max() - scanned_, .skip_reserved = view.skip_reserved});
+  auto own = entries_.lower_bound(range.begin);
+  while (!stored.hit_limit()) {
+    const bool has_own = own != entries_.end() && !is_past(range, own->first);
+    if (has_own && (!stored.valid() || own->first <= stored.key())) {
+      if (stored.valid() && own->first == stored.key()) {
+        stored.next();
+      } else if (options_.count_own_keys) {
+        ++scanned_;
+      }
+      if (!own->second.record.deleted && !visit(own->first, own->second.record)) break;
+      ++own;
+    } else if (stored.valid() && visit(stored.key(), stored.record())) {
+      stored.next();
+    } else {
+      break;
+    }
+  }
+  scanned_ += stored.scanned();
+  return !stored.hit_limit() && scanned_ <= keys_.scan_max();
+}
+
+bool Draft::scan_past(const KeyRange& range, const ScanView& view, const Visit& visit) const {
+  const std::size_t steps_max = keys_.scan_max() - scanned_;
+  PastSearch search{.revision = view.revision, .may_suspend = true};
+  for (auto cursor = keys_.tables().seek(Table::kKeys, range.begin);; cursor->next()) {
+    if (view.skip_reserved) skip_reserved_keys(keys_.tables(), cursor);
+    if (!cursor->valid() || is_past(range, cursor->key())) break;
+    ++search.steps;
+    const auto newest = read_record<KeyRecord>(Table::kKeys, cursor->key(), cursor->value());
+    std::optional<KeyRecord> record;
+    do {
+      record = record_as_of(keys_, newest, search);
+      if (search.steps > steps_max) return false;
+    } while (search.suspended());
+    if (record && !visit(cursor->key(), *record)) break;
+  }
+  scanned_ += search.steps;
+  return true;
+}
+
+Draft::Entry& Draft::touch(std::string_view key) {
+  const auto own = entries_.find(key);
+  if (own != entries_.end()) return own->second;
+  const auto order = static_cast<std::uint32_t>(entries_.size());
+  Entry& entry = entries_[std::string(key)];
+  entry.order = order;
+  return entry;
+}
+
+void Draft::put(std::string_view key, std::string_view value, LeaseId lease) {
+  const auto old = find(key);
+  const Revision created = old ? old->create_revision : keys_.next_revision();
+  const std::uint64_t version = old ? old->version + 1 : 1;
+  Entry& entry = touch(key);
+  entry.value = value;
+  entry.record = {.create_revision = created,
+                  .modified = {keys_.next_revision(), entry.order},
+                  .version = version,
+                  .lease = lease,
+                  .value = entry.value};
+}
+
+void Draft::erase(std::string_view key) {
+  if (!find(key)) return;
+  Entry& entry = touch(key);
+  entry.value.clear();
+  entry.record = {.deleted = true, .modified = {keys_.next_revision(), entry.order}};
+}
+
+Status Draft::check_size() const {
+  if (!keys_.bounded() || entries_.size() <= limits::kWriteKeysMax) return Status::success();
+  return make_error(ErrorCode::kTooManyOperations,
+                    "this transaction would change {} keys, the limit is {}; a delete outside of a "
+                    "transaction may be of any size",
+                    entries_.size(), limits::kWriteKeysMax);
+}
+
+void Draft::commit(Keyspace& keys) const {
+  using Touched = decltype(entries_)::const_iterator;
+  std::vector<Touched> in_order(entries_.size());
+  for (auto entry = entries_.begin(); entry != entries_.end(); ++entry) {
+    in_order[entry->second.order] = entry;
+  }
+  for (const Touched& entry : in_order) keys.set(entry->first, entry->second.record);
+}
+
+}  // namespace coord::service

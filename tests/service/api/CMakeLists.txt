@@ -3,7 +3,7 @@ coord_library(test_api SOURCES cluster.cc secured.cc DEPS service_api test_state
 
 coord_test(
   service_api_test
-  SOURCES scheduling_test.cc compactor_test.cc digest_checker_test.cc
+  SOURCES scheduling_test.cc compactor_test.cc digest_checker_test.cc etcd_origin_test.cc
           feature_levels_test.cc full_disk_test.cc kv_test.cc lock_test.cc
           target_configuration_test.cc membership_test.cc reload_test.cc snapshot_test.cc
           quota_test.cc validate_test.cc watch_test.cc

@@ -141,6 +141,8 @@ class Rights : public testing::TestWithParam<Allowed> {
         {"Maintenance.snapshot", {kRoot}},
         {"Maintenance.logLevel", row<s::Maintenance::LogLevelParams>(
                                      kRoot, [](auto) {}, "unsupported")},
+        {"Maintenance.alarms",
+         row<s::Maintenance::AlarmsParams>(kRoot, [](auto p) { p.initClear(1); })},
         {"SnapshotReader.read", {kRoot}},
         {"Membership.probe",
          row<s::Membership::ProbeParams>(
@@ -217,13 +219,20 @@ TEST_P(Rights, EveryMethod_IsRefused_UnlessTheCallerHasTheRight) {
   for (const auto& [name, unused] : rows) ADD_FAILURE() << name << " was not found";
 }
 
+TEST_P(Rights, Alarms_AreListed_ForEveryUser) {
+  secured_.enable();
+  EXPECT_EQ(client_.send(client_.services().getMaintenance().alarmsRequest()),
+            expected(Allowed::kGuest, "ok"));
+}
+
 TEST_P(Rights, EveryWrite_IsRefused_UnlessTheCallerHasTheRight) {
   using enum Allowed;
   namespace c = commands;
   // The worker's lease is revoked on the way, so the later kinds find none.
   try_kinds(
       capnp::Schema::from<schema::Write>(),
-      {{"put", {kWorker, c::put("app/key", "2")}},
+      {{"begin", {kGuest, c::begin_revisions()}},
+       {"put", {kWorker, c::put("app/key", "2")}},
        {"delete", {kWorker, c::erase(c::prefix("app/"))}},
        {"compareAndSwap", {kWorker, c::cas_absent("app/key", "3")}},
        {"txn", {kWorker, c::txn({.compares = {c::exists("app/key")}})}},

@@ -105,6 +105,7 @@ Fill in_session(std::uint64_t sequence, std::uint64_t first_outstanding) {
 }
 
 const std::string kLongestKey(limits::kKeyBytesMax, 'k');
+const std::string kLongestEtcdKey(limits::kEtcdKeyBytesMax, 'k');
 const std::string kLongestValue(limits::kValueBytesMax, 'v');
 const std::string kLongestName(limits::kNameBytesMax, 'n');
 
@@ -122,7 +123,8 @@ std::vector<Case> cases() {
       {"DeleteEmptyRange", delete_range("a", "a"), {}},
       {"ReversedRange", delete_range("b", "a"), ErrorCode::kReversedRange},
       {"EndBeforeEverything", delete_range("b", ""), ErrorCode::kReversedRange},
-      {"RangeEndTooLarge", delete_range("a", kLongestKey + "k"), ErrorCode::kKeyTooLarge},
+      {"RangeEndTooLarge", delete_range("a", kLongestEtcdKey + "k"), ErrorCode::kKeyTooLarge},
+      {"DeleteUpToAKeyOfEtcd", delete_range("a", kLongestEtcdKey), {}},
       {"DeleteEverything", delete_prefix(""), {}},
       {"DeleteReserved", delete_prefix("_coord/lock/"), ErrorCode::kReservedKey},
       {"ZeroTtl", grant(0), ErrorCode::kZeroTtl},
@@ -159,6 +161,16 @@ std::vector<Case> cases() {
          range.setEnd(bytes("a"));
        }),
        ErrorCode::kReversedRange},
+      {"CompareEachOfReversedRange", compare([](auto compare) {
+         compare.initEach().setBegin(bytes("b"));
+         compare.getEach().setEnd(bytes("a"));
+       }),
+       ErrorCode::kReversedRange},
+      {"UnknownSortOrder", operation([](auto operation) {
+         operation.initGet().initRange().setPrefix();
+         operation.getGet().initSelection().setSortBy(static_cast<schema::Selection::Attribute>(5));
+       }),
+       ErrorCode::kUnsupported},
       {"GetReservedInTxn",
        operation([](auto operation) {
          operation.initGet().initRange().setBegin(bytes("_coord/lock/x"));
@@ -225,7 +237,7 @@ TEST(Reads, Validation_AllowsReservedKeys_ButNotEmptyOnes) {
   EXPECT_EQ(validator.check(read.asReader()).error().code, ErrorCode::kEmptyKey);
   read.initRange().setBegin(bytes("_coord/election/x"));
   EXPECT_TRUE(validator.check(read.asReader()).ok());
-  read.setCursor(bytes(kLongestKey + kLongestKey));
+  read.setCursor(bytes(kLongestEtcdKey + kLongestKey));
   EXPECT_EQ(validator.check(read.asReader()).error().code, ErrorCode::kInvalidArgument);
 }
 

@@ -107,6 +107,18 @@ TEST_F(Backups, AreRefused_WhenCorruptOrTruncated) {
   EXPECT_EQ(read_backup(in("none")).error().code, ErrorCode::kIo);
 }
 
+TEST_F(Backups, Restore_DropsTheAlarms) {
+  m_.apply(raise_level(kEtcdLevel));
+  ASSERT_FALSE(m_.apply(change_alarms({{MemberId(1)}})).failure);
+  write_file();
+  ASSERT_TRUE(
+      restore_member(file_, {.data_directory = in("n1"), .name = "n1", .initial_cluster = kMembers})
+          .ok());
+  Machine machine;
+  load(in("n1"), machine);
+  EXPECT_TRUE(machine.state().alarms().empty());
+}
+
 TEST_F(Backups, Restore_CreatesMembersOfOneNewCluster) {
   save();
   std::optional<ClusterId> cluster;

@@ -24,9 +24,12 @@ void fill_put(schema::Put::Builder builder, const std::string& key, const std::s
   builder.setValue(data(value));
   builder.setLease(options.lease);
   builder.setWantPrevious(options.want_previous);
+  builder.setKeepValue(options.keep_value);
+  builder.setKeepLease(options.keep_lease);
 }
 
 void fill_txn(schema::Txn::Builder builder, const TxnParts& parts) {
+  builder.setComparesFirst(parts.compares_first);
   auto compares = builder.initCompares(static_cast<unsigned>(parts.compares.size()));
   for (unsigned i = 0; i < compares.size(); ++i) parts.compares[i](compares[i]);
   auto then = builder.initThen(static_cast<unsigned>(parts.then.size()));
@@ -90,6 +93,9 @@ LockName election(std::string name) {
   return {true, std::move(name)};
 }
 
+WriteFill begin_revisions() {
+  return [](schema::Write::Builder builder) { builder.setBegin(); };
+}
 WriteFill put(std::string key, std::string value, PutOptions options) {
   return [key = std::move(key), value = std::move(value), options](schema::Write::Builder builder) {
     fill_put(builder.initPut(), key, value, options);
@@ -215,6 +221,19 @@ CompareFill count_is(RangeFill range, Operator op, std::uint64_t count) {
     builder.setCount(count);
   });
 }
+CompareFill for_each_key(RangeFill range, CompareFill compare, bool skip_reserved) {
+  return [=](schema::Compare::Builder builder) {
+    compare(builder);
+    range(builder.initEach());
+    builder.setSkipReserved(skip_reserved);
+  };
+}
+CompareFill value_needs_key(CompareFill compare) {
+  return [compare = std::move(compare)](schema::Compare::Builder builder) {
+    compare(builder);
+    builder.setValueNeedsKey(true);
+  };
+}
 
 OperationFill op_get(RangeFill range, GetOptions options) {
   return [range = std::move(range), options](schema::Operation::Builder builder) {
@@ -223,6 +242,16 @@ OperationFill op_get(RangeFill range, GetOptions options) {
     get.setLimit(options.limit);
     get.setKeysOnly(options.keys_only);
     get.setCountOnly(options.count_only);
+    get.setRevision(options.revision);
+    get.setSkipReserved(options.skip_reserved);
+    if (!options.selection) return;
+    auto selection = get.initSelection();
+    selection.setSortBy(static_cast<schema::Selection::Attribute>(options.selection->sort_by));
+    selection.setDescending(options.selection->descending);
+    selection.setMinModRevision(options.selection->modified.min.value());
+    selection.setMaxModRevision(options.selection->modified.max.value());
+    selection.setMinCreateRevision(options.selection->created.min.value());
+    selection.setMaxCreateRevision(options.selection->created.max.value());
   };
 }
 OperationFill op_put(std::string key, std::string value, PutOptions options) {
@@ -329,6 +358,21 @@ CommandFill publish_member(MemberRecord member) {
     info.setName(member.name);
     info.setPeerAddress(member.peer_address);
     info.setClientAddress(member.client_address);
+    if (!member.etcd_url.empty()) info.setEtcdUrl(member.etcd_url);
+  };
+}
+
+CommandFill change_alarms(std::vector<Alarm> raise, std::vector<Alarm> clear) {
+  return [=](schema::Command::Builder builder) {
+    const auto fill = [](const std::vector<Alarm>& alarms, auto list) {
+      for (unsigned i = 0; i < list.size(); ++i) {
+        list[i].setMember(alarms[i].member.value());
+        list[i].setKind(static_cast<schema::Alarm::Kind>(alarms[i].kind));
+      }
+    };
+    auto change = builder.initAlarms();
+    fill(raise, change.initRaise(static_cast<unsigned>(raise.size())));
+    fill(clear, change.initClear(static_cast<unsigned>(clear.size())));
   };
 }
 

@@ -5,6 +5,7 @@
 #include <cstdint>
 #include <functional>
 #include <initializer_list>
+#include <optional>
 #include <string>
 #include <utility>
 #include <vector>
@@ -14,6 +15,7 @@
 #include "schema/coord.capnp.h"
 #include "schema/log.capnp.h"
 #include "service/state/results.h"
+#include "service/state/selection.h"
 
 namespace coord::service::commands {
 
@@ -35,7 +37,10 @@ LockName election(std::string name);
 struct PutOptions {
   std::uint64_t lease = 0;
   bool want_previous = false;
+  bool keep_value = false;
+  bool keep_lease = false;
 };
+WriteFill begin_revisions();
 WriteFill put(std::string key, std::string value, PutOptions options = {});
 WriteFill erase(RangeFill range, bool want_previous = false);
 WriteFill cas_absent(std::string key, std::string value, std::uint64_t lease = 0);
@@ -69,6 +74,7 @@ struct TxnParts {
   std::vector<CompareFill> compares = {};
   std::vector<OperationFill> then = {};
   std::vector<OperationFill> otherwise = {};
+  bool compares_first = false;
 };
 WriteFill txn(TxnParts parts);
 
@@ -79,11 +85,17 @@ CompareFill mod_revision_is(std::string key, Operator op, std::uint64_t revision
 CompareFill lease_is(std::string key, Operator op, std::uint64_t lease);
 CompareFill exists(std::string key, bool wanted = true, Operator op = Operator::EQUAL);
 CompareFill count_is(RangeFill range, Operator op, std::uint64_t count);
+// Applies the comparison to each key of the range instead of its own key.
+CompareFill for_each_key(RangeFill range, CompareFill compare, bool skip_reserved = false);
+CompareFill value_needs_key(CompareFill compare);
 
 struct GetOptions {
   std::uint32_t limit = 0;
   bool keys_only = false;
   bool count_only = false;
+  std::uint64_t revision = 0;
+  bool skip_reserved = false;
+  std::optional<Selection> selection = {};
 };
 OperationFill op_get(RangeFill range, GetOptions options = {});
 OperationFill op_put(std::string key, std::string value, PutOptions options = {});
@@ -104,6 +116,7 @@ CommandFill expire(std::vector<std::pair<std::uint64_t, std::uint64_t>> leases);
 CommandFill compact(std::uint64_t revision);
 CommandFill next_batch(std::uint64_t removal);
 CommandFill publish_member(MemberRecord member);
+CommandFill change_alarms(std::vector<Alarm> raise, std::vector<Alarm> clear = {});
 CommandFill raise_level(std::uint16_t level = 2);
 // A configuration with these voters and no learners.
 raft::Configuration members(std::vector<std::uint64_t> voters);

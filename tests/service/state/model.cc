@@ -1,6 +1,7 @@
 #include "tests/service/state/model.h"
 
 #include <algorithm>
+#include <tuple>
 
 #include "raft/base/check.h"
 #include "raft/base/limits.h"
@@ -44,6 +45,47 @@ bool compare(const T& left, schema::Compare::Operator op, const T& right) {
   return false;
 }
 
+bool key_holds(schema::Compare::Reader c, const std::optional<KeyValue>& found) {
+  const bool there = found.has_value();
+  const KeyValue item = found.value_or(KeyValue());
+  if (c.isValue()) {
+    if (!there) return c.getOperator() == schema::Compare::Operator::NOT_EQUAL;
+    return compare(item.value, c.getOperator(), text(c.getValue()));
+  }
+  if (c.isVersion()) return compare(item.version, c.getOperator(), c.getVersion());
+  if (c.isCreateRevision()) {
+    return compare(item.create_revision.value(), c.getOperator(), c.getCreateRevision());
+  }
+  if (c.isModRevision()) {
+    return compare(item.mod_revision.value(), c.getOperator(), c.getModRevision());
+  }
+  if (c.isLease()) return compare(item.lease.value(), c.getOperator(), c.getLease());
+  return compare(there, c.getOperator(), c.getExists());
+}
+
+// `items` is in key order.
+void filter_and_sort(schema::Selection::Reader selection, std::vector<KeyValue>& items) {
+  const auto outside = [](Revision revision, std::uint64_t min, std::uint64_t max) {
+    return revision.value() < min || (max != 0 && revision.value() > max);
+  };
+  std::erase_if(items, [&](const KeyValue& item) {
+    return outside(item.mod_revision, selection.getMinModRevision(),
+                   selection.getMaxModRevision()) ||
+           outside(item.create_revision, selection.getMinCreateRevision(),
+                   selection.getMaxCreateRevision());
+  });
+  const auto rank = [by = selection.getSortBy()](const KeyValue& item) {
+    using By = schema::Selection::Attribute;
+    return std::make_tuple(by == By::KEY ? item.key : "", by == By::VALUE ? item.value : "",
+                           by == By::VERSION ? item.version : 0,
+                           by == By::CREATE_REVISION ? item.create_revision.value() : 0,
+                           by == By::MOD_REVISION ? item.mod_revision.value() : 0);
+  };
+  std::stable_sort(items.begin(), items.end(), [&](const KeyValue& a, const KeyValue& b) {
+    return selection.getDescending() ? rank(b) < rank(a) : rank(a) < rank(b);
+  });
+}
+
 }  // namespace
 
 CommandResults Model::apply(schema::Command::Reader command) {
@@ -77,6 +119,8 @@ CommandResults Model::apply(schema::Command::Reader command) {
     raised_ms_ = command.getStampMs();
     newest_ = {.clock_ms = 0, .time_ms = raised_ms_, .author = ""};
     if (revision() == 0) history_.push_back(Keys());
+  } else if (command.isRaiseLevel()) {
+    level_ = std::max(level_, command.getRaiseLevel());
   }
   origins_.resize(history_.size(), newest_);
   return results;
@@ -128,11 +172,13 @@ Model::Value Model::execute(schema::Write::Reader write) {
   switch (write.which()) {
     case schema::Write::PUT: {
       const auto request = write.getPut();
+      if (request.getKeepValue() && !request.getKeepLease()) {
+        // Outside of a transaction, a missing lease comes before a missing key.
+        if (const auto error = check_put(text(request.getKey()), request.getLease()))
+          return failure(*error);
+      }
       PutResult result;
-      const std::string key = text(request.getKey());
-      if (request.getWantPrevious() && draft_.count(key)) result.previous = draft_[key];
-      const auto error = put(key, text(request.getValue()), request.getLease());
-      if (error) return failure(*error);
+      if (const auto error = put(request, draft_, result)) return failure(*error);
       commit();
       return result;
     }
@@ -170,7 +216,11 @@ Model::Value Model::execute(schema::Write::Reader write) {
     case schema::Write::TXN: {
       const std::uint64_t sequential = sequential_;
       TxnResult result;
-      if (const auto error = run(write.getTxn(), result, 1)) {
+      compares_first_ = level_ >= 3 && write.getTxn().getComparesFirst();
+      unreadable_.reset();
+      auto error = run(write.getTxn(), result, 1);
+      if (!error) error = unreadable_;
+      if (error) {
         sequential_ = sequential;
         return failure(*error);
       }
@@ -228,6 +278,7 @@ Model::Value Model::execute(schema::Write::Reader write) {
       return failure(ErrorCode::kStaleToken);
     }
     case schema::Write::BEGIN:
+      if (level_ >= 3) return BeginResult{};
       break;
   }
   return failure(ErrorCode::kUnsupported);
@@ -275,51 +326,93 @@ std::optional<ErrorCode> Model::check(schema::KeyRange::Reader range, bool write
   return std::nullopt;
 }
 
-Model::Keys Model::select(schema::KeyRange::Reader range) const {
+Model::Keys Model::select(const Keys& keys, schema::KeyRange::Reader range, bool skip_reserved) {
   const std::string begin = text(range.getBegin());
   Keys selected;
-  for (const auto& [key, item] : draft_) {
+  for (const auto& [key, item] : keys) {
     const bool in = range.isSingle()   ? key == begin
                     : range.isPrefix() ? key.compare(0, begin.size(), begin) == 0
                     : range.isEnd()    ? begin <= key && key < text(range.getEnd())
                                        : begin <= key;
-    if (in) selected[key] = item;
+    if (in && !(skip_reserved && reserved(key))) selected[key] = item;
   }
   return selected;
 }
 
 bool Model::holds(schema::Compare::Reader c, TxnResult& result) const {
   if (c.isCount()) {
-    result.met_count = select(c.getCount().getRange()).size();
+    result.met_count = select(compared(), c.getCount().getRange(), false).size();
     // Counting one more than the operand decides the comparison.
     if (bounded_) result.met_count = std::min(result.met_count, c.getCount().getCount() + 1);
     return compare(result.met_count, c.getOperator(), c.getCount().getCount());
   }
-  const auto found = draft_.find(text(c.getKey()));
-  const bool there = found != draft_.end();
-  const KeyValue item = there ? found->second : KeyValue();
-  if (there) result.met = item;
-  if (c.isValue()) {
-    if (!there) return c.getOperator() == schema::Compare::Operator::NOT_EQUAL;
-    return compare(item.value, c.getOperator(), text(c.getValue()));
+  Keys keys;
+  if (level_ >= 3 && c.hasEach()) {
+    keys = select(compared(), c.getEach(), c.getSkipReserved());
+  } else if (const auto found = compared().find(text(c.getKey())); found != compared().end()) {
+    keys.insert(*found);
   }
-  if (c.isVersion()) return compare(item.version, c.getOperator(), c.getVersion());
-  if (c.isCreateRevision()) {
-    return compare(item.create_revision.value(), c.getOperator(), c.getCreateRevision());
+  if (keys.empty()) {
+    return key_holds(c, std::nullopt) && !(level_ >= 3 && c.isValue() && c.getValueNeedsKey());
   }
-  if (c.isModRevision()) {
-    return compare(item.mod_revision.value(), c.getOperator(), c.getModRevision());
+  for (const auto& [key, item] : keys) {
+    result.met = item;
+    if (!key_holds(c, item)) return false;
   }
-  if (c.isLease()) return compare(item.lease.value(), c.getOperator(), c.getLease());
-  return compare(there, c.getOperator(), c.getExists());
+  return true;
+}
+
+std::optional<ErrorCode> Model::put(schema::Put::Reader request, const Keys& decided_on,
+                                    PutResult& result) {
+  const std::string key = text(request.getKey());
+  std::string value = text(request.getValue());
+  std::uint64_t lease = request.getLease();
+  if (level_ >= 3 && (request.getKeepValue() || request.getKeepLease())) {
+    if (const auto error = check_put(key, 0)) return error;
+    if (decided_on.count(key) == 0) return ErrorCode::kKeyNotFound;
+    if (request.getKeepValue()) value = decided_on.at(key).value;
+    if (request.getKeepLease()) lease = decided_on.at(key).lease.value();
+  }
+  if (request.getWantPrevious() && draft_.count(key)) result.previous = draft_[key];
+  return put(key, value, lease);
+}
+
+std::optional<ErrorCode> Model::get(schema::Get::Reader get, RangeResult& range) {
+  if (const auto error = check(get.getRange(), false)) return error;
+  const std::uint64_t at = level_ >= 3 ? get.getRevision() : 0;
+  if (at > revision() || (at != 0 && at < compacted_)) {
+    const ErrorCode code = at > revision() ? ErrorCode::kFutureRevision : ErrorCode::kCompacted;
+    if (!compares_first_) return code;
+    if (!unreadable_) unreadable_ = code;
+    return std::nullopt;
+  }
+  range.revision = Revision(at == 0 ? revision() : at);
+  const Keys keys =
+      select(at == 0 ? draft_ : history_[at], get.getRange(), level_ >= 3 && get.getSkipReserved());
+  range.count = keys.size();
+  if (get.getCountOnly()) return std::nullopt;
+  for (const auto& [key, item] : keys) range.items.push_back(item);
+  const bool selects = level_ >= 3 && get.hasSelection();
+  if (selects) filter_and_sort(get.getSelection(), range.items);
+  range.more = get.getLimit() != 0 && range.items.size() > get.getLimit();
+  if (range.more) range.items.resize(get.getLimit());
+  if (!selects) range.count = range.items.size();
+  for (KeyValue& item : range.items) {
+    if (get.getKeysOnly()) item.value.clear();
+  }
+  return std::nullopt;
 }
 
 std::optional<ErrorCode> Model::run(schema::Txn::Reader txn, TxnResult& result, int depth) {
   if (depth > static_cast<int>(limits::kTransactionDepthMax)) return ErrorCode::kTooManyOperations;
   result.succeeded = true;
   for (unsigned i = 0; i < txn.getCompares().size() && result.succeeded; ++i) {
+    const auto c = txn.getCompares()[i];
+    if (level_ >= 3 && c.hasEach() && !c.isCount()) {
+      if (const auto error = check(c.getEach(), false)) return error;
+    }
     TxnResult met;
-    if (!holds(txn.getCompares()[i], met)) {
+    if (!holds(c, met)) {
       result = met;
       result.succeeded = false;
       result.failed_compare = i;
@@ -334,28 +427,12 @@ std::optional<ErrorCode> Model::run(schema::Txn::Reader txn, TxnResult& result, 
 std::optional<ErrorCode> Model::run(schema::Operation::Reader operation, OperationResult& result,
                                     int depth) {
   if (operation.isGet()) {
-    const auto get = operation.getGet();
-    if (const auto error = check(get.getRange(), false)) return error;
     RangeResult range;
-    range.revision = Revision(revision());
-    for (const auto& [key, item] : select(get.getRange())) {
-      ++range.count;
-      if (get.getCountOnly()) continue;
-      if (get.getLimit() != 0 && range.items.size() == get.getLimit()) {
-        --range.count;
-        range.more = true;
-        break;
-      }
-      range.items.push_back(item);
-      if (get.getKeysOnly()) range.items.back().value.clear();
-    }
+    if (const auto error = get(operation.getGet(), range)) return error;
     result.value = range;
   } else if (operation.isPut()) {
-    const auto request = operation.getPut();
     PutResult done;
-    const std::string key = text(request.getKey());
-    if (request.getWantPrevious() && draft_.count(key)) done.previous = draft_[key];
-    if (const auto error = put(key, text(request.getValue()), request.getLease())) return error;
+    if (const auto error = put(operation.getPut(), compared(), done)) return error;
     result.value = done;
   } else if (operation.isDelete()) {
     const auto request = operation.getDelete();

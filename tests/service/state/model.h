@@ -81,7 +81,13 @@ class Model {
   std::optional<ErrorCode> put(const std::string& key, const std::string& value,
                                std::uint64_t lease);
   std::uint64_t next() const { return history_.size(); }
-  Keys select(schema::KeyRange::Reader range) const;
+  Keys select(schema::KeyRange::Reader range) const { return select(draft_, range, false); }
+  static Keys select(const Keys& keys, schema::KeyRange::Reader range, bool skip_reserved);
+  // `decided_on` has the value and lease that the put may keep.
+  std::optional<ErrorCode> put(schema::Put::Reader request, const Keys& decided_on,
+                               PutResult& result);
+  std::optional<ErrorCode> get(schema::Get::Reader get, RangeResult& range);
+  const Keys& compared() const { return compares_first_ ? history_.back() : draft_; }
   std::optional<ErrorCode> check(schema::KeyRange::Reader range, bool writes) const;
   std::optional<ErrorCode> run(schema::Txn::Reader txn, TxnResult& result, int depth);
   std::optional<ErrorCode> run(schema::Operation::Reader operation, OperationResult& result,
@@ -92,7 +98,9 @@ class Model {
 
   std::uint64_t applied_ = 0;
   std::uint16_t level_ = 1;
-  bool bounded_ = false;  // the command's version is at least 2, so the limits apply
+  bool bounded_ = false;                 // the command's version is at least 2, so the limits apply
+  bool compares_first_ = false;          // of the transaction in progress
+  std::optional<ErrorCode> unreadable_;  // its first get of a revision that cannot be read
   std::uint64_t raised_ms_ = 0;
   Origin newest_;
   std::vector<Origin> origins_{Origin()};

@@ -15,7 +15,7 @@ class Generator {
       : prng_(seed), revision_(revision), applied_(applied) {}
 
   CommandFill command() {
-    if (prng_.chance(1, 40)) return raise_level();
+    if (prng_.chance(1, 15)) return raise_level(prng_.chance(1, 3) ? 2 : 3);
     switch (prng_.below(12)) {
       case 0:
         return renew({lease(), lease()});
@@ -47,7 +47,7 @@ class Generator {
       case 0:
       case 1:
       case 2:
-        return put(key(), value(), {.lease = some_lease(), .want_previous = flip()});
+        return prng_.chance(1, 30) ? begin_revisions() : put(key(), value(), put_options());
       case 3:
         return commands::erase(range(), flip());
       case 4:
@@ -79,7 +79,7 @@ class Generator {
   }
 
   TxnParts txn(int depth) {
-    TxnParts parts;
+    TxnParts parts{.compares_first = flip()};
     for (std::uint64_t i = prng_.below(3); i > 0; --i) parts.compares.push_back(compare());
     for (std::uint64_t i = prng_.below(5); i > 0; --i) parts.then.push_back(operation(depth));
     for (std::uint64_t i = prng_.below(3); i > 0; --i) parts.otherwise.push_back(operation(depth));
@@ -89,12 +89,10 @@ class Generator {
   OperationFill operation(int depth) {
     switch (prng_.below(depth > 0 ? 8 : 7)) {
       case 0:
-        return op_get(range(), {.limit = static_cast<std::uint32_t>(prng_.below(3)),
-                                .keys_only = flip(),
-                                .count_only = prng_.chance(1, 4)});
+        return op_get(range(), get_options());
       case 1:
       case 2:
-        return op_put(key(), value(), {.lease = some_lease(), .want_previous = flip()});
+        return op_put(key(), value(), put_options());
       case 3:
         return op_erase(range(), flip());
       case 4:
@@ -108,7 +106,34 @@ class Generator {
     }
   }
 
+  PutOptions put_options() {
+    return {.lease = some_lease(),
+            .want_previous = flip(),
+            .keep_value = prng_.chance(1, 8),
+            .keep_lease = prng_.chance(1, 8)};
+  }
+
+  GetOptions get_options() {
+    GetOptions options{.limit = static_cast<std::uint32_t>(prng_.below(3)),
+                       .keys_only = flip(),
+                       .count_only = prng_.chance(1, 4),
+                       .revision = some_revision(),
+                       .skip_reserved = flip()};
+    if (flip()) return options;
+    options.selection = {.sort_by = static_cast<Selection::Attribute>(prng_.below(5)),
+                         .descending = flip(),
+                         .modified = {Revision(some_revision()), Revision(some_revision())},
+                         .created = {Revision(some_revision()), Revision(some_revision())}};
+    return options;
+  }
+
   CompareFill compare() {
+    CompareFill result = compare_of_one();
+    if (prng_.chance(1, 4)) result = for_each_key(range(), std::move(result), flip());
+    return flip() ? value_needs_key(std::move(result)) : result;
+  }
+
+  CompareFill compare_of_one() {
     const auto op = static_cast<Operator>(prng_.below(6));
     switch (prng_.below(7)) {
       case 0:
@@ -131,7 +156,7 @@ class Generator {
   RangeFill range() {
     switch (prng_.below(6)) {
       case 0:
-        return prefix(prng_.chance(1, 4) ? "" : user_key());
+        return prefix(flip() ? "" : user_key());
       case 1:
         return half_open(user_key(), user_key());
       case 2:
@@ -169,6 +194,7 @@ class Generator {
     const std::uint64_t back = prng_.below(6);
     return revision_ + 1 > back ? revision_ + 1 - back : 0;
   }
+  std::uint64_t some_revision() { return prng_.chance(1, 4) ? near_revision() : 0; }
   // The first entry, which grants the leases, or a recent one.
   std::uint64_t near_entry() { return flip() ? 1 : applied_ - std::min(applied_, prng_.below(6)); }
   bool flip() { return prng_.chance(1, 2); }

@@ -28,7 +28,7 @@ CommandResults apply(Model& model, const Bytes& command) {
   return model.apply(message.getRoot<schema::Command>());
 }
 
-// Does not compare what programs must not rely on: messages, and the bytes of cursors.
+// Does not compare the details of errors, or the bytes of cursors.
 void strip(TxnResult& result);
 void strip(OperationResult& result) {
   if (auto* range = std::get_if<RangeResult>(&result.value)) range->cursor.clear();
@@ -41,7 +41,10 @@ void strip(TxnResult& result) {
 }
 std::string stripped(CommandResults results) {
   for (WriteResult& result : results.writes) {
-    if (auto* error = std::get_if<Error>(&result.value)) error->message.clear();
+    if (auto* error = std::get_if<Error>(&result.value)) {
+      error->message.clear();
+      error->revision = {};
+    }
     if (auto* txn = std::get_if<TxnResult>(&result.value)) strip(*txn);
   }
   return show(results);
@@ -309,6 +312,25 @@ RC_GTEST_PROP(StateProperty, MatchesTheReferenceModel, (const Seeds& seeds)) {
   check_locks(machine.state(), model);
   check_counts(machine.state());
   check_tables(machine, model);
+}
+
+// Extra puts keep many keys alive, so that sorting and the past matter.
+RC_GTEST_PROP(StateProperty, AtTheNewestLevel_MatchesTheReferenceModel, (const Seeds& seeds)) {
+  Machine machine;
+  Model model;
+  const auto step = [&](const commands::CommandFill& command) {
+    const std::string expected = stripped(apply(model, machine.encode(command)));
+    RC_ASSERT(stripped(machine.apply(command)) == expected);
+  };
+  step(commands::raise_level(kFeatureLevel));
+  step(prelude());
+  for (const std::uint64_t seed : seeds) {
+    const std::string key(1 + seed % 3, static_cast<char>('a' + seed / 3 % 3));
+    step(commands::writes({commands::put(key, std::to_string(seed / 9 % 4))}));
+    step(commands::random_command(seed, model.revision(), model.applied()));
+  }
+  check_changes(machine.state(), model);
+  check_leases(machine.state(), model);
 }
 
 // A member that restarts midway, and one that collects no results, reach the same state as one that

@@ -301,7 +301,7 @@ rpc::Task<Response> read_keys(Exchange& exchange) {
   }
   if (separator) {
     const auto page = std::make_unique<LevelPage>(std::move(query), key, *separator,
-                                                  exchange.limits().key_bytes_max);
+                                                  for_etcd(exchange.limits()).key_bytes_max);
     Response response = co_await list_level(exchange, *page);
     co_return response;
   }

@@ -99,17 +99,19 @@ class BoundedParser final : public nlohmann::json_sax<Json> {
 
 }  // namespace
 
-Arguments::Arguments(std::string_view query) {
+Arguments::Arguments(std::string_view query, std::string_view repeatable) {
   while (!query.empty() && status_.ok()) {
     std::string_view pair = take_until(query, '&');
     if (pair.empty()) continue;
     const std::string_view spelled = take_until(pair, '=');
     auto name = percent_decode(spelled, Plus::kSpace);
     auto value = percent_decode(pair, Plus::kSpace);
-    if (name && value) {
-      add({.name = *std::move(name), .text = *std::move(value)});
-    } else {
+    if (!name || !value) {
       reject(spelled, "has a % without two hexadecimal digits: write % as %25");
+    } else if (!repeatable.empty() && *name == repeatable && has(repeatable)) {
+      std::ranges::find(arguments_, repeatable, &Argument::name)->text += ',' + *value;
+    } else {
+      add({.name = *std::move(name), .text = *std::move(value)});
     }
   }
 }

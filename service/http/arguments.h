@@ -24,8 +24,9 @@ namespace coord::service::http {
 // malformed.
 class Arguments final {
  public:
-  // `query` is without the question mark.
-  explicit Arguments(std::string_view query = {});
+  // `query` is without the question mark. If it repeats the argument `repeatable`, the values are
+  // joined by commas.
+  explicit Arguments(std::string_view query = {}, std::string_view repeatable = {});
   ~Arguments();
   Arguments(const Arguments&) = delete;
   Arguments& operator=(const Arguments&) = delete;

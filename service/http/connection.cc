@@ -64,6 +64,10 @@ kj::Promise<void> Connection::await_input(std::optional<kj::TimePoint> deadline)
   return arrived_.wait();
 }
 
+bool Connection::is_input_paused() const {
+  return !input_wanted_ && input().size() >= kReadAheadBytes;
+}
+
 kj::Promise<void> Connection::when_input_ends() {
   if (input_ended_) return kj::READY_NOW;
   return ended_.wait();
@@ -108,7 +112,7 @@ rpc::Task<void> Connection::receive() {
   kj::Array<char> large;
   try {
     while (true) {
-      while (!input_wanted_ && input().size() >= kReadAheadBytes) co_await room_.wait();
+      while (is_input_paused()) co_await room_.wait();
       kj::ArrayPtr<char> buffer =
           large == nullptr ? kj::arrayPtr(small.data(), small.size()) : large.asPtr();
       const std::size_t bytes = co_await stream_->tryRead(buffer.begin(), 1, buffer.size());

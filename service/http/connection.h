@@ -53,6 +53,8 @@ class Connection final {
   // Resolves when there is more input, the input has ended, or the deadline has passed.
   kj::Promise<void> await_input(std::optional<kj::TimePoint> deadline = std::nullopt);
   bool input_ended() const { return input_ended_; }
+  // Whether reading waits until input is consumed. Meanwhile, its end goes unnoticed.
+  bool is_input_paused() const;
   // Resolves when the client has closed its side. It may still be reading.
   kj::Promise<void> when_input_ends();
 

@@ -22,6 +22,9 @@ constexpr kj::Duration kReadTimeout = 10 * kj::SECONDS;
 // A body may take kReadTimeout, plus a second for each of these.
 constexpr std::size_t kBodyBytesPerSecondMin = 16 * limits::kKiB;
 
+constexpr std::string_view kMalformedChunks = "the body's chunks are malformed";
+constexpr std::string_view kBodyCutOff = "the request ends within its body";
+
 Response too_slow(std::string_view part) {
   return problem(408, "requestTimeout", fmt::format("the request's {} arrived too slowly", part));
 }
@@ -72,23 +75,17 @@ rpc::Task<std::optional<Response>> Exchange::read_head() {
 
 rpc::Task<std::optional<Response>> Exchange::read_body(std::size_t bytes_max) {
   if (request.content_length() > bytes_max) co_return body_too_large(bytes_max);
-  if (request.lists(Header::kExpect, "100-continue") && !request.is_http_1_0()) {
-    co_await connection.write("HTTP/1.1 100 Continue\r\n\r\n");
-  }
-  BodyDecoder decoder(request.is_chunked() ? std::nullopt
-                                           : std::optional(request.content_length()));
+  co_await begin_body();
   const kj::TimePoint start = timer().now();
   while (true) {
-    const auto used = decoder.decode(connection.input(), body);
-    if (!used) co_return bad_request("the body's chunks are malformed");
-    connection.consume(*used);
-    if (body.size() > bytes_max || decoder.remaining() > bytes_max - body.size()) {
+    if (!decode_body()) co_return bad_request(kMalformedChunks);
+    if (body.size() > bytes_max || decoder_->remaining() > bytes_max - body.size()) {
       co_return body_too_large(bytes_max);
     }
     if (!connection.request_memory().resize(head_bytes_ + body.capacity()))
       co_return out_of_buffers("requests");
-    if (decoder.done()) break;
-    if (connection.input_ended()) co_return bad_request("the request ends within its body");
+    if (decoder_->done()) break;
+    if (connection.input_ended()) co_return bad_request(kBodyCutOff);
 
     const auto earned = static_cast<std::int64_t>(body.size() / kBodyBytesPerSecondMin);
     const kj::TimePoint deadline =
@@ -99,6 +96,18 @@ rpc::Task<std::optional<Response>> Exchange::read_body(std::size_t bytes_max) {
   connection.request_memory().pin();
   body_read_ = true;
   co_return std::nullopt;
+}
+
+rpc::Task<std::optional<Response>> Exchange::read_body_part() {
+  if (!decoder_) co_await begin_body();
+  const std::size_t before = body.size();
+  while (true) {
+    if (!decode_body()) co_return bad_request(kMalformedChunks);
+    body_read_ = decoder_->done();
+    if (body_read_ || body.size() > before) co_return std::nullopt;
+    if (connection.input_ended()) co_return bad_request(kBodyCutOff);
+    co_await connection.await_input();
+  }
 }
 
 void Exchange::drop_body() {
@@ -133,7 +142,7 @@ rpc::Task<void> Exchange::begin(Response head, std::optional<std::uint64_t> leng
   co_await connection.write(text);
 }
 
-rpc::Task<void> Exchange::send(std::string part) {
+rpc::Task<void> Exchange::send(std::string part, std::size_t pending_bytes) {
   if (part.empty() || request.method() == Method::HEAD) co_return;
   std::string chunk_size;
   if (chunked_) {
@@ -142,7 +151,7 @@ rpc::Task<void> Exchange::send(std::string part) {
   }
   // A stream cannot be refused any more. Its parts count, so that a slow reader is evicted, and
   // count twice, because its source holds the next part.
-  connection.response_memory().resize(2 * part.size());
+  connection.response_memory().resize(2 * part.size() + pending_bytes);
   co_await connection.write(chunk_size, part);
   connection.response_memory().resize(0);
 }
@@ -150,6 +159,19 @@ rpc::Task<void> Exchange::send(std::string part) {
 rpc::Task<void> Exchange::end() {
   if (chunked_ && request.method() != Method::HEAD) co_await connection.write("0\r\n\r\n");
   ended_ = true;
+}
+
+rpc::Task<void> Exchange::begin_body() {
+  decoder_.emplace(request.is_chunked() ? std::nullopt : std::optional(request.content_length()));
+  if (request.lists(Header::kExpect, "100-continue") && !request.is_http_1_0()) {
+    co_await connection.write("HTTP/1.1 100 Continue\r\n\r\n");
+  }
+}
+
+bool Exchange::decode_body() {
+  const auto used = decoder_->decode(connection.input(), body);
+  if (used) connection.consume(*used);
+  return used.has_value();
 }
 
 std::string Exchange::start_response(const Response& response,

@@ -43,6 +43,11 @@ class Exchange final {
   rpc::Task<std::optional<Response>> read_head();
   rpc::Task<std::optional<Response>> read_body(std::size_t bytes_max);
 
+  // Instead of read_body(), for a body that is a stream and may pause for any time. Appends what
+  // has arrived to `body`, after waiting if that is nothing. The caller must empty `body`.
+  rpc::Task<std::optional<Response>> read_body_part();
+  bool is_body_read() const { return body_read_; }
+
   // Frees the body and the arguments, before a long wait.
   void drop_body();
 
@@ -51,7 +56,8 @@ class Exchange final {
   // A response in parts. Unless end() is called, the connection closes, and the client can tell
   // that the response is incomplete. After status 101, the parts are sent as they are.
   rpc::Task<void> begin(Response head, std::optional<std::uint64_t> length = std::nullopt);
-  rpc::Task<void> send(std::string part);
+  // `pending_bytes`: the memory that the caller holds for later parts.
+  rpc::Task<void> send(std::string part, std::size_t pending_bytes = 0);
   rpc::Task<void> end();
 
   // Whether the connection can carry another request.
@@ -78,9 +84,13 @@ class Exchange final {
   std::uint32_t deadline_ms = 0;  // for calls; 0: the services' default
 
  private:
+  rpc::Task<void> begin_body();
+  // Moves the input to `body`. False if it is malformed.
+  bool decode_body();
   std::string start_response(const Response& response, std::optional<std::uint64_t> length);
 
   std::size_t head_bytes_ = 0;
+  std::optional<BodyDecoder> decoder_;  // set by begin_body()
   bool keep_alive_ = false;
   bool body_read_ = false;
   bool begun_ = false;

@@ -7,12 +7,12 @@
 #include "service/api/codec.h"
 #include "service/backup/backup_file.h"
 #include "service/http/routes.h"
+#include "service/http/syntax.h"
 
 namespace coord::service::http {
 
 namespace {
 
-constexpr std::string_view kTextType = "text/plain; charset=utf-8";
 constexpr std::string_view kMetricsType = "text/plain; version=0.0.4; charset=utf-8";
 constexpr kj::Duration kSnapshotPollInterval = 50 * kj::MILLISECONDS;
 
@@ -47,6 +47,16 @@ rpc::Task<Response> send_snapshot(Exchange& exchange, schema::SnapshotReader::Cl
   co_await exchange.send(std::move(label));
   co_await exchange.end();
   co_return Response();
+}
+
+// Returns the names of the checks to leave out. Probes that were written for etcd send its names
+// and its `serializable`, so an unknown name is no error.
+std::string read_exclusions(Arguments& arguments) {
+  std::string excluded = arguments.text("exclude").value_or("");
+  if (arguments.flag("serializable") || lists(excluded, "linearizable_read")) {
+    excluded += ",leader,read";
+  }
+  return excluded;
 }
 
 Response health_response(const std::vector<Check>& checks, bool verbose) {
@@ -111,6 +121,7 @@ rpc::Task<Response> serve_log_level(Exchange& exchange) {
 
 rpc::Task<Response> get_liveness(Exchange& exchange) {
   const bool verbose = exchange.arguments->flag("verbose");
+  read_exclusions(*exchange.arguments);
   if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
   // That this code runs is the check.
   std::vector<Check> checks(1);
@@ -120,8 +131,10 @@ rpc::Task<Response> get_liveness(Exchange& exchange) {
 
 rpc::Task<Response> get_readiness(Exchange& exchange) {
   const bool verbose = exchange.arguments->flag("verbose");
+  const std::string excluded = read_exclusions(*exchange.arguments);
   if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
-  const std::vector<Check> checks = co_await exchange.shared.dependencies.readiness();
+  std::vector<Check> checks = co_await exchange.shared.dependencies.readiness();
+  std::erase_if(checks, [&excluded](const Check& check) { return lists(excluded, check.name); });
   co_return health_response(checks, verbose);
 }
 

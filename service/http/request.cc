@@ -21,6 +21,10 @@ constexpr std::array kHeaderNames = {"Accept",
                                      "Connection",
                                      "Content-Length",
                                      "Expect",
+                                     "Grpc-Metadata-Authorization",
+                                     "Grpc-Metadata-Hasleader",
+                                     "Grpc-Timeout",
+                                     "Grpc-Metadata-Token",
                                      "Host",
                                      "Idempotency-Key",
                                      "If-Match",
@@ -79,7 +83,10 @@ std::size_t head_size(std::string_view input, std::size_t searched) {
 Request::Request() : headers_(*known_headers().table) {}
 
 Request::~Request() noexcept {
-  if (header(Header::kAuthorization)) OPENSSL_cleanse(head_.data(), head_.size());
+  if (header(Header::kAuthorization) || header(Header::kGrpcAuthorization) ||
+      header(Header::kGrpcToken)) {
+    OPENSSL_cleanse(head_.data(), head_.size());
+  }
 }
 
 std::optional<Response> Request::parse(std::string_view head) {

@@ -26,39 +26,6 @@ constexpr std::string_view kConsoleHeaders =
     "img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; "
     "frame-ancestors 'none'; require-trusted-types-for 'script'\r\n";
 
-std::string_view title_of(unsigned status) {
-  using Title = std::pair<unsigned, std::string_view>;
-  static constexpr auto kTitles = std::to_array<Title>({
-      {200, "OK"},
-      {101, "Switching Protocols"},
-      {201, "Created"},
-      {202, "Accepted"},
-      {204, "No Content"},
-      {304, "Not Modified"},
-      {400, "Bad Request"},
-      {401, "Unauthorized"},
-      {403, "Forbidden"},
-      {404, "Not Found"},
-      {405, "Method Not Allowed"},
-      {408, "Request Timeout"},
-      {409, "Conflict"},
-      {410, "Gone"},
-      {412, "Precondition Failed"},
-      {413, "Content Too Large"},
-      {417, "Expectation Failed"},
-      {422, "Unprocessable Content"},
-      {426, "Upgrade Required"},
-      {429, "Too Many Requests"},
-      {431, "Request Header Fields Too Large"},
-      {501, "Not Implemented"},
-      {503, "Service Unavailable"},
-      {505, "HTTP Version Not Supported"},
-      {507, "Insufficient Storage"},
-  });
-  const auto found = std::ranges::find(kTitles, status, &Title::first);
-  return found == kTitles.end() ? "Internal Server Error" : found->second;
-}
-
 }  // namespace
 
 Response::Response(std::string_view type, std::string content, unsigned code)
@@ -197,6 +164,40 @@ unsigned status_of(ErrorCode code) {
       break;
   }
   return 500;
+}
+
+std::string_view title_of(unsigned status) {
+  using Title = std::pair<unsigned, std::string_view>;
+  static constexpr auto kTitles = std::to_array<Title>({
+      {200, "OK"},
+      {101, "Switching Protocols"},
+      {201, "Created"},
+      {202, "Accepted"},
+      {204, "No Content"},
+      {304, "Not Modified"},
+      {400, "Bad Request"},
+      {401, "Unauthorized"},
+      {403, "Forbidden"},
+      {404, "Not Found"},
+      {405, "Method Not Allowed"},
+      {408, "Request Timeout"},
+      {409, "Conflict"},
+      {410, "Gone"},
+      {412, "Precondition Failed"},
+      {413, "Content Too Large"},
+      {417, "Expectation Failed"},
+      {422, "Unprocessable Content"},
+      {426, "Upgrade Required"},
+      {429, "Too Many Requests"},
+      {431, "Request Header Fields Too Large"},
+      {501, "Not Implemented"},
+      {503, "Service Unavailable"},
+      {504, "Gateway Timeout"},
+      {505, "HTTP Version Not Supported"},
+      {507, "Insufficient Storage"},
+  });
+  const auto found = std::ranges::find(kTitles, status, &Title::first);
+  return found == kTitles.end() ? "Internal Server Error" : found->second;
 }
 
 std::string format_head(const Response& response) {

@@ -37,6 +37,7 @@ struct Response {
 };
 
 inline constexpr std::string_view kJsonType = "application/json";
+inline constexpr std::string_view kTextType = "text/plain; charset=utf-8";
 inline constexpr std::string_view kBytesType = "application/octet-stream";
 inline constexpr std::string_view kProblemType = "application/problem+json";
 
@@ -50,6 +51,8 @@ void write_problem(JsonWriter& json, unsigned status, std::string_view code,
 void write_problem(JsonWriter& json, const Error& error);
 
 unsigned status_of(ErrorCode code);
+// "Not Found" for 404.
+std::string_view title_of(unsigned status);
 
 // The status line and the headers, except those about the connection and the body's length.
 std::string format_head(const Response& response);

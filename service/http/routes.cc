@@ -172,10 +172,10 @@ Response no_route(const Exchange& exchange) {
   return response;
 }
 
-Status check_sender(const Exchange& exchange, const Route* route) {
-  const bool any_host = exchange.routes == Routes::kMonitoring ||
-                        (route != nullptr && route->kind == RouteKind::kHealth);
-  if (!any_host) {
+enum class Hosts { kKnown, kAny };
+
+Status check_sender(const Exchange& exchange, Hosts hosts) {
+  if (hosts == Hosts::kKnown && exchange.routes != Routes::kMonitoring) {
     Status status = check_host(exchange.request.host(), exchange.shared.options.hosts);
     if (!status.ok()) return status;
   }
@@ -196,7 +196,8 @@ std::size_t body_bytes_max(const Route& route, const RequestLimits& limits) {
 }
 
 void read_arguments(Exchange& exchange, const Route& route) {
-  Arguments& arguments = exchange.arguments.emplace(exchange.request.query());
+  const std::string_view repeatable = route.kind == RouteKind::kHealth ? "exclude" : "";
+  Arguments& arguments = exchange.arguments.emplace(exchange.request.query(), repeatable);
   if (route.kind != RouteKind::kValue) {
     const std::size_t operations = exchange.limits().transaction_operations_max;
     arguments.add_body(exchange.body, (operations + 1) * kValuesPerOperation);
@@ -215,7 +216,9 @@ std::span<const Route> all_routes() {
 rpc::Task<Response> dispatch(Exchange& exchange) {
   std::vector<std::string_view> captures;
   const Route* route = find_route(exchange, captures);
-  if (Status status = check_sender(exchange, route); !status.ok()) co_return status.error();
+  const bool is_health = route != nullptr && route->kind == RouteKind::kHealth;
+  const Hosts hosts = is_health ? Hosts::kAny : Hosts::kKnown;
+  if (Status status = check_sender(exchange, hosts); !status.ok()) co_return status.error();
   if (route == nullptr) co_return no_route(exchange);
   if (has_unusable_condition(exchange.request, *route)) {
     co_return bad_request("If-Match and If-None-Match apply only to /v1/kv");
@@ -247,6 +250,15 @@ rpc::Task<Response> dispatch(Exchange& exchange) {
   }
   read_arguments(exchange, *route);
   Response response = co_await route->handler(exchange);
+  co_return response;
+}
+
+rpc::Task<Response> dispatch(Exchange& exchange, Extension& extension) {
+  // Its clients may use any name, such as a load balancer's. A browser sends an Origin with every
+  // request but a GET or HEAD, so an extension must not answer those with anything private.
+  const Hosts hosts = exchange.request.header(Header::kOrigin) ? Hosts::kKnown : Hosts::kAny;
+  if (Status status = check_sender(exchange, hosts); !status.ok()) co_return status.error();
+  Response response = co_await extension.serve(exchange);
   co_return response;
 }
 

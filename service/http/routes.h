@@ -35,6 +35,8 @@ std::span<const Route> all_routes();
 
 // Serves a request whose head has been read.
 rpc::Task<Response> dispatch(Exchange& exchange);
+// The same, for a request that the extension claims.
+rpc::Task<Response> dispatch(Exchange& exchange, Extension& extension);
 
 // reads.cc, writes.cc, txn.cc
 Handler get_keys, get_history, put_key, delete_keys, run_txn;

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <list>
+#include <memory>
 #include <optional>
 #include <utility>
 
@@ -80,6 +81,8 @@ class Server::Impl {
 
   rpc::Task<void> serve_requests(Connection& connection, Identity& identity, const ClientPeer& peer,
                                  Routes routes) {
+    const auto& make_extension = shared_.dependencies.extension;
+    const std::unique_ptr<Extension> extension = make_extension ? make_extension(peer) : nullptr;
     std::size_t pipelined = 0;
     for (bool first = true;; first = false) {
       const kj::TimePoint deadline = timer().now() + (first ? kFirstRequestTimeout : kIdleTimeout);
@@ -89,26 +92,27 @@ class Server::Impl {
         co_await connection.await_input(deadline);
       }
       if (++pipelined % kRequestsPerTurn == 0) co_await timer().afterDelay(0 * kj::SECONDS);
-      const bool reusable = co_await serve_request(connection, identity, peer, routes);
+      Exchange exchange(shared_, connection, identity, peer, routes);
+      const bool reusable = co_await serve_request(exchange, extension.get());
       if (!reusable) co_return;
     }
   }
 
   // Returns whether the connection can carry another request.
-  rpc::Task<bool> serve_request(Connection& connection, Identity& identity, const ClientPeer& peer,
-                                Routes routes) {
-    Exchange exchange(shared_, connection, identity, peer, routes);
+  rpc::Task<bool> serve_request(Exchange& exchange, Extension* extension) {
     std::optional<Response> response = co_await exchange.read_head();
     if (!response) {
       try {
-        response = co_await dispatch(exchange);
+        const bool claimed = extension != nullptr && extension->claims(exchange);
+        auto serving = claimed ? dispatch(exchange, *extension) : dispatch(exchange);
+        response = co_await std::move(serving);
       } catch (const kj::Exception& exception) {
         response = internal_error(exchange.request, exception);
         exchange.close_afterwards();
       }
     }
     co_await exchange.respond(*std::move(response));
-    connection.request_memory().resize(0);
+    exchange.connection.request_memory().resize(0);
     co_return exchange.is_reusable();
   }
 

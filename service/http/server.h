@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "raft/base/limits.h"
+#include "schema/rpc/task.h"
 #include "service/api/api.h"
 
 namespace coord::service::http {
@@ -34,6 +35,21 @@ struct Check {
   Status status;
 };
 
+class Exchange;
+struct Response;
+
+// Another API on the same connections, with its own routes, credentials and errors. Each connection
+// has its own instance.
+class Extension {
+ public:
+  virtual ~Extension() noexcept {}
+
+  // Whether a request, whose head has been read, is for this API.
+  virtual bool claims(const Exchange& exchange) const = 0;
+  // As a route's handler, but it logs in and reads the body itself.
+  virtual rpc::Task<Response> serve(Exchange& exchange) = 0;
+};
+
 struct Dependencies {
   Clock clock;
   // The bootstrap capability for one connection.
@@ -41,6 +57,8 @@ struct Dependencies {
   // The body of /metrics.
   std::function<std::string()> metrics;
   std::function<kj::Promise<std::vector<Check>>()> readiness;
+  // Optional. Called once for each connection.
+  std::function<std::unique_ptr<Extension>(const ClientPeer&)> extension = {};
 };
 
 enum class Routes { kAll, kMonitoring };

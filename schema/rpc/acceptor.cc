@@ -4,6 +4,7 @@
 #include <kj/debug.h>
 
 #include <array>
+#include <string_view>
 #include <utility>
 
 #include "schema/rpc/handshake_pacer.h"
@@ -30,20 +31,20 @@ std::string address_of(kj::AsyncIoStream& stream) {
   return address.to_string();
 }
 
-// Puts the first byte back, for stream types that cannot be peeked at.
+// Puts the first bytes back, for stream types that cannot be peeked at.
 class RewoundStream final : public kj::AsyncIoStream {
  public:
-  RewoundStream(std::byte first, kj::Own<kj::AsyncIoStream> rest)
-      : first_(first), rest_(kj::mv(rest)) {}
+  RewoundStream(std::string first, kj::Own<kj::AsyncIoStream> rest)
+      : first_(std::move(first)), rest_(kj::mv(rest)) {}
 
   kj::Promise<size_t> tryRead(void* buffer, size_t bytes_min, size_t bytes_max) override {
-    if (!first_ || bytes_max == 0) return rest_->tryRead(buffer, bytes_min, bytes_max);
-    auto* bytes = static_cast<std::byte*>(buffer);
-    bytes[0] = *std::exchange(first_, std::nullopt);
-    if (bytes_min <= 1) return size_t{1};
-    return rest_->tryRead(bytes + 1, bytes_min - 1, bytes_max - 1).then([](size_t got) {
-      return got + 1;
-    });
+    if (first_.empty() || bytes_max == 0) return rest_->tryRead(buffer, bytes_min, bytes_max);
+    auto* bytes = static_cast<char*>(buffer);
+    const size_t copied = first_.copy(bytes, bytes_max);
+    first_.erase(0, copied);
+    if (bytes_min <= copied) return copied;
+    return rest_->tryRead(bytes + copied, bytes_min - copied, bytes_max - copied)
+        .then([copied](size_t got) { return got + copied; });
   }
   kj::Promise<void> write(const void* buffer, size_t size) override {
     return rest_->write(buffer, size);
@@ -56,20 +57,36 @@ class RewoundStream final : public kj::AsyncIoStream {
   void abortRead() override { rest_->abortRead(); }
 
  private:
-  std::optional<std::byte> first_;
+  std::string first_;
   kj::Own<kj::AsyncIoStream> rest_;
 };
 
-// Sets Arrival::first_byte. False at the end of the stream.
-Task<bool> peek_first_byte(Arrival& arrival) {
-  if (auto* ours = dynamic_cast<Stream*>(arrival.stream.get())) {
+// Sets Arrival::first_byte and Arrival::http2. False at the end of the stream.
+Task<bool> peek(Arrival& arrival) {
+  // A method that is reserved for the preface. It may arrive in pieces.
+  constexpr std::string_view kHttp2Start = "PRI ";
+  auto* ours = dynamic_cast<Stream*>(arrival.stream.get());
+  if (ours != nullptr) {
     const bool has_data = co_await ours->fill();
-    if (has_data) arrival.first_byte = ours->buffered().front();
-    co_return has_data;
+    if (!has_data) co_return false;
+    arrival.first_byte = ours->buffered().front();
+    if (static_cast<char>(arrival.first_byte) != kHttp2Start.front()) co_return true;
   }
-  const std::size_t got = co_await arrival.stream->tryRead(&arrival.first_byte, 1, 1);
-  if (got == 0) co_return false;
-  arrival.stream = kj::heap<RewoundStream>(arrival.first_byte, kj::mv(arrival.stream));
+  std::string start;
+  while (start != kHttp2Start && kHttp2Start.starts_with(start)) {
+    char next = 0;
+    const std::size_t got = co_await arrival.stream->tryRead(&next, 1, 1);
+    if (got == 0) break;
+    start += next;
+  }
+  if (start.empty()) co_return false;
+  arrival.first_byte = static_cast<std::byte>(start.front());
+  arrival.http2 = start == kHttp2Start;
+  if (ours != nullptr) {
+    ours->put_back(reinterpret_cast<const std::byte*>(start.data()), start.size());
+  } else {
+    arrival.stream = kj::heap<RewoundStream>(std::move(start), kj::mv(arrival.stream));
+  }
   co_return true;
 }
 
@@ -162,7 +179,7 @@ Task<void> Acceptor::run(Id id, kj::Own<kj::AsyncIoStream> stream) {
 }
 
 Task<bool> Acceptor::prepare(Id id, Arrival& arrival) {
-  const bool has_data = co_await peek_first_byte(arrival);
+  const bool has_data = co_await peek(arrival);
   if (!has_data || arrival.first_byte != kTlsHandshakeByte) co_return has_data;
   auto* stream = dynamic_cast<Stream*>(arrival.stream.get());
   if (options_.tls.context == nullptr || stream == nullptr) {
@@ -176,7 +193,7 @@ Task<bool> Acceptor::prepare(Id id, Arrival& arrival) {
   if (!secured) co_return false;
   arrival.remote.encrypted = true;
   arrival.remote.certificate = stream->tls()->peer_certificate();
-  co_return co_await peek_first_byte(arrival);
+  co_return co_await peek(arrival);
 }
 
 Task<bool> Acceptor::secure(Id id, Stream& stream, const std::string& address) {

@@ -43,6 +43,7 @@ struct Arrival {
   // An rpc::Stream if it was accepted as one. The first byte is still to be read.
   kj::Own<kj::AsyncIoStream> stream;
   std::byte first_byte{};
+  bool http2 = false;  // it starts like HTTP/2's preface
   Remote remote = {};
   // Keeps the connection from being closed to make room. May outlive the connection.
   std::function<void()> admit = [] {};

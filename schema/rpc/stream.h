@@ -65,6 +65,8 @@ class Stream final : public kj::AsyncIoStream {
   std::span<const std::byte> buffered() const;
   void consume(std::size_t bytes);
   kj::Promise<bool> fill();
+  // Makes bytes that were read the next to be read again. No read may be pending.
+  void put_back(const std::byte* data, std::size_t bytes);
 
   // Switches a stream to TLS, before anything is written or consumed. Call continue_handshake(),
   // and again after each fill(), until it returns true; it throws if the handshake fails. From then
@@ -108,7 +110,6 @@ class Stream final : public kj::AsyncIoStream {
   void receive();
   void receive_into(ReadNode& reader);
   void keep(BlockPool::Block block, std::size_t bytes);
-  void put_back(const std::byte* data, std::size_t bytes);
   void drop_buffer();
 
   // In stream_tls.cc.

@@ -17,11 +17,11 @@
 
 namespace coord::service::etcd {
 
-// What all connections together may hold.
+// What all connections together may hold: see grpc_load.h.
 struct Capacity {
-  // Request messages that are incomplete or unread, and again those that are being served.
-  std::size_t request_bytes = 64 * limits::kMiB;
-  // Responses that their clients have not taken. One response may be larger.
+  // Request messages that are incomplete, unread or being served.
+  std::size_t request_bytes = 128 * limits::kMiB;
+  // Responses that their clients have not taken, before those that stall are reset.
   std::size_t response_bytes = 64 * limits::kMiB;
   std::size_t calls = 100'000;
 };

@@ -1,0 +1,100 @@
+// gRPC's wire format inside HTTP/2: request headers, length-prefixed messages, and the status.
+//
+// The texts of errors are grpc-go's, because etcd's users and tests match them.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <list>
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "raft/base/types.h"
+#include "service/etcd/call.h"
+
+namespace coord::service::etcd {
+
+// What the headers of a request say.
+struct RequestHead {
+  void add(std::string_view name, std::string_view value);
+  bool is_grpc() const { return is_post && has_grpc_type; }
+
+  bool is_post = false;
+  bool is_head = false;
+  bool has_grpc_type = false;
+  const Method* method = nullptr;
+  CallStatus refusal = {};  // why the call cannot begin
+  std::string token = {};
+  std::optional<Duration> timeout = {};
+  bool requires_leader = false;
+};
+
+// Parses the value of grpc-timeout, such as "250m". The result is at most ten years.
+std::optional<Duration> parse_timeout(std::string_view text);
+// For grpc-message.
+std::string percent_encode(std::string_view text);
+
+// A byte for compression, and four for the length.
+inline constexpr std::size_t kMessagePrefixBytes = 5;
+
+// Cuts a body into its messages.
+class MessageReader final {
+ public:
+  void feed(std::string_view bytes);
+  // Bytes that were fed and not popped.
+  std::size_t size() const { return buffer_.size() - begin_; }
+
+  // The size of the first message with its prefix; of the prefix alone while that is incomplete.
+  std::size_t front_bytes() const;
+  // Fails as soon as the prefix shows that the first message is compressed or too large.
+  CallStatus check_front(std::size_t message_bytes_max) const;
+  // The first message, if it is complete. Valid until the reader is changed.
+  std::optional<std::string_view> front() const;
+  // The first message must be complete.
+  void pop();
+
+  // Allocates room for all of the first message.
+  void reserve_front();
+  void clear();
+
+ private:
+  std::string buffer_;
+  std::size_t begin_ = 0;
+};
+
+// A field of two bytes can take a hundred once it is parsed. This many are enough for the largest
+// transaction that a member can be configured to accept.
+inline constexpr std::size_t kRequestFieldsMax = 65'536;
+
+// Parses a message without its prefix, unless it has too many fields. Sets `memory_bytes` to an
+// estimate of what the result holds.
+CallStatus parse_request(std::string_view bytes, Message& request,
+                         std::size_t* memory_bytes = nullptr);
+
+// The unsent part of a body. It never copies what it has, and frees memory as it is taken.
+class MessageWriter final {
+ public:
+  // Appends one message, the serialized `parts` followed by `last`, unless that is too large.
+  CallStatus append(const Message& last, std::vector<std::string> parts = {});
+  void append_bytes(std::string_view bytes);
+  // Moves the front into `room`, and returns its size.
+  std::size_t take(std::span<std::uint8_t> room);
+  void clear();
+
+  std::size_t size() const { return held_bytes_ - begin_; }
+  // Includes what has been taken of the first piece.
+  std::size_t held_bytes() const { return held_bytes_; }
+
+ private:
+  void seal_tail();
+
+  std::list<std::string> sealed_;
+  std::string tail_;       // follows them
+  std::size_t begin_ = 0;  // in the first of all
+  std::size_t held_bytes_ = 0;
+};
+
+}  // namespace coord::service::etcd

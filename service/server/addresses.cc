@@ -55,6 +55,32 @@ std::string with_host_of(std::string_view host_from, std::string_view port_from)
          std::string(port_from.substr(port_from.rfind(':')));
 }
 
+Result<std::string> parse_url(std::string_view text) {
+  std::string scheme(text.substr(0, text.find("://")));
+  for (char& c : scheme) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+  const std::string address = address_in_url(text);
+  if ((scheme != "http" && scheme != "https") || !check_address(address).ok()) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "{} is not one URL such as http://10.0.0.1:2379 or https://n1.example:2379",
+                      printable(text));
+  }
+  if (reach_of(address) == Reach::kNowhere) {
+    return make_error(
+        ErrorCode::kInvalidArgument,
+        "{} is a wildcard and cannot be advertised: use this machine's own address or name",
+        address);
+  }
+  return scheme + "://" + address;
+}
+
+std::string address_in_url(std::string_view url) {
+  const std::size_t separator = url.find("://");
+  if (separator == std::string_view::npos) return {};
+  url.remove_prefix(separator + 3);
+  if (url.ends_with('/')) url.remove_suffix(1);
+  return std::string(url);
+}
+
 std::string trim_blanks(std::string_view text) {
   text.remove_prefix(std::min(text.find_first_not_of(" \t"), text.size()));
   return std::string(text.substr(0, text.find_last_not_of(" \t") + 1));

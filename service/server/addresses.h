@@ -28,6 +28,11 @@ std::string host_of(std::string_view address);
 // Combines a host and a port: "10.0.0.1:1" and "10.0.0.2:4702" give "10.0.0.1:4702".
 std::string with_host_of(std::string_view host_from, std::string_view port_from);
 
+// Parses a URL to advertise: "http://HOST:PORT" or "https://HOST:PORT", and no wildcard.
+Result<std::string> parse_url(std::string_view text);
+// The HOST:PORT of such a URL.
+std::string address_in_url(std::string_view url);
+
 std::string trim_blanks(std::string_view text);
 // Splits a list at its commas, and drops the spaces around them. Rejects an empty item.
 Result<std::vector<std::string>> split_list(std::string_view text);

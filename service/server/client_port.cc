@@ -6,6 +6,7 @@
 
 #include "raft/base/limits.h"
 #include "service/api/codec.h"
+#include "service/etcd/server.h"
 
 namespace coord::service {
 
@@ -43,10 +44,11 @@ class PlainTextRefusal final : public schema::Coord::Server {
 }  // namespace
 
 ClientPort::ClientPort(kj::Timer& timer, const ConnectionLimits& limits, MemberTls& tls,
-                       http::Server& http, Connect connect)
+                       http::Server& http, etcd::Server& grpc, Connect connect)
     : timer_(timer),
       tls_(tls),
       http_(http),
+      grpc_(grpc),
       connect_(std::move(connect)),
       rpc_(
           timer, [this](const rpc::Server::Peer& connection) { return bootstrap(connection); },
@@ -76,7 +78,9 @@ ClientPort::Stats ClientPort::stats() const {
 rpc::Task<void> ClientPort::serve(rpc::Arrival arrival) {
   const bool is_http = starts_http(arrival.first_byte);
   const std::uint64_t encrypted = arrival.remote.encrypted ? 1 : 0;
-  std::uint64_t& connections = is_http ? stats_.http_connections : stats_.rpc_connections;
+  std::uint64_t& connections = arrival.http2 ? stats_.grpc_connections
+                               : is_http     ? stats_.http_connections
+                                             : stats_.rpc_connections;
   ++connections;
   stats_.encrypted_connections += encrypted;
   KJ_DEFER({
@@ -84,7 +88,9 @@ rpc::Task<void> ClientPort::serve(rpc::Arrival arrival) {
     stats_.encrypted_connections -= encrypted;
   });
   kj::Promise<void> serving = nullptr;
-  if (!is_http) {
+  if (arrival.http2) {
+    serving = serve_grpc(std::move(arrival));
+  } else if (!is_http) {
     serving = rpc_.serve(std::move(arrival));
   } else if (tls_.admits_client(arrival.remote)) {
     serving = serve_http(std::move(arrival), http::Routes::kAll);
@@ -101,6 +107,19 @@ kj::Promise<void> ClientPort::serve_http(rpc::Arrival arrival, http::Routes rout
   // The monitoring port has no logins, so its oldest connection always makes room.
   if (routes == http::Routes::kAll) peer.logged_in = std::move(arrival.admit);
   return http_.serve(kj::mv(arrival.stream), std::move(peer), routes);
+}
+
+kj::Promise<void> ClientPort::serve_grpc(rpc::Arrival arrival) {
+  if (!tls_.admits_client(arrival.remote)) {
+    // Clients show this code at once. They would retry kUnavailable until their deadline.
+    return grpc_.refuse(kj::mv(arrival.stream),
+                        {etcd::Code::kFailedPrecondition,
+                         "this port accepts only TLS: use https://, and give the client the "
+                         "cluster's CA (etcdctl --cacert)"});
+  }
+  ClientPeer peer = describe(arrival.remote);
+  peer.logged_in = std::move(arrival.admit);
+  return grpc_.serve(kj::mv(arrival.stream), std::move(peer));
 }
 
 capnp::Capability::Client ClientPort::bootstrap(const rpc::Server::Peer& connection) {

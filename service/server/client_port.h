@@ -1,5 +1,5 @@
-// The client port, where the first byte selects Cap'n Proto, HTTP or TLS around either, and the
-// optional port for monitoring. Owns their connections. Loop thread.
+// The client port, where the first bytes select Cap'n Proto, HTTP, gRPC or TLS around any of them,
+// and the optional port for monitoring. Owns their connections. Loop thread.
 #pragma once
 
 #include <kj/async-io.h>
@@ -18,6 +18,10 @@
 
 namespace coord::service {
 
+namespace etcd {
+class Server;
+}
+
 class ClientPort final {
  public:
   // Returns the bootstrap capability for one connection.
@@ -25,19 +29,21 @@ class ClientPort final {
 
   // Of the client port.
   struct Stats {
-    // Open connections. Those that are in neither count have not shown their protocol yet.
+    // Open connections. Those that are in no protocol's count have not shown their protocol yet.
     std::uint64_t connections = 0;
     std::uint64_t rpc_connections = 0;
     std::uint64_t http_connections = 0;
-    std::uint64_t encrypted_connections = 0;  // of either protocol
+    std::uint64_t grpc_connections = 0;
+    std::uint64_t encrypted_connections = 0;  // of any protocol
     rpc::Acceptor::Stats totals = {};
   };
 
-  // `tls` and `http` must outlive the port.
+  // `tls`, `http` and `grpc` must outlive the port.
   ClientPort(kj::Timer& timer, const ConnectionLimits& limits, MemberTls& tls, http::Server& http,
-             Connect connect);
+             etcd::Server& grpc, Connect connect);
 
-  // Both accept until the promise is dropped, or accepting fails permanently.
+  // Both accept until the promise is dropped, or accepting fails permanently. Several receivers of
+  // listen() share one limit.
   kj::Promise<void> listen(kj::Own<kj::ConnectionReceiver> receiver);
   kj::Promise<void> listen_for_monitoring(kj::Own<kj::ConnectionReceiver> receiver);
 
@@ -46,12 +52,14 @@ class ClientPort final {
  private:
   rpc::Task<void> serve(rpc::Arrival arrival);
   kj::Promise<void> serve_http(rpc::Arrival arrival, http::Routes routes);
+  kj::Promise<void> serve_grpc(rpc::Arrival arrival);
   capnp::Capability::Client bootstrap(const rpc::Server::Peer& connection);
   ClientPeer describe(const rpc::Remote& remote) const;
 
   kj::Timer& timer_;
   MemberTls& tls_;
   http::Server& http_;
+  etcd::Server& grpc_;
   const Connect connect_;
   Stats stats_;
   rpc::Server rpc_;

@@ -222,6 +222,8 @@ Status derive_addresses(const Values& values, ServerConfig& config) {
         "{}: {} is a wildcard and cannot be advertised: use this machine's own address or name",
         location_of(values, {name}), values.text(name));
   }
+  config.listen_etcd = values.text("listen-etcd");
+  config.advertise_etcd = values.text("advertise-etcd");
   const std::string& given_peer = values.text("advertise-peer");
   if (config.initial_cluster_given && !given_peer.empty() && given_peer != config.advertise_peer) {
     return invalid("{}: {} differs from the address of '{}' in initial-cluster, {}",
@@ -488,6 +490,25 @@ Duration ServerConfig::busy_poll_with(double processors) const {
   constexpr double kProcessorsWanted = 2;
   if (busy_poll) return *busy_poll;
   return processors < kProcessorsWanted ? Duration(0) : rpc::BusyPoll::kUsual;
+}
+
+std::string ServerConfig::etcd_url(const std::string& client_address,
+                                   const std::string& peer_address) const {
+  if (!advertise_etcd.empty()) return advertise_etcd;
+  std::string address = client_address;
+  if (!listen_etcd.empty()) {
+    const bool wildcard = reach_of(listen_etcd) == Reach::kNowhere;
+    // The client port may have been left on loopback.
+    if (wildcard && reach_of(address) != Reach::kNetwork &&
+        reach_of(peer_address) == Reach::kNetwork) {
+      address = peer_address;
+    }
+    if (!wildcard && host_of(listen_etcd) != host_of(listen_client)) address = listen_etcd;
+    if (!address.empty()) address = with_host_of(address, listen_etcd);
+  }
+  if (address.empty()) return address;
+  // Clients switch to this URL, so while TLS is optional it must suit those without TLS.
+  return (client_tls.mode == TlsMode::kRequired ? "https://" : "http://") + address;
 }
 
 ClusterId ServerConfig::cluster_id() const {

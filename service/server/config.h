@@ -38,6 +38,8 @@ struct ServerConfig {
   // then get the host of this member's peer address, once the cluster has other members.
   std::string advertise_client;
   std::string advertise_peer;
+  std::string listen_etcd;     // a second client port; empty: none
+  std::string advertise_etcd;  // a URL; empty: see etcd_url()
   std::string listen_metrics;  // empty: none
   std::vector<std::string> http_hosts;
   PortTls client_tls;
@@ -77,6 +79,10 @@ struct ServerConfig {
   // same ids. (A cluster of one uses a random cluster id instead.)
   ClusterId cluster_id() const;
   MemberId member_id(const std::string& member) const;
+
+  // The URL that etcd's clients find in the list of members, given the addresses that this member
+  // publishes. Empty if no host is known.
+  std::string etcd_url(const std::string& client_address, const std::string& peer_address) const;
 
   // The busy-poll time for rpc::Loop in a process that may use this many processors.
   Duration busy_poll_with(double processors) const;

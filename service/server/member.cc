@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "raft/transport/transport.h"
+#include "service/etcd/server.h"
 #include "service/server/addresses.h"
 #include "service/server/initial_cluster.h"
 #include "service/server/logging.h"
@@ -82,6 +83,7 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
       wakeup_(environment_.timer),
       peers_listening_(kj::READY_NOW),
       clients_listening_(kj::READY_NOW),
+      etcd_listening_(kj::READY_NOW),
       monitoring_listening_(kj::READY_NOW),
       publishing_task_(kj::READY_NOW),
       periodic_tasks_(kj::READY_NOW),
@@ -149,13 +151,17 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
                                     peers_.protocol_error(environment_.now(), other, error);
                                   },
                               .outvoted = [this](const Error& error) { environment_.die(error); }});
+  etcd_ = make_etcd_server();
   http_ = std::make_unique<http::Server>(http_options(), http_dependencies());
   clients_ = std::make_unique<ClientPort>(
-      environment_.timer, connection_limits_, *tls_, *http_,
+      environment_.timer, connection_limits_, *tls_, *http_, *etcd_,
       [this](ClientPeer peer) { return api_->client_capability(std::move(peer)); });
   if (parts.monitoring.get() != nullptr) {
     monitoring_listening_ =
         keep_listening(clients_->listen_for_monitoring(kj::mv(parts.monitoring)), "metrics");
+  }
+  if (parts.etcd_clients.get() != nullptr) {
+    etcd_listening_ = keep_listening(clients_->listen(kj::mv(parts.etcd_clients)), "etcd clients");
   }
   clients_listening_ = keep_listening(clients_->listen(kj::mv(parts.clients)), "clients");
   membership_.begin(node_->status().configuration);
@@ -178,12 +184,14 @@ void Member::finish(kj::WaitScope& scope) {
 
 void Member::disconnect() {
   links_.attach(nullptr);
-  for (auto* task : {&peers_listening_, &clients_listening_, &monitoring_listening_,
-                     &publishing_task_, &periodic_tasks_, &peer_polling_, &compacting_}) {
+  for (auto* task :
+       {&peers_listening_, &clients_listening_, &etcd_listening_, &monitoring_listening_,
+        &publishing_task_, &periodic_tasks_, &peer_polling_, &compacting_}) {
     *task = kj::READY_NOW;
   }
   clients_.reset();
   http_.reset();
+  etcd_.reset();
   digests_.reset();
   transport_.reset();
 }
@@ -204,6 +212,8 @@ void Member::write_final_checkpoint(kj::WaitScope& scope) {
 
 void Member::shut_down() {
   clients_listening_ = kj::READY_NOW;
+  etcd_listening_ = kj::READY_NOW;
+  etcd_->shut_down();
   watches_->shut_down();
   leases_->shut_down();
   compactor_->shut_down();
@@ -381,12 +391,23 @@ ApiDependencies Member::api_dependencies() {
           .random = environment_.random};
 }
 
+std::unique_ptr<etcd::Server> Member::make_etcd_server() {
+  etcd::Options options{.limits = for_etcd(config_.limits)};
+  if (config_.peer_tls.mode != TlsMode::kOff) options.peer_scheme = "https";
+  etcd::Dependencies dependencies{
+      .clock = clock(),
+      .connect = [this](ClientPeer peer) { return api_->client_capability(std::move(peer)); },
+      .has_leader = [this] { return !node_->leader().is_zero(); }};
+  return std::make_unique<etcd::Server>(std::move(options), std::move(dependencies));
+}
+
 http::Options Member::http_options() const {
   http::Options options{.hosts = tls_->client_hosts(), .limits = config_.limits};
   options.hosts.insert(options.hosts.end(), config_.http_hosts.begin(), config_.http_hosts.end());
   for (const std::string& address :
        {config_.listen_client, config_.advertise_client, config_.listen_peer,
-        config_.advertise_peer, config_.listen_metrics}) {
+        config_.advertise_peer, config_.listen_metrics, config_.listen_etcd,
+        address_in_url(config_.advertise_etcd)}) {
     if (const auto hosts = parse_hosts(host_of(address))) {
       options.hosts.insert(options.hosts.end(), hosts->begin(), hosts->end());
     }
@@ -510,6 +531,7 @@ MemberRecord Member::own_record() const {
       reach_of(record.peer_address) != Reach::kNowhere) {
     record.client_address = with_host_of(record.peer_address, config_.listen_client);
   }
+  record.etcd_url = config_.etcd_url(record.client_address, record.peer_address);
   return record;
 }
 

@@ -41,6 +41,10 @@
 
 namespace coord::service {
 
+namespace etcd {
+class Server;
+}
+
 // A member's external dependencies: network, clocks, randomness and threads. Real in coordd,
 // simulated in the cluster simulation.
 struct MemberEnvironment {
@@ -70,8 +74,9 @@ MemberEnvironment real_environment(rpc::Loop& loop);
 struct MemberParts {
   kj::Own<kj::ConnectionReceiver> clients;
   kj::Own<kj::ConnectionReceiver> peers;
-  kj::Own<kj::ConnectionReceiver> monitoring;  // may be null
-  std::shared_ptr<MemberTls> tls;              // null if the configuration has no TLS
+  kj::Own<kj::ConnectionReceiver> monitoring;    // may be null
+  kj::Own<kj::ConnectionReceiver> etcd_clients;  // may be null
+  std::shared_ptr<MemberTls> tls;                // null if the configuration has no TLS
   raft::Configuration configuration;
   std::filesystem::path log_directory;
   std::filesystem::path state_directory;
@@ -131,6 +136,7 @@ class Member {
   Duration leader_timeout() const;
   ApiOptions api_options() const;
   ApiDependencies api_dependencies();
+  std::unique_ptr<etcd::Server> make_etcd_server();
   http::Options http_options() const;
   http::Dependencies http_dependencies();
   LocalMembership::Handlers membership_handlers(std::function<void(const Error&)> ended);
@@ -189,6 +195,7 @@ class Member {
   std::unique_ptr<Api> api_;
   std::unique_ptr<raft::Transport> transport_;
   std::unique_ptr<DigestChecker> digests_;
+  std::unique_ptr<etcd::Server> etcd_;
   std::unique_ptr<http::Server> http_;
   std::unique_ptr<ClientPort> clients_;
   StallTracker stalls_;
@@ -196,6 +203,7 @@ class Member {
   WakeupTimer wakeup_;
   kj::Promise<void> peers_listening_;
   kj::Promise<void> clients_listening_;
+  kj::Promise<void> etcd_listening_;
   kj::Promise<void> monitoring_listening_;
   kj::Promise<void> publishing_task_;
   kj::Promise<void> periodic_tasks_;

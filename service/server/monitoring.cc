@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "service/api/target_configuration.h"
+#include "service/etcd/server.h"
 #include "service/metrics/exposition.h"
 #include "service/metrics/process.h"
 #include "service/server/member.h"
@@ -150,7 +151,9 @@ void add_connections(Exposition& out, const ClientPort::Stats& port) {
   for (const auto& [protocol, open] :
        {std::pair("rpc", port.rpc_connections),
         {"http", port.http_connections},
-        {"unknown", port.connections - port.rpc_connections - port.http_connections}}) {
+        {"grpc", port.grpc_connections},
+        {"unknown", port.connections - port.rpc_connections - port.http_connections -
+                        port.grpc_connections}}) {
     out.gauge("coord_client_connections", "Open connections of the client port.", open,
               {{"protocol", protocol}});
   }
@@ -173,6 +176,29 @@ void add_http(Exposition& out, std::map<unsigned, std::uint64_t> responses) {
     out.counter("coord_http_responses_total",
                 "HTTP responses, those to scrapes and probes included.", count,
                 {{"code", std::to_string(code)}});
+  }
+}
+
+void add_grpc(Exposition& out, etcd::Server::Stats grpc) {
+  // In the order of their numbers.
+  constexpr std::array kCodes = {
+      "OK",       "Canceled",       "Unknown",          "InvalidArgument",   "DeadlineExceeded",
+      "NotFound", "AlreadyExists",  "PermissionDenied", "ResourceExhausted", "FailedPrecondition",
+      "Aborted",  "OutOfRange",     "Unimplemented",    "Internal",          "Unavailable",
+      "DataLoss", "Unauthenticated"};
+  static_assert(kCodes.size() == static_cast<std::size_t>(etcd::Code::kUnauthenticated) + 1);
+  grpc.ended.try_emplace({"", etcd::Code::kUnimplemented}, 0);
+  for (const auto& [kind, count] : grpc.ended) {
+    const auto& [path, code] = kind;
+    out.counter("coord_grpc_calls_total", "gRPC calls of etcd clients that have ended.", count,
+                {{"method", path.empty() ? "unknown" : path.substr(1)},
+                 {"code", kCodes[static_cast<std::size_t>(code)]}});
+  }
+  out.gauge("coord_grpc_calls_open", "gRPC calls in progress, streams included.", grpc.calls);
+  for (const auto& [direction, bytes] :
+       {std::pair("receive", grpc.request_bytes), {"send", grpc.response_bytes}}) {
+    out.gauge("coord_grpc_buffered_bytes", "Messages that gRPC calls hold.", bytes,
+              {{"direction", direction}});
   }
 }
 
@@ -259,6 +285,7 @@ std::string Member::metrics() const {
   add_quotas(out, api.quotas());
   add_connections(out, clients_->stats());
   add_http(out, http_->stats().responses);
+  add_grpc(out, etcd_->stats());
   add_security(out, api, *tls_);
   add_state(out, *state_, *keys_);
   add_watches(out, watches_->stats());

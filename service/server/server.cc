@@ -209,6 +209,13 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
   config.advertise_client = with_port(config.advertise_client, clients->port);
   config.listen_peer = with_port(config.listen_peer, peers->port);
   config.advertise_peer = with_port(config.advertise_peer, peers->port);
+  kj::Own<kj::ConnectionReceiver> etcd_clients;
+  if (!config.listen_etcd.empty()) {
+    auto listener = listen_on(loop, "etcd clients", config.listen_etcd);
+    if (!listener) return listener.error();
+    config.listen_etcd = with_port(config.listen_etcd, listener->port);
+    etcd_clients = kj::mv(listener->receiver);
+  }
   kj::Own<kj::ConnectionReceiver> monitoring;
   if (!config.listen_metrics.empty()) {
     auto listener = listen_on(loop, "metrics", config.listen_metrics);
@@ -243,6 +250,10 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
       version_text(), with_bound_address(config.listen_client, *clients->receiver),
       with_bound_address(config.listen_peer, *peers->receiver), identity->member,
       identity->cluster.value(), config.data_dir.string());
+  if (etcd_clients.get() != nullptr) {
+    spdlog::info("serving etcd clients on {}",
+                 with_bound_address(config.listen_etcd, *etcd_clients));
+  }
   if (monitoring.get() != nullptr) {
     spdlog::info("serving metrics on {}", with_bound_address(config.listen_metrics, *monitoring));
   }
@@ -258,6 +269,7 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
   (*parts)->clients = kj::mv(clients->receiver);
   (*parts)->peers = kj::mv(peers->receiver);
   (*parts)->monitoring = kj::mv(monitoring);
+  (*parts)->etcd_clients = kj::mv(etcd_clients);
   (*parts)->tls = std::move(*tls);
   return std::unique_ptr<Server>(
       new Server(std::make_unique<Impl>(dialer, config, std::move(*data), std::move(*identity),

@@ -79,6 +79,18 @@ std::vector<Setting> table() {
        .group = kAddresses,
        .help = "Address at which the other members reach this one, if it is not --listen-peer",
        .default_help = "this member's address in --initial-cluster, or --listen-peer"},
+      {.name = "listen-etcd",
+       .kind = Kind::kAddress,
+       .group = kAddresses,
+       .help = "Additional address that works like --listen-client, for clients that expect etcd's "
+               "port 2379",
+       .default_help = "none"},
+      {.name = "advertise-etcd",
+       .kind = Kind::kUrl,
+       .group = kAddresses,
+       .help = "URL of this member in the member list that etcd's clients get",
+       .default_help =
+           "--advertise-client with the port of --listen-etcd, and https if TLS is required"},
       {.name = "listen-metrics",
        .kind = Kind::kAddress,
        .group = kAddresses,
@@ -456,6 +468,8 @@ std::string placeholder_of(const Setting& setting) {
       return "HOST:PORT";
     case Kind::kAddresses:
       return "HOST:PORT,...";
+    case Kind::kUrl:
+      return "URL";
     case Kind::kMembers:
       return "NAME=HOST:PORT,...";
     case Kind::kDuration:
@@ -590,6 +604,8 @@ Result<std::string> read_value(const Setting& setting, std::string_view written)
     case Kind::kPath:
     case Kind::kFile:
       return read_path(written);
+    case Kind::kUrl:
+      return parse_url(written);
     case Kind::kHosts: {
       const auto hosts = parse_hosts(written);
       if (!hosts) return hosts.error();

@@ -2,7 +2,9 @@
 // lease's remaining time.
 #include <capnp/orphan.h>
 
+#include <algorithm>
 #include <map>
+#include <string>
 #include <type_traits>
 #include <utility>
 #include <vector>
@@ -52,26 +54,52 @@ Result<milliseconds> remaining(const Context& api, const LeaseRecord& lease) {
   return *left;
 }
 
+struct KeyPage {
+  std::vector<std::string> keys = {};
+  bool more = false;
+};
+
+KeyPage read_keys(const State& state, schema::Lease::GetParams::Reader wanted,
+                  const std::string& after) {
+  if (wanted.getWithoutKeys()) return {};
+  const bool paged = wanted.getLimit() != 0;
+  const std::size_t limit =
+      paged ? std::min<std::size_t>(wanted.getLimit(), kLeaseKeysMax) : kLeaseKeysMax;
+  const std::string from = after.empty() ? after : after + '\0';
+  KeyPage page{.keys = state.lease_keys(LeaseId(wanted.getId()), limit + 1, from)};
+  std::size_t count = 0;
+  for (std::size_t bytes = 0; count < std::min(limit, page.keys.size()); ++count) {
+    if (paged && bytes >= limits::kResponseBytesMax) break;
+    bytes += page.keys[count].size();
+  }
+  page.more = count < page.keys.size();
+  page.keys.resize(count);
+  return page;
+}
+
 // Returns how many records were read.
-Result<std::size_t> answer_get(const Context& api, LeaseGetCall& call) {
+Result<std::size_t> answer_get(const Context& api, LeaseGetCall& call, const std::string& after) {
   const LeaseId id(call.getParams().getId());
   const auto lease = api.deps.state.lease(id);
   if (!lease) return no_lease(id);
   const auto left = remaining(api, *lease);
   if (!left) return left.error();
-  const auto keys = api.deps.state.lease_keys(id, kLeaseKeysMax);
+  const KeyPage page = read_keys(api.deps.state, call.getParams(), after);
+  const auto& keys = page.keys;
   auto out = call.getResults();
   api.fill(out.initHeader());
+  out.setMore(page.more);
   encode(*lease, *left, out.initInfo());
   auto list = out.initKeys(static_cast<unsigned>(keys.size()));
   for (unsigned i = 0; i < keys.size(); ++i) list.set(i, to_data(keys[i]));
   return 1 + keys.size() + lease->held.size();
 }
 
-rpc::Task<Status> get_locally(Context& api, Flow& flow, LeaseGetCall call, Instant deadline) {
+rpc::Task<Status> get_locally(Context& api, Flow& flow, LeaseGetCall call, std::string after,
+                              Instant deadline) {
   Status found;
   auto reading = read_linearizably(api, flow, deadline, Lane::kListings, [&] {
-    const auto records = answer_get(api, call);
+    const auto records = answer_get(api, call, after);
     if (records) return answered(call, *records);
     found = records.error();
     return Scheduler::Slice{.records = 1};
@@ -246,17 +274,34 @@ rpc::Task<void> serve_lease_get(Context& api, Flow& flow, LeaseGetCall call, Cal
   const bool restricted = api.gate.restricts(*caller);
   // The gate lets a missing lease pass, but another user could grant it before the leader answers.
   if (status.ok() && restricted && !api.deps.state.lease_without_locks(id)) status = no_lease(id);
+  std::string after(view(call.getParams().getAfter()));
+  if (status.ok() && after.size() > limits::kConfigurableKeyBytesMax) {
+    status = make_error(ErrorCode::kKeyTooLarge, "`after` has {} bytes, more than any key",
+                        after.size());
+  }
   if (!status.ok()) co_return refuse(api, call, status.error());
-  auto local = [&] { return get_locally(api, flow, call, deadline); };
+  auto local = [&] { return get_locally(api, flow, call, after, deadline); };
   auto remote = [&](schema::Forward::Client leader) {
     auto request = leader.getRequest();
     request.setId(id.value());
+    request.setWithoutKeys(call.getParams().getWithoutKeys());
+    request.setLimit(call.getParams().getLimit());
+    request.setAfter(to_data(after));
     return forward_call(api, call, deadline, kj::mv(request));
   };
-  auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), local, remote);
-  status = co_await std::move(done);
-  if (!status.ok()) co_return refuse(api, call, status.error());
-  if (restricted) hide_names(api, *caller, call.getResults());
+  // A client continues after the last key that it was given, so a page with `more` must not be
+  // empty, even if the caller may read none of its keys.
+  for (;;) {
+    auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), local, remote);
+    status = co_await std::move(done);
+    if (!status.ok()) co_return refuse(api, call, status.error());
+    if (!restricted) co_return;
+    auto out = call.getResults();
+    const auto keys = out.asReader().getKeys();
+    if (keys.size() > 0) after = view(keys[keys.size() - 1]);
+    hide_names(api, *caller, out);
+    if (!out.getMore() || out.getKeys().size() > 0) co_return;
+  }
 }
 
 rpc::Task<void> serve_lease_list(Context& api, Flow& flow, LeaseListCall call, CallerPtr caller) {

@@ -14,4 +14,5 @@ coord_library(service_etcd
   SOURCES batcher.cc range_memory.cc call.cc convert.cc logins.cc status.cc
           kv.cc kv_operations.cc range.cc range_pages.cc
           grpc_call.cc grpc_framing.cc grpc_load.cc http2_session.cc server.cc
+          leases.cc maintenance.cc members.cc
   DEPS service_api service_etcd_messages service_http schema_rpc PkgConfig::NGHTTP2)

@@ -91,6 +91,9 @@ std::span<const Method> all_methods() {
     std::vector<Method> all;
     for (const std::span<const Method> table : {
              kv_methods(),
+             lease_methods(),
+             member_methods(),
+             maintenance_methods(),
          }) {
       all.insert(all.end(), table.begin(), table.end());
     }

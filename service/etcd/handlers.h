@@ -15,6 +15,11 @@ std::span<const Method> member_methods();
 std::span<const Method> maintenance_methods();
 std::span<const Method> auth_methods();
 
+inline constexpr KnownError kNoRequest{Code::kInternal, "the call has no request message"};
+
+// The header of the member that the client called, as of now. Needs no quorum.
+rpc::Task<void> local_header(Call& call, pb::Header& header);
+
 rpc::Task<CallStatus> read_range(Call& call, const pb::RangeRequest& request,
                                  pb::RangeResponse& response);
 rpc::Task<CallStatus> run_txn(Call& call, const pb::TxnRequest& request, pb::TxnResponse& response);

@@ -20,6 +20,9 @@ inline constexpr std::string_view kEtcdVersion = "3.5.21";
 struct Options {
   RequestLimits limits;  // as for_etcd() returns them
   std::string peer_scheme = "http";
+  // This member's, for clients that may not list the members.
+  std::string name = {};
+  std::string client_url = {};
   RangeMemory::Limits range_memory = {};
 };
 

@@ -392,7 +392,9 @@ ApiDependencies Member::api_dependencies() {
 }
 
 std::unique_ptr<etcd::Server> Member::make_etcd_server() {
-  etcd::Options options{.limits = for_etcd(config_.limits)};
+  etcd::Options options{.limits = for_etcd(config_.limits),
+                        .name = config_.name,
+                        .client_url = own_record().etcd_url};
   if (config_.peer_tls.mode != TlsMode::kOff) options.peer_scheme = "https";
   etcd::Dependencies dependencies{
       .clock = clock(),

@@ -4,5 +4,6 @@ coord_test(
   service_etcd_test
   SOURCES fixture.cc
           batcher_test.cc kv_fixture.cc range_test.cc
+          leases_test.cc maintenance_test.cc members_test.cc
   DEPS service_etcd test_api
   LABELS unit)

@@ -30,7 +30,9 @@ Error no_lease(LeaseId id) {
 }
 
 rpc::Task<Status> renew_locally(Context& api, RenewCall call, std::vector<LeaseId> leases) {
-  auto renewing = api.deps.leases.renew(std::move(leases));
+  using Pace = LeaseKeeper::Pace;
+  const Pace pace = call.getParams().getUrgent() ? Pace::kUrgent : Pace::kBatched;
+  auto renewing = api.deps.leases.renew(std::move(leases), pace);
   const auto renewed = co_await kj::mv(renewing);
   if (!renewed) co_return renewed.error();
   auto out = call.getResults();
@@ -253,6 +255,7 @@ rpc::Task<void> serve_renew(Context& api, RenewCall call, CallerPtr caller) {
   auto local = [&] { return renew_locally(api, call, leases); };
   auto remote = [&](schema::Forward::Client leader) {
     auto request = leader.renewRequest();
+    request.setUrgent(call.getParams().getUrgent());
     auto list = request.initIds(list_size(leases.size()));
     for (unsigned i = 0; i < list.size(); ++i) list.set(i, leases[i].value());
     return forward_call(api, call, deadline, kj::mv(request));

@@ -85,7 +85,7 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
 
   // --- Renewals ----------------------------------------------------------------------------------
 
-  kj::Promise<Result<std::vector<Renewal>>> renew(std::vector<LeaseId> leases) {
+  kj::Promise<Result<std::vector<Renewal>>> renew(std::vector<LeaseId> leases, Pace pace) {
     if (shut_down_) return Result<std::vector<Renewal>>(shutting_down());
     if (leases.empty()) return Result<std::vector<Renewal>>(std::vector<Renewal>());
     if (leases.size() > limits::kRenewalsMax) {
@@ -102,7 +102,10 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     }
     auto paf = kj::newPromiseAndFulfiller<Result<std::vector<Renewal>>>();
     batch_.waiting.push_back({std::move(leases), kj::mv(paf.fulfiller)});
-    if (!batch_.due || due < *batch_.due) {
+    if (pace == Pace::kUrgent) batch_.urgent = true;
+    if (batch_.urgent && renewals_in_flight_ == 0) {
+      send_renewals();
+    } else if (!batch_.due || due < *batch_.due) {
       batch_.due = due;
       tasks_.add(timer_.atTime(to_kj(due)).then([this, number = batch_.number] {
         if (batch_.number == number) send_renewals();
@@ -129,6 +132,7 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     std::set<LeaseId> leases = {};
     std::vector<Waiting> waiting = {};
     std::optional<Instant> due = {};
+    bool urgent = false;
   };
 
   void load_leases() {
@@ -206,10 +210,13 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
 
   rpc::Task<void> commit(RenewalBatch batch) {
     const std::vector<LeaseId> leases(batch.leases.begin(), batch.leases.end());
+    ++renewals_in_flight_;
     auto result =
         co_await committer_.commit(encode_renew(leases, committer_.stamp()), commit_deadline());
+    --renewals_in_flight_;
     if (result.ok() && result->failure) result = *std::move(result->failure);
     answer(batch, result);
+    if (batch_.urgent && renewals_in_flight_ == 0) send_renewals();
   }
 
   void answer(RenewalBatch& batch, const Result<CommandResults>& result) {
@@ -246,6 +253,7 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
   LeaseClock clock_;
   LeaseDeadlines deadlines_;
   RenewalBatch batch_;
+  std::size_t renewals_in_flight_ = 0;  // commands
   bool shut_down_ = false;
 
   // While this member leads.
@@ -275,8 +283,8 @@ void LeaseKeeper::on_fact(const raft::Fact& fact) {
   impl_->on_fact(fact);
 }
 kj::Promise<Result<std::vector<LeaseKeeper::Renewal>>> LeaseKeeper::renew(
-    std::vector<LeaseId> leases) {
-  return impl_->renew(std::move(leases));
+    std::vector<LeaseId> leases, Pace pace) {
+  return impl_->renew(std::move(leases), pace);
 }
 std::optional<milliseconds> LeaseKeeper::remaining(LeaseId lease) const {
   return impl_->remaining(lease);

@@ -95,9 +95,16 @@ class LeaseKeeper {
   // As in NodeObserver. Only gaining and losing leadership matter.
   void on_fact(const raft::Fact& fact);
 
+  enum class Pace : std::uint8_t {
+    // Waits for the batching delay, so any number of sessions costs about ten entries a second.
+    kBatched,
+    // For a client that is blocked meanwhile. Waits only while earlier renewals are in flight.
+    kUrgent,
+  };
   // Resolves once the renewals are applied here, with one result per id, in order; or fails as a
   // whole, like Committer::commit. Leader only.
-  kj::Promise<Result<std::vector<Renewal>>> renew(std::vector<LeaseId> leases);
+  kj::Promise<Result<std::vector<Renewal>>> renew(std::vector<LeaseId> leases,
+                                                  Pace pace = Pace::kBatched);
 
   // Time until the lease may expire. Nullopt for an unknown lease, or if not the leader.
   std::optional<milliseconds> remaining(LeaseId lease) const;

@@ -184,6 +184,15 @@ TEST_F(EtcdLeases, KeepAlive_ExtendsTheLease) {
   }
 }
 
+TEST_F(EtcdLeases, KeepAlive_TakesOnlyACommit_EveryTime) {
+  grant(1, 60);
+  for (int i = 0; i < 20; ++i) {
+    const Instant start = cluster.now();
+    EXPECT_EQ(client.call<pb::LeaseResponse>(kKeepAlive, lease(1)).ttl(), 60);
+    EXPECT_LT(cluster.now() - start, milliseconds(10));
+  }
+}
+
 TEST_F(EtcdLeases, KeepAlive_RenewsThousandsOfLeases_InAFewEntries) {
   grant_natively(3000, 60'000);
   const Index before = leader.node().applied();

@@ -174,8 +174,9 @@ class VirtualTime {
 // The result of a renew() call.
 class RenewCall {
  public:
-  RenewCall(LeaseMember& member, std::vector<std::uint64_t> leases)
-      : promise_(member.keeper->renew(ids(leases))
+  RenewCall(LeaseMember& member, std::vector<std::uint64_t> leases,
+            LeaseKeeper::Pace pace = LeaseKeeper::Pace::kBatched)
+      : promise_(member.keeper->renew(ids(leases), pace)
                      .then([this](auto&& result) { answer = kj::mv(result); })
                      .eagerlyEvaluate(nullptr)) {}
   RenewCall(const RenewCall&) = delete;

@@ -3,6 +3,8 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <deque>
+
 #include "service/replica/lease_deadlines.h"
 #include "tests/service/replica/harness.h"
 
@@ -300,6 +302,51 @@ TEST_F(LeaseKeeperTest, Renewals_WaitForAHundredMillisecondsAtMost) {
   EXPECT_FALSE(call.answered());
   time.advance(milliseconds(1));
   EXPECT_TRUE(call.answered());
+}
+
+TEST_F(LeaseKeeperTest, UrgentRenewal_GoesAtOnce_AndOthersGatherWhileItIsInFlight) {
+  constexpr auto kUrgent = LeaseKeeper::Pace::kUrgent;
+  lead();
+  member.commit_at_once = false;
+  for (std::uint64_t i = 1; i <= 3; ++i) grant(i, seconds(60));
+  RenewCall first(member, {1}, kUrgent);
+  ASSERT_EQ(member.proposals.size(), 1u);
+  RenewCall second(member, {2}, kUrgent);
+  RenewCall third(member, {3}, kUrgent);
+  time.advance(milliseconds(10));
+  ASSERT_EQ(member.proposals.size(), 1u);
+  member.commit_one();
+  time.scope.poll();
+  EXPECT_TRUE(first.answered() && !second.answered());
+  member.commit_one();
+  time.scope.poll();
+  EXPECT_TRUE(second.answered() && third.answered());
+  time.advance(seconds(1));
+  EXPECT_TRUE(member.proposals.empty());
+}
+
+TEST_F(LeaseKeeperTest, UrgentRenewal_WaitsNoLongerThanOthers_WhenAnEntryIsStuck) {
+  lead();
+  member.commit_at_once = false;
+  grant(1, seconds(60));
+  RenewCall stuck(member, {1}, LeaseKeeper::Pace::kUrgent);
+  RenewCall next(member, {1}, LeaseKeeper::Pace::kUrgent);
+  time.advance(milliseconds(100));
+  EXPECT_EQ(member.proposals.size(), 2u);
+}
+
+TEST_F(LeaseKeeperTest, ManySessions_CostTenEntriesASecond_AndOneForAnUrgentRenewal) {
+  lead();
+  std::deque<RenewCall> calls;
+  for (std::uint64_t i = 1; i <= 1000; ++i) {
+    grant(i, seconds(60));
+    calls.emplace_back(member, std::vector{i},
+                       i == 450 ? LeaseKeeper::Pace::kUrgent : LeaseKeeper::Pace::kBatched);
+    time.advance(milliseconds(1));
+  }
+  time.advance(milliseconds(100));
+  EXPECT_TRUE(calls.back().answered());
+  EXPECT_EQ(member.committed.size(), 11u);
 }
 
 TEST_F(LeaseKeeperTest, UnknownLease_GetsItsOwnError_WhichTheLogDecides) {

@@ -451,7 +451,8 @@ interface WatchHandle {
   hold @0 (held :Bool);
   # With a shared sink: pauses or resumes this watch, for a slow consumer. The others continue.
   requestProgress @1 ();
-  # Makes the watch report its progress as soon as it has caught up.
+  # Requests one `progress` batch for all watches of this watch's sink, which lists none of them.
+  # It is sent as soon as all have caught up with this member, without a read barrier.
 }
 
 # ---------------------------------------------------------------------------------------------

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "service/api/connection.h"
+#include "service/api/validate.h"
 #include "service/watch/watch_hub.h"
 
 namespace coord::service {
@@ -61,10 +62,18 @@ rpc::Task<WatchHub::Admission> admit_watch(Context& api, CallerPtr caller, bool 
 
 schema::Watch::Client make_watch_service(std::shared_ptr<ApiConnection> connection) {
   WatchHub& hub = connection->api.deps.watches;
-  return hub.service([connection = std::move(connection)](
-                         schema::WatchRequest::Reader request) -> kj::Promise<WatchHub::Admission> {
-    return admit_watch(connection->api, connection->caller, request.hasRanges());
-  });
+  WatchServiceOptions options;
+  if (connection->peer.etcd) {
+    options = {.key_bytes_max = for_etcd(connection->api.options.limits).key_bytes_max,
+               .waits_for_leader = true,
+               .serial = true};
+  }
+  return hub.service(
+      [connection = std::move(connection)](
+          schema::WatchRequest::Reader request) -> kj::Promise<WatchHub::Admission> {
+        return admit_watch(connection->api, connection->caller, request.hasRanges());
+      },
+      options);
 }
 
 }  // namespace coord::service

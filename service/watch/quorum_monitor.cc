@@ -8,8 +8,6 @@ namespace {
 
 constexpr kj::Duration kCheckInterval = 300 * kj::MILLISECONDS;
 constexpr kj::Duration kFresh = 100 * kj::MILLISECONDS;
-// Clients abandon an attempt to open a watch after two seconds, and would then miss the error.
-constexpr Duration kOpenTimeout = seconds(1);
 constexpr std::size_t kRevisionLogMax = std::size_t{64} << 10;
 
 }  // namespace
@@ -71,15 +69,15 @@ bool QuorumMonitor::fresh() const {
   return false;
 }
 
-kj::Promise<Result<Revision>> QuorumMonitor::current_revision() {
+kj::Promise<Result<Revision>> QuorumMonitor::current_revision(Duration timeout) {
   auto revisions = revisions_.lock();
   if (revisions == nullptr) {
     revisions = std::make_shared<RevisionLog>();
     revisions->restart(source_.applied(), source_.revision());
     revisions_ = revisions;
   }
-  return read_index_(kOpenTimeout)
-      .then([revisions = std::move(revisions)](Result<Index> index) -> Result<Revision> {
+  return read_index_(timeout).then(
+      [revisions = std::move(revisions)](Result<Index> index) -> Result<Revision> {
         if (!index.ok()) return std::move(index).error();
         return revisions->newest_at(*index);
       });

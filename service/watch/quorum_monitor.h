@@ -47,7 +47,7 @@ class QuorumMonitor final : private kj::TaskSet::ErrorHandler {
 
   // Resolves with the cluster's current revision, once applied here. No write acknowledged before
   // the call is newer, and every write made after the result is. Errors as for the read barrier.
-  kj::Promise<Result<Revision>> current_revision();
+  kj::Promise<Result<Revision>> current_revision(Duration timeout);
 
   // See WatchHub.
   void on_changes(Revision revision);

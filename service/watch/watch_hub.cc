@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <utility>
+#include <variant>
 
 #include "raft/base/check.h"
 #include "service/watch/watch_hub_impl.h"
@@ -9,8 +10,6 @@
 namespace coord::service {
 
 namespace {
-// Sending a message costs about as much as examining this many changes.
-constexpr std::size_t kSendCost = 16;
 constexpr Duration kProgressIntervalMin = milliseconds(100);
 // Longer requested intervals are clamped to this.
 constexpr Duration kProgressIntervalMax = seconds(60);
@@ -64,6 +63,7 @@ void WatchHub::Impl::on_changes(Revision revision, std::span<const Change> chang
 void WatchHub::Impl::on_reloaded() {
   for (auto& [id, entry] : watches_) {
     entry.watcher.rescan();
+    set_busy(entry, true);
     if (!entry.sending) enqueue(entry);
   }
   // The ring lacks the changes that the snapshot covers.
@@ -110,6 +110,7 @@ void WatchHub::Impl::offer(const ChangeRing::Entry& entry, WatchBudget& budget) 
       ++offers;
       if (!watcher.offer(entry.revision)) return;
       const auto found = watches_.find(watcher.id());
+      set_busy(found->second, true);
       if (!found->second.sending) enqueue(found->second);
     });
     budget.spend(offers, 0);
@@ -122,7 +123,15 @@ void WatchHub::Impl::offer(const ChangeRing::Entry& entry, WatchBudget& budget) 
 void WatchHub::Impl::enqueue(Entry& entry) {
   if (entry.queued) return;
   entry.queued = true;
-  ready_.push_back(entry.watcher.id());
+  const WatchId id = entry.watcher.id();
+  WatchOutlet& outlet = *entry.outlet;
+  if (!outlet.serial) return ready_.push_back(id);
+  if (outlet.splitting == id) {
+    outlet.turns.push_front(id);
+  } else {
+    outlet.turns.push_back(id);
+  }
+  wake(entry.outlet);
 }
 
 void WatchHub::Impl::schedule() {
@@ -148,87 +157,32 @@ void WatchHub::Impl::run() {
   wake_waiting();
   offer_all(budget_);
   while (!ready_.empty() && budget_.left()) {
-    const WatchId id = ready_.front();
+    const auto next = std::move(ready_.front());
     ready_.pop_front();
-    const auto found = watches_.find(id);
-    if (found == watches_.end()) continue;
-    found->second.queued = false;
-    step(found->second, budget_);
+    std::visit([this](const auto& ready) { step(ready, budget_); }, next);
   }
   send_all();
   if (!ready_.empty() || shared_.offered < revision_) schedule();
 }
 
-void WatchHub::Impl::step(Entry& entry, WatchBudget& budget) {
+void WatchHub::Impl::step(WatchId id, WatchBudget& budget) {
+  const auto found = watches_.find(id);
+  if (found == watches_.end()) return;
+  Entry& entry = found->second;
+  entry.queued = false;
   if (entry.sending || entry.held || !check_permit(entry)) return;
   auto batch = entry.watcher.next_batch(budget);
+  set_busy(entry, !entry.watcher.idle());
   if (batch) {
     if (const Error* error = std::get_if<Error>(&*batch)) return fail(entry, *error);
+    if (const auto* events = std::get_if<WatchEvents>(&*batch); events && entry.outlet->serial) {
+      entry.outlet->splitting = events->partial ? std::optional(id) : std::nullopt;
+    }
     const std::size_t bytes = words_of(*batch) * sizeof(capnp::word);
-    if (add_to_message(entry, *std::move(batch))) budget.spend(kSendCost, bytes);
+    if (add_to_message(entry, *std::move(batch))) budget.spend(WatchBudget::kSendCost, bytes);
   } else if (!entry.watcher.idle()) {
     enqueue(entry);
   }
-}
-
-bool WatchHub::Impl::add_to_message(Entry& entry, WatchBatch batch) {
-  WatchOutlet& outlet = *entry.outlet;
-  if (outlet.batch && !same(*outlet.batch, batch)) send(outlet);
-  const bool first = !outlet.batch;
-  if (first) {
-    outlet.batch = std::move(batch);
-    unsent_.push_back(entry.outlet);
-  }
-  outlet.watches.push_back(entry.watcher.id());
-  outlet.numbers.push_back(entry.number);
-  entry.sending = true;
-  entry.sent_at = timer_.now();
-  return first;
-}
-
-void WatchHub::Impl::send_all() {
-  for (const auto& outlet : unsent_) {
-    if (outlet->batch) send(*outlet);
-  }
-  unsent_.clear();
-}
-
-void WatchHub::Impl::send(WatchOutlet& outlet) {
-  const WatchBatch batch = *std::exchange(outlet.batch, std::nullopt);
-  const auto numbers = std::exchange(outlet.numbers, {});
-  const auto watches =
-      std::make_shared<const std::vector<WatchId>>(std::exchange(outlet.watches, {}));
-  auto request =
-      outlet.sink.deliverRequest(capnp::MessageSize{words_of(batch) + numbers.size() / 2, 0});
-  auto out = request.initBatch();
-  fill_header_(out.initHeader());
-  if (outlet.shared) {
-    auto recipients = out.initWatches(static_cast<unsigned>(numbers.size()));
-    for (unsigned i = 0; i < recipients.size(); ++i) recipients.set(i, numbers[i]);
-  }
-  encode_batch(batch, out);
-
-  tasks_.add(request.send().then(
-      [this, watches] {
-        for (const WatchId id : *watches) on_sent(id);
-      },
-      // The client has disconnected or cancelled.
-      [this, watches](kj::Exception&&) {
-        for (const WatchId id : *watches) remove(id);
-      }));
-  // done() does not wait until the earlier batches are acknowledged.
-  if (std::holds_alternative<Error>(batch) && !outlet.shared) {
-    tasks_.add(outlet.sink.doneRequest().send().ignoreResult());
-  }
-}
-
-void WatchHub::Impl::on_sent(WatchId id) {
-  const auto found = watches_.find(id);
-  if (found == watches_.end()) return;
-  found->second.sending = false;
-  if (found->second.watcher.idle()) return;
-  enqueue(found->second);
-  schedule();
 }
 
 // Sends a final error and removes the watch.
@@ -297,10 +251,11 @@ void WatchHub::Impl::send_progress() {
     // Any batch counts as progress. Rescheduling only here keeps sending cheap.
     const kj::TimePoint due = entry.sent_at + interval;
     await_progress(entry, due > now ? due : now + interval);
-    if (due > now) continue;
+    if (due > now || is_future(entry.watcher.spec())) continue;
     const auto through = entry.watcher.progress();
     if (!entry.sending && through && check_permit(entry)) {
-      add_to_message(entry, WatchProgress{std::min(*through, quorum_.confirmed())});
+      const Revision newest = entry.outlet->serial ? revision_ : quorum_.confirmed();
+      add_to_message(entry, WatchProgress{std::min(*through, newest)});
     }
   }
   send_all();
@@ -309,8 +264,10 @@ void WatchHub::Impl::send_progress() {
 
 // --- Adding and removing watches ----------------------------------------------------------------
 
-Result<WatchSpec> WatchHub::Impl::parse(schema::WatchRequest::Reader request) const {
-  auto keys = KeyIntervals::parse(request.getRanges(), options_.key_bytes_max);
+Result<WatchSpec> WatchHub::Impl::parse(schema::WatchRequest::Reader request,
+                                        const WatchServiceOptions& service) const {
+  auto keys = KeyIntervals::parse(request.getRanges(),
+                                  std::max(options_.key_bytes_max, service.key_bytes_max));
   if (!keys.ok()) return keys.error();
   const std::chrono::nanoseconds progress =
       request.getProgressMs() == 0
@@ -323,6 +280,8 @@ Result<WatchSpec> WatchHub::Impl::parse(schema::WatchRequest::Reader request) co
                    .want_previous = request.getWantPrevious(),
                    .no_put = request.getNoPut(),
                    .no_delete = request.getNoDelete(),
+                   .awaits_start = request.getAwaitStart() && !request.getList(),
+                   .rest_alone = service.serial,
                    .progress_interval = progress.count() * kj::NANOSECONDS};
 }
 
@@ -347,14 +306,13 @@ void WatchHub::Impl::wake_waiting() {
   }
 }
 
-Result<WatchId> WatchHub::Impl::add(WatchSpec spec, std::shared_ptr<WatchOutlet> outlet,
-                                    std::uint32_t number) {
+Result<WatchId> WatchHub::Impl::add(WatchSpec spec, WatchOutletPtr outlet, std::uint32_t number) {
   if (shut_down_) return make_error(ErrorCode::kShuttingDown, "this member is shutting down");
   if (spec.permit != nullptr) {
     if (Status status = spec.permit->check(spec.keys); !status.ok()) return status.error();
   }
   const Revision newest = source_.revision();
-  if (is_future(spec)) {
+  if (is_future(spec) && !spec.awaits_start) {
     Error error = make_error(ErrorCode::kFutureRevision,
                              "revision {} is in the future, the newest is {}", spec.from, newest);
     error.revision = newest;
@@ -378,6 +336,7 @@ Result<WatchId> WatchHub::Impl::add(WatchSpec spec, std::shared_ptr<WatchOutlet>
   entry.sent_at = timer_.now();
   await_progress(entry, entry.sent_at + entry.watcher.spec().progress_interval);
   arm_progress();
+  set_busy(entry, true);
   enqueue(entry);
   schedule();
   quorum_.start();
@@ -391,6 +350,7 @@ void WatchHub::Impl::remove(WatchId id) {
     index_.remove(interval, id);
   }
   progress_.erase({found->second.progress_due, id});
+  leave_outlet(found->second);
   watches_.erase(found);
 }
 

@@ -45,6 +45,17 @@ struct WatchOptions {
   std::size_t key_bytes_max = limits::kKeyBytesMax;  // a longer key could never match
 };
 
+// What differs between the protocols that clients use.
+struct WatchServiceOptions {
+  std::size_t key_bytes_max = 0;  // raises WatchOptions::key_bytes_max
+  // Opening a watch waits for a leader for the whole quorum timeout, instead of failing early.
+  bool waits_for_leader = false;
+  // For a shared sink that feeds one ordered stream. Its watches take turns, so the data in flight
+  // is bounded for all of them together, and no other watch's events come between the parts of a
+  // revision. A progress notification is never older than events that the sink has received.
+  bool serial = false;
+};
+
 // A watch's permission to exist. The hub checks it after the watch's first read barrier, before
 // every batch, and in turn with all others while the watch is idle. An error ends the watch.
 class WatchPermit {
@@ -77,7 +88,7 @@ class WatchHub {
   // given a request without ranges. The permit is kept for as long as the watch exists.
   using Admission = Result<std::shared_ptr<WatchPermit>>;
   using AdmitWatch = std::function<kj::Promise<Admission>(schema::WatchRequest::Reader)>;
-  schema::Watch::Client service(AdmitWatch admit = {});
+  schema::Watch::Client service(AdmitWatch admit = {}, WatchServiceOptions options = {});
 
   // Fails all watches with kShuttingDown and rejects new ones, so that clients resume elsewhere.
   void shut_down();

@@ -1,12 +1,14 @@
-// WatchHub's implementation, shared by watch_hub.cc and watch_service.cc.
+// WatchHub's implementation, shared by watch_hub.cc, watch_outlet.cc and watch_service.cc.
 #pragma once
 
 #include <kj/async.h>
 
+#include <deque>
 #include <map>
 #include <memory>
 #include <optional>
 #include <set>
+#include <variant>
 #include <vector>
 
 #include "service/watch/range_index.h"
@@ -20,12 +22,26 @@ namespace coord::service {
 struct WatchOutlet {
   schema::WatchSink::Client sink;
   bool shared;
+  bool serial = false;  // see WatchServiceOptions
 
   // The unsent batch, and the watches that it is for.
   std::optional<WatchBatch> batch = {};
   std::vector<WatchId> watches = {};
   std::vector<std::uint32_t> numbers = {};
+
+  std::size_t bytes_in_flight = 0;
+  std::size_t busy = 0;  // its watches that are not idle
+  bool wants_progress = false;
+  bool queued = false;  // in the hub's ready_
+  // If serial: the watches that wait for their turn, and the one that is within a revision.
+  std::deque<WatchId> turns = {};
+  std::optional<WatchId> splitting = {};
+
+  bool progress_is_due() const { return wants_progress && busy == 0; }
+  // Whether the outlet has progress to report or a watch to serve, and room for it.
+  bool is_ready() const;
 };
+using WatchOutletPtr = std::shared_ptr<WatchOutlet>;
 
 class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
  public:
@@ -38,32 +54,37 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   Stats stats() const;
 
   // For the service.
-  Result<WatchSpec> parse(schema::WatchRequest::Reader request) const;
+  Result<WatchSpec> parse(schema::WatchRequest::Reader request,
+                          const WatchServiceOptions& service) const;
+  Duration quorum_timeout() const { return options_.quorum_timeout; }
   QuorumMonitor& quorum() { return quorum_; }
   // Whether the watch starts beyond this member's next revision, and so must wait.
   bool is_future(const WatchSpec& spec) const;
   kj::Promise<void> wait_for(Revision revision);
   // `number`: the client's id for the watch on a shared outlet.
-  Result<WatchId> add(WatchSpec spec, std::shared_ptr<WatchOutlet> outlet, std::uint32_t number);
+  Result<WatchId> add(WatchSpec spec, WatchOutletPtr outlet, std::uint32_t number);
   // Called when the handle is dropped or the connection lost. Idempotent.
   void remove(WatchId id);
   // Pauses or resumes delivery, at the client's request.
   void hold(WatchId id, bool held);
+  // See WatchHandle.requestProgress. The watch `id` may have ended.
+  void request_progress(const WatchOutletPtr& outlet, WatchId id);
   void fill_header(schema::Header::Builder header) const { fill_header_(header); }
 
  private:
   struct Entry {
     Entry(WatchId id, WatchSpec spec, const WatchShared& shared, Revision registered,
-          std::shared_ptr<WatchOutlet> outlet_in, std::uint32_t number_in)
+          WatchOutletPtr outlet_in, std::uint32_t number_in)
         : watcher(id, std::move(spec), shared, registered),
           outlet(std::move(outlet_in)),
           number(number_in) {}
     Watcher watcher;
-    const std::shared_ptr<WatchOutlet> outlet;
+    const WatchOutletPtr outlet;
     const std::uint32_t number;
     bool sending = false;                                      // a batch is in flight
     bool held = false;                                         // see hold()
-    bool queued = false;                                       // in ready_
+    bool queued = false;                                       // in ready_, or its outlet's turns
+    bool busy = false;                                         // counted in its outlet's `busy`
     kj::TimePoint sent_at = kj::origin<kj::TimePoint>();       // when it was last sent something
     kj::TimePoint progress_due = kj::origin<kj::TimePoint>();  // its key in progress_
   };
@@ -76,12 +97,20 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   void schedule();
   // One turn's work.
   void run();
-  void step(Entry& entry, WatchBudget& budget);
+  void step(WatchId id, WatchBudget& budget);
+
+  // Outlets.
+  // Queues the outlet, if it is ready.
+  void wake(const WatchOutletPtr& outlet);
+  void step(const WatchOutletPtr& outlet, WatchBudget& budget);
+  void set_busy(Entry& entry, bool busy);
+  void leave_outlet(Entry& entry);
   // Returns false if the batch joined a pending message. Call send_all() in the same turn.
   bool add_to_message(Entry& entry, WatchBatch batch);
-  void send(WatchOutlet& outlet);
+  void send(const WatchOutletPtr& outlet);
   void send_all();
   void on_sent(WatchId id);
+
   void fail(Entry& entry, const Error& error);
   void fail_all(const Error& error);
   // Returns false if the watch has lost its permit, and was removed.
@@ -106,8 +135,9 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   WatchId last_id_;
   WatchId last_checked_;  // by check_next_permits()
   // Watches with work to do and no batch in flight. Ids of removed watches are skipped.
-  std::deque<WatchId> ready_;
-  std::vector<std::shared_ptr<WatchOutlet>> unsent_;
+  // A serial outlet stands here once for all of its watches.
+  std::deque<std::variant<WatchId, WatchOutletPtr>> ready_;
+  std::vector<WatchOutletPtr> unsent_;
   std::multimap<Revision, kj::Own<kj::PromiseFulfiller<void>>> waiting_;
   // The time of each watch's next progress check. One element per watch.
   std::set<std::pair<kj::TimePoint, WatchId>> progress_;

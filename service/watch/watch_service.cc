@@ -9,24 +9,8 @@ namespace coord::service {
 
 namespace {
 
-class Handle final : public schema::WatchHandle::Server {
- public:
-  struct Handlers {
-    std::function<void()> dropped;
-    std::function<void(bool)> hold;
-  };
-  explicit Handle(Handlers handlers) : handlers_(std::move(handlers)) {}
-  ~Handle() noexcept(false) { handlers_.dropped(); }
-
- protected:
-  kj::Promise<void> hold(HoldContext context) override {
-    handlers_.hold(context.getParams().getHeld());
-    return kj::READY_NOW;
-  }
-
- private:
-  const Handlers handlers_;
-};
+// libcoord abandons an attempt to open a watch after two seconds, and would then miss the error.
+constexpr Duration kOpenTimeout = seconds(1);
 
 Error gone() {
   return make_error(ErrorCode::kShuttingDown, "this member is shutting down");
@@ -41,8 +25,12 @@ Error no_sink() {
 class WatchHub::Service final : public schema::Watch::Server {
  public:
   // `outlet` is shared by all watches opened through this service. Null: each has its own sink.
-  Service(std::weak_ptr<Impl> hub, std::shared_ptr<WatchOutlet> outlet, AdmitWatch admit)
-      : hub_(std::move(hub)), outlet_(std::move(outlet)), admit_(std::move(admit)) {}
+  Service(std::weak_ptr<Impl> hub, WatchOutletPtr outlet, AdmitWatch admit,
+          WatchServiceOptions options)
+      : hub_(std::move(hub)),
+        outlet_(std::move(outlet)),
+        admit_(std::move(admit)),
+        options_(options) {}
 
  protected:
   kj::Promise<void> watch(WatchContext context) override {
@@ -61,8 +49,33 @@ class WatchHub::Service final : public schema::Watch::Server {
   }
 
  private:
+  class Handle final : public schema::WatchHandle::Server {
+   public:
+    Handle(std::weak_ptr<Impl> hub, WatchId id, std::weak_ptr<WatchOutlet> outlet)
+        : hub_(std::move(hub)), id_(id), outlet_(std::move(outlet)) {}
+    ~Handle() noexcept(false) {
+      if (const auto hub = hub_.lock()) hub->remove(id_);
+    }
+
+   protected:
+    kj::Promise<void> hold(HoldContext context) override {
+      if (const auto hub = hub_.lock()) hub->hold(id_, context.getParams().getHeld());
+      return kj::READY_NOW;
+    }
+    kj::Promise<void> requestProgress(RequestProgressContext) override {
+      const auto hub = hub_.lock();
+      if (const auto outlet = outlet_.lock(); hub && outlet) hub->request_progress(outlet, id_);
+      return kj::READY_NOW;
+    }
+
+   private:
+    const std::weak_ptr<Impl> hub_;
+    const WatchId id_;
+    const std::weak_ptr<WatchOutlet> outlet_;
+  };
+
   struct Opening {
-    std::shared_ptr<WatchOutlet> outlet;
+    WatchOutletPtr outlet;
     std::uint32_t number = 0;
     std::optional<WatchSpec> spec = {};
   };
@@ -82,12 +95,13 @@ class WatchHub::Service final : public schema::Watch::Server {
       if (!params.hasSink()) return fail(context, no_sink());
       opening.outlet = std::make_shared<WatchOutlet>(WatchOutlet{params.getSink(), false});
     }
-    auto spec = hub->parse(params.getRequest());
+    auto spec = hub->parse(params.getRequest(), options_);
     if (!spec.ok()) return fail(context, spec.error());
     opening.spec = *std::move(spec);
     opening.spec->permit = *std::move(admitted);
     context.releaseParams();
-    return hub->quorum().current_revision().then(
+    const Duration timeout = options_.waits_for_leader ? hub->quorum_timeout() : kOpenTimeout;
+    return hub->quorum().current_revision(timeout).then(
         [this, context, opening = std::move(opening)](Result<Revision> now) mutable {
           return begin(context, std::move(opening), now);
         });
@@ -95,10 +109,11 @@ class WatchHub::Service final : public schema::Watch::Server {
 
   kj::Promise<void> add_outlet(ShareContext& context) {
     if (!context.getParams().hasSink()) return fail(context, no_sink());
-    auto outlet = std::make_shared<WatchOutlet>(WatchOutlet{context.getParams().getSink(), true});
+    auto outlet = std::make_shared<WatchOutlet>(
+        WatchOutlet{context.getParams().getSink(), true, options_.serial});
     auto results = context.getResults();
     if (const auto hub = hub_.lock()) hub->fill_header(results.initHeader());
-    results.setWatch(kj::heap<Service>(hub_, std::move(outlet), admit_));
+    results.setWatch(kj::heap<Service>(hub_, std::move(outlet), admit_, options_));
     return kj::READY_NOW;
   }
 
@@ -107,7 +122,9 @@ class WatchHub::Service final : public schema::Watch::Server {
     if (hub == nullptr) return fail(context, gone());
     if (!now.ok()) return fail(context, now.error());
     if (opening.spec->from.is_zero()) opening.spec->from = now->next();
-    if (!hub->is_future(*opening.spec)) return add(context, std::move(opening));
+    if (opening.spec->awaits_start || !hub->is_future(*opening.spec)) {
+      return add(context, std::move(opening));
+    }
 
     kj::Promise<void> reached = hub->wait_for(opening.spec->from.prev());
     return reached.then([this, context, opening = std::move(opening)]() mutable {
@@ -119,20 +136,11 @@ class WatchHub::Service final : public schema::Watch::Server {
     const auto hub = hub_.lock();
     if (hub == nullptr) return fail(context, gone());
     const Revision from = opening.spec->from;
-    const auto id = hub->add(*std::move(opening.spec), std::move(opening.outlet), opening.number);
+    const auto id = hub->add(*std::move(opening.spec), opening.outlet, opening.number);
     if (!id.ok()) return fail(context, id.error());
     auto results = context.getResults();
     hub->fill_header(results.initHeader());
-    results.setHandle(kj::heap<Handle>(Handle::Handlers{.dropped =
-                                                            [weak = hub_, id = *id] {
-                                                              if (const auto hub = weak.lock())
-                                                                hub->remove(id);
-                                                            },
-                                                        .hold =
-                                                            [weak = hub_, id = *id](bool held) {
-                                                              if (const auto hub = weak.lock())
-                                                                hub->hold(id, held);
-                                                            }}));
+    results.setHandle(kj::heap<Handle>(hub_, *id, opening.outlet));
     results.setStartRevision(from.value());
     return kj::READY_NOW;
   }
@@ -146,12 +154,13 @@ class WatchHub::Service final : public schema::Watch::Server {
   }
 
   const std::weak_ptr<Impl> hub_;
-  const std::shared_ptr<WatchOutlet> outlet_;
+  const WatchOutletPtr outlet_;
   const AdmitWatch admit_;
+  const WatchServiceOptions options_;
 };
 
-schema::Watch::Client WatchHub::service(AdmitWatch admit) {
-  return kj::heap<Service>(impl_, nullptr, std::move(admit));
+schema::Watch::Client WatchHub::service(AdmitWatch admit, WatchServiceOptions options) {
+  return kj::heap<Service>(impl_, nullptr, std::move(admit), options);
 }
 
 }  // namespace coord::service

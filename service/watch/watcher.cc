@@ -83,7 +83,10 @@ std::optional<WatchBatch> Watcher::next_batch(WatchBudget& budget) {
   }
   // Deliver the events found before a failure first. The next call hits the failure again.
   if (failure) batch.partial = ends_mid_revision(batch);
-  if (!batch.events.empty()) return batch;
+  if (!batch.events.empty()) {
+    split_ = spec_.rest_alone && batch.partial ? next_ : Revision();
+    return batch;
+  }
   if (failure) return *std::move(failure);
   return std::nullopt;
 }
@@ -183,6 +186,7 @@ bool Watcher::ends_mid_revision(const WatchEvents& batch) const {
 // by itself. `changes` is the whole revision, or a part that includes the change at `offset_`.
 bool Watcher::take(Revision revision, std::span<const Change> changes, bool keep,
                    WatchEvents& batch, WatchBudget& budget) {
+  if (!split_.is_zero() && revision > split_ && !batch.events.empty()) return false;
   const std::size_t events_before = batch.events.size();
   const std::size_t bytes_before = batch.bytes;
   batch.partial = false;

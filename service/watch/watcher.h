@@ -31,6 +31,9 @@ struct WatchSpec {
   bool want_previous = false;
   bool no_put = false;
   bool no_delete = false;
+  bool awaits_start = false;  // `from` may be in the future
+  // The batch that completes a split revision holds no later revision.
+  bool rest_alone = false;
   kj::Duration progress_interval = 0 * kj::SECONDS;
   std::shared_ptr<WatchPermit> permit = {};  // null: always permitted
 };
@@ -40,6 +43,8 @@ class WatchBudget {
  public:
   static constexpr std::size_t kChanges = 4096;
   static constexpr std::size_t kBytes = std::size_t{512} << 10;
+  // Sending a message costs about as much as examining this many changes.
+  static constexpr std::size_t kSendCost = 16;
 
   bool left() const { return changes_ > 0 && bytes_ > 0; }
   void spend(std::size_t changes, std::size_t bytes) {
@@ -115,6 +120,8 @@ class Watcher {
   // Events of a revision that was not finished within the turn. They wait, because a batch must
   // state whether its last revision continues.
   WatchEvents partial_batch_;
+  // With WatchSpec::rest_alone: the revision that the last batch left unfinished, or 0.
+  Revision split_;
   // While live: matching revisions that are not yet delivered, in order.
   std::deque<Revision> hits_;
   // While listing: the current interval, and the position in it.

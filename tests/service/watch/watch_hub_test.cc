@@ -511,6 +511,7 @@ class SharedSink final : public schema::WatchSink::Server {
     const auto batch = context.getParams().getBatch();
     std::string line;
     for (const std::uint32_t number : batch.getWatches()) line += std::to_string(number) + " ";
+    if (line.empty()) line = "all ";
     line.back() = ':';
     if (batch.isProgress()) line += " progress " + std::to_string(batch.getProgress());
     if (batch.isListEnd()) line += " list " + std::to_string(batch.getListEnd());
@@ -577,6 +578,25 @@ TEST_F(WatchesThatShare, IdenticalBatches_AreSentAsOneMessage) {
   h.advance(milliseconds(1000));
   EXPECT_THAT(take(), ElementsAre("1 2 3 4: progress 2"));
   EXPECT_EQ(h.hub->stats().watches, 4u);
+}
+
+TEST_F(WatchesThatShare, RequestedProgress_IsSentOnce_WhenAllHaveCaughtUp) {
+  auto first = watch(1, single("a"));
+  auto second = watch(2, single("b"));
+  const auto hold = [&](bool held) {
+    auto request = second.holdRequest();
+    request.setHeld(held);
+    request.send().wait(h.scope);
+    h.run();
+  };
+  hold(true);
+  h.put("b", "1");
+  h.put("c", "1");
+  first.requestProgressRequest().send().wait(h.scope);
+  h.run();
+  EXPECT_THAT(take(), IsEmpty());
+  hold(false);
+  EXPECT_THAT(take(), ElementsAre("2: b@1", "all: progress 2"));
 }
 
 TEST_F(WatchesThatShare, LaggingWatch_JoinsTheOthers_OnceCaughtUp) {

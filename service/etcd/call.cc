@@ -27,6 +27,24 @@ rpc::Task<CallStatus> begin_revisions(Call& call) {
   co_return CallStatus();
 }
 
+// Followers forget a killed leader at once, which is just when its clients reconnect. etcd's Go
+// client gives its watches up at kNoLeader, so an election gets time to finish.
+rpc::Task<bool> await_leader(Shared& shared) {
+  constexpr milliseconds kElectionWait{1000};
+  constexpr milliseconds kPollInterval{10};
+  for (milliseconds waited{0}; waited < kElectionWait; waited += kPollInterval) {
+    co_await shared.timer().afterDelay(to_kj(kPollInterval));
+    if (shared.dependencies.has_leader()) co_return true;
+  }
+  co_return false;
+}
+
+// For a failure before the handler runs. A stream that does not require a leader must be retried.
+CallStatus not_started(const Method& method, const Call& call, CallStatus status) {
+  const bool retries = method.shape == Method::Shape::kBothStreams && !call.requires_leader;
+  return retries && status == CallStatus(kNoLeader) ? CallStatus(kTimedOut) : status;
+}
+
 rpc::Task<Status> log_in(Call& call, std::string token) {
   call.login = call.logins.find(token);
   if (call.login) co_return Status::success();
@@ -55,13 +73,13 @@ rpc::Task<CallStatus> log_in_and_serve(const Method& method, Call& call) {
       auto logging_in = log_in(call, std::string(Logins::kNoCredentials));
       status = co_await std::move(logging_in);
     }
-    if (!status.ok()) co_return to_status(status.error());
+    if (!status.ok()) co_return not_started(method, call, to_status(status.error()));
   }
   std::optional<rpc::Task<void>> renewing;
   if (call.login->expires()) renewing.emplace(call.login->keep_alive());
   if (method.kind == Method::Kind::kData && !call.shared.begun) {
     CallStatus status = co_await begin_revisions(call);
-    if (!status.ok()) co_return status;
+    if (!status.ok()) co_return not_started(method, call, std::move(status));
   }
   co_return co_await method.handler(call);
 }
@@ -109,7 +127,10 @@ const Method* find_method(std::string_view path) {
 }
 
 rpc::Task<CallStatus> serve(const Method& method, Call& call) {
-  if (call.requires_leader && !call.shared.dependencies.has_leader()) co_return kNoLeader;
+  if (call.requires_leader && !call.shared.dependencies.has_leader()) {
+    const bool elected = co_await await_leader(call.shared);
+    if (!elected) co_return kNoLeader;
+  }
   CallStatus status;
   try {
     status = co_await log_in_and_serve(method, call);

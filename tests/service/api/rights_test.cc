@@ -119,6 +119,7 @@ class Rights : public testing::TestWithParam<Allowed> {
                                                    })},
         {"Watch.share", row<s::Watch::ShareParams>(kGuest, sink)},
         {"WatchHandle.hold", {kWorker}},
+        {"WatchHandle.requestProgress", {kWorker}},
         {"Lease.renew",
          row<s::Lease::RenewParams>(kWorker, [](auto p) { p.initIds(1).set(0, kWorkersLease); })},
         {"Lease.get", row<s::Lease::GetParams>(kWorker, [](auto p) { p.setId(kWorkersLease); })},
@@ -209,7 +210,7 @@ TEST_P(Rights, EveryMethod_IsRefused_UnlessTheCallerHasTheRight) {
       auto request = capabilities.at(short_name(interface)).newRequest(method);
       found.mapped().fill(request);
       Verdict verdict = verdict_in(secured_.cluster.wait(request.send()));
-      if (name == "WatchHandle.hold") verdict = watched->verdict;  // it has no results
+      if (name.starts_with("WatchHandle.")) verdict = watched->verdict;  // these have no results
       EXPECT_EQ(verdict, expected(found.mapped().allowed, found.mapped().if_allowed)) << name;
       if (name == "Auth.logout" && !user().empty()) {
         ASSERT_EQ(client_.log_in(TestClient::password(user())), "ok");

@@ -93,6 +93,18 @@ TEST_F(EtcdFields, ComparesFirst_RaisesTheReplyLimit_AndASelectionIsNeverCut) {
   EXPECT_FALSE(m_.write(txn({.then = {erase_all}, .compares_first = true})).failed());
 }
 
+TEST_F(EtcdFields, ComparesFirst_DecidesOnTheStateBeforeTheTransaction) {
+  const auto if_a_exists = op_txn({.compares = {exists("a")}, .then = {op_put("b", "1")}});
+  m_.write(txn({.then = {op_put("a", "1"), if_a_exists}, .compares_first = true}));
+  EXPECT_EQ(m_.read(with_prefix("")), "a=1");
+  TxnParts keep{.then = {op_put("c", "1"), op_put("c", "", {.keep_value = true})},
+                .compares_first = true};
+  EXPECT_EQ(error_of(m_.write(txn(keep))), ErrorCode::kKeyNotFound);
+  keep.compares_first = false;
+  m_.write(txn(keep));
+  EXPECT_EQ(m_.get("c"), "c=1");
+}
+
 TEST_F(EtcdFields, KeptValues_AreLimited_InOneTransaction) {
   put_mebibytes(1);
   const auto keep = op_put("0", "", {.keep_value = true});

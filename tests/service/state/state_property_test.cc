@@ -327,6 +327,12 @@ RC_GTEST_PROP(StateProperty, AtTheNewestLevel_MatchesTheReferenceModel, (const S
   for (const std::uint64_t seed : seeds) {
     const std::string key(1 + seed % 3, static_cast<char>('a' + seed / 3 % 3));
     step(commands::writes({commands::put(key, std::to_string(seed / 9 % 4))}));
+    const Selection order{.sort_by = static_cast<Selection::Attribute>(seed / 37 % 5),
+                          .descending = seed / 191 % 2 == 0};
+    const auto limit = static_cast<std::uint32_t>(seed / 383 % 4);
+    step(commands::writes(
+        {commands::txn({.then = {commands::op_get(commands::prefix(""),
+                                                  {.limit = limit, .selection = order})}})}));
     step(commands::random_command(seed, model.revision(), model.applied()));
   }
   check_changes(machine.state(), model);

@@ -40,6 +40,7 @@ GrpcCall::GrpcCall(Context context, Http2Session::StreamId stream)
       session_(context.session),
       load_(context.load),
       stream_(stream) {
+  ++load_.calls;
   ++load_.server.calls;
 }
 
@@ -50,6 +51,7 @@ GrpcCall::~GrpcCall() noexcept {
   }
   handler_.reset();
   load_.update(share_, {.request_bytes = 0, .response_bytes = 0, .unary = false});
+  --load_.calls;
   --load_.server.calls;
 }
 

@@ -65,7 +65,9 @@ ConnectionLoad::ConnectionLoad(ServerLoad& all)
     : server(all), large_requests(all.capacity.request_bytes / 16) {}
 
 bool ConnectionLoad::has_room_for_call() const {
-  return server.calls <= server.capacity.calls / (logged_in ? 1 : 2);
+  constexpr std::size_t kModestCallsMax = 256;
+  const bool modest = logged_in && calls <= kModestCallsMax;
+  return server.calls <= server.capacity.calls / (modest ? 1 : 2);
 }
 
 bool ConnectionLoad::has_room_for_request() const {

@@ -123,6 +123,7 @@ class ConnectionLoad final {
   ServerLoad& server;
   ByteSemaphore large_requests;  // taken before the server's
   bool logged_in = false;
+  std::size_t calls = 0;
 
  private:
   std::size_t request_bytes_ = 0;

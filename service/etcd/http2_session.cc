@@ -108,7 +108,10 @@ struct Http2Session::Callbacks {
     // One byte of input can stand for a header of 4 KiB.
     self(user).turn_cost_ += value_size;
     request->header_bytes_ += name_size + value_size + kOverheadBytes;
-    if (request->header_bytes_ > kHeaderBytesMax) return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
+    if (request->header_bytes_ > kHeaderBytesMax ||
+        nghttp2_check_header_value(value, value_size) == 0) {
+      return NGHTTP2_ERR_TEMPORAL_CALLBACK_FAILURE;
+    }
     if (begins_request(*frame)) {
       request->on_header(text_of(name, name_size), text_of(value, value_size));
     }
@@ -178,6 +181,9 @@ struct Http2Session::Callbacks {
     nghttp2_option* options = nullptr;
     CHECK_EQ(nghttp2_option_new(&options), 0);
     nghttp2_option_set_no_auto_window_update(options, 1);
+    // nghttp2 would reset the requests of etcd's Go client, which puts a URL into :authority. Its
+    // other checks of HTTP's rules protect proxies, and a request without a path is refused anyway.
+    nghttp2_option_set_no_http_messaging(options, 1);
     nghttp2_option_set_no_closed_streams(options, 1);
     nghttp2_option_set_max_continuations(options, kContinuationsMax);
     nghttp2_option_set_stream_reset_rate_limit(options, std::numeric_limits<std::int64_t>::max(),

@@ -113,6 +113,8 @@ class Http2Session final {
   // second names the last one that is served. It follows after a round trip, or when it is called.
   void announce_close();
   void commit_close();
+  // If so, the client will take any further stream as refused, so that must have no effect.
+  bool close_committed() const { return closing_ == Closing::kCommitted; }
   void abort();
 
   // Call about once a second. Closes the connection if it has taken no output for `write_timeout`,

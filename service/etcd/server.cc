@@ -87,6 +87,7 @@ class GrpcConnection final : private Http2Session::Owner {
 
   // By now most calls have their message, so their handlers need not wait for it.
   void after_input() override {
+    if (session_.close_committed()) refuse_calls(kStopped);
     for (auto at = calls_.upper_bound(last_started_); at != calls_.end(); ++at) {
       if (!at->second.has_head()) continue;
       last_started_ = at->first;

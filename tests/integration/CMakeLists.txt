@@ -24,3 +24,11 @@ target_compile_definitions(integration_upgrade_test PRIVATE
                            COORD_MIGRATION_DATA="${CMAKE_SOURCE_DIR}/tests/service/migration")
 
 coord_python_test(Tls.WorksWithRealMembers tls_test.py)
+coord_python_test(Grpc.WithstandsBadClients grpc_test.py)
+set(config ${PROJECT_SOURCE_DIR}/jepsen/setup.cfg)
+add_test(NAME Grpc.PythonFile_HasNoFindings
+         COMMAND sh -c "mypy --config-file=${config} --cache-dir=/dev/null grpc_test.py && \
+                        flake8 --config=${config} grpc_test.py"
+         WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
+set_tests_properties(Grpc.PythonFile_HasNoFindings PROPERTIES
+                     LABELS lint ENVIRONMENT MYPYPATH=${PROJECT_SOURCE_DIR}/tests/http)

@@ -5,5 +5,6 @@ coord_test(
   SOURCES fixture.cc
           batcher_test.cc kv_fixture.cc range_test.cc
           leases_test.cc maintenance_test.cc members_test.cc
-  DEPS service_etcd test_api
+          grpc_framing_test.cc grpc_server_test.cc
+  DEPS service_etcd test_api test_grpc_client
   LABELS unit)

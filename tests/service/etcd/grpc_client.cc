@@ -145,7 +145,7 @@ struct GrpcClient::Connection {
                        percent_decode(call.headers["grpc-message"])};
   }
   void fail(const std::string& why) {
-    closed = true;
+    stream = nullptr;
     for (auto& [id, call] : std::exchange(calls, {})) end(*call, !call->sent, why);
   }
 
@@ -172,10 +172,9 @@ struct GrpcClient::Connection {
     }
   }
 
-  kj::Own<kj::AsyncIoStream> stream;
+  kj::Own<kj::AsyncIoStream> stream;  // null once it is closed
   nghttp2_session* session = nullptr;
   std::map<std::int32_t, std::shared_ptr<State>> calls;
-  bool closed = false;
   http::Signal has_output;
   kj::Promise<void> running = nullptr;
 };
@@ -285,7 +284,8 @@ rpc::Task<GrpcEnd> GrpcClient::call(std::string_view path, const Message& reques
 }
 
 bool GrpcClient::usable() const {
-  return !connection_->closed && nghttp2_session_check_request_allowed(connection_->session) != 0;
+  return connection_->stream.get() != nullptr &&
+         nghttp2_session_check_request_allowed(connection_->session) != 0;
 }
 
 }  // namespace coord::service::etcd

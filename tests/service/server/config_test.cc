@@ -520,6 +520,33 @@ TEST(Config, HttpAndAccessSettings_AreParsed) {
   }
 }
 
+TEST(Config, EtcdUrl_FollowsThePortInUse) {
+  const auto url = [](const ServerConfig& config) {
+    return config.etcd_url(config.advertise_client, config.advertise_peer);
+  };
+  EXPECT_EQ(url(good({})), "http://127.0.0.1:4701");
+  EXPECT_EQ(url(good({"--listen-etcd=[::1]:2379"})), "http://[::1]:2379");
+  EXPECT_EQ(url(good({"--listen-etcd=127.0.0.1:2379", "--advertise-client=nat:1"})),
+            "http://nat:2379");
+  EXPECT_EQ(url(good({"--listen-etcd=0.0.0.0:2379", "--listen-peer=10.0.0.1:2"})),
+            "http://10.0.0.1:2379");
+  EXPECT_EQ(url(good({"--listen-client=0.0.0.0:1"})), "");
+  EXPECT_EQ(url(good({"--advertise-etcd=HTTPS://lb:443/"})), "https://lb:443");
+
+  ServerConfig secured = good({});
+  secured.client_tls.mode = TlsMode::kOptional;
+  EXPECT_EQ(url(secured), "http://127.0.0.1:4701");
+  secured.client_tls.mode = TlsMode::kRequired;
+  EXPECT_EQ(url(secured), "https://127.0.0.1:4701");
+}
+
+TEST(Config, EtcdUrl_IsRefused_WhenClientsCannotDialIt) {
+  for (const std::string bad : {"a:1", "http", "http://a", "unix://a:1", "http://a:1/v3",
+                                "http://0.0.0.0:1", "http://a:1,http://b:1"}) {
+    EXPECT_EQ(refused({"--advertise-etcd=" + bad}).exit_code, 2) << bad;
+  }
+}
+
 TEST(Config, Quotas_AreParsed) {
   EXPECT_EQ(good({}).limits.clients.connections, 0u);
   const RequestLimits limits =

@@ -89,7 +89,6 @@ struct Write {
     lockCancel @12 :LockCancel;
     proclaim @13 :Proclaim;
     lockBreak @14 :LockBreak;
-    begin @15 :Void;          # from level 3 on: raises revision 0 to 1, without changing a key
   }
 }
 
@@ -266,7 +265,6 @@ struct WriteResult {
     lockCancel @10 :LockAcquireResult;
     proclaim @11 :Void;
     lockBreak @12 :Void;
-    begin @13 :Void;
   }
 }
 

@@ -149,7 +149,6 @@ void encode(const WriteResult& result, schema::WriteResult::Builder out) {
           [&](const LockCancelResult& lock) { encode(lock.standing, out.initLockCancel()); },
           [&](const ProclaimResult&) { out.setProclaim(); },
           [&](const LockBreakResult&) { out.setLockBreak(); },
-          [&](const BeginResult&) { out.setBegin(); },
           [&](const Unfinished& removal) {
             check_failed(__FILE__, __LINE__, "only finished deletes are encoded",
                          fmt::format("removal {}", removal.number));

@@ -213,8 +213,6 @@ Status RequestValidator::check_body(schema::Write::Reader write) const {
       return check_lock(write.getLockCancel().getLock());
     case schema::Write::LOCK_BREAK:
       return check_lock(write.getLockBreak().getLock());
-    case schema::Write::BEGIN:
-      return Status::success();
     case schema::Write::PROCLAIM: {
       const auto proclaim = write.getProclaim();
       const std::string_view name = view(proclaim.getElection());

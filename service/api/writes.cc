@@ -90,7 +90,6 @@ bool adds_data(schema::Write::Reader write) {
     case schema::Write::LOCK_RELEASE:
     case schema::Write::LOCK_CANCEL:
     case schema::Write::LOCK_BREAK:
-    case schema::Write::BEGIN:
       return false;
   }
   return true;
@@ -172,7 +171,7 @@ Result<Validated> validate_writes(Context& api, Request& request) {
     validated.valid.reserve(writes.size());
     for (unsigned i = 0; i < writes.size(); ++i) {
       Status status = validator.check(writes[i]);
-      if (status.ok() && below_etcd_level && (writes[i].isBegin() || has_etcd_fields(writes[i]))) {
+      if (status.ok() && below_etcd_level && has_etcd_fields(writes[i])) {
         status = api.levels.require(kEtcdLevel, "etcd's protocol");
       }
       if (status.ok() && api.gate.enabled()) status = check_rights(api, request, writes[i]);
@@ -423,25 +422,13 @@ rpc::Task<Status> refuse_all(Context& api, Request& request, const Validated& va
   co_return Status::success();
 }
 
-// Gives a new cluster time to reach the level that etcd's clients need, and a new leader time to
-// apply it.
-rpc::Task<Status> await_etcd_level(Context& api, Instant deadline) {
-  auto barrier = api.barrier.wait(deadline);
-  const Status current = co_await std::move(barrier);
-  if (!current.ok()) co_return current;
-  auto deciding = api.levels.decided();
-  co_await std::move(deciding);
-  auto insisting = api.levels.insist(deadline);
-  co_await std::move(insisting);
-  if (!api.leader.is_local()) co_return api.not_leader();
-  co_return Status::success();
-}
-
 rpc::Task<Status> write_locally(Context& api, Flow& flow, Request& request, Instant deadline) {
   if (api.deps.state.level() < kEtcdLevel && request.origin().getEtcd()) {
-    auto waiting = await_etcd_level(api, deadline);
-    const Status waited = co_await std::move(waiting);
-    if (!waited.ok()) co_return waited;
+    // The forwarding member has applied that level. A new leader may not have yet.
+    auto barrier = api.barrier.wait(deadline);
+    const Status current = co_await std::move(barrier);
+    if (!current.ok()) co_return current;
+    if (!api.leader.is_local()) co_return api.not_leader();
   }
   const Result<Validated> validated = validate_writes(api, request);
   if (!validated) co_return validated.error();
@@ -560,8 +547,6 @@ std::optional<Operation> operation_of(schema::Write::Which kind) {
       return Operation::kLockRelease;
     case schema::Write::PROCLAIM:
       return Operation::kProclaim;
-    case schema::Write::BEGIN:
-      break;
   }
   return std::nullopt;
 }

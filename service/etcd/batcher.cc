@@ -187,8 +187,7 @@ kj::Promise<Answer<schema::ReadResult>> Batcher::read(Freshness freshness,
 
 void convert(Batcher::Freshness freshness, schema::Consistency::Builder out) {
   if (freshness == Batcher::Freshness::kLinearizable) return out.setLinearizable();
-  // This member's state, but not from before Write.begin: etcd's clients know no revision 0.
-  out.setAtLeast(1);
+  out.setLocal();
 }
 
 }  // namespace coord::service::etcd

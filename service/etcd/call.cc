@@ -13,25 +13,23 @@ namespace coord::service::etcd {
 
 namespace {
 
-// etcd's empty store is at revision 1, and kube-apiserver refuses to work at 0. Clusters that no
-// etcd client has used keep Coord's numbering, in which the first write is revision 1.
-rpc::Task<CallStatus> begin_revisions(Call& call) {
-  auto request = call.services().getKv().writeRequest();
-  request.initWrites(1)[0].setBegin();
-  request.setDeadlineMs(call.deadline_ms());
-  const auto reply = co_await request.send();
-  if (reply.hasFailure()) co_return to_status(reply.getFailure());
-  const auto result = reply.getResults()[0];
-  if (result.isFailure()) co_return to_status(result.getFailure());
-  call.shared.begun = true;
-  co_return CallStatus();
+constexpr milliseconds kPollInterval{10};
+
+// A cluster reaches the level just after its first election, and a restarted member may have to
+// apply it again. From then on its revision is at least 1, as that of etcd's empty store is.
+rpc::Task<Status> await_level(Shared& shared) {
+  constexpr milliseconds kLevelWait{3000};
+  for (milliseconds waited{0}; waited < kLevelWait; waited += kPollInterval) {
+    co_await shared.timer().afterDelay(to_kj(kPollInterval));
+    if (shared.dependencies.check_level().ok()) break;
+  }
+  co_return shared.dependencies.check_level();
 }
 
 // Followers forget a killed leader at once, which is just when its clients reconnect. etcd's Go
 // client gives its watches up at kNoLeader, so an election gets time to finish.
 rpc::Task<bool> await_leader(Shared& shared) {
   constexpr milliseconds kElectionWait{1000};
-  constexpr milliseconds kPollInterval{10};
   for (milliseconds waited{0}; waited < kElectionWait; waited += kPollInterval) {
     co_await shared.timer().afterDelay(to_kj(kPollInterval));
     if (shared.dependencies.has_leader()) co_return true;
@@ -77,9 +75,9 @@ rpc::Task<CallStatus> log_in_and_serve(const Method& method, Call& call) {
   }
   std::optional<rpc::Task<void>> renewing;
   if (call.login->expires()) renewing.emplace(call.login->keep_alive());
-  if (method.kind == Method::Kind::kData && !call.shared.begun) {
-    CallStatus status = co_await begin_revisions(call);
-    if (!status.ok()) co_return not_started(method, call, std::move(status));
+  if (method.kind == Method::Kind::kData && !call.shared.dependencies.check_level().ok()) {
+    const Status status = co_await await_level(call.shared);
+    if (!status.ok()) co_return to_status(status.error());
   }
   co_return co_await method.handler(call);
 }

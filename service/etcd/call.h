@@ -65,7 +65,7 @@ using Handler = rpc::Task<CallStatus>(Call& call);
 
 struct Method {
   enum class Kind : std::uint8_t {
-    kData,           // its revisions must be etcd's, which start at 1
+    kData,           // needs the feature level that has etcd's transactions
     kCluster,        // works without a quorum if its handler does
     kOptionalLogin,  // the same, and a client whose credentials are refused goes on as a stranger
     kOpen,           // the same, and the client's token and certificate are ignored

@@ -10,7 +10,7 @@ namespace coord::service::etcd {
 void convert(schema::Header::Reader header, pb::Header& out) {
   out.set_cluster_id(header.getClusterId());
   out.set_member_id(header.getMemberId());
-  // Until Write.begin is applied here, the store is empty at both revisions.
+  // A new cluster is at revision 0 for a moment. It is empty at both revisions.
   out.set_revision(std::max<std::int64_t>(static_cast<std::int64_t>(header.getRevision()), 1));
   out.set_raft_term(header.getTerm());
 }

@@ -22,9 +22,7 @@ bool is_stranger(schema::Login::Reader login) {
 // --- Login ---------------------------------------------------------------------------------------
 
 Login::Login(Shared& shared, schema::Coord::LoginResults::Reader reply)
-    : shared_(shared),
-      services_(capnp::clone(reply.getServices())),
-      batcher_(shared, reply) {
+    : shared_(shared), services_(capnp::clone(reply.getServices())), batcher_(shared, reply) {
   schedule_renewal(reply.getLogin());
 }
 
@@ -128,7 +126,6 @@ rpc::Task<Result<LoginPtr>> Logins::attempt(std::string token) {
 Result<LoginPtr> Logins::accept(const std::string& token,
                                 schema::Coord::LoginResults::Reader reply) {
   if (reply.hasFailure()) return decode(reply.getFailure());
-  if (reply.getHeader().getRevision() > 0) shared_.begun = true;
   auto login = std::make_shared<Login>(shared_, reply);
   // A stranger logs in for each call, so that the connection is admitted and counted as soon as
   // access control is disabled.

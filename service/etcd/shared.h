@@ -32,6 +32,8 @@ struct Dependencies {
   std::function<schema::Coord::Client(ClientPeer)> connect;
   // Whether this member knows a leader.
   std::function<bool()> has_leader;
+  // Fails while this member's state is below kEtcdLevel.
+  std::function<Status()> check_level = [] { return Status::success(); };
 };
 
 // Must be destroyed before the services that `connect` returns.
@@ -47,8 +49,6 @@ class Shared final : private kj::TaskSet::ErrorHandler {
 
   const Options options;
   const Dependencies dependencies;
-  // The cluster's revision is known to be at least 1: see Write.begin.
-  bool begun = false;
   RangeMemory range_memory{options.range_memory, timer()};
   RememberedCounts range_counts;
 

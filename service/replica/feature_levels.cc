@@ -20,7 +20,6 @@ constexpr milliseconds kPollTimeout{1000};
 constexpr milliseconds kPollBackoffMin{10};
 constexpr milliseconds kPollBackoffMax{1000};
 constexpr milliseconds kFirstWriteWaitMax{1000};
-constexpr milliseconds kInsistWaitMax = 2 * kPollTimeout;
 constexpr seconds kCommitTime{5};
 
 SpaceStatus decode(schema::MemberCondition::Reader condition) {
@@ -93,19 +92,6 @@ rpc::Task<void> FeatureLevels::decided() {
   waited_ = true;
 }
 
-rpc::Task<void> FeatureLevels::insist(Instant deadline) {
-  if (!running_ || !may_skip_unresponsive()) co_return;
-  if (!std::exchange(insisting_, true)) running_ = run();  // resets the backoff
-  const Instant end = std::min<Instant>(deadline, deps_.clock.now() + kInsistWaitMax);
-  while (running_ && may_skip_unresponsive() && deps_.clock.now() < end) {
-    co_await deps_.clock.timer.afterDelay(5 * kj::MILLISECONDS);
-  }
-}
-
-bool FeatureLevels::may_skip_unresponsive() const {
-  return deps_.state.revision().is_zero() && !saw_older_member_;
-}
-
 void FeatureLevels::on_fact(const raft::Fact& fact) {
   // Polling must not wait for the first commit: that may need a follower that needs a snapshot,
   // which is sent only once the follower has reported its level.
@@ -125,8 +111,6 @@ void FeatureLevels::stop() {
   known_.clear();
   raising_to_ = 0;
   waited_ = false;
-  insisting_ = false;
-  saw_older_member_ = false;
   space_statuses_.clear();
   majority_space_status_ = {};
 }
@@ -216,7 +200,6 @@ kj::Promise<void> FeatureLevels::poll(MemberId member) {
         .then(
             [this, member](capnp::Response<schema::Forward::ConditionResults>&& answer) {
               known_[member] = std::max<std::uint16_t>(1, answer.getCondition().getLevel());
-              if (known_[member] < kFeatureLevel) saw_older_member_ = true;
               space_statuses_[member] = decode(answer.getCondition());
             },
             [this, member](kj::Exception&& broken) {
@@ -224,7 +207,6 @@ kj::Promise<void> FeatureLevels::poll(MemberId member) {
               // The first release does not implement this call.
               if (broken.getType() != kj::Exception::Type::UNIMPLEMENTED) return;
               known_[member] = 1;
-              saw_older_member_ = true;
               space_statuses_.erase(member);
             });
   }
@@ -241,12 +223,6 @@ void FeatureLevels::mark_unresponsive(MemberId member) {
 std::optional<std::uint16_t> FeatureLevels::lowest_supported_level() const {
   std::uint16_t lowest = kFeatureLevel;
   const raft::CoreStatus core = deps_.node.status();
-  if (insisting_ && may_skip_unresponsive()) {
-    const auto responded = [&](MemberId member) {
-      return member == core.self || known_.contains(member) ? 1 : 0;
-    };
-    if (raft::reached_by_quorum(core.configuration, 0, responded) == 1) return kFeatureLevel;
-  }
   for (const MemberId member : core.configuration.members()) {
     if (member == core.self) continue;
     const auto known = known_.find(member);

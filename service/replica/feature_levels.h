@@ -1,7 +1,7 @@
 // The leader's poll of each member's supported feature level and free disk space.
 //
 // The leader raises the cluster's feature level (service/state/state.h) to the highest one that all
-// members support. An unresponsive member blocks the raise, except as described at insist().
+// members support. An unresponsive member blocks the raise.
 //
 // Writes need room on the disks of the leader and of a majority.
 //
@@ -76,11 +76,6 @@ class FeatureLevels {
   // does not depend on how fast the members respond. Waits at most a second, once per term.
   bool undecided() const;
   rpc::Task<void> decided();
-  // For a client that cannot work below the newest level, after decided(). If nothing has ever been
-  // written, a majority supports that level and no member has reported a lower one in this term,
-  // raises the level without the unresponsive members, and waits briefly for that. Such a member
-  // has no data to lose: if it is older, it stops and asks for an upgrade when it returns.
-  rpc::Task<void> insist(Instant deadline);
 
   // This member's room. On the leader, the room of a majority if that is less.
   const SpaceStatus& space_status() const;
@@ -98,7 +93,6 @@ class FeatureLevels {
   void mark_unresponsive(MemberId member);
   // The highest level that all members support. Nullopt until all have responded.
   std::optional<std::uint16_t> lowest_supported_level() const;
-  bool may_skip_unresponsive() const;
   void stop();
 
   const Dependencies deps_;
@@ -109,8 +103,6 @@ class FeatureLevels {
   SpaceStatus majority_space_status_;
   std::uint16_t raising_to_ = 0;
   bool waited_ = false;
-  bool insisting_ = false;
-  bool saw_older_member_ = false;  // in this term
   std::optional<rpc::Task<void>> running_;
 };
 

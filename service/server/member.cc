@@ -399,7 +399,9 @@ std::unique_ptr<etcd::Server> Member::make_etcd_server() {
   etcd::Dependencies dependencies{
       .clock = clock(),
       .connect = [this](ClientPeer peer) { return api_->client_capability(std::move(peer)); },
-      .has_leader = [this] { return !node_->leader().is_zero(); }};
+      .has_leader = [this] { return !node_->leader().is_zero(); },
+      .check_level =
+          [this] { return api_->context().levels.require(kEtcdLevel, "etcd's protocol"); }};
   return std::make_unique<etcd::Server>(std::move(options), std::move(dependencies));
 }
 

@@ -44,8 +44,6 @@ class WriteAccesses {
         return add_lease(write.getProclaim().getLease());
       case schema::Write::LOCK_BREAK:
         return add_lock(Action::kAdminister, write.getLockBreak().getLock());
-      case schema::Write::BEGIN:
-        return;
     }
     add_unknown();
   }

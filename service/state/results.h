@@ -123,7 +123,6 @@ struct LockCancelResult {
 struct LockReleaseResult {};
 struct LockBreakResult {};
 struct ProclaimResult {};
-struct BeginResult {};
 
 // A large delete has run its first batch and is listed in State::removals(). Never sent to clients.
 struct Unfinished {
@@ -135,7 +134,7 @@ struct WriteResult {
   Revision revision;
   std::variant<Error, PutResult, DeleteResult, CompareAndSwapResult, TxnResult, LeaseGrantResult,
                LeaseRevokeResult, LockAcquireResult, LockReleaseResult, LockCancelResult,
-               ProclaimResult, LockBreakResult, Unfinished, BeginResult>
+               ProclaimResult, LockBreakResult, Unfinished>
       value;
 
   bool failed() const { return std::holds_alternative<Error>(value); }

@@ -136,10 +136,6 @@ Result<Value> State::Impl::dispatch(schema::Write::Reader write) {
       return as_value(proclaim(write.getProclaim()));
     case schema::Write::LOCK_BREAK:
       return as_value(lock_break(write.getLockBreak()));
-    case schema::Write::BEGIN:
-      if (origin_.level < kEtcdLevel) break;
-      // Raising the level has ended revision 0. The write's purpose is to wait for that level.
-      return Value(BeginResult());
   }
   return unsupported("kind of write");
 }

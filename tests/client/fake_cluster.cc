@@ -236,9 +236,6 @@ void State::apply_once(schema::Write::Reader write, schema::WriteResult::Builder
     case schema::Write::LOCK_BREAK:
       result.setLockBreak();
       break;
-    case schema::Write::BEGIN:
-      result.setBegin();
-      break;
   }
   result.setRevision(revision);
 }

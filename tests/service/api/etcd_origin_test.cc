@@ -77,27 +77,6 @@ TEST(EtcdOrigin, KeptValue_AddsNothingToAQuota) {
   EXPECT_EQ(etcd.write(c::put("ab", "", {.keep_value = true})), "keyNotFound");
 }
 
-TEST(EtcdLevel, FirstCall_WaitsForIt_InANewCluster) {
-  TestCluster cluster(3);
-  EXPECT_EQ(logged_in(cluster, cluster.member(1)).write(c::begin_revisions()), "ok");
-}
-
-TEST(EtcdLevel, SilentMember_DoesNotBlockIt_WhileNothingIsWritten) {
-  TestCluster cluster(3);
-  cluster.isolate(MemberId(3));
-  EXPECT_EQ(logged_in(cluster, cluster.follower()).write(c::begin_revisions()), "ok");
-  cluster.heal();
-  cluster.run(seconds(3));
-  EXPECT_EQ(cluster.member(3).state().level(), kFeatureLevel);
-}
-
-TEST(EtcdLevel, SilentMember_BlocksIt_OnceSomethingIsWritten) {
-  TestCluster cluster(3);
-  cluster.isolate(MemberId(3));
-  EXPECT_EQ(logged_in(cluster, cluster.leader(), false).write(c::put("a", "1")), "ok");
-  EXPECT_EQ(logged_in(cluster, cluster.leader()).write(c::begin_revisions()), "unsupported");
-}
-
 TEST(EtcdLevel, EveryNewField_IsRefused_NamingTheOldMember) {
   TestCluster cluster(3);
   cluster.make_old(MemberId(3));
@@ -106,8 +85,7 @@ TEST(EtcdLevel, EveryNewField_IsRefused_NamingTheOldMember) {
     return c::txn({.otherwise = {c::op_txn({.then = {operation}})}});
   };
   for (const c::WriteFill& write :
-       {c::begin_revisions(), c::put("a", "", {.keep_value = true}),
-        c::txn({.compares_first = true}),
+       {c::put("a", "", {.keep_value = true}), c::txn({.compares_first = true}),
         c::txn({.compares = {c::for_each_key(c::prefix(""), c::exists("a"))}}),
         c::txn({.compares = {c::value_needs_key(c::exists("a"))}}),
         nested(c::op_put("a", "", {.keep_lease = true})),
@@ -122,7 +100,8 @@ TEST(EtcdLevel, EveryNewField_IsRefused_NamingTheOldMember) {
   }
   cluster.isolate(MemberId(3));
   cluster.run(seconds(2));
-  EXPECT_EQ(logged_in(cluster, cluster.leader()).write(c::begin_revisions()), "unsupported");
+  EXPECT_EQ(logged_in(cluster, cluster.leader()).write(c::put("a", "", {.keep_value = true})),
+            "unsupported");
 }
 
 TEST(EtcdLevel, OldLeader_IsSentNoNewField) {

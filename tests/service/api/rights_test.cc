@@ -232,8 +232,7 @@ TEST_P(Rights, EveryWrite_IsRefused_UnlessTheCallerHasTheRight) {
   // The worker's lease is revoked on the way, so the later kinds find none.
   try_kinds(
       capnp::Schema::from<schema::Write>(),
-      {{"begin", {kGuest, c::begin_revisions()}},
-       {"put", {kWorker, c::put("app/key", "2")}},
+      {{"put", {kWorker, c::put("app/key", "2")}},
        {"delete", {kWorker, c::erase(c::prefix("app/"))}},
        {"compareAndSwap", {kWorker, c::cas_absent("app/key", "3")}},
        {"txn", {kWorker, c::txn({.compares = {c::exists("app/key")}})}},

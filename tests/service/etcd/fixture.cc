@@ -74,7 +74,11 @@ Dependencies dependencies_of(TestCluster& cluster, TestMember& member) {
       .clock = cluster.clock(),
       .connect =
           [&member](ClientPeer peer) { return member.api().client_capability(std::move(peer)); },
-      .has_leader = [&member] { return !member.node().leader().is_zero(); }};
+      .has_leader = [&member] { return !member.node().leader().is_zero(); },
+      .check_level =
+          [&member] {
+            return member.api().context().levels.require(kEtcdLevel, "etcd's protocol");
+          }};
 }
 
 TestClient::TestClient(TestCluster& cluster, TestMember& member, ClientPeer peer)

@@ -93,9 +93,6 @@ LockName election(std::string name) {
   return {true, std::move(name)};
 }
 
-WriteFill begin_revisions() {
-  return [](schema::Write::Builder builder) { builder.setBegin(); };
-}
 WriteFill put(std::string key, std::string value, PutOptions options) {
   return [key = std::move(key), value = std::move(value), options](schema::Write::Builder builder) {
     fill_put(builder.initPut(), key, value, options);

@@ -40,7 +40,6 @@ struct PutOptions {
   bool keep_value = false;
   bool keep_lease = false;
 };
-WriteFill begin_revisions();
 WriteFill put(std::string key, std::string value, PutOptions options = {});
 WriteFill erase(RangeFill range, bool want_previous = false);
 WriteFill cas_absent(std::string key, std::string value, std::uint64_t lease = 0);

@@ -34,7 +34,6 @@ class EtcdFields : public testing::Test {
 TEST(EtcdFieldsBelowTheirLevel, Fields_AreIgnored_AsByAnOlderMember) {
   Machine m;
   m.apply(raise_level(2));
-  EXPECT_EQ(error_of(m.write(begin_revisions())), ErrorCode::kUnsupported);
   m.write(put("a", "new", {.keep_value = true}));
   m.write(txn({.then = {op_put("b", "1"), op_get(single("a"), {.revision = 99}),
                         op_txn({.compares = {exists("b")}, .then = {op_put("c", "1")}})},
@@ -47,24 +46,14 @@ TEST(EtcdFieldsBelowTheirLevel, Fields_AreIgnored_AsByAnOlderMember) {
 }
 
 TEST_F(EtcdFields, RevisionOne_CanBeReadAndCompacted_ThoughItHasNoChange) {
-  const WriteResult begun = m_.write(begin_revisions());
-  expect<BeginResult>(begun);
-  EXPECT_EQ(begun.revision, Revision(1));
+  EXPECT_EQ(m_.state().revision(), Revision(1));
   EXPECT_EQ(m_.state().compaction_step({}, Revision(1), 1, 1).compact_to, Revision(1));
   m_.apply(compact(1));
   m_.restart();
   EXPECT_EQ(m_.state().compacted(), Revision(1));
   EXPECT_EQ(m_.write(put("a", "1")).revision, Revision(2));
-  EXPECT_EQ(m_.write(begin_revisions()).revision, Revision(2));
   EXPECT_EQ(m_.read(with_prefix(""), Revision(1)), "");
   EXPECT_EQ(get_in_txn(prefix(""), {.revision = 1}).count, 0u);
-}
-
-TEST_F(EtcdFields, Begin_IsRemembered_InASession) {
-  m_.write(grant(1, {.session = true}));
-  m_.write(in_session(1, 1, begin_revisions()));
-  m_.restart();
-  expect<BeginResult>(m_.write(in_session(1, 1, put("a", "1"))));
 }
 
 TEST_F(EtcdFields, SkipReserved_ReadsNoReservedKey_OnAnyPage) {

@@ -277,9 +277,6 @@ Model::Value Model::execute(schema::Write::Reader write) {
       }
       return failure(ErrorCode::kStaleToken);
     }
-    case schema::Write::BEGIN:
-      if (level_ >= 3) return BeginResult{};
-      break;
   }
   return failure(ErrorCode::kUnsupported);
 }

@@ -47,7 +47,7 @@ class Generator {
       case 0:
       case 1:
       case 2:
-        return prng_.chance(1, 30) ? begin_revisions() : put(key(), value(), put_options());
+        return put(key(), value(), put_options());
       case 3:
         return commands::erase(range(), flip());
       case 4:

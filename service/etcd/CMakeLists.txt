@@ -15,4 +15,5 @@ coord_library(service_etcd
           kv.cc kv_operations.cc range.cc range_pages.cc
           grpc_call.cc grpc_framing.cc grpc_load.cc http2_session.cc server.cc
           leases.cc maintenance.cc members.cc
+          watch_output.cc watch_requests.cc watch_stream.cc
   DEPS service_api service_etcd_messages service_http schema_rpc PkgConfig::NGHTTP2)

@@ -110,6 +110,7 @@ std::span<const Method> all_methods() {
              lease_methods(),
              member_methods(),
              maintenance_methods(),
+             watch_methods(),
          }) {
       all.insert(all.end(), table.begin(), table.end());
     }

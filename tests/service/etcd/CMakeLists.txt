@@ -6,5 +6,6 @@ coord_test(
           batcher_test.cc kv_fixture.cc range_test.cc
           leases_test.cc maintenance_test.cc members_test.cc
           grpc_framing_test.cc grpc_server_test.cc
+          watch_requests_test.cc watch_stream_test.cc
   DEPS service_etcd test_api test_grpc_client
   LABELS unit)

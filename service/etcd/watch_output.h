@@ -1,0 +1,79 @@
+// The responses of one watch stream.
+//
+// Clients resume from the revisions in these responses, so:
+// - The header's revision never decreases. For events it is that of the last one, unless the stream
+//   has already stated a higher one.
+// - A revision's events are in one response, unless the watch has asked for fragments.
+// - No other response may come between fragments: etcd's Go client would drop those before it.
+//
+// Loop thread.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+#include <string>
+
+#include "raft/base/limits.h"
+#include "schema/coord.capnp.h"
+#include "service/etcd/call.h"
+
+namespace coord::service::etcd {
+
+// The id in responses that concern no watch, or all of them.
+inline constexpr std::int64_t kNoWatchId = -1;
+// The largest revision that a watch without fragments receives.
+inline constexpr std::size_t kWatchResponseBytesMax = 64 * limits::kMiB;
+
+// Fills in the events of `out`, leaving out those before the revision `start`.
+void convert_events(schema::WatchBatch::Reader batch, std::int64_t start, pb::WatchResponse& out);
+
+class WatchOutput final {
+ public:
+  explicit WatchOutput(Call& call);
+
+  // The revision that the next header has at least.
+  std::int64_t revision() const { return header_.revision(); }
+  void advance(std::int64_t revision);
+  // Takes the ids and the term from a header of the services.
+  void set_member(schema::Header::Reader header);
+
+  void send_created(std::int64_t id);
+  // Answers a create request that has opened no watch.
+  void send_refused(const std::string& reason);
+  void send_canceled(std::int64_t id, const std::string& reason = "");
+  // Ends a watch that can only continue at the revision `oldest`.
+  void send_compacted(std::int64_t id, std::int64_t oldest, const std::string& reason = "");
+  // Sends nothing if the stream is already beyond `revision`, or keeps events of the watch back.
+  void send_progress(std::int64_t id, std::int64_t revision);
+
+  struct EventOptions {
+    std::int64_t id = 0;
+    bool may_fragment = false;
+    bool partial = false;  // the next events are for the same watch, and continue the last revision
+  };
+  // Sends the events in `response`, or keeps them until their revision is complete. Overwrites the
+  // other fields of `response`. False if the revision is too large: the watch must then be ended.
+  [[nodiscard]] bool send_events(pb::WatchResponse& response, EventOptions options);
+
+  // The watch that has received some fragments of a revision, but not the last.
+  std::optional<std::int64_t> fragmenting() const;
+
+ private:
+  struct Joined {
+    std::int64_t id = 0;
+    pb::WatchResponse response = {};
+    std::size_t bytes = 0;
+    bool fragment_sent = false;
+  };
+
+  void send(std::int64_t id, pb::WatchResponse& response);
+  void forget(std::int64_t id);
+
+  Call& call_;
+  pb::Header header_;
+  // The unsent events of a revision that the service has split. It splits one at a time.
+  std::optional<Joined> joined_;
+};
+
+}  // namespace coord::service::etcd

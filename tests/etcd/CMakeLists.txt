@@ -1,0 +1,1 @@
+coord_python_test(EtcdWatch.RespondsAsEtcdDoes watch_test.py)

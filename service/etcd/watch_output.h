@@ -56,6 +56,7 @@ class WatchOutput final {
   // other fields of `response`. False if the revision is too large: the watch must then be ended.
   [[nodiscard]] bool send_events(pb::WatchResponse& response, EventOptions options);
 
+  bool is_joining() const { return joined_.has_value(); }
   // The watch that has received some fragments of a revision, but not the last.
   std::optional<std::int64_t> fragmenting() const;
 

@@ -69,7 +69,7 @@ std::string_view defect_of(const CreateWatch& create) {
 
 rpc::Task<void> WatchStream::read_requests() {
   for (std::size_t count = 1;; ++count) {
-    while (requests_.size() >= kWatchRequestsMax) co_await changed();
+    while (requests_.size() >= kWatchRequestsMax) co_await changed_.wait();
     if (count % kWatchRequestsMax == 0) co_await call_.shared.timer().afterDelay(0 * kj::SECONDS);
     pb::WatchRequest request;
     const bool received = co_await call_.receive(request);
@@ -83,10 +83,10 @@ rpc::Task<void> WatchStream::read_requests() {
     } else if (request.has_progress_request()) {
       requests_.emplace_back(Progress());
     }
-    notify();
+    changed_.notify();
   }
   half_closed_ = true;
-  notify();
+  changed_.notify();
 }
 
 rpc::Task<std::optional<Error>> WatchStream::attach() {
@@ -126,14 +126,14 @@ void WatchStream::open(const CreateWatch& create, std::optional<Error> failure) 
 rpc::Task<CallStatus> WatchStream::answer_requests() {
   while (ended_ || !half_closed_ || !requests_.empty() || !watches_.empty() || progress_owed_ > 0) {
     if (ended_ || requests_.empty()) {
-      co_await changed();
+      co_await changed_.wait();
       continue;
     }
     auto answering =
         std::visit([this](auto& request) { return answer(std::move(request)); }, requests_.front());
     co_await std::move(answering);
     requests_.pop_front();
-    notify();
+    changed_.notify();
   }
   co_return CallStatus();
 }
@@ -144,7 +144,7 @@ rpc::Task<void> WatchStream::answer(Create create) {
     reply.emplace(co_await kj::mv(*opening));
   }
   co_await call_.drained();
-  while (output_.fragmenting()) co_await changed();
+  while (output_.fragmenting()) co_await changed_.wait();
   if (ended_) co_return;
   if (reply) co_return announce(create, *reply);
   refuse(create.number, std::get<Error>(create.reply));
@@ -152,7 +152,7 @@ rpc::Task<void> WatchStream::answer(Create create) {
 
 rpc::Task<void> WatchStream::answer(Cancel cancel) {
   co_await call_.drained();
-  while (output_.fragmenting()) co_await changed();
+  while (output_.fragmenting()) co_await changed_.wait();
   const auto found = announced_.find(cancel.id);
   if (ended_ || found == announced_.end()) co_return;
   output_.send_canceled(cancel.id);
@@ -163,7 +163,7 @@ rpc::Task<void> WatchStream::answer(Progress) {
   if (announced_.empty()) {
     co_await call_.drained();
     const std::optional<Error> failure = co_await attach();
-    // The revision is no secret: it is in the header of a refusal too.
+    // A client that may not watch gets its answer too, as from etcd.
     if (failure && to_status(*failure).code == Code::kUnavailable) co_return interrupt(*failure);
     if (!ended_) output_.send_progress(kNoWatchId, output_.revision());
     co_return;

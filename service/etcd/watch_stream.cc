@@ -63,7 +63,8 @@ rpc::Task<void> WatchStream::deliver_events(schema::WatchBatch::Reader batch) {
   pb::WatchResponse all;
   convert_events(batch, 0, all);
   for (const Number number : batch.getWatches()) {
-    co_await wait_for(number);
+    // A half-joined revision must not wait for the client: the transport could not reclaim it.
+    if (!output_.is_joining() || output_.fragmenting()) co_await wait_for(number);
     const Watch* watch = find(number);
     if (watch == nullptr) continue;
     const bool wants_all = all.events(0).kv().mod_revision() >= watch->start;
@@ -81,7 +82,7 @@ rpc::Task<void> WatchStream::deliver_events(schema::WatchBatch::Reader batch) {
                       kWatchResponseBytesMax / limits::kMiB));
       close(number);
     }
-    if (was_fragmenting) notify();
+    if (was_fragmenting) changed_.notify();
   }
 }
 
@@ -136,11 +137,11 @@ void WatchStream::on_all_caught_up(std::int64_t revision) {
 }
 
 void WatchStream::request_progress() {
-  if (progress_owed_ == 0) return notify();
+  if (progress_owed_ == 0) return changed_.notify();
   if (announced_.empty()) {
     // There is no handle to ask, so the responder takes over.
     for (; progress_owed_ > 0; --progress_owed_) requests_.emplace_back(Progress());
-    return notify();
+    return changed_.notify();
   }
   progress_outdated_ = false;
   auto& handle = *watches_.at(announced_.begin()->second).handle;
@@ -151,7 +152,7 @@ void WatchStream::request_progress() {
 }
 
 rpc::Task<void> WatchStream::wait_for(Number number) {
-  while (watches_.contains(number) && !watches_.at(number).id) co_await changed();
+  while (watches_.contains(number) && !watches_.at(number).id) co_await changed_.wait();
   co_await call_.drained();
 }
 
@@ -164,7 +165,7 @@ void WatchStream::close(Number number) {
   const auto found = watches_.find(number);
   if (found->second.id) announced_.erase(*found->second.id);
   watches_.erase(found);
-  notify();
+  changed_.notify();
 }
 
 // etcd's Go client resumes after UNAVAILABLE, unless its text is that of kNoLeader.
@@ -179,17 +180,6 @@ void WatchStream::interrupt(const Error& error) {
 
 void WatchStream::end(CallStatus status) {
   if (!std::exchange(ended_, true)) end_->fulfill(std::move(status));
-}
-
-kj::Promise<void> WatchStream::changed() {
-  auto pair = kj::newPromiseAndFulfiller<void>();
-  waiting_.push_back(kj::mv(pair.fulfiller));
-  return kj::mv(pair.promise);
-}
-
-void WatchStream::notify() {
-  for (auto& waiter : waiting_) waiter->fulfill();
-  waiting_.clear();
 }
 
 std::string cancel_reason(const CallStatus& error) {

@@ -18,12 +18,12 @@
 #include <optional>
 #include <string>
 #include <variant>
-#include <vector>
 
 #include "raft/base/error.h"
 #include "schema/coord.capnp.h"
 #include "schema/rpc/task.h"
 #include "service/etcd/call.h"
+#include "service/etcd/grpc_load.h"
 #include "service/etcd/watch_output.h"
 
 namespace coord::service::etcd {
@@ -94,9 +94,6 @@ class WatchStream final {
   // Ends the stream in such a way that the client resumes its watches, possibly elsewhere.
   void interrupt(const Error& error);
   void end(CallStatus status);
-  // Resolves at the next notify().
-  kj::Promise<void> changed();
-  void notify();
 
   Call& call_;
   WatchOutput output_;
@@ -117,7 +114,7 @@ class WatchStream final {
   // A watch was announced after that request, and the answer may not cover it.
   bool progress_outdated_ = false;
 
-  std::vector<kj::Own<kj::PromiseFulfiller<void>>> waiting_;
+  Broadcast changed_;  // wakes the three activities when one may be able to go on
   kj::Own<kj::PromiseFulfiller<CallStatus>> end_;
   bool ended_ = false;
   // Last: these use everything above.

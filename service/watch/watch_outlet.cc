@@ -23,7 +23,13 @@ bool WatchOutlet::is_ready() const {
 void WatchHub::Impl::wake(const WatchOutletPtr& outlet) {
   if (outlet->queued || !outlet->is_ready()) return;
   outlet->queued = true;
-  ready_.emplace_back(outlet);
+  // The sink may buffer a revision until it is complete. Finishing those first keeps their number
+  // at what one turn's budget serves, however many sinks there are.
+  if (outlet->splitting) {
+    ready_.emplace_front(outlet);
+  } else {
+    ready_.emplace_back(outlet);
+  }
 }
 
 // Runs only after all revisions have been offered, so an idle watch has sent everything.

@@ -4,6 +4,8 @@
 #include <gtest/gtest.h>
 #include <kj/debug.h>
 
+#include <algorithm>
+
 #include "tests/service/watch/harness.h"
 
 namespace coord::service {
@@ -597,6 +599,31 @@ TEST_F(WatchesThatShare, RequestedProgress_IsSentOnce_WhenAllHaveCaughtUp) {
   EXPECT_THAT(take(), IsEmpty());
   hold(false);
   EXPECT_THAT(take(), ElementsAre("2: b@1", "all: progress 2"));
+}
+
+TEST(WatchHub, SerialSinks_FinishTheirRevisions_BeforeManyOthersBegin) {
+  constexpr std::size_t kSinks = 20;
+  Harness h;
+  std::vector<std::vector<std::string>> received(kSinks);
+  std::vector<schema::WatchHandle::Client> handles;
+  for (auto& lines : received) {
+    auto share = h.hub->service({}, {.serial = true}).shareRequest();
+    share.setSink(kj::heap<SharedSink>(lines));
+    auto request = share.send().wait(h.scope).getWatch().watchRequest();
+    request.initRequest().initRanges(1)[0].setToEnd();
+    handles.push_back(request.send().wait(h.scope).getHandle());
+  }
+  h.run();
+  const std::string value(limits::kWatchBatchBytesMax, 'v');
+  h.change({{"a", value}, {"b", value}, {"c", value}});
+  for (std::size_t turn = 0; turn < kSinks * 3; ++turn) {
+    h.scope.poll();
+    EXPECT_LE(
+        std::ranges::count_if(received, [](const auto& lines) { return lines.size() % 3 != 0; }),
+        4);
+    h.timer.advanceTo(h.timer.now());
+  }
+  EXPECT_THAT(received, testing::Each(ElementsAre("0: a@1", "0: b@1", "0: c@1")));
 }
 
 TEST_F(WatchesThatShare, LaggingWatch_JoinsTheOthers_OnceCaughtUp) {

@@ -1,1 +1,8 @@
 coord_python_test(EtcdWatch.RespondsAsEtcdDoes watch_test.py)
+
+add_test(NAME Kubernetes.PythonFiles_HaveNoFindings
+         COMMAND sh -c "mypy --config-file=$0 --cache-dir=/dev/null kubernetes && flake8 --config=$0 kubernetes"
+                 ${PROJECT_SOURCE_DIR}/jepsen/setup.cfg
+         WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
+set_tests_properties(Kubernetes.PythonFiles_HaveNoFindings PROPERTIES
+                     LABELS lint ENVIRONMENT MYPYPATH=${PROJECT_SOURCE_DIR}/tests/http)

@@ -69,9 +69,7 @@ class WatchFixture : public testing::Test {
   explicit WatchFixture(std::size_t members = 1)
       : cluster_(members),
         leader_(cluster_.leader()),
-        member_(members == 1 ? leader_ : cluster_.follower()) {
-    write([](schema::Write::Builder out) { out.setBegin(); });
-  }
+        member_(members == 1 ? leader_ : cluster_.follower()) {}
   ~WatchFixture() noexcept override {}
 
   template <class Fill>

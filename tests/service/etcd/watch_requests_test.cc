@@ -168,7 +168,6 @@ TEST_F(EtcdWatchAtFollower, LostQuorum_IsCalledNoLeader_OnlyIfTheCallRequiresOne
 
 TEST(EtcdWatchRights, Refusals_HaveTheTextsThatClientsCompare) {
   SecuredCluster secured(1, [](ApiOptions& options) { options.limits.clients.client_watches = 2; });
-  ASSERT_EQ(secured.root.write([](schema::Write::Builder out) { out.setBegin(); }), "ok");
   secured.enable();
   TestClient client(secured.cluster, secured.leader);
   TestWatchStream anonymous(client);

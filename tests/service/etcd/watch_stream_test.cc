@@ -86,23 +86,20 @@ TEST_F(EtcdWatchEvents, FutureStart_IsSilentUntilThen) {
 TEST_F(EtcdWatchEvents, WatchFromNow_BeginsAfterTheRevisionOfCreated) {
   stream_.create("key: 'a'");
   EXPECT_EQ(stream_.next(), "0@1 created");
-  // Events of the first watch overtake the answer to the second.
+  // An event of the first watch overtakes the answer to the second, which waits behind others.
   stream_.call->set_stalled(true);
-  put({"a"}, "1");
-  for (int i = 0; i < 3; ++i) stream_.cancel(99);
+  for (int i = 0; i < 100; ++i) stream_.cancel(99);
   stream_.create("key: 'a'");
   cluster_.run(milliseconds(10));
-  for (const char* value : {"2", "3", "4"}) put({"a"}, value);
+  put({"a"}, "1");
   stream_.call->set_stalled(false);
-  cluster_.run(milliseconds(10));
-  put({"a"}, "5");
-  std::int64_t seen = 0;
-  while (const auto response = stream_.read()) {
-    if (response->watch_id() != 1) continue;
-    if (response->created()) seen = response->header().revision();
-    for (const pb::Event& event : response->events()) EXPECT_EQ(event.kv().mod_revision(), ++seen);
-  }
-  EXPECT_EQ(seen, 6);
+  EXPECT_EQ(stream_.next(), "0@2 a=1@2");
+  EXPECT_EQ(stream_.next(), "1@2 created");
+  EXPECT_EQ(stream_.next(), "nothing");
+  stream_.cancel(0);
+  EXPECT_EQ(stream_.next(), "0@2 canceled");
+  put({"a"}, "2");
+  EXPECT_EQ(stream_.next(), "1@3 a=2@3");
 }
 
 TEST_F(EtcdWatchEvents, LargeRevision_ArrivesWhole_AtEachWatch) {

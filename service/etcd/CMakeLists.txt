@@ -12,7 +12,7 @@ target_compile_options(service_etcd_messages PRIVATE -w)
 
 coord_library(service_etcd
   SOURCES batcher.cc range_memory.cc call.cc convert.cc logins.cc status.cc
-          kv.cc kv_operations.cc range.cc range_pages.cc
+          kv.cc kv_operations.cc range.cc range_pages.cc txn.cc txn_check.cc txn_read.cc
           grpc_call.cc grpc_framing.cc grpc_load.cc http2_session.cc server.cc
           leases.cc maintenance.cc members.cc
           watch_output.cc watch_requests.cc watch_stream.cc

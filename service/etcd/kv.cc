@@ -8,6 +8,7 @@
 #include "service/etcd/handlers.h"
 #include "service/etcd/kv_operations.h"
 #include "service/etcd/range.h"
+#include "service/etcd/txn.h"
 
 namespace coord::service::etcd {
 
@@ -95,6 +96,7 @@ std::span<const Method> kv_methods() {
       Method{"/etcdserverpb.KV/Range", "/kv/range", serve_range},
       Method{"/etcdserverpb.KV/Put", "/kv/put", unary<put_key>},
       Method{"/etcdserverpb.KV/DeleteRange", "/kv/deleterange", unary<delete_keys>},
+      Method{"/etcdserverpb.KV/Txn", "/kv/txn", serve_txn},
       Method{"/etcdserverpb.KV/Compact", "/kv/compaction", unary<compact_history>},
   };
   return kMethods;

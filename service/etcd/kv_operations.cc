@@ -7,6 +7,20 @@
 
 namespace coord::service::etcd {
 
+namespace {
+
+Selection::Bounds bounds_of(std::int64_t min, std::int64_t max) {
+  if (max < 0) return {.min = Revision(UINT64_MAX)};  // no revision is that low, or this high
+  return {.min = Revision(static_cast<std::uint64_t>(std::max<std::int64_t>(min, 0))),
+          .max = Revision(static_cast<std::uint64_t>(max))};
+}
+
+// The three enums list the attributes in the same order.
+static_assert(static_cast<int>(Selection::Attribute::kValue) == pb::RangeRequest::VALUE &&
+              static_cast<int>(schema::Selection::Attribute::VALUE) == pb::RangeRequest::VALUE);
+
+}  // namespace
+
 CallStatus check(const pb::RangeRequest& request) {
   if (request.key().empty()) return kEmptyKey;
   if (!pb::RangeRequest::Order_IsValid(request.sort_order()) ||
@@ -36,6 +50,35 @@ std::size_t limit_of(const pb::RangeRequest& request) {
   return request.limit() > 0 ? static_cast<std::size_t>(request.limit()) : SIZE_MAX;
 }
 
+bool selects(const pb::RangeRequest& request) {
+  const bool sorts = request.sort_target() != pb::RangeRequest::KEY ||
+                     request.sort_order() == pb::RangeRequest::DESCEND;
+  const bool filters = request.min_mod_revision() != 0 || request.max_mod_revision() != 0 ||
+                       request.min_create_revision() != 0 || request.max_create_revision() != 0;
+  return !request.count_only() && (sorts || filters);
+}
+
+Selection selection_of(const pb::RangeRequest& request) {
+  return {.sort_by = static_cast<Selection::Attribute>(request.sort_target()),
+          .descending = request.sort_order() == pb::RangeRequest::DESCEND,
+          .modified = bounds_of(request.min_mod_revision(), request.max_mod_revision()),
+          .created = bounds_of(request.min_create_revision(), request.max_create_revision())};
+}
+
+std::int64_t number_operand(const pb::Compare& compare) {
+  if (compare.target() == pb::Compare::VERSION) return compare.version();
+  if (compare.target() == pb::Compare::CREATE) return compare.create_revision();
+  if (compare.target() == pb::Compare::MOD) return compare.mod_revision();
+  return compare.target() == pb::Compare::LEASE ? compare.lease() : 0;
+}
+
+bool accepts(const pb::Compare& compare, std::strong_ordering order) {
+  if (compare.result() == pb::Compare::EQUAL) return std::is_eq(order);
+  if (compare.result() == pb::Compare::NOT_EQUAL) return std::is_neq(order);
+  if (compare.result() == pb::Compare::LESS) return std::is_lt(order);
+  return compare.result() != pb::Compare::GREATER || std::is_gt(order);
+}
+
 Weight weight_of(const pb::PutRequest& request) {
   return {.request_bytes = kOperationBytes + request.key().size() + request.value().size(),
           .values_returned = request.prev_kv() ? 1u : 0u};
@@ -45,6 +88,26 @@ Weight weight_of(const pb::DeleteRequest& request) {
   return {.request_bytes = kOperationBytes + request.key().size() + request.range_end().size(),
           .values_returned = request.prev_kv() ? 1u : 0u,
           .has_range = !Keys::of(request).is_single()};
+}
+
+void convert(const pb::RangeRequest& request, schema::Get::Builder out) {
+  const Keys keys = Keys::of(request);
+  convert(keys, out.initRange());
+  out.setSkipReserved(keys.skips_reserved());
+  out.setRevision(static_cast<std::uint64_t>(std::max<std::int64_t>(request.revision(), 0)));
+  out.setLimit(
+      static_cast<std::uint32_t>(std::clamp<std::int64_t>(request.limit(), 0, UINT32_MAX)));
+  out.setKeysOnly(request.keys_only());
+  out.setCountOnly(request.count_only());
+  // Even one that selects everything: it makes the count whole, and the result uncut.
+  const Selection selection = selection_of(request);
+  auto selected = out.initSelection();
+  selected.setSortBy(static_cast<schema::Selection::Attribute>(selection.sort_by));
+  selected.setDescending(selection.descending);
+  selected.setMinModRevision(selection.modified.min.value());
+  selected.setMaxModRevision(selection.modified.max.value());
+  selected.setMinCreateRevision(selection.created.min.value());
+  selected.setMaxCreateRevision(selection.created.max.value());
 }
 
 void convert(const pb::PutRequest& request, schema::Put::Builder out) {
@@ -59,6 +122,12 @@ void convert(const pb::PutRequest& request, schema::Put::Builder out) {
 void convert(const pb::DeleteRequest& request, schema::Delete::Builder out) {
   convert(Keys::of(request), out.initRange());
   out.setWantPrevious(request.prev_kv());
+}
+
+void convert(schema::RangeResult::Reader result, pb::RangeResponse& out) {
+  for (const auto item : result.getItems()) convert(item, *out.add_kvs());
+  out.set_count(static_cast<std::int64_t>(result.getCount()));
+  out.set_more(result.getMore());
 }
 
 void convert(schema::PutResult::Reader result, pb::PutResponse& out) {

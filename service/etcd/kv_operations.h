@@ -1,7 +1,8 @@
-// Gets, puts and deletes, alone or in a transaction: etcd's checks of them, and their translation
-// to and from the services' messages.
+// Gets, puts, deletes and compares: etcd's checks of them, their meaning, and their translation to
+// and from the services' messages.
 #pragma once
 
+#include <compare>
 #include <cstddef>
 #include <cstdint>
 
@@ -9,6 +10,7 @@
 #include "service/etcd/batcher.h"
 #include "service/etcd/etcd.pb.h"
 #include "service/etcd/status.h"
+#include "service/state/selection.h"
 
 namespace coord::service::etcd {
 
@@ -19,15 +21,26 @@ CallStatus check(const pb::DeleteRequest& request);
 
 // SIZE_MAX if there is none.
 std::size_t limit_of(const pb::RangeRequest& request);
+// Whether it returns keys, and filters them or wants an order other than ascending by key.
+bool selects(const pb::RangeRequest& request);
+Selection selection_of(const pb::RangeRequest& request);
+
+// The operand for the compare's target. 0 if the client has set that of another target.
+std::int64_t number_operand(const pb::Compare& compare);
+// Whether the operator accepts this order of a key's attribute and the operand. An unknown one
+// does.
+bool accepts(const pb::Compare& compare, std::strong_ordering order);
 
 // What an operation or a compare takes in the services' message, beside its keys and its value.
 inline constexpr std::size_t kOperationBytes = 192;
 Weight weight_of(const pb::PutRequest& request);
 Weight weight_of(const pb::DeleteRequest& request);
 
+void convert(const pb::RangeRequest& request, schema::Get::Builder out);
 void convert(const pb::PutRequest& request, schema::Put::Builder out);
 void convert(const pb::DeleteRequest& request, schema::Delete::Builder out);
 // These leave the header alone.
+void convert(schema::RangeResult::Reader result, pb::RangeResponse& out);
 void convert(schema::PutResult::Reader result, pb::PutResponse& out);
 void convert(schema::DeleteResult::Reader result, pb::DeleteResponse& out);
 

@@ -1,13 +1,17 @@
 #include "service/etcd/range.h"
 
-#include <algorithm>
 #include <cstdint>
+#include <iterator>
 #include <optional>
+#include <set>
 #include <utility>
 
+#include "raft/base/limits.h"
+#include "service/api/codec.h"
 #include "service/etcd/convert.h"
 #include "service/etcd/handlers.h"
 #include "service/etcd/kv_operations.h"
+#include "service/state/selection.h"
 
 namespace coord::service::etcd {
 
@@ -23,6 +27,67 @@ Batcher::Freshness freshness_of(const pb::RangeRequest& request) {
   return request.serializable() ? Batcher::Freshness::kSerializable
                                 : Batcher::Freshness::kLinearizable;
 }
+
+// The first keys in the order that a request asks for. They are sorted as they arrive, because
+// sorting them all at the end would block the loop.
+class SelectedKeys {
+ public:
+  explicit SelectedKeys(const pb::RangeRequest& request)
+      : selection_(selection_of(request)),
+        limit_(limit_of(request)),
+        keys_only_(request.keys_only()),
+        items_(Order{selection_}) {}
+
+  void offer(schema::KeyValue::Reader record) {
+    KeyValue item{.key = std::string(view(record.getKey())),
+                  .value = std::string(view(record.getValue())),
+                  .create_revision = Revision(record.getCreateRevision()),
+                  .mod_revision = Revision(record.getModRevision()),
+                  .version = record.getVersion(),
+                  .lease = LeaseId(record.getLease())};
+    if (!selection_.admits(item)) return;
+    bytes_ += bytes_of(item);
+    items_.insert(std::move(item));
+    if (items_.size() <= limit_) return;
+    more_ = true;
+    bytes_ -= bytes_of(items_.extract(std::prev(items_.end())).value());
+  }
+
+  // Returns whether any are left.
+  bool move_page_to(pb::RangeResponse& response) {
+    const std::size_t bytes_before = bytes_;
+    for (std::size_t i = 0; i < Pages::kKeysMax && !items_.empty(); ++i) {
+      if (bytes_before - bytes_ >= limits::kResponseBytesMax) break;
+      KeyValue item = std::move(items_.extract(items_.begin()).value());
+      bytes_ -= bytes_of(item);
+      pb::KeyValue& out = *response.add_kvs();
+      out.set_key(std::move(item.key));
+      if (!keys_only_) out.set_value(std::move(item.value));
+      out.set_create_revision(static_cast<std::int64_t>(item.create_revision.value()));
+      out.set_mod_revision(static_cast<std::int64_t>(item.mod_revision.value()));
+      out.set_version(static_cast<std::int64_t>(item.version));
+      out.set_lease(static_cast<std::int64_t>(item.lease.value()));
+    }
+    return !items_.empty();
+  }
+
+  std::size_t bytes() const { return bytes_; }
+  bool more() const { return more_; }
+
+ private:
+  using Order = Selector<KeyValue>::Order;
+
+  static std::size_t bytes_of(const KeyValue& item) {
+    return item.key.size() + item.value.size() + kItemObjectBytes;
+  }
+
+  const Selection selection_;
+  const std::size_t limit_;
+  const bool keys_only_;
+  std::set<KeyValue, Order> items_;
+  std::size_t bytes_ = 0;
+  bool more_ = false;
+};
 
 // The most frequent read, which shares a call with others. Nullopt if it needs a call of its own.
 rpc::Task<std::optional<CallStatus>> read_one_key(Call& call, const pb::RangeRequest& request,
@@ -42,14 +107,13 @@ rpc::Task<std::optional<CallStatus>> read_one_key(Call& call, const pb::RangeReq
   const auto range = answer.result.getRange();
   convert(answer.header, *response.mutable_header());
   if (query.revision == 0) set_revision(range.getRevision(), *response.mutable_header());
-  for (const auto item : range.getItems()) convert(item, *response.add_kvs());
-  response.set_count(static_cast<std::int64_t>(range.getCount()));
+  convert(range, response);
   co_return CallStatus();
 }
 
-// With `sends`, the response is sent here, because its memory counts until the client has read it.
 rpc::Task<CallStatus> read_pages(Call& call, const pb::RangeRequest& request,
-                                 pb::RangeResponse& response, bool sends) {
+                                 pb::RangeResponse& response, Delivery delivery) {
+  const bool sends = delivery == Delivery::kSend;
   Snapshot snapshot(call, freshness_of(request));
   for (;;) {
     std::vector<std::string> parts;
@@ -72,34 +136,33 @@ rpc::Task<CallStatus> read_pages(Call& call, const pb::RangeRequest& request,
 }
 
 rpc::Task<CallStatus> answer_range(Call& call, const pb::RangeRequest& request,
-                                   pb::RangeResponse& response, bool sends) {
+                                   pb::RangeResponse& response, Delivery delivery) {
+  const bool sends = delivery == Delivery::kSend;
   if (CallStatus status = check(request); !status.ok()) co_return status;
-  if (Keys::of(request).is_single()) {
+  if (Keys::of(request).is_single() && !selects(request)) {
     std::optional<CallStatus> status = co_await read_one_key(call, request, response);
     if (status && status->ok() && sends) call.send(response);
     if (status) co_return std::move(*status);
   }
-  co_return co_await read_pages(call, request, response, sends);
+  co_return co_await read_pages(call, request, response, delivery);
 }
 
 }  // namespace
 
 rpc::Task<CallStatus> serve_range(Call& call) {
-  pb::RangeRequest request;
-  const bool received = co_await call.receive(request);
-  if (!received) co_return CallStatus{Code::kInternal, "the call has no request message"};
-  pb::RangeResponse response;
-  co_return co_await answer_range(call, request, response, /*sends=*/true);
+  return receive_and_answer(call, answer_range);
 }
 
 rpc::Task<CallStatus> read_range(Call& call, const pb::RangeRequest& request,
                                  pb::RangeResponse& response) {
-  return answer_range(call, request, response, /*sends=*/false);
+  return answer_range(call, request, response, Delivery::kReturn);
 }
 
 rpc::Task<CallStatus> RangeReader::read(const pb::RangeRequest& request,
                                         pb::RangeResponse& response) {
-  CallStatus status = co_await read_in_key_order(request, response);
+  auto reading =
+      selects(request) ? read_selected(request, response) : read_in_key_order(request, response);
+  CallStatus status = co_await std::move(reading);
   if (status.ok() && is_large()) status = co_await make_room();
   co_return status;
 }
@@ -122,8 +185,8 @@ rpc::Task<CallStatus> RangeReader::read_in_key_order(const pb::RangeRequest& req
   for (;;) {
     CallStatus status = co_await pages.next(limit - returned);
     if (!status.ok()) co_return status;
-    for (const auto item : pages.items()) append(item, response);
-    returned += pages.items().size();
+    for (const auto item : pages.page().getItems()) append(item, response);
+    returned += pages.page().getItems().size();
     if (pages.done() || returned == limit) break;
     end_part(response);
     status = co_await make_room();
@@ -137,10 +200,10 @@ rpc::Task<CallStatus> RangeReader::read_in_key_order(const pb::RangeRequest& req
 // Counts the whole range. Unless `pages` is done, `response` ends with the last key that was read.
 rpc::Task<CallStatus> RangeReader::count(const Keys& keys, Pages& pages,
                                          pb::RangeResponse& response) {
-  const std::uint64_t returned = pages.count_so_far();
+  const std::uint64_t returned = pages.page().getCount();
   std::optional<std::uint64_t> total = returned;
   if (!pages.done()) {
-    RememberedCounts::Scope scope{pages.revision(), keys.skips_reserved(),
+    RememberedCounts::Scope scope{pages.page().getRevision(), keys.skips_reserved(),
                                   std::string(keys.range_end)};
     total = shared_.range_counts.count_from(scope, keys.key);
     if (!total) {
@@ -148,12 +211,35 @@ rpc::Task<CallStatus> RangeReader::count(const Keys& keys, Pages& pages,
       CallStatus status = co_await make_room();
       if (status.ok()) status = co_await pages.count_rest();
       if (!status.ok()) co_return status;
-      total = pages.count_so_far();
+      total = pages.page().getCount();
     }
     shared_.range_counts.remember(std::move(scope), response.kvs().rbegin()->key(),
                                   *total - returned);
   }
   response.set_count(static_cast<std::int64_t>(*total));
+  co_return CallStatus();
+}
+
+rpc::Task<CallStatus> RangeReader::read_selected(const pb::RangeRequest& request,
+                                                 pb::RangeResponse& response) {
+  SelectedKeys selected(request);
+  PageQuery query = query_of(request);
+  query.keys_only = request.keys_only() && request.sort_target() != pb::RangeRequest::VALUE;
+  Pages pages(snapshot_, query);
+  const std::size_t bytes_before = bytes_;
+  while (!pages.done()) {
+    CallStatus status = co_await make_room();
+    if (status.ok()) status = co_await pages.next();
+    if (!status.ok()) co_return status;
+    for (const auto item : pages.page().getItems()) selected.offer(item);
+    bytes_ = bytes_before + selected.bytes();
+  }
+  response.set_count(static_cast<std::int64_t>(pages.page().getCount()));
+  response.set_more(selected.more());
+  while (selected.move_page_to(response)) {
+    end_part(response);
+    co_await shared_.timer().afterDelay(0 * kj::NANOSECONDS);  // the next turn
+  }
   co_return CallStatus();
 }
 

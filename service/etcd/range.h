@@ -14,6 +14,21 @@ namespace coord::service::etcd {
 // The handler of KV.Range.
 rpc::Task<CallStatus> serve_range(Call& call);
 
+// What becomes of a response. A large one counts as memory in use until the client has read it, so
+// a handler leaves the sending to the function that built it.
+enum class Delivery { kReturn, kSend };
+
+template <class Request, class Response>
+rpc::Task<CallStatus> receive_and_answer(Call& call,
+                                         rpc::Task<CallStatus> (*answer)(Call&, const Request&,
+                                                                         Response&, Delivery)) {
+  Request request;
+  const bool received = co_await call.receive(request);
+  if (!received) co_return KnownError{Code::kInternal, "the call has no request message"};
+  Response response;
+  co_return co_await answer(call, request, response, Delivery::kSend);
+}
+
 // Builds the responses to the ranges of one call, and accounts for their memory while it lives.
 class RangeReader final {
  public:
@@ -23,8 +38,6 @@ class RangeReader final {
 
   // Sets everything but the header. The request must be valid.
   rpc::Task<CallStatus> read(const pb::RangeRequest& request, pb::RangeResponse& response);
-  // Adds an item to a response.
-  void append(schema::KeyValue::Reader item, pb::RangeResponse& response);
   // Call before reading more: waits until there is room for what has been read so far.
   rpc::Task<CallStatus> make_room();
   // Whether the responses have taken more than one page.
@@ -34,6 +47,8 @@ class RangeReader final {
   rpc::Task<CallStatus> read_in_key_order(const pb::RangeRequest& request,
                                           pb::RangeResponse& response);
   rpc::Task<CallStatus> count(const Keys& keys, Pages& pages, pb::RangeResponse& response);
+  rpc::Task<CallStatus> read_selected(const pb::RangeRequest& request, pb::RangeResponse& response);
+  void append(schema::KeyValue::Reader item, pb::RangeResponse& response);
   void end_part(pb::RangeResponse& response);
 
   Shared& shared_;

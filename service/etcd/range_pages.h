@@ -73,10 +73,8 @@ class Pages final {
   rpc::Task<CallStatus> count_rest();
 
   bool done() const { return reply_ != nullptr && !page_.getMore(); }
-  // These describe the last page that was read, and are valid until the next.
-  capnp::List<schema::KeyValue>::Reader items() const { return page_.getItems(); }
-  std::uint64_t count_so_far() const { return page_.getCount(); }
-  std::uint64_t revision() const { return page_.getRevision(); }
+  // The last page that was read, valid until the next. Its count includes the earlier pages.
+  schema::RangeResult::Reader page() const { return page_; }
 
  private:
   Snapshot& snapshot_;

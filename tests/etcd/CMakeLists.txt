@@ -6,3 +6,4 @@ add_test(NAME Kubernetes.PythonFiles_HaveNoFindings
          WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
 set_tests_properties(Kubernetes.PythonFiles_HaveNoFindings PROPERTIES
                      LABELS lint ENVIRONMENT MYPYPATH=${PROJECT_SOURCE_DIR}/tests/http)
+coord_python_test(EtcdKv.AnswersLikeEtcd kv_test.py)

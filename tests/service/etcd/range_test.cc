@@ -114,6 +114,28 @@ TEST_F(EtcdRange, Paging_CountsTheKeysOnce) {
   EXPECT_EQ(kv.range("key: 'k00099' range_end: 'k004' limit: 1 revision: 501").count(), 301);
 }
 
+TEST_F(EtcdRange, Selection_CoversAllPages) {
+  kv.put_many(kManyKeys);
+  kv.put(kv.key(5), "a");
+  const auto newest = kv.range(all + "sort_target: MOD sort_order: DESCEND limit: 2");
+  EXPECT_EQ(keys_of(newest), "k00005 k01199");
+  EXPECT_EQ(newest.count(), kManyKeys);
+  EXPECT_TRUE(newest.more());
+
+  const auto by_value = kv.range(all + "sort_target: VALUE keys_only: true limit: 2");
+  EXPECT_EQ(keys_of(by_value), "k00005 k00000");
+  EXPECT_EQ(by_value.kvs(0).value(), "");
+
+  const auto filtered = kv.range(all + "min_mod_revision: 1201 limit: 2");
+  EXPECT_EQ(keys_of(filtered), "k00005 k01199");
+  EXPECT_FALSE(filtered.more());
+
+  const auto reversed = kv.range(all + "sort_order: DESCEND");
+  ASSERT_EQ(reversed.kvs_size(), kManyKeys);
+  for (int i = 0; i < kManyKeys; ++i) ASSERT_EQ(reversed.kvs(i).key(), kv.key(kManyKeys - 1 - i));
+  EXPECT_EQ(reversed.count(), kManyKeys);
+}
+
 TEST_F(EtcdRange, Response_IsRefused_WhenItExceedsTheLimit) {
   kv.put_many(10, std::string(limits::kMiB, 'x'));
   KvClient small(cluster, cluster.leader(), {.response_bytes_max = 8 * limits::kMiB});
@@ -121,6 +143,8 @@ TEST_F(EtcdRange, Response_IsRefused_WhenItExceedsTheLimit) {
   EXPECT_EQ(status.code, Code::kResourceExhausted);
   EXPECT_NE(status.message.find("more than 8 MiB"), std::string::npos) << status.message;
   EXPECT_EQ(small.range(all + "limit: 7").kvs_size(), 7);
+  EXPECT_EQ(small.start_range(all + "sort_order: DESCEND")->finish(), status);
+  EXPECT_EQ(keys_of(small.range(all + "sort_order: DESCEND limit: 1")), "k00009");
 }
 
 TEST_F(EtcdRange, LargeRanges_TakeTurns_WhenThePoolIsFull) {

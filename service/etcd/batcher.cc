@@ -122,6 +122,10 @@ class Batcher::Batch final {
     if (received.hasFailure()) return fail(decode(received.getFailure()));
     const auto reply = std::make_shared<Reply>(kj::mv(received));
     const auto header = reply->getHeader();
+    if (header.getMemberId() != batcher_.member_id_) {
+      std::uint64_t& unapplied = batcher_.shared_.unapplied_revision;
+      unapplied = std::max(unapplied, header.getRevision());
+    }
     const auto results = reply->getResults();
     for (unsigned i = 0; i < entries_.size(); ++i) {
       const auto result = results[i];

@@ -139,6 +139,7 @@ rpc::Task<CallStatus> answer_range(Call& call, const pb::RangeRequest& request,
                                    pb::RangeResponse& response, Delivery delivery) {
   const bool sends = delivery == Delivery::kSend;
   if (CallStatus status = check(request); !status.ok()) co_return status;
+  if (request.serializable()) co_await await_own_writes(call);
   if (Keys::of(request).is_single() && !selects(request)) {
     std::optional<CallStatus> status = co_await read_one_key(call, request, response);
     if (status && status->ok() && sends) call.send(response);

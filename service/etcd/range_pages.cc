@@ -14,6 +14,8 @@ constexpr int kSnapshotRestartsMax = 3;
 // How long one page of a read that has begun may wait for the rate quota.
 constexpr seconds kPagePauseMax{30};
 
+constexpr std::uint32_t kOwnWritesWaitMs = 500;
+
 // Not etcd's "compacted": clients take that to be about a revision that they asked for.
 constexpr KnownError kOvertakenByCompaction{
     Code::kUnavailable,
@@ -36,6 +38,18 @@ void convert(const PageQuery& query, schema::Read::Builder out) {
   out.setKeysOnly(query.keys_only);
   out.setCountOnly(query.count_only);
   if (!query.cursor.empty()) out.setCursor(to_data(query.cursor));
+}
+
+rpc::Task<void> await_own_writes(Call& call) {
+  const std::uint64_t revision = call.shared.unapplied_revision;
+  if (revision == 0) co_return;
+  auto request = call.services().getKv().readRequest(capnp::MessageSize{16, 0});
+  request.initConsistency().setAtLeast(revision);
+  request.setDeadlineMs(kOwnWritesWaitMs);
+  const auto reply = co_await request.send();
+  const bool waited =
+      !reply.hasFailure() || decode(reply.getFailure()).code != ErrorCode::kOverloaded;
+  if (waited && call.shared.unapplied_revision == revision) call.shared.unapplied_revision = 0;
 }
 
 rpc::Task<CallStatus> Snapshot::read(std::span<const PageQuery> queries, ReadReply& reply) {

@@ -27,6 +27,11 @@ struct PageQuery {
 PageQuery query_of(const pb::RangeRequest& request);
 void convert(const PageQuery& query, schema::Read::Builder out);
 
+// Before a serializable read. An etcd member acknowledges a write once it has applied it, so its
+// clients read their own writes. A Coord follower passes on the leader's answer, and waits here
+// instead, but only briefly: such reads must work without a quorum.
+rpc::Task<void> await_own_writes(Call& call);
+
 using ReadReply = std::shared_ptr<capnp::Response<schema::Kv::ReadResults>>;
 
 // The store at the revision that the first read finds. Nothing keeps that revision from being

@@ -3,6 +3,7 @@
 
 #include <kj/async.h>
 
+#include <cstdint>
 #include <functional>
 #include <string>
 #include <string_view>
@@ -49,6 +50,9 @@ class Shared final : private kj::TaskSet::ErrorHandler {
 
   const Options options;
   const Dependencies dependencies;
+  // The newest revision of a write that was acknowledged here, but that this member may not have
+  // applied yet, or 0: see await_own_writes().
+  std::uint64_t unapplied_revision = 0;
   RangeMemory range_memory{options.range_memory, timer()};
   RememberedCounts range_counts;
 

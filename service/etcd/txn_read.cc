@@ -190,7 +190,9 @@ bool is_read_only(const pb::TxnRequest& request) {
 
 rpc::Task<CallStatus> read_txn(Call& call, const pb::TxnRequest& request, pb::TxnResponse& response,
                                Delivery delivery) {
-  Snapshot snapshot(call, freshness_of_gets(request));
+  const Batcher::Freshness freshness = freshness_of_gets(request);
+  if (freshness == Batcher::Freshness::kSerializable) co_await await_own_writes(call);
+  Snapshot snapshot(call, freshness);
   for (;;) {
     ReadOnlyTxn txn(call, snapshot);
     response.Clear();

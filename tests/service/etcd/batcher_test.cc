@@ -100,7 +100,6 @@ TEST_F(EtcdBatcher, Writes_TimeOut_WhenTheirOutcomeIsUnknown) {
 }
 
 TEST_F(EtcdBatcher, Reads_ShareACallOnlyWithTheSameTurnAndConsistency) {
-  kv.put("a");
   Calls calls;
   calls.push_back(kv.start_range("key: 'a'"));
   calls.push_back(kv.start_range("key: 'a'"));
@@ -110,6 +109,23 @@ TEST_F(EtcdBatcher, Reads_ShareACallOnlyWithTheSameTurnAndConsistency) {
 
   for (const auto& call : calls) EXPECT_TRUE(call->finish().ok());
   EXPECT_EQ(kv.seen.reads, (Sizes{2, 1, 1}));
+}
+
+TEST_F(EtcdBatcher, SerializableRead_SeesOwnWrite_UnlessTheMemberStaysBehind) {
+  const std::string stale = "key: 'a' serializable: true";
+  cluster.follower().lags = true;
+  kv.put("a", "1");
+  const auto read = kv.start_range(stale);
+  cluster.run(milliseconds(50));
+  cluster.follower().lags = false;
+  EXPECT_EQ(keys_of(kv.response_of<pb::RangeResponse>(read)), "a");
+
+  cluster.follower().lags = true;
+  const std::int64_t unapplied = kv.put("a", "2");
+  EXPECT_EQ(kv.range(stale).header().revision(), unapplied - 1);
+  const Instant before = cluster.now();
+  kv.range(stale);
+  EXPECT_EQ(cluster.now(), before);
 }
 
 TEST_F(EtcdBatcher, Reads_Succeed_WhenNeighboursFillTheResponse) {

@@ -235,12 +235,13 @@ rpc::Task<CallStatus> RangeReader::read_selected(const pb::RangeRequest& request
     for (const auto item : pages.page().getItems()) selected.offer(item);
     bytes_ = bytes_before + selected.bytes();
   }
-  response.set_count(static_cast<std::int64_t>(pages.page().getCount()));
-  response.set_more(selected.more());
   while (selected.move_page_to(response)) {
     end_part(response);
     co_await shared_.timer().afterDelay(0 * kj::NANOSECONDS);  // the next turn
   }
+  // Only now: the earlier parts must hold nothing but keys.
+  response.set_count(static_cast<std::int64_t>(pages.page().getCount()));
+  response.set_more(selected.more());
   co_return CallStatus();
 }
 

@@ -16,4 +16,5 @@ coord_library(service_etcd
           grpc_call.cc grpc_framing.cc grpc_load.cc http2_session.cc server.cc
           leases.cc maintenance.cc members.cc
           watch_output.cc watch_requests.cc watch_stream.cc
+          gateway.cc gateway_call.cc gateway_printer.cc gateway_reader.cc
   DEPS service_api service_etcd_messages service_http schema_rpc PkgConfig::NGHTTP2)

@@ -7,6 +7,7 @@
 
 #include "raft/transport/transport.h"
 #include "service/etcd/server.h"
+#include "service/etcd/gateway.h"
 #include "service/server/addresses.h"
 #include "service/server/initial_cluster.h"
 #include "service/server/logging.h"
@@ -420,10 +421,24 @@ http::Options Member::http_options() const {
 }
 
 http::Dependencies Member::http_dependencies() {
+  const etcd::RaisedAlarms alarms = [this] {
+    std::vector<schema::Alarm::Kind> kinds;
+    for (const Alarm& alarm : state_->alarms()) {
+      kinds.push_back(alarm.kind == Alarm::Kind::kNoSpace ? schema::Alarm::Kind::NO_SPACE
+                                                          : schema::Alarm::Kind::CORRUPT);
+    }
+    if (space_.space_status().amount == SpaceStatus::Amount::kNone) {
+      kinds.push_back(schema::Alarm::Kind::NO_SPACE);
+    }
+    return kinds;
+  };
   return {.clock = clock(),
           .connect = [this](ClientPeer peer) { return api_->client_capability(std::move(peer)); },
           .metrics = [this] { return metrics(); },
-          .readiness = [this] { return readiness().promise(); }};
+          .readiness = [this] { return readiness().promise(); },
+          .extension = [this, alarms](const ClientPeer& peer) {
+            return etcd::make_gateway(etcd_->shared(), peer, alarms);
+          }};
 }
 
 std::string Member::why_no_leader() const {

@@ -7,3 +7,4 @@ add_test(NAME Kubernetes.PythonFiles_HaveNoFindings
 set_tests_properties(Kubernetes.PythonFiles_HaveNoFindings PROPERTIES
                      LABELS lint ENVIRONMENT MYPYPATH=${PROJECT_SOURCE_DIR}/tests/http)
 coord_python_test(EtcdKv.AnswersLikeEtcd kv_test.py)
+coord_python_test(EtcdGateway.AnswersAsEtcdDoes gateway_test.py)

@@ -7,5 +7,6 @@ coord_test(
           leases_test.cc maintenance_test.cc members_test.cc
           grpc_framing_test.cc grpc_server_test.cc
           watch_requests_test.cc watch_stream_test.cc
-  DEPS service_etcd test_api test_grpc_client
+          gateway_json_test.cc gateway_test.cc
+  DEPS service_etcd test_api test_grpc_client test_http_client
   LABELS unit)

@@ -8,3 +8,9 @@ set_tests_properties(Kubernetes.PythonFiles_HaveNoFindings PROPERTIES
                      LABELS lint ENVIRONMENT MYPYPATH=${PROJECT_SOURCE_DIR}/tests/http)
 coord_python_test(EtcdKv.AnswersLikeEtcd kv_test.py)
 coord_python_test(EtcdGateway.AnswersAsEtcdDoes gateway_test.py)
+add_test(NAME Patroni.Script_HasNoFindings
+         COMMAND sh -c "mypy --config-file=$0 --cache-dir=/dev/null patroni && flake8 --config=$0 patroni"
+                 ${PROJECT_SOURCE_DIR}/jepsen/setup.cfg
+         WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
+set_tests_properties(Patroni.Script_HasNoFindings PROPERTIES
+                     LABELS lint ENVIRONMENT MYPYPATH=${PROJECT_SOURCE_DIR}/tests/http)

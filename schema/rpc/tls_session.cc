@@ -24,9 +24,10 @@ constexpr std::string_view kTlsFailurePrefix = "TLS: ";
 constexpr std::byte kTlsAlertByte{0x15};
 
 // ALPN lists: each name follows its length. The first decrypted byte selects the protocol, so
-// clients without ALPN work too.
+// clients without ALPN work too. HTTP/2 serves only gRPC, whose clients offer nothing else, so
+// browsers and curl must get HTTP/1.1.
 constexpr std::string_view kProtocolsOffered = "\011coord-rpc";
-constexpr std::string_view kProtocolsAccepted = "\011coord-rpc\010http/1.1\010http/1.0";
+constexpr std::string_view kProtocolsAccepted = "\011coord-rpc\010http/1.1\002h2\010http/1.0";
 
 // Key updates and alerts cost far more than their size, and no other limit sees them. Each must be
 // paid for with a record's worth of data, beyond an initial allowance.
@@ -225,7 +226,7 @@ std::string TlsSession::Impl::explain_failure() const {
     case SSL_R_NO_SHARED_CIPHER:
       return "the client offers no acceptable cipher (ECDHE with AES-GCM or ChaCha20)";
     case SSL_R_NO_APPLICATION_PROTOCOL:
-      return "the client offers neither http/1.1 nor coord-rpc in ALPN";
+      return "the client offers none of http/1.1, h2 and coord-rpc in ALPN";
     default:
       return fmt::format("the exchange with the {} failed: {}", other_side(), text);
   }

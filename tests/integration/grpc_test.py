@@ -5,14 +5,16 @@ from __future__ import annotations
 import contextlib
 import re
 import socket
+import ssl
 import struct
+import subprocess
 import time
 import unittest
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
-from harness import Cluster, Member, eventually, free_port, skip
+from harness import BIN, Cluster, Member, eventually, free_port, skip
 
 try:
     import hpack  # type: ignore[import]
@@ -24,6 +26,7 @@ DATA, HEADERS, RST_STREAM, SETTINGS, PING, GOAWAY, CONTINUATION = 0, 1, 3, 4, 6,
 END_STREAM = ACK = 1
 END_HEADERS = 4
 REFUSED_STREAM, CANCEL, ENHANCE_YOUR_CALM = 7, 8, 11
+OK, INVALID_ARGUMENT, FAILED_PRECONDITION, INTERNAL = "0", "3", "9", "13"
 PUT, RANGE = "/etcdserverpb.KV/Put", "/etcdserverpb.KV/Range"
 KEY = b"\x0a\x01k"  # field 1 of both requests
 MIB = 1 << 20
@@ -36,9 +39,11 @@ def frame(kind: int, flags: int, stream: int, payload: bytes = b"") -> bytes:
 class Client:
     """Writes frames as it is asked to, and so ignores the rules that a library would keep."""
 
-    def __init__(self, port: int) -> None:
+    def __init__(self, port: int, tls: ssl.SSLContext | None = None) -> None:
         self.socket = socket.create_connection(("127.0.0.1", port), 60)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls is not None:
+            self.socket = tls.wrap_socket(self.socket, server_hostname="127.0.0.1")
         self.input = self.socket.makefile("rb")
         self.encoder, self.decoder = hpack.Encoder(), hpack.Decoder()
         self.stream = -1
@@ -113,7 +118,7 @@ class GrpcTest(unittest.TestCase):
             return client
         grpc = trickle(PREFACE[:6])
         grpc.send(PREFACE[6:] + frame(SETTINGS, 0, 0))
-        self.assertEqual(grpc.call(PUT, KEY), "0")
+        self.assertEqual(grpc.call(PUT, KEY), OK)
         for method, status in (b"PUT", b"200"), (b"PRIX", b"501"):
             http = trickle(method)
             http.send(b" /v1/kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 0\r\n\r\n")
@@ -141,7 +146,7 @@ class GrpcTest(unittest.TestCase):
             began = time.monotonic()
             list(client.frames(GOAWAY))
             self.assertLess(time.monotonic() - began, 9, "it lasted until the login timeout")
-        self.assertEqual(bystander.call(PUT, KEY), "0")
+        self.assertEqual(bystander.call(PUT, KEY), OK)
 
     def test_Memory_StaysBounded_WhenAClientAsksForMuchAndReadsNothing(self) -> None:
         self.assertEqual(self.member.request("PUT", "/v1/kv/k", b"v" * MIB).status, 200)
@@ -160,19 +165,52 @@ class GrpcTest(unittest.TestCase):
 
     def test_BadText_LeavesNothingInTheLog(self) -> None:
         log = self.member.log()
-        self.assertEqual(self.connect().call("/grpc.health.v1.Health/Check", b"\x0a\x01\xff"), "13")
+        self.assertEqual(self.connect().call("/grpc.health.v1.Health/Check", b"\x0a\x01\xff"), INTERNAL)
         self.assertNotIn("UTF-8", self.member.log()[len(log):])
 
     def test_Shutdown_SendsTwoGoaways_AndRefusesWhatHasNotBegun(self) -> None:
         watching, unfinished = self.connect(), self.connect()
         for client in watching, unfinished:
             client.send(client.head(PUT))
-            self.assertEqual(client.call(PUT, KEY), "0")
+            self.assertEqual(client.call(PUT, KEY), OK)
         self.member.stop()
         self.assertEqual([struct.unpack(">II", payload) for _, _, payload in watching.frames(GOAWAY)],
                          [(2**31 - 1, 0), (3, 0)])
         self.assertEqual([(stream, payload[3]) for _, stream, payload in unfinished.frames(RST_STREAM)],
                          [(1, REFUSED_STREAM)])
+
+
+class GrpcOverTlsTest(unittest.TestCase):
+    def test_Certificate_LogsIn_AndPlainTextIsRefused(self) -> None:
+        cluster = Cluster(1, ["--election-ms", "50", "--heartbeat-ms", "10"])
+        self.addCleanup(cluster.close)
+        member, certs = cluster.members[0], cluster.directory / "certs"
+        for command in ["init", certs], ["issue", certs, "--user", "root", "--member", "n1=127.0.0.1"]:
+            subprocess.run([BIN / "coordctl", "cert", *map(str, command)], check=True, capture_output=True)
+
+        def files(name: str) -> list[str]:
+            return [f"--tls-ca={certs}/ca.crt", f"--tls-cert={certs}/{name}.crt", f"--tls-key={certs}/{name}.key"]
+        member.flags += files("n1")
+        cluster.ctl_flags = files("root")
+        cluster.start()
+
+        def put(tls: ssl.SSLContext | None) -> str:
+            with contextlib.closing(Client(member.port, tls)) as client:
+                client.send(PREFACE + frame(SETTINGS, 0, 0))
+                return client.call(PUT, KEY)
+        tls = ssl.create_default_context(cafile=certs / "ca.crt")
+        for offered, chosen in (["h2", "http/1.1"], "http/1.1"), (["grpc-exp", "h2"], "h2"):
+            tls.set_alpn_protocols(offered)
+            with contextlib.closing(Client(member.port, tls)) as client:
+                assert isinstance(client.socket, ssl.SSLSocket)
+                self.assertEqual(client.socket.selected_alpn_protocol(), chosen)
+        self.assertEqual((put(tls), put(None)), (OK, FAILED_PRECONDITION))
+
+        cluster.coordctl("user", "add", "root", "--role", "admin", "--no-password")
+        cluster.coordctl("auth", "enable")
+        self.assertEqual(put(tls), INVALID_ARGUMENT)  # "user name is empty"
+        tls.load_cert_chain(certs / "root.crt", certs / "root.key")
+        self.assertEqual(put(tls), OK)
 
 
 if __name__ == "__main__":

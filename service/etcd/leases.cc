@@ -15,6 +15,7 @@
 #include "service/api/codec.h"
 #include "service/etcd/convert.h"
 #include "service/etcd/handlers.h"
+#include "service/http/connection.h"
 
 namespace coord::service::etcd {
 
@@ -117,25 +118,39 @@ rpc::Task<CallStatus> renew_leases(Call& call, std::span<const std::uint64_t> id
   }
 }
 
-// The requests that arrive during one renewal wait in the transport, and form the next.
-rpc::Task<CallStatus> keep_alive(Call& call) {
-  const std::size_t batch_max = call.shared.options.limits.call_operations_max;
+// The requests that arrive during one renewal form the next.
+struct RenewalQueue {
+  std::vector<std::uint64_t> ids;
+  bool ended = false;  // the client has sent its last request
+  http::Signal filled;
+  http::Signal emptied;
+};
+
+rpc::Task<void> gather_renewals(Call& call, RenewalQueue& queue) {
   pb::LeaseRef request;
-  rpc::Task<bool> receiving = call.receive(request);
-  for (bool open = true; open;) {
-    std::vector<std::uint64_t> ids;
-    do {
-      open = co_await std::move(receiving);
-      if (!open) break;
-      ids.push_back(static_cast<std::uint64_t>(request.id()));
-      receiving = call.receive(request);
-    } while (receiving.done() && ids.size() < batch_max);
-    if (ids.empty()) break;
+  while (!queue.ended) {
+    const bool received = co_await call.receive(request);
+    if (received) queue.ids.push_back(static_cast<std::uint64_t>(request.id()));
+    queue.ended = !received;
+    queue.filled.notify();
+    while (queue.ids.size() >= call.shared.options.limits.call_operations_max) {
+      co_await queue.emptied.wait();
+    }
+  }
+}
+
+rpc::Task<CallStatus> keep_alive(Call& call) {
+  RenewalQueue queue;
+  const rpc::Task<void> gathering = gather_renewals(call, queue);
+  for (;;) {
+    while (queue.ids.empty() && !queue.ended) co_await queue.filled.wait();
+    if (queue.ids.empty()) co_return CallStatus();
+    const std::vector<std::uint64_t> ids = std::exchange(queue.ids, {});
+    queue.emptied.notify();
     CallStatus status = co_await renew_leases(call, ids);
     if (!status.ok()) co_return status;
     co_await call.drained();
   }
-  co_return CallStatus();
 }
 
 // --- Queries -------------------------------------------------------------------------------------

@@ -6,6 +6,8 @@
 #include <string>
 #include <vector>
 
+#include "service/api/codec.h"
+#include "tests/service/api/secured.h"
 #include "tests/service/etcd/fixture.h"
 
 namespace coord::service::etcd {
@@ -202,7 +204,7 @@ TEST_F(EtcdLeases, KeepAlive_RenewsThousandsOfLeases_InAFewEntries) {
   EXPECT_LE(leader.node().applied().value() - before.value(), 4u);
 }
 
-TEST_F(EtcdLeases, KeepAlive_ReadsNoFurther_WhileItsClientDoesNot) {
+TEST_F(EtcdLeases, KeepAlive_AnswersNoMore_WhileItsClientDoesNotRead) {
   grant(1, 60);
   const auto stream = client.open(kKeepAlive);
   stream->set_stalled(true);
@@ -240,6 +242,32 @@ TEST_F(EtcdLeases, KeepAlive_EndsWithoutAnAnswer_WhenThereIsNoQuorum) {
   stream->write(lease(1));
   EXPECT_EQ(stream->finish(), CallStatus(kNoLeader));
   EXPECT_EQ(next(*stream), "none");
+}
+
+TEST(LeaseKeyPages, HiddenKeys_AreSkipped_AndLeaveNoPageEmptyButTheLast) {
+  SecuredCluster secured(3);
+  secured.enable();
+  auto worker = secured.connect(secured.cluster.follower(), "worker");
+  ASSERT_EQ(worker.write([](auto write) { fill_grant(write, 1, 60'000); }), "ok");
+  for (const char* key : {"a1", "a2", "a3", "a4", "app/1", "b1", "b2", "b3"}) {
+    const auto attach = [key](schema::Write::Builder write) {
+      fill_put(write, key, "");
+      write.getPut().setLease(1);
+    };
+    ASSERT_EQ(secured.root.write(attach), "ok");
+  }
+  const auto page_after = [&](const char* after) {
+    auto get = worker.services().getLease().getRequest();
+    get.setId(1);
+    get.setLimit(2);
+    get.setAfter(bytes(after));
+    const auto page = secured.cluster.wait(get.send());
+    std::string shown = verdict_of_call(page);
+    for (const auto key : page.getKeys()) shown += fmt::format(" {}", view(key));
+    return page.getMore() ? shown + " ..." : shown;
+  };
+  EXPECT_EQ(page_after(""), "ok app/1 ...");
+  EXPECT_EQ(page_after("app/1"), "ok");
 }
 
 }  // namespace

@@ -108,6 +108,7 @@ std::span<const Method> all_methods() {
     for (const std::span<const Method> table : {
              kv_methods(),
              lease_methods(),
+             lock_methods(),
              member_methods(),
              maintenance_methods(),
              watch_methods(),

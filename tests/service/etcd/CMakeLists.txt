@@ -4,7 +4,7 @@ coord_test(
   service_etcd_test
   SOURCES fixture.cc level_test.cc
           batcher_test.cc kv_fixture.cc range_test.cc txn_test.cc
-          leases_test.cc maintenance_test.cc members_test.cc
+          leases_test.cc locks_test.cc maintenance_test.cc members_test.cc
           grpc_framing_test.cc grpc_server_test.cc
           watch_requests_test.cc watch_stream_test.cc
           gateway_json_test.cc gateway_test.cc

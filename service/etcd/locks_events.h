@@ -1,0 +1,36 @@
+// A watch that a handler reads event by event, to wait for a lock or to observe an election.
+// Dropping it cancels the watch. Loop thread.
+#pragma once
+
+#include <kj/async.h>
+
+#include <cstdint>
+#include <memory>
+#include <span>
+
+#include "schema/coord.capnp.h"
+#include "schema/rpc/task.h"
+#include "service/etcd/call.h"
+#include "service/etcd/convert.h"
+
+namespace coord::service::etcd {
+
+class KeyEvents final {
+ public:
+  enum class Kinds : std::uint8_t { kAll, kDeletes };
+
+  KeyEvents(Call& call, std::span<const Keys> keys, std::int64_t from_revision, Kinds kinds);
+  ~KeyEvents() noexcept;
+
+  // Waits for the next event. After a failure, there are no more.
+  rpc::Task<CallStatus> next(pb::Event& event);
+
+ private:
+  struct Inbox;
+  class Sink;
+
+  std::shared_ptr<Inbox> inbox_;
+  kj::Promise<void> watching_ = nullptr;  // owns the watch's handle
+};
+
+}  // namespace coord::service::etcd

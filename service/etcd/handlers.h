@@ -19,6 +19,9 @@ inline constexpr KnownError kNoRequest{Code::kInternal, "the call has no request
 
 // The header of the member that the client called, as of now. Needs no quorum.
 rpc::Task<void> local_header(Call& call, pb::Header& header);
+// Waits up to a second until that member has applied all that is committed. It may have answered a
+// write before it applied it, which etcd never does.
+rpc::Task<void> try_to_catch_up(Call& call);
 
 rpc::Task<CallStatus> read_range(Call& call, const pb::RangeRequest& request,
                                  pb::RangeResponse& response);

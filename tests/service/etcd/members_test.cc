@@ -1,6 +1,8 @@
 #include <fmt/format.h>
+#include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
+#include <cstdint>
 #include <string>
 
 #include "tests/service/etcd/fixture.h"
@@ -11,6 +13,10 @@ namespace {
 class EtcdMembers : public testing::Test {
  protected:
   static constexpr auto kList = "/etcdserverpb.Cluster/MemberList";
+  static constexpr auto kAdd = "/etcdserverpb.Cluster/MemberAdd";
+  static constexpr auto kRemove = "/etcdserverpb.Cluster/MemberRemove";
+  static constexpr auto kUpdate = "/etcdserverpb.Cluster/MemberUpdate";
+  static constexpr auto kPromote = "/etcdserverpb.Cluster/MemberPromote";
 
   ~EtcdMembers() noexcept override {}
 
@@ -20,6 +26,15 @@ class EtcdMembers : public testing::Test {
   }
   static std::string peer_url(MemberId member) {
     return "http://" + TestCluster::address_of(member);
+  }
+  static pb::MemberAddRequest addition(const std::string& url, const std::string& more = "") {
+    return parse<pb::MemberAddRequest>(fmt::format("peerURLs: '{}' {}", url, more));
+  }
+  static pb::MemberUpdateRequest update(std::uint64_t id, const std::string& url) {
+    return parse<pb::MemberUpdateRequest>(fmt::format("ID: {} peerURLs: '{}'", id, url));
+  }
+  static pb::MemberRef member(std::uint64_t id) {
+    return parse<pb::MemberRef>(fmt::format("ID: {}", id));
   }
 
   TestCluster cluster{3};
@@ -53,6 +68,87 @@ TEST_F(EtcdMembers, List_NeedsAQuorum_OnlyWhenLinearizable) {
   EXPECT_EQ(client.call<pb::MembersResponse>(kList, pb::Empty()).members_size(), 3);
   EXPECT_EQ(client.error_of(kList, parse<pb::MemberListRequest>("linearizable: true")),
             kNoLeader.text);
+}
+
+TEST_F(EtcdMembers, Add_MakesAVoter_UnderTheNameThatItReports) {
+  const std::string url = peer_url(cluster.add_waiting().id());
+  const auto response = client.call<pb::MemberAddResponse>(kAdd, addition(url));
+  EXPECT_EQ(response.member().ShortDebugString(), fmt::format(R"(ID: 4 peerURLs: "{}")", url));
+  ASSERT_EQ(response.members_size(), 4);
+  EXPECT_EQ(response.members(3).name(), "n4");
+  EXPECT_TRUE(leader.node().status().configuration.is_voter(MemberId(4)));
+  EXPECT_EQ(client.error_of(kAdd, addition(url)), "etcdserver: Peer URLs already exists");
+}
+
+TEST_F(EtcdMembers, Add_AnswersInTime_AndPromotesLater_WhenTheMemberIsSlow) {
+  TestMember& slow = cluster.add_waiting();
+  slow.log().held = true;
+  const auto response = client.call<pb::MemberAddResponse>(kAdd, addition(peer_url(slow.id())));
+  EXPECT_TRUE(response.member().islearner());
+  slow.log().held = false;
+  cluster.run(seconds(2));
+  EXPECT_FALSE(list().members(3).islearner());
+}
+
+TEST_F(EtcdMembers, Learner_IsPromotedOnlyOnRequest_WhenItHasCaughtUp) {
+  TestMember& learner = cluster.add_waiting();
+  learner.log().held = true;
+  client.call<pb::Empty>(kAdd, addition(peer_url(learner.id()), "isLearner: true"));
+  EXPECT_EQ(client.error_of(kPromote, member(4)),
+            "etcdserver: can only promote a learner member which is in sync with leader");
+  learner.log().held = false;
+  cluster.run(milliseconds(500));
+  TestClient at_learner(cluster, learner);
+  EXPECT_TRUE(at_learner.call<pb::StatusResponse>("/etcdserverpb.Maintenance/Status", pb::Empty())
+                  .islearner());
+  EXPECT_FALSE(client.call<pb::MembersResponse>(kPromote, member(4)).members(3).islearner());
+  EXPECT_EQ(client.error_of(kPromote, member(4)), "etcdserver: can only promote a learner member");
+  EXPECT_EQ(client.error_of(kPromote, member(9)), "etcdserver: member not found");
+}
+
+TEST_F(EtcdMembers, Add_SaysHowToStartTheMember_WhenNobodyIsThere) {
+  const CallStatus status =
+      client.try_call<pb::Empty>(kAdd, addition("https://127.0.0.1:99")).second;
+  EXPECT_EQ(status.code, Code::kFailedPrecondition);
+  EXPECT_THAT(status.message, testing::HasSubstr("--listen-peer 127.0.0.1:99 --join"));
+  EXPECT_EQ(list().members_size(), 3);
+}
+
+TEST_F(EtcdMembers, MalformedUrl_IsRefused) {
+  const std::string invalid = "etcdserver: given member URLs are invalid";
+  for (const char* url : {"", "a:1", "http://", "http://a", "http://a:1/", "unix://a:1",
+                          "http://a:x", "http://a\\n:1"}) {
+    EXPECT_EQ(client.error_of(kAdd, addition(url)), invalid) << url;
+    EXPECT_EQ(client.error_of(kUpdate, update(1, url)), invalid) << url;
+  }
+  EXPECT_EQ(client.error_of(kAdd, pb::Empty()), invalid);
+  EXPECT_EQ(client.error_of(kAdd, addition("http://a:1", "peerURLs: 'http://b:1'")),
+            "a member of Coord has only one peer URL");
+}
+
+TEST_F(EtcdMembers, Update_ChangesThePeerUrl_UnlessItIsTaken) {
+  const auto response = client.call<pb::MembersResponse>(kUpdate, update(2, "http://127.0.0.1:99"));
+  EXPECT_EQ(response.members(1).peerurls(0), "http://127.0.0.1:99");
+  for (const std::string& taken : {std::string("http://127.0.0.1:99"), peer_url(MemberId(3))}) {
+    EXPECT_EQ(client.error_of(kUpdate, update(1, taken)), "etcdserver: Peer URLs already exists");
+  }
+  EXPECT_EQ(client.error_of(kUpdate, update(9, "http://127.0.0.1:98")),
+            "etcdserver: member not found");
+}
+
+TEST_F(EtcdMembers, Remove_ListsTheRest_AlsoForTheLeaderAndTheCalledMember) {
+  EXPECT_EQ(client.call<pb::MembersResponse>(kRemove, member(leader.id().value())).members_size(),
+            2);
+  EXPECT_EQ(client.error_of(kRemove, member(leader.id().value())), "etcdserver: member not found");
+  EXPECT_EQ(client.call<pb::MembersResponse>(kRemove, member(follower.id().value())).members_size(),
+            1);
+}
+
+TEST_F(EtcdMembers, Remove_IsRefused_WhenTheRestHasNoQuorum) {
+  cluster.isolate(MemberId(6 - leader.id().value() - follower.id().value()));
+  cluster.run(seconds(2));
+  EXPECT_EQ(client.error_of(kRemove, member(follower.id().value())),
+            "etcdserver: re-configuration failed due to not enough started members");
 }
 
 }  // namespace

@@ -14,3 +14,4 @@ add_test(NAME Patroni.Script_HasNoFindings
          WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
 set_tests_properties(Patroni.Script_HasNoFindings PROPERTIES
                      LABELS lint ENVIRONMENT MYPYPATH=${PROJECT_SOURCE_DIR}/tests/http)
+coord_python_test(EtcdPythonClient.UsesEveryCall python_client_test.py)

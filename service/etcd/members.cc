@@ -49,7 +49,8 @@ std::string_view client_scheme(capnp::List<schema::MemberInfo>::Reader members,
     const std::string_view url = view(member.getEtcdUrl());
     if (!url.empty()) return url.substr(0, url.find(kSchemeEnd));
   }
-  return options.peer_scheme;
+  const std::string_view own = options.client_url;
+  return own.empty() ? std::string_view(options.peer_scheme) : own.substr(0, own.find(kSchemeEnd));
 }
 
 // Sets the header and the members of a response, from this member's configuration.

@@ -1,6 +1,7 @@
 // The Auth service: a connection's own login, and the administration of users and roles.
 #include <capnp/message.h>
 
+#include <algorithm>
 #include <optional>
 #include <string>
 #include <utility>
@@ -8,6 +9,7 @@
 #include "service/api/calls.h"
 #include "service/api/connection.h"
 #include "service/state/access_control.h"
+#include "service/state/printable.h"
 
 namespace coord::service {
 
@@ -67,8 +69,34 @@ void encode_rule(const Rule& rule, schema::Rule::Builder out) {
   }
 }
 
+// Users may look up themselves and their roles. Only administrators learn which others exist.
+Status may_list(const Context& api, const Caller& caller, UsersCall& call) {
+  const auto params = call.getParams();
+  const std::string_view name = view(params.getOnly());
+  if (!params.hasOnly() || name != caller.user) {
+    if (Status status = api.gate.may_administer(caller); !status.ok()) return status;
+  }
+  if (!params.hasOnly() || api.deps.state.access().user(name) != nullptr) return Status::success();
+  return make_error(ErrorCode::kUserNotFound, "there is no user {}", printable(name));
+}
+
+Status may_list(const Context& api, const Caller& caller, RolesCall& call) {
+  const auto params = call.getParams();
+  const std::string_view name = view(params.getOnly());
+  const UserRecord* user = api.deps.state.access().user(caller.user);
+  if (!params.hasOnly() || user == nullptr || !std::ranges::binary_search(user->roles, name)) {
+    if (Status status = api.gate.may_administer(caller); !status.ok()) return status;
+  }
+  if (!params.hasOnly() || api.deps.state.access().role(name) != nullptr) return Status::success();
+  return make_error(ErrorCode::kRoleNotFound, "there is no role {}", printable(name));
+}
+
 std::size_t answer_users(const Context& api, UsersCall& call) {
-  const auto page = api.deps.state.access().users(view(call.getParams().getAfter()));
+  const AccessControl& access = api.deps.state.access();
+  const auto params = call.getParams();
+  const auto page = params.hasOnly()
+                        ? AccountPage<UserRecord>{.items = {*access.user(view(params.getOnly()))}}
+                        : access.users(view(params.getAfter()));
   auto out = call.getResults();
   api.fill(out.initHeader());
   out.setMore(page.more);
@@ -83,7 +111,11 @@ std::size_t answer_users(const Context& api, UsersCall& call) {
 }
 
 std::size_t answer_roles(const Context& api, RolesCall& call) {
-  const auto page = api.deps.state.access().roles(view(call.getParams().getAfter()));
+  const AccessControl& access = api.deps.state.access();
+  const auto params = call.getParams();
+  const auto page = params.hasOnly()
+                        ? AccountPage<RoleRecord>{.items = {*access.role(view(params.getOnly()))}}
+                        : access.roles(view(params.getAfter()));
   auto out = call.getResults();
   api.fill(out.initHeader());
   out.setMore(page.more);
@@ -107,7 +139,7 @@ rpc::Task<void> list_accounts(Context& api, Flow& flow, Call call, CallerPtr cal
       Lane::kListings,
       [&] {
         const Status known = api.levels.require(kAccessControlLevel, "access control");
-        return known.ok() ? api.gate.may_administer(*caller) : known;
+        return known.ok() ? may_list(api, *caller, call) : known;
       },
       [&] { return answered(call, answer(api, call)); });
   co_await std::move(reading);

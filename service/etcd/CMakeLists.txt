@@ -18,4 +18,5 @@ coord_library(service_etcd
           watch_output.cc watch_requests.cc watch_stream.cc
           gateway.cc gateway_call.cc gateway_printer.cc gateway_reader.cc
           locks.cc locks_events.cc locks_queue.cc
+          auth.cc auth_roles.cc
   DEPS service_api service_etcd_messages service_http schema_rpc PkgConfig::NGHTTP2)

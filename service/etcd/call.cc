@@ -106,6 +106,7 @@ std::span<const Method> all_methods() {
   static const std::vector<Method> methods = [] {
     std::vector<Method> all;
     for (const std::span<const Method> table : {
+             auth_methods(),
              kv_methods(),
              lease_methods(),
              lock_methods(),

@@ -8,5 +8,6 @@ coord_test(
           grpc_framing_test.cc grpc_server_test.cc
           watch_requests_test.cc watch_stream_test.cc
           gateway_json_test.cc gateway_test.cc
+          auth_rights_test.cc auth_test.cc logins_test.cc
   DEPS service_etcd test_api test_grpc_client test_http_client
   LABELS unit)

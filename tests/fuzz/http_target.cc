@@ -5,7 +5,9 @@
 #include <string>
 #include <vector>
 
+#include "service/etcd/gateway.h"
 #include "service/http/server.h"
+#include "tests/fuzz/etcd_member.h"
 #include "tests/fuzz/targets.h"
 #include "tests/service/api/cluster.h"
 
@@ -26,10 +28,12 @@ rpc::Task<void> collect(kj::AsyncIoStream& stream, std::string& output) {
   }
 }
 
-void run_http(std::string_view input) {
+// Returns the responses.
+std::string send_requests(std::string_view input) {
   kj::_::Debug::setLogLevel(kj::LogSeverity::FATAL);
   service::TestCluster cluster(1);
   service::Api& api = cluster.leader().api();
+  etcd::Shared etcd_shared(etcd_options(), etcd_dependencies(cluster));
   service::http::Server server(
       {.hosts = {"coord.example"}, .limits = {}},
       {.clock = cluster.clock(),
@@ -37,7 +41,12 @@ void run_http(std::string_view input) {
        .metrics = [] { return std::string(); },
        .readiness = []() -> kj::Promise<std::vector<service::http::Check>> {
          return std::vector<service::http::Check>();
-       }});
+       },
+       .extension =
+           [&](const service::ClientPeer& peer) {
+             return etcd::make_gateway(etcd_shared, peer,
+                                       [] { return std::vector<schema::Alarm::Kind>(); });
+           }});
   auto pipe = kj::newTwoWayPipe();
   const auto ignore = [](kj::Exception&&) {};
   std::string output;
@@ -57,13 +66,24 @@ void run_http(std::string_view input) {
   }
   cluster.step();
   CHECK(output.empty() || output.starts_with("HTTP/1.1 "), "{}", output);
-  CHECK(!server.stats().responses.contains(500), "{}", output);
+  // The gateway answers gRPC's code 2, "unknown", with 500 too. Exceptions have other codes.
+  for (const char* failure : {R"("code":"internal")", R"("code":13})", R"("grpc_code":13,)"}) {
+    CHECK(output.find(failure) == std::string::npos, "{}", output);
+  }
+  return output;
 }
 
 std::string http_request(const std::string& line, const std::string& body = "",
                          const std::string& headers = "") {
   return fmt::format("{} HTTP/1.1\r\nHost: localhost\r\n{}Content-Length: {}\r\n\r\n{}", line,
                      headers, body.size(), body);
+}
+
+// `expected` is part of the last response.
+std::string checked_seed(const std::string& seed, std::string_view expected) {
+  const std::string output = send_requests(seed);
+  CHECK(output.find(expected) != std::string::npos, "{}", output);
+  return seed;
 }
 
 std::vector<std::string> http_seeds() {
@@ -101,11 +121,29 @@ std::vector<std::string> http_seeds() {
           http_request("POST /v1/roles/r/rules?right=read&key=a&prefix&deny") +
           http_request("GET /v1/status", "", "Authorization: Basic dTpwYXNzd29yZA==\r\n") +
           http_request("GET /v1/members?progress", "", "Authorization: Bearer coord_00\r\n"),
+      checked_seed(
+          http_request("GET /health?exclude=NOSPACE&serializable=true") +
+              http_request("GET /version") +
+              http_request(
+                  "POST /v3/kv/txn",
+                  R"({"compare":[{"key":"YQ==","target":"CREATE","createRevision":"0"}],)"
+                  R"("success":[{"request_put":{"key":[97],"value":"\u002B\/8"}},)"
+                  R"({"requestTxn":{"failure":[]}}],"x":[null,-1.5e3,{"\ud83d\ude00":true}]})",
+                  "Grpc-Timeout: 5S\r\n") +
+              http_request("POST /v3beta/kv/range",
+                           R"({"key":"AA","range_end":"AA","sort_order":2})"),
+          R"("value":"+/8=")"),
+      checked_seed(http_request("POST /v3/lease/grant", R"({"TTL":5,"ID":7})") +
+                       http_request("POST /v3/lease/keepalive", R"({"ID":7} {"ID":"8"})") +
+                       "POST /v3/watch HTTP/1.1\r\nHost: x\r\nGrpc-Metadata-Hasleader: true\r\n"
+                       "Transfer-Encoding: chunked\r\n\r\n11\r\n{\"createRequest\":\r\n"
+                       "10\r\n{\"filters\":[1]}}\r\n",
+                   R"("created":true)"),
   };
 }
 
 }  // namespace
 
-const Target http_target{run_http, http_seeds};
+const Target http_target{[](std::string_view input) { send_requests(input); }, http_seeds};
 
 }  // namespace coord::fuzz

@@ -66,5 +66,17 @@ TEST(Fuzz, Login_AdmitsOnlyExactCredentials_WhenInputIsMutated) {
   run_mutants(login_target);
 }
 
+TEST(Fuzz, Http2_ReleasesEverything_WhenInputIsMutated) {
+  run_mutants(http2_target);
+}
+
+TEST(Fuzz, GrpcFraming_ReleasesEverything_WhenInputIsMutated) {
+  run_mutants(grpc_target);
+}
+
+TEST(Fuzz, EtcdMethods_AnswerOrRefuse_WhenMessagesAreMutated) {
+  run_mutants(messages_target);
+}
+
 }  // namespace
 }  // namespace coord::fuzz

@@ -22,6 +22,9 @@ extern const Target rpc_target;
 extern const Target tls_target;
 extern const Target http_target;
 extern const Target login_target;
+extern const Target http2_target;
+extern const Target grpc_target;
+extern const Target messages_target;
 
 // Sends `input`, closes that direction, and returns what the other side sends until it closes too.
 // Throws if that takes ten seconds.

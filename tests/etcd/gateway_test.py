@@ -215,6 +215,80 @@ class GatewayTest(unittest.TestCase):
             self.same(path, status=405)
         self.same("/v3/cluster/member/list", {})
         self.same("/v3/maintenance/status")
+        self.same("/v3/maintenance/defragment")
+
+    def test_LocksAndElections_AreAnsweredAlike(self):
+        for lease in [21, 22]:
+            self.same("/v3/lease/grant", {"TTL": 600, "ID": lease})
+            self.addCleanup(self.same, "/v3/lease/revoke", {"ID": lease})
+        held, _ = self.same("/v3/lock/lock", {**fields(name="lock"), "lease": 21})
+        self.same("/v3/lock/unlock", {"key": json.loads(held)["key"]})
+
+        self.same("/v3/election/leader", fields(name="vote"), 500)
+        won, _ = self.same("/v3/election/campaign", {**fields(name="vote", value="first"), "lease": 22})
+        leader = {"leader": json.loads(won)["leader"]}
+        self.same("/v3/election/leader", fields(name="vote"))
+        observer = self.open("/v3/election/observe", fields(name="vote"))
+        self.same_chunk(observer, b64("first").encode())
+        self.same("/v3/election/proclaim", {**leader, **fields(value="second")})
+        self.same_chunk(observer, b64("second").encode())
+        self.same("/v3/election/resign", leader)
+        self.same("/v3/election/proclaim", leader, 500)
+
+    def test_Administration_IsAnsweredAlike(self):
+        self.put("hashed")
+        self.same("/v3/maintenance/hash")
+        self.same("/v3/maintenance/transfer-leadership", {"targetID": 12345}, 412)
+        self.same("/v3/cluster/member/add", {"peerURLs": ["no url"]}, 400)
+        self.same("/v3/cluster/member/update", {"ID": 12345, "peerURLs": ["http://127.0.0.1:1"]}, 404)
+        self.same("/v3/cluster/member/remove", {"ID": 12345}, 404)
+        self.same("/v3/cluster/member/promote", {"ID": 12345}, 404)
+
+        alarm = {"alarm": "NOSPACE", "memberID": "12345"}
+        no_header = [(rb'"header":\{.*?\},?', b"")]  # etcd has it since 3.5
+        self.same("/v3/maintenance/alarm", {"action": "ACTIVATE", **alarm}, masks=no_header)
+        try:
+            self.same("/v3/maintenance/alarm", masks=no_header)
+            self.same("/v3/kv/put", fields(key="a"), 429)
+            self.same("/health", None, 503, "GET", masks=[(rb',"reason":"ALARM NOSPACE"', b"")])
+            self.same("/health?exclude=NOSPACE", method="GET")
+        finally:
+            self.same("/v3/maintenance/alarm", {"action": "DEACTIVATE", **alarm}, masks=no_header)
+
+    def test_UsersAndRoles_AreAnsweredAlike(self):
+        def log_in(name, header="Authorization"):
+            bodies = self.same("/v3/auth/authenticate", {"name": name, "password": "a long password"})
+            return [{header: json.loads(body)["token"]} for body in bodies]
+
+        self.same("/v3/auth/authenticate", {"name": "app", "password": "a long password"}, 412)
+        for name in ["root", "app"]:
+            self.same("/v3/auth/user/add", {"name": name, "password": "the first password"})
+            self.same("/v3/auth/user/changepw", {"name": name, "password": "a long password"})
+            self.same("/v3/auth/role/add", {"name": name})
+            self.same("/v3/auth/user/grant", {"user": name, "role": name})
+        keys = fields(key="app/", range_end="app0")
+        self.same("/v3/auth/role/grant", {"name": "app", "perm": {"permType": "READWRITE", **keys}})
+        self.same("/v3/auth/role/get", {"role": "app"})
+        self.same("/v3/auth/user/get", {"name": "app"})
+        self.same("/v3/auth/user/list")
+        self.same("/v3/auth/role/list")
+        self.same("/v3/auth/enable")
+        try:
+            self.same("/health", method="GET")
+            # Patroni asks before it logs in. Coord does not show strangers the addresses of the peer ports.
+            self.same("/v3/cluster/member/list", masks=[(rb'"peerURLs":.*?\],', b"")])
+            self.same("/v3/auth/authenticate", {"name": "app", "password": "wrong"}, 400)
+            self.same("/v3/kv/put", fields(key="app/1"), 400)
+            self.same("/v3/kv/put", fields(key="app/1"), 401, headers=[{"Authorization": "made.1"}] * 2)
+            for header in ["Authorization", "Grpc-Metadata-Token", "Grpc-Metadata-Authorization"]:
+                self.same("/v3/kv/put", fields(key="app/1"), headers=log_in("app", header))
+            self.same("/v3/kv/put", fields(key="other"), 403, headers=log_in("app"))
+        finally:
+            self.same("/v3/auth/disable", headers=log_in("root"))
+        self.same("/v3/auth/role/revoke", {"role": "app", **keys})
+        self.same("/v3/auth/user/revoke", {"name": "app", "role": "app"})
+        self.same("/v3/auth/user/delete", {"name": "app"})
+        self.same("/v3/auth/role/delete", {"role": "app"})
 
 
 if __name__ == "__main__":

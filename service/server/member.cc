@@ -6,8 +6,8 @@
 #include <utility>
 
 #include "raft/transport/transport.h"
-#include "service/etcd/server.h"
 #include "service/etcd/gateway.h"
+#include "service/etcd/server.h"
 #include "service/server/addresses.h"
 #include "service/server/initial_cluster.h"
 #include "service/server/logging.h"
@@ -436,9 +436,10 @@ http::Dependencies Member::http_dependencies() {
           .connect = [this](ClientPeer peer) { return api_->client_capability(std::move(peer)); },
           .metrics = [this] { return metrics(); },
           .readiness = [this] { return readiness().promise(); },
-          .extension = [this, alarms](const ClientPeer& peer) {
-            return etcd::make_gateway(etcd_->shared(), peer, alarms);
-          }};
+          .extension =
+              [this, alarms](const ClientPeer& peer) {
+                return etcd::make_gateway(etcd_->shared(), peer, alarms);
+              }};
 }
 
 std::string Member::why_no_leader() const {

@@ -9,27 +9,37 @@ import sys
 import time
 from pathlib import Path
 
-from workloads import WORKLOADS
 from world.sandbox import interrupt
 
 Runs = list[tuple[str, list[str]]]
 
-# Every workload and every nemesis, in less than ten minutes.
-SHORT: Runs = [
-    ("registers", ["kill", "partition", "power"]),
-    ("set", ["power", "loss", "damage"]),
-    ("bank", ["pause", "one-way", "upgrade"]),
-    ("watch", ["partition", "kill", "transfer"]),
-    ("lock", ["pause", "partition", "clock-jump"]),
-    ("election", ["transfer", "one-way", "members"]),
-    ("lease", ["kill", "clock-drift", "slow"]),
-    ("exactly-once", ["kill", "full", "partition"]),
-]
-SHORT_SECONDS = 50
+# By protocol. Every workload and every nemesis in less than ten minutes; for etcd, the main nemeses in four.
+SHORT: dict[str, Runs] = {
+    "coord": [
+        ("registers", ["kill", "partition", "power"]),
+        ("set", ["power", "loss", "damage"]),
+        ("bank", ["pause", "one-way", "upgrade"]),
+        ("watch", ["partition", "kill", "transfer"]),
+        ("lock", ["pause", "partition", "clock-jump"]),
+        ("election", ["transfer", "one-way", "members"]),
+        ("lease", ["kill", "clock-drift", "slow"]),
+        ("exactly-once", ["kill", "full", "partition"]),
+    ],
+    "etcd": [
+        ("registers", ["kill", "partition"]),
+        ("set", ["power", "loss"]),
+        ("bank", ["pause", "one-way"]),
+        ("watch", ["partition", "kill"]),
+        ("lock", ["pause", "partition"]),
+        ("election", ["transfer", "members"]),
+        ("lease", ["kill", "clock-drift"]),
+    ],
+}
+SHORT_SECONDS = {"coord": 50, "etcd": 30}
 
 
-def night(nemeses: list[str]) -> Runs:
-    return [(workload, [nemesis]) for nemesis in nemeses for workload in WORKLOADS]
+def night(workloads: list[str], nemeses: list[str]) -> Runs:
+    return [(workload, [nemesis]) for nemesis in nemeses for workload in workloads]
 
 
 def run(runs: Runs, left_out: dict[str, str], seconds: int, output: Path, arguments: list[str]) -> int:

@@ -51,7 +51,8 @@ def verdict(result: Result) -> str:
 
 def report(result: Result, output: Path) -> None:
     plan = result.plan
-    title = f"{plan.workload} with {', '.join(plan.nemeses)}: {verdict(result)}"
+    clients = " by etcd clients" if plan.client.protocol == "etcd" else ""
+    title = f"{plan.workload}{clients} with {', '.join(plan.nemeses)}: {verdict(result)}"
     numbers = counts(result)
     print(title)
     print("  " + ", ".join(f"{count} {name}" for name, count in numbers.items()))

@@ -12,6 +12,7 @@ from judges import watches
 from judges.history import Finding, History, parse
 from nemeses.clocks import Jump
 from nemeses.nemesis import World
+from protocols import Client
 from schedule import Fault, Schedule
 from workloads import WORKLOADS
 from world.disk import Disk
@@ -27,6 +28,7 @@ DISKS = Path("/run/disks")  # /run is the run's own
 @dataclass
 class Plan:
     workload: str
+    client: Client
     nemeses: list[str]
     seconds: float
     nodes: int
@@ -101,11 +103,8 @@ class Trial:
         clients = {}
         for number, node in enumerate(network.address, 1):
             with open(self.output / f"{node}.history", "wb") as history:
-                clients[node] = subprocess.Popen(
-                    [*network.on(node), str(self.plan.binaries / "jepsen-client"), self.plan.workload,
-                     "--endpoints", cluster.endpoints, "--client", node,
-                     "--seed", str(self.plan.seed + number)],
-                    stdin=subprocess.PIPE, stdout=history)
+                command = self.plan.client.command(self.plan.workload, node, cluster, self.plan.seed + number)
+                clients[node] = subprocess.Popen([*network.on(node), *command], stdin=subprocess.PIPE, stdout=history)
         return clients
 
     def inject_faults(self, schedule: Schedule, until: float) -> float:

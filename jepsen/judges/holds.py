@@ -71,11 +71,15 @@ class Holds:
                 previous = self.held_until(token), grant
 
     def judge_guards(self) -> None:
-        """A token is the revision of its grant: no guarded write has a revision beyond the next grant's."""
-        tokens = sorted(self.grants)
+        """No guarded write has a revision beyond the next grant's.
+
+        Coord's token is the revision of its grant. etcd's is that of joining the queue, so its grant names a revision.
+        """
+        granted = sorted((grant.answer.get("revision", token), token) for token, grant in self.grants.items())
+        revisions, tokens = [revision for revision, _ in granted], [token for _, token in granted]
         for write in self.writes:
             token, revision = write.call["guard"], write.answer["revision"]
-            newest = bisect_right(tokens, revision)
+            newest = bisect_right(revisions, revision)
             if newest > 0 and tokens[newest - 1] > token:
                 self.report(f"{write.id} wrote with token {token} at revision {revision}, when token "
                             f"{tokens[newest - 1]} had been granted", write, self.grants[tokens[newest - 1]])

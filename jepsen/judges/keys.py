@@ -118,6 +118,9 @@ class Replay:
         for read in self.reads:
             records, revision = read.answer["records"], read.answer["revision"]
             prefix = read.call.get("prefix")
+            if read.answer.get("count", len(records)) != len(records):
+                self.findings.append(Finding(f"{read.id} listed {len(records)} keys, but their count was "
+                                             f"{read.answer['count']}", [read]))
             covered = set(records)
             if prefix is not None and not read.answer.get("more"):
                 covered.update(keys[bisect_left(keys, prefix):bisect_left(keys, prefix + "\U0010ffff")])

@@ -104,6 +104,12 @@ class Keys(Judged):
     def test_lost_write_that_only_the_version_shows(self) -> None:
         self.rejects("version", put(1, 2, "a", 1), cas(3, 4, "a", "b", 2), get(5, 6, record("b", 2, 1, 1), 2))
 
+    def test_count_of_a_list(self) -> None:
+        def listed(count: int) -> Operation:
+            return op("read", 3, 4, {"prefix": "k"}, {"revision": 1, "count": count, "records": {"k": record("a", 1)}})
+        self.accepts(put(1, 2, "a", 1), listed(1))
+        self.rejects("their count was 2", put(1, 2, "a", 1), listed(2))
+
     def test_value_from_nowhere(self) -> None:
         self.rejects("nobody wrote", put(1, 2, "a", 1), get(3, 4, record("z", 2), 2))
 
@@ -249,6 +255,12 @@ class Holds(Judged):
         self.rejects("had been granted", self.grant(1, 2, 10), self.grant(1, 5, 20), put(5, 6, "a", 21, guard=10))
         self.rejects("been released", self.grant(1, 2, 10), self.release(3, 4, 10, 2), put(5, 6, "a", 21, guard=10))
         self.accepts(self.grant(1, 2, 10), self.grant(1, 5, 20), put(5, 6, "a", 0, guard=10, outcome="notApplied"))
+
+    def test_tokens_that_are_places_in_a_queue(self) -> None:
+        first, second = self.grant(1, 2, 10), self.grant(1, 5, 11)
+        first.answer["revision"], second.answer["revision"] = 11, 20
+        self.accepts(first, second, put(3, 4, "a", 12, guard=10), put(6, 7, "b", 21, guard=11))
+        self.rejects("had been granted", first, second, put(3, 6, "a", 21, guard=10))
 
     def test_leaders(self) -> None:
         def leads(start: float, end: float, token: int, value: str) -> Operation:

@@ -6,11 +6,12 @@ coord_library(sim_core
   DEPS raft_node raft_transport fault_file_system)
 
 coord_library(sim_cluster
-  SOURCES cluster/access.cc cluster/checker.cc cluster/client.cc cluster/disk.cc cluster/holders.cc
+  SOURCES cluster/access.cc cluster/checker.cc cluster/client.cc cluster/disk.cc cluster/etcd_client.cc
+          cluster/etcd_keys.cc cluster/etcd_locks.cc cluster/etcd_watches.cc cluster/holders.cc
           cluster/large_requests.cc cluster/member.cc cluster/nemesis.cc cluster/network.cc
           cluster/operator.cc cluster/registers.cc cluster/run.cc cluster/simulation.cc
           cluster/swarm.cc cluster/transactions.cc cluster/truth.cc cluster/watchers.cc
-  DEPS sim_core service_server coord memory_database)
+  DEPS sim_core service_server coord memory_database test_grpc_client)
 
 add_executable(coord-sim coord_sim.cc)
 coord_fast_malloc(coord-sim)

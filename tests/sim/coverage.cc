@@ -246,6 +246,34 @@ std::string_view to_string(Situation situation) {
       return "a revocation ended a watch";
     case Situation::kClusterRevocationLagged:
       return "a member that was cut off served a local read by the old rules";
+    case Situation::kEtcdWrite:
+      return "an etcd client's write was acknowledged";
+    case Situation::kEtcdRefused:
+      return "an etcd client's call was refused for lack of a leader";
+    case Situation::kEtcdTimedOut:
+      return "a member answered an etcd client that its call timed out";
+    case Situation::kEtcdLoggedIn:
+      return "an etcd client logged in";
+    case Situation::kEtcdNested:
+      return "an etcd client's nested transaction was applied";
+    case Situation::kEtcdPaged:
+      return "an etcd client read a range in pages";
+    case Situation::kEtcdDeleted:
+      return "an etcd client deleted several keys";
+    case Situation::kEtcdResumed:
+      return "an etcd client's watch delivered events after it was resumed";
+    case Situation::kEtcdProgress:
+      return "an etcd client's progress request was answered for several watches";
+    case Situation::kEtcdCompacted:
+      return "an etcd client's watch ended because its history was compacted";
+    case Situation::kEtcdWaited:
+      return "an etcd client got a lock after watching its holder";
+    case Situation::kEtcdLockServed:
+      return "an etcd client got a lock from the lock service";
+    case Situation::kEtcdFenced:
+      return "an etcd client's write was fenced by a create revision";
+    case Situation::kEtcdLeaseLost:
+      return "a keep-alive found an etcd client's lease expired";
     case Situation::kCount:
       break;
   }

@@ -7,7 +7,9 @@ namespace coord::sim::cluster {
 namespace {
 
 bool same(const KeyValue& found, const Truth::Change& change) {
-  return found.key == change.key && found.value == change.value && found.version == change.version;
+  return found.key == change.key && found.value == change.value &&
+         found.version == change.version && found.create_revision == change.create_revision &&
+         found.mod_revision == change.mod_revision;
 }
 
 std::string describe(const std::optional<KeyValue>& found) {

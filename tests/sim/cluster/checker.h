@@ -10,6 +10,7 @@
 // So the register histories are also checked for linearizability.
 #pragma once
 
+#include <cstdlib>
 #include <optional>
 #include <string>
 #include <vector>
@@ -63,6 +64,35 @@ class Checker {
   std::uint64_t timestamps_ = 0;
   std::vector<Write> writes_;
   std::map<std::string, std::vector<Operation>> histories_;
+};
+
+// A register's value and record, as its history has them.
+inline std::uint64_t number_of(const std::string& value) {
+  return std::strtoull(value.c_str(), nullptr, 10);
+}
+inline Object object_of(const std::optional<KeyValue>& found) {
+  if (!found) return {};
+  return {.version = found->version, .value = number_of(found->value)};
+}
+
+// Records one operation in a register's history.
+class HistoryEntry {
+ public:
+  HistoryEntry(Checker& checker, const std::string& key, std::uint64_t client, Request request)
+      : checker_(checker), history_(checker.history(key)), place_(history_.size()) {
+    history_.push_back({.client = client, .request = request, .called = checker.next_timestamp()});
+  }
+  void answered(const Answer& answer) {
+    history_[place_].answered = checker_.next_timestamp();
+    history_[place_].answer = answer;
+  }
+  // The operation had no effect.
+  void failed() { history_[place_].request = {}; }
+
+ private:
+  Checker& checker_;
+  std::vector<Operation>& history_;
+  const std::size_t place_;
 };
 
 }  // namespace coord::sim::cluster

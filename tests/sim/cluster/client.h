@@ -74,6 +74,8 @@ class ClientHost final : public Process {
   // Its watches had no chance to deliver anything before this.
   Instant watching_since{};
   std::uint64_t acknowledged_puts = 0;
+  // Its workloads use etcd's protocol (etcd_client.h) instead of client().
+  bool speaks_etcd = false;
 
  private:
   class Failures final : public kj::TaskSet::ErrorHandler {
@@ -111,6 +113,8 @@ struct Counted {
   std::uint64_t unknown = 0;
 };
 
+// The key for the nth use of a register, counted over all clients.
+std::string register_key(std::uint64_t use);
 // Reads and writes of single keys, checked individually and as histories.
 rpc::Task<void> use_registers(ClientHost& host, std::shared_ptr<std::uint64_t> uses);
 // Reads that any member may answer, at a steady rate even while some are stuck.
@@ -123,6 +127,12 @@ rpc::Task<void> watch_after(ClientHost& host, std::string prefix, Revision after
 rpc::Task<void> use_large_requests(ClientHost& host);
 // Transfers between accounts; the total must never change.
 rpc::Task<void> use_accounts(ClientHost& host);
+// Checks a read of all accounts, as Checker::read_range() does, and their total.
+void check_accounts(ClientHost& host, Revision seen, Revision revision,
+                    const std::vector<KeyValue>& found);
+// The new values of two accounts, or of all if none was found, each with the mod_revision to
+// expect.
+std::vector<KeyValue> draw_transfer(ClientHost& host, const std::vector<KeyValue>& found);
 // Increments a counter, exactly once per request, and creates sequential keys.
 rpc::Task<void> use_counters(ClientHost& host, std::shared_ptr<Counted> counted);
 // Acquires locks, leaderships and sessions, and makes guarded writes.

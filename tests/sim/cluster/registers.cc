@@ -8,40 +8,11 @@ namespace {
 constexpr std::uint64_t kUsesPerKey = 64;
 constexpr Duration kThink = milliseconds(60);
 
-std::uint64_t number_of(const std::string& value) {
-  return std::strtoull(value.c_str(), nullptr, 10);
-}
-
-Object object_of(const std::optional<KeyValue>& found) {
-  if (!found) return {};
-  return {.version = found->version, .value = number_of(found->value)};
-}
-
-// Records one operation in a register's history.
-class Entry {
- public:
-  Entry(Checker& checker, const std::string& key, std::uint64_t client, Request request)
-      : checker_(checker), history_(checker.history(key)), place_(history_.size()) {
-    history_.push_back({.client = client, .request = request, .called = checker.next_timestamp()});
-  }
-  void answered(const Answer& answer) {
-    history_[place_].answered = checker_.next_timestamp();
-    history_[place_].answer = answer;
-  }
-  // The operation had no effect.
-  void failed() { history_[place_].request = {}; }
-
- private:
-  Checker& checker_;
-  std::vector<Operation>& history_;
-  const std::size_t place_;
-};
-
 rpc::Task<void> put(ClientHost& host, std::string key) {
   Checker& checker = host.checker();
   const std::string value = checker.unique_value();
   const Revision seen = checker.seen();
-  Entry entry(checker, key, host.host(), {.op = Op::kPut, .value = number_of(value)});
+  HistoryEntry entry(checker, key, host.host(), {.op = Op::kPut, .value = number_of(value)});
   PutOptions options;
   options.want_previous = true;
   auto answering = answer<Result<PutResult>>([&](auto handler) {
@@ -64,7 +35,7 @@ rpc::Task<void> put(ClientHost& host, std::string key) {
 rpc::Task<void> get(ClientHost& host, std::string key, std::optional<KeyValue>& last_read) {
   Checker& checker = host.checker();
   const Revision seen = checker.seen();
-  Entry entry(checker, key, host.host(), {.op = Op::kGet});
+  HistoryEntry entry(checker, key, host.host(), {.op = Op::kGet});
   auto answering = answer<Result<GetResult>>(
       [&](auto handler) { host.client().async_get(key, {}, std::move(handler)); });
   const auto result = co_await kj::mv(answering);
@@ -126,7 +97,7 @@ rpc::Task<void> compare_and_swap(ClientHost& host, std::string key,
   const Revision seen = checker.seen();
   Request request{.op = Op::kCompareAndSwap, .value = number_of(value)};
   request.expected_version = last_read ? last_read->version : 0;
-  Entry entry(checker, key, host.host(), request);
+  HistoryEntry entry(checker, key, host.host(), request);
   const Expect expect =
       last_read ? Expect::mod_revision(last_read->mod_revision) : Expect::absent();
   auto answering = answer<Result<CasResult>>(
@@ -151,6 +122,11 @@ rpc::Task<void> compare_and_swap(ClientHost& host, std::string key,
 
 }  // namespace
 
+// Two keys are in use at a time; then the next two.
+std::string register_key(std::uint64_t use) {
+  return fmt::format("register/{}", use / (2 * kUsesPerKey) * 2 + use % 2);
+}
+
 rpc::Task<void> use_relaxed_reads(ClientHost& host) {
   while (true) {
     auto thinking = host.think(kThink);
@@ -165,9 +141,7 @@ rpc::Task<void> use_registers(ClientHost& host, std::shared_ptr<std::uint64_t> u
   while (true) {
     auto thinking = host.think(kThink);
     if (!co_await std::move(thinking)) break;
-    // Two keys are in use at a time; then the next two.
-    const std::uint64_t use = (*uses)++;
-    const std::string key = fmt::format("register/{}", use / (2 * kUsesPerKey) * 2 + use % 2);
+    const std::string key = register_key((*uses)++);
     if (key != last_key) last_read.reset();
     last_key = key;
     const std::uint64_t what = host.rng().below(7);

@@ -8,6 +8,7 @@
 #include <span>
 
 #include "tests/sim/cluster/client.h"
+#include "tests/sim/cluster/etcd_client.h"
 #include "tests/sim/cluster/nemesis.h"
 
 namespace coord::sim::cluster {
@@ -144,6 +145,7 @@ class World {
 
   void add_client(Host host) {
     ClientHost& client = make_client(host);
+    if (swarm_.etcd && host % 2 == 0) return begin_etcd_workloads(client);
     // Every client reads and writes registers; its other workloads depend on its number.
     client.begin(use_registers(client, register_uses_));
     const std::uint64_t kind = (host + simulation_.plan.seed) % 4;
@@ -152,6 +154,18 @@ class World {
     if (kind == 1) client.begin(use_counters(client, counted_));
     if (kind >= 2) client.begin(use_holds(client));
     client.begin(use_watches(client, kind % 2 == 0 ? "register/" : "guarded/"));
+  }
+
+  void begin_etcd_workloads(ClientHost& host) {
+    host.speaks_etcd = true;
+    const auto client =
+        std::make_shared<EtcdClient>(host, [this] { return static_cast<Host>(members_.size()); });
+    host.begin(use_etcd_registers(client, register_uses_));
+    host.begin(use_etcd_ranges(client));
+    host.begin(use_etcd_watches(client));
+    // Twice, so that even a single client has to wait for the lock.
+    host.begin(use_etcd_lock(client));
+    host.begin(use_etcd_lock(client));
   }
 
   void check_watches() {
@@ -225,8 +239,9 @@ class World {
     for (const auto& client : writers) client->acknowledged_puts = 0;
     // The first one may have been committed before.
     const auto all_wrote = [&] {
-      return std::ranges::all_of(writers,
-                                 [](const auto& client) { return client->acknowledged_puts >= 2; });
+      return std::ranges::all_of(writers, [&](const auto& client) {
+        return client->acknowledged_puts >= 2 || (client->speaks_etcd && !serves_etcd(truth_));
+      });
     };
     if (!simulation_.run_until(simulation_.now() + 20 * swarm_.election + seconds(3), all_wrote)) {
       for (const auto& member : members_) {

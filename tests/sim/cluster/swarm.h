@@ -43,6 +43,8 @@ struct Swarm {
   bool large = false;
   // Access control is turned on during the run, with tokens that must be renewed often.
   bool access = false;
+  // Every second client speaks etcd's protocol.
+  bool etcd = false;
 };
 
 Swarm draw_cluster_swarm(const Plan& plan);

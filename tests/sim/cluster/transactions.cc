@@ -12,54 +12,28 @@ constexpr std::int64_t kInitialBalance = 100;
 std::string account(std::uint64_t number) {
   return fmt::format("account/{}", number);
 }
-// A balance, and a suffix that makes the value unique.
-std::string balance_text(std::int64_t balance, const std::string& unique) {
-  return fmt::format("{} {}", balance, unique);
-}
 std::int64_t balance_of(const KeyValue& found) {
   return std::strtoll(found.value.c_str(), nullptr, 10);
 }
 
 rpc::Task<Result<RangeResult>> read_accounts(ClientHost& host) {
-  Checker& checker = host.checker();
-  const Revision seen = checker.seen();
+  const Revision seen = host.checker().seen();
   auto answering = answer<Result<RangeResult>>([&](auto handler) {
     host.client().async_range(KeyRange::prefix("account/"), {}, std::move(handler));
   });
   auto all = co_await kj::mv(answering);
-  if (all.ok()) {
-    checker.read_range("account/", seen, all->revision, all->items);
-    const auto sum = std::accumulate(
-        all->items.begin(), all->items.end(), std::int64_t{0},
-        [](std::int64_t before, const KeyValue& each) { return before + balance_of(each); });
-    if (!all->items.empty() && sum != kAccounts * kInitialBalance) {
-      host.simulation().fail("the accounts total {} at revision {}, expected {}", sum,
-                             all->revision, kAccounts * kInitialBalance);
-    }
-  }
+  if (all.ok()) check_accounts(host, seen, all->revision, all->items);
   co_return all;
 }
 
-// The first client creates the accounts; after that, each call makes a transfer.
 rpc::Task<void> change_accounts(ClientHost& host, std::vector<KeyValue> found) {
   Checker& checker = host.checker();
+  const std::vector<KeyValue> changes = draw_transfer(host, found);
   Txn txn;
-  std::vector<std::string> values;
-  const auto put = [&](std::uint64_t number, std::int64_t balance) {
-    values.push_back(balance_text(balance, checker.unique_value()));
-    txn.then(txn::put(account(number), values.back()));
-  };
-  if (found.empty()) {
-    txn.when(txn::absent(account(0)));
-    for (int i = 0; i < kAccounts; ++i) put(i, kInitialBalance);
-  } else {
-    const std::uint64_t from = host.rng().below(kAccounts);
-    const std::uint64_t to = (from + 1 + host.rng().below(kAccounts - 1)) % kAccounts;
-    const auto amount = static_cast<std::int64_t>(host.rng().below(10));
-    txn.when(txn::mod_revision(account(from)) == found[from].mod_revision,
-             txn::mod_revision(account(to)) == found[to].mod_revision);
-    put(from, balance_of(found[from]) - amount);
-    put(to, balance_of(found[to]) + amount);
+  if (found.empty()) txn.when(txn::absent(account(0)));
+  for (const KeyValue& change : changes) {
+    if (!found.empty()) txn.when(txn::mod_revision(change.key) == change.mod_revision);
+    txn.then(txn::put(change.key, change.value));
   }
   const Revision seen = checker.seen();
   auto answering = answer<Result<TxnResult>>(
@@ -70,11 +44,11 @@ rpc::Task<void> change_accounts(ClientHost& host, std::vector<KeyValue> found) {
     co_return;
   }
   if (result.ok()) host.simulation().reached(Situation::kClusterTxnApplied);
-  for (const std::string& value : values) {
+  for (const KeyValue& change : changes) {
     if (result.ok()) {
-      checker.wrote(value, seen, result->revision);
+      checker.wrote(change.value, seen, result->revision);
     } else {
-      checker.wrote(value, seen, result.error());
+      checker.wrote(change.value, seen, result.error());
     }
   }
 }
@@ -134,6 +108,38 @@ rpc::Task<void> read_set(ClientHost& host) {
 }
 
 }  // namespace
+
+void check_accounts(ClientHost& host, Revision seen, Revision revision,
+                    const std::vector<KeyValue>& found) {
+  host.checker().read_range("account/", seen, revision, found);
+  const auto sum = std::accumulate(
+      found.begin(), found.end(), std::int64_t{0},
+      [](std::int64_t before, const KeyValue& each) { return before + balance_of(each); });
+  if (!found.empty() && sum != kAccounts * kInitialBalance) {
+    host.simulation().fail("the accounts total {} at revision {}, expected {}", sum, revision,
+                           kAccounts * kInitialBalance);
+  }
+}
+
+std::vector<KeyValue> draw_transfer(ClientHost& host, const std::vector<KeyValue>& found) {
+  std::vector<KeyValue> changes;
+  const auto set = [&](std::uint64_t number, std::int64_t balance) {
+    KeyValue& change = changes.emplace_back();
+    change.key = account(number);
+    change.value = fmt::format("{} {}", balance, host.checker().unique_value());
+    if (!found.empty()) change.mod_revision = found[number].mod_revision;
+  };
+  if (found.empty()) {
+    for (int i = 0; i < kAccounts; ++i) set(i, kInitialBalance);
+    return changes;
+  }
+  const std::uint64_t from = host.rng().below(kAccounts);
+  const std::uint64_t to = (from + 1 + host.rng().below(kAccounts - 1)) % kAccounts;
+  const auto amount = static_cast<std::int64_t>(host.rng().below(10));
+  set(from, balance_of(found[from]) - amount);
+  set(to, balance_of(found[to]) + amount);
+  return changes;
+}
 
 rpc::Task<void> use_accounts(ClientHost& host) {
   while (true) {

@@ -12,7 +12,9 @@ void Truth::applied(std::uint64_t member, Revision revision,
     copies.push_back({.deleted = change.deleted,
                       .key = std::string(change.key),
                       .value = std::string(change.value),
-                      .version = change.version});
+                      .version = change.version,
+                      .create_revision = change.create_revision,
+                      .mod_revision = revision});
   }
   const auto [known, first] = changes_.try_emplace(revision, copies);
   if (!first) {

@@ -23,6 +23,8 @@ class Truth {
     std::string key;
     std::string value;
     std::uint64_t version = 0;
+    Revision create_revision;
+    Revision mod_revision;
 
     friend bool operator==(const Change&, const Change&) = default;
   };
@@ -37,6 +39,7 @@ class Truth {
   void lease_ended(LeaseId lease) {
     if (ended_.insert(lease).second) lease_over(lease);
   }
+  bool has_ended(LeaseId lease) const { return ended_.contains(lease); }
 
   // The highest feature level that a member has reached.
   std::uint16_t level = 1;

@@ -106,11 +106,14 @@ rpc::Task<bool> EtcdClient::log_in_after(std::string error) {
   request.set_name(kAdministrator);
   request.set_password(kAdministrator);
   pb::TokenResponse response;
-  auto attempting = attempt("/etcdserverpb.Auth/Authenticate", request, response);
-  const GrpcEnd end = co_await std::move(attempting);
-  if (end.ok()) {
+  // Each failure moves on to the next member.
+  for (Host tries = members_(); tries > 0; --tries) {
+    auto attempting = attempt("/etcdserverpb.Auth/Authenticate", request, response);
+    const GrpcEnd end = co_await std::move(attempting);
+    if (!end.ok()) continue;
     token_ = response.token();
     host.simulation().reached(Situation::kEtcdLoggedIn);
+    break;
   }
   co_return true;
 }

@@ -36,6 +36,18 @@ kj::Promise<bool> confirm_applied(Context& api, MemberId member, Index index) {
   return false;
 }
 
+// A member that restarts cut off does not replay its log. From a checkpoint without access control
+// it would serve stale reads to anyone, so it confirms a change only once it has a later one.
+rpc::Task<Status> await_durable_access_control(Context& api, Instant deadline) {
+  while (!api.deps.access_control_is_durable()) {
+    if (api.deps.clock.now() >= deadline) {
+      co_return make_error(ErrorCode::kDeadlineExceeded, "the checkpoint has not finished");
+    }
+    co_await api.deps.clock.timer.afterDelay(5 * kj::MILLISECONDS);
+  }
+  co_return Status::success();
+}
+
 // The names of the members that have not applied what this one has.
 rpc::Task<std::vector<std::string>> find_unconfirmed(Context& api) {
   const Index index = api.deps.state.position().applied.index;
@@ -44,8 +56,11 @@ rpc::Task<std::vector<std::string>> find_unconfirmed(Context& api) {
   kj::Vector<kj::Promise<bool>> answers;
   for (const MemberId member : others) answers.add(confirm_applied(api, member, index));
   auto joined = kj::joinPromises(answers.releaseAsArray());
+  auto persisting = await_durable_access_control(api, api.deps.clock.now() + kConfirmTimeout);
   const kj::Array<bool> confirmed = co_await kj::mv(joined);
+  const Status durable = co_await std::move(persisting);
   std::vector<std::string> names;
+  if (!durable.ok()) names.push_back(api.name_of(api.options.self));
   for (std::size_t i = 0; i < others.size(); ++i) {
     if (!confirmed[i]) names.push_back(api.name_of(others[i]));
   }
@@ -154,9 +169,10 @@ rpc::Task<void> serve_commit_auth(Context& api, CommitAuthCall call) {
 rpc::Task<void> serve_await_applied(Context& api, AwaitAppliedCall call) {
   call.allowCancellation();
   const auto params = call.getParams();
-  auto applying =
-      api.deps.applier.applied(Index(params.getIndex()), api.deadline(params.getDeadlineMs()));
-  const Status status = co_await kj::mv(applying);
+  const Instant deadline = api.deadline(params.getDeadlineMs());
+  auto applying = api.deps.applier.applied(Index(params.getIndex()), deadline);
+  Status status = co_await kj::mv(applying);
+  if (status.ok()) status = co_await await_durable_access_control(api, deadline);
   if (!status.ok()) encode(status.error(), call.getResults().initFailure());
 }
 

@@ -107,6 +107,8 @@ struct ApiDependencies {
   std::function<void(std::function<void()>)> run = {};
   // Unpredictable in coordd.
   std::function<std::uint64_t()> random = {};
+  // False from when access control is enabled until a checkpoint has recorded that.
+  std::function<bool()> access_control_is_durable = [] { return true; };
 };
 
 // Loop thread. Must outlive every capability that refers to it.

@@ -10,7 +10,13 @@ CheckpointScheduler::CheckpointScheduler(State& state, Store& store, raft::Node&
       store_(store),
       node_(node),
       options_(options),
-      written_(state.position().applied.index) {}
+      written_(state.position().applied.index),
+      secured_when_written_(state.access().enabled()),
+      secured_on_disk_(secured_when_written_) {}
+
+bool CheckpointScheduler::access_control_is_durable() const {
+  return !state_.access().enabled() || (secured_when_written_ && secured_on_disk_);
+}
 
 void CheckpointScheduler::poll(Instant now) {
   if (store_.checkpointing()) return store_.retry_checkpoint();
@@ -20,6 +26,7 @@ void CheckpointScheduler::poll(Instant now) {
 bool CheckpointScheduler::due(Instant now) {
   const Index applied = state_.position().applied.index;
   if (applied == written_) return false;
+  if (state_.access().enabled() && !secured_when_written_) return true;
   if (!dirty_since_) dirty_since_ = now;
   return store_.checkpoint_due() || now - *dirty_since_ >= age_ ||
          applied - written_ >= options_.entries;
@@ -37,7 +44,11 @@ void CheckpointScheduler::write() {
   const raft::LogId through = state_.position().applied;
   written_ = through.index;
   dirty_since_.reset();
-  store_.checkpoint(through, [this, through] { node_.flushed(through); });
+  secured_when_written_ = state_.access().enabled();
+  store_.checkpoint(through, [this, through, secured = secured_when_written_] {
+    secured_on_disk_ = secured;
+    node_.flushed(through);
+  });
 }
 
 }  // namespace coord::service

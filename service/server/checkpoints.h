@@ -36,6 +36,8 @@ class CheckpointScheduler {
   void set_low_space(bool space_is_short);
   // The last entry covered by the latest checkpoint, whether complete or in progress.
   Index written() const { return written_; }
+  // False while access control is on, but a restart would begin with a state in which it is off.
+  bool access_control_is_durable() const;
 
  private:
   bool due(Instant now);
@@ -46,6 +48,9 @@ class CheckpointScheduler {
   const CheckpointOptions options_;
   Duration age_ = options_.age;
   Index written_;
+  // Whether access control is on in the latest checkpoint, and in the latest durable one.
+  bool secured_when_written_;
+  bool secured_on_disk_;
   // When the first change after the last checkpoint was seen.
   std::optional<Instant> dirty_since_;
 };

@@ -354,42 +354,44 @@ ApiOptions Member::api_options() const {
 }
 
 ApiDependencies Member::api_dependencies() {
-  return {.node = *node_,
-          .state = *state_,
-          .applier = *applier_,
-          .leases = *leases_,
-          .watches = *watches_,
-          .compactor = *compactor_,
-          .clock = clock(),
-          .peer_service = [this](MemberId peer) -> kj::Maybe<capnp::Capability::Client> {
-            if (transport_ == nullptr) return nullptr;  // shutting down
-            return transport_->service_of(peer);
+  return {
+      .node = *node_,
+      .state = *state_,
+      .applier = *applier_,
+      .leases = *leases_,
+      .watches = *watches_,
+      .compactor = *compactor_,
+      .clock = clock(),
+      .peer_service = [this](MemberId peer) -> kj::Maybe<capnp::Capability::Client> {
+        if (transport_ == nullptr) return nullptr;  // shutting down
+        return transport_->service_of(peer);
+      },
+      .refuse_writes = [this]() -> std::optional<Error> {
+        if (store_->has_room() || applier_->pending() < kWritesWaitingMax) return std::nullopt;
+        Error error =
+            make_error(ErrorCode::kOverloaded, "the disk is too slow: the write backlog is full");
+        error.retry_after = milliseconds(100);
+        return error;
+      },
+      .stats = [this] { return stats(); },
+      .identify =
+          [this](std::string address, Duration timeout) {
+            return raft::identify(tls_->peer_network(), environment_.timer, std::move(address),
+                                  timeout);
           },
-          .refuse_writes = [this]() -> std::optional<Error> {
-            if (store_->has_room() || applier_->pending() < kWritesWaitingMax) return std::nullopt;
-            Error error = make_error(ErrorCode::kOverloaded,
-                                     "the disk is too slow: the write backlog is full");
-            error.retry_after = milliseconds(100);
-            return error;
-          },
-          .stats = [this] { return stats(); },
-          .identify =
-              [this](std::string address, Duration timeout) {
-                return raft::identify(tls_->peer_network(), environment_.timer, std::move(address),
-                                      timeout);
-              },
-          .why_not_serving = [this] { return membership_.why_not_serving(); },
-          .why_no_leader = [this] { return why_no_leader(); },
-          .describe = [this](MemberId member) { return peers_.describe(member); },
-          .space_status = [this]() -> const SpaceStatus& { return space_.space_status(); },
-          .take_snapshot = [this]() -> kj::Promise<Result<std::shared_ptr<raft::Snapshot>>> {
-            return take_snapshot();
-          },
-          .warn = [](const std::string& line) { spdlog::warn("{}", line); },
-          .log_level = change_log_level,
-          .post = environment_.post,
-          .run = environment_.run,
-          .random = environment_.random};
+      .why_not_serving = [this] { return membership_.why_not_serving(); },
+      .why_no_leader = [this] { return why_no_leader(); },
+      .describe = [this](MemberId member) { return peers_.describe(member); },
+      .space_status = [this]() -> const SpaceStatus& { return space_.space_status(); },
+      .take_snapshot = [this]() -> kj::Promise<Result<std::shared_ptr<raft::Snapshot>>> {
+        return take_snapshot();
+      },
+      .warn = [](const std::string& line) { spdlog::warn("{}", line); },
+      .log_level = change_log_level,
+      .post = environment_.post,
+      .run = environment_.run,
+      .random = environment_.random,
+      .access_control_is_durable = [this] { return checkpoints_->access_control_is_durable(); }};
 }
 
 std::unique_ptr<etcd::Server> Member::make_etcd_server() {

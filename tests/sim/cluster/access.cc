@@ -166,12 +166,8 @@ rpc::Task<void> probe_connection(ClientHost& host, std::shared_ptr<const Tenant>
   watch.initRequest().initRanges(1)[0].setBegin(service::to_data(kTenantKey));
   watch.setSink(kj::heap<TenantSink>(host.simulation(), tenant));
   const auto watching = watch.send();
-  // A known gap: a member that restarts from a checkpoint older than access control, and is cut
-  // off, cannot know of it. It serves local reads of that old state to everyone.
-  const bool knows_of_rules = login.getLogin().getEnabled();
   while (keeps_probing(host, *tenant)) {
-    auto probe = static_cast<Probe>(host.rng().below(4));
-    if (probe == Probe::kLocalGet && !knows_of_rules) probe = Probe::kGet;
+    const auto probe = static_cast<Probe>(host.rng().below(4));
     const Instant began = host.simulation().now();
     // Each in a task of its own, so that local reads go on while the others wait for a quorum.
     auto checked = send_probe(login.getServices().getKv(), probe)

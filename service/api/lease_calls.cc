@@ -294,7 +294,9 @@ rpc::Task<void> serve_lease_get(Context& api, Flow& flow, LeaseGetCall call, Cal
   };
   // A client continues after the last key that it was given, so a page with `more` must not be
   // empty, even if the caller may read none of its keys.
-  for (;;) {
+  // Each skipped page stays allocated in the response, which limits their number.
+  constexpr int kPagesMax = 8;
+  for (int page = 0; page < kPagesMax; ++page) {
     auto done = api.forwarder.run_on_leader(deadline, forwarding_for(*caller), local, remote);
     status = co_await std::move(done);
     if (!status.ok()) co_return refuse(api, call, status.error());
@@ -303,8 +305,11 @@ rpc::Task<void> serve_lease_get(Context& api, Flow& flow, LeaseGetCall call, Cal
     const auto keys = out.asReader().getKeys();
     if (keys.size() > 0) after = view(keys[keys.size() - 1]);
     hide_names(api, *caller, out);
-    if (!out.getMore() || out.getKeys().size() > 0) co_return;
+    if (!out.getMore() || out.getKeys().size() > 0 || call.getParams().getLimit() == 0) co_return;
   }
+  refuse(api, call,
+         make_error(ErrorCode::kPermissionDenied,
+                    "the lease has too many keys that this user may not read"));
 }
 
 rpc::Task<void> serve_lease_list(Context& api, Flow& flow, LeaseListCall call, CallerPtr caller) {

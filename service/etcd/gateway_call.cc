@@ -73,6 +73,7 @@ rpc::Task<http::Response> GatewayCall::run() {
   if (refusal && refusal->status == 413) co_return error_response(json_too_large(body_bytes_max()));
   if (refusal && refusal->status == 429) co_return error_response(kTooManyRequests);
   if (refusal) co_return *std::move(refusal);
+  hold(exchange_.body.capacity());
   if (const CallStatus status = read_metadata(); !status.ok()) co_return error_response(status);
 
   auto responding = method_.shape == Method::Shape::kUnary ? respond_once() : respond_with_stream();
@@ -94,6 +95,7 @@ rpc::Task<bool> GatewayCall::receive(Message& request) {
       co_await abort(std::move(status));
     }
     request.Clear();
+    input_abandoned_ = true;
   }
   const std::size_t bytes = request.ByteSizeLong();
   const std::size_t bytes_max = shared.options.limits.request_bytes_max;
@@ -105,8 +107,7 @@ rpc::Task<bool> GatewayCall::receive(Message& request) {
     // The call may wait for long now, and holds the message instead of the body.
     exchange_.drop_body();
     parsed_ = 0;
-    exchange_.connection.request_memory().resize(bytes);
-    exchange_.connection.request_memory().pin();
+    hold(bytes);
   }
   // Outside a stream of requests, an empty body is an empty message.
   co_return takes_many ? reader.done() : is_first;
@@ -170,7 +171,7 @@ rpc::Task<CallStatus> GatewayCall::watch_for_interruption() {
         shared.timer().afterDelay(kInterruptionCheckInterval));
     if (connection.input_ended()) co_return kClientGone;
     // The end of the input cannot be seen behind what the client has sent ahead.
-    if (exchange_.is_body_read() && connection.is_input_paused()) {
+    if ((exchange_.is_body_read() || input_abandoned_) && connection.is_input_paused()) {
       exchange_.close_afterwards();
       co_return kClientGone;
     }
@@ -179,6 +180,13 @@ rpc::Task<CallStatus> GatewayCall::watch_for_interruption() {
     if (!has_leader && !had_leader) co_return kNoLeader;
     had_leader = has_leader;
   }
+}
+
+// Watches, locks and campaigns last as long as their clients like, so the share stays evictable.
+void GatewayCall::hold(std::size_t bytes) {
+  http::MemoryBudget::Share& share = exchange_.connection.request_memory();
+  share.resize(0);
+  share.resize(bytes);
 }
 
 kj::Promise<void> GatewayCall::abort(CallStatus status) {

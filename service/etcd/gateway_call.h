@@ -37,6 +37,8 @@ class GatewayCall final : public Call {
   // Runs the handler until it returns or the call is interrupted.
   kj::Promise<CallStatus> serve_method();
   rpc::Task<CallStatus> watch_for_interruption();
+  // Counts the request in the memory budget of all connections.
+  void hold(std::size_t bytes);
   // Ends the call. Never resolves.
   kj::Promise<void> abort(CallStatus status);
   // Feeds the reader until its message or the body ends.
@@ -54,7 +56,8 @@ class GatewayCall final : public Call {
   http::Exchange& exchange_;
   std::size_t parsed_ = 0;  // of the exchange's body
   bool has_received_ = false;
-  bool malformed_ = false;  // the first request was, so the call has been aborted
+  bool malformed_ = false;        // the first request was, so the call has been aborted
+  bool input_abandoned_ = false;  // a later one was, so nothing more is read
   std::size_t slice_bytes_ = 0;
   std::deque<JsonPrinter> responses_;
   std::size_t response_bytes_ = 0;  // held by responses_

@@ -55,8 +55,21 @@ class QueueEntry final {
   static rpc::Task<void> withdraw(std::shared_ptr<QueueEntry> entry) {
     entry->abandoned_ = true;
     const CallStatus entered = co_await entry->entered();
-    // A key that was there before, and never had to wait, is a lock that its lease holds.
-    if (!entered.ok() || (entry->created != entry->header.revision() && !entry->waited)) co_return;
+    if (!entered.ok()) co_return;
+    const LoginPtr login = entry->call_.login;
+    const auto renewing = login->keep_alive();
+    // A key that was there before, and is the oldest, is a lock that its lease holds.
+    for (RetryPause pause; entry->created != entry->header.revision() && !entry->waited;) {
+      const pb::RangeRequest oldest = first_in_queue(entry->key.substr(0, entry->key.rfind('/')));
+      pb::RangeResponse found;
+      const CallStatus status = co_await read_range(entry->call_, oldest, found);
+      if (is_temporary(status)) {
+        co_await pause.wait(entry->call_);
+        continue;
+      }
+      if (!status.ok() || found.kvs().empty() || found.kvs(0).key() == entry->key) co_return;
+      entry->waited = true;
+    }
     pb::TxnRequest txn;
     pb::Compare& unchanged = *txn.add_compare();
     unchanged.set_key(entry->key);
@@ -173,6 +186,7 @@ rpc::Task<CallStatus> wait_until_first(Call& call, const Contender& contender, Q
 }  // namespace
 
 rpc::Task<CallStatus> contend(Call& call, const Contender& contender, pb::CampaignResponse& won) {
+  if (contender.name.size() >= call.shared.options.limits.key_bytes_max) co_return kRequestTooLarge;
   std::int64_t lease = contender.lease;
   if (lease == 0) {
     pb::GrantRequest terms;

@@ -168,6 +168,7 @@ rpc::Task<void> promote_when_caught_up(Shared& shared, LoginPtr login, std::uint
   const Instant give_up = shared.dependencies.clock.now() + kPromotionTimeout;
   Backoff backoff(milliseconds(10), seconds(1));
   auto membership = login->services().getMembership();
+  const auto renewing = login->keep_alive();
   while (shared.dependencies.clock.now() < give_up) {
     Result<bool> ready = co_await has_caught_up(membership, id);
     if (ready.ok() && *ready) {

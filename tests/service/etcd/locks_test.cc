@@ -157,6 +157,20 @@ TEST_F(EtcdLocks, CancelledCall_NeverReleasesALockThatItsLeaseHolds) {
   }
 }
 
+TEST_F(EtcdLocks, CancelledRetry_LeavesNoKey_AtAnyStep) {
+  lock(1);
+  for (int steps = 0; steps < 15; ++steps) {
+    CallPtr first = wait_for_lock(2);
+    CallPtr retry = client.open(kLock);
+    retry->write(lock_of(2));
+    cluster.run(milliseconds(steps));
+    retry = nullptr;
+    first = nullptr;
+    settle();
+    ASSERT_EQ(queue(), Names{"l/1"}) << steps;
+  }
+}
+
 TEST_F(EtcdLocks, RepeatedCall_KeepsTheLock_WhenTheFirstIsCleanedUpLate) {
   lock(1);
   CallPtr first = wait_for_lock(2);

@@ -107,7 +107,7 @@ Result<Comparison> evaluate_each(const Draft& draft, Revision as_of,
 
 Result<Comparison> evaluate_key(const Draft& draft, CompareWith with,
                                 schema::Compare::Reader compare) {
-  Comparison result{.key = to_view(compare.getKey())};
+  Comparison result{.key = std::string(to_view(compare.getKey()))};
   if (result.key.empty()) return make_error(ErrorCode::kEmptyKey, "a key must not be empty");
   result.met =
       with == CompareWith::kStored ? draft.stored().find(result.key) : draft.find(result.key);

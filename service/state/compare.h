@@ -3,7 +3,7 @@
 
 #include <cstdint>
 #include <optional>
-#include <string_view>
+#include <string>
 
 #include "raft/base/result.h"
 #include "schema/coord.capnp.h"
@@ -14,7 +14,7 @@ namespace coord::service {
 // The views are valid until the next change of the draft.
 struct Comparison {
   bool holds = false;
-  std::string_view key{};          // the last one compared
+  std::string key{};               // the last one compared
   std::optional<KeyRecord> met{};  // its record
   std::uint64_t met_count = 0;     // count compares only
 };

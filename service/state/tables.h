@@ -34,7 +34,7 @@ inline constexpr bool is_queue(Table table) {
 }
 
 // Views returned by get() or a cursor are valid until the next write to any table, or until the
-// tables are frozen for a checkpoint.
+// tables are frozen for a checkpoint. A cursor's key also ends when the cursor moves or is dropped.
 class Cursor {
  public:
   virtual ~Cursor() = default;

@@ -16,9 +16,9 @@ namespace coord::service {
 
 namespace {
 
-// A key of a selection. The views are valid until the next change of the draft.
+// A key of a selection. The value is valid until the next change of the draft.
 struct SelectedKey {
-  std::string_view key;
+  std::string key;
   std::string_view value;
   Revision create_revision;
   Revision mod_revision;
@@ -188,8 +188,8 @@ Result<RangeResult> Txn::select(schema::Get::Reader get, const KeyRange& range,
   Status scanned = draft_.scan(range, view, [&](std::string_view key, const KeyRecord& record) {
     ++result.count;
     if (get.getCountOnly()) return true;
-    selector.offer({key, record.value, record.create_revision, record.modified.revision,
-                    record.version, record.lease});
+    selector.offer({std::string(key), record.value, record.create_revision,
+                    record.modified.revision, record.version, record.lease});
     return true;
   });
   if (!scanned.ok()) return scanned.error();

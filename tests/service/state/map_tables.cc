@@ -24,7 +24,9 @@ class MapTables::MapCursor final : public Cursor {
   }
   std::string_view key() const override {
     CHECK(valid());
-    return tables_.lend(position_->first);
+    if (table_ != Table::kKeys) return tables_.lend(position_->first);
+    if (key_.empty()) key_ = position_->first;
+    return key_;
   }
   std::string_view value() const override {
     CHECK(valid());
@@ -32,6 +34,8 @@ class MapTables::MapCursor final : public Cursor {
   }
   void next() override {
     CHECK(valid());
+    key_.assign(key_.size(), '?');
+    key_.clear();
     const std::string& passed = position_->first;
     ++position_;
     pass_erased(passed);
@@ -52,6 +56,8 @@ class MapTables::MapCursor final : public Cursor {
   const std::map<std::string, std::string>& map_;
   std::map<std::string, std::string>::const_iterator position_;
   std::uint64_t changes_;
+  // As in the store, where a cursor puts a long key together in a buffer of its own.
+  mutable std::string key_;
 };
 
 std::optional<std::string_view> MapTables::get(Table table, std::string_view key) const {

@@ -59,7 +59,7 @@ void normalize_token(const Method& method, std::string& token) {
   constexpr std::size_t kTokenBytesMax = 128;
   if (token.starts_with(kScheme)) token.erase(0, kScheme.size());
   if (token.size() > kTokenBytesMax) token.resize(kTokenBytesMax);
-  if (method.kind == Method::Kind::kOpen) token = Logins::kNoCredentials;
+  if (method.kind == Method::Kind::kOpen) token = std::string(Logins::kNoCredentials);
 }
 
 rpc::Task<CallStatus> log_in_and_serve(const Method& method, Call& call) {

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "service/state/access_control.h"
+
 namespace coord::service {
 
 CheckpointScheduler::CheckpointScheduler(State& state, Store& store, raft::Node& node,

@@ -28,6 +28,10 @@ VARIABLE = [(re.compile(pattern, re.MULTILINE), replacement) for pattern, replac
     (r" +", " "),  # a table's columns are as wide as their contents
     (r"-{3,}", "---"),
 ]]
+# Coord's first members have the ids 1, 2 and 3, so a member's id is known only by what precedes it.
+MEMBER_ID = re.compile(r'("(?:member_id|MemberID|ID|leader|Leader)" ?: ?|^\|? *(?=\w+[ ,|]+started)|Member +'
+                       r"|member (?:promote|update|remove) |move-leader |transferred from (?=\w+ to)|(?<=\w) to "
+                       r"|CLIENT\d[ ,|]+(?=\w+[ ,|]+3\.))([0-9a-f]+)\b", re.MULTILINE)
 
 
 @dataclass
@@ -69,10 +73,11 @@ class Transcript:
         self.endpoint = endpoint  # the default
         self.entries: list[Entry] = []
         self.names: dict[str, str] = {}  # what stands for each address and id
+        self.members: dict[str, str] = {}  # the same for the ids of members
 
     def name_id(self, number: int, name: str) -> None:
         for spelling in (f"{number}", f"{number:016x}", f"{number:x}"):
-            self.names[spelling] = name
+            (self.members if name.startswith("MEMBER") else self.names)[spelling] = name
 
     def quietly(self, command: str, stdin: str = "") -> subprocess.CompletedProcess[str]:
         return subprocess.run(self.arguments(command), input=stdin, capture_output=True, text=True,
@@ -106,14 +111,15 @@ class Transcript:
         return ["etcdctl", *endpoints, *shlex.split(command)]
 
     def rename(self, text: str) -> str:
-        return re.sub(r"127\.0\.0\.1:\d+|\b[0-9a-f]+\b", lambda match: self.names.get(match[0], match[0]), text)
+        text = re.sub(r"127\.0\.0\.1:\d+|\b[0-9a-f]+\b", lambda match: self.names.get(match[0], match[0]), text)
+        return MEMBER_ID.sub(lambda match: match[1] + self.members.get(match[2], match[2]), text)
 
     def normalize(self, output: str) -> str:
         unordered, text = output.startswith("\0"), output.removeprefix("\0")
         if unordered and text.startswith("{"):
             document, rest = text.split("\n", 1)
             parsed = json.loads(document)
-            parsed["members"].sort(key=lambda member: self.names[str(member["ID"])])
+            parsed["members"].sort(key=lambda member: member["name"])
             text = json.dumps(parsed, separators=(",", ":")) + "\n" + rest
         text = self.rename(text)
         for pattern, replacement in VARIABLE:

@@ -59,7 +59,8 @@ class EtcdAuth : public testing::Test {
         client, "Authenticate", fmt::format("name: '{}' password: '{}'", name, password));
   }
   void enable_as_root() {
-    ASSERT_EQ(add_user("root") + grant("root", "root"), "");
+    EXPECT_EQ(add_user("root"), "");
+    EXPECT_EQ(grant("root", "root"), "");
     ASSERT_EQ(enable(), "");
     authenticate_as(client, "root");
   }
@@ -223,8 +224,11 @@ TEST_F(EtcdAuth, Listings_HaveAllNames_WhenTheyTakeSeveralPages) {
 
 TEST_F(EtcdAuth, Users_SeeThemselvesAndTheirRoles_AndChangeTheirOwnPassword) {
   enable_as_root();
-  EXPECT_EQ(add_user("ann") + add_role("own") + add_role("other"), "");
-  EXPECT_EQ(grant("ann", "own") + permit("own", "key: 'a'"), "");
+  EXPECT_EQ(add_user("ann"), "");
+  EXPECT_EQ(add_role("own"), "");
+  EXPECT_EQ(add_role("other"), "");
+  EXPECT_EQ(grant("ann", "own"), "");
+  EXPECT_EQ(permit("own", "key: 'a'"), "");
   authenticate_as(client, "ann");
   EXPECT_EQ(user("ann"), R"(roles: "own")");
   EXPECT_EQ(role("own"), R"(perm { key: "a" })");

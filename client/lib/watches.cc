@@ -321,7 +321,11 @@ rpc::Task<bool> Watches::serve(std::shared_ptr<LiveWatch> watch,
         // A member under backpressure is expected to be silent.
         if (watch->is_blocking_sender()) subscription->last_received = environment_.clock();
         const Duration silence = environment_.clock() - subscription->last_received;
-        if (silence >= silence_max) break;
+        if (silence >= silence_max) {
+          // Otherwise the watch would first be reopened on the same silent member.
+          directory_.suspect(connection, Route::kAny);
+          break;
+        }
         const bool ended =
             co_await over.addBranch()
                 .then([] { return true; })

@@ -50,7 +50,8 @@ if(COORD_WERROR)
 endif()
 if(COORD_SANITIZE)
   add_compile_options(-fsanitize=${COORD_SANITIZE} -fno-omit-frame-pointer)
-  if(COORD_FUZZ)
+  # Unoptimized, the store's tests come close to their timeout under ThreadSanitizer.
+  if(COORD_FUZZ OR COORD_SANITIZE MATCHES "thread")
     add_compile_options(-O1)
   endif()
   add_link_options(-fsanitize=${COORD_SANITIZE})
@@ -98,7 +99,7 @@ if(COORD_TESTS)
   enable_testing()
   add_subdirectory(tests)
   add_subdirectory(jepsen)
-  # Optimizing makes a sanitized build almost three times slower, so only the code in which the
+  # Optimizing makes this build take almost three times as long, so only the code in which the
   # simulators spend their time is optimized.
   if(COORD_SANITIZE MATCHES "address")
     foreach(target raft_base raft_core raft_storage raft_node service_state service_store sim_core

@@ -257,7 +257,8 @@ TEST_F(GrpcServer, FloodOfRequests_LeavesRoomForOthers) {
   }
   cluster_.run(milliseconds(200));
   EXPECT_LE(server_.stats().calls, kCapacity.calls / 2);
-  EXPECT_NEAR(server_.stats().request_bytes, kCapacity.request_bytes / 2, 100'000);
+  const std::size_t half = kCapacity.request_bytes / 2;
+  EXPECT_NEAR(server_.stats().request_bytes, half, 100'000);
   EXPECT_EQ(finish(*flood.back()).status, CallStatus(kTooManyRequests));
   EXPECT_TRUE(put(client_, 50'000).ok());
 }

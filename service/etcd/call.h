@@ -35,7 +35,8 @@ class Call {
   // Queues a message. A stream must await drained() before it produces more.
   virtual void send(const Message& response) = 0;
   // Queues one large message: the serialized `parts` followed by `last`, which protobuf merges.
-  // A transport that can send the parts as they are overrides this.
+  // The parts must hold only items of one repeated field. A transport that can send them as they
+  // are overrides this.
   virtual void send_joined(std::vector<std::string> parts, const Message& last);
   // Resolves when little is unsent. Several may wait.
   virtual kj::Promise<void> drained() = 0;
@@ -93,7 +94,7 @@ rpc::Task<CallStatus> serve_unary(Call& call,
                                   rpc::Task<CallStatus> (*work)(Call&, const Request&, Response&)) {
   Request request;
   const bool received = co_await call.receive(request);
-  if (!received) co_return KnownError{Code::kInternal, "the call has no request message"};
+  if (!received) co_return kNoRequest;
   Response response;
   CallStatus status = co_await work(call, request, response);
   if (status.ok()) call.send(response);

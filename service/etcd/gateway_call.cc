@@ -26,7 +26,6 @@ constexpr std::size_t kUnsentJsonBytesMax = 64 * limits::kKiB;
 constexpr kj::Duration kInterruptionCheckInterval = 3 * kj::SECONDS;
 
 constexpr KnownError kClientGone{Code::kCancelled, "context canceled"};
-constexpr KnownError kClientDeadline{Code::kDeadlineExceeded, "context deadline exceeded"};
 
 unsigned http_status_of(Code code) {
   // In the order of Code.
@@ -153,7 +152,7 @@ kj::Promise<CallStatus> GatewayCall::serve_method() {
   aborted_ = kj::mv(aborted.fulfiller);
   kj::Promise<CallStatus> ended = aborted.promise.exclusiveJoin(watch_for_interruption());
   if (deadline) {
-    const auto expiry = [] { return CallStatus(kClientDeadline); };
+    const auto expiry = [] { return CallStatus(kDeadlinePassed); };
     const kj::Duration left = to_kj(*deadline - shared.dependencies.clock.now());
     ended = ended.exclusiveJoin(shared.timer().afterDelay(left).then(expiry));
   }

@@ -20,8 +20,6 @@ constexpr std::size_t kResponseStepBytes = 16 * limits::kKiB;
 // Clients limit the size of trailers, most of them to 8 KiB, and encoding may triple the text.
 constexpr std::size_t kStatusTextBytesMax = 2 * limits::kKiB;
 
-constexpr KnownError kDeadlinePassed{Code::kDeadlineExceeded, "context deadline exceeded"};
-
 constexpr Http2Session::Header kHttpOk{":status", "200"};
 constexpr Http2Session::Header kGrpcType{"content-type", "application/grpc"};
 

@@ -15,8 +15,6 @@ std::span<const Method> member_methods();
 std::span<const Method> maintenance_methods();
 std::span<const Method> auth_methods();
 
-inline constexpr KnownError kNoRequest{Code::kInternal, "the call has no request message"};
-
 // The header of the member that the client called, as of now. Needs no quorum.
 rpc::Task<void> local_header(Call& call, pb::Header& header);
 // Waits up to a second until that member has applied all that is committed. It may have answered a
@@ -26,5 +24,7 @@ rpc::Task<void> try_to_catch_up(Call& call);
 rpc::Task<CallStatus> read_range(Call& call, const pb::RangeRequest& request,
                                  pb::RangeResponse& response);
 rpc::Task<CallStatus> run_txn(Call& call, const pb::TxnRequest& request, pb::TxnResponse& response);
+rpc::Task<CallStatus> grant_lease(Call& call, const pb::GrantRequest& request,
+                                  pb::LeaseResponse& response);
 
 }  // namespace coord::service::etcd

@@ -1,6 +1,4 @@
 // etcd's Lease service. Its ids are Coord's, read as signed numbers. Its TTLs are whole seconds.
-#include "service/etcd/leases.h"
-
 #include <algorithm>
 #include <array>
 #include <chrono>
@@ -53,6 +51,22 @@ bool is_unknown_lease(schema::Failure::Reader failure) {
 rpc::Task<void> fill_lease_header(Call& call, std::uint64_t revision, pb::Header& header) {
   co_await local_header(call, header);
   header.set_revision(std::max<std::int64_t>(static_cast<std::int64_t>(revision), 1));
+}
+
+rpc::Task<CallStatus> revoke_lease(Call& call, const pb::LeaseRef& request, pb::Done& response) {
+  if (request.id() == 0) co_return kLeaseNotFound;
+  const Instant deadline =
+      call.deadline.value_or(call.shared.dependencies.clock.now() + kRevokeTimeout);
+  auto writing =
+      call.login->batcher().write({.request_bytes = kLeaseWriteBytes, .has_range = true}, deadline,
+                                  [&request](schema::Write::Builder write) {
+                                    write.setLeaseRevoke(static_cast<std::uint64_t>(request.id()));
+                                  });
+  const auto answer = co_await kj::mv(writing);
+  if (answer.error) co_return to_status(*answer.error);
+  const auto result = answer.result;
+  co_await fill_lease_header(call, result.getRevision(), *response.mutable_header());
+  co_return CallStatus();
 }
 
 // --- Keep-alive ----------------------------------------------------------------------------------
@@ -251,22 +265,6 @@ rpc::Task<CallStatus> grant_lease(Call& call, const pb::GrantRequest& request,
   const auto result = answer.result;
   response.set_id(static_cast<std::int64_t>(result.getLeaseGrant().getId()));
   response.set_ttl(ttl);
-  co_await fill_lease_header(call, result.getRevision(), *response.mutable_header());
-  co_return CallStatus();
-}
-
-rpc::Task<CallStatus> revoke_lease(Call& call, const pb::LeaseRef& request, pb::Done& response) {
-  if (request.id() == 0) co_return kLeaseNotFound;
-  const Instant deadline =
-      call.deadline.value_or(call.shared.dependencies.clock.now() + kRevokeTimeout);
-  auto writing =
-      call.login->batcher().write({.request_bytes = kLeaseWriteBytes, .has_range = true}, deadline,
-                                  [&request](schema::Write::Builder write) {
-                                    write.setLeaseRevoke(static_cast<std::uint64_t>(request.id()));
-                                  });
-  const auto answer = co_await kj::mv(writing);
-  if (answer.error) co_return to_status(*answer.error);
-  const auto result = answer.result;
   co_await fill_lease_header(call, result.getRevision(), *response.mutable_header());
   co_return CallStatus();
 }

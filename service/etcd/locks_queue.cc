@@ -9,7 +9,6 @@
 
 #include "service/etcd/convert.h"
 #include "service/etcd/handlers.h"
-#include "service/etcd/leases.h"
 #include "service/etcd/locks_events.h"
 
 namespace coord::service::etcd {

@@ -24,7 +24,7 @@ rpc::Task<CallStatus> receive_and_answer(Call& call,
                                                                          Response&, Delivery)) {
   Request request;
   const bool received = co_await call.receive(request);
-  if (!received) co_return KnownError{Code::kInternal, "the call has no request message"};
+  if (!received) co_return kNoRequest;
   Response response;
   co_return co_await answer(call, request, response, Delivery::kSend);
 }

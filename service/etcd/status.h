@@ -49,6 +49,8 @@ struct KnownError {
 };
 
 // Those that several files use.
+inline constexpr KnownError kNoRequest{Code::kInternal, "the call has no request message"};
+inline constexpr KnownError kDeadlinePassed{Code::kDeadlineExceeded, "context deadline exceeded"};
 inline constexpr KnownError kEmptyKey{Code::kInvalidArgument, "etcdserver: key is not provided"};
 inline constexpr KnownError kTooManyOperations{Code::kInvalidArgument,
                                                "etcdserver: too many operations in txn request"};

@@ -53,17 +53,9 @@ std::optional<ExitCode> try_to_copy(Context& context, const CopyArguments& argum
 
 }  // namespace
 
-std::string prefix_end(std::string prefix) {
-  while (!prefix.empty() && prefix.back() == '\xff') prefix.pop_back();
-  if (!prefix.empty()) {
-    prefix.back() = static_cast<char>(static_cast<unsigned char>(prefix.back()) + 1);
-  }
-  return prefix;
-}
-
 KeyRange prefix_from(std::string prefix, std::string from, const std::string& to) {
   if (from <= prefix && to.empty()) return KeyRange::prefix(std::move(prefix));
-  std::string end = prefix_end(prefix);
+  std::string end = prefix_end(prefix).value_or("");
   if (!to.empty() && (end.empty() || to < end)) end = to;
   if (from < prefix) from = std::move(prefix);
   if (end.empty()) return KeyRange::from(std::move(from));
@@ -109,7 +101,7 @@ ExitCode ls(Context& context, const ListArguments& arguments) {
     // Seek past the rest of a subtree, however large it is.
     const bool seeks = subtree && !page->items.empty();
     options.cursor = seeks ? std::string() : std::move(page->cursor);
-    if (seeks) from = prefix_end(child);
+    if (seeks) from = prefix_end(child).value_or("");
     if (seeks && from.empty()) break;
   }
   if (child.empty() && !parent.empty()) context.out().note("no key begins with " + brief(parent));

@@ -8,9 +8,6 @@
 
 namespace coord::ctl {
 
-// The smallest key above all keys with the prefix. Empty if there is none.
-std::string prefix_end(std::string prefix);
-
 // The keys with `prefix` that are at least `from` and below `to`. An empty bound does not limit.
 KeyRange prefix_from(std::string prefix, std::string from, const std::string& to = {});
 

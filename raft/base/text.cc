@@ -118,6 +118,13 @@ std::string format_size(std::uint64_t bytes) {
   return fmt::format("{:.1f} {}", size, kSizeUnits[unit]);
 }
 
+std::optional<std::string> prefix_end(std::string_view prefix) {
+  std::string end(prefix.substr(0, prefix.find_last_not_of('\xff') + 1));
+  if (end.empty()) return std::nullopt;
+  end.back() = static_cast<char>(static_cast<unsigned char>(end.back()) + 1);
+  return end;
+}
+
 std::string nearest(std::string_view typed, const std::vector<std::string>& names) {
   constexpr std::size_t kTypedBytesMax = 64;  // no name is longer
   if (typed.size() < 2 || typed.size() > kTypedBytesMax) return {};

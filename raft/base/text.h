@@ -1,7 +1,8 @@
-// Text that people type and read: durations, sizes, and suggestions for mistyped names.
+// Text that people type and read: durations, sizes, prefixes, and suggestions for mistyped names.
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -25,6 +26,11 @@ std::string format_duration(milliseconds duration);
 
 // "512 bytes", "1.5 KiB", "40.0 MiB"
 std::string format_size(std::uint64_t bytes);
+
+// --- Prefixes ---
+
+// The first string, bytewise, after all that start with `prefix`, if there is one.
+std::optional<std::string> prefix_end(std::string_view prefix);
 
 // --- "Did you mean ...?" ---
 

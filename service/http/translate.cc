@@ -6,6 +6,7 @@
 #include <limits>
 #include <utility>
 
+#include "raft/base/text.h"
 #include "service/api/codec.h"
 #include "service/http/syntax.h"
 
@@ -90,13 +91,6 @@ Range read_deleted_range(Arguments& arguments, std::string key) {
     arguments.reject("all", "is required to delete every key");
   }
   return range;
-}
-
-std::optional<std::string> prefix_end(std::string_view prefix) {
-  std::string end(prefix.substr(0, prefix.find_last_not_of('\xff') + 1));
-  if (end.empty()) return std::nullopt;
-  end.back() = static_cast<char>(static_cast<unsigned char>(end.back()) + 1);
-  return end;
 }
 
 Preconditions read_preconditions(Exchange& exchange) {

@@ -38,8 +38,6 @@ Range read_range(Arguments& arguments, std::string key);
 // The same for a deletion, which needs the argument `all` for every key: an empty shell variable
 // must not delete everything.
 Range read_deleted_range(Arguments& arguments, std::string key);
-// The first key after all that start with `prefix`; null if there is none.
-std::optional<std::string> prefix_end(std::string_view prefix);
 
 // The headers If-Match and If-None-Match.
 struct Preconditions {

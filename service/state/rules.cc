@@ -4,19 +4,14 @@
 #include <iterator>
 #include <utility>
 
+#include "raft/base/text.h"
+
 namespace coord::service {
 
 namespace {
 
 // The smallest key, and the smallest lock name: neither may be empty.
 constexpr std::string_view kFirstKey{"\0", 1};
-
-// The first key after all keys with that prefix; empty if there is none.
-std::string prefix_end(std::string_view prefix) {
-  std::string end(prefix.substr(0, prefix.find_last_not_of('\xff') + 1));
-  if (!end.empty()) end.back() = static_cast<char>(static_cast<unsigned char>(end.back()) + 1);
-  return end;
-}
 
 // Compares the ends of intervals, where empty means unbounded.
 bool ends_before(std::string_view left, std::string_view right) {
@@ -79,7 +74,7 @@ std::optional<RuleInterval> to_interval(const KeyRange& range) {
       interval.end = std::string(range.begin).append(kFirstKey);
       break;
     case KeyRange::Kind::kPrefix:
-      interval.end = prefix_end(range.begin);
+      interval.end = prefix_end(range.begin).value_or("");
       break;
     case KeyRange::Kind::kHalfOpen:
       if (range.end.empty()) return std::nullopt;

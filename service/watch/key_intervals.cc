@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "raft/base/limits.h"
+#include "raft/base/text.h"
 
 namespace coord::service {
 
@@ -19,14 +20,6 @@ std::string successor(std::string key) {
   return key;
 }
 
-// The first key after all keys that start with `prefix`, if there is one.
-std::optional<std::string> end_of_prefix(std::string prefix) {
-  while (!prefix.empty() && prefix.back() == '\xff') prefix.pop_back();
-  if (prefix.empty()) return std::nullopt;
-  prefix.back() = static_cast<char>(static_cast<unsigned char>(prefix.back()) + 1);
-  return prefix;
-}
-
 Result<KeyInterval> parse_one(schema::KeyRange::Reader range) {
   std::string begin = string_of(range.getBegin());
   switch (range.which()) {
@@ -36,7 +29,7 @@ Result<KeyInterval> parse_one(schema::KeyRange::Reader range) {
       return KeyInterval{std::move(begin), std::move(end)};
     }
     case schema::KeyRange::PREFIX: {
-      auto end = end_of_prefix(begin);
+      auto end = prefix_end(begin);
       return KeyInterval{std::move(begin), std::move(end)};
     }
     case schema::KeyRange::END: {

@@ -94,5 +94,13 @@ TEST(Size, Format_UsesTheLargestUnitThatFits) {
   EXPECT_EQ(format_size(40 << 20), "40.0 MiB");
 }
 
+TEST(PrefixEnd, SkipsTrailingHighestBytes) {
+  EXPECT_EQ(prefix_end("a/"), "a0");
+  EXPECT_EQ(prefix_end("a\x7f"), "a\x80");
+  EXPECT_EQ(prefix_end("a\xff\xff"), "b");
+  EXPECT_EQ(prefix_end("\xff"), std::nullopt);
+  EXPECT_EQ(prefix_end(""), std::nullopt);
+}
+
 }  // namespace
 }  // namespace coord

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "raft/base/text.h"
 #include "tests/sim/cluster/member.h"
 
 namespace coord::sim::cluster {
@@ -193,10 +194,8 @@ void EtcdClient::leave(Host member) {
 // -------------------------------------------------------------------------------------------------
 // Messages
 
-std::string prefix_end(std::string prefix) {
-  if (prefix.empty()) return std::string(1, '\0');
-  ++prefix.back();
-  return prefix;
+std::string range_end_of(std::string_view prefix) {
+  return prefix_end(prefix).value_or(std::string(1, '\0'));
 }
 
 Revision revision_of(const pb::Header& header) {

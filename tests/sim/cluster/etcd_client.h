@@ -76,7 +76,7 @@ inline bool serves_etcd(const Truth& truth) {
 }
 
 // The end of the range of the keys with that prefix.
-std::string prefix_end(std::string prefix);
+std::string range_end_of(std::string_view prefix);
 Revision revision_of(const pb::Header& header);
 KeyValue record_of(const pb::KeyValue& record);
 std::vector<KeyValue> records_of(const google::protobuf::RepeatedPtrField<pb::KeyValue>& records);

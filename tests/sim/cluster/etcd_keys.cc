@@ -159,7 +159,7 @@ rpc::Task<void> list_in_pages(EtcdClient& client, std::string prefix) {
   const Revision seen = host.checker().seen();
   pb::RangeRequest request;
   request.set_key(prefix);
-  request.set_range_end(prefix_end(prefix));
+  request.set_range_end(range_end_of(prefix));
   std::vector<KeyValue> found;
   Revision revision;
   std::size_t total = 0;
@@ -196,7 +196,7 @@ rpc::Task<void> delete_items(EtcdClient& client, std::string prefix) {
   const Revision seen = host.checker().seen();
   pb::DeleteRequest request;
   request.set_key(prefix);
-  request.set_range_end(prefix_end(prefix));
+  request.set_range_end(range_end_of(prefix));
   request.set_prev_kv(true);
   pb::DeleteResponse response;
   const Status status = co_await client.call(kDeleteMethod, request, response);

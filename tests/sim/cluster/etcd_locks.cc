@@ -76,7 +76,7 @@ std::string lock_key(const EtcdSession& session) {
 // Selects the first of the lock's keys in that order of creation.
 void select_waiter(pb::RangeRequest& request, pb::RangeRequest::Order order) {
   request.set_key(kLockPrefix);
-  request.set_range_end(prefix_end(kLockPrefix));
+  request.set_range_end(range_end_of(kLockPrefix));
   request.set_sort_target(pb::RangeRequest::CREATE);
   request.set_sort_order(order);
   request.set_limit(1);

@@ -94,7 +94,7 @@ class WatchStream {
     pb::WatchRequest request;
     auto& create = *request.mutable_create_request();
     create.set_key(watch->prefix.empty() ? std::string(1, '\0') : watch->prefix);
-    create.set_range_end(prefix_end(watch->prefix));
+    create.set_range_end(range_end_of(watch->prefix));
     create.set_start_revision(static_cast<std::int64_t>(watch->next.value()));
     create.set_prev_kv(watch->wants_previous);
     create.set_progress_notify(host_.rng().chance(1, 2));

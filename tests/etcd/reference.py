@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-import http.client
 import shutil
-import subprocess
 import tempfile
 from collections.abc import Sequence
 from pathlib import Path
 
-from harness import eventually, free_port, skip
+from harness import Member, eventually, skip
 
 
 def require(*programs: str) -> None:
@@ -19,35 +17,15 @@ def require(*programs: str) -> None:
             skip(f"{program} is not installed: run .ci/setup --with etcd --packages")
 
 
-class EtcdMember:
-    def __init__(self, name: str, directory: Path) -> None:
-        self.name = name
-        self.port = free_port()
-        self.address = f"127.0.0.1:{self.port}"
-        self.peer_address = f"127.0.0.1:{free_port()}"
-        self.url = f"http://{self.address}"
-        self.data = directory / name
-        self.log_file = directory / f"{name}.log"
-        self.flags: list[str] = []
-        self.process: subprocess.Popen[bytes] | None = None
-
-    def start(self) -> None:
+class EtcdMember(Member):
+    def command(self) -> list[str | Path]:
         peer_url = f"http://{self.peer_address}"
-        with self.log_file.open("ab") as log:
-            self.process = subprocess.Popen(
-                ["etcd", "--name", self.name, "--data-dir", self.data, "--listen-client-urls", self.url,
-                 "--advertise-client-urls", self.url, "--listen-peer-urls", peer_url,
-                 "--initial-advertise-peer-urls", peer_url, "--bcrypt-cost", "4", *self.flags],
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log)
-
-    def kill(self) -> None:
-        if self.process is not None:
-            self.process.kill()
-            self.process.wait()
-            self.process = None
+        return ["etcd", "--name", self.name, "--data-dir", self.data, "--listen-client-urls", self.url,
+                "--advertise-client-urls", self.url, "--listen-peer-urls", peer_url,
+                "--initial-advertise-peer-urls", peer_url, "--bcrypt-cost", "4", *self.flags]
 
     def is_healthy(self) -> bool:
-        connection = http.client.HTTPConnection(self.address, timeout=5)
+        connection = self.connect(timeout=5)
         try:
             connection.request("GET", "/health")
             return connection.getresponse().status == 200

@@ -88,12 +88,14 @@ class Member:
         self.tls: ssl.SSLContext | None = None  # for request()
         self.process: subprocess.Popen[bytes] | None = None
 
+    def command(self) -> list[str | Path]:
+        return [BIN / "coordd", "--name", self.name, "--data-dir", self.data, "--listen-client", self.address,
+                "--listen-peer", self.peer_address, "--busy-poll-us", "0", *self.flags]
+
     def start(self) -> None:
         with self.log_file.open("ab") as log:
-            self.process = subprocess.Popen(
-                [BIN / "coordd", "--name", self.name, "--data-dir", self.data, "--listen-client", self.address,
-                 "--listen-peer", self.peer_address, "--busy-poll-us", "0", *self.flags],
-                stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=ENVIRONMENT)
+            self.process = subprocess.Popen(self.command(), stdin=subprocess.DEVNULL, stdout=log, stderr=log,
+                                            env=ENVIRONMENT)
 
     def stop(self) -> None:
         """Shuts it down cleanly."""

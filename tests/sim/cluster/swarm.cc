@@ -45,7 +45,7 @@ Swarm draw_cluster_swarm(const Plan& plan) {
   // The in-memory database copies itself for each checkpoint.
   if (swarm.large) swarm.checkpoint_bytes = 2 * limits::kMiB;
   if (plan.members) swarm.members = std::min(swarm.members, *plan.members);
-  if (plan.clients) swarm.clients = std::min(swarm.clients, *plan.clients);
+  if (plan.clients) swarm.clients = std::clamp<std::uint64_t>(*plan.clients, 1, swarm.clients);
   return swarm;
 }
 

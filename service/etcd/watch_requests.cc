@@ -16,6 +16,9 @@ using CreateWatch = pb::WatchRequest::Create;
 
 // Unanswered requests of one stream. Also the most that are read in one turn.
 constexpr std::size_t kWatchRequestsMax = 256;
+constexpr std::size_t kWatchRequestBytesMax = 64 * limits::kKiB;
+// How long a create request is repeated while the member is busy.
+constexpr seconds kBusyPatience{30};
 // Further progress requests are merged with those that wait.
 constexpr std::size_t kProgressOwedMax = 16;
 // The interval of progress_notify that Kubernetes recommends; etcd's default is ten minutes.
@@ -65,11 +68,23 @@ std::string_view defect_of(const CreateWatch& create) {
   return {};
 }
 
+// Clients take a refusal as final, and resume all their watches at once after a failover. So the
+// rate quota and a full queue only delay a watch. A quota on the number of watches, which asks for
+// a second's pause, refuses it.
+std::optional<milliseconds> pause_before_retry(schema::Watch::WatchResults::Reader reply) {
+  if (!reply.hasFailure()) return std::nullopt;
+  const Error error = decode(reply.getFailure());
+  if (error.code != ErrorCode::kOverloaded || error.retry_after >= seconds(1)) return std::nullopt;
+  return error.retry_after.count() > 0 ? error.retry_after : milliseconds(50);
+}
+
 }  // namespace
 
 rpc::Task<void> WatchStream::read_requests() {
   for (std::size_t count = 1;; ++count) {
-    while (requests_.size() >= kWatchRequestsMax) co_await changed_.wait();
+    while (requests_.size() >= kWatchRequestsMax || request_bytes_ >= kWatchRequestBytesMax) {
+      co_await changed_.wait();
+    }
     if (count % kWatchRequestsMax == 0) co_await call_.shared.timer().afterDelay(0 * kj::SECONDS);
     pb::WatchRequest request;
     const bool received = co_await call_.receive(request);
@@ -77,7 +92,7 @@ rpc::Task<void> WatchStream::read_requests() {
     if (request.has_create_request()) {
       std::optional<Error> failure;
       if (!service_) failure = co_await attach();
-      open(request.create_request(), std::move(failure));
+      open(std::move(*request.mutable_create_request()), std::move(failure));
     } else if (request.has_cancel_request()) {
       requests_.emplace_back(Cancel{request.cancel_request().watch_id()});
     } else if (request.has_progress_request()) {
@@ -101,26 +116,30 @@ rpc::Task<std::optional<Error>> WatchStream::attach() {
 }
 
 // A defective request goes to the service too, which checks the rights and supplies the header.
-void WatchStream::open(const CreateWatch& create, std::optional<Error> failure) {
+void WatchStream::open(CreateWatch create, std::optional<Error> failure) {
   do {
     ++last_number_;
   } while (watches_.contains(last_number_));
   watches_[last_number_] = {.start = create.start_revision(),
                             .wants_progress = create.progress_notify(),
                             .may_fragment = create.fragment()};
-  Create pending{
-      .number = last_number_, .id = create.watch_id(), .defect = std::string(defect_of(create))};
+  request_bytes_ += create.ByteSizeLong();
+  Create pending{.number = last_number_, .request = std::move(create)};
   if (failure) {
     pending.reply = *std::move(failure);
   } else {
-    const std::size_t words = 32 + (create.key().size() + create.range_end().size()) / 8;
-    auto request = service_->watchRequest(capnp::MessageSize{words, 0});
-    auto out = request.initRequest();
-    fill_watch_request(create, out);
-    out.setNumber(last_number_);
-    pending.reply = request.send().then([](Opened&& reply) { return kj::mv(reply); });
+    pending.reply = ask_service(pending);
   }
   requests_.emplace_back(std::move(pending));
+}
+
+kj::Promise<WatchStream::Opened> WatchStream::ask_service(const Create& create) {
+  const std::size_t key_bytes = create.request.key().size() + create.request.range_end().size();
+  auto request = service_->watchRequest(capnp::MessageSize{32 + key_bytes / 8, 0});
+  auto out = request.initRequest();
+  fill_watch_request(create.request, out);
+  out.setNumber(create.number);
+  return request.send().then([](Opened&& reply) { return kj::mv(reply); });
 }
 
 rpc::Task<CallStatus> WatchStream::answer_requests() {
@@ -143,6 +162,14 @@ rpc::Task<void> WatchStream::answer(Create create) {
   if (auto* opening = std::get_if<kj::Promise<Opened>>(&create.reply)) {
     reply.emplace(co_await kj::mv(*opening));
   }
+  for (milliseconds paused{0}; reply && paused < kBusyPatience;) {
+    const std::optional<milliseconds> pause = pause_before_retry(*reply);
+    if (!pause) break;
+    paused += *pause;
+    co_await call_.shared.timer().afterDelay(to_kj(*pause));
+    reply.emplace(co_await ask_service(create));
+  }
+  request_bytes_ -= create.request.ByteSizeLong();
   co_await call_.drained();
   while (output_.fragmenting()) co_await changed_.wait();
   if (ended_) co_return;
@@ -184,16 +211,18 @@ void WatchStream::announce(const Create& create, schema::Watch::WatchResults::Re
   std::optional<Error> failure;
   if (reply.hasFailure()) failure = decode(reply.getFailure());
   if (failure && failure->code != ErrorCode::kCompacted) return refuse(create.number, *failure);
-  const bool taken = create.id != 0 && announced_.contains(create.id);
-  if (!create.defect.empty() || taken) {
-    output_.send_refused(create.defect.empty()
-                             ? "mvcc: duplicate watch ID provided on the WatchStream"
-                             : create.defect);
+  const std::int64_t chosen = create.request.watch_id();
+  std::string defect(defect_of(create.request));
+  if (defect.empty() && chosen != 0 && announced_.contains(chosen)) {
+    defect = "mvcc: duplicate watch ID provided on the WatchStream";
+  }
+  if (!defect.empty()) {
+    output_.send_refused(defect);
     return close(create.number);
   }
 
-  while (create.id == 0 && announced_.contains(next_id_)) ++next_id_;
-  const std::int64_t id = create.id == 0 ? next_id_++ : create.id;
+  while (chosen == 0 && announced_.contains(next_id_)) ++next_id_;
+  const std::int64_t id = chosen == 0 ? next_id_++ : chosen;
   output_.send_created(id);
   if (failure) {
     output_.send_compacted(id, static_cast<std::int64_t>(failure->revision.value()));

@@ -55,8 +55,7 @@ class WatchStream final {
   // Requests that wait for their response.
   struct Create {
     Number number = 0;
-    std::int64_t id = 0;      // as requested
-    std::string defect = {};  // if not empty, the reason to refuse it
+    pb::WatchRequest::Create request = {};
     // The service's reply, or the error that kept the request from being sent.
     std::variant<Error, kj::Promise<Opened>> reply = Error();
   };
@@ -70,7 +69,8 @@ class WatchStream final {
   rpc::Task<void> read_requests();
   // Asks the service for a shared sink, and notes the member's revision.
   rpc::Task<std::optional<Error>> attach();
-  void open(const pb::WatchRequest::Create& create, std::optional<Error> failure);
+  void open(pb::WatchRequest::Create create, std::optional<Error> failure);
+  kj::Promise<Opened> ask_service(const Create& create);
   rpc::Task<CallStatus> answer_requests();
   rpc::Task<void> answer(Create create);
   rpc::Task<void> answer(Cancel cancel);
@@ -102,6 +102,7 @@ class WatchStream final {
   std::optional<schema::Watch::Client> service_;  // delivers to the sink
 
   std::deque<Request> requests_;
+  std::size_t request_bytes_ = 0;  // of the unanswered create requests
   bool half_closed_ = false;
   std::map<Number, Watch> watches_;
   std::map<std::int64_t, Number> announced_;  // by id

@@ -166,6 +166,17 @@ TEST_F(EtcdWatchAtFollower, LostQuorum_IsCalledNoLeader_OnlyIfTheCallRequiresOne
   }
 }
 
+// After a failover a client resumes all its watches at once, and takes a refusal as final.
+TEST(EtcdWatchWithQuota, Creates_WaitForTheRateQuota) {
+  TestCluster cluster(1, {.clients = {.client_operations_per_second = 10}});
+  TestClient client(cluster, cluster.leader());
+  TestWatchStream stream(client);
+  const Instant start = cluster.now();
+  for (int i = 0; i < 40; ++i) stream.create("key: '" + std::string(4000, 'k') + "'");
+  for (int i = 0; i < 40; ++i) ASSERT_EQ(stream.next(), std::to_string(i) + "@1 created");
+  EXPECT_GE(cluster.now() - start, milliseconds(2900));
+}
+
 TEST(EtcdWatchRights, Refusals_HaveTheTextsThatClientsCompare) {
   SecuredCluster secured(1, [](ApiOptions& options) { options.limits.clients.client_watches = 2; });
   secured.enable();

@@ -1,5 +1,7 @@
 #include "service/state/compare.h"
 
+#include <algorithm>
+
 #include "service/state/command_reader.h"
 #include "service/state/state.h"
 
@@ -92,8 +94,10 @@ Result<Comparison> evaluate_each(const Draft& draft, Revision as_of,
   if (!range.ok()) return range.error();
   Comparison result;
   Result<bool> outcome = key_holds(std::nullopt, compare);  // that of an empty range
+  const std::size_t operand_bytes = compare.isValue() ? compare.getValue().size() : 0;
   const ScanView view{.revision = as_of, .skip_reserved = compare.getSkipReserved()};
   Status scanned = draft.scan(*range, view, [&](std::string_view key, const KeyRecord& record) {
+    if (!draft.charge(key.size() + std::min(record.value.size(), operand_bytes))) return false;
     result.key = key;
     result.met = record;
     outcome = key_holds(result.met, compare);

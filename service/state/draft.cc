@@ -1,5 +1,7 @@
 #include "service/state/draft.h"
 
+#include <fmt/format.h>
+
 #include <vector>
 
 #include "raft/base/limits.h"
@@ -7,6 +9,13 @@
 #include "service/state/state.h"
 
 namespace coord::service {
+
+namespace {
+
+// Part of what a log entry means. It allows about 24 MiB, which a sort may pass over 17 times.
+constexpr std::size_t kChargedBytesPerKey = 256;
+
+}  // namespace
 
 std::optional<KeyRecord> Draft::find(std::string_view key) const {
   const auto own = entries_.find(key);
@@ -18,11 +27,21 @@ std::optional<KeyRecord> Draft::find(std::string_view key) const {
 Status Draft::scan(const KeyRange& range, const ScanView& view, const Visit& visit) const {
   const bool within_limit =
       view.revision.is_zero() ? scan_newest(range, view, visit) : scan_past(range, view, visit);
-  if (within_limit) return Status::success();
+  if (within_limit && scanned_ <= keys_.scan_max()) return Status::success();
   return make_error(ErrorCode::kTooManyOperations,
                     "a transaction may scan at most {} keys to count, read or delete them, "
-                    "including deleted keys that are still in the history",
-                    limits::kWriteKeysScannedMax);
+                    "including deleted keys that are still in the history{}",
+                    limits::kWriteKeysScannedMax,
+                    charged_
+                        ? fmt::format("; each {} bytes that it sorts or compares count as a key",
+                                      kChargedBytesPerKey)
+                        : "");
+}
+
+bool Draft::charge(std::size_t bytes) const {
+  scanned_ += bytes / kChargedBytesPerKey;
+  charged_ = charged_ || bytes >= kChargedBytesPerKey;
+  return scanned_ <= keys_.scan_max();
 }
 
 bool Draft::scan_newest(const KeyRange& range, const ScanView& view, const Visit& visit) const {
@@ -51,7 +70,7 @@ bool Draft::scan_newest(const KeyRange& range, const ScanView& view, const Visit
     }
   }
   scanned_ += stored.scanned();
-  return !stored.hit_limit() && scanned_ <= keys_.scan_max();
+  return !stored.hit_limit();
 }
 
 bool Draft::scan_past(const KeyRange& range, const ScanView& view, const Visit& visit) const {

@@ -40,6 +40,10 @@ class Draft {
   using Visit = std::function<bool(std::string_view key, const KeyRecord& record)>;
   Status scan(const KeyRange& range, const ScanView& view, const Visit& visit) const;
 
+  // For a `visit` that copies or compares this many bytes, which count towards the scan limit too.
+  // False beyond the limit: `visit` must then return false, and the scan fails.
+  bool charge(std::size_t bytes) const;
+
   void put(std::string_view key, std::string_view value, LeaseId lease);
   void erase(std::string_view key);
 
@@ -66,6 +70,7 @@ class Draft {
   const Keyspace& keys_;
   const Options options_;
   mutable std::size_t scanned_ = 0;  // at most keys_.scan_max(), until a scan fails
+  mutable bool charged_ = false;     // bytes are part of `scanned_`
   std::map<std::string, Entry, std::less<>> entries_;
 };
 

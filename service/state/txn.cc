@@ -188,6 +188,8 @@ Result<RangeResult> Txn::select(schema::Get::Reader get, const KeyRange& range,
   Status scanned = draft_.scan(range, view, [&](std::string_view key, const KeyRecord& record) {
     ++result.count;
     if (get.getCountOnly()) return true;
+    const bool by_value = selection->sort_by == Selection::Attribute::kValue;
+    if (!draft_.charge(key.size() + (by_value ? record.value.size() : 0))) return false;
     selector.offer({std::string(key), record.value, record.create_revision,
                     record.modified.revision, record.version, record.lease});
     return true;

@@ -114,6 +114,26 @@ TEST_F(EtcdFields, ScanLimit_CountsOwnKeysAndOldVersions) {
             ErrorCode::kTooManyOperations);
 }
 
+TEST_F(EtcdFields, ScanLimit_CountsTheBytesOfValuesThatAreCompared) {
+  put_mebibytes(4);
+  const auto first_by = [&](Selection::Attribute attribute, std::size_t times) {
+    const GetOptions options{.limit = 1, .keys_only = true, .selection = {{.sort_by = attribute}}};
+    return m_.write(txn({.then = std::vector(times, op_get(prefix(""), options))}));
+  };
+  EXPECT_FALSE(first_by(Selection::Attribute::kValue, 6).failed());
+  EXPECT_EQ(error_of(first_by(Selection::Attribute::kValue, 7)), ErrorCode::kTooManyOperations);
+  EXPECT_FALSE(first_by(Selection::Attribute::kVersion, 100).failed());
+
+  for (int i = 0; i < 21; ++i)
+    m_.write(put("more" + std::to_string(i), std::string(limits::kMiB - 1, 'v')));
+  const auto all_are = [&](Operator op, const std::string& operand) {
+    return m_.write(txn({.compares = {for_each_key(prefix(""), value_is("", op, operand))}}));
+  };
+  EXPECT_EQ(error_of(all_are(Operator::EQUAL, std::string(limits::kMiB - 1, 'v'))),
+            ErrorCode::kTooManyOperations);
+  EXPECT_FALSE(all_are(Operator::GREATER, "short").failed());
+}
+
 TEST_F(EtcdFields, ComparesFirst_AllowsDeeperNesting) {
   const auto nested = [](std::size_t depth) {
     TxnParts parts;

@@ -85,7 +85,9 @@ rpc::Task<CallStatus> compact_history(Call& call, const pb::CompactRequest& requ
   const auto reply = co_await compact.send();
   if (reply.hasFailure()) co_return to_status(reply.getFailure());
   convert(reply.getHeader(), *response.mutable_header());
-  response.mutable_header()->set_member_id(call.login->batcher().member_id());
+  const std::uint64_t self = call.login->batcher().member_id();
+  response.mutable_header()->set_member_id(self);
+  if (reply.getHeader().getMemberId() != self) co_await try_to_catch_up(call);
   co_return CallStatus();
 }
 

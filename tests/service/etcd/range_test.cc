@@ -163,6 +163,19 @@ TEST_F(EtcdRange, LargeRanges_TakeTurns_WhenThePoolIsFull) {
   EXPECT_EQ(small.response_of<pb::RangeResponse>(waiting).kvs_size(), 4);
 }
 
+TEST(EtcdRangeAtAFollower, Compact_HasTakenEffectThere_WhenItReturns) {
+  TestCluster cluster(3);
+  cluster.leader();
+  TestMember& follower = cluster.follower();
+  KvClient kv(cluster, follower);
+  for (int i = 0; i < 5; ++i) {
+    const std::int64_t revision = kv.put("a");
+    const auto request = parse<pb::CompactRequest>(fmt::format("revision: {}", revision));
+    ASSERT_TRUE(kv.start("Compact", request)->finish().ok());
+    EXPECT_EQ(follower.state().compacted().value(), revision);
+  }
+}
+
 TEST(EtcdRangeWithQuota, Range_Finishes_WhenItHasMorePagesThanTheQuotaAllows) {
   TestCluster cluster(1,
                       {.response_bytes_max = 1000, .clients = {.client_operations_per_second = 5}});

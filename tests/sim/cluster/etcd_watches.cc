@@ -154,11 +154,11 @@ class WatchStream {
     const std::int64_t id = response.watch_id();
     if (response.created()) return on_created(id, revision);
     if (id == kAllWatches) {
-      int told = 0;
+      int notified = 0;
       for (Watch& watch : watches_) {
         if (!watch.id) continue;
         on_progress(watch, revision);
-        if (++told == 2) simulation_.reached(Situation::kEtcdProgress);
+        if (++notified == 2) simulation_.reached(Situation::kEtcdProgress);
       }
       return;
     }
@@ -217,7 +217,7 @@ class WatchStream {
 
   // The client goes on from the oldest revision that is left.
   void on_compacted(Watch& watch, Revision oldest) {
-    if (oldest <= watch.next) {
+    if (oldest <= watch.next || oldest > host_.truth().compacted) {
       return simulation_.fail("a watch from revision {} was canceled with compact revision {}",
                               watch.next, oldest);
     }

@@ -49,7 +49,10 @@ class TruthRecorder final : public service::StateObserver {
   void on_member_published(const service::MemberRecord& member) override {
     next_.on_member_published(member);
   }
-  void on_compacted(Revision oldest_kept) override { next_.on_compacted(oldest_kept); }
+  void on_compacted(Revision oldest_kept) override {
+    truth_.compacted = std::max(truth_.compacted, oldest_kept);
+    next_.on_compacted(oldest_kept);
+  }
   void on_reloaded() override {
     simulation_.reached(Situation::kClusterSnapshot);
     next_.on_reloaded();

@@ -43,6 +43,8 @@ class Truth {
 
   // The highest feature level that a member has reached.
   std::uint16_t level = 1;
+  // The highest revision to which a member has compacted.
+  Revision compacted;
 
   // Returns nothing if the key did not exist at that revision.
   std::optional<Change> at(const std::string& key, Revision revision) const;

@@ -26,7 +26,8 @@ struct ClientPeer {
   bool member_certificate = false;
   bool etcd = false;  // it speaks etcd's protocol: see for_etcd()
   // Connections that share this count as one towards the quotas. Null: it counts by itself.
-  std::shared_ptr<std::weak_ptr<void>> shared_slot = {};
+  using WeakSlot = std::weak_ptr<void>;  // of a ClientQuotas::Slot
+  std::shared_ptr<WeakSlot> shared_slot = {};
 };
 
 // The bootstrap capabilities of one connection. The context must outlive them.

@@ -205,6 +205,11 @@ void encode(const LockRecord& lock, const State& state, schema::LockInfo::Builde
   out.setRevision(lock.revision.value());
 }
 
+schema::Alarm::Kind encode(Alarm::Kind kind) {
+  return kind == Alarm::Kind::kNoSpace ? schema::Alarm::Kind::NO_SPACE
+                                       : schema::Alarm::Kind::CORRUPT;
+}
+
 KeyRange decode(schema::KeyRange::Reader range) {
   KeyRange result;
   result.begin = view(range.getBegin());

@@ -30,6 +30,7 @@ inline unsigned list_size(std::size_t size) {
   return static_cast<unsigned>(size);
 }
 
+schema::Alarm::Kind encode(Alarm::Kind kind);
 void encode(const Error& error, schema::Failure::Builder out);
 void encode(const KeyValue& record, schema::KeyValue::Builder out);
 void encode(const RangeResult& range, schema::RangeResult::Builder out);

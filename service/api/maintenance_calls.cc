@@ -42,8 +42,7 @@ void answer_alarms(const Context& api, AlarmsCall& call, const std::vector<Alarm
     for (const Alarm& alarm : all) {
       auto item = items[next++];
       item.setMember(alarm.member.value());
-      item.setKind(alarm.kind == Alarm::Kind::kNoSpace ? schema::Alarm::Kind::NO_SPACE
-                                                       : schema::Alarm::Kind::CORRUPT);
+      item.setKind(encode(alarm.kind));
     }
   };
   auto out = call.getResults();

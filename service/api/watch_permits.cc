@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "service/api/connection.h"
-#include "service/api/validate.h"
 #include "service/watch/watch_hub.h"
 
 namespace coord::service {
@@ -64,7 +63,7 @@ schema::Watch::Client make_watch_service(std::shared_ptr<ApiConnection> connecti
   WatchHub& hub = connection->api.deps.watches;
   WatchServiceOptions options;
   if (connection->peer.etcd) {
-    options = {.key_bytes_max = for_etcd(connection->api.options.limits).key_bytes_max,
+    options = {.key_bytes_max = connection->api.etcd_limits.key_bytes_max,
                .waits_for_leader = true,
                .serial = true};
   }

@@ -61,12 +61,12 @@ RangeQueries ranges_of(schema::Write::Reader write) {
 
 }  // namespace
 
-bool has_range(schema::Write::Reader write) {
+bool reads_stored_data(schema::Write::Reader write) {
   return !ranges_of(write).empty();
 }
 
 bool may_be_bulk(schema::Write::Reader write) {
-  return write.isLeaseRevoke() || has_range(write);
+  return write.isLeaseRevoke() || reads_stored_data(write);
 }
 
 std::size_t estimate_records(const State& state, schema::Write::Reader write, std::size_t max) {

@@ -9,7 +9,7 @@
 namespace coord::service {
 
 // Whether the write reads, counts or deletes a range of keys, reads the past, or keeps a value.
-bool has_range(schema::Write::Reader write);
+bool reads_stored_data(schema::Write::Reader write);
 
 // Whether the write's cost depends on the amount of data: it has a range, or revokes a lease.
 bool may_be_bulk(schema::Write::Reader write);

@@ -194,12 +194,13 @@ using Writes = std::span<const schema::Write::Reader>;
 
 // --- Proposing -----------------------------------------------------------------------------------
 
-// Gives each write with a range an entry of its own, so that other requests can run in between.
+// Gives each write that reads stored data an entry of its own, so that other requests can run in
+// between.
 std::vector<Writes> to_entries(Writes writes) {
   std::vector<Writes> entries;
   std::size_t begun = 0;
   for (std::size_t i = 0; i < writes.size(); ++i) {
-    if (!has_range(writes[i])) continue;
+    if (!reads_stored_data(writes[i])) continue;
     if (begun < i) entries.push_back(writes.subspan(begun, i - begun));
     entries.push_back(writes.subspan(i, 1));
     begun = i + 1;

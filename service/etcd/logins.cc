@@ -61,7 +61,7 @@ void Login::schedule_renewal(schema::Login::Reader login) {
 
 Logins::Logins(Shared& shared, ClientPeer peer) : shared_(shared), peer_(std::move(peer)) {
   peer_.etcd = true;
-  peer_.shared_slot = std::make_shared<std::weak_ptr<void>>();
+  peer_.shared_slot = std::make_shared<ClientPeer::WeakSlot>();
 }
 
 Logins::~Logins() noexcept {}

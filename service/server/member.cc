@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "raft/transport/transport.h"
+#include "service/api/codec.h"
 #include "service/etcd/gateway.h"
 #include "service/etcd/server.h"
 #include "service/server/addresses.h"
@@ -426,8 +427,7 @@ http::Dependencies Member::http_dependencies() {
   const etcd::RaisedAlarms alarms = [this] {
     std::vector<schema::Alarm::Kind> kinds;
     for (const Alarm& alarm : state_->alarms()) {
-      kinds.push_back(alarm.kind == Alarm::Kind::kNoSpace ? schema::Alarm::Kind::NO_SPACE
-                                                          : schema::Alarm::Kind::CORRUPT);
+      kinds.push_back(encode(alarm.kind));
     }
     if (space_.space_status().amount == SpaceStatus::Amount::kNone) {
       kinds.push_back(schema::Alarm::Kind::NO_SPACE);

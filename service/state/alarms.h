@@ -1,4 +1,4 @@
-// The alarms that an administrator has raised. The state only records them: it is the leader that
+// The alarms that an administrator has raised. The state only records them. The leader
 // rejects new data while there is one, as it does for a full disk.
 #pragma once
 

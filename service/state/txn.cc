@@ -228,14 +228,14 @@ Result<PutResult> Txn::put(schema::Put::Reader put) {
 // Validates the put.
 Result<PutContents> Txn::contents_of(schema::Put::Reader put) {
   const std::string_view key = to_view(put.getKey());
-  if (!keeps_part(keys_, put)) {
+  if (!keeps_stored_fields(keys_, put)) {
     const LeaseId lease(put.getLease());
     if (Status status = check_put(leases_, key, lease); !status.ok()) return status.error();
     return PutContents{to_view(put.getValue()), lease};
   }
   if (Status status = check_put(leases_, key, {}); !status.ok()) return status.error();
   const auto current = compares_first_ ? keys_.find(key) : draft_.find(key);
-  auto contents = keep_part(leases_, put, current);
+  auto contents = with_stored_fields(leases_, put, current);
   if (contents.ok() && put.getKeepValue()) kept_bytes_ += contents->value.size();
   if (kept_bytes_ <= limits::kKeptValueBytesMax) return contents;
   return make_error(ErrorCode::kRequestTooLarge,

@@ -111,7 +111,7 @@ Result<Value> State::Impl::dispatch(schema::Write::Reader write) {
   }
   switch (write.which()) {
     case schema::Write::PUT:
-      if (keeps_part(keys_, write.getPut())) return as_value(put_keeping(write.getPut()));
+      if (keeps_stored_fields(keys_, write.getPut())) return as_value(put_keeping(write.getPut()));
       return as_value(put(write.getPut()));
     case schema::Write::DELETE:
       if (write.getDelete().getRange().isSingle() || write.getDelete().getWantPrevious()) {
@@ -160,7 +160,7 @@ Result<PutResult> State::Impl::put_keeping(schema::Put::Reader put) {
   const LeaseId given(put.getKeepLease() ? 0 : put.getLease());
   if (Status status = check_put(lease_table_, key, given); !status.ok()) return status.error();
   const auto current = keys_.find(key);
-  const auto contents = keep_part(lease_table_, put, current);
+  const auto contents = with_stored_fields(lease_table_, put, current);
   if (!contents.ok()) return contents.error();
   PutResult result;
   if (put.getWantPrevious()) result.previous = to_key_value(key, *current);
@@ -327,8 +327,8 @@ Status check_put(const LeaseTable& leases, std::string_view key, LeaseId lease) 
   return Status::success();
 }
 
-Result<PutContents> keep_part(const LeaseTable& leases, schema::Put::Reader put,
-                              const std::optional<KeyRecord>& current) {
+Result<PutContents> with_stored_fields(const LeaseTable& leases, schema::Put::Reader put,
+                                       const std::optional<KeyRecord>& current) {
   if (!current) {
     return make_error(ErrorCode::kKeyNotFound, "there is no key {}",
                       printable(to_view(put.getKey())));

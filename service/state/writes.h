@@ -72,7 +72,7 @@ class Deletion {
 Status check_put(const LeaseTable& leases, std::string_view key, LeaseId lease);
 
 // True if the put has `keepValue` or `keepLease`, and the feature level gives them their meaning.
-inline bool keeps_part(const Keyspace& keys, schema::Put::Reader put) {
+inline bool keeps_stored_fields(const Keyspace& keys, schema::Put::Reader put) {
   return (put.getKeepValue() || put.getKeepLease()) && keys.level() >= kEtcdLevel;
 }
 
@@ -83,7 +83,7 @@ struct PutContents {
 };
 // For a put that keeps a part of `current`. The value may be a view into that record. Errors:
 // kKeyNotFound, kLeaseNotFound.
-Result<PutContents> keep_part(const LeaseTable& leases, schema::Put::Reader put,
-                              const std::optional<KeyRecord>& current);
+Result<PutContents> with_stored_fields(const LeaseTable& leases, schema::Put::Reader put,
+                                       const std::optional<KeyRecord>& current);
 
 }  // namespace coord::service

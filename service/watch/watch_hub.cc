@@ -281,7 +281,7 @@ Result<WatchSpec> WatchHub::Impl::parse(schema::WatchRequest::Reader request,
                    .no_put = request.getNoPut(),
                    .no_delete = request.getNoDelete(),
                    .awaits_start = request.getAwaitStart() && !request.getList(),
-                   .rest_alone = service.serial,
+                   .ends_batch_after_split = service.serial,
                    .progress_interval = progress.count() * kj::NANOSECONDS};
 }
 

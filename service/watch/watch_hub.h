@@ -42,7 +42,7 @@ struct WatchOptions {
   Duration quorum_timeout = seconds(3);
   std::size_t ring_bytes_max = limits::kWatchRingBytesMax;
   std::size_t batch_bytes_max = limits::kWatchBatchBytesMax;
-  std::size_t key_bytes_max = limits::kKeyBytesMax;  // a longer key could never match
+  std::size_t key_bytes_max = limits::kKeyBytesMax;  // of a key or prefix to watch
 };
 
 // What differs between the protocols that clients use.

@@ -84,7 +84,7 @@ std::optional<WatchBatch> Watcher::next_batch(WatchBudget& budget) {
   // Deliver the events found before a failure first. The next call hits the failure again.
   if (failure) batch.partial = ends_mid_revision(batch);
   if (!batch.events.empty()) {
-    split_ = spec_.rest_alone && batch.partial ? next_ : Revision();
+    split_ = spec_.ends_batch_after_split && batch.partial ? next_ : Revision();
     return batch;
   }
   if (failure) return *std::move(failure);

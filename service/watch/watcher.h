@@ -33,7 +33,7 @@ struct WatchSpec {
   bool no_delete = false;
   bool awaits_start = false;  // `from` may be in the future
   // The batch that completes a split revision holds no later revision.
-  bool rest_alone = false;
+  bool ends_batch_after_split = false;
   kj::Duration progress_interval = 0 * kj::SECONDS;
   std::shared_ptr<WatchPermit> permit = {};  // null: always permitted
 };
@@ -120,7 +120,7 @@ class Watcher {
   // Events of a revision that was not finished within the turn. They wait, because a batch must
   // state whether its last revision continues.
   WatchEvents partial_batch_;
-  // With WatchSpec::rest_alone: the revision that the last batch left unfinished, or 0.
+  // With WatchSpec::ends_batch_after_split: the revision that the last batch left unfinished, or 0.
   Revision split_;
   // While live: matching revisions that are not yet delivered, in order.
   std::deque<Revision> hits_;

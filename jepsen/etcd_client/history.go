@@ -3,9 +3,11 @@
 package main
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"sync"
 	"sync/atomic"
@@ -13,6 +15,8 @@ import (
 	"go.etcd.io/etcd/etcdserver/api/v3rpc/rpctypes"
 	"go.etcd.io/etcd/mvcc/mvccpb"
 	"golang.org/x/sys/unix"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 type object = map[string]any
@@ -27,6 +31,26 @@ var refusals = map[error]string{
 	rpctypes.ErrNoSpace:         "storageFull",
 	rpctypes.ErrLeaseNotFound:   "leaseNotFound",
 	errStaleToken:               "staleToken",
+}
+
+// The name of an error that is not a refusal. No fault explains "other", so the judges report it.
+func nameOf(err error) string {
+	code := status.Code(err)
+	var known rpctypes.EtcdError
+	if errors.As(err, &known) {
+		code = known.Code()
+	}
+	switch {
+	case code == codes.Unavailable:
+		return "unavailable"
+	case code == codes.DeadlineExceeded || errors.Is(err, context.DeadlineExceeded):
+		return "deadlineExceeded"
+	case code == codes.Canceled || errors.Is(err, context.Canceled):
+		return "cancelled"
+	case errors.Is(err, io.EOF): // a renewal was sent on a broken stream
+		return "connectionLost"
+	}
+	return "other"
 }
 
 // CLOCK_MONOTONIC in nanoseconds. Go's own monotonic time starts with the process.
@@ -76,7 +100,7 @@ func (o operation) fail(err error) {
 			return
 		}
 	}
-	o.write("outcome", "unknown", object{"error": "other", "message": err.Error()})
+	o.write("outcome", "unknown", object{"error": nameOf(err), "message": err.Error()})
 }
 
 // Records something that happened in the course of the operation, such as the events of a watch.

@@ -13,8 +13,9 @@ from typing import Any, Callable
 sys.dont_write_bytecode = True
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
 
-from judges import counters, holds, keys, leases, watches  # noqa: E402
+from judges import counters, holds, keys, leases, outcomes, watches  # noqa: E402
 from judges.history import Finding, History, Operation, parse  # noqa: E402
+from workloads import WORKLOADS  # noqa: E402
 
 Json = dict[str, Any]
 OK = "ok"
@@ -360,6 +361,59 @@ class Watches(Judged):
         self.accepts(*watched(20, 5))
         self.accepts(*watched(5, 30))  # nobody was served
         self.rejects("while the cluster served others", *watched(20, 19))
+
+
+class Errors(Judged):
+    judge = staticmethod(outcomes.judge_errors)
+
+    @staticmethod
+    def failed(name: str, error: str, **call: Any) -> Operation:
+        return op(name, 1, 2, call, {"error": error, "message": "text"}, "unknown")
+
+    def test_errors_of_faults(self) -> None:
+        self.accepts(self.failed("read", "noQuorum"), self.failed("write", "deadlineExceeded"), get(1, 2, None, 0),
+                     Operation("c1.0", "read", {}, 1))
+
+    def test_other_errors(self) -> None:
+        self.rejects("2 calls of lock failed with other", self.failed("lock", "other"), self.failed("lock", "other"))
+        self.rejects("no fault explains", self.failed("read", "internal"))
+
+    def test_errors_of_a_lease_or_lock_that_ended(self) -> None:
+        self.accepts(self.failed("write", "leaseNotFound", lease=7), self.failed("write", "staleToken", guard=10),
+                     self.failed("release", "lockNotHeld"))
+        self.rejects("no fault explains", self.failed("write", "leaseNotFound"))
+        self.rejects("no fault explains", self.failed("write", "staleToken", lease=7))
+
+
+class Successes(unittest.TestCase):
+    @staticmethod
+    def missing(workload: str, *operations: Operation) -> set[str]:
+        findings = [finding for judge in WORKLOADS[workload] for finding in judge(History(operations))]
+        return {finding.text.removeprefix("no ").removesuffix(" succeeded") for finding in findings
+                if finding.undecided and finding.text.endswith(" succeeded")}
+
+    def test_every_workload_needs_more_than_reads(self) -> None:
+        for workload in WORKLOADS:
+            with self.subTest(workload):
+                self.assertNotEqual(self.missing(workload, get(1, 2, None, 0)), set())
+
+    def test_registers(self) -> None:
+        self.assertEqual(self.missing("registers", get(1, 2, None, 0), put(3, 4, "a", 0, outcome="unknown"),
+                                      cas(5, 6, "z", "b", 0, succeeded=False)), {"put", "compare-and-swap", "delete"})
+        self.assertEqual(self.missing("registers", put(1, 2, "a", 1), cas(3, 4, "a", "b", 2),
+                                      put(5, 6, None, 3, record("b", 2, 2, 1)), get(7, 8, None, 3)), set())
+
+    def test_opening_an_account_is_no_transfer(self) -> None:
+        self.assertIn("transaction", self.missing("bank", cas(1, 2, None, "100 a", 1)))
+
+    def test_election_without_a_leader(self) -> None:
+        self.assertLessEqual({"lock", "query of an elected leader", "observation of a leader"}, self.missing(
+            "election", op("leader", 1, 2, {"name": "k"}, {"token": None}), op("observe", 0, 9, {"name": "k"}),
+            op("lock", 3, 4, {"name": "k", "value": "a"}, {"error": "noLeader"}, "notApplied")))
+
+    def test_leases_without_keys(self) -> None:
+        self.assertEqual(self.missing("lease", op("grant", 1, 2, {"ttl_ms": 2000}, {"lease": 7}),
+                                      op("renew", 2, 3, {"lease": 7}, {"ttl_ms": 2000})), {"put with a lease"})
 
 
 class Parsing(unittest.TestCase):

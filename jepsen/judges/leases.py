@@ -24,7 +24,7 @@ def judge(history: History, fastest_clock: float = 1.0) -> list[Finding]:
             reads[operation.call["key"]].append(operation)
     findings = []
     for write in history.named("write"):
-        if write.ok and "lease" in write.call:
+        if "lease" in write.call:
             (key,) = write.call["put"]
             findings += judge_lease(write, renewals[write.call["lease"]], reads[key], fastest_clock)
     return findings
@@ -37,12 +37,14 @@ def judge_lease(write: Operation, renewals: list[Operation], reads: list[Operati
     # The TTL counts from when the renewal was received, which is after it was sent.
     earliest_end = last.start + last.answer.get("ttl_ms", last.call.get("ttl_ms", 0)) / 1e3 / fastest_clock
     gone = [read for read in reads if read.answer["records"][read.call["key"]] is None]
-    gone += [renewal for renewal in renewals if renewal.answer.get("error") == "leaseNotFound"]
+    gone += [call for call in (write, *renewals) if call.answer.get("error") == "leaseNotFound"]
     if gone:
         first = min(gone, key=lambda operation: operation.answered)
         if first.answered < earliest_end:
             return [Finding(f"{first.id} found the lease of {last.id} ended, at least "
                             f"{earliest_end - first.answered:.3f} s before its TTL was over", [last, write, first])]
+        return []
+    if not write.ok:  # there may be no key that shows when the lease ends
         return []
     renewed = max(renewal.end if renewal.ok else renewal.start for renewal in renewals)
     if reads and reads[-1].start > renewed + OVERDUE:

@@ -317,6 +317,14 @@ class Leases(Judged):
         refused = op("renew", 2, 2.1, {"lease": 7}, {"error": "leaseNotFound"}, "notApplied")
         self.rejects("before its TTL", *self.life(refused))
 
+    def test_put_that_does_not_find_the_lease(self) -> None:
+        def refused(end: float, error: str) -> list[Operation]:
+            return [op("grant", 1, 1.1, {"ttl_ms": 2000}, {"lease": 7}),
+                    op("write", 1.2, end, {"put": {"k": "alive"}, "lease": 7}, {"error": error}, "notApplied")]
+        self.accepts(*refused(3.1, "leaseNotFound"))
+        self.accepts(*refused(1.3, "noLeader"))
+        self.rejects("before its TTL", *refused(1.3, "leaseNotFound"))
+
     def test_never_ends(self) -> None:
         self.rejects("still found", *self.life(get(60, 61, record("alive", 1), 1)))
         self.rejects("nobody saw", *self.life(get(2, 3, record("alive", 1), 1)))

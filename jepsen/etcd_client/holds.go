@@ -50,7 +50,7 @@ func (w *worker) openSession() (*concurrency.Session, error) {
 
 // The recipes return when no older key is left, even if the session has expired meanwhile, and a
 // session notices its expiry late. So this renews the lease and reads the key afterwards.
-func (w *worker) acquire(session *concurrency.Session, used recipe) (grant, error) {
+func (w *worker) acquire(call operation, session *concurrency.Session, used recipe) (grant, error) {
 	ctx, cancel := w.within(lockWait)
 	defer cancel()
 	if err := used.acquire(ctx); err != nil {
@@ -65,11 +65,13 @@ func (w *worker) acquire(session *concurrency.Session, used recipe) (grant, erro
 	if err != nil {
 		return grant{}, err
 	}
-	if len(got.Kvs) == 0 {
-		return grant{}, errStaleToken
-	}
 	// A member's clock may be faster than this one.
 	until := renewedAt + renewed.TTL*int64(time.Second)*9/10
+	if len(got.Kvs) == 0 {
+		// Valid only if a fault delayed the read until the renewed lease could expire.
+		call.observe("keyGone", object{"leased_until": until})
+		return grant{}, errStaleToken
+	}
 	return grant{used.key(), got.Kvs[0].CreateRevision, got.Header.Revision, until}, nil
 }
 
@@ -98,7 +100,7 @@ func (w *worker) holdOnce(name string, arguments object, recipeIn func(*concurre
 	}
 	defer session.Close()
 	used := recipeIn(session)
-	held, err := w.acquire(session, used)
+	held, err := w.acquire(call, session, used)
 	if err != nil {
 		call.fail(err)
 		return

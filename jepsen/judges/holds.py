@@ -47,6 +47,7 @@ class Holds:
             "token")
         self.judge_exclusion()
         self.judge_guards()
+        self.judge_lost_keys()
         for leader in self.leaders:
             if leader.answer["token"] is None:
                 self.judge_vacancy(leader)
@@ -86,6 +87,14 @@ class Holds:
             release = self.releases.get(token)
             if release is not None and release.ok and release.answered < write.start:
                 self.report(f"{write.id} wrote with token {token}, which had been released", release, write)
+
+    def judge_lost_keys(self) -> None:
+        """An etcd client renews its lease and then reads its key in the queue, which only an expiry may delete."""
+        for attempt in self.attempts:
+            for update in attempt.observed:
+                early = update["leased_until"] / 1e9 - update["at"]
+                if early > 0:
+                    self.report(f"{attempt.id} found its key gone {early:.3f} s before its lease could expire", attempt)
 
     def judge_leader(self, leader: Operation) -> None:
         """The reported leader campaigned with that value, and had not resigned before the query."""

@@ -263,6 +263,14 @@ class Holds(Judged):
         self.accepts(first, second, put(3, 4, "a", 12, guard=10), put(6, 7, "b", 21, guard=11))
         self.rejects("had been granted", first, second, put(3, 6, "a", 21, guard=10))
 
+    def test_key_that_is_gone_after_a_renewal(self) -> None:
+        def refused(at: float) -> Operation:
+            attempt = op("lock", 1, at, {"name": "k"}, {"error": "staleToken"}, "notApplied")
+            attempt.observed = [{"at": at, "observed": "keyGone", "leased_until": int(3e9)}]
+            return attempt
+        self.accepts(refused(3.1))
+        self.rejects("before its lease could expire", refused(2.9))
+
     def test_leaders(self) -> None:
         def leads(start: float, end: float, token: int, value: str) -> Operation:
             return op("leader", start, end, {"name": "k"}, {"token": token, "value": value})

@@ -118,47 +118,36 @@ func watchedWrites(w *worker) {
 // One watch in the history. The library resumes it when a connection breaks. Its user must do that
 // when the member has no leader, or does not respond.
 type follower struct {
-	call     operation
-	reached  int64 // every event up to this revision has been delivered
-	repeated int64 // see record()
-	newest   int64 // the revision of the last event
+	call    operation
+	reached int64 // every event up to this revision has been delivered
 }
 
 func (f *follower) record(update clientv3.WatchResponse) {
 	events := []object{}
 	if update.IsProgressNotify() {
 		f.call.observe("progress", object{"revision": update.Header.Revision, "partial": false, "events": events})
-		if update.Header.Revision == f.newest {
-			f.repeated = f.newest
-		}
 		if update.Header.Revision > f.reached {
 			f.reached = update.Header.Revision
 		}
 		return
 	}
 	for _, event := range update.Events {
-		// After progress to a revision, clientv3 3.4 resumes at that revision instead of the next,
-		// and so requests its event again.
-		if event.Kv.ModRevision == f.repeated {
-			continue
-		}
 		seen := object{"key": string(event.Kv.Key), "revision": event.Kv.ModRevision, "value": nil}
 		if event.Type == mvccpb.PUT {
 			seen["value"] = string(event.Kv.Value)
 		}
 		events = append(events, seen)
-		f.newest, f.reached = event.Kv.ModRevision, event.Kv.ModRevision
+		f.reached = event.Kv.ModRevision
 	}
-	f.repeated = 0
 	if len(events) > 0 {
-		f.call.observe("events", object{"revision": f.newest, "partial": false, "events": events})
+		f.call.observe("events", object{"revision": f.reached, "partial": false, "events": events})
 	}
 }
 
 // Follows the watch on a new stream, until `done` or until another member should be tried.
 func (f *follower) follow(client *clientv3.Client, done func() bool) error {
 	const progressEvery, silenceMax = 300 * time.Millisecond, 1500 * time.Millisecond
-	watcher := clientv3.NewWatcher(client)
+	watcher := newWatcher(client)
 	defer watcher.Close()
 	ctx, cancel := context.WithCancel(clientv3.WithRequireLeader(context.Background()))
 	defer cancel()

@@ -6,6 +6,8 @@ The generator avoids only what service/etcd/README.md lists as different, and wh
 
 import argparse
 import collections
+import itertools
+import operator
 import random
 import sys
 
@@ -176,18 +178,53 @@ def ranges_in(request, response):
                                  getattr(result, result.WhichOneof("response")))
 
 
-def forget_ties(request, response):
-    """etcd's sort is not stable. Reduces each sorted result to what both orders must agree on."""
-    for get, result in ranges_in(request, response):
-        if get.sort_target == KEY:
+def ties_of(etcd, get, revision):
+    """The whole sorted range at that revision, as lists of items of equal rank. Each list is sorted by key."""
+    whole = pb.RangeRequest()
+    whole.CopyFrom(get)
+    whole.revision, whole.limit, whole.keys_only = revision, 0, False
+    by_rank = itertools.groupby(etcd.call("Range", whole).kvs, operator.attrgetter(SORTED_FIELDS[get.sort_target]))
+    ties = [sorted(tie, key=lambda item: item.key) for _, tie in by_rank]
+    if get.keys_only:
+        for item in itertools.chain(*ties):
+            item.ClearField("value")
+    return ties
+
+
+def order_ties(result, ties):
+    """Replaces any valid choice and order of a tie's items by the first ones. An invalid one stays, and differs."""
+    items = iter(result.kvs)
+    for tie in ties:
+        chosen = list(itertools.islice(items, len(tie)))
+        if all(item in tie for item in chosen) and len({item.key for item in chosen}) == len(chosen):
+            for item, first in zip(chosen, tie):
+                item.CopyFrom(first)
+
+
+def forget_ties(get, result):
+    """Reduces a sorted result to what all valid ones agree on, judging by the result alone."""
+    field = SORTED_FIELDS[get.sort_target]
+    ranks = [getattr(item, field) for item in result.kvs]
+    items = [(ranks.index(rank), item.SerializeToString()) for rank, item in zip(ranks, result.kvs)]
+    for item, rank, (_, serialized) in zip(result.kvs, ranks, sorted(items)):
+        item.ParseFromString(serialized)
+        if result.more and rank == ranks[-1]:  # the limit may have cut a tie
+            item.CopyFrom(type(item)(**{field: rank}))
+
+
+def normalize_ties(etcd, request, expected, actual, revision_before):
+    """etcd's sort is not stable. Removes the differences that this allows from both responses."""
+    for (get, reference), (_, result) in zip(ranges_in(request, expected), ranges_in(request, actual)):
+        if get.sort_target == KEY or not reference.kvs:
             continue
-        field = SORTED_FIELDS[get.sort_target]
-        ranks = [getattr(item, field) for item in result.kvs]
-        items = [(ranks.index(rank), item.SerializeToString()) for rank, item in zip(ranks, result.kvs)]
-        for item, rank, (_, serialized) in zip(result.kvs, ranks, sorted(items)):
-            item.ParseFromString(serialized)
-            if result.more and rank == ranks[-1]:  # the limit may have cut a tie
-                item.CopyFrom(type(item)(**{field: rank}))
+        revision = get.revision if get.revision > 0 else reference.header.revision
+        if revision <= revision_before:
+            ties = ties_of(etcd, get, revision)
+            order_ties(reference, ties)
+            order_ties(result, ties)
+        else:  # a state between the writes of a transaction cannot be read again
+            forget_ties(get, reference)
+            forget_ties(get, result)
 
 
 def run(etcd, coord, generator, calls, outcomes):
@@ -195,9 +232,8 @@ def run(etcd, coord, generator, calls, outcomes):
     for number in range(calls):
         method, request = generator.call()
         expected, actual = etcd.call(method, request), coord.call(method, request)
-        for response in (expected, actual):
-            if not isinstance(response, str):
-                forget_ties(request, response)
+        if not isinstance(expected, str) and not isinstance(actual, str):
+            normalize_ties(etcd, request, expected, actual, generator.revision)
         if type(expected) is not type(actual) or expected != actual:
             return f"call {number}: {method}\n{request}\n--- etcd\n{expected}\n--- Coord\n{actual}"
         outcomes[method, expected if isinstance(expected, str) else "OK"] += 1

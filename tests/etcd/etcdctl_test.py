@@ -27,7 +27,7 @@ def keys(ctl):
                     "get a c", "get c a", "get a a", "get b --from-key", "get '' --from-key --keys-only",
                     "get b/ --prefix --print-value-only", "get b/ --prefix --limit 2 -w json", "get a -w fields",
                     "get a --consistency s", "get a --rev 2 -w json", "get b/ --prefix --rev 4", "get a --rev 999",
-                    "get b/ --prefix --count-only -w fields", "get b/ --prefix --keys-only -w json",
+                    "get b/ --prefix --limit 1 -w fields", "get b/ --prefix --keys-only -w json",
                     "get b/ --prefix --order DESCEND", "get b/ --prefix --order DESCEND --limit 1 -w json"]:
         ctl(command)
     for target in ["KEY", "CREATE", "MODIFY", "VALUE"]:

@@ -115,9 +115,10 @@ Status RequestValidator::check_range(schema::KeyRange::Reader range) const {
   const std::string_view begin = view(range.getBegin());
   if (range.isSingle()) return check_key(begin, stored_key_bytes_max_);
   const std::string_view end = range.isEnd() ? view(range.getEnd()) : std::string_view();
-  if (std::max(begin.size(), end.size()) > stored_key_bytes_max_) {
+  // A client that pages continues at the last key followed by a zero byte.
+  if (std::max(begin.size(), end.size()) > stored_key_bytes_max_ + 1) {
     return make_error(ErrorCode::kKeyTooLarge, "an end of the range has {} bytes, {} are allowed",
-                      std::max(begin.size(), end.size()), stored_key_bytes_max_);
+                      std::max(begin.size(), end.size()), stored_key_bytes_max_ + 1);
   }
   switch (range.which()) {
     case schema::KeyRange::SINGLE:

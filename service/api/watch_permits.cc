@@ -63,7 +63,8 @@ schema::Watch::Client make_watch_service(std::shared_ptr<ApiConnection> connecti
   WatchHub& hub = connection->api.deps.watches;
   WatchServiceOptions options;
   if (connection->peer.etcd) {
-    options = {.key_bytes_max = connection->api.etcd_limits.key_bytes_max,
+    // A range may end at the longest key followed by a zero byte.
+    options = {.key_bytes_max = connection->api.etcd_limits.key_bytes_max + 1,
                .waits_for_leader = true,
                .serial = true};
   }

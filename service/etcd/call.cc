@@ -62,12 +62,18 @@ void normalize_token(const Method& method, std::string& token) {
   if (method.kind == Method::Kind::kOpen) token = std::string(Logins::kNoCredentials);
 }
 
+// etcd's Go client gets a new token when a watch is refused, but not when the stream fails.
+bool continues_as_stranger(const Method& method, const Error& login_error) {
+  return method.kind == Method::Kind::kOptionalLogin ||
+         (method.kind == Method::Kind::kWatch && login_error.code == ErrorCode::kUnauthenticated);
+}
+
 rpc::Task<CallStatus> log_in_and_serve(const Method& method, Call& call) {
   normalize_token(method, call.token);
   call.login = call.logins.find(call.token);
   if (!call.login) {
     Status status = co_await log_in(call, call.token);
-    if (!status.ok() && method.kind == Method::Kind::kOptionalLogin) {
+    if (!status.ok() && continues_as_stranger(method, status.error())) {
       auto logging_in = log_in(call, std::string(Logins::kNoCredentials));
       status = co_await std::move(logging_in);
     }
@@ -75,7 +81,9 @@ rpc::Task<CallStatus> log_in_and_serve(const Method& method, Call& call) {
   }
   std::optional<rpc::Task<void>> renewing;
   if (call.login->expires()) renewing.emplace(call.login->keep_alive());
-  if (method.kind == Method::Kind::kData && !call.shared.dependencies.check_level().ok()) {
+  const bool needs_level =
+      method.kind == Method::Kind::kData || method.kind == Method::Kind::kWatch;
+  if (needs_level && !call.shared.dependencies.check_level().ok()) {
     const Status status = co_await await_level(call.shared);
     if (!status.ok()) co_return to_status(status.error());
   }

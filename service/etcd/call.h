@@ -67,6 +67,7 @@ using Handler = rpc::Task<CallStatus>(Call& call);
 struct Method {
   enum class Kind : std::uint8_t {
     kData,           // needs the feature level that has etcd's transactions
+    kWatch,          // the same, and an unknown token makes a stranger, whose watches are refused
     kCluster,        // works without a quorum if its handler does
     kOptionalLogin,  // the same, and a client whose credentials are refused goes on as a stranger
     kOpen,           // the same, and the client's token and certificate are ignored

@@ -55,7 +55,7 @@ rpc::Task<CallStatus> delete_keys(Call& call, const pb::DeleteRequest& request,
   auto writing = call.login->batcher().write(
       weight, deadline, [&request](schema::Write::Builder out) { fill_delete(request, out); });
   const auto answer = co_await kj::mv(writing);
-  if (answer.error) co_return to_status(*answer.error);
+  if (answer.error) co_return status_of_write(*answer.error, weight, call.shared.options.limits);
   convert(answer, *response.mutable_header());
   convert(delete_result(answer.result), response);
   co_return CallStatus();

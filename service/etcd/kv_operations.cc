@@ -90,6 +90,17 @@ Weight weight_of(const pb::DeleteRequest& request) {
           .has_range = !Keys::of(request).is_single()};
 }
 
+CallStatus status_of_write(const Error& error, const Weight& weight, const RequestLimits& allowed) {
+  CallStatus status = to_status(error);
+  const bool fits = weight.request_bytes <= allowed.request_bytes_max;
+  if (status == CallStatus(kTooManyOperations) ||
+      (status == CallStatus(kRequestTooLarge) && error.code == ErrorCode::kRequestTooLarge &&
+       fits)) {
+    status.message = error.message;
+  }
+  return status;
+}
+
 void convert(const pb::RangeRequest& request, schema::Get::Builder out) {
   const Keys keys = Keys::of(request);
   convert(keys, out.initRange());

@@ -36,6 +36,10 @@ inline constexpr std::size_t kOperationBytes = 192;
 Weight weight_of(const pb::PutRequest& request);
 Weight weight_of(const pb::DeleteRequest& request);
 
+// For a transaction or delete that has passed etcd's checks. If it fails for the amount of data
+// that it meets, it keeps Coord's message: etcd's texts would blame the request.
+CallStatus status_of_write(const Error& error, const Weight& weight, const RequestLimits& allowed);
+
 void convert(const pb::RangeRequest& request, schema::Get::Builder out);
 void convert(const pb::PutRequest& request, schema::Put::Builder out);
 void convert(const pb::DeleteRequest& request, schema::Delete::Builder out);

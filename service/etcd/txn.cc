@@ -184,7 +184,7 @@ rpc::Task<CallStatus> answer_txn(Call& call, const pb::TxnRequest& request,
         fill_txn(request, txn);
       });
   const auto answer = co_await kj::mv(writing);
-  if (answer.error) co_return to_status(*answer.error);
+  if (answer.error) co_return status_of_write(*answer.error, weight, call.shared.options.limits);
   convert(answer, *response.mutable_header());
   TxnResults(answer.result).add(answer.result.getTxn(), response);
   if (delivery == Delivery::kSend) call.send(response);

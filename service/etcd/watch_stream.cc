@@ -205,6 +205,7 @@ std::span<const Method> watch_methods() {
       {.path = "/etcdserverpb.Watch/Watch",
        .gateway_path = "/watch",
        .handler = serve_watch_stream,
+       .kind = Method::Kind::kWatch,
        .shape = Method::Shape::kBothStreams},
   };
   return kMethods;

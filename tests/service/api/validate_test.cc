@@ -123,7 +123,7 @@ std::vector<Case> cases() {
       {"DeleteEmptyRange", delete_range("a", "a"), {}},
       {"ReversedRange", delete_range("b", "a"), ErrorCode::kReversedRange},
       {"EndBeforeEverything", delete_range("b", ""), ErrorCode::kReversedRange},
-      {"RangeEndTooLarge", delete_range("a", kLongestEtcdKey + "k"), ErrorCode::kKeyTooLarge},
+      {"RangeEndTooLarge", delete_range("a", kLongestEtcdKey + "kk"), ErrorCode::kKeyTooLarge},
       {"DeleteUpToAKeyOfEtcd", delete_range("a", kLongestEtcdKey), {}},
       {"DeleteEverything", delete_prefix(""), {}},
       {"DeleteReserved", delete_prefix("_coord/lock/"), ErrorCode::kReservedKey},

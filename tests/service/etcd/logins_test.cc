@@ -234,6 +234,20 @@ TEST(Logins, CallThatRequiresALeader_WaitsForAnElection_ButNotForLong) {
   }
 }
 
+TEST(Logins, UnknownToken_GetsItsWatchRefused_OnAnOpenStream) {
+  SecuredCluster secured(1);
+  secured.enable();
+  TestClient client(secured.cluster, secured.leader,
+                    {.address = "test:1", .certificate_name = "root"});
+  client.token = "SimpleTokenOfEtcd.17";
+  const auto stream = client.open("/etcdserverpb.Watch/Watch");
+  stream->write(parse<pb::WatchRequest>("create_request { key: 'app/k' }"));
+  const auto refused = stream->read<pb::WatchResponse>();
+  ASSERT_TRUE(refused && refused->created() && refused->canceled());
+  EXPECT_EQ(refused->cancel_reason(),
+            "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token");
+}
+
 TEST(Logins, EndedToken_DoesNotFallBackToTheCertificate) {
   SecuredCluster secured(1);
   TestClient client(secured.cluster, secured.leader,

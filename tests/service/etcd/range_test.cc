@@ -56,6 +56,19 @@ TEST_F(EtcdRange, Header_HasTheNewestRevision_WhenThePastIsRead) {
   }
 }
 
+TEST_F(EtcdRange, Paging_ContinuesAfterTheLongestKey) {
+  const std::string longest(limits::kEtcdKeyBytesMax, 'k');
+  kv.put(longest);
+  kv.put("kz");
+  EXPECT_EQ(keys_of(kv.range("key: '" + longest + "\\0' range_end: 'l'")), "kz");
+}
+
+TEST_F(EtcdRange, DeleteThatWouldReturnTooMuch_NamesTheLimit) {
+  for (int i = 0; i < 9; ++i) kv.put(kv.key(i), std::string(limits::kMiB, 'v'));
+  const auto call = kv.start("DeleteRange", parse<pb::DeleteRequest>(all + "prev_kv: true"));
+  EXPECT_EQ(call->finish().message, "the reply to this write would exceed 8388608 bytes");
+}
+
 TEST_F(EtcdRange, Compact_KeepsItsRevisionReadable) {
   kv.put_many(3);
   EXPECT_TRUE(compact(0).ok());

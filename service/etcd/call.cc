@@ -7,6 +7,7 @@
 #include <utility>
 #include <vector>
 
+#include "raft/base/backoff.h"
 #include "service/etcd/handlers.h"
 
 namespace coord::service::etcd {
@@ -26,12 +27,10 @@ rpc::Task<Status> await_level(Shared& shared) {
   co_return shared.dependencies.check_level();
 }
 
-// Followers forget a killed leader at once, which is just when its clients reconnect. etcd's Go
-// client gives its watches up at kNoLeader, so an election gets time to finish.
-rpc::Task<bool> await_leader(Shared& shared) {
-  constexpr milliseconds kElectionWait{1000};
-  for (milliseconds waited{0}; waited < kElectionWait; waited += kPollInterval) {
-    co_await shared.timer().afterDelay(to_kj(kPollInterval));
+rpc::Task<bool> await_leader(Shared& shared, Instant until) {
+  const Clock& clock = shared.dependencies.clock;
+  for (Backoff backoff(kPollInterval, 8 * kPollInterval); clock.now() < until;) {
+    co_await clock.timer.afterDelay(to_kj(std::min(backoff.next(), until - clock.now())));
     if (shared.dependencies.has_leader()) co_return true;
   }
   co_return false;
@@ -135,9 +134,19 @@ const Method* find_method(std::string_view path) {
   return found == methods.end() ? nullptr : &*found;
 }
 
+rpc::Task<bool> await_election(Call& call, Instant began, milliseconds patience) {
+  Duration wait = call.requires_leader ? Duration::zero() : Duration(patience);
+  // The client should learn that its request had no effect, rather than time out.
+  if (call.deadline) wait = std::min(wait, (*call.deadline - began) / 10 * 9);
+  return await_leader(call.shared, began + wait);
+}
+
 rpc::Task<CallStatus> serve(const Method& method, Call& call) {
   if (call.requires_leader && !call.shared.dependencies.has_leader()) {
-    const bool elected = co_await await_leader(call.shared);
+    // Followers forget a killed leader at once, which is just when its clients reconnect. etcd's Go
+    // client gives its watches up at kNoLeader, so an election gets time to finish.
+    const Instant until = call.shared.dependencies.clock.now() + seconds(1);
+    const bool elected = co_await await_leader(call.shared, until);
     if (!elected) co_return kNoLeader;
   }
   CallStatus status;

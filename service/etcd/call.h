@@ -88,26 +88,38 @@ std::span<const Method> all_methods();
 // Logs in, and runs the method's handler. Does not throw.
 rpc::Task<CallStatus> serve(const Method& method, Call& call);
 
-namespace internal {
+// How long a request waits for a leader. It is etcd's request timeout.
+inline constexpr milliseconds kLeaderPatience{7000};
 
-template <class Request, class Response>
-rpc::Task<CallStatus> serve_unary(Call& call,
-                                  rpc::Task<CallStatus> (*work)(Call&, const Request&, Response&)) {
+// For a request that began then, and has failed with kNoLeader. True once there is a leader again.
+// False if the client has asked not to wait, or `patience` or most of its own time has passed.
+rpc::Task<bool> await_election(Call& call, Instant began, milliseconds patience);
+
+// Receives a call's one request and runs `work(call, request, response, extra...)`, again after an
+// election. Sends the response unless there are `extra` arguments: then `work` does.
+template <class Request, class Response, class... Extra>
+rpc::Task<CallStatus> serve_request(Call& call,
+                                    rpc::Task<CallStatus> (*work)(Call&, const Request&, Response&,
+                                                                  Extra...),
+                                    milliseconds patience, Extra... extra) {
   Request request;
   const bool received = co_await call.receive(request);
   if (!received) co_return kNoRequest;
-  Response response;
-  CallStatus status = co_await work(call, request, response);
-  if (status.ok()) call.send(response);
-  co_return status;
+  const Instant began = call.shared.dependencies.clock.now();
+  for (;;) {
+    Response response;
+    CallStatus status = co_await work(call, request, response, extra...);
+    if (status.ok() && sizeof...(extra) == 0) call.send(response);
+    if (status.ok() || status != CallStatus(kNoLeader)) co_return status;
+    const bool elected = co_await await_election(call, began, patience);
+    if (!elected) co_return status;
+  }
 }
-
-}  // namespace internal
 
 // The handler for `rpc::Task<CallStatus> work(Call&, const Request&, Response&)`.
 template <auto work>
 rpc::Task<CallStatus> unary(Call& call) {
-  return internal::serve_unary(call, work);
+  return serve_request(call, work, kLeaderPatience);
 }
 
 }  // namespace coord::service::etcd

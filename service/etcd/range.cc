@@ -151,7 +151,9 @@ rpc::Task<CallStatus> answer_range(Call& call, const pb::RangeRequest& request,
 }  // namespace
 
 rpc::Task<CallStatus> serve_range(Call& call) {
-  return receive_and_answer(call, answer_range);
+  // Short, because clients repeat a read, and another member may have a leader.
+  constexpr milliseconds kReadPatience{1000};
+  return serve_request(call, answer_range, kReadPatience, Delivery::kSend);
 }
 
 rpc::Task<CallStatus> read_range(Call& call, const pb::RangeRequest& request,

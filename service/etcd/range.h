@@ -18,17 +18,6 @@ rpc::Task<CallStatus> serve_range(Call& call);
 // a handler leaves the sending to the function that built it.
 enum class Delivery { kReturn, kSend };
 
-template <class Request, class Response>
-rpc::Task<CallStatus> receive_and_answer(Call& call,
-                                         rpc::Task<CallStatus> (*answer)(Call&, const Request&,
-                                                                         Response&, Delivery)) {
-  Request request;
-  const bool received = co_await call.receive(request);
-  if (!received) co_return kNoRequest;
-  Response response;
-  co_return co_await answer(call, request, response, Delivery::kSend);
-}
-
 // Builds the responses to the ranges of one call, and accounts for their memory while it lives.
 class RangeReader final {
  public:

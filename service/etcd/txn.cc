@@ -194,7 +194,7 @@ rpc::Task<CallStatus> answer_txn(Call& call, const pb::TxnRequest& request,
 }  // namespace
 
 rpc::Task<CallStatus> serve_txn(Call& call) {
-  return receive_and_answer(call, answer_txn);
+  return serve_request(call, answer_txn, kLeaderPatience, Delivery::kSend);
 }
 
 rpc::Task<CallStatus> run_txn(Call& call, const pb::TxnRequest& request,

@@ -122,6 +122,24 @@ TEST_F(EtcdTxn, ReadOnlyTxn_NeedsAQuorum_UnlessAllItsGetsAreSerializable) {
   EXPECT_EQ(start("compare { key: 'a' }")->finish().code, Code::kUnavailable);
 }
 
+TEST_F(EtcdTxn, Write_WaitsForALeader_AlsoLongAfterTheQuorumWasLost) {
+  cluster.isolate(follower.id());
+  cluster.run(seconds(10));
+  const Instant began = cluster.now();
+  const auto hurried = kv.start_put("a", "1", seconds(2));
+  const auto read = kv.start_range("key: 'a'");
+  const auto patient_put = kv.start_put("b", "1");
+  const auto patient_txn = start(put("c"));
+  EXPECT_EQ(read->finish(), CallStatus(kNoLeader));
+  EXPECT_FALSE(hurried->ended());
+  EXPECT_EQ(hurried->finish(), CallStatus(kNoLeader));
+  EXPECT_LT(cluster.now() - began, seconds(2));
+  cluster.heal();
+  EXPECT_TRUE(patient_put->finish().ok());
+  EXPECT_TRUE(patient_txn->finish().ok());
+  EXPECT_EQ(keys_of(kv.range("key: 'a' range_end: 'd'")), "b c");
+}
+
 TEST_F(EtcdTxn, ReservedKeys_AreHidden_UnlessARangeBeginsAmongThem) {
   auto request = leader.kv().writeRequest();
   auto writes = request.initWrites(2);

@@ -23,6 +23,9 @@ Status check_address(std::string_view address) {
   if (const auto scheme = address.find("://"); scheme != std::string_view::npos) {
     return bad_address(address, "leave out " + printable(address.substr(0, scheme + 3)));
   }
+  if (address.find(',') != std::string_view::npos) {
+    return bad_address(address, "give one address (use 0.0.0.0 to listen on all interfaces)");
+  }
   if (address.starts_with(':')) {
     return bad_address(address, "the host is missing (use 0.0.0.0 to listen on all interfaces)");
   }
@@ -59,7 +62,8 @@ Result<std::string> parse_url(std::string_view text) {
   std::string scheme(text.substr(0, text.find("://")));
   for (char& c : scheme) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
   const std::string address = address_in_url(text);
-  if ((scheme != "http" && scheme != "https") || !check_address(address).ok()) {
+  if ((scheme != "http" && scheme != "https") || !check_address(address).ok() ||
+      address.ends_with(":0")) {
     return make_error(ErrorCode::kInvalidArgument,
                       "{} is not one URL such as http://10.0.0.1:2379 or https://n1.example:2379",
                       printable(text));

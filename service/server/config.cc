@@ -231,6 +231,10 @@ Status derive_addresses(const Values& values, ServerConfig& config) {
                    config.advertise_peer);
   }
   config.listen_client = values.text("listen-client");
+  // The client port serves etcd's clients anyway.
+  if (config.listen_etcd == config.listen_client && !config.listen_etcd.ends_with(":0")) {
+    config.listen_etcd.clear();
+  }
   config.advertise_client =
       values.has("advertise-client") ? values.text("advertise-client") : config.listen_client;
   if (!config.initial_cluster_given) {
@@ -318,6 +322,12 @@ Status derive_tls(const Values& values, ServerConfig& config) {
         "{}: requiring client certificates needs tls-cert, tls-key and tls-ca, and a tls-mode that "
         "refuses plain text",
         location_of(values, {"tls-client-certs"}));
+  }
+  // Not an error: a proxy may add TLS.
+  if (clients->mode == TlsMode::kRequired && config.advertise_etcd.starts_with("http://")) {
+    config.warnings.push_back(fmt::format(
+        "{}: clients that switch to this URL are refused, because TLS is required: use https://",
+        location_of(values, {"advertise-etcd"})));
   }
   // Not an error: the variable may be meant for coordctl, which uses the same name.
   if (values.has("tls-ca") && peers->files.certificate.empty()) {

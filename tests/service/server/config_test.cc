@@ -374,6 +374,7 @@ TEST(Config, WrongFlag_IsExplained) {
        std::initializer_list<std::pair<std::vector<std::string>, const char*>>{
            {{"--datadir", "d"}, "there is no flag \"--datadir\"; did you mean --data-dir?"},
            {{"--data_dir=d"}, "did you mean --data-dir?"},
+           {{"--listen-etcd=a:1,b:1"}, "give one address"},
            {{"--name"}, "--name needs a value"},
            {{"--join", "--name", "n1"}, "--join needs a value"},
            {{"--join", "--name=n1"}, "--join needs a value"},
@@ -542,9 +543,23 @@ TEST(Config, EtcdUrl_FollowsThePortInUse) {
 
 TEST(Config, EtcdUrl_IsRefused_WhenClientsCannotDialIt) {
   for (const std::string bad : {"a:1", "http", "http://a", "unix://a:1", "http://a:1/v3",
-                                "http://0.0.0.0:1", "http://a:1,http://b:1"}) {
+                                "http://0.0.0.0:1", "http://a:0", "http://a:1,http://b:1"}) {
     EXPECT_EQ(refused({"--advertise-etcd=" + bad}).exit_code, 2) << bad;
   }
+}
+
+TEST(Config, EtcdUrl_GivesAWarning_WhenItLacksRequiredTls) {
+  const auto warnings = [](const std::string& url) {
+    return good({"--tls-cert=c", "--tls-key=k", "--tls-ca=a", "--advertise-etcd=" + url}).warnings;
+  };
+  EXPECT_EQ(warnings("http://a:1").size(), 1u);
+  EXPECT_TRUE(warnings("https://a:1").empty());
+}
+
+TEST(Config, EtcdPort_IsNotOpenedTwice_WhenItIsTheClientPort) {
+  EXPECT_EQ(good({"--listen-client=127.0.0.1:2379", "--listen-etcd=127.0.0.1:2379"}).listen_etcd,
+            "");
+  EXPECT_NE(good({"--listen-client=127.0.0.1:0", "--listen-etcd=127.0.0.1:0"}).listen_etcd, "");
 }
 
 TEST(Config, Quotas_AreParsed) {

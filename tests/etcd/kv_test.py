@@ -239,8 +239,6 @@ def run(etcd, coord, generator, calls, outcomes):
         outcomes[method, expected if isinstance(expected, str) else "OK"] += 1
         if not isinstance(expected, str):
             generator.revision = expected.header.revision
-        if method == "Compact":  # a follower answers before it has compacted its own history
-            coord.call("Range", pb.RangeRequest(key=b"a"))
     return None
 
 

@@ -1,6 +1,8 @@
 """Follows the manual's "Moving from etcd": a mirror to Coord while etcd is written to, and one back."""
 
-from harness import Cluster, eventually
+import subprocess
+
+from harness import BIN, Cluster, eventually
 from reference import Etcd, require
 from transcript import Transcript
 
@@ -22,6 +24,28 @@ def mirror(source, destination, numbers):
     return copy
 
 
+def mirror_with_a_certificate(old):
+    coord = Cluster(1)
+    member, pki = coord.members[0], coord.directory / "pki"
+    for arguments in [["init", pki], ["issue", pki, "--member", "n1=127.0.0.1", "--user", "root,billing"]]:
+        subprocess.run([BIN / "coordctl", "cert", *arguments], check=True, capture_output=True)
+
+    def files(flags, name):
+        ca, cert, key = flags.split()
+        return f"{ca} {pki}/ca.crt {cert} {pki}/{name}.crt {key} {pki}/{name}.key"
+    member.flags += files("--tls-ca --tls-cert --tls-key", "n1").split()
+    coord.ctl_flags = files("--tls-ca --tls-cert --tls-key", "root").split()
+    with coord:
+        new = Transcript(member.address)
+        for command in ["user add root --no-password", "user add billing --no-password", "role add billing",
+                        "role grant-permission billing readwrite billing/ --prefix", "user grant-role billing billing",
+                        "auth enable"]:
+            assert new.quietly(f"{command} {files('--cacert --cert --key', 'root')}").returncode == 0, command
+        flags = files("--dest-cacert --dest-cert --dest-key", "billing")
+        with old.background(f"make-mirror --prefix billing/ {flags} {member.address}"):
+            eventually("the keys are copied", lambda: coord.coordctl("get", "billing/native", check=False).stdout)
+
+
 def main():
     require("etcdctl")
     with Etcd() as etcd, Cluster(3) as coord:
@@ -35,6 +59,7 @@ def main():
         coord.coordctl("put", "billing/native", "y")
         # Only additions: a mirror does not repeat the deletes from before it began.
         assert "billing/native\ny\n" in mirror(new, old, range(10, 11))
+        mirror_with_a_certificate(old)
 
 
 if __name__ == "__main__":

@@ -16,6 +16,9 @@ constexpr std::uint8_t kRemovalVersion = 1;
 constexpr std::string_view kRemovalPrefix = "removal ";
 // A removal's number is the entry's index, followed by this many bits for a counter.
 constexpr int kNumberBits = 16;
+// From kEtcdLevel on, a batch of a range removal ends at this size of keys and values, which it
+// copies to the history. Part of what a log entry means.
+constexpr std::size_t kRemovalBatchBytes = 1 * limits::kMiB;
 
 std::string removal_key(std::uint64_t number) {
   return std::string(kRemovalPrefix) + number_key(number);
@@ -167,17 +170,25 @@ bool Removals::has(LeaseId lease) const {
 // Returns true if this was the last batch.
 bool Removals::erase_range_batch(Removal& removal) {
   const KeyRange range{.kind = removal.kind, .begin = removal.begin, .end = removal.end};
+  const std::size_t bytes_max = keys_.level() >= kEtcdLevel ? kRemovalBatchBytes : SIZE_MAX;
+  // The first batch looks further: a range that it can finish is deleted atomically, at any size.
+  const bool is_first = removal.last_batch.is_zero();
   std::vector<std::string> keys;
+  std::size_t fitting = 0;  // of `keys`, within bytes_max
   bool finished = true;
   {
     LiveKeys live(keys_.tables(), range, {.from = removal.next, .scan_max = keys_.scan_max()});
-    for (; live.valid() && keys.size() < keys_.changes_left(); live.next()) {
-      const bool stays = is_reserved(live.key()) || live.record().modified.revision > removal.as_of;
-      if (!stays) keys.emplace_back(live.key());
+    for (std::size_t bytes = 0; live.valid() && keys.size() < keys_.changes_left(); live.next()) {
+      if (bytes >= bytes_max && !is_first) break;
+      if (is_reserved(live.key()) || live.record().modified.revision > removal.as_of) continue;
+      keys.emplace_back(live.key());
+      if (bytes < bytes_max) ++fitting;
+      bytes += live.key().size() + live.record().value.size();
     }
     if (live.valid() || live.hit_limit()) {
       finished = false;
-      removal.next = live.key();
+      removal.next = fitting < keys.size() ? std::string_view(keys[fitting]) : live.key();
+      keys.resize(fitting);
     }
   }
   for (const std::string& key : keys) keys_.erase(key);

@@ -71,6 +71,21 @@ TEST_F(Bounded, Delete_TakesOneEntry_WhenAtTheLimit) {
   EXPECT_TRUE(m.state().removals().empty());
 }
 
+// Each deleted value is copied to the history.
+TEST_F(Bounded, Delete_TakesSmallerBatches_WhenItIsNotAtomicAnywayAndValuesAreLarge) {
+  const auto entries_to_delete = [&](std::size_t size) {
+    fill(size);
+    for (std::size_t i = 0; i < 20; ++i) m.write(put(name(i), std::string(limits::kMiB, 'v')));
+    EXPECT_EQ(expect<DeleteResult>(finish(begin(erase(prefix("big/"))))).deleted, size);
+    EXPECT_EQ(keys(), 0u);
+    return entries;
+  };
+  EXPECT_EQ(entries_to_delete(kMax + 1), 2u);
+  m.apply(raise_level(kEtcdLevel));
+  EXPECT_EQ(entries_to_delete(kMax), 1u);
+  EXPECT_EQ(entries_to_delete(kMax + 1), 21u);
+}
+
 TEST_F(Bounded, Delete_ContinuesInLaterEntries_WhenOverTheLimit) {
   for (const std::size_t size : {kMax + 1, 5 * kMax / 2, 10 * kMax}) {
     SCOPED_TRACE(size);

@@ -233,7 +233,7 @@ func lease(w *worker) {
 		key := "t/" + w.unique()
 		attached := w.put(key, "alive", id)
 		for renewals := w.random.Intn(4); renewals > 0 && w.timeLeft(); renewals-- {
-			time.Sleep(ttlSeconds * time.Second / 3)
+			time.Sleep(ttlSeconds * time.Second / 3) // the interval at which sessions renew
 			if !w.renewLease(id) {
 				break
 			}
@@ -243,7 +243,7 @@ func lease(w *worker) {
 			if got := w.get(key); got != nil && len(got.Kvs) == 0 {
 				break
 			}
-			time.Sleep(50 * time.Millisecond)
+			time.Sleep(50 * time.Millisecond) // the polling interval
 		}
 	}
 }

@@ -156,7 +156,7 @@ func (f *follower) follow(client *clientv3.Client, done func() bool) error {
 	updates := watcher.Watch(ctx, "w/", clientv3.WithPrefix(), clientv3.WithRev(f.reached+1))
 	go func() {
 		for ctx.Err() == nil && watcher.RequestProgress(ctx) == nil {
-			time.Sleep(progressEvery)
+			time.Sleep(progressEvery) // each answer shows that the member is alive
 		}
 	}()
 	for update := range updates {

@@ -31,6 +31,7 @@ func (w *worker) timeLeft() bool {
 	return !w.over.Load()
 }
 
+// Pauses for a random time, so that workers interleave in many ways and histories stay small.
 func (w *worker) rest() {
 	time.Sleep(time.Duration(w.random.Intn(41)) * time.Millisecond)
 }

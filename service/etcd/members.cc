@@ -74,9 +74,33 @@ rpc::Task<CallStatus> fill_members(Call& call, Response& response) {
       out.add_clienturls(member.getEtcdUrl().cStr());
     } else if (member.getClientAddress().size() > 0) {
       out.add_clienturls(url_of(scheme, view(member.getClientAddress())));
+    } else if (member.getId() == response.header().member_id() && !options.client_url.empty()) {
+      out.add_clienturls(options.client_url);
     }
   }
   co_return CallStatus();
+}
+
+// Clients replace their endpoints with the listed URLs. etcd's members publish theirs before they
+// serve, and Coord's just after the first election. A member may also have none to publish, so only
+// the first calls wait.
+rpc::Task<void> await_urls(Call& call) {
+  constexpr milliseconds kUrlWait{2000};  // covers one retry of a member's publishing
+  Shared& shared = call.shared;
+  const Clock& clock = shared.dependencies.clock;
+  const Instant give_up = clock.now() + spare_time(call, kUrlWait);
+  Backoff backoff(milliseconds(10), milliseconds(80));
+  while (!shared.urls_awaited && shared.dependencies.has_leader()) {
+    const auto reply = co_await call.services().getCluster().membersRequest().send();
+    if (reply.hasFailure()) co_return;
+    bool missing = false;
+    for (const auto member : reply.getMembers()) missing |= member.getEtcdUrl().size() == 0;
+    if (!missing || clock.now() >= give_up) {
+      shared.urls_awaited = true;
+    } else {
+      co_await clock.timer.afterDelay(to_kj(std::min(backoff.next(), give_up - clock.now())));
+    }
+  }
 }
 
 rpc::Task<CallStatus> list_members(Call& call, const pb::MemberListRequest& request,
@@ -85,6 +109,7 @@ rpc::Task<CallStatus> list_members(Call& call, const pb::MemberListRequest& requ
     const bool current = co_await passes_barrier(call, call.deadline_ms());
     if (!current) co_return call.shared.dependencies.has_leader() ? kTimedOut : kNoLeader;
   }
+  co_await await_urls(call);
   const CallStatus status = co_await fill_members(call, response);
   if (status != CallStatus(kInvalidToken)) co_return status;
   // Patroni asks before it logs in, and gives up without a member. It gets the one that it called.

@@ -31,6 +31,13 @@ etcd::Dependencies etcd_dependencies(service::TestCluster& cluster) {
 
 EtcdMember::EtcdMember() : server_(etcd_options(), etcd_dependencies(cluster_)) {
   kj::_::Debug::setLogLevel(kj::LogSeverity::FATAL);
+  // MemberList would wait for it.
+  const service::MemberRecord record{.id = cluster_.leader().id(),
+                                     .name = "n1",
+                                     .peer_address = "n1:1",
+                                     .client_address = "n1:2",
+                                     .etcd_url = "http://n1:2"};
+  CHECK(cluster_.wait(cluster_.leader().api().publish_self(record)).ok());
 }
 
 kj::Own<kj::AsyncIoStream> EtcdMember::connect() {

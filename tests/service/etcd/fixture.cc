@@ -83,8 +83,9 @@ Dependencies dependencies_of(TestCluster& cluster, TestMember& member) {
 
 TestClient::TestClient(TestCluster& cluster, TestMember& member, ClientPeer peer)
     : cluster_(cluster),
-      shared_({.limits = for_etcd(member.api().context().options.limits)},
-              dependencies_of(cluster, member)),
+      shared_(
+          {.limits = for_etcd(member.api().context().options.limits), .client_url = "http://own:1"},
+          dependencies_of(cluster, member)),
       logins_(shared_, std::move(peer)) {}
 
 std::unique_ptr<TestCall> TestClient::open(std::string_view path) {

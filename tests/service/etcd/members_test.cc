@@ -53,14 +53,54 @@ TEST_F(EtcdMembers, List_HasThePublishedUrls_OrTheClientAddress) {
   first.etcd_url = "https://a.example:2379";
   ASSERT_TRUE(cluster.wait(cluster.member(1).api().publish_self(first)).ok());
   ASSERT_TRUE(cluster.wait(cluster.member(2).api().publish_self(second)).ok());
-  const pb::MembersResponse response = list();
-  EXPECT_EQ(response.header().member_id(), follower.id().value());
+  const auto response =
+      TestClient(cluster, cluster.member(2)).call<pb::MembersResponse>(kList, pb::Empty());
+  EXPECT_EQ(response.header().member_id(), 2);
   ASSERT_EQ(response.members_size(), 3);
   EXPECT_EQ(response.members(0).ShortDebugString(),
             fmt::format(R"(ID: 1 name: "a" peerURLs: "{}" clientURLs: "https://a.example:2379")",
                         peer_url(MemberId(1))));
   EXPECT_EQ(response.members(1).clienturls(0), "https://b:1");
   EXPECT_EQ(response.members(2).clienturls_size(), 0);
+}
+
+TEST_F(EtcdMembers, List_WaitsForTheUrls_JustAfterTheFirstElection) {
+  const auto call = client.open(kList);
+  call->write(pb::Empty());
+  call->half_close();
+  for (const std::uint64_t id : {1U, 2U, 3U}) {
+    cluster.run(milliseconds(200));
+    EXPECT_FALSE(call->ended());
+    const MemberRecord record{.id = MemberId(id),
+                              .name = "a",
+                              .peer_address = "x:1",
+                              .client_address = "a:1",
+                              .etcd_url = fmt::format("http://a:{}", id)};
+    ASSERT_TRUE(cluster.wait(leader.api().publish_self(record)).ok());
+  }
+  const auto response = call->read<pb::MembersResponse>(milliseconds(200));
+  ASSERT_TRUE(response.has_value());
+  ASSERT_EQ(response->members_size(), 3);
+  for (const pb::Member& listed : response->members()) {
+    EXPECT_THAT(listed.clienturls(), testing::ElementsAre(fmt::format("http://a:{}", listed.id())));
+  }
+}
+
+TEST_F(EtcdMembers, List_WaitsOnlyOnce_AndHasTheOwnUrl_WhenNoUrlIsPublished) {
+  const Instant first = cluster.now();
+  list();
+  const Instant second = cluster.now();
+  const pb::MembersResponse response = list();
+  EXPECT_LT(second - first, seconds(3));
+  EXPECT_LT(cluster.now() - second, milliseconds(100));
+  ASSERT_EQ(response.members_size(), 3);
+  for (const pb::Member& listed : response.members()) {
+    if (listed.id() == follower.id().value()) {
+      EXPECT_THAT(listed.clienturls(), testing::ElementsAre("http://own:1"));
+    } else {
+      EXPECT_THAT(listed.clienturls(), testing::IsEmpty());
+    }
+  }
 }
 
 TEST_F(EtcdMembers, List_NeedsAQuorum_OnlyWhenLinearizable) {

@@ -32,6 +32,14 @@ using namespace coord::service;
 // The delay between the signal and stopping the loop, so that the last responses are sent.
 constexpr auto kDrainTime = 50 * kj::MILLISECONDS;
 
+// In two steps, so that what a timer sends during the first is flushed even if this process is
+// stalled for the whole time.
+kj::Promise<void> drain(kj::Timer& timer) {
+  return timer.afterDelay(kDrainTime / 2).then([&timer] {
+    return timer.afterDelay(kDrainTime / 2);
+  });
+}
+
 // Memory that one checkpoint frees is needed again by the next, often within a second. Faulting the
 // pages in again costs as much as the work done on them, so freed memory is returned to the system
 // only after ten seconds.
@@ -83,12 +91,12 @@ int run(const ServerConfig& config, bool ignores_hangup) {
   rpc::Loop loop;
   loop.set_busy_poll(config.busy_poll_with(processors_allowed()));
   std::unique_ptr<Server> server;
+  kj::Promise<void> signalled = kj::READY_NOW;
   kj::Promise<void> draining = kj::READY_NOW;
   const auto shut_down = [&] {
     arm_shutdown_timeout();
     server->shut_down();
-    draining =
-        loop.timer().afterDelay(kDrainTime).then([&loop] { loop.stop(); }).eagerlyEvaluate(nullptr);
+    draining = drain(loop.timer()).then([&loop] { loop.stop(); }).eagerlyEvaluate(nullptr);
   };
   // Handle signals before anything is opened.
   asio::signal_set signals(loop.io(), SIGTERM, SIGINT);
@@ -106,7 +114,9 @@ int run(const ServerConfig& config, bool ignores_hangup) {
       // Still looking for the cluster to join; nothing has been opened yet.
       if (!server) std::_Exit(0);
       spdlog::info("received signal {}: shutting down", signal);
-      shut_down();
+      // The loop's time is still that of its last turn, which would shorten the delays of a
+      // shutdown.
+      signalled = loop.timer().afterDelay(0 * kj::SECONDS).then(shut_down).eagerlyEvaluate(nullptr);
     });
   };
   wait_for_signal();

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import re
+import signal
 import socket
 import ssl
 import struct
@@ -178,6 +179,19 @@ class GrpcTest(unittest.TestCase):
                          [(2**31 - 1, 0), (3, 0)])
         self.assertEqual([(stream, payload[3]) for _, stream, payload in unfinished.frames(RST_STREAM)],
                          [(1, REFUSED_STREAM)])
+
+    def test_Shutdown_SendsTheSecondGoaway_WhenTheMemberIsStalled(self) -> None:
+        client, process = self.connect(), self.member.process
+        assert process is not None
+        client.send(client.head(PUT))
+        self.assertEqual(client.call(PUT, KEY), OK)
+        process.terminate()
+        goaways = client.frames(GOAWAY)
+        next(goaways)
+        process.send_signal(signal.SIGSTOP)
+        time.sleep(0.2)  # longer than the whole shutdown
+        process.send_signal(signal.SIGCONT)
+        self.assertEqual([struct.unpack(">II", payload) for _, _, payload in goaways], [(3, 0)])
 
 
 class GrpcOverTlsTest(unittest.TestCase):

@@ -213,7 +213,18 @@ def succeed(ctl, command):
     ctl.record(command, done.returncode, output)
 
 
+def make_first_lead(ctl, cluster):
+    """Called just before it matters, because a stall of the machine can cause an election at any time."""
+    everyone = ",".join(member.address for member in cluster.members[:3])
+
+    def first_leads():
+        ctl.quietly(f"move-leader {ids_of(ctl)[1]} --endpoints {everyone}")
+        return ", true, false" in ctl.quietly("endpoint status").stdout
+    eventually("the first member leads", first_leads)
+
+
 def maintenance(ctl, cluster):
+    make_first_lead(ctl, cluster)
     ids, everyone = ids_of(ctl), ",".join(member.address for member in cluster.members)
     for flags in ["", "-w table", *FORMATS]:
         ctl(f"member list {flags}", unordered=True)
@@ -251,6 +262,10 @@ def membership(ctl, cluster):
     name_addresses(ctl, new)
     succeed(ctl, add + new.peer_address)
     if new.process is None:
+        # etcd's new member exits if the one that it asks does not list it yet.
+        for old in cluster.members[:3]:
+            asking = Transcript(old.address)
+            eventually(f"{old.name} lists n4", lambda: new.peer_address in asking.quietly("member list").stdout)
         new.start()
     ids = ids_of(ctl)
     eventually("the new member has started", lambda: new.url in ctl.quietly("member list").stdout)
@@ -260,6 +275,7 @@ def membership(ctl, cluster):
     ctl(f"member update {ids[2]} --peer-urls http://{first.peer_address}")
     succeed(ctl, f"member remove {ids[4]}")
     ctl("member list", unordered=True)
+    make_first_lead(ctl, cluster)
     ctl(f"move-leader {ids[2]}")
 
 
@@ -275,13 +291,8 @@ def transcript_of(cluster):
     ctl = Transcript(first.address)
     for member in cluster.members:
         name_addresses(ctl, member)
-    everyone = ",".join(member.address for member in cluster.members)
     eventually("all members are published", lambda: ctl.quietly("member list").stdout.count("http://") == 6)
-
-    def first_leads():
-        ctl.quietly(f"move-leader {ids_of(ctl)[1]} --endpoints {everyone}")
-        return ", true, false" in ctl.quietly("endpoint status").stdout
-    eventually("the first member leads", first_leads)
+    make_first_lead(ctl, cluster)
     for scenario in [keys, transactions, leases, watches, locks, users]:
         scenario(ctl)
     mirror(ctl, cluster.members[1].address)

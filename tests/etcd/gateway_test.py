@@ -240,9 +240,9 @@ class GatewayTest(unittest.TestCase):
         self.same("/v3/maintenance/hash")
         self.same("/v3/maintenance/transfer-leadership", {"targetID": 12345}, 412)
         self.same("/v3/cluster/member/add", {"peerURLs": ["no url"]}, 400)
-        self.same("/v3/cluster/member/update", {"ID": 12345, "peerURLs": ["http://127.0.0.1:1"]}, 404)
-        self.same("/v3/cluster/member/remove", {"ID": 12345}, 404)
-        self.same("/v3/cluster/member/promote", {"ID": 12345}, 404)
+        for change, more in [("update", {"peerURLs": ["http://127.0.0.1:1"]}), ("remove", {}), ("promote", {})]:
+            self.put("hashed")  # etcd drops a change of members that follows another too closely
+            self.same(f"/v3/cluster/member/{change}", {"ID": 12345, **more}, 404)
 
         alarm = {"alarm": "NOSPACE", "memberID": "12345"}
         no_header = [(rb'"header":\{.*?\},?', b"")]  # etcd has it since 3.5

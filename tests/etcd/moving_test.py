@@ -6,6 +6,8 @@ from harness import BIN, Cluster, eventually
 from reference import Etcd, require
 from transcript import Transcript
 
+COPY_SECONDS = 120  # a mirror begins with hundreds of puts, one after the other
+
 
 def change_keys(ctl, number):
     operations = [f"put billing/{number}/{i} {number}" for i in range(100)] + [f"del billing/{number - 1}/7 --prefix"]
@@ -16,9 +18,9 @@ def mirror(source, destination, numbers):
     with source.background(f"make-mirror --prefix billing/ {destination.endpoint}"):
         for number in numbers:
             change_keys(source, number)
-        last = f"billing/last-{numbers.stop}"
+        last = f"billing/~last-{numbers.stop:02}"  # the mirror's first copy is in the order of keys
         source.quietly(f"put {last} x")
-        eventually("the last key has arrived", lambda: destination.quietly(f"get {last}").stdout)
+        eventually("the last key has arrived", lambda: destination.quietly(f"get {last}").stdout, COPY_SECONDS)
     copy = destination.quietly("get billing/ --prefix").stdout
     assert copy == source.quietly("get billing/ --prefix").stdout
     return copy
@@ -43,7 +45,8 @@ def mirror_with_a_certificate(old):
             assert new.quietly(f"{command} {files('--cacert --cert --key', 'root')}").returncode == 0, command
         flags = files("--dest-cacert --dest-cert --dest-key", "billing")
         with old.background(f"make-mirror --prefix billing/ {flags} {member.address}"):
-            eventually("the keys are copied", lambda: coord.coordctl("get", "billing/native", check=False).stdout)
+            eventually("the keys are copied", lambda: coord.coordctl("get", "billing/native", check=False).stdout,
+                       COPY_SECONDS)
 
 
 def main():

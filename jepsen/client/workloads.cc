@@ -73,7 +73,10 @@ std::uint64_t balance(const std::string& value) {
 
 void bank(Worker& worker) {
   for (std::uint64_t account = 0; account < kAccounts; ++account) {
-    worker.cas(fmt::format("b/{}", account), std::nullopt, "100 " + worker.unique());
+    const std::string key = fmt::format("b/{}", account);
+    while (worker.time_left() && !worker.cas(key, std::nullopt, "100 " + worker.unique())) {
+      worker.rest();
+    }
   }
   while (worker.time_left()) {
     const auto accounts = worker.list("b/");
@@ -257,6 +260,17 @@ void election(Worker& worker) {
   }
 }
 
+namespace {
+
+// An observer that finds no member in time returns the error of its last attempt.
+bool is_caused_by_faults(ErrorCode code) {
+  return code == ErrorCode::kDeadlineExceeded || code == ErrorCode::kNoQuorum ||
+         code == ErrorCode::kUnreachable || code == ErrorCode::kConnectionLost ||
+         code == ErrorCode::kShuttingDown || code == ErrorCode::kNotLeader;
+}
+
+}  // namespace
+
 void observe(Worker& worker) {
   History& history = worker.history();
   const std::string name = "e/0";
@@ -270,9 +284,7 @@ void observe(Worker& worker) {
           Json().number("token", (*leader)->token.value()).text("value", (*leader)->value));
     } else if (leader) {
       history.observe(id, "nobody", {});
-    } else if (leader.error().code != ErrorCode::kDeadlineExceeded &&
-               leader.error().code != ErrorCode::kNoQuorum &&
-               leader.error().code != ErrorCode::kUnreachable) {
+    } else if (!is_caused_by_faults(leader.error().code)) {
       history.fail(id, leader.error());
       return;
     }

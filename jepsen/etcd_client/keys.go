@@ -85,7 +85,10 @@ func balance(account *mvccpb.KeyValue) int {
 func bank(w *worker) {
 	const accounts = 8
 	for account := 0; account < accounts; account++ {
-		w.swap(change{key: fmt.Sprintf("b/%d", account), value: "100 " + w.unique()})
+		key := fmt.Sprintf("b/%d", account)
+		for w.timeLeft() && w.swap(change{key: key, value: "100 " + w.unique()}) == nil {
+			w.rest()
+		}
 	}
 	add := func(account *mvccpb.KeyValue, amount int) change {
 		return change{string(account.Key), string(account.Value),

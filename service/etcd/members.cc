@@ -82,24 +82,21 @@ rpc::Task<CallStatus> fill_members(Call& call, Response& response) {
 }
 
 // Clients replace their endpoints with the listed URLs. etcd's members publish theirs before they
-// serve, and Coord's just after the first election. A member may also have none to publish, so only
-// the first calls wait.
+// serve, and Coord's just after the first election. A member may also have none to publish, so all
+// calls share one deadline, which the first call sets.
 rpc::Task<void> await_urls(Call& call) {
   constexpr milliseconds kUrlWait{2000};  // covers one retry of a member's publishing
   Shared& shared = call.shared;
   const Clock& clock = shared.dependencies.clock;
-  const Instant give_up = clock.now() + spare_time(call, kUrlWait);
-  Backoff backoff(milliseconds(10), milliseconds(80));
-  while (!shared.urls_awaited && shared.dependencies.has_leader()) {
+  if (!shared.dependencies.has_leader()) co_return;
+  if (!shared.urls_due) shared.urls_due = clock.now() + kUrlWait;
+  const Instant give_up = std::min(*shared.urls_due, clock.now() + spare_time(call, kUrlWait));
+  for (Backoff backoff(milliseconds(10), milliseconds(80)); clock.now() < give_up;) {
     const auto reply = co_await call.services().getCluster().membersRequest().send();
-    if (reply.hasFailure()) co_return;
     bool missing = false;
     for (const auto member : reply.getMembers()) missing |= member.getEtcdUrl().size() == 0;
-    if (!missing || clock.now() >= give_up) {
-      shared.urls_awaited = true;
-    } else {
-      co_await clock.timer.afterDelay(to_kj(std::min(backoff.next(), give_up - clock.now())));
-    }
+    if (!missing) co_return;  // also after a failure, which the caller's own request reports
+    co_await clock.timer.afterDelay(to_kj(std::min(backoff.next(), give_up - clock.now())));
   }
 }
 

@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <functional>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -21,7 +22,7 @@ inline constexpr std::string_view kEtcdVersion = "3.5.21";
 struct Options {
   RequestLimits limits;  // as for_etcd() returns them
   std::string peer_scheme = "http";
-  // This member's, for clients that may not list the members, and until it has published them.
+  // This member's, for clients that may not list the members, and for a list that lacks its URL.
   std::string name = {};
   std::string client_url = {};
   RangeMemory::Limits range_memory = {};
@@ -53,8 +54,8 @@ class Shared final : private kj::TaskSet::ErrorHandler {
   // The newest revision of a write that was acknowledged here, but that this member may not have
   // applied yet, or 0: see await_own_writes().
   std::uint64_t unapplied_revision = 0;
-  // Whether MemberList has stopped waiting for the members' URLs: see await_urls().
-  bool urls_awaited = false;
+  // When MemberList stops waiting for the members' URLs: see await_urls().
+  std::optional<Instant> urls_due;
   RangeMemory range_memory{options.range_memory, timer()};
   RememberedCounts range_counts;
 

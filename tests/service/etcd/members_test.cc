@@ -103,6 +103,29 @@ TEST_F(EtcdMembers, List_WaitsOnlyOnce_AndHasTheOwnUrl_WhenNoUrlIsPublished) {
   }
 }
 
+TEST_F(EtcdMembers, List_StopsWaiting_WhenEveryClientHangsUpEarly) {
+  bool answered = false;
+  for (int attempt = 0; attempt < 6 && !answered; ++attempt) {
+    const auto call = client.open(kList);
+    call->write(pb::Empty());
+    call->half_close();
+    answered = call->read<pb::MembersResponse>(milliseconds(500)).has_value();
+  }
+  EXPECT_TRUE(answered);
+}
+
+TEST_F(EtcdMembers, List_StillWaits_AfterACallWithAShortDeadline) {
+  const auto hurried = client.open(kList);
+  hurried->deadline = cluster.now() + milliseconds(100);
+  hurried->write(pb::Empty());
+  hurried->half_close();
+  EXPECT_TRUE(hurried->read<pb::MembersResponse>(milliseconds(100)).has_value());
+  const auto patient = client.open(kList);
+  patient->write(pb::Empty());
+  patient->half_close();
+  EXPECT_FALSE(patient->read<pb::MembersResponse>(seconds(1)).has_value());
+}
+
 TEST_F(EtcdMembers, List_NeedsAQuorum_OnlyWhenLinearizable) {
   cluster.isolate(follower.id());
   EXPECT_EQ(client.call<pb::MembersResponse>(kList, pb::Empty()).members_size(), 3);

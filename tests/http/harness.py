@@ -26,7 +26,7 @@ BIN = Path(os.environ.get("COORD_BIN", ROOT / "build/release/bin")).resolve()
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("COORD_", "COORDCTL_"))}
 T = TypeVar("T")
 
-_used_ports: set[int] = set()
+_port_claims: list[socket.socket] = []
 
 
 def skip(reason: str) -> None:
@@ -36,17 +36,20 @@ def skip(reason: str) -> None:
 
 
 def free_port() -> int:
-    """From below the kernel's range for outgoing connections, so that it stays free while a member restarts."""
+    """A port that stays free while a member restarts: it is below the kernel's range for outgoing connections,
+    and claimed against other tests by the name of an abstract socket, as in tests/integration/process.cc."""
     while True:
         port = random.SystemRandom().randrange(10_000, 32_000)
+        claim = socket.socket(socket.AF_UNIX)
         with socket.socket() as probe:
             try:
+                claim.bind(f"\0coord-test-port-{port}")
                 probe.bind(("127.0.0.1", port))
             except OSError:
+                claim.close()
                 continue
-        if port not in _used_ports:
-            _used_ports.add(port)
-            return port
+        _port_claims.append(claim)
+        return port
 
 
 def eventually(what: str, attempt: Callable[[], T | None], seconds: float = 30) -> T:

@@ -5,6 +5,7 @@
 #include <poll.h>
 #include <signal.h>
 #include <sys/socket.h>
+#include <sys/un.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -14,7 +15,6 @@
 #include <filesystem>
 #include <fstream>
 #include <random>
-#include <set>
 #include <stdexcept>
 #include <utility>
 
@@ -197,12 +197,29 @@ std::string program(const std::string& name) {
   return std::string(COORD_BINARY_DIR) + "/" + name;
 }
 
+namespace {
+
+// Tests run side by side, and a member's port is unbound while it restarts. So each test claims its
+// ports by the name of an abstract socket, as tests/http/harness.py does.
+bool claim(int port) {
+  const std::string name = "coord-test-port-" + std::to_string(port);
+  sockaddr_un address{};
+  address.sun_family = AF_UNIX;
+  name.copy(address.sun_path + 1, name.size());
+  const auto size = static_cast<socklen_t>(offsetof(sockaddr_un, sun_path) + 1 + name.size());
+  const int fd = ::socket(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0);
+  if (::bind(fd, reinterpret_cast<sockaddr*>(&address), size) == 0) return true;  // until exit
+  ::close(fd);
+  return false;
+}
+
+}  // namespace
+
 int free_port() {
-  static std::set<int> given;
   std::random_device random;
   for (;;) {
     const int port = 20000 + static_cast<int>(random() % 12000);
-    if (given.contains(port)) continue;
+    if (!claim(port)) continue;
     const int fd = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
     sockaddr_in address{};
     address.sin_family = AF_INET;
@@ -210,10 +227,7 @@ int free_port() {
     address.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
     const bool free = ::bind(fd, reinterpret_cast<sockaddr*>(&address), sizeof address) == 0;
     ::close(fd);
-    if (free) {
-      given.insert(port);
-      return port;
-    }
+    if (free) return port;
   }
 }
 

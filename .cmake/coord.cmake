@@ -31,31 +31,36 @@ function(coord_fast_malloc target)
 endfunction()
 
 # coord_test(NAME SOURCES a.cc ... DEPS lib ... LABELS unit|property|sim|integration|threads ...
-#            [TIMEOUT seconds] [OPTIMIZED])
-# One GoogleTest binary. Each of its tests is registered with ctest by name. OPTIMIZED: they measure speed.
+#            [TIMEOUT seconds] [TIMING regex ...] [OPTIMIZED])
+# One GoogleTest program, usually for a whole folder. Each of its tests is registered with ctest by name.
+# TIMING: the tests whose names match measure time, so they get the label `timing` and run alone.
 function(coord_test name)
-  cmake_parse_arguments(arg "OPTIMIZED" "TIMEOUT" "SOURCES;DEPS;LABELS" ${ARGN})
+  cmake_parse_arguments(arg "OPTIMIZED" "TIMEOUT" "SOURCES;DEPS;LABELS;TIMING" ${ARGN})
   add_executable(${name} ${arg_SOURCES})
   target_link_libraries(${name} PRIVATE ${arg_DEPS} GTest::gtest_main GTest::gmock rapidcheck
                                         rapidcheck_gtest)
   # Most tests take far longer to optimize than to run. The libraries that they test stay optimized.
-  if(NOT arg_OPTIMIZED AND NOT "sim" IN_LIST arg_LABELS AND NOT "property" IN_LIST arg_LABELS)
+  if(NOT arg_OPTIMIZED)
     target_compile_options(${name} PRIVATE -O0)
   endif()
   if(NOT arg_TIMEOUT)
-    set(arg_TIMEOUT 120)
+    set(arg_TIMEOUT 300)
   endif()
-  set(serial FALSE)
-  if("integration" IN_LIST arg_LABELS)
-    set(serial TRUE)  # these tests measure time, so they must not share the machine
-  endif()
-  gtest_discover_tests(${name} DISCOVERY_MODE PRE_TEST
-                       PROPERTIES TIMEOUT ${arg_TIMEOUT} RUN_SERIAL ${serial})
+  gtest_discover_tests(${name} DISCOVERY_MODE PRE_TEST DISCOVERY_TIMEOUT 60
+                       PROPERTIES TIMEOUT ${arg_TIMEOUT})
   # Not among the properties above: a list is flattened there, and only its first label survives.
   set(labels "${CMAKE_CURRENT_BINARY_DIR}/${name}_labels.cmake")
   file(CONFIGURE OUTPUT "${labels}" @ONLY CONTENT [[
 if(@name@_TESTS)
   set_tests_properties(${@name@_TESTS} PROPERTIES LABELS "@arg_LABELS@")
+  foreach(pattern @arg_TIMING@)
+    set(timing ${@name@_TESTS})
+    list(FILTER timing INCLUDE REGEX "${pattern}")
+    if(NOT timing)
+      message(FATAL_ERROR "No test of @name@ matches TIMING ${pattern}")
+    endif()
+    set_tests_properties(${timing} PROPERTIES LABELS "@arg_LABELS@;timing" RUN_SERIAL TRUE)
+  endforeach()
 endif()
 ]])
   set_property(DIRECTORY APPEND PROPERTY TEST_INCLUDE_FILES "${labels}")
@@ -67,10 +72,27 @@ endif()
   endforeach()
 endfunction()
 
+# coord_test_library(NAME SOURCES a.cc ... DEPS lib ...): fixtures, which are not worth optimizing.
+function(coord_test_library name)
+  coord_library(${name} ${ARGN})
+  target_compile_options(${name} PRIVATE -O0)
+endfunction()
+
+# coord_tests_run(TARGET...): this folder's tests run these programs, so building the folder builds them.
+function(coord_tests_run)
+  file(RELATIVE_PATH folder ${PROJECT_SOURCE_DIR} ${CMAKE_CURRENT_SOURCE_DIR})
+  string(MAKE_C_IDENTIFIER ${folder}_programs programs)
+  if(NOT TARGET ${programs})
+    add_custom_target(${programs} ALL)
+  endif()
+  add_dependencies(${programs} ${ARGN})
+endfunction()
+
 # coord_python_test(NAME SCRIPT [ARGUMENT...]): an integration test on tests/http/harness.py, run by Debian's
 # Python because it may need Debian's modules. Exit code 77 means skipped.
 function(coord_python_test name script)
+  coord_tests_run(coordd coordctl)
   add_test(NAME ${name} COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/${script} ${ARGN})
-  set_tests_properties(${name} PROPERTIES LABELS integration RUN_SERIAL TRUE TIMEOUT 300 SKIP_RETURN_CODE 77
+  set_tests_properties(${name} PROPERTIES LABELS integration TIMEOUT 300 SKIP_RETURN_CODE 77
     ENVIRONMENT "COORD_BIN=${CMAKE_RUNTIME_OUTPUT_DIRECTORY};PYTHONPATH=${PROJECT_SOURCE_DIR}/tests/http")
 endfunction()

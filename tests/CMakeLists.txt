@@ -2,6 +2,12 @@ find_package(GTest REQUIRED)
 find_package(rapidcheck REQUIRED)
 include(GoogleTest)
 
+# Linking is much of an incremental build, and mold links several times as fast as ld.
+find_program(MOLD mold)
+if(MOLD)
+  add_link_options(-fuse-ld=mold)
+endif()
+
 add_subdirectory(raft)
 add_subdirectory(schema)
 add_subdirectory(service)

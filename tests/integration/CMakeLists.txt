@@ -1,8 +1,7 @@
 # Real processes on loopback. The library is shared with tests/bench.
-add_library(integration_support STATIC process.cc cluster.cc tcp.cc)
-target_link_libraries(integration_support PUBLIC Threads::Threads)
-add_library(integration_load STATIC stall_monitor.cc peer_network.cc write_load.cc)
-target_link_libraries(integration_load PUBLIC integration_support coord)
+coord_test_library(integration_support SOURCES process.cc cluster.cc tcp.cc DEPS Threads::Threads)
+coord_test_library(integration_load SOURCES stall_monitor.cc peer_network.cc write_load.cc
+                   DEPS integration_support coord)
 target_compile_definitions(integration_support PRIVATE
                            COORD_BINARY_DIR="${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
 
@@ -13,14 +12,14 @@ add_library(slow_disk MODULE slow_disk.cc)
 set_target_properties(slow_disk PROPERTIES PREFIX "" LIBRARY_OUTPUT_DIRECTORY
                                                      "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
 
-foreach(test availability backup busy_poll disks exactly_once full_disk lock limits hostile identity membership partition slow_disk
-             large_requests start upgrade)
-  coord_test(integration_${test}_test SOURCES ${test}_test.cc DEPS integration_support integration_load coord
-             LABELS integration TIMEOUT 300)
-  add_dependencies(integration_${test}_test coordd coordctl cas_counter slow_disk)
-endforeach()
-add_dependencies(integration_limits_test coord-bench)
-target_compile_definitions(integration_upgrade_test PRIVATE
+coord_test(integration_test
+           SOURCES availability_test.cc backup_test.cc busy_poll_test.cc disks_test.cc
+                   exactly_once_test.cc full_disk_test.cc hostile_test.cc identity_test.cc
+                   large_requests_test.cc limits_test.cc lock_test.cc membership_test.cc
+                   partition_test.cc slow_disk_test.cc start_test.cc upgrade_test.cc
+           DEPS integration_load LABELS integration)
+add_dependencies(integration_test coordd coordctl coord-bench cas_counter slow_disk)
+target_compile_definitions(integration_test PRIVATE
                            COORD_MIGRATION_DATA="${CMAKE_SOURCE_DIR}/tests/service/migration")
 
 coord_python_test(Tls.WorksWithRealMembers tls_test.py)

@@ -15,17 +15,6 @@ namespace {
 
 using testing::HasSubstr;
 
-constexpr int kExitFailed = 1;
-constexpr int kExitUsage = 2;
-
-std::string list_of(const Cluster& cluster) {
-  std::string list;
-  for (int i = 0; i < cluster.size(); ++i) {
-    list += (i == 0 ? "" : ",") + cluster.name(i) + "=" + cluster.peer(i);
-  }
-  return list;
-}
-
 // Every key with its value, one per line.
 std::set<std::string> keys_of(Cluster& cluster, const std::vector<std::string>& more = {}) {
   std::vector<std::string> command = {"get", "", "--prefix"};
@@ -45,7 +34,7 @@ class Backup : public ::testing::Test {
     for (int member = 0; member < cluster.size(); ++member) {
       const RunResult made =
           cluster.ctl({"snapshot", "restore", file, "--data-dir", cluster.data_directory(member),
-                       "--name", cluster.name(member), "--initial-cluster", list_of(cluster)});
+                       "--name", cluster.name(member), "--initial-cluster", cluster.member_list()});
       ASSERT_EQ(made.exit_code, 0) << made.err;
     }
     cluster.start_all();

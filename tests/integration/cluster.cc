@@ -42,6 +42,12 @@ std::string Cluster::endpoints() const {
   return all;
 }
 
+std::string Cluster::member_list() const {
+  std::string all;
+  for (int i = 0; i < size(); ++i) all += (i == 0 ? "" : ",") + name(i) + "=" + peer(i);
+  return all;
+}
+
 std::vector<std::string> Cluster::endpoint_list() const {
   std::vector<std::string> all;
   for (const Member& member : members_) all.push_back(member.client);

@@ -10,6 +10,13 @@
 
 namespace coord::test {
 
+// Exit codes of coordd and coordctl.
+inline constexpr int kExitFailed = 1;
+inline constexpr int kExitUsage = 2;
+inline constexpr int kExitRemoved = 4;
+inline constexpr int kExitDiskUnusable = 5;
+inline constexpr int kExitUnavailable = 7;
+
 struct ClusterOptions {
   int members = 3;
   std::vector<std::string> extra_flags = {};
@@ -33,6 +40,7 @@ class Cluster {
   // "127.0.0.1:P1,127.0.0.1:P2,..."
   std::string endpoints() const;
   std::vector<std::string> endpoint_list() const;
+  std::string member_list() const;  // of all members, as for --initial-cluster
   const std::string& endpoint(int member) const { return members_[member].client; }
   // The advertised peer address.
   std::string peer(int member) const;

@@ -14,8 +14,6 @@ namespace {
 
 namespace fs = std::filesystem;
 
-constexpr int kExitDiskUnusable = 5;
-
 class Disks : public testing::Test {
  protected:
   void SetUp() override {

@@ -7,8 +7,6 @@
 namespace coord::test {
 namespace {
 
-constexpr int kExitOtherDisk = 5;
-
 class WipedDisk : public testing::Test {
  protected:
   void SetUp() override {
@@ -20,7 +18,7 @@ class WipedDisk : public testing::Test {
     return eventually([&] { return cluster_.log(member).find(text) != std::string::npos; });
   }
   void expect_refused(int member) {
-    EXPECT_EQ(cluster_.process(member).wait(Milliseconds(10000)), kExitOtherDisk)
+    EXPECT_EQ(cluster_.process(member).wait(Milliseconds(10000)), kExitDiskUnusable)
         << cluster_.log(member);
     EXPECT_TRUE(says(member, "its data directory was lost or replaced"));
   }

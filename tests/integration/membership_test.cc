@@ -25,7 +25,6 @@ constexpr Milliseconds kTransferGapMedian{50};
 constexpr Milliseconds kStallLookback{1000};
 constexpr int kWritePerStall = 20;
 constexpr int kTransferPerStall = 5;
-constexpr int kExitRemoved = 4;
 
 class Membership : public testing::Test {
  protected:

@@ -15,17 +15,6 @@ namespace {
 using testing::HasSubstr;
 using testing::Not;
 
-constexpr int kExitFailed = 1;
-constexpr int kExitUnavailable = 7;
-
-std::string list_of(const Cluster& cluster) {
-  std::string list;
-  for (int i = 0; i < cluster.size(); ++i) {
-    list += (i == 0 ? "" : ",") + cluster.name(i) + "=" + cluster.peer(i);
-  }
-  return list;
-}
-
 bool logs(const Cluster& cluster, int member, const std::string& text) {
   return eventually([&] { return cluster.log(member).find(text) != std::string::npos; });
 }
@@ -124,7 +113,7 @@ TEST(ListsOfMembers, UpdatedListIsAccepted_AndThatOfAnotherClusterIsRejected) {
   for (const std::string& endpoint : cluster.endpoint_list()) {
     EXPECT_EQ(cluster.ctl({"--endpoints", endpoint, "health"}).exit_code, 0);
   }
-  cluster.set_initial_cluster(list_of(cluster));
+  cluster.set_initial_cluster(cluster.member_list());
   for (int member = 0; member < cluster.size(); ++member) {
     cluster.kill(member);
     cluster.start(member);
@@ -134,7 +123,7 @@ TEST(ListsOfMembers, UpdatedListIsAccepted_AndThatOfAnotherClusterIsRejected) {
   }
   // A list that is ahead of the changes gives a warning with the difference.
   cluster.kill(0);
-  cluster.set_initial_cluster(list_of(cluster) + ",n5=127.0.0.1:1");
+  cluster.set_initial_cluster(cluster.member_list() + ",n5=127.0.0.1:1");
   cluster.start(0);
   EXPECT_TRUE(logs(cluster, 0, "n5=127.0.0.1:1 added")) << cluster.log(0);
 

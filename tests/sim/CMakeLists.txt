@@ -17,12 +17,8 @@ add_executable(coord-sim coord_sim.cc)
 coord_fast_malloc(coord-sim)
 target_link_libraries(coord-sim PRIVATE sim_cluster sim_core)
 
-coord_test(sim_checkers_test
-  SOURCES linearizability_test.cc
-  DEPS sim_core
-  LABELS unit)
 coord_test(sim_test
-  SOURCES sim_test.cc
+  SOURCES linearizability_test.cc sim_test.cc
   DEPS sim_core
   LABELS sim
   TIMEOUT 600)

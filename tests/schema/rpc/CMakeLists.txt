@@ -1,18 +1,15 @@
-# Tests of schema/rpc.
-coord_test(schema_rpc_task_test SOURCES task_test.cc DEPS schema_rpc LABELS unit)
-coord_test(schema_rpc_loop_test
+coord_test(schema_rpc_test
+           SOURCES happy_eyeballs_test.cc rpc_test.cc stream_test.cc task_test.cc tls_context_test.cc
+                   tls_test.cc
+           DEPS schema schema_rpc LABELS unit)
+coord_test(schema_rpc_threads_test
            SOURCES busy_poll_test.cc loop_test.cc mailbox_test.cc resolver_test.cc
            DEPS schema_rpc LABELS unit threads)
-coord_test(schema_rpc_stream_test SOURCES happy_eyeballs_test.cc stream_test.cc DEPS schema_rpc LABELS unit)
-coord_test(schema_rpc_rpc_test SOURCES rpc_test.cc DEPS schema schema_rpc LABELS unit)
-coord_test(schema_rpc_tls_test SOURCES tls_context_test.cc tls_test.cc DEPS schema_rpc LABELS unit)
-coord_test(schema_rpc_speed_test SOURCES rpc_speed_test.cc DEPS schema schema_rpc LABELS integration
-           OPTIMIZED)
 
 add_library(bad_names MODULE bad_names.cc)
 target_link_libraries(bad_names PRIVATE ${CMAKE_DL_LIBS})
 set_target_properties(bad_names PROPERTIES PREFIX "" LIBRARY_OUTPUT_DIRECTORY
                                                       "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
-coord_test(schema_rpc_names_test SOURCES names_test.cc DEPS integration_support
-           LABELS integration)
-add_dependencies(schema_rpc_names_test coordd coordctl bad_names)
+coord_test(schema_rpc_integration_test SOURCES names_test.cc rpc_speed_test.cc
+           DEPS integration_support schema schema_rpc LABELS integration OPTIMIZED)
+add_dependencies(schema_rpc_integration_test coordd coordctl bad_names)

@@ -1,5 +1,5 @@
 # A cluster's API in one thread and in virtual time.
-coord_library(test_api SOURCES cluster.cc secured.cc DEPS service_api test_state GTest::gtest)
+coord_test_library(test_api SOURCES cluster.cc secured.cc DEPS service_api test_state GTest::gtest)
 
 coord_test(
   service_api_test
@@ -7,11 +7,6 @@ coord_test(
           feature_levels_test.cc full_disk_test.cc kv_test.cc lock_test.cc
           target_configuration_test.cc membership_test.cc reload_test.cc snapshot_test.cc
           quota_test.cc validate_test.cc watch_test.cc
-  DEPS test_api
-  LABELS unit)
-
-coord_test(
-  service_gate_test
-  SOURCES login_test.cc revocation_test.cc rights_test.cc
+          login_test.cc revocation_test.cc rights_test.cc
   DEPS test_api
   LABELS unit)

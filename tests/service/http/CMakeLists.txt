@@ -1,4 +1,4 @@
-coord_library(test_http_client SOURCES client.cc DEPS service_http test_api GTest::gtest)
+coord_test_library(test_http_client SOURCES client.cc DEPS service_http test_api GTest::gtest)
 
 coord_test(
   service_http_test

@@ -1,6 +1,7 @@
 coord_test(
   service_server_test
-  SOURCES config_test.cc data_directory_test.cc first_start_quorum_test.cc incarnations_test.cc
+  SOURCES config_test.cc data_directory_test.cc disk_space_test.cc first_start_quorum_test.cc
+          incarnations_test.cc
           initial_cluster_test.cc local_membership_test.cc member_tls_test.cc peer_health_test.cc
           resource_limits_test.cc settings_file_test.cc snapshot_test.cc
   DEPS service_server test_state
@@ -13,9 +14,3 @@ coord_test(
   LABELS integration)
 target_compile_definitions(coordd_test PRIVATE COORDD="$<TARGET_FILE:coordd>")
 add_dependencies(coordd_test coordd)
-
-coord_test(
-  disk_space_test
-  SOURCES disk_space_test.cc
-  DEPS service_server
-  LABELS unit)

@@ -46,8 +46,12 @@ function(coord_test name)
   if(NOT arg_TIMEOUT)
     set(arg_TIMEOUT 300)
   endif()
+  set(slots 2)  # tests/run has two for each processor
+  if("integration" IN_LIST arg_LABELS)
+    set(slots 1)
+  endif()
   gtest_discover_tests(${name} DISCOVERY_MODE PRE_TEST DISCOVERY_TIMEOUT 60
-                       PROPERTIES TIMEOUT ${arg_TIMEOUT})
+                       PROPERTIES TIMEOUT ${arg_TIMEOUT} PROCESSORS ${slots})
   # Not among the properties above: a list is flattened there, and only its first label survives.
   set(labels "${CMAKE_CURRENT_BINARY_DIR}/${name}_labels.cmake")
   file(CONFIGURE OUTPUT "${labels}" @ONLY CONTENT [[

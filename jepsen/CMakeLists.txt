@@ -1,5 +1,6 @@
 add_executable(jepsen-client client/main.cc client/history.cc client/worker.cc client/workloads.cc)
 target_link_libraries(jepsen-client PRIVATE coord)
+coord_tests_run(coordd coordctl)
 
 add_test(NAME Judges_AcceptValidHistories_AndRejectViolations
          COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/tests/judges_test.py)
@@ -21,4 +22,4 @@ add_test(NAME Jepsen_KilledAndPartitionedCluster_KeepsItsPromises
          COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/run --time 25s --nemesis kill,partition
                  --bin $<TARGET_FILE_DIR:coordd> --output ${CMAKE_BINARY_DIR}/jepsen/ctest)
 set_tests_properties(Jepsen_KilledAndPartitionedCluster_KeepsItsPromises PROPERTIES
-                     LABELS integration RUN_SERIAL TRUE TIMEOUT 300 SKIP_RETURN_CODE 3)
+                     LABELS integration PROCESSORS 4 TIMEOUT 300 SKIP_RETURN_CODE 3)

@@ -11,11 +11,12 @@ add_custom_command(
 add_executable(manual-examples ${CMAKE_CURRENT_BINARY_DIR}/examples.cc)
 set_target_properties(manual-examples PROPERTIES UNITY_BUILD OFF)
 target_link_libraries(manual-examples PRIVATE coord)
+target_compile_options(manual-examples PRIVATE -O0)
+coord_tests_run(coordd coordctl)
 
 function(manual_test name)
   add_test(NAME Manual.${name} COMMAND ${run} ${ARGN} --bin $<TARGET_FILE_DIR:coordd>)
-  set_tests_properties(Manual.${name} PROPERTIES
-                       LABELS integration RUN_SERIAL TRUE TIMEOUT 180 SKIP_RETURN_CODE 77)
+  set_tests_properties(Manual.${name} PROPERTIES LABELS integration TIMEOUT 180 SKIP_RETURN_CODE 77)
 endfunction()
 manual_test(ReadmeCommands_Work commands README.md)
 manual_test(ServiceManualCommands_Work commands service/MANUAL.md)

@@ -25,19 +25,24 @@ coord_test(sim_test
 target_compile_definitions(sim_test
   PRIVATE COORD_SIM_SEEDS_FILE="${CMAKE_CURRENT_SOURCE_DIR}/seeds.txt")
 
-# Sanitized runs look for other bugs and are several times slower, so they run too few seeds for coverage.
+# simulation_test(NAME LABELS ARGUMENT...)
+function(simulation_test name labels)
+  add_test(NAME coord-sim.${name} COMMAND coord-sim ${ARGN} --jobs 2)
+  set_tests_properties(coord-sim.${name} PROPERTIES LABELS "${labels}" TIMEOUT 1800 PROCESSORS 4)
+endfunction()
+
 if(COORD_SANITIZE)
-  set(seeds 200)
-  set(cluster_seeds 6)
+  # These runs look for other bugs and are several times slower.
+  simulation_test(200_seeds_violate_nothing sim --seeds 200 --seconds 30)
+  simulation_test(6_cluster_seeds_violate_nothing sim --cluster --seeds 6)
 else()
-  set(seeds 2000)
-  set(cluster_seeds 200)
+  simulation_test(300_seeds_violate_nothing sim --first 2001 --seeds 300 --seconds 30)
+  simulation_test(30_cluster_seeds_violate_nothing sim --cluster --first 201 --seeds 30)
+  # Only these run enough seeds to require that every situation is reached.
+  simulation_test(2000_seeds_violate_nothing "sim;slow;slow-seeds" --seeds 2000 --seconds 30)
+  simulation_test(200_cluster_seeds_violate_nothing "sim;slow;slow-seeds" --cluster --seeds 200)
 endif()
-add_test(NAME coord-sim.${seeds}_seeds_violate_nothing
-         COMMAND coord-sim --seeds ${seeds} --seconds 30 --jobs 2)
-add_test(NAME coord-sim.${cluster_seeds}_cluster_seeds_violate_nothing
-         COMMAND coord-sim --cluster --seeds ${cluster_seeds} --jobs 2)
-set_tests_properties(coord-sim.${seeds}_seeds_violate_nothing
-                     coord-sim.${cluster_seeds}_cluster_seeds_violate_nothing
-                     PROPERTIES LABELS sim TIMEOUT 1800 PROCESSORS 2)
 add_dependencies(tests_sim coord-sim)
+
+add_test(NAME Mutants.PatchesStillApply COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/mutants/run --check)
+set_tests_properties(Mutants.PatchesStillApply PROPERTIES LABELS lint)

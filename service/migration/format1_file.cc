@@ -8,6 +8,7 @@
 
 #include "raft/base/hash.h"
 #include "service/state/encoding.h"
+#include "service/store/lmdb_length.h"
 
 namespace coord::service::format1 {
 
@@ -49,19 +50,14 @@ void File::close() {
 }
 
 void File::open() {
-  const std::uint64_t file_bytes = std::filesystem::file_size(path_);
-  if (file_bytes == 0) damaged("it is empty");
+  if (std::filesystem::file_size(path_) == 0) damaged("it is empty");
   lmdb_check(mdb_env_create(&env_), "env_create");
   lmdb_check(mdb_env_set_maxdbs(env_, kTables + 2), "env_set_maxdbs");
   const unsigned flags = MDB_NOSUBDIR | MDB_RDONLY | MDB_NOLOCK | MDB_NOTLS;
   lmdb_check(mdb_env_open(env_, path_.c_str(), flags, 0600), "env_open");
-  // Touching the mapping past the end of the file would raise SIGBUS.
-  MDB_envinfo info;
-  MDB_stat stat;
-  lmdb_check(mdb_env_info(env_, &info), "env_info");
-  lmdb_check(mdb_env_stat(env_, &stat), "env_stat");
-  lmdb_bytes_ = (std::uint64_t{info.me_last_pgno} + 1) * stat.ms_psize;
-  if (file_bytes < lmdb_bytes_) damaged("it is truncated");
+  const LmdbLength length = measure_lmdb(env_);
+  if (length.truncated) damaged("it is truncated");
+  lmdb_bytes_ = std::min(length.allocated_bytes, length.file_bytes);
   lmdb_check(mdb_txn_begin(env_, nullptr, MDB_RDONLY, &txn_), "txn_begin");
 }
 

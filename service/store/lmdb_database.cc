@@ -14,6 +14,7 @@
 #include "raft/base/check.h"
 #include "service/store/files.h"
 #include "service/store/layers.h"
+#include "service/store/lmdb_length.h"
 
 namespace coord::service {
 
@@ -255,20 +256,12 @@ class LmdbDatabase final : public Database {
   }
 
  private:
-  // LMDB maps the file without checking its length against the meta pages. Reading past the end of
-  // a truncated file would raise SIGBUS.
   void check_size() const {
-    MDB_stat stat;
-    MDB_envinfo info;
-    lmdb_check(mdb_env_stat(env_, &stat), "env_stat");
-    lmdb_check(mdb_env_info(env_, &info), "env_info");
-    const std::uint64_t wanted = (info.me_last_pgno + 1) * std::uint64_t{stat.ms_psize};
-    std::error_code error;
-    const std::uint64_t size = std::filesystem::file_size(directory_ / kDataFile, error);
-    if (!error && size >= wanted) return;
-    throw DatabaseFailure{make_error(ErrorCode::kCorrupt,
-                                     "the file is truncated: it has {} bytes, and should have {}",
-                                     error ? 0 : size, wanted)};
+    const LmdbLength length = measure_lmdb(env_);
+    if (!length.truncated) return;
+    throw DatabaseFailure{make_error(
+        ErrorCode::kCorrupt, "the file is truncated: it has {} of {} bytes, and lacks pages in use",
+        length.file_bytes, length.allocated_bytes)};
   }
 
   void open_databases() {

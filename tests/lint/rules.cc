@@ -41,7 +41,8 @@ const std::vector<Row>& table() {
         "service/state/encoding.h"},
        {"lmdb", "absl", "posix", "fmt"}},
       {"service/migration",
-       {"raft/base", "raft/core", "service/state", "service/store/layers.h"},
+       {"raft/base", "raft/core", "service/state", "service/store/layers.h",
+        "service/store/lmdb_length.h"},
        {"lmdb", "absl", "fmt"}},
       // Offline tools for files and directories, used without a running member.
       {"service/backup",

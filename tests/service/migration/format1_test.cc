@@ -23,6 +23,7 @@
 #include "service/state/state.h"
 #include "tests/service/state/machine.h"
 #include "tests/service/state/map_tables.h"
+#include "tests/service/store/short_file.h"
 #include "tests/temporary_directory.h"
 
 namespace coord::service {
@@ -371,13 +372,32 @@ TEST(Format1, DoesNotModifyTheFile) {
 
 TEST(Format1, IsDamaged_WhenTheFileIsTruncated) {
   const Archive archive("scattered");
-  for (std::uintmax_t bytes = std::filesystem::file_size(archive.state()); bytes > 4096;
+  // The file's last page is free, so losing only that would be no damage.
+  for (std::uintmax_t bytes = std::filesystem::file_size(archive.state()) / 2; bytes > 4096;
        bytes /= 2) {
     std::filesystem::resize_file(archive.state(), bytes - 4096);
     SCOPED_TRACE(bytes);
     EXPECT_FALSE(is_format1(archive.state()));
     expect_damaged(read_format1(archive.state(), discard_record), archive.state());
   }
+}
+
+TEST(Format1, HasAllRecords_WhenOnlyAFreePageIsCutOff) {
+  const Archive archive("scattered");
+  MapTables whole;
+  MapTables cut;
+  ASSERT_TRUE(read_format1(archive.state(), Load(whole)).ok());
+  std::filesystem::resize_file(archive.state(), std::filesystem::file_size(archive.state()) - 4096);
+  ASSERT_TRUE(read_format1(archive.state(), Load(cut)).ok());
+  EXPECT_TRUE(cut.contents() == whole.contents());
+}
+
+TEST(Format1, IsRead_WhenTheFileEndsBeforeItsFreePages) {
+  const Archive archive("stopped");
+  ASSERT_TRUE(leave_last_pages_unwritten(archive.state(), "t1"));
+  EXPECT_TRUE(is_format1(archive.state()));
+  const auto read = read_format1(archive.state(), discard_record);
+  EXPECT_TRUE(read.ok()) << read.error().message;
 }
 
 TEST(Format1, RejectsOtherFiles) {

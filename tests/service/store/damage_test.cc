@@ -12,6 +12,7 @@
 #include "raft/base/prng.h"
 #include "tests/service/store/fixture.h"
 #include "tests/service/store/memory_database.h"
+#include "tests/service/store/short_file.h"
 
 namespace coord::service {
 namespace {
@@ -83,6 +84,55 @@ TEST(Damage, TruncatedDataFile_IsRefused) {
   ASSERT_FALSE(opened.ok());
   EXPECT_EQ(opened.error().code, ErrorCode::kCorrupt);
   EXPECT_THAT(opened.error().message, HasSubstr(file.string()));
+}
+
+TEST(Damage, FileThatEndsBeforeItsFreePages_IsHealthy) {
+  Fixture f;
+  f.open();
+  f.store->put(kTable, "a", "1");
+  f.checkpoint();
+  f.store.reset();
+  ASSERT_TRUE(leave_last_pages_unwritten(f.directory.path() / kDataFile, "t1"));
+  auto opened = f.try_open();
+  ASSERT_TRUE(opened.ok()) << opened.error().message;
+  f.store = std::move(*opened);
+  f.store->put(kTable, "b", "2");
+  f.checkpoint();
+  f.open();
+  EXPECT_EQ(f.scan(), "a=1 b=2");
+}
+
+// The cuts remove free pages, pages of the free list and pages of records, in whole and in part.
+TEST(Damage, TruncationAtAnyLength_IsRefused_UnlessOnlyFreePagesAreLost) {
+  Fixture f;
+  f.open();
+  for (int round = 0; round < 6; ++round) {
+    for (int i = 0; i < 100; ++i) {
+      f.store->put(kTable, fmt::format("{:05}", i), std::string(i == 7 ? 9000 : 300, 'v'));
+    }
+    f.checkpoint();
+  }
+  const std::string expected = f.scan();
+  f.store.reset();
+  const auto file = f.directory.path() / kDataFile;
+  ASSERT_TRUE(leave_last_pages_unwritten(file, "t1"));
+  constexpr std::uintmax_t kStep = 2048;
+  int refused = 0;
+  for (auto bytes = std::filesystem::file_size(file); bytes > 2 * kStep; bytes -= kStep) {
+    SCOPED_TRACE(bytes);
+    std::filesystem::resize_file(file, bytes);
+    if (auto opened = f.try_open(); opened.ok()) {
+      f.store = std::move(*opened);
+      EXPECT_EQ(f.scan(), expected);
+      f.store.reset();
+    } else {
+      ++refused;
+      EXPECT_EQ(opened.error().code, ErrorCode::kCorrupt);
+      EXPECT_THAT(opened.error().message, HasSubstr("is truncated"));
+    }
+    ASSERT_EQ(std::filesystem::file_size(file), bytes);
+  }
+  EXPECT_GT(refused, 20);
 }
 
 // Every corrupted byte is either detected or harmless. LMDB may abort if its own pages are corrupt,

@@ -1,6 +1,5 @@
 // The commands cert init and cert issue, which keep a CA and its certificates in a directory.
 #include <fmt/format.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <cctype>
@@ -43,13 +42,16 @@ bool is_taken(const fs::path& path) {
 template <class Pem>
 Status save_pem(const fs::path& path, const Pem& pem, mode_t mode,
                 PartialFile::IfExists if_exists) {
-  PartialFile file(fmt::format("{}.{}.part", path.string(), ::getpid()));
-  file.copy_owner(path);
+  const Result<fs::path> target =
+      if_exists == PartialFile::IfExists::kReplace ? follow_links(path) : Result<fs::path>(path);
+  if (!target) return target.error();
+  PartialFile file(*target);
+  file.copy_owner();
   Status done = write_pem(file, pem);
   if (done) done = file.set_mode(mode);
   if (done) done = file.sync();
-  if (done) done = file.rename(path, if_exists);
-  return done ? service::sync_directory(path.parent_path()) : done;
+  if (done) done = file.publish(if_exists);
+  return done ? service::sync_directory(target->parent_path()) : done;
 }
 
 Status save_key(const fs::path& path, const PrivateKey& key, PartialFile::IfExists if_exists) {

@@ -12,6 +12,13 @@ void add_file(CLI::App& command, std::string& file, const std::string& help) {
   command.add_option("FILE", file, help)->required();
 }
 
+void add_destination(CLI::App& command, std::string& file, bool& overwrite) {
+  add_file(command, file,
+           "The backup file, replaced atomically once complete; or a pipe, a device, or - for "
+           "standard output");
+  command.add_flag("--overwrite", overwrite, "Replace FILE even if it is not a backup");
+}
+
 void add_data_dir(CLI::App& command, std::string& directory, const std::string& help) {
   command.add_option("--data-dir", directory, help)->required()->type_name("DIR");
 }
@@ -20,27 +27,29 @@ void add_save(CLI::App& snapshot, Action& action) {
   CLI::App& command =
       *snapshot.add_subcommand("save", "Save a backup of the cluster's whole state");
   auto arguments = bind_arguments<SnapshotSaveArguments>(command, action, snapshot_save);
-  add_file(command, arguments->file, "The backup file; replaced atomically once complete");
+  add_destination(command, arguments->file, arguments->overwrite);
   command.add_flag("--stale", arguments->stale,
                    "Save the contacted member's local state; works without a quorum");
   command.footer(
       "The backup contains every write acknowledged before the command started. Any member can\n"
       "serve it; --endpoints selects one. The cluster stays available.\n\n"
-      "  coordctl snapshot save /backup/coord-$(date +%F)");
+      "  coordctl snapshot save /backup/coord-$(date +%F)\n"
+      "  coordctl snapshot save - | gzip > coord.backup.gz");
 }
 
 void add_status(CLI::App& snapshot, Action& action) {
   CLI::App& command = *snapshot.add_subcommand(
       "status", "Verify a backup and print its summary; exit code 1 if it is invalid");
   add_file(command, *bind_argument<std::string>(command, action, snapshot_status),
-           "The backup file");
+           "The backup file, or - for standard input");
 }
 
 void add_restore(CLI::App& snapshot, Action& action) {
   CLI::App& command = *snapshot.add_subcommand(
       "restore", "Create a data directory for a new cluster from a backup");
   auto arguments = bind_arguments<SnapshotRestoreArguments>(command, action, snapshot_restore);
-  add_file(command, arguments->file, "A backup written by snapshot save or snapshot recover");
+  add_file(command, arguments->file,
+           "A backup written by snapshot save or snapshot recover, or - for standard input");
   add_data_dir(command, arguments->data_dir, "The member's new data directory; must be empty");
   command.add_option("--name", arguments->name, "The member's name")->required();
   command
@@ -64,7 +73,7 @@ void add_recover(CLI::App& snapshot, Action& action) {
   CLI::App& command = *snapshot.add_subcommand(
       "recover", "Write a backup from one surviving disk after a majority is lost");
   auto arguments = bind_arguments<SnapshotRecoverArguments>(command, action, snapshot_recover);
-  add_file(command, arguments->file, "The backup file to write");
+  add_destination(command, arguments->file, arguments->overwrite);
   add_data_dir(command, arguments->data_dir, "The data directory of a stopped member");
   command.add_flag("--yes", arguments->yes,
                    "Do not ask for confirmation; required without a terminal");

@@ -176,6 +176,7 @@ ExitCode compact(Context& context, Revision revision);
 
 struct SnapshotSaveArguments {
   std::string file;
+  bool overwrite = false;  // even a file that is no backup
   bool stale = false;
 };
 ExitCode snapshot_save(Context& context, const SnapshotSaveArguments& arguments);
@@ -190,6 +191,7 @@ struct SnapshotRestoreArguments {
 ExitCode snapshot_restore(Context& context, const SnapshotRestoreArguments& arguments);
 struct SnapshotRecoverArguments {
   std::string file;
+  bool overwrite = false;
   std::string data_dir;
   bool yes = false;  // skip the confirmation
 };

@@ -12,7 +12,6 @@
 #include <cstddef>
 #include <cstdlib>
 #include <filesystem>
-#include <random>
 #include <system_error>
 #include <vector>
 
@@ -171,13 +170,11 @@ Status FolderWriter::write(std::string_view path, std::string_view contents) {
     opened = std::move(below);
     parent = opened.get();
   }
-  // Random, so that no key can have this name.
-  static const std::string partial_name = fmt::format(".{:08x}.part", std::random_device()());
   // A rename, because writing to the old file would also change its hard links elsewhere.
-  PartialFile file(partial_name, parent);
-  file.copy_owner(names->back());
+  PartialFile file(names->back(), parent);
+  file.copy_owner();
   Status written = file.append(contents);
-  if (written) written = file.rename(names->back());
+  if (written) written = file.publish();
   if (written) return {};
   return make_error(written.error().code, "cannot write {}: {}", shown.string(),
                     written.error().message);

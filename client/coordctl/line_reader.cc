@@ -24,12 +24,13 @@ void append_utf8(std::string& text, std::uint32_t point) {
 
 }  // namespace
 
-LineReader::LineReader(int file, std::size_t line_bytes_max)
+LineReader::LineReader(int file, std::size_t line_bytes_max, std::string_view first_bytes)
     : file_(file), line_bytes_max_(line_bytes_max) {
   // A reallocation would leave a copy behind that cannot be wiped.
   raw_.reserve(kChunkBytes);
   text_.reserve(2 * kChunkBytes);
   line_.reserve(kChunkBytes);
+  raw_.append(first_bytes);
 }
 
 LineReader::~LineReader() {

@@ -17,8 +17,8 @@ namespace coord::ctl {
 
 class LineReader final {
  public:
-  // Borrows the file descriptor.
-  LineReader(int file, std::size_t line_bytes_max);
+  // Borrows the file descriptor. `first_bytes`: a few that the caller has already read from it.
+  LineReader(int file, std::size_t line_bytes_max, std::string_view first_bytes = {});
   ~LineReader();
   LineReader(const LineReader&) = delete;
   LineReader& operator=(const LineReader&) = delete;

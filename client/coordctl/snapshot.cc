@@ -3,25 +3,20 @@
 #include <unistd.h>
 
 #include <cstdio>
-#include <filesystem>
-#include <system_error>
 
+#include "client/coordctl/backup_io.h"
 #include "client/coordctl/commands.h"
 #include "client/coordctl/console.h"
-#include "client/coordctl/partial_file.h"
 #include "client/coordctl/text.h"
 #include "raft/base/text.h"
 #include "service/backup/backup_file.h"
 #include "service/backup/recover.h"
 #include "service/backup/restore.h"
 #include "service/server/addresses.h"
-#include "service/store/files.h"
 
 namespace coord::ctl {
 
 namespace {
-
-namespace fs = std::filesystem;
 
 // Download progress, shown only on a terminal.
 class DownloadProgress {
@@ -72,6 +67,22 @@ ExitCode print_backup(const Printer& out, const std::string& file,
   return ExitCode::kOk;
 }
 
+// Writes the backup that `produce` makes, and prints its summary.
+ExitCode save_backup(const Printer& out, const std::string& file, bool overwrite,
+                     const ProduceBackup& produce) {
+  Result<OutputFile> output = create_backup(file, overwrite);
+  if (!output) {
+    const Error& error = output.error();
+    return error.code == ErrorCode::kInvalidArgument ? out.usage(error.message) : out.fail(error);
+  }
+  const Result<service::BackupSummary> backup = write_backup(*output, produce);
+  if (!backup) return out.fail(backup.error());
+  if (!output->is_standard_output()) return print_backup(out, file, *backup);
+  out.note(fmt::format("saved revision {} of cluster {:016x}, {}", backup->revision,
+                       backup->label.cluster.value(), format_size(backup->bytes)));
+  return ExitCode::kOk;
+}
+
 void print_recovery_warnings(const Printer& out, const service::SurvivingState& found) {
   if (!found.warning.empty()) out.note("this disk is marked as unusable: " + found.warning);
   out.note(fmt::format(
@@ -95,36 +106,23 @@ void print_recovery_warnings(const Printer& out, const service::SurvivingState& 
 
 ExitCode snapshot_save(Context& context, const SnapshotSaveArguments& arguments) {
   const Printer& out = context.out();
-  std::error_code ignored;
-  const fs::path file = fs::absolute(arguments.file, ignored);
-  if (fs::is_directory(file, ignored)) {
-    return out.fail(ExitCode::kUsage, "usage",
-                    fmt::format("{} is a directory: name a file in it", brief(arguments.file)));
-  }
-  PartialFile partial(file.string() + ".part");
-  if (Status opened = partial.status(); !opened.ok()) return out.fail(opened.error());
-  Result<SnapshotResult> read = [&] {
+  return save_backup(out, arguments.file, arguments.overwrite, [&](const service::ByteSink& sink) {
     DownloadProgress line(out);
-    return context.client().read_snapshot(
+    const Result<SnapshotResult> read = context.client().read_snapshot(
         [&](const SnapshotPiece& piece) {
           line.show(piece);
-          return partial.append(piece.data);
+          return sink(piece.data);
         },
         {.local = arguments.stale});
-  }();
-  if (!read) return out.fail(read.error());
-  Status done = service::add_label(partial.path(), service::new_label(read->header.cluster));
-  if (!done.ok()) return out.fail(done.error());
-  const auto backup = service::read_backup(partial.path());
-  if (!backup) return out.fail(backup.error());
-  done = partial.rename(file);
-  if (done.ok()) done = service::sync_directory(file.parent_path());
-  if (!done.ok()) return out.fail(done.error());
-  return print_backup(out, arguments.file, *backup);
+    if (!read) return Status(read.error());
+    return sink(service::label_text(service::new_label(read->header.cluster)));
+  });
 }
 
 ExitCode snapshot_status(Context& context, std::string file) {
-  const auto backup = service::read_backup(file);
+  const Result<service::BackupSource> source = open_backup(file);
+  if (!source) return context.out().fail(source.error());
+  const auto backup = service::read_backup(*source);
   if (!backup) return context.out().fail(backup.error());
   return print_backup(context.out(), file, *backup);
 }
@@ -139,11 +137,12 @@ ExitCode snapshot_restore(Context& context, const SnapshotRestoreArguments& argu
     return out.fail(ExitCode::kUsage, "usage",
                     fmt::format("--initial-cluster has no member {}", brief(arguments.name)));
   }
-  const auto restored =
-      service::restore_member(arguments.file, {.data_directory = arguments.data_dir,
-                                               .name = arguments.name,
-                                               .initial_cluster = *members,
-                                               .attempt = arguments.attempt});
+  const Result<service::BackupSource> source = open_backup(arguments.file);
+  if (!source) return out.fail(source.error());
+  const auto restored = service::restore_member(*source, {.data_directory = arguments.data_dir,
+                                                          .name = arguments.name,
+                                                          .initial_cluster = *members,
+                                                          .attempt = arguments.attempt});
   if (!restored) return out.fail(restored.error());
   const std::string cluster = fmt::format("{:016x}", restored->cluster.value());
   if (out.json()) {
@@ -170,16 +169,14 @@ ExitCode snapshot_recover(Context& context, const SnapshotRecoverArguments& argu
         "recovery loses the writes that only other members had; without a terminal to confirm on, "
         "it needs --yes");
   }
-  const auto recovered = service::recover_state(
-      arguments.data_dir, arguments.file, [&](const service::SurvivingState& found) {
-        print_recovery_warnings(out, found);
-        return arguments.yes || confirmed(out, "this writes " + arguments.file);
-      });
-  if (!recovered) {
-    if (recovered.error().code == ErrorCode::kCancelled) return not_confirmed(out);
-    return out.fail(recovered.error());
-  }
-  return snapshot_status(context, arguments.file);
+  const auto confirm = [&](const service::SurvivingState& found) {
+    print_recovery_warnings(out, found);
+    return arguments.yes || confirmed(out, "this writes " + arguments.file);
+  };
+  return save_backup(out, arguments.file, arguments.overwrite, [&](const service::ByteSink& sink) {
+    const auto recovered = service::recover_state(arguments.data_dir, sink, confirm);
+    return recovered ? Status() : Status(recovered.error());
+  });
 }
 
 }  // namespace coord::ctl

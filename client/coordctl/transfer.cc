@@ -18,6 +18,7 @@
 
 #include "client/coordctl/commands.h"
 #include "client/coordctl/folder.h"
+#include "client/coordctl/input_file.h"
 #include "client/coordctl/line_reader.h"
 #include "client/coordctl/record.h"
 #include "client/coordctl/text.h"
@@ -156,11 +157,14 @@ class Importer final {
     // The largest value with every byte escaped as \u00HH, and its key.
     constexpr std::size_t kLineBytesMax = 7 * limits::kConfigurableRequestBytesMax;
     const bool named = arguments_.file != "-";
-    const service::FileDescriptor file(named ? ::open(arguments_.file.c_str(), O_RDONLY | O_CLOEXEC)
-                                             : -1);
-    if (named && !file.valid()) return service::file_error("open", arguments_.file);
+    const Result<InputFile> file = InputFile::open(arguments_.file);
+    if (!file) return file.error();
+    const FileKind::Type type = file->kind().type;
+    if (type == FileKind::Type::kBackup || type == FileKind::Type::kForeign) {
+      return make_error(ErrorCode::kInvalidArgument, "{}", file->wrong_kind("an export").message);
+    }
     if (!named && is_interactive()) context_.out().note("type JSON lines and finish with Ctrl-D");
-    LineReader reader(named ? file.get() : STDIN_FILENO, kLineBytesMax);
+    LineReader reader(file->descriptor(), kLineBytesMax, file->first_bytes());
     while (true) {
       const auto line = reader.next();
       std::string origin = named ? fmt::format("{}:{}", arguments_.file, reader.line_number())
@@ -321,6 +325,9 @@ class Importer final {
 
 ExitCode export_keys(Context& context, const ExportArguments& arguments) {
   const Printer& out = context.out();
+  if (arguments.directory == "-") {
+    return out.usage("--dir needs a directory; without --dir, the keys go to standard output");
+  }
   std::optional<FolderWriter> folder;
   if (!arguments.directory.empty()) {
     Result<FolderWriter> opened = FolderWriter::open(arguments.directory, arguments.overwrite);

@@ -80,16 +80,20 @@ struct OpenSnapshot {
 rpc::Task<Result<std::uint64_t>> read_all(Core& core, schema::SnapshotReader::Client reader,
                                           SnapshotSink sink) {
   using Answer = capnp::Response<schema::SnapshotReader::ReadResults>;
-  const auto ask = [&core, &reader](std::uint64_t offset) {
+  const auto ask = [&reader](std::uint64_t offset) {
     auto request = reader.readRequest();
     request.setOffset(offset);
-    return core.environment().timer.timeoutAfter(to_kj(kChunkTimeout),
-                                                 kj::Promise<Answer>(request.send()));
+    return kj::Promise<Answer>(request.send());
   };
+  kj::Timer& timer = core.environment().timer;
   std::uint64_t offset = 0;
   auto asked = ask(0);
   while (true) {
-    const Answer answer = co_await kj::mv(asked);
+    // The sink may have blocked for long, on a slow pipe. That time must not count against the
+    // member, so let the timer catch up first.
+    co_await timer.afterDelay(0 * kj::SECONDS);
+    auto answered = timer.timeoutAfter(to_kj(kChunkTimeout), kj::mv(asked));
+    const Answer answer = co_await kj::mv(answered);
     if (answer.hasFailure()) co_return to_error(answer.getFailure());
     const std::string_view data(reinterpret_cast<const char*>(answer.getData().begin()),
                                 answer.getData().size());

@@ -1,8 +1,6 @@
 #include "service/backup/backup_file.h"
 
-#include <fcntl.h>
 #include <fmt/format.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <array>
@@ -12,28 +10,20 @@
 #include <string>
 #include <utility>
 
-#include "raft/storage/posix_file_system.h"
 #include "service/server/data_directory.h"
 #include "service/server/random.h"
 #include "service/state/records.h"
 #include "service/state/state.h"
-#include "service/store/files.h"
-#include "service/store/record_file.h"
 
 namespace coord::service {
-
-namespace fs = std::filesystem;
 
 namespace {
 
 constexpr int kLabelVersion = 1;
 constexpr std::size_t kLabelBytesMax = 4096;
+constexpr std::ptrdiff_t kLabelLines = 5;
 
-Result<BackupLabel> parse_label(const std::string& text, const fs::path& file) {
-  if (text.empty()) {
-    return make_error(ErrorCode::kCorrupt, "{} is incomplete: the label at its end is missing",
-                      file.string());
-  }
+Result<BackupLabel> parse_label(const std::string& text, const std::string& file, bool is_padded) {
   std::istringstream in(text);
   std::string magic, cluster, id, saved;
   int version = 0;
@@ -42,24 +32,26 @@ Result<BackupLabel> parse_label(const std::string& text, const fs::path& file) {
   in >> magic >> version;
   if (in && magic == "coord-backup" && version > kLabelVersion) {
     return make_error(ErrorCode::kUnsupported,
-                      "{} has format {}, and this version of coordctl knows {}", file.string(),
-                      version, kLabelVersion);
+                      "{} has format {}, and this version of coordctl knows {}", file, version,
+                      kLabelVersion);
+  }
+  if (std::ranges::count(text, '\n') < kLabelLines) {
+    return make_error(ErrorCode::kCorrupt,
+                      "{} is cut short: the label at its end is missing or incomplete", file);
   }
   in >> cluster >> std::hex >> cluster_id >> id >> label.id >> saved >> std::dec >> label.saved_ms;
   label.cluster = ClusterId(cluster_id);
-  if (label_text(label) != text) {
-    return make_error(ErrorCode::kCorrupt, "{} is damaged in the label at its end", file.string());
+  if (const std::string whole = label_text(label);
+      is_padded ? !text.starts_with(whole) : text != whole) {
+    return make_error(ErrorCode::kCorrupt, "{} is damaged in the label at its end", file);
   }
   return label;
 }
 
 // Reads the text that follows the snapshot.
-Result<std::string> read_label(raft::FileSystem& files, const fs::path& file, std::uint64_t from) {
-  auto opened = files.open(file, raft::FileSystem::Mode::kReadExisting);
-  if (!opened.ok()) return opened.error();
+Result<std::string> read_label(const ByteSource& read) {
   std::string text(kLabelBytesMax, '\0');
-  const auto size =
-      (*opened)->read_at(from, std::as_writable_bytes(std::span(text.data(), text.size())));
+  const auto size = read(text);
   if (!size.ok()) return size.error();
   text.resize(*size);
   return text;
@@ -74,6 +66,7 @@ class Summarizer {
     if (table == Table::kMeta && key == kMetaKey) {
       Meta meta;
       complete_ = decode(value, meta) && meta.applied == summary_.position;
+      decodable_ = decodable_ && complete_;
       summary_.revision = meta.revision;
       summary_.compacted = meta.compacted;
       summary_.epoch = meta.epoch;
@@ -88,6 +81,7 @@ class Summarizer {
       }
     }
   }
+  bool decodable() const { return decodable_; }
   bool valid() const { return complete_ && decodable_; }
 
  private:
@@ -111,23 +105,13 @@ std::string label_text(const BackupLabel& label) {
                                    kLabelVersion, label.cluster.value(), label.id, label.saved_ms));
 }
 
-Status add_label(const fs::path& file, const BackupLabel& label) {
-  const FileDescriptor opened(::open(file.c_str(), O_WRONLY | O_APPEND | O_CLOEXEC));
-  if (!opened.valid()) return file_error("open", file);
-  const std::string text = label_text(label);
-  if (::write(opened.get(), text.data(), text.size()) != static_cast<ssize_t>(text.size())) {
-    return file_error("write", file);
-  }
-  if (::fsync(opened.get()) != 0) return file_error("sync", file);
-  return Status::success();
-}
-
-Result<BackupSummary> read_backup(const fs::path& file, const VisitRecord& visit) {
-  raft::PosixFileSystem files;
-  auto snapshot = RecordFileReader::open(files, file);
+Result<BackupSummary> read_backup(const BackupSource& source, const VisitRecord& visit) {
+  const std::string& file = source.name;
+  // By reference, because the label is read from the same position afterwards.
+  auto snapshot = RecordFileReader::open(std::cref(source.read), file);
   if (!snapshot.ok()) return snapshot.error();
   if (snapshot->header().kind != RecordFileHeader::Kind::kSnapshot) {
-    return make_error(ErrorCode::kCorrupt, "{} is a journal, not a backup", file.string());
+    return make_error(ErrorCode::kCorrupt, "{} is a journal, not a backup", file);
   }
   BackupSummary summary;
   summary.position = snapshot->header().position;
@@ -136,27 +120,26 @@ Result<BackupSummary> read_backup(const fs::path& file, const VisitRecord& visit
       snapshot->read({.put =
                           [&](Table table, std::string_view key, std::string_view value) {
                             summarizer.take(table, key, value);
-                            if (visit) visit(table, key, value);
+                            if (visit && summarizer.decodable()) visit(table, key, value);
                           },
                       .erase = [](Table, std::string_view) {},
                       .set_front = [](Table, std::string_view) {}});
   if (!read.ok()) return read.error();
   if (!summarizer.valid()) {
     return make_error(ErrorCode::kCorrupt,
-                      "{} is damaged: its records are unreadable or do not match its header",
-                      file.string());
+                      "{} is damaged: its records are unreadable or do not match its header", file);
   }
   if (summary.level > kFeatureLevel) {
     return make_error(ErrorCode::kUnsupported,
-                      "{} has feature level {}, and this version of coordctl knows {}",
-                      file.string(), summary.level, kFeatureLevel);
+                      "{} has feature level {}, and this version of coordctl knows {}", file,
+                      summary.level, kFeatureLevel);
   }
-  const auto text = read_label(files, file, snapshot->end());
+  const auto text = read_label(source.read);
   if (!text.ok()) return text.error();
-  auto label = parse_label(*text, file);
+  auto label = parse_label(*text, file, source.is_padded);
   if (!label.ok()) return label.error();
   summary.label = *label;
-  summary.bytes = snapshot->end() + text->size();
+  summary.bytes = snapshot->end() + label_text(*label).size();
   return summary;
 }
 

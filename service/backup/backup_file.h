@@ -10,13 +10,13 @@
 #pragma once
 
 #include <cstdint>
-#include <filesystem>
 #include <functional>
 #include <string>
 
 #include "raft/base/result.h"
 #include "raft/core/types.h"
 #include "service/state/tables.h"
+#include "service/store/record_file.h"
 
 namespace coord::service {
 
@@ -44,12 +44,18 @@ struct BackupSummary {
 BackupLabel new_label(ClusterId cluster);
 // What must follow a snapshot to make it a backup.
 std::string label_text(const BackupLabel& label);
-// Turns a snapshot file into a backup by appending the label. Durable when it returns.
-[[nodiscard]] Status add_label(const std::filesystem::path& file, const BackupLabel& label);
 
-// Reads and verifies the whole file. Errors: kCorrupt, kUnsupported, kIo. `visit` receives every
-// record, and must discard them if there is an error.
+// A backup that is read once, from its start.
+struct BackupSource {
+  ByteSource read;
+  std::string name;        // for errors
+  bool is_padded = false;  // other bytes follow the label, as on a block device
+};
+
+// Reads and verifies the whole backup. Errors: kCorrupt, kUnsupported, kIo. `visit` receives the
+// records up to the first that this version cannot decode, and must discard them if there is an
+// error.
 using VisitRecord = std::function<void(Table table, std::string_view key, std::string_view value)>;
-Result<BackupSummary> read_backup(const std::filesystem::path& file, const VisitRecord& visit = {});
+Result<BackupSummary> read_backup(const BackupSource& source, const VisitRecord& visit = {});
 
 }  // namespace coord::service

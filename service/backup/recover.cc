@@ -61,18 +61,8 @@ std::uint64_t newest_time(const State& state, const Tables& tables) {
   return read_record<Meta>(Table::kMeta, kMetaKey, *bytes).time_ms;
 }
 
-// The file is complete and verified when this returns.
-Status write_backup(const Store& store, const SurvivingState& found, raft::FileSystem& files,
-                    const fs::path& file) {
-  const auto written = write_snapshot(store, found.last, files, file, nullptr);
-  if (!written.ok()) return written.error();
-  if (Status labelled = add_label(file, new_label(found.cluster)); !labelled.ok()) return labelled;
-  const auto valid = read_backup(file);
-  return valid.ok() ? Status::success() : Status(valid.error());
-}
-
 Result<SurvivingState> recover_from(const DataDirectory& data, const Identity& identity,
-                                    const fs::path& backup,
+                                    const ByteSink& sink,
                                     const std::function<bool(const SurvivingState&)>& confirm) {
   raft::PosixFileSystem files;
   auto log = raft::Log::open(files, {.directory = data.log(),
@@ -101,23 +91,18 @@ Result<SurvivingState> recover_from(const DataDirectory& data, const Identity& i
   found.changed_ms = newest_time(state, **store);
   if (!confirm(found)) return make_error(ErrorCode::kCancelled, "nothing was written");
 
-  const fs::path draft = backup.string() + ".part";
-  Status done = write_backup(**store, found, files, draft);
-  if (done.ok()) done = rename_durably(draft, backup);
-  if (!done.ok()) {
-    std::error_code ignored;
-    fs::remove(draft, ignored);
-    return done.error();
+  const auto written = write_snapshot(**store, found.last, sink);
+  if (!written.ok()) return written.error();
+  if (Status labelled = sink(label_text(new_label(found.cluster))); !labelled.ok()) {
+    return labelled.error();
   }
   return found;
 }
 
 }  // namespace
 
-Result<SurvivingState> recover_state(const fs::path& data_directory, const fs::path& given,
+Result<SurvivingState> recover_state(const fs::path& data_directory, const ByteSink& sink,
                                      const std::function<bool(const SurvivingState&)>& confirm) {
-  std::error_code error;
-  const fs::path backup = fs::absolute(given, error);
   const auto identity = DataDirectory::read_identity(data_directory);
   if (!identity.ok()) return identity.error();
   if (!*identity) {
@@ -127,7 +112,7 @@ Result<SurvivingState> recover_state(const fs::path& data_directory, const fs::p
   const auto data = DataDirectory::lock(data_directory);
   if (!data.ok()) return data.error();
   try {
-    return recover_from(*data, **identity, backup, confirm);
+    return recover_from(*data, **identity, sink, confirm);
   } catch (const DatabaseFailure& failure) {
     return failure.error;
   }

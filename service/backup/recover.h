@@ -10,6 +10,7 @@
 
 #include "raft/base/result.h"
 #include "raft/core/types.h"
+#include "service/store/record_file.h"
 
 namespace coord::service {
 
@@ -27,12 +28,12 @@ struct SurvivingState {
   std::string warning;  // why the member stopped using its data; empty if it did not
 };
 
-// Reads everything, calls `confirm`, and writes the backup if that returns true; otherwise fails
-// with kCancelled. The member must not be running. Its directory may be marked as damaged or
-// removed, and is left as the member's next start would find it.
-// Errors: kInUse, kCorrupt, kUnsupported, kIo, kStorageFull.
+// Reads everything, calls `confirm`, and writes the backup to `sink` if that returns true;
+// otherwise fails with kCancelled. The member must not be running. Its directory may be marked as
+// damaged or removed, and is left as the member's next start would find it. Errors: kInUse,
+// kCorrupt, kUnsupported, kIo, kStorageFull.
 Result<SurvivingState> recover_state(const std::filesystem::path& data_directory,
-                                     const std::filesystem::path& backup,
+                                     const ByteSink& sink,
                                      const std::function<bool(const SurvivingState&)>& confirm);
 
 }  // namespace coord::service

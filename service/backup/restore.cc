@@ -8,7 +8,6 @@
 #include <utility>
 
 #include "raft/base/hash.h"
-#include "service/backup/backup_file.h"
 #include "service/server/data_directory.h"
 #include "service/server/random.h"
 #include "service/state/records.h"
@@ -106,17 +105,14 @@ class NewState {
     }
     builder_.put(table, key, value);
   }
-  const Meta& meta() const { return meta_; }
 
  private:
   void take_meta(std::string_view key, std::string_view value) {
     std::string record;
     if (key == kMetaKey) {
-      meta_ = meta_of_new_cluster(read_record<Meta>(Table::kMeta, key, value), attempt_);
-      encode(meta_, record);
-    } else if (key == kMembersKey) {
-      // The members have changed.
-      encode(MembersRecord{read_record<MembersRecord>(Table::kMeta, key, value).at.next()}, record);
+      encode(meta_of_new_cluster(read_record<Meta>(Table::kMeta, key, value), attempt_), record);
+    } else if (MembersRecord members; key == kMembersKey && decode(value, members)) {
+      encode(MembersRecord{members.at.next()}, record);  // the members have changed
     } else if (key == kConfigurationKey || key == kAlarmsKey) {
       return;  // both are about the old members
     } else {
@@ -127,10 +123,10 @@ class NewState {
 
   StateBuilder& builder_;
   const std::uint64_t attempt_;
-  Meta meta_;
 };
 
-Result<Meta> build_state(const fs::path& backup, std::uint64_t attempt, const fs::path& directory) {
+Result<BackupSummary> build_state(const BackupSource& backup, std::uint64_t attempt,
+                                  const fs::path& directory) {
   auto builder =
       StateBuilder::begin([](const fs::path& where) { return open_lmdb(where); }, directory);
   if (!builder.ok()) return builder.error();
@@ -141,9 +137,14 @@ Result<Meta> build_state(const fs::path& backup, std::uint64_t attempt, const fs
           state.take(table, key, value);
         });
     if (!read.ok()) return read.error();
+    if (read->epoch + attempt > limits::kEpochMax ||
+        read->revision.value() + attempt * kRevisionsSkipped > limits::kRevisionMax) {
+      return make_error(ErrorCode::kUnsupported, "{} was restored too often: its epoch is {}",
+                        backup.name, read->epoch);
+    }
     auto database = (*builder)->finish(read->position, read->position);
     if (!database.ok()) return database.error();
-    return state.meta();
+    return *read;
   } catch (const DatabaseFailure& failure) {
     return failure.error;
   }
@@ -151,7 +152,7 @@ Result<Meta> build_state(const fs::path& backup, std::uint64_t attempt, const fs
 
 }  // namespace
 
-Result<RestoreResult> restore_member(const fs::path& backup, const RestoreOptions& given) {
+Result<RestoreResult> restore_member(const BackupSource& backup, const RestoreOptions& given) {
   std::error_code error;
   RestoreOptions options = given;
   options.data_directory = fs::absolute(given.data_directory, error);
@@ -164,21 +165,22 @@ Result<RestoreResult> restore_member(const fs::path& backup, const RestoreOption
                       kAttemptsMax);
   }
   if (Status empty = check_empty(options.data_directory); !empty.ok()) return empty.error();
-  // Verify before writing anything: build_state() trusts the records.
-  const auto summary = read_backup(backup);
-  if (!summary.ok()) return summary.error();
-  if (summary->epoch + options.attempt > limits::kEpochMax ||
-      summary->revision.value() + options.attempt * kRevisionsSkipped > limits::kRevisionMax) {
-    return make_error(ErrorCode::kUnsupported, "{} was restored too often: its epoch is {}",
-                      backup.string(), summary->epoch);
-  }
-  fs::create_directories(options.data_directory, error);
+  const bool created = fs::create_directories(options.data_directory, error);
   if (error) {
     return make_error(ErrorCode::kIo, "cannot create {}: {}", options.data_directory.string(),
                       error.message());
   }
-  const auto meta = build_state(backup, options.attempt, options.data_directory / "state");
-  if (!meta.ok()) return meta.error();
+  // Claims the directory, so that a failure cannot remove the state of a concurrent restore.
+  if (!fs::create_directory(options.data_directory / "state", error) && !error) {
+    return make_error(ErrorCode::kInUse, "another restore is writing {}",
+                      options.data_directory.string());
+  }
+  const auto summary = build_state(backup, options.attempt, options.data_directory / "state");
+  if (!summary.ok()) {
+    fs::remove_all(options.data_directory / "state", error);
+    if (created) fs::remove(options.data_directory, error);
+    return summary.error();
+  }
   for (const fs::path& directory : {options.data_directory / "state", options.data_directory,
                                     options.data_directory.parent_path()}) {
     if (Status synced = sync_directory(directory); !synced.ok()) return synced.error();
@@ -187,11 +189,12 @@ Result<RestoreResult> restore_member(const fs::path& backup, const RestoreOption
   const Identity identity = identity_of(summary->label, options);
   Status written = replace_file(options.data_directory / "identity", to_text(identity));
   if (!written.ok()) return written.error();
-  return RestoreResult{.cluster = identity.cluster,
-                       .member = identity.member,
-                       .epoch = meta->epoch,
-                       .revision = meta->revision,
-                       .keys = summary->keys};
+  return RestoreResult{
+      .cluster = identity.cluster,
+      .member = identity.member,
+      .epoch = summary->epoch + options.attempt,
+      .revision = Revision(summary->revision.value() + options.attempt * kRevisionsSkipped),
+      .keys = summary->keys};
 }
 
 }  // namespace coord::service

@@ -22,6 +22,7 @@
 #include "raft/base/limits.h"
 #include "raft/base/result.h"
 #include "raft/base/types.h"
+#include "service/backup/backup_file.h"
 
 namespace coord::service {
 
@@ -49,8 +50,8 @@ struct RestoreResult {
 };
 
 // Errors: as read_backup(), and kInUse (the directory is not empty), kInvalidArgument, kIo,
-// kStorageFull. A failure leaves a directory that both coordd and another restore refuse.
-Result<RestoreResult> restore_member(const std::filesystem::path& backup,
-                                     const RestoreOptions& options);
+// kStorageFull. A failure removes the state again. A crash leaves a directory that both coordd and
+// another restore refuse.
+Result<RestoreResult> restore_member(const BackupSource& backup, const RestoreOptions& options);
 
 }  // namespace coord::service

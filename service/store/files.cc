@@ -1,6 +1,7 @@
 #include "service/store/files.h"
 
 #include <fcntl.h>
+#include <poll.h>
 #include <unistd.h>
 
 #include <cerrno>
@@ -8,6 +9,17 @@
 #include <memory>
 
 namespace coord::service {
+
+namespace {
+
+// Whether to repeat a read or write that has just failed. Waits if it would have blocked.
+bool may_retry(int file, short event) {
+  if (errno != EAGAIN) return errno == EINTR;
+  pollfd waiting{.fd = file, .events = event, .revents = 0};
+  return ::poll(&waiting, 1, -1) >= 0 || errno == EINTR;
+}
+
+}  // namespace
 
 Error file_error(const char* what, const std::filesystem::path& path) {
   const bool full = errno == ENOSPC || errno == EDQUOT;
@@ -30,6 +42,34 @@ Status sync_directory(const std::filesystem::path& path) {
 Status rename_durably(const std::filesystem::path& from, const std::filesystem::path& to) {
   if (::rename(from.c_str(), to.c_str()) != 0) return file_error("rename", from);
   return sync_directory(to.parent_path());
+}
+
+Result<std::size_t> read_fully(int file, std::span<char> buffer,
+                               const std::filesystem::path& name) {
+  std::size_t size = 0;
+  while (size < buffer.size()) {
+    const ssize_t got = ::read(file, buffer.data() + size, buffer.size() - size);
+    if (got == 0) break;
+    if (got > 0) {
+      size += static_cast<std::size_t>(got);
+    } else if (!may_retry(file, POLLIN)) {
+      return file_error("read", name);
+    }
+  }
+  return size;
+}
+
+Status write_fully(int file, std::string_view bytes, const std::filesystem::path& name) {
+  while (!bytes.empty()) {
+    const ssize_t written = ::write(file, bytes.data(), bytes.size());
+    if (written == 0) errno = ENOSPC;  // the end of a device
+    if (written > 0) {
+      bytes.remove_prefix(static_cast<std::size_t>(written));
+    } else if (!may_retry(file, POLLOUT)) {
+      return file_error("write", name);
+    }
+  }
+  return Status::success();
 }
 
 void prefetch_file(const std::filesystem::path& path, const std::function<bool()>& keep_going) {

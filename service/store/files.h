@@ -1,8 +1,11 @@
 // File helpers. They block on the disk, so do not call them on a running event loop.
 #pragma once
 
+#include <cstddef>
 #include <filesystem>
 #include <functional>
+#include <span>
+#include <string_view>
 #include <utility>
 
 #include "raft/base/result.h"
@@ -16,6 +19,12 @@ Error file_error(const char* what, const std::filesystem::path& path);
 [[nodiscard]] Status rename_durably(const std::filesystem::path& from,
                                     const std::filesystem::path& to);
 [[nodiscard]] Status sync_directory(const std::filesystem::path& path);
+
+// For any descriptor, at its position: also a pipe, and one that another process made non-blocking.
+// `name` is for the error. The read returns fewer bytes than the buffer holds only at the end.
+Result<std::size_t> read_fully(int file, std::span<char> buffer, const std::filesystem::path& name);
+[[nodiscard]] Status write_fully(int file, std::string_view bytes,
+                                 const std::filesystem::path& name);
 
 // Reads the file sequentially to load it into the page cache: the database's own random page reads
 // are about a hundred times slower. Stops when `keep_going` returns false. Ignores read errors,

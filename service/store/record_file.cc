@@ -36,7 +36,21 @@ Result<RecordFileWriter> RecordFileWriter::create(raft::FileSystem& files,
   }
   auto file = files.open(path, raft::FileSystem::Mode::kCreateNew);
   if (!file.ok()) return file.error();
-  RecordFileWriter writer(std::move(*file), std::move(written));
+  RecordFileWriter writer;
+  writer.file_ = std::move(*file);
+  writer.written_ = std::move(written);
+  if (Status status = writer.write_header(header); !status.ok()) return status.error();
+  return writer;
+}
+
+Result<RecordFileWriter> RecordFileWriter::create(ByteSink sink, const RecordFileHeader& header) {
+  RecordFileWriter writer;
+  writer.sink_ = std::move(sink);
+  if (Status status = writer.write_header(header); !status.ok()) return status.error();
+  return writer;
+}
+
+Status RecordFileWriter::write_header(const RecordFileHeader& header) {
   std::string bytes(kMagic);
   Encoder out(bytes);
   out.u32(kVersion).u32(static_cast<std::uint32_t>(header.kind));
@@ -44,8 +58,7 @@ Result<RecordFileWriter> RecordFileWriter::create(raft::FileSystem& files,
     out.u64(id.term.value()).u64(id.index.value());
   }
   out.u64(hash64(bytes));
-  if (Status status = writer.write(bytes); !status.ok()) return status.error();
-  return writer;
+  return write(bytes);
 }
 
 Status RecordFileWriter::put(Table table, std::string_view key, std::string_view value) {
@@ -82,6 +95,10 @@ Status RecordFileWriter::write_block() {
 
 Status RecordFileWriter::write(std::string_view bytes) {
   if (bytes.empty()) return Status::success();
+  if (sink_) {
+    size_ += bytes.size();
+    return sink_(bytes);
+  }
   Status status = file_->write_at(size_, std::as_bytes(std::span(bytes.data(), bytes.size())));
   if (!status.ok()) return status;
   size_ += bytes.size();
@@ -97,6 +114,7 @@ Result<std::uint64_t> RecordFileWriter::finish() {
     if (Status status = write_block(); !status.ok()) return status.error();
   }
   if (Status status = write_block(); !status.ok()) return status.error();
+  if (sink_) return size_;
   if (Status status = file_->sync(); !status.ok()) return status.error();
   return size_;
 }
@@ -105,7 +123,17 @@ Result<RecordFileReader> RecordFileReader::open(raft::FileSystem& files,
                                                 const std::filesystem::path& path) {
   auto file = files.open(path, raft::FileSystem::Mode::kReadExisting);
   if (!file.ok()) return file.error();
-  RecordFileReader reader(std::move(*file), path.string());
+  return open(
+      [file = std::shared_ptr(std::move(*file)),
+       offset = std::uint64_t{0}](std::span<char> buffer) mutable {
+        const std::uint64_t from = std::exchange(offset, offset + buffer.size());
+        return file->read_at(from, std::as_writable_bytes(buffer));
+      },
+      path.string());
+}
+
+Result<RecordFileReader> RecordFileReader::open(ByteSource source, std::string name) {
+  RecordFileReader reader(std::move(source), std::move(name));
   if (Status status = reader.read_header(); !status.ok()) return status.error();
   return reader;
 }
@@ -117,10 +145,12 @@ Error RecordFileReader::damaged() const {
 // Reads exactly the next `bytes` bytes.
 Status RecordFileReader::fill(std::size_t bytes, std::string& out) {
   out.resize(bytes);
-  const auto got =
-      file_->read_at(offset_, std::as_writable_bytes(std::span(out.data(), out.size())));
+  const auto got = source_(out);
   if (!got.ok()) return got.error();
-  if (*got != bytes) return damaged();
+  if (*got != bytes) {
+    return make_error(ErrorCode::kCorrupt, "{} is cut short or damaged: it ends after {} bytes",
+                      path_, offset_ + *got);
+  }
   offset_ += bytes;
   return Status::success();
 }

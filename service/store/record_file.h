@@ -13,6 +13,7 @@
 #include <filesystem>
 #include <functional>
 #include <memory>
+#include <span>
 #include <string>
 #include <string_view>
 
@@ -33,6 +34,10 @@ struct RecordFileHeader {
   friend bool operator==(const RecordFileHeader&, const RecordFileHeader&) = default;
 };
 
+// The ends of a stream. A source fills the buffer unless the stream ends, and returns the count.
+using ByteSink = std::function<Status(std::string_view bytes)>;
+using ByteSource = std::function<Result<std::size_t>(std::span<char> buffer)>;
+
 class RecordFileWriter {
  public:
   // Called with the size of each write. Returning an error aborts the file.
@@ -41,6 +46,8 @@ class RecordFileWriter {
   // Replaces a file of that name.
   static Result<RecordFileWriter> create(raft::FileSystem& files, const std::filesystem::path& path,
                                          const RecordFileHeader& header, Written written = nullptr);
+  // Writes to a stream, which the caller syncs.
+  static Result<RecordFileWriter> create(ByteSink sink, const RecordFileHeader& header);
 
   [[nodiscard]] Status put(Table table, std::string_view key, std::string_view value);
   [[nodiscard]] Status erase(Table table, std::string_view key);
@@ -49,12 +56,13 @@ class RecordFileWriter {
   [[nodiscard]] Result<std::uint64_t> finish();
 
  private:
-  RecordFileWriter(std::unique_ptr<raft::File> file, Written written)
-      : file_(std::move(file)), written_(std::move(written)) {}
+  RecordFileWriter() = default;
+  Status write_header(const RecordFileHeader& header);
   Status add(std::uint8_t operation, Table table, std::string_view key, std::string_view value);
   Status write_block();
   Status write(std::string_view bytes);
 
+  ByteSink sink_;  // null: `file_` is written
   std::unique_ptr<raft::File> file_;
   Written written_;
   std::string block_;
@@ -73,6 +81,8 @@ class RecordFileReader {
 
   // Errors: kCorrupt, kUnsupported (written by a newer version), kIo.
   static Result<RecordFileReader> open(raft::FileSystem& files, const std::filesystem::path& path);
+  // Reads from a stream, and never past the end of the records. `name` is for errors.
+  static Result<RecordFileReader> open(ByteSource source, std::string name);
 
   const RecordFileHeader& header() const { return header_; }
   // Visits all records in order. Call once. On an error some may already have been visited.
@@ -81,14 +91,14 @@ class RecordFileReader {
   std::uint64_t end() const { return offset_; }
 
  private:
-  RecordFileReader(std::unique_ptr<raft::File> file, std::string path)
-      : file_(std::move(file)), path_(std::move(path)) {}
+  RecordFileReader(ByteSource source, std::string path)
+      : source_(std::move(source)), path_(std::move(path)) {}
   Status read_header();
   Status fill(std::size_t bytes, std::string& out);
   Status visit_block(std::string_view records, const Visitor& visitor) const;
   Error damaged() const;
 
-  std::unique_ptr<raft::File> file_;
+  ByteSource source_;
   std::string path_;
   RecordFileHeader header_;
   std::uint64_t offset_ = 0;

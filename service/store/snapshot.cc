@@ -2,32 +2,17 @@
 
 #include <utility>
 
-#include "service/store/record_file.h"
-
 namespace coord::service {
 
 namespace {
 // The database has no other users yet, so only the memory for dirty pages limits a transaction.
 constexpr std::size_t kTransactionBytes = std::size_t{16} << 20;
-}  // namespace
 
-Result<std::uint64_t> write_snapshot(const ReadTransaction& read, raft::FileSystem& files,
-                                     const std::filesystem::path& path,
-                                     std::function<Status(std::uint64_t)> written) {
-  try {
-    return write_snapshot(StoredTables(read), position_in(read).complete, files, path,
-                          std::move(written));
-  } catch (const DatabaseFailure& failure) {
-    return failure.error;
-  }
+RecordFileHeader snapshot_header(raft::LogId position) {
+  return {.kind = RecordFileHeader::Kind::kSnapshot, .position = position, .base = {}};
 }
 
-Result<std::uint64_t> write_snapshot(const Tables& tables, raft::LogId position,
-                                     raft::FileSystem& files, const std::filesystem::path& path,
-                                     std::function<Status(std::uint64_t)> written) {
-  auto created = RecordFileWriter::create(
-      files, path, {.kind = RecordFileHeader::Kind::kSnapshot, .position = position, .base = {}},
-      std::move(written));
+Result<std::uint64_t> write_tables(const Tables& tables, Result<RecordFileWriter> created) {
   if (!created.ok()) return created.error();
   for (std::size_t i = 0; i < kTableCount; ++i) {
     const Table table = static_cast<Table>(i);
@@ -37,6 +22,24 @@ Result<std::uint64_t> write_snapshot(const Tables& tables, raft::LogId position,
     }
   }
   return created->finish();
+}
+
+}  // namespace
+
+Result<std::uint64_t> write_snapshot(const ReadTransaction& read, raft::FileSystem& files,
+                                     const std::filesystem::path& path,
+                                     std::function<Status(std::uint64_t)> written) {
+  try {
+    const RecordFileHeader header = snapshot_header(position_in(read).complete);
+    return write_tables(StoredTables(read),
+                        RecordFileWriter::create(files, path, header, std::move(written)));
+  } catch (const DatabaseFailure& failure) {
+    return failure.error;
+  }
+}
+
+Result<std::uint64_t> write_snapshot(const Tables& tables, raft::LogId position, ByteSink sink) {
+  return write_tables(tables, RecordFileWriter::create(std::move(sink), snapshot_header(position)));
 }
 
 Result<std::unique_ptr<StateBuilder>> StateBuilder::begin(const OpenDatabase& open,

@@ -11,6 +11,7 @@
 #include "raft/base/result.h"
 #include "raft/storage/file_system.h"
 #include "service/store/database.h"
+#include "service/store/record_file.h"
 #include "service/store/stored_tables.h"
 
 namespace coord::service {
@@ -21,10 +22,8 @@ Result<std::uint64_t> write_snapshot(const ReadTransaction& read, raft::FileSyst
                                      const std::filesystem::path& path,
                                      std::function<Status(std::uint64_t)> written);
 
-// As above, for any tables, whose state is as of `position`.
-Result<std::uint64_t> write_snapshot(const Tables& tables, raft::LogId position,
-                                     raft::FileSystem& files, const std::filesystem::path& path,
-                                     std::function<Status(std::uint64_t)> written);
+// As above, to a stream, for any tables, whose state is as of `position`.
+Result<std::uint64_t> write_snapshot(const Tables& tables, raft::LogId position, ByteSink sink);
 
 // Bulk-loads a new database in its own directory.
 class StateBuilder {

@@ -116,8 +116,7 @@ TEST_F(Backup, WithoutAQuorum_SucceedsOnlyWithStale) {
   EXPECT_EQ(cluster.ctl({"--endpoints", left, "--timeout", "1s", "snapshot", "save", path("no")})
                 .exit_code,
             7);
-  EXPECT_FALSE(std::filesystem::exists(path("no")));
-  EXPECT_FALSE(std::filesystem::exists(path("no.part")));
+  EXPECT_TRUE(std::filesystem::is_empty(directory_.path()));
   const RunResult saved =
       cluster.ctl({"--endpoints", left, "snapshot", "save", path("backup"), "--stale"});
   EXPECT_EQ(saved.exit_code, 0) << saved.err;

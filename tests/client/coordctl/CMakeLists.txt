@@ -8,7 +8,7 @@ coord_test(coordctl_threads_test SOURCES child_test.cc member_add_test.cc report
 add_dependencies(coordctl_threads_test coordctl)
 
 coord_test(coordctl_integration_test
-           SOURCES coordctl_test.cc degraded_test.cc locks_test.cc mistakes_test.cc security_test.cc
-                   transfer_test.cc
+           SOURCES backup_files_test.cc coordctl_test.cc degraded_test.cc locks_test.cc mistakes_test.cc
+                   security_test.cc transfer_test.cc
            DEPS integration_load OpenSSL::Crypto LABELS integration)
 add_dependencies(coordctl_integration_test coordctl coordd)

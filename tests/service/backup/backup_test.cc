@@ -3,8 +3,8 @@
 
 #include <fstream>
 #include <iterator>
+#include <span>
 
-#include "raft/storage/posix_file_system.h"
 #include "service/backup/backup_file.h"
 #include "service/backup/restore.h"
 #include "service/server/data_directory.h"
@@ -27,8 +27,15 @@ std::string content_of(const fs::path& file) {
   std::ifstream in(file, std::ios::binary);
   return {std::istreambuf_iterator<char>(in), {}};
 }
-void write_to(const fs::path& file, const std::string& content) {
-  std::ofstream(file, std::ios::binary) << content;
+
+BackupSource source_of(std::string bytes) {
+  return {.read =
+              [bytes = std::move(bytes), at = std::size_t{0}](std::span<char> buffer) mutable {
+                const std::size_t size = bytes.copy(buffer.data(), buffer.size(), at);
+                at += size;
+                return Result<std::size_t>(size);
+              },
+          .name = "backup"};
 }
 
 class Backups : public ::testing::Test {
@@ -48,11 +55,14 @@ class Backups : public ::testing::Test {
 
   void write_file() {
     m_.state().save();
-    raft::PosixFileSystem files;
+    file_.clear();
     const auto written =
-        write_snapshot(m_.tables(), m_.state().position().applied, files, file_, nullptr);
+        write_snapshot(m_.tables(), m_.state().position().applied, [this](std::string_view bytes) {
+          file_ += bytes;
+          return Status::success();
+        });
     ASSERT_TRUE(written.ok());
-    ASSERT_TRUE(add_label(file_, label_).ok());
+    file_ += label_text(label_);
   }
 
   // Opens the state in a data directory, as a member would.
@@ -74,37 +84,43 @@ class Backups : public ::testing::Test {
   fs::path in(const std::string& name) const { return directory_.path() / name; }
 
   test::TemporaryDirectory directory_;
-  const fs::path file_ = directory_.path() / "backup";
+  std::string file_;
   const BackupLabel label_ = new_label(ClusterId(0x1234));
   Machine m_;
 };
 
 TEST_F(Backups, Summary_DescribesTheContents) {
   save();
-  const auto summary = read_backup(file_);
+  const auto summary = read_backup(source_of(file_));
   ASSERT_TRUE(summary.ok()) << summary.error().message;
   EXPECT_EQ(summary->label, label_);
   EXPECT_EQ(summary->position, m_.state().position().applied);
   EXPECT_EQ(summary->revision, m_.state().revision());
   EXPECT_EQ(summary->keys, 4u) << "a, b, c, and the holder of the lock";
   EXPECT_EQ(summary->changed_ms, 6000u);
-  EXPECT_EQ(summary->bytes, fs::file_size(file_));
+  EXPECT_EQ(summary->bytes, file_.size());
 }
 
 TEST_F(Backups, AreRefused_WhenCorruptOrTruncated) {
   save();
-  const std::string good = content_of(file_);
-  for (std::size_t i = 0; i < good.size(); ++i) {
-    std::string bad = good;
+  for (std::size_t i = 0; i < file_.size(); ++i) {
+    std::string bad = file_;
     bad[i] = static_cast<char>(bad[i] ^ 0x10);
-    write_to(in("bad"), bad);
-    EXPECT_FALSE(read_backup(in("bad")).ok()) << "byte " << i;
-    write_to(in("bad"), good.substr(0, i));
-    EXPECT_FALSE(read_backup(in("bad")).ok()) << "the first " << i;
+    EXPECT_FALSE(read_backup(source_of(bad)).ok()) << "byte " << i;
+    const auto cut = read_backup(source_of(file_.substr(0, i)));
+    ASSERT_FALSE(cut.ok()) << "the first " << i;
+    EXPECT_NE(cut.error().message.find("is cut short"), std::string::npos) << cut.error().message;
   }
-  write_to(in("bad"), good + "x");
-  EXPECT_FALSE(read_backup(in("bad")).ok());
-  EXPECT_EQ(read_backup(in("none")).error().code, ErrorCode::kIo);
+}
+
+TEST_F(Backups, MayBeFollowedByOtherBytes_OnlyIfPadded) {
+  save();
+  EXPECT_FALSE(read_backup(source_of(file_ + "x")).ok());
+  BackupSource device = source_of(file_ + std::string(10'000, 'x'));
+  device.is_padded = true;
+  const auto summary = read_backup(device);
+  ASSERT_TRUE(summary.ok()) << summary.error().message;
+  EXPECT_EQ(summary->bytes, file_.size());
 }
 
 TEST_F(Backups, Restore_DropsTheAlarms) {
@@ -112,7 +128,8 @@ TEST_F(Backups, Restore_DropsTheAlarms) {
   ASSERT_FALSE(m_.apply(change_alarms({{MemberId(1)}})).failure);
   write_file();
   ASSERT_TRUE(
-      restore_member(file_, {.data_directory = in("n1"), .name = "n1", .initial_cluster = kMembers})
+      restore_member(source_of(file_),
+                     {.data_directory = in("n1"), .name = "n1", .initial_cluster = kMembers})
           .ok());
   Machine machine;
   load(in("n1"), machine);
@@ -125,7 +142,7 @@ TEST_F(Backups, Restore_CreatesMembersOfOneNewCluster) {
   std::optional<std::uint64_t> digest;
   for (const auto& [name, address] : kMembers) {
     const auto restored = restore_member(
-        file_, {.data_directory = in(name), .name = name, .initial_cluster = kMembers});
+        source_of(file_), {.data_directory = in(name), .name = name, .initial_cluster = kMembers});
     ASSERT_TRUE(restored.ok()) << restored.error().message;
     const auto identity = DataDirectory::read_identity(in(name));
     ASSERT_TRUE(identity.ok() && *identity);
@@ -145,7 +162,8 @@ TEST_F(Backups, Restore_CreatesMembersOfOneNewCluster) {
 TEST_F(Backups, Restore_SkipsPastAllRevisionsOfTheOldCluster) {
   save();
   ASSERT_TRUE(
-      restore_member(file_, {.data_directory = in("n1"), .name = "n1", .initial_cluster = kMembers})
+      restore_member(source_of(file_),
+                     {.data_directory = in("n1"), .name = "n1", .initial_cluster = kMembers})
           .ok());
   Machine machine;
   load(in("n1"), machine);
@@ -185,7 +203,8 @@ TEST_F(Backups, Restore_KeepsUsersAndOwners_ButNoTokens) {
   }
   write_file();
   ASSERT_TRUE(
-      restore_member(file_, {.data_directory = in("n1"), .name = "n1", .initial_cluster = kMembers})
+      restore_member(source_of(file_),
+                     {.data_directory = in("n1"), .name = "n1", .initial_cluster = kMembers})
           .ok());
   Machine machine;
   load(in("n1"), machine);
@@ -200,10 +219,10 @@ TEST_F(Backups, Restore_KeepsUsersAndOwners_ButNoTokens) {
 TEST_F(Backups, SecondRestore_CreatesAnotherCluster_WithHigherRevisions) {
   save();
   RestoreOptions member{.data_directory = in("first"), .name = "n1", .initial_cluster = kMembers};
-  const auto first = restore_member(file_, member);
+  const auto first = restore_member(source_of(file_), member);
   member.data_directory = in("second");
   member.attempt = 2;
-  const auto second = restore_member(file_, member);
+  const auto second = restore_member(source_of(file_), member);
   ASSERT_TRUE(first.ok() && second.ok());
   EXPECT_NE(second->cluster, first->cluster);
   EXPECT_EQ(second->epoch, first->epoch + 1);
@@ -215,19 +234,17 @@ TEST_F(Backups, Restore_RefusesANonEmptyDirectory) {
   fs::create_directories(in("n1") / "lost+found");
   const RestoreOptions member{
       .data_directory = in("n1"), .name = "n1", .initial_cluster = kMembers};
-  ASSERT_TRUE(restore_member(file_, member).ok());
+  ASSERT_TRUE(restore_member(source_of(file_), member).ok());
   const std::string identity = content_of(in("n1") / "identity");
-  EXPECT_EQ(restore_member(file_, member).error().code, ErrorCode::kInUse);
+  EXPECT_EQ(restore_member(source_of(file_), member).error().code, ErrorCode::kInUse);
   EXPECT_EQ(content_of(in("n1") / "identity"), identity);
 }
 
 TEST_F(Backups, Restore_CreatesNoMember_WhenTheFileIsCorrupt) {
   save();
-  std::string bad = content_of(file_);
-  bad[bad.size() / 2] ^= 1;
-  write_to(file_, bad);
+  file_[file_.size() - 3] ^= 1;  // found only after all records are written
   const auto restored = restore_member(
-      file_, {.data_directory = in("n1"), .name = "n1", .initial_cluster = kMembers});
+      source_of(file_), {.data_directory = in("n1"), .name = "n1", .initial_cluster = kMembers});
   EXPECT_EQ(restored.error().code, ErrorCode::kCorrupt);
   EXPECT_FALSE(fs::exists(in("n1")));
 }

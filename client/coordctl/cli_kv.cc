@@ -330,9 +330,8 @@ void add_import(CLI::App& app, Action& action) {
       "Checks all of the input first, keeping a copy in TMPDIR, so a bad line changes nothing. "
       "Then\n"
       "writes the keys in order, up to 128 in a transaction; an error says how many were written.\n"
-      "Existing keys are overwritten, and no key gets a lease. --dir skips symbolic links, "
-      "special\n"
-      "files and .git.\n\n"
+      "Existing keys are overwritten, and no key gets a lease. --dir follows symbolic links that\n"
+      "stay inside the directory, and skips other links, special files and .git.\n\n"
       "  coordctl import config.jsonl\n"
       "  coordctl import --dir config --add-prefix config/\n"
       "  coordctl export test/ | coordctl import --strip-prefix test/ --add-prefix live/");

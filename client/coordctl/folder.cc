@@ -10,6 +10,7 @@
 #include <cerrno>
 #include <climits>
 #include <cstddef>
+#include <cstdint>
 #include <cstdlib>
 #include <filesystem>
 #include <system_error>
@@ -71,33 +72,91 @@ Result<std::string> read_entry(int parent, const std::string& name, const fs::pa
   return read_value(file.get(), shown.string());
 }
 
-// `prefix`: the directory's path below `root`, with a trailing slash unless it is empty.
-Status walk_folder(int directory, const fs::path& root, const std::string& prefix,
-                   const FolderVisitor& visitor) {
-  const Result<std::vector<std::string>> names = sorted_entries(directory, root / prefix);
-  if (!names) return names.error();
-  for (const std::string& name : *names) {
-    const std::string path = prefix + name;
-    const mode_t type = type_of(directory, name);
-    if (type == 0) return file_error("examine", root / path);
-    Status visited;
-    if (name == kGitDirectory) {
-      visitor.skipped(path, "Git's own data");
-    } else if (type == S_IFDIR) {
-      const FileDescriptor below = open_subdirectory(directory, name);
-      if (!below.valid()) return file_error("open", root / path);
-      visited = walk_folder(below.get(), root, path + '/', visitor);
-    } else if (type == S_IFREG) {
-      Result<std::string> contents = read_entry(directory, name, root / path);
-      if (!contents) return contents.error();
-      visited = visitor.file(path, *std::move(contents));
-    } else {
-      visitor.skipped(path, type_name(type));
-    }
-    if (!visited) return visited;
-  }
-  return {};
+// Kubernetes keeps the files of a mounted ConfigMap or Secret in a directory "..TIMESTAMP". The
+// link
+// "..data" leads there, and each visible name is a link into "..data".
+bool is_kubernetes_internal(int directory, const std::string& name) {
+  return name.starts_with("..") && type_of(directory, "..data") == S_IFLNK;
 }
+
+class FolderWalk final {
+ public:
+  FolderWalk(int root, fs::path shown, fs::path real, const FolderVisitor& visitor)
+      : root_(root), shown_(std::move(shown)), real_(std::move(real)), visitor_(visitor) {}
+
+  // `prefix`: the directory's path as the keys have it, with a trailing slash unless it is empty.
+  // `real`: its path below the root without links.
+  Status walk(int directory, const std::string& prefix, const fs::path& real) {
+    const Result<std::vector<std::string>> names = sorted_entries(directory, shown_ / prefix);
+    if (!names) return names.error();
+    walking_.push_back(real);
+    for (const std::string& name : *names) {
+      if (is_kubernetes_internal(directory, name)) continue;
+      const bool is_link = name != kGitDirectory && type_of(directory, name) == S_IFLNK;
+      Status visited = is_link ? follow(prefix + name, real / name)
+                               : visit(directory, prefix + name, real / name);
+      if (!visited) return visited;
+    }
+    walking_.pop_back();
+    return {};
+  }
+
+  bool found_only_unusable_links() const { return files_ == 0 && unusable_links_ != 0; }
+
+ private:
+  Status visit(int parent, const std::string& path, const fs::path& real) {
+    const std::string name = real.filename();
+    const mode_t type = type_of(parent, name);
+    if (type == 0) return file_error("examine", shown_ / path);
+    if (name == kGitDirectory) {
+      visitor_.skipped(path, "Git's own data");
+    } else if (type == S_IFDIR) {
+      const FileDescriptor below = open_subdirectory(parent, name);
+      if (!below.valid()) return file_error("open", shown_ / path);
+      return walk(below.get(), path + '/', real);
+    } else if (type == S_IFREG) {
+      Result<std::string> contents = read_entry(parent, name, shown_ / path);
+      if (!contents) return contents.error();
+      ++files_;
+      return visitor_.file(path, *std::move(contents));
+    } else {
+      visitor_.skipped(path, type_name(type));
+    }
+    return {};
+  }
+
+  // The link only yields a path. That is opened from the root like any other, so a link that
+  // changes meanwhile cannot lead outside.
+  Status follow(const std::string& path, const fs::path& link) {
+    const auto skip = [&](std::string_view why) {
+      ++unusable_links_;
+      visitor_.skipped(path, fmt::format("a symbolic link {}", why));
+      return Status();
+    };
+    std::error_code failure;
+    const fs::path target = fs::canonical(real_ / link, failure).lexically_relative(real_);
+    if (failure) return skip(fmt::format("that cannot be followed ({})", failure.message()));
+    if (target.empty() || *target.begin() == "..") return skip("that leads outside the directory");
+    if (target == "." || std::ranges::find(walking_, target) != walking_.end()) {
+      return skip("to a directory that contains it");
+    }
+    FileDescriptor parent;
+    for (const fs::path& name : target.parent_path()) {
+      if (name == kGitDirectory) return skip("into Git's own data");
+      parent = open_subdirectory(parent.valid() ? parent.get() : root_, name);
+      if (!parent.valid()) return file_error("open", shown_ / path);
+    }
+    return visit(parent.valid() ? parent.get() : root_, path, target);
+  }
+
+  const int root_;
+  const fs::path shown_;  // the root as the user named it
+  const fs::path real_;   // the root's canonical path
+  const FolderVisitor& visitor_;
+  std::vector<fs::path> walking_;  // the `real` of each walk() in progress
+  std::uint64_t files_ = 0;
+  std::uint64_t unusable_links_ = 0;
+};
 
 Result<std::vector<std::string>> split_path(std::string_view path) {
   const auto invalid = [](std::string_view why) {
@@ -125,7 +184,18 @@ Result<std::vector<std::string>> split_path(std::string_view path) {
 Status read_folder(const std::string& directory, const FolderVisitor& visitor) {
   const FileDescriptor root(::open(directory.c_str(), O_RDONLY | O_DIRECTORY | O_CLOEXEC));
   if (!root.valid()) return file_error("open the directory", directory);
-  return walk_folder(root.get(), directory, "", visitor);
+  std::error_code failure;
+  const fs::path real = fs::canonical(directory, failure);
+  if (failure) {
+    return make_error(ErrorCode::kIo, "cannot resolve {}: {}", directory, failure.message());
+  }
+  FolderWalk walk(root.get(), directory, real, visitor);
+  if (Status walked = walk.walk(root.get(), "", {}); !walked) return walked;
+  if (!walk.found_only_unusable_links()) return {};
+  return make_error(ErrorCode::kInvalidArgument,
+                    "{} has no files, only symbolic links that do not lead to a file inside it: "
+                    "import a copy made with cp -rL",
+                    directory);
 }
 
 Result<FolderWriter> FolderWriter::open(const std::string& directory, bool overwrite) {

@@ -1,8 +1,8 @@
 // A folder of files as keys: the key is the path below the folder, the value is the contents.
 //
 // Keys come from the cluster and files from anywhere, so neither is trusted. Every path is opened
-// one name at a time, relative to its parent and without following symbolic links. Nothing outside
-// the folder is read or written, even if the folder changes meanwhile.
+// one name at a time, relative to its parent and without letting the kernel follow a link. Nothing
+// outside the folder is read or written, even if the folder changes meanwhile.
 #pragma once
 
 #include <functional>
@@ -18,10 +18,11 @@ namespace coord::ctl {
 struct FolderVisitor {
   // An error stops the walk.
   std::function<Status(const std::string& path, std::string contents)> file;
-  // For a symbolic link, a special file or .git. `what`: "a symbolic link".
+  // For a special file, .git, or a symbolic link that is not followed. `what`: "a special file".
   std::function<void(const std::string& path, std::string_view what)> skipped;
 };
-// Visits each directory's entries in the order of their names.
+// Visits each directory's entries in the order of their names. A symbolic link that stays inside
+// the folder counts as what it leads to. kInvalidArgument if there are other links and no file.
 Status read_folder(const std::string& directory, const FolderVisitor& visitor);
 
 // Creates files with mode 0600 and directories with mode 0700.

@@ -106,6 +106,26 @@ TEST_F(Transfer, Folder_SurvivesTheRoundTrip_WithoutLinksAndSpecialFiles) {
   expect_error("coordctl export c/ --dir back", 1, "--overwrite");
 }
 
+TEST_F(Transfer, ImportOfFolder_GivesTheVisibleNames_OfAMountedConfigMap) {
+  serve();
+  out(R"(mkdir -p in/map/..2026_01/sub; cd in/map; echo 1 > ..2026_01/mode; echo 2 > ..2026_01/sub/x
+         ln -s ..2026_01 ..data; ln -s ..data/mode ..data/sub .; echo 3 > ../..plain)");
+  out("coordctl import --dir in/map --add-prefix a/; coordctl import --dir in --add-prefix b/");
+  EXPECT_EQ(out("coordctl get '' --prefix --keys-only"),
+            "a/mode\na/sub/x\nb/..plain\nb/map/mode\nb/map/sub/x\n");
+  EXPECT_EQ(out("coordctl get a/sub/x"), "2\n\n");
+}
+
+TEST_F(Transfer, ImportOfFolder_SkipsLinks_ThatLoopDangleOrLeave) {
+  serve();
+  out(R"(mkdir -p in/a in/b in/.git in2; echo g > in/.git/config; echo s > in2/secret; cd in
+         ln -s .. a/up; ln -s ../b a/b; ln -s ../a b/a; ln -s self self; ln -s none dangling
+         ln -s .git/config config; ln -s .git git; ln -s ../in2/secret secret)");
+  expect_error("coordctl import --dir in", 1, "only symbolic links");
+  out("echo 1 > in/a/f; ln -s \"$PWD/in/a/f\" in/absolute; coordctl import --dir in");
+  EXPECT_EQ(out("coordctl get '' --prefix --keys-only"), "a/f\nabsolute\nb/a/f\n");
+}
+
 TEST_F(Transfer, ExportToFolder_StaysInside_WhateverTheKeys) {
   serve();
   std::string data = record("k/" + path("outside/absolute"));

@@ -70,6 +70,10 @@ coord_install_code(server [[
   if(NOT EXISTS "$ENV{DESTDIR}${sysconfdir}/coord/coordd.conf")
     file(INSTALL "@installable@/coordd.conf" DESTINATION "${sysconfdir}/coord")
   endif()
+  if(NOT EXISTS "$ENV{DESTDIR}${sysconfdir}/logrotate.d/coord")
+    file(INSTALL "@packaging@/logrotate" RENAME coord DESTINATION "${sysconfdir}/logrotate.d"
+         FILE_PERMISSIONS OWNER_READ OWNER_WRITE GROUP_READ WORLD_READ)
+  endif()
 ]])
 
 # ---- Debian packages
@@ -107,7 +111,7 @@ its server, coordd, as a service that begins as a cluster of one on
 127.0.0.1.]])
 set(CPACK_DEBIAN_SERVER_PACKAGE_SHLIBDEPS ON)
 set(CPACK_DEBIAN_SERVER_PACKAGE_DEPENDS adduser)
-set(CPACK_DEBIAN_SERVER_PACKAGE_RECOMMENDS coord-client)
+set(CPACK_DEBIAN_SERVER_PACKAGE_RECOMMENDS "coord-client, logrotate")
 set(CPACK_DEBIAN_SERVER_PACKAGE_SUGGESTS prometheus)
 set(CPACK_DEBIAN_SERVER_PACKAGE_CONTROL_EXTRA
     ${packaging}/postinst ${packaging}/prerm ${packaging}/postrm ${packaging}/conffiles)

@@ -99,9 +99,9 @@ Reference contents_of(const Store& store) {
 }
 
 // A store on a machine that can lose power at any moment.
-class Machine {
+class ModelledStore {
  public:
-  explicit Machine(std::uint64_t seed) : random_(seed), disk_(files_, seed) { start(); }
+  explicit ModelledStore(std::uint64_t seed) : random_(seed), disk_(files_, seed) { start(); }
 
   void run(int steps) {
     for (int i = 0; i < steps && !testing::Test::HasFatalFailure(); ++i) step();
@@ -232,7 +232,7 @@ TEST(StoreProperty, MatchesAMap_ThroughCheckpointsSnapshotsAndCrashes) {
   int power_cuts = 0;
   for (std::uint64_t seed = 1; seed <= 40; ++seed) {
     SCOPED_TRACE(fmt::format("seed {}", seed));
-    Machine machine(seed);
+    ModelledStore machine(seed);
     machine.run(300);
     power_cuts += machine.power_cuts();
     if (testing::Test::HasFatalFailure()) return;

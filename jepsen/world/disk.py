@@ -102,13 +102,14 @@ class Disk:
 
     def fill(self) -> None:
         """Uses up every free block."""
-        with open(self.path / "filler", "wb", buffering=0) as filler:
+        with open(self.path / "filler", "wb") as filler:
             for piece in (MEGABYTE, 4096):
                 try:
                     while True:
-                        filler.write(b"\1" * piece)
+                        os.posix_fallocate(filler.fileno(), os.fstat(filler.fileno()).st_size, piece)
                 except OSError:
                     pass
 
     def make_room(self) -> None:
         (self.path / "filler").unlink(missing_ok=True)
+        sh("sync", "--file-system", str(self.path))  # or a power cut brings the filler back

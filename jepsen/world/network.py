@@ -50,5 +50,14 @@ class Network:
             rules = [f"ip saddr {self.address[other]} {sample} drop" for other in blocked.get(node, ())]
             sh(*self.on(node), "nft", "-f", "-", stdin=RULES.format(rules="\n".join(rules)))
 
+    @staticmethod
+    def throttle(node: str, bytes_per_second: int | None) -> None:
+        """Limits the rate at which the node receives. None lifts the limit, which must exist."""
+        if bytes_per_second is None:
+            sh("tc", "qdisc", "delete", "dev", f"to-{node}", "root")
+        else:
+            sh("tc", "qdisc", "replace", "dev", f"to-{node}", "root", "tbf", "rate", f"{bytes_per_second}bps",
+               "burst", "128k", "latency", "50ms")
+
     def heal(self) -> None:
         self.drop({})

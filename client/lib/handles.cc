@@ -14,7 +14,9 @@ SessionState::~SessionState() {
 }
 
 HoldState::~HoldState() {
-  if (engine == nullptr || live->gone.load()) return;
+  if (engine == nullptr) return;
+  live->in_use.store(false);
+  if (live->gone.load()) return;
   engine->submit(
       make_lambda_job([live = live](Core& core) { core.spawn(core.release_quietly(live)); }));
 }

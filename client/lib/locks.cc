@@ -189,6 +189,7 @@ rpc::Task<void> Locks::release_until_confirmed(LockName lock,
 }
 
 rpc::Task<Status> Locks::release(std::shared_ptr<LiveLock> hold, milliseconds timeout) {
+  hold->in_use.store(false);
   if (hold->gone.exchange(true)) {
     if (hold->session->refusal.has_value()) co_return *hold->session->refusal;
     co_return make_error(ErrorCode::kLockNotHeld, "{} is no longer held", hold->lock.name);
@@ -216,7 +217,7 @@ rpc::Task<Status> Locks::proclaim(std::shared_ptr<LiveLock> hold, std::string va
   Status status = co_await writes_.write(std::move(write), hold->session, milliseconds(0));
   if (!status.ok() && (status.error().code == ErrorCode::kStaleToken ||
                        status.error().code == ErrorCode::kLockNotHeld)) {
-    hold->lose();
+    lose_broken(*hold);
   }
   co_return status;
 }
@@ -241,14 +242,20 @@ rpc::Task<void> Locks::monitor(std::shared_ptr<LiveLock> hold) {
     const auto answer = co_await std::move(polling);
     if (hold->gone.load()) break;
     if (answer.ok() && proves_lost(*answer, hold->token)) {
-      hold->lose();
-      forget(*hold);
+      lose_broken(*hold);
       break;
     }
     // An older or overloaded member responds immediately; do not spin.
     const Duration rest = sent + poll - environment_.clock();
     if (rest > Duration(0)) co_await environment_.timer.afterDelay(to_kj(rest));
   }
+}
+
+void Locks::lose_broken(LiveLock& hold) {
+  // The name may already be reserved for the session's next request.
+  if (hold.gone.load()) return;
+  hold.lose();
+  forget(hold);
 }
 
 void Locks::forget(const LiveLock& hold) {

@@ -35,6 +35,8 @@ class LiveLock final {
     return !gone.load(std::memory_order_acquire) && session->alive(now);
   }
   std::atomic<bool> gone{false};  // released, or lost
+  // The holder has not released it or destroyed its handle, so its work may run even after a loss.
+  std::atomic<bool> in_use{true};
   std::stop_source stop;
 
   void lose() {
@@ -94,6 +96,8 @@ class Locks final : private kj::TaskSet::ErrorHandler {
   rpc::Task<void> monitor_new_locks();
   // Long-polls while the lock is held, because an operator can break it or revoke its session.
   rpc::Task<void> monitor(std::shared_ptr<LiveLock> hold);
+  // Reports that the lock was broken, unless it has been released or lost meanwhile.
+  static void lose_broken(LiveLock& hold);
   // Removes the lock from its session, which can then acquire it again.
   static void forget(const LiveLock& hold);
   void taskFailed(kj::Exception&& exception) override;

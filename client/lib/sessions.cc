@@ -241,7 +241,8 @@ rpc::Task<Status> Sessions::close(std::shared_ptr<LiveSession> session, Instant 
 }
 
 rpc::Task<void> Sessions::close_all(Instant deadline) {
-  std::vector<LeaseId> leases;
+  std::vector<LeaseId> leases(lost_.begin(), lost_.end());
+  lost_.clear();
   for (auto& session : std::vector(open_)) {
     leases.push_back(session->id);
     end(*session);
@@ -357,21 +358,31 @@ void Sessions::lose(LiveSession& session, Loss loss) {
   const auto is_it = [&](const auto& other) { return other.get() == &session; };
   const auto place = std::find_if(open_.begin(), open_.end(), is_it);
   const auto lost = place == open_.end() ? nullptr : *place;
+  std::vector<std::shared_ptr<LiveLock>> locks;
+  for (const auto& [token, weak] : session.locks) {
+    if (auto hold = weak.lock()) locks.push_back(std::move(hold));
+  }
   end(session);
-  if (loss == Loss::kByServer) return;
-  if (lost == nullptr || !lost->has_outstanding())
-    return revoke_in_background(session.id, session.ttl);
-  tasks_.add(revoke_when_answered(lost));
+  if (loss == Loss::kByServer || lost == nullptr) return;
+  tasks_.add(revoke_when_unused(lost, std::move(locks)));
 }
 
-// Delays the revocation: the servers remember the outcomes of outstanding writes only while the
-// session exists.
-rpc::Task<void> Sessions::revoke_when_answered(std::shared_ptr<LiveSession> session) {
+// A revocation passes the session's locks on at once, so it waits until their holders have stopped
+// and the session's validity is over. If a holder does not stop, the lease is left to expire. It
+// also waits for outstanding writes, whose outcomes the servers remember only while the session
+// exists.
+rpc::Task<void> Sessions::revoke_when_unused(std::shared_ptr<LiveSession> session,
+                                             std::vector<std::shared_ptr<LiveLock>> locks) {
+  const auto in_use = [&] {
+    return environment_.clock() < session->valid_until() ||
+           std::ranges::any_of(locks, [](const auto& hold) { return hold->in_use.load(); });
+  };
   const Instant until = environment_.clock() + Duration(session->ttl);
-  while (session->has_outstanding() && environment_.clock() < until) {
+  lost_.insert(session->id);
+  while ((in_use() || session->has_outstanding()) && environment_.clock() < until) {
     co_await environment_.timer.afterDelay(to_kj(kExpireInterval));
   }
-  revoke_in_background(session->id, session->ttl);
+  if (lost_.erase(session->id) != 0 && !in_use()) revoke_in_background(session->id, session->ttl);
 }
 
 rpc::Task<void> Sessions::acknowledge(std::shared_ptr<LiveSession> session) {

@@ -109,7 +109,7 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   void lose(LiveSession& session, Loss loss);
   // The error from the last attempt to open a session, if it failed.
   const std::optional<Error>& open_error() const { return open_error_; }
-  // Revokes all open sessions. Called when the client closes.
+  // Revokes all open and lost sessions. Called when the client closes.
   rpc::Task<void> close_all(Instant deadline);
 
  private:
@@ -120,7 +120,8 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   rpc::Task<Status> revoke(std::vector<LeaseId> leases, Instant deadline);
   void begin(std::shared_ptr<LiveSession> session, Instant sent);
   void revoke_in_background(LeaseId id, milliseconds ttl);
-  rpc::Task<void> revoke_when_answered(std::shared_ptr<LiveSession> session);
+  rpc::Task<void> revoke_when_unused(std::shared_ptr<LiveSession> session,
+                                     std::vector<std::shared_ptr<LiveLock>> locks);
   rpc::Task<void> acknowledge(std::shared_ptr<LiveSession> session);
   void extend(LiveSession& session, Instant sent);
   void end(LiveSession& session);
@@ -140,6 +141,7 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   std::vector<std::shared_ptr<LiveSession>> open_;
   // Extra sessions for concurrent requests for one lock, which a session cannot hold twice.
   std::vector<std::shared_ptr<LiveSession>> extra_;
+  std::set<LeaseId> lost_;  // sessions whose revocation is delayed
   kj::TaskSet tasks_;
 };
 

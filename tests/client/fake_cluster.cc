@@ -231,6 +231,9 @@ void State::apply_once(schema::Write::Reader write, schema::WriteResult::Builder
       break;
     }
     case schema::Write::PROCLAIM:
+      if (locks[text(write.getProclaim().getElection())].token != write.getProclaim().getToken()) {
+        return fail(result, ErrorCode::kLockNotHeld, "not held");
+      }
       result.setProclaim();
       break;
     case schema::Write::LOCK_BREAK:
@@ -474,6 +477,7 @@ class LeaseService final : public schema::Lease::Server {
       return member_.silence();
     }
     if (refused(member_, *caller_, context)) return kj::READY_NOW;
+    if (refuse_with(member_.renewal_error, member_, context)) return kj::READY_NOW;
     State& state = member_.cluster().state;
     const auto ids = context.getParams().getIds();
     auto answer = context.getResults();

@@ -153,6 +153,7 @@ class Member final {
   bool refuses = true;
   bool renews = true;  // false: renewals are never answered
   std::size_t renewals_to_ignore = 0;
+  std::optional<Error> renewal_error;  // refuses every renewal, but no other call
   // Restarts as the only member of a new cluster.
   void restart_alone() {
     alone = true;

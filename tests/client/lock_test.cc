@@ -10,6 +10,15 @@ using std::chrono::seconds;
 class LockTest : public SimulatedClientTest {
  protected:
   LockTest() { options.session_ttl = seconds(3); }
+
+  void refuse_renewals() {
+    for (std::size_t i = 0; i < 3; ++i) {
+      member(i).renewal_error = make_error(ErrorCode::kPermissionDenied, "the right was revoked");
+    }
+  }
+  bool is_revoked(const Session& session) const {
+    return !cluster.state.sessions.contains(session.id().value());
+  }
 };
 
 TEST_F(LockTest, Lock_IsReleased_WhenDestroyed) {
@@ -184,6 +193,70 @@ TEST_F(LockTest, Lock_IsLost_WhenAServerReportsExpiry) {
   auto again = lock("l");
   ASSERT_TRUE(again.ok()) << again.error().message;
   EXPECT_TRUE(again->held());
+}
+
+// The fake never expires a lease by itself.
+TEST_F(LockTest, RefusedSession_IsRevoked_OnlyWhenAllItsHoldersHaveStopped) {
+  auto released = lock("released");
+  auto destroyed = lock("destroyed");
+  ASSERT_TRUE(released.ok() && destroyed.ok());
+  const Session session = released->session();
+  refuse_renewals();
+  ASSERT_TRUE(pass_until([&] { return released->stop_token().stop_requested(); }, seconds(1)));
+  std::optional<Status> answer;
+  released->async_release(into(answer));
+  EXPECT_EQ(wait(answer).error().code, ErrorCode::kPermissionDenied);
+  pass(seconds(2));
+  EXPECT_FALSE(is_revoked(session));
+  *destroyed = Lock();
+  pass(milliseconds(200));
+  EXPECT_TRUE(is_revoked(session));
+}
+
+TEST_F(LockTest, RefusedSession_KeepsItsKeys_ForTheTimeThatItReported) {
+  const auto session = perform(op::OpenSession{{.ttl = seconds(3)}});
+  ASSERT_TRUE(session.ok());
+  const milliseconds remaining = session->remaining();
+  refuse_renewals();
+  pass(remaining - milliseconds(1));
+  EXPECT_FALSE(session->alive());
+  EXPECT_FALSE(is_revoked(*session));
+  pass(milliseconds(200));
+  EXPECT_TRUE(is_revoked(*session));
+}
+
+TEST_F(LockTest, SessionLostByTheClock_IsLeftToExpire_WhileItsHolderRuns) {
+  auto held = lock("l");
+  ASSERT_TRUE(held.ok());
+  for (std::size_t i = 0; i < 3; ++i) member(i).renews = false;
+  pass(seconds(60));
+  EXPECT_FALSE(held->held());
+  EXPECT_FALSE(is_revoked(held->session()));
+}
+
+TEST_F(LockTest, ClosedClient_RevokesItsRefusedSession) {
+  auto held = lock("l");
+  ASSERT_TRUE(held.ok());
+  refuse_renewals();
+  ASSERT_TRUE(pass_until([&] { return !held->held(); }, seconds(1)));
+  EXPECT_FALSE(is_revoked(held->session()));
+  destroy_client();
+  settle();
+  EXPECT_TRUE(is_revoked(held->session()));
+}
+
+TEST_F(LockTest, Session_CanCampaignAgain_WhenProclaimNoticedTheBreak) {
+  const auto session = perform(op::OpenSession{});
+  ASSERT_TRUE(session.ok());
+  auto first = perform(op::Campaign{"e", "me", {.session = *session}});
+  ASSERT_TRUE(first.ok());
+  cluster.state.break_lock("e");
+  std::optional<Status> answer;
+  first->async_proclaim("still me", into(answer));
+  EXPECT_FALSE(wait(answer).ok());
+  EXPECT_FALSE(first->held());
+  const auto second = perform(op::Campaign{"e", "me", {.session = *session}});
+  EXPECT_TRUE(second.ok()) << second.error().message;
 }
 
 TEST_F(LockTest, BrokenLock_IsNoticedAtOnce) {

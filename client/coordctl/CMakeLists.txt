@@ -2,7 +2,8 @@
 coord_library(coordctl_text SOURCES arguments.cc console.cc json.cc line_reader.cc password.cc
                                     record.cc suggestions.cc text.cc txn_parser.cc
               DEPS coord raft_base CapnProto::capnp-json nlohmann_json::nlohmann_json)
-coord_library(coordctl_child SOURCES child.cc signal_waiter.cc watchdog.cc
+coord_library(coordctl_child SOURCES child.cc process_tree.cc signal_waiter.cc terminal_loan.cc
+                                     watchdog.cc
               DEPS raft_base Threads::Threads)
 
 # The files that include CLI11 come first, so that they share one unity batch.

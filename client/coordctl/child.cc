@@ -1,6 +1,5 @@
 #include "client/coordctl/child.h"
 
-#include <fcntl.h>
 #include <sys/prctl.h>
 #include <sys/socket.h>
 #include <sys/wait.h>
@@ -9,14 +8,15 @@
 #include <algorithm>
 #include <array>
 #include <cerrno>
-#include <chrono>
 #include <csignal>
-#include <cstdlib>
+#include <cstdint>
 #include <cstring>
 #include <memory>
 #include <optional>
 #include <utility>
 
+#include "client/coordctl/process_tree.h"
+#include "client/coordctl/terminal_loan.h"
 #include "client/coordctl/watchdog.h"
 
 extern char** environ;
@@ -24,8 +24,6 @@ extern char** environ;
 namespace coord::ctl {
 
 namespace {
-
-using Clock = std::chrono::steady_clock;
 
 // The part of "NAME=value" before the "=".
 std::string_view name_of(std::string_view variable) {
@@ -61,10 +59,42 @@ std::vector<std::string> environment_with(
   return variables;
 }
 
-// The forked child. It calls exec() only after start(), and exits if this process dies before that.
+// Computes when the command must get SIGTERM and SIGKILL.
+class Deadlines {
+ public:
+  explicit Deadlines(const ChildOptions& options) : options_(options) {}
+
+  Watchdog::Schedule schedule() {
+    // Read the clock first: a suspend right after this line then makes the deadlines early, not
+    // late.
+    const std::int64_t now = Watchdog::now();
+    if (options_.remaining) {
+      // `remaining` drops to zero when a renewal is refused, but the earlier ones still count.
+      exclusive_until_ = std::max(exclusive_until_, now + ns(options_.remaining()));
+    }
+    const bool lost = options_.lost.stop_requested();
+    if (lost) start_grace();
+    return {.term_at = lost ? now : exclusive_until_ - ns(options_.notice),
+            .kill_at = std::min(exclusive_until_, grace_until_)};
+  }
+  void start_grace() {
+    grace_until_ = std::min(grace_until_, Watchdog::now() + ns(options_.grace));
+  }
+
+ private:
+  static std::int64_t ns(milliseconds time) { return nanoseconds(time).count(); }
+
+  const ChildOptions& options_;
+  std::int64_t exclusive_until_ = options_.remaining ? 0 : INT64_MAX;
+  std::int64_t grace_until_ = INT64_MAX;
+};
+
+// The command's process, forked by its watchdog. It calls exec() only after start(), and exits if
+// this process dies before that.
 class ForkedChild {
  public:
-  static Result<ForkedChild> make(const SignalWaiter& signals, const ChildOptions& options) {
+  static Result<ForkedChild> make(const SignalWaiter& signals, const ChildOptions& options,
+                                  Watchdog::Schedule schedule) {
     ExecStrings command(options.command);
     ExecStrings environment(environment_with(options.environment));
     std::array<int, 2> channel{};
@@ -72,22 +102,28 @@ class ForkedChild {
       return make_error(ErrorCode::kInternal, "cannot create a socket pair: {}",
                         std::strerror(errno));
     }
-    const pid_t pid = ::fork();
-    if (pid == 0) {
+    const auto exec = [&] {
       ::close(channel[0]);
       exec_command(signals, channel[1], command.get(), environment.get());
-    }
-    const int error = errno;
+    };
+    auto watchdog = Watchdog::start(exec, schedule, options.grace);
     ::close(channel[1]);
-    if (pid < 0) {
-      ::close(channel[0]);
-      return make_error(ErrorCode::kInternal, "cannot start a process: {}", std::strerror(error));
+    pid_t pid = 0;
+    if (watchdog && ::read(channel[0], &pid, sizeof(pid)) == sizeof(pid)) {
+      return ForkedChild(std::move(watchdog).value(), pid, channel[0]);
     }
-    ::setpgid(pid, pid);  // the child does this too: either may run first
-    return ForkedChild(pid, channel[0]);
+    ::close(channel[0]);
+    if (!watchdog) return watchdog.error();
+    int status = 0;
+    ::waitpid((*watchdog)->pid(), &status, 0);
+    // The watchdog exits with the errno of a failed fork().
+    const int error = WIFEXITED(status) ? WEXITSTATUS(status) : 0;
+    return make_error(ErrorCode::kInternal, "cannot start a process: {}",
+                      error != 0 ? std::strerror(error) : "it was killed");
   }
 
   pid_t pid() const { return pid_; }
+  Watchdog& watchdog() const { return *watchdog_; }
   // Returns the errno of a failed exec(), or 0.
   int start() {
     const char go = 1;
@@ -99,20 +135,23 @@ class ForkedChild {
     ::close(channel_);
     return error;
   }
+  // Makes the process exit as if it had been terminated.
   void abandon() {
+    ::shutdown(channel_, SHUT_RDWR);
     ::close(channel_);
-    ::waitpid(pid_, nullptr, 0);
   }
 
  private:
-  ForkedChild(pid_t pid, int channel) : pid_(pid), channel_(channel) {}
+  ForkedChild(std::unique_ptr<Watchdog> watchdog, pid_t pid, int channel)
+      : watchdog_(std::move(watchdog)), pid_(pid), channel_(channel) {}
 
   // Runs in the child, between fork() and exec(): nothing here may allocate or lock.
   [[noreturn]] static void exec_command(const SignalWaiter& signals, int channel, char** command,
                                         char** environment) {
-    ::setpgid(0, 0);
     // A fallback in case the watchdog is killed together with coordctl.
     ::prctl(PR_SET_PDEATHSIG, SIGTERM);
+    const pid_t pid = ::getpid();
+    ::send(channel, &pid, sizeof(pid), MSG_NOSIGNAL);
     char go = 0;
     if (::read(channel, &go, sizeof(go)) != sizeof(go)) ::_exit(128 + SIGTERM);
     signals.restore();
@@ -122,147 +161,113 @@ class ForkedChild {
     ::_exit(error == ENOENT ? 127 : 126);
   }
 
+  std::unique_ptr<Watchdog> watchdog_;
   pid_t pid_;
   int channel_;
 };
 
-// Makes the command's group the terminal's foreground group, if this process is in the foreground.
-class TerminalLoan {
- public:
-  explicit TerminalLoan(pid_t group)
-      : terminal_(::open("/dev/tty", O_RDWR | O_NOCTTY | O_CLOEXEC)), group_(group) {
-    // Only if there is no pipeline, of which another part may need the terminal: `lock ... | less`.
-    if (::isatty(STDIN_FILENO) == 1 && ::isatty(STDOUT_FILENO) == 1) lend();
-  }
-  ~TerminalLoan() {
-    take_back();
-    if (terminal_ >= 0) ::close(terminal_);
-  }
-  TerminalLoan(const TerminalLoan&) = delete;
-  TerminalLoan& operator=(const TerminalLoan&) = delete;
-
-  bool lend() {
-    // No terminal, or this process is in the background.
-    if (terminal_ < 0 || ::tcgetpgrp(terminal_) != ::getpgrp()) return false;
-    lent_ = ::tcsetpgrp(terminal_, group_) == 0;
-    return lent_;
-  }
-  // Returns whether the terminal was lent.
-  bool take_back() {
-    if (!std::exchange(lent_, false)) return false;
-    // tcsetpgrp() from the background raises SIGTTOU, which would stop this process.
-    sigset_t ttou;
-    sigset_t before;
-    sigemptyset(&ttou);
-    sigaddset(&ttou, SIGTTOU);
-    ::pthread_sigmask(SIG_BLOCK, &ttou, &before);
-    ::tcsetpgrp(terminal_, ::getpgrp());
-    ::pthread_sigmask(SIG_SETMASK, &before, nullptr);
-    return true;
-  }
-
- private:
-  const int terminal_;
-  const pid_t group_;
-  bool lent_ = false;
-};
-
-// Supervises the running command and any processes that it leaves in its group.
+// Supervises the running command and its descendants, until the watchdog has exited.
 class RunningChild {
  public:
-  RunningChild(SignalWaiter& signals, const ChildOptions& options, ForkedChild process)
+  RunningChild(SignalWaiter& signals, const ChildOptions& options, Deadlines& deadlines,
+               ForkedChild& process)
       : signals_(signals),
         options_(options),
+        deadlines_(deadlines),
         process_(process),
+        watchdog_(process.watchdog()),
         pid_(process.pid()),
         terminal_(pid_) {}
 
   Result<ChildResult> run() {
-    // The watchdog must exist before the command runs.
-    if (const Status watched = update_watchdog(); !watched) {
-      process_.abandon();
-      return watched.error();
-    }
     ChildResult result;
-    if (const int error = process_.start(); error != 0) result.failure = std::strerror(error);
-    const std::stop_callback on_loss(options_.lost, [this] { signals_.wake(); });
-    while (true) {
-      const int stopped_by = reap();
-      if (exit_code_ && !must_wait_for_leftovers()) break;
-      // If a dead watchdog cannot be replaced now, the next iteration retries.
-      (void)update_watchdog();
-      if (is_stop_signal(stopped_by)) on_stop(stopped_by);
-      warn_if_unkillable();
-      forward_signal(signals_.wait(poll_timeout()));
+    const bool too_late = deadlines_.schedule().term_at <= Watchdog::now();
+    if (too_late) {
+      process_.abandon();
+    } else if (const int error = process_.start(); error != 0) {
+      result.failure = std::strerror(error);
     }
-    result.exit_code = *exit_code_;
+    supervise();
+    if (!report_.wait_status || (watchdog_status_ != 0 && !daemons_may_stay_)) {
+      terminate_without_watchdog();
+      return make_error(ErrorCode::kInternal,
+                        "the command was terminated, because its watchdog process was killed");
+    }
+    if (daemons_may_stay_ && ::kill(-pid_, 0) == 0 && options_.warn) {
+      options_.warn("the command has exited, but processes that it started are still running");
+    }
+    const int status = *report_.wait_status;
+    result.exit_code = WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status);
     result.signal = termination_signal_;
-    result.lost = options_.lost.stop_requested() || watchdog_->has_terminated_group();
+    result.lost = too_late || is_lost();
     return result;
   }
 
  private:
-  // Reaps all exited children: the command and its orphans. Returns the signal that has stopped the
-  // command since the last call, or 0.
-  int reap() {
-    int stopped_by = 0;
-    int status = 0;
-    while (const pid_t pid = ::waitpid(-1, &status, WNOHANG | WUNTRACED)) {
-      if (pid < 0) break;
-      if (pid != pid_) continue;
-      if (WIFSTOPPED(status)) {
-        stopped_by = WSTOPSIG(status);
-      } else {
-        exit_code_ = WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status);
-        exited_at_ = Clock::now();
-      }
+  void supervise() {
+    const std::stop_callback on_loss(options_.lost, [this] { signals_.wake(); });
+    while (true) {
+      reap();
+      const bool was_running = !report_.wait_status;
+      report_ = watchdog_.take_report();
+      if (was_running && report_.wait_status) on_exit();
+      if (watchdog_status_) return;
+      watchdog_.set(deadlines_.schedule());
+      if (is_stop_signal(report_.stopped_by)) on_stop(report_.stopped_by);
+      warn_if_unkillable();
+      forward_signal(signals_.wait(poll_timeout(), watchdog_.file()));
     }
-    return stopped_by;
   }
 
-  bool group_exists() const { return ::kill(-pid_, 0) == 0 || errno != ESRCH; }
-
-  // A command that exits by itself may leave a daemon behind on purpose. But a group that was
-  // signalled to terminate must be empty before anyone else can acquire the lock.
-  bool must_wait_for_leftovers() {
-    if (!group_exists()) return false;
-    if (termination_signal_ == 0 && !options_.lost.stop_requested() &&
-        !watchdog_->has_terminated_group()) {
-      if (options_.warn) {
-        options_.warn("the command has exited, but processes that it started are still running");
+  // Reaps the watchdog, and any orphans that it has left. Returns false if no child is left.
+  bool reap() {
+    int status = 0;
+    while (const pid_t pid = ::waitpid(-1, &status, WNOHANG | WUNTRACED)) {
+      if (pid < 0) return false;
+      if (pid != watchdog_.pid()) continue;
+      if (WIFSTOPPED(status)) {
+        ::kill(pid, SIGCONT);
+      } else {
+        watchdog_status_ = status;
       }
-      return false;
     }
-    if (Clock::now() - exited_at_ >= options_.grace) ::kill(-pid_, SIGKILL);
     return true;
   }
 
-  // Sends the current deadlines to the watchdog; starts a watchdog if none is running.
-  Status update_watchdog() {
-    if (watchdog_ != nullptr && watchdog_->set(schedule())) return {};
-    auto watchdog = Watchdog::start(pid_, schedule(), options_.grace);
-    if (!watchdog) return watchdog.error();
-    watchdog_ = std::move(watchdog).value();
-    return {};
+  bool is_lost() const { return options_.lost.stop_requested() || report_.terminated; }
+
+  // A command that exits by itself may leave a daemon behind on purpose. After any other end, its
+  // descendants must be gone before anyone else can acquire the lock.
+  void on_exit() {
+    const bool group_was_signalled = terminal_.stop_listening() || termination_signal_ != 0;
+    if (watchdog_status_) return;
+    if (!group_was_signalled && !is_lost() && WIFEXITED(*report_.wait_status)) {
+      daemons_may_stay_ = true;
+      ::kill(watchdog_.pid(), SIGKILL);
+      return;
+    }
+    deadlines_.start_grace();
+    if (is_lost()) return;  // the watchdog sends SIGTERM
+    // A second signal could interrupt the cleanup that the first has started.
+    const ProcessTree leftovers(watchdog_.pid(), pid_);
+    group_was_signalled ? leftovers.terminate_outside_group() : leftovers.terminate();
   }
 
-  Watchdog::Schedule schedule() const {
-    // Read the clock first: a suspend right after this line then makes the deadlines early, not
-    // late.
-    const std::int64_t now = Watchdog::now();
-    const auto after = [now](milliseconds time) { return now + nanoseconds(time).count(); };
-    if (options_.lost.stop_requested()) return {.term_at = now, .kill_at = after(options_.grace)};
-    if (!options_.remaining) return {};
-    const milliseconds remaining = options_.remaining();
-    return {.term_at = after(remaining - options_.notice), .kill_at = after(remaining)};
+  // This process has inherited the descendants. They must end, because nothing would stop them if
+  // it were killed too.
+  void terminate_without_watchdog() {
+    constexpr milliseconds kPollInterval{20};
+    terminal_.stop_listening();
+    const ProcessTree orphans(::getpid(), pid_);
+    orphans.terminate();
+    deadlines_.start_grace();
+    while (reap() && (Watchdog::now() < deadlines_.schedule().kill_at || orphans.kill())) {
+      signals_.wait(kPollInterval);
+    }
   }
 
-  // How long to wait for a signal before checking again.
+  // How long to wait for a signal before passing new deadlines to the watchdog.
   std::optional<milliseconds> poll_timeout() const {
-    // A group member that is not our child (and may never become one) exits without a SIGCHLD to
-    // us, so poll.
-    constexpr milliseconds kGroupPollInterval{100};
-    if (exit_code_) return kGroupPollInterval;
     if (!options_.remaining) return std::nullopt;
     return std::max(options_.notice / 2, milliseconds(20));
   }
@@ -303,13 +308,14 @@ class RunningChild {
         return;
       default:
         // Not to the group: its other processes may have no handler and would die.
-        if (!exit_code_) ::kill(pid_, signal);
+        if (!report_.wait_status) ::kill(pid_, signal);
     }
   }
 
   void warn_if_unkillable() {
-    if (!options_.warn || warned_) return;
-    if (watchdog_->has_terminated_group() && ::kill(-pid_, 0) != 0 && errno == EPERM) {
+    if (!options_.warn || warned_ || !report_.terminated) return;
+    // Not the whole group, which may contain the idle process of the TerminalLoan.
+    if (::kill(report_.wait_status ? -pid_ : pid_, 0) != 0 && errno == EPERM) {
       warned_ = true;
       options_.warn("cannot terminate the command: it runs as another user");
     }
@@ -317,12 +323,14 @@ class RunningChild {
 
   SignalWaiter& signals_;
   const ChildOptions& options_;
-  ForkedChild process_;
+  Deadlines& deadlines_;
+  ForkedChild& process_;
+  Watchdog& watchdog_;
   const pid_t pid_;  // also the process group ID
   TerminalLoan terminal_;
-  std::unique_ptr<Watchdog> watchdog_;
-  std::optional<int> exit_code_;
-  Clock::time_point exited_at_;  // when the command exited
+  Watchdog::Report report_;             // the latest
+  std::optional<int> watchdog_status_;  // from waitpid(), once the watchdog has ended
+  bool daemons_may_stay_ = false;       // the command exited by itself, so we killed the watchdog
   int termination_signal_ = 0;
   bool warned_ = false;
 };
@@ -330,11 +338,12 @@ class RunningChild {
 }  // namespace
 
 Result<ChildResult> run_child(SignalWaiter& signals, const ChildOptions& options) {
-  // Adopt the command's orphans: unless they are reaped, its group never becomes empty.
+  // Inherit the command and its descendants if the watchdog is killed.
   ::prctl(PR_SET_CHILD_SUBREAPER, 1);
-  Result<ForkedChild> process = ForkedChild::make(signals, options);
+  Deadlines deadlines(options);
+  Result<ForkedChild> process = ForkedChild::make(signals, options, deadlines.schedule());
   if (!process) return process.error();
-  return RunningChild(signals, options, *process).run();
+  return RunningChild(signals, options, deadlines, *process).run();
 }
 
 }  // namespace coord::ctl

@@ -18,8 +18,8 @@ struct ChildOptions {
   std::vector<std::string> command;                                   // looked up in PATH
   std::vector<std::pair<std::string, std::string>> environment = {};  // added to our own
   std::stop_token lost = {};  // requested when the lock is lost
-  // Time from SIGTERM to SIGKILL after the lock is lost. Also how long leftover processes may
-  // outlive a command that was signalled to terminate.
+  // Time from SIGTERM to SIGKILL after the lock is lost, and how long descendants may outlive a
+  // command that did not exit by itself. The deadline of `remaining` cuts both short.
   milliseconds grace{5000};
   // Returns how long the lock stays exclusive without another renewal; polled repeatedly. The
   // command gets SIGTERM `notice` before that deadline and SIGKILL at the deadline. Empty: no
@@ -41,8 +41,8 @@ struct ChildResult {
 };
 
 // Runs the command in its own process group and returns when the command has exited. If it exited
-// by itself, other processes of the group may keep running; otherwise they are killed before this
-// function returns.
+// by itself, its descendants may keep running. If it died of a signal, or exited after a request to
+// terminate (also Ctrl-C), they are killed before this function returns.
 //
 // Signals: SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGCONT and the three job-control stop signals are
 // forwarded to the group, as a terminal would send them; all others only to the command.
@@ -53,9 +53,10 @@ struct ChildResult {
 // it, or at once if standard input and output are that terminal. When the terminal stops the
 // command, coordctl stops too until a shell continues it; the lock is not renewed meanwhile.
 //
-// The group gets SIGTERM, and later SIGKILL, when `lost` is requested, when `remaining` runs out,
-// or when this process is killed. Reaps every child of this process, assuming that all belong to
-// the command.
+// The command and all its descendants get SIGTERM, and later SIGKILL, when `lost` is requested,
+// when `remaining` runs out, or when this process or its watchdog is killed; the last is an error.
+// The command is not started if it is already due for SIGTERM. Reaps every child of this process,
+// assuming that all belong to the command.
 Result<ChildResult> run_child(SignalWaiter& signals, const ChildOptions& options);
 
 }  // namespace coord::ctl

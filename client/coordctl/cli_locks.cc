@@ -75,23 +75,26 @@ struct HoldFlags {
     if (no_wait) return milliseconds(0);
     return wait_option->count() == 0 ? std::nullopt : std::optional(wait);
   }
-  ExitCode inspect(Context& context, bool elections) const {
-    if (list) return lock_list(context, elections);
+  ExitCode inspect(Context& context, const LockName& given) const {
+    const bool elections = given.election;
+    if (list) return lock_list(context, given);
     if (!show.empty()) return lock_show(context, {.name = show, .election = elections});
     return lock_break(context, {.name = to_break, .election = elections});
   }
 };
 
-// `others`: the options that are mutually exclusive with --list, --show and --break, such as NAME.
-void add_hold_flags(CLI::App& command, HoldFlags& flags, std::vector<CLI::Option*> others,
-                    bool elections) {
+// `others`: the flags that are mutually exclusive with NAME, --list, --show and --break.
+void add_hold_flags(CLI::App& command, HoldFlags& flags, CLI::Option* name,
+                    std::vector<CLI::Option*> others, bool elections) {
   flags.wait_option = add_duration(command, "--wait", flags.wait,
                                    "Give up after this time; default: wait indefinitely");
   command.add_flag("--try", flags.no_wait, "Fail instead of waiting")->excludes(flags.wait_option);
   const std::string what = elections ? "election" : "lock";
-  others.push_back(command.add_flag(
-      "--list", flags.list,
-      elections ? "List the elections that have a leader" : "List the locks that are held"));
+  CLI::Option* const list =
+      command.add_flag("--list", flags.list,
+                       std::string(elections ? "List the elections that have a leader"
+                                             : "List the locks that are held") +
+                           "; NAME is then a prefix");
   others.push_back(
       command.add_option("--show", flags.show, "Show the holders and waiters of the " + what));
   others.back()->type_name("NAME");
@@ -99,8 +102,13 @@ void add_hold_flags(CLI::App& command, HoldFlags& flags, std::vector<CLI::Option
                                       "Force-release the " + what + "; the next waiter gets it"));
   others.back()->type_name("NAME");
   for (std::size_t i = 0; i < others.size(); ++i) {
+    others[i]->excludes(name)->excludes(list);
     for (std::size_t j = 0; j < i; ++j) others[i]->excludes(others[j]);
   }
+}
+
+[[noreturn]] void refuse_list_arguments() {
+  throw CLI::ValidationError("--list", "takes one prefix at most, and runs no command");
 }
 
 struct LockLine {
@@ -118,7 +126,7 @@ void add_lock(CLI::App& app, Action& action, const Globals& globals) {
                    "Share the lock with other --shared holders");
   add_duration(command, "--ttl", line->arguments.ttl,
                "How long the lock stays held after its holder dies; default: 10s");
-  add_hold_flags(command, line->flags, {name}, false);
+  add_hold_flags(command, line->flags, name, {}, false);
   command.footer(
       "Everything from the first word of COMMAND on is passed to the command, even flags that\n"
       "coordctl knows, such as --help, so put coordctl's own flags first. No shell is involved;\n"
@@ -129,26 +137,32 @@ void add_lock(CLI::App& app, Action& action, const Globals& globals) {
       "A coordctl that the command runs uses the same endpoints, TLS files and user. With --user\n"
       "it gets a token that ends with the command, never the password.\n\n"
       "The lock is released when the command exits; a daemon that the command started keeps\n"
-      "running without the lock. If the lock cannot be renewed, or coordctl is killed, the\n"
-      "command's process group gets SIGTERM, and SIGKILL before anyone else can acquire the\n"
-      "lock. This does not cover daemons, programs that run as another user (use\n"
-      "`sudo coordctl lock ...`, not `... -- sudo`), a watchdog process that is killed together\n"
-      "with coordctl, or --break: the holder notices a break within about 0.1 s (at worst a\n"
+      "running without the lock. If the command dies of a signal, or exits after Ctrl-C or a\n"
+      "signal to terminate, the lock is held until all its descendants have ended; they get\n"
+      "SIGKILL after 5 s. If the lock cannot be renewed, or coordctl is killed, the command and\n"
+      "all its descendants get SIGTERM, and SIGKILL before anyone else can acquire the lock.\n\n"
+      "This does not cover work that a service does for the command (docker run, ssh), programs\n"
+      "that run as another user (use `sudo coordctl lock ...`, not `... -- sudo`), other process\n"
+      "groups if /proc is not mounted, a watchdog process that is killed together with coordctl,\n"
+      "or --break and `session kill`: the holder notices those within about 0.1 s (at worst a\n"
       "quarter of its --ttl), and its command then has up to 5 s between SIGTERM and SIGKILL.\n"
       "Guarded writes are safe in all these cases: `coordctl put KEY VALUE --guard lock`.\n\n"
       "Without a command, coordctl prints NAME<tab>token N once it holds the lock. It releases\n"
       "the lock on SIGINT or SIGTERM, or when the reader of its standard output goes away.\n\n"
       "  coordctl lock backups --wait 30s -- ./backup.sh\n"
-      "  coordctl lock --show backups");
+      "  coordctl lock --show backups\n"
+      "  coordctl lock --list billing/");
   command.callback([&action, &globals, line, name] {
     line->arguments.command = globals.program;
     if (!line->flags.inspects() && name->count() == 0) {
       throw CLI::RequiredError("NAME (or --list, --show NAME or --break NAME)");
     }
+    if (line->flags.list && !globals.program.empty()) refuse_list_arguments();
     line->arguments.wait = line->flags.wait_limit();
     action = [line](Context& context) {
-      return line->flags.inspects() ? line->flags.inspect(context, false)
-                                    : lock(context, line->arguments);
+      return line->flags.inspects()
+                 ? line->flags.inspect(context, {.name = line->arguments.name, .election = false})
+                 : lock(context, line->arguments);
     };
   });
 }
@@ -161,7 +175,9 @@ struct ElectLine {
 };
 
 ExitCode run_elect_line(Context& context, const ElectLine& line) {
-  if (line.flags.inspects()) return line.flags.inspect(context, true);
+  if (line.flags.inspects()) {
+    return line.flags.inspect(context, {.name = line.arguments.name, .election = true});
+  }
   if (!line.leader.empty()) return elect_leader(context, line.leader);
   if (!line.observe.name.empty()) return elect_observe(context, line.observe);
   return elect(context, line.arguments);
@@ -189,7 +205,7 @@ void add_elect(CLI::App& app, Action& action, const Globals& globals) {
   auto* count = add_count(command, line->observe.count, "With --observe: exit after N lines");
   leader->type_name("NAME");
   observe->type_name("NAME");
-  add_hold_flags(command, line->flags, {name, leader, observe}, true);
+  add_hold_flags(command, line->flags, name, {leader, observe}, true);
   count->needs(observe);
   command.footer(
       "The command's environment has COORD_ELECTION_NAME, COORD_ELECTION_VALUE,\n"
@@ -208,6 +224,9 @@ void add_elect(CLI::App& app, Action& action, const Globals& globals) {
     if (!inspects && (name->count() == 0 || (value->count() == 0 && arguments.command.empty()))) {
       throw CLI::RequiredError(
           "NAME VALUE, or NAME -- COMMAND (or --list, --leader NAME, --observe NAME, ...)");
+    }
+    if (line->flags.list && (value->count() != 0 || !globals.program.empty())) {
+      refuse_list_arguments();
     }
     if (value->count() == 0) arguments.value = host_name();
     arguments.wait = line->flags.wait_limit();

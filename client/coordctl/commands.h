@@ -167,7 +167,7 @@ ExitCode elect_observe(Context& context, const ObserveArguments& arguments);
 ExitCode elect_leader(Context& context, const std::string& name);
 
 // Print the holders and waiters of locks or of elections.
-ExitCode lock_list(Context& context, bool elections);
+ExitCode lock_list(Context& context, const LockName& prefix);
 ExitCode lock_show(Context& context, const LockName& lock);
 // Force-releases the lock or election.
 ExitCode lock_break(Context& context, const LockName& lock);

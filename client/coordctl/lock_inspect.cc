@@ -95,10 +95,20 @@ Result<LockInfo> show(Context& context, const LockName& lock) {
 
 }  // namespace
 
-ExitCode lock_list(Context& context, bool elections) {
-  const Result<std::vector<LockInfo>> locks =
-      elections ? context.client().election_list() : context.client().lock_list();
-  if (!locks) return context.out().fail(locks.error());
+ExitCode lock_list(Context& context, const LockName& prefix) {
+  const Result<std::vector<LockInfo>> locks = prefix.election
+                                                  ? context.client().election_list(prefix.name)
+                                                  : context.client().lock_list(prefix.name);
+  if (!locks) {
+    const ExitCode code = context.out().fail(locks.error());
+    if (locks.error().code == ErrorCode::kPermissionDenied) {
+      context.out().note(fmt::format(
+          "`coordctl {} --list PREFIX` needs the right only on that prefix, and `coordctl session "
+          "list` shows what your own sessions hold",
+          prefix.election ? "elect" : "lock"));
+    }
+    return code;
+  }
   for (const LockInfo& lock : *locks) print(context.out(), lock);
   return ExitCode::kOk;
 }

@@ -68,8 +68,9 @@ void SignalWaiter::restore() const {
   pthread_sigmask(SIG_SETMASK, &mask_before_, nullptr);
 }
 
-int SignalWaiter::wait(std::optional<milliseconds> timeout) {
-  std::array<pollfd, 3> files = {{{signal_fd_, POLLIN, 0}, {wake_fd_, POLLIN, 0}, {reader_, 0, 0}}};
+int SignalWaiter::wait(std::optional<milliseconds> timeout, int input) {
+  std::array<pollfd, 4> files = {
+      {{signal_fd_, POLLIN, 0}, {wake_fd_, POLLIN, 0}, {reader_, 0, 0}, {input, POLLIN, 0}}};
   const auto timeout_ms =
       timeout ? static_cast<int>(std::clamp<std::int64_t>(timeout->count(), 0, INT_MAX)) : -1;
   if (::poll(files.data(), files.size(), timeout_ms) <= 0) return 0;

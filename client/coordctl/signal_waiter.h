@@ -27,9 +27,9 @@ class SignalWaiter final {
   SignalWaiter(const SignalWaiter&) = delete;
   SignalWaiter& operator=(const SignalWaiter&) = delete;
 
-  // Waits for a signal, a child's exit, wake(), the loss of the reader, or the timeout. Returns the
-  // signal number, or 0 in all other cases.
-  int wait(std::optional<milliseconds> timeout = {});
+  // Waits for a signal, a child's exit, wake(), the loss of the reader, input on the file `input`,
+  // or the timeout. Returns the signal number, or 0 in all other cases.
+  int wait(std::optional<milliseconds> timeout = {}, int input = -1);
   // Wakes the current or the next wait(). Thread-safe.
   void wake();
 

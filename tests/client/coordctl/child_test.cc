@@ -68,6 +68,23 @@ class Child : public ::testing::Test {
     return end == "end" ? number : 0;
   }
 
+  // A script that starts a descendant in the command's group, one in another group, and an orphan
+  // in another session whose name imitates the fields of /proc/PID/stat. All three ignore SIGTERM.
+  std::string start_descendants() const {
+    return "cd " + path("") + R"sh(; ln -s /bin/sleep 'a) Z 1 1 (b'
+      work='trap "" TERM; echo $$ end > $0; exec ./a*b 60'
+      sh -c "$work" group & timeout 60 sh -c "$work" timeout & (setsid sh -c "$work" orphan &)
+      until test -s group -a -s timeout -a -s orphan; do sleep 0.01; done; )sh";
+  }
+  // Those of start_descendants() that exist.
+  std::string survivors() const {
+    std::string names;
+    for (const char* name : {"group", "timeout", "orphan"}) {
+      if (::kill(number_in(name), 0) == 0) names += std::string(name) + " ";
+    }
+    return names;
+  }
+
   test::TemporaryDirectory directory_;
   SignalWaiter signals_{SignalWaiter::Signals::kAll};
   std::stop_source lost_;
@@ -109,9 +126,13 @@ TEST_F(Child, LostLock_KillsTheCommand_WhenItIgnoresSigterm) {
   EXPECT_EQ(result.exit_code, 128 + SIGKILL);
 }
 
-TEST_F(Child, LostLock_TerminatesTheCommand_WhenLostBeforeTheStart) {
+TEST_F(Child, Command_IsNotStarted_WhenTheLockIsAlreadyLost) {
   lost_.request_stop();
-  EXPECT_TRUE(run("sleep 100").lost);
+  const auto result =
+      run_child(signals_, {.command = {"/no/such/command"}, .lost = lost_.get_token()});
+  ASSERT_TRUE(result.ok());
+  EXPECT_TRUE(result->lost);
+  EXPECT_EQ(result->failure, "");
 }
 
 TEST_F(Child, Signal_IsForwarded) {
@@ -250,18 +271,75 @@ TEST_F(Child, Deadline_KillsTheGroup_WhenTheParentIsStopped) {
   });
   ASSERT_TRUE(test::eventually([&] { return number_in("pid") != 0; }));
   ::kill(job, SIGSTOP);
-  // The command stays a zombie, because its parent is stopped and cannot reap it.
-  const std::string state = "/proc/" + std::to_string(number_in("pid")) + "/stat";
-  EXPECT_TRUE(test::eventually([&] {
-    std::ifstream file(state);
-    std::string text;
-    std::getline(file, text);
-    return text.find(") Z ") != std::string::npos;
-  }));
+  EXPECT_TRUE(test::eventually([&] { return ::kill(-number_in("pid"), 0) != 0; }));
   ::kill(job, SIGCONT);
   int status = 0;
   ASSERT_EQ(::waitpid(job, &status, 0), job);
   EXPECT_EQ(WEXITSTATUS(status), 7);
+}
+
+TEST_F(Child, Descendants_AreKilled_WhenTheLockIsLost) {
+  EXPECT_TRUE(run_and_when_ready(start_descendants() + "say_ready; wait", milliseconds(50), [&] {
+                lost_.request_stop();
+              }).lost);
+  EXPECT_EQ(survivors(), "");
+}
+
+TEST_F(Child, Descendants_AreKilled_WhenTheCommandDiesOfASignal) {
+  const ChildResult result = run(start_descendants() + "kill -KILL $$", milliseconds(50));
+  EXPECT_EQ(result.exit_code, 128 + SIGKILL);
+  EXPECT_FALSE(result.lost);
+  EXPECT_EQ(survivors(), "");
+}
+
+TEST_F(Child, Descendants_AreKilled_WhenTheCommandHandlesASignalSentToItsParent) {
+  const ChildResult result =
+      run(start_descendants() + "trap 'exit 7' TERM; kill $PPID; wait", milliseconds(50));
+  EXPECT_EQ(result.exit_code, 7);
+  EXPECT_EQ(result.signal, SIGTERM);
+  EXPECT_EQ(survivors(), "");
+}
+
+TEST_F(Child, Descendants_AreKilled_WhenTheParentsGroupIsKilled) {
+  const pid_t job = start_job([&] {
+    return run(start_descendants() + "echo $$ end > pid; wait", milliseconds(50)).exit_code;
+  });
+  ASSERT_TRUE(test::eventually([&] { return number_in("pid") != 0; }));
+  ::kill(-job, SIGKILL);
+  EXPECT_TRUE(test::eventually([&] { return survivors().empty(); })) << survivors();
+}
+
+TEST_F(Child, Descendants_AreKilled_WhenTheWatchdogIsKilled) {
+  const Result<ChildResult> result = run_child(
+      signals_, {.command = {"/bin/sh", "-c", start_descendants() + "kill -KILL $PPID; wait"},
+                 .grace = milliseconds(50)});
+  ASSERT_FALSE(result.ok());
+  EXPECT_EQ(survivors(), "");
+}
+
+TEST_F(Child, DescendantInAnotherSession_GetsSigtermFirst) {
+  run("cd " + path("") + R"sh(
+      setsid sh -c 'trap "echo 1 end > asked; exit" TERM; touch ready; while :; do sleep 0.01; done' &
+      until test -e ready; do sleep 0.01; done; kill -KILL $$)sh");
+  EXPECT_EQ(number_in("asked"), 1);
+}
+
+TEST_F(Child, Grace_EndsAtTheDeadline_WhenARenewalIsRefused) {
+  const std::stop_token lost = lost_.get_token();
+  const std::jthread refusal([&] {
+    test::eventually([&] { return number_in("pid") != 0; });
+    lost_.request_stop();
+  });
+  const Result<ChildResult> result = run_child(
+      signals_, {.command = {"/bin/sh", "-c",
+                             "trap 'echo 1 end > " + path("asked") + "' TERM; echo $$ end > " +
+                                 path("pid") + "; sleep 20 & wait; sleep 20"},
+                 .lost = lost,
+                 .grace = milliseconds(60'000),
+                 .remaining = [&] { return milliseconds(lost.stop_requested() ? 0 : 1000); }});
+  ASSERT_TRUE(result.ok());
+  EXPECT_EQ(result->exit_code, 128 + SIGKILL);
+  EXPECT_EQ(number_in("asked"), 1);
 }
 
 // The test plays the shell's part in job control.

@@ -171,6 +171,31 @@ TEST_F(CoordctlLocks, CommandInAPipeline_CanReadTheTerminal) {
   }
 }
 
+// The terminal sends Ctrl-C only to the command's group, and this command exits as if by itself.
+TEST_F(CoordctlLocks, CtrlC_EndsTheDescendants_BeforeTheLockIsReleased) {
+  Terminal terminal(coordctl_ + R"( lock l -- sh -c 'trap "exit 3" INT
+      setsid sh -c "echo \$\$ > $0; echo started; exec sleep 60" & wait' )" +
+                    path("worker") + "; echo code $?");
+  ASSERT_TRUE(terminal.shows("started")) << terminal.screen();
+  terminal.type("\x03");
+  EXPECT_EQ(out({"lock", "l", "--", "sh", "-c",
+                 "test -e /proc/$(cat " + path("worker") + ")/exe && echo is running; true"}),
+            "");
+  EXPECT_TRUE(terminal.shows("code 3")) << terminal.screen();
+}
+
+TEST_F(CoordctlLocks, CtrlZ_StopsTheJob_AndItsDaemonStays) {
+  Terminal terminal("set -m; " + coordctl_ + R"( lock l -- sh -c 'echo started; read -r word
+      setsid sh -c "trap \"\" HUP; sleep 0.3; echo daemon $word" & sleep 0.1'
+      echo stopped $?; fg > /dev/null; echo code $?; read -r _)");
+  ASSERT_TRUE(terminal.shows("started")) << terminal.screen();
+  terminal.type("\x1a");
+  ASSERT_TRUE(terminal.shows("stopped 148")) << terminal.screen();
+  terminal.type("stays\n");
+  EXPECT_TRUE(terminal.shows("code 0")) << terminal.screen();
+  EXPECT_TRUE(terminal.shows("daemon stays")) << terminal.screen();
+}
+
 TEST_F(CoordctlLocks, RestOfThePipeline_CanReadTheTerminalToo) {
   // The command runs until the rest of the pipeline has its answer.
   Terminal terminal(coordctl_ + " lock db -- sh -c 'echo rows; until test -e " + path("read") +

@@ -177,6 +177,19 @@ TEST_F(Secured, Command_GetsATokenThatEndsWithIt_AndNoPassword) {
   EXPECT_EQ(out(root_ + "elect e -- sh -c 'cd /; coordctl whoami'"), "root\n");
 }
 
+TEST_F(Secured, User_ListsLocksAndElections_UnderItsPrefix) {
+  environment_["COORDCTL_USER"] = "ada";
+  environment_["COORDCTL_PASSWORD"] = "hunter2";
+  const std::string holding = "coordctl lock app/l -- coordctl elect app/e me -- coordctl ";
+  EXPECT_THAT(out(holding + "lock --list app/"), HasSubstr("app/l\texclusive"));
+  EXPECT_THAT(out(holding + "elect --list app/"), HasSubstr("app/e\tme"));
+  EXPECT_EQ(out(holding + "lock --list app/other"), "");
+  EXPECT_THAT(out(holding + "session list"), HasSubstr("app/l"));
+  expect_error("coordctl lock --list", 8, "coordctl lock --list PREFIX");
+  expect_error("coordctl lock --list app/ true", 2, "one prefix");
+  expect_error("coordctl elect --list app/ other/", 2, "one prefix");
+}
+
 TEST_F(Secured, Passwd_AsksOnTheTerminal_WithoutEcho) {
   Terminal terminal(script("coordctl --user ada user passwd; read -r _"));
   ASSERT_TRUE(terminal.shows("Password of ada: "));

@@ -2,6 +2,7 @@ coord_python_test(HttpApi.MatchesItsOpenApiDocument api_test.py)
 coord_python_test(HttpApi.EnforcesAccessRules access_test.py)
 coord_python_test(HttpApi.RefusesWhatExceedsItsLimits limits_test.py)
 coord_python_test(HttpExamples.LoseNoEvent examples_test.py)
+coord_python_test(HttpExamples.StopBeforeAnybodyElseLeads holders_test.py)
 
 # All tests on harness.py, in any folder. Tests need no annotations; the harness has them.
 set(config ${PROJECT_SOURCE_DIR}/jepsen/setup.cfg)

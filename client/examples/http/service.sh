@@ -1,24 +1,44 @@
 #!/bin/sh
-# Leads an election, holds a lock and prints every change under a prefix, with only curl.
+# Leads an election, holds a lock and prints every change under a prefix, with only curl and coreutils, on Linux.
 #
 # usage: service.sh NAME PREFIX URL...     (NAME and PREFIX percent-encoded)
 #
-# It keeps going while any member is reachable, and exits when its session has expired.
+# It keeps going while a member with a quorum is reachable. It kills itself and its child processes before its session
+# can expire, and as soon as it sees that its leadership or lock was broken: see "Elect a leader and hold a lock" in the
+# manual. With access control, set COORDCTL_TOKEN.
+
+# `timeout 0` sets no limit. It creates a process group, so that `kill 0` spares the caller, and passes signals on to it.
+[ "${SERVICE_GROUP-}" = $PPID ] || SERVICE_GROUP=$$ exec timeout 0 sh "$0" "$@"
+
 name=$1 prefix=$2
 shift 2
 urls=$*
+login=${COORDCTL_TOKEN:+Authorization: Bearer $COORDCTL_TOKEN}
 
-call() {  # call PATH SECONDS: sends a POST that is safe to repeat, until a member answers; sets $answer
+stop() {  # stop REASON
+  (echo "stopped: $1" >&2)  # in a subshell, which SIGPIPE may kill
+  kill -KILL 0
+}
+
+now() {  # hundredths of a second, including suspend
+  cut -d ' ' -f 1 /proc/uptime | tr -d .
+}
+
+send() {  # send METHOD PATH SECONDS: one attempt; sets $answer
+  # The token goes through a pipe, because other users can see arguments.
+  answer=$(echo "$login" | curl -s -m "$3" -H @- -X "$1" -w ' %{http_code}' "${urls%% *}/v1/$2")
+}
+
+call() {  # like send, but repeats the request until a member answers; sets $sent to the time of the last attempt
   while :; do
-    for url in $urls; do
-      answer=$(curl -s -m "$2" -X POST -w ' %{http_code}' "$url/v1/$1") &&
-        case $answer in
-          *' 2'??) return ;;
-          *' 429' | *' 5'??) ;;
-          *) echo "$answer" >&2 && return 1 ;;
-        esac
-      sleep 0.1
-    done
+    sent=$(now)
+    send "$@" && case $answer in
+      *' 2'??) return ;;
+      *' 429' | *' 5'??) ;;
+      *) stop "$answer" ;;
+    esac
+    case $urls in *' '*) urls="${urls#* } ${urls%% *}" ;; esac
+    sleep 0.1
   done
 }
 
@@ -27,36 +47,73 @@ field() {  # field NAME: the last such number in $answer, or nothing if it is nu
   echo "${value%%[!0-9]*}"
 }
 
-acquire() {  # acquire PATH: waits in the queue; sets $token to the fencing token
-  token=
-  while [ -z "$token" ]; do
-    call "$1&wait=5s&keep_place" 7 || exit 1
-    token=$(field token)
+start() {  # start COMMAND...: in the background, where it must outlive the work
+  (trap '' HUP TERM && "$@") &
+  helpers="$helpers $!"
+}
+
+# No member can tell a client that is cut off. This polls, because a sleep does not count suspend.
+expire() {  # expire DEADLINE
+  while [ "$(now)" -lt "$1" ]; do
+    kill -0 $PPID 2>/dev/null || kill -KILL 0  # the script has ended
+    sleep 0.1
+  done
+  stop 'the session was not renewed in time'
+}
+
+renew() {
+  timer=
+  while :; do
+    expire $((sent + 800)) &  # 8 s of the 10: the rest is for clocks that run at different rates
+    [ -z "$timer" ] || { kill -KILL "$timer" && wait "$timer"; } 2>/dev/null
+    timer=$!
+    [ -z "$login" ] || call POST login/renew 2  # using a token does not extend it
+    sleep 2
+    call POST "sessions/$session/renew" 2
   done
 }
 
-call "sessions?ttl=10s&name=$name" 2 || exit 1
+# Renewals still succeed after a break. The key changes with its holder, or if the leader publishes a new value.
+notice_break() {  # notice_break KEY TOKEN
+  after=$2
+  while call GET "kv/$1?after=$after&wait=1s" 2; do
+    case $answer in *'"events":[]'*) after=$(field revision) ;; *) stop "$1 was lost" ;; esac
+  done
+}
+
+hold() {  # hold lock|election NAME [ARGUMENTS]: waits in the queue; sets $token to the fencing token
+  token=
+  while [ -z "$token" ]; do
+    call POST "${1}s/$2?session=$session&wait=5s&keep_place$3" 7
+    token=$(field token)
+  done
+  start notice_break "_coord/$1/$2" "$token"
+}
+
+# Lets the next holder start at once. The shell runs a trap only after the work in the foreground has ended.
+close() {
+  trap '' HUP INT TERM
+  # shellcheck disable=SC2086  # a list
+  kill -KILL $helpers
+  send DELETE "sessions/$session" 2
+  exit 1
+}
+
+helpers=
+call POST "sessions?ttl=10s&name=$name" 2
 session=$(field id)
-(while kill -0 $$ 2>/dev/null && call "sessions/$session/renew" 2; do sleep 2; done; kill $$ 2>/dev/null) &
-acquire "elections/service?session=$session&value=$name"
+start renew
+trap close HUP INT TERM
+hold election service "&value=$name"
 echo "leading with token $token"
-acquire "locks/service?session=$session"
+hold lock service
 echo "holding the lock with token $token"
 
+# The work. Its writes would carry ?guard=lock:service:$token.
 # Each poll returns the changes after a revision, and the revision to continue from.
-after=
+call GET "kv/$prefix?prefix&wait=0" 2
+echo watching
 while :; do
-  for url in $urls; do
-    while answer=$(curl -s -m 7 -w ' %{http_code}' "$url/v1/kv/$prefix?prefix&wait=${after:+5s&after=}${after:-0}"); do
-      case $answer in
-        *' 200') ;;
-        *' 410') echo "$answer" >&2 && exit 1 ;;
-        *) break ;;
-      esac
-      [ -n "$after" ] || echo watching
-      after=$(field revision)
-      case $answer in *'"events":[]'*) ;; *) printf '%s\n' "${answer% 200}" ;; esac
-    done
-    sleep 0.1
-  done
+  case $answer in *'"events":[]'*) ;; *) printf '%s\n' "${answer% 200}" ;; esac
+  call GET "kv/$prefix?prefix&wait=5s&after=$(field revision)" 7
 done

@@ -1,0 +1,241 @@
+"""The manual's HTTP snippets and the example programs stop their work before anybody else can lead.
+
+Each runs as printed, with its TTL of 10 s, so all run at the same time, each against a member of its own. Only the
+members' addresses are replaced, and a snippet's one line of work is followed by work that never ends.
+"""
+
+import contextlib
+import os
+import re
+import shutil
+import signal
+import socket
+import subprocess
+import sys
+import threading
+import time
+import traceback
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+from harness import ENVIRONMENT, ROOT, Cluster, eventually, skip
+
+CHAPTER = (ROOT / "client/MANUAL.md").read_text().partition("### Elect a leader and hold a lock")[2]
+SNIPPETS = dict(re.findall(r"^```(\w+)\n(.*?)^```$", CHAPTER, re.MULTILINE | re.DOTALL))
+ENDLESS_WORK = {
+    "python": '    print("holding", flush=True); time.sleep(1000)',
+    "js": 'console.log("holding"); await sleep(1e6);',
+    "go": 'println("holding"); time.Sleep(time.Hour)',
+    "sh": "sh -c 'trap \"\" TERM; echo holding; sleep 1000'",
+}
+EXAMPLES = {"service.py": [sys.executable, "-I", "-S"], "service.sh": []}
+TOKEN_TTL_SECONDS = 7
+
+
+class Proxy:
+    """Forwards connections to a member. While it is `silent`, it discards their bytes."""
+
+    def __init__(self, member):
+        self.silent, self.connections, self.last_renewal = False, [], 0
+        self.listener = socket.create_server(("127.0.0.1", 0))
+        self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
+        threading.Thread(target=self.accept, args=[member.port], daemon=True).start()
+
+    def accept(self, port):
+        with contextlib.suppress(OSError):
+            while True:
+                ends = self.listener.accept()[0], socket.create_connection(("127.0.0.1", port))
+                self.connections += ends
+                for pair in ends, ends[::-1]:
+                    threading.Thread(target=self.forward, args=pair, daemon=True).start()
+
+    def forward(self, source, target):
+        with contextlib.suppress(OSError):
+            while data := source.recv(65536):
+                if re.match(rb"POST /v1/sessions/\d+/renew", data):
+                    self.last_renewal = time.monotonic()
+                if not self.silent:
+                    target.sendall(data)
+            if not self.silent:
+                target.shutdown(socket.SHUT_WR)
+
+    def drop_connections(self):
+        while self.connections:
+            with self.connections.pop() as connection, contextlib.suppress(OSError):
+                connection.shutdown(socket.SHUT_RDWR)
+
+    def close(self):
+        self.listener.shutdown(socket.SHUT_RDWR)
+        self.listener.close()
+        self.drop_connections()
+
+
+class Instance:
+    """A running program, in a session of its own."""
+
+    def __init__(self, command, output, environment):
+        self.output = output
+        with output.open("w") as file:
+            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=file, stderr=file,
+                                            env={**ENVIRONMENT, **environment}, start_new_session=True)
+
+    def works(self):
+        return "holding" in self.output.read_text()
+
+    def processes(self):
+        self.process.poll()
+        found = []
+        for pid in filter(str.isdigit, os.listdir("/proc")):
+            with contextlib.suppress(OSError):
+                if os.getsid(int(pid)) == self.process.pid and Path(f"/proc/{pid}/exe").exists():
+                    found.append(int(pid))
+        return found
+
+    def kill(self):
+        for pid in self.processes():
+            with contextlib.suppress(OSError):
+                os.killpg(os.getpgid(pid), signal.SIGKILL)
+        self.process.wait()
+
+
+class Scenario(contextlib.ExitStack):
+    """One program, which reaches one member with access control by three addresses."""
+
+    def __init__(self, program):
+        super().__init__()
+        self.program = program
+        self.election, self.lock = ("service", "service") if program in EXAMPLES else ("billing", "reports")
+
+    def set_up(self):
+        self.cluster = self.enter_context(Cluster(1, ["--token-ttl-ms", str(TOKEN_TTL_SECONDS * 1000)]))
+        self.member = self.cluster.members[0]
+        self.proxies = [self.enter_context(contextlib.closing(Proxy(self.member))) for _ in range(3)]
+        self.command = self.prepare()
+        self.admin = {"Authorization": "Basic cm9vdDpzZWNyZXQ="}  # root:secret
+        self.cluster.coordctl("role", "add", "app")
+        self.cluster.coordctl("role", "allow", "app", "read,write,lock", "--all")
+        for user, role in ("root", "admin"), ("app", "app"):
+            self.cluster.coordctl("user", "add", user, "--role", role, "--password-stdin", stdin="secret")
+        self.cluster.coordctl("auth", "enable")
+
+    def prepare(self):
+        if self.program in EXAMPLES:
+            return [*EXAMPLES[self.program], ROOT / "client/examples/http" / self.program, "host-17", "jobs/",
+                    *(f"http://{proxy.address}" for proxy in self.proxies)]
+        text, count = re.subn(r"(#|//) the work$", lambda line: f"{line[0]}\n{ENDLESS_WORK[self.program]}",
+                              SNIPPETS[self.program], flags=re.MULTILINE)
+        assert count == 1, "no line is marked as the work"
+        text = re.sub(r"10\.0\.0\.(\d):4701", lambda address: self.proxies[int(address[1]) - 1].address, text)
+        file = self.cluster.directory / f"snippet.{self.program.replace('js', 'mjs')}"
+        file.write_text(text)
+        if self.program == "go":
+            subprocess.run(["go", "build", file], cwd=file.parent, check=True,
+                           env={**ENVIRONMENT, "GOCACHE": str(file.parent / "cache"), "GOTOOLCHAIN": "local"})
+            return [file.with_suffix("")]
+        return [{"python": sys.executable, "js": "node", "sh": "sh"}[self.program], file]
+
+    def start(self):
+        environment = {"COORDCTL_USER": "app", "COORDCTL_PASSWORD": "secret"}
+        if self.program != "service.py":
+            environment = {"COORDCTL_TOKEN": self.cluster.coordctl("login", environment=environment).stdout.strip()}
+        self.instance = Instance(self.command, self.cluster.directory / "output", environment)
+        self.callback(self.instance.kill)
+
+    def request(self, method, path):
+        response = self.member.request(method, f"/v1/{path}", headers=self.admin)
+        assert response.status < 300, response.body
+        return response.json()
+
+    def campaign(self):
+        """Waits until a rival leads, and returns its session."""
+        session = self.request("POST", "sessions?ttl=5m")["id"]
+        path = f"elections/{self.election}?session={session}&value=rival&wait=1s&keep_place"
+        eventually("the rival leads", lambda: self.request("POST", path)["token"])
+        return session
+
+    def assert_stops(self, reason):
+        eventually("it has stopped", lambda: not self.instance.processes())
+        assert self.instance.process.returncode != 0
+        assert reason in self.instance.output.read_text()
+
+    def run(self):
+        self.set_up()
+        for step in (self.waits_through_lost_connections, self.survives_a_silent_member_and_its_tokens_ttl,
+                     self.stops_before_its_successor_starts_when_cut_off, self.stops_after_a_break,
+                     self.stops_when_a_renewal_is_refused):
+            try:
+                step()
+            except AssertionError as error:
+                raise AssertionError(f"{step.__name__}: {error}\n{self.instance.output.read_text()}") from error
+
+    def waits_through_lost_connections(self):
+        rival = self.campaign()
+        self.start()
+        eventually("it waits", lambda: self.request("GET", f"elections/{self.election}")["waiters"])
+        for proxy in self.proxies:
+            proxy.drop_connections()
+        time.sleep(1.5)  # more than one wait of a snippet
+        assert self.instance.processes() and not self.instance.works()
+        self.request("DELETE", f"sessions/{rival}")
+        eventually("it works", self.instance.works)
+
+    def survives_a_silent_member_and_its_tokens_ttl(self):
+        eventually("it renews", lambda: any(proxy.last_renewal for proxy in self.proxies))
+        max(self.proxies, key=lambda proxy: proxy.last_renewal).silent = True
+        time.sleep(9)  # more than the program's deadline, and the token's TTL
+        assert "stopped" not in self.instance.output.read_text() and self.instance.processes()
+
+    def stops_before_its_successor_starts_when_cut_off(self):
+        for proxy in self.proxies:
+            proxy.silent = True
+        rival = self.campaign()
+        assert not self.instance.processes(), "two leaders"
+        self.assert_stops("not renewed")
+        self.request("DELETE", f"sessions/{rival}")
+        for proxy in self.proxies:
+            proxy.silent = False
+
+    def stops_after_a_break(self):
+        for path in f"elections/{self.election}", f"locks/{self.lock}":
+            self.start()
+            eventually("it works", self.instance.works)
+            holder = self.request("GET", path)["holders"][0]
+            self.request("DELETE", f"{path}?break&token={holder['token']}")
+            self.assert_stops("was lost")
+            self.request("DELETE", f"sessions/{holder['session']}")
+
+    def stops_when_a_renewal_is_refused(self):
+        self.start()
+        eventually("it works", self.instance.works)
+        # The right to read keeps the watches going.
+        self.cluster.coordctl("role", "deny", "app", "lock", "--all",
+                              environment={"COORDCTL_USER": "root", "COORDCTL_PASSWORD": "secret"})
+        self.assert_stops("permissionDenied")
+
+
+def failure_of(program):
+    try:
+        with Scenario(program) as scenario:
+            scenario.run()
+    except Exception:
+        return traceback.format_exc()
+    return None
+
+
+class Holders(unittest.TestCase):
+    def test_every_program_stops_in_time(self):
+        self.assertEqual(set(SNIPPETS), set(ENDLESS_WORK))
+        programs = [*SNIPPETS, *EXAMPLES]
+        with ThreadPoolExecutor(len(programs)) as pool:
+            for program, failure in zip(programs, pool.map(failure_of, programs)):
+                with self.subTest(program):
+                    if failure:
+                        self.fail(failure)
+
+
+if __name__ == "__main__":
+    for tool in "node", "go":
+        if shutil.which(tool) is None:
+            skip(f"{tool} is missing (.ci/setup --with web --packages)")
+    unittest.main()

@@ -10,6 +10,7 @@
 #include "raft/base/hash.h"
 #include "service/server/data_directory.h"
 #include "service/server/random.h"
+#include "service/state/lease_time.h"
 #include "service/state/records.h"
 #include "service/state/tokens.h"
 #include "service/store/files.h"
@@ -110,7 +111,12 @@ class NewState {
   void take_meta(std::string_view key, std::string_view value) {
     std::string record;
     if (key == kMetaKey) {
-      encode(meta_of_new_cluster(read_record<Meta>(Table::kMeta, key, value), attempt_), record);
+      const Meta meta = read_record<Meta>(Table::kMeta, key, value);
+      saved_at_ = {.wall_ms = meta.time_ms, .clock_ms = meta.clock_ms};
+      encode(meta_of_new_cluster(meta, attempt_), record);
+    } else if (key == kLeaseTimeKey) {
+      // The old cluster may have acknowledged renewals after the backup, so every TTL starts again.
+      encode(LeaseTime::starting_at(saved_at_), record);
     } else if (MembersRecord members; key == kMembersKey && decode(value, members)) {
       encode(MembersRecord{members.at.next()}, record);  // the members have changed
     } else if (key == kConfigurationKey || key == kAlarmsKey) {
@@ -123,6 +129,7 @@ class NewState {
 
   StateBuilder& builder_;
   const std::uint64_t attempt_;
+  LeaseTime::Reading saved_at_;
 };
 
 Result<BackupSummary> build_state(const BackupSource& backup, std::uint64_t attempt,

@@ -3,6 +3,8 @@
 #include <iterator>
 #include <utility>
 
+#include "service/state/command_reader.h"
+
 namespace coord::service {
 
 namespace {
@@ -50,6 +52,7 @@ Applier::Applier(State& state, Clock clock)
 
 void Applier::apply(std::span<const raft::Entry> entries) {
   for (const raft::Entry& entry : entries) apply_one(entry);
+  cluster_clock_.on_applied(clock_.boot_clock(), state_.position().applied.index);
   wake_readers();
   for (const auto& hook : hooks_) hook();
 }
@@ -82,18 +85,14 @@ void Applier::apply_to_state(const raft::Entry& entry, CommandResults* results) 
 }
 
 Stamp Applier::stamp() {
-  Stamp stamp{.wall_ms = clock_.wall_ms(), .clock_ms = 0};
-  stamp.level = state_.level();
-  if (stamp.level < 2) return stamp;
-  const Instant now = clock_.now();
-  const auto elapsed = std::chrono::duration_cast<milliseconds>(now - leader_clock_.at).count();
-  stamp.clock_ms = leader_clock_.ms + static_cast<std::uint64_t>(elapsed);
-  // Resynchronize in a new term, or if the term began before this member had applied everything.
-  if (leader_clock_.term != node_->term() || stamp.clock_ms < state_.clock_ms()) {
-    stamp.clock_ms = state_.clock_ms();
-    leader_clock_ = {.term = node_->term(), .at = now, .ms = stamp.clock_ms};
-  }
-  return stamp;
+  return {.wall_ms = clock_.wall_ms(), .clock_ms = read_cluster_clock(), .level = state_.level()};
+}
+
+// Not by now(), which is the start of this turn, and so may be before a request was even sent.
+std::uint64_t Applier::read_cluster_clock() {
+  const std::pair epoch(node_->term(), state_.level() >= 2);
+  if (std::exchange(clock_epoch_, epoch) != epoch) cluster_clock_.restart();
+  return cluster_clock_.read(clock_.boot_clock(), state_.clock_ms());
 }
 
 kj::Promise<Result<CommandResults>> Applier::commit(Bytes command, Instant deadline) {
@@ -104,6 +103,11 @@ kj::Promise<Result<CommandResults>> Applier::commit(Bytes command, Instant deadl
                              pending_.size());
     error.retry_after = milliseconds(20);
     return Answer(std::move(error));
+  }
+  // It was queued during a change of leader, and would make the clock jump ahead.
+  if (CommandReader(command).get().getClockMs() > read_cluster_clock()) {
+    return Answer(
+        make_error(ErrorCode::kNotLeader, "the leader changed while the write was queued"));
   }
   Result<raft::LogId> id = node_->propose(std::move(command));
   if (!id) return Answer(std::move(id).error());
@@ -116,6 +120,7 @@ kj::Promise<Result<CommandResults>> Applier::settled(raft::LogId id, Instant dea
   const auto [at, added] =
       pending_.emplace(ProposalKey(id.index, id.term), Pending{kj::mv(waiter.fulfiller), deadline});
   CHECK(added, "two proposals at {}", id);
+  cluster_clock_.on_proposed(clock_.boot_clock(), id.index);
   sweeper_.wake();
   return kj::mv(waiter.promise);
 }

@@ -20,6 +20,7 @@
 
 #include "raft/node/node.h"
 #include "service/replica/clock.h"
+#include "service/replica/cluster_clock.h"
 #include "service/replica/commands.h"
 #include "service/replica/digest_checker.h"
 #include "service/state/state.h"
@@ -79,13 +80,7 @@ class Applier final : public raft::StateMachine, public Committer {
   // leadership, regained it, and proposed at that index again.
   using ProposalKey = std::pair<Index, Term>;
 
-  // Base of the replicated clock while this member leads: the clock read `ms` at time `at`.
-  struct LeaderClock {
-    Term term;
-    Instant at;
-    std::uint64_t ms = 0;
-  };
-
+  std::uint64_t read_cluster_clock();
   void apply_one(const raft::Entry& entry);
   void apply_to_state(const raft::Entry& entry, CommandResults* results);
   void wake_readers();
@@ -94,7 +89,9 @@ class Applier final : public raft::StateMachine, public Committer {
   State& state_;
   DigestHistory digests_;
   Clock clock_;
-  LeaderClock leader_clock_;
+  ClusterClock cluster_clock_;
+  // When it was restarted: the term, and whether the state had a clock.
+  std::pair<Term, bool> clock_epoch_;
   raft::Node* node_ = nullptr;
   std::vector<std::function<void()>> hooks_;
   std::function<bool()> busy_;

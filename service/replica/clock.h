@@ -22,7 +22,7 @@ struct Clock {
   kj::Timer& timer;
   // The loop's monotonic time. Deadlines use it.
   std::function<Instant()> now;
-  // The wall clock, in ms since 1970. Informational only: no decision depends on it.
+  // The wall clock, in ms since 1970. It may jump, so no deadline is measured by it.
   std::function<std::uint64_t()> wall_ms;
   // Monotonic time that includes system suspend. Used to bound staleness.
   std::function<Instant()> boot_clock = now;

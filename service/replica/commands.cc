@@ -32,7 +32,7 @@ schema::Command::Builder begin_command(capnp::MessageBuilder& message, const Sta
   auto command = message.initRoot<schema::Command>();
   command.setVersion(std::max(level, stamp.level));
   command.setStampMs(stamp.wall_ms);
-  command.setClockMs(stamp.clock_ms);
+  if (stamp.level >= 2) command.setClockMs(stamp.clock_ms);
   if (stamp.origin.hasAuthor()) command.setAuthor(stamp.origin.getAuthor());
   if (stamp.level >= kAccessControlLevel && stamp.origin.hasUser()) {
     command.setUser(stamp.origin.getUser());

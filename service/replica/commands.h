@@ -20,8 +20,8 @@ namespace coord::service {
 // The time and feature level that the leader records in each command (schema/log.capnp).
 struct Stamp {
   std::uint64_t wall_ms = 0;
-  std::uint64_t clock_ms = 0;
-  std::uint16_t level = 1;  // the active feature level, which selects the rules for applying
+  std::uint64_t clock_ms = 0;  // at level 1 it is not recorded, and counts from 0 in each term
+  std::uint16_t level = 1;     // the active feature level, which selects the rules for applying
   schema::Origin::Reader origin = {};  // of a client's request
 };
 

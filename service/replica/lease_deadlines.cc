@@ -10,10 +10,10 @@ namespace {
 constexpr std::size_t kStaleEntriesMin = 1024;
 }  // namespace
 
-void LeaseDeadlines::add(LeaseId lease, milliseconds ttl, std::optional<Instant> renewed) {
+void LeaseDeadlines::add(LeaseId lease, milliseconds ttl, Instant renewed) {
   Record& record = records_[lease];
   record = Record{.ttl = ttl, .renewed = renewed};
-  if (confirmed_) queue(lease, record, deadline_of(record));
+  if (leading_) queue(lease, record, deadline_of(record));
 }
 
 void LeaseDeadlines::renew(LeaseId lease, Instant now) {
@@ -26,11 +26,12 @@ void LeaseDeadlines::remove(LeaseId lease) {
   records_.erase(lease);
 }
 
-void LeaseDeadlines::begin(Instant confirmed) {
-  confirmed_ = confirmed;
+void LeaseDeadlines::begin(Instant now) {
+  leading_ = true;
   heap_.clear();
   heap_.reserve(records_.size());
   for (auto& [lease, record] : records_) {
+    record.renewed = std::min(record.renewed, now);
     record.queued = deadline_of(record);
     heap_.push_back({*record.queued, lease});
   }
@@ -39,7 +40,7 @@ void LeaseDeadlines::begin(Instant confirmed) {
 }
 
 void LeaseDeadlines::end() {
-  confirmed_.reset();
+  leading_ = false;
   heap_ = {};
 }
 
@@ -51,7 +52,7 @@ std::optional<milliseconds> LeaseDeadlines::ttl(LeaseId lease) const {
 
 std::optional<Instant> LeaseDeadlines::deadline(LeaseId lease) const {
   const auto found = records_.find(lease);
-  if (found == records_.end() || !confirmed_) return std::nullopt;
+  if (found == records_.end() || !leading_) return std::nullopt;
   return deadline_of(found->second);
 }
 
@@ -71,34 +72,41 @@ std::optional<Instant> LeaseDeadlines::next() const {
   return heap_.front().at;
 }
 
-std::optional<LeaseId> LeaseDeadlines::take_due(Instant now, Instant later) {
+bool LeaseDeadlines::any_due(Instant now, Instant later) {
   while (!heap_.empty() && heap_.front().at <= now) {
     const Due due = heap_.front();
-    std::pop_heap(heap_.begin(), heap_.end());
-    heap_.pop_back();
     const auto found = records_.find(due.lease);
-    if (found == records_.end() || found->second.queued != due.at) continue;
-    Record& record = found->second;
-    record.queued.reset();
-    if (deadline_of(record) > now) {
-      queue(due.lease, record, deadline_of(record));
-    } else if (record.held > 0) {
-      queue(due.lease, record, later);
-    } else {
-      return due.lease;
+    if (found == records_.end() || found->second.queued != due.at) {
+      pop();
+      continue;
     }
+    Record& record = found->second;
+    const Instant deadline = deadline_of(record);
+    if (deadline <= now && record.held == 0) return true;
+    pop();
+    queue(due.lease, record, deadline > now ? deadline : later);
   }
-  return std::nullopt;
+  return false;
+}
+
+std::optional<LeaseId> LeaseDeadlines::take_due(Instant now, Instant later) {
+  if (!any_due(now, later)) return std::nullopt;
+  const LeaseId lease = heap_.front().lease;
+  pop();
+  records_.at(lease).queued.reset();
+  return lease;
 }
 
 void LeaseDeadlines::put_back(LeaseId lease, Instant earliest) {
   const auto found = records_.find(lease);
-  if (found == records_.end() || !confirmed_ || found->second.queued) return;
+  if (found == records_.end() || !leading_ || found->second.queued) return;
   queue(lease, found->second, std::max(earliest, deadline_of(found->second)));
 }
 
 Instant LeaseDeadlines::deadline_of(const Record& record) const {
-  return record.renewed.value_or(*confirmed_) + record.ttl;
+  const auto renewed = std::chrono::ceil<milliseconds>(record.renewed.time_since_epoch());
+  // One more, because the clock of the renewal was rounded down.
+  return Instant(time_.deadline(renewed, record.ttl) + milliseconds(1));
 }
 
 void LeaseDeadlines::queue(LeaseId lease, Record& record, Instant at) {
@@ -106,6 +114,11 @@ void LeaseDeadlines::queue(LeaseId lease, Record& record, Instant at) {
   heap_.push_back({at, lease});
   std::push_heap(heap_.begin(), heap_.end());
   if (heap_.size() > 2 * records_.size() + kStaleEntriesMin) drop_stale_entries();
+}
+
+void LeaseDeadlines::pop() {
+  std::pop_heap(heap_.begin(), heap_.end());
+  heap_.pop_back();
 }
 
 // Keeps leases that are revoked long before their deadline from filling the heap.

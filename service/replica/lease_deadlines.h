@@ -1,7 +1,7 @@
 // This member's record of when each lease was last renewed, and a heap of the deadlines.
 //
-// All times are lease time (lease_clock.h). A renewal costs one hash lookup and leaves the heap
-// alone: an entry whose deadline has moved is requeued when it reaches the top.
+// All times are on the cluster clock. A renewal or an outage only moves deadlines later, and leaves
+// the heap alone: an entry whose deadline has moved is requeued when it reaches the top.
 #pragma once
 
 #include <cstdint>
@@ -10,19 +10,23 @@
 #include <vector>
 
 #include "raft/base/types.h"
+#include "service/state/lease_time.h"
 
 namespace coord::service {
 
 class LeaseDeadlines {
  public:
-  // `renewed`: when the lease was granted or last renewed, if this process saw that.
-  void add(LeaseId lease, milliseconds ttl, std::optional<Instant> renewed);
+  // `renewed`: no earlier than the clock of the entry that granted or last renewed the lease.
+  void add(LeaseId lease, milliseconds ttl, Instant renewed);
   void renew(LeaseId lease, Instant now);
   void remove(LeaseId lease);
 
-  // Starts tracking deadlines, as leader. Leases with no renewal time get a TTL from `confirmed`.
-  void begin(Instant confirmed);
+  // Starts tracking deadlines, as leader. Renewal times after `now` become `now`: they were read
+  // from the clock of an earlier leadership, beyond what it has recorded.
+  void begin(Instant now);
   void end();
+  // Sets the last outage, from which deadlines follow.
+  void set_lease_time(const LeaseTime& time) { time_ = time; }
 
   std::size_t size() const { return records_.size(); }
   // The heap's size, which stays within a small multiple of the number of leases.
@@ -37,8 +41,9 @@ class LeaseDeadlines {
 
   // No lease is due before this time.
   std::optional<Instant> next() const;
-  // Pops the most overdue lease, which stays out of the heap until put_back(). Held leases are
-  // requeued for `later`.
+  // Held leases are not due, and are requeued for `later`.
+  bool any_due(Instant now, Instant later);
+  // Pops the most overdue lease, which stays out of the heap until put_back().
   std::optional<LeaseId> take_due(Instant now, Instant later);
   // Requeues the lease for its deadline, but not before `earliest`. No effect if it has ended.
   void put_back(LeaseId lease, Instant earliest);
@@ -46,8 +51,7 @@ class LeaseDeadlines {
  private:
   struct Record {
     milliseconds ttl{0};
-    // When the last grant or renewal was applied here, which is never before it was received.
-    std::optional<Instant> renewed = {};
+    Instant renewed{};
     // Renewals that are not yet applied.
     std::uint32_t held = 0;
     // The time of the lease's one valid heap entry. Its other entries are stale.
@@ -65,11 +69,13 @@ class LeaseDeadlines {
 
   Instant deadline_of(const Record& record) const;
   void queue(LeaseId lease, Record& record, Instant at);
+  void pop();
   void drop_stale_entries();
 
   std::unordered_map<LeaseId, Record> records_;
   std::vector<Due> heap_;
-  std::optional<Instant> confirmed_;  // set between begin() and end()
+  LeaseTime time_;
+  bool leading_ = false;  // between begin() and end()
 };
 
 }  // namespace coord::service

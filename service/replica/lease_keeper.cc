@@ -8,8 +8,8 @@
 #include "raft/base/check.h"
 #include "schema/rpc/task.h"
 #include "service/replica/clock.h"
+#include "service/replica/cluster_clock.h"
 #include "service/replica/commands.h"
-#include "service/replica/lease_clock.h"
 #include "service/replica/lease_deadlines.h"
 
 namespace coord::service {
@@ -24,6 +24,12 @@ Instant from_kj(kj::TimePoint time) {
   return Instant(nanoseconds((time - kj::origin<kj::TimePoint>()) / kj::NANOSECONDS));
 }
 
+Instant on_cluster_clock(std::uint64_t ms) {
+  return Instant(milliseconds(ms));
+}
+
+constexpr Duration kTick = ClusterClock::kReadInterval;
+
 Error not_found(LeaseId lease) {
   return make_error(ErrorCode::kLeaseNotFound, "there is no lease {}", lease);
 }
@@ -34,12 +40,7 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
  public:
   Impl(const LeaseSource& source, Committer& committer, kj::Timer& timer,
        LeaseKeeperOptions options)
-      : source_(source),
-        committer_(committer),
-        timer_(timer),
-        options_(options),
-        clock_({.gap_max = options.tick + options.stall_min, .grace = options.grace}),
-        tasks_(*this) {
+      : source_(source), committer_(committer), timer_(timer), options_(options), tasks_(*this) {
     load_leases();
   }
 
@@ -50,7 +51,7 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
   void on_lease_ended(LeaseId lease) { deadlines_.remove(lease); }
 
   void on_reloaded() {
-    const bool leads = ticking_.has_value();
+    const bool leads = leadership_.has_value();
     stop_leading();
     deadlines_ = LeaseDeadlines();
     load_leases();
@@ -72,15 +73,16 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
   void stop_leading() {
     ticking_.reset();
     expiring_.reset();
-    clock_.end();
+    leadership_.reset();
     deadlines_.end();
   }
 
-  std::optional<milliseconds> remaining(LeaseId lease) const {
+  std::optional<milliseconds> remaining(LeaseId lease) {
+    const Instant now = observe();
     const auto deadline = deadlines_.deadline(lease);
     if (!deadline) return std::nullopt;
-    const Duration left = clock_.monotonic(*deadline) - from_kj(timer_.now());
-    return std::max(milliseconds(0), std::chrono::ceil<milliseconds>(left));
+    return std::clamp(std::chrono::ceil<milliseconds>(*deadline - now) - milliseconds(1),
+                      milliseconds(0), *deadlines_.ttl(lease));
   }
 
   // --- Renewals ----------------------------------------------------------------------------------
@@ -134,38 +136,72 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     std::optional<Instant> due = {};
     bool urgent = false;
   };
+  struct Leadership {
+    Instant since;           // on the timer
+    Instant last_read;       // on the cluster clock
+    bool has_clock = false;  // the state has: false at feature level 1
+  };
 
   void load_leases() {
-    source_.each([this](LeaseId lease, milliseconds ttl) { deadlines_.add(lease, ttl, {}); });
+    const std::uint64_t started_ms = source_.lease_time().started_ms;
+    source_.each([&](LeaseId lease, milliseconds ttl, std::uint64_t renewed_clock_ms) {
+      deadlines_.add(lease, ttl, on_cluster_clock(std::max(renewed_clock_ms, started_ms)));
+    });
   }
-  Instant observe() { return clock_.observe(from_kj(timer_.now())); }
   Instant commit_deadline() const { return from_kj(timer_.now()) + options_.commit_timeout; }
+
+  // Reads the cluster clock. On the leader, also updates the deadlines to it.
+  Instant observe() {
+    if (!leadership_) return on_cluster_clock(source_.clock_ms());
+    const Stamp stamp = committer_.stamp();
+    const Instant now = on_cluster_clock(stamp.clock_ms);
+    leadership_->has_clock = stamp.level >= 2;
+    // An outage counts from its end, not only from the first command after it.
+    LeaseTime time = source_.lease_time();
+    if (leadership_->has_clock)
+      time.advance({.wall_ms = stamp.wall_ms, .clock_ms = stamp.clock_ms});
+    deadlines_.set_lease_time(time);
+    // The clock goes back when a leadership begins, and when the cluster leaves level 1.
+    if (now < std::exchange(leadership_->last_read, now)) deadlines_.begin(now);
+    return now;
+  }
 
   void lead() {
     if (shut_down_) return;
     stop_leading();
-    const Instant now = from_kj(timer_.now());
-    clock_.begin(now);
-    deadlines_.begin(clock_.observe(now));
+    leadership_ = Leadership{.since = from_kj(timer_.now()), .last_read = Instant::max()};
+    observe();
     ticking_ = tick();
     expiring_ = expire();
   }
 
-  // Samples the clock even while expire() awaits a commit, so that the wait is not seen as a stall.
+  // Reads the clock even while expire() awaits a commit, so that the wait is not seen as a stall.
   rpc::Task<void> tick() {
     while (true) {
-      co_await timer_.afterDelay(to_kj(options_.tick));
+      co_await timer_.afterDelay(to_kj(kTick));
       observe();
     }
   }
 
   rpc::Task<void> expire() {
     while (true) {
-      co_await timer_.atTime(to_kj(next_check()));
+      co_await timer_.afterDelay(to_kj(time_to_next_check()));
       const Instant now = observe();
-      if (now < clock_.quiet_until()) continue;
-      const std::vector<LeaseExpiry> batch = take_expired(now);
-      if (batch.empty()) continue;
+      if (!deadlines_.any_due(now, now + kTick) && !needs_clock_recorded(now)) continue;
+      const auto recorded = co_await committer_.commit(
+          encode_compact(Revision(), committer_.stamp()), commit_deadline());
+      if (recorded.ok()) {
+        co_await expire_due_by(now);
+      } else {
+        co_await timer_.afterDelay(to_kj(kTick));
+      }
+    }
+  }
+
+  rpc::Task<void> expire_due_by(Instant recorded) {
+    while (true) {
+      const std::vector<LeaseExpiry> batch = take_expired(std::min(recorded, observe()));
+      if (batch.empty()) co_return;
       const auto result =
           co_await committer_.commit(encode_expire(batch, committer_.stamp()), commit_deadline());
       settle(batch, result);
@@ -173,18 +209,27 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     }
   }
 
-  Instant next_check() {
+  Duration time_to_next_check() {
     const Instant now = observe();
-    const Instant soon = now + options_.tick;
-    const Instant due = std::max(deadlines_.next().value_or(soon), clock_.quiet_until());
-    return clock_.monotonic(std::min(due, soon));
+    return std::clamp(deadlines_.next().value_or(now + kTick) - now, Duration(0), kTick);
+  }
+
+  bool needs_clock_recorded(Instant now) const {
+    if (deadlines_.size() == 0 || !leadership_->has_clock) return false;
+    constexpr int kShareOfTimeLeft = 20;
+    const Duration left = deadlines_.next().value_or(now) - now;
+    return should_record_clock(
+        {.unrecorded = now - on_cluster_clock(source_.clock_ms()),
+         .leading_for = from_kj(timer_.now()) - leadership_->since,
+         .loss_max = std::clamp(left / kShareOfTimeLeft, options_.record_interval_min,
+                                options_.record_interval_max)});
   }
 
   std::vector<LeaseExpiry> take_expired(Instant now) {
     std::vector<LeaseExpiry> batch;
     std::uint64_t cost = 0;
     while (cost < options_.expire_batch_max) {
-      const auto lease = deadlines_.take_due(now, now + options_.tick);
+      const auto lease = deadlines_.take_due(now, now + kTick);
       if (!lease) break;
       const auto terms = source_.terms(*lease);
       CHECK(terms, "lease {} has a deadline but is not in the state", *lease);
@@ -197,7 +242,7 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
   // A lease that still exists was renewed meanwhile, or the command was rejected.
   void settle(const std::vector<LeaseExpiry>& batch, const Result<CommandResults>& result) {
     const Duration retry_after = result.ok() ? Duration(0) : Duration(result.error().retry_after);
-    const Instant again = observe() + std::max(options_.tick, retry_after);
+    const Instant again = observe() + std::max(kTick, retry_after);
     for (const LeaseExpiry& expiry : batch) deadlines_.put_back(expiry.lease, again);
   }
 
@@ -250,13 +295,13 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
   kj::Timer& timer_;
   const LeaseKeeperOptions options_;
 
-  LeaseClock clock_;
   LeaseDeadlines deadlines_;
   RenewalBatch batch_;
   std::size_t renewals_in_flight_ = 0;  // commands
   bool shut_down_ = false;
 
   // While this member leads.
+  std::optional<Leadership> leadership_;
   std::optional<rpc::Task<void>> ticking_;
   std::optional<rpc::Task<void>> expiring_;
   kj::TaskSet tasks_;
@@ -286,7 +331,7 @@ kj::Promise<Result<std::vector<LeaseKeeper::Renewal>>> LeaseKeeper::renew(
     std::vector<LeaseId> leases, Pace pace) {
   return impl_->renew(std::move(leases), pace);
 }
-std::optional<milliseconds> LeaseKeeper::remaining(LeaseId lease) const {
+std::optional<milliseconds> LeaseKeeper::remaining(LeaseId lease) {
   return impl_->remaining(lease);
 }
 void LeaseKeeper::shut_down() {
@@ -300,8 +345,10 @@ std::optional<LeaseSource::Terms> StateLeaseSource::terms(LeaseId lease) const {
       .ttl = record->ttl, .renewed_at = record->renewed_at, .attached_keys = record->attached_keys};
 }
 
-void StateLeaseSource::each(const std::function<void(LeaseId, milliseconds ttl)>& visit) const {
-  for (const LeaseRecord& record : state_.leases()) visit(record.id, record.ttl);
+void StateLeaseSource::each(const Visit& visit) const {
+  for (const LeaseRecord& record : state_.leases()) {
+    visit(record.id, record.ttl, record.renewed_clock_ms);
+  }
 }
 
 }  // namespace coord::service

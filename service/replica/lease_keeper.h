@@ -1,19 +1,19 @@
 // Lease timing: batches renewals into the log, and proposes expiry on the leader.
 //
-// Promise P6: a lease never expires earlier than its TTL after the last acknowledged renewal,
-// through any change of leader.
+// Promise P6: a lease never expires earlier than its TTL after the last acknowledged renewal.
 //   - A renewal is acknowledged only after it commits, so every later leader has it.
-//   - Each member records its own monotonic time when it applies a grant or renewal, outside the
-//     replicated state. That time is never before the renewal was received.
-//   - The leader keeps a lease until that time + TTL. With no recorded time (after a restart), it
-//     keeps the lease for a full TTL from when its leadership was confirmed.
-//   - The leader proposes nothing before that confirmation. An expire command names the lease's
-//     last renewal and applies only if there has been none since, so a renewal earlier in the log
-//     keeps the lease, even one that the leader had not applied yet.
-//   - Time for which the process was stalled (stopped, starved) does not count, because renewals
-//     were waiting in its sockets. Nothing expires until it has had time to read them.
-// A lease outlives its TTL by at most the batching delay (min(TTL/10, 100 ms)), the commit latency,
-// the stalls, and the time without a leader (plus a full TTL if no time was recorded).
+//   - The TTL is counted on the cluster clock, from no earlier than the renewal's entry. That clock
+//     never runs ahead of the members' own (cluster_clock.h).
+//   - An expire command names the lease's last renewal and applies only if there has been none
+//     since, so a renewal earlier in the log keeps the lease, even one that the leader had not
+//     applied yet.
+// The leader first commits a command with the clock, and only then expires what was due by it. So a
+// leader that has lost its quorum leaves no expiry in its log that would commit after the outage,
+// and the renewals that arrived during a stall are read first.
+//
+// A lease outlives its TTL by the batching delay (min(TTL/10, 100 ms)), three commits, the time for
+// which the clock stands still, the grace period after an outage (state/lease_time.h), and the time
+// that a leader had not recorded when it was replaced.
 //
 // Loop thread.
 #pragma once
@@ -36,11 +36,10 @@ namespace coord::service {
 struct LeaseKeeperOptions {
   // Renewals are batched for at most min(TTL/10, this).
   Duration batch_delay_max = milliseconds(100);
-  // The leader's clock sampling interval. A gap longer than tick + stall_min is a stall.
-  Duration tick = milliseconds(50);
-  Duration stall_min = milliseconds(100);
-  // Time to read pending renewals from the sockets, after a stall or on becoming leader.
-  Duration grace = milliseconds(250);
+  // While there are leases, an idle leader records the clock at intervals of a twentieth of the
+  // time to the next deadline, within these bounds.
+  Duration record_interval_min = milliseconds(500);
+  Duration record_interval_max = seconds(10);
   // Pause between expire commands, so that a mass expiry does not starve other requests.
   Duration expire_pause = milliseconds(2);
   // Limit on leases plus attached keys in one expire command.
@@ -59,15 +58,21 @@ class LeaseSource {
   };
   virtual ~LeaseSource() = default;
   virtual std::optional<Terms> terms(LeaseId lease) const = 0;
-  // Visits all leases in id order.
-  virtual void each(const std::function<void(LeaseId, milliseconds ttl)>& visit) const = 0;
+  // Visits all leases in id order, with LeaseRecord::renewed_clock_ms.
+  using Visit = std::function<void(LeaseId, milliseconds ttl, std::uint64_t renewed_clock_ms)>;
+  virtual void each(const Visit& visit) const = 0;
+  // As in State.
+  virtual std::uint64_t clock_ms() const = 0;
+  virtual const LeaseTime& lease_time() const = 0;
 };
 
 class StateLeaseSource final : public LeaseSource {
  public:
   explicit StateLeaseSource(const State& state) : state_(state) {}
   std::optional<Terms> terms(LeaseId lease) const override;
-  void each(const std::function<void(LeaseId, milliseconds ttl)>& visit) const override;
+  void each(const Visit& visit) const override;
+  std::uint64_t clock_ms() const override { return state_.clock_ms(); }
+  const LeaseTime& lease_time() const override { return state_.lease_time(); }
 
  private:
   const State& state_;
@@ -78,7 +83,7 @@ class LeaseKeeper {
   // A TTL, or kLeaseNotFound.
   using Renewal = Result<milliseconds>;
 
-  // References must outlive the keeper. Existing leases start with no renewal time.
+  // References must outlive the keeper.
   LeaseKeeper(const LeaseSource& source, Committer& committer, kj::Timer& timer,
               LeaseKeeperOptions options = {});
   ~LeaseKeeper();
@@ -89,7 +94,6 @@ class LeaseKeeper {
   void on_lease_granted(LeaseId lease, milliseconds ttl);
   void on_lease_renewed(LeaseId lease);
   void on_lease_ended(LeaseId lease);
-  // Forgets all renewal times, as after a restart: the snapshot may cover unseen renewals.
   void on_reloaded();
 
   // As in NodeObserver. Only gaining and losing leadership matter.
@@ -106,8 +110,8 @@ class LeaseKeeper {
   kj::Promise<Result<std::vector<Renewal>>> renew(std::vector<LeaseId> leases,
                                                   Pace pace = Pace::kBatched);
 
-  // Time until the lease may expire. Nullopt for an unknown lease, or if not the leader.
-  std::optional<milliseconds> remaining(LeaseId lease) const;
+  // Cluster time until the lease may expire. Nullopt for an unknown lease, or if not the leader.
+  std::optional<milliseconds> remaining(LeaseId lease);
 
   // Stops proposing. Renewals that are not yet proposed fail with kShuttingDown.
   void shut_down();

@@ -12,6 +12,7 @@
 #include "service/state/alarms.h"
 #include "service/state/digest.h"
 #include "service/state/keyspace.h"
+#include "service/state/lease_time.h"
 #include "service/state/leases.h"
 #include "service/state/locks.h"
 #include "service/state/members.h"
@@ -35,6 +36,7 @@ class State::Impl {
   std::uint64_t epoch() const { return epoch_; }
   std::uint16_t level() const { return origin_.level; }
   std::uint64_t clock_ms() const { return origin_.clock_ms; }
+  const LeaseTime& lease_time() const { return lease_time_; }
   Result<Revision> revision_at(std::uint64_t time_ms) const;
   const Keyspace& keys() const { return keys_; }
   const LeaseTable& leases() const { return lease_table_; }
@@ -88,6 +90,7 @@ class State::Impl {
   std::uint64_t raised_ms_;   // Meta::raised_ms
   std::uint64_t now_ms_ = 0;  // the current command's time, as leases and locks record it
   Principal principal_;       // of the current command
+  LeaseTime lease_time_;
   Digest digest_;
   TableWriter writer_;
   LeaseTable lease_table_;

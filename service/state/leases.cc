@@ -6,6 +6,7 @@
 #include "raft/base/limits.h"
 #include "service/state/accounts.h"
 #include "service/state/command_reader.h"
+#include "service/state/keyspace.h"
 #include "service/state/removals.h"
 #include "service/state/sessions.h"
 
@@ -188,7 +189,7 @@ Result<LeaseGrantResult> Leases::grant(schema::LeaseGrant::Reader grant, const U
   record.pid = grant.getPid();
   record.nonce = grant.getNonce();
   record.granted_at_ms = now_ms;
-  record.renewed_at = at;
+  mark_renewed(record, at);
   if (owner != nullptr) {
     record.owner = owner->name;
     record.owner_added_at = owner->added_at;
@@ -206,6 +207,11 @@ LeaseId Leases::choose_id() {
   return last_chosen_;
 }
 
+void Leases::mark_renewed(LeaseRecord& lease, Index at) const {
+  lease.renewed_at = at;
+  if (origin_.level >= kLeaseTimeLevel) lease.renewed_clock_ms = origin_.clock_ms;
+}
+
 Result<std::optional<Unfinished>> Leases::revoke(LeaseId id, Index at, std::uint64_t now_ms) {
   const auto record = table_.find(id);
   if (!record) return lease_not_found(id);
@@ -215,7 +221,7 @@ Result<std::optional<Unfinished>> Leases::revoke(LeaseId id, Index at, std::uint
 std::optional<milliseconds> Leases::renew(LeaseId id, Index at) {
   auto record = table_.find(id);
   if (!record) return std::nullopt;
-  record->renewed_at = at;
+  mark_renewed(*record, at);
   table_.update(*record);
   observer_.on_lease_renewed(id);
   return record->ttl;

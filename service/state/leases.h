@@ -18,6 +18,7 @@ namespace coord::service {
 
 class Removals;
 class Sessions;
+struct Origin;
 struct UserRecord;
 
 // The storage of leases: their records, their attached keys, and their claims on locks. A claim is
@@ -86,12 +87,14 @@ Error lease_not_found(LeaseId lease);
 // replies. If there are too many keys or locks for one entry, later ones continue: removals.h.
 class Leases {
  public:
+  // `origin` is kept up to date by its owner.
   Leases(LeaseTable& table, Sessions& sessions, Removals& removals, StateObserver& observer,
-         const Meta& meta)
+         const Origin& origin, const Meta& meta)
       : table_(table),
         sessions_(sessions),
         removals_(removals),
         observer_(observer),
+        origin_(origin),
         last_chosen_(meta.last_lease) {}
 
   // `at` is the index of the current entry. Errors: kZeroTtl, kInvalidArgument (a TTL above
@@ -111,11 +114,13 @@ class Leases {
  private:
   std::optional<Unfinished> end(const LeaseRecord& lease, Index at, std::uint64_t now_ms);
   LeaseId choose_id();
+  void mark_renewed(LeaseRecord& lease, Index at) const;
 
   LeaseTable& table_;
   Sessions& sessions_;
   Removals& removals_;
   StateObserver& observer_;
+  const Origin& origin_;
   LeaseId last_chosen_;
 };
 

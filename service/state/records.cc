@@ -4,6 +4,7 @@
 
 #include "raft/base/limits.h"
 #include "service/state/encoding.h"
+#include "service/state/lease_time.h"
 
 namespace coord::service {
 
@@ -19,6 +20,7 @@ constexpr std::uint8_t kExisted = 2;
 constexpr std::uint8_t kCounted = 2;
 constexpr std::uint8_t kLandmark = 4;
 constexpr std::uint8_t kSession = 1;
+constexpr std::uint8_t kTimed = 2;
 
 Encoder begin(std::string& out, std::uint8_t version = kRecordVersion) {
   out.clear();
@@ -163,8 +165,9 @@ bool decode(std::string_view bytes, ChangeRecord& record) {
 
 void encode(const LeaseRecord& record, std::string& out) {
   const bool owned = !record.owner.empty();
+  const bool timed = record.renewed_clock_ms != 0;
   Encoder encoder = begin(out, owned ? kOwnedLeaseVersion : kRecordVersion);
-  encoder.u8(record.session ? kSession : 0)
+  encoder.u8(static_cast<std::uint8_t>((record.session ? kSession : 0) | (timed ? kTimed : 0)))
       .u64(static_cast<std::uint64_t>(record.ttl.count()))
       .u64(record.nonce)
       .u64(record.granted_at_ms)
@@ -174,6 +177,7 @@ void encode(const LeaseRecord& record, std::string& out) {
       .bytes(record.name)
       .bytes(record.host);
   if (owned) encoder.bytes(record.owner).u64(record.owner_added_at.value());
+  if (timed) encoder.u64(record.renewed_clock_ms);
 }
 
 bool decode(std::string_view bytes, LeaseRecord& record) {
@@ -193,7 +197,8 @@ bool decode(std::string_view bytes, LeaseRecord& record) {
   const bool owned = version == kOwnedLeaseVersion;
   record.owner = owned ? in.bytes() : std::string_view();
   record.owner_added_at = Index(owned ? in.u64() : 0);
-  return in.complete() && (flags & ~kSession) == 0;
+  record.renewed_clock_ms = (flags & kTimed) != 0 ? in.u64() : 0;
+  return in.complete() && (flags & ~(kSession | kTimed)) == 0;
 }
 
 void encode(const StoredLock& record, std::string& out) {
@@ -337,6 +342,19 @@ bool decode(std::string_view bytes, AlarmsRecord& record) {
     alarm.kind = static_cast<Alarm::Kind>(in.u8());
     if (alarm.kind > Alarm::Kind::kCorrupt) return false;
   }
+  return in.complete();
+}
+
+void encode(const LeaseTime& record, std::string& out) {
+  begin(out).u64(record.started_ms).u64(record.resumed_ms).u64(record.offset_ms);
+}
+
+bool decode(std::string_view bytes, LeaseTime& record) {
+  Decoder in(bytes);
+  if (in.u8() != kRecordVersion) return false;
+  record.started_ms = in.u64();
+  record.resumed_ms = in.u64();
+  record.offset_ms = in.u64();
   return in.complete();
 }
 

@@ -10,6 +10,7 @@
 //              "members"          version u8, index u64 of the entry that last changed them
 //              "alarms"           version u8, alarms u32 times member u64, kind u8
 //              "removal ", u64    see removals.cc
+//              "ttl"              version u8, started u64 (ms), resumed u64 (ms), offset u64 (ms)
 //   kKeys      key                version u8 (2), flags u8 (1: deleted, 2: changes are counted),
 //                                 create revision u64, modified: revision u64, number u32; key
 //                                 version u64, lease u64, time u64 (ms); if counted: change count
@@ -22,10 +23,11 @@
 //                                 the replaced record: create revision u64, key version u64,
 //                                 lease u64, time u64 (ms), value rest
 //              landmarks are      levels u8 times revision u64, number u32
-//   kLeases    lease u64          version u8, flags u8 (1: session), ttl u64 (ms), nonce u64,
-//                                 granted at u64 (ms), renewed at u64 (index), attached keys u64,
-//                                 pid u32, name bytes, host bytes; with an owner the version is 2,
-//                                 and owner bytes, owner added at u64 follow
+//   kLeases    lease u64          version u8, flags u8 (1: session, 2: timed), ttl u64 (ms),
+//                                 nonce u64, granted at u64 (ms), renewed at u64 (index), attached
+//                                 keys u64, pid u32, name bytes, host bytes; with an owner the
+//                                 version is 2, and owner bytes, owner added at u64 follow; if
+//                                 timed: clock of the renewal u64 (ms)
 //   kLeaseKeys lease u64, kind u8 (0: key, 1: lock, 2: election), name rest ->
 //                                 nothing for a key; otherwise the lease's claim, encoded like the
 //                                 end of a waiter's key in kLocks
@@ -60,6 +62,8 @@
 #include "service/state/tables.h"
 
 namespace coord::service {
+
+struct LeaseTime;
 
 // A skip list over the changes of one key, which finds an old change in a few hundred steps. Every
 // 64th change is a landmark of the first level, every 4,096th of the second, every 262,144th of the
@@ -159,11 +163,9 @@ struct Meta {
   std::uint64_t leases = 0;           // the number of leases
   std::uint64_t change_bytes = 0;     // the offset of the next change
   std::uint16_t level = 1;            // the feature level in force: state.h
-  // The total time for which the cluster has had a leader, by the leaders' monotonic clocks. The
-  // age of the history is measured by it.
-  std::uint64_t clock_ms = 0;
-  std::uint64_t time_ms = 0;    // the newest time stamp of a command, since 1970
-  std::uint64_t raised_ms = 0;  // the time from which changes have timestamps; 0: not yet
+  std::uint64_t clock_ms = 0;         // State::clock_ms()
+  std::uint64_t time_ms = 0;          // the newest time stamp of a command, since 1970
+  std::uint64_t raised_ms = 0;        // the time from which changes have timestamps; 0: not yet
 
   friend bool operator==(const Meta&, const Meta&) = default;
 };
@@ -204,6 +206,7 @@ void encode(const Meta& record, std::string& out);
 void encode(const ConfigurationRecord& record, std::string& out);
 void encode(const MembersRecord& record, std::string& out);
 void encode(const AlarmsRecord& record, std::string& out);
+void encode(const LeaseTime& record, std::string& out);
 
 // These return false if the bytes are not a valid record of that type.
 [[nodiscard]] bool decode(std::string_view bytes, KeyRecord& record);
@@ -216,6 +219,7 @@ void encode(const AlarmsRecord& record, std::string& out);
 [[nodiscard]] bool decode(std::string_view bytes, ConfigurationRecord& record);
 [[nodiscard]] bool decode(std::string_view bytes, MembersRecord& record);
 [[nodiscard]] bool decode(std::string_view bytes, AlarmsRecord& record);
+[[nodiscard]] bool decode(std::string_view bytes, LeaseTime& record);
 
 // Aborts the process: a table returned something other than what was written.
 [[noreturn]] void unreadable_record(Table table, std::string_view key);

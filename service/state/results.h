@@ -148,8 +148,9 @@ struct LeaseRecord {
   std::string host;
   std::uint32_t pid = 0;
   std::uint64_t nonce = 0;
-  std::uint64_t granted_at_ms = 0;  // wall clock of the leader that proposed the grant
-  Index renewed_at;                 // the entry that last granted or renewed it
+  std::uint64_t granted_at_ms = 0;     // wall clock of the leader that proposed the grant
+  Index renewed_at;                    // the entry that last granted or renewed it
+  std::uint64_t renewed_clock_ms = 0;  // that entry's State::clock_ms(); 0 below kLeaseTimeLevel
   std::uint64_t attached_keys = 0;
   std::vector<LockName> held;
   std::string owner = {};     // the user who granted it; empty: none

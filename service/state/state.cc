@@ -20,6 +20,13 @@ Meta read_meta(const Tables& tables) {
   return bytes ? read_record<Meta>(Table::kMeta, kMetaKey, *bytes) : Meta();
 }
 
+LeaseTime read_lease_time(const Tables& tables, const Meta& meta) {
+  if (const auto bytes = tables.get(Table::kMeta, kLeaseTimeKey)) {
+    return read_record<LeaseTime>(Table::kMeta, kLeaseTimeKey, *bytes);
+  }
+  return LeaseTime::starting_at({.wall_ms = meta.time_ms, .clock_ms = meta.clock_ms});
+}
+
 // A command of a newer version cannot be skipped: this member's state would silently diverge from
 // that of the others.
 [[noreturn]] void unknown_command(Index at, std::uint16_t version) {
@@ -46,6 +53,7 @@ State::Impl::Impl(Tables& tables, StateObserver& observer, const Meta& meta)
       last_sequential_(meta.last_sequential),
       origin_{.level = meta.level, .clock_ms = meta.clock_ms, .time_ms = meta.time_ms},
       raised_ms_(meta.raised_ms),
+      lease_time_(read_lease_time(tables, meta)),
       digest_(meta.digest),
       writer_(tables, digest_),
       lease_table_(writer_, meta),
@@ -53,7 +61,7 @@ State::Impl::Impl(Tables& tables, StateObserver& observer, const Meta& meta)
       locks_(writer_, keys_, lease_table_, observer),
       sessions_(tables, writer_, digest_, lease_table_),
       removals_(writer_, keys_, lease_table_, locks_, sessions_),
-      leases_(lease_table_, sessions_, removals_, observer, meta),
+      leases_(lease_table_, sessions_, removals_, observer, origin_, meta),
       members_(writer_, observer),
       alarms_(writer_),
       access_(writer_, lease_table_, meta.applied.index) {
@@ -79,6 +87,9 @@ void State::Impl::save() {
               .raised_ms = raised_ms_},
          record);
   tables_.put(Table::kMeta, kMetaKey, record);
+  if (origin_.level < kLeaseTimeLevel) return;
+  encode(lease_time_, record);
+  tables_.put(Table::kMeta, kLeaseTimeKey, record);
 }
 
 void State::Impl::apply(const raft::Entry& entry, CommandResults* results) {
@@ -164,6 +175,10 @@ void State::Impl::begin(schema::Command::Reader command) {
   now_ms_ = command.getStampMs();
   keys_.begin_command(command.getVersion() >= 2);
   if (origin_.level < 2) return;
+  // A command that is behind the clock was stamped earlier, and says nothing about the present.
+  if (command.getClockMs() >= origin_.clock_ms) {
+    lease_time_.advance({.wall_ms = now_ms_, .clock_ms = command.getClockMs()});
+  }
   // Both are monotonic, whatever a new leader's clock says.
   origin_.clock_ms = std::max(origin_.clock_ms, command.getClockMs());
   origin_.time_ms = std::max(origin_.time_ms, now_ms_);
@@ -198,7 +213,12 @@ void State::Impl::raise_level(const raft::Entry& entry, std::uint16_t level,
                               std::uint64_t stamp_ms) {
   if (level > kFeatureLevel) unknown_command(entry.id.index, level);
   if (level <= origin_.level) return;
-  // Level 3 converts nothing: it only adds records.
+  if (origin_.level < kLeaseTimeLevel && level >= kLeaseTimeLevel) {
+    // So far members may have had different values. Starting a grace period keeps a current one.
+    lease_time_ = LeaseTime::starting_at({.wall_ms = stamp_ms, .clock_ms = origin_.clock_ms});
+    lease_time_.resumed_ms = origin_.clock_ms;
+  }
+  // Levels 3 and 4 convert no records.
   if (std::exchange(origin_.level, level) >= 2) return;
   origin_.time_ms = stamp_ms;
   raised_ms_ = std::max<std::uint64_t>(stamp_ms, 1);
@@ -286,6 +306,9 @@ std::uint16_t State::level() const {
 }
 std::uint64_t State::clock_ms() const {
   return impl_->clock_ms();
+}
+const LeaseTime& State::lease_time() const {
+  return impl_->lease_time();
 }
 
 Revision State::newest_by_clock(std::uint64_t clock_ms) const {

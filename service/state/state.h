@@ -23,6 +23,7 @@
 namespace coord::service {
 
 class AccessControl;
+struct LeaseTime;
 
 // The newest command version (schema/log.capnp) that this program supports. The feature level in
 // force, State::level(), is raised to it once all members support it. Commands above the level in
@@ -31,9 +32,11 @@ class AccessControl;
 //   2  changes have a time, a clock and an author; time stamps never go back
 //   3  access control: users, roles, tokens, and owners of leases; what etcd's clients need:
 //      more kinds of comparisons, gets and puts, the members' URLs, and alarms
-inline constexpr std::uint16_t kFeatureLevel = 3;
+//   4  leases record the cluster clock of their last renewal
+inline constexpr std::uint16_t kFeatureLevel = 4;
 inline constexpr std::uint16_t kAccessControlLevel = 3;
 inline constexpr std::uint16_t kEtcdLevel = 3;
+inline constexpr std::uint16_t kLeaseTimeLevel = 4;
 
 // A range of keys. `begin` and `end` are views that the caller keeps valid.
 struct KeyRange {
@@ -186,8 +189,11 @@ class State {
   Revision compacted() const;  // the oldest revision that can be read; zero: all of them
   std::uint64_t epoch() const;
   std::uint16_t level() const;  // the feature level in force
-  // The total time for which the cluster has had a leader since level 2, as of the last command.
+  // The cluster clock as of the last command: the total time for which the cluster has had a leader
+  // with a quorum, since level 2.
   std::uint64_t clock_ms() const;
+  // See lease_time.h. The reference is valid until reload().
+  const LeaseTime& lease_time() const;
 
   // The newest kept revision that was made at or before that clock_ms(); zero if there is none.
   // Changes of level 1 count as made at 0.

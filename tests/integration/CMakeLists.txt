@@ -25,6 +25,7 @@ target_compile_definitions(integration_test PRIVATE
 
 coord_python_test(Tls.WorksWithRealMembers tls_test.py)
 coord_python_test(Grpc.WithstandsBadClients grpc_test.py)
+coord_python_test(LeaseTime.IsClusterTime lease_time_test.py)
 set(config ${PROJECT_SOURCE_DIR}/jepsen/setup.cfg)
 add_test(NAME Grpc.PythonFile_HasNoFindings
          COMMAND sh -c "mypy --config-file=${config} --cache-dir=/dev/null grpc_test.py && \

@@ -8,6 +8,7 @@
 #include "service/backup/backup_file.h"
 #include "service/backup/restore.h"
 #include "service/server/data_directory.h"
+#include "service/state/lease_time.h"
 #include "service/store/lmdb_database.h"
 #include "service/store/snapshot.h"
 #include "tests/service/state/auth_commands.h"
@@ -134,6 +135,21 @@ TEST_F(Backups, Restore_DropsTheAlarms) {
   Machine machine;
   load(in("n1"), machine);
   EXPECT_TRUE(machine.state().alarms().empty());
+}
+
+TEST_F(Backups, Restore_StartsEveryTtlAgain) {
+  m_.apply(raise_level(kLeaseTimeLevel));
+  m_.write(grant(7, {.ttl_ms = 60'000}));
+  m_.set_clock(59'000);
+  m_.write(put("a", "1"));
+  write_file();
+  ASSERT_TRUE(
+      restore_member(source_of(file_),
+                     {.data_directory = in("n1"), .name = "n1", .initial_cluster = kMembers})
+          .ok());
+  Machine machine;
+  load(in("n1"), machine);
+  EXPECT_EQ(machine.state().lease_time().started_ms, 59'000u);
 }
 
 TEST_F(Backups, Restore_CreatesMembersOfOneNewCluster) {

@@ -26,12 +26,13 @@ TEST(Command, Writes_RoundTrip_AtAnySize) {
     write.initPut().setValue(
         capnp::Data::Reader(reinterpret_cast<const kj::byte*>(value.data()), value.size()));
     const std::vector<schema::Write::Reader> writes(3, write.asReader());
-    const Bytes bytes = encode_writes(writes, {.wall_ms = 42, .clock_ms = 43}, 0, [] { return 1; });
+    const Bytes bytes =
+        encode_writes(writes, {.wall_ms = 42, .clock_ms = 43, .level = 2}, 0, [] { return 1; });
 
     ASSERT_EQ(bytes.size() % sizeof(capnp::word), 0u);
     capnp::FlatArrayMessageReader reader(words(bytes));
     EXPECT_EQ(reader.getEnd(), words(bytes).end());
-    EXPECT_EQ(parse(reader).getVersion(), 1u);
+    EXPECT_EQ(parse(reader).getVersion(), 2u);
     EXPECT_EQ(parse(reader).getStampMs(), 42u);
     EXPECT_EQ(parse(reader).getClockMs(), 43u);
     ASSERT_EQ(parse(reader).getWrites().size(), 3u);

@@ -10,8 +10,10 @@
 #include <memory>
 #include <vector>
 
+#include "service/replica/cluster_clock.h"
 #include "service/replica/lease_keeper.h"
 #include "service/state/command_reader.h"
+#include "service/state/lease_time.h"
 
 namespace coord::service {
 
@@ -19,6 +21,7 @@ struct Grant {
   LeaseId lease;
   milliseconds ttl{0};
   std::uint64_t attached_keys = 0;
+  Stamp stamp = {};
 };
 using LogEntry = std::variant<Grant, Bytes>;
 
@@ -30,25 +33,32 @@ class LeaseTwin final : public LeaseSource {
     if (found == leases_.end()) return std::nullopt;
     return found->second;
   }
-  void each(const std::function<void(LeaseId, milliseconds)>& visit) const override {
-    for (const auto& [lease, terms] : leases_) visit(lease, terms.ttl);
+  void each(const Visit& visit) const override {
+    for (const auto& [lease, terms] : leases_) visit(lease, terms.ttl, renewed_clock_ms_.at(lease));
   }
+  std::uint64_t clock_ms() const override { return clock_ms_; }
+  const LeaseTime& lease_time() const override { return time_; }
   bool has(std::uint64_t lease) const { return leases_.contains(LeaseId(lease)); }
   std::size_t size() const { return leases_.size(); }
+
+  // As a restore does, and as loading a state below kLeaseTimeLevel does.
+  void start_ttls_again() { time_.started_ms = clock_ms_; }
 
   // `keeper` is null while a restart replays the log.
   CommandResults apply(const LogEntry& entry, LeaseKeeper* keeper) {
     CommandResults results;
     applied_ = applied_.next();
     if (const Grant* grant = std::get_if<Grant>(&entry)) {
+      advance({.wall_ms = grant->stamp.wall_ms, .clock_ms = grant->stamp.clock_ms});
       leases_[grant->lease] = {grant->ttl, applied_, grant->attached_keys};
+      renewed_clock_ms_[grant->lease] = clock_ms_;
       if (keeper != nullptr) keeper->on_lease_granted(grant->lease, grant->ttl);
       return results;
     }
     CommandReader reader(std::get<Bytes>(entry));
     const auto command = reader.get();
-    EXPECT_EQ(command.getVersion(), 1);
-    EXPECT_EQ(command.getStampMs(), 1234u);
+    advance({.wall_ms = command.getStampMs(), .clock_ms = command.getClockMs()});
+    if (command.isCompact()) return results;
     if (command.isRenew()) {
       for (const auto id : command.getRenew()) {
         results.renewed.push_back(renew(LeaseId(id), keeper));
@@ -63,10 +73,16 @@ class LeaseTwin final : public LeaseSource {
   }
 
  private:
+  void advance(LeaseTime::Reading now) {
+    if (now.clock_ms < clock_ms_) return;
+    clock_ms_ = now.clock_ms;
+    time_.advance(now);
+  }
   std::optional<milliseconds> renew(LeaseId lease, LeaseKeeper* keeper) {
     const auto found = leases_.find(lease);
     if (found == leases_.end()) return std::nullopt;
     found->second.renewed_at = applied_;
+    renewed_clock_ms_[lease] = clock_ms_;
     if (keeper != nullptr) keeper->on_lease_renewed(lease);
     return found->second.ttl;
   }
@@ -78,7 +94,10 @@ class LeaseTwin final : public LeaseSource {
   }
 
   std::map<LeaseId, Terms> leases_;
+  std::map<LeaseId, std::uint64_t> renewed_clock_ms_;
   Index applied_;
+  std::uint64_t clock_ms_ = 0;
+  LeaseTime time_;
 };
 
 // One member: its state, its keeper, and what it has proposed.
@@ -103,7 +122,16 @@ class LeaseMember final : private Committer {
     keeper = std::make_unique<LeaseKeeper>(leases, committer, timer_, options_);
   }
   CommandResults apply(const LogEntry& entry) { return leases.apply(entry, keeper.get()); }
-  void confirm() { keeper->on_fact(raft::LeadershipConfirmed{Term(1)}); }
+  void confirm() {
+    clock_.restart();
+    keeper->on_fact(raft::LeadershipConfirmed{Term(1)});
+  }
+  Stamp stamp() override {
+    const Instant now(nanoseconds((timer_.now() - kj::origin<kj::TimePoint>()) / kj::NANOSECONDS));
+    return {.wall_ms = static_cast<std::uint64_t>(now.time_since_epoch() / milliseconds(1)),
+            .clock_ms = clock_.read(now, leases.clock_ms()),
+            .level = kFeatureLevel};
+  }
   void step_down() { keeper->on_fact(raft::SteppedDown{Term(1), true}); }
 
   // The oldest proposal becomes an entry, and is applied here.
@@ -125,10 +153,16 @@ class LeaseMember final : private Committer {
   std::deque<Proposal> proposals;
   bool commit_at_once = false;
   std::vector<Bytes> committed;
+  // Commands that only record the clock bypass `proposals` and `committed`, unless this is false.
+  bool record_clock_at_once = true;
+  std::size_t clock_commands = 0;
 
  private:
-  Stamp stamp() override { return {.wall_ms = 1234, .clock_ms = 0}; }
   kj::Promise<Result<CommandResults>> commit(Bytes command, Instant deadline) override {
+    if (record_clock_at_once && CommandReader(command).get().isCompact()) {
+      ++clock_commands;
+      return Result<CommandResults>(apply(command));
+    }
     if (commit_at_once) {
       committed.push_back(command);
       return Result<CommandResults>(apply(command));
@@ -140,6 +174,7 @@ class LeaseMember final : private Committer {
 
   kj::Timer& timer_;
   LeaseKeeperOptions options_;
+  ClusterClock clock_;
 };
 
 // Virtual time. A step is one turn of the loop, and never runs long unless the test stalls it.

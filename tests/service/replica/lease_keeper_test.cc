@@ -20,24 +20,30 @@ class LeaseKeeperTest : public testing::Test {
   // KJ's destructors may throw, GoogleTest's must not.
   ~LeaseKeeperTest() noexcept override {}
 
-  void grant(std::uint64_t lease, milliseconds ttl) { member.apply(Grant{LeaseId(lease), ttl}); }
-  // Applied as if another leader had committed it.
-  void renewed(std::uint64_t lease) { member.apply(Bytes(encode({lease}))); }
-  static Bytes encode(const std::vector<std::uint64_t>& leases) {
-    capnp::MallocMessageBuilder message;
-    auto command = message.initRoot<schema::Command>();
-    command.setVersion(1);
-    command.setStampMs(1234);
-    auto renew = command.initRenew(static_cast<unsigned>(leases.size()));
-    for (unsigned i = 0; i < leases.size(); ++i) renew.set(i, leases[i]);
-    const auto words = capnp::messageToFlatArray(message);
-    return Bytes::copy_of(
-        std::string_view(reinterpret_cast<const char*>(words.begin()), words.asBytes().size()));
+  void grant(std::uint64_t lease, milliseconds ttl, std::uint64_t attached_keys = 0) {
+    member.apply(Grant{LeaseId(lease), ttl, attached_keys, member.stamp()});
   }
-  // Runs past a new leader's grace period.
+  // Applied without this keeper having proposed it.
+  void renewed(std::uint64_t lease) {
+    member.apply(encode_renew(std::vector{LeaseId(lease)}, member.stamp()));
+  }
   void lead() {
     member.confirm();
     time.advance(milliseconds(250));
+  }
+  void go_without_leader(milliseconds gap) {
+    member.step_down();
+    time.advance(gap);
+    member.confirm();
+  }
+  milliseconds remaining(std::uint64_t lease) {
+    return member.keeper->remaining(LeaseId(lease)).value();
+  }
+  void expect_end_after(milliseconds left) {
+    time.advance(left);
+    EXPECT_TRUE(member.leases.has(1));
+    time.advance(kLate);
+    EXPECT_FALSE(member.leases.has(1));
   }
 
   VirtualTime time;
@@ -78,46 +84,57 @@ TEST_F(LeaseKeeperTest, Leader_ProposesNothing_BeforeItsLeadershipIsConfirmed) {
   time.advance(seconds(10));
   EXPECT_TRUE(member.leases.has(1));
   member.confirm();
-  time.advance(milliseconds(249));
-  EXPECT_TRUE(member.leases.has(1)) << "pending renewals are read first";
-  time.advance(kLate);
-  EXPECT_FALSE(member.leases.has(1));
+  expect_end_after(milliseconds(100));
 }
 
-TEST_F(LeaseKeeperTest, NewLeader_CountsFromTheRenewalItSawAsAFollower) {
-  grant(1, milliseconds(2000));
-  time.advance(milliseconds(1000));
-  renewed(1);
-  time.advance(milliseconds(1500));
-  member.confirm();
-  time.advance(milliseconds(499));
-  EXPECT_TRUE(member.leases.has(1));
-  time.advance(kLate);
-  EXPECT_FALSE(member.leases.has(1));
-}
-
-TEST_F(LeaseKeeperTest, NewLeader_GivesAFullTtl_WhenItSawNoRenewal) {
-  grant(1, milliseconds(2000));
-  time.advance(milliseconds(1900));
-  member.restart();
-  time.advance(seconds(10));
-  member.confirm();
-  time.advance(milliseconds(1999));
-  EXPECT_TRUE(member.leases.has(1));
-  time.advance(kLate);
-  EXPECT_FALSE(member.leases.has(1));
-}
-
-TEST_F(LeaseKeeperTest, DeposedLeader_ProposesNothingMore) {
+TEST_F(LeaseKeeperTest, RestartedLeader_ContinuesTheTtl) {
   lead();
-  grant(1, milliseconds(1000));
-  time.advance(milliseconds(500));
-  member.step_down();
-  time.advance(seconds(10));
-  EXPECT_TRUE(member.leases.has(1));
+  grant(1, seconds(8));
+  time.advance(seconds(5));
+  member.restart();
   member.confirm();
-  time.advance(milliseconds(310));
+  EXPECT_GE(remaining(1), seconds(3));
+  EXPECT_LE(remaining(1), milliseconds(3500)) << "only the unrecorded time is lost";
+  expect_end_after(remaining(1));
+}
+
+TEST_F(LeaseKeeperTest, AbandonedLease_Ends_ThoughEveryLeadershipIsShort) {
+  lead();
+  grant(1, seconds(300));
+  for (int i = 0; i < 200; ++i) {
+    member.restart();
+    member.confirm();
+    time.advance(seconds(3));
+  }
   EXPECT_FALSE(member.leases.has(1));
+}
+
+TEST_F(LeaseKeeperTest, LeaseWithoutARecordedTime_CountsFromTheStartOfLeaseTime) {
+  lead();
+  grant(1, seconds(30));
+  time.advance(seconds(25));
+  member.leases.start_ttls_again();
+  member.restart();
+  member.confirm();
+  expect_end_after(seconds(30));
+}
+
+TEST_F(LeaseKeeperTest, IdleLeader_RecordsTheClockRarely_AndOnlyForLeases) {
+  lead();
+  time.advance(seconds(60));
+  EXPECT_EQ(member.clock_commands, 0u);
+  grant(1, std::chrono::hours(1));
+  time.advance(seconds(61));
+  EXPECT_EQ(member.clock_commands, 6u);
+}
+
+TEST_F(LeaseKeeperTest, LeaderWithoutAQuorum_ProposesNoExpiry) {
+  lead();
+  grant(1, milliseconds(100));
+  member.commit_at_once = member.record_clock_at_once = false;
+  time.advance(seconds(1));
+  ASSERT_EQ(member.proposals.size(), 1u);
+  EXPECT_TRUE(CommandReader(member.proposals.front().command).get().isCompact());
 }
 
 TEST_F(LeaseKeeperTest, RenewalEarlierInTheLog_OverridesAProposedExpiry) {
@@ -184,14 +201,14 @@ TEST(LeaseDeadlines, ShortLivedLeases_DoNotLeakMemory) {
     deadlines.remove(LeaseId(2));
   }
   EXPECT_LT(deadlines.queued(), 2000u);
-  EXPECT_EQ(deadlines.take_due(Instant(seconds(3600)), Instant()), LeaseId(1));
+  EXPECT_EQ(deadlines.take_due(Instant(seconds(3601)), Instant()), LeaseId(1));
   EXPECT_EQ(deadlines.take_due(Instant(seconds(9000)), Instant()), std::nullopt);
 }
 
 TEST_F(LeaseKeeperTest, MassExpiry_ComesInBoundedBatches_OneAtATime) {
   lead();
   for (std::uint64_t i = 1; i <= 1000; ++i) grant(i, milliseconds(500));
-  member.apply(Grant{LeaseId(2000), milliseconds(500), 10'000});
+  grant(2000, milliseconds(500), 10'000);
   member.commit_at_once = false;
   time.advance(milliseconds(600));
   std::size_t ended = 0;
@@ -210,14 +227,71 @@ TEST_F(LeaseKeeperTest, MassExpiry_ComesInBoundedBatches_OneAtATime) {
 
 TEST_F(LeaseKeeperTest, AttachedKeys_CountInABatch) {
   lead();
-  for (std::uint64_t i = 1; i <= 10; ++i) {
-    member.apply(Grant{LeaseId(i), milliseconds(500), 100});
-  }
+  for (std::uint64_t i = 1; i <= 10; ++i) grant(i, milliseconds(500), 100);
   member.commit_at_once = false;
   time.advance(milliseconds(600));
   ASSERT_EQ(member.proposals.size(), 1u);
   CommandReader reader(member.proposals.front().command);
   EXPECT_EQ(reader.get().getExpire().size(), 3u);
+}
+
+// --- Outages -------------------------------------------------------------------------------------
+
+TEST_F(LeaseKeeperTest, ShortGapWithoutALeader_DoesNotCount_AndAddsNothing) {
+  lead();
+  grant(1, seconds(5));
+  time.advance(seconds(2));
+  renewed(2);  // records the clock
+  go_without_leader(seconds(1));
+  expect_end_after(seconds(3));
+}
+
+TEST_F(LeaseKeeperTest, Outage_LeavesEveryLeaseItsTtl_OrTenSeconds) {
+  lead();
+  grant(2, seconds(60));
+  grant(3, seconds(15));
+  time.advance(seconds(10));
+  grant(1, seconds(5));
+  time.advance(seconds(4));
+  renewed(4);  // records the clock
+  go_without_leader(milliseconds(2001));
+  EXPECT_EQ(remaining(1), seconds(5));
+  EXPECT_EQ(remaining(2), seconds(46));
+  EXPECT_EQ(remaining(3), seconds(10));
+  time.advance(milliseconds(50));
+  expect_end_after(milliseconds(4950));
+}
+
+TEST_F(LeaseKeeperTest, RepeatedOutages_ExtendALeaseByTwoGracePeriods_UntilItIsRenewed) {
+  lead();
+  grant(1, seconds(5));
+  grant(2, seconds(5));
+  for (int i = 0; i < 4; ++i) {
+    ASSERT_TRUE(member.leases.has(1));
+    time.advance(seconds(4));
+    if (i == 2) renewed(2);
+    go_without_leader(seconds(3));
+  }
+  time.advance(seconds(1));
+  EXPECT_FALSE(member.leases.has(1));
+  EXPECT_TRUE(member.leases.has(2));
+}
+
+TEST(ClusterClock, StandsStill_WhileNothingCommits) {
+  ClusterClock clock;
+  Instant now{};
+  const auto run = [&](int ms) {
+    for (int i = 0; i < ms; i += 50) clock.read(now += milliseconds(50), 0);
+    return clock.read(now, 0);
+  };
+  EXPECT_EQ(clock.read(now, 1000), 1000u);
+  clock.on_proposed(now, Index(1));
+  clock.on_proposed(now, Index(2));
+  EXPECT_EQ(run(5000), 1250u);
+  clock.on_applied(now, Index(1));
+  EXPECT_EQ(run(5000), 1500u);
+  clock.on_applied(now, Index(2));
+  EXPECT_EQ(run(5000), 6500u);
 }
 
 // --- Stalls --------------------------------------------------------------------------------------
@@ -235,22 +309,20 @@ TEST_F(LeaseKeeperTest, StoppedProcess_ExpiresNothing_WhenItResumes) {
   EXPECT_TRUE(member.leases.has(1));
 }
 
-TEST_F(LeaseKeeperTest, NearlyExpiredLease_SurvivesAStall_ForTheGracePeriod) {
+TEST_F(LeaseKeeperTest, NearlyExpiredLease_SurvivesALongStall_ForTheGracePeriod) {
   lead();
   grant(1, milliseconds(1000));
   time.advance(milliseconds(999));
   time.stall(seconds(5));
-  time.advance(milliseconds(249));
-  EXPECT_TRUE(member.leases.has(1));
-  time.advance(kLate);
-  EXPECT_FALSE(member.leases.has(1)) << "a stall does not keep a lease forever";
+  time.advance(milliseconds(950));
+  expect_end_after(remaining(1));
 }
 
 TEST_F(LeaseKeeperTest, StalledTime_DoesNotCount_AndTheRestDoes) {
   lead();
   grant(1, milliseconds(1000));
   time.advance(milliseconds(400));
-  time.stall(seconds(2));
+  time.stall(seconds(1));
   // Only the maximum gap between two clock samples counts: 150 ms of the stall.
   time.advance(milliseconds(449));
   EXPECT_TRUE(member.leases.has(1));
@@ -428,25 +500,23 @@ TEST_F(LeaseKeeperTest, ShutDown_FailsPendingRenewals_AndProposesNothing) {
 
 // --- After installing a snapshot -----------------------------------------------------------------
 
-TEST_F(LeaseKeeperTest, Reloaded_GivesEveryLeaseAFullTtl_FromTheNextLeadership) {
-  grant(1, milliseconds(1000));
-  time.advance(milliseconds(900));
-  // This member has not seen the renewals that the snapshot covers.
+TEST_F(LeaseKeeperTest, Reloaded_CountsFromTheRenewalsInTheSnapshot) {
+  lead();
+  grant(1, seconds(30));
+  time.advance(seconds(20));
+  member.step_down();
+  member.leases.apply(encode_renew(std::vector{LeaseId(1)}, member.stamp()), nullptr);
   member.keeper->on_reloaded();
-  time.advance(milliseconds(5000));
   member.confirm();
-  time.advance(milliseconds(990));
-  EXPECT_TRUE(member.leases.has(1));
-  time.advance(kLate);
-  EXPECT_FALSE(member.leases.has(1));
+  expect_end_after(seconds(30));
 }
 
 TEST_F(LeaseKeeperTest, Reloaded_KnowsTheLeasesOfTheNewState_AndNoOthers) {
   grant(1, milliseconds(1000));
   grant(2, milliseconds(1000));
   LeaseTwin received;
-  received.apply(Grant{LeaseId(2), milliseconds(500)}, nullptr);
-  received.apply(Grant{LeaseId(3), milliseconds(1000)}, nullptr);
+  received.apply(Grant{LeaseId(2), milliseconds(500), 0, member.stamp()}, nullptr);
+  received.apply(Grant{LeaseId(3), milliseconds(1000), 0, member.stamp()}, nullptr);
   member.leases = received;
   member.keeper->on_reloaded();
   member.confirm();

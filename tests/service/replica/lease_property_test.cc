@@ -15,13 +15,14 @@ class Cluster {
  public:
   explicit Cluster(std::uint64_t seed) : random_(seed) {
     for (int i = 0; i < 3; ++i) members_.push_back(std::make_unique<LeaseMember>(time_.timer));
+    for (const auto& member : members_) member->record_clock_at_once = false;
     applied_.resize(3);
     lead(0);
   }
 
   void run(int steps) {
     for (int i = 0; i < steps; ++i) step();
-    // Renewals stop. The remaining leases expire within a TTL, the grace periods and one tick.
+    // Renewals stop. The remaining leases expire within a TTL and a few ticks.
     calls_.clear();
     for (int i = 0; i < 600; ++i) {
       time_.advance(milliseconds(10));
@@ -62,7 +63,7 @@ class Cluster {
   void grant(std::uint64_t lease) {
     if (members_[leader_]->leases.has(lease)) return;
     const milliseconds ttl(random_.between(200, 3000));
-    append(Grant{LeaseId(lease), ttl});
+    append(Grant{.lease = LeaseId(lease), .ttl = ttl, .stamp = leader().stamp()});
     catch_up(leader_, log_.size());
     safe_until_[lease] = time_.now() + ttl;
     ttl_[lease] = ttl;
@@ -163,6 +164,8 @@ class Cluster {
 
   void lead(std::size_t next) {
     leader_ = next;
+    // What it proposed as a follower has been refused.
+    while (!leader().proposals.empty()) leader().refuse_one(ErrorCode::kNotLeader);
     catch_up(next, log_.size());
     leader().confirm();
     time_.scope.poll();

@@ -1,6 +1,7 @@
 #include <gtest/gtest.h>
 
 #include "raft/base/limits.h"
+#include "service/state/lease_time.h"
 #include "tests/service/state/machine.h"
 
 namespace coord::service {
@@ -32,6 +33,43 @@ TEST(Lease, Grant_UsesTheGivenIdOrChoosesOne) {
   EXPECT_EQ(m.state().revision(), Revision(0));
   EXPECT_EQ(m.observer().take(),
             (Lines{"lease 2 granted 500", "lease 1 granted 1000", "lease 3 granted 1000"}));
+}
+
+TEST(Lease, ClockOfTheRenewal_IsStored_FromLevelFourOn) {
+  Machine m;
+  const auto renewed_clock = [&] { return m.state().lease(LeaseId(1))->renewed_clock_ms; };
+  m.apply(raise_level(kEtcdLevel));
+  m.set_clock(100);
+  m.write(grant(1));
+  EXPECT_EQ(renewed_clock(), 0u) << "the record is as an older member stores it";
+  m.restart();
+  EXPECT_EQ(m.state().lease_time().started_ms, 100u);
+  m.set_clock(200);
+  m.apply(raise_level(kLeaseTimeLevel));
+  m.set_clock(300);
+  m.write(grant(2));
+  m.restart();
+  EXPECT_EQ(m.state().lease_time().started_ms, 200u) << "not again at each restart";
+  m.apply(renew({1}));
+  m.restart();
+  EXPECT_EQ(renewed_clock(), 300u);
+}
+
+TEST(Lease, Outage_IsAStepBetweenTheWallClockAndTheClusterClock) {
+  Machine m;
+  m.apply(raise_level(kLeaseTimeLevel));
+  const auto resumed_after = [&](LeaseTime::Reading now) {
+    m.set_now(now.wall_ms);
+    m.set_clock(now.clock_ms);
+    m.apply(compact(0));
+    m.restart();
+    return m.state().lease_time().resumed_ms;
+  };
+  EXPECT_EQ(resumed_after({.wall_ms = 10'000, .clock_ms = 9000}), 0u);
+  EXPECT_EQ(resumed_after({.wall_ms = 12'000, .clock_ms = 10'000}), 0u) << "gaps do not add up";
+  EXPECT_EQ(resumed_after({.wall_ms = 15'000, .clock_ms = 11'000}), 11'000u);
+  EXPECT_EQ(resumed_after({.wall_ms = 16'000, .clock_ms = 5000}), 11'000u) << "an old stamp";
+  EXPECT_EQ(resumed_after({.wall_ms = 1000, .clock_ms = 12'000}), 12'000u) << "a clock set back";
 }
 
 TEST(Lease, IdOnceChosen_IsNotChosenAgain) {

@@ -1,0 +1,44 @@
+"""TTLs on real processes: restarts do not start them again, and an outage of the quorum does not use them up."""
+
+import time
+import unittest
+
+from harness import Cluster, eventually
+
+
+def grant(member, ttl):
+    lease = member.request("POST", f"/v1/leases?ttl={ttl}").json()["id"]
+    return f"/v1/leases/{lease}"
+
+
+class LeaseTime(unittest.TestCase):
+    def test_restart_continues_the_ttl(self):
+        with Cluster(size=1) as cluster:
+            (member,) = cluster.members
+            lease = grant(member, "60s")
+            eventually("time passes", lambda: member.request("GET", lease).json()["remaining_ms"] < 58_000)
+            member.request("PUT", "/v1/kv/k", "records the clock")
+            for end in (member.stop, member.kill):
+                end()
+                cluster.start()
+                self.assertLess(member.request("GET", lease).json()["remaining_ms"], 58_100)
+
+    def test_lease_outlives_a_lost_quorum_and_then_ends(self):
+        with Cluster() as cluster:
+            leader = cluster.leader()
+            lease = grant(leader, "3s")
+            others = [member for member in cluster.members if member is not leader]
+            for member in others:
+                member.kill()
+            time.sleep(4)  # the outage
+            others[0].start()
+
+            def once_it_answers():
+                response = leader.request("GET", lease)
+                return response if response.status < 500 else None
+            self.assertGreater(eventually("the quorum is back", once_it_answers).json().get("remaining_ms", 0), 0)
+            eventually("the lease ends", lambda: leader.request("GET", lease).status == 404)
+
+
+if __name__ == "__main__":
+    unittest.main()

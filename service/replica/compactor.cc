@@ -4,6 +4,7 @@
 #include <iterator>
 #include <utility>
 
+#include "service/replica/cluster_clock.h"
 #include "service/replica/commands.h"
 
 namespace coord::service {
@@ -13,6 +14,8 @@ namespace {
 // Checks for old history per `keep` period. History may be kept one check interval too long.
 constexpr int kChecksPerKeep = 128;
 constexpr Duration kIntervalMin = milliseconds(10);
+// The size is checked at least this often, however long `keep` is.
+constexpr Duration kIntervalMax = seconds(1);
 // Clock-only commands per `keep` period in an idle cluster. A leader change loses at most one such
 // interval of clock time.
 constexpr int kClockCommands = 16;
@@ -70,16 +73,20 @@ Compactor::Compactor(const State& state, Committer& committer, Clock clock,
 // --- Retention -----------------------------------------------------------------------------------
 
 Duration Compactor::interval() const {
-  return std::max<Duration>(options_.keep / kChecksPerKeep, kIntervalMin);
+  return std::clamp<Duration>(options_.keep / kChecksPerKeep, kIntervalMin, kIntervalMax);
 }
 
 void Compactor::check_retention() {
   const Instant now = clock_.now();
-  if (now - checked_at_ < interval()) return;
+  if (checked_at_ && now - *checked_at_ < interval()) return;
   checked_at_ = now;
-  const std::uint64_t newest = state_.revision().value();
-  const std::uint64_t kept = std::min(newest, options_.revisions_kept);
-  due_ = std::min(revision_at_retention_limit(), Revision(newest - kept));
+  if (state_.level() >= 2) advance_idle_clock();
+  if (!age_checked_at_ || now - *age_checked_at_ >= options_.keep / kChecksPerKeep) {
+    age_checked_at_ = now;
+    const std::uint64_t newest = state_.revision().value();
+    const std::uint64_t kept = std::min(newest, options_.revisions_kept);
+    due_ = std::min(revision_at_retention_limit(), Revision(newest - kept));
+  }
   if (options_.history_bytes != 0) {
     due_ = std::max(due_, state_.oldest_within(options_.history_bytes));
   }
@@ -89,7 +96,6 @@ void Compactor::check_retention() {
 Revision Compactor::revision_at_retention_limit() {
   if (state_.level() >= 2) {
     const Stamp stamp = committer_.stamp();
-    advance_idle_clock(stamp);
     const auto keep =
         static_cast<std::uint64_t>(std::chrono::duration_cast<milliseconds>(options_.keep).count());
     return stamp.clock_ms < keep ? Revision() : state_.newest_by_clock(stamp.clock_ms - keep);
@@ -102,10 +108,13 @@ Revision Compactor::revision_at_retention_limit() {
   return aged_;
 }
 
-void Compactor::advance_idle_clock(const Stamp& stamp) {
-  const Duration behind = milliseconds(stamp.clock_ms - state_.clock_ms());
+void Compactor::advance_idle_clock() {
+  const Stamp stamp = committer_.stamp();
   const bool may_age = state_.revision() - state_.compacted() > options_.revisions_kept;
-  if (may_age && behind >= options_.keep / kClockCommands) {
+  if (may_age &&
+      should_record_clock({.unrecorded = milliseconds(stamp.clock_ms - state_.clock_ms()),
+                           .leading_for = clock_.now() - leading_since_,
+                           .loss_max = options_.keep / kClockCommands})) {
     tasks_.add(
         committer_.commit(encode_compact(Revision(), stamp), clock_.now() + options_.commit_timeout)
             .ignoreResult());
@@ -220,7 +229,10 @@ void Compactor::on_fact(const raft::Fact& fact) {
     due_ = {};
     aged_ = {};
     sample_ = {clock_.now(), state_.revision()};
-    checked_at_ = clock_.now();
+    leading_since_ = clock_.now();
+    // Check at once: a leadership may be shorter than any interval.
+    checked_at_.reset();
+    age_checked_at_.reset();
     ++round_;
     in_flight_.clear();
     proposed_ = state_.compacted();

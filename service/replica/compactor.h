@@ -1,11 +1,10 @@
 // History retention. In small commands, the leader advances the compaction revision
 // (State::compacted()) past history that is too old or too large, and to explicit requests.
 //
-// Age is measured by the clock in the replicated state, which counts the time for which the cluster
-// has had a leader. A wrong wall clock or a restart therefore neither drops history early nor keeps
-// it forever. In an idle cluster the leader periodically proposes a command that only advances the
-// clock. Feature level 1 has no such clock: there the leader samples the revision once per `keep`,
-// and history stays for up to twice that long.
+// Age is measured by the cluster clock (cluster_clock.h), so a wrong wall clock or a restart
+// neither drops history early nor keeps it forever. In an idle cluster the leader periodically
+// proposes a command that only advances the clock. Feature level 1 has no such clock: there the
+// leader samples the revision once per `keep`, and history stays for up to twice that long.
 //
 // The compaction rate grows with the backlog. A backlog drains in seconds when idle, and stays at a
 // few seconds' worth of writes under load. Other requests run between the commands.
@@ -89,7 +88,7 @@ class Compactor final : private kj::TaskSet::ErrorHandler {
   void run_now();
   void check_retention();
   Revision revision_at_retention_limit();
-  void advance_idle_clock(const Stamp& stamp);
+  void advance_idle_clock();
   Revision target() const { return std::max(due_, wanted_); }
   void advance();
   rpc::Task<void> propose(Revision compact_to);
@@ -106,7 +105,10 @@ class Compactor final : private kj::TaskSet::ErrorHandler {
 
   // The target that the age and size limits gave at the last check.
   Revision due_;
-  Instant checked_at_{};
+  // Nothing until the first check of this leadership. The age is checked less often than the size.
+  std::optional<Instant> checked_at_;
+  std::optional<Instant> age_checked_at_;
+  Instant leading_since_{};
   // Level 1 only: the latest sample of the revision, and the last sample that is old enough.
   Sample sample_{};
   Revision aged_;

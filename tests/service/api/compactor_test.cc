@@ -100,7 +100,9 @@ class CompactorTest : public testing::Test, private Committer {
  private:
   Stamp stamp() override {
     const auto ms = std::chrono::duration_cast<milliseconds>(now - led_from).count();
-    return {.wall_ms = 1, .clock_ms = clock_then + static_cast<std::uint64_t>(ms)};
+    return {.wall_ms = 1,
+            .clock_ms = clock_then + static_cast<std::uint64_t>(ms),
+            .level = machine.state().level()};
   }
   kj::Promise<Result<CommandResults>> commit(Bytes command, Instant) override {
     auto waiter = kj::newPromiseAndFulfiller<Result<CommandResults>>();
@@ -146,6 +148,33 @@ TEST_F(CompactorTest, ByteLimit_OverridesAgeAndMinimumRevisions) {
   write(210);
   run(seconds(1));
   EXPECT_EQ(compacted(), 201u) << "the newest 100 are left";
+}
+
+TEST_F(CompactorTest, ByteLimit_Holds_WithALongRetention_AndShortLeaderships) {
+  make({.keep = std::chrono::hours(24 * 7), .history_bytes = 100 * limits::kChangeBytesMin});
+  lead();
+  run(seconds(1));
+  write(300);
+  run(milliseconds(1100));
+  EXPECT_EQ(compacted(), 201u);
+  compactor->on_fact(raft::SteppedDown{Term(1), true});
+  write(100);
+  lead();
+  run(milliseconds(100));
+  EXPECT_EQ(compacted(), 301u);
+}
+
+TEST_F(CompactorTest, IdleHistory_Ages_ThoughEveryLeadershipIsShort) {
+  make({.keep = seconds(32), .revisions_kept = 0});
+  write(100);
+  for (int i = 0; i < 45; ++i) {
+    led_from = now;
+    clock_then = machine.state().clock_ms();
+    lead();
+    run(milliseconds(1500));
+    compactor->on_fact(raft::SteppedDown{Term(1), true});
+  }
+  EXPECT_EQ(compacted(), 100u);
 }
 
 // Without writes, only the leaders' clock commands record the passing of time.

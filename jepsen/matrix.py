@@ -22,7 +22,7 @@ SHORT: dict[str, Runs] = {
         ("watch", ["partition", "kill", "transfer"]),
         ("lock", ["pause", "partition", "clock-jump"]),
         ("election", ["transfer", "one-way", "members"]),
-        ("lease", ["kill", "clock-drift", "slow"]),
+        ("lease", ["kill", "outage", "clock-drift", "slow"]),
         ("exactly-once", ["kill", "full", "partition"]),
     ],
     "etcd": [
@@ -32,7 +32,7 @@ SHORT: dict[str, Runs] = {
         ("watch", ["partition", "kill"]),
         ("lock", ["pause", "partition"]),
         ("election", ["transfer", "members"]),
-        ("lease", ["kill", "clock-drift"]),
+        ("lease", ["outage", "clock-drift"]),
     ],
 }
 SHORT_SECONDS = {"coord": 50, "etcd": 30}

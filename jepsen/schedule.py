@@ -18,6 +18,7 @@ class Fault:
     begin: float
     end: float = 0.0
     victims: int = 0  # affected members, if they are counted
+    injected: float = 0.0  # from when it was certainly in effect
 
 
 @dataclass
@@ -45,6 +46,7 @@ class Schedule:
                 waiting.remove(on_links[0])
             # After the first cycle, some rounds are long enough to expose code that just waits out the fault.
             seconds = rng.uniform(10, 15) if cycles > 1 and rng.random() < 0.3 else rng.uniform(1, 6)
+            seconds = max(seconds, *(nemeses[name].seconds_min for name in chosen))
             self.round({name: nemeses[name] for name in chosen}, min(until, time.monotonic() + seconds))
 
     def round(self, nemeses: dict[str, Nemesis], until: float) -> None:
@@ -54,7 +56,7 @@ class Schedule:
                 begin = time.monotonic()
                 what = nemesis.inject(self.world)
                 if what:
-                    begun.append(Fault(name, what, begin, victims=nemesis.victims))
+                    begun.append(Fault(name, what, begin, victims=nemesis.victims, injected=time.monotonic()))
             time.sleep(max(0.0, until - time.monotonic()))
         finally:
             # Links first: the others may need a majority to be undone.

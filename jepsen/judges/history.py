@@ -56,6 +56,8 @@ class Finding:
 class History:
     def __init__(self, operations: Iterable[Operation]) -> None:
         self.operations = sorted(operations, key=lambda operation: operation.start)
+        # From when to when there was certainly no quorum.
+        self.outages: list[tuple[float, float]] = []
 
     def named(self, *names: str) -> Iterator[Operation]:
         return (operation for operation in self.operations if operation.name in names)

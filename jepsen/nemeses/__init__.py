@@ -9,10 +9,11 @@ from nemeses.clocks import Drift, Jump
 from nemeses.disks import Damage, Full, Power, Slow
 from nemeses.links import Loss, OneWay, Partition
 from nemeses.nemesis import Nemesis
-from nemeses.processes import Kill, Pause, Upgrade
+from nemeses.processes import Kill, Outage, Pause, Upgrade
 
 NEMESES: dict[str, Callable[[], Nemesis]] = {
     "kill": Kill,
+    "outage": Outage,
     "pause": Pause,
     "partition": Partition,
     "one-way": OneWay,

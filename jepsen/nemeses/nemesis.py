@@ -34,6 +34,8 @@ class Nemesis(ABC):
     on_links = False
     # How many members the last fault affected, if the report counts them.
     victims = 0
+    # The least duration of a fault, unless the run ends first.
+    seconds_min = 0.0
 
     @abstractmethod
     def inject(self, world: World) -> str:

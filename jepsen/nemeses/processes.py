@@ -5,11 +5,16 @@ from __future__ import annotations
 import signal
 
 from nemeses.nemesis import Nemesis, World, names
+from world.members import Member
 
 
 class Kill(Nemesis):
     def inject(self, world: World) -> str:
         victims = world.some() if world.random.random() < 0.5 else [world.one()]
+        return self.kill(victims)
+
+    @staticmethod
+    def kill(victims: list[Member]) -> str:
         for member in victims:
             member.kill()
         for member in victims:  # one that is still dying would not be started again
@@ -19,6 +24,17 @@ class Kill(Nemesis):
     def undo(self, world: World) -> None:
         for member in world.cluster.members:
             member.start()
+
+
+class Outage(Kill):
+    """Kills all members but one, for longer than a lease's TTL. The leader often lives through it."""
+
+    seconds_min = 5.0
+
+    def inject(self, world: World) -> str:
+        survivor = world.one()
+        victims = [member for member in world.cluster.members if member is not survivor] or [survivor]
+        return self.kill(victims)
 
 
 class Pause(Nemesis):

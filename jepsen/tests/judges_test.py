@@ -333,6 +333,16 @@ class Leases(Judged):
         self.accepts(*refused(1.3, "noLeader"))
         self.rejects("before its TTL", *refused(1.3, "leaseNotFound"))
 
+    def test_outage_is_followed_by_a_grace_period(self) -> None:
+        def findings(outage: tuple[float, float], gone_at: float) -> list[str]:
+            history = History(self.life(get(gone_at, gone_at, None, 2)))
+            history.outages = [outage]
+            return [finding.text for finding in leases.judge(history)]
+        self.assertIn("grace period", findings((2.5, 8), 9.5)[0])
+        self.assertEqual(findings((2.5, 8), 10.1), [])
+        self.assertEqual(findings((3.1, 8), 8.1), [])  # it was due before
+        self.assertEqual(findings((2.5, 3.5), 3.6), [])  # too short
+
     def test_never_ends(self) -> None:
         self.rejects("still found", *self.life(get(60, 61, record("alive", 1), 1)))
         self.rejects("nobody saw", *self.life(get(2, 3, record("alive", 1), 1)))

@@ -727,7 +727,7 @@ struct AuthChange {
     enable @0 :Void;          # needs a user with the right `admin`; the last one cannot lose it
     disable @1 :Void;
     addUser @2 :Account;
-    setPassword @3 :Account;  # ends the user's logins; users may change their own
+    setPassword @3 :Account;  # ends the user's logins; users who know theirs may change it
     removeUser @4 :Text;
     grantRole @5 :Grant;
     revokeRole @6 :Grant;
@@ -782,6 +782,7 @@ struct Credentials {
     password @1 :AuthChange.Account;  # creates a token
     token @2 :Text;
   }
+  limited @3 :Bool;           # with `password`: the token cannot change the user's password
 }
 
 struct ClientInfo {

@@ -78,6 +78,7 @@ Client& Context::client(milliseconds session_ttl) {
     options.user = globals_.user;
     options.password = globals_.password;
     options.token = globals_.token;
+    options.limited_token = !globals_.program.empty();  // child_environment() lends it
     client_.emplace(std::move(options));
   }
   return *client_;

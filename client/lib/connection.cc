@@ -29,6 +29,7 @@ void encode_credentials(schema::Credentials::Builder target, const Connection::C
     auto account = target.initPassword();
     account.setUser(to_text(from.user));
     account.setPassword(to_data(from.password));
+    target.setLimited(from.limited_token);
   }
 }
 

@@ -43,6 +43,7 @@ class Connection final {
     std::string user = {};
     std::string_view password = {};
     std::string_view token = {};
+    bool limited_token = false;
   };
   struct LoginReply {
     Status status = {};

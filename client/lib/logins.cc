@@ -22,16 +22,29 @@ bool is_unauthenticated(const Status& status) {
   return !status.ok() && status.error().code == ErrorCode::kUnauthenticated;
 }
 
+// Secrets often come from a file, with its byte order mark and line end.
+std::string_view trimmed_line(std::string_view text) {
+  constexpr std::string_view kByteOrderMark = "\xef\xbb\xbf";
+  std::string_view line = text.substr(text.starts_with(kByteOrderMark) ? kByteOrderMark.size() : 0);
+  line = line.substr(0, line.find_last_not_of("\r\n") + 1);
+  return line.empty() ? text : line;
+}
+
 }  // namespace
 
 Logins::Logins(Environment& environment, ClientOptions& options)
     : environment_(environment),
       client_name_(options.name),
       has_certificate_(!options.tls.cert_file.empty()),
-      user_(options.user),
-      password_(std::exchange(options.password, {})),
-      token_(std::exchange(options.token, {})),
+      limited_token_(options.limited_token),
+      user_(trimmed_line(options.user)),
+      password_(trimmed_line(options.password.reveal())),
+      token_(trimmed_line(options.token.reveal())),
       token_is_shared_(!token_.empty()) {
+  // A password that was set through the library or HTTP may really end in a line end.
+  if (password_.reveal() != options.password.reveal()) next_password_ = options.password;
+  options.password = {};
+  options.token = {};
   if (user_.empty() && !password_.empty()) {
     options_error_ = make_error(ErrorCode::kInvalidArgument, "a password is given, but no user");
   } else if (!user_.empty() && password_.empty() && token_.empty() && !has_certificate_) {
@@ -113,8 +126,9 @@ rpc::Task<Status> Logins::send_password(Connection& connection) {
     notify();
   });
   const auto send = [&](const Secret& password) {
-    return connection.log_in(environment_, client_name_,
-                             {.user = user_, .password = password.reveal()});
+    return connection.log_in(
+        environment_, client_name_,
+        {.user = user_, .password = password.reveal(), .limited_token = limited_token_});
   };
   const Secret next = next_password_;
   Connection::LoginReply reply = co_await send(password_);

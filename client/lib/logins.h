@@ -78,9 +78,11 @@ class Logins final {
   Environment& environment_;
   const std::string client_name_;
   const bool has_certificate_;
+  const bool limited_token_;
   std::string user_;  // as configured, or else the token's
   Secret password_;
-  Secret next_password_;  // while a change of password_ is in doubt
+  // Tried if password_ is refused: the new one while a change is in doubt, or the untrimmed one.
+  Secret next_password_;
   std::optional<Error> options_error_;
 
   Secret token_;

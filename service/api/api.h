@@ -25,6 +25,7 @@ struct ClientPeer {
   // That certificate is a member's. It allows what --join and --rebuild need, without a user.
   bool member_certificate = false;
   bool etcd = false;                     // it speaks etcd's protocol: see for_etcd()
+  bool http = false;                     // it uses the HTTP API
   using WeakSlot = std::weak_ptr<void>;  // of a ClientQuotas::Slot
   // Connections that share this count as one towards the quotas. Null: it counts by itself.
   std::shared_ptr<WeakSlot> shared_slot = {};

@@ -20,11 +20,12 @@ namespace {
 
 constexpr milliseconds kTokenCommitTimeout{2000};
 
-// The result of a login. The first three are as in Caller.
+// The result of a login. The first four are as in Caller.
 struct LoginIdentity {
   std::string user = {};
   std::string token_hash = {};
   std::string password_hash = {};
+  bool knows_password = false;
   Secret new_token = Secret();
   bool awaits_user = false;  // `user` is a certificate's name, and does not exist yet
 };
@@ -33,6 +34,7 @@ struct LoginCredentials {
   schema::Credentials::Which kind = schema::Credentials::NONE;
   std::string user = {};
   Secret secret = Secret();
+  TokenKind token_kind = TokenKind::kFull;  // to create for a password
 };
 
 std::string host_of(const ClientPeer& peer) {
@@ -58,6 +60,7 @@ CallerPtr make_caller(const ApiConnection& connection, const LoginIdentity& iden
   caller->user = identity.user;
   caller->token_hash = identity.token_hash;
   caller->password_hash = identity.password_hash;
+  caller->knows_password = identity.knows_password;
   caller->member_certificate = connection.peer.member_certificate;
   capnp::MallocMessageBuilder message(64);
   auto origin = message.initRoot<schema::Origin>();
@@ -78,6 +81,7 @@ LoginCredentials take_credentials(schema::Credentials::Reader given) {
     credentials.user =
         view(given.getPassword().getUser()).substr(0, limits::kAccountNameBytesMax + 1);
     credentials.secret = take_secret(view(given.getPassword().getPassword()));
+    if (given.getLimited()) credentials.token_kind = TokenKind::kLimited;
   }
   return credentials;
 }
@@ -118,6 +122,7 @@ Status find_token(const Context& api, const std::string& hash, LoginIdentity& id
 rpc::Task<Status> by_token(Context& api, const Secret& token, LoginIdentity& identity) {
   const Result<std::string> hash = hash_token(token.view());
   if (!hash) co_return hash.error();
+  identity.knows_password = kind_of_token(token.view()) == TokenKind::kFull;
   if (find_token(api, *hash, identity).ok()) co_return Status::success();
   auto catching_up = api.gate.catch_up();
   const Status current = co_await kj::mv(catching_up);
@@ -125,19 +130,22 @@ rpc::Task<Status> by_token(Context& api, const Secret& token, LoginIdentity& ide
   co_return found.ok() || current.ok() ? found : current;
 }
 
-// etcd's clients go on sending a token that has ended, or that etcd gave them, until it is refused.
-// While access control is off, they could not get another.
-rpc::Task<Status> by_etcd_token(Context& api, const Secret& token, LoginIdentity& identity) {
+// While access control is off, an invalid token in a request's header is ignored. A sign-on proxy
+// passes on its own, and etcd's clients go on sending one that has ended, or that etcd gave them.
+rpc::Task<Status> by_header_token(Context& api, const Secret& token, LoginIdentity& identity) {
   auto finding = by_token(api, token, identity);
   const Status status = co_await std::move(finding);
-  const bool ignored = !status.ok() && is_refusal(status.error()) && !api.gate.enabled();
-  co_return ignored ? Status::success() : status;
+  if (status.ok() || !is_refusal(status.error()) || api.gate.enabled()) co_return status;
+  identity = {};
+  co_return Status::success();
 }
 
 // If the token cannot be committed, the login goes on without one.
-rpc::Task<Status> add_token(Context& api, const ApiConnection& connection,
+rpc::Task<Status> add_token(Context& api, const ApiConnection& connection, TokenKind kind,
                             LoginIdentity& identity) {
-  LoginIdentity next{.user = identity.user, .new_token = make_token(api.deps.random)};
+  LoginIdentity next{.user = identity.user,
+                     .knows_password = identity.knows_password,
+                     .new_token = make_token(api.deps.random, kind)};
   next.token_hash = *hash_token(next.new_token.view());
   const CallerPtr caller = make_caller(connection, next);
   capnp::MallocMessageBuilder message(64);
@@ -150,6 +158,16 @@ rpc::Task<Status> add_token(Context& api, const ApiConnection& connection,
   if (committed.status.ok()) identity = std::move(next);
   if (!committed.status.ok() && is_refusal(committed.status.error())) co_return committed.status;
   co_return Status::success();
+}
+
+// Clients take a wrong password as final. A member that is cut off may have missed a new user or
+// password, so it sends them to another.
+Error mismatch(const Status& barrier) {
+  if (barrier.ok()) return make_error(ErrorCode::kUnauthenticated, "wrong user name or password");
+  Error error = barrier.error();
+  error.message =
+      "the user name or password is wrong, or newer than this member's state: " + error.message;
+  return error;
 }
 
 // An unknown user, a user without a password and a wrong password all take the same steps.
@@ -172,13 +190,14 @@ rpc::Task<Status> by_password(Context& api, const ApiConnection& connection,
   if (verification.is_new_guess) api.throttle.charge(*attempt);
   const Result<bool> matches = co_await kj::mv(verification.matches);
   if (!matches) co_return matches.error();
-  if (!*matches) co_return make_error(ErrorCode::kUnauthenticated, "wrong user name or password");
+  if (!*matches) co_return mismatch(current);
   if (verification.is_new_guess) api.throttle.refund(*attempt);
 
   identity.user = credentials.user;
   identity.password_hash = hash;
+  identity.knows_password = credentials.token_kind == TokenKind::kFull;
   if (!current.ok()) co_return Status::success();
-  auto adding = add_token(api, connection, identity);
+  auto adding = add_token(api, connection, credentials.token_kind, identity);
   co_return co_await std::move(adding);
 }
 
@@ -201,7 +220,9 @@ rpc::Task<Status> identify_client(ApiConnection& connection, LoginCredentials& c
       return by_password(api, connection, credentials, identity);
     case schema::Credentials::TOKEN:
       how = "token";
-      if (connection.peer.etcd) return by_etcd_token(api, credentials.secret, identity);
+      if (connection.peer.etcd || connection.peer.http) {
+        return by_header_token(api, credentials.secret, identity);
+      }
       return by_token(api, credentials.secret, identity);
   }
   return without_credentials(

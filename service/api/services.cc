@@ -322,7 +322,7 @@ class AuthService final : public Service<schema::Auth> {
       return serve_logout(*connection_, call, who);
     });
   }
-  // The handler lets users change their own password, and nothing else.
+  // The handler lets users change the password that they know, and nothing else.
   kj::Promise<void> change(ChangeContext call) override {
     const auto password = std::make_shared<Secret>(take_password(call.getParams().getChange()));
     return pass(call, user_rule("Auth.change", 1, RuleBarrier::kAlways),

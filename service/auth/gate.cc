@@ -4,6 +4,7 @@
 
 #include "raft/base/text.h"
 #include "service/state/access_control.h"
+#include "service/state/printable.h"
 
 namespace coord::service {
 
@@ -19,6 +20,14 @@ Principal principal_of(const Caller& caller, std::uint64_t now_ms) {
 
 std::string_view origin_field(kj::ArrayPtr<const kj::byte> bytes) {
   return {reinterpret_cast<const char*>(bytes.begin()), bytes.size()};
+}
+
+Error password_needed(const UserRecord& user) {
+  return make_error(ErrorCode::kPermissionDenied, "user {} {}", printable(user.name),
+                    user.password_hash.empty()
+                        ? "has no password, and only an administrator can set one"
+                        : "cannot change the password with a certificate or a lent token: log in "
+                          "with the current password, or ask an administrator");
 }
 
 Error with_retry_delay(Error error) {
@@ -127,7 +136,22 @@ Status Gate::may_renew(const Caller& caller, LeaseId lease) const {
 }
 
 Status Gate::may_change(const Caller& caller, schema::AuthChange::Reader change) const {
-  return deps_.state.access().check_change({.user = caller.user}, change);
+  Status status = deps_.state.access().check_change({.user = caller.user}, change);
+  if (!status.ok() || !restricts(caller) || caller.knows_password) return status;
+  return password_needed(*deps_.state.access().user(caller.user));
+}
+
+Status Gate::may_commit(schema::Origin::Reader origin, schema::AuthChange::Reader change) const {
+  if (!enabled() || !change.isSetPassword() || origin.getTokenHash().size() != 0) {
+    return Status::success();
+  }
+  const AccessControl& access = deps_.state.access();
+  const UserRecord* user = access.user(origin_field(origin.getUser().asBytes()));
+  if (user == nullptr || !user->password_hash.empty() || access.is_admin(user->name) ||
+      !leads_and_is_current()) {
+    return Status::success();
+  }
+  return password_needed(*user);
 }
 
 Status Gate::may_write(schema::Origin::Reader origin, schema::Write::Reader write) const {

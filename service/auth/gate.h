@@ -46,6 +46,7 @@ struct Caller {
   std::string token_hash = {};      // empty: a certificate, or a login that made no token
   std::string password_hash = {};   // the one that a login without a token matched
   bool member_certificate = false;  // see ClientPeer
+  bool knows_password = false;      // a password or token login that is not limited
   // The same, as it is sent with a write.
   kj::Own<schema::Origin::Reader> origin = {};
 };
@@ -98,7 +99,12 @@ class Gate final {
   Status may_use(const Caller& caller, LeaseId lease) const;
   // Also fails if the lease holds a lock that its owner may no longer hold.
   Status may_renew(const Caller& caller, LeaseId lease) const;
+  // Only administrators may set a password without knowing the current one. Otherwise a leaked
+  // certificate or a lent token could be turned into access that outlasts it.
   Status may_change(const Caller& caller, schema::AuthChange::Reader change) const;
+  // The part of may_change() that the leader can repeat, for a change that an older member
+  // admitted.
+  Status may_commit(schema::Origin::Reader origin, schema::AuthChange::Reader change) const;
   // What State::apply would decide. Succeeds if this member may be missing an earlier change.
   Status may_write(schema::Origin::Reader origin, schema::Write::Reader write) const;
   // Whether answers must be filtered for the caller.

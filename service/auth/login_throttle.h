@@ -5,7 +5,7 @@
 //   an address                30     one a second
 //   a user                    30     one a second
 //
-// The first is the tightest, so that one client with an outdated password exhausts neither of the
+// The first is the tightest, so that one client with wrong passwords exhausts neither of the
 // others. The last binds only addresses from which that user's login failed in the past minutes:
 // strangers can empty the bucket, but cannot keep out a client that has the right password.
 //

@@ -15,7 +15,7 @@ constexpr std::uint32_t kSaltBytes = 16;
 constexpr std::uint32_t kTagBytes = 32;
 constexpr std::uint32_t kArgonLanes = 1;
 constexpr std::size_t kDigestKeyBytes = 32;
-constexpr std::size_t kVerifiedMax = 16 * 1024;
+constexpr std::size_t kRememberedMax = 16 * 1024;
 
 Error argon_failure(int code) {
   return make_error(ErrorCode::kInternal, "cannot hash the password: {}",
@@ -86,6 +86,7 @@ Passwords::Verification Passwords::verify(std::string_view user, const std::stri
                                           Secret password) {
   const std::string digest = digest_of(user, hash, password);
   if (verified_.contains(digest)) return {false, Result<bool>(true)};
+  if (refused_.contains(digest)) return {false, Result<bool>(false)};
   const bool is_new = !verifying_.contains(digest);
   // This refusal also reveals that the password is not a remembered one, so it counts as a guess.
   if (is_new && verifying_.size() >= kQueueMax) return {true, Result<bool>(too_many_hashes())};
@@ -111,9 +112,10 @@ std::string Passwords::digest_of(std::string_view user, std::string_view hash,
 }
 
 void Passwords::on_verified(const std::string& digest, const Result<bool>& matches) {
-  if (matches && *matches) {
-    if (verified_.size() >= kVerifiedMax) verified_.erase(verified_.begin());
-    verified_.insert(digest);
+  if (matches) {
+    std::set<std::string>& known = *matches ? verified_ : refused_;
+    if (known.size() >= kRememberedMax) known.erase(known.begin());
+    known.insert(digest);
   }
   auto verifying = verifying_.extract(digest);
   for (auto& waiter : verifying.mapped()) waiter->fulfill(Result<bool>(matches));

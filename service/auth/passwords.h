@@ -2,7 +2,8 @@
 //
 // One hash takes tens of milliseconds, so a fleet that logs in at once would wait for a minute.
 // Identical attempts therefore share one hash, and a correct password is remembered as a digest
-// under a random key that exists only in this process.
+// under a random key that exists only in this process. So is a wrong one: clients that repeat an
+// outdated password are not guessing, and must not use up the logins of their address.
 //
 // Loop thread. The worker starts at the first hash.
 #pragma once
@@ -73,8 +74,9 @@ class Passwords final {
   const PasswordCost cost_;
   const Dependencies deps_;
   std::optional<Secret> digest_key_;
-  // Both by digest_of(). It covers the stored hash, so a changed password matches nothing here.
+  // All by digest_of(). It covers the stored hash, so a changed password matches nothing here.
   std::set<std::string> verified_;
+  std::set<std::string> refused_;  // apart, so that guesses evict no correct password
   std::map<std::string, Waiters> verifying_;
   std::map<std::uint64_t, kj::Own<kj::PromiseFulfiller<Result<std::string>>>> hashing_;
   std::uint64_t last_hashing_ = 0;

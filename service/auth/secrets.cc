@@ -16,6 +16,8 @@ namespace coord::service {
 namespace {
 
 constexpr std::string_view kTokenPrefix = "coord_";
+// Leaves 192 random bits. One full token in 2^64 has it by chance.
+constexpr std::string_view kLimitedTokenPrefix = "coord_0000000000000000";
 constexpr std::string_view kTokenDigits = "0123456789abcdef";
 constexpr std::size_t kTokenRandomBytes = 32;
 constexpr std::size_t kTokenTextBytes = kTokenPrefix.size() + 2 * kTokenRandomBytes;
@@ -57,7 +59,7 @@ std::string keyed_digest(const Secret& key, std::string_view bytes) {
   return digest;
 }
 
-Secret make_token(const RandomSource& random) {
+Secret make_token(const RandomSource& random, TokenKind kind) {
   const Secret bits = random_secret(random, kTokenRandomBytes);
   Secret token(kTokenTextBytes);
   char* out = std::ranges::copy(kTokenPrefix, token.data()).out;
@@ -65,7 +67,12 @@ Secret make_token(const RandomSource& random) {
     *out++ = kTokenDigits[static_cast<unsigned char>(byte) >> 4];
     *out++ = kTokenDigits[static_cast<unsigned char>(byte) & 0xf];
   }
+  if (kind == TokenKind::kLimited) std::ranges::copy(kLimitedTokenPrefix, token.data());
   return token;
+}
+
+TokenKind kind_of_token(std::string_view text) {
+  return text.starts_with(kLimitedTokenPrefix) ? TokenKind::kLimited : TokenKind::kFull;
 }
 
 Result<std::string> hash_token(std::string_view text) {

@@ -74,9 +74,27 @@ rpc::Task<CallStatus> disable_auth(Call& call, const pb::Empty&, pb::Done& respo
   return commit(kj::mv(change), response);
 }
 
+// etcd's clients do not retry "too many requests". So a login that is throttled, perhaps for the
+// failures of others at its address, waits for its turn.
+rpc::Task<LoginReply> create_token_in_turn(Call& call, const pb::PasswordRequest& request) {
+  constexpr seconds kWaitMax{10};
+  const Clock& clock = call.shared.dependencies.clock;
+  const Instant until = std::min(clock.now() + kWaitMax, call.deadline.value_or(Instant::max()));
+  while (true) {
+    auto reply = co_await call.logins.create_token(request.name(), request.password());
+    if (!reply.hasFailure()) co_return kj::mv(reply);
+    const Error error = decode(reply.getFailure());
+    if (error.code != ErrorCode::kOverloaded || error.retry_after.count() == 0 ||
+        clock.now() + error.retry_after >= until) {
+      co_return kj::mv(reply);
+    }
+    co_await clock.timer.afterDelay(to_kj(error.retry_after));
+  }
+}
+
 rpc::Task<CallStatus> authenticate(Call& call, const pb::PasswordRequest& request,
                                    pb::TokenResponse& response) {
-  const auto reply = co_await call.logins.create_token(request.name(), request.password());
+  const auto reply = co_await create_token_in_turn(call, request);
   if (reply.hasFailure()) {
     const Error error = decode(reply.getFailure());
     if (error.code == ErrorCode::kUnauthenticated) co_return kWrongPassword;

@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "service/api/codec.h"
+#include "service/auth/gate.h"
 #include "service/http/syntax.h"
 
 namespace coord::service::http {
@@ -79,14 +80,19 @@ rpc::Task<Status> Identity::log_in(const Request& request) {
   current_ = false;
 
   auto call = login_request(request);
+  Status readable;
   if (reuse_token) {
     call.initCredentials().setToken(to_text(own_token_));
   } else if (authorization) {
-    const Status status = read_credentials(*authorization, call.initCredentials());
-    if (!status.ok()) co_return status;
+    readable = read_credentials(*authorization, call.initCredentials());
+    // Another scheme counts as an invalid token, which is ignored while access control is off.
+    if (!readable.ok()) call.initCredentials().setToken("");
   }
   auto reply = co_await call.send();
-  if (reply.hasFailure()) co_return decode(reply.getFailure());
+  if (reply.hasFailure()) {
+    const Error error = decode(reply.getFailure());
+    co_return readable.ok() || !is_refusal(error) ? Status(error) : readable;
+  }
 
   if (reply.getLogin().getToken().size() != 0) {
     own_token_ = view(reply.getLogin().getToken());

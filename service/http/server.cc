@@ -51,7 +51,12 @@ class Server::Impl {
 
   rpc::Task<void> serve(kj::Own<kj::AsyncIoStream> stream, ClientPeer peer, Routes routes) {
     std::optional<Identity> identity;
-    identity.emplace([this, &peer] { return shared_.dependencies.connect(peer); }, timer());
+    const auto connect = [this, &peer] {
+      ClientPeer client = peer;
+      client.http = true;
+      return shared_.dependencies.connect(std::move(client));
+    };
+    identity.emplace(connect, timer());
     Connection connection(kj::mv(stream), timer(), budgets_);
     const auto place = connections_.insert(connections_.end(), &connection);
     KJ_DEFER(connections_.erase(place));

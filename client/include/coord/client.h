@@ -64,6 +64,9 @@ struct ClientOptions {
   // A token from Client::login(). If there is also a password, it is used once the token is
   // refused.
   Secret token = {};
+  // The token that the client gets for its password cannot change that password. Set this if
+  // login() lends the token to a program that should lose its access with it.
+  bool limited_token = false;
 
   // Returns the defaults, overridden by coordctl's variables where they are set and not empty:
   // COORDCTL_ENDPOINTS, _TLS (true or false), _TLS_CA, _TLS_CERT, _TLS_KEY, _USER, _PASSWORD and

@@ -120,7 +120,7 @@ TEST_F(Revocation, IsolatedMember_RefusesLocalReadsAndWatches_AfterFiveSeconds) 
   snapshot.setLocal(true);
   EXPECT_EQ(admin.send(kj::mv(snapshot)), "noQuorum");
   EXPECT_EQ(TestClient(cluster_, follower_).log_in(TestClient::password("root", "wrong")),
-            "unauthenticated");
+            "noQuorum");
 
   // That login has no token, but ends with its password all the same.
   ASSERT_EQ(root_.set_password("root", "another"), "ok");

@@ -56,9 +56,10 @@ TEST_F(PasswordsTest, UnknownUser_CostsAsMuch_AsAWrongPassword) {
   const std::string hash = *finish(real.hash(Secret("right")));
   EXPECT_TRUE(hash.starts_with("$argon2id$v=19$m=19456,t=2,p=1$")) << hash;
   // Processor time, so that other processes matter little.
+  int guesses = 0;
   const auto cost_of = [&](const std::string& stored) {
     const std::clock_t start = std::clock();
-    EXPECT_FALSE(*finish(real.verify("ann", stored, Secret("wrong")).matches));
+    EXPECT_FALSE(*finish(real.verify("ann", stored, Secret(std::to_string(++guesses))).matches));
     return std::clock() - start;
   };
   const std::clock_t wrong = std::min(cost_of(hash), cost_of(hash));
@@ -67,7 +68,7 @@ TEST_F(PasswordsTest, UnknownUser_CostsAsMuch_AsAWrongPassword) {
   EXPECT_LT(unknown, 4 * wrong);
 }
 
-TEST_F(PasswordsTest, Fleet_SharesOneHash_AndOnlyARightPasswordIsRemembered) {
+TEST_F(PasswordsTest, Fleet_SharesOneHash_AndARepeatedPasswordIsNoNewGuess) {
   std::vector<Passwords::Verification> fleet;
   for (int i = 0; i < 1000; ++i) fleet.push_back(passwords_.verify("ann", hash_, Secret("right")));
   EXPECT_EQ(jobs_.size(), 1U);
@@ -76,7 +77,9 @@ TEST_F(PasswordsTest, Fleet_SharesOneHash_AndOnlyARightPasswordIsRemembered) {
   EXPECT_FALSE(passwords_.verify("ann", hash_, Secret("right")).is_new_guess);
   EXPECT_TRUE(jobs_.empty());
   EXPECT_FALSE(*verify(hash_, "wrong"));
-  EXPECT_TRUE(passwords_.verify("ann", hash_, Secret("wrong")).is_new_guess);
+  EXPECT_FALSE(passwords_.verify("ann", hash_, Secret("wrong")).is_new_guess);
+  EXPECT_FALSE(*verify(hash_, "wrong"));
+  EXPECT_TRUE(passwords_.verify("ann", hash_, Secret("another")).is_new_guess);
 }
 
 TEST_F(PasswordsTest, FullQueue_RefusesAtOnce_AndCountsAsAGuess) {

@@ -269,6 +269,12 @@ TEST_F(EtcdAuth, FailedLogins_LookAlike_AndNoErrorHasThePassword) {
   authenticate_as(client, "root");
 }
 
+TEST_F(EtcdAuth, RightPassword_WaitsForItsTurn_AfterTheGuessesOfANeighbour) {
+  enable_as_root();
+  for (int i = 0; i < 5; ++i) ASSERT_NE(log_in_error("root", std::to_string(i)), "");
+  EXPECT_EQ(log_in_error("root", "secret of root"), "");
+}
+
 TEST(EtcdAuthWithoutQuorum, Authenticate_IsUnavailable_RatherThanWithoutAToken) {
   SecuredCluster secured(3);
   secured.enable();

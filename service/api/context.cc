@@ -24,7 +24,7 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
               [this](MemberId member) { return name_of(member); }, deps.space_status}),
       finisher(deps.state, deps.applier, scheduler, deps.clock),
       client_quotas(options.limits.clients, deps.clock.now),
-      prefix_quotas(options.limits.prefixes, deps.state, deps.clock),
+      prefix_quotas(options.limits.prefixes, deps.state, deps.clock, deps.warn),
       requests({.slow = options.slow_request, .log = deps.warn}, deps.clock.now),
       audit(options.audit_log,
             {deps.clock, [this] { return name_of(options.self); }, deps.warn, deps.post, deps.run}),

@@ -70,8 +70,9 @@ CallStatus to_status(const Error& error) {
     case ErrorCode::kMemberRemoved:
       return kStopped;
     case ErrorCode::kStorageFull:
-    case ErrorCode::kQuotaExceeded:
       return {Code::kResourceExhausted, "etcdserver: mvcc: database space exceeded"};
+    case ErrorCode::kQuotaExceeded:  // etcd's text alone would send operators looking for an alarm
+      return {Code::kResourceExhausted, "database space exceeded: " + error.message};
     case ErrorCode::kInvalidArgument:
     case ErrorCode::kReversedRange:
     case ErrorCode::kZeroTtl:

@@ -2,6 +2,7 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <set>
 #include <utility>
 
 #include "service/api/codec.h"
@@ -140,12 +141,17 @@ rpc::Task<Response> get_readiness(Exchange& exchange) {
 
 rpc::Task<Response> get_metrics(Exchange& exchange) {
   if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
-  if (exchange.routes == Routes::kAll) {
-    // Metrics are for those who may list the members.
-    const auto reply = co_await exchange.services().getCluster().membersRequest().send();
-    if (reply.hasFailure()) co_return reply.getFailure();
+  const auto& metrics = exchange.shared.dependencies.metrics;
+  if (exchange.routes == Routes::kMonitoring) {
+    co_return Response(kMetricsType, metrics([](std::string_view) { return true; }));
   }
-  co_return Response(kMetricsType, exchange.shared.dependencies.metrics());
+  // Metrics are for those who may see the status, and name the prefixes that it shows them.
+  const auto reply = co_await exchange.services().getCluster().statusRequest().send();
+  if (reply.hasFailure()) co_return reply.getFailure();
+  std::set<std::string_view> shown;
+  for (const auto quota : reply.getStatus().getQuotas()) shown.insert(view(quota.getPrefix()));
+  co_return Response(kMetricsType,
+                     metrics([&shown](std::string_view prefix) { return shown.contains(prefix); }));
 }
 
 }  // namespace coord::service::http

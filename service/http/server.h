@@ -12,6 +12,7 @@
 #include <map>
 #include <memory>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "raft/base/limits.h"
@@ -50,12 +51,15 @@ class Extension {
   virtual rpc::Task<Response> serve(Exchange& exchange) = 0;
 };
 
+// Whether the reader of the metrics may see the prefix of a quota.
+using PrefixFilter = std::function<bool(std::string_view prefix)>;
+
 struct Dependencies {
   Clock clock;
   // The bootstrap capability for one connection.
   std::function<schema::Coord::Client(ClientPeer)> connect;
   // The body of /metrics.
-  std::function<std::string()> metrics;
+  std::function<std::string(const PrefixFilter&)> metrics;
   std::function<kj::Promise<std::vector<Check>>()> readiness;
   // Optional. Called once for each connection.
   std::function<std::unique_ptr<Extension>(const ClientPeer&)> extension = {};

@@ -24,8 +24,9 @@ std::int64_t PrefixQuotas::Quota::size_of(std::string_view key, std::size_t valu
   return of_bytes ? static_cast<std::int64_t>(key.size() + value_bytes) : 1;
 }
 
-PrefixQuotas::PrefixQuotas(const PrefixLimits& limits, const State& state, Clock clock)
-    : state_(state), clock_(std::move(clock)) {
+PrefixQuotas::PrefixQuotas(const PrefixLimits& limits, const State& state, Clock clock,
+                           std::function<void(const std::string&)> warn)
+    : state_(state), clock_(std::move(clock)), warn_(std::move(warn)) {
   for (const auto& [prefix, limit] : limits.keys) {
     quotas_.push_back({.shown = {.name = "max-prefix-keys", .prefix = prefix, .limit = limit}});
   }
@@ -130,11 +131,16 @@ Status PrefixQuotas::check(Quota& quota, std::int64_t growth, std::int64_t reser
     return error;
   }
   ++quota.shown.refused;
-  return make_error(ErrorCode::kQuotaExceeded,
-                    "{} holds {} of at most {} {} ({}), and this write would add {}; retry after "
-                    "deleting keys there, or raise the limit",
-                    prefix, quota.used, limit, quota.of_bytes ? "bytes" : "keys", quota.shown.name,
-                    growth);
+  Error error = make_error(
+      ErrorCode::kQuotaExceeded,
+      "{} holds {} of at most {} {} ({}), and this write would add {}; retry after "
+      "deleting keys there, or raise the limit",
+      prefix, quota.used, limit, quota.of_bytes ? "bytes" : "keys", quota.shown.name, growth);
+  if (clock_.now() >= quota.next_warning) {
+    quota.next_warning = clock_.now() + std::chrono::minutes(1);
+    warn_("a quota refuses writes: " + error.message);
+  }
+  return error;
 }
 
 std::int64_t PrefixQuotas::growth(const Quota& quota, schema::Write::Reader write) const {

@@ -11,6 +11,7 @@
 #include <kj/async.h>
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <memory>
 #include <string>
@@ -36,7 +37,9 @@ class PrefixQuotas final {
   // and may outlive the quotas.
   using Reservation = std::shared_ptr<void>;
 
-  PrefixQuotas(const PrefixLimits& limits, const State& state, Clock clock);
+  // `warn` gets the refusals of each quota, at most once a minute.
+  PrefixQuotas(const PrefixLimits& limits, const State& state, Clock clock,
+               std::function<void(const std::string&)> warn);
 
   // Must be called after every batch of entries.
   void after_apply();
@@ -55,6 +58,7 @@ class PrefixQuotas final {
     bool of_bytes = false;
     // Can be negative while the scan has not reached a key that was deleted since.
     std::int64_t used = 0;
+    Instant next_warning = Instant::min();
 
     std::int64_t size_of(std::string_view key, std::size_t value_bytes) const;
   };
@@ -72,6 +76,7 @@ class PrefixQuotas final {
 
   const State& state_;
   const Clock clock_;
+  const std::function<void(const std::string&)> warn_;
   std::vector<Quota> quotas_;
   const std::shared_ptr<Amounts> reserved_ = std::make_shared<Amounts>();
   Revision next_;  // the first revision whose changes are not counted

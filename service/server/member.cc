@@ -436,7 +436,7 @@ http::Dependencies Member::http_dependencies() {
   };
   return {.clock = clock(),
           .connect = [this](ClientPeer peer) { return api_->client_capability(std::move(peer)); },
-          .metrics = [this] { return metrics(); },
+          .metrics = [this](const http::PrefixFilter& may_see) { return metrics(may_see); },
           .readiness = [this] { return readiness().promise(); },
           .extension =
               [this, alarms](const ClientPeer& peer) {

@@ -154,7 +154,7 @@ class Member {
   rpc::Task<void> publish_self();
   ServerStats stats() const;
   // In monitoring.cc.
-  std::string metrics() const;
+  std::string metrics(const http::PrefixFilter& may_see) const;
   rpc::Task<std::vector<http::Check>> readiness();
   rpc::Task<Result<std::shared_ptr<raft::Snapshot>>> take_snapshot();
 

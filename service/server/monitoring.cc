@@ -32,7 +32,7 @@ constexpr std::array kErrorsAlwaysExported = {
     ErrorCode::kInternal,         ErrorCode::kNoQuorum,       ErrorCode::kDeadlineExceeded,
     ErrorCode::kOverloaded,       ErrorCode::kStorageFull,    ErrorCode::kQuotaExceeded,
     ErrorCode::kPermissionDenied, ErrorCode::kUnauthenticated};
-constexpr std::array kStatusesAlwaysExported = {200U, 429U, 500U, 503U};
+constexpr std::array kStatusesAlwaysExported = {200U, 429U, 500U, 503U, 504U};
 
 std::uint64_t entries_between(Index behind, Index ahead) {
   return behind < ahead ? ahead - behind : 0;
@@ -136,9 +136,14 @@ void add_queues(Exposition& out, const Context& api) {
   add("locks", api.locks.waiting());
 }
 
-void add_quotas(Exposition& out, const std::vector<QuotaUsage>& quotas) {
+// A prefix that the reader may not see gets a number, so that alerts on its quota still fire.
+void add_quotas(Exposition& out, const std::vector<QuotaUsage>& quotas,
+                const http::PrefixFilter& may_see) {
+  std::size_t hidden = 0;
   for (const QuotaUsage& quota : quotas) {
-    const metrics::Labels labels = {{"quota", quota.name}, {"prefix", quota.prefix}};
+    const std::string prefix =
+        may_see(quota.prefix) ? quota.prefix : fmt::format("(hidden {})", ++hidden);
+    const metrics::Labels labels = {{"quota", quota.name}, {"prefix", prefix}};
     out.gauge("coord_quota_limit", "The quota, in the unit of its setting.", quota.limit, labels);
     out.gauge("coord_quota_used", "Use of the quota; if it is per client, by the busiest one.",
               quota.used, labels);
@@ -273,7 +278,7 @@ void add_disk(Exposition& out, const DiskSpace& space) {
 
 }  // namespace
 
-std::string Member::metrics() const {
+std::string Member::metrics(const http::PrefixFilter& may_see) const {
   const raft::CoreStatus core = node_->status();
   const Context& api = api_->context();
   Exposition out;
@@ -282,7 +287,7 @@ std::string Member::metrics() const {
   add_peers(out, core, *transport_, *api_);
   add_requests(out, api.requests);
   add_queues(out, api);
-  add_quotas(out, api.quotas());
+  add_quotas(out, api.quotas(), may_see);
   add_connections(out, clients_->stats());
   add_http(out, http_->stats().responses);
   add_grpc(out, etcd_->stats());

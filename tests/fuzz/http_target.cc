@@ -38,7 +38,7 @@ std::string send_requests(std::string_view input) {
       {.hosts = {"coord.example"}, .limits = {}},
       {.clock = cluster.clock(),
        .connect = [&](service::ClientPeer peer) { return api.client_capability(std::move(peer)); },
-       .metrics = [] { return std::string(); },
+       .metrics = [](const auto&) { return std::string(); },
        .readiness = []() -> kj::Promise<std::vector<service::http::Check>> {
          return std::vector<service::http::Check>();
        },

@@ -76,7 +76,7 @@ ADMINISTRATION = {
 
 class SecuredCluster(unittest.TestCase):
     def setUp(self):
-        self.cluster = self.enterContext(Cluster())
+        self.cluster = self.enterContext(Cluster(flags=["--max-prefix-keys", "own/=1000000"]))
         self.member = self.cluster.members[0]
         self.root = {}
         for user, prefixes in [("root", []), ("owner", ["own/", "shared/"]), ("stranger", ["shared/"])]:
@@ -129,6 +129,12 @@ class Routes(SecuredCluster):
         for operation, (target, *body) in ADMINISTRATION.items():
             self.check(operation.split()[0], RIGHT, target.format(peer=self.member.peer_address),
                        body[0] if body else None, self.root, owner)
+
+    def test_metrics_name_only_the_quota_prefixes_that_the_user_may_read(self):
+        for user, prefix in ("owner", "own/"), ("stranger", "(hidden 1)"):
+            metrics = self.member.request("GET", "/metrics", None, self.login(user)).body.decode()
+            self.assertIn(f'coord_quota_used{{quota="max-prefix-keys",prefix="{prefix}"}}', metrics)
+            self.assertEqual("own/" in metrics, user == "owner")
 
     def test_connection_does_not_inherit_a_login(self):
         basic = {"Authorization": "Basic " + base64.b64encode(b"owner:owner's secret").decode()}

@@ -112,7 +112,7 @@ TEST(PrefixQuota, Usage_IsCountedInSlices_WhileKeysChange) {
   }
   kj::TimerImpl timer(kj::origin<kj::TimePoint>());
   PrefixQuotas quotas({.keys = {{"k/", 5000}}, .bytes = {}}, member.state(),
-                      {.timer = timer, .now = {}, .wall_ms = {}});
+                      {.timer = timer, .now = {}, .wall_ms = {}}, {});
   EXPECT_LT(quotas.usage().front().used, 5000u);
   capnp::MallocMessageBuilder message;
   commands::put("k/new", "")(message.initRoot<schema::Write>());

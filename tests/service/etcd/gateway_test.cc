@@ -73,7 +73,7 @@ class EtcdGateway : public ::testing::Test {
       {.hosts = {"coord.example"}, .limits = {}, .buffered_bytes_max = 8 * limits::kMiB},
       {.clock = cluster_.clock(),
        .connect = shared_.dependencies.connect,
-       .metrics = [] { return ""; },
+       .metrics = [](const auto&) { return ""; },
        .readiness = [this]() -> kj::Promise<std::vector<http::Check>> {
          return std::vector<http::Check>{{"read", ready_}};
        },

@@ -109,7 +109,7 @@ HttpTest::HttpTest(std::size_t members)
                .buffered_bytes_max = kBufferedBytesMax},
               {.clock = cluster_.clock(),
                .connect = [this](ClientPeer peer) { return member_.api().client_capability(peer); },
-               .metrics = [] { return "coord_up 1\n"; },
+               .metrics = [](const auto&) { return "coord_up 1\n"; },
                .readiness = [this]() -> kj::Promise<std::vector<Check>> {
                  return std::vector<Check>{{"disk", Status::success()}, {"quorum", ready_}};
                }}) {}

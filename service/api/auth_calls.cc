@@ -134,13 +134,13 @@ rpc::Task<void> list_accounts(Context& api, Flow& flow, Call call, CallerPtr cal
                               std::string_view method,
                               std::size_t (*answer)(const Context&, Call&)) {
   call.allowCancellation();
+  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
+  auto awaiting = await_level(api, kAccessControlLevel, "access control", deadline);
+  const Status known = co_await std::move(awaiting);
+  if (!known.ok()) co_return refuse(api, call, known.error());
   auto reading = read_if_allowed(
-      api, flow, call, *caller, method, api.deadline(call.getParams().getDeadlineMs()),
-      Lane::kListings,
-      [&] {
-        const Status known = api.levels.require(kAccessControlLevel, "access control");
-        return known.ok() ? may_list(api, *caller, call) : known;
-      },
+      api, flow, call, *caller, method, deadline, Lane::kListings,
+      [&] { return may_list(api, *caller, call); },
       [&] { return answered(call, answer(api, call)); });
   co_await std::move(reading);
 }

@@ -85,11 +85,16 @@ rpc::Task<Status> require_all_members(Context& api, Instant deadline) {
 rpc::Task<Status> commit_auth_locally(Context& api, schema::AuthCommand::Reader command,
                                       schema::Origin::Reader origin, Instant deadline,
                                       AuthCommitted& committed) {
-  if (api.levels.undecided()) {
-    auto deciding = api.levels.decided();
-    co_await std::move(deciding);
+  auto awaiting = await_level(api, kAccessControlLevel, "access control", deadline);
+  Status status = co_await std::move(awaiting);
+  if (status.ok() && command.isChange()) {
+    status = api.gate.may_commit(origin, command.getChange());
+    if (!status.ok()) {
+      api.gate.record_refusal({AuditRecord::Event::kRefusal, view(origin.getUser()),
+                               view(origin.getAddress()), "Auth.change"},
+                              status.error());
+    }
   }
-  Status status = api.levels.require(kAccessControlLevel, "access control");
   if (status.ok() && command.isChange() && command.getChange().isEnable() && !api.gate.enabled()) {
     auto requiring = require_all_members(api, deadline);
     status = co_await std::move(requiring);

@@ -20,6 +20,11 @@
 
 namespace coord::service {
 
+// Fails with kUnsupported if the cluster does not reach the feature level within a few seconds, as
+// a new or just upgraded one does. `what` is the subject of the message. In context.cc.
+rpc::Task<Status> await_level(Context& api, std::uint16_t level, std::string_view what,
+                              Instant deadline);
+
 // --- writes.cc, reads.cc -------------------------------------------------------------------------
 
 using WriteCall = capnp::CallContext<schema::Kv::WriteParams, schema::Kv::WriteResults>;

@@ -6,6 +6,8 @@
 #include <utility>
 #include <variant>
 
+#include "service/api/calls.h"
+
 namespace coord::service {
 
 Context::Context(ApiOptions options_in, ApiDependencies deps_in)
@@ -92,6 +94,22 @@ void Context::on_fact(const raft::Fact& fact) {
   leader.on_fact(fact);
   levels.on_fact(fact);
   finisher.on_fact(fact);
+}
+
+rpc::Task<Status> await_level(Context& api, std::uint16_t level, std::string_view what,
+                              Instant deadline) {
+  if (api.deps.state.level() >= level) co_return Status::success();
+  // The wait starts once there is a leader, whose poll of the members takes at most 2 s.
+  auto barrier = api.barrier.wait(deadline);
+  const Status current = co_await std::move(barrier);
+  if (!current.ok()) co_return current;
+  const Clock& clock = api.deps.clock;
+  // The client should learn the cause, rather than time out.
+  const Instant end = clock.now() + std::min<Duration>(seconds(2), (deadline - clock.now()) / 2);
+  while (api.deps.state.level() < level && clock.now() < end) {
+    co_await clock.timer.afterDelay(5 * kj::MILLISECONDS);
+  }
+  co_return api.levels.require(level, what);
 }
 
 }  // namespace coord::service

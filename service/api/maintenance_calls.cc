@@ -52,14 +52,12 @@ void answer_alarms(const Context& api, AlarmsCall& call, const std::vector<Alarm
 }
 
 rpc::Task<Status> alarms_locally(Context& api, AlarmsCall call, Instant deadline) {
-  if (api.levels.undecided()) {
-    auto deciding = api.levels.decided();
-    co_await std::move(deciding);
-  }
-  // A new leader may not have applied the level or the alarms yet.
+  auto awaiting = await_level(api, kEtcdLevel, "an alarm", deadline);
+  Status status = co_await std::move(awaiting);
+  if (!status.ok()) co_return status;
+  // A new leader may not have applied the alarms yet.
   auto barrier = api.barrier.wait(deadline);
-  Status status = co_await std::move(barrier);
-  if (status.ok()) status = api.levels.require(kEtcdLevel, "an alarm");
+  status = co_await std::move(barrier);
   if (!status.ok()) co_return status;
   const auto raise = call.getParams().getRaise();
   const auto clear = call.getParams().getClear();

@@ -325,14 +325,15 @@ rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call, Caller
 
 rpc::Task<void> serve_revision_at(Context& api, RevisionAtCall call, CallerPtr caller) {
   call.allowCancellation();
-  auto barrier = api.barrier.wait(api.deadline(call.getParams().getDeadlineMs()));
-  Status status = co_await std::move(barrier);
+  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
+  auto awaiting = await_level(api, 2, "reading by time", deadline);
+  Status status = co_await std::move(awaiting);
+  if (!status.ok()) co_return refuse(api, call, status.error());
+  auto barrier = api.barrier.wait(deadline);
+  status = co_await std::move(barrier);
   if (status.ok())
     status = api.gate.record(*caller, "Kv.revisionAt", api.gate.authenticate(*caller));
   if (!status.ok()) co_return refuse(api, call, status.error());
-  if (Status known = api.levels.require(2, "reading by time"); !known.ok()) {
-    co_return refuse(api, call, known.error());
-  }
   std::uint64_t time_ms = call.getParams().getTimeMs();
   if (call.getParams().getAgo()) {
     const std::uint64_t now_ms = api.deps.clock.wall_ms();

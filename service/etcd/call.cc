@@ -83,6 +83,11 @@ rpc::Task<CallStatus> log_in_and_serve(const Method& method, Call& call) {
   const bool needs_level =
       method.kind == Method::Kind::kData || method.kind == Method::Kind::kWatch;
   if (needs_level && !call.shared.dependencies.check_level().ok()) {
+    if (!call.shared.dependencies.has_leader()) {
+      const bool elected =
+          co_await await_election(call, call.shared.dependencies.clock.now(), kLeaderPatience);
+      if (!elected) co_return not_started(method, call, kNoLeader);
+    }
     const Status status = co_await await_level(call.shared);
     if (!status.ok()) co_return to_status(status.error());
   }

@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "schema/peer.capnp.h"
 #include "service/api/connection.h"
 #include "tests/service/api/secured.h"
 
@@ -61,6 +62,29 @@ TEST(Login, Guessing_IsThrottled_EvenForTheRightPassword) {
   const Gate::Stats& stats = secured.leader.api().context().gate.stats();
   EXPECT_EQ(stats.failed_logins, 5U);
   EXPECT_EQ(stats.throttled_logins, 1U);
+}
+
+TEST(Login, OutdatedPassword_LocksNobodyOut_HoweverOftenItIsRepeated) {
+  SecuredCluster secured(1);
+  secured.enable();
+  TestClient client(secured.cluster, secured.leader);
+  for (int i = 0; i < 50; ++i) {
+    ASSERT_EQ(client.log_in(TestClient::password("worker", "outdated")), "unauthenticated");
+  }
+  EXPECT_EQ(client.log_in(TestClient::password("worker")), "ok");
+}
+
+TEST(Login, CutOffMember_CallsNoPasswordWrong) {
+  SecuredCluster secured(3);
+  secured.enable();
+  TestMember& follower = secured.cluster.follower();
+  secured.cluster.isolate(follower.id());
+  ASSERT_EQ(secured.root.set_password("worker", "new"), "ok");
+  ASSERT_EQ(secured.root.add_user("newcomer"), "ok");
+  TestClient client(secured.cluster, follower);
+  EXPECT_EQ(client.log_in(TestClient::password("worker", "new")), "noQuorum");
+  EXPECT_EQ(client.log_in(TestClient::password("newcomer")), "noQuorum");
+  EXPECT_EQ(client.log_in(TestClient::password("root")), "ok");
 }
 
 TEST(Login, Fleet_GetsIn_AllAtOnce) {
@@ -173,6 +197,60 @@ TEST(Password, OnlyOnesOwn_CanBeChanged_WhichEndsTheLogins) {
   EXPECT_EQ(worker.read("app/a"), "unauthenticated");
   EXPECT_EQ(worker.log_in(TestClient::password("worker")), "unauthenticated");
   EXPECT_EQ(worker.log_in(TestClient::password("worker", "new")), "ok");
+}
+
+TEST(Password, IsNotSetByACertificate_UnlessItIsAnAdministrators) {
+  SecuredCluster secured(3);
+  ASSERT_EQ(secured.root.set_password("guest", ""), "ok");
+  secured.enable();
+  for (const std::string user : {"guest", "worker", "root"}) {
+    TestClient client(secured.cluster, secured.cluster.follower(),
+                      {.address = "client:1", .certificate_name = user});
+    ASSERT_EQ(client.log_in(), "ok");
+    EXPECT_EQ(client.set_password(user, "mine"), user == "root" ? "ok" : "permissionDenied");
+  }
+}
+
+TEST(Password, IsNotSetByALimitedToken_ButByAFullOne) {
+  SecuredCluster secured(3);
+  secured.enable();
+  for (const bool limited : {true, false}) {
+    TestClient lender(secured.cluster, secured.leader);
+    const auto credentials = [limited](schema::Credentials::Builder out) {
+      TestClient::password("worker")(out);
+      out.setLimited(limited);
+    };
+    ASSERT_EQ(lender.log_in(credentials), "ok");
+    TestClient borrower(secured.cluster, secured.cluster.follower());
+    ASSERT_EQ(borrower.log_in(TestClient::token(lender.login().getToken())), "ok");
+    EXPECT_EQ(borrower.write(commands::put("app/a", "1")), "ok");
+    EXPECT_EQ(borrower.set_password("worker", "mine"), limited ? "permissionDenied" : "ok");
+  }
+}
+
+TEST(Password, OfACertificateOnlyUser_IsRefusedByTheLeader_IfAnOlderMemberForwardsIt) {
+  SecuredCluster secured(1);
+  ASSERT_EQ(secured.root.set_password("guest", ""), "ok");
+  secured.enable();
+  auto leader = secured.leader.api().peer_capability().castAs<schema::Forward>();
+  auto request = leader.commitAuthRequest();
+  request.initOrigin().setUser("guest");
+  auto account = request.initCommand().initChange().initSetPassword();
+  account.setUser("guest");
+  account.setPassword(bytes("a hash"));
+  EXPECT_EQ(secured.root.send(kj::mv(request)), "permissionDenied");
+}
+
+TEST(AuthListing, WaitsForTheLevel_ThatTheClusterIsAboutToReach) {
+  TestCluster cluster(3);
+  for (std::uint64_t id = 1; id <= 3; ++id) cluster.make_old(MemberId(id));
+  cluster.leader();
+  TestClient client(cluster, cluster.follower());
+  ASSERT_EQ(client.log_in(), "ok");
+  auto listing = client.services().getAuth().rolesRequest().send();
+  cluster.run(milliseconds(300));
+  for (std::uint64_t id = 1; id <= 3; ++id) cluster.upgrade(MemberId(id));
+  EXPECT_EQ(verdict_of_call(cluster.wait(kj::mv(listing))), "ok");
 }
 
 TEST(AuthChange, IsUnsupported_WhileAMemberIsOld) {

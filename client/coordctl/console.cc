@@ -143,10 +143,12 @@ void Printer::error_line(std::string_view name, std::string_view bytes, Outcome 
 
 namespace {
 
-// Hints that name command-line flags, which messages from servers and the library do not.
+// Hints that name command-line flags, which messages from servers and the library do not. The first
+// that applies is shown.
 struct NextStep {
   ErrorCode code;
   std::string_view text;
+  std::string_view cause = {};  // it applies only to messages that contain this
 };
 constexpr auto kNextSteps = std::to_array<NextStep>({
     {ErrorCode::kKeyTooLarge, "coordd --max-key-bytes sets the limit"},
@@ -155,16 +157,32 @@ constexpr auto kNextSteps = std::to_array<NextStep>({
     {ErrorCode::kTooManyOperations, "coordd --max-txn-operations sets the limit"},
     {ErrorCode::kUnreachable, "check --endpoints or COORDCTL_ENDPOINTS"},
     {ErrorCode::kUnauthenticated,
+     "check the name and the password; an administrator can set another with coordctl user passwd",
+     "wrong user name or password"},
+    {ErrorCode::kUnauthenticated,
+     "an administrator can create it with coordctl user add NAME --no-password",
+     "but there is no such user"},
+    {ErrorCode::kUnauthenticated,
+     "replace COORDCTL_TOKEN with one from coordctl login, or unset it", "the token is "},
+    {ErrorCode::kUnauthenticated,
      "log in with --user, a token in COORDCTL_TOKEN, or --tls-cert and --tls-key"},
-    {ErrorCode::kPermissionDenied, "an administrator can grant rights with coordctl role allow"},
+    {ErrorCode::kPermissionDenied,
+     "a denial beats every allow: ask for less, or have it removed with coordctl role unset",
+     "\" denies it on "},
+    {ErrorCode::kPermissionDenied,
+     "an administrator can grant it with coordctl user grant NAME admin",
+     "\" lacks the admin right"},
+    {ErrorCode::kPermissionDenied, "an administrator can grant rights with coordctl role allow",
+     "\" lacks the "},
     {ErrorCode::kTls, "check --tls-ca, --tls-cert and --tls-key"},
 });
 
 }  // namespace
 
 ExitCode Printer::fail(const Error& error) const {
-  const auto next = std::find_if(kNextSteps.begin(), kNextSteps.end(),
-                                 [&](const NextStep& each) { return each.code == error.code; });
+  const auto next = std::find_if(kNextSteps.begin(), kNextSteps.end(), [&](const NextStep& each) {
+    return each.code == error.code && error.message.find(each.cause) != std::string::npos;
+  });
   const bool has_hint =
       error.code == ErrorCode::kTls && error.message.find("--tls") != std::string::npos;
   error_line(to_string(error.code),

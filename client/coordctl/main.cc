@@ -128,6 +128,13 @@ Status load_credentials(Context& context, const CLI::App& command) {
   };
   if (is("cert") || is("completion") || is("version") || (is("snapshot") && !is("snapshot save")))
     return {};
+  const Globals& given = context.globals();
+  if ((is("user add") || is("user passwd")) && !given.password_file.empty() && given.user.empty() &&
+      given.token.empty()) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "--password-file is for logging in as --user; the new password is read "
+                      "with --password-stdin < FILE");
+  }
   return context.load_credentials(is("login")    ? Context::Credentials::kPassword
                                   : is("logout") ? Context::Credentials::kToken
                                                  : Context::Credentials::kAny);

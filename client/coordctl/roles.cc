@@ -146,10 +146,19 @@ Result<RoleInfo> find_role(Client& client, const std::string& name) {
     if (role.name == name) return std::move(role);
     names.push_back(role.name);
   }
-  const std::string meant = nearest(name, names);
+  const std::string meant = name == "root" ? "admin" : nearest(name, names);
   return make_error(ErrorCode::kRoleNotFound, "there is no role {}: {}", brief(name),
                     meant.empty() ? "coordctl role add creates one"
                                   : fmt::format("did you mean {}?", escape(meant)));
+}
+
+void note_lifted_denials(const Printer& out, const RoleInfo& role, const std::string& users) {
+  const auto first = std::ranges::find_if(role.rules, &AccessRule::deny);
+  if (first == role.rules.end()) return;
+  const auto others = std::ranges::count_if(role.rules, &AccessRule::deny) - 1;
+  out.note(fmt::format("{} may have gained rights from other roles: {} denied {} on {}{}", users,
+                       brief(role.name), to_string(first->right), range_text(first->range),
+                       others == 0 ? "" : fmt::format(", and {} more", others)));
 }
 
 ExitCode role_add(Context& context, std::string name) {
@@ -159,9 +168,14 @@ ExitCode role_add(Context& context, std::string name) {
 }
 
 ExitCode role_remove(Context& context, std::string name) {
-  return report_auth_change(context.out(), context.client().remove_role(name),
-                            {{"done", "removed"}, {"role", Json::bytes(name)}},
-                            "removed role " + escape(name));
+  const Result<RoleInfo> role = find_role(context.client(), name);
+  if (!role && role.error().code != ErrorCode::kRoleNotFound)
+    return context.out().fail(role.error());
+  const ExitCode code = report_auth_change(context.out(), context.client().remove_role(name),
+                                           {{"done", "removed"}, {"role", Json::bytes(name)}},
+                                           "removed role " + escape(name));
+  if (code == ExitCode::kOk && role) note_lifted_denials(context.out(), *role, "its users");
+  return code;
 }
 
 ExitCode role_list(Context& context) {
@@ -210,6 +224,11 @@ ExitCode role_change(Context& context, const RuleArguments& arguments) {
                                             {"rules", json_of_rules(*rules)}},
                                            fmt::format("{}", fmt::join(lines, "\n")));
   if (code == ExitCode::kOk && flips) out.note("this replaced the opposite rule for the same keys");
+  if (code == ExitCode::kOk && arguments.change == RuleChange::kDeny) {
+    out.note(
+        "a request for a range that includes any of this is refused as a whole, such as ls, watch "
+        "--prefix or the console's tree of a shorter prefix");
+  }
   return code;
 }
 

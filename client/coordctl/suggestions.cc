@@ -96,6 +96,7 @@ constexpr auto kCommands = std::to_array<Suggestion>({
     {"cert renew", "cert issue --renew"},
 });
 
+// The first suggestion that the command has is made.
 constexpr auto kFlags = std::to_array<Suggestion>({
     {"-w", "--output"},
     {"--write-out", "--output"},
@@ -121,6 +122,8 @@ constexpr auto kFlags = std::to_array<Suggestion>({
     {"--cacert", "--tls-ca"},
     {"--cert", "--tls-cert"},
     {"--key", "--tls-key"},
+    {"--password", "--password-stdin"},
+    {"--new-user-password", "--password-stdin"},
     {"--password", "--password-file"},
     {"--prefix", "--add-prefix"},
     {"--at", "--add-prefix"},
@@ -173,9 +176,10 @@ std::string suggest_flag(const CLI::App& command, const std::string& typed) {
   for (const CLI::App* each = &command; each != nullptr; each = each->get_parent()) {
     add_flag_names(*each, names);
   }
-  const std::string known = look_up(kFlags, typed);
-  if (!known.empty() && std::find(names.begin(), names.end(), known.substr(2)) != names.end()) {
-    return known;
+  for (const Suggestion& each : kFlags) {
+    if (each.typed == typed && std::ranges::count(names, each.meant.substr(2)) != 0) {
+      return std::string(each.meant);
+    }
   }
   const std::size_t dashes = std::min(typed.find_first_not_of('-'), typed.size());
   const std::string name = nearest(typed.substr(dashes), names);

@@ -19,8 +19,8 @@ namespace coord::ctl {
 namespace {
 
 // Empty for --no-password.
-Result<Secret> new_password(const Printer& out, const AccountArguments& arguments,
-                            const std::string& user) {
+Result<Secret> read_new_password(const Printer& out, const AccountArguments& arguments,
+                                 const std::string& user) {
   if (arguments.no_password) return Secret();
   // On a terminal, reading standard input would echo the password.
   if (arguments.password_stdin && ::isatty(STDIN_FILENO) == 0) {
@@ -36,6 +36,17 @@ Result<Secret> new_password(const Printer& out, const AccountArguments& argument
   const Result<Secret> again = prompt_for_password("Repeat it: ");
   if (again && again->reveal() == password->reveal()) return password;
   return make_error(ErrorCode::kInvalidArgument, "the two passwords differ; nothing was changed");
+}
+
+Result<Secret> new_password(const Printer& out, const AccountArguments& arguments,
+                            const std::string& user) {
+  constexpr std::size_t kAdvisedBytesMin = 8;
+  Result<Secret> password = read_new_password(out, arguments, user);
+  if (password && !password->empty() && password->reveal().size() < kAdvisedBytesMin) {
+    out.note(
+        fmt::format("a password of fewer than {} characters is easy to guess", kAdvisedBytesMin));
+  }
+  return password;
 }
 
 ExitCode print_auth_status(const Printer& out, const AuthStatus& status, const std::string& text) {
@@ -148,8 +159,14 @@ ExitCode user_list(Context& context) {
 
 ExitCode user_grant(Context& context, const GrantArguments& arguments) {
   const auto& [user, role] = arguments;
+  const Result<AuthChanged> changed = context.client().grant_role(user, role);
+  if (!changed && changed.error().code == ErrorCode::kRoleNotFound) {
+    // Its error suggests a role.
+    const Result<RoleInfo> found = find_role(context.client(), role);
+    if (!found) return context.out().fail(found.error());
+  }
   return report_auth_change(
-      context.out(), context.client().grant_role(user, role),
+      context.out(), changed,
       {{"done", "granted"}, {"user", Json::bytes(user)}, {"role", Json::bytes(role)}},
       fmt::format("{} has the role {}", escape(user), escape(role)));
 }
@@ -157,13 +174,14 @@ ExitCode user_grant(Context& context, const GrantArguments& arguments) {
 ExitCode user_revoke(Context& context, const GrantArguments& arguments) {
   const auto& [user, role] = arguments;
   // Revoking a mistyped role would otherwise look like success.
-  if (const Result<RoleInfo> found = find_role(context.client(), role); !found) {
-    return context.out().fail(found.error());
-  }
-  return report_auth_change(
+  const Result<RoleInfo> found = find_role(context.client(), role);
+  if (!found) return context.out().fail(found.error());
+  const ExitCode code = report_auth_change(
       context.out(), context.client().revoke_role(user, role),
       {{"done", "revoked"}, {"user", Json::bytes(user)}, {"role", Json::bytes(role)}},
       fmt::format("{} no longer has the role {}", escape(user), escape(role)));
+  if (code == ExitCode::kOk) note_lifted_denials(context.out(), *found, escape(user));
+  return code;
 }
 
 ExitCode auth_enable(Context& context) {

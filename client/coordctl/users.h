@@ -15,4 +15,7 @@ ExitCode report_auth_change(const Printer& out, const Result<AuthChanged>& chang
 // Fails with kRoleNotFound, and suggests a similar name.
 Result<RoleInfo> find_role(Client& client, const std::string& name);
 
+// Warns if the role denies anything, because `users` can then gain rights by losing it.
+void note_lifted_denials(const Printer& out, const RoleInfo& role, const std::string& users);
+
 }  // namespace coord::ctl

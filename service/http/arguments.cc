@@ -23,6 +23,25 @@ constexpr std::size_t kArgumentsMax = 32;  // in a query, or in one object
 // that validation can name the limit.
 constexpr std::size_t kJsonDepthMax = 2 * (limits::kTransactionDepthMax + 2);
 
+// Where a required argument comes from.
+std::string_view source_of(std::string_view name) {
+  if (name == "session") return ": it is the id that POST /v1/sessions?ttl=10s returns";
+  if (name == "token") return ": it is the fencing token that the grant returned";
+  if (name == "ttl") return ": a duration such as 10s";
+  return "";
+}
+
+// What replaces a parameter of other stores, in a request that takes the arguments `known`.
+std::string_view replacement_of(std::string_view name, const std::vector<std::string_view>& known) {
+  const auto takes = [&](std::string_view each) { return std::ranges::count(known, each) != 0; };
+  if (lists("ttl,ttl_ms,expire,expires", name) && takes("lease")) {
+    return ": a key expires with its lease, so pass the id from POST /v1/leases?ttl=10s as "
+           "\"lease\"";
+  }
+  if (lists("recurse,recursive", name) && takes("prefix")) return ": did you mean \"prefix\"?";
+  return "";
+}
+
 // Builds a document, and stops as soon as it is too deep or too large, or repeats a field.
 class BoundedParser final : public nlohmann::json_sax<Json> {
  public:
@@ -256,7 +275,8 @@ void Arguments::for_each(std::string_view name,
 
 void Arguments::require(std::string_view name) {
   if (has(name) || !missing_.ok()) return;
-  missing_ = make_error(ErrorCode::kInvalidArgument, "\"{}{}\" is required", path_, name);
+  missing_ = make_error(ErrorCode::kInvalidArgument, "\"{}{}\" is required{}", path_, name,
+                        source_of(name));
 }
 
 void Arguments::reject(std::string_view name, std::string_view complaint) {
@@ -267,11 +287,11 @@ void Arguments::reject(std::string_view name, std::string_view complaint) {
 Status Arguments::finish() {
   for (const Argument& argument : arguments_) {
     if (argument.used) continue;
+    std::string hint(replacement_of(argument.name, asked_));
     const std::string similar = nearest(argument.name, {asked_.begin(), asked_.end()});
-    reject(argument.name,
-           fmt::format("is not a {} of this request{}",
-                       argument.field == nullptr ? "parameter" : "field",
-                       similar.empty() ? "" : fmt::format(": did you mean \"{}\"?", similar)));
+    if (hint.empty() && !similar.empty()) hint = fmt::format(": did you mean \"{}\"?", similar);
+    reject(argument.name, fmt::format("is not a {} of this request{}",
+                                      argument.field == nullptr ? "parameter" : "field", hint));
     break;
   }
   return status_.ok() ? missing_ : status_;

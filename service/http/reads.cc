@@ -124,8 +124,11 @@ Response representation(const Request& request, const ReadQuery& query,
 Response key_response(const Request& request, const ReadQuery& query,
                       const Preconditions& conditions, schema::RangeResult::Reader range) {
   if (range.getItems().size() == 0) {
+    const std::string& key = query.range.begin;
     Response response =
-        problem(404, "notFound", fmt::format("there is no key {}", printable(query.range.begin)));
+        problem(404, "notFound",
+                fmt::format("there is no key {}{}", printable(key),
+                            key.ends_with('/') ? ": add ?prefix for the keys below it" : ""));
     response.add_revision(range.getRevision());
     return response;
   }

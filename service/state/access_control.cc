@@ -46,10 +46,27 @@ std::string describe_range(const KeyRange& range, std::string_view noun) {
   return fmt::format("all {}s from {} on", noun, printable(range.begin));
 }
 
-Error lacks_right(const UserRecord& user, Right right, const Access& access) {
+// Names a rule that denies, because no further right would help against it.
+Error lacks_right(const Accounts& accounts, const UserRecord& user, Right right,
+                  const Access& access) {
   const char* noun = right != Right::kLock ? "key" : access.elections ? "election" : "lock";
-  return make_error(ErrorCode::kPermissionDenied, "user {} lacks the {} right on {}",
-                    printable(user.name), to_string(right), describe_range(access.range, noun));
+  Error error =
+      make_error(ErrorCode::kPermissionDenied, "user {} lacks the {} right on {}",
+                 printable(user.name), to_string(right), describe_range(access.range, noun));
+  const auto wanted = to_interval(access.range);
+  if (!wanted) return error;
+  for (const std::string& name : user.roles) {
+    const auto& role = accounts.roles().find(name)->second;
+    const auto key = first_denied(role.index, right, *wanted);
+    if (!key) continue;
+    for (const Rule& rule : role.record.rules) {
+      if (!rule.deny || rule.right != right || !rule.range().contains(*key)) continue;
+      error.message += fmt::format(": the role {} denies it on {}", printable(name),
+                                   describe_range(rule.range(), noun));
+      return error;
+    }
+  }
+  return error;
 }
 
 // The approximate size in a response.
@@ -125,7 +142,7 @@ Status AccessControl::check(const Principal& who, std::span<const Access> access
 Status AccessControl::check_access(const User& user, const Access& access) const {
   const auto require = [&](Right right) -> Status {
     if (allows(user.roles, right, access.range)) return Status::success();
-    return lacks_right(user.record, right, access);
+    return lacks_right(accounts_, user.record, right, access);
   };
   switch (access.action) {
     case Access::Action::kReadKeys:
@@ -177,9 +194,9 @@ Status AccessControl::check_claims(const User& owner, LeaseId lease) const {
       --unseen;
       const auto end = allowed_until(owner.roles, Right::kLock, *name);
       if (!end) {
-        Error error = lacks_right(owner.record, Right::kLock,
+        Error error = lacks_right(accounts_, owner.record, Right::kLock,
                                   {.range = {.begin = *name}, .elections = election});
-        error.message += fmt::format(", which lease {} holds or awaits", lease);
+        error.message += fmt::format("; lease {} holds or awaits it", lease);
         return error;
       }
       if (end->empty()) break;

@@ -60,7 +60,8 @@ Error user_not_found(std::string_view name) {
 }
 
 Error role_not_found(std::string_view name) {
-  return make_error(ErrorCode::kRoleNotFound, "there is no role {}", printable(name));
+  return make_error(ErrorCode::kRoleNotFound, "there is no role {}{}", printable(name),
+                    name == "root" ? ": administrators have the role admin" : "");
 }
 
 // Names appear in authors, logs, URLs and command lines, where they must need no quoting.

@@ -121,6 +121,13 @@ std::optional<std::string_view> allowed_until(RoleIndexes roles, Right right,
   return end;
 }
 
+std::optional<std::string_view> first_denied(const RuleIndex& role, Right right,
+                                             const RuleInterval& keys) {
+  const RuleInterval* denied = interval_from(role.denied(right), keys.begin);
+  if (denied == nullptr || !ends_before(denied->begin, keys.end)) return std::nullopt;
+  return std::max(denied->begin, keys.begin);
+}
+
 bool allows(RoleIndexes roles, Right right, const KeyRange& range) {
   if (has_admin(roles)) return true;
   if (right == Right::kAdmin) return false;

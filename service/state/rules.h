@@ -74,4 +74,8 @@ bool allows(RoleIndexes roles, Right right, const KeyRange& range);
 // returned one, exclusively, or to the end if that is empty. Ignores kAdmin and mirror keys.
 std::optional<std::string_view> allowed_until(RoleIndexes roles, Right right, std::string_view key);
 
+// The first key of `keys` on which the role denies the right, if there is one.
+std::optional<std::string_view> first_denied(const RuleIndex& role, Right right,
+                                             const RuleInterval& keys);
+
 }  // namespace coord::service

@@ -68,7 +68,11 @@ export const isForbidden = (error) => error instanceof ApiError && error.status 
 export function failure(error, hint = "") {
   const message = h("p", "", text(error instanceof Error ? error.message : String(error)));
   if (!(error instanceof ApiError)) return notice("bad", "Something went wrong", message);
-  if (error.status === 403) return notice("warn", "Not permitted", message, hint && h("p", "", hint));
+  if (error.status === 403) {
+    const isDenied = hint !== "" && error.message.includes('" denies it on ');
+    const advice = isDenied ? "Part of this range is denied. Enter a prefix that leaves that part out." : hint;
+    return notice("warn", "Not permitted", message, advice && h("p", "", advice));
+  }
   if (error.status === 0) {
     const links = otherMembers().map(({ name, origin }) => h("a", { href: `${origin}/${location.hash}` }, text(name)));
     const others = links.length > 0 && h("p", "row", "Other members:", ...links);

@@ -190,6 +190,40 @@ TEST_F(Secured, User_ListsLocksAndElections_UnderItsPrefix) {
   expect_error("coordctl elect --list app/ other/", 2, "one prefix");
 }
 
+TEST_F(Secured, Password_IsNotSetByACertificateOrALentToken) {
+  const std::string passwd = "coordctl user passwd --password-stdin < password";
+  expect_error(ada_ + "lock app/l -- " + passwd, 8, "lent token");
+  out("coordctl cert issue pki --user bob;" + root_ + "user add bob --no-password");
+  expect_error("COORDCTL_TLS_CERT=pki/bob.crt COORDCTL_TLS_KEY=pki/bob.key " + passwd, 8,
+               "only an administrator");
+  out("COORDCTL_TOKEN=$(" + ada_ + "login) " + passwd);
+}
+
+TEST_F(Secured, Variables_MayEndInALineEnd) {
+  environment_["COORDCTL_TOKEN"] = out(ada_ + "login");
+  EXPECT_EQ(out("coordctl whoami"), "ada\n");
+  environment_["COORDCTL_USER"] = "ada\n";
+  environment_["COORDCTL_PASSWORD"] = "hunter2\r\n";
+  EXPECT_EQ(out("coordctl whoami"), "ada\n");
+}
+
+TEST_F(Secured, Mistakes_GetTheNextStep) {
+  expect_error("COORDCTL_PASSWORD=wrong coordctl --user ada whoami", 8, "user passwd");
+  expect_error("coordctl user add bob --password secret", 2, "--password-stdin");
+  expect_error("coordctl user add bob --password-file password", 2, "--password-stdin");
+  expect_error(root_ + "user grant ada root", 3, "did you mean admin?");
+  expect_error(ada_ + "user list", 8, "user grant NAME admin");
+  out("coordctl cert issue pki --user bob");
+  expect_error("coordctl --tls-cert pki/bob.crt --tls-key pki/bob.key whoami", 8, "user add");
+  expect_error("echo x |" + root_ + "user add bob --password-stdin", 0, "easy to guess");
+
+  out(root_ + "role add limits;" + root_ + "user grant ada limits");
+  expect_error(root_ + "role deny limits read app/secret/", 0, "refused as a whole");
+  expect_error(ada_ + "ls app", 8, "the prefix \"app/secret/\"; a denial beats every allow");
+  expect_error(root_ + "user revoke ada limits", 0, "ada may have gained rights");
+  expect_error(root_ + "role remove limits", 0, "its users may have gained rights");
+}
+
 TEST_F(Secured, Passwd_AsksOnTheTerminal_WithoutEcho) {
   Terminal terminal(script("coordctl --user ada user passwd; read -r _"));
   ASSERT_TRUE(terminal.shows("Password of ada: "));

@@ -40,6 +40,19 @@ TEST_F(Rights, RefusedWrite_FailsAlone_AndNamesUserRightAndRange) {
   EXPECT_EQ(m_.read(with_prefix("")), "app/a=1 app/b=2");
 }
 
+TEST_F(Rights, Refusal_NamesTheRuleThatDenies_OnlyIfItOverlaps) {
+  administer({allow("ann", Right::kWrite, prefix("app/")), grant_role("ann", "bob"),
+              deny("bob", Right::kRead, prefix("app/")),
+              deny("bob", Right::kWrite, prefix("app/secret/"))});
+  for (const WriteFill& write : {erase(prefix("app/")), put("app/secret/a", "1")}) {
+    EXPECT_TRUE(expect<Error>(write_as("ann", write))
+                    .message.ends_with(
+                        R"(: the role "bob" denies it on all keys with the prefix "app/secret/")"));
+  }
+  EXPECT_EQ(expect<Error>(write_as("ann", put("ap", "1"))).message,
+            R"(user "ann" lacks the write right on the key "ap")");
+}
+
 TEST_F(Rights, Writes_NeedAKnownUser_OnlyWhileEnabled) {
   for (const std::string user : {"", "eve"}) {
     EXPECT_EQ(code(write_as(user, txn({}))), "unauthenticated");

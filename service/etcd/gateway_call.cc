@@ -39,7 +39,9 @@ http::Response error_response(const CallStatus& status) {
   http::JsonWriter json;
   json.object().text("error", status.message).text("message", status.message);
   json.number("code", static_cast<unsigned>(status.code)).end_object();
-  return {http::kJsonType, json.take(), http_status_of(status.code)};
+  // etcd sends 503, after which HTTP libraries repeat a write that may have been applied.
+  const bool may_have_applied = status == CallStatus(kTimedOut);
+  return {http::kJsonType, json.take(), may_have_applied ? 504 : http_status_of(status.code)};
 }
 
 // The last chunk of a stream that fails.

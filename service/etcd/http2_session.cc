@@ -188,6 +188,10 @@ struct Http2Session::Callbacks {
     nghttp2_option_set_max_continuations(options, kContinuationsMax);
     nghttp2_option_set_stream_reset_rate_limit(options, std::numeric_limits<std::int64_t>::max(),
                                                0);
+#if NGHTTP2_VERSION_NUM >= 0x014300 && NGHTTP2_VERSION_NUM < 0x014500
+    // 1.67 and 1.68 count data for a closed stream as abuse, and every early refusal causes some.
+    nghttp2_option_set_glitch_rate_limit(options, std::numeric_limits<std::int64_t>::max(), 0);
+#endif
 
     nghttp2_session* session = nullptr;
     CHECK_EQ(nghttp2_session_server_new2(&session, callbacks, &user, options), 0);

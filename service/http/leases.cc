@@ -135,9 +135,9 @@ rpc::Task<Response> renew_lease(Exchange& exchange) {
   auto call = exchange.services().getLease().renewRequest(message_size(0));
   call.initIds(1).set(0, id);
   const auto reply = co_await call.send();
-  if (reply.hasFailure()) co_return reply.getFailure();
+  if (reply.hasFailure()) co_return Response(reply.getFailure(), Repetition::kSafe);
   const auto result = reply.getResults()[0];
-  if (result.isFailure()) co_return result.getFailure();
+  if (result.isFailure()) co_return Response(result.getFailure(), Repetition::kSafe);
   co_return ttl_response(id, result.getTtlMs(), 200);
 }
 

@@ -131,7 +131,7 @@ rpc::Task<Status> await_grant(Exchange& exchange, Claim& claim, kj::TimePoint de
 Response interrupted(Error error) {
   error.outcome = Outcome::kUnknown;
   error.message += "; the session may still be queued: ask again, or cancel";
-  return error;
+  return {error, Repetition::kSafe};
 }
 
 rpc::Task<Response> wait_in_queue(Exchange& exchange, Claim& claim, milliseconds wait,

@@ -19,7 +19,9 @@ constexpr std::size_t kChunkLineBytesMax = 1024;
 constexpr std::array kHeaderNames = {"Accept",
                                      "Authorization",
                                      "Connection",
+                                     "Content-Encoding",
                                      "Content-Length",
+                                     "Content-Range",
                                      "Expect",
                                      "Grpc-Metadata-Authorization",
                                      "Grpc-Metadata-Hasleader",
@@ -189,6 +191,25 @@ std::optional<Response> Request::read_framing() {
   const auto expectation = header(Header::kExpect);
   if (expectation && !expectation->empty() && !equals_ignoring_case(*expectation, "100-continue")) {
     return bad_request("the only supported expectation is 100-continue", 417);
+  }
+  return check_content();
+}
+
+// A part of a value, or its compressed form, must not be stored as the value.
+std::optional<Response> Request::check_content() const {
+  if (method_ == Method::GET || method_ == Method::HEAD) return std::nullopt;
+  if (header(Header::kContentRange)) {  // RFC 9110 §14.5
+    return bad_request("Content-Range is not supported: send the whole body");
+  }
+  // Other words are ignored, because some libraries put the character set here.
+  for (auto codings = header(Header::kContentEncoding).value_or(""); !codings.empty();) {
+    if (!is_compression(trim(take_until(codings, ','))) || !has_body()) continue;
+    Response refusal = bad_request(
+        "Content-Encoding is not supported: send the body uncompressed or, to store compressed "
+        "bytes, without the header",
+        415);
+    refusal.add_header("Accept-Encoding", "identity");
+    return refusal;
   }
   return std::nullopt;
 }

@@ -24,7 +24,9 @@ enum class Header {
   kAccept,
   kAuthorization,
   kConnection,
+  kContentEncoding,
   kContentLength,
+  kContentRange,
   kExpect,
   kGrpcAuthorization,
   kGrpcHasLeader,
@@ -81,6 +83,7 @@ class Request final {
   std::optional<Response> check_header_lines(std::string_view lines);
   std::optional<Response> read_target(std::string_view target);
   std::optional<Response> read_framing();
+  std::optional<Response> check_content() const;
 
   std::vector<char> head_;  // the views below, and the headers, point into it
   kj::HttpHeaders headers_;

@@ -26,6 +26,19 @@ constexpr std::string_view kConsoleHeaders =
     "img-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; "
     "frame-ancestors 'none'; require-trusted-types-for 'script'\r\n";
 
+bool invites_retry(unsigned status) {
+  return status == 429 || status == 503;
+}
+
+void write_error(JsonWriter& json, unsigned status, const Error& error) {
+  write_problem(json, status, to_string(error.code), error.message, error.outcome);
+  if (!error.leader_hint.empty()) json.text("leader", error.leader_hint);
+  if (error.retry_after.count() > 0) {
+    json.number("retry_after_ms", static_cast<std::uint64_t>(error.retry_after.count()));
+  }
+  if (!error.revision.is_zero()) json.number("revision", error.revision.value());
+}
+
 }  // namespace
 
 Response::Response(std::string_view type, std::string content, unsigned code)
@@ -37,19 +50,25 @@ Response::Response(JsonWriter& json, unsigned code)
   body += '\n';
 }
 
-Response::Response(const Error& error) {
+Response::Response(const Error& error, Repetition repetition) {
+  unsigned code = status_of(error.code);
+  if (invites_retry(code) && error.outcome != Outcome::kNotApplied &&
+      repetition == Repetition::kUnsafe) {
+    code = 504;
+  }
   JsonWriter json;
-  write_problem(json.object(), error);
-  *this = Response(json, status_of(error.code));
+  write_error(json.object(), code, error);
+  *this = Response(json, code);
   // Not Basic, for which a browser would open its password dialog over the console.
   if (status == 401) add_header("WWW-Authenticate", "Bearer realm=\"coord\"");
-  if (status == 429 || status == 503) {
+  if (invites_retry(status)) {
     const auto wait = std::chrono::ceil<std::chrono::seconds>(error.retry_after).count();
     add_header("Retry-After", std::max<std::uint64_t>(static_cast<std::uint64_t>(wait), 1));
   }
 }
 
-Response::Response(schema::Failure::Reader failure) : Response(decode(failure)) {}
+Response::Response(schema::Failure::Reader failure, Repetition repetition)
+    : Response(decode(failure), repetition) {}
 
 void Response::add_header(std::string_view name, std::string_view value) {
   headers.append(name).append(": ").append(value).append("\r\n");
@@ -83,12 +102,7 @@ void write_problem(JsonWriter& json, unsigned status, std::string_view code,
 }
 
 void write_problem(JsonWriter& json, const Error& error) {
-  write_problem(json, status_of(error.code), to_string(error.code), error.message, error.outcome);
-  if (!error.leader_hint.empty()) json.text("leader", error.leader_hint);
-  if (error.retry_after.count() > 0) {
-    json.number("retry_after_ms", static_cast<std::uint64_t>(error.retry_after.count()));
-  }
-  if (!error.revision.is_zero()) json.number("revision", error.revision.value());
+  write_error(json, status_of(error.code), error);
 }
 
 unsigned status_of(ErrorCode code) {
@@ -185,6 +199,7 @@ std::string_view title_of(unsigned status) {
       {410, "Gone"},
       {412, "Precondition Failed"},
       {413, "Content Too Large"},
+      {415, "Unsupported Media Type"},
       {417, "Expectation Failed"},
       {422, "Unprocessable Content"},
       {426, "Upgrade Required"},

@@ -11,6 +11,9 @@
 
 namespace coord::service::http {
 
+// Whether a request may be sent again although it may have been applied.
+enum class Repetition { kUnsafe, kSafe };
+
 struct Response {
   // No content.
   Response() = default;
@@ -19,8 +22,10 @@ struct Response {
   // Ends the writer's outermost object.
   Response(JsonWriter& json, unsigned code = 200);
   Response(JsonWriter&& json) : Response(json) {}
-  Response(const Error& error);
-  Response(schema::Failure::Reader failure);
+  // HTTP libraries repeat any request after 429 and 503, without reading the body. So if that is
+  // unsafe, and the request may have been applied, the status is 504 instead.
+  Response(const Error& error, Repetition repetition = Repetition::kUnsafe);
+  Response(schema::Failure::Reader failure, Repetition repetition = Repetition::kUnsafe);
 
   // `value` must not come from a client.
   void add_header(std::string_view name, std::string_view value);

@@ -18,15 +18,17 @@ namespace {
 
 using RouteKind = Route::Kind;
 
-// Applies ?timeout to a handler whose call has no deadline of its own.
+// Applies ?timeout to a read or renewal, whose call has no deadline of its own.
 template <Handler* kHandler>
 rpc::Task<Response> with_timeout(Exchange& exchange) {
   kj::Promise<Response> handling = kHandler(exchange);
   if (const std::uint32_t ms = exchange.deadline_ms; ms != 0) {
     Error late = make_error(ErrorCode::kDeadlineExceeded, "there was no answer within {} ms", ms);
     if (exchange.request.method() == Method::POST) late.outcome = Outcome::kUnknown;
-    handling = handling.exclusiveJoin(
-        exchange.timer().afterDelay(ms * kj::MILLISECONDS).then([late] { return Response(late); }));
+    handling =
+        handling.exclusiveJoin(exchange.timer().afterDelay(ms * kj::MILLISECONDS).then([late] {
+          return Response(late, Repetition::kSafe);
+        }));
   }
   Response response = co_await kj::mv(handling);
   co_return response;
@@ -141,11 +143,16 @@ bool is_served(const Route& route, Routes routes) {
 
 const Route* find_route(const Exchange& exchange, std::vector<std::string_view>& captures) {
   const Request& request = exchange.request;
-  const Method method = request.method() == Method::HEAD ? Method::GET : request.method();
+  // HAProxy checks health with OPTIONS, by default of "/".
+  const bool is_check = request.method() == Method::OPTIONS;
+  const Method method =
+      is_check || request.method() == Method::HEAD ? Method::GET : request.method();
+  const std::string_view path = is_check && request.path() == "/" ? "/readyz" : request.path();
   for (const Route& route : kRoutes) {
     if (route.method != method || !is_served(route, exchange.routes)) continue;
+    if (is_check && route.kind != RouteKind::kHealth) continue;
     captures.clear();
-    if (matches(route.path, request.path(), captures)) return &route;
+    if (matches(route.path, path, captures)) return &route;
   }
   return nullptr;
 }
@@ -158,6 +165,7 @@ Response no_route(const Exchange& exchange) {
     if (!is_served(route, exchange.routes) || !matches(route.path, path, captures)) continue;
     methods.insert(kj::str(route.method).cStr());
     if (route.method == Method::GET) methods.insert("HEAD");
+    if (route.kind == RouteKind::kHealth || path == "/") methods.insert("OPTIONS");
   }
   if (methods.empty()) {
     return problem(404, "unknownRoute",
@@ -173,6 +181,16 @@ Response no_route(const Exchange& exchange) {
 }
 
 enum class Hosts { kKnown, kAny };
+
+// Probes and scrapers use any name, such as the machine's or a service's. The check of the Host
+// keeps out pages whose name was rebound to this member, so for the metrics it applies to browsers.
+Hosts hosts_of(const Route* route, const Request& request) {
+  if (route == nullptr) return Hosts::kKnown;
+  if (route->kind == RouteKind::kHealth) return Hosts::kAny;
+  const bool is_browser = request.header(Header::kOrigin) ||
+                          request.header(Header::kUserAgent).value_or("").starts_with("Mozilla/");
+  return route->kind == RouteKind::kMetrics && !is_browser ? Hosts::kAny : Hosts::kKnown;
+}
 
 Status check_sender(const Exchange& exchange, Hosts hosts) {
   if (hosts == Hosts::kKnown && exchange.routes != Routes::kMonitoring) {
@@ -216,8 +234,7 @@ std::span<const Route> all_routes() {
 rpc::Task<Response> dispatch(Exchange& exchange) {
   std::vector<std::string_view> captures;
   const Route* route = find_route(exchange, captures);
-  const bool is_health = route != nullptr && route->kind == RouteKind::kHealth;
-  const Hosts hosts = is_health ? Hosts::kAny : Hosts::kKnown;
+  const Hosts hosts = hosts_of(route, exchange.request);
   if (Status status = check_sender(exchange, hosts); !status.ok()) co_return status.error();
   if (route == nullptr) co_return no_route(exchange);
   if (has_unusable_condition(exchange.request, *route)) {

@@ -20,8 +20,8 @@ struct Route {
     kValue,    // the same, but the body is a value
     kLogin,    // brings its own credentials
     kFile,     // open to all
-    kHealth,   // open to all, under any Host, and on the monitoring port
-    kMetrics,  // as kHealth on the monitoring port, otherwise as kApi
+    kHealth,   // open to all, under any Host, for OPTIONS, and on the monitoring port
+    kMetrics,  // open to all on the monitoring port, otherwise as kApi
   };
 
   Method method;

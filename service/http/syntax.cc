@@ -136,11 +136,15 @@ bool lists(std::string_view header, std::string_view item) {
   return false;
 }
 
+bool is_compression(std::string_view coding) {
+  return lists("br,compress,deflate,gzip,x-compress,x-gzip,zstd", coding);
+}
+
 bool EntityTags::matches(std::uint64_t mod_revision) const {
   return mod_revision != 0 && (any || std::ranges::count(revisions, mod_revision) != 0);
 }
 
-std::optional<EntityTags> parse_entity_tags(std::string_view header, WeakTags weak) {
+std::optional<EntityTags> parse_entity_tags(std::string_view header) {
   EntityTags tags;
   std::size_t count = 0;
   while (!header.empty()) {
@@ -149,12 +153,15 @@ std::optional<EntityTags> parse_entity_tags(std::string_view header, WeakTags we
     if (++count > kEntityTagsMax) return std::nullopt;
     const bool is_weak = tag.starts_with("W/");
     if (is_weak) tag.remove_prefix(2);
-    const auto revision = parse_number(unquote(tag));
+    const std::string_view text = unquote(tag);
+    const std::size_t dash = text.find('-');
+    const bool has_coding = dash != std::string_view::npos && is_compression(text.substr(dash + 1));
+    const auto revision = parse_number(has_coding ? text.substr(0, dash) : text);
     if (tag == "*" && !is_weak) {
       tags.any = true;
-    } else if (!revision && unquote(tag) == tag) {
+    } else if (!revision && text == tag) {
       return std::nullopt;
-    } else if (revision.value_or(0) != 0 && (!is_weak || weak == WeakTags::kMatch)) {
+    } else if (revision.value_or(0) != 0) {
       tags.revisions.push_back(*revision);
     }
   }

@@ -37,6 +37,9 @@ std::string_view take_until(std::string_view& text, char separator);
 // Whether a header such as Connection or Accept lists `item`, other than with q=0.
 bool lists(std::string_view header, std::string_view item);
 
+// Whether the name is that of a content coding that compresses, such as gzip.
+bool is_compression(std::string_view coding);
+
 // An If-Match or If-None-Match header.
 struct EntityTags {
   bool any = false;
@@ -46,9 +49,11 @@ struct EntityTags {
   // `mod_revision` is 0 for a missing key, which matches nothing.
   bool matches(std::uint64_t mod_revision) const;
 };
-enum class WeakTags { kIgnored, kMatch };
 // Accepts revisions without quotes, too. Null if the list is empty, malformed or too long.
-std::optional<EntityTags> parse_entity_tags(std::string_view header, WeakTags weak);
+//
+// Deviation: RFC 9110 §13.1.1 lets no weak tag satisfy If-Match. A proxy that compresses turns "7"
+// into W/"7" or "7-gzip", and these still name exactly one version of the key.
+std::optional<EntityTags> parse_entity_tags(std::string_view header);
 
 // An RFC 3339 time, in milliseconds since 1970.
 std::optional<std::uint64_t> parse_time(std::string_view text);

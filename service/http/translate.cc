@@ -94,14 +94,14 @@ Range read_deleted_range(Arguments& arguments, std::string key) {
 }
 
 Preconditions read_preconditions(Exchange& exchange) {
-  const auto read = [&](Header header, std::string_view name, WeakTags weak) {
+  const auto read = [&](Header header, std::string_view name) {
     const auto text = exchange.request.header(header);
-    auto tags = text ? parse_entity_tags(*text, weak) : std::nullopt;
+    auto tags = text ? parse_entity_tags(*text) : std::nullopt;
     if (text && !tags) exchange.arguments->reject(name, R"(must be * or revisions such as "42")");
     return tags;
   };
-  return {.match = read(Header::kIfMatch, "If-Match", WeakTags::kIgnored),
-          .none_match = read(Header::kIfNoneMatch, "If-None-Match", WeakTags::kMatch)};
+  return {.match = read(Header::kIfMatch, "If-Match"),
+          .none_match = read(Header::kIfNoneMatch, "If-None-Match")};
 }
 
 std::uint32_t read_limit(Arguments& arguments) {
@@ -190,10 +190,13 @@ void SingleWrite::read_options() {
 
 rpc::Task<std::optional<Response>> SingleWrite::send(schema::WriteResult::Which expected) {
   const bool numbered = write_.getSession() != 0;
+  const Repetition repetition = numbered ? Repetition::kSafe : Repetition::kUnsafe;
   auto reply = co_await call_.send();
-  if (reply.hasFailure()) co_return Response(reply.getFailure());
+  if (reply.hasFailure()) co_return Response(reply.getFailure(), repetition);
   reply_.emplace(kj::mv(reply));
-  if (result().isFailure()) co_return Response(error_of_write(result().getFailure(), numbered));
+  if (result().isFailure()) {
+    co_return Response(error_of_write(result().getFailure(), numbered), repetition);
+  }
   if (result().which() != expected) co_return reused_idempotency_key();
   co_return std::nullopt;
 }

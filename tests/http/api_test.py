@@ -6,6 +6,7 @@ import base64
 import concurrent.futures
 import json
 import re
+import signal
 import subprocess
 import time
 import unittest
@@ -345,7 +346,75 @@ class Operations(Case):
         call("DELETE", "/v1/users/ada")
 
 
+class Intermediaries(Case):
+    def test_entity_tag_matches_after_a_proxy_has_compressed(self):
+        for method in "PUT", "DELETE":
+            for form in 'W/"{}"', '"{}-gzip"', '"1", W/"{}-br"':
+                old = call("PUT", "/v1/kv/tagged", "1")["revision"]
+                new = call("PUT", "/v1/kv/tagged", "2")["revision"]
+                call(method, "/v1/kv/tagged", None, {"If-Match": form.format(old)}, 412)
+                call(method, "/v1/kv/tagged", None, {"If-Match": form.format(new)})
+
+    def test_partial_or_compressed_body_is_not_stored(self):
+        call("PUT", "/v1/kv/whole", "0123", {"Content-Encoding": "UTF-8"})
+        call("PUT", "/v1/kv/whole", "23", {"Content-Range": "bytes 2-3/4"}, 400)
+        call("PUT", "/v1/kv/whole", "", {"Content-Range": "bytes */4"}, 400)
+        call("PUT", "/v1/kv/whole", "x", {"Content-Encoding": "identity, GZIP"}, 415)
+        self.assertEqual(call("GET", "/v1/kv/whole").body, b"0123")
+
+    def test_foreign_credentials_are_ignored_without_access_control(self):
+        for header in "Bearer e30.e30.", "Negotiate YQ==", "Bearer coord_" + "1" * 64:
+            self.assertIsNone(call("GET", "/v1/auth", None, {"Authorization": header})["user"])
+
+    def test_health_is_checked_with_options(self):
+        for path, status in ("/", 200), ("/livez", 200), ("/readyz", 200), ("/v1/status", 405):
+            self.assertEqual(call.member.request("OPTIONS", path).status, status, path)
+
+    def test_metrics_are_scraped_under_any_name_except_by_a_browser(self):
+        for agent, status in ("Prometheus/2.42.0", 200), ("Mozilla/5.0", 403):
+            response = call.member.request("GET", "/metrics", None, {"Host": "db1:4701", "User-Agent": agent})
+            self.assertEqual(response.status, status, agent)
+
+
+class Messages(Case):
+    def test_mistake_gets_the_next_step(self):
+        for method, target, status, hint in [("GET", "/v1/kv/folder/", 404, "?prefix"),
+                                             ("PUT", "/v1/kv/k?ttl=10s", 400, "POST /v1/leases"),
+                                             ("POST", "/v1/locks/l", 400, "POST /v1/sessions")]:
+            self.assertIn(hint, call(method, target, status=status)["message"])
+
+    def test_quota_is_named_to_etcds_clients_and_in_the_log(self):
+        keys = [base64.b64encode(key).decode() for key in (b"full/one", b"full/two")]
+        self.addCleanup(call, "DELETE", "/v1/kv/full/one")
+        refusal = [call.member.request("POST", "/v3/kv/put", {"key": key}) for key in keys][-1]
+        self.assertIn("max-prefix-keys", refusal.json()["message"])
+        eventually("it is logged", lambda: any("a quota refuses writes" in each.log() for each in cluster.members))
+
+
 class Quorum(Case):
+    def test_write_that_may_apply_invites_no_retry_unless_it_is_numbered(self):
+        numbered = {"Idempotency-Key": session() + "/1"}
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            def attempt():
+                leader = cluster.leader()
+                followers = [member.process for member in cluster.members if member is not leader]
+                for follower in followers:
+                    follower.send_signal(signal.SIGSTOP)
+                try:
+                    responses = list(pool.map(lambda request: leader.request(*request), [
+                        ("PUT", "/v1/kv/doubt?timeout=200ms"), ("PUT", "/v1/kv/doubt?timeout=200ms", None, numbered),
+                        ("POST", "/v3/kv/put", {"key": "ZG91YnQ="})]))
+                finally:
+                    for follower in followers:
+                        follower.send_signal(signal.SIGCONT)
+                in_doubt = all(b'"unknown"' in each.body or b"request timed out" in each.body for each in responses)
+                return responses if in_doubt else None
+            responses = eventually("the writes are proposed before the leader steps down", attempt)
+        self.assertEqual([(each.status, "Retry-After" in each.headers) for each in responses],
+                         [(504, False), (503, True), (504, False)])
+        self.assertEqual(responses[0].json()["status"], 504)
+        cluster.start()
+
     def test_without_a_quorum_only_local_reads_work(self):
         call("PUT", "/v1/kv/local", "x")
         call("GET", "/v1/kv/local")

@@ -34,7 +34,6 @@ TEST_F(HttpApi, Preconditions_CompareAndSwap) {
   EXPECT_EQ(exists.field("found"), "1");
   EXPECT_EQ(exists.header("ETag"), first);
   EXPECT_EQ(ask("GET /v1/kv/k", "If-None-Match: W/" + first + "\r\n").status, 304u);
-  EXPECT_EQ(ask("PUT /v1/kv/k", "If-Match: W/" + first + "\r\n", "2").status, 412u);
   EXPECT_EQ(ask("PUT /v1/kv/k", "If-None-Match: \"1\", " + first + "\r\n", "2").status, 412u);
   const Reply swapped = ask("PUT /v1/kv/k?previous", "If-Match: \"99\", " + first + "\r\n", "3");
   EXPECT_EQ(swapped.json()["previous"]["value"], "1");

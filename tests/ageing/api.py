@@ -63,6 +63,16 @@ class Client:
         number = {"Idempotency-Key": f"{self.session}/{next(self.numbers)}"}
         return self.call(method, path, query, body, expected, number)
 
+    def grant(self, lease: str, days: int) -> None:
+        """By etcd's route, which takes an id. With random ids a seed would not give the same files twice."""
+        request = json.dumps({"ID": lease, "TTL": days * 86_400}).encode()
+
+        def attempt() -> None:
+            status, text = send(random.choice(self.addresses), "POST", "/v3/lease/grant", request, seconds=5)
+            if status != 200 and b"already exists" not in text:
+                raise NotYet(text.decode())
+        patiently("a new lease", attempt)
+
     def get(self, path: str, query: Query = {}, expected: Collection[str] = ()) -> Json:
         return self.call("GET", path, query, expected=expected)
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import multiprocessing
 import os
 import sys
 import tempfile
@@ -140,9 +141,14 @@ def try_case(case: Callable[[Life], None], output: Path) -> int:
     return 0 if CASES[case] in verdict else 1
 
 
-def main() -> int:
+def try_in_sandbox(case: Callable[[Life], None]) -> int:
     with tempfile.TemporaryDirectory(prefix="coord-ageing-") as output:
-        return max(sandboxed(lambda _: try_case(case, Path(output))) for case in CASES)
+        return sandboxed(lambda _: try_case(case, Path(output)))
+
+
+def main() -> int:
+    with multiprocessing.Pool(len(CASES)) as pool:  # each waits for the first start of its cluster
+        return max(pool.map(try_in_sandbox, CASES))
 
 
 if __name__ == "__main__":

@@ -16,6 +16,7 @@ from world.members import Member
 
 MANNERS = ["SIGTERM", "SIGKILL", "power cut"]
 BACKUPS_KEPT = 3
+BLANK_SECONDS = 3.5  # longer than a blank member listens before it founds a cluster
 NEEDS_REBUILD = (4, 5)  # exit codes: removed from the cluster, unusable data
 
 
@@ -75,6 +76,19 @@ def rolling_restart(life: Life, dice: Random) -> None:
             life.machines.stop([member], "SIGTERM")
             life.machines.start([member], dice)
             life.machines.wait_until_ready([member])
+
+
+def restart_after_each_piece(life: Life, dice: Random) -> None:
+    """A clean stop writes a checkpoint, so many different states are written to disk and opened again."""
+    member = dice.choice(life.machines.members)
+    life.note(f"SIGTERM after each piece of work: {member.name}")
+    for _ in range(dice.randint(4, 12)):
+        life.work(dice)
+        life.machines.wait_until_ready([member])  # so it has applied the work
+        life.machines.stop([member], "SIGTERM")
+        life.machines.start([member], dice)
+        if life.history_is_too_long():
+            return
 
 
 def compaction(life: Life, dice: Random) -> None:
@@ -150,7 +164,7 @@ def outage(life: Life, dice: Random) -> None:
         else:
             cut_off(life, victims)
         begun = time.monotonic()
-        time.sleep(dice.uniform(3, 4))
+        time.sleep(dice.uniform(3.3, 4))
         life.leases.outage_ends(begun)
         machines.network.heal()
         for member in victims:
@@ -158,7 +172,7 @@ def outage(life: Life, dice: Random) -> None:
         machines.start(victims, dice)
 
 
-def start_blank(life: Life, blank: list[Member], dice: Random, listed: bool, seconds: float = 1.5) -> None:
+def start_blank(life: Life, blank: list[Member], dice: Random, listed: bool, seconds: float = BLANK_SECONDS) -> None:
     """Starts members on emptied disks, for that long. They may exit or wait, but must not serve."""
     life.machines.empty(blank)
     if "blank-members" in life.off:
@@ -208,11 +222,12 @@ def restore_from(life: Life, backup: Backup, dice: Random) -> None:
     life.note(f"restore of {len(backup.keys)} keys")
     life.watch.close()
     life.leases.restore(backup.leases)
-    life.restores += 1
+    life.restores.append(backup.file)
+    attempt = life.restores.count(backup.file)
     machines.empty(machines.members)
     for member in machines.members:
         machines.coordctl("snapshot", "restore", str(backup.file), "--data-dir", str(member.data), "--name",
-                          member.name, "--initial-cluster", machines.member_list, "--attempt", str(life.restores))
+                          member.name, "--initial-cluster", machines.member_list, "--attempt", str(attempt))
     life.begin(dice, backup.keys)
     require(life.cluster_id != old_cluster, "a restored cluster has the id of the earlier one")
     require(life.model.revision > old_revision, f"revision {life.model.revision} follows {old_revision}")
@@ -223,7 +238,7 @@ def restore_from(life: Life, backup: Backup, dice: Random) -> None:
 
 
 def may_restore(life: Life) -> bool:
-    return life.restores == 0 or "second-restore" not in life.off
+    return not life.restores or "second-restore" not in life.off
 
 
 def restore(life: Life, dice: Random) -> None:
@@ -250,13 +265,13 @@ def lost_majority(life: Life, dice: Random) -> None:
 
 Event = Callable[[Life, Random], None]
 
-RESTARTS: list[Event] = [restart_one, restart_all, rolling_restart]
+RESTARTS: list[Event] = [restart_one, restart_all, rolling_restart, restart_after_each_piece]
 ANY_CLUSTER: list[Event] = [compaction, full_disk, outage, backup, restore]
 SEVERAL_MEMBERS: list[Event] = [leader_transfer, absence, slow_link, partition, lost_disk, lost_majority]
 
 
 def series(members: int, dice: Random) -> Iterator[Event]:
     """Rounds of all events, each round in another order. Restarts are quick, so they come several times."""
-    events = RESTARTS * dice.choice([2, 4, 8]) + ANY_CLUSTER + (SEVERAL_MEMBERS if members > 1 else [])
+    events = RESTARTS * dice.choice([1, 2, 4]) + ANY_CLUSTER + (SEVERAL_MEMBERS if members > 1 else [])
     while True:
         yield from dice.sample(events, len(events))

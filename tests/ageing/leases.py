@@ -24,7 +24,7 @@ RENEWED_MAX = 3
 LONG_TTL = 86_400  # of a lease that is never renewed, and whose remaining time is watched
 GRACE_SECONDS = 10.0  # after an outage a lease has this much left, or its TTL if that is shorter
 OVERDUE_SECONDS = 20.0  # audits wait for an abandoned lease only this long after its TTL, when it is gone anyway
-CLOCK_SLACK_SECONDS = 5.0  # by which a new leader's lease clock may be behind the old leader's
+CLOCK_SLACK_SECONDS = 20.0  # by which a new leader's lease clock may be behind the old leader's
 
 
 @dataclass
@@ -34,6 +34,7 @@ class Lease:
     safe_until: float  # it must not end before this time
     keys: int = 0
     renewing: bool = False
+    graced: bool = False  # since its last renewal; the grace for repeated outages is limited
     due: float = 0  # when it should end, if that is later than `safe_until`
     remaining_least: float = float("inf")  # the least that a member has reported
     mutex: threading.Lock = field(default_factory=threading.Lock)
@@ -42,9 +43,9 @@ class Lease:
     def folder(self) -> str:
         return f"leased/{self.id}/"
 
-    def extend(self, until: float) -> None:
+    def extend(self, until: float, graced: bool = False) -> None:
         with self.mutex:
-            self.safe_until = max(self.safe_until, until)
+            self.safe_until, self.graced = max(self.safe_until, until), graced
 
     def found_ended(self, how: str) -> None:
         early = self.safe_until - time.monotonic()
@@ -141,8 +142,8 @@ class Leases:
     def outage_ends(self, begun: float) -> None:
         """There has been no quorum since `begun`, for over 2 s, and there is none yet."""
         for lease in self.all if self.cluster_time else []:
-            if lease.safe_until > begun:
-                lease.extend(time.monotonic() + min(lease.ttl, GRACE_SECONDS))
+            if lease.safe_until > begun and not lease.graced:
+                lease.extend(time.monotonic() + min(lease.ttl, GRACE_SECONDS), graced=True)
 
     def audit(self, final: bool = False) -> None:
         """The cluster must be healthy. A `final` audit abandons all short leases, and waits for their end."""

@@ -15,10 +15,11 @@ from api import Client
 from leases import LONG_TTL, Leases, Saved
 from machines import Machines
 from model import PREFIX, Model, Record, folder_of
-from patience import in_background, join, require
+from patience import in_background, join, require, wait_for
 from settings import Settings
+from uses import USES
 from watch import Watch
-from work import Habits, Work
+from work import Work
 
 
 @dataclass(frozen=True)
@@ -37,7 +38,7 @@ class Life:
         self.born = time.monotonic()
         self.counts: Counter[str] = Counter()
         self.backups: list[Backup] = []
-        self.restores = 0
+        self.restores: list[Path] = []
         self.machines = Machines(settings, binaries, output, loop_devices)
         self.client = Client(self.machines.addresses)
         self.leases = Leases(self.client, settings, cluster_time="lease-time" not in off)
@@ -52,13 +53,18 @@ class Life:
         """Starts a new or a restored cluster, which must have these keys."""
         self.machines.start(self.machines.members, dice)
         self.machines.wait_until_ready(self.machines.members)
+        wait_for("the newest feature level", self._has_all_features)
         self.cluster_id = self.client.get("status")["cluster"]
         self.client.open_session()
         self.model = Model(keys, self.client.revision())
-        self.keys = Work(self.client, self.model, self.settings, Habits.draw(dice, self.settings), self.data_bytes_max)
-        self.note(f"{self.keys.habits}")
+        self.keys = Work(self.client, self.model, self.settings, dice.choice(USES), self.data_bytes_max)
+        self.note(f"used for {self.keys.use.name}")
         self.watch = Watch(self.machines.addresses, self.model.revision)
         self.leases.grant(LONG_TTL, renew=False)
+
+    def _has_all_features(self) -> bool:
+        status = self.client.get("status")
+        return bool(status["feature_level"] == status["feature_level_known"])
 
     def work(self, dice: Random, pieces: int = 1) -> None:
         for _ in range(pieces):
@@ -96,8 +102,11 @@ class Life:
         self.leases.audit()
         model.forget_through(compacted)
 
+    def history_is_too_long(self) -> bool:
+        return "large-state" in self.off and self.model.history_bytes() > 2 * self.data_bytes_max
+
     def limit_history(self) -> None:
         """Call it after an audit."""
-        if "large-state" in self.off and self.model.history_bytes() > self.data_bytes_max:
+        if self.history_is_too_long():
             self.note("  " + self.keys.compact(self.model.revision))
             self.model.forget_through(self.model.revision)

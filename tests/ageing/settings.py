@@ -10,9 +10,11 @@ KIB, MIB = 1 << 10, 1 << 20
 
 
 def any_size(dice: Random, least: int, most: int) -> int:
-    """Each order of magnitude is equally likely, and so is each of the two bounds."""
+    """One of the bounds, or any number between them, or any order of magnitude."""
     if dice.random() < 0.1:
         return dice.choice([least, most])
+    if dice.random() < 0.3:
+        return dice.randint(least, most)
     return min(most, int(math.exp(dice.uniform(math.log(least + 1), math.log(most + 2)))) - 1)
 
 

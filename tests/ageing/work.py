@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from random import Random
 
 from api import Client, Json, decode, encode
-from model import NO_LEASE, PREFIX, Model, Put, footprint
+from model import ATOMIC_KEYS_MAX, NO_LEASE, PREFIX, Model, Put, footprint
 from patience import require
 from settings import KIB, Settings, any_size
+from uses import Use
 
 KEYS_MAX = 30_000
-FOLDER_KEYS_MAX = 15_000
 BATCH_BYTES = 512 * KIB
 
 
@@ -34,30 +33,10 @@ def any_bytes(dice: Random, size: int) -> bytes:
     return data if dice.random() < 0.3 else data.hex().encode()[:size]
 
 
-@dataclass(frozen=True)
-class Habits:
-    """What a cluster is used for. One mix for all lives would hide the rare states of each kind of use."""
-
-    key_bytes_max: int
-    value_bytes_max: int
-    folder_keys_least: int
-    piece_share: float  # of the room for live data, which one piece of work may take: how fast the cluster grows
-    leased_share: float
-    weights: list[int]  # of the kinds of work
-
-    @staticmethod
-    def draw(dice: Random, settings: Settings) -> Habits:
-        return Habits(key_bytes_max=dice.choice([64, 512, settings.key_bytes_max]),
-                      value_bytes_max=dice.choice([16, KIB, settings.value_bytes_max]),
-                      folder_keys_least=dice.choice([1, 100, 1000]),
-                      piece_share=dice.choice([0.03, 0.1, 1]),
-                      leased_share=dice.choice([0.1, 0.5, 0.9]),
-                      weights=[dice.choice([1, 4]) for _ in range(6)])
-
-
 class Work:
-    def __init__(self, client: Client, model: Model, settings: Settings, habits: Habits, live_bytes_max: int) -> None:
-        self.habits = habits
+    def __init__(self, client: Client, model: Model, settings: Settings, use: Use, live_bytes_max: int) -> None:
+        self.use = use
+        self.last_lease = 0
         self.client = client
         self.model = model
         self.settings = settings
@@ -66,25 +45,21 @@ class Work:
     def any(self, dice: Random) -> str:
         if not self.model.keys:
             return self.fill(dice)
-        kinds = [self.delete_range, self.delete_scattered, self.revoke]
+        kinds = {self.delete_range: self.use.range_deletes, self.delete_scattered: 1, self.revoke: self.use.revokes}
         if self._room() > self.live_bytes_max // 4 and len(self.model.keys) < KEYS_MAX:
-            if dice.random() < 0.3:
-                return self.fill(dice)
-            kinds += [self.fill, self.overwrite, self.update]
-        return dice.choices(kinds, self.habits.weights[:len(kinds)])[0](dice)
+            kinds |= {self.fill: self.use.fills, self.overwrite: self.use.changes, self.update: self.use.changes}
+        return dice.choices(list(kinds), list(kinds.values()))[0](dice)
 
     def fill(self, dice: Random) -> str:
         """A new folder of similar keys, perhaps on a lease of its own."""
         folder = PREFIX + b"%05x/" % dice.getrandbits(20)
-        key_bytes = any_size(dice, len(folder) + 5, self.habits.key_bytes_max)
-        value_bytes = any_size(dice, 0, self.habits.value_bytes_max)
+        key_bytes = any_size(dice, self.use.key_bytes[0], min(self.use.key_bytes[1], self.settings.key_bytes_max))
+        value_bytes = self._value_bytes(dice)
         padding = any_bytes(dice, key_bytes - len(folder) - 5)
         cut = dice.choice([0, len(padding)])  # keys differ at their start or at their end
-        most = max(1, min(FOLDER_KEYS_MAX, self._piece_bytes() // footprint(bytes(key_bytes), bytes(value_bytes))))
-        count = any_size(dice, min(self.habits.folder_keys_least, most), most)
-        lease = NO_LEASE
-        if dice.random() < self.habits.leased_share:
-            lease = self.client.write("POST", "leases", {"ttl": "30d"})["id"]
+        most = max(1, min(self.use.keys[1], self._piece_bytes() // footprint(bytes(key_bytes), bytes(value_bytes))))
+        count = any_size(dice, min(self.use.keys[0], most), most)
+        lease = self._grant(dice) if dice.random() < self.use.leased_share else NO_LEASE
         puts = [Put(folder + padding[:cut] + b"%05d" % number + padding[cut:], any_bytes(dice, value_bytes), lease)
                 for number in range(count)]
         if dice.random() < 0.3:
@@ -97,7 +72,7 @@ class Work:
         """Gives keys values of other sizes, and moves them to another key's lease or off theirs."""
         keys = self._folder(dice)
         lease = self.model.keys[self._folder(dice)[0]].lease
-        value_bytes_max = any_size(dice, 0, self.habits.value_bytes_max)
+        value_bytes_max = self._value_bytes(dice)
         most = max(1, min(len(keys), self._piece_bytes() // footprint(keys[0], bytes(value_bytes_max))))
         chosen = dice.sample(keys, any_size(dice, 1, most))
         self._put([Put(key, any_bytes(dice, dice.randint(0, value_bytes_max)), lease) for key in chosen])
@@ -146,11 +121,14 @@ class Work:
         leases = [record.lease for record in self.model.keys.values() if record.lease != NO_LEASE]
         if not leases:
             return self.delete_range(dice)
-        lease = dice.choice(leases)
+        lease = dice.choice([leases[-1], dice.choice(leases)])  # what is young tends to end first
         keys = [key for key, record in self.model.keys.items() if record.lease == lease]
         attached = self.client.get(f"leases/{lease}")["attached_keys"]
         require(attached == len(keys), f"lease {lease} has {attached} keys, and should have {len(keys)}")
-        self.client.write("DELETE", f"leases/{lease}")
+        if len(keys) <= ATOMIC_KEYS_MAX:  # safe to repeat, so it can be sent as by a client without a session
+            self.client.call("DELETE", f"leases/{lease}", expected=["leaseNotFound"])
+        else:
+            self.client.write("DELETE", f"leases/{lease}")
         self.model.delete(self.client.revision(), keys, exact=False)
         return f"revoked a lease with {len(keys)} keys"
 
@@ -158,11 +136,21 @@ class Work:
         self.client.call("POST", "compact", {"revision": revision}, expected=["compacted"])
         return f"compacted to revision {revision}"
 
+    def _grant(self, dice: Random) -> str:
+        """Most ids ascend, as etcd's do."""
+        self.last_lease += dice.randint(1, 1 << 32)
+        lease = str(self.last_lease if dice.random() < 0.9 else dice.randrange(1, 1 << 63))
+        self.client.grant(lease, days=30)
+        return lease
+
+    def _value_bytes(self, dice: Random) -> int:
+        return any_size(dice, self.use.value_bytes[0], min(self.use.value_bytes[1], self.settings.value_bytes_max))
+
     def _room(self) -> int:
         return self.live_bytes_max - self.model.live_bytes()
 
     def _piece_bytes(self) -> int:
-        return min(self._room(), int(self.live_bytes_max * self.habits.piece_share))
+        return min(self._room(), int(self.live_bytes_max * self.use.piece_share))
 
     def _folder(self, dice: Random) -> list[bytes]:
         return sorted(self.model.under(dice.choice(self.model.folders())))

@@ -39,6 +39,7 @@ class Life:
         self.counts: Counter[str] = Counter()
         self.backups: list[Backup] = []
         self.restores: list[Path] = []
+        self.use = USES[0]
         self.machines = Machines(settings, binaries, output, loop_devices)
         self.client = Client(self.machines.addresses)
         self.leases = Leases(self.client, settings, cluster_time="lease-time" not in off)
@@ -57,14 +58,17 @@ class Life:
         self.cluster_id = self.client.get("status")["cluster"]
         self.client.open_session()
         self.model = Model(keys, self.client.revision())
-        self.keys = Work(self.client, self.model, self.settings, dice.choice(USES), self.data_bytes_max)
-        self.note(f"used for {self.keys.use.name}")
+        self.keys = Work(self.client, self.model, self.settings, self.use, self.data_bytes_max)
         self.watch = Watch(self.machines.addresses, self.model.revision)
         self.leases.grant(LONG_TTL, renew=False)
 
     def _has_all_features(self) -> bool:
         status = self.client.get("status")
         return bool(status["feature_level"] == status["feature_level_known"])
+
+    def change_use(self, dice: Random) -> None:
+        self.keys.use = self.use = dice.choice(USES)
+        self.note(f"used for {self.use.name}")
 
     def work(self, dice: Random, pieces: int = 1) -> None:
         for _ in range(pieces):

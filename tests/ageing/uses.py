@@ -1,4 +1,4 @@
-"""What a cluster is used for. One mix of work for all lives would hide the rare states of each kind of use."""
+"""What a cluster is used for. One mix of work for a whole life would hide the rare states of each kind of use."""
 
 from __future__ import annotations
 

@@ -1,6 +1,7 @@
 #include "service/server/disk_space.h"
 
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 #include <spdlog/spdlog.h>
 #include <sys/statvfs.h>
 
@@ -9,6 +10,7 @@
 #include <system_error>
 #include <utility>
 #include <variant>
+#include <vector>
 
 #include "raft/base/text.h"
 
@@ -23,6 +25,15 @@ constexpr std::uint64_t kLogHeadroom = 2 * limits::kSegmentBytes;
 std::uint64_t fraction_of(std::uint64_t disk_bytes, std::uint64_t part, std::uint64_t least,
                           std::uint64_t most) {
   return std::clamp<std::uint64_t>(disk_bytes / part / limits::kMiB * limits::kMiB, least, most);
+}
+
+// How much more free space it takes to leave a level than to enter it.
+std::uint64_t hysteresis(std::uint64_t reserve) {
+  return reserve / 8;
+}
+
+std::uint64_t log_headroom_for(std::uint64_t reserve) {
+  return std::min(reserve / 8, kLogHeadroom);
 }
 
 SpaceStatus::Amount amount_at(DiskLevel level) {
@@ -62,11 +73,11 @@ DiskBudget disk_budget(std::uint64_t disk_bytes) {
 DiskLevel disk_level(const DiskUsage& usage, std::uint64_t reserve, bool has_history_to_compact,
                      DiskLevel before) {
   const std::uint64_t free = usage.free();
-  const std::uint64_t step = reserve / 8;
+  const std::uint64_t step = hysteresis(reserve);
   const auto is_below = [&](std::uint64_t limit, DiskLevel level, std::uint64_t more) {
     return free < limit + (before >= level ? more : 0);
   };
-  const std::uint64_t log_headroom = std::min(step, kLogHeadroom);
+  const std::uint64_t log_headroom = log_headroom_for(reserve);
   const auto is_used_up = [&](std::uint64_t bytes, DiskLevel level) {
     return bytes < (before >= level ? 2 * log_headroom : log_headroom);
   };
@@ -82,6 +93,18 @@ DiskLevel disk_level(const DiskUsage& usage, std::uint64_t reserve, bool has_his
   // Hysteresis, so that history is not compacted again every few seconds.
   if (is_below(reserve, DiskLevel::kShort, reserve / 2)) return DiskLevel::kShort;
   return is_below(2 * reserve, DiskLevel::kLow, step) ? DiskLevel::kLow : DiskLevel::kEnough;
+}
+
+std::string room_to_resume(const DiskUsage& usage, std::uint64_t reserve) {
+  const std::uint64_t free = reserve + hysteresis(reserve);
+  const std::uint64_t outside = 2 * log_headroom_for(reserve);
+  std::vector<std::string> conditions;
+  if (usage.free() < free) conditions.push_back(format_size(free) + " are free");
+  if (usage.available < outside) {
+    conditions.push_back(format_size(outside) + " are free outside the state file");
+  }
+  if (usage.checkpoint_blocked) conditions.emplace_back("the pending checkpoint fits");
+  return fmt::format("{}", fmt::join(conditions, " and "));
 }
 
 DiskSpace::DiskSpace(std::filesystem::path directory, std::string member,
@@ -130,10 +153,11 @@ std::uint64_t DiskSpace::temporary_bytes_max() const {
 }
 
 std::string DiskSpace::describe_space() const {
+  const std::string resume = level_ >= DiskLevel::kFull ? room_to_resume(usage_, reserve_) : "";
   return fmt::format(
-      "{} are free in {} ({} of them inside the state file), and {} are kept in reserve",
+      "{} are free in {} ({} of them inside the state file), and {} are kept in reserve{}{}",
       format_size(usage_.free()), directory_.string(), format_size(usage_.reusable),
-      format_size(reserve_));
+      format_size(reserve_), resume.empty() ? "" : "; writes resume once ", resume);
 }
 
 void DiskSpace::log_change(DiskLevel before) const {

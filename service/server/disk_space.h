@@ -59,6 +59,9 @@ enum class DiskLevel : std::uint8_t {
 DiskLevel disk_level(const DiskUsage& usage, std::uint64_t reserve, bool has_history_to_compact,
                      DiskLevel before);
 
+// What is still missing to leave kFull, to follow "writes resume once": "36.0 MiB are free".
+std::string room_to_resume(const DiskUsage& usage, std::uint64_t reserve);
+
 // Whether to accept a message at kExhausted: it must have no entries, or only small ones.
 bool fits_log(const DiskUsage& usage, const raft::Message& message);
 

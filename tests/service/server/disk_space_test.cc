@@ -109,6 +109,21 @@ TEST(DiskSpace, Reason_NamesMemberDirectoryAndSizes) {
   EXPECT_NE(space.space_status().reason.find(directory.path().string()), std::string::npos);
   EXPECT_NE(space.space_status().reason.find("1.0 EiB"), std::string::npos)
       << space.space_status().reason;
+  EXPECT_NE(space.space_status().reason.find("writes resume once 1.1 EiB"), std::string::npos);
+}
+
+TEST(DiskSpace, RoomToResume_IsWhereTheFullLevelEnds) {
+  constexpr std::uint64_t kReserved = 32 * kMiB;
+  const auto is_full = [](const DiskUsage& usage) {
+    return disk_level(usage, kReserved, false, DiskLevel::kFull) >= DiskLevel::kFull;
+  };
+  EXPECT_EQ(room_to_resume({.available = 33 * kMiB}, kReserved), "36.0 MiB are free");
+  EXPECT_TRUE(is_full({.available = 36 * kMiB - 1}));
+  EXPECT_FALSE(is_full({.available = 36 * kMiB}));
+  EXPECT_EQ(room_to_resume({.available = kMiB, .reusable = 90 * kMiB}, kReserved),
+            "8.0 MiB are free outside the state file");
+  EXPECT_TRUE(is_full({.available = 8 * kMiB - 1, .reusable = 90 * kMiB}));
+  EXPECT_FALSE(is_full({.available = 8 * kMiB, .reusable = 90 * kMiB}));
 }
 
 TEST(DiskLevel, Exhausted_AcceptsOnlySmallEntries) {

@@ -59,12 +59,13 @@ void add_restore(CLI::App& snapshot, Action& action) {
       ->type_name("NAME=HOST:PORT,...");
   add_number(
       command, "--attempt", 1, [arguments](std::uint64_t number) { arguments->attempt = number; },
-      "Increase if clients have used an earlier restore of this file; default: 1");
+      "Increase if this file was restored before, so that the clusters get different ids; default: "
+      "1");
   command.footer(
       "Run this once per member, with the same file and the same --initial-cluster, as the user\n"
       "that coordd runs as. Then start all members. The result is a new cluster, so restart the\n"
       "clients of the old one. It has the keys and leases of the backup but no history, and its\n"
-      "revisions continue far above those of the backup.\n\n"
+      "revisions continue above all earlier ones, provided that the members' clocks are right.\n\n"
       "  coordctl snapshot restore FILE --data-dir /var/lib/coord --name n1 \\\n"
       "      --initial-cluster n1=10.0.0.1:4702,n2=10.0.0.2:4702,n3=10.0.0.3:4702");
 }

@@ -152,8 +152,9 @@ ExitCode snapshot_restore(Context& context, const SnapshotRestoreArguments& argu
                              {"revision", Json::number(restored->revision)},
                              {"keys", Json::number(restored->keys)}}));
   } else {
-    out.line(fmt::format("{} is a member of the new cluster {}, with {} keys at revision {}",
-                         arguments.name, cluster, restored->keys, restored->revision));
+    out.line(
+        fmt::format("{} is a member of the new cluster {}, with {} keys and revisions above {}",
+                    arguments.name, cluster, restored->keys, restored->revision));
   }
   if (members->size() > 1) {
     out.note("restore the other members with the same file and --initial-cluster, then start all");

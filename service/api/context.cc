@@ -19,7 +19,10 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
       leader({deps.node, deps.clock, deps.peer_service, deps.why_no_leader, deps.describe},
              options.self, options.leader_timeout, options.limits.waiting_calls_max),
       forwarder(leader, deps.clock, [this] { return not_leader(); }),
-      barrier(deps.node, leader, deps.clock, options.limits.waiting_calls_max),
+      // A restored cluster has its revision only after its first command (state/restored.h). It has
+      // no member records until then either, because publishing one is a command.
+      barrier(deps.node, leader, deps.clock, options.limits.waiting_calls_max,
+              [this] { return deps.state.epoch() == 0 || !deps.state.members().empty(); }),
       scheduler(deps.applier, deps.clock, options.limits.scan_keys_per_slice),
       locks(deps.state, deps.clock, options.limits.waiting_calls_max),
       levels({deps.node, deps.state, deps.applier, deps.clock, deps.peer_service,

@@ -12,6 +12,7 @@
 #include "service/server/random.h"
 #include "service/state/lease_time.h"
 #include "service/state/records.h"
+#include "service/state/restored.h"
 #include "service/state/tokens.h"
 #include "service/store/files.h"
 #include "service/store/lmdb_database.h"
@@ -47,8 +48,9 @@ Status check_empty(const fs::path& directory) {
 // not agree with anyone, and a later restore in its place must not be mistaken for it.
 ClusterId new_cluster(const BackupLabel& label, const RestoreOptions& options) {
   if (options.initial_cluster.size() == 1) return random_id<ClusterId>();
-  std::string canonical =
-      fmt::format("{:016x} {:016x} {} ", label.cluster.value(), label.id, options.attempt);
+  // The level keeps out a member that an older coordctl restored, whose state would differ.
+  std::string canonical = fmt::format("{:016x} {:016x} {} {} ", label.cluster.value(), label.id,
+                                      options.attempt, kRestoreLevel);
   for (const auto& [name, address] : options.initial_cluster)
     canonical += name + "=" + address + ",";
   return ClusterId(std::max<std::uint64_t>(hash64(canonical), 1));  // zero means none
@@ -67,11 +69,19 @@ Identity identity_of(const BackupLabel& label, const RestoreOptions& options) {
   return identity;
 }
 
+// The revision or sequential number until the cluster starts. One that the clock has set must not
+// move ahead of the clock, or a later restore would start below it.
+std::uint64_t provisional_number(std::uint64_t last, std::uint64_t attempt) {
+  const std::uint64_t skipped = last + attempt * kRevisionsSkipped;
+  return skipped <= (kAttemptsMax + 1) * kRevisionsSkipped ? skipped : last + 1;
+}
+
 Meta meta_of_new_cluster(Meta meta, std::uint64_t attempt) {
   meta.epoch += attempt;
-  meta.revision = Revision(meta.revision.value() + attempt * kRevisionsSkipped);
+  meta.level = std::max(meta.level, kRestoreLevel);
+  meta.revision = Revision(provisional_number(meta.revision.value(), attempt));
   meta.compacted = meta.revision;
-  meta.last_sequential += attempt * kRevisionsSkipped;
+  meta.last_sequential = provisional_number(meta.last_sequential, attempt);
   // The history is dropped, so reads by time can go back no further than this.
   if (meta.raised_ms != 0) meta.raised_ms = std::max<std::uint64_t>(meta.time_ms, 1);
   return meta;
@@ -110,9 +120,18 @@ class NewState {
  private:
   void take_meta(std::string_view key, std::string_view value) {
     std::string record;
+    if (key == kRestoredKey) {
+      // The backup is of a restored member that never started.
+      if (RestoredRecord earlier; decode(value, earlier)) backup_level_ = earlier.level;
+      return;
+    }
     if (key == kMetaKey) {
       const Meta meta = read_record<Meta>(Table::kMeta, key, value);
       saved_at_ = {.wall_ms = meta.time_ms, .clock_ms = meta.clock_ms};
+      encode(RestoredRecord{.level = backup_level_.value_or(meta.level),
+                            .skip = attempt_ * kRevisionsSkipped},
+             record);
+      builder_.put(Table::kMeta, kRestoredKey, record);
       encode(meta_of_new_cluster(meta, attempt_), record);
     } else if (key == kLeaseTimeKey) {
       // The old cluster may have acknowledged renewals after the backup, so every TTL starts again.
@@ -130,6 +149,7 @@ class NewState {
   StateBuilder& builder_;
   const std::uint64_t attempt_;
   LeaseTime::Reading saved_at_;
+  std::optional<std::uint16_t> backup_level_;
 };
 
 Result<BackupSummary> build_state(const BackupSource& backup, std::uint64_t attempt,
@@ -145,7 +165,7 @@ Result<BackupSummary> build_state(const BackupSource& backup, std::uint64_t atte
         });
     if (!read.ok()) return read.error();
     if (read->epoch + attempt > limits::kEpochMax ||
-        read->revision.value() + attempt * kRevisionsSkipped > limits::kRevisionMax) {
+        read->revision.value() + attempt * kRevisionsSkipped >= limits::kRevisionMax) {
       return make_error(ErrorCode::kUnsupported, "{} was restored too often: its epoch is {}",
                         backup.name, read->epoch);
     }
@@ -200,7 +220,7 @@ Result<RestoreResult> restore_member(const BackupSource& backup, const RestoreOp
       .cluster = identity.cluster,
       .member = identity.member,
       .epoch = summary->epoch + options.attempt,
-      .revision = Revision(summary->revision.value() + options.attempt * kRevisionsSkipped),
+      .revision = Revision(provisional_number(summary->revision.value(), options.attempt)),
       .keys = summary->keys};
 }
 

@@ -4,9 +4,11 @@
 // The new cluster has a new id. Its state is that of the file, except:
 //   - The membership, the removed members and the history are dropped.
 //   - Tokens are dropped, because some may have been ended since. Users and roles stay.
-//   - The epoch increases by `attempt` and the revision by `attempt` * kRevisionsSkipped. That is
-//     also the compaction revision. So no client of the old cluster sees a revision or a fencing
-//     token decrease, and a resumed watch fails with kCompacted.
+//   - The epoch increases by `attempt`.
+//   - The revision, which is also the compaction revision, moves above all earlier ones when the
+//     cluster starts (service/state/restored.h). So no client sees a revision or a fencing token
+//     decrease or repeat, and a resumed watch fails with kCompacted.
+//   - The feature level is at least kRestoreLevel.
 //
 // The log starts after the state, so the first start needs no quorum of peers
 // (service/server/first_start_quorum.h): the member cannot have lost a vote or an acknowledged
@@ -26,6 +28,7 @@
 
 namespace coord::service {
 
+// What each attempt skips if the clock is unusable.
 // More revisions than a cluster can have made since its last backup: five days at 10,000 a second.
 inline constexpr std::uint64_t kRevisionsSkipped = std::uint64_t{1} << 32;
 inline constexpr std::uint64_t kAttemptsMax = 1000;
@@ -36,8 +39,7 @@ struct RestoreOptions {
   std::filesystem::path data_directory;  // must be empty or not exist
   std::string name;
   std::map<std::string, std::string> initial_cluster;  // all members: name -> peer HOST:PORT
-  // Counts the restores of this file, from 1. Clients may have seen the revisions of an earlier
-  // attempt, so each one starts above all earlier ones.
+  // Counts the restores of this file, from 1. Each gets another cluster id and epoch.
   std::uint64_t attempt = 1;
 };
 
@@ -45,7 +47,7 @@ struct RestoreResult {
   ClusterId cluster;
   MemberId member;
   std::uint64_t epoch = 0;
-  Revision revision;
+  Revision revision;  // a lower bound for the first one
   std::uint64_t keys = 0;
 };
 

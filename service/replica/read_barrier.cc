@@ -27,11 +27,12 @@ constexpr milliseconds kRetryInterval{2};
 }  // namespace
 
 ReadBarrier::ReadBarrier(raft::Node& node, LeaderTracker& leader, Clock clock,
-                         std::size_t waiting_max)
+                         std::size_t waiting_max, std::function<bool()> is_readable)
     : node_(node),
       leader_(leader),
       clock_(std::move(clock)),
       waiting_max_(waiting_max),
+      is_readable_(std::move(is_readable)),
       table_(std::make_shared<Table>()),
       sweeper_(clock_.timer, [this] { return sweep(); }) {}
 
@@ -66,7 +67,8 @@ rpc::Task<Status> ReadBarrier::wait(Instant deadline, Index* index) {
       if (!known.ok()) co_return known;
     }
     const Instant started = clock_.boot_clock();
-    const Result<Index> answer = co_await request_index(deadline);
+    Result<Index> answer = co_await request_index(deadline);
+    if (answer.ok() && !fresh_as_of_ && !is_readable_()) answer = not_confirmed();
     if (answer.ok()) {
       fresh_as_of_ = std::max(fresh_as_of_.value_or(started), started);
       if (index != nullptr) *index = *answer;

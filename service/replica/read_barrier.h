@@ -8,6 +8,7 @@
 #include <kj/async.h>
 
 #include <cstdint>
+#include <functional>
 #include <map>
 #include <memory>
 #include <optional>
@@ -21,7 +22,9 @@ namespace coord::service {
 
 class ReadBarrier {
  public:
-  ReadBarrier(raft::Node& node, LeaderTracker& leader, Clock clock, std::size_t waiting_max);
+  // No barrier succeeds before `is_readable` has returned true once.
+  ReadBarrier(raft::Node& node, LeaderTracker& leader, Clock clock, std::size_t waiting_max,
+              std::function<bool()> is_readable);
   ReadBarrier(const ReadBarrier&) = delete;
   ReadBarrier& operator=(const ReadBarrier&) = delete;
 
@@ -57,6 +60,7 @@ class ReadBarrier {
   LeaderTracker& leader_;
   Clock clock_;
   std::size_t waiting_max_;
+  std::function<bool()> is_readable_;
   bool shut_down_ = false;
   std::optional<Instant> fresh_as_of_;  // by the boot clock
   std::shared_ptr<Table> table_;

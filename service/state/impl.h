@@ -56,6 +56,7 @@ class State::Impl {
   void apply_command(const raft::Entry& entry, schema::Command::Reader command,
                      CommandResults* results);
   void begin(schema::Command::Reader command);
+  void finish_restore(const raft::Entry& entry, std::uint64_t stamp_ms);
   void raise_level(const raft::Entry& entry, std::uint16_t level, std::uint64_t stamp_ms);
   Status apply_auth(schema::AuthCommand::Reader command);
   void change_alarms(schema::AlarmChange::Reader change, CommandResults* results);
@@ -86,6 +87,7 @@ class State::Impl {
   raft::LogId applied_;
   std::uint64_t epoch_;
   std::uint64_t last_sequential_;
+  bool is_just_restored_;     // the tables hold a RestoredRecord
   Origin origin_;             // of the last command
   std::uint64_t raised_ms_;   // Meta::raised_ms
   std::uint64_t now_ms_ = 0;  // the current command's time, as leases and locks record it

@@ -128,6 +128,13 @@ void Keyspace::finish() {
   changes_.clear();
 }
 
+void Keyspace::skip_to(Revision revision) {
+  CHECK_LT(revision_, revision);
+  revision_ = compacted_ = revision;
+  observer_.on_changes(revision_, {});
+  observer_.on_compacted(compacted_);
+}
+
 void Keyspace::skip_revision_zero() {
   if (!revision_.is_zero()) return;
   revision_ = revision_.next();

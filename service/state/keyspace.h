@@ -108,6 +108,8 @@ class Keyspace {
 
   // Revision 0 becomes revision 1, which has no changes.
   void skip_revision_zero();
+  // Continues at a later revision, which has no changes. The history must be empty.
+  void skip_to(Revision revision);
 
  private:
   void change(std::string_view key, KeyRecord record, const std::optional<KeyRecord>& newest);

@@ -5,6 +5,7 @@
 #include "raft/base/limits.h"
 #include "service/state/encoding.h"
 #include "service/state/lease_time.h"
+#include "service/state/restored.h"
 
 namespace coord::service {
 
@@ -297,6 +298,18 @@ bool decode(std::string_view bytes, Meta& record) {
   record.clock_ms = in.u64();
   record.time_ms = in.u64();
   record.raised_ms = in.u64();
+  return in.complete();
+}
+
+void encode(const RestoredRecord& record, std::string& out) {
+  begin(out).u16(record.level).u64(record.skip);
+}
+
+bool decode(std::string_view bytes, RestoredRecord& record) {
+  Decoder in(bytes);
+  if (in.u8() != kRecordVersion) return false;
+  record.level = in.u16();
+  record.skip = in.u64();
   return in.complete();
 }
 

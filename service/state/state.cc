@@ -10,6 +10,7 @@
 #include "service/state/printable.h"
 #include "service/state/range.h"
 #include "service/state/records.h"
+#include "service/state/restored.h"
 
 namespace coord::service {
 
@@ -51,6 +52,7 @@ State::Impl::Impl(Tables& tables, StateObserver& observer, const Meta& meta)
       applied_(meta.applied),
       epoch_(meta.epoch),
       last_sequential_(meta.last_sequential),
+      is_just_restored_(tables.get(Table::kMeta, kRestoredKey).has_value()),
       origin_{.level = meta.level, .clock_ms = meta.clock_ms, .time_ms = meta.time_ms},
       raised_ms_(meta.raised_ms),
       lease_time_(read_lease_time(tables, meta)),
@@ -122,6 +124,7 @@ void State::Impl::apply_command(const raft::Entry& entry, schema::Command::Reade
                                 CommandResults* results) {
   if (command.getVersion() > kFeatureLevel) unknown_command(entry.id.index, command.getVersion());
   begin(command);
+  if (is_just_restored_) finish_restore(entry, command.getStampMs());
   switch (command.which()) {
     case schema::Command::WRITES: {
       const auto writes = command.getWrites();
@@ -207,6 +210,17 @@ void State::Impl::change_alarms(schema::AlarmChange::Reader change, CommandResul
   if (results == nullptr) return;
   results->alarms_after = alarms_.raised();
   if (!status.ok()) results->failure = status.error();
+}
+
+void State::Impl::finish_restore(const raft::Entry& entry, std::uint64_t stamp_ms) {
+  const auto restored = read_record<RestoredRecord>(
+      Table::kMeta, kRestoredKey, tables_.get(Table::kMeta, kRestoredKey).value());
+  writer_.erase(Table::kMeta, kRestoredKey);
+  is_just_restored_ = false;
+  const std::uint16_t level = std::exchange(origin_.level, restored.level);
+  raise_level(entry, level, stamp_ms);
+  keys_.skip_to(Revision(first_number_after(keys_.revision().value(), stamp_ms, restored)));
+  last_sequential_ = first_number_after(last_sequential_, stamp_ms, restored);
 }
 
 void State::Impl::raise_level(const raft::Entry& entry, std::uint16_t level,

@@ -102,6 +102,28 @@ TEST_F(Backup, TakenUnderLoad_RestoresIntoANewCluster) {
   EXPECT_EQ(there.out, "value\n");
 }
 
+TEST_F(Backup, OlderOneAfterANewerOne_ReusesNoRevision) {
+  const auto put = [](Cluster& cluster) {
+    return std::stoull(json_field(cluster.ctl({"-o", "json", "put", "a", "1"}).out, "revision"));
+  };
+  Cluster old({.members = 1});
+  old.start_all();
+  old.wait_until_serving();
+  std::uint64_t highest = 0;
+  for (const char* day : {"monday", "tuesday"}) {
+    highest = put(old);
+    ASSERT_EQ(old.ctl({"snapshot", "save", path(day)}).exit_code, 0);
+  }
+  old.kill_all();
+  for (const char* day : {"tuesday", "monday"}) {
+    Cluster restored;
+    restore(restored, path(day));
+    const std::uint64_t revision = put(restored);
+    EXPECT_GT(revision, highest) << day;
+    highest = revision;
+  }
+}
+
 TEST_F(Backup, WithoutAQuorum_SucceedsOnlyWithStale) {
   Cluster cluster;
   cluster.start_all();

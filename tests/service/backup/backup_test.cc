@@ -4,11 +4,14 @@
 #include <fstream>
 #include <iterator>
 #include <span>
+#include <utility>
+#include <vector>
 
 #include "service/backup/backup_file.h"
 #include "service/backup/restore.h"
 #include "service/server/data_directory.h"
 #include "service/state/lease_time.h"
+#include "service/state/restored.h"
 #include "service/store/lmdb_database.h"
 #include "service/store/snapshot.h"
 #include "tests/service/state/auth_commands.h"
@@ -23,6 +26,8 @@ namespace fs = std::filesystem;
 
 const std::map<std::string, std::string> kMembers = {
     {"n1", "10.0.0.1:4702"}, {"n2", "10.0.0.2:4702"}, {"n3", "10.0.0.3:4702"}};
+
+constexpr std::uint64_t kIn2030Ms = 1'900'000'000'000;
 
 std::string content_of(const fs::path& file) {
   std::ifstream in(file, std::ios::binary);
@@ -54,16 +59,26 @@ class Backups : public ::testing::Test {
     write_file();
   }
 
-  void write_file() {
-    m_.state().save();
-    file_.clear();
-    const auto written =
-        write_snapshot(m_.tables(), m_.state().position().applied, [this](std::string_view bytes) {
-          file_ += bytes;
-          return Status::success();
-        });
-    ASSERT_TRUE(written.ok());
-    file_ += label_text(label_);
+  void write_file() { file_ = backup_of(m_); }
+
+  std::string backup_of(Machine& machine) const {
+    machine.state().save();
+    std::string file;
+    const auto append = [&](std::string_view bytes) {
+      file += bytes;
+      return Status::success();
+    };
+    EXPECT_TRUE(write_snapshot(machine.tables(), machine.state().position().applied, append).ok());
+    return file + label_text(label_);
+  }
+
+  // Restores a member of three into a directory of its own, and loads it.
+  void restore(const std::string& file, Machine& machine, const std::string& name = "n1") {
+    const fs::path directory = in(std::to_string(++restores_));
+    const auto restored = restore_member(
+        source_of(file), {.data_directory = directory, .name = name, .initial_cluster = kMembers});
+    ASSERT_TRUE(restored.ok()) << restored.error().message;
+    load(directory, machine);
   }
 
   // Opens the state in a data directory, as a member would.
@@ -88,6 +103,7 @@ class Backups : public ::testing::Test {
   std::string file_;
   const BackupLabel label_ = new_label(ClusterId(0x1234));
   Machine m_;
+  int restores_ = 0;
 };
 
 TEST_F(Backups, Summary_DescribesTheContents) {
@@ -198,7 +214,10 @@ TEST_F(Backups, Restore_SkipsPastAllRevisionsOfTheOldCluster) {
   EXPECT_FALSE(state.was_removed(MemberId(3)));
   EXPECT_GT(state.members_version(), m_.state().members_version());
 
+  machine.set_now(kIn2030Ms);
+  machine.apply(writes({}));
   const Revision first = state.revision();
+  EXPECT_EQ(state.compacted(), first);
   machine.write_all({put("gone", "back"), put("b", "3")});
   EXPECT_EQ(state.revision(), Revision(first.value() + 2));
   EXPECT_EQ(machine.get("b", first), "b=2");
@@ -243,6 +262,78 @@ TEST_F(Backups, SecondRestore_CreatesAnotherCluster_WithHigherRevisions) {
   EXPECT_NE(second->cluster, first->cluster);
   EXPECT_EQ(second->epoch, first->epoch + 1);
   EXPECT_EQ(second->revision.value(), first->revision.value() + kRevisionsSkipped);
+}
+
+TEST_F(Backups, AnySeriesOfRestores_GrantsEverHigherTokens) {
+  save();
+  std::vector<std::string> backups = {file_};
+  m_.write_all({put("later", "1"), put("later", "2")});
+  backups.push_back(backup_of(m_));
+  std::uint64_t highest = m_.state().revision().value();
+  std::uint64_t now_ms = kIn2030Ms;
+  std::uint64_t lease = 100;
+  // Each cluster adds two backups: from before its start, and from its end.
+  for (const std::size_t backup : {1, 0, 0, 3, 1, 2, 9, 3, 0}) {
+    Machine machine;
+    restore(backups.at(backup), machine);
+    backups.push_back(backup_of(machine));
+    machine.set_now(++now_ms);
+    for (int i = 0; i < 5; ++i, ++lease) {
+      const auto results =
+          machine.write_all({grant(lease), acquire(lock(std::to_string(lease)), lease)});
+      const std::uint64_t token = token_of(results[1]).value();
+      EXPECT_GT(token, std::exchange(highest, token)) << "from backup " << backup;
+    }
+    backups.push_back(backup_of(machine));
+  }
+}
+
+TEST_F(Backups, RestoredMembers_SkipOnceAndAgree_WheneverTheyRestart) {
+  save();
+  Machine steady;
+  Machine restarting;
+  restore(file_, steady, "n1");
+  restore(file_, restarting, "n2");
+  EXPECT_GE(steady.state().level(), kRestoreLevel);
+  std::vector<Revision> revisions;
+  for (const std::uint64_t now_ms : {kIn2030Ms, kIn2030Ms + 1000}) {
+    restarting.restart();
+    for (Machine* machine : {&steady, &restarting}) {
+      machine->set_now(now_ms);
+      machine->write(put("a", "2"));
+    }
+    EXPECT_EQ(restarting.state().position().digest, steady.state().position().digest);
+    revisions.push_back(restarting.state().revision());
+  }
+  EXPECT_EQ(revisions[1], revisions[0].next());
+}
+
+TEST_F(Backups, Restore_SkipsAFixedAmount_WhenTheClockIsUnusable) {
+  save();
+  Machine first;
+  restore(file_, first);
+  first.set_now(kIn2030Ms);
+  first.write(put("a", "2"));
+  for (const std::uint64_t now_ms : {std::uint64_t{1}, kIn2030Ms - 1000, 3 * kIn2030Ms}) {
+    Machine second;
+    restore(backup_of(first), second);
+    second.set_now(now_ms);
+    second.apply(writes({}));
+    EXPECT_EQ(second.state().revision().value(),
+              first.state().revision().value() + 1 + kRevisionsSkipped);
+  }
+}
+
+TEST_F(Backups, Restore_ConvertsAStateOfTheFirstLevel) {
+  m_.write(put("a", "1"));
+  ASSERT_EQ(m_.state().level(), 1);
+  Machine unstarted;
+  restore(backup_of(m_), unstarted);
+  Machine machine;
+  restore(backup_of(unstarted), machine);
+  machine.set_now(kIn2030Ms);
+  machine.write(put("a", "2"));
+  EXPECT_TRUE(machine.state().revision_at(kIn2030Ms).ok());
 }
 
 TEST_F(Backups, Restore_RefusesANonEmptyDirectory) {

@@ -16,6 +16,8 @@ constexpr std::size_t kTextBytesMax = limits::kAddressBytesMax;
 constexpr std::size_t kClusterBytesMax = 16 * limits::kKiB;
 // The other side is unknown, so it may send far less than a member.
 constexpr std::size_t kAnswerBytesMax = 64 * limits::kKiB;
+// A survey includes the lookup of the name, and a write to the peer's disk.
+constexpr Duration kSurveyTimeoutMin = seconds(2);
 
 Result<Identification> decode_identity(schema::PeerIdentity::Reader identity) {
   const std::size_t longest = std::max({identity.getName().size(), identity.getVersion().size(),
@@ -45,7 +47,61 @@ rpc::Task<Result<Identification>> ask(kj::Network& network, kj::Timer& timer, st
   co_return co_await std::move(asking);
 }
 
+rpc::Task<Result<Survey>> ask_and_greet(kj::Network& network, kj::Timer& timer,
+                                        const TransportOptions& options,
+                                        const Transport::Handlers& handlers, PeerClaim peer,
+                                        ClusterId origin) {
+  auto parsed =
+      co_await network.parseAddress(kj::StringPtr(peer.address.c_str(), peer.address.size()));
+  auto stream = co_await parsed->connect();
+  if (Status status = authenticate(*stream, peer, handlers); !status.ok()) co_return status.error();
+  rpc::ConnectionOptions small;
+  small.messages.message_bytes_max = kAnswerBytesMax;
+  auto connection = rpc::Connection::client(kj::mv(stream), timer, small);
+  auto server = connection->bootstrap().castAs<schema::Peer>();
+  const auto answer = co_await server.identifyRequest().send();
+  const auto wire = answer.getIdentity();
+  auto identity = decode_identity(wire);
+  if (!identity.ok()) co_return identity.error();
+  Survey found;
+  found.identity = std::move(*identity);
+  const ClusterId cluster = found.identity.cluster;
+  // In version 0.2 the origin is the cluster id.
+  found.founding.origin = wire.getOrigin() == 0 ? cluster : ClusterId(wire.getOrigin());
+  found.founding.vote = ClusterId(wire.getVote());
+  found.founding.waits_for = wire.getWaitsFor().cStr();
+  const bool is_ours = found.founding.origin == origin;
+  if (cluster.is_zero() && !is_ours) co_return found;
+
+  auto request = server.greetRequest();
+  introduce(options, is_ours ? cluster : origin, peer.member, request.initGreeting());
+  const auto response = co_await request.send();
+  if (response.hasSession()) co_return found;
+  const Error refusal =
+      make_error(static_cast<ErrorCode>(response.getCode()), "{}", response.getFailure().cStr());
+  if (cluster.is_zero() && refusal.code == ErrorCode::kNoQuorum) co_return found;
+  if (cluster.is_zero() || refusal.code == ErrorCode::kShuttingDown) co_return refusal;
+  found.refusal = refusal;
+  co_return found;
+}
+
 }  // namespace
+
+rpc::Task<Result<Survey>> survey(kj::Network& network, kj::Timer& timer,
+                                 const TransportOptions& options,
+                                 const Transport::Handlers& handlers, PeerClaim peer,
+                                 ClusterId origin) {
+  const Duration timeout = std::max(2 * options.silence_timeout, kSurveyTimeoutMin);
+  std::string reason;
+  try {
+    auto asking = ask_and_greet(network, timer, options, handlers, peer, origin);
+    auto asked = timer.timeoutAfter(timeout.count() * kj::NANOSECONDS, std::move(asking).promise());
+    co_return co_await kj::mv(asked);
+  } catch (const kj::Exception& exception) {
+    reason = reason_of(exception);
+  }
+  co_return make_error(ErrorCode::kUnreachable, "{}", reason);
+}
 
 rpc::Task<Result<Identification>> identify(rpc::Connection& connection) {
   auto request = connection.bootstrap().castAs<schema::Peer>().identifyRequest();

@@ -18,6 +18,10 @@ constexpr std::size_t kOpenCallsMax = limits::kInflightAppendsMax;
 Error stopping() {
   return make_error(ErrorCode::kShuttingDown, "this member is stopping");
 }
+
+Error blank() {
+  return make_error(ErrorCode::kNoQuorum, "it has a blank disk, and waits for its first start");
+}
 }  // namespace
 
 void InboundPeers::close() {
@@ -98,11 +102,17 @@ Status PeerBootstrap::check(schema::Greeting::Reader greeting) const {
     return make_error(ErrorCode::kUnsupported, "peer protocol version {} is not supported",
                       greeting.getProtocol());
   }
+  if (greeting.getCluster() == 0) {
+    // A blank peer's survey, which learns whether its certificate would be accepted.
+    const Status status = authenticate(PeerClaim{from, greeting.getAddress().cStr()});
+    return status.ok() ? Status(blank()) : status;
+  }
   if (greeting.getCluster() != options.cluster.value()) {
-    if (greeting.getTo() == options.self.value() && state_->handlers.dialled_by_other_cluster) {
+    if (state_->handlers.dialled_by_other_cluster) {
       state_->handlers.dialled_by_other_cluster(ClusterId(greeting.getCluster()),
                                                 greeting.getAddress().cStr());
     }
+    if (options.cluster.is_zero()) return blank();
     return make_error(ErrorCode::kWrongCluster, "this is cluster {:016x}, not {:016x}",
                       options.cluster.value(), greeting.getCluster());
   }
@@ -140,6 +150,12 @@ kj::Promise<void> PeerBootstrap::identify(IdentifyContext context) {
   out.setClientAddress(self.client_address.c_str());
   out.setInitialCluster(self.initial_cluster.c_str());
   out.setLevel(self.feature_level);
+  if (state_->handlers.founding) {
+    const FoundingStatus founding = state_->handlers.founding();
+    out.setOrigin(founding.origin.value());
+    out.setVote(founding.vote.value());
+    out.setWaitsFor(founding.waits_for.c_str());
+  }
   return kj::READY_NOW;
 }
 

@@ -8,7 +8,6 @@
 #include "raft/transport/codec.h"
 #include "raft/transport/protocol.h"
 #include "raft/transport/transport.h"
-#include "schema/rpc/stream.h"
 
 namespace coord::raft {
 
@@ -109,7 +108,7 @@ rpc::Task<void> Link::connect_once() {
   const auto connect_timeout = std::max(timeout, kConnectTimeoutMin);
   auto address = co_await resolve(connect_timeout);
   auto stream = co_await timer_.timeoutAfter(connect_timeout, address->connect());
-  if (Status status = authenticate(*stream); !status.ok()) {
+  if (Status status = authenticate(*stream, {peer_, address_}, handlers_); !status.ok()) {
     DialFailure failure;
     failure.error = status.error();
     co_return failed(failure);
@@ -136,24 +135,9 @@ rpc::Task<void> Link::connect_once() {
   if (closed_by_peer && handlers_.closed) handlers_.closed(peer_);
 }
 
-// TLS has verified the host, but several members may share one.
-Status Link::authenticate(kj::AsyncIoStream& stream) const {
-  const auto* ours = dynamic_cast<rpc::Stream*>(&stream);
-  if (!handlers_.authenticate || ours == nullptr || ours->tls() == nullptr) return {};
-  const rpc::Remote remote{
-      .address = address_, .encrypted = true, .certificate = ours->tls()->peer_certificate()};
-  return handlers_.authenticate(remote, PeerClaim{peer_, address_});
-}
-
 rpc::Task<Result<schema::PeerSession::Client>> Link::handshake(rpc::Connection& connection) {
   auto request = connection.bootstrap().castAs<schema::Peer>().greetRequest();
-  auto greeting = request.initGreeting();
-  greeting.setCluster(options_.cluster.value());
-  greeting.setFrom(options_.self.value());
-  greeting.setTo(peer_.value());
-  greeting.setProtocol(kProtocol);
-  greeting.setIncarnation(options_.incarnation.value());
-  greeting.setAddress(options_.address.c_str());
+  introduce(options_, options_.cluster, peer_, request.initGreeting());
   auto response = co_await request.send();
   if (!response.hasSession()) {
     Error error;

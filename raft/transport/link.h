@@ -48,7 +48,6 @@ class Link final : private kj::TaskSet::ErrorHandler {
   kj::Promise<kj::Own<kj::NetworkAddress>> resolve(kj::Duration timeout);
   // Runs one connection, from dialling until it closes.
   rpc::Task<void> connect_once();
-  Status authenticate(kj::AsyncIoStream& stream) const;
   // Returns an error if either side rejects the other.
   rpc::Task<Result<schema::PeerSession::Client>> handshake(rpc::Connection& connection);
   rpc::Task<std::optional<Identification>> identify_responder(rpc::Connection& connection,

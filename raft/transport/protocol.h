@@ -8,6 +8,7 @@
 #include "raft/transport/transport.h"
 #include "schema/peer.capnp.h"
 #include "schema/rpc/connection.h"
+#include "schema/rpc/stream.h"
 
 namespace coord::raft {
 
@@ -31,6 +32,34 @@ inline rpc::ConnectionOptions connection_options(const TransportOptions& options
   connection.messages.stall_timeout = 2 * options.silence_timeout;
   return connection;
 }
+
+// Fills in this member's half of the handshake.
+inline void introduce(const TransportOptions& options, ClusterId cluster, MemberId to,
+                      schema::Greeting::Builder greeting) {
+  greeting.setCluster(cluster.value());
+  greeting.setFrom(options.self.value());
+  greeting.setTo(to.value());
+  greeting.setProtocol(kProtocol);
+  greeting.setIncarnation(options.incarnation.value());
+  greeting.setAddress(options.address.c_str());
+}
+
+// Checks the certificate of a peer that was dialled. TLS has verified the host, but several members
+// may share one.
+inline Status authenticate(kj::AsyncIoStream& stream, const PeerClaim& peer,
+                           const Transport::Handlers& handlers) {
+  const auto* ours = dynamic_cast<rpc::Stream*>(&stream);
+  if (!handlers.authenticate || ours == nullptr || ours->tls() == nullptr) return {};
+  const rpc::Remote remote{
+      .address = peer.address, .encrypted = true, .certificate = ours->tls()->peer_certificate()};
+  return handlers.authenticate(remote, peer);
+}
+
+// Implements Transport::survey(). The references must outlive the task.
+rpc::Task<Result<Survey>> survey(kj::Network& network, kj::Timer& timer,
+                                 const TransportOptions& options,
+                                 const Transport::Handlers& handlers, PeerClaim peer,
+                                 ClusterId origin);
 
 // Decodes and validates messages from a peer, whether they arrive in its calls or in the results of
 // ours, and passes them to the handler one by one. Stops at the first invalid message; the earlier

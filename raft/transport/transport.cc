@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "raft/base/check.h"
 #include "raft/base/prng.h"
 #include "raft/transport/inbound.h"
 #include "raft/transport/link.h"
@@ -73,6 +74,16 @@ class Transport::Impl final : public Admission {
 
   kj::Promise<void> listen(kj::Own<kj::ConnectionReceiver> receiver) {
     return server_.listen(kj::mv(receiver));
+  }
+
+  void set_cluster(ClusterId cluster) {
+    CHECK(options_.cluster.is_zero() || options_.cluster == cluster, "the cluster id changes");
+    options_.cluster = cluster;
+  }
+
+  rpc::Task<Result<Survey>> survey(MemberId member, std::string address, ClusterId origin) {
+    return raft::survey(network_, timer_, options_, handlers_, {member, std::move(address)},
+                        origin);
   }
 
   void set_peers(const std::map<MemberId, std::string>& peers) {
@@ -205,7 +216,7 @@ class Transport::Impl final : public Admission {
 
   kj::Network& network_;
   kj::Timer& timer_;
-  const TransportOptions options_;
+  TransportOptions options_;
   const Handlers handlers_;
   const Handlers link_handlers_;
   Prng random_;
@@ -222,6 +233,15 @@ Transport::~Transport() noexcept {}
 
 kj::Promise<void> Transport::listen(kj::Own<kj::ConnectionReceiver> receiver) {
   return impl_->listen(kj::mv(receiver));
+}
+
+void Transport::set_cluster(ClusterId cluster) {
+  impl_->set_cluster(cluster);
+}
+
+rpc::Task<Result<Survey>> Transport::survey(MemberId member, std::string address,
+                                            ClusterId origin) {
+  return impl_->survey(member, std::move(address), origin);
 }
 
 void Transport::set_peers(const std::map<MemberId, std::string>& peers) {

@@ -41,7 +41,7 @@
 namespace coord::raft {
 
 struct TransportOptions {
-  ClusterId cluster;
+  ClusterId cluster;  // while it is zero, every handshake is refused: see set_cluster()
   MemberId self;
   Incarnation incarnation;
   // HOST:PORT at which peers that do not know this member yet can dial it.
@@ -86,6 +86,20 @@ struct DialFailure {
   std::optional<Identification> found = {};
 };
 
+// A member's part in founding its cluster: see PeerIdentity in schema/peer.capnp.
+struct FoundingStatus {
+  ClusterId origin = {};
+  ClusterId vote = {};
+  std::string waits_for = {};
+};
+
+// What Transport::survey() finds at a peer's address.
+struct Survey {
+  Identification identity;
+  FoundingStatus founding;
+  std::optional<Error> refusal = {};  // of the handshake, if there was one
+};
+
 class Transport {
  public:
   struct Handlers {
@@ -112,11 +126,12 @@ class Transport {
     // Optional, for diagnostics: called on each failed connection attempt, including a refused
     // handshake.
     std::function<void(MemberId, const DialFailure&)> dial_failed;
-    // Optional: a member of another cluster dialled this member as one of its own. `address` is the
-    // one in its handshake.
+    // Optional: a member of another cluster dialled this address, for any of its members.
+    // `address` is the one in its handshake.
     std::function<void(ClusterId, const std::string& address)> dialled_by_other_cluster;
     // Optional: returns this member's identity, for Peer.identify.
     std::function<Identification()> identify;
+    std::function<FoundingStatus()> founding = {};
     // Optional: decides by TLS alone whether to talk to the other side, before anything that it
     // says is believed. There is no claim if it only asks for this member's identity.
     std::function<Status(const rpc::Remote&, const std::optional<PeerClaim>&)> authenticate = {};
@@ -127,6 +142,14 @@ class Transport {
 
   // Serves connections from other members on an address that the caller has bound.
   kj::Promise<void> listen(kj::Own<kj::ConnectionReceiver> receiver);
+
+  // Sets the cluster id if it was zero. Must precede set_peers() then.
+  void set_cluster(ClusterId cluster);
+
+  // Asks for the identity at `address`, on a connection of its own. A handshake with `member`
+  // follows: under the server's cluster id if it has `origin` too, and otherwise under `origin`, so
+  // that a running cluster learns of the conflict. Error: no answer, or a refused certificate.
+  rpc::Task<Result<Survey>> survey(MemberId member, std::string address, ClusterId origin);
 
   // Sets the peers and the HOST:PORT at which each is dialled. May include `self`.
   void set_peers(const std::map<MemberId, std::string>& peers);

@@ -44,6 +44,9 @@ const SpaceStatus& Api::space_status() const {
 kj::Promise<Result<Index>> Api::read_index(Duration timeout) {
   return run_read_barrier(*context_, context_->deps.clock.now() + timeout);
 }
+void Api::set_cluster(ClusterId cluster) {
+  context_->options.cluster = cluster;
+}
 void Api::fill(schema::Header::Builder header) const {
   context_->fill(header);
 }

@@ -47,6 +47,9 @@ class Api {
   // The Forward capability, for peers.
   capnp::Capability::Client peer_capability();
 
+  // Sets the id in the responses' headers, once a first start has settled it.
+  void set_cluster(ClusterId cluster);
+
   // For metrics.
   const Context& context() const { return *context_; }
 

@@ -80,7 +80,8 @@ Result<SurvivingState> recover_from(const DataDirectory& data, const Identity& i
 
   SurvivingState found;
   found.name = identity.name;
-  found.cluster = identity.cluster;
+  const auto founding = DataDirectory::read_founding(data.path());
+  found.cluster = founding.ok() ? cluster_of(identity, *founding) : identity.cluster;
   if (const auto unusable = data.why_unusable()) found.warning = unusable->message;
   found.committed = state.revision();
   found.entries_in_doubt = restored->entries.size();

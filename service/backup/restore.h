@@ -10,10 +10,9 @@
 //     decrease or repeat, and a resumed watch fails with kCompacted.
 //   - The feature level is at least kRestoreLevel.
 //
-// The log starts after the state, so the first start needs no quorum of peers
-// (service/server/first_start_quorum.h): the member cannot have lost a vote or an acknowledged
-// entry. That holds only once. A member that later loses its directory must be rebuilt from the
-// others, never from the file again.
+// A restored directory is blank: its member makes a first start (service/server/first_start.h),
+// which settles the cluster's id. The id in the identity is only the origin, which is the same for
+// all members that may found the cluster together.
 #pragma once
 
 #include <cstdint>

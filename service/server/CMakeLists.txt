@@ -2,7 +2,7 @@ find_package(CLI11 REQUIRED)
 
 # The part that offline tools need to work on the data directory of a stopped member.
 coord_library(service_data_directory
-  SOURCES addresses.cc data_directory.cc
+  SOURCES addresses.cc data_directory.cc member_files.cc
   DEPS service_store service_state schema_rpc raft_base)
 coord_library(
   service_server
@@ -11,6 +11,7 @@ coord_library(
     client_port.cc
     config.cc
     disk_space.cc
+    first_start.cc
     incarnations.cc
     initial_cluster.cc
     join.cc

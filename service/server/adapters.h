@@ -74,18 +74,19 @@ class Observers final : public StateObserver, public raft::NodeObserver {
 // Sends the node's messages through the transport.
 class TransportLinks final : public raft::PeerLinks {
  public:
-  explicit TransportLinks(std::function<bool()> participates)
-      : participates_(std::move(participates)) {}
+  explicit TransportLinks(const LocalMembership& membership) : membership_(membership) {}
 
   void attach(raft::Transport* transport) { transport_ = transport; }
-  // Drops messages, which Raft tolerates, while there is no transport (during shutdown) or while
-  // this member does not take part in consensus.
+  // Drops messages, which Raft tolerates, while there is no transport (during shutdown).
   void send(std::vector<raft::Message> messages) override {
-    if (transport_ != nullptr && participates_()) transport_->send(std::move(messages));
+    if (transport_ == nullptr) return;
+    // The core is built before a first start settles the id, so it knows only the origin.
+    for (raft::Message& message : messages) message.cluster = membership_.cluster();
+    transport_->send(std::move(messages));
   }
 
  private:
-  std::function<bool()> participates_;
+  const LocalMembership& membership_;
   raft::Transport* transport_ = nullptr;
 };
 

@@ -31,17 +31,25 @@ rpc::ServerOptions rpc_options() {
 }
 
 // All that a client without TLS reaches at a port that requires it.
-class PlainTextRefusal final : public schema::Coord::Server {
+class LoginRefusal final : public schema::Coord::Server {
+ public:
+  explicit LoginRefusal(Error why) : why_(std::move(why)) {}
+
  protected:
   kj::Promise<void> login(LoginContext call) override {
-    encode(make_error(ErrorCode::kTls,
-                      "this port accepts only TLS: give the client the cluster's CA (--tls-ca)"),
-           call.getResults().initFailure());
+    encode(why_, call.getResults().initFailure());
     return kj::READY_NOW;
   }
+
+ private:
+  const Error why_;
 };
 
 }  // namespace
+
+schema::Coord::Client refuse_logins(Error why) {
+  return kj::heap<LoginRefusal>(std::move(why));
+}
 
 ClientPort::ClientPort(kj::Timer& timer, const ConnectionLimits& limits, MemberTls& tls,
                        http::Server& http, etcd::Server& grpc, Connect connect)
@@ -123,7 +131,11 @@ kj::Promise<void> ClientPort::serve_grpc(rpc::Arrival arrival) {
 }
 
 capnp::Capability::Client ClientPort::bootstrap(const rpc::Server::Peer& connection) {
-  if (!tls_.admits_client(connection.remote())) return kj::heap<PlainTextRefusal>();
+  if (!tls_.admits_client(connection.remote())) {
+    return refuse_logins(
+        make_error(ErrorCode::kTls,
+                   "this port accepts only TLS: give the client the cluster's CA (--tls-ca)"));
+  }
   ClientPeer peer = describe(connection.remote());
   peer.logged_in = [connection] { connection.handshake_done(); };
   peer.backlog = [connection] { return connection.backlog(); };

@@ -22,6 +22,9 @@ namespace etcd {
 class Server;
 }
 
+// A bootstrap capability that fails every login.
+schema::Coord::Client refuse_logins(Error why);
+
 class ClientPort final {
  public:
   // Returns the bootstrap capability for one connection.

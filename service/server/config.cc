@@ -191,7 +191,8 @@ Result<Values> read_all(const CLI::App& flags, Environment environment,
 
 // Determines this member's cluster and its peer port.
 Status derive_cluster(const Values& values, ServerConfig& config) {
-  if (values.has("initial-cluster") && values.has("join")) {
+  // A rebuild keeps the member's usual settings, and may need to be told where the others are.
+  if (values.has("initial-cluster") && values.has("join") && !config.rebuild) {
     return invalid(
         "{}: initial-cluster starts a new cluster and join enters a running one: give "
         "one of them",
@@ -375,8 +376,9 @@ Status derive_timing(const Values& values, ServerConfig& config) {
                  config.heartbeat.count());
 }
 
-Result<ServerConfig> derive_config(const Values& values) {
+Result<ServerConfig> derive_config(const Values& values, bool rebuild) {
   ServerConfig config;
+  config.rebuild = rebuild;
   config.name = values.text("name");
   config.data_dir = values.has("data-dir") ? values.text("data-dir") : "coord-data/" + config.name;
   for (const auto part : {derive_cluster, derive_addresses, derive_tls, derive_timing,
@@ -551,10 +553,9 @@ ParsedConfig parse_config(std::vector<std::string> arguments, Environment enviro
   std::vector<std::string> warnings = misspelled_variables(variables);
   const auto values = read_all(*flags, environment, warnings);
   if (!values) return usage_error(values.error());
-  auto config = derive_config(*values);
+  auto config = derive_config(*values, flags->count("--rebuild") > 0);
   if (!config) return usage_error(config.error());
   config->warnings.insert(config->warnings.begin(), warnings.begin(), warnings.end());
-  config->rebuild = flags->count("--rebuild") > 0;
   if (flags->count("--check-config") > 0)
     return PrintAndExit{format_effective_settings(*values, *config), 0};
   if (flags->count("--sample-config") > 0) return PrintAndExit{sample(*values), 0};

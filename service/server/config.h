@@ -76,7 +76,7 @@ struct ServerConfig {
   std::vector<std::string> warnings;
 
   // Both are derived from `initial_cluster`, which must be set, so that all members compute the
-  // same ids. (A cluster of one uses a random cluster id instead.)
+  // same origin (first_start.h) and member ids. A cluster of one has a random origin instead.
   ClusterId cluster_id() const;
   MemberId member_id(const std::string& member) const;
 

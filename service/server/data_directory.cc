@@ -4,13 +4,13 @@
 #include <fmt/format.h>
 #include <sys/file.h>
 #include <unistd.h>
-#include <algorithm>
 #include <cerrno>
 #include <cstring>
 #include <fstream>
 #include <sstream>
 #include <utility>
 #include "raft/base/hash.h"
+#include "service/server/member_files.h"
 #include "service/store/files.h"
 
 namespace coord::service {
@@ -81,9 +81,20 @@ Status rename_if_exists(const fs::path& from, const fs::path& to) {
 }
 
 Result<bool> marker_exists(const fs::path& file) {
-  const auto found = read_file(file);
-  if (!found) return found.error();
-  return found->has_value();
+  std::error_code error;
+  const bool there = fs::exists(file, error);
+  if (!error) return there;
+  return make_error(ErrorCode::kIo, "cannot access {}: {}", file.string(), error.message());
+}
+
+Status write_and_sync(const fs::path& path, const std::string& text) {
+  const FileDescriptor file(::open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644));
+  if (!file.valid()) return file_error("create", path);
+  if (::write(file.get(), text.data(), text.size()) != static_cast<ssize_t>(text.size())) {
+    return file_error("write", path);
+  }
+  if (::fsync(file.get()) != 0) return file_error("sync", path);
+  return Status::success();
 }
 
 }  // namespace
@@ -145,6 +156,29 @@ Result<std::optional<Identity>> DataDirectory::read_identity(const fs::path& pat
   return std::optional<Identity>(std::move(*found));
 }
 
+Result<FoundingRecord> DataDirectory::read_founding(const fs::path& path) {
+  const fs::path file = path / "founding";
+  const auto text = read_file(file);
+  if (!text) return text.error();
+  if (!*text) return FoundingRecord();
+  const auto bare = without_checksum(**text);
+  if (!bare) return make_error(bare.error().code, "{}: {}", file.string(), bare.error().message);
+  std::istringstream in(*bare);
+  std::string word;
+  std::uint64_t vote = 0;
+  std::uint64_t cluster = 0;
+  in >> std::hex >> word >> vote >> word >> cluster;
+  return FoundingRecord{.vote = ClusterId(vote), .cluster = ClusterId(cluster)};
+}
+
+Status DataDirectory::set_founding(const FoundingRecord& record) {
+  const std::string text =
+      fmt::format("vote {:016x}\ncluster {:016x}\n", record.vote.value(), record.cluster.value());
+  Status written = replace_file(path_ / "founding", with_checksum(text));
+  if (written.ok()) founding_ = record;
+  return written;
+}
+
 Result<DataDirectory> DataDirectory::lock(const fs::path& given) {
   std::error_code error;
   const fs::path path = fs::absolute(given, error);
@@ -155,7 +189,11 @@ Result<DataDirectory> DataDirectory::lock(const fs::path& given) {
   }
   auto lock = take_lock(path / "lock");
   if (!lock) return lock.error();
-  return DataDirectory(path, *lock);
+  DataDirectory directory(path, *lock);
+  const auto has_participated = marker_exists(path / "begun");
+  if (!has_participated) return has_participated.error();
+  directory.has_participated_ = *has_participated;
+  return directory;
 }
 
 Result<DataDirectory> DataDirectory::open(const fs::path& given, const Identity& identity) {
@@ -183,9 +221,9 @@ Result<DataDirectory> DataDirectory::open(const fs::path& given, const Identity&
     return found.error();
   }
   if (const auto unusable = directory.why_unusable()) return *unusable;
-  const auto has_participated = marker_exists(path / "begun");
-  if (!has_participated) return has_participated.error();
-  directory.has_participated_ = *has_participated;
+  const auto founding = read_founding(path);
+  if (!founding) return founding.error();
+  directory.founding_ = *founding;
   std::error_code error;
   if (directory.has_participated_ &&
       (!fs::exists(directory.log(), error) || fs::is_empty(directory.log(), error))) {
@@ -206,24 +244,17 @@ Status DataDirectory::mark_participated() {
 
 // A crash at any point leaves either the old identity, with no vote and no entries, or the new one.
 // Recorded incarnations are never deleted: the old list may be used again, and peers then rely on
-// this member to recognize one that has lost its disk (first_start_quorum.h).
+// this member to recognize one that has lost its disk (first_start.h).
 Status DataDirectory::start_over(const Identity& identity) {
   const auto found = read_identity(path_);
   if (!found) return found.error();
   CHECK(*found && (*found)->incarnation == identity.incarnation, "not of this directory");
-  std::error_code error;
+  const auto files = find_member_files(path_);
+  if (!files) return files.error();
   // This must come first: the file `begun` without a log is treated as corruption.
-  fs::remove(path_ / "begun", error);
-  if (!error) {
-    if (Status synced = sync_directory(path_); !synced.ok()) return synced;
-  }
-  for (const fs::path& gone : {log(), state(), snapshot()}) {
-    if (!error) fs::remove_all(gone, error);
-  }
-  if (error) {
-    return make_error(ErrorCode::kIo, "cannot empty the data directory {}: {}", path_.string(),
-                      error.message());
-  }
+  if (Status gone = remove_durably({path_ / "begun", path_ / "founding"}); !gone.ok()) return gone;
+  if (Status gone = remove_durably(files->data); !gone.ok()) return gone;
+  founding_ = {};
   has_participated_ = false;
   if (Status kept =
           rename_if_exists(incarnations(), incarnations_path_for(path_, (*found)->cluster));
@@ -270,46 +301,36 @@ Result<std::optional<RebuildPlan>> DataDirectory::rebuild_plan() const {
   return std::optional(std::move(plan));
 }
 
-namespace {
-
-// Whether `entry` is `file`, a directory above it, or a rotated copy such as audit.log.1.
-bool holds_or_continues(const fs::path& entry, const fs::path& file) {
+Status DataDirectory::check_reset() const {
+  const auto files = find_member_files(path_);
+  if (!files) return files.error();
   std::error_code error;
-  const std::string name = entry.filename().string();
-  for (fs::path at = fs::absolute(file, error); at.has_relative_path(); at = at.parent_path()) {
-    if (!fs::equivalent(at.parent_path(), entry.parent_path(), error)) continue;
-    const std::string kept = at.filename().string();
-    if (name == kept) return true;
-    const bool rotated = name.starts_with(kept + ".") || name.starts_with(kept + "-");
-    if (rotated && at.filename() == file.filename()) return true;
+  if (!files->foreign.empty() && !fs::exists(path_ / "identity", error) &&
+      !fs::exists(path_ / "rebuild", error)) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "{} has no identity file, and {} is not Coord's: is --data-dir right?",
+                      path_.string(), files->foreign.front().string());
   }
-  return false;
+  if (Status status = check_removable(path_, *files); !status.ok()) return status;
+  // The plan is written before any space is freed.
+  const fs::path draft = path_ / "rebuild.new";
+  const Status written = write_and_sync(draft, "test\n");
+  fs::remove(draft, error);
+  return written;
 }
 
-}  // namespace
-
-Status DataDirectory::reset_for_rebuild(const Identity& identity, const RebuildPlan& plan,
-                                        const std::vector<fs::path>& keep) {
+Status DataDirectory::reset_for_rebuild(const Identity& identity, const RebuildPlan& plan) {
   std::string text =
       fmt::format("{:016x} {}\n", plan.member.value(), plan.learner ? "learner" : "voter");
   for (const std::string& address : plan.others) text += address + "\n";
   if (Status noted = replace_file(path_ / "rebuild", with_checksum(text)); !noted.ok()) {
     return noted;
   }
-  std::error_code error;
-  for (const auto& entry : fs::directory_iterator(path_, error)) {
-    const fs::path name = entry.path().filename();
-    const bool kept = std::ranges::any_of(keep, [&](const fs::path& file) {
-      return !file.empty() && holds_or_continues(entry.path(), file);
-    });
-    if (!error && !kept && name != "lock" && name != "rebuild") fs::remove_all(entry.path(), error);
-  }
-  if (error) {
-    return make_error(ErrorCode::kIo, "cannot empty the data directory {}: {}", path_.string(),
-                      error.message());
-  }
-  // Otherwise a power failure could bring back an old marker file next to the new identity.
-  if (Status synced = sync_directory(path_); !synced.ok()) return synced;
+  const auto files = find_member_files(path_);
+  if (!files) return files.error();
+  // Durably, or a power failure could bring back an old file next to the new identity.
+  if (Status gone = remove_durably(files->data); !gone.ok()) return gone;
+  if (Status gone = remove_durably(files->records); !gone.ok()) return gone;
   return replace_file(path_ / "identity", to_text(identity));
 }
 
@@ -335,7 +356,8 @@ DataDirectory::DataDirectory(DataDirectory&& other) noexcept
       lock_(std::exchange(other.lock_, -1)),
       is_new_(other.is_new_),
       has_participated_(other.has_participated_),
-      is_being_rebuilt_(other.is_being_rebuilt_) {}
+      is_being_rebuilt_(other.is_being_rebuilt_),
+      founding_(other.founding_) {}
 
 DataDirectory& DataDirectory::operator=(DataDirectory&& other) noexcept {
   std::swap(path_, other.path_);
@@ -343,6 +365,7 @@ DataDirectory& DataDirectory::operator=(DataDirectory&& other) noexcept {
   std::swap(is_new_, other.is_new_);
   std::swap(has_participated_, other.has_participated_);
   std::swap(is_being_rebuilt_, other.is_being_rebuilt_);
+  std::swap(founding_, other.founding_);
   return *this;
 }
 
@@ -377,15 +400,7 @@ Result<std::optional<std::string>> read_file(const fs::path& path) {
 
 Status replace_file(const fs::path& path, const std::string& text) {
   const fs::path draft = path.string() + ".new";
-  {
-    const FileDescriptor file(
-        ::open(draft.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644));
-    if (!file.valid()) return file_error("create", draft);
-    if (::write(file.get(), text.data(), text.size()) != static_cast<ssize_t>(text.size())) {
-      return file_error("write", draft);
-    }
-    if (::fsync(file.get()) != 0) return file_error("sync", draft);
-  }
+  if (Status written = write_and_sync(draft, text); !written.ok()) return written;
   return rename_durably(draft, path);
 }
 

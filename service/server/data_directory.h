@@ -1,6 +1,7 @@
 // A member's data directory: its layout, lock, identity and marker files.
 //
-//   identity   cluster id, member id, name, incarnation and initial members; written once
+//   identity   origin, member id, name, incarnation and initial members; written once
+//   founding   the vote and the cluster id of the first start (first_start.h)
 //   lock       held by the process that uses the directory
 //   met        the peers' incarnations (incarnations.h)
 //   met-...    the same, recorded under another identity: see start_over()
@@ -31,6 +32,7 @@
 namespace coord::service {
 
 struct Identity {
+  // The origin, which labels the log. Peers and clients see cluster_of().
   ClusterId cluster;
   MemberId member;
   std::string name;
@@ -47,6 +49,20 @@ struct Identity {
 
   friend bool operator==(const Identity&, const Identity&) = default;
 };
+
+// How far the first start has got. Each id is zero at first, and then never changes.
+struct FoundingRecord {
+  ClusterId vote = {};
+  ClusterId cluster = {};
+
+  friend bool operator==(const FoundingRecord&, const FoundingRecord&) = default;
+};
+
+// The cluster id of a member that takes part in consensus. There is no record if it joined later,
+// or if version 0.2 made its first start.
+inline ClusterId cluster_of(const Identity& identity, const FoundingRecord& record) {
+  return record.cluster.is_zero() ? identity.cluster : record.cluster;
+}
 
 // What is needed to resume a rebuild.
 struct RebuildPlan {
@@ -65,13 +81,15 @@ class DataDirectory {
   // Reads the identity without locking or modifying the directory; nullopt if it has none yet.
   // Errors: kCorrupt, kIo, kUnsupported.
   static Result<std::optional<Identity>> read_identity(const std::filesystem::path& path);
+  // The same for the founding record. Errors: kCorrupt, kIo.
+  static Result<FoundingRecord> read_founding(const std::filesystem::path& path);
   // Locks the directory and creates whatever is missing. Errors: kInUse, kWrongCluster,
   // kWrongMember, kCorrupt, kIo. After mark_removed() or mark_damaged() it fails with
   // kMemberRemoved or kCorrupt and the stored message. It also fails with kCorrupt if the member
   // has participated and its log is missing, because its vote and acknowledged entries are lost.
   static Result<DataDirectory> open(const std::filesystem::path& path, const Identity& identity);
 
-  // Only takes the lock; checks neither owner nor contents. Errors: kInUse, kIo.
+  // Takes the lock; checks neither owner nor contents. Errors: kInUse, kIo.
   static Result<DataDirectory> lock(const std::filesystem::path& path);
 
   DataDirectory(DataDirectory&& other) noexcept;
@@ -88,6 +106,8 @@ class DataDirectory {
   // This member has been allowed to take part in consensus (the marker `begun`).
   bool has_participated() const { return has_participated_; }
   [[nodiscard]] Status mark_participated();
+  const FoundingRecord& founding() const { return founding_; }
+  [[nodiscard]] Status set_founding(const FoundingRecord& record);
   // Replaces the identity with one of another cluster, and deletes log and state. Used when the
   // member list is corrected before the member has voted or stored an entry. The incarnation must
   // stay the same, because peers may have recorded it.
@@ -107,11 +127,11 @@ class DataDirectory {
   bool is_being_rebuilt() const { return is_being_rebuilt_; }
   // Returns nullopt if there is no plan.
   Result<std::optional<RebuildPlan>> rebuild_plan() const;
-  // Deletes all contents and writes the new identity. If it is interrupted, open() rejects the
-  // directory.
-  // The files in `keep` and their rotated copies stay.
-  [[nodiscard]] Status reset_for_rebuild(const Identity& identity, const RebuildPlan& plan,
-                                         const std::vector<std::filesystem::path>& keep = {});
+  // Fails, naming the obstacle, if reset_for_rebuild() would. Changes nothing.
+  [[nodiscard]] Status check_reset() const;
+  // Deletes the member's files (member_files.h) and writes the new identity. If it is interrupted,
+  // open() rejects the directory.
+  [[nodiscard]] Status reset_for_rebuild(const Identity& identity, const RebuildPlan& plan);
   [[nodiscard]] Status end_rebuild();
 
  private:
@@ -122,6 +142,7 @@ class DataDirectory {
   bool is_new_ = false;
   bool has_participated_ = false;
   bool is_being_rebuilt_ = false;
+  FoundingRecord founding_;
 };
 
 // Helpers for small files that are read and replaced as a whole. Any thread; they block on the

@@ -4,7 +4,7 @@
 // which others may rely on. It could form a majority that contradicts an earlier one (Raft §3.8).
 // So both sides send their incarnation in the handshake, and a member keeps the first one that it
 // sees for each peer permanently. The record is durable before any other message of that
-// connection is processed. For peers that never saw the old disk, see first_start_quorum.h.
+// connection is processed. For peers that never saw the old disk, see first_start.h.
 //
 // Loop thread. The file is written only on the first contact with a peer, and on a worker thread,
 // because the event loop must not block on the disk.

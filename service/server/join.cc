@@ -16,6 +16,9 @@ namespace coord::service {
 namespace {
 
 constexpr auto kAskTimeout = 5 * kj::SECONDS;
+// A cluster that was started together with this member has no id for a few seconds.
+constexpr int kFirstStartTries = 16;
+constexpr auto kFirstStartPause = 250 * kj::MILLISECONDS;
 
 [[noreturn]] void throw_failure(schema::Failure::Reader failure) {
   kj::throwFatalException(kj::Exception(kj::Exception::Type::FAILED, __FILE__, __LINE__,
@@ -29,6 +32,7 @@ rpc::Task<ClusterInfo> ask(Dialer dialer, std::string address) {
   if (members.hasFailure()) throw_failure(members.getFailure());
   ClusterInfo found;
   found.id = connection->cluster();
+  found.has_leader = members.getLeader() != 0;
   for (const auto member : members.getMembers()) {
     found.members.push_back({.id = MemberId(member.getId()),
                              .name = member.getName().cStr(),
@@ -44,7 +48,8 @@ Status check_name_and_address_unused(const ClusterInfo& found, const ServerConfi
     if (member.name == config.name) {
       return make_error(ErrorCode::kMemberExists,
                         "the cluster has a member named '{}' already, at {}: choose another "
-                        "--name, or remove that member first",
+                        "--name, or remove that member first. If this is that member and it has "
+                        "lost its disk, add --rebuild",
                         member.name, member.peer_address);
     }
     if (member.peer_address == config.advertise_peer) {
@@ -80,13 +85,21 @@ Error to_error(schema::Failure::Reader failure) {
 rpc::Task<kj::Own<ClusterConnection>> dial_cluster(Dialer dialer, std::string address) {
   auto parsed =
       co_await dialer.client_ports.parseAddress(kj::StringPtr(address.c_str(), address.size()));
-  auto stream = co_await parsed->connect();
-  auto connection = rpc::Connection::client(kj::mv(stream), dialer.loop.timer());
-  auto login = connection->bootstrap().castAs<schema::Coord>().loginRequest();
-  login.initClient().setName("coordd");
-  auto logged_in = co_await login.send();
-  if (logged_in.hasFailure()) throw_failure(logged_in.getFailure());
-  co_return kj::heap<ClusterConnection>(kj::mv(connection), kj::mv(logged_in));
+  for (int tries = 1;; ++tries) {
+    auto stream = co_await parsed->connect();
+    auto connection = rpc::Connection::client(kj::mv(stream), dialer.loop.timer());
+    auto login = connection->bootstrap().castAs<schema::Coord>().loginRequest();
+    login.initClient().setName("coordd");
+    auto logged_in = co_await login.send();
+    if (!logged_in.hasFailure()) {
+      co_return kj::heap<ClusterConnection>(kj::mv(connection), kj::mv(logged_in));
+    }
+    if (to_error(logged_in.getFailure()).code != ErrorCode::kNoQuorum ||
+        tries == kFirstStartTries) {
+      throw_failure(logged_in.getFailure());
+    }
+    co_await dialer.loop.timer().afterDelay(kFirstStartPause);
+  }
 }
 
 Result<ClusterInfo> describe_cluster(Dialer dialer, const std::string& address) {

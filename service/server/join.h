@@ -50,6 +50,7 @@ struct ClusterInfo {
   ClusterId id;
   std::vector<MemberRecord> members;
   std::set<MemberId> learners;
+  bool has_leader = false;
 };
 // Fetches the cluster's id and members from a client address. Error: kUnreachable.
 Result<ClusterInfo> describe_cluster(Dialer dialer, const std::string& address);

@@ -38,6 +38,16 @@ kj::Promise<void> keep_listening(kj::Promise<void> listening, const char* what) 
   });
 }
 
+LocalMembership::Options membership_options(const ServerConfig& config, const DataDirectory& data,
+                                            const Identity& identity, const MemberParts& parts) {
+  return {.peer_address = config.advertise_peer,
+          .incarnations = parts.incarnations,
+          .is_first_start = needs_first_start(identity, parts.restored, data.has_participated()),
+          .listening_time = parts.has_new_peer_address
+                                ? Duration(0)
+                                : listening_time(config.advertise_peer, config.election)};
+}
+
 }  // namespace
 
 MemberEnvironment real_environment(rpc::Loop& loop) {
@@ -77,11 +87,10 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
       state_(std::move(parts.state)),
       disk_(environment_.post, environment_.run),
       peers_(identity.member, [this](MemberId member) { return api_->name_of(member); }),
-      membership_(data, identity, config.advertise_peer, parts.incarnations,
-                  FirstStartQuorum(identity, parts.restored, data.has_participated()), *state_,
+      membership_(data, identity, membership_options(config, data, identity, parts), *state_,
                   environment_.timer, disk_, membership_handlers(std::move(ended))),
       applier_(std::make_unique<Applier>(*state_, clock())),
-      links_([this] { return membership_.participates(); }),
+      links_(membership_),
       wakeup_(environment_.timer),
       peers_listening_(kj::READY_NOW),
       clients_listening_(kj::READY_NOW),
@@ -156,8 +165,11 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
   etcd_ = make_etcd_server();
   http_ = std::make_unique<http::Server>(http_options(), http_dependencies());
   clients_ = std::make_unique<ClientPort>(
-      environment_.timer, connection_limits_, *tls_, *http_, *etcd_,
-      [this](ClientPeer peer) { return api_->client_capability(std::move(peer)); });
+      environment_.timer, connection_limits_, *tls_, *http_, *etcd_, [this](ClientPeer peer) {
+        // libcoord keeps to the cluster id of its first login.
+        if (!cluster().is_zero()) return api_->client_capability(std::move(peer));
+        return refuse_logins(make_error(ErrorCode::kNoQuorum, "{}", why_no_leader()));
+      });
   if (parts.monitoring.get() != nullptr) {
     monitoring_listening_ =
         keep_listening(clients_->listen_for_monitoring(kj::mv(parts.monitoring)), "metrics");
@@ -185,6 +197,7 @@ void Member::finish(kj::WaitScope& scope) {
 }
 
 void Member::disconnect() {
+  membership_.disconnect();
   links_.attach(nullptr);
   for (auto* task :
        {&peers_listening_, &clients_listening_, &etcd_listening_, &monitoring_listening_,
@@ -242,7 +255,7 @@ raft::CoreOptions Member::core_options(std::size_t cached_log_bytes) const {
 
 raft::TransportOptions Member::transport_options() const {
   raft::TransportOptions options;
-  options.cluster = membership_.identity().cluster;
+  options.cluster = cluster();
   options.self = membership_.identity().member;
   options.incarnation = membership_.identity().incarnation;
   options.address = config_.advertise_peer;
@@ -258,7 +271,10 @@ raft::TransportOptions Member::transport_options() const {
 raft::Transport::Handlers Member::transport_handlers() {
   return {
       .receive = [this](raft::Message message) { receive(std::move(message)); },
-      .closed = [this](MemberId peer) { node_->peer_closed(peer); },
+      .closed =
+          [this](MemberId peer) {
+            if (membership_.participates()) node_->peer_closed(peer);
+          },
       .unreachable = [this](MemberId peer) { node_->peer_unreachable(peer); },
       .service = [this] { return api_->peer_capability(); },
       .invalid_input =
@@ -269,24 +285,49 @@ raft::Transport::Handlers Member::transport_handlers() {
       .handshake_done =
           [this](MemberId peer) {
             peers_.reached(peer);
-            membership_.on_handshake(peer);
+            membership_.accepted_by(peer);
           },
       .refused = [this](MemberId peer, const Error& error) { membership_.refused(peer, error); },
-      .dial_failed =
-          [this](MemberId peer, const raft::DialFailure& failure) {
-            peers_.failed(environment_.now(), peer,
-                          explain(failure, membership_.identity(), api_->name_of(peer)));
-          },
+      .dial_failed = [this](MemberId peer,
+                            const raft::DialFailure& failure) { dial_failed(peer, failure); },
       .dialled_by_other_cluster =
           [this](ClusterId cluster, const std::string& address) {
             membership_.dialled_by_other_cluster(cluster, address);
           },
       .identify = [this] { return identify(); },
+      .founding = [this] { return membership_.founding_status(); },
       .authenticate =
           [this](const rpc::Remote& remote, const std::optional<raft::PeerClaim>& claim) {
             if (!claim || !remote.certificate) return tls_->admit_peer(remote, std::nullopt);
             return tls_->admit_peer(remote, claimed_member(*claim));
           }};
+}
+
+void Member::dial_failed(MemberId peer, const raft::DialFailure& failure) {
+  peers_.failed(environment_.now(), peer,
+                explain(failure, membership_.identity(), cluster(), api_->name_of(peer)));
+}
+
+// Until the id is settled, the transport dials nobody, and only surveys show who is in reach.
+rpc::Task<Result<raft::Survey>> Member::survey(MemberId peer, std::string address) {
+  const ClusterId origin = membership_.identity().cluster;
+  auto asking = transport_->survey(peer, std::move(address), origin);
+  const Result<raft::Survey> found = co_await std::move(asking);
+  peers_.set_wait_reason(peer, found.ok() ? found->founding.waits_for : std::string());
+  if (!cluster().is_zero()) co_return found;
+  raft::DialFailure failure;
+  if (!found.ok()) {
+    failure.error = found.error();
+  } else if (found->founding.origin != origin || found->identity.member != peer) {
+    failure.found = found->identity;
+  } else if (found->refusal) {
+    failure.error = *found->refusal;
+  } else {
+    peers_.reached(peer);
+    co_return found;
+  }
+  dial_failed(peer, failure);
+  co_return found;
 }
 
 // What the configuration says about a member counts, not what the other side says.
@@ -311,7 +352,15 @@ LocalMembership::Handlers Member::membership_handlers(std::function<void(const E
   return {.peers =
               [this](const auto& addresses) {
                 peers_.set_members(addresses);
-                transport_->set_peers(addresses);
+                if (!cluster().is_zero()) transport_->set_peers(addresses);
+              },
+          .survey = [this](MemberId peer,
+                           std::string address) { return survey(peer, std::move(address)); },
+          .settled =
+              [this] {
+                api_->set_cluster(cluster());
+                transport_->set_cluster(cluster());
+                transport_->set_peers(node_->status().configuration.addresses);
               },
           .other_voters = [this](const auto& voters) { digests_->set_others(voters); },
           .ended = std::move(ended),
@@ -320,7 +369,7 @@ LocalMembership::Handlers Member::membership_handlers(std::function<void(const E
 }
 
 raft::Identification Member::identify() const {
-  return {.cluster = membership_.identity().cluster,
+  return {.cluster = cluster(),
           .member = membership_.identity().member,
           .name = config_.name,
           .incarnation = membership_.identity().incarnation,
@@ -338,7 +387,7 @@ Duration Member::leader_timeout() const {
 
 ApiOptions Member::api_options() const {
   ApiOptions options;
-  options.cluster = membership_.identity().cluster;
+  options.cluster = cluster();
   options.self = membership_.identity().member;
   options.limits = config_.limits;
   options.limits.clients.connections = connection_limits_.logins;
@@ -445,7 +494,8 @@ http::Dependencies Member::http_dependencies() {
 }
 
 std::string Member::why_no_leader() const {
-  if (const auto idle = membership_.why_not_serving()) return *idle;
+  // The member that the others cannot reach learns that only from them.
+  if (const auto idle = membership_.why_not_serving()) return *idle + peers_.wait_reasons();
   return peers_.why_no_leader(node_->status().configuration);
 }
 
@@ -476,10 +526,12 @@ rpc::Task<void> Member::poll_waiting_peers() {
 
 void Member::receive(raft::Message message) {
   if (!membership_.accepts_from(message.from) || !space_.may_receive(message)) return;
+  message.cluster = membership_.identity().cluster;  // see TransportLinks
   node_->receive(std::move(message));
 }
 
 void Member::end_turn() {
+  if (!membership_.participates()) return;  // a sole voter would elect itself
   const Instant now = environment_.now();
   node_->pump(now);
   wakeup_.set(now, node_->deadline());

@@ -97,6 +97,8 @@ struct MemberParts {
   std::unique_ptr<State> state;
   raft::Restored restored;
   Incarnations::Known incarnations;
+  // The system chose the peer port, so no cluster knows it.
+  bool has_new_peer_address = false;
   DiskBudget shares;
   std::size_t cached_log_bytes = raft::CoreOptions().cached_log_bytes_max;
 };
@@ -126,12 +128,15 @@ class Member {
   // For tests and simulations.
   const raft::Node& node() const { return *node_; }
   const State& state() const { return *state_; }
+  ClusterId cluster() const { return membership_.cluster(); }
 
  private:
   Clock clock() const;
   raft::CoreOptions core_options(std::size_t cached_log_bytes) const;
   raft::TransportOptions transport_options() const;
   raft::Transport::Handlers transport_handlers();
+  void dial_failed(MemberId peer, const raft::DialFailure& failure);
+  rpc::Task<Result<raft::Survey>> survey(MemberId peer, std::string address);
   ClaimedMember claimed_member(const raft::PeerClaim& claim) const;
   Duration leader_timeout() const;
   ApiOptions api_options() const;

@@ -32,11 +32,11 @@ std::string sanitize(std::string_view text) {
 
 }  // namespace
 
-std::string explain(const raft::DialFailure& failure, const Identity& self,
+std::string explain(const raft::DialFailure& failure, const Identity& self, ClusterId cluster,
                     const std::string& peer) {
   if (!failure.found) return failure.error.message;
   const raft::Identification& found = *failure.found;
-  if (found.cluster == self.cluster) {
+  if (!cluster.is_zero() && found.cluster == cluster) {
     return fmt::format("{} answers there, not {}", found.name, peer);
   }
   const std::string who = found.name == peer ? "it" : found.name + " answers there, and";
@@ -51,6 +51,17 @@ std::string explain(const raft::DialFailure& failure, const Identity& self,
   if (ours.size() > 1 && ours != *theirs) {
     return fmt::format("{} was started with a different --initial-cluster than this member: {}",
                        who, difference(ours, *theirs));
+  }
+  if (ours == *theirs && found.name != peer) {
+    return fmt::format("{} answers there, not {}", found.name, peer);
+  }
+  if (ours == *theirs && found.cluster.is_zero()) {
+    return "it has the same --initial-cluster, but not the same backup: restore all members from "
+           "one file and with one --attempt, or none";
+  }
+  if (ours == *theirs) {
+    return "it belongs to another cluster with the same --initial-cluster: one of the two data "
+           "directories is left from an earlier cluster, or was restored from a backup";
   }
   return fmt::format("{} belongs to another cluster, with the members {}", who, to_text(*theirs));
 }
@@ -152,9 +163,17 @@ std::string PeerHealth::describe(MemberId id) const {
   return fmt::format("{} at {}{}", name, peer.address, peer.error ? ": " + *peer.error : "");
 }
 
+std::string PeerHealth::wait_reasons() const {
+  std::string text;
+  for (const auto& [id, peer] : peers_) {
+    if (!peer.connected || peer.waits_for.empty()) continue;
+    text += fmt::format("; {} reports: {}", sanitize(name_of_(id)), peer.waits_for);
+  }
+  return text;
+}
+
 std::string PeerHealth::why_no_leader(const raft::Configuration& configuration) const {
   std::string missing;
-  std::string waiting;
   std::size_t in_reach = 0;
   for (const MemberId id : configuration.voters) {
     const auto found = peers_.find(id);
@@ -162,15 +181,12 @@ std::string PeerHealth::why_no_leader(const raft::Configuration& configuration) 
     if (found == peers_.end()) continue;
     const Peer& peer = found->second;
     if (peer.error) missing += (missing.empty() ? "" : "; ") + describe(id);
-    if (peer.connected && !peer.waits_for.empty()) {
-      waiting += fmt::format("; {} reports: {}", sanitize(name_of_(id)), peer.waits_for);
-    }
   }
   const bool majority = 2 * in_reach > configuration.voters.size();
   std::string text = majority ? "no leader is known: none has been elected yet"
                               : "no leader is known: a majority of the members is out of reach";
   if (!missing.empty()) text += (majority ? "; out of reach: " : ": ") + missing;
-  return text + waiting;
+  return text + wait_reasons();
 }
 
 std::string bound_address(kj::ConnectionReceiver& receiver) {

@@ -25,9 +25,9 @@
 
 namespace coord::service {
 
-// Describes a failed connection attempt and its likely cause. `self` is the dialing member; `peer`
-// is the name of the member that it expected.
-std::string explain(const raft::DialFailure& failure, const Identity& self,
+// Describes a failed connection attempt and its likely cause. `self` is the dialing member, and
+// `cluster` its cluster id, if settled; `peer` is the name of the member that it expected.
+std::string explain(const raft::DialFailure& failure, const Identity& self, ClusterId cluster,
                     const std::string& peer);
 
 class PeerHealth {
@@ -64,6 +64,8 @@ class PeerHealth {
 
   // Returns "n3 at 127.0.0.1:24359", plus ": Connection refused" or similar if it is unreachable.
   std::string describe(MemberId peer) const;
+  // Returns "; n2 reports: ..." for each peer in reach that does not vote yet.
+  std::string wait_reasons() const;
   // The error message for a request that needs a leader when there is none.
   std::string why_no_leader(const raft::Configuration& configuration) const;
 

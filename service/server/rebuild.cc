@@ -20,6 +20,7 @@
 #include "schema/rpc/task.h"
 #include "service/server/join.h"
 #include "service/state/printable.h"
+#include "service/state/state.h"
 
 namespace coord::service {
 
@@ -90,6 +91,13 @@ rpc::Task<Result<MemberId>> ask_change(schema::Membership::Client members, FillC
   co_return MemberId(answer.getMember());
 }
 
+rpc::Task<Result<MemberId>> change_members(Dialer dialer, std::vector<std::string> others,
+                                           FillChange change) {
+  return ask_any<MemberId>(dialer, std::move(others), [change](schema::Membership::Client members) {
+    return ask_change(std::move(members), change);
+  });
+}
+
 // --- Finding the other members -------------------------------------------------------------------
 
 // The peer addresses in the log's last configuration. Empty if the log is unreadable or has none.
@@ -144,6 +152,8 @@ Result<DescribedAt> find_others(Dialer dialer, const ServerConfig& config,
                                 const std::set<std::string>& peers,
                                 std::vector<std::string> clients, std::optional<ClusterId> wanted) {
   std::string reasons;
+  std::optional<ClusterId> other_cluster;
+  std::optional<DescribedAt> leaderless;  // second choice: it may be left from an earlier cluster
   const auto note = [&reasons](const std::string& reason) {
     reasons += (reasons.empty() ? "" : "; ") + reason;
   };
@@ -154,6 +164,8 @@ Result<DescribedAt> find_others(Dialer dialer, const ServerConfig& config,
             .wait(dialer.loop.wait_scope());
     if (!found.ok()) {
       note(found.error().message);
+    } else if (found->cluster.is_zero()) {
+      note(fmt::format("{} has a blank disk too", peer));
     } else if (found->client_address.empty()) {
       note(fmt::format("{} advertises no client address", peer));
     } else {
@@ -166,10 +178,22 @@ Result<DescribedAt> find_others(Dialer dialer, const ServerConfig& config,
     if (!found.ok()) {
       note(found.error().message);
     } else if (wanted && found->id != *wanted) {
-      note(fmt::format("{} belongs to another cluster, {:016x}", client, found->id.value()));
-    } else {
+      other_cluster = found->id;
+    } else if (found->has_leader) {
       return DescribedAt(std::move(*found), client);
+    } else if (!leaderless) {
+      leaderless.emplace(std::move(*found), client);
     }
+  }
+  if (leaderless) return std::move(*leaderless);
+  if (other_cluster) {
+    return make_error(
+        ErrorCode::kWrongCluster,
+        "{} holds the data of the cluster {:016x}, but the members in reach belong to "
+        "{:016x}, so nothing was changed. The directory is left from an earlier "
+        "cluster, or was restored from a backup. To give up its data, empty it and "
+        "run --rebuild again",
+        config.data_dir.string(), wanted->value(), other_cluster->value());
   }
   if (reasons.empty()) {
     return make_error(ErrorCode::kInvalidArgument,
@@ -217,17 +241,11 @@ auto with_retries(Dialer dialer, const Try& attempt) {
 
 // The members that correspond to this directory: by id, or by name in case the identity file is
 // lost or an earlier rebuild already replaced it.
-std::vector<MemberRecord> previous_members(const ClusterInfo& cluster,
-                                           const std::optional<Identity>& identity,
+std::vector<MemberRecord> previous_members(const ClusterInfo& cluster, MemberId id,
                                            const std::string& name) {
   std::vector<MemberRecord> previous;
   for (const auto& member : cluster.members) {
-    // Member ids are unique only within a cluster.
-    const bool has_id =
-        identity && identity->cluster == cluster.id && identity->member == member.id;
-    if (member.name == name || has_id) {
-      previous.push_back(member);
-    }
+    if (member.name == name || member.id == id) previous.push_back(member);
   }
   return previous;
 }
@@ -260,33 +278,102 @@ Status check_that_none_runs(Dialer dialer, const std::vector<std::string>& other
 Status remove_from_cluster(Dialer dialer, const std::vector<std::string>& others,
                            const MemberRecord& old_member) {
   return with_retries(dialer, [&]() -> Status {
-    const auto removed = ask_any<MemberId>(dialer, others,
-                                           [&old_member](schema::Membership::Client members) {
-                                             return ask_change(std::move(members),
-                                                               [id = old_member.id](auto change) {
-                                                                 change.setRemove(id.value());
-                                                               });
-                                           })
-                             .promise()
-                             .wait(dialer.loop.wait_scope());
+    const FillChange remove = [&old_member](schema::MemberChange::Builder change) {
+      change.setRemove(old_member.id.value());
+    };
+    const auto removed =
+        change_members(dialer, others, remove).promise().wait(dialer.loop.wait_scope());
     if (removed.ok() || removed.error().code == ErrorCode::kMemberNotFound) return {};
     return make_error(removed.error().code, "the old {} cannot be removed from the cluster: {}",
                       old_member.name, removed.error().message);
   });
 }
 
-// Files that may lie in the data directory, and that the cluster cannot give back.
-std::vector<std::filesystem::path> files_to_keep(const ServerConfig& config) {
-  std::vector<std::filesystem::path> files = {config.audit_log, config.data_dir / "audit.log"};
-  for (const rpc::TlsFiles& tls : {config.client_tls.files, config.peer_tls.files}) {
-    files.insert(files.end(), {tls.ca, tls.certificate, tls.key});
+// A mistyped --data-dir or a swapped disk must not cost the cluster a second member.
+Status check_names_and_addresses(const ClusterInfo& cluster, const ServerConfig& config,
+                                 const std::vector<MemberRecord>& previous) {
+  for (const MemberRecord& member : cluster.members) {
+    const bool is_previous = std::ranges::count(previous, member.id, &MemberRecord::id) > 0;
+    const bool has_our_address = member.peer_address == config.advertise_peer;
+    if (!is_previous && has_our_address) {
+      return make_error(ErrorCode::kMemberExists,
+                        "the member '{}' has the peer address {}, so nothing was changed: correct "
+                        "--name or --listen-peer, or remove that member first",
+                        member.name, member.peer_address);
+    }
+    if (is_previous && !has_our_address && member.name != config.name) {
+      return make_error(
+          ErrorCode::kWrongMember,
+          "the data directory {} belongs to the member '{}', this is '{}', so nothing "
+          "was changed: correct --data-dir or --name",
+          config.data_dir.string(), member.name, config.name);
+    }
   }
-  return files;
+  return {};
+}
+
+FillChange add_learner(const ServerConfig& config) {
+  return [&config](schema::MemberChange::Builder change) {
+    auto wanted = change.initAddLearner();
+    wanted.setName(config.name.c_str());
+    wanted.setPeerAddress(config.advertise_peer.c_str());
+  };
+}
+
+// Asks the cluster to add `fresh` while the old member still has its name. The leader checks the
+// name after the caller's rights and after it has found `fresh` at its address, so that refusal
+// shows that nothing else is in the way.
+Status check_that_it_can_be_added(Dialer dialer, const ServerConfig& config, const Identity& fresh,
+                                  const std::vector<std::string>& others,
+                                  kj::ConnectionReceiver& peer_port, MemberTls& tls) {
+  raft::TransportOptions options;  // without a cluster id, so it only identifies itself
+  options.tls = tls.for_peer_port();
+  raft::Transport::Handlers handlers;
+  handlers.identify = [&] {
+    return raft::Identification{.cluster = fresh.cluster,
+                                .member = fresh.member,
+                                .name = fresh.name,
+                                .incarnation = fresh.incarnation,
+                                .empty = true,
+                                .version = version_text(),
+                                .client_address = config.advertise_client,
+                                .feature_level = kFeatureLevel};
+  };
+  handlers.authenticate = [&tls](const rpc::Remote& remote, const std::optional<raft::PeerClaim>&) {
+    return tls.admit_peer(remote, std::nullopt);
+  };
+  raft::Transport transport(dialer.peer_ports, dialer.loop.timer(), options, handlers);
+  const auto listening =
+      transport.listen({&peer_port, kj::NullDisposer::instance}).eagerlyEvaluate(nullptr);
+  return with_retries(dialer, [&]() -> Status {
+    const auto added = change_members(dialer, others, add_learner(config))
+                           .promise()
+                           .wait(dialer.loop.wait_scope());
+    if (added.ok() || added.error().code == ErrorCode::kMemberExists) return {};
+    return make_error(added.error().code,
+                      "the cluster could not add this member again, so nothing was changed: {}",
+                      added.error().message);
+  });
+}
+
+// The cluster whose data the directory holds, which no other cluster may replace. None if it has
+// never taken part in consensus, or is marked as removed, as a cluster of one that was started by
+// mistake is.
+std::optional<ClusterId> cluster_with_data_in(const DataDirectory& data,
+                                              const std::optional<Identity>& identity) {
+  const std::optional<Error> unusable = data.why_unusable();
+  const auto founding = DataDirectory::read_founding(data.path());
+  if (!identity || !founding || !data.has_participated() ||
+      (unusable && unusable->code == ErrorCode::kMemberRemoved)) {
+    return std::nullopt;
+  }
+  return cluster_of(*identity, *founding);
 }
 
 }  // namespace
 
-Status begin_rebuild(Dialer dialer, const ServerConfig& config) {
+Status begin_rebuild(Dialer dialer, const ServerConfig& config, kj::ConnectionReceiver& peer_port,
+                     MemberTls& tls) {
   auto data = DataDirectory::lock(config.data_dir);
   if (!data) return data.error();
   std::optional<Identity> identity;
@@ -303,17 +390,23 @@ Status begin_rebuild(Dialer dialer, const ServerConfig& config) {
     return {};
   }
 
-  // A directory marked as removed may hold a cluster of one that was started by mistake.
-  const bool is_of_the_cluster =
-      identity && !(unusable && unusable->code == ErrorCode::kMemberRemoved);
+  if (Status status = data->check_reset(); !status.ok()) {
+    return make_error(status.error().code, "nothing was changed: {}", status.error().message);
+  }
+  // An interrupted rebuild has given up the data already, and may have deleted any of the files.
+  const std::optional<ClusterId> own_cluster =
+      *plan ? std::nullopt : cluster_with_data_in(*data, identity);
   std::vector<std::string> clients = config.join;
   if (*plan) clients.insert(clients.end(), (*plan)->others.begin(), (*plan)->others.end());
-  const auto found =
-      find_others(dialer, config, known_peers(config, *data, identity), std::move(clients),
-                  is_of_the_cluster ? std::optional(identity->cluster) : std::nullopt);
+  const auto found = find_others(dialer, config, known_peers(config, *data, identity),
+                                 std::move(clients), own_cluster);
   if (!found) return found.error();
   const auto& [cluster, asked_at] = *found;
-  const std::vector<MemberRecord> previous = previous_members(cluster, identity, config.name);
+  const std::vector<MemberRecord> previous =
+      previous_members(cluster, own_cluster ? identity->member : MemberId(), config.name);
+  if (Status status = check_names_and_addresses(cluster, config, previous); !status.ok()) {
+    return status;
+  }
   if (previous.size() == cluster.members.size()) {
     return make_error(
         ErrorCode::kInvalidArgument,
@@ -334,19 +427,23 @@ Status begin_rebuild(Dialer dialer, const ServerConfig& config) {
   }
   if (Status status = check_that_none_runs(dialer, next.others, previous); !status.ok())
     return status;
+  const Identity fresh = new_identity(cluster, config.name);
+  if (std::ranges::count(previous, config.name, &MemberRecord::name) > 0) {
+    Status status = check_that_it_can_be_added(dialer, config, fresh, next.others, peer_port, tls);
+    if (!status.ok()) return status;
+  }
 
   spdlog::warn(
-      "rebuilding this member, {}: {}. It is replaced by a new member of the same name, and the "
-      "contents of {} by the cluster's data",
+      "rebuilding this member, {}: {}. It is replaced by a new member of the same name, and its "
+      "data in {} by the cluster's",
       config.name, unusable ? unusable->message : "its data directory shows no damage",
       config.data_dir.string());
   for (const auto& old_member : previous) {
     if (Status status = remove_from_cluster(dialer, next.others, old_member); !status.ok())
       return status;
   }
-  const Identity fresh = new_identity(cluster, config.name);
   next.member = fresh.member;
-  return data->reset_for_rebuild(fresh, next, files_to_keep(config));
+  return data->reset_for_rebuild(fresh, next);
 }
 
 namespace {
@@ -364,16 +461,10 @@ rpc::Task<Result<bool>> advance(Dialer dialer, const ServerConfig& config,
   if (self != progress->end() && !self->caught_up) co_return false;
   if (self != progress->end() && plan.learner) co_return true;
   const bool must_join = self == progress->end();
-  const FillChange change = [&config, &plan, must_join](schema::MemberChange::Builder builder) {
-    if (!must_join) return builder.setPromote(plan.member.value());
-    auto wanted = builder.initAddLearner();
-    wanted.setName(config.name.c_str());
-    wanted.setPeerAddress(config.advertise_peer.c_str());
+  const FillChange promote = [&plan](schema::MemberChange::Builder change) {
+    change.setPromote(plan.member.value());
   };
-  auto changing =
-      ask_any<MemberId>(dialer, plan.others, [&change](schema::Membership::Client members) {
-        return ask_change(std::move(members), change);
-      });
+  auto changing = change_members(dialer, plan.others, must_join ? add_learner(config) : promote);
   const auto changed = co_await std::move(changing);
   if (!changed.ok()) co_return changed.error();
   co_return !must_join;

@@ -2,7 +2,7 @@
 // addresses.
 //
 // The member may have lost votes and acknowledged entries, so it must not continue under its old
-// id (Raft §3.8, first_start_quorum.h, raft/core/old_copies.cc). The old id is removed from the
+// id (Raft §3.8, first_start.h, raft/core/old_copies.cc). The old id is removed from the
 // cluster first, so that nothing depends on it any more. Then the member joins like any new one:
 // with a new id, and as a learner until it has caught up.
 //
@@ -24,13 +24,17 @@
 #include "service/server/config.h"
 #include "service/server/data_directory.h"
 #include "service/server/join.h"
+#include "service/server/member_tls.h"
 
 namespace coord::service {
 
-// Performs the steps up to writing the new identity, running the loop while it waits. Errors, none
-// of which loses data: kInUse (the member is running), kUnreachable, kNoQuorum (the others are no
-// majority), kInvalidArgument (no other member is known).
-[[nodiscard]] Status begin_rebuild(Dialer dialer, const ServerConfig& config);
+// Performs the steps up to writing the new identity, running the loop while it waits. The old id is
+// removed only after the checks that the later steps can succeed, for which the cluster dials
+// `peer_port`. Errors, none of which loses data: kInUse (the member is running), kUnreachable,
+// kNoQuorum (the others are no majority), kInvalidArgument (no other member is known),
+// kWrongCluster, kWrongMember, kMemberExists, kIo.
+[[nodiscard]] Status begin_rebuild(Dialer dialer, const ServerConfig& config,
+                                   kj::ConnectionReceiver& peer_port, MemberTls& tls);
 
 // Performs the remaining steps while the member runs on `data`. Does nothing if no rebuild is in
 // progress. All arguments must outlive the promise.

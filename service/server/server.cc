@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "schema/rpc/network.h"
+#include "service/server/first_start.h"
 #include "service/server/initial_cluster.h"
 #include "service/server/join.h"
 #include "service/server/member.h"
@@ -227,7 +228,9 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
   if (!tls) return tls.error();
   const Dialer dialer{loop, (*tls)->client_network(), (*tls)->peer_network()};
   if (config.rebuild) {
-    if (Status begun = begin_rebuild(dialer, config); !begun.ok()) return begun.error();
+    if (Status begun = begin_rebuild(dialer, config, *peers->receiver, **tls); !begun.ok()) {
+      return begun.error();
+    }
   }
   auto identity = identity_of(dialer, config);
   if (!identity) return identity.error();
@@ -244,12 +247,16 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
   auto incarnations = Incarnations::read(data->incarnations());
   if (!incarnations) return incarnations.error();
   (*parts)->incarnations = std::move(*incarnations);
+  (*parts)->has_new_peer_address = config.advertise_peer != given.advertise_peer;
+  const bool awaits_id = identity->initial.size() > 1 && data->founding().cluster.is_zero() &&
+                         needs_first_start(*identity, (*parts)->restored, data->has_participated());
   spdlog::info(
-      "coordd {}: serving clients on {}, members on {}, member {} of cluster {:016x}, "
-      "data in {}",
+      "coordd {}: serving clients on {}, members on {}, member {} of {}, data in {}",
       version_text(), with_bound_address(config.listen_client, *clients->receiver),
       with_bound_address(config.listen_peer, *peers->receiver), identity->member,
-      identity->cluster.value(), config.data_dir.string());
+      awaits_id ? "a new cluster"
+                : fmt::format("cluster {:016x}", cluster_of(*identity, data->founding()).value()),
+      config.data_dir.string());
   if (etcd_clients.get() != nullptr) {
     spdlog::info("serving etcd clients on {}",
                  with_bound_address(config.listen_etcd, *etcd_clients));

@@ -69,7 +69,8 @@ StateSnapshots::StateSnapshots(Store& store, State& state, raft::FileSystem& fil
       incoming_file_(options_.directory / "in" / "state"),
       worker_(std::make_shared<Worker>(std::move(post), options_.run)) {
   std::error_code error;  // a missing directory is reported by the first write
-  std::filesystem::remove_all(options_.directory, error);
+  for (const char* own : {"in", "out"})
+    std::filesystem::remove_all(options_.directory / own, error);
   std::filesystem::create_directories(options_.directory / "out", error);
 }
 

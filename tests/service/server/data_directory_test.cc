@@ -104,11 +104,14 @@ TEST_F(DataDirectories, ResetForRebuild_KeepsOnlyThePlanAndTheNewIdentity) {
     ASSERT_TRUE(holder.ok());
     ASSERT_TRUE(holder->mark_participated().ok());
     ASSERT_TRUE(holder->mark_damaged("a file is damaged").ok());
-    fs::create_directories(holder->log() / "segment");
+    ASSERT_TRUE(holder->set_founding({ClusterId(1), ClusterId(1)}).ok());
+    fs::create_directories(holder->log());
+    std::ofstream(holder->log() / "000000000000000a.log") << "x";
     std::ofstream(holder->incarnations()) << "x";
     ASSERT_TRUE(holder->reset_for_rebuild(fresh, plan).ok());
-    EXPECT_FALSE(fs::exists(holder->log()));
+    EXPECT_TRUE(fs::is_empty(holder->log()));
     EXPECT_FALSE(fs::exists(holder->incarnations()));
+    EXPECT_EQ(DataDirectory::read_founding(path_).value(), FoundingRecord());
   }
   EXPECT_EQ(error(self_), ErrorCode::kCorrupt);
   auto again = DataDirectory::open(path_, fresh);
@@ -120,6 +123,33 @@ TEST_F(DataDirectories, ResetForRebuild_KeepsOnlyThePlanAndTheNewIdentity) {
   EXPECT_EQ((*found)->others, plan.others);
   ASSERT_TRUE(again->end_rebuild().ok());
   EXPECT_FALSE(again->rebuild_plan()->has_value());
+}
+
+TEST_F(DataDirectories, ResetForRebuild_DeletesOnlyTheMembersFiles) {
+  const test::TemporaryDirectory other_disk;
+  auto holder = DataDirectory::open(path_, self_);
+  fs::create_directory_symlink(other_disk.path(), holder->log());
+  const auto own = {"met-0000000000000abc", "log/1.spare", "state/data.mdb", "snapshot/in/state"};
+  const auto foreign = {"coord.backup", "lost+found/x",       "met-notes",    "log/syslog.log",
+                        "audit.log.1",  "state/data.mdb.bak", "snapshot/mine"};
+  for (const auto& names : {own, foreign}) {
+    for (const char* name : names) {
+      fs::create_directories((path_ / name).parent_path());
+      std::ofstream(path_ / name) << "x";
+    }
+  }
+  ASSERT_TRUE(holder->check_reset().ok());
+  ASSERT_TRUE(holder->reset_for_rebuild(self_, {self_.member, false, {}}).ok());
+  for (const char* name : own) EXPECT_FALSE(fs::exists(path_ / name)) << name;
+  for (const char* name : foreign) EXPECT_TRUE(fs::exists(path_ / name)) << name;
+  EXPECT_TRUE(fs::is_symlink(holder->log()));
+}
+
+TEST_F(DataDirectories, CheckReset_Fails_InTheDirectoryOfAnotherProgram) {
+  fs::create_directories(path_ / "log" / "apt");
+  const Status checked = DataDirectory::lock(path_)->check_reset();
+  ASSERT_FALSE(checked.ok());
+  EXPECT_NE(checked.error().message.find("log/apt is not Coord's"), std::string::npos);
 }
 
 // The plan is written first, and the new identity last.
@@ -145,11 +175,14 @@ TEST_F(DataDirectories, StartOver_ChangesTheCluster_AndKeepsRecordedIncarnations
     auto directory = DataDirectory::open(path_, self_);
     ASSERT_TRUE(directory.ok());
     ASSERT_TRUE(directory->mark_participated().ok());
-    fs::create_directories(directory->log() / "segment");
+    ASSERT_TRUE(directory->set_founding({ClusterId(1), ClusterId(1)}).ok());
+    fs::create_directories(directory->log());
+    std::ofstream(directory->log() / "1.spare") << "x";
     std::ofstream(directory->incarnations()) << "x";
     ASSERT_TRUE(directory->start_over(corrected).ok());
     EXPECT_FALSE(directory->has_participated());
-    EXPECT_FALSE(fs::exists(directory->log()));
+    EXPECT_TRUE(fs::is_empty(directory->log()));
+    EXPECT_EQ(DataDirectory::read_founding(path_).value(), FoundingRecord());
     EXPECT_FALSE(has_incarnations()) << "member ids differ between clusters";
   }
   EXPECT_EQ(error(self_), ErrorCode::kWrongCluster);

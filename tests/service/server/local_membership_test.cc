@@ -39,10 +39,11 @@ class NewClusterOfOne : public testing::Test {
       data_.reset();
       data_.emplace(DataDirectory::open(directory_.path(), identity).value());
     }
-    return LocalMembership(*data_, identity, "127.0.0.1:1",
-                           Incarnations::read(data_->incarnations()).value(),
-                           FirstStartQuorum(identity, {}, false), machine_.state(), timer_, disk_,
+    return LocalMembership(*data_, identity, {.peer_address = "127.0.0.1:1"}, machine_.state(),
+                           timer_, disk_,
                            {.peers = [](const auto&) {},
+                            .survey = {},
+                            .settled = {},
                             .other_voters = [](const auto&) {},
                             .ended = [this](const Error& error) { ended_ = error; },
                             .failed = [](const Error& error) { ADD_FAILURE() << error.message; },
@@ -82,6 +83,26 @@ TEST_F(NewClusterOfOne, ShutsDown_WhenEmptyAndClaimedByAnotherCluster) {
   ASSERT_TRUE(ended_);
   EXPECT_EQ(ended_->code, ErrorCode::kWrongIncarnation);
   EXPECT_TRUE(marked());
+}
+
+TEST_F(NewClusterOfOne, ShutsDown_WhenClaimedAfterItHasLeftRevisionZeroByItself) {
+  machine_.apply(commands::raise_level(3));
+  ASSERT_EQ(machine_.state().revision(), Revision(1));
+  claim();
+  EXPECT_TRUE(ended_);
+}
+
+TEST_F(RestartedClusterOfOne, ShutsDown_OnlyWhenAMajorityKnowsAnotherDisk) {
+  membership_.on_fact(
+      raft::ConfigurationChanged{Index(2), configuration_of({kSelf, MemberId(2), MemberId(3)})});
+  const Error other_disk = make_error(ErrorCode::kWrongIncarnation, "another disk");
+  membership_.refused(MemberId(2), other_disk);
+  membership_.refused(MemberId(2), other_disk);
+  pass();
+  EXPECT_FALSE(ended_);
+  membership_.refused(MemberId(3), other_disk);
+  pass();
+  EXPECT_TRUE(ended_);
 }
 
 TEST_F(NewClusterOfOne, Removal_WritesTheMarkerThenShutsDownAfterADelay) {

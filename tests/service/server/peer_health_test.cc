@@ -176,7 +176,7 @@ class DialFailureMessage : public testing::Test {
   }
   std::string of(const raft::Identification& found) const {
     return explain({.error = make_error(ErrorCode::kWrongCluster, "no"), .found = found}, self_,
-                   "n2");
+                   self_.cluster, "n2");
   }
 
   Identity self_{.cluster = ClusterId(7), .member = kFirst, .name = "n1", .incarnation = {}};
@@ -194,6 +194,13 @@ TEST_F(DialFailureMessage, ShowsTheDifference_WhenMemberListsDiffer) {
       of(found_),
       "it was started with a different --initial-cluster than this member: n3=h:33 instead of "
       "n3=h:3");
+}
+
+TEST_F(DialFailureMessage, NamesTheRestore_WhenMemberListsAreEqual) {
+  found_.initial_cluster = "n1=h:1,n2=h:2,n3=h:3";
+  EXPECT_THAT(of(found_), HasSubstr("left from an earlier cluster, or was restored from a backup"));
+  found_.cluster = ClusterId();
+  EXPECT_THAT(of(found_), HasSubstr("not the same backup"));
 }
 
 TEST_F(DialFailureMessage, NamesTheMemberThatAnswered) {

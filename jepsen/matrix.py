@@ -23,7 +23,7 @@ SHORT: dict[str, Runs] = {
         ("lock", ["pause", "partition", "clock-jump"]),
         ("election", ["transfer", "one-way", "members"]),
         ("lease", ["kill", "outage", "clock-drift", "slow"]),
-        ("exactly-once", ["kill", "full", "partition"]),
+        ("exactly-once", ["kill", "full", "partition", "empty"]),
     ],
     "etcd": [
         ("registers", ["kill", "partition"]),

@@ -8,6 +8,7 @@ from nemeses.changes import Membership, Transfer
 from nemeses.clocks import Drift, Jump
 from nemeses.disks import Damage, Full, Power, Slow
 from nemeses.links import Loss, OneWay, Partition
+from nemeses.lost_disks import Empty
 from nemeses.nemesis import Nemesis
 from nemeses.processes import Kill, Outage, Pause, Upgrade
 
@@ -22,6 +23,7 @@ NEMESES: dict[str, Callable[[], Nemesis]] = {
     "full": Full,
     "slow": Slow,
     "damage": Damage,
+    "empty": Empty,
     "clock-jump": Jump,
     "clock-drift": Drift,
     "members": Membership,

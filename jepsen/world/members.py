@@ -20,7 +20,9 @@ REMOVED = 4  # exit code of a member that was removed from its cluster
 class Member:
     def __init__(self, name: str, network: Network, disk: Disk, binaries: Path, log: Path, seeds: str) -> None:
         self.name = name
+        self.network = network
         self.disk = disk
+        self.data = disk.path / "data"
         self.binaries = binaries
         self.log = log
         self.client = f"{network.address[name]}:{CLIENT_PORT}"
@@ -31,10 +33,6 @@ class Member:
         self.process: subprocess.Popen[bytes] | None = None
         self.may_exit = False  # the current fault allows it to exit by itself
         self.unexpected_exits: list[str] = []  # its unexpected exits
-
-    @property
-    def data(self) -> Path:
-        return self.disk.path / "data"
 
     def start(self, *more: str) -> None:
         """Does nothing if it runs."""

@@ -204,6 +204,10 @@ std::string_view to_string(Situation situation) {
       return "a read with relaxed consistency was answered";
     case Situation::kClusterDamageFound:
       return "a member found its state damaged";
+    case Situation::kClusterEmptyDiskRefused:
+      return "a member with an emptied disk was refused";
+    case Situation::kClusterFoundedAgain:
+      return "a cluster was founded again";
     case Situation::kClusterClientCrash:
       return "a client crashed";
     case Situation::kClusterPartition:

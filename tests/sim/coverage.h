@@ -103,6 +103,8 @@ enum class Situation : std::uint8_t {
   kClusterPastCompacted,
   kClusterRelaxedRead,
   kClusterDamageFound,
+  kClusterEmptyDiskRefused,
+  kClusterFoundedAgain,
   kClusterClientCrash,
   kClusterPartition,
   kClusterOneWayCut,

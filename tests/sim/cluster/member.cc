@@ -10,7 +10,7 @@ namespace coord::sim::cluster {
 
 namespace {
 
-constexpr ClusterId kCluster{0xc1};
+constexpr ClusterId kOrigin{0xc1};
 
 // Work takes no virtual time, so it is counted. The bound is the sum of the watch and read budgets.
 // truth.cc bounds the keys changed per revision.
@@ -156,6 +156,8 @@ class Member::Running final : public Process {
   void end_turn() override {
     if (!member || ending_) return;
     member->end_turn();
+    if (host_.truth_.cluster.is_zero()) host_.truth_.cluster = member->cluster();
+    if (host_.runs() && !member->node().applied().is_zero()) host_.turn_ended(host_);
     host_.truth_.level = std::max(host_.truth_.level, member->state().level());
     for (const auto& [table, what] : kMetered) {
       const std::size_t reads = tables->take_reads(table);
@@ -190,6 +192,12 @@ Member::Member(Simulation& simulation, Network& network, Truth& truth, Options o
 
 Member::~Member() = default;
 
+std::unique_ptr<Member> Member::with_new_disk(std::uint64_t disk, Truth& truth) const {
+  Options options = options_;
+  options.disk = disk;
+  return std::make_unique<Member>(simulation_, network_, truth, std::move(options));
+}
+
 const service::Member& Member::server() const {
   return *process_->member;
 }
@@ -206,18 +214,20 @@ void Member::start() {
   if (runs() || removed_ || damage_found_) return;
   auto process = std::make_unique<Running>(*this);
   const Host host = options_.host;
-  service::Identity identity{.cluster = kCluster,
+  // As in coordd, only a cluster of one has a new origin with each disk.
+  const ClusterId origin(kOrigin.value() + (options_.initial_members == 1 ? options_.disk : 0));
+  service::Identity identity{.cluster = is_initial() ? origin : truth_.cluster,
                              .member = id(),
                              .name = name(host),
-                             .incarnation = Incarnation(1000 + host)};
-  if (host <= options_.initial_members) {
+                             .incarnation = Incarnation(1000 * (options_.disk + 1) + host)};
+  if (is_initial()) {
     for (Host other = 1; other <= options_.initial_members; ++other) {
       identity.add_initial(MemberId(other), name(other), peer_address(other));
     }
   }
   service::ServerConfig config = options_.config;
   config.name = name(host);
-  config.data_dir = options_.directory / name(host);
+  config.data_dir = options_.directory / fmt::format("{}-{}", name(host), options_.disk);
   config.advertise_client = client_address(host);
   config.advertise_peer = peer_address(host);
   config.storage_reserve = 0;
@@ -331,13 +341,17 @@ void Member::repair() {
 }
 
 bool Member::awaits_first_start() const {
-  return runs() && options_.host <= options_.initial_members && !process_->data->has_participated();
+  return runs() && is_initial() && !process_->data->has_participated();
 }
 
 void Member::stopped(const Error& error) {
   simulation_.log_event("{} exits: {}", name(options_.host), error.message);
   removed_ = error.code == ErrorCode::kMemberRemoved;
-  if (!removed_) simulation_.fail("{} exits: {}", name(options_.host), error.message);
+  // Only a cluster of one gives way after its first start.
+  const bool gives_way = error.code == ErrorCode::kWrongIncarnation && options_.disk > 0 &&
+                         (awaits_first_start() || options_.initial_members == 1);
+  if (gives_way) simulation_.reached(Situation::kClusterEmptyDiskRefused);
+  if (!removed_ && !gives_way) simulation_.fail("{} exits: {}", name(options_.host), error.message);
   end(Disk::End::kKilled);
 }
 

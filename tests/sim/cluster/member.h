@@ -26,6 +26,7 @@ class Member {
     service::ServerConfig config;     // limits, history, timeouts
     service::DiskBudget shares;
     std::int64_t clock_drift = 0;  // in ppm
+    std::uint64_t disk = 0;        // how many disks this host has had before
   };
 
   Member(Simulation& simulation, Network& network, Truth& truth, Options options);
@@ -51,6 +52,12 @@ class Member {
   void repair();
   // It is running, and has not yet been accepted by enough members to join consensus.
   bool awaits_first_start() const;
+
+  // A stopped member for the same host with an empty disk, numbered `disk`.
+  std::unique_ptr<Member> with_new_disk(std::uint64_t disk, Truth& truth) const;
+  bool is_initial() const { return options_.host <= options_.initial_members; }
+  // Called at the end of each turn in which it has a state.
+  std::function<void(const Member&)> turn_ended = [](const Member&) {};
 
   // Requires runs().
   const service::Member& server() const;

@@ -9,6 +9,7 @@
 
 #include "tests/sim/cluster/client.h"
 #include "tests/sim/cluster/etcd_client.h"
+#include "tests/sim/cluster/lost_disks.h"
 #include "tests/sim/cluster/nemesis.h"
 
 namespace coord::sim::cluster {
@@ -98,6 +99,7 @@ class World {
     check_compaction(when_healed);
     clients_.clear();
     crashed_.clear();
+    if (swarm_.lost_disks) lost_disks_.run();
   }
 
  private:
@@ -120,6 +122,7 @@ class World {
     options.clock_drift = draw_drift();
     members_.push_back(std::make_unique<Member>(simulation_, network_, truth_, std::move(options)));
     members_.back()->set_disk_mean(swarm_.disk_mean);
+    lost_disks_.add(*members_.back());
   }
 
   ClientHost& make_client(Host host, bool mostly_idle = false) {
@@ -212,7 +215,7 @@ class World {
     cluster.changes = swarm_.change_every > Duration(0);
     cluster.every = cluster.changes ? swarm_.change_every : swarm_.transfer_every;
     cluster.add = [this]() -> std::optional<ClusterOperator::Added> {
-      if (members_.size() == kMembersMax) return std::nullopt;
+      if (members_.size() == kMembersMax || truth_.cluster.is_zero()) return std::nullopt;
       const auto host = static_cast<Host>(members_.size() + 1);
       add_member(host);
       members_.back()->start();
@@ -335,6 +338,7 @@ class World {
   HolderChecker holder_checker_{simulation_, truth_};
   const std::shared_ptr<Counted> counted_ = std::make_shared<Counted>();
   std::vector<std::unique_ptr<Member>> members_;
+  LostDisks lost_disks_{simulation_, network_};
   std::vector<std::unique_ptr<ClientHost>> clients_;
   // Powered off, so without a network. Kept because their coroutines still use their clocks.
   std::vector<std::unique_ptr<ClientHost>> crashed_;

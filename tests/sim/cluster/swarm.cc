@@ -42,6 +42,7 @@ Swarm draw_cluster_swarm(const Plan& plan) {
   swarm.large = plan.seed % 16 == 3;
   swarm.access = plan.seed % 3 == 2;
   swarm.etcd = plan.seed % 5 == 1;
+  swarm.lost_disks = plan.seed % 2 == 0;
   // The in-memory database copies itself for each checkpoint.
   if (swarm.large) swarm.checkpoint_bytes = 2 * limits::kMiB;
   if (plan.members) swarm.members = std::min(swarm.members, *plan.members);

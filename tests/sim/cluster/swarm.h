@@ -45,6 +45,8 @@ struct Swarm {
   bool access = false;
   // Every second client speaks etcd's protocol.
   bool etcd = false;
+  // At the end, disks are emptied.
+  bool lost_disks = false;
 };
 
 Swarm draw_cluster_swarm(const Plan& plan);

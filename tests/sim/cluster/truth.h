@@ -41,6 +41,8 @@ class Truth {
   }
   bool has_ended(LeaseId lease) const { return ended_.contains(lease); }
 
+  // Zero until the first start has settled it.
+  ClusterId cluster;
   // The highest feature level that a member has reached.
   std::uint16_t level = 1;
   // The highest revision to which a member has compacted.

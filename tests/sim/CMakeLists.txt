@@ -8,7 +8,7 @@ coord_library(sim_core
 coord_library(sim_cluster
   SOURCES cluster/access.cc cluster/checker.cc cluster/client.cc cluster/disk.cc cluster/etcd_client.cc
           cluster/etcd_keys.cc cluster/etcd_locks.cc cluster/etcd_watches.cc cluster/holders.cc
-          cluster/large_requests.cc cluster/member.cc cluster/nemesis.cc cluster/network.cc
+          cluster/large_requests.cc cluster/leases.cc cluster/member.cc cluster/nemesis.cc cluster/network.cc
           cluster/operator.cc cluster/registers.cc cluster/run.cc cluster/simulation.cc
           cluster/swarm.cc cluster/transactions.cc cluster/truth.cc cluster/watchers.cc
           cluster/lost_disks.cc

@@ -188,6 +188,8 @@ std::string_view to_string(Situation situation) {
       return "a holder lost its lock or leadership";
     case Situation::kClusterLeaseEnded:
       return "a lease ended";
+    case Situation::kClusterLeaseOutlivedOutage:
+      return "a lease was renewed after an outage of the quorum";
     case Situation::kClusterTransferred:
       return "leadership was transferred";
     case Situation::kClusterMemberAdded:

@@ -95,6 +95,7 @@ enum class Situation : std::uint8_t {
   kClusterFenced,
   kClusterHoldLost,
   kClusterLeaseEnded,
+  kClusterLeaseOutlivedOutage,
   kClusterTransferred,
   kClusterMemberAdded,
   kClusterMemberPromoted,

@@ -24,6 +24,8 @@ raft::Configuration configuration_of(const service::State& state,
   return applied ? raft::decode_configuration(applied->payload.span()).value() : initial;
 }
 
+constexpr std::uint64_t kWallEpochMs = 1'700'000'000'000;
+
 // Records applied changes in the Truth, then forwards them.
 class TruthRecorder final : public service::StateObserver {
  public:
@@ -121,23 +123,30 @@ class Member::Running final : public Process {
   }
 
   service::MemberEnvironment environment() {
-    return {
-        .network = *network_,
-        .timer = timer(),
-        .now = [this] { return now(); },
-        .clock = [this] { return now(); },
-        .boot_clock = [this] { return host_.simulation_.now(); },
-        .wall_ms =
-            [this] {
-              return static_cast<std::uint64_t>(std::chrono::duration_cast<milliseconds>(
-                                                    now().time_since_epoch() + host_.wall_offset_)
-                                                    .count());
-            },
-        .random = [this] { return random_.next(); },
-        .longest_turn = [] { return Duration(0); },
-        .post = [this](std::function<void()> work) { post(std::move(work)); },
-        .run = [this](std::function<void()> job) { host_.state_disk_.run(std::move(job)); },
-        .die = [this](const Error& error) { end(error); }};
+    return {.network = *network_,
+            .timer = timer(),
+            .now = [this] { return now(); },
+            .clock = [this] { return now(); },
+            .boot_clock = [this] { return boot_clock(); },
+            .wall_ms =
+                [this] {
+                  // Synchronized, unless it has jumped.
+                  const Duration time =
+                      host_.simulation_.now().time_since_epoch() + host_.wall_offset_;
+                  return kWallEpochMs + static_cast<std::uint64_t>(time / milliseconds(1));
+                },
+            .random = [this] { return random_.next(); },
+            .longest_turn = [] { return Duration(0); },
+            .post = [this](std::function<void()> work) { post(std::move(work)); },
+            .run = [this](std::function<void()> job) { host_.state_disk_.run(std::move(job)); },
+            .die = [this](const Error& error) { end(error); }};
+  }
+
+  // Drifts only ahead, which would end leases early. Behind, it would understate staleness.
+  Instant boot_clock() const {
+    const Instant time = host_.simulation_.now();
+    return time + time.time_since_epoch() / 1'000'000 *
+                      std::max<std::int64_t>(host_.options_.clock_drift, 0);
   }
 
   void post(std::function<void()> work) {

@@ -11,6 +11,7 @@ void Nemesis::start() {
   repeat(swarm_.partition_every, &Nemesis::partition);
   repeat(swarm_.reset_every, &Nemesis::reset);
   repeat(swarm_.crash_every, &Nemesis::crash);
+  repeat(swarm_.outage_every, &Nemesis::outage);
   repeat(swarm_.slow_disk_every, &Nemesis::slow_disk);
   repeat(swarm_.damage_every, &Nemesis::damage);
   repeat(swarm_.suspend_every, &Nemesis::suspend);
@@ -149,6 +150,17 @@ void Nemesis::end(Member& member, Prng& rng) {
   simulation_.reached(power ? Situation::kClusterPowerCut : Situation::kClusterKill);
   member.end(power ? Disk::End::kPowerCut : Disk::End::kKilled);
   simulation_.after(down, [&member] { member.start(); });
+}
+
+// Kills all members but one, which lives through the outage and often leads again after it.
+void Nemesis::outage(Prng rng) {
+  const Member& survivor = pick_target(rng);
+  const Duration down = between(rng, seconds(4), seconds(7));
+  for (const auto& member : members_) {
+    if (!member->runs() || (member.get() == &survivor && members_.size() > 1)) continue;
+    member->end(Disk::End::kKilled);
+    simulation_.after(down, [&killed = *member] { killed.start(); });
+  }
 }
 
 void Nemesis::slow_disk(Prng rng) {

@@ -31,6 +31,7 @@ class Nemesis {
   void partition(Prng rng);
   void reset(Prng rng);
   void crash(Prng rng);
+  void outage(Prng rng);
   void slow_disk(Prng rng);
   void suspend(Prng rng);
   void cut_client(Prng rng);

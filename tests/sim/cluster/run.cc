@@ -9,6 +9,7 @@
 
 #include "tests/sim/cluster/client.h"
 #include "tests/sim/cluster/etcd_client.h"
+#include "tests/sim/cluster/leases.h"
 #include "tests/sim/cluster/lost_disks.h"
 #include "tests/sim/cluster/nemesis.h"
 
@@ -79,6 +80,7 @@ class World {
       client.begin(
           administer_access(client, [this] { return static_cast<Host>(members_.size()); }));
     }
+    add_lease_holder();
     crash_clients();
     check_watches();
     nemesis_.start();
@@ -97,6 +99,7 @@ class World {
     check_counter();
     check_guarded();
     check_compaction(when_healed);
+    expect_leases_to_end();
     clients_.clear();
     crashed_.clear();
     if (swarm_.lost_disks) lost_disks_.run();
@@ -169,6 +172,12 @@ class World {
     // Twice, so that even a single client has to wait for the lock.
     host.begin(use_etcd_lock(client));
     host.begin(use_etcd_lock(client));
+  }
+
+  void add_lease_holder() {
+    ClientHost& client = make_client(next_client_++, /*mostly_idle=*/true);
+    client.begin(use_leases(client, lease_checker_));
+    lease_checker_.start();
   }
 
   void check_watches() {
@@ -314,6 +323,13 @@ class World {
     }
   }
 
+  void expect_leases_to_end() {
+    if (!simulation_.run_until(simulation_.now() + seconds(5),
+                               [&] { return lease_checker_.all_ended(); })) {
+      violated("an abandoned lease does not end in the healed cluster");
+    }
+  }
+
   // The fencing tokens of a key's guarded writes must never decrease.
   void check_guarded() const {
     std::map<std::string, std::uint64_t> tokens;
@@ -339,6 +355,7 @@ class World {
   const std::shared_ptr<Counted> counted_ = std::make_shared<Counted>();
   std::vector<std::unique_ptr<Member>> members_;
   LostDisks lost_disks_{simulation_, network_};
+  LeaseChecker lease_checker_{simulation_, truth_, members_};
   std::vector<std::unique_ptr<ClientHost>> clients_;
   // Powered off, so without a network. Kept because their coroutines still use their clocks.
   std::vector<std::unique_ptr<ClientHost>> crashed_;

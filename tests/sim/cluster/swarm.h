@@ -33,6 +33,7 @@ struct Swarm {
   Duration suspend_every{0};
   Duration client_cut_every{0};
   Duration clock_jump_every{0};
+  Duration outage_every{0};  // of the quorum, for longer than a TTL
 
   // Partitions isolate one member, for partition_max.
   bool long_isolation = false;

@@ -27,14 +27,25 @@ class Kill(Nemesis):
 
 
 class Outage(Kill):
-    """Kills all members but one, for longer than a lease's TTL. The leader often lives through it."""
+    """Takes all members but one away for longer than a lease's TTL: pauses them, and the next time kills them."""
 
     seconds_min = 5.0
+    pauses = False
 
     def inject(self, world: World) -> str:
         survivor = world.one()
         victims = [member for member in world.cluster.members if member is not survivor] or [survivor]
-        return self.kill(victims)
+        self.pauses = not self.pauses
+        if not self.pauses:
+            return self.kill(victims)
+        for member in victims:
+            member.signal(signal.SIGSTOP)
+        return f"paused {names(victims)}"
+
+    def undo(self, world: World) -> None:
+        for member in world.cluster.members:
+            member.signal(signal.SIGCONT)
+        super().undo(world)
 
 
 class Pause(Nemesis):

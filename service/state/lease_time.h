@@ -8,7 +8,7 @@
 // add or omit a grace period, but never shortens a TTL.
 //
 // Applying never depends on this: the leader reads it to decide what to expire. It is stored from
-// kLeaseTimeLevel on. Below, each member starts it anew when it loads the state.
+// kLeaseTimeLevel on. Below, each member resets it when it loads the state.
 #pragma once
 
 #include <algorithm>

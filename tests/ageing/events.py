@@ -82,7 +82,7 @@ def restart_after_each_piece(life: Life, dice: Random) -> None:
     """A clean stop writes a checkpoint, so many different states are written to disk and opened again."""
     member = dice.choice(life.machines.members)
     life.note(f"SIGTERM after each piece of work: {member.name}")
-    for _ in range(dice.randint(4, 12)):
+    for _ in range(dice.randint(8, 24)):
         life.work(dice)
         life.machines.wait_until_ready([member])  # so it has applied the work
         life.machines.stop([member], "SIGTERM")

@@ -67,7 +67,7 @@ class Life:
         return bool(status["feature_level"] == status["feature_level_known"])
 
     def change_use(self, dice: Random) -> None:
-        self.keys.use = self.use = dice.choice(USES)
+        self.keys.use = self.use = dice.choices(USES, [use.weight for use in USES])[0]
         self.note(f"used for {self.use.name}")
 
     def work(self, dice: Random, pieces: int = 1) -> None:

@@ -10,6 +10,7 @@ from settings import KIB, MIB
 @dataclass(frozen=True)
 class Use:
     name: str
+    weight: int = 1  # how common it is
     # The least and the most, as far as the settings and the disks allow.
     key_bytes: tuple[int, int] = (14, 8 * KIB)
     value_bytes: tuple[int, int] = (0, 8 * MIB)
@@ -29,7 +30,7 @@ USES = [
     Use("anything", piece_share=1),
     Use("configuration", value_bytes=(0, 16 * KIB), keys=(1, 300), piece_share=0.05, leased_share=0.1, changes=4),
     Use("large objects", value_bytes=(KIB, 8 * MIB), leased_share=0.2, range_deletes=2),
-    Use("registrations that end with their leases", key_bytes=(40, 512), value_bytes=(0, 100), keys=(200, 4000),
-        leased_share=1, fills=12, revokes=8),
+    Use("registrations that end with their leases", weight=3, key_bytes=(40, 512), value_bytes=(0, 100),
+        keys=(200, 4000), leased_share=1, fills=12, revokes=8),
     Use("queues", key_bytes=(14, 100), value_bytes=(0, 100), keys=(1000, 15_000), piece_share=1, range_deletes=3),
 ]

@@ -36,7 +36,7 @@ def any_bytes(dice: Random, size: int) -> bytes:
 class Work:
     def __init__(self, client: Client, model: Model, settings: Settings, use: Use, live_bytes_max: int) -> None:
         self.use = use
-        self.last_lease = 0
+        self.last_lease = (1 << 63) - (1 << 52)  # above the random ids of short leases, whose ends are not seeded
         self.client = client
         self.model = model
         self.settings = settings

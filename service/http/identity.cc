@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "service/api/codec.h"
-#include "service/auth/gate.h"
 #include "service/http/syntax.h"
 
 namespace coord::service::http {
@@ -91,7 +90,8 @@ rpc::Task<Status> Identity::log_in(const Request& request) {
   auto reply = co_await call.send();
   if (reply.hasFailure()) {
     const Error error = decode(reply.getFailure());
-    co_return readable.ok() || !is_refusal(error) ? Status(error) : readable;
+    if (!readable.ok() && error.code == ErrorCode::kUnauthenticated) co_return readable;
+    co_return error;
   }
 
   if (reply.getLogin().getToken().size() != 0) {

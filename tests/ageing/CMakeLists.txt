@@ -1,4 +1,5 @@
-coord_python_test(Ageing.ShortLife_MatchesTheModel run --seed 4 --steps 18 --output ${CMAKE_BINARY_DIR}/ageing)
+# With this seed, three members meet each kind of event once.
+coord_python_test(Ageing.ShortLife_MatchesTheModel run --seed 53 --steps 15 --output ${CMAKE_BINARY_DIR}/ageing)
 coord_python_test(Ageing.Checks_NoticeWhatIsWrong checks_test.py)
 
 add_test(NAME Ageing.PythonFiles_HaveNoFindings

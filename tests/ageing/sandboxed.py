@@ -24,13 +24,13 @@ def sandboxed(task: Callable[[bool], int]) -> int:
         libc.prctl(PR_SET_PDEATHSIG, signal.SIGTERM)
         loop_devices = have_loop_devices()
         enter()
+        for number in (signal.SIGTERM, signal.SIGINT):  # not by an exception, which a finalizer would swallow
+            signal.signal(number, lambda *_: os._exit(130))
         require_network_faults()
         code = task(loop_devices)
     except CannotTest as error:
         print(f"skipped: {error}")
         code = SKIPPED
-    except KeyboardInterrupt:
-        code = 130
     except BaseException:
         traceback.print_exc()
     finally:

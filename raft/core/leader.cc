@@ -63,9 +63,9 @@ void Core::Impl::send_append(Leader& leader, MemberId id, Progress& peer, LogId 
                              std::vector<Entry> entries) {
   std::size_t bytes = 0;
   for (const Entry& entry : entries) bytes += cost_of(entry);
-  const Index last = previous.index + entries.size();
-  peer.sent(last, bytes, now_);
-  peer.told_commit(std::min(commit_, last));
+  const LogId last = entries.back().id;
+  peer.sent(previous, last, bytes, now_);
+  peer.told_commit(std::min(commit_, last.index));
   send(id, term(), AppendRequest{previous, commit_, leader.round, std::move(entries)});
 }
 
@@ -77,12 +77,7 @@ void Core::Impl::send_heartbeat(Leader&, MemberId id, Progress& peer, Round roun
 }
 
 void Core::Impl::probe_stalled_window(Leader& leader, MemberId id, Progress& peer) {
-  const std::optional<Term> term_before = log_.term_at(peer.next().prev());
-  if (!term_before) {
-    peer.suspect_loss();
-    return;
-  }
-  send(id, term(), AppendRequest{{*term_before, peer.next().prev()}, commit_, leader.round, {}});
+  send(id, term(), AppendRequest{peer.before_next(), commit_, leader.round, {}});
 }
 
 void Core::Impl::load_for(MemberId id, Progress& peer) {
@@ -174,8 +169,8 @@ void Core::Impl::on(const Message& message, const HeartbeatReply& reply) {
   peer->heard(now_);
   peer->acknowledge(reply.round);
   peer->lags = reply.lags;
-  // The peer is alive, so an unanswered probe was lost. Unanswered appends may be lost, or its disk
-  // may be slow. Instead of resending them, send an empty append after the last one: a follower
+  // The peer is alive. Unanswered appends may be lost, or its link or its disk may be slow.
+  // Instead of resending them, send an empty append in place of the next one: a follower
   // that lacks entries rejects it, which reopens the window.
   peer->resume();
   peer->note_round(log_.last_index(), now_, options_.election_timeout_min);

@@ -10,7 +10,7 @@ bool Progress::may_send() const {
   if (lags) return false;
   switch (mode_) {
     case Mode::kProbe:
-      return !paused_;
+      return !paused_ && !probe_in_flight_;
     case Mode::kSnapshot:
       return false;
     case Mode::kReplicate:
@@ -19,18 +19,20 @@ bool Progress::may_send() const {
   return inflight_.size() < window_.appends_max && inflight_bytes_ < window_.bytes_max;
 }
 
-void Progress::sent(Index last, std::size_t bytes, Instant now) {
+void Progress::sent(LogId previous, LogId last, std::size_t bytes, Instant now) {
   append_sent = true;
   CHECK(!in_snapshot());
+  if (inflight_.empty()) moved_at_ = now;
   if (probing()) {
-    paused_ = true;
+    probe_in_flight_ = true;
+    before_next_ = previous;
     return;
   }
-  CHECK_GE(last, next_);
-  if (inflight_.empty()) moved_at_ = now;
-  inflight_.push_back({last, bytes});
+  CHECK_GE(last.index, next_);
+  inflight_.push_back({last.index, bytes});
   inflight_bytes_ += bytes;
-  next_ = last.next();
+  next_ = last.index.next();
+  before_next_ = last;
 }
 
 bool Progress::accepted(Index match, Instant now) {
@@ -45,8 +47,10 @@ bool Progress::accepted(Index match, Instant now) {
   }
   // A reply to an older append does not show whether the probed position matches.
   if (probing() && match >= next_.prev()) {
-    mode_ = Mode::kReplicate;
-    paused_ = false;
+    // If the position matches but the probe's entries are missing, they were dropped, perhaps for a
+    // full disk. A whole window would be dropped too, so probe again.
+    if (!probe_in_flight_ || match >= next_) mode_ = Mode::kReplicate;
+    paused_ = probe_in_flight_ = false;
     strides_ = 0;
   }
   if (match >= next_) next_ = match.next();
@@ -70,7 +74,7 @@ void Progress::go_back(Index next) {
   CHECK_GT(next, match_);
   next_ = next;
   mode_ = Mode::kProbe;
-  paused_ = false;
+  paused_ = probe_in_flight_ = false;
   inflight_.clear();
   inflight_bytes_ = 0;
 }
@@ -84,7 +88,7 @@ std::uint64_t Progress::stride() {
 void Progress::pause() {
   append_sent = false;
   if (in_snapshot()) return;  // the snapshot transfer resumes where it stopped
-  suspect_loss();
+  go_back(probing() ? next_ : match_.next());
   paused_ = true;
 }
 
@@ -129,7 +133,7 @@ void Progress::note_round(Index last, Instant now, Duration limit) {
 }
 
 bool Progress::stalled(Instant now, Duration timeout) {
-  if (mode_ != Mode::kReplicate || inflight_.empty() || now - moved_at_ < timeout) return false;
+  if ((inflight_.empty() && !probe_in_flight_) || now - moved_at_ < timeout) return false;
   moved_at_ = now;
   return true;
 }

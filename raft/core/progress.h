@@ -40,8 +40,8 @@ class Progress {
   std::size_t inflight_appends() const { return inflight_.size(); }
   std::size_t inflight_bytes() const { return inflight_bytes_; }
 
-  // Entries up to `last` were sent.
-  void sent(Index last, std::size_t bytes, Instant now);
+  // The entries after `previous`, up to `last`, were sent.
+  void sent(LogId previous, LogId last, std::size_t bytes, Instant now);
   // The peer has everything up to `match`. True if match advanced.
   bool accepted(Index match, Instant now);
   // False if the rejection of an append at `rejected` is stale. If true, call go_back() next.
@@ -51,10 +51,8 @@ class Progress {
   // How much further to back up after a rejection where the terms below are unknown. Doubles with
   // each consecutive rejection, so thousands of conflicting entries take about a dozen round trips.
   std::uint64_t stride();
-  // Treats all unacknowledged appends as lost, and probes.
-  void suspect_loss() { go_back(probing() ? next_ : match_.next()); }
-  // Like suspect_loss(), but sends nothing until the peer responds: an immediate resend to an
-  // unreachable peer would fail again at once.
+  // Treats all unacknowledged appends as lost, and probes once the peer responds: an immediate
+  // resend to an unreachable peer would fail again at once.
   void pause();
 
   void begin_snapshot();
@@ -71,11 +69,13 @@ class Progress {
   // True if the peer already has the entries of the snapshot, so that the rest need not be sent.
   bool has_snapshot() const { return !snapshot_.index.is_zero() && match_ >= snapshot_.index; }
 
-  // The peer replied to a heartbeat: another probe may be sent.
+  // The peer replied to a heartbeat: ends pause().
   void resume() { paused_ = false; }
   // True if appends are in flight and none was acknowledged for `timeout`; then restarts the
   // timeout. The caller must find out whether they arrived.
   bool stalled(Instant now, Duration timeout);
+  // The entry before next(), while appends are in flight. The log in memory may lack its term.
+  LogId before_next() const { return before_next_; }
 
   // Measures the peer's lag in catch-up rounds (Raft §4.2.1). A round ends when the peer has the
   // entry that was last when the round began. True if the previous round took at most `limit` and
@@ -127,7 +127,9 @@ class Progress {
   Index next_;
   Window window_;
   Mode mode_ = Mode::kProbe;
-  bool paused_ = false;        // a probe is in flight
+  bool paused_ = false;  // by pause()
+  bool probe_in_flight_ = false;
+  LogId before_next_{};
   std::uint64_t strides_ = 0;  // taken since an append was last accepted
   std::deque<Append> inflight_;
   std::size_t inflight_bytes_ = 0;

@@ -148,7 +148,7 @@ COORD_PROPERTY(ProgressModel, Window_IsWhatWasSentAndNotAcknowledged, kCases) {
           const Index last = next + *rc::gen::inRange<std::uint64_t>(0, 3);
           const std::size_t bytes = *rc::gen::inRange<std::size_t>(1, 100);
           if (!progress.probing()) in_flight.emplace_back(last, bytes);
-          progress.sent(last, bytes, Instant{});
+          progress.sent({Term(1), next.prev()}, {Term(1), last}, bytes, Instant{});
           // One probe at a time.
           if (progress.probing()) RC_ASSERT(!progress.may_send());
         }

@@ -523,6 +523,78 @@ TEST(Replication, Entries_AreLoadedFromDisk_WhenNoLongerInMemory) {
   EXPECT_EQ(cluster.commands(3).size(), 30u);
 }
 
+// Member 3 has missed entries that the leader has only on disk. The test delays appends to it,
+// which to the leader looks the same as a slow link or a slow disk.
+class CatchingUp : public testing::Test {
+ protected:
+  static constexpr std::size_t kMissed = 40;
+
+  CatchingUp() {
+    cluster_.elect(1);
+    cluster_.isolate(3);
+    for (std::size_t i = 0; i < kMissed; ++i) {
+      cluster_.propose(1, std::string(100, 'x'));
+      cluster_.step(1, PeerUnreachable{Cluster::id(3)});
+      cluster_.deliver();
+    }
+    cluster_.put_to_sleep(3);
+    cluster_.heal();
+  }
+
+  static Cluster::Options options() {
+    Cluster::Options options{.fast_loads = true};
+    options.core.cached_log_bytes_max = 100;
+    options.core.append_bytes_max = 200;
+    options.core.inflight_bytes_max = 1000;
+    return options;
+  }
+
+  // One heartbeat interval. Heartbeats pass; appends are queued in `link_`.
+  void beat() {
+    cluster_.fire(1);
+    for (int exchange = 0; exchange < 3; ++exchange) {
+      for (Message& message : cluster_.take(1, 3)) {
+        if (const auto* append = std::get_if<AppendRequest>(&message.body)) {
+          entries_sent_ += append->entries.size();
+          link_.push_back(std::move(message));
+        } else {
+          cluster_.receive(3, std::move(message));
+        }
+      }
+      cluster_.deliver(1, 2);
+      cluster_.deliver(2, 1);
+      cluster_.deliver(3, 1);
+    }
+  }
+
+  Cluster cluster_{options()};
+  std::vector<Message> link_;
+  std::size_t entries_sent_ = 0;
+};
+
+TEST_F(CatchingUp, AppendsThatTakeManyHeartbeats_AreSentOnce) {
+  for (int i = 1; i < 2000 && cluster_.commands(3).size() < kMissed; ++i) {
+    beat();
+    if (i % 10 != 0) continue;
+    for (Message& message : std::exchange(link_, {})) cluster_.receive(3, std::move(message));
+  }
+  EXPECT_EQ(cluster_.commands(3).size(), kMissed);
+  EXPECT_EQ(entries_sent_, kMissed);
+}
+
+// As a member does whose disk is full.
+TEST_F(CatchingUp, FollowerThatDropsEntries_IsSentOneAppendAtATime_UntilItTakesThem) {
+  for (int i = 0; i < 30; ++i) {
+    beat();
+    for (Message& message : std::exchange(link_, {})) {
+      if (std::get<AppendRequest>(message.body).entries.empty()) cluster_.receive(3, message);
+    }
+    EXPECT_TRUE(cluster_.core(1).status().peers.at(Cluster::id(3)).probing);
+  }
+  cluster_.run(milliseconds(500));
+  EXPECT_EQ(cluster_.commands(3).size(), kMissed);
+}
+
 TEST(Replication, PeerThatNeedsCutEntries_IsReportedOnce) {
   Cluster::Options options;
   options.core.cached_log_bytes_max = 0;

@@ -14,6 +14,8 @@ namespace {
 // A reply that waits for the disk is usually ready within this time.
 constexpr kj::Duration kCallOpenMax = 10 * kj::MILLISECONDS;
 constexpr std::size_t kOpenCallsMax = limits::kInflightAppendsMax;
+// The longest pause of a slow link, in silence timeouts.
+constexpr int kSlowLinkTimeouts = 10;
 
 Error stopping() {
   return make_error(ErrorCode::kShuttingDown, "this member is stopping");
@@ -214,6 +216,20 @@ rpc::Task<void> InboundConnection::close_overdue() {
 kj::Duration InboundConnection::call_open_max() const {
   if (!state_->open() || state_->admission.reaches(member_)) return kCallOpenMax;
   return state_->options.silence_timeout.count() / 4 * kj::NANOSECONDS;
+}
+
+// On a slow link, one call can take longer to arrive than the caller's silence timeout. The caller
+// would redial and send it again, forever. Such a link may also deliver in bursts, so the pings
+// go on for a while. If it is dead in both directions, they do not arrive.
+rpc::Task<void> InboundConnection::ping_during_slow_calls() {
+  const kj::Duration timeout = state_->options.silence_timeout.count() * kj::NANOSECONDS;
+  std::optional<kj::TimePoint> last_burst;
+  while (true) {
+    co_await state_->timer.afterDelay(timeout / 4);
+    const kj::TimePoint now = state_->timer.now();
+    if (const auto arrived = connection_.slow_message(now, timeout / 8)) last_burst = arrived;
+    if (last_burst && now - *last_burst < kSlowLinkTimeouts * timeout) connection_.ping();
+  }
 }
 
 kj::Promise<void> InboundConnection::service(ServiceContext context) {

@@ -101,6 +101,7 @@ class InboundConnection final : public schema::PeerSession::Server {
                     MemberId member)
       : state_(std::move(state)), connection_(std::move(connection)), member_(member) {
     state_->add(*this);
+    pinging_ = ping_during_slow_calls();
   }
   ~InboundConnection() noexcept;
 
@@ -109,7 +110,10 @@ class InboundConnection final : public schema::PeerSession::Server {
   // Answers the oldest open call. False if there is none.
   bool reply(std::span<const Message> replies);
   // After this, the timer may be destroyed.
-  void stop() { closer_ = nullptr; }
+  void stop() {
+    closer_ = nullptr;
+    pinging_ = nullptr;
+  }
 
  protected:
   kj::Promise<void> deliver(DeliverContext context) override;
@@ -124,6 +128,7 @@ class InboundConnection final : public schema::PeerSession::Server {
 
   rpc::Task<void> close_overdue();
   kj::Duration call_open_max() const;
+  rpc::Task<void> ping_during_slow_calls();
 
   std::shared_ptr<InboundPeers> state_;
   rpc::Server::Peer connection_;
@@ -133,6 +138,7 @@ class InboundConnection final : public schema::PeerSession::Server {
   std::uint64_t calls_started_ = 0;
   bool closing_overdue_ = false;
   kj::Promise<void> closer_ = nullptr;
+  kj::Promise<void> pinging_ = nullptr;
 };
 
 }  // namespace coord::raft

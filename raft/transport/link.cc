@@ -29,6 +29,10 @@ Duration first_redial_delay(const TransportOptions& options) {
   return std::min(options.redial_min, options.redial_max);
 }
 
+bool is_heartbeat(const Message& message) {
+  return std::holds_alternative<Heartbeat>(message.body);
+}
+
 bool is_commit_update(const Message& message) {
   const auto* heartbeat = std::get_if<Heartbeat>(&message.body);
   return heartbeat != nullptr && heartbeat->round == Round{};
@@ -61,10 +65,13 @@ Link::~Link() noexcept {}
 
 rpc::Task<void> Link::maintain_connection() {
   while (true) {
-    try {
-      co_await connect_once();
-    } catch (const kj::Exception& exception) {
-      failed({.error = make_error(ErrorCode::kUnreachable, "{}", reason_of(exception))});
+    auto connecting = connect_once(address_);
+    const std::optional<DialFailure> failure = co_await std::move(connecting);
+    if (failure) failed(*failure);
+    if (failure && !fallback_.empty()) {
+      auto falling_back = connect_once(fallback_);
+      const std::optional<DialFailure> second = co_await std::move(falling_back);
+      if (second && second->found) fallback_.clear();  // another server has that address now
     }
     auto skip = kj::newPromiseAndFulfiller<void>();
     skip_backoff_ = kj::mv(skip.fulfiller);
@@ -76,6 +83,17 @@ rpc::Task<void> Link::maintain_connection() {
 void Link::redial_now() {
   reset_backoff();
   if (skip_backoff_.get() != nullptr) skip_backoff_->fulfill();
+}
+
+void Link::move_to(std::string address) {
+  std::string previous = std::exchange(address_, std::move(address));
+  // After two changes in a row, the peer is still where it was before the first.
+  if (fallback_.empty() || fallback_ == address_) fallback_ = std::move(previous);
+  redial_now();
+}
+
+void Link::fall_back_to(std::string address) {
+  fallback_ = address == address_ ? std::string() : std::move(address);
 }
 
 void Link::failed(const DialFailure& failure) {
@@ -94,48 +112,69 @@ kj::Duration Link::jittered_delay() {
   return to_kj(Duration(random_.between(whole / 2, whole)));
 }
 
-kj::Promise<kj::Own<kj::NetworkAddress>> Link::resolve(kj::Duration timeout) {
+kj::Promise<kj::Own<kj::NetworkAddress>> Link::resolve(const std::string& address,
+                                                       kj::Duration timeout) {
   using Address = kj::Own<kj::NetworkAddress>;
   auto late = timer_.afterDelay(timeout).then([]() -> kj::Promise<Address> {
     return KJ_EXCEPTION(DISCONNECTED, "its name is still being looked up");
   });
-  return network_.parseAddress(kj::StringPtr(address_.c_str(), address_.size()))
+  return network_.parseAddress(kj::StringPtr(address.c_str(), address.size()))
       .exclusiveJoin(kj::mv(late));
 }
 
-rpc::Task<void> Link::connect_once() {
+rpc::Task<std::optional<DialFailure>> Link::connect_once(std::string address) {
+  DialFailure failure;
+  try {
+    auto running = run_connection(std::move(address));
+    co_return co_await std::move(running);
+  } catch (const kj::Exception& exception) {
+    failure.error = make_error(ErrorCode::kUnreachable, "{}", reason_of(exception));
+  }
+  co_return failure;
+}
+
+rpc::Task<std::optional<DialFailure>> Link::run_connection(std::string address) {
   const auto timeout = to_kj(options_.silence_timeout);
   const auto connect_timeout = std::max(timeout, kConnectTimeoutMin);
-  auto address = co_await resolve(connect_timeout);
-  auto stream = co_await timer_.timeoutAfter(connect_timeout, address->connect());
-  if (Status status = authenticate(*stream, {peer_, address_}, handlers_); !status.ok()) {
+  auto resolved = co_await resolve(address, connect_timeout);
+  auto stream = co_await timer_.timeoutAfter(connect_timeout, resolved->connect());
+  if (Status status = authenticate(*stream, {peer_, address}, handlers_); !status.ok()) {
     DialFailure failure;
     failure.error = status.error();
-    co_return failed(failure);
+    co_return failure;
   }
-  auto connection = rpc::Connection::client(kj::mv(stream), timer_, connection_options(options_));
-  auto session = co_await timer_.timeoutAfter(timeout, handshake(*connection).promise());
+  rpc::ConnectionOptions options = connection_options(options_);
+  // until_silent() detects a peer that does not read. The kernel's buffers hide a slow one's reads.
+  options.messages.stall_timeout = std::chrono::hours(1);
+  auto connection = rpc::Connection::client(kj::mv(stream), timer_, options);
+  auto greeting = timer_.timeoutAfter(timeout, handshake(*connection, address).promise());
+  auto session = co_await kj::mv(greeting);
   if (!session.ok()) {
     DialFailure failure;
     failure.error = session.error();
     auto asking = identify_responder(*connection, failure.error);
     failure.found = co_await std::move(asking);
-    co_return failed(failure);
+    co_return failure;
   }
+  if (address == address_) fallback_.clear();
   up(*connection, std::move(session).value());
   if (handlers_.handshake_done) handlers_.handshake_done(peer_);
 
   bool closed_by_peer = false;
   {
     KJ_DEFER(down());
-    co_await connection->on_disconnect()
-        .then([&closed_by_peer] { closed_by_peer = true; })
-        .exclusiveJoin(until_silent());
+    auto over = connection->on_disconnect()
+                    .then([&closed_by_peer] { closed_by_peer = true; })
+                    .exclusiveJoin(until_silent())
+                    .exclusiveJoin(until_moved(address));
+    co_await kj::mv(over);
   }
   if (closed_by_peer && handlers_.closed) handlers_.closed(peer_);
+  co_return std::nullopt;
 }
 
-rpc::Task<Result<schema::PeerSession::Client>> Link::handshake(rpc::Connection& connection) {
+rpc::Task<Result<schema::PeerSession::Client>> Link::handshake(rpc::Connection& connection,
+                                                               std::string address) {
   auto request = connection.bootstrap().castAs<schema::Peer>().greetRequest();
   introduce(options_, options_.cluster, peer_, request.initGreeting());
   auto response = co_await request.send();
@@ -143,7 +182,7 @@ rpc::Task<Result<schema::PeerSession::Client>> Link::handshake(rpc::Connection& 
     Error error;
     error.code = static_cast<ErrorCode>(response.getCode());
     error.message = response.getFailure().cStr();
-    if (handlers_.refused) handlers_.refused(peer_, error);
+    if (handlers_.refused && address == address_) handlers_.refused(peer_, error);
     co_return error;
   }
   if (handlers_.verify_peer) {
@@ -177,12 +216,23 @@ rpc::Task<void> Link::until_silent() {
     // If this process was itself stalled, responses may be waiting: process them first.
     co_await kj::evalLast([] {});
     const kj::Duration silence = timer_.now() - last_response_;
-    if (calls_ > 0 && silence > timeout) co_return;
+    const bool pinged = timer_.now() - connection_->last_received() <= timeout;
+    if (calls_ > 0 && silence > timeout && !pinged) co_return;
     // A follower sends its leader only replies, on the leader's own calls, and forwarded requests,
     // which may take long. So probe an idle connection with an empty call.
     if (calls_ == 0 && silence > timeout / 2) {
       KJ_IF_MAYBE (session, session_) deliver(*session, {}, 0);
     }
+  }
+}
+
+rpc::Task<void> Link::until_moved(std::string dialled) {
+  while (true) {
+    co_await timer_.afterDelay(to_kj(options_.redial_max));
+    if (dialled == address_) continue;
+    auto asking = identify(network_, timer_, address_, options_.silence_timeout);
+    const Result<Identification> found = co_await std::move(asking);
+    if (found.ok() && found->cluster == options_.cluster && found->member == peer_) co_return;
   }
 }
 
@@ -234,6 +284,12 @@ void Link::send_gathered() {
 void Link::send_now() {
   const std::vector<Message> messages = std::exchange(gathered_, {});
   KJ_IF_MAYBE (session, session_) {
+    // On a slow link, heartbeats queue behind the appends. A reported loss would make the leader
+    // send all those appends again.
+    if (calls_ >= options_.outstanding_calls_max / 2 &&
+        std::all_of(messages.begin(), messages.end(), is_heartbeat)) {
+      return;
+    }
     std::size_t begin = 0;
     while (begin < messages.size()) {
       std::size_t bytes = encoded_bytes(messages[begin]);
@@ -278,7 +334,7 @@ void Link::deliver(schema::PeerSession::Client& session, std::span<const Message
         receive_replies(response.getReplies());
       },
       [this, bytes](kj::Exception&& exception) {
-        // connect_once() handles a lost connection.
+        // run_connection() handles a lost connection.
         if (exception.getType() == kj::Exception::Type::DISCONNECTED) return;
         answered(bytes);
         report_loss();

@@ -3,7 +3,7 @@
 //
 // Invariant: session_ is set exactly while a connection is up and the peer has accepted our
 // handshake. Only commit index updates are queued, briefly. Any other message is sent in a call, or
-// dropped and reported as lost.
+// dropped and reported as lost. Heartbeats that would only lengthen a backlog are just dropped.
 #pragma once
 
 #include <kj/async.h>
@@ -38,6 +38,13 @@ class Link final : private kj::TaskSet::ErrorHandler {
   // The peer is known to be up: skip the backoff and redial now.
   void redial_now();
 
+  const std::string& address() const { return address_; }
+  // Changes the address. The previous one becomes the fallback, and its connection stays.
+  void move_to(std::string address);
+  // Sets where to dial when the peer does not answer at address(). Another server may be there by
+  // now, so failures and refusals there are not reported.
+  void fall_back_to(std::string address);
+
   bool connected() const { return session_ != nullptr; }
   kj::Maybe<capnp::Capability::Client> service();
 
@@ -45,16 +52,22 @@ class Link final : private kj::TaskSet::ErrorHandler {
   // Connects, and redials whenever the connection fails.
   rpc::Task<void> maintain_connection();
   // A timeout throws DISCONNECTED, with a message that blames name resolution.
-  kj::Promise<kj::Own<kj::NetworkAddress>> resolve(kj::Duration timeout);
-  // Runs one connection, from dialling until it closes.
-  rpc::Task<void> connect_once();
+  kj::Promise<kj::Own<kj::NetworkAddress>> resolve(const std::string& address,
+                                                   kj::Duration timeout);
+  // Runs one connection, from dialling until it closes. Returns why it could not be established.
+  rpc::Task<std::optional<DialFailure>> connect_once(std::string address);
+  rpc::Task<std::optional<DialFailure>> run_connection(std::string address);
   // Returns an error if either side rejects the other.
-  rpc::Task<Result<schema::PeerSession::Client>> handshake(rpc::Connection& connection);
+  rpc::Task<Result<schema::PeerSession::Client>> handshake(rpc::Connection& connection,
+                                                           std::string address);
   rpc::Task<std::optional<Identification>> identify_responder(rpc::Connection& connection,
                                                               const Error& refusal);
   void failed(const DialFailure& failure);
-  // Completes when calls have gone unanswered for the silence timeout. Probes an idle connection.
+  // Completes when calls are unanswered and nothing has arrived for the silence timeout. Probes an
+  // idle connection.
   rpc::Task<void> until_silent();
+  // Completes when address() is not the one that was `dialled`, and the peer answers there.
+  rpc::Task<void> until_moved(std::string dialled);
   void reset_backoff();
   kj::Duration jittered_delay();
 
@@ -76,7 +89,8 @@ class Link final : private kj::TaskSet::ErrorHandler {
   const TransportOptions& options_;
   const Transport::Handlers& handlers_;
   const MemberId peer_;
-  const std::string address_;
+  std::string address_;
+  std::string fallback_;  // empty, or different from address_
   Prng random_;
 
   std::vector<Message> gathered_;

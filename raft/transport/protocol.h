@@ -27,8 +27,8 @@ inline std::size_t message_bytes_max(const TransportOptions& options) {
 inline rpc::ConnectionOptions connection_options(const TransportOptions& options) {
   rpc::ConnectionOptions connection;
   connection.messages.message_bytes_max = message_bytes_max(options);
-  // Longer than silence_timeout, which detects the same problem. A connection broken by the stall
-  // timeout looks as if the peer had closed it, and elections take that as a hint.
+  // A connection broken by the stall timeout looks as if the peer had closed it, and elections take
+  // that as a hint. So the side that dialled must time out first.
   connection.messages.stall_timeout = 2 * options.silence_timeout;
   return connection;
 }

@@ -43,7 +43,6 @@ enum class PeerKind {
 };
 
 struct Peer {
-  std::string address;
   std::unique_ptr<Link> link;
   PeerKind kind = PeerKind::kMember;
   kj::TimePoint since =
@@ -129,10 +128,10 @@ class Transport::Impl final : public Admission {
  private:
   void dial(MemberId member, const std::string& address, PeerKind kind) {
     Peer& peer = peers_[member];
-    peer.kind = kind;
+    const bool was_guest = std::exchange(peer.kind, kind) == PeerKind::kGuest;
     peer.since = timer_.now();
-    if (peer.link != nullptr && peer.address == address) return;
-    peer.address = address;
+    if (peer.link != nullptr && peer.link->address() == address) return;
+    if (peer.link != nullptr && !was_guest) return peer.link->move_to(address);
     peer.link = std::make_unique<Link>(network_, timer_, options_, link_handlers_, member, address,
                                        random_.split());
   }
@@ -158,6 +157,8 @@ class Transport::Impl final : public Admission {
     const auto known = peers_.find(member);
     // The configured address of a member takes precedence over the one in the handshake.
     if (known != peers_.end() && known->second.kind != PeerKind::kGuest) {
+      // The member may not have moved yet, and after a restart only its handshake says from where.
+      if (address.size() <= limits::kAddressBytesMax) known->second.link->fall_back_to(address);
       known->second.link->redial_now();
       return {};
     }

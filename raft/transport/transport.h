@@ -11,6 +11,9 @@
 // `silence_timeout` is closed and redialled, because after a partition TCP retransmission can stay
 // stuck for as long as the partition lasted.
 //
+// A member whose address changes may go on running at the old one, and is reached there until it
+// answers at the new one.
+//
 // The set of peers follows the configuration (set_peers()). A removed member is served for a while
 // longer, so that it receives its removal. A peer that is not in the local configuration is a
 // guest: while it stays connected, it is dialled at the address in its handshake. This is how a new
@@ -46,13 +49,14 @@ struct TransportOptions {
   Incarnation incarnation;
   // HOST:PORT at which peers that do not know this member yet can dial it.
   std::string address = {};
-  // A connection must be able to carry any single message, such as a snapshot chunk, in this time.
+  // A peer that is still receiving a large message is not silent.
   Duration silence_timeout = milliseconds(1000);
   Duration redial_min = milliseconds(20);
   Duration redial_max = milliseconds(500);
   // More than a leader ever has in flight, even with a last entry of maximum size.
   std::size_t outstanding_bytes_max = 4 * limits::kInflightBytesMax;
-  std::size_t outstanding_calls_max = 2 * limits::kInflightAppendsMax;
+  // Heartbeats may use half of them.
+  std::size_t outstanding_calls_max = 4 * limits::kInflightAppendsMax;
   // The largest entry that a peer may send.
   std::size_t entry_bytes_max = limits::kEntryBytesMax;
   // How long the link to a removed member, or to a disconnected guest, is kept.

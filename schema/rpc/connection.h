@@ -52,6 +52,8 @@ class Connection {
 
   // See MessageStream::last_received().
   kj::TimePoint last_received() const { return messages_.last_received(); }
+  // See MessageStream::incomplete_since().
+  std::optional<kj::TimePoint> incomplete_since() const { return messages_.incomplete_since(); }
 
   kj::AsyncIoStream& stream() { return *stream_; }
 

@@ -66,7 +66,11 @@ Task<MessageStream::Received> MessageStream::receive_from_ours(capnp::ReaderOpti
       KJ_IF_MAYBE (reader, take_buffered(options)) co_return kj::mv(*reader);
     }
     ours_->consume(assembler.take(ours_->buffered()));
-    if (assembler.complete()) co_return assembler.read(options);
+    if (assembler.complete()) {
+      incomplete_since_.reset();
+      co_return assembler.read(options);
+    }
+    if (!assembler.empty() && !incomplete_since_) incomplete_since_ = timer_.now();
     if (assembler.size().value_or(0) > options_.unadmitted_bytes_max) {
       auto paf = kj::newPromiseAndFulfiller<void>();
       admitted_ = kj::mv(paf.fulfiller);

@@ -18,6 +18,8 @@
 #include <kj/async-io.h>
 #include <kj/timer.h>
 
+#include <optional>
+
 #include "schema/rpc/stream.h"
 #include "schema/rpc/task.h"
 
@@ -54,6 +56,8 @@ class MessageStream : private kj::TaskSet::ErrorHandler {
   kj::Maybe<kj::Promise<void>> backlog();
   // When bytes last arrived, even of an incomplete message. Initially the time of construction.
   kj::TimePoint last_received() const { return last_received_; }
+  // When the first bytes of the message that is now incomplete arrived, if there is one.
+  std::optional<kj::TimePoint> incomplete_since() const { return incomplete_since_; }
   // Shuts down writing. Resolves when all output is sent, except what the stream itself buffers.
   kj::Promise<void> end();
 
@@ -78,6 +82,7 @@ class MessageStream : private kj::TaskSet::ErrorHandler {
   kj::Maybe<kj::Exception> broken_;
   kj::Maybe<kj::Own<kj::PromiseFulfiller<void>>> admitted_;  // a read waits for it
   kj::TimePoint last_received_;
+  std::optional<kj::TimePoint> incomplete_since_;
   bool watching_for_stall_ = false;
   // For other stream types, which allow one write at a time.
   kj::Canceler other_reads_;

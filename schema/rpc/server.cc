@@ -30,6 +30,19 @@ kj::Maybe<kj::Promise<void>> Server::Peer::backlog() const {
   return state_->connection->backlog();
 }
 
+std::optional<kj::TimePoint> Server::Peer::slow_message(kj::TimePoint now,
+                                                        kj::Duration time) const {
+  if (state_->connection == nullptr) return std::nullopt;
+  const std::optional<kj::TimePoint> since = state_->connection->incomplete_since();
+  if (!since || now - *since < time) return std::nullopt;
+  return state_->connection->last_received();
+}
+
+// Either side of a Cap'n Proto connection may ask for the other's bootstrap capability.
+void Server::Peer::ping() const {
+  if (state_->connection != nullptr) state_->connection->bootstrap();
+}
+
 const Remote& Server::Peer::remote() const {
   return state_->remote;
 }

@@ -16,6 +16,7 @@
 #include <cstddef>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 
 #include "schema/rpc/acceptor.h"
@@ -46,6 +47,10 @@ class Server final {
     void drop() const;
     // See MessageStream::backlog().
     kj::Maybe<kj::Promise<void>> backlog() const;
+    // If a message has been incomplete for at least `time`: when bytes of it last arrived.
+    std::optional<kj::TimePoint> slow_message(kj::TimePoint now, kj::Duration time) const;
+    // Sends a message without effect, which shows the other side that the connection works.
+    void ping() const;
     const Remote& remote() const;
 
    private:

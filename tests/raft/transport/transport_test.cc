@@ -147,6 +147,55 @@ class Member {
   kj::Promise<void> listening_ = nullptr;
 };
 
+// Forwards connections to a port, at a limited rate in that direction.
+class Relay {
+ public:
+  Relay(rpc::Loop& loop, std::uint16_t target, std::size_t bytes_per_ms = 64 * limits::kKiB)
+      : loop_(loop), target_("127.0.0.1:" + std::to_string(target)), bytes_per_ms_(bytes_per_ms) {
+    auto listener = rpc::listen(loop, "127.0.0.1:0");
+    port = listener->port;
+    accepting_ = accept(kj::mv(listener->receiver));
+  }
+  ~Relay() noexcept {}
+
+  std::uint16_t port = 0;
+  int open = 0;  // connections
+  kj::TimePoint paused_until = kj::origin<kj::TimePoint>();
+
+ private:
+  rpc::Task<void> accept(kj::Own<kj::ConnectionReceiver> receiver) {
+    while (true) {
+      auto near = co_await receiver->accept();
+      connections_.push_back(serve(kj::mv(near)));
+    }
+  }
+  rpc::Task<void> serve(kj::Own<kj::AsyncIoStream> accepted) {
+    auto near = kj::mv(accepted);
+    ++open;
+    KJ_DEFER(--open);
+    auto address = co_await loop_.network().parseAddress(target_.c_str());
+    auto far = co_await address->connect();
+    auto copying = far->pumpTo(*near).ignoreResult().exclusiveJoin(copy_slowly(*near, *far));
+    co_await kj::mv(copying);
+  }
+  rpc::Task<void> copy_slowly(kj::AsyncIoStream& from, kj::AsyncIoStream& to) {
+    std::vector<char> buffer(bytes_per_ms_);
+    while (true) {
+      const std::size_t size = co_await from.tryRead(buffer.data(), 1, buffer.size());
+      if (size == 0) co_return;
+      co_await to.write(buffer.data(), size);
+      co_await loop_.timer().afterDelay(1 * kj::MILLISECONDS);
+      co_await loop_.timer().atTime(paused_until);
+    }
+  }
+
+  rpc::Loop& loop_;
+  const std::string target_;
+  const std::size_t bytes_per_ms_;
+  std::vector<rpc::Task<void>> connections_;
+  kj::Promise<void> accepting_ = nullptr;
+};
+
 constexpr MemberId kA(1);
 constexpr MemberId kB(2);
 
@@ -497,10 +546,70 @@ TEST_F(TransportTest, MemberThatMoves_IsDialledAtItsNewAddress) {
   b_.stop();
   moved.start({{kA, a_.port}});
   a_.know({{kB, moved.port}});
-  ASSERT_TRUE(eventually([&] { return a_.transport->connected(kB); }));
+  ASSERT_TRUE(eventually([&] { return a_.handshake_done.size() == 2; }));
   a_.transport->send({beat(1)});
   ASSERT_TRUE(eventually([&] { return moved.received.size() == 1; }));
   moved.stop();
+}
+
+TEST_F(TransportTest, MemberThatHasNotMovedYet_StaysConnected_AndIsRedialledWhereItIs) {
+  start();
+  a_.know({{kB, 1}});
+  a_.know({{kB, 2}});
+  a_.transport->send({beat(1)});
+  ASSERT_TRUE(eventually([&] { return b_.received.size() == 1; }));
+  EXPECT_TRUE(b_.closed.empty());
+
+  // From A's memory, since B does not dial.
+  b_.stop();
+  ASSERT_TRUE(eventually([&] { return !a_.transport->connected(kB); }));
+  b_.start({});
+  ASSERT_TRUE(eventually([&] { return connected(); }));
+
+  // From B's handshake, since A has forgotten.
+  b_.know({{kA, a_.port}});
+  a_.restart();
+  EXPECT_TRUE(eventually([&] { return connected(); }));
+}
+
+TEST_F(TransportTest, OldAddress_IsLeft_OnceTheMemberAnswersAtTheNewOne) {
+  Relay old_path(loop_, b_.port);
+  Relay new_path(loop_, b_.port);
+  a_.start({{kB, old_path.port}});
+  b_.start({{kA, a_.port}});
+  ASSERT_TRUE(eventually([&] { return connected(); }));
+  a_.know({{kB, new_path.port}});
+  EXPECT_TRUE(eventually([&] { return old_path.open == 0 && new_path.open == 1 && connected(); }));
+}
+
+TEST_F(TransportTest, RefusalAtTheOldAddress_IsNotReported) {
+  start();
+  a_.know({{kB, 1}});
+  b_.refuses = true;
+  b_.stop();
+  b_.verified.clear();
+  b_.start({});
+  ASSERT_TRUE(eventually([&] { return b_.verified.size() > 1; }));
+  EXPECT_TRUE(a_.refused.empty());
+}
+
+TEST_F(TransportTest, SlowLink_LosesNothing_ThoughOneAppendOutlastsTheSilenceTimeout) {
+  Relay slow(loop_, b_.port, limits::kKiB);
+  a_.start({{kB, slow.port}});
+  b_.start({{kA, a_.port}});
+  ASSERT_TRUE(eventually([&] { return connected(); }));
+  a_.transport->send({append(2, limits::kMiB)});
+  for (std::uint64_t round = 1; round < 2 * TransportOptions().outstanding_calls_max; ++round) {
+    a_.transport->send({beat(round)});
+  }
+  a_.transport->send({append(3, 1)});
+  run_for(milliseconds(200));
+  slow.paused_until = loop_.timer().now() + 600 * kj::MILLISECONDS;
+  const auto arrived = [&] {
+    return b_.received.size() > 1 && std::holds_alternative<AppendRequest>(b_.received.back().body);
+  };
+  while (!arrived() && a_.unreachable.empty()) run_for(milliseconds(10));
+  EXPECT_TRUE(a_.unreachable.empty());
 }
 
 TEST_F(TransportTest, RemovedMember_IsServedForAWhile_AndThenDropped) {
@@ -620,6 +729,7 @@ TEST_F(TransportTest, UnresponsivePeer_IsRedialled_EvenWhenIdle) {
 
 TEST_F(TransportTest, SlowReply_Arrives_EvenWhenTheCallerCannotBeDialled) {
   constexpr std::uint16_t kNobodyListens = 1;
+  a_.port = kNobodyListens;  // in its handshake too
   a_.start({{kB, b_.port}});
   b_.start({{kA, kNobodyListens}});
   ASSERT_TRUE(eventually([&] { return a_.transport->connected(kB); }));

@@ -54,8 +54,8 @@ void raise_descriptor_limit();
 void keep_memory_out_of_core_dumps(
     const std::filesystem::path& filter = "/proc/self/coredump_filter");
 
-// The lowest cgroup v2 CPU quota of this process's group and its ancestors, in processors (0.5 is
-// half of one). Infinity if there is no quota.
+// The lowest CPU quota (cgroup v1 or v2) of this process's group and its ancestors, in processors
+// (0.5 is half of one). Infinity if there is no quota.
 double cgroup_processors(const std::filesystem::path& root = "/sys/fs/cgroup",
                          const std::filesystem::path& membership = "/proc/self/cgroup");
 

@@ -85,6 +85,20 @@ TEST_F(ControlGroupsTest, Quota_IsTheMinimumOfTheGroupAndItsAncestors) {
   EXPECT_EQ(processors(), 1.5);
 }
 
+TEST_F(ControlGroupsTest, Quota_IsReadFromVersion1_AlsoInAContainerThatSeesOnlyItsOwnGroup) {
+  write("self", "5:cpuset:/other\n4:cpu,cpuacct:/docker/abc\n0::/\n");
+  write("cpu,cpuacct/cpu.cfs_period_us", "100000\n");
+  write("cpu,cpuacct/cpu.cfs_quota_us", "-1\n");
+  write("cpu/other/cpu.cfs_period_us", "100000\n");
+  write("cpu/other/cpu.cfs_quota_us", "1000\n");
+  EXPECT_EQ(processors(), std::numeric_limits<double>::infinity());
+  write("cpu,cpuacct/cpu.cfs_quota_us", "150000\n");
+  EXPECT_EQ(processors(), 1.5);
+  write("cpu/docker/abc/cpu.cfs_period_us", "100000\n");
+  write("cpu/docker/abc/cpu.cfs_quota_us", "50000\n");
+  EXPECT_EQ(processors(), 0.5);
+}
+
 TEST_F(ControlGroupsTest, Quota_IsReadFromTheRootGroup) {
   write("self", "0::/\n");
   write("cpu.max", "300000 100000\n");

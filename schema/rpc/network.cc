@@ -124,7 +124,9 @@ class Connecting {
 Result<kj::Own<Receiver>> listen_on(Loop::Impl& loop, const SocketAddress& address) {
   const int fd = ::socket(address.family(), SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
   const auto failure = [&](int error) {
-    const ErrorCode code = error == EADDRINUSE ? ErrorCode::kInUse : ErrorCode::kIo;
+    const ErrorCode code = error == EADDRINUSE      ? ErrorCode::kInUse
+                           : error == EADDRNOTAVAIL ? ErrorCode::kUnreachable
+                                                    : ErrorCode::kIo;
     return make_error(code, "cannot listen on {}: {}", address.to_string(),
                       std::generic_category().message(error));
   };
@@ -226,7 +228,7 @@ Result<SocketAddress> first_address(Loop::Impl& loop, const HostAndPort& where) 
   KJ_IF_MAYBE (exception, kj::runCatchingExceptions([&] {
                  addresses = Resolver::of_process().resolve(loop, where).wait(loop.wait_scope());
                })) {
-    return make_error(ErrorCode::kInvalidArgument, "{}", exception->getDescription().cStr());
+    return make_error(ErrorCode::kUnreachable, "{}", exception->getDescription().cStr());
   }
   return addresses.front();
 }
@@ -258,7 +260,13 @@ Result<Listener> listen(Loop& loop, const std::string& address) {
   auto resolved = first_address(loop.impl(), *where);
   if (!resolved.ok()) return std::move(resolved).error();
   auto receiver = listen_on(loop.impl(), *resolved);
-  if (!receiver.ok()) return std::move(receiver).error();
+  if (!receiver.ok()) {
+    Error error = std::move(receiver).error();
+    if (error.code == ErrorCode::kUnreachable && !known_addresses(*where).empty()) {
+      error.code = ErrorCode::kIo;
+    }
+    return error;
+  }
   Listener listener;
   listener.port = static_cast<std::uint16_t>((*receiver)->getPort());
   listener.receiver = kj::mv(*receiver);

@@ -23,6 +23,8 @@ kj::TwoWayPipe make_pipe(Loop& loop);
 
 // Binds and listens on "HOST:PORT" synchronously, so that the caller can report errors (kInUse,
 // kInvalidArgument, kIo) before it starts anything. Port 0 picks a free port; see Listener::port.
+// kUnreachable: HOST is a name that does not resolve to an address of this machine, which may
+// change.
 struct Listener {
   kj::Own<kj::ConnectionReceiver> receiver;
   std::uint16_t port = 0;

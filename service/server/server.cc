@@ -70,8 +70,24 @@ class Server::Impl {
 
 namespace {
 
+// An orchestrator may publish a member's name only after starting it, and resolvers cache the
+// previous answer for minutes.
+constexpr std::chrono::minutes kOwnNameWaitMax{5};
+
 Result<rpc::Listener> listen_on(rpc::Loop& loop, const char* what, const std::string& address) {
   auto listener = rpc::listen(loop, address);
+  const auto may_resolve_later = [&listener] {
+    return !listener.ok() && listener.error().code == ErrorCode::kUnreachable;
+  };
+  if (may_resolve_later()) {
+    spdlog::warn("waiting up to {} minutes for {} to resolve to an address of this machine: {}",
+                 kOwnNameWaitMax.count(), address, listener.error().message);
+  }
+  const Instant deadline = rpc::Loop::clock() + kOwnNameWaitMax;
+  while (may_resolve_later() && rpc::Loop::clock() < deadline) {
+    loop.timer().afterDelay(1 * kj::SECONDS).wait(loop.wait_scope());
+    listener = rpc::listen(loop, address);
+  }
   if (listener.ok()) return listener;
   return make_error(listener.error().code, "cannot listen for {} on {}: {}", what, address,
                     listener.error().message);

@@ -85,6 +85,14 @@ TEST_F(Names, SlowNames_DoNotExtendCoordctlsTimeout) {
       << result.err;
 }
 
+TEST_F(Names, OwnName_IsWaitedFor_UntilItResolvesToThisMachine) {
+  const std::string self = "n1.late:" + std::to_string(free_port());
+  Process member =
+      start("n1", {"--listen-client", at(free_port()), "--initial-cluster", "n1=" + self});
+  EXPECT_TRUE(await(log("n1"), "serving clients")) << text_of(log("n1"));
+  EXPECT_TRUE(await(log("n1"), "for " + self + " to resolve"));
+}
+
 TEST_F(Names, SlowPeerName_IsLogged_AndDoesNotDelayShutdown) {
   const std::string self = at(free_port());
   Process member = start("n1", {"--listen-client", at(free_port()), "--listen-peer", self,

@@ -22,7 +22,11 @@ rpc::Task<Result<std::shared_ptr<Connection>>> Directory::open(
       if (!dialled.ok()) co_return dialled;
       connection = std::move(dialled).value();
     }
-    pending_step = fmt::format("{} does not answer", address);
+    // An HTTP server waits in silence for the end of its request line.
+    pending_step = fmt::format(
+        "{} does not answer, though it accepts connections (a stalled member, an HTTP proxy, or "
+        "etcd?)",
+        address);
     const Status status = co_await logins_.log_in(*connection);
     connection->require_open();
     if (status.ok()) co_return connection;

@@ -1,6 +1,7 @@
 // Certificate of tls.h: reads one from X.509, and matches host names against it.
 #include <arpa/inet.h>
 #include <fmt/format.h>
+#include <fmt/ranges.h>
 #include <netinet/in.h>
 #include <openssl/err.h>
 #include <openssl/x509v3.h>
@@ -8,6 +9,7 @@
 #include <algorithm>
 #include <array>
 #include <ctime>
+#include <span>
 #include <string>
 
 #include "schema/rpc/tls.h"
@@ -55,24 +57,24 @@ std::string common_name_of(X509& certificate) {
   return is_usable_name(name) ? name : std::string();
 }
 
-std::vector<std::string> hosts_of(X509& certificate) {
+void read_hosts(X509& certificate, Certificate& read) {
   const OpenSslOwn<GENERAL_NAMES, GENERAL_NAMES_free> names(static_cast<GENERAL_NAMES*>(
       X509_get_ext_d2i(&certificate, NID_subject_alt_name, nullptr, nullptr)));
-  std::vector<std::string> hosts;
+  std::vector<std::string>& hosts = read.hosts;
   for (int i = 0; i < sk_GENERAL_NAME_num(names.get()); ++i) {
     const GENERAL_NAME& name = *sk_GENERAL_NAME_value(names.get(), i);
     if (name.type == GEN_DNS) {
       const std::string_view host = bytes_of(*name.d.dNSName);
       const bool ascii = std::ranges::all_of(host, [](unsigned char c) { return c < 0x80; });
+      if (!ascii || !is_usable_name(host)) continue;
       // An address counts only in an entry of its own type, as in OpenSSL's verification.
-      if (ascii && is_usable_name(host) && !canonical_ip(host)) hosts.push_back(ascii_lower(host));
+      (canonical_ip(host) ? read.misplaced_addresses : hosts).push_back(ascii_lower(host));
     } else if (name.type == GEN_IPADD) {
       const std::string_view address = bytes_of(*name.d.iPAddress);
       if (address.size() == sizeof(in_addr)) hosts.push_back(format_ip(AF_INET, address.data()));
       if (address.size() == sizeof(in6_addr)) hosts.push_back(format_ip(AF_INET6, address.data()));
     }
   }
-  return hosts;
 }
 
 Certificate::Time time_of(const ASN1_TIME* time) {
@@ -96,12 +98,12 @@ Certificate read_certificate(X509& certificate) {
   // All bits are set if the certificate does not restrict its use.
   const std::uint32_t usage = X509_get_extended_key_usage(&certificate);
   Certificate read{.common_name = common_name_of(certificate),
-                   .hosts = hosts_of(certificate),
                    .not_before = time_of(X509_get0_notBefore(&certificate)),
                    .not_after = time_of(X509_get0_notAfter(&certificate)),
                    .for_servers = (usage & XKU_SSL_SERVER) != 0,
                    .for_clients = (usage & XKU_SSL_CLIENT) != 0,
                    .fingerprint = fingerprint_of(certificate)};
+  read_hosts(certificate, read);
   ERR_pop_to_mark();
   return read;
 }
@@ -139,6 +141,18 @@ bool Certificate::covers(std::string_view host) const {
 std::string Certificate::label() const {
   if (!common_name.empty()) return fmt::format("'{}'", common_name);
   return hosts.empty() ? "without a name" : fmt::format("'{}'", hosts.front());
+}
+
+std::string Certificate::describe_hosts() const {
+  constexpr std::size_t kListedMax = 8;
+  const std::string listed = fmt::format(
+      "it is for {}{}", fmt::join(std::span(hosts).first(std::min(hosts.size(), kListedMax)), ", "),
+      hosts.size() > kListedMax ? ", ..." : "");
+  if (misplaced_addresses.empty()) {
+    return hosts.empty() ? "it has no subject alternative names" : listed;
+  }
+  return fmt::format("{0}it has DNS:{1}, but an address counts only as IP:{1}",
+                     hosts.empty() ? "" : listed + "; ", misplaced_addresses.front());
 }
 
 std::string Certificate::why_invalid_at(Time now) const {

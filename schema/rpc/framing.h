@@ -4,6 +4,7 @@
 
 #include <capnp/serialize.h>
 #include <kj/array.h>
+#include <kj/exception.h>
 #include <kj/memory.h>
 
 #include <cstddef>
@@ -16,6 +17,9 @@ namespace coord::rpc {
 // The size of the message that starts at `bytes`, including its segment table; nullopt while the
 // table is incomplete. Throws if the table announces more than `bytes_max` or too many segments.
 std::optional<std::size_t> framed_size(std::span<const std::byte> bytes, std::size_t bytes_max);
+
+// The DISCONNECTED exception for another side that is no member of Coord. `symptom` is a clause.
+kj::Exception foreign_protocol(const char* symptom);
 
 // Returns a reader over a copy of one complete framed message.
 kj::Own<capnp::MessageReader> read_framed(std::span<const std::byte> message,

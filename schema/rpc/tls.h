@@ -9,6 +9,7 @@
 #include <kj/exception.h>
 
 #include <chrono>
+#include <cstdint>
 #include <filesystem>
 #include <functional>
 #include <memory>
@@ -26,7 +27,7 @@ struct TlsFiles {
   // The authorities that the other side's certificate must chain to. Without it, the connecting
   // side uses the system's, and the accepting side asks for no certificate.
   std::filesystem::path ca = {};
-  std::filesystem::path certificate = {};  // this side's own, followed by any intermediates
+  std::filesystem::path certificate = {};  // this side's own and any intermediates, in any order
   std::filesystem::path key = {};          // not encrypted
 
   bool operator==(const TlsFiles&) const = default;
@@ -40,6 +41,8 @@ struct Certificate {
   std::string common_name = {};  // empty unless there is exactly one, without control characters
   // The DNS names (in lower case) and IP addresses among the subject alternative names.
   std::vector<std::string> hosts = {};
+  // IP addresses that were entered as DNS names, where they have no effect.
+  std::vector<std::string> misplaced_addresses = {};
   Time not_before = {};
   Time not_after = {};
   bool for_servers = false;
@@ -55,6 +58,8 @@ struct Certificate {
   bool fits_a_member() const { return for_servers && for_clients && !hosts.empty(); }
   // For messages: "'n1'", or a host if there is no common name.
   std::string label() const;
+  // For messages: "it is for db1, 10.0.0.1".
+  std::string describe_hosts() const;
   // "expired on 2031-05-01 12:00:00 UTC" or "is not valid before ...". Empty if valid at `now`.
   std::string why_invalid_at(Time now) const;
 };
@@ -69,6 +74,22 @@ struct TlsLog {
   std::function<void(const std::string&)> warn = [](const std::string&) {};
 };
 
+// What one version of the files says.
+struct TlsContents {
+  std::optional<Certificate> certificate;  // this side's own
+  // The authorities that `certificate` depends on, nearest first: up to one in the CA file, or else
+  // as far as the certificate file has them. Of several paths, the one that lasts longest.
+  std::vector<Certificate> issuers;
+  std::vector<Certificate> authorities;  // those in the CA file
+  // Why another side with the same CA file would refuse `certificate`, apart from dates and hosts.
+  // Empty if it would not, or if there is no CA file.
+  std::string refusal_as_server;
+  std::string refusal_as_client;
+};
+
+// Returns what is wrong with the contents, or nothing.
+using TlsCheck = std::function<std::string(const TlsContents&)>;
+
 // The contents of a set of TlsFiles. May be created on any thread, and then used by one thread at a
 // time.
 class TlsContext {
@@ -82,8 +103,14 @@ class TlsContext {
   // that cannot be used, such as a half-replaced pair, are logged once, and the previous contents
   // stay in use. Existing connections are never affected.
   void refresh();
+  // Contents that pass this check are not given up for contents that fail it, unless they have
+  // expired. Rejected contents are checked again at each refresh().
+  void keep_passing(TlsCheck check);
 
   const TlsFiles& files() const;
+  const TlsContents& contents() const;
+  // How often the contents were replaced.
+  std::uint64_t reloads() const;
   // This side's own, if it has one.
   const std::optional<Certificate>& certificate() const;
   // Those in TlsFiles::ca.

@@ -21,7 +21,6 @@ namespace coord::rpc {
 
 namespace {
 
-using OwnX509 = OpenSslOwn<X509, X509_free>;
 using OwnBio = OpenSslOwn<BIO, BIO_free>;
 using OwnKey = OpenSslOwn<EVP_PKEY, EVP_PKEY_free>;
 
@@ -69,7 +68,34 @@ class PemFile {
     for (auto at = text.find(kMark); at != std::string_view::npos; at = text.find(kMark, at)) {
       std::memset(bytes_.get() + at, '\n', kMark.size());
     }
+    // Text that was copied out of YAML is indented.
+    std::size_t size = 0;
+    for (const char c : text) {
+      const bool starts_line = size == 0 || bytes_[size - 1] == '\n';
+      if (!starts_line || (c != ' ' && c != '\t')) bytes_[size++] = c;
+    }
+    std::memset(bytes_.get() + size, '\n', used_ - size);
     return OwnBio(BIO_new_mem_buf(bytes_.get(), static_cast<int>(used_)));
+  }
+
+  // For a file without the wanted block: what it seems to be, as the end of a message.
+  const char* hint() const {
+    const std::string_view text(bytes_.get(), used_);
+    const auto has = [text](const char* part) { return text.find(part) != text.npos; };
+    if (text.starts_with("\xFF\xFE") || text.starts_with("\xFE\xFF")) {
+      return ": it is in UTF-16, so save it as UTF-8";
+    }
+    if (text.starts_with("\x30\x81") || text.starts_with("\x30\x82") ||
+        text.find('\0') != text.npos) {
+      return ": it is binary, such as DER or PKCS #12, so convert it with openssl";
+    }
+    if (text.starts_with("LS0tLS1")) return ": it is PEM in base64, so decode it with base64 -d";
+    if (has("-----BEGIN") && has("-----END") && !has("\n-----END")) {
+      return ": its line breaks are missing";
+    }
+    if (has("CERTIFICATE REQUEST-----")) return ": it holds a request, which a CA has yet to sign";
+    if (has("BEGIN PKCS7")) return ": convert it with openssl pkcs7 -print_certs";
+    return "";
   }
 
   bool world_readable() const { return world_readable_; }
@@ -92,17 +118,19 @@ Result<std::vector<OwnX509>> read_certificates(const std::filesystem::path& path
   if (Status status = file.read(path, what); !status.ok()) return status.error();
   const OwnBio input = file.open();
   std::vector<OwnX509> found;
-  while (X509* next = PEM_read_bio_X509(input.get(), nullptr, refuse_passphrase, nullptr)) {
+  // This variant also reads a TRUSTED CERTIFICATE.
+  while (X509* next = PEM_read_bio_X509_AUX(input.get(), nullptr, refuse_passphrase, nullptr)) {
     found.emplace_back(next);
   }
   if (ERR_GET_REASON(ERR_peek_last_error()) != PEM_R_NO_START_LINE) {
-    return tls_file_error("certificate {} in the {} {} is damaged or incomplete ({})",
-                          found.size() + 1, what, path.string(), take_openssl_reason());
+    return tls_file_error("certificate {} in the {} {} is damaged or incomplete ({}){}",
+                          found.size() + 1, what, path.string(), take_openssl_reason(),
+                          file.hint());
   }
   ERR_clear_error();
   if (!found.empty()) return found;
-  return tls_file_error("the {} {} contains no certificate in PEM format (BEGIN CERTIFICATE)", what,
-                        path.string());
+  return tls_file_error("the {} {} contains no certificate in PEM format (BEGIN CERTIFICATE){}",
+                        what, path.string(), file.hint());
 }
 
 Result<OwnKey> read_private_key(const std::filesystem::path& path, TlsMaterial& material) {
@@ -117,23 +145,31 @@ Result<OwnKey> read_private_key(const std::filesystem::path& path, TlsMaterial& 
         "the key file {} is encrypted with a passphrase: decrypt it with openssl pkey",
         path.string());
   }
-  return tls_file_error("the key file {} contains no complete private key in PEM format",
-                        path.string());
+  return tls_file_error("the key file {} contains no complete private key in PEM format{}",
+                        path.string(), file.hint());
 }
 
 Status use_certificate(const TlsFiles& files, TlsMaterial& material) {
-  const auto chain = read_certificates(files.certificate, "certificate file");
+  auto chain = read_certificates(files.certificate, "certificate file");
   if (!chain) return chain.error();
   const auto key = read_private_key(files.key, material);
   if (!key) return key.error();
-  X509* own = chain->front().get();
-  material.certificate = read_certificate(*own);
-  if (X509_check_private_key(own, key->get()) != 1) {
-    return tls_file_error("the key {} does not belong to the certificate {} in {}",
-                          files.key.string(), material.certificate->label(),
-                          files.certificate.string());
+  const auto of_key = std::ranges::find_if(*chain, [&key](const OwnX509& each) {
+    return X509_check_private_key(each.get(), key->get()) == 1;
+  });
+  if (of_key == chain->end()) {
+    return tls_file_error("the key {} does not belong to the certificate {} in {}{}",
+                          files.key.string(), read_certificate(*chain->front()).label(),
+                          files.certificate.string(),
+                          chain->size() > 1 ? ", nor to another one there" : "");
   }
+  ERR_clear_error();
+  std::rotate(chain->begin(), of_key, of_key + 1);
+  sort_chain(*chain);
+  X509* own = chain->front().get();
+  material.contents.certificate = read_certificate(*own);
   SSL_CTX* context = material.context.get();
+  verify_own_chain(*chain, *SSL_CTX_get_cert_store(context), material.contents);
   bool used = SSL_CTX_use_certificate(context, own) == 1 &&
               SSL_CTX_use_PrivateKey(context, key->get()) == 1;
   for (std::size_t i = 1; used && i < chain->size(); ++i) {
@@ -141,7 +177,7 @@ Status use_certificate(const TlsFiles& files, TlsMaterial& material) {
   }
   if (used) return {};
   return tls_file_error("the certificate {} in {} cannot be used: {}",
-                        material.certificate->label(), files.certificate.string(),
+                        material.contents.certificate->label(), files.certificate.string(),
                         take_openssl_reason());
 }
 
@@ -158,7 +194,7 @@ Status use_authorities(const std::filesystem::path& path, TlsMaterial& material)
     if (authorities->size() <= kAuthoritiesAnnouncedMax) {
       SSL_CTX_add_client_CA(context, authority.get());
     }
-    material.authorities.push_back(read_certificate(*authority));
+    material.contents.authorities.push_back(read_certificate(*authority));
   }
   // The file may hold an intermediate authority without its root.
   X509_VERIFY_PARAM_set_flags(SSL_CTX_get0_param(context), X509_V_FLAG_PARTIAL_CHAIN);
@@ -194,11 +230,11 @@ Result<TlsMaterial> read_material(const TlsFiles& files) {
   if (material.context == nullptr || !set_policy(material.context.get())) {
     return tls_file_error("cannot set up OpenSSL: {}", take_openssl_reason());
   }
-  if (!files.certificate.empty()) {
-    if (Status status = use_certificate(files, material); !status.ok()) return status.error();
+  if (!files.ca.empty()) {
+    if (Status status = use_authorities(files.ca, material); !status.ok()) return status.error();
   }
-  if (files.ca.empty()) return material;
-  if (Status status = use_authorities(files.ca, material); !status.ok()) return status.error();
+  if (files.certificate.empty()) return material;
+  if (Status status = use_certificate(files, material); !status.ok()) return status.error();
   return material;
 }
 
@@ -216,6 +252,36 @@ auto stamps_of(const TlsFiles& files) {
             status.st_size, nanoseconds_of(status.st_mtim), nanoseconds_of(status.st_ctim)};
   };
   return std::array{stamp(files.ca), stamp(files.certificate), stamp(files.key)};
+}
+
+std::string check_dates(const TlsFiles& files, const TlsContents& contents) {
+  if (!contents.certificate) return {};
+  const Certificate::Time now = certificate_clock();
+  const auto describe = [&](const std::string& problem) {
+    return fmt::format("the certificate {} in {} {}", contents.certificate->label(),
+                       files.certificate.string(), problem);
+  };
+  if (const std::string why = contents.certificate->why_invalid_at(now); !why.empty()) {
+    return describe(why);
+  }
+  for (const Certificate& issuer : contents.issuers) {
+    if (const std::string why = issuer.why_invalid_at(now); !why.empty()) {
+      return describe(fmt::format("depends on the authority {}, which {}", issuer.label(), why));
+    }
+  }
+  return {};
+}
+
+// Files that work are not given up for files that do not.
+std::string why_worse(const TlsFiles& files, const std::vector<TlsCheck>& checks,
+                      const TlsContents& current, const TlsContents& next) {
+  if (!check_dates(files, current).empty()) return {};
+  if (std::string problem = check_dates(files, next); !problem.empty()) return problem;
+  for (const TlsCheck& check : checks) {
+    if (std::string problem = check(next); !problem.empty() && check(current).empty())
+      return problem;
+  }
+  return {};
 }
 
 void warn_of_readable_key(const TlsFiles& files, const TlsLog& log) {
@@ -256,33 +322,33 @@ TlsContext::~TlsContext() = default;
 
 void TlsContext::refresh() {
   Impl& self = *impl_;
-  const Certificate::Time now = certificate_clock();
-  const Impl::Stamps stamps = stamps_of(self.files);
-  if (stamps == self.stamps && !(self.retry_at && now >= *self.retry_at)) return;
-  self.stamps = stamps;
-  self.retry_at.reset();
-
-  auto material = read_material(self.files);
-  std::string error = material ? "" : material.error().message;
-  const auto& current = self.material.certificate;
-  // A certificate that works is not given up for one that does not.
-  if (material && current && current->why_invalid_at(now).empty()) {
-    const Certificate& next = *material->certificate;
-    if (const std::string why = next.why_invalid_at(now); !why.empty()) {
-      error = fmt::format("the certificate {} in {} {}", next.label(),
-                          self.files.certificate.string(), why);
-      if (now < next.not_before) self.retry_at = next.not_before;
+  std::string error;
+  if (const Impl::Stamps stamps = stamps_of(self.files); stamps != self.stamps) {
+    self.stamps = stamps;
+    self.candidate.reset();
+    auto read = read_material(self.files);
+    if (read) {
+      self.candidate = std::move(*read);
+    } else {
+      error = read.error().message;
     }
+  } else if (!self.candidate) {
+    return;
   }
+  auto& next = self.candidate;
+  if (next) error = why_worse(self.files, self.checks, self.material.contents, next->contents);
   const bool repeated = error == std::exchange(self.refresh_error, error);
   if (!error.empty()) {
     if (!repeated) self.log.warn("the previous TLS files stay in use, because " + error);
     return;
   }
-  if (material->key_is_world_readable && !self.material.key_is_world_readable) {
+  if (next->key_is_world_readable && !self.material.key_is_world_readable) {
     warn_of_readable_key(self.files, self.log);
   }
-  self.material = std::move(*material);
+  self.material = std::move(*next);
+  next.reset();
+  ++self.reloads;
+  const auto& current = self.material.contents.certificate;
   self.log.info(current ? fmt::format("read the TLS files again: the certificate {} in {} is valid "
                                       "until {}",
                                       current->label(), self.files.certificate.string(),
@@ -290,14 +356,24 @@ void TlsContext::refresh() {
                         : fmt::format("read the CA file {} again", self.files.ca.string()));
 }
 
+void TlsContext::keep_passing(TlsCheck check) {
+  impl_->checks.push_back(std::move(check));
+}
+
+const TlsContents& TlsContext::contents() const {
+  return impl_->material.contents;
+}
+std::uint64_t TlsContext::reloads() const {
+  return impl_->reloads;
+}
 const TlsFiles& TlsContext::files() const {
   return impl_->files;
 }
 const std::optional<Certificate>& TlsContext::certificate() const {
-  return impl_->material.certificate;
+  return impl_->material.contents.certificate;
 }
 const std::vector<Certificate>& TlsContext::authorities() const {
-  return impl_->material.authorities;
+  return impl_->material.contents.authorities;
 }
 const std::string& TlsContext::refresh_error() const {
   return impl_->refresh_error;

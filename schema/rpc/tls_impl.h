@@ -25,12 +25,13 @@ struct OpenSslDeleter {
 template <class T, auto free>
 using OpenSslOwn = std::unique_ptr<T, OpenSslDeleter<free>>;
 
+using OwnX509 = OpenSslOwn<X509, X509_free>;
+
 // What was read from one version of the files.
 struct TlsMaterial {
   // Counts references, so connections keep the version that they started with.
   OpenSslOwn<SSL_CTX, SSL_CTX_free> context;
-  std::optional<Certificate> certificate;
-  std::vector<Certificate> authorities;
+  TlsContents contents;
   bool key_is_world_readable = false;
   bool has_system_roots = false;
 };
@@ -42,14 +43,19 @@ struct TlsContext::Impl {
   TlsFiles files;
   TlsLog log;
   TlsMaterial material;
-  Stamps stamps{};  // as of the last attempt to read
-  // When a certificate that was passed over as not yet valid becomes valid.
-  std::optional<Certificate::Time> retry_at;
+  Stamps stamps{};                       // as of the last attempt to read
+  std::optional<TlsMaterial> candidate;  // what the files hold, until it passes the checks
+  std::vector<TlsCheck> checks;
+  std::uint64_t reloads = 0;
   std::string refresh_error;
 };
 
 // Safe for certificates that are not verified.
 Certificate read_certificate(X509& certificate);
+// Moves the issuers of the first certificate behind it, nearest first. Returns their number.
+std::size_t sort_chain(std::vector<OwnX509>& chain);
+// Sets the issuers and refusals of `contents`, whose authorities are set and are in `store`.
+void verify_own_chain(std::vector<OwnX509>& chain, X509_STORE& store, TlsContents& contents);
 // The subject or issuer on one line, with everything but printable ASCII escaped.
 std::string format_name(const X509_NAME& name);
 // The canonical text of an IP address; nullopt for a name.

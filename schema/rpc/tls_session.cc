@@ -1,7 +1,6 @@
 #include "schema/rpc/tls_session.h"
 
 #include <fmt/format.h>
-#include <fmt/ranges.h>
 #include <kj/debug.h>
 #include <openssl/err.h>
 #include <openssl/ssl.h>
@@ -14,6 +13,7 @@
 #include <string_view>
 #include <utility>
 
+#include "schema/rpc/framing.h"
 #include "schema/rpc/tls_impl.h"
 
 namespace coord::rpc {
@@ -44,15 +44,6 @@ int select_protocol(SSL*, const unsigned char** chosen, unsigned char* chosen_si
                                            as_unsigned(kProtocolsAccepted),
                                            kProtocolsAccepted.size(), offered, offered_size);
   return result == OPENSSL_NPN_NEGOTIATED ? SSL_TLSEXT_ERR_OK : SSL_TLSEXT_ERR_ALERT_FATAL;
-}
-
-std::string list_hosts(const Certificate& certificate) {
-  constexpr std::size_t kListedMax = 8;
-  const std::span hosts(certificate.hosts);
-  if (hosts.empty()) return "it has no subject alternative names";
-  return fmt::format("it is for {}{}",
-                     fmt::join(hosts.first(std::min(hosts.size(), kListedMax)), ", "),
-                     hosts.size() > kListedMax ? ", ..." : "");
 }
 
 }  // namespace
@@ -160,7 +151,7 @@ std::string TlsSession::Impl::explain_refusal(X509_STORE_CTX& store) const {
     case X509_V_ERR_HOSTNAME_MISMATCH:
     case X509_V_ERR_IP_ADDRESS_MISMATCH:
       return fmt::format("{} is not valid for the host {}: {}", which, role.host.value_or(""),
-                         list_hosts(certificate));
+                         certificate.describe_hosts());
     case X509_V_ERR_INVALID_PURPOSE:
       return fmt::format("{} is not meant for a {} (it lacks the key usage {}Auth)", which,
                          other_side(), other_side());
@@ -310,6 +301,12 @@ void TlsSession::check(int result) {
   const int error = SSL_get_error(impl_->ssl.get(), result);
   if (error == SSL_ERROR_NONE || error == SSL_ERROR_WANT_READ) return;
   if (error == SSL_ERROR_ZERO_RETURN && established_) return;
+  // Not a TLS failure: no certificate or flag would help.
+  if (ERR_GET_REASON(ERR_peek_error()) == SSL_AD_REASON_OFFSET + SSL_AD_NO_APPLICATION_PROTOCOL) {
+    ERR_clear_error();
+    failure_ = foreign_protocol("it refuses Coord's protocol in the TLS handshake");
+    return;
+  }
   failure_ = tls_exception(impl_->explain_failure());
 }
 

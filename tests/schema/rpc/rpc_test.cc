@@ -9,6 +9,7 @@
 #include "raft/base/prng.h"
 #include "schema/peer.capnp.h"
 #include "schema/rpc/connection.h"
+#include "schema/rpc/framing.h"
 #include "schema/rpc/loop.h"
 #include "schema/rpc/network.h"
 #include "schema/rpc/server.h"
@@ -319,6 +320,20 @@ TEST_F(RpcTest, LargeMessages_Arrive_HoweverTheyAreSplit) {
   for (int i = 0; i < 40; ++i) {
     EXPECT_EQ(calls[i].wait(scope()).size(), i % 2 == 0 ? 1u << 20 : 3u);
   }
+}
+
+TEST(Framing, AnswerOfAnHttpServer_IsNamed) {
+  const auto refusal = [](std::string_view answer) -> std::string {
+    try {
+      framed_size(std::as_bytes(std::span(answer)), limits::kMiB);
+    } catch (const kj::Exception& exception) {
+      return exception.getDescription().cStr();
+    }
+    return "accepted";
+  };
+  EXPECT_TRUE(refusal("HTTP/1.1 400 Bad Request").starts_with("it answers in HTTP ("));
+  EXPECT_TRUE(refusal({"\0\0\6\4\0\0\0\0\0", 9}).starts_with("it answers in HTTP/2 ("));
+  EXPECT_TRUE(refusal("SSH-2.0-OpenSSH").starts_with("it does not speak"));
 }
 
 TEST_F(RpcTest, RandomBytes_LeaveTheServerServing) {

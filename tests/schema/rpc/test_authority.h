@@ -7,7 +7,9 @@
 
 #include <chrono>
 #include <filesystem>
+#include <fstream>
 #include <string>
+#include <vector>
 
 #include "raft/base/check.h"
 #include "schema/rpc/tls.h"
@@ -26,12 +28,37 @@ struct CertificateRequest {
   std::string passphrase = {};
 };
 
+// Replaces `target` with the contents of `parts`, which may include it.
+inline void join_files(const std::filesystem::path& target,
+                       const std::vector<std::filesystem::path>& parts) {
+  const std::string temporary = target.string() + ".new";
+  std::ofstream joined(temporary);
+  for (const std::filesystem::path& part : parts) joined << std::ifstream(part).rdbuf();
+  joined.close();
+  std::filesystem::rename(temporary, target);
+}
+
 class TestAuthority {
  public:
   explicit TestAuthority(const std::string& name = "test CA")
       : key_(EVP_EC_gen("P-256")), certificate_(unsigned_certificate({.name = name}, *key_)) {
     add_extension(*certificate_, NID_basic_constraints, "critical,CA:TRUE");
     sign_and_write(*certificate_, ca());
+  }
+
+  // An intermediate authority. Only the name and the dates of `request` count.
+  TestAuthority(TestAuthority& parent, const CertificateRequest& request)
+      : key_(EVP_EC_gen("P-256")), certificate_(unsigned_certificate(request, *key_)) {
+    add_extension(*certificate_, NID_basic_constraints, "critical,CA:TRUE");
+    parent.sign_and_write(*certificate_, ca());
+  }
+
+  // Another certificate of this authority, with the same key, signed by `parent`.
+  std::filesystem::path renew(TestAuthority& parent, const CertificateRequest& request) {
+    const X509Own certificate = unsigned_certificate(request, *key_);
+    add_extension(*certificate, NID_basic_constraints, "critical,CA:TRUE");
+    parent.sign_and_write(*certificate, directory_.path() / "renewed.crt");
+    return directory_.path() / "renewed.crt";
   }
 
   std::filesystem::path ca() const { return directory_.path() / "ca.crt"; }

@@ -73,6 +73,59 @@ TEST_F(TlsContextTest, Load_AcceptsCrlfAndByteOrderMarks_InOneJoinedFile) {
   EXPECT_EQ(context->authorities().size(), 2u);
 }
 
+TEST_F(TlsContextTest, Load_AcceptsIndentedAndTrustedCertificates) {
+  const TlsFiles files = authority_.issue();
+  for (const fs::path& file : {files.key, files.certificate, files.ca}) {
+    std::istringstream lines(contents(file));
+    std::ofstream out(file);
+    for (std::string line; std::getline(lines, line);) {
+      if (file == files.ca && line.starts_with("-----")) line.insert(line.find(' '), " TRUSTED");
+      out << "\t  " << line << '\n';
+    }
+  }
+  ASSERT_EQ(refusal(files), "accepted");
+  EXPECT_EQ(load(files)->contents().refusal_as_server, "");
+}
+
+TEST_F(TlsContextTest, Load_SaysWhatAFileIs_WhenItIsNotPem) {
+  const auto with = [&](const std::string& text) {
+    std::ofstream(authority_.ca()) << text;
+    return refusal({.ca = authority_.ca()});
+  };
+  EXPECT_THAT(with("\x30\x82\x01\x7f"), HasSubstr("DER"));
+  EXPECT_THAT(with("\xFF\xFE-"), HasSubstr("UTF-16"));
+  EXPECT_THAT(with("LS0tLS1CRUdJTi"), HasSubstr("base64 -d"));
+  EXPECT_THAT(with("-----BEGIN CERTIFICATE----- MIIB -----END CERTIFICATE-----\n"),
+              HasSubstr("line breaks"));
+}
+
+TEST_F(TlsContextTest, Load_FindsTheChain_InAnyOrder_WithOrWithoutACaFile) {
+  test::TestAuthority upper(authority_, {.name = "upper"});
+  test::TestAuthority lower(upper, {.name = "lower"});
+  TlsFiles files = lower.issue();
+  test::join_files(files.certificate, {upper.ca(), lower.ca(), files.certificate});
+  const auto chain_with = [&](const fs::path& ca) {
+    const auto context = load({ca, files.certificate, files.key});
+    std::vector<std::string> names = {context->certificate()->common_name};
+    for (const Certificate& each : context->contents().issuers) names.push_back(each.common_name);
+    return names;
+  };
+  EXPECT_THAT(chain_with(authority_.ca()), ElementsAre("n1", "lower", "upper", "test CA"));
+  EXPECT_THAT(chain_with({}), ElementsAre("n1", "lower", "upper"));
+}
+
+TEST_F(TlsContextTest, Chain_UsesTheRenewedAuthority_WhenTheCaFileHasBoth) {
+  test::TestAuthority issuing(authority_, {.name = "issuing", .until = hours(2)});
+  const TlsFiles files = issuing.issue();
+  test::join_files(files.ca, {files.ca, issuing.renew(authority_, {.name = "issuing"})});
+  EXPECT_GT(load(files)->contents().issuers.at(0).not_after, certificate_clock() + hours(3));
+}
+
+TEST_F(TlsContextTest, Certificate_ExplainsAnAddress_ThatWasEnteredAsAName) {
+  EXPECT_EQ(load(authority_.issue({.hosts = "DNS:127.0.0.1"}))->certificate()->describe_hosts(),
+            "it has DNS:127.0.0.1, but an address counts only as IP:127.0.0.1");
+}
+
 TEST_F(TlsContextTest, Load_Warns_WhenOthersCanReadTheKey) {
   const TlsFiles files = authority_.issue();
   load(files);

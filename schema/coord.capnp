@@ -670,6 +670,9 @@ struct MemberProgress {
   replication @2 :Replication;
   caughtUp @3 :Bool;          # may be promoted to voter
   recentlyActive @4 :Bool;    # the leader received a message from it within an election timeout
+  # The next two are human-readable, and known only of a member that is active and has caught up.
+  obstacle @5 :Text;          # why it could not make up for another voter: "has a full disk"
+  restartRisk @6 :Text;       # why it might not come back from a restart
 }
 
 interface Membership {

@@ -83,6 +83,8 @@ struct MemberCondition {
   level @0 :UInt16;           # the highest feature level that it supports
   room @1 :Room;              # disk space for new data
   noRoom @2 :Text;            # if space is short: human-readable, which disk and how much is left
+  unreached @3 :List(UInt64); # the voters that it has no connection to
+  restartRisk @4 :Text;       # human-readable: why it might not come back from a restart
 
   enum Room { enough @0; short @1; none @2; }
 }

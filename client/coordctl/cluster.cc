@@ -215,6 +215,26 @@ std::vector<MemberStatus> low_on_disk(Context& context, const MembersResult& mem
   return low_on_disk(query_statuses(context.client(), members.header.cluster, addresses));
 }
 
+Json json_of_health(const HealthResult& health, const FaultTolerance& tolerance,
+                    const std::vector<MemberStatus>& short_of_space) {
+  const auto names_in = [](const std::vector<FaultTolerance::Reason>& reasons) {
+    Json::Array names;
+    for (const FaultTolerance::Reason& reason : reasons) names.emplace_back(reason.member);
+    return names;
+  };
+  Json::Array names;
+  for (const MemberStatus& member : short_of_space) names.push_back(Json::bytes(member.info.name));
+  return Json::object(
+      {{"healthy", health.healthy},
+       {"reason", Json::bytes(health.reason)},
+       {"member", Json::number(health.header.member)},
+       {"unreachable", Json::Array(tolerance.missing.begin(), tolerance.missing.end())},
+       {"failures_borne", Json::number(std::uint64_t{tolerance.failures_tolerated})},
+       {"short_of_disk_space", std::move(names)},
+       {"unfit", names_in(tolerance.unfit)},
+       {"restart_at_risk", names_in(tolerance.restart_risks)}});
+}
+
 }  // namespace
 
 ExitCode status(Context& context, const StatusArguments& arguments) {
@@ -258,7 +278,7 @@ ExitCode status(Context& context, const StatusArguments& arguments) {
   }
   const Result<MembersProgress> progress = query_leader(context);
   const std::string trouble =
-      progress ? unreachable_text(fault_tolerance_of(members, *progress))
+      progress ? tolerance_text(find_fault_tolerance(context, members, *progress))
                : fmt::format("the cluster is unavailable: {}", reason_without_leader(context));
   if (!trouble.empty()) context.out().note(trouble);
   for (const MemberStatus& member : low_on_disk(answers)) {
@@ -272,44 +292,51 @@ ExitCode health(Context& context, const HealthArguments& arguments) {
   // The leader answers only after a majority has confirmed it, so an answer proves that the cluster
   // is available, even if the first member contacted is partitioned. Such a member would report
   // itself unhealthy, so a member's own health is used only if no leader answers.
-  const Result<MembersProgress> progress = query_leader(context);
+  Result<MembersProgress> progress = query_leader(context);
   HealthResult health;
-  health.healthy = progress.ok();
-  FaultTolerance tolerance;
-  std::vector<MemberStatus> full;
   if (progress) {
+    health.healthy = true;
     health.header = progress->header;
-    const Result<MembersResult> members = context.client().members();
-    if (members) {
-      tolerance = fault_tolerance_of(members->members, *progress);
-      full = low_on_disk(context, *members, tolerance);
-    }
   } else {
     Result<HealthResult> asked = context.client().health();
     if (!asked) return out.fail(asked.error());
     health = *std::move(asked);
+    // An election has just finished, or the caller may not ask the leader.
+    if (health.healthy && arguments.strict) progress = context.client().members_progress();
+  }
+  const Result<MembersResult> members =
+      progress ? context.client().members() : Result<MembersResult>(progress.error());
+  if (!members && health.healthy && arguments.strict) {
+    Error error = members.error();
+    error.message = "the cluster serves, but its members cannot be checked: " + error.message;
+    return out.fail(error);
+  }
+  FaultTolerance tolerance;
+  std::vector<MemberStatus> full;
+  if (members) {
+    tolerance = find_fault_tolerance(context, members->members, *progress);
+    full = low_on_disk(context, *members, tolerance);
   }
   if (out.json()) {
-    Json::Array names;
-    for (const MemberStatus& member : full) names.push_back(Json::bytes(member.info.name));
-    out.object(Json::object(
-        {{"healthy", health.healthy},
-         {"reason", Json::bytes(health.reason)},
-         {"member", Json::number(health.header.member)},
-         {"unreachable", Json::Array(tolerance.missing.begin(), tolerance.missing.end())},
-         {"failures_borne", Json::number(std::uint64_t{tolerance.failures_tolerated})},
-         {"short_of_disk_space", std::move(names)}}));
+    out.object(json_of_health(health, tolerance, full));
   } else if (health.healthy) {
     out.line("healthy");
   }
   if (!health.healthy) {
     return out.fail(ExitCode::kUnavailable, "unhealthy", "unhealthy: " + health.reason);
   }
-  std::string text = unreachable_text(tolerance);
-  for (const MemberStatus& member : full) text += (text.empty() ? "" : "; ") + space_text(member);
+  std::string text = tolerance_text(tolerance);
+  const auto add = [&text](const std::string& more) { text += (text.empty() ? "" : "; ") + more; };
+  for (const MemberStatus& member : full) add(space_text(member));
+  for (const auto& [member, risk] : tolerance.restart_risks) {
+    add(fmt::format("{} might not come back from a restart: {}", member, risk));
+  }
   if (text.empty()) return ExitCode::kOk;
   text = "degraded: " + text;
-  const char* const name = tolerance.missing.empty() ? "diskSpaceShort" : "memberMissing";
+  const char* const name = !tolerance.missing.empty() ? "memberMissing"
+                           : !full.empty()            ? "diskSpaceShort"
+                           : !tolerance.unfit.empty() ? "memberUnfit"
+                                                      : "restartRisk";
   if (arguments.strict) return out.fail(ExitCode::kUnavailable, name, text);
   out.note(text);
   return ExitCode::kOk;

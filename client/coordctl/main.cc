@@ -32,8 +32,10 @@ void add_cluster(CLI::App& app, Action& action) {
                 "Also show the limits on connections and watches while they are far from reached");
   CLI::App& check =
       *app.add_subcommand("health", "Check that the cluster is available; exit code 7 if not");
-  check.add_flag("--strict", bind_arguments<HealthArguments>(check, action, health)->strict,
-                 "Exit code 7 also if a voter is unreachable or a disk is nearly full");
+  check.add_flag(
+      "--strict", bind_arguments<HealthArguments>(check, action, health)->strict,
+      "Exit code 7 also unless any one member may be restarted: all voters are reachable, "
+      "connected and caught up, no disk is nearly full, and the TLS files work");
   CLI::App& command = *app.add_subcommand("compact", "Discard the history before a revision");
   auto revision = std::make_shared<Revision>();
   command

@@ -4,6 +4,8 @@
 #include <fmt/format.h>
 
 #include <algorithm>
+#include <chrono>
+#include <thread>
 #include <utility>
 
 #include "client/coordctl/commands.h"
@@ -71,30 +73,74 @@ std::string reason_without_leader(Context& context) {
   return health->healthy ? "an election has just finished" : health->reason;
 }
 
+namespace {
+
+// `caught_up` alone would pass a member that is back from a short stop, however much it has missed.
+std::string why_unfit(const MemberProgress& voter, Index needed) {
+  if (voter.replication == Replication::kSnapshot) return "is receiving a snapshot";
+  if (!voter.caught_up || voter.match_index < needed) return "has not caught up";
+  return escape(voter.obstacle);
+}
+
+// `needed` is where the leader's log ended when the check began.
 FaultTolerance fault_tolerance_of(const std::vector<MemberInfo>& members,
-                                  const MembersProgress& progress) {
+                                  const MembersProgress& progress, Index needed) {
   FaultTolerance tolerance;
   std::size_t voters = 0;
-  for (const MemberInfo& member : members) {
-    if (member.learner) continue;
+  // The list of members may come from one that is behind, so it only adds names and roles.
+  for (const MemberProgress& member : progress.members) {
+    const std::string name = display_name(members, member.id);
+    if (!member.restart_risk.empty()) {
+      tolerance.restart_risks.push_back({name, escape(member.restart_risk)});
+    }
+    const MemberInfo* const listed = find(members, member.id);
+    if (listed != nullptr && listed->learner) continue;
     ++voters;
-    const MemberProgress* const seen = progress_of(progress, member.id);
-    if (seen != nullptr && !seen->recently_active)
-      tolerance.missing.push_back(display_name(member));
+    if (!member.recently_active) {
+      tolerance.missing.push_back(name);
+    } else if (std::string why = why_unfit(member, std::min(needed, progress.last_index));
+               !why.empty()) {
+      tolerance.unfit.push_back({name, std::move(why)});
+    }
   }
   const std::size_t tolerated = voters == 0 ? 0 : (voters - 1) / 2;
-  tolerance.failures_tolerated = tolerated - std::min(tolerated, tolerance.missing.size());
+  tolerance.failures_tolerated =
+      tolerated - std::min(tolerated, tolerance.missing.size() + tolerance.unfit.size());
   return tolerance;
 }
 
-std::string unreachable_text(const FaultTolerance& tolerance) {
-  if (tolerance.missing.empty()) return {};
-  return fmt::format(
-      "{} {} unreachable: {}", fmt::join(tolerance.missing, " and "),
-      tolerance.missing.size() == 1 ? "is" : "are",
-      tolerance.failures_tolerated == 0
-          ? std::string("one more failure stops the cluster")
-          : fmt::format("the cluster tolerates {} more", tolerance.failures_tolerated));
+}  // namespace
+
+FaultTolerance find_fault_tolerance(Context& context, const std::vector<MemberInfo>& members,
+                                    const MembersProgress& progress) {
+  constexpr milliseconds kPatience{1000};
+  constexpr milliseconds kPause{25};
+  const auto deadline =
+      std::chrono::steady_clock::now() + std::min(kPatience, context.globals().timeout);
+  FaultTolerance tolerance = fault_tolerance_of(members, progress, progress.last_index);
+  while (!tolerance.unfit.empty() && std::chrono::steady_clock::now() < deadline) {
+    const Result<MembersProgress> later = query_leader(context);
+    if (!later) break;
+    tolerance = fault_tolerance_of(members, *later, progress.last_index);
+    if (!tolerance.unfit.empty()) std::this_thread::sleep_for(kPause);
+  }
+  return tolerance;
+}
+
+std::string tolerance_text(const FaultTolerance& tolerance) {
+  std::vector<std::string> causes;
+  if (!tolerance.missing.empty()) {
+    causes.push_back(fmt::format("{} {} unreachable", fmt::join(tolerance.missing, " and "),
+                                 tolerance.missing.size() == 1 ? "is" : "are"));
+  }
+  for (const auto& [member, why] : tolerance.unfit) causes.push_back(member + " " + why);
+  if (causes.empty()) return {};
+  if (tolerance.failures_tolerated > 0) {
+    return fmt::format("{}: the cluster tolerates {} more", fmt::join(causes, ", "),
+                       tolerance.failures_tolerated);
+  }
+  return fmt::format("{}: one more failure {} the cluster", fmt::join(causes, ", "),
+                     tolerance.unfit.empty() ? "stops" : "may stop");
 }
 
 void report_done(const Printer& out, std::string_view done, const std::string& name, MemberId id,

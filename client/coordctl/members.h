@@ -30,13 +30,22 @@ std::string reason_without_leader(Context& context);
 
 // How many more failures the cluster tolerates, as its leader sees it.
 struct FaultTolerance {
-  std::vector<std::string> missing;  // names of the voters that the leader cannot reach
+  struct Reason {
+    std::string member;
+    std::string text;
+  };
+
+  std::vector<std::string> missing;   // names of the voters that the leader cannot reach
+  std::vector<Reason> unfit;          // other voters that could not make up for one that stops
+  std::vector<Reason> restart_risks;  // members that might not come back from a restart
   std::size_t failures_tolerated = 0;
 };
-FaultTolerance fault_tolerance_of(const std::vector<MemberInfo>& members,
-                                  const MembersProgress& progress);
-// "n3 is unreachable: one more failure stops the cluster"; empty if all voters are reachable.
-std::string unreachable_text(const FaultTolerance& tolerance);
+// Under load, or just after an election, every follower is briefly behind. So this asks the leader
+// again, for up to a second, while a voter is unfit.
+FaultTolerance find_fault_tolerance(Context& context, const std::vector<MemberInfo>& members,
+                                    const MembersProgress& progress);
+// "n3 is unreachable: one more failure stops the cluster"; empty if no voter is missing or unfit.
+std::string tolerance_text(const FaultTolerance& tolerance);
 
 // Reports a completed change: `text`, or a JSON object with `done` and the member.
 void report_done(const Printer& out, std::string_view done, const std::string& name, MemberId id,

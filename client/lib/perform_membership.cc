@@ -117,7 +117,9 @@ rpc::Task<Result<MembersProgress>> perform(Core& core, op::Progress op) {
                                       .match_index = Index(member.getMatchIndex()),
                                       .replication = to_replication(member.getReplication()),
                                       .caught_up = member.getCaughtUp(),
-                                      .recently_active = member.getRecentlyActive()});
+                                      .recently_active = member.getRecentlyActive(),
+                                      .obstacle = to_string(member.getObstacle()),
+                                      .restart_risk = to_string(member.getRestartRisk())});
           }
           result.header = to_header(answer.getHeader());
           return result;

@@ -254,13 +254,14 @@ CoreStatus Core::Impl::status() const {
     status.uncommitted_bytes = uncommitted_bytes();
     status.lease_end = lease_end(*leader);
     for (const auto& [id, peer] : leader->peers) {
-      status.peers[id] = {.match = peer.match(),
-                          .next = peer.next(),
-                          .probing = peer.probing(),
-                          .recently_active = peer.heard_yet() &&
-                                             now_ - peer.heard_at() < options_.election_timeout_min,
-                          .snapshot = peer.in_snapshot(),
-                          .caught_up = peer.caught_up(now_, options_.election_timeout_min)};
+      status.peers[id] = {
+          .match = peer.match(),
+          .next = peer.next(),
+          .probing = peer.probing(),
+          .recently_active =
+              peer.heard_yet() && now_ - peer.heard_at() < options_.election_timeout_min,
+          .snapshot = peer.in_snapshot(),
+          .caught_up = !peer.lags && peer.caught_up(now_, options_.election_timeout_min)};
     }
   }
   return status;

@@ -110,6 +110,7 @@ using ProgressCall =
 using LeadershipTransferCall =
     capnp::CallContext<schema::Membership::TransferParams, schema::Membership::TransferResults>;
 
+void encode_condition(const Context& api, schema::MemberCondition::Builder condition);
 rpc::Task<void> serve_probe(Context& api, ProbeCall call, Forwarding forwarding);
 rpc::Task<void> serve_change(Context& api, ChangeCall call, Forwarding forwarding);
 rpc::Task<void> serve_progress(Context& api, ProgressCall call, Forwarding forwarding);

@@ -71,6 +71,7 @@ struct ServerStats {
   std::uint64_t watches = 0;
   microseconds loop_stall_max{0};
   std::vector<std::string> warnings = {};
+  std::string restart_risk = {};  // why this member might not come back from a restart
 };
 
 struct ApiDependencies {

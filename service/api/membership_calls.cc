@@ -1,6 +1,11 @@
 // The Membership service: probe, change and progress. Any member accepts these calls and forwards
 // them to the leader.
+#include <capnp/message.h>
+
+#include <algorithm>
+#include <string>
 #include <utility>
+#include <vector>
 
 #include "service/api/calls.h"
 #include "service/api/forward.h"
@@ -10,6 +15,8 @@
 namespace coord::service {
 
 namespace {
+
+constexpr milliseconds kConditionTimeout{500};
 
 rpc::Task<Status> probe_locally(Context& api, ProbeCall call) {
   const std::string address = call.getParams().getPeerAddress();
@@ -46,6 +53,56 @@ schema::MemberProgress::Replication replication_of(const raft::PeerProgress& pee
                       : schema::MemberProgress::Replication::REPLICATE;
 }
 
+bool is_active(const raft::CoreStatus& core, MemberId id) {
+  const auto peer = core.peers.find(id);
+  return id == core.self || (peer != core.peers.end() && peer->second.recently_active);
+}
+
+// Why the member could not make up for a voter that stops, which may be the leader.
+std::string obstacle_of(const Context& api, const raft::CoreStatus& core, MemberId id,
+                        schema::MemberCondition::Reader condition) {
+  const raft::Configuration& configuration = core.configuration;
+  if (configuration.is_joint() && std::ranges::count(configuration.voters, id) !=
+                                      std::ranges::count(configuration.outgoing, id)) {
+    return "is in the middle of a membership change";
+  }
+  if (condition.getRoom() == schema::MemberCondition::Room::NONE) return "has a full disk";
+  for (const std::uint64_t other : condition.getUnreached()) {
+    if (is_active(core, MemberId(other))) return "cannot reach " + api.name_of(MemberId(other));
+  }
+  return {};
+}
+
+// Fills in what only the member itself knows.
+rpc::Task<void> add_condition(Context& api, const raft::CoreStatus& core,
+                              schema::MemberProgress::Builder out, Instant deadline) {
+  const MemberId id(out.getId());
+  const auto add = [&](schema::MemberCondition::Reader condition) {
+    out.setObstacle(to_text(obstacle_of(api, core, id, condition)));
+    out.setRestartRisk(condition.getRestartRisk());
+  };
+  if (id == core.self) {
+    capnp::MallocMessageBuilder message;
+    encode_condition(api, message.initRoot<schema::MemberCondition>());
+    add(message.getRoot<schema::MemberCondition>());
+    co_return;
+  }
+  auto service = api.deps.peer_service(id);
+  KJ_IF_MAYBE (capability, service) {
+    try {
+      auto sent = until<capnp::Response<schema::Forward::ConditionResults>>(
+          api, deadline, capability->castAs<schema::Forward>().conditionRequest().send());
+      const auto response = co_await kj::mv(sent);
+      add(response.getCondition());
+      co_return;
+    } catch (const kj::Exception& exception) {
+      // The first release does not implement this call.
+      if (exception.getType() == kj::Exception::Type::UNIMPLEMENTED) co_return;
+    }
+  }
+  out.setObstacle("does not answer the leader");
+}
+
 rpc::Task<Status> progress_locally(Context& api, ProgressCall call, Instant deadline) {
   // Without the barrier, a deposed leader would report an outdated membership.
   auto barrier = api.barrier.wait(deadline);
@@ -74,10 +131,38 @@ rpc::Task<Status> progress_locally(Context& api, ProgressCall call, Instant dead
     list[i].setCaughtUp(peer->second.caught_up);
     list[i].setRecentlyActive(peer->second.recently_active);
   }
+  // A member that has just stalled must not use up the caller's time.
+  const Instant now = api.deps.clock.now();
+  const Instant answer_by = now + std::min<Duration>((deadline - now) / 2, kConditionTimeout);
+  std::vector<rpc::Task<void>> asked;
+  for (auto member : list) {
+    if (!member.getRecentlyActive() || !member.getCaughtUp()) continue;
+    asked.push_back(add_condition(api, core, member, answer_by));
+  }
+  for (auto& asking : asked) co_await std::move(asking);
   co_return Status::success();
 }
 
 }  // namespace
+
+void encode_condition(const Context& api, schema::MemberCondition::Builder condition) {
+  using Wire = schema::MemberCondition::Room;
+  condition.setLevel(kFeatureLevel);
+  condition.setRestartRisk(to_text(api.deps.stats().restart_risk));
+  const raft::Configuration configuration = api.deps.node.status().configuration;
+  std::vector<std::uint64_t> unreached;
+  for (const MemberId id : configuration.members()) {
+    if (id == api.options.self || !configuration.is_voter(id)) continue;
+    if (api.deps.peer_service(id) == nullptr) unreached.push_back(id.value());
+  }
+  condition.setUnreached(kj::arrayPtr(std::as_const(unreached).data(), unreached.size()));
+  if (!api.deps.space_status) return;
+  const SpaceStatus& space_status = api.deps.space_status();
+  condition.setRoom(space_status.amount == SpaceStatus::Amount::kEnough  ? Wire::ENOUGH
+                    : space_status.amount == SpaceStatus::Amount::kShort ? Wire::SHORT
+                                                                         : Wire::NONE);
+  condition.setNoRoom(to_text(space_status.reason));
+}
 
 rpc::Task<void> serve_probe(Context& api, ProbeCall call, Forwarding forwarding) {
   call.allowCancellation();

@@ -377,15 +377,7 @@ class ForwardService final : public Service<schema::Forward> {
     return kj::READY_NOW;
   }
   kj::Promise<void> condition(ConditionContext call) override {
-    using Wire = schema::MemberCondition::Room;
-    auto condition = call.getResults().initCondition();
-    condition.setLevel(kFeatureLevel);
-    if (!api().deps.space_status) return kj::READY_NOW;
-    const SpaceStatus& space_status = api().deps.space_status();
-    condition.setRoom(space_status.amount == SpaceStatus::Amount::kEnough  ? Wire::ENOUGH
-                      : space_status.amount == SpaceStatus::Amount::kShort ? Wire::SHORT
-                                                                           : Wire::NONE);
-    condition.setNoRoom(to_text(space_status.reason));
+    encode_condition(api(), call.getResults().initCondition());
     return kj::READY_NOW;
   }
   kj::Promise<void> waitsFor(WaitsForContext call) override {

@@ -83,6 +83,7 @@ void write_member(JsonWriter& json, schema::MemberInfo::Reader member, std::uint
     json.number("match_index", each.getMatchIndex());
     json.number("behind", last - std::min(last, each.getMatchIndex()));
     json.boolean("caught_up", each.getCaughtUp());
+    if (each.getObstacle().size() > 0) json.text("obstacle", view(each.getObstacle()));
   }
 }
 

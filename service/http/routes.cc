@@ -195,6 +195,9 @@ Hosts hosts_of(const Route* route, const Request& request) {
 Status check_sender(const Exchange& exchange, Hosts hosts) {
   if (hosts == Hosts::kKnown && exchange.routes != Routes::kMonitoring) {
     Status status = check_host(exchange.request.host(), exchange.shared.options.hosts);
+    if (const auto& more = exchange.shared.dependencies.certificate_hosts; !status.ok() && more) {
+      status = check_host(exchange.request.host(), more());
+    }
     if (!status.ok()) return status;
   }
   return check_origin(exchange.request, exchange.peer.encrypted);

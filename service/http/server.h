@@ -63,6 +63,8 @@ struct Dependencies {
   std::function<kj::Promise<std::vector<Check>>()> readiness;
   // Optional. Called once for each connection.
   std::function<std::unique_ptr<Extension>(const ClientPeer&)> extension = {};
+  // Optional. Like Options::hosts, but a renewal may change them.
+  std::function<std::vector<std::string>()> certificate_hosts = {};
 };
 
 enum class Routes { kAll, kMonitoring };

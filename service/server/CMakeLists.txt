@@ -28,6 +28,7 @@ coord_library(
     settings_file.cc
     state_snapshots.cc
     storage.cc
+    tls_trial.cc
   DEPS
     service_api
     service_data_directory

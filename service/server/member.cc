@@ -459,8 +459,7 @@ std::unique_ptr<etcd::Server> Member::make_etcd_server() {
 }
 
 http::Options Member::http_options() const {
-  http::Options options{.hosts = tls_->client_hosts(), .limits = config_.limits};
-  options.hosts.insert(options.hosts.end(), config_.http_hosts.begin(), config_.http_hosts.end());
+  http::Options options{.hosts = config_.http_hosts, .limits = config_.limits};
   for (const std::string& address :
        {config_.listen_client, config_.advertise_client, config_.listen_peer,
         config_.advertise_peer, config_.listen_metrics, config_.listen_etcd,
@@ -490,7 +489,8 @@ http::Dependencies Member::http_dependencies() {
           .extension =
               [this, alarms](const ClientPeer& peer) {
                 return etcd::make_gateway(etcd_->shared(), peer, alarms);
-              }};
+              },
+          .certificate_hosts = [this] { return tls_->client_hosts(); }};
 }
 
 std::string Member::why_no_leader() const {
@@ -547,13 +547,27 @@ rpc::Task<void> Member::run_periodic_tasks() {
                    std::chrono::duration_cast<milliseconds>(longest).count());
     }
     check_disk_space();
-    tls_->refresh();
+    refresh_tls();
     checkpoints_->poll(environment_.now());
     for (const PeerHealth::Line& line : peers_.take_lines(environment_.now())) {
       spdlog::log(line.level, "{}", line.text);
     }
     if (!publishing_) publishing_task_ = publish_self();
   }
+}
+
+void Member::refresh_tls() {
+  const MemberId self = membership_.identity().member;
+  ClaimedMember claimed = claimed_member({self, config_.advertise_peer});
+  // Until it is restarted, a member whose address was updated is dialled at the old one.
+  claimed.peer_address = config_.advertise_peer;
+  tls_->refresh(std::move(claimed));
+  std::map<std::string, std::string> peers;
+  const auto addresses = node_->status().configuration.addresses;
+  for (const auto& [member, address] : addresses) {
+    if (member != self) peers.emplace(api_->name_of(member), address);
+  }
+  tls_trial_.poll(tls_->peer_reloads(), std::move(peers));
 }
 
 void Member::check_disk_space() {
@@ -659,6 +673,9 @@ ServerStats Member::stats() const {
   stats.watches = watches_->stats().watches;
   stats.loop_stall_max = stalls_.longest();
   stats.warnings = tls_->warnings(state_->access().enabled());
+  const std::vector<std::string> rejections = tls_->rejections();
+  stats.restart_risk = rejections.empty() ? tls_trial_.failure() : rejections.front();
+  if (!tls_trial_.failure().empty()) stats.warnings.push_back(tls_trial_.failure());
   return stats;
 }
 

@@ -37,6 +37,7 @@
 #include "service/server/peer_health.h"
 #include "service/server/state_snapshots.h"
 #include "service/server/storage.h"
+#include "service/server/tls_trial.h"
 #include "service/store/worker.h"
 
 namespace coord::service {
@@ -154,6 +155,7 @@ class Member {
   std::string why_no_leader() const;
   void write_final_checkpoint(kj::WaitScope& scope);
   void check_disk_space();
+  void refresh_tls();
   void compact_for_space();
   MemberRecord own_record() const;
   rpc::Task<void> publish_self();
@@ -167,6 +169,7 @@ class Member {
   ServerConfig config_;
   const ConnectionLimits connection_limits_;
   const std::shared_ptr<MemberTls> tls_;
+  TlsTrial tls_trial_{tls_->peer_network(), environment_.timer};
   const DiskBudget budget_;
   DiskSpace space_;
   // While space is short: the current history limit, and the checkpoint at which it was last

@@ -43,8 +43,36 @@ Status check_fits_a_member(const rpc::Certificate& certificate) {
   if (certificate.fits_a_member()) return {};
   return make_error(ErrorCode::kTls,
                     "the certificate {} is not a member's, which needs a host name or address and "
-                    "the key usages serverAuth and clientAuth",
-                    certificate.label());
+                    "the key usages serverAuth and clientAuth: {}",
+                    certificate.label(),
+                    !certificate.for_servers   ? "it lacks serverAuth"
+                    : !certificate.for_clients ? "it lacks clientAuth"
+                                               : certificate.describe_hosts());
+}
+
+// The checks below return what is wrong with the contents of `files`, or nothing.
+
+std::string check_host(const rpc::TlsFiles& files, const rpc::TlsContents& contents,
+                       const char* who, const std::string& address) {
+  const rpc::Certificate& own = *contents.certificate;
+  if (address.empty() || own.covers(host_of(address))) return {};
+  return fmt::format(
+      "{} that dial {} will refuse the certificate {} in {}: it lacks that host ({})", who, address,
+      own.label(), files.certificate.string(), own.describe_hosts());
+}
+
+std::string check_authority(const rpc::TlsFiles& files, const rpc::TlsContents& contents,
+                            const std::string& refusal) {
+  if (refusal.empty()) return {};
+  return fmt::format("the certificate {} in {} fails verification with the CA file {}: {}",
+                     contents.certificate->label(), files.certificate.string(), files.ca.string(),
+                     refusal);
+}
+
+std::string refused_by_members(const rpc::TlsFiles& files, const Status& status) {
+  if (status.ok()) return {};
+  return fmt::format("other members will refuse {}: {}", files.certificate.string(),
+                     status.error().message);
 }
 
 }  // namespace
@@ -85,6 +113,8 @@ Result<std::unique_ptr<MemberTls>> MemberTls::load(const ServerConfig& config, k
   std::unique_ptr<MemberTls> tls(new MemberTls(config, network, std::move(now)));
   if (Status status = tls->load_contexts(); !status.ok()) return status.error();
   if (Status status = tls->load_client_network(); !status.ok()) return status.error();
+  if (tls->peers_ != nullptr) tls->guard_peer_files();
+  if (tls->clients_ != nullptr) tls->guard_client_files();
   return tls;
 }
 
@@ -134,7 +164,54 @@ Status MemberTls::load_client_network() {
   return {};
 }
 
-void MemberTls::refresh() {
+// The contexts may outlive this object, but are refreshed only while it exists.
+void MemberTls::guard_client_files() {
+  const rpc::TlsFiles& files = clients_->files();
+  clients_->keep_passing([&files](const rpc::TlsContents& contents) {
+    if (contents.certificate->for_servers) return std::string();
+    return fmt::format("the certificate {} in {} lacks the key usage serverAuth",
+                       contents.certificate->label(), files.certificate.string());
+  });
+  clients_->keep_passing([&files](const rpc::TlsContents& contents) {
+    return check_authority(files, contents, contents.refusal_as_server);
+  });
+  const bool etcd_uses_tls = config_.advertise_etcd.starts_with("https:");
+  for (const std::string& address :
+       {config_.advertise_client, etcd_uses_tls ? address_in_url(config_.advertise_etcd) : ""}) {
+    clients_->keep_passing([&files, address](const rpc::TlsContents& contents) {
+      return check_host(files, contents, "clients", address);
+    });
+  }
+}
+
+void MemberTls::guard_peer_files() {
+  const rpc::TlsFiles& files = peers_->files();
+  const std::initializer_list<rpc::TlsCheck> checks = {
+      [&files](const rpc::TlsContents& contents) {
+        return refused_by_members(files, check_fits_a_member(*contents.certificate));
+      },
+      [this, &files](const rpc::TlsContents& contents) {
+        return check_host(files, contents, "members", self_.peer_address);
+      },
+      [this, &files](const rpc::TlsContents& contents) {
+        return refused_by_members(files, check_member_certificate(*contents.certificate, self_));
+      },
+      [&files](const rpc::TlsContents& contents) {
+        return check_authority(files, contents, contents.refusal_as_server);
+      },
+      [&files](const rpc::TlsContents& contents) {
+        return check_authority(files, contents, contents.refusal_as_client);
+      }};
+  for (const rpc::TlsCheck& check : checks) {
+    // A member that is alone has no peers to satisfy, and must not let its certificate run out.
+    peers_->keep_passing([this, check](const rpc::TlsContents& contents) {
+      return self_.other_names.empty() ? std::string() : check(contents);
+    });
+  }
+}
+
+void MemberTls::refresh(ClaimedMember self) {
+  self_ = std::move(self);
   if (clients_ != nullptr) clients_->refresh();
   if (peers_ != nullptr && peers_ != clients_) peers_->refresh();
   std::vector<std::string> due = expiry_warnings();
@@ -210,16 +287,20 @@ void MemberTls::log_refusal(const char* port, const std::string& address,
 
 std::vector<MemberTls::InUse> MemberTls::certificates() const {
   std::vector<InUse> all;
-  const auto add = [&all](const rpc::TlsContext* context, const char* own, const char* ca) {
+  const auto add = [&all](const rpc::TlsContext* context, const std::string& port) {
     if (context == nullptr) return;
-    all.push_back({own, context->files().certificate, *context->certificate()});
-    if (context->authorities().empty()) return;
-    all.push_back(
-        {ca, context->files().ca,
-         *std::ranges::max_element(context->authorities(), {}, &rpc::Certificate::not_after)});
+    const rpc::TlsContents& contents = context->contents();
+    constexpr auto kEnd = &rpc::Certificate::not_after;
+    all.push_back({port, *contents.certificate});
+    if (!contents.issuers.empty()) {
+      all.push_back({port + "-chain", std::ranges::min(contents.issuers, {}, kEnd)});
+    }
+    if (!contents.authorities.empty()) {
+      all.push_back({port + "-ca", std::ranges::max(contents.authorities, {}, kEnd)});
+    }
   };
-  add(clients_.get(), "client", "client-ca");
-  add(peers_.get(), "peer", "peer-ca");
+  add(clients_.get(), "client");
+  add(peers_.get(), "peer");
   return all;
 }
 
@@ -240,27 +321,44 @@ std::optional<std::string> MemberTls::plain_text_warning() const {
 
 std::vector<std::string> MemberTls::expiry_warnings() const {
   std::vector<std::string> warnings;
-  std::set<std::filesystem::path> seen;
-  for (const auto& [use, file, certificate] : certificates()) {
-    if (!seen.insert(file).second) continue;
-    const auto now = rpc::certificate_clock();
+  std::set<std::string> seen;
+  const auto now = rpc::certificate_clock();
+  const auto check = [&](const rpc::Certificate& certificate, const std::string& where) {
     std::string problem = certificate.why_invalid_at(now);
     if (problem.empty() && expires_soon(certificate, now)) {
       problem = "expires on " + rpc::format_utc(certificate.not_after);
     }
-    if (problem.empty()) continue;
-    warnings.push_back(
-        fmt::format("the certificate {} in {} {}", certificate.label(), file.string(), problem));
+    if (problem.empty() || !seen.insert(certificate.fingerprint).second) return;
+    warnings.push_back(fmt::format("the certificate {}{} {}", certificate.label(), where, problem));
+  };
+  for (const rpc::TlsContext* context : {clients_.get(), peers_.get()}) {
+    if (context == nullptr) continue;
+    const rpc::TlsContents& contents = context->contents();
+    const std::string in_own_file = " in " + context->files().certificate.string();
+    const std::string in_ca_file = " in " + context->files().ca.string();
+    check(*contents.certificate, in_own_file);
+    for (const rpc::Certificate& issuer : contents.issuers) {
+      check(issuer, has_authority(*context, issuer.fingerprint) ? in_ca_file : in_own_file);
+    }
+    if (contents.authorities.empty()) continue;
+    check(*std::ranges::max_element(contents.authorities, {}, &rpc::Certificate::not_after),
+          in_ca_file);
   }
   return warnings;
 }
 
-std::vector<std::string> MemberTls::warnings(bool access_control) const {
-  std::vector<std::string> warnings = expiry_warnings();
+std::vector<std::string> MemberTls::rejections() const {
+  std::vector<std::string> all;
   for (const auto* context : {clients_.get(), peers_ == clients_ ? nullptr : peers_.get()}) {
     if (context == nullptr || context->refresh_error().empty()) continue;
-    warnings.push_back("the previous TLS files stay in use, because " + context->refresh_error());
+    all.push_back("the previous TLS files stay in use, because " + context->refresh_error());
   }
+  return all;
+}
+
+std::vector<std::string> MemberTls::warnings(bool access_control) const {
+  std::vector<std::string> warnings = expiry_warnings();
+  for (std::string& rejection : rejections()) warnings.push_back(std::move(rejection));
   if (auto plain = plain_text_warning()) warnings.push_back(std::move(*plain));
   if (access_control && serves_plain_text_to_network(config_.peer_tls, config_.listen_peer)) {
     warnings.push_back(
@@ -273,24 +371,23 @@ std::vector<std::string> MemberTls::warnings(bool access_control) const {
 
 void MemberTls::log_setup() const {
   if (const auto plain = plain_text_warning()) spdlog::warn("{}", *plain);
-  const auto check = [](const rpc::TlsContext& context, const char* who, const std::string& address,
-                        TlsMode mode) {
+  const auto warn = [](const std::string& problem) {
+    if (!problem.empty()) spdlog::warn("{}", problem);
+  };
+  const auto check = [&warn](const rpc::TlsContext& context, const char* who,
+                             const std::string& address, TlsMode mode) {
     const rpc::Certificate& own = *context.certificate();
     const std::string file = context.files().certificate.string();
     spdlog::info("TLS is {} for {}, with the certificate {} in {}, valid until {}",
                  mode == TlsMode::kRequired ? "required" : "optional", who, own.label(), file,
                  rpc::format_utc(own.not_after));
-    if (address.empty() || own.covers(host_of(address))) return;
-    spdlog::warn("{} that dial {} will refuse the certificate {} in {}: it lacks that host", who,
-                 address, own.label(), file);
+    warn(check_host(context.files(), context.contents(), who, address));
   };
   if (clients_) check(*clients_, "clients", config_.advertise_client, config_.client_tls.mode);
   if (peers_ == nullptr) return;
   check(*peers_, "members", config_.advertise_peer, config_.peer_tls.mode);
-  if (const Status fits = check_fits_a_member(*peers_->certificate()); !fits.ok()) {
-    spdlog::warn("other members will refuse {}: {}", peers_->files().certificate.string(),
-                 fits.error().message);
-  }
+  warn(refused_by_members(peers_->files(), check_fits_a_member(*peers_->certificate())));
+  warn(check_authority(peers_->files(), peers_->contents(), peers_->contents().refusal_as_server));
 }
 
 }  // namespace coord::service

@@ -38,9 +38,11 @@ Status check_member_certificate(const rpc::Certificate& certificate, const Claim
 class MemberTls final {
  public:
   struct InUse {
-    const char* use;  // "client", "peer", "client-ca" or "peer-ca"
-    std::filesystem::path file;
-    rpc::Certificate certificate;  // for a CA file, the one that expires last
+    // "client" or "peer" for the port's own certificate. With "-chain": of the authorities that it
+    // depends on, the one that expires first. With "-ca": of the CA file, the one that expires
+    // last.
+    std::string use;
+    rpc::Certificate certificate;
   };
 
   // Reads the files. `network` must outlive the result. Error: kTls.
@@ -48,8 +50,11 @@ class MemberTls final {
                                                  std::function<Instant()> now);
   MemberTls(const MemberTls&) = delete;
 
-  // Notices changed files even while nobody connects, and logs certificates that are due.
-  void refresh();
+  // Notices changed files even while nobody connects, and logs certificates that are due. `self` is
+  // this member as its peers know it: new files that they would refuse for it are not taken.
+  void refresh(ClaimedMember self);
+  // How often the files of the peer port were replaced.
+  std::uint64_t peer_reloads() const { return peers_ == nullptr ? 0 : peers_->reloads(); }
 
   rpc::AcceptorTls for_client_port();
   rpc::AcceptorTls for_peer_port();
@@ -72,6 +77,8 @@ class MemberTls final {
   std::vector<InUse> certificates() const;
   // The host names in the certificate of the client port.
   std::vector<std::string> client_hosts() const;
+  // Why files on disk are not in use. A restart would take them, or fail.
+  std::vector<std::string> rejections() const;
   // For status.
   std::vector<std::string> warnings(bool access_control) const;
   // Logs, once, the ports that serve plain text and the certificates that others will refuse.
@@ -82,6 +89,8 @@ class MemberTls final {
 
   Status load_contexts();
   Status load_client_network();
+  void guard_client_files();
+  void guard_peer_files();
   std::optional<std::string> plain_text_warning() const;
   std::vector<std::string> expiry_warnings() const;
   void log_refusal(const char* port, const std::string& address, const std::string& reason);
@@ -94,6 +103,7 @@ class MemberTls final {
   std::shared_ptr<rpc::TlsContext> peers_;
   kj::Own<kj::Network> client_network_;
   kj::Own<kj::Network> peer_network_;
+  ClaimedMember self_;  // as of the last refresh()
   std::vector<std::string> expiry_logged_;
   // The refusals that were logged since `refusals_since_`, without the clients' ports.
   std::set<std::string> refusals_logged_;

@@ -210,8 +210,11 @@ void add_grpc(Exposition& out, etcd::Server::Stats grpc) {
 void add_security(Exposition& out, const Context& api, const MemberTls& tls) {
   for (const MemberTls::InUse& used : tls.certificates()) {
     out.gauge("coord_tls_expiry_timestamp_seconds",
-              "When a certificate in use expires; of a CA file, the last one.",
+              "When a certificate in use expires; of its chain, the first; of a CA file, the last.",
               used.certificate.not_after.time_since_epoch(), {{"certificate", used.use}});
+    out.gauge("coord_tls_lifetime_seconds", "For how long that certificate was issued.",
+              used.certificate.not_after - used.certificate.not_before,
+              {{"certificate", used.use}});
   }
   out.gauge("coord_access_control_enabled", "1 if access control is on.", api.gate.enabled());
   const Gate::Stats& gate = api.gate.stats();

@@ -23,6 +23,7 @@ add_dependencies(integration_test coordd coordctl coord-bench cas_counter slow_d
 target_compile_definitions(integration_test PRIVATE
                            COORD_MIGRATION_DATA="${CMAKE_SOURCE_DIR}/tests/service/migration")
 
+coord_python_test(Links.MayBeSlowOrMove links_test.py)
 coord_python_test(Tls.WorksWithRealMembers tls_test.py)
 coord_python_test(Grpc.WithstandsBadClients grpc_test.py)
 coord_python_test(LeaseTime.IsClusterTime lease_time_test.py)

@@ -104,6 +104,56 @@ class TlsTest(unittest.TestCase):
                 self.assertEqual(self.handshake(member) != before, changed)
         self.assertEqual([outcome.stderr for outcome in outcomes if outcome.returncode != 0], [])
 
+    def test_Health_Fails_WhileAMemberHasFilesThatWouldKeepItOut(self):
+        first, _, _ = self.prepare(3)
+        own = shutil.copytree(self.certs, self.cluster.directory / "own")
+        for member in self.cluster.members:
+            flags = self.files(member.name)
+            member.flags += [flag.replace(str(self.certs), str(own)) for flag in flags] if member is first else flags
+        self.cluster.ctl_flags = ["--tls-ca", self.ca]
+        self.cluster.start()
+        other = self.cluster.directory / "other"
+        self.cert("init", other)
+        self.cert("issue", other, "--member", "n1=127.0.0.1")
+
+        def install(source, *files):
+            for file in files:
+                shutil.copy(source / file, own / file)
+
+        def health_fails_with(text):
+            done = self.cluster.coordctl("health", "--strict", check=False)
+            return done.returncode == 7 and text in done.stderr
+        install(other, "n1.crt", "n1.key")
+        eventually("the pair is rejected", lambda: health_fails_with("fails verification with the CA file"))
+        self.handshake(first)
+        # These files fit each other. Only the peers can tell that they are wrong.
+        install(other, "ca.crt")
+        eventually("the trial fails", lambda: health_fails_with("n1 might not come back from a restart: new conn"))
+        install(self.certs, "ca.crt", "n1.crt", "n1.key")
+        self.cluster.start()
+
+    def test_HostThatARenewalAdds_IsAcceptedOverHttp(self):
+        member, = self.start(1)
+        member.tls = ssl.create_default_context(cafile=self.ca)
+
+        def status():
+            return member.request("GET", "/v1/members", headers={"Host": "db.example"}).status
+        self.assertEqual(status(), 403)
+        self.cert("issue", self.certs, "--member", "n1=127.0.0.1", "--host", "db.example", "--renew")
+        self.assertEqual(status(), 200)
+
+    def test_Coordctl_NamesAnHttpServer_AndDoesNotBlameItsFlags(self):
+        member, = self.prepare(1)
+        server = subprocess.Popen(["openssl", "s_server", "-www", "-alpn", "h2,http/1.1", "-accept", member.address,
+                                   "-cert", self.certs / "n1.crt", "-key", self.certs / "n1.key"],
+                                  stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
+        self.addCleanup(server.wait)
+        self.addCleanup(server.kill)
+        eventually("it listens", lambda: self.handshake(member))
+        refusal = self.refusal("--tls-ca", self.ca)
+        self.assertIn("an HTTP proxy, or etcd?", refusal)
+        self.assertNotIn("--tls", refusal)
+
     def test_PeerPort_RefusesAllButTheMembersOwnCertificate(self):
         first, second, third = self.prepare(3)
         for member in first, second:

@@ -451,6 +451,9 @@ struct MemberProgress {
   Replication replication = Replication::kProbe;
   bool caught_up = false;        // it can be promoted to voter
   bool recently_active = false;  // it responded to the leader within an election timeout
+  // The next two are known only of a member that is active and has caught up, and usually empty.
+  std::string obstacle = {};      // why it could not make up for another voter: "has a full disk"
+  std::string restart_risk = {};  // why it might not come back from a restart
 };
 struct MembersProgress {
   Index last_index = {};  // of the leader's log

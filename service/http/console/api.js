@@ -18,7 +18,7 @@ import { ApiError, readEvents, requestJson, requestText } from "./request.js";
 
 /**
  * @typedef {{name: string, id: string, role: "leader" | "voter" | "learner", endpoint: string, active?: boolean,
- *   replication?: string, behind?: number}} Member
+ *   replication?: string, behind?: number, caught_up?: boolean, obstacle?: string}} Member
  * @typedef {{cluster: string, member: string, leader: string | null, term: number, members: Member[]}} Members
  * @typedef {{setting: string, prefix: JsonBytes | null, limit: number, used: number, refused: number}} Quota
  * @typedef {{role: string, commit_index: number, applied_index: number, revision: number,

@@ -45,15 +45,22 @@ const hasLeader = (rows) => rows.some((row) => row.active !== undefined);
 /** @param {Status | null} status */
 const isDiskFull = (status) => status !== null && status.disk_free_bytes < status.disk_reserve_bytes;
 
+/**
+ * Whether it could make up for a voter that stops.
+ * @param {Row} row
+ */
+const isFit = (row) => isUp(row) && row.caught_up !== false && !row.obstacle;
+
 /** @param {Row[]} rows @returns {{tone: Tone, word: string, detail: string}} */
 function health(rows) {
   const voters = rows.filter((row) => row.role !== "learner");
   const up = voters.filter(isUp).length;
-  const spare = up - (Math.floor(voters.length / 2) + 1);
-  if (spare < 0) return { tone: "bad", word: "No quorum", detail: `${up} of ${voters.length} voters reachable` };
+  const quorum = Math.floor(voters.length / 2) + 1;
+  if (up < quorum) return { tone: "bad", word: "No quorum", detail: `${up} of ${voters.length} voters reachable` };
   if (!hasLeader(rows)) return { tone: "bad", word: "No leader", detail: "Requests wait for one" };
-  const detail = spare === 0 ? "Tolerates no failure" : `Tolerates ${plural(spare, "failure")}`;
-  const sound = rows.every((row) => isUp(row) && !isDiskFull(row.status));
+  const spare = voters.filter(isFit).length - quorum;
+  const detail = spare <= 0 ? "Tolerates no failure" : `Tolerates ${plural(spare, "failure")}`;
+  const sound = voters.every(isFit) && rows.every((row) => isUp(row) && !isDiskFull(row.status));
   return sound ? { tone: "good", word: "Healthy", detail } : { tone: "warn", word: "Degraded", detail };
 }
 
@@ -86,9 +93,10 @@ function tiles(cluster, rows) {
 function warnings(rows) {
   /** @type {Map<string, string[]>} */
   const reporters = new Map();
-  for (const { name, status } of rows) {
+  for (const { name, status, obstacle } of rows) {
     const messages = [...(status?.warnings ?? [])];
     if (isDiskFull(status)) messages.push("The disk is full. Free some space, or delete keys and compact.");
+    else if (obstacle) messages.push(`It ${obstacle}.`);
     if (status?.feature_level_waits_for) messages.push(`New features wait for: ${status.feature_level_waits_for}`);
     for (const message of messages) reporters.set(message, [...(reporters.get(message) ?? []), name]);
   }
@@ -102,7 +110,8 @@ const twoLines = (first, second) => h("div", "", first, h("div", "muted small", 
 function stateOf(row) {
   if (!isUp(row)) return badge("bad", "Unreachable");
   if (isDiskFull(row.status)) return badge("bad", "Disk full");
-  return row.replication === "snapshot" ? badge("warn", "Receiving snapshot") : badge("good", "Up");
+  if (row.replication === "snapshot") return badge("warn", "Receiving snapshot");
+  return row.caught_up === false ? badge("warn", "Catching up") : badge("good", "Up");
 }
 
 /** @param {Row} row */

@@ -130,14 +130,19 @@ groups:
 
   - name: coord-security
     rules:
+      # A short-lived certificate alerts only in the last fifth, and then tenth, of its life.
       - alert: CoordCertificateExpiresSoon
-        expr: coord_tls_expiry_timestamp_seconds - time() < 21 * 86400
+        expr: >-
+          coord_tls_expiry_timestamp_seconds - time() < 21 * 86400
+          unless coord_tls_expiry_timestamp_seconds - time() >= coord_tls_lifetime_seconds / 5
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }}: the {{ $labels.certificate }} certificate expires within 21 days"
           description: Replace the file; no restart is needed. If that is done, `coordctl status` says why it is not used.
       - alert: CoordCertificateExpires
-        expr: coord_tls_expiry_timestamp_seconds - time() < 2 * 86400
+        expr: >-
+          coord_tls_expiry_timestamp_seconds - time() < 2 * 86400
+          unless coord_tls_expiry_timestamp_seconds - time() >= coord_tls_lifetime_seconds / 10
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }}: the {{ $labels.certificate }} certificate expires within 2 days"

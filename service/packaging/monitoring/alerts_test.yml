@@ -121,6 +121,14 @@ tests:
       - {series: 'coord_tls_expiry_timestamp_seconds{instance="good"}', values: 2592000x20}
       - {series: 'coord_tls_expiry_timestamp_seconds{instance="soon"}', values: 864000x20}
       - {series: 'coord_tls_expiry_timestamp_seconds{instance="bad"}', values: 86400x20}
+      - {series: 'coord_tls_lifetime_seconds{instance="soon"}', values: 31536000x20}
+      # These live for a day, and expire after 8, 4 and 1 hours.
+      - {series: 'coord_tls_expiry_timestamp_seconds{instance="short-good"}', values: 28800x20}
+      - {series: 'coord_tls_expiry_timestamp_seconds{instance="short-soon"}', values: 14400x20}
+      - {series: 'coord_tls_expiry_timestamp_seconds{instance="short-bad"}', values: 3600x20}
+      - {series: 'coord_tls_lifetime_seconds{instance="short-good"}', values: 86400x20}
+      - {series: 'coord_tls_lifetime_seconds{instance="short-soon"}', values: 86400x20}
+      - {series: 'coord_tls_lifetime_seconds{instance="short-bad"}', values: 86400x20}
       - {series: 'coord_logins_total{job="good",result="succeeded"}', values: 0+600x20}
       - {series: 'coord_logins_total{job="good",result="failed"}', values: 0+1x20}
       - {series: 'coord_logins_total{job="bad",result="throttled"}', values: 0+60x20}
@@ -133,5 +141,8 @@ tests:
           - {value: 1, labels: '{alertname="CoordCertificateExpiresSoon",instance="soon"}'}
           - {value: 1, labels: '{alertname="CoordCertificateExpiresSoon",instance="bad"}'}
           - {value: 1, labels: '{alertname="CoordCertificateExpires",instance="bad"}'}
+          - {value: 1, labels: '{alertname="CoordCertificateExpiresSoon",instance="short-soon"}'}
+          - {value: 1, labels: '{alertname="CoordCertificateExpiresSoon",instance="short-bad"}'}
+          - {value: 1, labels: '{alertname="CoordCertificateExpires",instance="short-bad"}'}
           - {value: 1, labels: '{alertname="CoordLoginsFail",job="bad"}'}
           - {value: 1, labels: '{alertname="CoordAuditRecordsDropped",instance="bad"}'}

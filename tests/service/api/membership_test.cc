@@ -1,4 +1,5 @@
 // Membership changes and leadership transfers requested at any member, and writes during them.
+#include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <kj/async-io.h>
 
@@ -49,6 +50,14 @@ class MembershipCalls : public testing::Test {
   }
   std::string remove(TestMember& at, MemberId id) {
     return change(at, [&](schema::MemberChange::Builder change) { change.setRemove(id.value()); });
+  }
+  // What the leader reports as that member's obstacle.
+  std::string obstacle_of(MemberId id) {
+    const auto progress = cluster_.wait(cluster_.leader().membership().progressRequest().send());
+    for (const auto member : progress.getMembers()) {
+      if (member.getId() == id.value()) return member.getObstacle();
+    }
+    return "not listed";
   }
   // Adds a member and promotes it.
   TestMember& grow() {
@@ -442,6 +451,23 @@ TEST_F(MembershipCalls, Renewal_IsAcknowledged_DuringALeadershipTransfer) {
   }
   EXPECT_EQ(error_of(cluster_.wait(kj::mv(transferring))), "");
   for (auto& renewal : renewals) EXPECT_EQ(cluster_.wait(kj::mv(renewal)), "");
+}
+
+TEST_F(MembershipCalls, Progress_NamesWhatKeepsAVoterFromHelping) {
+  TestMember& leader = cluster_.leader();
+  TestMember& follower = cluster_.follower();
+  cluster_.run(milliseconds(500));
+  for (TestMember* member : {&leader, &follower}) {
+    EXPECT_EQ(obstacle_of(member->id()), "");
+    member->space_status = {.amount = SpaceStatus::Amount::kNone, .reason = "full"};
+    EXPECT_EQ(obstacle_of(member->id()), "has a full disk");
+    member->space_status = {};
+  }
+  cluster_.isolate(follower.id());
+  EXPECT_EQ(obstacle_of(follower.id()), "does not answer the leader");
+  EXPECT_THAT(obstacle_of(leader.id()), testing::StartsWith("cannot reach n"));
+  cluster_.run(milliseconds(2000));
+  EXPECT_EQ(obstacle_of(leader.id()), "") << "a member that is down counts once";
 }
 
 }  // namespace

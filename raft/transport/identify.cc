@@ -51,8 +51,9 @@ rpc::Task<Result<Survey>> ask_and_greet(kj::Network& network, kj::Timer& timer,
                                         const TransportOptions& options,
                                         const Transport::Handlers& handlers, PeerClaim peer,
                                         ClusterId origin) {
+  const Duration lookup_timeout = std::max(options.silence_timeout, kSurveyTimeoutMin / 2);
   auto parsed =
-      co_await network.parseAddress(kj::StringPtr(peer.address.c_str(), peer.address.size()));
+      co_await resolve(network, timer, peer.address, lookup_timeout.count() * kj::NANOSECONDS);
   auto stream = co_await parsed->connect();
   if (Status status = authenticate(*stream, peer, handlers); !status.ok()) co_return status.error();
   rpc::ConnectionOptions small;

@@ -112,16 +112,6 @@ kj::Duration Link::jittered_delay() {
   return to_kj(Duration(random_.between(whole / 2, whole)));
 }
 
-kj::Promise<kj::Own<kj::NetworkAddress>> Link::resolve(const std::string& address,
-                                                       kj::Duration timeout) {
-  using Address = kj::Own<kj::NetworkAddress>;
-  auto late = timer_.afterDelay(timeout).then([]() -> kj::Promise<Address> {
-    return KJ_EXCEPTION(DISCONNECTED, "its name is still being looked up");
-  });
-  return network_.parseAddress(kj::StringPtr(address.c_str(), address.size()))
-      .exclusiveJoin(kj::mv(late));
-}
-
 rpc::Task<std::optional<DialFailure>> Link::connect_once(std::string address) {
   DialFailure failure;
   try {
@@ -136,7 +126,7 @@ rpc::Task<std::optional<DialFailure>> Link::connect_once(std::string address) {
 rpc::Task<std::optional<DialFailure>> Link::run_connection(std::string address) {
   const auto timeout = to_kj(options_.silence_timeout);
   const auto connect_timeout = std::max(timeout, kConnectTimeoutMin);
-  auto resolved = co_await resolve(address, connect_timeout);
+  auto resolved = co_await resolve(network_, timer_, address, connect_timeout);
   auto stream = co_await timer_.timeoutAfter(connect_timeout, resolved->connect());
   if (Status status = authenticate(*stream, {peer_, address}, handlers_); !status.ok()) {
     DialFailure failure;

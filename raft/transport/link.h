@@ -51,9 +51,6 @@ class Link final : private kj::TaskSet::ErrorHandler {
  private:
   // Connects, and redials whenever the connection fails.
   rpc::Task<void> maintain_connection();
-  // A timeout throws DISCONNECTED, with a message that blames name resolution.
-  kj::Promise<kj::Own<kj::NetworkAddress>> resolve(const std::string& address,
-                                                   kj::Duration timeout);
   // Runs one connection, from dialling until it closes. Returns why it could not be established.
   rpc::Task<std::optional<DialFailure>> connect_once(std::string address);
   rpc::Task<std::optional<DialFailure>> run_connection(std::string address);

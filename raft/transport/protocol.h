@@ -1,6 +1,9 @@
 // What both ends of a peer connection share: protocol version, limits, and message validation.
 #pragma once
 
+#include <kj/debug.h>
+
+#include <string>
 #include <utility>
 
 #include "raft/base/result.h"
@@ -31,6 +34,17 @@ inline rpc::ConnectionOptions connection_options(const TransportOptions& options
   // that as a hint. So the side that dialled must time out first.
   connection.messages.stall_timeout = 2 * options.silence_timeout;
   return connection;
+}
+
+// A timeout throws DISCONNECTED, with a message that blames name resolution.
+inline kj::Promise<kj::Own<kj::NetworkAddress>> resolve(kj::Network& network, kj::Timer& timer,
+                                                        const std::string& address,
+                                                        kj::Duration timeout) {
+  auto late = timer.afterDelay(timeout).then([]() -> kj::Promise<kj::Own<kj::NetworkAddress>> {
+    return KJ_EXCEPTION(DISCONNECTED, "its name is still being looked up");
+  });
+  return network.parseAddress(kj::StringPtr(address.c_str(), address.size()))
+      .exclusiveJoin(kj::mv(late));
 }
 
 // Fills in this member's half of the handshake.

@@ -301,8 +301,16 @@ ExitCode health(Context& context, const HealthArguments& arguments) {
     Result<HealthResult> asked = context.client().health();
     if (!asked) return out.fail(asked.error());
     health = *std::move(asked);
+    // A new cluster's first start takes longer than an election.
+    if (!health.healthy && health.header.term.is_zero()) {
+      constexpr milliseconds kFirstStart{2000};
+      progress =
+          context.client().members_progress(std::min(kFirstStart, context.globals().timeout));
+      if (progress) health = {.healthy = true, .header = progress->header};
+    }
     // An election has just finished, or the caller may not ask the leader.
-    if (health.healthy && arguments.strict) progress = context.client().members_progress();
+    if (!progress && health.healthy && arguments.strict)
+      progress = context.client().members_progress();
   }
   const Result<MembersResult> members =
       progress ? context.client().members() : Result<MembersResult>(progress.error());

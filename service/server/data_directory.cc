@@ -97,6 +97,12 @@ Status write_and_sync(const fs::path& path, const std::string& text) {
   return Status::success();
 }
 
+// Version 0.2 gave this reason for healthy files too. Opening the state checks its length again.
+bool blames_short_state_file(std::string_view why) {
+  return why.find("the file is truncated: it has ") != std::string_view::npos &&
+         why.find(" bytes, and should have ") != std::string_view::npos;
+}
+
 }  // namespace
 
 std::string to_text(const Identity& identity) {
@@ -276,7 +282,7 @@ std::optional<Error> DataDirectory::why_unusable() const {
                                    std::pair("damaged", ErrorCode::kCorrupt)}) {
     const auto why = read_file(path_ / name);
     if (!why) return why.error();
-    if (*why) return make_error(code, "{}", **why);
+    if (*why && !blames_short_state_file(**why)) return make_error(code, "{}", **why);
   }
   return std::nullopt;
 }

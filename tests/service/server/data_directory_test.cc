@@ -94,6 +94,13 @@ TEST_F(DataDirectories, Open_FailsWithTheStoredReason_WhenMarkedDamaged) {
   EXPECT_EQ(again.error().message, "a file is damaged");
 }
 
+TEST_F(DataDirectories, Open_IgnoresTheMarkerOfAnOlderVersion_ForAShortStateFile) {
+  ASSERT_TRUE(DataDirectory::open(path_, self_).ok());
+  const std::string why = "state: the file is truncated: it has 8192 bytes, and should have 12288";
+  ASSERT_TRUE(DataDirectory::mark_damaged(path_, why).ok());
+  EXPECT_TRUE(DataDirectory::open(path_, self_).ok());
+}
+
 TEST_F(DataDirectories, ResetForRebuild_KeepsOnlyThePlanAndTheNewIdentity) {
   const RebuildPlan plan{.member = MemberId(9), .learner = true, .others = {"h:1", "h:2"}};
   Identity fresh = self_;

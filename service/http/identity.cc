@@ -3,6 +3,7 @@
 #include <capnp/message.h>
 #include <openssl/crypto.h>
 
+#include <algorithm>
 #include <utility>
 
 #include "service/api/codec.h"
@@ -148,6 +149,10 @@ bool Identity::has_authorization_of(const Request& request) const {
   if (!header || !authorization_) return !header && !authorization_;
   return header->size() == authorization_->size() &&
          CRYPTO_memcmp(header->data(), authorization_->data(), header->size()) == 0;
+}
+
+kj::Duration Identity::wait_allowed(kj::Duration limit) const {
+  return own_token_.empty() ? limit : std::min(limit, renew_at_ - timer_.now());
 }
 
 bool Identity::renewal_due() const {

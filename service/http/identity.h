@@ -48,6 +48,8 @@ class Identity final {
   // must call keep_alive() now and then. Each connection must call release() when it ends.
   rpc::Task<void> keep_alive();
   rpc::Task<void> release();
+  // How long a request may wait before its next keep_alive(), at most `limit`.
+  kj::Duration wait_allowed(kj::Duration limit) const;
 
  private:
   using LoginRequest = capnp::Request<schema::Coord::LoginParams, schema::Coord::LoginResults>;

@@ -113,7 +113,8 @@ rpc::Task<Status> await_grant(Exchange& exchange, Claim& claim, kj::TimePoint de
     auto call = exchange.services().getLock().awaitRequest(message_size(claim.name.size()));
     claim.write_name(call.initLock());
     call.setLease(claim.session);
-    const auto left_ms = std::min(deadline - timer.now(), kAwaitMax) / kj::MILLISECONDS;
+    const kj::Duration wait = std::min(deadline - timer.now(), kAwaitMax);
+    const auto left_ms = exchange.identity.wait_allowed(wait) / kj::MILLISECONDS;
     call.setDeadlineMs(static_cast<std::uint32_t>(std::max<std::int64_t>(left_ms, 1)));
     const auto reply = co_await call.send();
     if (!reply.hasFailure()) {

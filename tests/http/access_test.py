@@ -234,5 +234,18 @@ class Revocations(SecuredCluster):
         self.assertEqual(self.call("GET", "/v1/status")["name"], "n1")
 
 
+class ShortLogins(unittest.TestCase):
+    def test_wait_for_a_lock_outlasts_the_token_of_a_basic_login(self):
+        member = self.enterContext(Cluster(1, ["--token-ttl-ms", "2000"])).members[0]
+        member.request("POST", "/v1/users", {"name": "root", "password": "secret"})
+        member.request("PUT", "/v1/users/root/roles/admin")
+        self.assertEqual(member.request("PUT", "/v1/auth", {"enabled": True}).status, 200)
+        root = {"Authorization": "Basic " + base64.b64encode(b"root:secret").decode()}
+        first, second = (member.request("POST", "/v1/sessions", {"ttl": "1m"}, root).json()["id"] for _ in range(2))
+        self.assertEqual(member.request("POST", f"/v1/locks/a?session={first}", None, root).status, 200)
+        waited = member.request("POST", f"/v1/locks/a?session={second}&wait=3s", None, root)
+        self.assertEqual(waited.json()["code"], "lockBusy")
+
+
 if __name__ == "__main__":
     unittest.main()

@@ -72,6 +72,21 @@ TEST(Lease, Outage_IsAStepBetweenTheWallClockAndTheClusterClock) {
   EXPECT_EQ(resumed_after({.wall_ms = 1000, .clock_ms = 12'000}), 12'000u) << "a clock set back";
 }
 
+TEST(Lease, Outage_Counts_IfTheLeaderKeptProposing) {
+  Machine m;
+  m.apply(raise_level(kLeaseTimeLevel));
+  m.set_clock(1000);
+  for (std::uint64_t wall_ms = 1000; wall_ms <= 5000; wall_ms += 100) {
+    m.set_now(wall_ms);
+    m.apply(compact(0));
+    m.restart();
+  }
+  m.set_now(5100);
+  m.set_clock(1100);
+  m.apply(compact(0));
+  EXPECT_EQ(m.state().lease_time().resumed_ms, 1100u);
+}
+
 TEST(Lease, IdOnceChosen_IsNotChosenAgain) {
   Machine m;
   m.write_all({grant(0), revoke(1)});

@@ -76,6 +76,11 @@ Result<OutputFile> create_backup(const std::string& path, bool overwrite) {
                       "a backup is binary and cannot go to a terminal: name a file, or redirect "
                       "standard output (with ssh, docker or kubectl, leave out -t)");
   }
+  if (output && output->is_standard_error()) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "standard error goes to the same place as the backup (as after 2>&1 or "
+                      "under nohup), where messages would damage it: redirect it elsewhere");
+  }
   return output;
 }
 

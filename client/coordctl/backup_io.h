@@ -14,7 +14,7 @@ namespace coord::ctl {
 Result<service::BackupSource> open_backup(const std::string& path);
 
 // Errors: kInUse (it holds something other than a backup, and `overwrite` is false),
-// kInvalidArgument (a directory or a terminal), kIo.
+// kInvalidArgument (a directory, a terminal or standard error), kIo.
 Result<OutputFile> create_backup(const std::string& path, bool overwrite);
 
 // Passes a whole backup to the sink, and stops at the sink's first error.

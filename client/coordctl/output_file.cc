@@ -10,11 +10,11 @@ namespace coord::ctl {
 
 namespace {
 
-// /dev/null is not, even if standard output goes there too.
-bool is_same_as_standard_output(const struct stat& file) {
+// /dev/null is not, even if the stream goes there too.
+bool is_same_as_stream(const struct stat& file, int stream) {
   struct stat output {};
-  return !S_ISCHR(file.st_mode) && ::fstat(STDOUT_FILENO, &output) == 0 &&
-         output.st_dev == file.st_dev && output.st_ino == file.st_ino;
+  return !S_ISCHR(file.st_mode) && ::fstat(stream, &output) == 0 && output.st_dev == file.st_dev &&
+         output.st_ino == file.st_ino;
 }
 
 }  // namespace
@@ -23,7 +23,7 @@ Result<OutputFile> OutputFile::open(const std::string& path) {
   OutputFile output;
   struct stat found {};
   const bool exists = path != "-" && ::stat(path.c_str(), &found) == 0;
-  if (path == "-" || (exists && is_same_as_standard_output(found))) {
+  if (path == "-" || (exists && is_same_as_stream(found, STDOUT_FILENO))) {
     output.path_ = "standard output";
     output.is_standard_output_ = true;
     output.in_place_ = service::FileDescriptor(::fcntl(STDOUT_FILENO, F_DUPFD_CLOEXEC, 0));
@@ -41,6 +41,11 @@ Result<OutputFile> OutputFile::open(const std::string& path) {
   }
   if (!output.in_place_.valid()) return service::file_error("open", output.path_);
   return output;
+}
+
+bool OutputFile::is_standard_error() const {
+  struct stat file {};
+  return ::fstat(in_place_.get(), &file) == 0 && is_same_as_stream(file, STDERR_FILENO);
 }
 
 bool OutputFile::is_terminal() const {

@@ -22,6 +22,7 @@ class OutputFile final {
 
   // Under any name. The command must then print nothing else there.
   bool is_standard_output() const { return is_standard_output_; }
+  bool is_standard_error() const;
   bool is_terminal() const;
 
   Status append(std::string_view data);

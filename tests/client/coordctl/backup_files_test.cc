@@ -30,6 +30,15 @@ TEST_F(BackupFiles, GoThroughStandardOutputAndInput) {
   expect_error("coordctl snapshot save - > /dev/full", 8, "cannot write standard output");
 }
 
+TEST_F(BackupFiles, AreNotMixedWithStandardError) {
+  serve();
+  const RunResult piped = sh("coordctl snapshot save - 2>&1");
+  EXPECT_EQ(piped.exit_code, 2);
+  EXPECT_THAT(piped.out, ::testing::HasSubstr("standard error goes to the same place"));
+  EXPECT_EQ(sh("coordctl snapshot save b > b 2>&1").exit_code, 2);
+  out("coordctl snapshot save - > /dev/null 2>&1");
+}
+
 TEST_F(BackupFiles, LeavePipesDescriptorsAndLinksInPlace) {
   serve_data();
   out("mkfifo pipe; coordctl snapshot save pipe & coordctl snapshot status pipe; wait $!; "

@@ -1,4 +1,5 @@
 // The entry point: declares the global flags, parses the command line and runs the command.
+#include <fcntl.h>
 #include <fmt/format.h>
 #include <strings.h>
 #include <unistd.h>
@@ -212,7 +213,18 @@ void add_commands(CLI::App& app, Action& action, const Globals& globals) {
   add_completion(app, action);
 }
 
+// Otherwise the next file that is opened would get a closed stream's number, and with it the
+// messages. Using the stream still fails, and commands that coordctl runs still find it closed.
+void reserve_closed_streams() {
+  for (int stream = STDIN_FILENO; stream <= STDERR_FILENO; ++stream) {
+    if (::fcntl(stream, F_GETFD) >= 0) continue;
+    const int wrong_direction = stream == STDIN_FILENO ? O_WRONLY : O_RDONLY;
+    if (::open("/dev/null", wrong_direction | O_CLOEXEC) < 0) return;
+  }
+}
+
 int run_command_line(int argc, const char* const* argv) {
+  reserve_closed_streams();
   CLI::App app("coordctl: command-line client for a Coord cluster", "coordctl");
   app.require_subcommand(1);
   app.footer(

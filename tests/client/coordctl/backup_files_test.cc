@@ -39,6 +39,15 @@ TEST_F(BackupFiles, AreNotMixedWithStandardError) {
   out("coordctl snapshot save - > /dev/null 2>&1");
 }
 
+TEST_F(BackupFiles, StayIntact_IfAStandardStreamIsClosed) {
+  serve();
+  expect_error("coordctl snapshot save a >&-", 1, "cannot write to standard output");
+  out("coordctl snapshot status a");
+  out("coordctl snapshot save - 2>&- > b; coordctl snapshot status b");
+  out("coordctl snapshot restore b --data-dir new --name n1 --initial-cluster n1=127.0.0.1:1");
+  out("coordctl snapshot recover c --data-dir new --yes 2>&-; coordctl snapshot status c");
+}
+
 TEST_F(BackupFiles, LeavePipesDescriptorsAndLinksInPlace) {
   serve_data();
   out("mkfifo pipe; coordctl snapshot save pipe & coordctl snapshot status pipe; wait $!; "

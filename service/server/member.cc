@@ -258,7 +258,11 @@ raft::TransportOptions Member::transport_options() const {
   options.cluster = cluster();
   options.self = membership_.identity().member;
   options.incarnation = membership_.identity().incarnation;
-  options.address = config_.advertise_peer;
+  // The other founders take a handshake from an unlisted address for another cluster's. A restored
+  // member may run without --initial-cluster, and so advertise another form of its address.
+  const auto& listed = membership_.identity().initial;
+  const bool is_founding = !membership_.participates() && listed.size() > 1;
+  options.address = is_founding ? listed.at(options.self).peer_address : config_.advertise_peer;
   options.silence_timeout = 2 * config_.election;
   // Longer than a leader needs to notify a removed member of its removal.
   options.linger = 8 * config_.election;

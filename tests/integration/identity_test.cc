@@ -157,6 +157,24 @@ TEST_F(WipedDisk, OfTwo_RestoredAgain_LosesNoWrite) {
   for (int i = 0; i < 2; ++i) expect_refused(i);
 }
 
+TEST_F(WipedDisk, OfAll_Restored_Start_WhenTheyAdvertiseOtherNamesThanListed) {
+  const std::string file = save("backup");
+  for (int i = 0; i < 3; ++i) restore(i, file);
+  for (int i = 0; i < 3; ++i) {
+    cluster_.process(i) = Process(
+        {program("coordd"), "--name", cluster_.name(i), "--data-dir", cluster_.data_directory(i),
+         "--listen-client", cluster_.endpoint(i), "--listen-peer", cluster_.peer(i),
+         "--advertise-peer", "localhost:" + std::to_string(cluster_.peer_port(i))},
+        {});
+    // One after another, so that the last still listens when the others dial it.
+    if (i == 2) break;
+    ASSERT_TRUE(
+        eventually([&] { return at(i, {"health"}).err.find("first start") != std::string::npos; }));
+  }
+  ASSERT_TRUE(eventually([&] { return cluster_.ctl({"health", "--strict"}).exit_code == 0; }));
+  EXPECT_EQ(cluster_.ctl({"get", "a"}).out, "1\n");
+}
+
 TEST_F(WipedDisk, OfOne_Restored_NamesTheWayOut_AndIsRebuilt) {
   restore(2, save("backup"));
   cluster_.start(2);

@@ -87,14 +87,15 @@ void FirstStart::dialled(ClusterId cluster, const std::string& address) {
 Status FirstStart::decide() {
   if (listening_ || !has_asked_all() || !record_.cluster.is_zero()) return {};
   // A founder that starts late is dialled by members that have joined since, so a claim alone only
-  // prevents founding. Blank members of version 0.2 accept under the origin, which proves nothing.
-  if (claim_ && (is_alone() || claim_->cluster == identity_.cluster ||
-                 (has_seen_blank_peer_ && acceptances(claim_->cluster) == 0))) {
-    return claimed_by(identity_.name, claim_->cluster, claim_->address);
-  }
+  // prevents founding.
+  if (claim_ && !may_be_late()) return claimed_by(identity_.name, claim_->cluster, claim_->address);
   if (is_alone()) record_.cluster = identity_.cluster;
   for (const auto& [id, peer] : peers_) {
-    if (acceptances(peer.vote) >= quorum()) record_.cluster = peer.vote;
+    // Blank members of version 0.2 accept under the origin too. So despite a claim, this member
+    // follows only so many that they do not need it for their first start.
+    const bool needs_one_more = claim_.has_value() && peer.vote == identity_.cluster;
+    if (acceptances(peer.vote) >= quorum() + (needs_one_more ? 1U : 0U))
+      record_.cluster = peer.vote;
   }
   if (!record_.cluster.is_zero() || claim_ || count(Kind::kOtherCluster) > 0) return {};
   if (record_.vote.is_zero()) {
@@ -105,6 +106,13 @@ Status FirstStart::decide() {
   }
   record_.cluster = winner();
   return {};
+}
+
+// Whether the cluster that claims this member may have been founded without it.
+bool FirstStart::may_be_late() const {
+  if (is_alone() || (has_seen_blank_peer_ && acceptances(claim_->cluster) == 0)) return false;
+  const bool by_origin = claim_->cluster == identity_.cluster || acceptances(identity_.cluster) > 0;
+  return !by_origin || quorum() < peers_.size();
 }
 
 ClusterId FirstStart::own_vote() const {

@@ -111,6 +111,7 @@ class FirstStart {
   std::size_t count(Kind kind) const;
   std::size_t acceptances(ClusterId cluster) const;
   bool has_done_its_part(const Peer& peer) const;
+  bool may_be_late() const;
   ClusterId own_vote() const;
   ClusterId winner() const;
 

@@ -163,6 +163,26 @@ TEST(FirstStart, OfALateMember_Completes_AlthoughTheClusterHasGrown) {
   EXPECT_TRUE(members[5].is_complete());
 }
 
+TEST(FirstStart, OfALateMember_Completes_AlthoughAnOldVersionsClusterHasGrown) {
+  Founders members(5);
+  for (std::uint64_t id = 1; id <= 4; ++id) members.make_old_version(id);
+  members[5].dialled(kOrigin, "h:6");
+  members.run({1, 2, 3, 5});  // these three may be blank, and waiting for a fourth
+  EXPECT_TRUE(members[5].cluster().is_zero());
+  members.run_first(5);
+  EXPECT_TRUE(members[5].is_complete());
+}
+
+TEST(FirstStart, Stops_WhenDialledByAnUnlistedMember_AndOldVersionsCannotStartWithoutIt) {
+  for (const ClusterId claimant : {kOrigin, ClusterId(8)}) {
+    Founders members(3);
+    for (std::uint64_t id = 1; id <= 2; ++id) members.make_old_version(id);
+    members[3].dialled(claimant, "h:4");
+    members.run_first(3);
+    EXPECT_TRUE(members.stopped(3));
+  }
+}
+
 TEST(FirstStart, KeepsTheOrigin_NextToAnOldVersion) {
   Founders members(3);
   members.make_old_version(3);

@@ -206,14 +206,17 @@ void LocalMembership::log_claim(ClusterId other, const std::string& address) {
   claim_logged_at_ = timer_.now();
   spdlog::error(
       "the member at {} expects this member, {}, to be in the cluster {:016x}, but it is in "
-      "{:016x}. {}",
+      "{:016x}. {}{}",
       printable(address), identity_.name, other.value(), cluster().value(),
       identity_.initial.size() == 1
           ? "This member started its own cluster. If that was unintended, empty its data directory "
             "and start it with the same --initial-cluster as the others, or with --join"
           : "One of the two has another --initial-cluster, was restored from a backup without the "
             "other, or has the data directory of an earlier cluster. To make it a member of the "
-            "other's cluster, empty its data directory and start it once with --rebuild");
+            "other's cluster, empty its data directory and start it once with --rebuild",
+      other == identity_.cluster
+          ? ". But if it runs version 0.2 and has only missed the first start, upgrade it"
+          : "");
 }
 
 // Must run before the first message, vote or entry.

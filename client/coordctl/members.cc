@@ -87,6 +87,7 @@ FaultTolerance fault_tolerance_of(const std::vector<MemberInfo>& members,
                                   const MembersProgress& progress, Index needed) {
   FaultTolerance tolerance;
   std::size_t voters = 0;
+  std::vector<FaultTolerance::Reason> learners;
   // The list of members may come from one that is behind, so it only adds names and roles.
   for (const MemberProgress& member : progress.members) {
     const std::string name = display_name(members, member.id);
@@ -94,7 +95,10 @@ FaultTolerance fault_tolerance_of(const std::vector<MemberInfo>& members,
       tolerance.restart_risks.push_back({name, escape(member.restart_risk)});
     }
     const MemberInfo* const listed = find(members, member.id);
-    if (listed != nullptr && listed->learner) continue;
+    if (listed != nullptr && listed->learner) {
+      learners.push_back({name, "does not vote yet"});
+      continue;
+    }
     ++voters;
     if (!member.recently_active) {
       tolerance.missing.push_back(name);
@@ -103,6 +107,8 @@ FaultTolerance fault_tolerance_of(const std::vector<MemberInfo>& members,
       tolerance.unfit.push_back({name, std::move(why)});
     }
   }
+  // A cluster of three is in this state while a member is rebuilt.
+  if (voters == 2) tolerance.unfit.insert(tolerance.unfit.end(), learners.begin(), learners.end());
   const std::size_t tolerated = voters == 0 ? 0 : (voters - 1) / 2;
   tolerance.failures_tolerated =
       tolerated - std::min(tolerated, tolerance.missing.size() + tolerance.unfit.size());

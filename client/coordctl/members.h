@@ -36,7 +36,7 @@ struct FaultTolerance {
   };
 
   std::vector<std::string> missing;   // names of the voters that the leader cannot reach
-  std::vector<Reason> unfit;          // other voters that could not make up for one that stops
+  std::vector<Reason> unfit;          // other members that could not make up for one that stops
   std::vector<Reason> restart_risks;  // members that might not come back from a restart
   std::size_t failures_tolerated = 0;
 };

@@ -55,6 +55,25 @@ TEST_F(DegradedCluster, Health_NamesTheDownMember_AndSucceeds) {
   EXPECT_THAT(cluster_.ctl({"status"}).err, HasSubstr("n3 is unreachable"));
 }
 
+TEST(StrictHealth, Fails_UntilTheThirdMemberVotes) {
+  Cluster cluster(ClusterOptions{.members = 2});
+  cluster.start_all();
+  cluster.wait_until_serving();
+  const int third = cluster.add_joining();
+  cluster.start(third);
+  ASSERT_TRUE(eventually([&] {
+    const auto added =
+        cluster.ctl({"member", "add", "n3", "--peer", cluster.peer(third), "--learner"});
+    return added.exit_code == 0;
+  }));
+  ASSERT_TRUE(eventually([&] {
+    const RunResult health = cluster.ctl({"health", "--strict"});
+    return health.exit_code == 7 && health.err.find("n3 does not vote yet") != std::string::npos;
+  }));
+  ASSERT_TRUE(eventually([&] { return cluster.ctl({"member", "promote", "n3"}).exit_code == 0; }));
+  EXPECT_TRUE(eventually([&] { return cluster.ctl({"health", "--strict"}).exit_code == 0; }));
+}
+
 TEST_F(DegradedCluster, IsolatedEndpoint_StillYieldsTheLeadersView) {
   const int cut_off = (cluster_.leader() + 1) % 3;
   // A client that has only this endpoint gets the other addresses from it.

@@ -83,9 +83,16 @@ bool Directory::cluster_check_passed() {
   if (check_passed_) return true;
   if (cluster_.is_zero()) return false;
   const Duration waited = environment_.clock() - first_login_at_;
+  // A member without a leader may run on a disk of an earlier cluster with the same addresses. So
+  // its member list proves nothing, and a minority of such members must not decide.
+  const bool has_leader = leader_ != nullptr;
+  const bool disputed = std::any_of(endpoints_.begin(), endpoints_.end(), [](const auto& endpoint) {
+    return endpoint->configured && endpoint->foreign;
+  });
+  if (disputed && !has_leader && !majority_in_cluster()) return false;
   const bool silent = std::any_of(endpoints_.begin(), endpoints_.end(), [&](const auto& endpoint) {
     return endpoint->configured && endpoint->connection == nullptr && endpoint->failures == 0 &&
-           !has_address(members_, endpoint->address);
+           !(has_leader && has_address(members_, endpoint->address));
   });
   if (silent && waited < (majority_in_cluster() ? kWaitWithMajority : kWaitWithoutMajority))
     return false;

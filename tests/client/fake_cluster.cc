@@ -768,7 +768,8 @@ class ClusterService final : public schema::Cluster::Server {
     }
     ++member_.asked_for_members;
     const Member* const leader = member_.alone ? &member_ : cluster.leader();
-    answer.setLeader(leader == nullptr ? 0 : leader->id);
+    answer.setLeader(leader == nullptr || leader->cluster_id != member_.cluster_id ? 0
+                                                                                   : leader->id);
     return kj::READY_NOW;
   }
 

@@ -108,6 +108,18 @@ TEST_F(OneClusterTest, MemberRestartedAlone_IsIgnored_InAnyResponseOrder) {
   EXPECT_EQ(member(2).writes, 0u);
 }
 
+TEST_F(OneClusterTest, MemberOfAnEarlierCluster_IsIgnored_InAnyResponseOrder) {
+  member(2).cluster_id = 2;
+  for (int i = 0; i < 10; ++i) {
+    destroy_client();
+    for (std::size_t m = 0; m < 2; ++m) member(m).login_delay = milliseconds(i % 2 * 40);
+    member(2).login_delay = milliseconds(40 - i % 2 * 40);
+    const auto stored = put("a", "1");
+    ASSERT_TRUE(stored.ok()) << stored.error().message;
+  }
+  EXPECT_EQ(member(2).writes, 0u);
+}
+
 TEST_F(OneClusterTest, RunningClient_NeverSwitchesClusters) {
   ASSERT_TRUE(put("a", "1").ok());
   pass(std::chrono::hours(1));

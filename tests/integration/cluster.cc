@@ -160,6 +160,15 @@ void Cluster::wait_until_serving() {
           Milliseconds(20000))) {
     throw std::runtime_error("the cluster does not serve\n" + log(0));
   }
+  // A majority serves a moment before the last founder has finished its first start, for which it
+  // needs the others. The test may be about to kill one of those.
+  for (int i = 0; i < options_.members && !has_served_; ++i) {
+    eventually([&] {
+      return !members_[i].process.running() ||
+             std::filesystem::exists(data_directory(i) + "/begun");
+    });
+  }
+  has_served_ = true;
 }
 
 std::string Cluster::log(int member) const {

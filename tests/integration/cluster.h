@@ -82,6 +82,7 @@ class Cluster {
 
   ClusterOptions options_;
   std::string initial_cluster_;  // empty: derived from the options
+  bool has_served_ = false;
   TemporaryDirectory directory_;
   std::vector<Member> members_;
 };

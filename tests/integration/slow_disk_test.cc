@@ -17,7 +17,7 @@ class SlowDisk : public testing::Test {
   SlowDisk() : cluster_(options()) {
     cluster_.start_all();
     cluster_.wait_until_serving();
-    for (int member = 0; member < cluster_.size(); ++member) await(member, "it takes part");
+    for (int member = 0; member < cluster_.size(); ++member) await(member, "takes part");
   }
   void await(int member, const std::string& text) {
     EXPECT_TRUE(eventually([&] { return cluster_.log(member).find(text) != std::string::npos; }))

@@ -17,8 +17,8 @@ namespace fs = std::filesystem;
 
 namespace {
 
-// Shell patterns, in which # stands for 16 hexadecimal digits. Whoever adds a kind of file to the
-// data directory must add it here, or it outlives a rebuild.
+// Shell patterns, in which # stands for 16 hexadecimal digits. A new kind of file in the
+// data directory must be added here, or it outlives a rebuild.
 using Patterns = std::vector<std::string>;
 
 Patterns record_names() {

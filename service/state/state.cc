@@ -179,7 +179,7 @@ void State::Impl::begin(schema::Command::Reader command) {
   keys_.begin_command(command.getVersion() >= 2);
   if (origin_.level < 2) return;
   // A command that is behind the clock was stamped earlier, and says nothing about the present.
-  // Those stamped while the clock stood still would split an outage into steps too small to count.
+  // Those stamped while the clock was stopped would split an outage into steps too small to count.
   if (command.getClockMs() > origin_.clock_ms) {
     lease_time_.advance({.wall_ms = now_ms_, .clock_ms = command.getClockMs()});
   }

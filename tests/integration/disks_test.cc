@@ -216,7 +216,10 @@ TEST_F(Disks, InterruptedRebuild_IsCompletedByANormalStart) {
 TEST_F(Disks, Rebuild_ChangesNothing_WhenTheOthersHaveNoQuorum) {
   write("x", 1);
   cluster_.kill_all();
+  const std::size_t logged = cluster_.log(1).size();
   cluster_.start(1);
+  ASSERT_TRUE(
+      eventually([&] { return cluster_.log(1).find("serving", logged) != std::string::npos; }));
   cluster_.start(0, {"--rebuild"});
   EXPECT_EQ(cluster_.process(0).wait(Milliseconds(60000)), 1) << cluster_.log(0);
   EXPECT_NE(cluster_.log(0).find("nothing was changed"), std::string::npos) << cluster_.log(0);

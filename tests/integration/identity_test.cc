@@ -126,6 +126,10 @@ TEST_F(WipedDisk, OfAll_GivesANewCluster_WhichAnOldDiskDoesNotStop) {
   cluster_.start_all();
   ASSERT_TRUE(eventually([&] { return cluster_.ctl({"health", "--strict"}).exit_code == 0; }));
   EXPECT_NE(cluster_id(), first);
+  // Clients ignore a foreign endpoint only if their cluster lists it, which takes a moment.
+  ASSERT_TRUE(eventually([&] {
+    return cluster_.ctl({"member", "list"}).out.find(cluster_.endpoint(2)) != std::string::npos;
+  }));
 
   cluster_.kill(2);
   cluster_.wipe(2);
@@ -133,7 +137,8 @@ TEST_F(WipedDisk, OfAll_GivesANewCluster_WhichAnOldDiskDoesNotStop) {
   cluster_.start(2);
   for (int i = 0; i < 3; ++i)
     ASSERT_TRUE(says(i, "left from an earlier cluster")) << cluster_.log(i);
-  EXPECT_EQ(cluster_.ctl({"put", "b", "2"}).exit_code, 0);
+  const RunResult put = cluster_.ctl({"put", "b", "2"});
+  EXPECT_EQ(put.exit_code, 0) << put.err;
   EXPECT_NE(at(2, {"put", "c", "3"}).exit_code, 0);
 
   cluster_.kill(2);

@@ -1,6 +1,7 @@
 add_subdirectory(state)
 add_subdirectory(store)
 add_subdirectory(migration)
+add_subdirectory(directory)
 add_subdirectory(watch)
 add_subdirectory(replica)
 add_subdirectory(auth)

@@ -8,8 +8,8 @@
 #include <string>
 #include <system_error>
 
-#include "client/coordctl/password.h"
-#include "client/coordctl/text.h"
+#include "client/coordctl/io/password.h"
+#include "client/coordctl/io/text.h"
 
 namespace coord::ctl {
 

@@ -8,8 +8,8 @@
 #include <utility>
 #include <vector>
 
-#include "client/coordctl/console.h"
-#include "client/coordctl/json.h"
+#include "client/coordctl/io/console.h"
+#include "client/coordctl/io/json.h"
 #include "coord/client.h"
 #include "raft/base/error.h"
 

@@ -15,11 +15,11 @@
 #include <utility>
 #include <vector>
 
-#include "client/coordctl/arguments.h"
-#include "client/coordctl/cli.h"
-#include "client/coordctl/commands.h"
-#include "client/coordctl/password.h"
-#include "client/coordctl/text.h"
+#include "client/coordctl/cli/arguments.h"
+#include "client/coordctl/cli/cli.h"
+#include "client/coordctl/commands/commands.h"
+#include "client/coordctl/io/password.h"
+#include "client/coordctl/io/text.h"
 #include "raft/base/text.h"
 
 namespace coord::ctl {

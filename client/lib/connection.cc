@@ -7,7 +7,7 @@
 
 #include "client/lib/convert.h"
 #include "raft/base/limits.h"
-#include "schema/rpc/tls.h"
+#include "schema/rpc/tls/tls.h"
 
 namespace coord::internal {
 

@@ -7,7 +7,7 @@
 
 #include <random>
 
-#include "schema/rpc/network.h"
+#include "schema/rpc/net/network.h"
 
 namespace coord::internal {
 namespace {

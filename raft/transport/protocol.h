@@ -11,7 +11,7 @@
 #include "raft/transport/transport.h"
 #include "schema/peer.capnp.h"
 #include "schema/rpc/connection.h"
-#include "schema/rpc/stream.h"
+#include "schema/rpc/net/stream.h"
 
 namespace coord::raft {
 

@@ -37,8 +37,8 @@
 #include "raft/core/configuration.h"
 #include "raft/core/message.h"
 #include "schema/peer.capnp.h"
-#include "schema/rpc/acceptor.h"
 #include "schema/rpc/connection.h"
+#include "schema/rpc/net/acceptor.h"
 #include "schema/rpc/task.h"
 
 namespace coord::raft {

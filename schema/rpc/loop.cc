@@ -8,9 +8,9 @@
 #include <utility>
 
 #include "schema/rpc/loop_impl.h"
-#include "schema/rpc/network.h"
-#include "schema/rpc/resolver.h"
-#include "schema/rpc/stream.h"
+#include "schema/rpc/net/network.h"
+#include "schema/rpc/net/resolver.h"
+#include "schema/rpc/net/stream.h"
 
 namespace coord::rpc {
 

@@ -15,10 +15,10 @@
 #include <vector>
 
 #include "raft/base/limits.h"
-#include "schema/rpc/buffers.h"
 #include "schema/rpc/busy_poll.h"
 #include "schema/rpc/loop.h"
 #include "schema/rpc/mailbox.h"
+#include "schema/rpc/net/buffers.h"
 
 namespace coord::rpc {
 

@@ -20,7 +20,7 @@
 
 #include <optional>
 
-#include "schema/rpc/stream.h"
+#include "schema/rpc/net/stream.h"
 #include "schema/rpc/task.h"
 
 namespace coord::rpc {

@@ -19,8 +19,8 @@
 #include <optional>
 #include <string>
 
-#include "schema/rpc/acceptor.h"
 #include "schema/rpc/connection.h"
+#include "schema/rpc/net/acceptor.h"
 #include "schema/rpc/task.h"
 
 namespace coord::rpc {

@@ -7,7 +7,7 @@
 
 #include "raft/base/limits.h"
 #include "raft/base/result.h"
-#include "schema/rpc/socket_address.h"
+#include "schema/rpc/net/socket_address.h"
 #include "service/state/printable.h"
 
 namespace coord::service {

@@ -10,8 +10,8 @@
 #include <string>
 #include <utility>
 
-#include "service/server/data_directory.h"
-#include "service/server/random.h"
+#include "service/directory/data_directory.h"
+#include "service/directory/random.h"
 #include "service/state/records.h"
 #include "service/state/state.h"
 

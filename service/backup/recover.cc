@@ -12,7 +12,7 @@
 #include "raft/storage/log.h"
 #include "raft/storage/posix_file_system.h"
 #include "service/backup/backup_file.h"
-#include "service/server/data_directory.h"
+#include "service/directory/data_directory.h"
 #include "service/state/records.h"
 #include "service/state/state.h"
 #include "service/store/files.h"

@@ -8,8 +8,8 @@
 #include <utility>
 
 #include "raft/base/hash.h"
-#include "service/server/data_directory.h"
-#include "service/server/random.h"
+#include "service/directory/data_directory.h"
+#include "service/directory/random.h"
 #include "service/state/lease_time.h"
 #include "service/state/records.h"
 #include "service/state/restored.h"

@@ -10,9 +10,9 @@
 //     decrease or repeat, and a resumed watch fails with kCompacted.
 //   - The feature level is at least kRestoreLevel.
 //
-// A restored directory is blank: its member makes a first start (service/server/first_start.h),
-// which settles the cluster's id. The id in the identity is only the origin, which is the same for
-// all members that may found the cluster together.
+// A restored directory is blank: its member makes a first start
+// (service/server/membership/first_start.h), which settles the cluster's id. The id in the identity
+// is only the origin, which is the same for all members that may found the cluster together.
 #pragma once
 
 #include <cstdint>

@@ -12,11 +12,13 @@ target_compile_options(service_etcd_messages PRIVATE -w)
 
 coord_library(service_etcd
   SOURCES batcher.cc range_memory.cc call.cc convert.cc logins.cc status.cc
-          kv.cc kv_operations.cc range.cc range_pages.cc txn.cc txn_check.cc txn_read.cc
-          grpc_call.cc grpc_framing.cc grpc_load.cc http2_session.cc server.cc
-          leases.cc maintenance.cc members.cc
-          watch_output.cc watch_requests.cc watch_stream.cc
-          gateway.cc gateway_call.cc gateway_printer.cc gateway_reader.cc
-          locks.cc locks_events.cc locks_queue.cc
-          auth.cc auth_roles.cc
+          handlers/kv.cc handlers/kv_operations.cc handlers/range.cc handlers/range_pages.cc
+          handlers/txn.cc handlers/txn_check.cc handlers/txn_read.cc handlers/leases.cc
+          handlers/maintenance.cc handlers/members.cc handlers/watch_output.cc
+          handlers/watch_requests.cc handlers/watch_stream.cc handlers/locks.cc
+          handlers/locks_events.cc handlers/locks_queue.cc handlers/auth.cc handlers/auth_roles.cc
+          grpc/grpc_call.cc grpc/grpc_framing.cc grpc/grpc_load.cc grpc/http2_session.cc
+          grpc/server.cc
+          gateway/gateway.cc gateway/gateway_call.cc gateway/gateway_printer.cc
+          gateway/gateway_reader.cc
   DEPS service_api service_etcd_messages service_http schema_rpc PkgConfig::NGHTTP2)

@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "raft/base/backoff.h"
-#include "service/etcd/handlers.h"
+#include "service/etcd/handlers/handlers.h"
 
 namespace coord::service::etcd {
 

@@ -9,7 +9,7 @@
 
 #include "raft/base/limits.h"
 #include "raft/base/text.h"
-#include "service/http/syntax.h"
+#include "service/http/wire/syntax.h"
 #include "service/state/printable.h"
 
 namespace coord::service::http {

@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "raft/base/limits.h"
-#include "schema/rpc/stream.h"
+#include "schema/rpc/net/stream.h"
 
 namespace coord::service::http {
 

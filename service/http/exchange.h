@@ -15,9 +15,9 @@
 #include "service/http/arguments.h"
 #include "service/http/connection.h"
 #include "service/http/identity.h"
-#include "service/http/request.h"
 #include "service/http/response.h"
 #include "service/http/server.h"
+#include "service/http/wire/request.h"
 
 namespace coord::service::http {
 

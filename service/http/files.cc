@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <string>
 
-#include "service/http/routes.h"
+#include "service/http/routes/routes.h"
 #include "service/state/printable.h"
 
 namespace coord::service::http {

@@ -7,7 +7,7 @@
 #include <utility>
 
 #include "service/api/codec.h"
-#include "service/http/syntax.h"
+#include "service/http/wire/syntax.h"
 
 namespace coord::service::http {
 

@@ -16,7 +16,7 @@
 #include "raft/base/result.h"
 #include "schema/coord.capnp.h"
 #include "schema/rpc/task.h"
-#include "service/http/request.h"
+#include "service/http/wire/request.h"
 
 namespace coord::service::http {
 

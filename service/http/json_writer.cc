@@ -2,7 +2,7 @@
 
 #include <fmt/format.h>
 
-#include "service/http/syntax.h"
+#include "service/http/wire/syntax.h"
 
 namespace coord::service::http {
 

@@ -11,7 +11,7 @@
 #include "service/http/connection.h"
 #include "service/http/exchange.h"
 #include "service/http/identity.h"
-#include "service/http/routes.h"
+#include "service/http/routes/routes.h"
 
 namespace coord::service::http {
 

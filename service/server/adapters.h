@@ -14,7 +14,7 @@
 #include "service/replica/compactor.h"
 #include "service/replica/lease_keeper.h"
 #include "service/server/key_counter.h"
-#include "service/server/local_membership.h"
+#include "service/server/membership/local_membership.h"
 #include "service/state/state.h"
 #include "service/watch/watch_hub.h"
 

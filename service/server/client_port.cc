@@ -6,7 +6,7 @@
 
 #include "raft/base/limits.h"
 #include "service/api/codec.h"
-#include "service/etcd/server.h"
+#include "service/etcd/grpc/server.h"
 
 namespace coord::service {
 

@@ -8,7 +8,7 @@
 #include <cstdint>
 #include <functional>
 
-#include "schema/rpc/acceptor.h"
+#include "schema/rpc/net/acceptor.h"
 #include "schema/rpc/server.h"
 #include "schema/rpc/task.h"
 #include "service/api/api.h"

@@ -11,8 +11,8 @@
 #include <memory>
 #include <string>
 
-#include "service/server/data_directory.h"
-#include "service/server/settings.h"
+#include "service/directory/data_directory.h"
+#include "service/server/config/settings.h"
 
 namespace coord::service {
 

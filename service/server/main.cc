@@ -19,7 +19,7 @@
 #include <vector>
 
 #include "schema/rpc/loop.h"
-#include "service/server/config.h"
+#include "service/server/config/config.h"
 #include "service/server/logging.h"
 #include "service/server/resource_limits.h"
 #include "service/server/server.h"

@@ -7,12 +7,12 @@
 
 #include "raft/transport/transport.h"
 #include "service/api/codec.h"
-#include "service/etcd/gateway.h"
-#include "service/etcd/server.h"
-#include "service/server/addresses.h"
-#include "service/server/initial_cluster.h"
+#include "service/directory/random.h"
+#include "service/etcd/gateway/gateway.h"
+#include "service/etcd/grpc/server.h"
+#include "service/server/config/addresses.h"
+#include "service/server/config/initial_cluster.h"
 #include "service/server/logging.h"
-#include "service/server/random.h"
 #include "service/server/resource_limits.h"
 #include "service/state/access_control.h"
 

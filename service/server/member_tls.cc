@@ -7,7 +7,7 @@
 #include <chrono>
 #include <utility>
 
-#include "service/server/addresses.h"
+#include "service/server/config/addresses.h"
 
 namespace coord::service {
 

@@ -14,9 +14,9 @@
 
 #include "raft/base/result.h"
 #include "raft/base/types.h"
-#include "schema/rpc/acceptor.h"
-#include "schema/rpc/tls.h"
-#include "service/server/config.h"
+#include "schema/rpc/net/acceptor.h"
+#include "schema/rpc/tls/tls.h"
+#include "service/server/config/config.h"
 
 namespace coord::service {
 

@@ -13,7 +13,7 @@
 #include <vector>
 
 #include "service/api/target_configuration.h"
-#include "service/etcd/server.h"
+#include "service/etcd/grpc/server.h"
 #include "service/metrics/exposition.h"
 #include "service/metrics/process.h"
 #include "service/server/member.h"

@@ -8,15 +8,15 @@
 #include <utility>
 #include <vector>
 
-#include "schema/rpc/network.h"
-#include "service/server/first_start.h"
-#include "service/server/initial_cluster.h"
-#include "service/server/join.h"
+#include "schema/rpc/net/network.h"
+#include "service/directory/random.h"
+#include "service/server/config/initial_cluster.h"
 #include "service/server/member.h"
 #include "service/server/member_tls.h"
-#include "service/server/peer_health.h"
-#include "service/server/random.h"
-#include "service/server/rebuild.h"
+#include "service/server/membership/first_start.h"
+#include "service/server/membership/join.h"
+#include "service/server/membership/peer_health.h"
+#include "service/server/membership/rebuild.h"
 #include "service/server/resource_limits.h"
 
 namespace coord::service {

@@ -8,7 +8,7 @@
 
 #include "raft/base/result.h"
 #include "schema/rpc/loop.h"
-#include "service/server/config.h"
+#include "service/server/config/config.h"
 
 namespace coord::service {
 

@@ -7,7 +7,7 @@
 
 #include "raft/transport/transport.h"
 #include "schema/rpc/connection.h"
-#include "schema/rpc/tls.h"
+#include "schema/rpc/tls/tls.h"
 
 namespace coord::service {
 

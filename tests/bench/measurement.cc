@@ -6,7 +6,7 @@
 #include <bit>
 #include <cmath>
 
-#include "client/coordctl/json.h"
+#include "client/coordctl/io/json.h"
 
 namespace coord::bench {
 

@@ -9,7 +9,7 @@
 #include <vector>
 
 #include "schema/rpc/loop.h"
-#include "schema/rpc/network.h"
+#include "schema/rpc/net/network.h"
 #include "tests/client/fake_cluster.h"
 
 namespace coord::fake {

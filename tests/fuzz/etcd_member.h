@@ -12,7 +12,7 @@
 
 #include "raft/base/check.h"
 #include "service/etcd/etcd.pb.h"
-#include "service/etcd/server.h"
+#include "service/etcd/grpc/server.h"
 #include "tests/service/api/cluster.h"
 
 namespace coord::fuzz {

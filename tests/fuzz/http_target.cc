@@ -5,7 +5,7 @@
 #include <string>
 #include <vector>
 
-#include "service/etcd/gateway.h"
+#include "service/etcd/gateway/gateway.h"
 #include "service/http/server.h"
 #include "tests/fuzz/etcd_member.h"
 #include "tests/fuzz/targets.h"

@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "schema/rpc/connection.h"
-#include "schema/rpc/network.h"
+#include "schema/rpc/net/network.h"
 #include "schema/rpc/server.h"
 #include "tests/fuzz/targets.h"
 

@@ -11,10 +11,10 @@
 #include <vector>
 
 #include "raft/base/check.h"
-#include "schema/rpc/acceptor.h"
-#include "schema/rpc/network.h"
-#include "schema/rpc/tls_impl.h"
-#include "schema/rpc/tls_session.h"
+#include "schema/rpc/net/acceptor.h"
+#include "schema/rpc/net/network.h"
+#include "schema/rpc/tls/tls_impl.h"
+#include "schema/rpc/tls/tls_session.h"
 #include "tests/fuzz/targets.h"
 #include "tests/schema/rpc/test_authority.h"
 

@@ -44,10 +44,13 @@ const std::vector<Row>& table() {
        {"raft/base", "raft/core", "service/state", "service/store/layers.h",
         "service/store/lmdb_length.h"},
        {"lmdb", "absl", "fmt"}},
+      {"service/directory",
+       {"raft/base", "service/state/results.h", "service/store/files.h"},
+       {"fmt", "posix"}},
       // Offline tools for files and directories, used without a running member.
       {"service/backup",
        {"raft/base", "raft/core", "raft/storage", "raft/node/durable_log.h", "service/state",
-        "service/store", "service/server/data_directory.h", "service/server/random.h"},
+        "service/store", "service/directory"},
        {"fmt", "posix"}},
       {"service/watch",
        {"raft/base", "raft/core", "raft/node", "service/state", "schema", "schema/rpc"},
@@ -85,7 +88,7 @@ const std::vector<Row>& table() {
       {"jepsen", {"coord"}, {"cli11", "fmt", "posix"}},
       // The one part of the client that also works on files of the server.
       {"client/coordctl",
-       {"client", "raft/base", "coord", "service/backup", "service/server/addresses.h",
+       {"client", "raft/base", "coord", "service/backup", "service/server/config/addresses.h",
         "service/store/files.h"},
        {"capnp", "kj", "asio", "cli11", "fmt", "json", "openssl", "posix"}},
   };
@@ -169,11 +172,11 @@ bool is_ours(std::string_view header) {
 }
 
 bool may_include(const Row& row, std::string_view header) {
-  // Compare the header's exact folder, so that "schema" does not allow "schema/rpc".
-  const std::string_view folder = header.substr(0, header.rfind('/'));
-  if (row_of(header) == &row) return true;
+  // Compare the header's row, so that "schema" does not allow "schema/rpc".
+  const Row* const owner = row_of(header);
+  if (owner == &row) return true;
   for (const std::string_view allowed : row.may_use) {
-    if (allowed == header || allowed == folder) return true;
+    if (allowed == header || (owner != nullptr && allowed == owner->folder)) return true;
     // A top folder allows its whole tree: service/server, which wires everything up, names "raft".
     if (allowed.find('/') == std::string_view::npos && allowed != "schema" &&
         within(header, allowed)) {

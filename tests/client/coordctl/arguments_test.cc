@@ -1,4 +1,4 @@
-#include "client/coordctl/arguments.h"
+#include "client/coordctl/cli/arguments.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

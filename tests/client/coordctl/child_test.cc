@@ -1,4 +1,4 @@
-#include "client/coordctl/child.h"
+#include "client/coordctl/process/child.h"
 
 #include <gtest/gtest.h>
 #include <signal.h>

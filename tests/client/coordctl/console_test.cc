@@ -1,4 +1,4 @@
-#include "client/coordctl/console.h"
+#include "client/coordctl/io/console.h"
 
 #include <gtest/gtest.h>
 

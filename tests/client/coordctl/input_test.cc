@@ -11,10 +11,10 @@
 #include <string>
 #include <vector>
 
-#include "client/coordctl/json.h"
-#include "client/coordctl/line_reader.h"
-#include "client/coordctl/password.h"
-#include "client/coordctl/record.h"
+#include "client/coordctl/io/json.h"
+#include "client/coordctl/io/line_reader.h"
+#include "client/coordctl/io/password.h"
+#include "client/coordctl/io/record.h"
 
 namespace coord::ctl {
 namespace {

@@ -1,4 +1,4 @@
-#include "client/coordctl/json.h"
+#include "client/coordctl/io/json.h"
 
 #include <gtest/gtest.h>
 

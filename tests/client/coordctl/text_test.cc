@@ -1,4 +1,4 @@
-#include "client/coordctl/text.h"
+#include "client/coordctl/io/text.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

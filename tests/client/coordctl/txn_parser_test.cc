@@ -1,4 +1,4 @@
-#include "client/coordctl/txn_parser.h"
+#include "client/coordctl/commands/txn_parser.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>

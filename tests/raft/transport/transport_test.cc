@@ -16,7 +16,7 @@
 #include "raft/base/prng.h"
 #include "schema/rpc/connection.h"
 #include "schema/rpc/loop.h"
-#include "schema/rpc/network.h"
+#include "schema/rpc/net/network.h"
 #include "schema/rpc/server.h"
 #include "schema/rpc/task.h"
 

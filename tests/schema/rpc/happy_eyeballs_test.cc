@@ -1,6 +1,6 @@
 // Tests when each address of a name is tried and which one wins, in virtual time, with fake hosts
 // that accept, refuse or do not respond.
-#include "schema/rpc/happy_eyeballs.h"
+#include "schema/rpc/net/happy_eyeballs.h"
 
 #include <gtest/gtest.h>
 #include <kj/debug.h>

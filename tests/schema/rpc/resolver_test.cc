@@ -1,5 +1,5 @@
 // Tests the resolver with lookups that block until the test answers them.
-#include "schema/rpc/resolver.h"
+#include "schema/rpc/net/resolver.h"
 
 #include <gtest/gtest.h>
 

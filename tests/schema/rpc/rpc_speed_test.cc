@@ -12,7 +12,7 @@
 #include "schema/peer.capnp.h"
 #include "schema/rpc/connection.h"
 #include "schema/rpc/loop.h"
-#include "schema/rpc/network.h"
+#include "schema/rpc/net/network.h"
 #include "schema/rpc/server.h"
 #include "schema/rpc/task.h"
 

@@ -11,9 +11,9 @@
 #include "schema/rpc/connection.h"
 #include "schema/rpc/framing.h"
 #include "schema/rpc/loop.h"
-#include "schema/rpc/network.h"
+#include "schema/rpc/net/network.h"
+#include "schema/rpc/net/stream.h"
 #include "schema/rpc/server.h"
-#include "schema/rpc/stream.h"
 #include "schema/rpc/task.h"
 
 namespace coord::rpc {

@@ -17,10 +17,10 @@
 
 #include "schema/rpc/loop.h"
 #include "schema/rpc/loop_impl.h"
-#include "schema/rpc/network.h"
-#include "schema/rpc/resolver.h"
-#include "schema/rpc/socket_address.h"
-#include "schema/rpc/stream.h"
+#include "schema/rpc/net/network.h"
+#include "schema/rpc/net/resolver.h"
+#include "schema/rpc/net/socket_address.h"
+#include "schema/rpc/net/stream.h"
 #include "schema/rpc/task.h"
 
 namespace coord::rpc {

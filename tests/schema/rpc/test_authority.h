@@ -12,8 +12,8 @@
 #include <vector>
 
 #include "raft/base/check.h"
-#include "schema/rpc/tls.h"
-#include "schema/rpc/tls_impl.h"
+#include "schema/rpc/tls/tls.h"
+#include "schema/rpc/tls/tls_impl.h"
 #include "tests/temporary_directory.h"
 
 namespace coord::test {

@@ -8,7 +8,7 @@
 #include <string>
 #include <vector>
 
-#include "schema/rpc/tls.h"
+#include "schema/rpc/tls/tls.h"
 #include "tests/schema/rpc/test_authority.h"
 
 namespace coord::rpc {

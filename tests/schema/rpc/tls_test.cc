@@ -13,12 +13,12 @@
 #include <utility>
 #include <vector>
 
-#include "schema/rpc/acceptor.h"
-#include "schema/rpc/handshake_pacer.h"
 #include "schema/rpc/loop.h"
-#include "schema/rpc/network.h"
-#include "schema/rpc/stream.h"
-#include "schema/rpc/tls.h"
+#include "schema/rpc/net/acceptor.h"
+#include "schema/rpc/net/network.h"
+#include "schema/rpc/net/stream.h"
+#include "schema/rpc/tls/handshake_pacer.h"
+#include "schema/rpc/tls/tls.h"
 #include "tests/schema/rpc/test_authority.h"
 
 namespace coord::rpc {

@@ -9,7 +9,7 @@
 
 #include "service/backup/backup_file.h"
 #include "service/backup/restore.h"
-#include "service/server/data_directory.h"
+#include "service/directory/data_directory.h"
 #include "service/state/lease_time.h"
 #include "service/state/restored.h"
 #include "service/store/lmdb_database.h"

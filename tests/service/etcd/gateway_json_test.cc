@@ -9,8 +9,8 @@
 #include <string>
 #include <string_view>
 
-#include "service/etcd/gateway_printer.h"
-#include "service/etcd/gateway_reader.h"
+#include "service/etcd/gateway/gateway_printer.h"
+#include "service/etcd/gateway/gateway_reader.h"
 #include "tests/service/etcd/fixture.h"
 
 namespace coord::service::etcd {

@@ -1,6 +1,6 @@
 // The JSON gateway on an HTTP connection. tests/etcd/gateway_test.py compares its answers with
 // etcd's; these tests are about time, failures and limits.
-#include "service/etcd/gateway.h"
+#include "service/etcd/gateway/gateway.h"
 
 #include <fmt/format.h>
 #include <gmock/gmock.h>
@@ -9,7 +9,7 @@
 #include <string>
 #include <vector>
 
-#include "service/http/syntax.h"
+#include "service/http/wire/syntax.h"
 #include "tests/service/etcd/fixture.h"
 #include "tests/service/http/client.h"
 

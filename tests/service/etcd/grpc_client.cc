@@ -10,7 +10,7 @@
 #include <optional>
 
 #include "raft/base/check.h"
-#include "service/etcd/grpc_framing.h"
+#include "service/etcd/grpc/grpc_framing.h"
 #include "service/http/connection.h"
 
 namespace coord::service::etcd {

@@ -1,4 +1,4 @@
-#include "service/etcd/grpc_framing.h"
+#include "service/etcd/grpc/grpc_framing.h"
 
 #include <gtest/gtest.h>
 

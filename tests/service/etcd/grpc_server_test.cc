@@ -11,8 +11,8 @@
 #include <string>
 #include <vector>
 
-#include "service/etcd/http2_session.h"
-#include "service/etcd/server.h"
+#include "service/etcd/grpc/http2_session.h"
+#include "service/etcd/grpc/server.h"
 #include "tests/service/etcd/fixture.h"
 #include "tests/service/etcd/grpc_client.h"
 

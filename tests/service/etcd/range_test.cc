@@ -4,7 +4,7 @@
 #include <memory>
 #include <string>
 
-#include "service/etcd/range_pages.h"
+#include "service/etcd/handlers/range_pages.h"
 #include "tests/service/etcd/kv_fixture.h"
 
 namespace coord::service::etcd {

@@ -9,7 +9,7 @@
 #include <string>
 #include <vector>
 
-#include "service/etcd/watch_output.h"
+#include "service/etcd/handlers/watch_output.h"
 #include "tests/service/etcd/watch_fixture.h"
 
 namespace coord::service::etcd {

@@ -11,10 +11,10 @@
 
 #include "service/http/arguments.h"
 #include "service/http/json_writer.h"
-#include "service/http/request.h"
-#include "service/http/syntax.h"
-#include "service/http/translate.h"
-#include "service/http/websocket.h"
+#include "service/http/routes/translate.h"
+#include "service/http/wire/request.h"
+#include "service/http/wire/syntax.h"
+#include "service/http/wire/websocket.h"
 
 namespace coord::service::http {
 namespace {

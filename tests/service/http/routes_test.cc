@@ -1,5 +1,5 @@
 // The table of routes against openapi.json, and the embedded files.
-#include "service/http/routes.h"
+#include "service/http/routes/routes.h"
 
 #include <gmock/gmock.h>
 

@@ -16,7 +16,7 @@
 #include <utility>
 #include <vector>
 
-#include "client/coordctl/json.h"
+#include "client/coordctl/io/json.h"
 #include "raft/storage/log.h"
 #include "raft/storage/posix_file_system.h"
 #include "service/state/records.h"

@@ -1,4 +1,4 @@
-#include "service/server/config.h"
+#include "service/server/config/config.h"
 
 #include <gtest/gtest.h>
 #include <sched.h>
@@ -11,8 +11,8 @@
 #include <utility>
 #include <vector>
 
+#include "service/server/config/settings.h"
 #include "service/server/resource_limits.h"
-#include "service/server/settings.h"
 #include "tests/temporary_directory.h"
 
 namespace coord::service {

@@ -1,4 +1,4 @@
-#include "service/server/data_directory.h"
+#include "service/directory/data_directory.h"
 
 #include <gtest/gtest.h>
 #include <unistd.h>

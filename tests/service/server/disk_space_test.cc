@@ -1,4 +1,4 @@
-#include "service/server/disk_space.h"
+#include "service/server/disk/disk_space.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "service/server/first_start.h"
+#include "service/server/membership/first_start.h"
 
 #include <gtest/gtest.h>
 

@@ -1,4 +1,4 @@
-#include "service/server/incarnations.h"
+#include "service/server/membership/incarnations.h"
 
 #include <gtest/gtest.h>
 #include <kj/async.h>

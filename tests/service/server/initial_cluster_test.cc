@@ -1,5 +1,5 @@
 // Validation of --initial-cluster for a member that already has data.
-#include "service/server/initial_cluster.h"
+#include "service/server/config/initial_cluster.h"
 
 #include <gtest/gtest.h>
 

@@ -1,5 +1,5 @@
 // How a member reacts to removal, stale data, and claims that it belongs to another cluster.
-#include "service/server/local_membership.h"
+#include "service/server/membership/local_membership.h"
 
 #include <gtest/gtest.h>
 #include <kj/async.h>

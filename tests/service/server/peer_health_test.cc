@@ -1,11 +1,11 @@
 // Log lines and error messages about unreachable peers.
-#include "service/server/peer_health.h"
+#include "service/server/membership/peer_health.h"
 
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <kj/debug.h>
 #include "schema/rpc/loop.h"
-#include "schema/rpc/network.h"
+#include "schema/rpc/net/network.h"
 
 namespace coord::service {
 namespace {

@@ -1,4 +1,4 @@
-#include "service/server/settings_file.h"
+#include "service/server/config/settings_file.h"
 
 #include <gtest/gtest.h>
 #include <rapidcheck/gtest.h>

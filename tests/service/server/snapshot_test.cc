@@ -1,8 +1,8 @@
 // A state on a real store: snapshot transfer to another store, and reuse of freed space.
 #include <gtest/gtest.h>
-#include "service/server/random.h"
-#include "service/server/state_snapshots.h"
-#include "service/server/storage.h"
+#include "service/directory/random.h"
+#include "service/server/disk/state_snapshots.h"
+#include "service/server/disk/storage.h"
 #include "service/state/state.h"
 #include "tests/service/state/machine.h"
 #include "tests/service/store/fixture.h"

@@ -1,0 +1,358 @@
+// Flags and help of the commands on keys.
+#include <fmt/format.h>
+
+#include <chrono>
+#include <cstdlib>
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "client/coordctl/cli/cli.h"
+#include "client/coordctl/commands/commands.h"
+#include "client/coordctl/commands/txn_parser.h"
+#include "client/coordctl/io/text.h"
+
+namespace coord::ctl {
+
+namespace {
+
+// Reads a variable that `lock` or `elect` has set for the program that it runs.
+std::string variable_of_holder(bool election, const char* what) {
+  const std::string name = fmt::format("COORD_{}_{}", election ? "ELECTION" : "LOCK", what);
+  if (const char* const value = std::getenv(name.c_str())) return value;
+  throw CLI::ValidationError("--guard",
+                             fmt::format("{} is not set: is this running under coordctl {}?", name,
+                                         election ? "elect" : "lock"));
+}
+
+Guard read_guard(const std::string& text) {
+  const std::size_t first = text.find(':');
+  const std::size_t last = text.rfind(':');
+  const bool election = text.substr(0, first) == "election";
+  if ((!election && text.substr(0, first) != "lock") || (first == last && first != text.npos)) {
+    throw CLI::ValidationError("--guard", fmt::format("must be lock, election, lock:NAME:TOKEN or "
+                                                      "election:NAME:TOKEN, not {}",
+                                                      brief(text)));
+  }
+  const bool given = first != text.npos;
+  const std::string name =
+      given ? text.substr(first + 1, last - first - 1) : variable_of_holder(election, "NAME");
+  const std::string token = given ? text.substr(last + 1) : variable_of_holder(election, "TOKEN");
+  return {.lock = {.name = name, .election = election},
+          .token = LockToken(parse_option_number("--guard", token, 1))};
+}
+
+void add_guard(CLI::App& command, Guard& target) {
+  command
+      .add_option_function<std::string>(
+          "--guard", [&target](const std::string& text) { target = read_guard(text); },
+          "Write only if the enclosing `lock` or `election` is still held; else exit code 5")
+      ->type_name("lock|election");
+}
+
+std::uint64_t now_ms() {
+  const auto now = std::chrono::system_clock::now().time_since_epoch();
+  return static_cast<std::uint64_t>(std::chrono::duration_cast<milliseconds>(now).count());
+}
+
+void add_put(CLI::App& app, Action& action) {
+  CLI::App& command = *app.add_subcommand("put", "Set the value of a key");
+  auto arguments = std::make_shared<PutArguments>();
+  command.add_option("KEY", arguments->key)->required();
+  auto* value =
+      command.add_option("VALUE", arguments->value, "The value; - reads it from standard input");
+  auto* file =
+      command.add_option("--file", arguments->file, "Take the value from this file, byte for byte")
+          ->type_name("FILE")
+          ->check(not_empty)
+          ->excludes(value);
+  command.callback([&action, arguments, value, file] {
+    if (value->count() + file->count() == 0) {
+      throw CLI::ValidationError(
+          "VALUE is required; - reads it from standard input, --file from a file");
+    }
+    action = [arguments](Context& context) { return put(context, *arguments); };
+  });
+  add_number(command, "--lease", arguments->lease,
+             "Attach the key to this lease, so that it expires with the lease");
+  command.add_flag("--prev", arguments->want_previous, "Also print the previous value");
+  add_guard(command, arguments->guard);
+  command.footer(
+      "Prints the revision of the write. --guard takes the name and the fencing token from the\n"
+      "environment that lock and elect set. To pass them explicitly, use\n"
+      "--guard lock:NAME:TOKEN or --guard election:NAME:TOKEN.\n\n"
+      "  coordctl put greeting hello\n"
+      "  coordctl put certificate --file certificate.der\n"
+      "  coordctl put worker/7 busy --lease 4711\n"
+      "  coordctl lock report -- sh -c './report.sh | coordctl put report - --guard lock'");
+}
+
+void add_get(CLI::App& app, Action& action) {
+  CLI::App& command = *app.add_subcommand("get", "Read a key, or all keys with a prefix");
+  auto arguments = bind_arguments<GetArguments>(command, action, get);
+  command.add_option("KEY", arguments->key, "The key, or the prefix")->required();
+  auto* prefix = command.add_flag("--prefix", arguments->prefix, "Every key that starts with KEY");
+  add_number(
+      command, "--limit", 0, [arguments](std::uint64_t limit) { arguments->limit = limit; },
+      "With --prefix: print at most N keys");
+  command.add_option("--from", arguments->from, "With --prefix: start at this key")
+      ->type_name("KEY")
+      ->needs(prefix);
+  command.add_option("--to", arguments->to, "With --prefix: stop before this key")
+      ->type_name("KEY")
+      ->needs(prefix);
+  auto* count = command.add_flag("--count", arguments->count, "Print only the number of keys");
+  auto* revision = add_number(command, "--rev", arguments->revision, "Read as of this revision");
+  auto* at = command
+                 .add_option_function<std::string>(
+                     "--at",
+                     [arguments](const std::string& text) {
+                       const Result<PointInTime> time = parse_time(text, now_ms());
+                       if (!time) throw CLI::ValidationError("--at", time.error().message);
+                       arguments->at = *time;
+                     },
+                     "Read as of this time: 10m (ago), 14:30, \"2024-05-01 14:30\"")
+                 ->type_name("TIME")
+                 ->excludes(revision);
+  command
+      .add_flag("--stale", arguments->stale,
+                "Read the contacted member's local state; works without a quorum")
+      ->excludes(at);
+  auto* keys_only = command.add_flag("--keys-only", arguments->keys_only, "Print only keys");
+  auto* value_only = command.add_flag("--value-only", arguments->value_only, "Print only values");
+  value_only->excludes(keys_only);
+  count->excludes(keys_only)->excludes(value_only);
+  command.footer(
+      "Without --prefix, prints the value and a newline, or with --value-only exactly the bytes\n"
+      "of the value. With --prefix, prints one line KEY<tab>VALUE per key, with tabs, newlines,\n"
+      "backslashes and invalid UTF-8 escaped (\\t \\n \\\\ \\xHH), or with --value-only each\n"
+      "value and a newline. A missing key is exit code 3; a prefix without keys prints nothing.\n"
+      "If --limit cuts the list short, standard error shows the --from to continue with.\n\n"
+      "  coordctl get greeting\n"
+      "  coordctl get worker/ --prefix --keys-only\n"
+      "  coordctl get certificate --value-only > certificate.der");
+}
+
+void add_history(CLI::App& app, Action& action) {
+  CLI::App& command = *app.add_subcommand("history", "Print the changes of a key, newest first");
+  auto arguments = bind_arguments<HistoryArguments>(command, action, history);
+  command.add_option("KEY", arguments->key, "The key")->required();
+  add_number(
+      command, "--limit", 0, [arguments](std::uint64_t limit) { arguments->limit = limit; },
+      "Print at most N changes");
+  command.footer(
+      "Prints one line per change: REVISION<tab>TIME<tab>AUTHOR<tab>put<tab>VALUE or\n"
+      "REVISION<tab>TIME<tab>AUTHOR<tab>delete, escaped as by get. Unknown fields are a dash.\n"
+      "coordd --history-keep sets how much history is kept. Exit code 3 if the key has none.\n\n"
+      "  coordctl history greeting --limit 10");
+}
+
+void add_del(CLI::App& app, Action& action) {
+  CLI::App& command = *app.add_subcommand("del", "Delete a key, or all keys with a prefix");
+  auto arguments = bind_arguments<DeleteArguments>(command, action, del);
+  command.add_option("KEY", arguments->key, "The key, or the prefix")->required();
+  auto* prefix = command.add_flag("--prefix", arguments->prefix, "Every key that starts with KEY");
+  auto* dry_run = command.add_flag("--dry-run", arguments->dry_run,
+                                   "Only print how many keys would be deleted");
+  command.add_flag("--prev", arguments->want_previous, "Also print the deleted keys and values");
+  auto* value =
+      command
+          .add_option_function<std::string>(
+              "--expect", [arguments](const std::string& text) { arguments->expect_value = text; },
+              "Delete only if the key has this value; else exit code 4")
+          ->type_name("VALUE");
+  auto* revision = add_number(
+      command, "--expect-rev", 1,
+      [arguments](std::uint64_t number) { arguments->expect_revision = number; },
+      "Delete only if the key was last changed at this revision; else exit code 4");
+  value->excludes(revision);
+  for (CLI::Option* condition : {value, revision}) condition->excludes(prefix)->excludes(dry_run);
+  command.add_flag("--yes", arguments->yes,
+                   "With --prefix on a terminal: do not ask for confirmation");
+  add_guard(command, arguments->guard);
+  command.footer("Prints how many keys were deleted. Deleting none is not an error.");
+}
+
+void add_cas(CLI::App& app, Action& action) {
+  CLI::App& command =
+      *app.add_subcommand("cas", "Compare and swap: set a key if it is in the expected state");
+  auto arguments = bind_arguments<CasArguments>(command, action, cas);
+  command.add_option("KEY", arguments->key)->required();
+  command.add_option("--set", arguments->value, "The new value; - reads it from standard input")
+      ->required();
+  auto* expectation = command.add_option_group("expectation", "Exactly one is required");
+  expectation
+      ->add_option_function<std::string>(
+          "--expect", [arguments](const std::string& value) { arguments->expect_value = value; },
+          "Require this value")
+      ->type_name("VALUE");
+  add_number(
+      *expectation, "--expect-rev", 0,
+      [arguments](std::uint64_t revision) { arguments->expect_revision = revision; },
+      "Require that the key was last changed at this revision");
+  expectation->add_flag("--expect-absent", arguments->expect_absent,
+                        "Require that the key does not exist");
+  expectation->require_option(1);
+  add_guard(command, arguments->guard);
+  command.footer(
+      "If the comparison fails, the exit code is 4 and the error shows the current value.\n\n"
+      "  coordctl cas counter --expect 41 --set 42\n"
+      "  coordctl cas owner --expect-absent --set me");
+}
+
+void add_txn(CLI::App& app, Action& action) {
+  CLI::App& command =
+      *app.add_subcommand("txn", "Run several operations atomically, with conditions");
+  add_guard(command, bind_arguments<TxnArguments>(command, action, run_txn)->guard);
+  command.footer(kTxnHelp);
+}
+
+void add_watch(CLI::App& app, Action& action) {
+  CLI::App& command = *app.add_subcommand("watch", "Print every change of a key or a prefix");
+  auto arguments = bind_arguments<WatchArguments>(command, action, watch);
+  command.add_option("KEY", arguments->key, "The key, or the prefix")->required();
+  command.add_flag("--prefix", arguments->prefix, "Every key that starts with KEY");
+  add_program(command, "After --: a command to run for each change, instead of printing it");
+  add_number(command, "--rev", arguments->revision, "Start at this revision; default: now");
+  command.add_flag("--list", arguments->list,
+                   "First list the existing keys (as of --rev, if given), then the later changes");
+  add_count(command, arguments->count, "Exit after N changes");
+  command.add_flag("--prev", arguments->want_previous,
+                   "After each change, print the old value in a line of the type `previous`");
+  command.add_flag("--until-now", arguments->until_now,
+                   "Exit after the changes up to the current revision; for use with --rev");
+  command.footer(
+      "Prints one line per change, in order, without gaps or duplicates:\n"
+      "REVISION<tab>put<tab>KEY<tab>VALUE or REVISION<tab>delete<tab>KEY, escaped as by get.\n"
+      "Keys found by --list have the type `listed` instead of `put` (in JSON: \"listed\": true)\n"
+      "and do not count towards --count.\n\n"
+      "COMMAND runs once per change, one run at a time. Its environment has COORD_WATCH_KEY,\n"
+      "COORD_WATCH_TYPE (put, delete or listed) and COORD_WATCH_REVISION, and its standard\n"
+      "input is the value. The watch continues if a run fails; coordctl exits with the exit\n"
+      "code of the last run.\n\n"
+      "  coordctl watch config/ --prefix --list\n"
+      "  coordctl watch ready --count 1\n"
+      "  coordctl watch site.conf --list -- sh -c 'cat > site.conf && nginx -s reload'");
+}
+
+void add_ls(CLI::App& app, Action& action) {
+  CLI::App& command = *app.add_subcommand("ls", "List one level of the tree of keys");
+  auto arguments = bind_arguments<ListArguments>(command, action, ls);
+  command.add_option("PREFIX", arguments->prefix,
+                     "The parent, with or without its final separator; default: the top");
+  command.add_option("--separator", arguments->separator, "What separates the levels; default: /")
+      ->check(not_empty);
+  add_number(command, "--rev", arguments->revision, "List as of this revision");
+  command.footer(
+      "Prints the keys directly below PREFIX, and each subtree once, with a final separator. The\n"
+      "size of the subtrees does not affect the time. For all levels, use get --prefix "
+      "--keys-only.\n\n"
+      "  coordctl ls config/");
+}
+
+void add_du(CLI::App& app, Action& action) {
+  CLI::App& command =
+      *app.add_subcommand("du", "Print the number and size of the keys with a prefix");
+  command.add_option("PREFIX", *bind_argument<std::string>(command, action, du),
+                     "Default: every key");
+  command.footer(
+      "The size is that of the keys and their current values, which du reads. get --prefix "
+      "--count\n"
+      "is faster if the number is enough.");
+}
+
+void add_copy(CLI::App& app, Action& action, bool move) {
+  CLI::App& command = move ? *app.add_subcommand("mv", "Rename a key atomically")
+                           : *app.add_subcommand("cp", "Copy a key atomically");
+  auto arguments = bind_arguments<CopyArguments>(command, action, copy_key);
+  arguments->move = move;
+  command.add_option("SOURCE", arguments->source, "An existing key")->required();
+  command.add_option("TARGET", arguments->target, "The new key")->required();
+  command.add_flag("--overwrite", arguments->overwrite,
+                   "Replace TARGET if it exists; without this, that is exit code 4");
+  add_guard(command, arguments->guard);
+  command.footer(
+      "TARGET gets the value and the lease of SOURCE. To copy a whole prefix, not atomically:\n\n"
+      "  coordctl export old/ | coordctl import --strip-prefix old/ --add-prefix new/");
+}
+
+void add_export(CLI::App& app, Action& action) {
+  CLI::App& command =
+      *app.add_subcommand("export", "Write the keys with a prefix as JSON lines, or as files");
+  auto arguments = bind_arguments<ExportArguments>(command, action, export_keys);
+  command.add_option("PREFIX", arguments->prefix, "\"\" for every key")->required();
+  auto* directory =
+      command
+          .add_option("--dir", arguments->directory, "Write each value to a file in this directory")
+          ->type_name("DIR")
+          ->check(not_empty);
+  command
+      .add_flag("--overwrite", arguments->overwrite,
+                "Allow a --dir that is not empty, and replace files in it")
+      ->needs(directory);
+  command.add_flag("--leased", arguments->leased, "Include the keys that have a lease");
+  add_number(command, "--rev", arguments->revision, "Export as of this revision");
+  command.add_flag("--stale", arguments->stale,
+                   "Read the contacted member's local state; works without a quorum");
+  command.footer(
+      "All keys are read at one revision. Each line is {\"key\": ..., \"value\": ...}, with\n"
+      "{\"base64\": ...} for bytes that are not UTF-8. Keys under _coord/ are never exported.\n\n"
+      "With --dir, a file's path is its key after the last slash of PREFIX, and only you can read\n"
+      "it. A key that cannot be a file there (a/../b, a//b, a/b beside a, one behind a symbolic\n"
+      "link) is reported and left out, and the exit code is 1.\n\n"
+      "  coordctl export config/ > config.jsonl\n"
+      "  coordctl export config/ --dir config");
+}
+
+void add_import(CLI::App& app, Action& action) {
+  CLI::App& command =
+      *app.add_subcommand("import", "Put the keys of an export, or the files of a directory");
+  auto arguments = bind_arguments<ImportArguments>(command, action, import_keys);
+  auto* file = command
+                   .add_option("FILE", arguments->file,
+                               "JSON lines from export or get -o json; default: standard input")
+                   ->check(not_empty);
+  command
+      .add_option("--dir", arguments->directory,
+                  "Put each file below this directory; its path there is the key")
+      ->type_name("DIR")
+      ->check(not_empty)
+      ->excludes(file);
+  command
+      .add_option("--strip-prefix", arguments->strip_prefix,
+                  "Remove this from the start of every key")
+      ->type_name("PREFIX");
+  command.add_option("--add-prefix", arguments->add_prefix, "Then put this before every key")
+      ->type_name("PREFIX");
+  command.add_flag("--dry-run", arguments->dry_run, "Only check the input, and count its keys");
+  add_guard(command, arguments->guard);
+  command.footer(
+      "Checks all of the input first, keeping a copy in TMPDIR, so a bad line changes nothing. "
+      "Then\n"
+      "writes the keys in order, up to 128 in a transaction; an error says how many were written.\n"
+      "Existing keys are overwritten, and no key gets a lease. --dir follows symbolic links that\n"
+      "stay inside the directory, and skips other links, special files and .git.\n\n"
+      "  coordctl import config.jsonl\n"
+      "  coordctl import --dir config --add-prefix config/\n"
+      "  coordctl export test/ | coordctl import --strip-prefix test/ --add-prefix live/");
+}
+
+}  // namespace
+
+void add_keys(CLI::App& app, Action& action) {
+  add_put(app, action);
+  add_get(app, action);
+  add_history(app, action);
+  add_del(app, action);
+  add_cas(app, action);
+  add_txn(app, action);
+  add_watch(app, action);
+  add_ls(app, action);
+  add_du(app, action);
+  add_copy(app, action, false);
+  add_copy(app, action, true);
+  add_export(app, action);
+  add_import(app, action);
+}
+
+}  // namespace coord::ctl

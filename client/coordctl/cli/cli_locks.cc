@@ -1,0 +1,246 @@
+// Flags and help of lock, elect, lease and session.
+#include <unistd.h>
+
+#include <array>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "client/coordctl/cli/cli.h"
+#include "client/coordctl/commands/commands.h"
+
+namespace coord::ctl {
+
+namespace {
+
+void add_lease_id(CLI::App& command, LeaseId& id) {
+  add_number(command, "ID", id, "The lease ID, as printed by `lease grant`")->required();
+}
+
+void add_lease(CLI::App& app, Action& action) {
+  CLI::App& lease =
+      *app.add_subcommand("lease", "Manage leases, which make keys expire unless renewed");
+  lease.require_subcommand(1);
+  lease.footer("  coordctl put worker/7 busy --lease $(coordctl lease grant 10s)");
+  lease.fallthrough();
+
+  CLI::App& grant = *lease.add_subcommand("grant", "Create a lease and print its ID");
+  add_duration(grant, "TTL", *bind_argument<milliseconds>(grant, action, lease_grant),
+               "Time to live after the last renewal, e.g. 10s")
+      ->required();
+  CLI::App& revoke = *lease.add_subcommand("revoke", "Revoke a lease and delete its keys");
+  add_lease_id(revoke, *bind_argument<LeaseId>(revoke, action, lease_revoke));
+  CLI::App& keepalive =
+      *lease.add_subcommand("keepalive", "Keep renewing a lease until interrupted");
+  auto keepalive_arguments = bind_arguments<KeepaliveArguments>(keepalive, action, lease_keepalive);
+  add_lease_id(keepalive, keepalive_arguments->id);
+  keepalive.add_flag("--once", keepalive_arguments->once, "Renew once and exit");
+  CLI::App& ttl = *lease.add_subcommand("ttl", "Show the remaining time and the keys of a lease");
+  add_lease_id(ttl, *bind_argument<LeaseId>(ttl, action, lease_ttl));
+  CLI::App& list = *lease.add_subcommand("list", "List all leases");
+  list.callback([&action] { action = lease_list; });
+  for (CLI::App* command : {&grant, &revoke, &keepalive, &ttl, &list}) command->fallthrough();
+}
+
+void add_session(CLI::App& app, Action& action) {
+  CLI::App& session =
+      *app.add_subcommand("session", "Inspect or end sessions, the leases of running clients");
+  session.require_subcommand(1);
+  session.footer("  coordctl session list");
+  session.fallthrough();
+  CLI::App& list =
+      *session.add_subcommand("list", "List all sessions with their clients and locks");
+  list.fallthrough();
+  list.callback([&action] { action = session_list; });
+  CLI::App& show = *session.add_subcommand("show", "Show a session's client, locks and keys");
+  CLI::App& kill =
+      *session.add_subcommand("kill", "End a session: release its locks and delete its keys");
+  const std::string help = "The session ID, as printed by `session list`";
+  add_number(show, "ID", *bind_argument<LeaseId>(show, action, session_show), help)->required();
+  add_number(kill, "ID", *bind_argument<LeaseId>(kill, action, session_kill), help)->required();
+}
+
+// The flags that lock and elect have in common.
+struct HoldFlags {
+  milliseconds wait{0};
+  bool no_wait = false;
+  bool list = false;
+  std::string show;
+  std::string to_break;
+  CLI::Option* wait_option = nullptr;
+
+  bool inspects() const { return list || !show.empty() || !to_break.empty(); }
+  std::optional<milliseconds> wait_limit() const {
+    if (no_wait) return milliseconds(0);
+    return wait_option->count() == 0 ? std::nullopt : std::optional(wait);
+  }
+  ExitCode inspect(Context& context, const LockName& given) const {
+    const bool elections = given.election;
+    if (list) return lock_list(context, given);
+    if (!show.empty()) return lock_show(context, {.name = show, .election = elections});
+    return lock_break(context, {.name = to_break, .election = elections});
+  }
+};
+
+// `others`: the flags that are mutually exclusive with NAME, --list, --show and --break.
+void add_hold_flags(CLI::App& command, HoldFlags& flags, CLI::Option* name,
+                    std::vector<CLI::Option*> others, bool elections) {
+  flags.wait_option = add_duration(command, "--wait", flags.wait,
+                                   "Give up after this time; default: wait indefinitely");
+  command.add_flag("--try", flags.no_wait, "Fail instead of waiting")->excludes(flags.wait_option);
+  const std::string what = elections ? "election" : "lock";
+  CLI::Option* const list =
+      command.add_flag("--list", flags.list,
+                       std::string(elections ? "List the elections that have a leader"
+                                             : "List the locks that are held") +
+                           "; NAME is then a prefix");
+  others.push_back(
+      command.add_option("--show", flags.show, "Show the holders and waiters of the " + what));
+  others.back()->type_name("NAME");
+  others.push_back(command.add_option("--break", flags.to_break,
+                                      "Force-release the " + what + "; the next waiter gets it"));
+  others.back()->type_name("NAME");
+  for (std::size_t i = 0; i < others.size(); ++i) {
+    others[i]->excludes(name)->excludes(list);
+    for (std::size_t j = 0; j < i; ++j) others[i]->excludes(others[j]);
+  }
+}
+
+[[noreturn]] void refuse_list_arguments() {
+  throw CLI::ValidationError("--list", "takes one prefix at most, and runs no command");
+}
+
+struct LockLine {
+  LockArguments arguments;
+  HoldFlags flags;
+};
+
+void add_lock(CLI::App& app, Action& action, const Globals& globals) {
+  CLI::App& command =
+      *app.add_subcommand("lock", "Hold a lock while a command runs, or inspect locks");
+  auto line = std::make_shared<LockLine>();
+  auto* name = command.add_option("NAME", line->arguments.name, "The lock to acquire");
+  add_program(command, "The command to run; default: hold the lock until interrupted");
+  command.add_flag("--shared", line->arguments.shared,
+                   "Share the lock with other --shared holders");
+  add_duration(command, "--ttl", line->arguments.ttl,
+               "How long the lock stays held after its holder dies; default: 10s");
+  add_hold_flags(command, line->flags, name, {}, false);
+  command.footer(
+      "Everything from the first word of COMMAND on is passed to the command, even flags that\n"
+      "coordctl knows, such as --help, so put coordctl's own flags first. No shell is involved;\n"
+      "for pipes and variables use sh -c '...'. The command's environment has COORD_LOCK_NAME,\n"
+      "COORD_LOCK_TOKEN (the fencing token, which increases with every holder) and\n"
+      "COORD_LOCK_SESSION. coordctl forwards signals to the command and exits with its exit\n"
+      "code. Exit code 5 means that the lock was not acquired, or was lost.\n\n"
+      "A coordctl that the command runs uses the same endpoints, TLS files and user. With --user\n"
+      "it gets a token that ends with the command, never the password.\n\n"
+      "The lock is released when the command exits; a daemon that the command started keeps\n"
+      "running without the lock. If the command dies of a signal, or exits after Ctrl-C or a\n"
+      "signal to terminate, the lock is held until all its descendants have ended; they get\n"
+      "SIGKILL after 5 s. If the lock cannot be renewed, or coordctl is killed, the command and\n"
+      "all its descendants get SIGTERM, and SIGKILL before anyone else can acquire the lock.\n\n"
+      "This does not cover work that a service does for the command (docker run, ssh), programs\n"
+      "that run as another user (use `sudo coordctl lock ...`, not `... -- sudo`), other process\n"
+      "groups if /proc is not mounted, a watchdog process that is killed together with coordctl,\n"
+      "or --break and `session kill`: the holder notices those within about 0.1 s (at worst a\n"
+      "quarter of its --ttl), and its command then has up to 5 s between SIGTERM and SIGKILL.\n"
+      "Guarded writes are safe in all these cases: `coordctl put KEY VALUE --guard lock`.\n\n"
+      "Without a command, coordctl prints NAME<tab>token N once it holds the lock. It releases\n"
+      "the lock on SIGINT or SIGTERM, or when the reader of its standard output goes away.\n\n"
+      "  coordctl lock backups --wait 30s -- ./backup.sh\n"
+      "  coordctl lock --show backups\n"
+      "  coordctl lock --list billing/");
+  command.callback([&action, &globals, line, name] {
+    line->arguments.command = globals.program;
+    if (!line->flags.inspects() && name->count() == 0) {
+      throw CLI::RequiredError("NAME (or --list, --show NAME or --break NAME)");
+    }
+    if (line->flags.list && !globals.program.empty()) refuse_list_arguments();
+    line->arguments.wait = line->flags.wait_limit();
+    action = [line](Context& context) {
+      return line->flags.inspects()
+                 ? line->flags.inspect(context, {.name = line->arguments.name, .election = false})
+                 : lock(context, line->arguments);
+    };
+  });
+}
+
+struct ElectLine {
+  ElectArguments arguments;
+  HoldFlags flags;
+  std::string leader;
+  ObserveArguments observe;
+};
+
+ExitCode run_elect_line(Context& context, const ElectLine& line) {
+  if (line.flags.inspects()) {
+    return line.flags.inspect(context, {.name = line.arguments.name, .election = true});
+  }
+  if (!line.leader.empty()) return elect_leader(context, line.leader);
+  if (!line.observe.name.empty()) return elect_observe(context, line.observe);
+  return elect(context, line.arguments);
+}
+
+std::string host_name() {
+  std::array<char, 256> name{};
+  return ::gethostname(name.data(), name.size() - 1) == 0 ? name.data() : "";
+}
+
+void add_elect(CLI::App& app, Action& action, const Globals& globals) {
+  CLI::App& command =
+      *app.add_subcommand("elect", "Campaign and run a command as leader, or inspect elections");
+  auto line = std::make_shared<ElectLine>();
+  auto* name = command.add_option("NAME", line->arguments.name, "The election to campaign in");
+  auto* value = command.add_option("VALUE", line->arguments.value,
+                                   "The value to publish as leader; - reads standard input; "
+                                   "default with -- COMMAND: the host name");
+  add_program(command, "The command to run as leader; default: lead until interrupted");
+  add_duration(command, "--ttl", line->arguments.ttl,
+               "How long the leadership stays held after the leader dies; default: 10s");
+  auto* leader = command.add_option("--leader", line->leader, "Print the current leader's value");
+  auto* observe = command.add_option("--observe", line->observe.name,
+                                     "Print the current leader and every change of leader");
+  auto* count = add_count(command, line->observe.count, "With --observe: exit after N lines");
+  leader->type_name("NAME");
+  observe->type_name("NAME");
+  add_hold_flags(command, line->flags, name, {leader, observe}, true);
+  count->needs(observe);
+  command.footer(
+      "The command's environment has COORD_ELECTION_NAME, COORD_ELECTION_VALUE,\n"
+      "COORD_ELECTION_TOKEN (the fencing token, which increases with every leader) and\n"
+      "COORD_ELECTION_SESSION. Everything else works as for lock. --observe prints\n"
+      "TOKEN<tab>VALUE, or - when the leader is gone and has no successor. --leader exits with\n"
+      "code 3 if there is no leader.\n\n"
+      "  coordctl elect scheduler -- ./schedule.sh\n"
+      "  coordctl elect scheduler 10.0.0.7:8080 -- ./schedule.sh\n"
+      "  coordctl elect --leader scheduler");
+  command.callback([&action, &globals, line, name, value] {
+    ElectArguments& arguments = line->arguments;
+    arguments.command = globals.program;
+    const bool inspects =
+        line->flags.inspects() || !line->leader.empty() || !line->observe.name.empty();
+    if (!inspects && (name->count() == 0 || (value->count() == 0 && arguments.command.empty()))) {
+      throw CLI::RequiredError(
+          "NAME VALUE, or NAME -- COMMAND (or --list, --leader NAME, --observe NAME, ...)");
+    }
+    if (line->flags.list && (value->count() != 0 || !globals.program.empty())) {
+      refuse_list_arguments();
+    }
+    if (value->count() == 0) arguments.value = host_name();
+    arguments.wait = line->flags.wait_limit();
+    action = [line](Context& context) { return run_elect_line(context, *line); };
+  });
+}
+
+}  // namespace
+
+void add_locks(CLI::App& app, Action& action, const Globals& globals) {
+  add_lease(app, action);
+  add_session(app, action);
+  add_lock(app, action, globals);
+  add_elect(app, action, globals);
+}
+
+}  // namespace coord::ctl

@@ -1,0 +1,259 @@
+// Flags and help of cert, user, role, auth, login, logout and whoami.
+#include <cstddef>
+#include <memory>
+#include <string>
+#include <vector>
+
+#include "client/coordctl/cli/cli.h"
+#include "client/coordctl/commands/commands.h"
+#include "client/coordctl/io/text.h"
+
+namespace coord::ctl {
+
+namespace {
+
+void add_cert_directory(CLI::App& command, std::string& directory, const std::string& help) {
+  command.add_option("DIR", directory, help)->required()->check(not_empty);
+}
+
+void add_lifetime(CLI::App& command, milliseconds& lifetime, const std::string& help) {
+  add_duration(command, "--valid-for", lifetime, help);
+}
+
+// "n1", "n1,n2", "n1=10.0.0.1,n2=10.0.0.2", or "n1=10.0.0.1,n1.example.org" for two hosts.
+void take_members(CertIssueArguments& arguments, const std::string& list) {
+  bool has_hosts = false;
+  for (const std::string& item : split_list(list)) {
+    const std::size_t equals = item.find('=');
+    if (equals != item.npos || !has_hosts) {
+      arguments.subjects.push_back({.name = item.substr(0, equals), .member = true});
+    }
+    has_hosts = has_hosts || equals != item.npos;
+    if (has_hosts) {
+      arguments.subjects.back().hosts.push_back(equals == item.npos ? item
+                                                                    : item.substr(equals + 1));
+    }
+  }
+}
+
+void add_cert_issue(CLI::App& cert, Action& action) {
+  CLI::App& command = *cert.add_subcommand("issue", "Create certificates for members and users");
+  auto arguments = bind_arguments<CertIssueArguments>(command, action, cert_issue);
+  add_cert_directory(command, arguments->directory, "The directory of cert init");
+  // The index of the first subject of the latest --member or --user.
+  auto latest = std::make_shared<std::size_t>(0);
+  add_repeatable(
+      command, "--member", "NAME[=HOST],...",
+      [arguments, latest](const std::string& list) {
+        *latest = arguments->subjects.size();
+        take_members(*arguments, list);
+      },
+      "A member's --name, and an address at which it is reached");
+  add_repeatable(
+      command, "--host", "HOST,...",
+      [arguments, latest](const std::string& list) {
+        auto& subjects = arguments->subjects;
+        for (const std::string& host : split_list(list)) {
+          if (subjects.empty()) arguments->common_hosts.push_back(host);
+          for (std::size_t i = *latest; i < subjects.size(); ++i) {
+            if (!subjects[i].member) throw CLI::ValidationError("--host", "must follow a --member");
+            subjects[i].hosts.push_back(host);
+          }
+        }
+      },
+      "A host name or IP address of the preceding --member; if first, of every member");
+  add_repeatable(
+      command, "--user", "NAME,...",
+      [arguments, latest](const std::string& list) {
+        *latest = arguments->subjects.size();
+        for (const std::string& name : split_list(list))
+          arguments->subjects.push_back({.name = name});
+      },
+      "A user; the certificate logs in as the user of that name");
+  add_lifetime(command, arguments->lifetime, "Lifetime of the certificates; default: 730d");
+  auto* renew = command.add_flag("--renew", arguments->renew,
+                                 "Replace existing certificates, and keep their keys");
+  command.add_flag("--new-key", arguments->new_key, "With --renew: replace the keys too")
+      ->needs(renew);
+  command.footer(
+      "Writes DIR/NAME.crt and DIR/NAME.key. List every host name and address that clients use\n"
+      "for a member, including 127.0.0.1 for clients on its own machine. Ports are ignored, so\n"
+      "the value of --initial-cluster works as it is. --renew replaces each file atomically,\n"
+      "and keeps a member's hosts unless new ones are given.\n\n"
+      "  coordctl cert issue pki --member n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3 --user root\n"
+      "  coordctl cert issue pki --member n4 --host 10.0.0.4 --host n4.example.org\n"
+      "  coordctl cert issue pki --renew --member n1,n2,n3");
+}
+
+void add_cert(CLI::App& app, Action& action) {
+  CLI::App& cert = *app.add_subcommand("cert", "Create a CA and TLS certificates, offline");
+  cert.require_subcommand(1);
+  CLI::App& init = *cert.add_subcommand("init", "Create a certificate authority (CA)");
+  auto arguments = bind_arguments<CertInitArguments>(init, action, cert_init);
+  add_cert_directory(init, arguments->directory, "Where to write ca.crt and ca.key");
+  add_lifetime(init, arguments->lifetime, "Lifetime of the CA; default: 3650d");
+  init.footer(
+      "Members and clients need ca.crt. Only cert issue needs ca.key: keep it private. An\n"
+      "existing CA is never overwritten.\n\n"
+      "  coordctl cert init pki");
+  add_cert_issue(cert, action);
+}
+
+void add_password_flags(CLI::App& command, AccountArguments& arguments) {
+  auto* input = command.add_flag("--password-stdin", arguments.password_stdin,
+                                 "Read the new password from standard input instead of a prompt");
+  command
+      .add_flag("--no-password", arguments.no_password,
+                "No password: only a client certificate logs in as this user")
+      ->excludes(input);
+}
+
+void add_grant(CLI::App& command, GrantArguments& arguments) {
+  command.add_option("NAME", arguments.user, "The user")->required();
+  command.add_option("ROLE", arguments.role, "The role")->required();
+}
+
+void add_user(CLI::App& app, Action& action) {
+  CLI::App& user = *app.add_subcommand("user", "Manage users and their roles");
+  user.require_subcommand(1);
+
+  CLI::App& add = *user.add_subcommand("add", "Create a user");
+  auto account = bind_arguments<AccountArguments>(add, action, user_add);
+  add.add_option("NAME", account->name, "The new user")
+      ->required()
+      ->check(not_empty)
+      ->check(no_password_in);
+  add_repeatable(
+      add, "--role", "ROLE,...",
+      [account](const std::string& list) {
+        for (const std::string& role : split_list(list)) account->roles.push_back(role);
+      },
+      "Grant these roles; admin is built in");
+  add_password_flags(add, *account);
+  add.footer(
+      "  coordctl user add root --role admin --no-password\n"
+      "  coordctl user add billing --role billing --password-stdin < billing.password");
+
+  CLI::App& passwd = *user.add_subcommand("passwd", "Change a password, and end the user's logins");
+  auto changed = bind_arguments<AccountArguments>(passwd, action, user_passwd);
+  passwd.add_option("NAME", changed->name, "The user; default: the one who is logged in")
+      ->check(not_empty)
+      ->check(no_password_in);
+  add_password_flags(passwd, *changed);
+
+  CLI::App& remove = *user.add_subcommand("remove", "Remove a user, and end the user's logins");
+  remove.add_option("NAME", *bind_argument<std::string>(remove, action, user_remove), "The user")
+      ->required();
+  user.add_subcommand("list", "List the users and their roles")->callback([&action] {
+    action = user_list;
+  });
+  CLI::App& grant = *user.add_subcommand("grant", "Give a user a role");
+  add_grant(grant, *bind_arguments<GrantArguments>(grant, action, user_grant));
+  CLI::App& revoke = *user.add_subcommand("revoke", "Take a role away from a user");
+  add_grant(revoke, *bind_arguments<GrantArguments>(revoke, action, user_revoke));
+}
+
+void add_rule(CLI::App& command, Action& action, RuleArguments::Change change,
+              const std::string& footer) {
+  auto arguments = bind_arguments<RuleArguments>(command, action, role_change);
+  arguments->change = change;
+  command.add_option("ROLE", arguments->role, "The role")->required();
+  command
+      .add_option("RIGHTS", arguments->rights,
+                  "read, write or lock, or several with commas; or admin")
+      ->required();
+  auto* key = command.add_option("PREFIX", arguments->key,
+                                 "The start of the keys, or of the names of locks and elections");
+  const std::vector<CLI::Option*> extents = {
+      command.add_flag("--prefix", arguments->prefix,
+                       "PREFIX is a prefix even if it ends within a word, or has a *"),
+      command.add_flag("--key", arguments->single, "Only the key or name that equals PREFIX"),
+      command.add_option("--to", arguments->to, "The range from PREFIX up to, but without, END")
+          ->type_name("END")
+          ->check(not_empty),
+      command.add_flag("--to-end", arguments->to_end, "PREFIX and everything that sorts after it"),
+      command.add_flag("--all", arguments->all, "Every key or name, instead of PREFIX")
+          ->excludes(key)};
+  for (std::size_t i = 0; i < extents.size(); ++i) {
+    for (std::size_t j = 0; j < i; ++j) extents[i]->excludes(extents[j]);
+  }
+  command.footer(footer);
+}
+
+void add_role(CLI::App& app, Action& action) {
+  CLI::App& role = *app.add_subcommand("role", "Manage roles, which hold rights on keys and locks");
+  role.require_subcommand(1);
+  CLI::App& add = *role.add_subcommand("add", "Create a role without rights");
+  add.add_option("ROLE", *bind_argument<std::string>(add, action, role_add), "The new role")
+      ->required();
+  CLI::App& remove = *role.add_subcommand("remove", "Remove a role, also from its users");
+  remove.add_option("ROLE", *bind_argument<std::string>(remove, action, role_remove), "The role")
+      ->required();
+  role.add_subcommand("list", "List the roles, one line per rule")->callback([&action] {
+    action = role_list;
+  });
+  add_rule(
+      *role.add_subcommand("allow", "Give a role rights"), action, RuleArguments::Change::kAllow,
+      "read covers get, watch, history and comparisons; write covers put and del; lock covers\n"
+      "locks and elections. None includes another. admin is everything, and takes no PREFIX.\n"
+      "A PREFIX such as app also covers apple, so it needs --prefix or --key.\n\n"
+      "  coordctl role allow billing read,write,lock billing/\n"
+      "  coordctl role allow billing read config/currency --key\n"
+      "  coordctl role allow auditor read --all");
+  add_rule(
+      *role.add_subcommand("deny", "Forbid what this or another role allows"), action,
+      RuleArguments::Change::kDeny,
+      "A denial beats what any of a user's roles allows, except admin. A request for a range is\n"
+      "refused if any part of it is denied. To take back a right, use role unset.\n\n"
+      "  coordctl role deny auditor read secrets/");
+  add_rule(*role.add_subcommand("unset", "Remove rules made by allow or deny"), action,
+           RuleArguments::Change::kUnset,
+           "Name the keys as the rule does. Exit code 3 if the role has no such rule.\n\n"
+           "  coordctl role unset billing write billing/");
+}
+
+void add_auth(CLI::App& app, Action& action) {
+  CLI::App& auth = *app.add_subcommand("auth", "Turn access control on or off");
+  auth.require_subcommand(1);
+  auth.add_subcommand("enable", "Require a login and rights for every request")
+      ->footer(
+          "Needs an administrator first:\n\n"
+          "  coordctl user add root --role admin\n"
+          "  coordctl auth enable")
+      ->callback([&action] { action = auth_enable; });
+  CLI::App& disable =
+      *auth.add_subcommand("disable", "Allow every request; users and roles are kept");
+  disable.add_flag("--yes",
+                   bind_arguments<AuthDisableArguments>(disable, action, auth_disable)->yes,
+                   "On a terminal: do not ask for confirmation");
+  auth.add_subcommand("status", "Print whether access control is on")->callback([&action] {
+    action = auth_status;
+  });
+}
+
+void add_logins(CLI::App& app, Action& action) {
+  app.add_subcommand("login", "Log in as --user, and print a token for COORDCTL_TOKEN")
+      ->footer(
+          "The token saves later commands the password and the time to verify it. It also works "
+          "for\n"
+          "HTTP, as Authorization: Bearer TOKEN.\n\n"
+          "  export COORDCTL_TOKEN=$(coordctl login --user root)")
+      ->callback([&action] { action = login; });
+  app.add_subcommand("logout", "Invalidate the token in COORDCTL_TOKEN")->callback([&action] {
+    action = logout;
+  });
+  app.add_subcommand("whoami", "Print the user who is logged in; exit code 3 if there is none")
+      ->callback([&action] { action = whoami; });
+}
+
+}  // namespace
+
+void add_security(CLI::App& app, Action& action) {
+  add_cert(app, action);
+  add_user(app, action);
+  add_role(app, action);
+  add_auth(app, action);
+  add_logins(app, action);
+}
+
+}  // namespace coord::ctl

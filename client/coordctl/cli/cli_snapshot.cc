@@ -1,0 +1,100 @@
+// Flags and help of `snapshot`.
+#include <string>
+
+#include "client/coordctl/cli/cli.h"
+#include "client/coordctl/commands/commands.h"
+
+namespace coord::ctl {
+
+namespace {
+
+void add_file(CLI::App& command, std::string& file, const std::string& help) {
+  command.add_option("FILE", file, help)->required();
+}
+
+void add_destination(CLI::App& command, std::string& file, bool& overwrite) {
+  add_file(command, file,
+           "The backup file, replaced atomically once complete; or a pipe, a device, or - for "
+           "standard output");
+  command.add_flag("--overwrite", overwrite, "Replace FILE even if it is not a backup");
+}
+
+void add_data_dir(CLI::App& command, std::string& directory, const std::string& help) {
+  command.add_option("--data-dir", directory, help)->required()->type_name("DIR");
+}
+
+void add_save(CLI::App& snapshot, Action& action) {
+  CLI::App& command =
+      *snapshot.add_subcommand("save", "Save a backup of the cluster's whole state");
+  auto arguments = bind_arguments<SnapshotSaveArguments>(command, action, snapshot_save);
+  add_destination(command, arguments->file, arguments->overwrite);
+  command.add_flag("--stale", arguments->stale,
+                   "Save the contacted member's local state; works without a quorum");
+  command.footer(
+      "The backup contains every write acknowledged before the command started. Any member can\n"
+      "serve it; --endpoints selects one. The cluster stays available.\n\n"
+      "  coordctl snapshot save /backup/coord-$(date +%F)\n"
+      "  coordctl snapshot save - | gzip > coord.backup.gz");
+}
+
+void add_status(CLI::App& snapshot, Action& action) {
+  CLI::App& command = *snapshot.add_subcommand(
+      "status", "Verify a backup and print its summary; exit code 1 if it is invalid");
+  add_file(command, *bind_argument<std::string>(command, action, snapshot_status),
+           "The backup file, or - for standard input");
+}
+
+void add_restore(CLI::App& snapshot, Action& action) {
+  CLI::App& command = *snapshot.add_subcommand(
+      "restore", "Create a data directory for a new cluster from a backup");
+  auto arguments = bind_arguments<SnapshotRestoreArguments>(command, action, snapshot_restore);
+  add_file(command, arguments->file,
+           "A backup written by snapshot save or snapshot recover, or - for standard input");
+  add_data_dir(command, arguments->data_dir, "The member's new data directory; must be empty");
+  command.add_option("--name", arguments->name, "The member's name")->required();
+  command
+      .add_option("--initial-cluster", arguments->initial_cluster,
+                  "All members of the new cluster, with their peer addresses")
+      ->required()
+      ->type_name("NAME=HOST:PORT,...");
+  add_number(
+      command, "--attempt", 1, [arguments](std::uint64_t number) { arguments->attempt = number; },
+      "Increase if this file was restored before, so that the clusters get different ids; default: "
+      "1");
+  command.footer(
+      "Run this once per member, with the same file and the same --initial-cluster, as the user\n"
+      "that coordd runs as. Then start all members. The result is a new cluster, so restart the\n"
+      "clients of the old one. It has the keys and leases of the backup but no history, and its\n"
+      "revisions continue above all earlier ones, provided that the members' clocks are right.\n\n"
+      "  coordctl snapshot restore FILE --data-dir /var/lib/coord --name n1 \\\n"
+      "      --initial-cluster n1=10.0.0.1:4702,n2=10.0.0.2:4702,n3=10.0.0.3:4702");
+}
+
+void add_recover(CLI::App& snapshot, Action& action) {
+  CLI::App& command = *snapshot.add_subcommand(
+      "recover", "Write a backup from one surviving disk after a majority is lost");
+  auto arguments = bind_arguments<SnapshotRecoverArguments>(command, action, snapshot_recover);
+  add_destination(command, arguments->file, arguments->overwrite);
+  add_data_dir(command, arguments->data_dir, "The data directory of a stopped member");
+  command.add_flag("--yes", arguments->yes,
+                   "Do not ask for confirmation; required without a terminal");
+  command.footer(
+      "Use this only if the other members will never come back: writes that only they had are\n"
+      "lost. It reports which entries may be uncommitted and asks for confirmation. If several\n"
+      "disks survive, use the one with the newest last entry. Then create a new cluster from\n"
+      "the file with coordctl snapshot restore.\n\n"
+      "  coordctl snapshot recover FILE --data-dir /var/lib/coord");
+}
+
+}  // namespace
+
+void add_snapshot(CLI::App& app, Action& action) {
+  CLI::App& snapshot = *app.add_subcommand("snapshot", "Save, verify and restore backups");
+  snapshot.require_subcommand(1);
+  add_save(snapshot, action);
+  add_status(snapshot, action);
+  add_restore(snapshot, action);
+  add_recover(snapshot, action);
+}
+
+}  // namespace coord::ctl

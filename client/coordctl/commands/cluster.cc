@@ -1,0 +1,411 @@
+// The commands status, health, log-level, compact and version.
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <asio/use_future.hpp>
+#include <future>
+#include <map>
+#include <string>
+
+#include "client/coordctl/commands/commands.h"
+#include "client/coordctl/commands/members.h"
+#include "client/coordctl/io/console.h"
+#include "client/coordctl/io/text.h"
+#include "raft/base/text.h"
+
+namespace coord::ctl {
+
+namespace {
+
+Json json_of_quota(const QuotaStatus& quota) {
+  // Not "name": scripts that match text would take it for the member's.
+  return Json::object({{"setting", Json::bytes(quota.name)},
+                       {"prefix", Json::bytes(quota.prefix)},
+                       {"limit", Json::number(quota.limit)},
+                       {"used", Json::number(quota.used)},
+                       {"refused", Json::number(quota.refused)}});
+}
+
+Json json_of_member(const MemberStatus& status) {
+  Json::Array quotas;
+  for (const QuotaStatus& quota : status.quotas) quotas.push_back(json_of_quota(quota));
+  Json::Array warnings;
+  for (const std::string& warning : status.warnings) warnings.push_back(Json::bytes(warning));
+  return Json::object({
+      {"name", Json::bytes(status.info.name)},
+      {"id", Json::number(status.info.id)},
+      {"role", to_string(status.role)},
+      {"term", Json::number(status.term)},
+      {"leader", Json::number(status.leader)},
+      {"commit_index", Json::number(status.commit_index)},
+      {"applied_index", Json::number(status.applied_index)},
+      {"revision", Json::number(status.revision)},
+      {"version", Json::bytes(status.version)},
+      {"feature_level", Json::number(std::uint64_t{status.feature_level})},
+      {"endpoint", Json::bytes(status.info.client_address)},
+      {"last_index", Json::number(status.last_index)},
+      {"compact_revision", Json::number(status.compact_revision)},
+      {"uptime_ms", Json::number(std::int64_t{status.uptime.count()})},
+      {"log_bytes", Json::number(status.log_bytes)},
+      {"state_bytes", Json::number(status.state_bytes)},
+      {"leases", Json::number(status.leases)},
+      {"watches", Json::number(status.watches)},
+      {"connections", Json::number(status.connections)},
+      {"loop_stall_max_us", Json::number(std::int64_t{status.loop_stall_max.count()})},
+      {"disk_free_bytes", Json::number(status.disk_free_bytes)},
+      {"disk_reserve_bytes", Json::number(status.disk_reserve_bytes)},
+      {"quotas", std::move(quotas)},
+      {"warnings", std::move(warnings)},
+  });
+}
+
+// The role shown for a member that did not answer.
+std::string_view role_of(const Error& error) {
+  return error.code == ErrorCode::kWrongCluster ? "another cluster" : "unreachable";
+}
+
+// For a member that did not answer: the fields that the other members know.
+Json json_of_member(const MemberInfo& member, const Error& error) {
+  return Json::object({{"name", Json::bytes(member.name)},
+                       {"id", Json::number(member.id)},
+                       {"role", role_of(error)},
+                       {"term", Json()},
+                       {"leader", Json()},
+                       {"commit_index", Json()},
+                       {"applied_index", Json()},
+                       {"revision", Json()},
+                       {"version", Json()},
+                       {"endpoint", Json::bytes(member.client_address)},
+                       {"error", Json::bytes(error.message)}});
+}
+
+std::string name_of(const std::vector<MemberInfo>& members, MemberId id) {
+  for (const MemberInfo& member : members) {
+    if (member.id == id) return escape(member.name);
+  }
+  return "-";
+}
+
+TableRow row_of(const std::vector<MemberInfo>& members, const MemberStatus& status) {
+  return {escape(status.info.name),
+          escape(status.info.client_address),
+          std::string(to_string(status.role)),
+          fmt::to_string(status.term),
+          name_of(members, status.leader),
+          fmt::to_string(status.commit_index),
+          fmt::to_string(status.applied_index),
+          fmt::to_string(status.revision),
+          escape(status.version)};
+}
+
+TableRow row_of(const MemberInfo& member, const Error& error) {
+  return {escape(member.name),
+          escape(member.client_address),
+          std::string(role_of(error)),
+          "-",
+          "-",
+          "-",
+          "-",
+          "-",
+          "-"};
+}
+
+// The addresses to query: the members' advertised client addresses, plus the configured endpoints
+// for members that have not advertised one yet.
+std::vector<std::string> addresses_of(const std::vector<MemberInfo>& members,
+                                      const std::vector<std::string>& endpoints) {
+  std::vector<std::string> addresses;
+  for (const MemberInfo& member : members) {
+    if (!member.client_address.empty()) addresses.push_back(member.client_address);
+  }
+  for (const std::string& endpoint : endpoints) {
+    if (std::find(addresses.begin(), addresses.end(), endpoint) == addresses.end()) {
+      addresses.push_back(endpoint);
+    }
+  }
+  return addresses;
+}
+
+// Statuses by member, and errors by address for the requests that failed.
+struct StatusReplies {
+  std::map<MemberId, MemberStatus> statuses;
+  std::map<std::string, Error> errors;
+
+  Error error_of(const MemberInfo& member) const {
+    const auto found = errors.find(member.client_address);
+    return found != errors.end()
+               ? found->second
+               : make_error(ErrorCode::kUnreachable, "{} has not advertised its client address yet",
+                            escape(member.name));
+  }
+};
+
+Error wrong_cluster_error(const std::string& address) {
+  return make_error(ErrorCode::kWrongCluster, "the server at {} belongs to another cluster",
+                    address);
+}
+
+StatusReplies query_statuses(Client& client, ClusterId cluster,
+                             const std::vector<std::string>& addresses) {
+  // In parallel, so that a member that is down does not delay the others.
+  std::vector<std::future<Result<MemberStatus>>> asked;
+  for (const std::string& address : addresses) {
+    asked.push_back(client.async_status(address, milliseconds(0), asio::use_future));
+  }
+  StatusReplies answers;
+  for (std::size_t i = 0; i < addresses.size(); ++i) {
+    Result<MemberStatus> status = asked[i].get();
+    if (status && status->header.cluster != cluster) status = wrong_cluster_error(addresses[i]);
+    if (!status) {
+      answers.errors.emplace(addresses[i], status.error());
+      continue;
+    }
+    if (status->info.client_address.empty()) status->info.client_address = addresses[i];
+    const MemberId id = status->info.id;
+    answers.statuses.emplace(id, *std::move(status));
+  }
+  return answers;
+}
+
+// Scripts count the lines of `status`, so the quotas that every member has by default appear only
+// when they need attention, or with --quotas.
+void print_quotas(const Printer& out, const StatusReplies& answers, bool all) {
+  std::vector<TableRow> rows = {{"NAME", "QUOTA", "PREFIX", "USED", "LIMIT", "REFUSED"}};
+  for (const auto& [id, status] : answers.statuses) {
+    for (const QuotaStatus& quota : status.quotas) {
+      const bool by_default = quota.name == "max-connections" || quota.name == "max-watches";
+      if (by_default && !all && quota.refused == 0 && quota.used < quota.limit / 2) continue;
+      rows.push_back({escape(status.info.name), escape(quota.name),
+                      quota.prefix.empty() ? "-" : escape(quota.prefix), fmt::to_string(quota.used),
+                      fmt::to_string(quota.limit), fmt::to_string(quota.refused)});
+    }
+  }
+  if (rows.size() == 1) return;
+  std::sort(rows.begin() + 1, rows.end());
+  out.line("");
+  print_table(out, rows);
+}
+
+// The members whose free disk space is less than twice the reserve.
+std::vector<MemberStatus> low_on_disk(const StatusReplies& answers) {
+  std::vector<MemberStatus> found;
+  for (const auto& [id, status] : answers.statuses) {
+    if (status.disk_free_bytes < 2 * status.disk_reserve_bytes) found.push_back(status);
+  }
+  return found;
+}
+
+std::string space_text(const MemberStatus& status) {
+  const bool is_full = status.disk_free_bytes < status.disk_reserve_bytes;
+  return fmt::format("{}'s disk {}: {} are free and {} are kept in reserve",
+                     escape(status.info.name), is_full ? "is full" : "is nearly full",
+                     format_size(status.disk_free_bytes), format_size(status.disk_reserve_bytes));
+}
+
+// Queries only reachable members, to avoid waiting for a timeout.
+std::vector<MemberStatus> low_on_disk(Context& context, const MembersResult& members,
+                                      const FaultTolerance& tolerance) {
+  std::vector<std::string> addresses;
+  for (const MemberInfo& member : members.members) {
+    const auto& missing = tolerance.missing;
+    const bool answers =
+        std::find(missing.begin(), missing.end(), display_name(member)) == missing.end();
+    if (answers && !member.client_address.empty()) addresses.push_back(member.client_address);
+  }
+  return low_on_disk(query_statuses(context.client(), members.header.cluster, addresses));
+}
+
+Json json_of_health(const HealthResult& health, const FaultTolerance& tolerance,
+                    const std::vector<MemberStatus>& short_of_space) {
+  const auto names_in = [](const std::vector<FaultTolerance::Reason>& reasons) {
+    Json::Array names;
+    for (const FaultTolerance::Reason& reason : reasons) names.emplace_back(reason.member);
+    return names;
+  };
+  Json::Array names;
+  for (const MemberStatus& member : short_of_space) names.push_back(Json::bytes(member.info.name));
+  return Json::object(
+      {{"healthy", health.healthy},
+       {"reason", Json::bytes(health.reason)},
+       {"member", Json::number(health.header.member)},
+       {"unreachable", Json::Array(tolerance.missing.begin(), tolerance.missing.end())},
+       {"failures_borne", Json::number(std::uint64_t{tolerance.failures_tolerated})},
+       {"short_of_disk_space", std::move(names)},
+       {"unfit", names_in(tolerance.unfit)},
+       {"restart_at_risk", names_in(tolerance.restart_risks)}});
+}
+
+}  // namespace
+
+ExitCode status(Context& context, const StatusArguments& arguments) {
+  const Result<MembersResult> found = context.client().members();
+  if (!found) return context.out().fail(found.error());
+  const std::vector<MemberInfo>& members = found->members;
+  const StatusReplies answers = query_statuses(context.client(), found->header.cluster,
+                                               addresses_of(members, context.globals().endpoints));
+  std::vector<TableRow> rows = {
+      {"NAME", "ENDPOINT", "ROLE", "TERM", "LEADER", "COMMIT", "APPLIED", "REVISION", "VERSION"}};
+  for (const MemberInfo& member : members) {
+    const auto status = answers.statuses.find(member.id);
+    const bool answered = status != answers.statuses.end();
+    if (context.out().json()) {
+      context.out().object(answered ? json_of_member(status->second)
+                                    : json_of_member(member, answers.error_of(member)));
+    } else {
+      rows.push_back(answered ? row_of(members, status->second)
+                              : row_of(member, answers.error_of(member)));
+    }
+  }
+  if (!context.out().json()) {
+    print_table(context.out(), rows);
+    print_quotas(context.out(), answers, arguments.quotas);
+  }
+  for (const MemberInfo& member : members) {
+    // The table says only "unreachable", which would hide that the member is up and refuses.
+    const Error error = answers.error_of(member);
+    const bool refuses = error.code == ErrorCode::kTls || exit_code_of(error) == ExitCode::kRefused;
+    if (refuses && !answers.statuses.contains(member.id)) {
+      context.out().note(fmt::format("{}: {}", display_name(member), error.message));
+    }
+  }
+  for (const auto& [id, status] : answers.statuses) {
+    for (const std::string& warning : status.warnings) {
+      context.out().note(fmt::format("{}: {}", display_name(status.info), warning));
+    }
+    if (status.feature_level_waits_for.empty()) continue;
+    context.out().note(fmt::format("some features of this version are not enabled yet: {}",
+                                   escape(status.feature_level_waits_for)));
+  }
+  const Result<MembersProgress> progress = query_leader(context);
+  const std::string trouble =
+      progress ? tolerance_text(find_fault_tolerance(context, members, *progress))
+               : fmt::format("the cluster is unavailable: {}", reason_without_leader(context));
+  if (!trouble.empty()) context.out().note(trouble);
+  for (const MemberStatus& member : low_on_disk(answers)) {
+    context.out().note(space_text(member));
+  }
+  return ExitCode::kOk;
+}
+
+ExitCode health(Context& context, const HealthArguments& arguments) {
+  const Printer& out = context.out();
+  // The leader answers only after a majority has confirmed it, so an answer proves that the cluster
+  // is available, even if the first member contacted is partitioned. Such a member would report
+  // itself unhealthy, so a member's own health is used only if no leader answers.
+  Result<MembersProgress> progress = query_leader(context);
+  HealthResult health;
+  if (progress) {
+    health.healthy = true;
+    health.header = progress->header;
+  } else {
+    Result<HealthResult> asked = context.client().health();
+    if (!asked) return out.fail(asked.error());
+    health = *std::move(asked);
+    // A new cluster's first start takes longer than an election.
+    if (!health.healthy && health.header.term.is_zero()) {
+      constexpr milliseconds kFirstStart{2000};
+      progress =
+          context.client().members_progress(std::min(kFirstStart, context.globals().timeout));
+      if (progress) health = {.healthy = true, .header = progress->header};
+    }
+    // An election has just finished, or the caller may not ask the leader.
+    if (!progress && health.healthy && arguments.strict)
+      progress = context.client().members_progress();
+  }
+  const Result<MembersResult> members =
+      progress ? context.client().members() : Result<MembersResult>(progress.error());
+  if (!members && health.healthy && arguments.strict) {
+    Error error = members.error();
+    error.message = "the cluster serves, but its members cannot be checked: " + error.message;
+    return out.fail(error);
+  }
+  FaultTolerance tolerance;
+  std::vector<MemberStatus> full;
+  if (members) {
+    tolerance = find_fault_tolerance(context, members->members, *progress);
+    full = low_on_disk(context, *members, tolerance);
+  }
+  if (out.json()) {
+    out.object(json_of_health(health, tolerance, full));
+  } else if (health.healthy) {
+    out.line("healthy");
+  }
+  if (!health.healthy) {
+    return out.fail(ExitCode::kUnavailable, "unhealthy", "unhealthy: " + health.reason);
+  }
+  std::string text = tolerance_text(tolerance);
+  const auto add = [&text](const std::string& more) { text += (text.empty() ? "" : "; ") + more; };
+  for (const MemberStatus& member : full) add(space_text(member));
+  for (const auto& [member, risk] : tolerance.restart_risks) {
+    add(fmt::format("{} might not come back from a restart: {}", member, risk));
+  }
+  if (text.empty()) return ExitCode::kOk;
+  text = "degraded: " + text;
+  const char* const name = !tolerance.missing.empty() ? "memberMissing"
+                           : !full.empty()            ? "diskSpaceShort"
+                           : !tolerance.unfit.empty() ? "memberUnfit"
+                                                      : "restartRisk";
+  if (arguments.strict) return out.fail(ExitCode::kUnavailable, name, text);
+  out.note(text);
+  return ExitCode::kOk;
+}
+
+ExitCode log_level(Context& context, const LogLevelArguments& arguments) {
+  const Printer& out = context.out();
+  const Result<MembersResult> found = context.client().members();
+  if (!found) return out.fail(found.error());
+  std::vector<MemberInfo> members = found->members;
+  if (!arguments.member.empty()) {
+    const Result<MemberInfo> member = find_member(members, arguments.member);
+    if (!member) return out.fail(member.error());
+    members = {*member};
+  }
+  ExitCode code = ExitCode::kOk;
+  for (MemberInfo& member : members) {
+    if (member.client_address.empty()) {
+      // A member that has just started may be one of the endpoints.
+      const StatusReplies answers =
+          query_statuses(context.client(), found->header.cluster, context.globals().endpoints);
+      if (answers.statuses.contains(member.id)) member = answers.statuses.at(member.id).info;
+    }
+    // An empty address would select any member.
+    const Result<std::string> level =
+        member.client_address.empty()
+            ? Result<std::string>(StatusReplies().error_of(member))
+            : context.client().log_level(member.client_address, arguments.level);
+    if (!level) {
+      Error error = level.error();
+      if (error.code == ErrorCode::kInvalidArgument) return out.usage(error.message);
+      error.message = fmt::format("{}: {}", display_name(member), error.message);
+      code = out.fail(error);
+    } else if (out.json()) {
+      out.object(
+          Json::object({{"name", Json::bytes(member.name)}, {"level", Json::bytes(*level)}}));
+    } else {
+      out.line(fmt::format("{}\t{}", escape(member.name), escape(*level)));
+    }
+  }
+  return code;
+}
+
+ExitCode compact(Context& context, Revision revision) {
+  const Result<Revision> oldest = context.client().compact(revision);
+  if (!oldest) return context.out().fail(oldest.error());
+  if (context.out().json()) {
+    context.out().object(Json::object({{"compact_revision", Json::number(*oldest)}}));
+  } else {
+    context.out().line(fmt::format("compacted: the oldest revision kept is {}", *oldest));
+  }
+  return ExitCode::kOk;
+}
+
+ExitCode version(Context& context) {
+  if (context.out().json()) {
+    context.out().object(Json::object({{"version", COORD_VERSION}}));
+  } else {
+    context.out().line("coordctl " COORD_VERSION);
+  }
+  return ExitCode::kOk;
+}
+
+}  // namespace coord::ctl

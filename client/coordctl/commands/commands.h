@@ -1,0 +1,310 @@
+// The commands of coordctl, each a function of its parsed arguments. Parsing is in main.cc and the
+// cli_*.cc files.
+#pragma once
+
+#include <chrono>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "client/coordctl/context.h"
+#include "client/coordctl/io/text.h"
+
+namespace coord::ctl {
+
+// A value of "-" is read from standard input.
+struct PutArguments {
+  std::string key;
+  std::string value;
+  std::string file;  // if not empty, the value is this file's contents
+  LeaseId lease;
+  bool want_previous = false;
+  Guard guard = {};
+};
+ExitCode put(Context& context, const PutArguments& arguments);
+
+struct GetArguments {
+  std::string key;
+  bool prefix = false;
+  std::string from = {};    // with prefix: the first key to print
+  std::string to = {};      // with prefix: the first key not to print
+  std::uint64_t limit = 0;  // 0: all
+  bool count = false;       // print only the number of keys
+  Revision revision;        // 0: the newest
+  std::optional<PointInTime> at = {};
+  bool stale = false;
+  bool keys_only = false;
+  bool value_only = false;
+};
+ExitCode get(Context& context, const GetArguments& arguments);
+
+// Returns a hint for a missing key that is a prefix of other keys: how many there are, and how to
+// run `command` ("get", "del") on them. Empty if there are none or the lookup fails or is slow. A
+// trailing `*` in `key` is treated as an attempted wildcard.
+std::string prefix_hint(Client& client, std::string_view command, const std::string& key,
+                        RangeOptions options = {});
+
+struct HistoryArguments {
+  std::string key;
+  std::uint64_t limit = 0;  // 0: all
+};
+ExitCode history(Context& context, const HistoryArguments& arguments);
+
+struct DeleteArguments {
+  std::string key;
+  bool prefix = false;
+  bool dry_run = false;
+  bool yes = false;  // skip the confirmation
+  bool want_previous = false;
+  // At most one of the two, and only for a single key.
+  std::optional<std::string> expect_value = {};
+  std::optional<std::uint64_t> expect_revision = {};
+  Guard guard = {};
+};
+ExitCode del(Context& context, const DeleteArguments& arguments);
+
+struct CasArguments {
+  std::string key;
+  std::string value;
+  // Exactly one of the three.
+  std::optional<std::string> expect_value;
+  std::optional<std::uint64_t> expect_revision;
+  bool expect_absent = false;
+  Guard guard = {};
+};
+ExitCode cas(Context& context, const CasArguments& arguments);
+
+// The transaction is on standard input.
+struct TxnArguments {
+  Guard guard = {};
+};
+ExitCode run_txn(Context& context, const TxnArguments& arguments);
+
+struct WatchArguments {
+  std::string key;
+  bool prefix = false;
+  Revision revision;  // 0: from now on
+  bool list = false;
+  std::uint64_t count = 0;  // events; 0: unlimited
+  bool until_now = false;
+  bool want_previous = false;
+};
+// Runs Globals::program for each change, if there is one.
+ExitCode watch(Context& context, const WatchArguments& arguments);
+
+struct ListArguments {
+  std::string prefix;
+  std::string separator = "/";
+  Revision revision;  // 0: the newest
+};
+ExitCode ls(Context& context, const ListArguments& arguments);
+ExitCode du(Context& context, std::string prefix);
+struct CopyArguments {
+  std::string source;
+  std::string target;
+  bool move = false;
+  bool overwrite = false;
+  Guard guard = {};
+};
+ExitCode copy_key(Context& context, const CopyArguments& arguments);
+
+struct ExportArguments {
+  std::string prefix;
+  std::string directory;  // empty: JSON lines on standard output
+  bool overwrite = false;
+  bool leased = false;  // include keys with a lease
+  Revision revision;    // 0: the newest
+  bool stale = false;
+};
+ExitCode export_keys(Context& context, const ExportArguments& arguments);
+struct ImportArguments {
+  std::string file = "-";
+  std::string directory;  // if not empty, instead of the file
+  std::string strip_prefix;
+  std::string add_prefix;
+  bool dry_run = false;
+  Guard guard = {};
+};
+ExitCode import_keys(Context& context, const ImportArguments& arguments);
+
+ExitCode lease_grant(Context& context, milliseconds ttl);
+ExitCode lease_revoke(Context& context, LeaseId id);
+struct KeepaliveArguments {
+  LeaseId id;
+  bool once = false;
+};
+ExitCode lease_keepalive(Context& context, const KeepaliveArguments& arguments);
+ExitCode lease_ttl(Context& context, LeaseId id);
+ExitCode lease_list(Context& context);
+ExitCode session_list(Context& context);
+ExitCode session_show(Context& context, LeaseId id);
+ExitCode session_kill(Context& context, LeaseId id);
+
+struct LockArguments {
+  std::string name;
+  bool shared = false;
+  milliseconds ttl{10'000};
+  std::optional<milliseconds> wait;  // unset: wait indefinitely; 0: do not wait
+  std::vector<std::string> command;  // empty: hold until a signal arrives or the lock is lost
+};
+ExitCode lock(Context& context, const LockArguments& arguments);
+
+struct ElectArguments {
+  std::string name;
+  std::string value;
+  milliseconds ttl{10'000};
+  std::optional<milliseconds> wait;
+  std::vector<std::string> command;
+};
+ExitCode elect(Context& context, const ElectArguments& arguments);
+struct ObserveArguments {
+  std::string name;
+  std::uint64_t count = 0;  // changes; 0: unlimited
+};
+ExitCode elect_observe(Context& context, const ObserveArguments& arguments);
+ExitCode elect_leader(Context& context, const std::string& name);
+
+// Print the holders and waiters of locks or of elections.
+ExitCode lock_list(Context& context, const LockName& prefix);
+ExitCode lock_show(Context& context, const LockName& lock);
+// Force-releases the lock or election.
+ExitCode lock_break(Context& context, const LockName& lock);
+
+ExitCode compact(Context& context, Revision revision);
+
+struct SnapshotSaveArguments {
+  std::string file;
+  bool overwrite = false;  // even a file that is no backup
+  bool stale = false;
+};
+ExitCode snapshot_save(Context& context, const SnapshotSaveArguments& arguments);
+ExitCode snapshot_status(Context& context, std::string file);
+struct SnapshotRestoreArguments {
+  std::string file;
+  std::string data_dir;
+  std::string name;
+  std::string initial_cluster;
+  std::uint64_t attempt = 1;
+};
+ExitCode snapshot_restore(Context& context, const SnapshotRestoreArguments& arguments);
+struct SnapshotRecoverArguments {
+  std::string file;
+  bool overwrite = false;
+  std::string data_dir;
+  bool yes = false;  // skip the confirmation
+};
+ExitCode snapshot_recover(Context& context, const SnapshotRecoverArguments& arguments);
+
+struct CertInitArguments {
+  std::string directory;
+  milliseconds lifetime = std::chrono::days(3650);
+};
+ExitCode cert_init(Context& context, const CertInitArguments& arguments);
+struct CertIssueArguments {
+  struct Subject {
+    std::string name;
+    bool member = false;  // otherwise a user
+    std::vector<std::string> hosts = {};
+  };
+  std::string directory;
+  std::vector<Subject> subjects;
+  std::vector<std::string> common_hosts;  // of every member
+  // Apple's systems reject a server certificate that is valid for more than 825 days.
+  milliseconds lifetime = std::chrono::days(730);
+  bool renew = false;
+  bool new_key = false;
+};
+ExitCode cert_issue(Context& context, const CertIssueArguments& arguments);
+
+struct AccountArguments {
+  std::string name;  // for user_passwd, empty: the user who is logged in
+  std::vector<std::string> roles;
+  bool no_password = false;
+  bool password_stdin = false;
+};
+ExitCode user_add(Context& context, const AccountArguments& arguments);
+ExitCode user_passwd(Context& context, const AccountArguments& arguments);
+ExitCode user_remove(Context& context, std::string name);
+ExitCode user_list(Context& context);
+struct GrantArguments {
+  std::string user;
+  std::string role;
+};
+ExitCode user_grant(Context& context, const GrantArguments& arguments);
+ExitCode user_revoke(Context& context, const GrantArguments& arguments);
+
+ExitCode role_add(Context& context, std::string name);
+ExitCode role_remove(Context& context, std::string name);
+ExitCode role_list(Context& context);
+struct RuleArguments {
+  enum class Change : std::uint8_t { kAllow, kDeny, kUnset };
+  Change change = Change::kAllow;
+  std::string role;
+  std::string rights;  // as typed: "read,write"
+  std::string key;
+  // At most one of the five. With none, `key` is a prefix.
+  bool prefix = false;
+  bool single = false;
+  std::string to;
+  bool to_end = false;
+  bool all = false;
+};
+ExitCode role_change(Context& context, const RuleArguments& arguments);
+
+ExitCode auth_enable(Context& context);
+struct AuthDisableArguments {
+  bool yes = false;  // skip the confirmation
+};
+ExitCode auth_disable(Context& context, const AuthDisableArguments& arguments);
+ExitCode auth_status(Context& context);
+ExitCode whoami(Context& context);
+ExitCode login(Context& context);
+ExitCode logout(Context& context);
+
+// A member is given by its name, or by the ID that `member list` shows.
+ExitCode member_list(Context& context);
+struct MemberAddArguments {
+  std::string name;
+  std::string peer;
+  bool learner = false;
+};
+ExitCode member_add(Context& context, const MemberAddArguments& arguments);
+struct MemberRemoveArguments {
+  std::string name;
+  bool yes = false;  // skip the confirmation
+};
+ExitCode member_remove(Context& context, const MemberRemoveArguments& arguments);
+ExitCode member_promote(Context& context, std::string name);
+struct MemberReplaceArguments {
+  std::string old_name;
+  std::string new_name;
+  std::string peer;
+};
+ExitCode member_replace(Context& context, const MemberReplaceArguments& arguments);
+struct MemberUpdateArguments {
+  std::string name;
+  std::string peer;
+};
+ExitCode member_update(Context& context, const MemberUpdateArguments& arguments);
+ExitCode leader_show(Context& context);
+// An empty name lets the leader choose the most up-to-date voter.
+ExitCode leader_transfer(Context& context, std::string name);
+
+struct StatusArguments {
+  bool quotas = false;  // also those that are on by default and far from their limit
+};
+ExitCode status(Context& context, const StatusArguments& arguments);
+struct HealthArguments {
+  bool strict = false;  // fail if a voter is unreachable or a disk is nearly full
+};
+ExitCode health(Context& context, const HealthArguments& arguments);
+struct LogLevelArguments {
+  std::string level;   // empty: only print it
+  std::string member;  // empty: all
+};
+ExitCode log_level(Context& context, const LogLevelArguments& arguments);
+ExitCode version(Context& context);
+
+}  // namespace coord::ctl

@@ -1,0 +1,398 @@
+// The commands put, get, history, del and cas.
+#include <fcntl.h>
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <optional>
+#include <utility>
+#include <variant>
+
+#include "client/coordctl/commands/commands.h"
+#include "client/coordctl/commands/tree.h"
+#include "client/coordctl/io/console.h"
+#include "client/coordctl/io/text.h"
+#include "service/store/files.h"
+
+namespace coord::ctl {
+
+namespace {
+
+// Counts the keys in the range, at the revision and with the consistency of `options`.
+Result<std::uint64_t> count_keys(Client& client, const KeyRange& range, RangeOptions options = {}) {
+  options.count_only = true;
+  while (true) {
+    Result<RangeResult> page = client.range(range, options);
+    if (!page) return page.error();
+    if (!page->more) return page->count;
+    options.revision = page->revision;
+    options.cursor = std::move(page->cursor);
+  }
+}
+
+void print_version(const Printer& out, const KeyVersion& version) {
+  const std::string time = version.time_ms == 0 ? "-" : utc_time(version.time_ms);
+  if (!out.json()) {
+    return out.line(fmt::format("{}\t{}\t{}\t{}", version.revision, time,
+                                version.author.empty() ? "-" : escape(version.author),
+                                version.deleted ? "delete" : "put\t" + escape(version.value)));
+  }
+  Json::Object fields = {{"revision", Json::number(version.revision)},
+                         {"time", version.time_ms == 0 ? Json() : Json(time)},
+                         {"author", version.author.empty() ? Json() : Json::bytes(version.author)},
+                         {"deleted", version.deleted}};
+  if (!version.deleted) {
+    fields.emplace_back("value", Json::bytes(version.value));
+    fields.emplace_back("create_revision", Json::number(version.create_revision));
+    fields.emplace_back("version", Json::number(version.version));
+    fields.emplace_back("lease", Json::number(version.lease));
+  }
+  out.object(Json(std::move(fields)));
+}
+
+// Prints one line of `get --prefix`. Key and value are escaped, so the line has exactly one tab.
+void print_record(const Printer& out, const GetArguments& arguments, const KeyValue& record) {
+  if (out.json()) {
+    Json::Object fields = json_of(record);
+    if (arguments.keys_only) {
+      std::erase_if(fields, [](const Json::Member& field) { return field.first == "value"; });
+    }
+    out.object(Json(std::move(fields)));
+  } else if (arguments.keys_only) {
+    out.line(escape(record.key));
+  } else if (arguments.value_only) {
+    out.line(record.value);
+  } else {
+    out.line(escape(record.key) + '\t' + escape(record.value));
+  }
+}
+
+Consistency consistency_of(const GetArguments& arguments) {
+  return arguments.stale ? Consistency::local() : Consistency();
+}
+
+// Notes the revision of a stale read, which may be behind the cluster's.
+void note_staleness(const Printer& out, const GetArguments& arguments, Revision revision) {
+  if (!arguments.stale) return;
+  out.note(fmt::format("stale read as of revision {}; not confirmed by a majority", revision));
+}
+
+ExitCode get_one(Context& context, const GetArguments& arguments) {
+  const Result<GetResult> result = context.client().get(
+      arguments.key, {.revision = arguments.revision, .consistency = consistency_of(arguments)});
+  if (!result) return context.out().fail(result.error());
+  note_staleness(context.out(), arguments, result->revision);
+  if (!result->found()) {
+    const std::string hint =
+        prefix_hint(context.client(), "get", arguments.key,
+                    {.revision = result->revision, .consistency = consistency_of(arguments)});
+    return context.out().fail(ExitCode::kNotFound, "notFound",
+                              fmt::format("there is no key {}{}{}", brief(arguments.key),
+                                          hint.empty() ? "" : "; ", hint));
+  }
+  if (context.out().json() || arguments.keys_only) {
+    print_record(context.out(), arguments, *result->record);
+  } else if (arguments.value_only) {
+    context.out().raw(result->record->value);
+  } else {
+    context.out().line(result->record->value);
+  }
+  return ExitCode::kOk;
+}
+
+// Prints the --from to continue with; nothing else shows that the list was cut short.
+void note_more(Context& context, const KeyRange& range, RangeOptions options, RangeResult page) {
+  options.limit = 1;
+  options.keys_only = true;
+  options.revision = page.revision;
+  options.cursor = std::move(page.cursor);
+  const Result<RangeResult> next = context.client().range(range, std::move(options));
+  if (!next || next->items.empty()) return;
+  context.out().note(fmt::format("more: --from {}", shell_word(next->items.front().key)));
+}
+
+ExitCode get_prefix(Context& context, const GetArguments& arguments) {
+  RangeOptions options = {.revision = arguments.revision,
+                          .limit = arguments.limit,
+                          .keys_only = arguments.keys_only,
+                          .consistency = consistency_of(arguments)};
+  const KeyRange range = prefix_from(arguments.key, arguments.from, arguments.to);
+  while (true) {
+    Result<RangeResult> page = context.client().range(range, options);
+    if (!page) return context.out().fail(page.error());
+    if (options.cursor.get().empty()) note_staleness(context.out(), arguments, page->revision);
+    for (const KeyValue& record : page->items) print_record(context.out(), arguments, record);
+    if (!page->more) return ExitCode::kOk;
+    if (arguments.limit != 0) {
+      if (page->items.size() >= options.limit) {
+        note_more(context, range, options, *std::move(page));
+        return ExitCode::kOk;
+      }
+      options.limit -= page->items.size();
+    }
+    options.revision = page->revision;
+    options.cursor = std::move(page->cursor);
+  }
+}
+
+ExitCode get_count(Context& context, const GetArguments& arguments) {
+  const KeyRange range = arguments.prefix ? prefix_from(arguments.key, arguments.from, arguments.to)
+                                          : KeyRange::key(arguments.key);
+  const Result<std::uint64_t> count =
+      count_keys(context.client(), range,
+                 {.revision = arguments.revision, .consistency = consistency_of(arguments)});
+  if (!count) return context.out().fail(count.error());
+  if (context.out().json()) {
+    context.out().object(Json::object({{"count", Json::number(*count)}}));
+  } else {
+    context.out().line(fmt::to_string(*count));
+  }
+  return ExitCode::kOk;
+}
+
+// Warns about a value like @file, which curl and others read from a file and coordctl does not.
+void note_file_name(const Printer& out, const PutArguments& arguments) {
+  if (arguments.value.size() < 2 || arguments.value.front() != '@') return;
+  if (arguments.value.find_first_of(" \n") != std::string::npos) return;
+  out.note(fmt::format("stored the text {}; to store a file's contents: coordctl put {} - < {}",
+                       brief(arguments.value), shell_word(arguments.key),
+                       shell_word(arguments.value.substr(1))));
+}
+
+Result<std::string> value_to_put(const PutArguments& arguments) {
+  if (arguments.file.empty()) return value_of(arguments.value);
+  if (arguments.file == "-") return read_standard_input();
+  const service::FileDescriptor file(::open(arguments.file.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!file.valid()) return service::file_error("open", arguments.file);
+  return read_value(file.get(), arguments.file);
+}
+
+ExitCode compare_failed(const Printer& out, const std::string& key,
+                        const std::optional<KeyValue>& current) {
+  return out.fail(ExitCode::kCompareFailed, "compareFailed",
+                  current ? fmt::format("compare failed: {} is {} (mod revision {})", brief(key),
+                                        brief(current->value), current->mod_revision)
+                          : fmt::format("compare failed: there is no key {}", brief(key)));
+}
+
+KeyRange range_of(const DeleteArguments& arguments) {
+  return arguments.prefix ? KeyRange::prefix(arguments.key) : KeyRange::key(arguments.key);
+}
+
+ExitCode del_dry_run(Context& context, const DeleteArguments& arguments) {
+  const Result<std::uint64_t> count = count_keys(context.client(), range_of(arguments));
+  if (!count) return context.out().fail(count.error());
+  if (context.out().json()) {
+    context.out().object(Json::object({{"would_delete", Json::number(*count)}}));
+  } else {
+    context.out().line(fmt::format("would delete {}", *count));
+  }
+  return ExitCode::kOk;
+}
+
+// Returns true if the deletion may proceed.
+Result<bool> confirm_deletion(Context& context, const DeleteArguments& arguments) {
+  if (!arguments.prefix || arguments.yes) return true;
+  const std::string which =
+      arguments.key.empty() ? "every key, because the prefix is empty"
+                            : fmt::format("every key that begins with {}", brief(arguments.key));
+  if (!is_interactive()) {
+    // Scripts delete prefixes routinely, but rarely mean to delete everything.
+    if (arguments.key.empty()) context.out().note("this deletes " + which);
+    return true;
+  }
+  const Result<std::uint64_t> count = count_keys(context.client(), range_of(arguments));
+  if (!count) return count.error();
+  return *count == 0 ||
+         confirmed(context.out(), fmt::format("this deletes {} ({})", which, *count));
+}
+
+// Shows how to read the deleted keys, or suggests --prefix if nothing was deleted.
+void note_after_deletion(Context& context, const DeleteArguments& arguments,
+                         const DeleteResult& result) {
+  if (arguments.prefix && result.deleted != 0) {
+    context.out().note(fmt::format("to read the deleted keys: coordctl get {} --prefix --rev {}",
+                                   shell_word(arguments.key), result.revision.value() - 1));
+  } else if (!arguments.prefix && result.deleted == 0) {
+    const std::string hint = prefix_hint(context.client(), "del", arguments.key);
+    if (!hint.empty()) {
+      context.out().note(fmt::format("there is no key {}; {}", brief(arguments.key), hint));
+    }
+  }
+}
+
+void print_deleted(const Printer& out, const DeleteArguments& arguments,
+                   const DeleteResult& result) {
+  if (out.json()) {
+    Json::Object fields = {{"revision", Json::number(result.revision)},
+                           {"deleted", Json::number(result.deleted)}};
+    Json::Array previous;
+    for (const KeyValue& record : result.previous) previous.emplace_back(json_of(record));
+    if (arguments.want_previous) fields.emplace_back("previous", std::move(previous));
+    return out.object(Json(std::move(fields)));
+  }
+  out.line(fmt::format("deleted {}, revision {}", result.deleted, result.revision));
+  for (const KeyValue& record : result.previous)
+    out.line(escape(record.key) + '\t' + escape(record.value));
+}
+
+ExitCode del_if(Context& context, const DeleteArguments& arguments) {
+  const std::string& key = arguments.key;
+  const Compare expected = arguments.expect_value
+                               ? txn::value(key) == *arguments.expect_value
+                               : txn::mod_revision(key) == Revision(*arguments.expect_revision);
+  const Result<TxnResult> result = context.client().txn(
+      Txn().when(expected).then(txn::del(key, {.want_previous = arguments.want_previous})),
+      {.guard = arguments.guard});
+  if (!result) return context.out().fail(result.error());
+  if (!result->succeeded) return compare_failed(context.out(), key, result->actual());
+  DeleteResult deleted{.revision = result->revision, .deleted = 1};
+  for (const TxnOperationResult& each : result->results) {
+    if (const auto* done = std::get_if<TxnOperationResult::Delete>(&each.what))
+      deleted.previous = done->previous;
+  }
+  print_deleted(context.out(), arguments, deleted);
+  return ExitCode::kOk;
+}
+
+// A full disk limits the size of a delete, so delete the range one page at a time.
+Result<DeleteResult> delete_in_parts(Context& context, const DeleteArguments& arguments) {
+  context.out().note("the disk is full: deleting in parts, each with its own revision");
+  DeleteResult total;
+  for (std::string from = arguments.key;;) {
+    const Result<RangeResult> page = context.client().range(prefix_from(arguments.key, from));
+    if (!page) return page.error();
+    if (page->items.empty()) return total;
+    std::string end = page->items.back().key + '\0';
+    const Result<DeleteResult> part =
+        context.client().del_range(KeyRange::between(from, end), {.guard = arguments.guard});
+    if (!part) return part.error();
+    total.deleted += part->deleted;
+    total.revision = part->revision;
+    from = std::move(end);
+  }
+}
+
+}  // namespace
+
+ExitCode put(Context& context, const PutArguments& arguments) {
+  Result<std::string> value = value_to_put(arguments);
+  if (!value) return context.out().fail(value.error());
+  const Result<PutResult> result = context.client().put(arguments.key, std::move(*value),
+                                                        {.lease = arguments.lease,
+                                                         .want_previous = arguments.want_previous,
+                                                         .guard = arguments.guard});
+  if (!result) return context.out().fail(result.error());
+  note_file_name(context.out(), arguments);
+  if (context.out().json()) {
+    Json::Object fields = {{"revision", Json::number(result->revision)}};
+    if (arguments.want_previous) {
+      fields.emplace_back("previous", result->previous ? Json(json_of(*result->previous)) : Json());
+    }
+    context.out().object(Json(std::move(fields)));
+    return ExitCode::kOk;
+  }
+  context.out().line(fmt::format("revision {}", result->revision));
+  if (result->previous) context.out().line("previous\t" + escape(result->previous->value));
+  return ExitCode::kOk;
+}
+
+ExitCode get(Context& context, const GetArguments& arguments) {
+  if (arguments.at) {
+    const Result<Revision> then = arguments.at->ago
+                                      ? context.client().revision_ago(arguments.at->time)
+                                      : context.client().revision_at(arguments.at->time);
+    if (!then) return context.out().fail(then.error());
+    GetArguments as_of_then = arguments;
+    as_of_then.at.reset();
+    as_of_then.revision = *then;
+    return get(context, as_of_then);
+  }
+  if (arguments.count) return get_count(context, arguments);
+  return arguments.prefix ? get_prefix(context, arguments) : get_one(context, arguments);
+}
+
+ExitCode del(Context& context, const DeleteArguments& arguments) {
+  if (arguments.expect_value || arguments.expect_revision) return del_if(context, arguments);
+  if (arguments.dry_run) return del_dry_run(context, arguments);
+  const Result<bool> proceed = confirm_deletion(context, arguments);
+  if (!proceed) return context.out().fail(proceed.error());
+  if (!*proceed) return not_confirmed(context.out());
+  Result<DeleteResult> result = context.client().del_range(
+      range_of(arguments), {.want_previous = arguments.want_previous, .guard = arguments.guard});
+  if (!result && result.error().code == ErrorCode::kStorageFull && arguments.prefix &&
+      !arguments.want_previous) {
+    result = delete_in_parts(context, arguments);
+  }
+  if (!result) return context.out().fail(result.error());
+  print_deleted(context.out(), arguments, *result);
+  note_after_deletion(context, arguments, *result);
+  return ExitCode::kOk;
+}
+
+ExitCode cas(Context& context, const CasArguments& arguments) {
+  Result<std::string> value = value_of(arguments.value);
+  if (!value) return context.out().fail(value.error());
+  const Expect expect = arguments.expect_value ? Expect::value(*arguments.expect_value)
+                        : arguments.expect_revision
+                            ? Expect::mod_revision(Revision(*arguments.expect_revision))
+                            : Expect::absent();
+  const Result<CasResult> result =
+      context.client().cas(arguments.key, expect, std::move(*value), {.guard = arguments.guard});
+  if (!result) return context.out().fail(result.error());
+  if (context.out().json()) {
+    Json::Object fields = {{"revision", Json::number(result->revision)},
+                           {"succeeded", result->succeeded}};
+    if (!result->succeeded) {
+      const auto& met = result->current;
+      fields.emplace_back("found", met ? Json::bytes(met->value) : Json());
+      fields.emplace_back("found_mod_revision", met ? Json::number(met->mod_revision) : Json());
+    }
+    context.out().object(Json(std::move(fields)));
+  } else if (result->succeeded) {
+    context.out().line(fmt::format("revision {}", result->revision));
+  }
+  if (result->succeeded) return ExitCode::kOk;
+  return compare_failed(context.out(), arguments.key, result->current);
+}
+
+ExitCode history(Context& context, const HistoryArguments& arguments) {
+  HistoryOptions options;
+  std::uint64_t left = arguments.limit == 0 ? UINT64_MAX : arguments.limit;
+  bool found = false;
+  while (left > 0) {
+    options.limit = static_cast<std::size_t>(std::min<std::uint64_t>(left, UINT32_MAX));
+    const Result<HistoryResult> page = context.client().history(arguments.key, options);
+    if (!page) return context.out().fail(page.error());
+    for (const KeyVersion& version : page->versions) print_version(context.out(), version);
+    found = found || !page->versions.empty();
+    left -= std::min<std::uint64_t>(left, page->versions.size());
+    if (page->cursor.empty()) break;
+    options.cursor = page->cursor;
+  }
+  if (found) return ExitCode::kOk;
+  return context.out().fail(ExitCode::kNotFound, "notFound",
+                            fmt::format("there is no history for key {}", brief(arguments.key)));
+}
+
+std::string prefix_hint(Client& client, std::string_view command, const std::string& key,
+                        RangeOptions options) {
+  constexpr std::size_t kCountedMax = 100;
+  constexpr milliseconds kTimeout{500};
+  const bool star = key.size() > 1 && key.back() == '*';
+  const std::string prefix = key.substr(0, key.size() - (star ? 1 : 0));
+  options.limit = kCountedMax + 1;
+  options.keys_only = true;
+  options.timeout = kTimeout;
+  const Result<RangeResult> found = client.range(KeyRange::prefix(prefix), std::move(options));
+  if (!found || found->items.empty() || found->items.front().key == key) return {};
+  const std::size_t count = found->items.size();
+  const std::string how_many = count > kCountedMax
+                                   ? fmt::format("more than {} keys begin", kCountedMax)
+                               : count == 1 ? "1 key begins"
+                                            : fmt::format("{} keys begin", count);
+  return fmt::format("{}{} with {}: coordctl {} {} --prefix",
+                     star ? "* has no meaning in a key; " : "", how_many, brief(prefix), command,
+                     shell_word(prefix));
+}
+
+}  // namespace coord::ctl

@@ -1,0 +1,297 @@
+// lock and elect: hold a lock or leadership while a command runs, or until a signal arrives.
+#include <fmt/chrono.h>
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <chrono>
+#include <csignal>
+#include <cstdio>
+#include <ctime>
+#include <memory>
+#include <mutex>
+#include <optional>
+#include <string>
+#include <utility>
+
+#include "client/coordctl/commands/commands.h"
+#include "client/coordctl/io/console.h"
+#include "client/coordctl/io/text.h"
+#include "client/coordctl/process/child.h"
+#include "client/coordctl/process/signal_waiter.h"
+
+namespace coord::ctl {
+
+namespace {
+
+using Clock = std::chrono::steady_clock;
+
+// Waits while there is no command to forward signals to. Returns false if coordctl should exit.
+bool wait_for_event(SignalWaiter& signals, std::optional<milliseconds> timeout = {}) {
+  const int signal = signals.wait(timeout);
+  if (is_stop_signal(signal)) signals.stop_process();
+  return !is_termination_signal(signal) && !signals.reader_is_gone();
+}
+
+// Shows the current holder on a terminal while waiting for the lock.
+class QueueReport {
+ public:
+  QueueReport(Context& context, LockName lock) : context_(context), lock_(std::move(lock)) {}
+
+  void print_when_due() {
+    constexpr seconds kInterval{5};
+    // Short, because signals are not handled during the request.
+    constexpr milliseconds kTimeout{500};
+    if (!enabled_ || Clock::now() < due_) return;
+    Client& client = context_.client();
+    const Result<LockInfo> info = lock_.election ? client.election_show(lock_.name, kTimeout)
+                                                 : client.lock_show(lock_.name, kTimeout);
+    due_ = Clock::now() + kInterval;
+    if (!info || info->holders.empty()) return;
+    std::string text = "waiting for " + text_of(info->holders.front());
+    if (const std::size_t others = info->holders.size() - 1; others != 0) {
+      text += fmt::format(", and {} more", others);
+    }
+    if (text != printed_) context_.out().note(text);
+    printed_ = std::move(text);
+  }
+  // Time until the next report is due.
+  std::optional<milliseconds> time_until_due() const {
+    if (!enabled_) return std::nullopt;
+    return std::max(std::chrono::ceil<milliseconds>(due_ - Clock::now()), milliseconds(0));
+  }
+
+ private:
+  // "vm:6866 (coordctl), since 10:05:39"
+  static std::string text_of(const LockHolder& holder) {
+    const auto since = static_cast<std::time_t>(holder.since_ms / 1000);
+    std::tm parts{};
+    std::string time = "?";
+    if (::localtime_r(&since, &parts) != nullptr) {
+      const bool today = std::time(nullptr) - since < 24 * 60 * 60;
+      time = today ? fmt::format("{:%H:%M:%S}", parts) : fmt::format("{:%Y-%m-%d %H:%M:%S}", parts);
+    }
+    return fmt::format("{}:{} ({}), since {}", escape(holder.host), holder.pid, escape(holder.name),
+                       time);
+  }
+
+  Context& context_;
+  const LockName lock_;
+  const bool enabled_ = ::isatty(STDERR_FILENO) == 1 && !context_.out().json();
+  // Delay the first report: most locks are free, or soon will be.
+  Clock::time_point due_ = Clock::now() + milliseconds(300);
+  std::string printed_;
+};
+
+// Passes a result from the client's thread to the main thread, which also waits for signals.
+template <class T>
+class PendingResult {
+ public:
+  explicit PendingResult(SignalWaiter& signals) : signals_(signals) {}
+
+  void set(Result<T> result) {
+    {
+      const std::lock_guard lock(mutex_);
+      result_.emplace(std::move(result));
+    }
+    signals_.wake();
+  }
+  // Returns nullopt if coordctl should exit before the result arrives.
+  std::optional<Result<T>> wait(QueueReport report) {
+    while (true) {
+      {
+        const std::lock_guard lock(mutex_);
+        if (result_) return std::move(result_);
+      }
+      report.print_when_due();
+      if (!wait_for_event(signals_, report.time_until_due())) return std::nullopt;
+    }
+  }
+
+ private:
+  SignalWaiter& signals_;
+  std::mutex mutex_;
+  std::optional<Result<T>> result_;
+};
+
+// A held lock or leadership: everything that differs between `lock` and `elect`.
+struct Holding {
+  std::string what;       // "the lock \"x\"", for messages
+  std::string lost_name;  // the JSON error name for a loss
+  Json::Object fields;    // the JSON line printed when there is no command
+  std::string text;       // the same line as text
+  std::vector<std::pair<std::string, std::string>> environment;
+  Session session;
+};
+
+ExitCode lost(Context& context, const Holding& holding, std::string_view then) {
+  const Status session = holding.session.status();
+  const bool refused = !session && exit_code_of(session.error()) == ExitCode::kRefused;
+  return context.out().fail(ExitCode::kNotHeld, holding.lost_name,
+                            fmt::format("{} was lost{}{}", holding.what,
+                                        refused ? " (" + session.error().message + ")" : "", then));
+}
+
+// Without a command, standard output is the only link to the caller, so release the lock when the
+// reader goes away (a killed script, a dropped connection). Exception: a terminal hangup while
+// SIGHUP is ignored, as under nohup.
+void exit_when_reader_is_gone(SignalWaiter& signals) {
+  struct sigaction hang_up {};
+  ::sigaction(SIGHUP, nullptr, &hang_up);
+  if (hang_up.sa_handler == SIG_IGN && ::isatty(STDOUT_FILENO) == 1) return;
+  signals.watch_reader(STDOUT_FILENO);
+}
+
+ExitCode hold_until_signal(Context& context, SignalWaiter& signals, const Holding& holding,
+                           const std::stop_token& token) {
+  if (context.out().json()) {
+    context.out().object(Json(holding.fields));
+  } else {
+    context.out().line(holding.text);
+  }
+  const std::stop_callback on_loss(token, [&signals] { signals.wake(); });
+  while (!token.stop_requested()) {
+    if (wait_for_event(signals)) continue;
+    if (!signals.reader_is_gone()) return ExitCode::kOk;
+    return context.out().fail(
+        ExitCode::kNotHeld, "noReader",
+        fmt::format("{} was released: standard output has no reader", holding.what));
+  }
+  return lost(context, holding, "");
+}
+
+ExitCode hold_while_running(Context& context, SignalWaiter& signals, const Holding& holding,
+                            const std::stop_token& token, const std::vector<std::string>& command) {
+  // Long enough for most commands to clean up, short enough to tolerate a late renewal.
+  const milliseconds notice = std::min(holding.session.ttl() / 5, milliseconds(5'000));
+  const Result<ChildResult> child =
+      run_child(signals, {.command = command,
+                          .environment = context.child_environment(holding.environment),
+                          .lost = token,
+                          .remaining = [&holding] { return holding.session.remaining(); },
+                          .notice = notice,
+                          .warn = [&context](std::string_view text) { context.out().note(text); }});
+  if (!child) return context.out().fail(child.error());
+  if (!child->failure.empty()) {
+    constexpr int kNoSuchCommand = 127;
+    context.out().fail(
+        ExitCode::kOther, "cannotRun",
+        fmt::format("cannot run {}: {}{}", command.front(), child->failure,
+                    child->exit_code == kNoSuchCommand
+                        ? " (no shell is involved; for pipes, variables and built-ins: sh -c '...')"
+                        : ""));
+  } else if (child->lost) {
+    // If this process was stopped, the deadline may have passed before the token is triggered.
+    const bool is_over = token.stop_requested() || holding.session.remaining() == milliseconds(0);
+    if (is_over) return lost(context, holding, "; its command was terminated");
+    return context.out().fail(
+        ExitCode::kNotHeld, holding.lost_name,
+        fmt::format("{} could not be renewed; its command was terminated before the TTL expired",
+                    holding.what));
+  }
+  // The command's exit code, even if it collides with one of coordctl's own.
+  return static_cast<ExitCode>(child->exit_code);
+}
+
+ExitCode hold(Context& context, SignalWaiter& signals, const Holding& holding,
+              const std::stop_token& token, const std::vector<std::string>& command) {
+  return command.empty() ? hold_until_signal(context, signals, holding, token)
+                         : hold_while_running(context, signals, holding, token, command);
+}
+
+ExitCode interrupted(Context& context, std::string_view what) {
+  // Cancels the wait, and ensures that no callback runs after the PendingResult is destroyed.
+  context.close_client();
+  return context.out().fail(ExitCode::kNotHeld, "interrupted",
+                            fmt::format("interrupted while waiting for {}", what));
+}
+
+// If the release finds the lock already lost, it was lost while the command ran: report that.
+ExitCode after_release(Context& context, const Holding& holding, const Status& released,
+                       ExitCode code) {
+  if (released || code != ExitCode::kOk) return code;
+  const ErrorCode why = released.error().code;
+  const bool was_lost = why == ErrorCode::kLockNotHeld || why == ErrorCode::kSessionExpired ||
+                        why == ErrorCode::kLeaseNotFound;
+  return was_lost ? lost(context, holding, " before it was released") : code;
+}
+
+Holding holding_of(const LockArguments& arguments, const Lock& lock) {
+  const std::string token = fmt::to_string(lock.token());
+  const LeaseId session = lock.session().id();
+  return {
+      .what = "the lock " + brief(arguments.name),
+      .lost_name = "lockLost",
+      .fields = {{"name", Json::bytes(arguments.name)},
+                 {"mode", arguments.shared ? "shared" : "exclusive"},
+                 {"token", Json::number(lock.token())},
+                 {"session", Json::number(session)}},
+      .text = fmt::format("{}\ttoken {}", escape(arguments.name), token),
+      .environment = {{"COORD_LOCK_NAME", arguments.name},
+                      {"COORD_LOCK_TOKEN", token},
+                      {"COORD_LOCK_SESSION", fmt::to_string(session)}},
+      .session = lock.session(),
+  };
+}
+
+Holding holding_of(const ElectArguments& arguments, const std::string& value,
+                   const Leadership& leadership) {
+  const std::string token = fmt::to_string(leadership.token());
+  const LeaseId session = leadership.session().id();
+  return {
+      .what = "the leadership of " + brief(arguments.name),
+      .lost_name = "leadershipLost",
+      .fields = {{"name", Json::bytes(arguments.name)},
+                 {"value", Json::bytes(value)},
+                 {"token", Json::number(leadership.token())},
+                 {"session", Json::number(session)}},
+      .text = fmt::format("{}\ttoken {}", escape(arguments.name), token),
+      .environment = {{"COORD_ELECTION_NAME", arguments.name},
+                      {"COORD_ELECTION_VALUE", value},
+                      {"COORD_ELECTION_TOKEN", token},
+                      {"COORD_ELECTION_SESSION", fmt::to_string(session)}},
+      .session = leadership.session(),
+  };
+}
+
+}  // namespace
+
+ExitCode lock(Context& context, const LockArguments& arguments) {
+  SignalWaiter signals(SignalWaiter::Signals::kAll);
+  if (arguments.command.empty()) exit_when_reader_is_gone(signals);
+  PendingResult<Lock> pending(signals);
+  Client& client = context.client(arguments.ttl);
+  client.async_lock(
+      arguments.name,
+      {.mode = arguments.shared ? LockMode::kShared : LockMode::kExclusive, .wait = arguments.wait},
+      [&pending](Result<Lock> result) { pending.set(std::move(result)); });
+  std::optional<Result<Lock>> acquired =
+      pending.wait(QueueReport(context, {.name = arguments.name, .election = false}));
+  if (!acquired) return interrupted(context, "the lock " + brief(arguments.name));
+  if (!*acquired) return context.out().fail(acquired->error());
+  Lock& lock = **acquired;
+  const Holding holding = holding_of(arguments, lock);
+  const ExitCode code = hold(context, signals, holding, lock.stop_token(), arguments.command);
+  return after_release(context, holding, lock.release(), code);
+}
+
+ExitCode elect(Context& context, const ElectArguments& arguments) {
+  const Result<std::string> value = value_of(arguments.value);
+  if (!value) return context.out().fail(value.error());
+  SignalWaiter signals(SignalWaiter::Signals::kAll);
+  if (arguments.command.empty()) exit_when_reader_is_gone(signals);
+  PendingResult<Leadership> pending(signals);
+  Client& client = context.client(arguments.ttl);
+  client.async_campaign(arguments.name, *value, {.wait = arguments.wait},
+                        [&pending](Result<Leadership> result) { pending.set(std::move(result)); });
+  std::optional<Result<Leadership>> elected =
+      pending.wait(QueueReport(context, {.name = arguments.name, .election = true}));
+  if (!elected) return interrupted(context, "the leadership of " + brief(arguments.name));
+  if (!*elected) return context.out().fail(elected->error());
+  Leadership& leadership = **elected;
+  const Holding holding = holding_of(arguments, *value, leadership);
+  const ExitCode code = hold(context, signals, holding, leadership.stop_token(), arguments.command);
+  return after_release(context, holding, leadership.resign(), code);
+}
+
+}  // namespace coord::ctl

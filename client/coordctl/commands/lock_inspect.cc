@@ -1,0 +1,178 @@
+// Inspecting and breaking locks and elections: --list, --show, --break, --leader and --observe.
+#include <fmt/format.h>
+
+#include "client/coordctl/commands/commands.h"
+#include "client/coordctl/io/text.h"
+
+namespace coord::ctl {
+
+namespace {
+
+std::string_view to_string(LockMode mode) {
+  return mode == LockMode::kShared ? "shared" : "exclusive";
+}
+
+Json json_of_holder(const LockHolder& holder) {
+  return Json::object({{"session", Json::number(holder.session)},
+                       {"token", Json::number(holder.token)},
+                       {"since", utc_time(holder.since_ms)},
+                       {"host", Json::bytes(holder.host)},
+                       {"pid", Json::number(std::uint64_t{holder.pid})},
+                       {"name", Json::bytes(holder.name)}});
+}
+
+Json json_of_lock(const LockInfo& lock) {
+  Json::Array holders;
+  for (const LockHolder& holder : lock.holders) holders.push_back(json_of_holder(holder));
+  Json::Array waiters;
+  for (const LockHolder& waiter : lock.waiters) waiters.push_back(json_of_holder(waiter));
+  Json::Object fields = {{"name", Json::bytes(lock.lock.name)}};
+  if (lock.lock.election) {
+    fields.emplace_back("value", Json::bytes(lock.value));
+  } else {
+    fields.emplace_back("mode", to_string(lock.mode));
+  }
+  fields.emplace_back("holders", std::move(holders));
+  fields.emplace_back("waiters", std::move(waiters));
+  return Json(std::move(fields));
+}
+
+std::string text_of(const LockHolder& holder) {
+  return fmt::format("session {}  {}:{} ({})  since {}", holder.session, escape(holder.host),
+                     holder.pid, escape(holder.name), utc_time(holder.since_ms));
+}
+
+// One line for the lock, then one line per holder and waiter.
+std::string text_of(const LockInfo& lock) {
+  std::string text = lock.lock.election
+                         ? fmt::format("{}\t{}", escape(lock.lock.name), escape(lock.value))
+                         : fmt::format("{}\t{}\t{} holding", escape(lock.lock.name),
+                                       to_string(lock.mode), lock.holders.size());
+  text += fmt::format("\t{} waiting", lock.waiters.size());
+  for (const LockHolder& holder : lock.holders) {
+    text += fmt::format("\n  token {}  {}", holder.token, text_of(holder));
+  }
+  for (const LockHolder& waiter : lock.waiters) text += "\n  waits  " + text_of(waiter);
+  return text;
+}
+
+void print(const Printer& out, const LockInfo& lock) {
+  if (out.json()) {
+    out.object(json_of_lock(lock));
+  } else {
+    out.line(text_of(lock));
+  }
+}
+
+void print_leader(const Printer& out, const LeaderInfo& leader) {
+  if (out.json()) {
+    out.object(Json::object({{"name", Json::bytes(leader.election)},
+                             {"value", Json::bytes(leader.value)},
+                             {"token", Json::number(leader.token)},
+                             {"session", Json::number(leader.session)},
+                             {"host", Json::bytes(leader.host)},
+                             {"pid", Json::number(std::uint64_t{leader.pid})}}));
+  } else {
+    out.line(fmt::format("{}\t{}", leader.token, escape(leader.value)));
+  }
+}
+
+void print_nobody(const Printer& out, const std::string& election) {
+  if (out.json()) {
+    out.object(Json::object({{"name", Json::bytes(election)},
+                             {"value", Json()},
+                             {"token", Json()},
+                             {"session", Json()}}));
+  } else {
+    out.line("-");
+  }
+}
+
+Result<LockInfo> show(Context& context, const LockName& lock) {
+  return lock.election ? context.client().election_show(lock.name)
+                       : context.client().lock_show(lock.name);
+}
+
+}  // namespace
+
+ExitCode lock_list(Context& context, const LockName& prefix) {
+  const Result<std::vector<LockInfo>> locks = prefix.election
+                                                  ? context.client().election_list(prefix.name)
+                                                  : context.client().lock_list(prefix.name);
+  if (!locks) {
+    const ExitCode code = context.out().fail(locks.error());
+    if (locks.error().code == ErrorCode::kPermissionDenied) {
+      context.out().note(fmt::format(
+          "`coordctl {} --list PREFIX` needs the right only on that prefix, and `coordctl session "
+          "list` shows what your own sessions hold",
+          prefix.election ? "elect" : "lock"));
+    }
+    return code;
+  }
+  for (const LockInfo& lock : *locks) print(context.out(), lock);
+  return ExitCode::kOk;
+}
+
+ExitCode lock_show(Context& context, const LockName& lock) {
+  const Result<LockInfo> info = show(context, lock);
+  if (!info) return context.out().fail(info.error());
+  print(context.out(), *info);
+  return ExitCode::kOk;
+}
+
+ExitCode lock_break(Context& context, const LockName& lock) {
+  const Result<LockInfo> info = show(context, lock);
+  if (!info) return context.out().fail(info.error());
+  for (const LockHolder& holder : info->holders) {
+    // Break by token, so that a client that has only just acquired the lock keeps it.
+    const Status broken = context.client().lock_break(lock, holder.token);
+    if (!broken && (broken.error().code == ErrorCode::kStaleToken ||
+                    broken.error().code == ErrorCode::kLockNotFound)) {
+      continue;  // released in the meantime
+    }
+    if (!broken) return context.out().fail(broken.error());
+    if (context.out().json()) {
+      context.out().object(Json::object({{"name", Json::bytes(lock.name)},
+                                         {"broken", true},
+                                         {"holder", json_of_holder(holder)}}));
+    } else {
+      context.out().line(fmt::format("{}\ttaken from token {}  {}", escape(lock.name), holder.token,
+                                     text_of(holder)));
+    }
+  }
+  return ExitCode::kOk;
+}
+
+ExitCode elect_leader(Context& context, const std::string& name) {
+  const Result<LeaderInfo> leader = context.client().leader(name);
+  if (!leader) return context.out().fail(leader.error());
+  if (context.out().json()) {
+    print_leader(context.out(), *leader);
+  } else {
+    context.out().line(leader->value);
+  }
+  return ExitCode::kOk;
+}
+
+ExitCode elect_observe(Context& context, const ObserveArguments& arguments) {
+  // An observer retries indefinitely, so first check that the cluster is reachable.
+  if (const Result<MembersResult> members = context.client().members(); !members) {
+    return context.out().fail(members.error());
+  }
+  ElectionObserver observer = context.client().observe(arguments.name);
+  std::uint64_t seen = 0;
+  while (true) {
+    const Result<std::optional<LeaderInfo>> leader = observer.next();
+    if (!leader) return context.out().fail(leader.error());
+    if (*leader) {
+      print_leader(context.out(), **leader);
+    } else if (seen != 0) {
+      print_nobody(context.out(), arguments.name);
+    } else {
+      continue;  // no leader yet, which is not a change
+    }
+    if (++seen == arguments.count) return ExitCode::kOk;
+  }
+}
+
+}  // namespace coord::ctl

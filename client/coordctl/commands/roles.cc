@@ -1,0 +1,235 @@
+// The commands role add, remove, list, allow, deny and unset.
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <array>
+#include <cctype>
+#include <utility>
+#include <vector>
+
+#include "client/coordctl/commands/commands.h"
+#include "client/coordctl/commands/users.h"
+#include "client/coordctl/io/text.h"
+#include "raft/base/text.h"
+
+namespace coord::ctl {
+
+namespace {
+
+using RuleChange = RuleArguments::Change;
+
+constexpr std::array kAccessRights = {AccessRight::kRead, AccessRight::kWrite, AccessRight::kLock,
+                                      AccessRight::kAdmin};
+
+std::string range_text(const KeyRange& range) {
+  switch (range.kind()) {
+    case KeyRange::Kind::kKey:
+      return "key " + quote(range.begin());
+    case KeyRange::Kind::kPrefix:
+      return range.begin().empty() ? "all" : "prefix " + quote(range.begin());
+    case KeyRange::Kind::kBetween:
+      return fmt::format("from {} to {}", quote(range.begin()), quote(range.end()));
+    case KeyRange::Kind::kFrom:
+      return "from " + quote(range.begin());
+  }
+  return {};
+}
+
+std::string rule_line(const std::string& role, const AccessRule& rule) {
+  return fmt::format("{}\t{}\t{}\t{}", escape(role), rule.deny ? "deny" : "allow",
+                     to_string(rule.right),
+                     rule.right == AccessRight::kAdmin ? "all" : range_text(rule.range));
+}
+
+Json json_of_rules(const std::vector<AccessRule>& rules) {
+  Json::Array all;
+  for (const auto& [right, range, deny] : rules) {
+    Json::Object fields = {{"right", to_string(right)}, {"deny", deny}};
+    const KeyRange::Kind kind = range.kind();
+    const bool bounds = kind == KeyRange::Kind::kBetween || kind == KeyRange::Kind::kFrom;
+    if (right != AccessRight::kAdmin) {
+      fields.emplace_back(bounds ? "from" : "key", Json::bytes(range.begin()));
+      if (kind == KeyRange::Kind::kPrefix) fields.emplace_back("prefix", true);
+      if (kind == KeyRange::Kind::kBetween) fields.emplace_back("end", Json::bytes(range.end()));
+    }
+    all.emplace_back(std::move(fields));
+  }
+  return all;
+}
+
+Result<std::vector<AccessRight>> parse_rights(const std::string& list) {
+  std::vector<AccessRight> rights;
+  for (std::string name : split_list(list)) {
+    for (char& c : name) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+    const auto found = std::find_if(kAccessRights.begin(), kAccessRights.end(),
+                                    [&](AccessRight right) { return to_string(right) == name; });
+    if (found == kAccessRights.end()) {
+      return make_error(ErrorCode::kInvalidArgument,
+                        "there is no right {}: RIGHTS is read, write, lock, a list such as "
+                        "read,write, or admin",
+                        brief(name));
+    }
+    if (std::count(rights.begin(), rights.end(), *found) == 0) rights.push_back(*found);
+  }
+  if (rights.empty()) return make_error(ErrorCode::kInvalidArgument, "RIGHTS is empty");
+  return rights;
+}
+
+// Refuses what probably covers other keys than the administrator thinks.
+Result<KeyRange> range_of_rule(const RuleArguments& arguments) {
+  if (arguments.all) return KeyRange::all();
+  const std::string& key = arguments.key;
+  if (key.empty()) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "PREFIX is missing or empty; --all means every key");
+  }
+  if (arguments.single) return KeyRange::key(key);
+  if (arguments.to_end) return KeyRange::from(key);
+  if (!arguments.to.empty()) {
+    if (key < arguments.to) return KeyRange::between(key, arguments.to);
+    return make_error(ErrorCode::kInvalidArgument, "--to {} is not after {}", brief(arguments.to),
+                      brief(key));
+  }
+  if (arguments.prefix || arguments.change == RuleChange::kUnset) return KeyRange::prefix(key);
+  if (key.find('*') != std::string::npos) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "* has no meaning in a key: name the prefix without it, or pass --all; "
+                      "--prefix takes it literally");
+  }
+  const auto last = static_cast<unsigned char>(key.back());
+  if (arguments.change == RuleChange::kAllow && (std::isalnum(last) != 0 || last >= 0x80)) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "the prefix {} would also cover {}: write {}, or pass --key for this one "
+                      "name, or --prefix if you mean it",
+                      brief(key), brief(key + "2"), shell_word(key + '/'));
+  }
+  return KeyRange::prefix(key);
+}
+
+Result<std::vector<AccessRule>> rules_of(const RuleArguments& arguments) {
+  const Result<std::vector<AccessRight>> rights = parse_rights(arguments.rights);
+  if (!rights) return rights.error();
+  const bool deny = arguments.change == RuleChange::kDeny;
+  if (std::count(rights->begin(), rights->end(), AccessRight::kAdmin) != 0) {
+    if (deny || rights->size() > 1 || !arguments.key.empty()) {
+      return make_error(ErrorCode::kInvalidArgument,
+                        "admin includes every right on every key, so it cannot be limited, denied "
+                        "or combined: coordctl role allow|unset ROLE admin");
+    }
+    return std::vector<AccessRule>{{.right = AccessRight::kAdmin}};
+  }
+  const Result<KeyRange> range = range_of_rule(arguments);
+  if (!range) return range.error();
+  std::vector<AccessRule> rules;
+  for (const AccessRight right : *rights) {
+    rules.push_back({.right = right, .range = *range, .deny = deny});
+  }
+  return rules;
+}
+
+const AccessRule* find_rule(const RoleInfo& role, const AccessRule& wanted) {
+  const auto found =
+      std::find_if(role.rules.begin(), role.rules.end(), [&](const AccessRule& rule) {
+        return rule.right == wanted.right &&
+               (rule.right == AccessRight::kAdmin || rule.range == wanted.range);
+      });
+  return found == role.rules.end() ? nullptr : &*found;
+}
+
+}  // namespace
+
+Result<RoleInfo> find_role(Client& client, const std::string& name) {
+  Result<std::vector<RoleInfo>> roles = client.role_list();
+  if (!roles) return roles.error();
+  std::vector<std::string> names;
+  for (RoleInfo& role : *roles) {
+    if (role.name == name) return std::move(role);
+    names.push_back(role.name);
+  }
+  const std::string meant = name == "root" ? "admin" : nearest(name, names);
+  return make_error(ErrorCode::kRoleNotFound, "there is no role {}: {}", brief(name),
+                    meant.empty() ? "coordctl role add creates one"
+                                  : fmt::format("did you mean {}?", escape(meant)));
+}
+
+void note_lifted_denials(const Printer& out, const RoleInfo& role, const std::string& users) {
+  const auto first = std::ranges::find_if(role.rules, &AccessRule::deny);
+  if (first == role.rules.end()) return;
+  const auto others = std::ranges::count_if(role.rules, &AccessRule::deny) - 1;
+  out.note(fmt::format("{} may have gained rights from other roles: {} denied {} on {}{}", users,
+                       brief(role.name), to_string(first->right), range_text(first->range),
+                       others == 0 ? "" : fmt::format(", and {} more", others)));
+}
+
+ExitCode role_add(Context& context, std::string name) {
+  return report_auth_change(context.out(), context.client().add_role(name),
+                            {{"done", "added"}, {"role", Json::bytes(name)}},
+                            "added role " + escape(name));
+}
+
+ExitCode role_remove(Context& context, std::string name) {
+  const Result<RoleInfo> role = find_role(context.client(), name);
+  if (!role && role.error().code != ErrorCode::kRoleNotFound)
+    return context.out().fail(role.error());
+  const ExitCode code = report_auth_change(context.out(), context.client().remove_role(name),
+                                           {{"done", "removed"}, {"role", Json::bytes(name)}},
+                                           "removed role " + escape(name));
+  if (code == ExitCode::kOk && role) note_lifted_denials(context.out(), *role, "its users");
+  return code;
+}
+
+ExitCode role_list(Context& context) {
+  const Printer& out = context.out();
+  const Result<std::vector<RoleInfo>> roles = context.client().role_list();
+  if (!roles) return out.fail(roles.error());
+  for (const RoleInfo& role : *roles) {
+    if (out.json()) {
+      out.object(
+          Json::object({{"name", Json::bytes(role.name)}, {"rules", json_of_rules(role.rules)}}));
+      continue;
+    }
+    if (role.rules.empty()) out.line(escape(role.name));
+    for (const AccessRule& rule : role.rules) out.line(rule_line(role.name, rule));
+  }
+  return ExitCode::kOk;
+}
+
+ExitCode role_change(Context& context, const RuleArguments& arguments) {
+  const Printer& out = context.out();
+  Result<std::vector<AccessRule>> rules = rules_of(arguments);
+  if (!rules) return out.usage(rules.error().message);
+  const Result<RoleInfo> role = find_role(context.client(), arguments.role);
+  if (!role) return out.fail(role.error());
+  const bool unset = arguments.change == RuleChange::kUnset;
+  std::vector<std::string> lines;
+  bool flips = false;
+  for (AccessRule& rule : *rules) {
+    const AccessRule* const old = find_rule(*role, rule);
+    // The cluster would report success, and the administrator would believe the right to be gone.
+    if (unset && old == nullptr) {
+      return out.fail(
+          ExitCode::kNotFound, "notFound",
+          fmt::format("the role {} has no rule for {} on {}; see coordctl role list",
+                      brief(role->name), to_string(rule.right), range_text(rule.range)));
+    }
+    if (unset) rule.deny = old->deny;
+    flips = flips || (old != nullptr && old->deny != rule.deny);
+    lines.push_back(rule_line(role->name, rule) + (unset ? "\tremoved" : ""));
+  }
+  const ExitCode code = report_auth_change(out,
+                                           unset ? context.client().unset_rules(role->name, *rules)
+                                                 : context.client().set_rules(role->name, *rules),
+                                           {{"done", unset ? "unset" : "set"},
+                                            {"role", Json::bytes(role->name)},
+                                            {"rules", json_of_rules(*rules)}},
+                                           fmt::format("{}", fmt::join(lines, "\n")));
+  if (code == ExitCode::kOk && flips) out.note("this replaced the opposite rule for the same keys");
+  if (code == ExitCode::kOk && arguments.change == RuleChange::kDeny) {
+    out.note(
+        "a request for a range that includes any of this is refused as a whole, such as ls, watch "
+        "--prefix or the console's tree of a shorter prefix");
+  }
+  return code;
+}
+
+}  // namespace coord::ctl

@@ -1,0 +1,183 @@
+// The commands snapshot save, status, restore and recover, which work on backups.
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <cstdio>
+
+#include "client/coordctl/commands/commands.h"
+#include "client/coordctl/io/backup_io.h"
+#include "client/coordctl/io/console.h"
+#include "client/coordctl/io/text.h"
+#include "raft/base/text.h"
+#include "service/backup/backup_file.h"
+#include "service/backup/recover.h"
+#include "service/backup/restore.h"
+#include "service/server/config/addresses.h"
+
+namespace coord::ctl {
+
+namespace {
+
+// Download progress, shown only on a terminal.
+class DownloadProgress {
+ public:
+  explicit DownloadProgress(const Printer& out)
+      : enabled_(::isatty(STDERR_FILENO) == 1 && !out.json()) {}
+  ~DownloadProgress() { show(""); }
+  DownloadProgress(const DownloadProgress&) = delete;
+  DownloadProgress& operator=(const DownloadProgress&) = delete;
+
+  void show(const SnapshotPiece& piece) {
+    if (piece.size == 0) return show("waiting for the member to write its state");
+    show(fmt::format("{} of {}", format_size(piece.offset + piece.data.size()),
+                     format_size(piece.size)));
+  }
+
+ private:
+  void show(const std::string& text) const {
+    if (enabled_) std::fputs(("\r\x1b[K" + text).c_str(), stderr);
+  }
+
+  const bool enabled_;
+};
+
+ExitCode print_backup(const Printer& out, const std::string& file,
+                      const service::BackupSummary& backup) {
+  const std::string changed = backup.changed_ms == 0 ? "" : utc_time(backup.changed_ms);
+  if (out.json()) {
+    out.object(Json::object({{"file", Json::bytes(file)},
+                             {"cluster", fmt::format("{:016x}", backup.label.cluster.value())},
+                             {"revision", Json::number(backup.revision)},
+                             {"term", Json::number(backup.position.term)},
+                             {"index", Json::number(backup.position.index)},
+                             {"epoch", Json::number(backup.epoch)},
+                             {"changed", changed.empty() ? Json() : Json(changed)},
+                             {"saved", utc_time(backup.label.saved_ms)},
+                             {"keys", Json::number(backup.keys)},
+                             {"bytes", Json::number(backup.bytes)}}));
+    return ExitCode::kOk;
+  }
+  out.line(fmt::format("cluster      {:016x}", backup.label.cluster.value()));
+  out.line(fmt::format("revision     {}", backup.revision));
+  out.line(fmt::format("entry        {} of term {}", backup.position.index, backup.position.term));
+  out.line(fmt::format("last change  {}", changed.empty() ? "not known" : changed));
+  out.line(fmt::format("saved        {}", utc_time(backup.label.saved_ms)));
+  out.line(fmt::format("keys         {}", backup.keys));
+  out.line(fmt::format("size         {}", format_size(backup.bytes)));
+  return ExitCode::kOk;
+}
+
+// Writes the backup that `produce` makes, and prints its summary.
+ExitCode save_backup(const Printer& out, const std::string& file, bool overwrite,
+                     const ProduceBackup& produce) {
+  Result<OutputFile> output = create_backup(file, overwrite);
+  if (!output) {
+    const Error& error = output.error();
+    return error.code == ErrorCode::kInvalidArgument ? out.usage(error.message) : out.fail(error);
+  }
+  const Result<service::BackupSummary> backup = write_backup(*output, produce);
+  if (!backup) return out.fail(backup.error());
+  if (!output->is_standard_output()) return print_backup(out, file, *backup);
+  out.note(fmt::format("saved revision {} of cluster {:016x}, {}", backup->revision,
+                       backup->label.cluster.value(), format_size(backup->bytes)));
+  return ExitCode::kOk;
+}
+
+void print_recovery_warnings(const Printer& out, const service::SurvivingState& found) {
+  if (!found.warning.empty()) out.note("this disk is marked as unusable: " + found.warning);
+  out.note(fmt::format(
+      "{} has revision {} (entry {} of term {}{}). Anything that only the lost members had is "
+      "lost, including writes that were acknowledged after that revision",
+      escape(found.name), found.revision, found.last.index, found.last.term,
+      found.changed_ms == 0 ? "" : ", at " + utc_time(found.changed_ms)));
+  if (found.entries_in_doubt != 0) {
+    out.note(
+        fmt::format("the last {} entries of its log, after revision {} up to {}, are included "
+                    "although they may "
+                    "not have been committed: the backup may contain a write that failed",
+                    found.entries_in_doubt, found.committed, found.revision));
+  }
+  out.note(
+      "continue only if the other members will never come back: they would keep running as the old "
+      "cluster");
+}
+
+}  // namespace
+
+ExitCode snapshot_save(Context& context, const SnapshotSaveArguments& arguments) {
+  const Printer& out = context.out();
+  return save_backup(out, arguments.file, arguments.overwrite, [&](const service::ByteSink& sink) {
+    DownloadProgress line(out);
+    const Result<SnapshotResult> read = context.client().read_snapshot(
+        [&](const SnapshotPiece& piece) {
+          line.show(piece);
+          return sink(piece.data);
+        },
+        {.local = arguments.stale});
+    if (!read) return Status(read.error());
+    return sink(service::label_text(service::new_label(read->header.cluster)));
+  });
+}
+
+ExitCode snapshot_status(Context& context, std::string file) {
+  const Result<service::BackupSource> source = open_backup(file);
+  if (!source) return context.out().fail(source.error());
+  const auto backup = service::read_backup(*source);
+  if (!backup) return context.out().fail(backup.error());
+  return print_backup(context.out(), file, *backup);
+}
+
+ExitCode snapshot_restore(Context& context, const SnapshotRestoreArguments& arguments) {
+  const Printer& out = context.out();
+  const auto members = service::parse_cluster(arguments.initial_cluster);
+  if (!members) {
+    return out.fail(ExitCode::kUsage, "usage", "--initial-cluster: " + members.error().message);
+  }
+  if (!members->contains(arguments.name)) {
+    return out.fail(ExitCode::kUsage, "usage",
+                    fmt::format("--initial-cluster has no member {}", brief(arguments.name)));
+  }
+  const Result<service::BackupSource> source = open_backup(arguments.file);
+  if (!source) return out.fail(source.error());
+  const auto restored = service::restore_member(*source, {.data_directory = arguments.data_dir,
+                                                          .name = arguments.name,
+                                                          .initial_cluster = *members,
+                                                          .attempt = arguments.attempt});
+  if (!restored) return out.fail(restored.error());
+  const std::string cluster = fmt::format("{:016x}", restored->cluster.value());
+  if (out.json()) {
+    out.object(Json::object({{"cluster", cluster},
+                             {"member", Json::number(restored->member)},
+                             {"epoch", Json::number(restored->epoch)},
+                             {"revision", Json::number(restored->revision)},
+                             {"keys", Json::number(restored->keys)}}));
+  } else {
+    out.line(
+        fmt::format("{} is a member of the new cluster {}, with {} keys and revisions above {}",
+                    arguments.name, cluster, restored->keys, restored->revision));
+  }
+  if (members->size() > 1) {
+    out.note("restore the other members with the same file and --initial-cluster, then start all");
+  }
+  return ExitCode::kOk;
+}
+
+ExitCode snapshot_recover(Context& context, const SnapshotRecoverArguments& arguments) {
+  const Printer& out = context.out();
+  if (!arguments.yes && !is_interactive()) {
+    return out.fail(
+        ExitCode::kUsage, "usage",
+        "recovery loses the writes that only other members had; without a terminal to confirm on, "
+        "it needs --yes");
+  }
+  const auto confirm = [&](const service::SurvivingState& found) {
+    print_recovery_warnings(out, found);
+    return arguments.yes || confirmed(out, "this writes " + arguments.file);
+  };
+  return save_backup(out, arguments.file, arguments.overwrite, [&](const service::ByteSink& sink) {
+    const auto recovered = service::recover_state(arguments.data_dir, sink, confirm);
+    return recovered ? Status() : Status(recovered.error());
+  });
+}
+
+}  // namespace coord::ctl

@@ -1,0 +1,144 @@
+#include "client/coordctl/commands/tree.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+#include <utility>
+
+#include "client/coordctl/commands/commands.h"
+#include "client/coordctl/io/text.h"
+#include "raft/base/text.h"
+
+namespace coord::ctl {
+
+namespace {
+
+void print_child(const Printer& out, const std::string& name, bool subtree) {
+  if (!out.json()) return out.line(escape(name));
+  out.object(Json::object({{"key", Json::bytes(name)}, {"prefix", subtree}}));
+}
+
+// Returns nullopt if the source changed between the read and the write.
+std::optional<ExitCode> try_to_copy(Context& context, const CopyArguments& arguments) {
+  const Printer& out = context.out();
+  const Result<GetResult> source = context.client().get(arguments.source);
+  if (!source) return out.fail(source.error());
+  if (!source->found()) {
+    return out.fail(ExitCode::kNotFound, "notFound", "there is no key " + brief(arguments.source));
+  }
+  const KeyValue& record = *source->record;
+  Txn change;
+  change.when(txn::mod_revision(record.key) == record.mod_revision);
+  if (!arguments.overwrite) change.when(txn::absent(arguments.target));
+  change.then(txn::put(arguments.target, record.value, {.lease = record.lease}));
+  if (arguments.move) change.then(txn::del(record.key));
+  const Result<TxnResult> result =
+      context.client().txn(std::move(change), {.guard = arguments.guard});
+  if (!result) return out.fail(result.error());
+  if (!result->succeeded && result->failed_compare == 0) return std::nullopt;
+  if (!result->succeeded) {
+    return out.fail(ExitCode::kCompareFailed, "compareFailed",
+                    fmt::format("{} exists; --overwrite replaces it", brief(arguments.target)));
+  }
+  if (out.json()) {
+    out.object(Json::object({{"revision", Json::number(result->revision)}}));
+  } else {
+    out.line(fmt::format("revision {}", result->revision));
+  }
+  return ExitCode::kOk;
+}
+
+}  // namespace
+
+KeyRange prefix_from(std::string prefix, std::string from, const std::string& to) {
+  if (from <= prefix && to.empty()) return KeyRange::prefix(std::move(prefix));
+  std::string end = prefix_end(prefix).value_or("");
+  if (!to.empty() && (end.empty() || to < end)) end = to;
+  if (from < prefix) from = std::move(prefix);
+  if (end.empty()) return KeyRange::from(std::move(from));
+  if (from > end) from = end;
+  return KeyRange::between(std::move(from), std::move(end));
+}
+
+Result<Revision> for_each_key(Client& client, const KeyRange& range, RangeOptions options,
+                              const std::function<Status(const KeyValue&)>& visit) {
+  while (true) {
+    Result<RangeResult> page = client.range(range, options);
+    if (!page) return page.error();
+    for (const KeyValue& record : page->items) {
+      if (const Status visited = visit(record); !visited) return visited.error();
+    }
+    if (!page->more) return page->revision;
+    options.revision = page->revision;
+    options.cursor = std::move(page->cursor);
+  }
+}
+
+ExitCode ls(Context& context, const ListArguments& arguments) {
+  // Small, because all but the first key of a subtree are read in vain.
+  constexpr std::size_t kPageKeys = 128;
+  const std::string& separator = arguments.separator;
+  std::string parent = arguments.prefix;
+  if (!parent.empty() && !parent.ends_with(separator)) parent += separator;
+  RangeOptions options = {.revision = arguments.revision, .limit = kPageKeys, .keys_only = true};
+  std::string child;  // the last one printed
+  bool subtree = false;
+  for (std::string from;;) {
+    Result<RangeResult> page = context.client().range(prefix_from(parent, from), options);
+    if (!page) return context.out().fail(page.error());
+    for (const KeyValue& record : page->items) {
+      if (subtree && record.key.starts_with(child)) continue;
+      const std::size_t end = record.key.find(separator, parent.size());
+      subtree = end != std::string::npos;
+      child = subtree ? record.key.substr(0, end + separator.size()) : record.key;
+      print_child(context.out(), child, subtree);
+    }
+    if (!page->more) break;
+    options.revision = page->revision;
+    // Seek past the rest of a subtree, however large it is.
+    const bool seeks = subtree && !page->items.empty();
+    options.cursor = seeks ? std::string() : std::move(page->cursor);
+    if (seeks) from = prefix_end(child).value_or("");
+    if (seeks && from.empty()) break;
+  }
+  if (child.empty() && !parent.empty()) context.out().note("no key begins with " + brief(parent));
+  return ExitCode::kOk;
+}
+
+ExitCode du(Context& context, std::string prefix) {
+  std::uint64_t keys = 0;
+  std::uint64_t bytes = 0;
+  const Result<Revision> revision = for_each_key(
+      context.client(), KeyRange::prefix(std::move(prefix)), {}, [&](const KeyValue& record) {
+        ++keys;
+        bytes += record.key.size() + record.value.size();
+        return Status();
+      });
+  if (!revision) return context.out().fail(revision.error());
+  if (context.out().json()) {
+    context.out().object(Json::object({{"keys", Json::number(keys)},
+                                       {"bytes", Json::number(bytes)},
+                                       {"revision", Json::number(*revision)}}));
+  } else {
+    context.out().line(fmt::format("keys {}\tbytes {}\t{}", keys, bytes, format_size(bytes)));
+  }
+  return ExitCode::kOk;
+}
+
+ExitCode copy_key(Context& context, const CopyArguments& arguments) {
+  constexpr int kAttempts = 10;
+  if (arguments.source == arguments.target) {
+    return context.out().usage("SOURCE and TARGET are the same key");
+  }
+  for (int attempt = 0; attempt < kAttempts; ++attempt) {
+    if (const std::optional<ExitCode> code = try_to_copy(context, arguments)) return *code;
+  }
+  return context.out().fail(
+      ExitCode::kCompareFailed, "compareFailed",
+      fmt::format("{} was changed during each of {} attempts", brief(arguments.source), kAttempts));
+}
+
+}  // namespace coord::ctl

@@ -1,0 +1,254 @@
+// The commands user, auth, login, logout and whoami.
+#include "client/coordctl/commands/users.h"
+
+#include <fmt/format.h>
+#include <unistd.h>
+
+#include <chrono>
+#include <cstdint>
+#include <utility>
+#include <vector>
+
+#include "client/coordctl/commands/commands.h"
+#include "client/coordctl/io/password.h"
+#include "client/coordctl/io/text.h"
+#include "raft/base/text.h"
+
+namespace coord::ctl {
+
+namespace {
+
+// Empty for --no-password.
+Result<Secret> read_new_password(const Printer& out, const AccountArguments& arguments,
+                                 const std::string& user) {
+  if (arguments.no_password) return Secret();
+  // On a terminal, reading standard input would echo the password.
+  if (arguments.password_stdin && ::isatty(STDIN_FILENO) == 0) {
+    return read_password(out, STDIN_FILENO, "standard input");
+  }
+  if (!can_prompt()) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "there is no terminal to ask for the new password: pass --password-stdin, or "
+                      "--no-password for a user with a certificate");
+  }
+  Result<Secret> password = prompt_for_password(fmt::format("New password of {}: ", escape(user)));
+  if (!password) return password;
+  const Result<Secret> again = prompt_for_password("Repeat it: ");
+  if (again && again->reveal() == password->reveal()) return password;
+  return make_error(ErrorCode::kInvalidArgument, "the two passwords differ; nothing was changed");
+}
+
+Result<Secret> new_password(const Printer& out, const AccountArguments& arguments,
+                            const std::string& user) {
+  constexpr std::size_t kAdvisedBytesMin = 8;
+  Result<Secret> password = read_new_password(out, arguments, user);
+  if (password && !password->empty() && password->reveal().size() < kAdvisedBytesMin) {
+    out.note(
+        fmt::format("a password of fewer than {} characters is easy to guess", kAdvisedBytesMin));
+  }
+  return password;
+}
+
+ExitCode print_auth_status(const Printer& out, const AuthStatus& status, const std::string& text) {
+  if (out.json()) {
+    out.object(Json::object({{"enabled", status.enabled},
+                             {"user", status.user.empty() ? Json() : Json::bytes(status.user)},
+                             {"admin", status.admin},
+                             {"ttl_ms", Json::number(std::int64_t{status.token_ttl.count()})}}));
+  } else if (!text.empty()) {
+    out.line(text);
+  }
+  return ExitCode::kOk;
+}
+
+}  // namespace
+
+ExitCode report_auth_change(const Printer& out, const Result<AuthChanged>& changed,
+                            Json::Object fields, const std::string& text) {
+  if (!changed) return out.fail(changed.error());
+  const std::vector<std::string>& late = changed->unconfirmed;
+  if (out.json()) {
+    fields.emplace_back("unconfirmed", Json::Array(late.begin(), late.end()));
+    out.object(Json(std::move(fields)));
+  } else {
+    out.line(text);
+  }
+  if (!late.empty()) {
+    out.note(
+        fmt::format("{} did not confirm the change, and may serve stale reads and watches by "
+                    "the old rules for up to 5s",
+                    fmt::join(late, ", ")));
+  }
+  return ExitCode::kOk;
+}
+
+ExitCode user_add(Context& context, const AccountArguments& arguments) {
+  const Printer& out = context.out();
+  const std::string& user = arguments.name;
+  // A mistyped role must not leave half a user behind.
+  for (const std::string& role : arguments.roles) {
+    const Result<RoleInfo> found = find_role(context.client(), role);
+    if (!found) return out.fail(found.error());
+  }
+  Result<Secret> password = new_password(out, arguments, user);
+  if (!password) return out.usage(password.error().message);
+  Result<AuthChanged> changed = context.client().add_user(user, *std::move(password));
+  if (!changed) return out.fail(changed.error());
+  for (const std::string& role : arguments.roles) {
+    changed = context.client().grant_role(user, role);
+    if (changed) continue;
+    Error error = changed.error();
+    error.message += fmt::format("; the user was added, but still needs coordctl user grant {} {}",
+                                 shell_word(user), shell_word(role));
+    return out.fail(error);
+  }
+  const ExitCode code =
+      report_auth_change(out, changed,
+                         {{"done", "added"},
+                          {"user", Json::bytes(user)},
+                          {"roles", Json::Array(arguments.roles.begin(), arguments.roles.end())}},
+                         "added user " + escape(user));
+  if (arguments.roles.empty()) {
+    out.note(
+        fmt::format("the user has no rights yet: coordctl user grant {} ROLE", shell_word(user)));
+  }
+  return code;
+}
+
+ExitCode user_passwd(Context& context, const AccountArguments& arguments) {
+  const Printer& out = context.out();
+  std::string user = arguments.name;
+  if (user.empty()) {
+    const Result<AuthStatus> status = context.client().auth_status();
+    if (!status) return out.fail(status.error());
+    if (status->user.empty()) return out.usage("NAME is required when nobody is logged in");
+    user = status->user;
+  }
+  Result<Secret> password = new_password(out, arguments, user);
+  if (!password) return out.usage(password.error().message);
+  return report_auth_change(
+      out, context.client().set_password(user, *std::move(password)),
+      {{"done", "changed"}, {"user", Json::bytes(user)}},
+      fmt::format("{} the password of {}, and ended that user's logins",
+                  arguments.no_password ? "removed" : "changed", escape(user)));
+}
+
+ExitCode user_remove(Context& context, std::string name) {
+  return report_auth_change(context.out(), context.client().remove_user(name),
+                            {{"done", "removed"}, {"user", Json::bytes(name)}},
+                            "removed user " + escape(name));
+}
+
+ExitCode user_list(Context& context) {
+  const Printer& out = context.out();
+  const Result<std::vector<UserInfo>> users = context.client().user_list();
+  if (!users) return out.fail(users.error());
+  for (const UserInfo& user : *users) {
+    if (out.json()) {
+      out.object(Json::object({{"name", Json::bytes(user.name)},
+                               {"roles", Json::Array(user.roles.begin(), user.roles.end())},
+                               {"has_password", user.has_password}}));
+      continue;
+    }
+    const std::string roles = fmt::format("{}", fmt::join(user.roles, ","));
+    out.line(fmt::format("{}\t{}\t{}", escape(user.name), roles.empty() ? "-" : escape(roles),
+                         user.has_password ? "password" : "certificate only"));
+  }
+  return ExitCode::kOk;
+}
+
+ExitCode user_grant(Context& context, const GrantArguments& arguments) {
+  const auto& [user, role] = arguments;
+  const Result<AuthChanged> changed = context.client().grant_role(user, role);
+  if (!changed && changed.error().code == ErrorCode::kRoleNotFound) {
+    // Its error suggests a role.
+    const Result<RoleInfo> found = find_role(context.client(), role);
+    if (!found) return context.out().fail(found.error());
+  }
+  return report_auth_change(
+      context.out(), changed,
+      {{"done", "granted"}, {"user", Json::bytes(user)}, {"role", Json::bytes(role)}},
+      fmt::format("{} has the role {}", escape(user), escape(role)));
+}
+
+ExitCode user_revoke(Context& context, const GrantArguments& arguments) {
+  const auto& [user, role] = arguments;
+  // Revoking a mistyped role would otherwise look like success.
+  const Result<RoleInfo> found = find_role(context.client(), role);
+  if (!found) return context.out().fail(found.error());
+  const ExitCode code = report_auth_change(
+      context.out(), context.client().revoke_role(user, role),
+      {{"done", "revoked"}, {"user", Json::bytes(user)}, {"role", Json::bytes(role)}},
+      fmt::format("{} no longer has the role {}", escape(user), escape(role)));
+  if (code == ExitCode::kOk) note_lifted_denials(context.out(), *found, escape(user));
+  return code;
+}
+
+ExitCode auth_enable(Context& context) {
+  const ExitCode code = report_auth_change(context.out(), context.client().enable_auth(),
+                                           {{"enabled", true}}, "access control is on");
+  if (code == ExitCode::kOk) {
+    context.out().note("clients now need --user, COORDCTL_TOKEN or a user's certificate");
+  }
+  return code;
+}
+
+ExitCode auth_disable(Context& context, const AuthDisableArguments& arguments) {
+  if (!arguments.yes &&
+      !confirmed(context.out(), "every client will be able to read and change everything")) {
+    return not_confirmed(context.out());
+  }
+  return report_auth_change(context.out(), context.client().disable_auth(), {{"enabled", false}},
+                            "access control is off");
+}
+
+ExitCode auth_status(Context& context) {
+  const Result<AuthStatus> status = context.client().auth_status();
+  if (!status) return context.out().fail(status.error());
+  return print_auth_status(context.out(), *status,
+                           status->enabled ? "access control is on" : "access control is off");
+}
+
+ExitCode whoami(Context& context) {
+  const Result<AuthStatus> status = context.client().auth_status();
+  if (!status) return context.out().fail(status.error());
+  print_auth_status(context.out(), *status, escape(status->user));
+  if (!status->user.empty()) return ExitCode::kOk;
+  return context.out().fail(
+      ExitCode::kNotFound, "notFound",
+      fmt::format("not logged in; access control is {}", status->enabled ? "on" : "off"));
+}
+
+ExitCode login(Context& context) {
+  const Printer& out = context.out();
+  if (!context.has_password()) {
+    return out.usage("login needs --user NAME; a client certificate needs no login");
+  }
+  const Result<LoginResult> result = context.client().login();
+  if (!result) return out.fail(result.error());
+  if (out.json()) {
+    out.object(Json::object({{"user", Json::bytes(result->user)},
+                             {"token", result->token.reveal()},
+                             {"ttl_ms", Json::number(std::int64_t{result->ttl.count()})}}));
+  } else {
+    out.line(result->token.reveal());
+  }
+  out.note(fmt::format("put the token in COORDCTL_TOKEN; it expires in {} unless it is renewed",
+                       format_duration(std::chrono::round<std::chrono::seconds>(result->ttl))));
+  return ExitCode::kOk;
+}
+
+ExitCode logout(Context& context) {
+  const Printer& out = context.out();
+  if (context.globals().token.empty()) return out.usage("COORDCTL_TOKEN is not set");
+  if (const Status ended = context.client().logout(); !ended) return out.fail(ended.error());
+  if (out.json()) {
+    out.object(Json::object({{"logged_out", true}}));
+  } else {
+    out.line("logged out");
+  }
+  out.note("the token is invalid now: unset COORDCTL_TOKEN");
+  return ExitCode::kOk;
+}
+
+}  // namespace coord::ctl

@@ -1,0 +1,129 @@
+#include "client/coordctl/io/input_file.h"
+
+#include <fcntl.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+
+namespace coord::ctl {
+
+namespace {
+
+using namespace std::string_view_literals;
+
+struct Signature {
+  std::size_t offset;
+  std::string_view bytes;
+  FileKind kind;
+};
+
+constexpr FileKind foreign(std::string_view what, std::string_view advice = {}) {
+  return {FileKind::Type::kForeign, what, advice};
+}
+
+constexpr FileKind kBackupKind{FileKind::Type::kBackup, "a backup",
+                               "coordctl snapshot restore creates a cluster from it"};
+constexpr FileKind kExportKind{FileKind::Type::kExport, "an export",
+                               "coordctl import writes its keys to a running cluster"};
+constexpr FileKind kEncryptedKind = foreign("encrypted", "decrypt it first");
+constexpr FileKind kTarKind = foreign("a tar archive", "unpack it first");
+constexpr FileKind kZstdKind = foreign("compressed with zstd", "pipe it through zstd -dc");
+
+constexpr std::size_t kSignatureBytesMax = 512;
+constexpr auto kSignatures = std::to_array<Signature>({
+    // The header of service/store/record_file.h. Kind 1 is a checkpoint's journal.
+    {0, "coordrec\1\0\0\0\1\0\0\0"sv, foreign("the journal of a member's state")},
+    {0, "coordrec", kBackupKind},
+    {0, "\xff\xfe\x63\0o\0o\0r\0d\0r\0e\0c\0"sv,
+     foreign("the remains of a backup that a shell converted to UTF-16 text",
+             "save it again, without PowerShell's >")},
+    {0, "\x1f\x8b", foreign("compressed with gzip", "pipe it through gzip -dc")},
+    {0, "\x1f\x9d", foreign("compressed with compress", "pipe it through gzip -dc")},
+    {0, "BZh", foreign("compressed with bzip2", "pipe it through bzip2 -dc")},
+    {0, "\xfd\x37zXZ", foreign("compressed with xz", "pipe it through xz -dc")},
+    {0, "\x5d\0\0"sv, foreign("compressed with lzma", "pipe it through xz -dc")},
+    {0, "\x28\xb5\x2f\xfd", kZstdKind},
+    {0, "\x50\x2a\x4d\x18", kZstdKind},  // a skippable frame, as pzstd writes first
+    {0, "\x04\x22\x4d\x18", foreign("compressed with lz4", "pipe it through lz4 -dc")},
+    {0, "LZIP", foreign("compressed with lzip", "pipe it through lzip -dc")},
+    {0, "\x89LZO", foreign("compressed with lzop", "pipe it through lzop -dc")},
+    {0, "PK\3\4", foreign("a compressed zip archive", "unpack it first")},
+    {0, "7z\xbc\xaf", foreign("a compressed 7-Zip archive", "unpack it first")},
+    {257, "ustar\0"sv, kTarKind},
+    {257, "ustar  \0"sv, kTarKind},
+    {0, "age-encryption.org/", kEncryptedKind},
+    {0, "Salted__", kEncryptedKind},
+    {0, "-----BEGIN AGE ENCRYPTED", kEncryptedKind},
+    {0, "-----BEGIN PGP MESSAGE", kEncryptedKind},
+    {0, "-----BEGIN ", foreign("a key or certificate in PEM format")},
+    // The magic numbers of bbolt and LMDB follow a page header.
+    {16, "\xed\xda\x0c\xed",
+     foreign("a snapshot of etcd", "restore it into etcd, and copy the keys from there")},
+    {16, "\xde\xc0\xef\xbe",
+     foreign("a member's state file",
+             "coordctl snapshot recover makes a backup from its data directory")},
+});
+
+// Whether the text starts like a line of `export`, in UTF-8 or UTF-16.
+bool starts_like_export(std::string_view bytes) {
+  constexpr std::string_view kMarksAndSpaces = "\xef\xbb\xbf\xff\xfe \t\r\n\0"sv;
+  std::string text(bytes);
+  std::erase_if(text, [&](char c) { return kMarksAndSpaces.find(c) != std::string_view::npos; });
+  return text.starts_with(R"({"key":)");
+}
+
+}  // namespace
+
+Result<InputFile> InputFile::open(const std::string& path) {
+  const std::string name = path == "-" ? "standard input" : path;
+  service::FileDescriptor file(path == "-" ? ::fcntl(STDIN_FILENO, F_DUPFD_CLOEXEC, 0)
+                                           : ::open(path.c_str(), O_RDONLY | O_NOCTTY | O_CLOEXEC));
+  if (!file.valid()) return service::file_error("open", name);
+  InputFile input(name, std::move(file));
+  if (input.is_terminal()) return input;
+  std::string first(kSignatureBytesMax, '\0');
+  const Result<std::size_t> size = input.read(first);
+  if (!size) return size.error();
+  input.first_bytes_ = first.substr(0, *size);
+  return input;
+}
+
+bool InputFile::is_terminal() const {
+  return ::isatty(file_.get()) == 1;
+}
+
+bool InputFile::is_block_device() const {
+  struct stat status {};
+  return ::fstat(file_.get(), &status) == 0 && S_ISBLK(status.st_mode);
+}
+
+FileKind InputFile::kind() const {
+  const std::string_view bytes = first_bytes_;
+  if (bytes.empty()) return {FileKind::Type::kEmpty, "empty", {}};
+  if (starts_like_export(bytes)) return kExportKind;
+  for (const Signature& signature : kSignatures) {
+    if (bytes.substr(std::min(signature.offset, bytes.size())).starts_with(signature.bytes)) {
+      return signature.kind;
+    }
+  }
+  return {};
+}
+
+Error InputFile::wrong_kind(std::string_view wanted) const {
+  const FileKind found = kind();
+  if (found.what.empty()) return make_error(ErrorCode::kCorrupt, "{} is not {}", name_, wanted);
+  return make_error(ErrorCode::kCorrupt, "{} is {}, not {}{}{}", name_, found.what, wanted,
+                    found.advice.empty() ? "" : ": ", found.advice);
+}
+
+Result<std::size_t> InputFile::read(std::span<char> buffer) {
+  const std::size_t kept = first_bytes_.copy(buffer.data(), buffer.size(), first_bytes_taken_);
+  first_bytes_taken_ += kept;
+  const Result<std::size_t> size = service::read_fully(file_.get(), buffer.subspan(kept), name_);
+  if (!size) return size.error();
+  return kept + *size;
+}
+
+}  // namespace coord::ctl

@@ -1,0 +1,349 @@
+#include "client/coordctl/process/child.h"
+
+#include <sys/prctl.h>
+#include <sys/socket.h>
+#include <sys/wait.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <array>
+#include <cerrno>
+#include <csignal>
+#include <cstdint>
+#include <cstring>
+#include <memory>
+#include <optional>
+#include <utility>
+
+#include "client/coordctl/process/process_tree.h"
+#include "client/coordctl/process/terminal_loan.h"
+#include "client/coordctl/process/watchdog.h"
+
+extern char** environ;
+
+namespace coord::ctl {
+
+namespace {
+
+// The part of "NAME=value" before the "=".
+std::string_view name_of(std::string_view variable) {
+  return variable.substr(0, variable.find('='));
+}
+
+// A null-terminated string array for exec(). Built before fork(), since the child must not
+// allocate.
+class ExecStrings {
+ public:
+  explicit ExecStrings(std::vector<std::string> strings) : strings_(std::move(strings)) {
+    for (std::string& each : strings_) pointers_.push_back(each.data());
+    pointers_.push_back(nullptr);
+  }
+  ExecStrings(const ExecStrings&) = delete;
+  ExecStrings& operator=(const ExecStrings&) = delete;
+  char** get() { return pointers_.data(); }
+
+ private:
+  std::vector<std::string> strings_;
+  std::vector<char*> pointers_;
+};
+
+std::vector<std::string> environment_with(
+    const std::vector<std::pair<std::string, std::string>>& added) {
+  std::vector<std::string> variables;
+  for (char** each = environ; *each != nullptr; ++each) {
+    bool replaced = false;
+    for (const auto& [name, value] : added) replaced = replaced || name_of(*each) == name;
+    if (!replaced) variables.emplace_back(*each);
+  }
+  for (const auto& [name, value] : added) variables.push_back(name + '=' + value);
+  return variables;
+}
+
+// Computes when the command must get SIGTERM and SIGKILL.
+class Deadlines {
+ public:
+  explicit Deadlines(const ChildOptions& options) : options_(options) {}
+
+  Watchdog::Schedule schedule() {
+    // Read the clock first: a suspend right after this line then makes the deadlines early, not
+    // late.
+    const std::int64_t now = Watchdog::now();
+    if (options_.remaining) {
+      // `remaining` drops to zero when a renewal is refused, but the earlier ones still count.
+      exclusive_until_ = std::max(exclusive_until_, now + ns(options_.remaining()));
+    }
+    const bool lost = options_.lost.stop_requested();
+    if (lost) start_grace();
+    return {.term_at = lost ? now : exclusive_until_ - ns(options_.notice),
+            .kill_at = std::min(exclusive_until_, grace_until_)};
+  }
+  void start_grace() {
+    grace_until_ = std::min(grace_until_, Watchdog::now() + ns(options_.grace));
+  }
+
+ private:
+  static std::int64_t ns(milliseconds time) { return nanoseconds(time).count(); }
+
+  const ChildOptions& options_;
+  std::int64_t exclusive_until_ = options_.remaining ? 0 : INT64_MAX;
+  std::int64_t grace_until_ = INT64_MAX;
+};
+
+// The command's process, forked by its watchdog. It calls exec() only after start(), and exits if
+// this process dies before that.
+class ForkedChild {
+ public:
+  static Result<ForkedChild> make(const SignalWaiter& signals, const ChildOptions& options,
+                                  Watchdog::Schedule schedule) {
+    ExecStrings command(options.command);
+    ExecStrings environment(environment_with(options.environment));
+    std::array<int, 2> channel{};
+    if (::socketpair(AF_UNIX, SOCK_STREAM | SOCK_CLOEXEC, 0, channel.data()) != 0) {
+      return make_error(ErrorCode::kInternal, "cannot create a socket pair: {}",
+                        std::strerror(errno));
+    }
+    const auto exec = [&] {
+      ::close(channel[0]);
+      exec_command(signals, channel[1], command.get(), environment.get());
+    };
+    auto watchdog = Watchdog::start(exec, schedule, options.grace);
+    ::close(channel[1]);
+    pid_t pid = 0;
+    if (watchdog && ::read(channel[0], &pid, sizeof(pid)) == sizeof(pid)) {
+      return ForkedChild(std::move(watchdog).value(), pid, channel[0]);
+    }
+    ::close(channel[0]);
+    if (!watchdog) return watchdog.error();
+    int status = 0;
+    ::waitpid((*watchdog)->pid(), &status, 0);
+    // The watchdog exits with the errno of a failed fork().
+    const int error = WIFEXITED(status) ? WEXITSTATUS(status) : 0;
+    return make_error(ErrorCode::kInternal, "cannot start a process: {}",
+                      error != 0 ? std::strerror(error) : "it was killed");
+  }
+
+  pid_t pid() const { return pid_; }
+  Watchdog& watchdog() const { return *watchdog_; }
+  // Returns the errno of a failed exec(), or 0.
+  int start() {
+    const char go = 1;
+    ::send(channel_, &go, sizeof(go), MSG_NOSIGNAL);
+    int error = 0;
+    // A successful exec() closes the other end, which ends the read.
+    while (::read(channel_, &error, sizeof(error)) < 0 && errno == EINTR) {
+    }
+    ::close(channel_);
+    return error;
+  }
+  // Makes the process exit as if it had been terminated.
+  void abandon() {
+    ::shutdown(channel_, SHUT_RDWR);
+    ::close(channel_);
+  }
+
+ private:
+  ForkedChild(std::unique_ptr<Watchdog> watchdog, pid_t pid, int channel)
+      : watchdog_(std::move(watchdog)), pid_(pid), channel_(channel) {}
+
+  // Runs in the child, between fork() and exec(): nothing here may allocate or lock.
+  [[noreturn]] static void exec_command(const SignalWaiter& signals, int channel, char** command,
+                                        char** environment) {
+    // A fallback in case the watchdog is killed together with coordctl.
+    ::prctl(PR_SET_PDEATHSIG, SIGTERM);
+    const pid_t pid = ::getpid();
+    ::send(channel, &pid, sizeof(pid), MSG_NOSIGNAL);
+    char go = 0;
+    if (::read(channel, &go, sizeof(go)) != sizeof(go)) ::_exit(128 + SIGTERM);
+    signals.restore();
+    ::execvpe(command[0], command, environment);
+    const int error = errno;
+    [[maybe_unused]] const auto size = ::write(channel, &error, sizeof(error));
+    ::_exit(error == ENOENT ? 127 : 126);
+  }
+
+  std::unique_ptr<Watchdog> watchdog_;
+  pid_t pid_;
+  int channel_;
+};
+
+// Supervises the running command and its descendants, until the watchdog has exited.
+class RunningChild {
+ public:
+  RunningChild(SignalWaiter& signals, const ChildOptions& options, Deadlines& deadlines,
+               ForkedChild& process)
+      : signals_(signals),
+        options_(options),
+        deadlines_(deadlines),
+        process_(process),
+        watchdog_(process.watchdog()),
+        pid_(process.pid()),
+        terminal_(pid_) {}
+
+  Result<ChildResult> run() {
+    ChildResult result;
+    const bool too_late = deadlines_.schedule().term_at <= Watchdog::now();
+    if (too_late) {
+      process_.abandon();
+    } else if (const int error = process_.start(); error != 0) {
+      result.failure = std::strerror(error);
+    }
+    supervise();
+    if (!report_.wait_status || (watchdog_status_ != 0 && !daemons_may_stay_)) {
+      terminate_without_watchdog();
+      return make_error(ErrorCode::kInternal,
+                        "the command was terminated, because its watchdog process was killed");
+    }
+    if (daemons_may_stay_ && ::kill(-pid_, 0) == 0 && options_.warn) {
+      options_.warn("the command has exited, but processes that it started are still running");
+    }
+    const int status = *report_.wait_status;
+    result.exit_code = WIFSIGNALED(status) ? 128 + WTERMSIG(status) : WEXITSTATUS(status);
+    result.signal = termination_signal_;
+    result.lost = too_late || is_lost();
+    return result;
+  }
+
+ private:
+  void supervise() {
+    const std::stop_callback on_loss(options_.lost, [this] { signals_.wake(); });
+    while (true) {
+      reap();
+      const bool was_running = !report_.wait_status;
+      report_ = watchdog_.take_report();
+      if (was_running && report_.wait_status) on_exit();
+      if (watchdog_status_) return;
+      watchdog_.set(deadlines_.schedule());
+      if (is_stop_signal(report_.stopped_by)) on_stop(report_.stopped_by);
+      warn_if_unkillable();
+      forward_signal(signals_.wait(poll_timeout(), watchdog_.file()));
+    }
+  }
+
+  // Reaps the watchdog, and any orphans that it has left. Returns false if no child is left.
+  bool reap() {
+    int status = 0;
+    while (const pid_t pid = ::waitpid(-1, &status, WNOHANG | WUNTRACED)) {
+      if (pid < 0) return false;
+      if (pid != watchdog_.pid()) continue;
+      if (WIFSTOPPED(status)) {
+        ::kill(pid, SIGCONT);
+      } else {
+        watchdog_status_ = status;
+      }
+    }
+    return true;
+  }
+
+  bool is_lost() const { return options_.lost.stop_requested() || report_.terminated; }
+
+  // A command that exits by itself may leave a daemon behind on purpose. After any other end, its
+  // descendants must be gone before anyone else can acquire the lock.
+  void on_exit() {
+    const bool group_was_signalled = terminal_.stop_listening() || termination_signal_ != 0;
+    if (watchdog_status_) return;
+    if (!group_was_signalled && !is_lost() && WIFEXITED(*report_.wait_status)) {
+      daemons_may_stay_ = true;
+      ::kill(watchdog_.pid(), SIGKILL);
+      return;
+    }
+    deadlines_.start_grace();
+    if (is_lost()) return;  // the watchdog sends SIGTERM
+    // A second signal could interrupt the cleanup that the first has started.
+    const ProcessTree leftovers(watchdog_.pid(), pid_);
+    group_was_signalled ? leftovers.terminate_outside_group() : leftovers.terminate();
+  }
+
+  // This process has inherited the descendants. They must end, because nothing would stop them if
+  // it were killed too.
+  void terminate_without_watchdog() {
+    constexpr milliseconds kPollInterval{20};
+    terminal_.stop_listening();
+    const ProcessTree orphans(::getpid(), pid_);
+    orphans.terminate();
+    deadlines_.start_grace();
+    while (reap() && (Watchdog::now() < deadlines_.schedule().kill_at || orphans.kill())) {
+      signals_.wait(kPollInterval);
+    }
+  }
+
+  // How long to wait for a signal before passing new deadlines to the watchdog.
+  std::optional<milliseconds> poll_timeout() const {
+    if (!options_.remaining) return std::nullopt;
+    return std::max(options_.notice / 2, milliseconds(20));
+  }
+
+  // Handles a job-control stop of the command.
+  void on_stop(int signal) {
+    // The command tried to use the terminal, and can have it.
+    if (signal != SIGTSTP && terminal_.lend()) {
+      ::kill(-pid_, SIGCONT);
+      return;
+    }
+    // The shell only waits for coordctl, so stop too. When the shell continues coordctl, the
+    // SIGCONT is forwarded to the command.
+    const bool lent = terminal_.take_back();
+    signals_.stop_process();
+    if (lent) terminal_.lend();
+    // In an orphaned process group, stop_process() does nothing and no SIGCONT will arrive.
+    if (signal == SIGTSTP) ::kill(-pid_, SIGCONT);
+  }
+
+  void forward_signal(int signal) {
+    if (is_termination_signal(signal)) termination_signal_ = signal;
+    switch (signal) {
+      case 0:
+        return;
+      case SIGHUP:
+      case SIGINT:
+      case SIGQUIT:
+      case SIGTERM:
+        ::kill(-pid_, signal);
+        ::kill(-pid_, SIGCONT);  // a stopped process cannot handle SIGTERM
+        return;
+      case SIGCONT:
+      case SIGTSTP:
+      case SIGTTIN:
+      case SIGTTOU:
+        ::kill(-pid_, signal);
+        return;
+      default:
+        // Not to the group: its other processes may have no handler and would die.
+        if (!report_.wait_status) ::kill(pid_, signal);
+    }
+  }
+
+  void warn_if_unkillable() {
+    if (!options_.warn || warned_ || !report_.terminated) return;
+    // Not the whole group, which may contain the idle process of the TerminalLoan.
+    if (::kill(report_.wait_status ? -pid_ : pid_, 0) != 0 && errno == EPERM) {
+      warned_ = true;
+      options_.warn("cannot terminate the command: it runs as another user");
+    }
+  }
+
+  SignalWaiter& signals_;
+  const ChildOptions& options_;
+  Deadlines& deadlines_;
+  ForkedChild& process_;
+  Watchdog& watchdog_;
+  const pid_t pid_;  // also the process group ID
+  TerminalLoan terminal_;
+  Watchdog::Report report_;             // the latest
+  std::optional<int> watchdog_status_;  // from waitpid(), once the watchdog has ended
+  bool daemons_may_stay_ = false;       // the command exited by itself, so we killed the watchdog
+  int termination_signal_ = 0;
+  bool warned_ = false;
+};
+
+}  // namespace
+
+Result<ChildResult> run_child(SignalWaiter& signals, const ChildOptions& options) {
+  // Inherit the command and its descendants if the watchdog is killed.
+  ::prctl(PR_SET_CHILD_SUBREAPER, 1);
+  Deadlines deadlines(options);
+  Result<ForkedChild> process = ForkedChild::make(signals, options, deadlines.schedule());
+  if (!process) return process.error();
+  return RunningChild(signals, options, deadlines, *process).run();
+}
+
+}  // namespace coord::ctl

@@ -1,0 +1,62 @@
+// Runs a child process under supervision, so that it does not outlive the lock that it runs under.
+#pragma once
+
+#include <functional>
+#include <stop_token>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "client/coordctl/process/signal_waiter.h"
+#include "raft/base/result.h"
+#include "raft/base/types.h"
+
+namespace coord::ctl {
+
+struct ChildOptions {
+  std::vector<std::string> command;                                   // looked up in PATH
+  std::vector<std::pair<std::string, std::string>> environment = {};  // added to our own
+  std::stop_token lost = {};  // requested when the lock is lost
+  // Time from SIGTERM to SIGKILL after the lock is lost, and how long descendants may outlive a
+  // command that did not exit by itself. The deadline of `remaining` cuts both short.
+  milliseconds grace{5000};
+  // Returns how long the lock stays exclusive without another renewal; polled repeatedly. The
+  // command gets SIGTERM `notice` before that deadline and SIGKILL at the deadline. Empty: no
+  // deadline.
+  std::function<milliseconds()> remaining = {};
+  milliseconds notice{0};
+  // Receives warnings about processes that keep running when they should not. Optional.
+  std::function<void(std::string_view)> warn = {};
+};
+
+struct ChildResult {
+  bool lost = false;
+  // 128 + signal if killed by a signal; 127 if the command was not found, 126 if it cannot be run.
+  int exit_code = 0;
+  // The last forwarded signal for which is_termination_signal() holds; 0 if there was none.
+  int signal = 0;
+  // Why exec() failed; empty if it succeeded.
+  std::string failure = {};
+};
+
+// Runs the command in its own process group and returns when the command has exited. If it exited
+// by itself, its descendants may keep running. If it died of a signal, or exited after a request to
+// terminate (also Ctrl-C), they are killed before this function returns.
+//
+// Signals: SIGHUP, SIGINT, SIGQUIT, SIGTERM, SIGCONT and the three job-control stop signals are
+// forwarded to the group, as a terminal would send them; all others only to the command.
+// `signals` must catch all signals (Signals::kAll). Signals that were ignored at startup are
+// ignored by the command too.
+//
+// Terminal: if this process is in the foreground, the command gets the terminal when it first uses
+// it, or at once if standard input and output are that terminal. When the terminal stops the
+// command, coordctl stops too until a shell continues it; the lock is not renewed meanwhile.
+//
+// The command and all its descendants get SIGTERM, and later SIGKILL, when `lost` is requested,
+// when `remaining` runs out, or when this process or its watchdog is killed; the last is an error.
+// The command is not started if it is already due for SIGTERM. Reaps every child of this process,
+// assuming that all belong to the command.
+Result<ChildResult> run_child(SignalWaiter& signals, const ChildOptions& options);
+
+}  // namespace coord::ctl

@@ -1,0 +1,244 @@
+#include "schema/rpc/net/acceptor.h"
+
+#include <fmt/format.h>
+#include <kj/debug.h>
+
+#include <array>
+#include <string_view>
+#include <utility>
+
+#include "schema/rpc/net/socket_address.h"
+#include "schema/rpc/net/stream.h"
+#include "schema/rpc/tls/handshake_pacer.h"
+
+namespace coord::rpc {
+
+namespace {
+
+// Between these batches the loop serves everything else, including the connections just accepted.
+constexpr int kAcceptsPerTurnMax = 32;
+// OpenSSL holds up to 100 KiB for a handshake that has begun.
+constexpr std::size_t kHandshakesMax = 1024;
+// A ClientHello is far smaller, and nothing may follow it before the answer.
+constexpr std::size_t kClientHelloBytesMax = 2 * TlsSession::kRecordBytes;
+
+std::string address_of(kj::AsyncIoStream& stream) {
+  SocketAddress address;
+  kj::uint length = sizeof(address.storage);
+  // Not every stream has one.
+  kj::runCatchingExceptions(
+      [&] { stream.getpeername(reinterpret_cast<sockaddr*>(&address.storage), &length); });
+  return address.to_string();
+}
+
+// Puts the first bytes back, for stream types that cannot be peeked at.
+class RewoundStream final : public kj::AsyncIoStream {
+ public:
+  RewoundStream(std::string first, kj::Own<kj::AsyncIoStream> rest)
+      : first_(std::move(first)), rest_(kj::mv(rest)) {}
+
+  kj::Promise<size_t> tryRead(void* buffer, size_t bytes_min, size_t bytes_max) override {
+    if (first_.empty() || bytes_max == 0) return rest_->tryRead(buffer, bytes_min, bytes_max);
+    auto* bytes = static_cast<char*>(buffer);
+    const size_t copied = first_.copy(bytes, bytes_max);
+    first_.erase(0, copied);
+    if (bytes_min <= copied) return copied;
+    return rest_->tryRead(bytes + copied, bytes_min - copied, bytes_max - copied)
+        .then([copied](size_t got) { return got + copied; });
+  }
+  kj::Promise<void> write(const void* buffer, size_t size) override {
+    return rest_->write(buffer, size);
+  }
+  kj::Promise<void> write(kj::ArrayPtr<const kj::ArrayPtr<const kj::byte>> pieces) override {
+    return rest_->write(pieces);
+  }
+  kj::Promise<void> whenWriteDisconnected() override { return rest_->whenWriteDisconnected(); }
+  void shutdownWrite() override { rest_->shutdownWrite(); }
+  void abortRead() override { rest_->abortRead(); }
+
+ private:
+  std::string first_;
+  kj::Own<kj::AsyncIoStream> rest_;
+};
+
+// Sets Arrival::first_byte and Arrival::http2. False at the end of the stream.
+Task<bool> peek(Arrival& arrival) {
+  // A method that is reserved for the preface. It may arrive in pieces.
+  constexpr std::string_view kHttp2Start = "PRI ";
+  auto* ours = dynamic_cast<Stream*>(arrival.stream.get());
+  if (ours != nullptr) {
+    const bool has_data = co_await ours->fill();
+    if (!has_data) co_return false;
+    arrival.first_byte = ours->buffered().front();
+    if (static_cast<char>(arrival.first_byte) != kHttp2Start.front()) co_return true;
+  }
+  std::string start;
+  while (start != kHttp2Start && kHttp2Start.starts_with(start)) {
+    char next = 0;
+    const std::size_t got = co_await arrival.stream->tryRead(&next, 1, 1);
+    if (got == 0) break;
+    start += next;
+  }
+  if (start.empty()) co_return false;
+  arrival.first_byte = static_cast<std::byte>(start.front());
+  arrival.http2 = start == kHttp2Start;
+  if (ours != nullptr) {
+    ours->put_back(reinterpret_cast<const std::byte*>(start.data()), start.size());
+  } else {
+    arrival.stream = kj::heap<RewoundStream>(std::move(start), kj::mv(arrival.stream));
+  }
+  co_return true;
+}
+
+// Closing with unread input would reset the connection, and the last output could be lost.
+Task<void> close_gently(kj::AsyncIoStream& stream) {
+  constexpr std::size_t kDiscardedBytesMax = 2 * limits::kMiB;
+  stream.shutdownWrite();
+  std::array<std::byte, 2048> discarded;
+  for (std::size_t total = 0; total < kDiscardedBytesMax;) {
+    const std::size_t got = co_await stream.tryRead(discarded.data(), 1, discarded.size());
+    if (got == 0) break;
+    total += got;
+  }
+}
+
+}  // namespace
+
+Task<void> refuse_over_http(kj::AsyncIoStream& stream, std::string sentence) {
+  const std::string response = fmt::format(
+      "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: {}\r\n"
+      "Connection: close\r\n\r\n{}\n",
+      sentence.size() + 1, sentence);
+  co_await stream.write(response.data(), response.size());
+  co_await close_gently(stream);
+}
+
+Acceptor::Acceptor(kj::Timer& timer, AcceptorOptions options, Serve serve)
+    : timer_(timer),
+      options_(std::move(options)),
+      serve_(std::move(serve)),
+      unadmitted_(std::make_shared<std::set<Id>>()),
+      pacer_(std::make_unique<HandshakePacer>(timer, Loop::clock)),
+      tasks_(*this) {}
+
+Acceptor::~Acceptor() noexcept {}
+
+kj::Promise<void> Acceptor::listen(kj::Own<kj::ConnectionReceiver> receiver) {
+  return accept_from(kj::mv(receiver));
+}
+
+Task<void> Acceptor::accept_from(kj::Own<kj::ConnectionReceiver> receiver) {
+  while (true) {
+    for (int i = 0; i < kAcceptsPerTurnMax; ++i) add(co_await receiver->accept());
+    co_await timer_.afterDelay(1 * kj::NANOSECONDS);
+  }
+}
+
+void Acceptor::add(kj::Own<kj::AsyncIoStream> stream) {
+  const Id id = ++stats_.accepted;
+  if (open_.size() >= options_.connections_max) {
+    if (unadmitted_->empty()) {
+      ++stats_.refused;
+      return;
+    }
+    evict(*unadmitted_->begin());
+  }
+  auto evicted = kj::newPromiseAndFulfiller<void>();
+  open_.emplace(id, kj::mv(evicted.fulfiller));
+  unadmitted_->insert(id);
+  tasks_.add(run(id, kj::mv(stream)).promise().exclusiveJoin(kj::mv(evicted.promise)));
+}
+
+void Acceptor::evict(Id id) {
+  ++stats_.refused;
+  open_.at(id)->fulfill();
+  forget(id);
+}
+
+void Acceptor::forget(Id id) {
+  open_.erase(id);
+  unadmitted_->erase(id);
+  handshaking_.erase(id);
+}
+
+Task<void> Acceptor::run(Id id, kj::Own<kj::AsyncIoStream> stream) {
+  KJ_DEFER(forget(id));
+  Arrival arrival;
+  arrival.remote.address = address_of(*stream);
+  arrival.stream = kj::mv(stream);
+  arrival.admit = [unadmitted = unadmitted_, id] { unadmitted->erase(id); };
+  kj::Promise<bool> preparing = prepare(id, arrival);
+  if (options_.timeout > Duration::zero()) {
+    auto late = timer_.afterDelay(options_.timeout.count() * kj::NANOSECONDS);
+    preparing = preparing.exclusiveJoin(late.then([] { return false; }));
+  }
+  const bool prepared = co_await kj::mv(preparing);
+  if (!prepared) co_return;
+  auto serving = serve_(std::move(arrival));
+  co_await kj::mv(serving);
+}
+
+Task<bool> Acceptor::prepare(Id id, Arrival& arrival) {
+  const bool has_data = co_await peek(arrival);
+  if (!has_data || arrival.first_byte != kTlsHandshakeByte) co_return has_data;
+  auto* stream = dynamic_cast<Stream*>(arrival.stream.get());
+  if (options_.tls.context == nullptr || stream == nullptr) {
+    report_failure(arrival.remote.address, "the client uses TLS, but this port has no certificate");
+    // TLS libraries report any answer that is not TLS as such; an alert would mislead.
+    auto refusing = refuse_over_http(*arrival.stream, "This port does not use TLS.");
+    co_await std::move(refusing);
+    co_return false;
+  }
+  const bool secured = co_await secure(id, *stream, arrival.remote.address);
+  if (!secured) co_return false;
+  arrival.remote.encrypted = true;
+  arrival.remote.certificate = stream->tls()->peer_certificate();
+  co_return co_await peek(arrival);
+}
+
+Task<bool> Acceptor::secure(Id id, Stream& stream, const std::string& address) {
+  if (stream.buffered().size() > kClientHelloBytesMax) co_return false;
+  std::optional<std::string> failure;
+  try {
+    auto step = pacer_->begin([this, id, &stream] {
+      begin_handshake(id, stream);
+      return stream.continue_handshake();
+    });
+    bool done = co_await kj::mv(step);
+    while (!done) {
+      const bool has_data = co_await stream.fill();
+      if (!has_data) co_return false;
+      step = pacer_->resume([&stream] { return stream.continue_handshake(); });
+      done = co_await kj::mv(step);
+    }
+  } catch (const kj::Exception& exception) {
+    failure = tls_failure(exception);
+    if (!failure) throw;
+  }
+  handshaking_.erase(id);
+  if (!failure) {
+    ++stats_.tls_handshakes;
+    co_return true;
+  }
+  report_failure(address, *failure);
+  co_await close_gently(stream);
+  co_return false;
+}
+
+void Acceptor::begin_handshake(Id id, Stream& stream) {
+  if (handshaking_.size() >= kHandshakesMax) evict(*handshaking_.begin());
+  // An evicted connection is closed a little later.
+  if (open_.contains(id)) handshaking_.insert(id);
+  stream.start_tls(*options_.tls.context,
+                   {.client_certificates = options_.tls.client_certificates});
+}
+
+void Acceptor::report_failure(const std::string& address, const std::string& reason) {
+  ++stats_.tls_failures;
+  if (options_.tls.failed) options_.tls.failed(address, reason);
+}
+
+// A broken connection is the peer's problem, and was already reported to the calls on it.
+void Acceptor::taskFailed(kj::Exception&&) {}
+
+}  // namespace coord::rpc

@@ -1,0 +1,120 @@
+// Accepts connections, and brings each to the point where its protocol is known: waits for the
+// first byte, and if that starts TLS, completes the handshake and waits for the first decrypted
+// byte.
+//
+// Until then a connection holds no buffers. At the limit, the oldest connection that is not yet
+// admitted makes room for a new one, so strangers who connect and stall cannot lock anyone out.
+//
+// Destroying the acceptor drops every connection. Loop thread only.
+#pragma once
+
+#include <kj/async-io.h>
+#include <kj/async.h>
+#include <kj/timer.h>
+
+#include <cstddef>
+#include <cstdint>
+#include <functional>
+#include <map>
+#include <memory>
+#include <optional>
+#include <set>
+#include <string>
+
+#include "raft/base/types.h"
+#include "schema/rpc/task.h"
+#include "schema/rpc/tls/tls.h"
+#include "schema/rpc/tls/tls_session.h"
+
+namespace coord::rpc {
+
+class HandshakePacer;
+class Stream;
+
+// What is known about the other side of an accepted connection.
+struct Remote {
+  std::string address = {};  // HOST:PORT
+  bool encrypted = false;
+  std::optional<Certificate> certificate = {};  // verified
+};
+
+// A connection whose first byte has arrived.
+struct Arrival {
+  // An rpc::Stream if it was accepted as one. The first byte is still to be read.
+  kj::Own<kj::AsyncIoStream> stream;
+  std::byte first_byte{};
+  bool http2 = false;  // it starts like HTTP/2's preface
+  Remote remote = {};
+  // Keeps the connection from being closed to make room. May outlive the connection.
+  std::function<void()> admit = [] {};
+};
+
+struct AcceptorTls {
+  std::shared_ptr<TlsContext> context = {};  // null: TLS is refused
+  ClientCertificates client_certificates = ClientCertificates::kIgnored;
+  // Called for each failed handshake, so it should limit what it logs.
+  std::function<void(const std::string& address, const std::string& reason)> failed = {};
+};
+
+struct AcceptorOptions {
+  std::size_t connections_max = 10'000;
+  // Time allowed from accept until the arrival; zero: unlimited.
+  Duration timeout = seconds(5);
+  AcceptorTls tls = {};
+};
+
+class Acceptor final : private kj::TaskSet::ErrorHandler {
+ public:
+  // Serves a connection, plain or encrypted, until it closes.
+  using Serve = std::function<kj::Promise<void>(Arrival)>;
+
+  // Totals since construction.
+  struct Stats {
+    std::uint64_t accepted = 0;
+    std::uint64_t refused = 0;  // closed at the limit: at once, or to make room
+    std::uint64_t tls_handshakes = 0;
+    std::uint64_t tls_failures = 0;
+  };
+
+  Acceptor(kj::Timer& timer, AcceptorOptions options, Serve serve);
+  ~Acceptor() noexcept;
+  Acceptor(const Acceptor&) = delete;
+
+  // Accepts until the promise is dropped, or accepting fails permanently.
+  kj::Promise<void> listen(kj::Own<kj::ConnectionReceiver> receiver);
+  // Takes a connection that was accepted elsewhere.
+  void add(kj::Own<kj::AsyncIoStream> stream);
+
+  std::size_t connections() const { return open_.size(); }
+  const Stats& stats() const { return stats_; }
+
+ private:
+  using Id = std::uint64_t;  // in the order of arrival
+
+  Task<void> accept_from(kj::Own<kj::ConnectionReceiver> receiver);
+  Task<void> run(Id id, kj::Own<kj::AsyncIoStream> stream);
+  // These return false if the connection is over.
+  Task<bool> prepare(Id id, Arrival& arrival);
+  Task<bool> secure(Id id, Stream& stream, const std::string& address);
+  void begin_handshake(Id id, Stream& stream);
+  void report_failure(const std::string& address, const std::string& reason);
+  void evict(Id id);
+  void forget(Id id);
+  void taskFailed(kj::Exception&& exception) override;
+
+  kj::Timer& timer_;
+  const AcceptorOptions options_;
+  const Serve serve_;
+  Stats stats_;
+  std::map<Id, kj::Own<kj::PromiseFulfiller<void>>> open_;  // fulfilling closes the connection
+  std::shared_ptr<std::set<Id>> unadmitted_;                // shared with Arrival::admit
+  std::set<Id> handshaking_;
+  std::unique_ptr<HandshakePacer> pacer_;
+  kj::TaskSet tasks_;
+};
+
+// Sends an HTTP response with status 400 and this sentence, then waits for the other side to close.
+// The caller must limit the time.
+Task<void> refuse_over_http(kj::AsyncIoStream& stream, std::string sentence);
+
+}  // namespace coord::rpc

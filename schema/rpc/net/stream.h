@@ -1,0 +1,165 @@
+// One connected socket as a kj::AsyncIoStream; network.h has the contract. Owned by the caller of
+// connect() or accept(); must not outlive its Loop. Loop thread only.
+//
+// Asio only reports readiness. The system calls are made here, on a non-blocking socket, so a
+// pending Asio operation never holds a buffer that might be freed. Reading is demand-driven: the
+// socket is not read while buffered data suffices, which applies backpressure to the peer.
+#pragma once
+
+#include <kj/async-io.h>
+#include <kj/exception.h>
+#include <sys/uio.h>
+
+#include <asio/generic/stream_protocol.hpp>
+#include <map>
+#include <memory>
+#include <optional>
+#include <span>
+#include <vector>
+
+#include "schema/rpc/loop_impl.h"
+#include "schema/rpc/net/buffers.h"
+#include "schema/rpc/tls/tls_session.h"
+
+namespace coord::rpc {
+
+class ReadNode;
+
+class Stream final : public kj::AsyncIoStream {
+ public:
+  using Socket = asio::generic::stream_protocol::socket;
+
+  // The socket is connected and non-blocking.
+  Stream(Loop::Impl& loop, Socket socket);
+  ~Stream() noexcept;
+  Stream(const Stream&) = delete;
+
+  kj::Promise<size_t> tryRead(void* buffer, size_t bytes_min, size_t bytes_max) override;
+  void abortRead() override;
+
+  kj::Promise<void> write(const void* buffer, size_t size) override;
+  kj::Promise<void> write(kj::ArrayPtr<const kj::ArrayPtr<const kj::byte>> pieces) override;
+  kj::Promise<void> whenWriteDisconnected() override;
+  void shutdownWrite() override;
+
+  void getsockopt(int level, int option, void* value, kj::uint* length) override;
+  void setsockopt(int level, int option, const void* value, kj::uint length) override;
+  void getsockname(sockaddr* address, kj::uint* length) override;
+  void getpeername(sockaddr* address, kj::uint* length) override;
+  kj::Maybe<int> getFd() const override { return fd(); }
+
+  // Sends or queues the pieces regardless of the backlog, or returns why the stream is not
+  // writable. Non-urgent data is sent with the next urgent data, or after a few milliseconds.
+  kj::Maybe<kj::Exception> post(kj::ArrayPtr<const kj::ArrayPtr<const kj::byte>> pieces,
+                                bool urgent);
+  // Sends queued output now instead of at the end of the turn.
+  void flush_now();
+  // Resolves when at most `bytes_max` are unsent; fails if writing fails.
+  kj::Promise<void> drained(std::size_t bytes_max = limits::kStreamWriteBufferMax);
+  // Drops unsent output, and fails all pending and future reads and writes with `why`.
+  void break_off(const kj::Exception& why);
+
+  // Zero-copy alternative to tryRead(). buffered() returns the data already received, valid until
+  // the next consume() or wait. Once it is all consumed, fill() waits for more; false means end of
+  // file.
+  std::span<const std::byte> buffered() const;
+  void consume(std::size_t bytes);
+  kj::Promise<bool> fill();
+  // Makes bytes that were read the next to be read again. No read may be pending.
+  void put_back(const std::byte* data, std::size_t bytes);
+
+  // Switches a stream to TLS, before anything is written or consumed. Call continue_handshake(),
+  // and again after each fill(), until it returns true; it throws if the handshake fails. From then
+  // on, all reads and writes are of plain text.
+  void start_tls(TlsContext& context, const TlsRole& role);
+  bool continue_handshake();
+  const TlsSession* tls() const { return tls_.get(); }
+
+  // The bytes still queued, and the total that the kernel has accepted.
+  std::size_t unsent_bytes() const { return out_.size() + (tls_ ? tls_->output().size() : 0); }
+  std::uint64_t sent_bytes() const { return sent_bytes_; }
+
+  // Called by the loop before it waits.
+  void await_readable();
+  // Called by the loop at the end of a turn.
+  void flush_turn();
+  // Called by the loop when non-urgent output has waited long enough.
+  void flush_overdue();
+
+ private:
+  friend class ReadNode;
+
+  int fd() const;
+  kj::Maybe<kj::Exception> cannot_write() const;
+  std::size_t send_at_once(kj::ArrayPtr<const kj::ArrayPtr<const kj::byte>> pieces);
+  void need_flush();
+  void flush();
+  void send_queue(WriteQueue& queue);
+  std::size_t send(std::span<iovec> pieces);
+  void fail_write(const kj::Exception& why);
+  void release_writers();
+  void finish_shutdown();
+  bool hung_up() const;
+
+  void start_reader(ReadNode& reader);
+  void continue_reader(ReadNode& reader);
+  bool take_buffered(ReadNode& reader);
+  void wait_readable();
+  void wait_writable();
+  void open_write_side();
+  void receive();
+  void receive_into(ReadNode& reader);
+  void keep(BlockPool::Block block, std::size_t bytes);
+  void drop_buffer();
+
+  // In stream_tls.cc.
+  void receive_encrypted(ReadNode& reader);
+  void decrypt(std::span<const std::byte> cipher);
+  void send_encrypted();
+
+  Loop::Impl& loop_;
+  Socket socket_;
+  // Asio's handlers hold and check this: null once the stream is destroyed.
+  std::shared_ptr<Stream*> self_;
+  // Null without TLS. It lies between the socket and the buffers below, which hold plain text.
+  std::unique_ptr<TlsSession> tls_;
+
+  // Read side. Bytes [in_begin_, in_end_) of in_ are received but not consumed; in_ is held only
+  // while there are any.
+  BlockPool::Block in_;
+  std::size_t in_begin_ = 0;
+  std::size_t in_end_ = 0;
+  // Bytes returned by a cancelled read that did not fit before in_begin_; they are read first.
+  std::vector<std::byte> returned_;
+  std::size_t returned_begin_ = 0;
+  ReadNode* reader_ = nullptr;     // the pending read, until its result is taken
+  bool waiting_readable_ = false;  // registered with Asio, or will be at the end of the turn
+  bool reading_ = false;           // the loop will call await_readable()
+  bool end_of_file_ = false;
+  kj::Maybe<kj::Exception> read_error_;
+
+  // Write side.
+  WriteQueue out_;
+  std::uint64_t sent_bytes_ = 0;
+  bool dirty_ = false;             // the loop will call flush_turn()
+  bool lingering_ = false;         // the loop will call flush_overdue()
+  bool waiting_writable_ = false;  // the kernel's buffer is full
+  // A duplicate descriptor, used while waiting for writability. Once Asio has waited for that on a
+  // descriptor, every later wait for reading on it wakes spuriously because it is writable.
+  std::optional<Socket> write_side_;
+  bool shutdown_ = false;  // no further writes are allowed
+  kj::Maybe<kj::Exception> write_error_;
+  // Waiters for the queue to shrink, keyed by their threshold in bytes.
+  std::multimap<std::size_t, kj::Own<kj::PromiseFulfiller<void>>> writers_;
+  kj::Maybe<kj::ForkedPromise<void>> disconnected_;
+  kj::Maybe<kj::Own<kj::PromiseFulfiller<void>>> disconnect_;
+};
+
+// Converts errno values to KJ exceptions: DISCONNECTED if the other side is gone, OVERLOADED for
+// temporary conditions, otherwise FAILED.
+kj::Exception system_error(const char* operation, int error);
+
+// Throws the exception for errno if `result` is negative.
+void require_success(const char* operation, int result);
+
+}  // namespace coord::rpc

@@ -1,0 +1,177 @@
+// Certificate of tls.h: reads one from X.509, and matches host names against it.
+#include <arpa/inet.h>
+#include <fmt/format.h>
+#include <fmt/ranges.h>
+#include <netinet/in.h>
+#include <openssl/err.h>
+#include <openssl/x509v3.h>
+
+#include <algorithm>
+#include <array>
+#include <ctime>
+#include <span>
+#include <string>
+
+#include "schema/rpc/tls/tls.h"
+#include "schema/rpc/tls/tls_impl.h"
+
+namespace coord::rpc {
+
+namespace {
+
+constexpr std::size_t kCertificateNameBytesMax = 255;
+
+std::string ascii_lower(std::string_view text) {
+  std::string lower(text);
+  for (char& c : lower) c = c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;
+  return lower;
+}
+
+// A NUL could cut a name short, and a line break could forge a line of the log.
+bool is_usable_name(std::string_view name) {
+  return !name.empty() && name.size() <= kCertificateNameBytesMax &&
+         std::ranges::none_of(name, [](unsigned char c) { return c < ' ' || c == 0x7f; });
+}
+
+std::string_view bytes_of(const ASN1_STRING& text) {
+  return {reinterpret_cast<const char*>(ASN1_STRING_get0_data(&text)),
+          static_cast<std::size_t>(ASN1_STRING_length(&text))};
+}
+
+std::string format_ip(int family, const void* address) {
+  std::array<char, INET6_ADDRSTRLEN> text{};
+  ::inet_ntop(family, address, text.data(), text.size());
+  return text.data();
+}
+
+std::string common_name_of(X509& certificate) {
+  const X509_NAME* subject = X509_get_subject_name(&certificate);
+  const int index = X509_NAME_get_index_by_NID(subject, NID_commonName, -1);
+  if (index < 0 || X509_NAME_get_index_by_NID(subject, NID_commonName, index) >= 0) return {};
+  unsigned char* utf8 = nullptr;
+  const int size =
+      ASN1_STRING_to_UTF8(&utf8, X509_NAME_ENTRY_get_data(X509_NAME_get_entry(subject, index)));
+  std::string name;
+  if (size > 0) name.assign(reinterpret_cast<const char*>(utf8), static_cast<std::size_t>(size));
+  OPENSSL_free(utf8);
+  return is_usable_name(name) ? name : std::string();
+}
+
+void read_hosts(X509& certificate, Certificate& read) {
+  const OpenSslOwn<GENERAL_NAMES, GENERAL_NAMES_free> names(static_cast<GENERAL_NAMES*>(
+      X509_get_ext_d2i(&certificate, NID_subject_alt_name, nullptr, nullptr)));
+  std::vector<std::string>& hosts = read.hosts;
+  for (int i = 0; i < sk_GENERAL_NAME_num(names.get()); ++i) {
+    const GENERAL_NAME& name = *sk_GENERAL_NAME_value(names.get(), i);
+    if (name.type == GEN_DNS) {
+      const std::string_view host = bytes_of(*name.d.dNSName);
+      const bool ascii = std::ranges::all_of(host, [](unsigned char c) { return c < 0x80; });
+      if (!ascii || !is_usable_name(host)) continue;
+      // An address counts only in an entry of its own type, as in OpenSSL's verification.
+      (canonical_ip(host) ? read.misplaced_addresses : hosts).push_back(ascii_lower(host));
+    } else if (name.type == GEN_IPADD) {
+      const std::string_view address = bytes_of(*name.d.iPAddress);
+      if (address.size() == sizeof(in_addr)) hosts.push_back(format_ip(AF_INET, address.data()));
+      if (address.size() == sizeof(in6_addr)) hosts.push_back(format_ip(AF_INET6, address.data()));
+    }
+  }
+}
+
+Certificate::Time time_of(const ASN1_TIME* time) {
+  std::tm parts{};
+  if (time == nullptr || ASN1_TIME_to_tm(time, &parts) != 1) return {};
+  return Certificate::Time(std::chrono::seconds(::timegm(&parts)));
+}
+
+std::string fingerprint_of(X509& certificate) {
+  std::array<unsigned char, EVP_MAX_MD_SIZE> digest{};
+  unsigned size = 0;
+  if (X509_digest(&certificate, EVP_sha256(), digest.data(), &size) != 1) return {};
+  return {reinterpret_cast<const char*>(digest.data()), size};
+}
+
+}  // namespace
+
+Certificate read_certificate(X509& certificate) {
+  // Errors about a malformed field must not be mistaken for the result of a handshake.
+  ERR_set_mark();
+  // All bits are set if the certificate does not restrict its use.
+  const std::uint32_t usage = X509_get_extended_key_usage(&certificate);
+  Certificate read{.common_name = common_name_of(certificate),
+                   .not_before = time_of(X509_get0_notBefore(&certificate)),
+                   .not_after = time_of(X509_get0_notAfter(&certificate)),
+                   .for_servers = (usage & XKU_SSL_SERVER) != 0,
+                   .for_clients = (usage & XKU_SSL_CLIENT) != 0,
+                   .fingerprint = fingerprint_of(certificate)};
+  read_hosts(certificate, read);
+  ERR_pop_to_mark();
+  return read;
+}
+
+std::string format_name(const X509_NAME& name) {
+  std::array<char, kCertificateNameBytesMax> text{};
+  if (X509_NAME_oneline(&name, text.data(), text.size()) == nullptr) return "?";
+  return text.data() + (text[0] == '/' ? 1 : 0);
+}
+
+std::optional<std::string> canonical_ip(std::string_view host) {
+  // A zone, as in fe80::1%eth0, is local to this machine and in no certificate.
+  const std::string text(host.substr(0, host.find('%')));
+  in6_addr address{};
+  for (const int family : {AF_INET, AF_INET6}) {
+    if (::inet_pton(family, text.c_str(), &address) == 1) return format_ip(family, &address);
+  }
+  return std::nullopt;
+}
+
+bool Certificate::covers(std::string_view host) const {
+  const auto has = [this](const std::string& name) {
+    return std::ranges::find(hosts, name) != hosts.end();
+  };
+  if (const auto address = canonical_ip(host)) return has(*address);
+  if (host.ends_with('.')) host.remove_suffix(1);
+  const std::string name = ascii_lower(host);
+  if (has(name)) return true;
+  // A wildcard stands for exactly one label, and needs two more after it (RFC 6125, 6.4.3).
+  const std::size_t dot = name.find('.');
+  if (dot == 0 || dot == std::string::npos || dot == name.rfind('.')) return false;
+  return has("*" + name.substr(dot));
+}
+
+std::string Certificate::label() const {
+  if (!common_name.empty()) return fmt::format("'{}'", common_name);
+  return hosts.empty() ? "without a name" : fmt::format("'{}'", hosts.front());
+}
+
+std::string Certificate::describe_hosts() const {
+  constexpr std::size_t kListedMax = 8;
+  const std::string listed = fmt::format(
+      "it is for {}{}", fmt::join(std::span(hosts).first(std::min(hosts.size(), kListedMax)), ", "),
+      hosts.size() > kListedMax ? ", ..." : "");
+  if (misplaced_addresses.empty()) {
+    return hosts.empty() ? "it has no subject alternative names" : listed;
+  }
+  return fmt::format("{0}it has DNS:{1}, but an address counts only as IP:{1}",
+                     hosts.empty() ? "" : listed + "; ", misplaced_addresses.front());
+}
+
+std::string Certificate::why_invalid_at(Time now) const {
+  if (now >= not_after) return "expired on " + format_utc(not_after);
+  if (now < not_before) return "is not valid before " + format_utc(not_before);
+  return {};
+}
+
+Certificate::Time certificate_clock() {
+  return std::chrono::floor<std::chrono::seconds>(std::chrono::system_clock::now());
+}
+
+std::string format_utc(Certificate::Time time) {
+  const std::time_t since_1970 = time.time_since_epoch().count();
+  std::tm parts{};
+  ::gmtime_r(&since_1970, &parts);
+  std::array<char, 40> text{};
+  std::strftime(text.data(), text.size(), "%Y-%m-%d %H:%M:%S UTC", &parts);
+  return text.data();
+}
+
+}  // namespace coord::rpc

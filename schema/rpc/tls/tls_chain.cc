@@ -1,0 +1,98 @@
+// Follows this side's own certificate to its authority, as the other side will.
+#include <openssl/err.h>
+#include <openssl/x509v3.h>
+
+#include <algorithm>
+#include <chrono>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "raft/base/check.h"
+#include "schema/rpc/tls/tls.h"
+#include "schema/rpc/tls/tls_impl.h"
+
+namespace coord::rpc {
+
+namespace {
+
+struct VerifiedPath {
+  std::string refusal;
+  std::vector<Certificate> issuers;
+};
+
+void free_stack(STACK_OF(X509) * stack) {
+  sk_X509_free(stack);
+}
+
+// Without a time, dates are ignored.
+VerifiedPath verify_path(const std::vector<OwnX509>& chain, X509_STORE& store, int purpose,
+                         std::optional<Certificate::Time> time) {
+  const OpenSslOwn<STACK_OF(X509), free_stack> presented(sk_X509_new_null());
+  for (const OwnX509& each : chain) sk_X509_push(presented.get(), each.get());
+  const OpenSslOwn<X509_STORE_CTX, X509_STORE_CTX_free> context(X509_STORE_CTX_new());
+  CHECK(context != nullptr &&
+            X509_STORE_CTX_init(context.get(), &store, chain.front().get(), presented.get()) == 1,
+        "out of memory");
+  X509_STORE_CTX_set_purpose(context.get(), purpose);
+  X509_STORE_CTX_set_flags(context.get(),
+                           X509_V_FLAG_PARTIAL_CHAIN | (time ? 0 : X509_V_FLAG_NO_CHECK_TIME));
+  if (time) X509_STORE_CTX_set_time(context.get(), 0, time->time_since_epoch().count());
+  VerifiedPath path;
+  if (X509_verify_cert(context.get()) == 1) {
+    STACK_OF(X509)* verified = X509_STORE_CTX_get0_chain(context.get());
+    for (int i = 1; i < sk_X509_num(verified); ++i) {
+      path.issuers.push_back(read_certificate(*sk_X509_value(verified, i)));
+    }
+  } else {
+    path.refusal = X509_verify_cert_error_string(X509_STORE_CTX_get_error(context.get()));
+  }
+  ERR_clear_error();
+  return path;
+}
+
+// An authority may be there twice, before and after its renewal. Then the later one counts.
+VerifiedPath longest_lasting_path(const std::vector<OwnX509>& chain, X509_STORE& store) {
+  const Certificate::Time now = certificate_clock();
+  VerifiedPath path = verify_path(chain, store, X509_PURPOSE_ANY, now);
+  if (!path.refusal.empty()) return verify_path(chain, store, X509_PURPOSE_ANY, std::nullopt);
+  while (!path.issuers.empty()) {
+    const auto end = std::ranges::min(path.issuers, {}, &Certificate::not_after).not_after;
+    VerifiedPath later = verify_path(chain, store, X509_PURPOSE_ANY, end + std::chrono::seconds(1));
+    const auto is_valid = [now](const Certificate& issuer) { return issuer.not_before <= now; };
+    if (!later.refusal.empty() || !std::ranges::all_of(later.issuers, is_valid)) break;
+    path = std::move(later);
+  }
+  return path;
+}
+
+}  // namespace
+
+std::size_t sort_chain(std::vector<OwnX509>& chain) {
+  auto next = chain.begin() + 1;
+  for (; next != chain.end(); ++next) {
+    X509* subject = (next - 1)->get();
+    const auto issuer = std::find_if(next, chain.end(), [subject](const OwnX509& each) {
+      return X509_check_issued(each.get(), subject) == X509_V_OK;
+    });
+    if (issuer == chain.end()) break;
+    std::rotate(next, issuer, issuer + 1);
+  }
+  return static_cast<std::size_t>(next - chain.begin()) - 1;
+}
+
+void verify_own_chain(std::vector<OwnX509>& chain, X509_STORE& store, TlsContents& contents) {
+  if (!contents.authorities.empty()) {
+    contents.refusal_as_server = verify_path(chain, store, X509_PURPOSE_SSL_SERVER, {}).refusal;
+    contents.refusal_as_client = verify_path(chain, store, X509_PURPOSE_SSL_CLIENT, {}).refusal;
+    if (VerifiedPath path = longest_lasting_path(chain, store); path.refusal.empty()) {
+      contents.issuers = std::move(path.issuers);
+      return;
+    }
+  }
+  const std::size_t issuers = sort_chain(chain);
+  for (std::size_t i = 1; i <= issuers; ++i)
+    contents.issuers.push_back(read_certificate(*chain[i]));
+}
+
+}  // namespace coord::rpc

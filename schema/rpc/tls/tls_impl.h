@@ -1,0 +1,67 @@
+// What the files behind tls.h share: the parts that need OpenSSL's types.
+#pragma once
+
+#include <openssl/ssl.h>
+#include <openssl/x509.h>
+
+#include <array>
+#include <cstdint>
+#include <memory>
+#include <optional>
+#include <string>
+#include <vector>
+
+#include "schema/rpc/tls/tls.h"
+
+namespace coord::rpc {
+
+template <auto free>
+struct OpenSslDeleter {
+  template <class T>
+  void operator()(T* object) const {
+    free(object);
+  }
+};
+template <class T, auto free>
+using OpenSslOwn = std::unique_ptr<T, OpenSslDeleter<free>>;
+
+using OwnX509 = OpenSslOwn<X509, X509_free>;
+
+// What was read from one version of the files.
+struct TlsMaterial {
+  // Counts references, so connections keep the version that they started with.
+  OpenSslOwn<SSL_CTX, SSL_CTX_free> context;
+  TlsContents contents;
+  bool key_is_world_readable = false;
+  bool has_system_roots = false;
+};
+
+struct TlsContext::Impl {
+  // For each file: device, inode, size, and the times of the last write and change.
+  using Stamps = std::array<std::array<std::int64_t, 5>, 3>;
+
+  TlsFiles files;
+  TlsLog log;
+  TlsMaterial material;
+  Stamps stamps{};                       // as of the last attempt to read
+  std::optional<TlsMaterial> candidate;  // what the files hold, until it passes the checks
+  std::vector<TlsCheck> checks;
+  std::uint64_t reloads = 0;
+  std::string refresh_error;
+};
+
+// Safe for certificates that are not verified.
+Certificate read_certificate(X509& certificate);
+// Moves the issuers of the first certificate behind it, nearest first. Returns their number.
+std::size_t sort_chain(std::vector<OwnX509>& chain);
+// Sets the issuers and refusals of `contents`, whose authorities are set and are in `store`.
+void verify_own_chain(std::vector<OwnX509>& chain, X509_STORE& store, TlsContents& contents);
+// The subject or issuer on one line, with everything but printable ASCII escaped.
+std::string format_name(const X509_NAME& name);
+// The canonical text of an IP address; nullopt for a name.
+std::optional<std::string> canonical_ip(std::string_view host);
+
+// Empties this thread's queue of OpenSSL errors, and returns the reason of the first.
+std::string take_openssl_reason();
+
+}  // namespace coord::rpc

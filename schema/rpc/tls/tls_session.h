@@ -1,0 +1,80 @@
+// The TLS state of one connection. It never touches a socket: received bytes are passed in, and
+// bytes to send collect in output(). Owned by a Stream. Loop thread only.
+#pragma once
+
+#include <kj/exception.h>
+
+#include <cstddef>
+#include <memory>
+#include <optional>
+#include <span>
+#include <string>
+
+#include "schema/rpc/net/buffers.h"
+#include "schema/rpc/tls/tls.h"
+
+namespace coord::rpc {
+
+// The first byte of every TLS connection, in both directions.
+inline constexpr std::byte kTlsHandshakeByte{0x16};
+
+// A certificate that is presented must be valid, even if it is optional.
+enum class ClientCertificates { kIgnored, kOptional, kRequired };
+
+struct TlsRole {
+  // For the connecting side, the name or IP address that the certificate must have. Unset for the
+  // accepting side.
+  std::optional<std::string> host = {};
+  ClientCertificates client_certificates = ClientCertificates::kIgnored;
+};
+
+class TlsSession {
+ public:
+  // The most plain text in one record.
+  static constexpr std::size_t kRecordBytes = 16 * 1024;
+
+  // Need not be outlived by `context`.
+  TlsSession(TlsContext& context, const TlsRole& role, BlockPool& pool);
+  ~TlsSession();
+  TlsSession(const TlsSession&) = delete;
+
+  // Continues the handshake, and returns how much of `input` it used: all of it, unless the
+  // handshake is complete or has failed.
+  std::size_t handshake(std::span<const std::byte> input);
+  bool established() const { return established_; }
+  // The other side's verified certificate, if it presented one.
+  std::optional<Certificate> peer_certificate() const;
+  // Whether the other side has sent anything that looks like TLS.
+  bool peer_speaks_tls() const;
+
+  // Uses all of `input`, and returns the size of the plain text. `plain` needs room for two records
+  // more than `input`, because an incomplete record is kept for the next call.
+  std::size_t decrypt(std::span<const std::byte> input, std::span<std::byte> plain);
+  // The other side has announced the end of its data.
+  bool peer_closed() const;
+
+  // Moves the front of `plain` into output(), until that holds `bytes` or more.
+  void encrypt(WriteQueue& plain, std::size_t bytes);
+  // Announces the end of this side's data, once.
+  void close();
+
+  WriteQueue& output() { return output_; }
+  const WriteQueue& output() const { return output_; }
+  // Set by the first failure, after which all calls do nothing. output() may then hold an alert.
+  const kj::Maybe<kj::Exception>& failure() const { return failure_; }
+
+ private:
+  struct Impl;  // OpenSSL's objects and callbacks
+
+  void check(int result);
+
+  WriteQueue output_;
+  bool established_ = false;
+  kj::Maybe<kj::Exception> failure_;
+  std::unique_ptr<Impl> impl_;
+};
+
+// An exception that tls_failure() recognises.
+kj::Exception tls_exception(const std::string& message);
+
+}  // namespace coord::rpc

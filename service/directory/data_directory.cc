@@ -1,0 +1,426 @@
+#include "service/directory/data_directory.h"
+
+#include <fcntl.h>
+#include <fmt/format.h>
+#include <sys/file.h>
+#include <unistd.h>
+#include <cerrno>
+#include <cstring>
+#include <fstream>
+#include <sstream>
+#include <utility>
+#include "raft/base/hash.h"
+#include "service/directory/member_files.h"
+#include "service/store/files.h"
+
+namespace coord::service {
+
+namespace fs = std::filesystem;
+
+namespace {
+
+constexpr int kFormatVersion = 6;
+
+Result<int> take_lock(const fs::path& path) {
+  const int file = ::open(path.c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0644);
+  if (file < 0) return file_error("open", path);
+  if (::flock(file, LOCK_EX | LOCK_NB) == 0) return file;
+  const Error error =
+      errno == EWOULDBLOCK
+          ? make_error(ErrorCode::kInUse, "the data directory {} is in use by another process",
+                       path.parent_path().string())
+          : file_error("lock", path);
+  ::close(file);
+  return error;
+}
+
+Status same_identity(const fs::path& path, const Identity& found, const Identity& wanted) {
+  if (found.cluster != wanted.cluster) {
+    return make_error(ErrorCode::kWrongCluster,
+                      "the data directory {} belongs to another cluster: {:016x}, not {:016x}",
+                      path.string(), found.cluster.value(), wanted.cluster.value());
+  }
+  if (found != wanted) {
+    return make_error(ErrorCode::kWrongMember,
+                      "the data directory {} belongs to the member '{}', this is '{}': was a disk "
+                      "swapped, or --name changed? Each member needs its own data directory",
+                      path.string(), found.name, wanted.name);
+  }
+  return Status::success();
+}
+
+// Verifies the identity file, or creates it. Returns true if it was created.
+Result<bool> establish_identity(const fs::path& path, const Identity& wanted) {
+  const auto found = DataDirectory::read_identity(path);
+  if (!found) return found.error();
+  if (*found) {
+    if (Status same = same_identity(path, **found, wanted); !same.ok()) return same.error();
+    return false;
+  }
+  std::error_code error;
+  if (fs::exists(path / "log", error) || fs::exists(path / "state", error)) {
+    return make_error(ErrorCode::kCorrupt,
+                      "the data directory {} has a log or a state but no identity file, so their "
+                      "owner is unknown",
+                      path.string());
+  }
+  if (Status written = replace_file(path / "identity", to_text(wanted)); !written.ok()) {
+    return written.error();
+  }
+  return true;
+}
+
+// The incarnations that this member recorded while it had an identity in `cluster`.
+fs::path incarnations_path_for(const fs::path& path, ClusterId cluster) {
+  return path / fmt::format("met-{:016x}", cluster.value());
+}
+
+Status rename_if_exists(const fs::path& from, const fs::path& to) {
+  std::error_code error;
+  return fs::exists(from, error) ? rename_durably(from, to) : Status::success();
+}
+
+Result<bool> marker_exists(const fs::path& file) {
+  std::error_code error;
+  const bool there = fs::exists(file, error);
+  if (!error) return there;
+  return make_error(ErrorCode::kIo, "cannot access {}: {}", file.string(), error.message());
+}
+
+Status write_and_sync(const fs::path& path, const std::string& text) {
+  const FileDescriptor file(::open(path.c_str(), O_WRONLY | O_CREAT | O_TRUNC | O_CLOEXEC, 0644));
+  if (!file.valid()) return file_error("create", path);
+  if (::write(file.get(), text.data(), text.size()) != static_cast<ssize_t>(text.size())) {
+    return file_error("write", path);
+  }
+  if (::fsync(file.get()) != 0) return file_error("sync", path);
+  return Status::success();
+}
+
+// Version 0.2 gave this reason for healthy files too. Opening the state checks its length again.
+bool blames_short_state_file(std::string_view why) {
+  return why.find("the file is truncated: it has ") != std::string_view::npos &&
+         why.find(" bytes, and should have ") != std::string_view::npos;
+}
+
+}  // namespace
+
+std::string to_text(const Identity& identity) {
+  std::string text =
+      fmt::format("coord-data {}\ncluster {:016x}\nmember {:016x}\nname {}\nincarnation {:016x}\n",
+                  kFormatVersion, identity.cluster.value(), identity.member.value(), identity.name,
+                  identity.incarnation.value());
+  for (const auto& [id, member] : identity.initial) {
+    text += fmt::format("initial {:016x} {} {}\n", id.value(), member.name, member.peer_address);
+  }
+  return with_checksum(text);
+}
+
+Result<Identity> parse_identity(const std::string& text) {
+  std::istringstream in(text);
+  std::string magic, cluster, member, name, incarnation;
+  int version = 0;
+  std::uint64_t cluster_id = 0;
+  std::uint64_t member_id = 0;
+  std::uint64_t incarnation_id = 0;
+  Identity identity;
+  in >> magic >> version;
+  if (!in || magic != "coord-data") {
+    return make_error(ErrorCode::kCorrupt, "not a member identity file");
+  }
+  if (version != kFormatVersion) {
+    return make_error(ErrorCode::kUnsupported,
+                      "it has format {}, but this version of coordd supports {}", version,
+                      kFormatVersion);
+  }
+  in >> cluster >> std::hex >> cluster_id >> member >> member_id >> name >> identity.name >>
+      incarnation >> incarnation_id;
+  identity.cluster = ClusterId(cluster_id);
+  identity.member = MemberId(member_id);
+  identity.incarnation = Incarnation(incarnation_id);
+  for (std::string word; in >> word && word == "initial";) {
+    std::uint64_t id = 0;
+    std::string initial_name, peer_address;
+    in >> id >> initial_name >> peer_address;
+    identity.add_initial(MemberId(id), initial_name, peer_address);
+  }
+  if (to_text(identity) != text) {
+    return make_error(ErrorCode::kCorrupt, "checksum mismatch: the file is corrupt or was edited");
+  }
+  return identity;
+}
+
+Result<std::optional<Identity>> DataDirectory::read_identity(const fs::path& path) {
+  const fs::path file = path / "identity";
+  const auto text = read_file(file);
+  if (!text) return text.error();
+  if (!*text) return std::optional<Identity>();
+  auto found = parse_identity(**text);
+  if (!found) {
+    return make_error(found.error().code, "{}: {}", file.string(), found.error().message);
+  }
+  return std::optional<Identity>(std::move(*found));
+}
+
+Result<FoundingRecord> DataDirectory::read_founding(const fs::path& path) {
+  const fs::path file = path / "founding";
+  const auto text = read_file(file);
+  if (!text) return text.error();
+  if (!*text) return FoundingRecord();
+  const auto bare = without_checksum(**text);
+  if (!bare) return make_error(bare.error().code, "{}: {}", file.string(), bare.error().message);
+  std::istringstream in(*bare);
+  std::string word;
+  std::uint64_t vote = 0;
+  std::uint64_t cluster = 0;
+  in >> std::hex >> word >> vote >> word >> cluster;
+  return FoundingRecord{.vote = ClusterId(vote), .cluster = ClusterId(cluster)};
+}
+
+Status DataDirectory::set_founding(const FoundingRecord& record) {
+  const std::string text =
+      fmt::format("vote {:016x}\ncluster {:016x}\n", record.vote.value(), record.cluster.value());
+  Status written = replace_file(path_ / "founding", with_checksum(text));
+  if (written.ok()) founding_ = record;
+  return written;
+}
+
+Result<DataDirectory> DataDirectory::lock(const fs::path& given) {
+  std::error_code error;
+  const fs::path path = fs::absolute(given, error);
+  fs::create_directories(path, error);
+  if (error) {
+    return make_error(ErrorCode::kIo, "cannot create the data directory {}: {}", path.string(),
+                      error.message());
+  }
+  auto lock = take_lock(path / "lock");
+  if (!lock) return lock.error();
+  DataDirectory directory(path, *lock);
+  const auto has_participated = marker_exists(path / "begun");
+  if (!has_participated) return has_participated.error();
+  directory.has_participated_ = *has_participated;
+  return directory;
+}
+
+Result<DataDirectory> DataDirectory::open(const fs::path& given, const Identity& identity) {
+  auto locked = lock(given);
+  if (!locked) return locked.error();
+  DataDirectory directory = std::move(*locked);
+  const fs::path& path = directory.path_;
+  // A killed process may have left directory entries that are not durable yet. Sync them before
+  // anything durable comes to depend on them.
+  if (Status synced = sync_directory(path); !synced.ok()) return synced.error();
+  const auto plan = directory.rebuild_plan();
+  if (!plan) return plan.error();
+  if (*plan && (*plan)->member != identity.member) {
+    return make_error(ErrorCode::kCorrupt, "the rebuild of the data directory {} was interrupted",
+                      path.string());
+  }
+  directory.is_being_rebuilt_ = plan->has_value();
+  const auto is_new = establish_identity(path, identity);
+  if (!is_new) return is_new.error();
+  directory.is_new_ = *is_new;
+  // Left by a start_over() that was interrupted, or that returned to this cluster.
+  if (Status found =
+          rename_if_exists(incarnations_path_for(path, identity.cluster), directory.incarnations());
+      !found.ok()) {
+    return found.error();
+  }
+  if (const auto unusable = directory.why_unusable()) return *unusable;
+  const auto founding = read_founding(path);
+  if (!founding) return founding.error();
+  directory.founding_ = *founding;
+  std::error_code error;
+  if (directory.has_participated_ &&
+      (!fs::exists(directory.log(), error) || fs::is_empty(directory.log(), error))) {
+    return make_error(ErrorCode::kCorrupt,
+                      "the data directory {} has lost its log, and with it this member's vote and "
+                      "acknowledged entries: it must not take part in consensus",
+                      path.string());
+  }
+  return directory;
+}
+
+Status DataDirectory::mark_participated() {
+  if (has_participated_) return Status::success();
+  Status marked = replace_file(path_ / "begun", "this member has a log\n");
+  has_participated_ = marked.ok();
+  return marked;
+}
+
+// A crash at any point leaves either the old identity, with no vote and no entries, or the new one.
+// Recorded incarnations are never deleted: the old list may be used again, and peers then rely on
+// this member to recognize one that has lost its disk (first_start.h).
+Status DataDirectory::start_over(const Identity& identity) {
+  const auto found = read_identity(path_);
+  if (!found) return found.error();
+  CHECK(*found && (*found)->incarnation == identity.incarnation, "not of this directory");
+  const auto files = find_member_files(path_);
+  if (!files) return files.error();
+  // This must come first: the file `begun` without a log is treated as corruption.
+  if (Status gone = remove_durably({path_ / "begun", path_ / "founding"}); !gone.ok()) return gone;
+  if (Status gone = remove_durably(files->data); !gone.ok()) return gone;
+  founding_ = {};
+  has_participated_ = false;
+  if (Status kept =
+          rename_if_exists(incarnations(), incarnations_path_for(path_, (*found)->cluster));
+      !kept.ok()) {
+    return kept;
+  }
+  if (Status written = replace_file(path_ / "identity", to_text(identity)); !written.ok()) {
+    return written;
+  }
+  return rename_if_exists(incarnations_path_for(path_, identity.cluster), incarnations());
+}
+
+Status DataDirectory::mark_removed(const std::string& why) const {
+  return replace_file(path_ / "removed", why);
+}
+
+std::optional<Error> DataDirectory::why_unusable() const {
+  for (const auto& [name, code] : {std::pair("removed", ErrorCode::kMemberRemoved),
+                                   std::pair("damaged", ErrorCode::kCorrupt)}) {
+    const auto why = read_file(path_ / name);
+    if (!why) return why.error();
+    if (*why && !blames_short_state_file(**why)) return make_error(code, "{}", **why);
+  }
+  return std::nullopt;
+}
+
+// --- Rebuilding ----------------------------------------------------------------------------------
+
+Result<std::optional<RebuildPlan>> DataDirectory::rebuild_plan() const {
+  const fs::path file = path_ / "rebuild";
+  const auto text = read_file(file);
+  if (!text) return text.error();
+  if (!*text) return std::optional<RebuildPlan>();
+  const auto bare = without_checksum(**text);
+  if (!bare) {
+    return make_error(bare.error().code, "{}: {}", file.string(), bare.error().message);
+  }
+  std::istringstream in(*bare);
+  std::string role;
+  std::uint64_t member = 0;
+  in >> std::hex >> member >> role;
+  RebuildPlan plan{.member = MemberId(member), .learner = role == "learner", .others = {}};
+  for (std::string address; in >> address;) plan.others.push_back(address);
+  return std::optional(std::move(plan));
+}
+
+Status DataDirectory::check_reset() const {
+  const auto files = find_member_files(path_);
+  if (!files) return files.error();
+  std::error_code error;
+  if (!files->foreign.empty() && !fs::exists(path_ / "identity", error) &&
+      !fs::exists(path_ / "rebuild", error)) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "{} has no identity file, and {} is not Coord's: is --data-dir right?",
+                      path_.string(), files->foreign.front().string());
+  }
+  if (Status status = check_removable(path_, *files); !status.ok()) return status;
+  // The plan is written before any space is freed.
+  const fs::path draft = path_ / "rebuild.new";
+  const Status written = write_and_sync(draft, "test\n");
+  fs::remove(draft, error);
+  return written;
+}
+
+Status DataDirectory::reset_for_rebuild(const Identity& identity, const RebuildPlan& plan) {
+  std::string text =
+      fmt::format("{:016x} {}\n", plan.member.value(), plan.learner ? "learner" : "voter");
+  for (const std::string& address : plan.others) text += address + "\n";
+  if (Status noted = replace_file(path_ / "rebuild", with_checksum(text)); !noted.ok()) {
+    return noted;
+  }
+  const auto files = find_member_files(path_);
+  if (!files) return files.error();
+  // Durably, or a power failure could bring back an old file next to the new identity.
+  if (Status gone = remove_durably(files->data); !gone.ok()) return gone;
+  if (Status gone = remove_durably(files->records); !gone.ok()) return gone;
+  return replace_file(path_ / "identity", to_text(identity));
+}
+
+Status DataDirectory::end_rebuild() {
+  std::error_code error;
+  fs::remove(path_ / "rebuild", error);
+  is_being_rebuilt_ = false;
+  if (!error) return sync_directory(path_);
+  return make_error(ErrorCode::kIo, "cannot remove {}: {}", (path_ / "rebuild").string(),
+                    error.message());
+}
+
+Status DataDirectory::mark_damaged(const std::string& why) const {
+  return mark_damaged(path_, why);
+}
+
+Status DataDirectory::mark_damaged(const fs::path& path, const std::string& why) {
+  return replace_file(path / "damaged", why);
+}
+
+DataDirectory::DataDirectory(DataDirectory&& other) noexcept
+    : path_(std::move(other.path_)),
+      lock_(std::exchange(other.lock_, -1)),
+      is_new_(other.is_new_),
+      has_participated_(other.has_participated_),
+      is_being_rebuilt_(other.is_being_rebuilt_),
+      founding_(other.founding_) {}
+
+DataDirectory& DataDirectory::operator=(DataDirectory&& other) noexcept {
+  std::swap(path_, other.path_);
+  std::swap(lock_, other.lock_);
+  std::swap(is_new_, other.is_new_);
+  std::swap(has_participated_, other.has_participated_);
+  std::swap(is_being_rebuilt_, other.is_being_rebuilt_);
+  std::swap(founding_, other.founding_);
+  return *this;
+}
+
+DataDirectory::~DataDirectory() {
+  if (lock_ >= 0) ::close(lock_);
+}
+
+// --- Small files ---------------------------------------------------------------------------------
+
+namespace {
+
+std::string checksum_line(const std::string& text) {
+  return fmt::format("checksum {:016x}\n", hash64(text));
+}
+
+}  // namespace
+
+Result<std::optional<std::string>> read_file(const fs::path& path) {
+  std::error_code error;
+  const bool there = fs::exists(path, error);
+  if (error) {
+    return make_error(ErrorCode::kIo, "cannot access {}: {}", path.string(), error.message());
+  }
+  if (!there) return std::optional<std::string>();
+  std::ifstream in(path, std::ios::binary);
+  std::ostringstream text;
+  text << in.rdbuf();
+  // An empty file sets the failbit of `text`, which is not an error.
+  if (!in.is_open() || in.bad()) return file_error("read", path);
+  return std::optional<std::string>(text.str());
+}
+
+Status replace_file(const fs::path& path, const std::string& text) {
+  const fs::path draft = path.string() + ".new";
+  if (Status written = write_and_sync(draft, text); !written.ok()) return written;
+  return rename_durably(draft, path);
+}
+
+std::string with_checksum(const std::string& text) {
+  return text + checksum_line(text);
+}
+
+Result<std::string> without_checksum(const std::string& text) {
+  const std::size_t line = checksum_line({}).size();
+  if (text.size() >= line) {
+    std::string bare = text.substr(0, text.size() - line);
+    if (with_checksum(bare) == text) return bare;
+  }
+  return make_error(ErrorCode::kCorrupt, "checksum mismatch: the file is corrupt or was edited");
+}
+
+}  // namespace coord::service

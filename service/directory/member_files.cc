@@ -1,0 +1,143 @@
+#include "service/directory/member_files.h"
+
+#include <fcntl.h>
+#include <fnmatch.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <set>
+#include <string>
+#include <system_error>
+
+#include "service/store/files.h"
+
+namespace coord::service {
+
+namespace fs = std::filesystem;
+
+namespace {
+
+// Shell patterns, in which # stands for 16 hexadecimal digits. A new kind of file in the
+// data directory must be added here, or it outlives a rebuild.
+using Patterns = std::vector<std::string>;
+
+Patterns record_names() {
+  Patterns names = {"met-#"};
+  for (const std::string name : {"identity", "founding", "met", "begun", "removed", "damaged"}) {
+    names.insert(names.end(), {name, name + ".new"});
+  }
+  return names;
+}
+
+struct Subdirectory {
+  const char* name;
+  Patterns contents;  // a directory among them is Coord's with all that it holds
+};
+
+std::vector<Subdirectory> subdirectories() {
+  return {{"log", {"#.log", "[0-9]*.spare", "segment.tmp", "spare.tmp"}},
+          {"state", {"data.mdb", "lock.mdb", "lock", "journal", "journal.new", "migrating"}},
+          {"snapshot", {"in", "out"}}};
+}
+
+bool matches(const Patterns& patterns, const fs::path& path) {
+  return std::ranges::any_of(patterns, [&path](std::string pattern) {
+    if (const auto at = pattern.find('#'); at != std::string::npos) {
+      pattern.erase(at, 1);
+      for (int digit = 0; digit < 16; ++digit) pattern.insert(at, "[0-9a-f]");
+    }
+    return ::fnmatch(pattern.c_str(), path.filename().c_str(), 0) == 0;
+  });
+}
+
+// Empty if the directory does not exist.
+Result<MemberFiles::Paths> entries_of(const fs::path& directory) {
+  MemberFiles::Paths paths;
+  std::error_code error;
+  for (fs::directory_iterator entry(directory, error), end; !error && entry != end;
+       entry.increment(error)) {
+    paths.push_back(entry->path());
+  }
+  if (!error || error == std::errc::no_such_file_or_directory) return paths;
+  return make_error(ErrorCode::kIo, "cannot list {}: {}", directory.string(), error.message());
+}
+
+bool is_real_directory(const fs::path& path) {
+  std::error_code error;
+  return fs::is_directory(fs::symlink_status(path, error));
+}
+
+Status add_tree(const fs::path& path, MemberFiles::Paths& paths) {
+  if (is_real_directory(path)) {
+    const auto entries = entries_of(path);
+    if (!entries) return entries.error();
+    for (const fs::path& entry : *entries) {
+      if (Status added = add_tree(entry, paths); !added.ok()) return added;
+    }
+  }
+  paths.push_back(path);
+  return Status::success();
+}
+
+}  // namespace
+
+Result<MemberFiles> find_member_files(const fs::path& directory) {
+  MemberFiles files;
+  const auto top = entries_of(directory);
+  if (!top) return top.error();
+  for (const fs::path& entry : *top) {
+    if (matches(record_names(), entry)) files.records.push_back(entry);
+  }
+  for (const Subdirectory& subdirectory : subdirectories()) {
+    const auto entries = entries_of(directory / subdirectory.name);
+    if (!entries) return entries.error();
+    for (const fs::path& entry : *entries) {
+      if (matches(subdirectory.contents, entry)) {
+        if (Status added = add_tree(entry, files.data); !added.ok()) return added.error();
+      } else if (entry.filename() != "lost+found") {
+        files.foreign.push_back(entry);
+      }
+    }
+  }
+  return files;
+}
+
+Status check_removable(const fs::path& directory, const MemberFiles& files) {
+  for (const fs::path& record : files.records) {
+    if (!is_real_directory(record)) continue;
+    return make_error(ErrorCode::kIo, "{} is a directory, but Coord needs that name for a file",
+                      record.string());
+  }
+  std::set<fs::path> parents = {directory};
+  for (const fs::path& path : files.data) parents.insert(path.parent_path());
+  for (const Subdirectory& subdirectory : subdirectories()) {
+    std::error_code error;
+    const fs::path path = directory / subdirectory.name;
+    if (fs::exists(fs::symlink_status(path, error))) parents.insert(path);
+  }
+  for (const fs::path& parent : parents) {
+    if (::faccessat(AT_FDCWD, parent.c_str(), R_OK | W_OK | X_OK, AT_EACCESS) != 0) {
+      return file_error("write to", parent);
+    }
+  }
+  return Status::success();
+}
+
+Status remove_durably(const MemberFiles::Paths& paths) {
+  std::set<fs::path> parents;
+  for (const fs::path& path : paths) {
+    std::error_code error;
+    fs::remove(path, error);
+    if (error) {
+      return make_error(ErrorCode::kIo, "cannot delete {}: {}", path.string(), error.message());
+    }
+    parents.erase(path);
+    parents.insert(path.parent_path());
+  }
+  for (const fs::path& parent : parents) {
+    if (Status synced = sync_directory(parent); !synced.ok()) return synced;
+  }
+  return Status::success();
+}
+
+}  // namespace coord::service

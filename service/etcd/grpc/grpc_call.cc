@@ -1,0 +1,311 @@
+#include "service/etcd/grpc/grpc_call.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "raft/base/limits.h"
+
+namespace coord::service::etcd {
+
+namespace {
+
+// A stream produces more once it has no more than this unsent.
+constexpr std::size_t kDrainedBytes = 32 * limits::kKiB;
+// A request up to this size is never refused for its memory: the number of calls bounds that.
+constexpr std::size_t kSmallRequestBytes = 1 * limits::kKiB;
+// While memory is short, a transfer must move by its step in this time.
+constexpr kj::Duration kStallTime = 2 * kj::SECONDS;
+constexpr std::size_t kRequestStepBytes = 64 * limits::kKiB;
+constexpr std::size_t kResponseStepBytes = 16 * limits::kKiB;
+// Clients limit the size of trailers, most of them to 8 KiB, and encoding may triple the text.
+constexpr std::size_t kStatusTextBytesMax = 2 * limits::kKiB;
+
+constexpr Http2Session::Header kHttpOk{":status", "200"};
+constexpr Http2Session::Header kGrpcType{"content-type", "application/grpc"};
+
+std::string number_of(Code code) {
+  return std::to_string(static_cast<int>(code));
+}
+
+std::string text_for_trailer(const CallStatus& status) {
+  return percent_encode(std::string_view(status.message).substr(0, kStatusTextBytesMax));
+}
+
+}  // namespace
+
+GrpcCall::GrpcCall(Context context, Http2Session::StreamId stream)
+    : Call(context.shared, context.logins),
+      session_(context.session),
+      load_(context.load),
+      stream_(stream) {
+  ++load_.calls;
+  ++load_.server.calls;
+}
+
+GrpcCall::~GrpcCall() noexcept {
+  if (!status_) {
+    status_.emplace(CallStatus{.code = Code::kCancelled});
+    load_.server.count_end(head_.method, Code::kCancelled);
+  }
+  handler_.reset();
+  load_.update(share_, {.request_bytes = 0, .response_bytes = 0, .unary = false});
+  --load_.calls;
+  --load_.server.calls;
+}
+
+void GrpcCall::start(const CallStatus& refusal) {
+  if (status_) return;
+  if (!head_.is_grpc()) return answer_plain_http();
+  if (!refusal.ok()) return end(refusal);
+  if (!head_.refusal.ok()) return end(std::move(head_.refusal));
+  if (head_.method == nullptr) return end({Code::kUnimplemented, "the request names no method"});
+  token = std::move(head_.token);
+  requires_leader = head_.requires_leader;
+  account();
+  if (!load_.has_room_for_call() ||
+      (token.size() > kSmallRequestBytes && !load_.has_room_for_request())) {
+    return end(kTooManyRequests);
+  }
+  if (head_.timeout) {
+    if (*head_.timeout == Duration::zero()) return end(kDeadlinePassed);
+    deadline = shared.dependencies.clock.now() + *head_.timeout;
+    deadline_timer_ = shared.timer()
+                          .afterDelay(head_.timeout->count() * kj::NANOSECONDS)
+                          .then([this] { cancel(kDeadlinePassed); })
+                          .eagerlyEvaluate(nullptr);
+  }
+  handler_.emplace(run_handler());
+}
+
+rpc::Task<void> GrpcCall::run_handler() {
+  CallStatus status = co_await serve(*head_.method, *this);
+  end(std::move(status));
+}
+
+bool GrpcCall::is_unary() const {
+  return head_.method == nullptr || head_.method->shape == Method::Shape::kUnary;
+}
+
+void GrpcCall::account() {
+  load_.update(share_, {.request_bytes = input_.size() + served_bytes_ + token.size(),
+                        .response_bytes = output_.held_bytes(),
+                        .unary = is_unary()});
+}
+
+// ---------------------------------------------------------------------------------------------
+// The request
+
+void GrpcCall::on_header(std::string_view name, std::string_view value) {
+  head_.add(name, value);
+}
+
+void GrpcCall::on_data(std::string_view bytes) {
+  if (status_ || head_.method == nullptr || !head_.is_grpc()) return;
+  if (has_received_ && head_.method->shape != Method::Shape::kBothStreams) return;
+  input_progress_.bytes += bytes.size();
+  if (input_.size() == 0 || input_progress_.bytes >= kRequestStepBytes) {
+    input_progress_.restart(now());
+  }
+  input_.feed(bytes);
+  account();
+  if (input_.size() > kSmallRequestBytes && !reserved_ && !load_.has_room_for_request()) {
+    cancel(kTooManyRequests);
+  }
+}
+
+void GrpcCall::on_frame(bool last) {
+  input_ended_ = last;
+  input_changed_.notify();
+}
+
+rpc::Task<bool> GrpcCall::receive(Message& request) {
+  if (served_bytes_ > 0) release_message();
+  while (has_received_ && input_.size() > 0 && !session_.spend_turn()) {
+    co_await session_.next_turn();
+  }
+  CallStatus status = ask_for_message();
+  while (status.ok() && !input_.front()) {
+    if (input_ended_) co_return false;
+    co_await input_changed_.wait();
+    status = ask_for_message();
+  }
+  if (status.ok()) status = take_message(request);
+  if (status.ok()) co_return true;
+  // The handler is running, so it cannot be dropped before the stream closes.
+  end(std::move(status));
+  co_await kj::Promise<void>(kj::NEVER_DONE);
+  co_return false;
+}
+
+// Opens the stream's window as far as the next message needs and memory allows.
+CallStatus GrpcCall::ask_for_message() {
+  if (status_) return {Code::kCancelled, "the call has ended"};
+  // As in etcd, a message that is a little too large gets the error of its handler.
+  const std::size_t bytes_max =
+      std::max(shared.options.limits.request_bytes_max, limits::kEtcdRequestBytesMax);
+  if (CallStatus status = input_.check_front(bytes_max); !status.ok()) return status;
+  const std::size_t wanted = input_.front_bytes();
+  if (input_.size() >= wanted) return {};
+  if (input_ended_) {
+    return input_.size() == 0 ? CallStatus() : CallStatus{Code::kInternal, "unexpected EOF"};
+  }
+  if (wanted > Http2Session::kInitialWindowBytes) {
+    const bool must_give_way = !load_.logged_in && load_.server.large_requests.contended();
+    if (must_give_way) return kTooManyRequests;
+    if (!reserve(wanted)) return {};
+  }
+  const std::size_t window = std::max(wanted, Http2Session::kInitialWindowBytes) - input_.size();
+  session_.allow_input(stream_,
+                       {.bytes = window, .enough = std::max(wanted - input_.size(), window / 2)});
+  return {};
+}
+
+bool GrpcCall::reserve(std::size_t bytes) {
+  if (reserved_) return true;
+  if (!connection_permit_) connection_permit_.emplace(load_.large_requests, bytes, input_changed_);
+  if (!connection_permit_->granted()) return false;
+  if (!server_permit_) server_permit_.emplace(load_.server.large_requests, bytes, input_changed_);
+  if (!server_permit_->granted()) return false;
+  reserved_ = true;
+  input_.reserve_front();
+  input_progress_.restart(now());
+  return true;
+}
+
+CallStatus GrpcCall::take_message(Message& request) {
+  CallStatus status = parse_request(*input_.front(), request, &served_bytes_);
+  if (!status.ok()) return status;
+  has_received_ = true;
+  input_.pop();
+  if (head_.method->shape != Method::Shape::kBothStreams) input_.clear();
+  input_progress_.restart(now());
+  const std::size_t before = share_.request_bytes;
+  account();
+  // Parsing can multiply the size.
+  const bool grew = share_.request_bytes > 2 * before + kSmallRequestBytes;
+  if (grew) session_.spend_turn(served_bytes_);
+  return grew && !load_.has_room_for_request() ? CallStatus(kTooManyRequests) : CallStatus();
+}
+
+void GrpcCall::release_message() {
+  served_bytes_ = 0;
+  release_permits();
+  account();
+}
+
+void GrpcCall::release_permits() {
+  reserved_ = false;
+  server_permit_.reset();
+  connection_permit_.reset();
+}
+
+void GrpcCall::drop_if_request_stalled() {
+  const bool queued = connection_permit_ && !reserved_;
+  if (status_ || queued || now() - input_progress_.since < kStallTime) return;
+  // A campaign, for one, may keep its message for days.
+  if (served_bytes_ > 0) release_permits();
+  if (reserved_ || input_.size() > kSmallRequestBytes) cancel(kTooManyRequests);
+}
+
+// ---------------------------------------------------------------------------------------------
+// The response
+
+void GrpcCall::send(const Message& response) {
+  send_joined({}, response);
+}
+
+void GrpcCall::send_joined(std::vector<std::string> parts, const Message& last) {
+  if (status_) return;
+  if (output_.size() == 0) output_progress_.restart(now());
+  if (CallStatus status = output_.append(last, std::move(parts)); !status.ok()) {
+    return end(std::move(status));
+  }
+  account();
+  if (std::exchange(responding_, true)) return session_.resume(stream_);
+  session_.respond(stream_, *this, {kHttpOk, kGrpcType}, Http2Session::Body::kFollows);
+}
+
+kj::Promise<void> GrpcCall::drained() {
+  if (status_) return kj::NEVER_DONE;
+  if (output_.size() <= kDrainedBytes) return kj::READY_NOW;
+  return drained_.wait();
+}
+
+GrpcCall::Output GrpcCall::take_output(std::span<std::uint8_t> room) {
+  if (broken_off_) return {};
+  Output output{.bytes = output_.take(room)};
+  account();
+  output_progress_.bytes += output.bytes;
+  if (output_progress_.bytes >= kResponseStepBytes) output_progress_.restart(now());
+  if (output_.size() <= kDrainedBytes) drained_.notify();
+  if (output_.size() > 0) return output;
+  output.last = status_.has_value();
+  output.has_trailers = output.last && head_.is_grpc();
+  if (!output.has_trailers) return output;
+  if (status_->ok()) {
+    session_.send_trailers(stream_, {{"grpc-status", "0"}});
+  } else {
+    session_.send_trailers(stream_, {{"grpc-status", number_of(status_->code)},
+                                     {"grpc-message", text_for_trailer(*status_)}});
+  }
+  return output;
+}
+
+void GrpcCall::drop_if_response_stalled() {
+  if (output_.size() > 0 && now() - output_progress_.since >= kStallTime) break_off();
+}
+
+// ---------------------------------------------------------------------------------------------
+// The end
+
+void GrpcCall::end(CallStatus status) {
+  if (status_) return;
+  status_ = std::move(status);
+  load_.server.count_end(head_.method, status_->code);
+  input_.clear();
+  release_message();
+  if (responding_) return session_.resume(stream_);
+  // Clients repeat a refused call by themselves, at another member.
+  const bool repeatable = is_unary() || !handler_;
+  if (repeatable && *status_ == CallStatus(kStopped)) return session_.refuse(stream_);
+  session_.respond(stream_, *this,
+                   {kHttpOk,
+                    kGrpcType,
+                    {"grpc-accept-encoding", "identity"},
+                    {"grpc-status", number_of(status_->code)},
+                    {"grpc-message", text_for_trailer(*status_)}},
+                   Http2Session::Body::kNone);
+}
+
+void GrpcCall::cancel(CallStatus status) {
+  end(std::move(status));
+  handler_.reset();
+}
+
+void GrpcCall::shut_down() {
+  if (handler_ && (!is_unary() || !has_received_)) cancel(kStopped);
+}
+
+void GrpcCall::on_no_leader() {
+  if (requires_leader && !is_unary()) cancel(kNoLeader);
+}
+
+void GrpcCall::break_off() {
+  if (std::exchange(broken_off_, true)) return;
+  cancel({Code::kResourceExhausted, "the client does not read"});
+  output_.clear();
+  account();
+  session_.break_off(stream_);
+}
+
+void GrpcCall::answer_plain_http() {
+  status_.emplace();
+  if (!head_.is_head) output_.append_bytes("HTTP/2 serves only gRPC here: use HTTP/1.1.\n");
+  session_.respond(stream_, *this,
+                   {{":status", "415"},
+                    {"content-type", "text/plain; charset=utf-8"},
+                    {"x-content-type-options", "nosniff"}},
+                   Http2Session::Body::kFollows);
+}
+
+}  // namespace coord::service::etcd

@@ -1,0 +1,114 @@
+// One gRPC call: an HTTP/2 request on one side, and its handler on the other. Loop thread.
+#pragma once
+
+#include <kj/async.h>
+#include <kj/timer.h>
+
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+#include <span>
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "service/etcd/call.h"
+#include "service/etcd/grpc/grpc_framing.h"
+#include "service/etcd/grpc/grpc_load.h"
+#include "service/etcd/grpc/http2_session.h"
+
+namespace coord::service::etcd {
+
+class GrpcCall final : public Call, public Http2Session::Request {
+ public:
+  // All of these must outlive the call.
+  struct Context {
+    Shared& shared;
+    Logins& logins;
+    Http2Session& session;
+    ConnectionLoad& load;
+  };
+
+  GrpcCall(Context context, Http2Session::StreamId stream);
+  ~GrpcCall() noexcept;
+
+  bool has_head() const { return has_head_; }
+  // Runs the handler, unless the request is refused: by `refusal`, or for a fault of its own.
+  void start(const CallStatus& refusal);
+
+  // These drop the handler, so no handler may be running.
+  // Ends the call after the responses that are queued.
+  void cancel(CallStatus status);
+  // Ends the call unless it is a unary one that may be having its effect.
+  void shut_down();
+  void on_no_leader();
+  // Ends the call if it holds memory for its request or its response, but makes no progress.
+  void drop_if_request_stalled();
+  void drop_if_response_stalled();
+  // Resets the stream, and frees the responses that are queued.
+  void break_off();
+
+  std::size_t response_bytes() const { return share_.response_bytes; }
+  kj::TimePoint last_response_progress() const { return output_progress_.since; }
+
+ private:
+  // When a transfer last began, or moved by a step.
+  struct Progress {
+    void restart(kj::TimePoint now) { *this = {now, 0}; }
+    kj::TimePoint since = kj::origin<kj::TimePoint>();
+    std::size_t bytes = 0;
+  };
+
+  rpc::Task<bool> receive(Message& request) override;
+  void send(const Message& response) override;
+  void send_joined(std::vector<std::string> parts, const Message& last) override;
+  kj::Promise<void> drained() override;
+
+  void on_header(std::string_view name, std::string_view value) override;
+  void on_head_complete() override { has_head_ = true; }
+  void on_data(std::string_view bytes) override;
+  void on_frame(bool last) override;
+  Output take_output(std::span<std::uint8_t> room) override;
+
+  rpc::Task<void> run_handler();
+  CallStatus ask_for_message();
+  bool reserve(std::size_t bytes);
+  CallStatus take_message(Message& request);
+  void release_message();
+  void release_permits();
+  void end(CallStatus status);
+  void answer_plain_http();
+  void account();
+  bool is_unary() const;
+  kj::TimePoint now() const { return shared.timer().now(); }
+
+  Http2Session& session_;
+  ConnectionLoad& load_;
+  const Http2Session::StreamId stream_;
+  ConnectionLoad::Share share_;
+  RequestHead head_;
+  bool has_head_ = false;
+
+  MessageReader input_;
+  bool input_ended_ = false;
+  bool has_received_ = false;     // the handler has taken a message
+  std::size_t served_bytes_ = 0;  // of the message that the handler has
+  Progress input_progress_;
+  http::Signal input_changed_;
+  // For a large message, from its prefix until it has been served.
+  std::optional<ByteSemaphore::Permit> connection_permit_;
+  std::optional<ByteSemaphore::Permit> server_permit_;
+  bool reserved_ = false;  // both are granted, and the window is open
+
+  MessageWriter output_;
+  bool responding_ = false;  // the headers are queued, and a body follows
+  bool broken_off_ = false;
+  Progress output_progress_;
+  Broadcast drained_;
+
+  std::optional<CallStatus> status_;  // set once the call has ended
+  kj::Promise<void> deadline_timer_ = nullptr;
+  std::optional<rpc::Task<void>> handler_;
+};
+
+}  // namespace coord::service::etcd

@@ -1,0 +1,284 @@
+// etcd's Lease service. Its ids are Coord's, read as signed numbers. Its TTLs are whole seconds.
+#include <algorithm>
+#include <array>
+#include <chrono>
+#include <cstdint>
+#include <set>
+#include <span>
+#include <string>
+#include <string_view>
+#include <utility>
+#include <vector>
+
+#include "service/api/codec.h"
+#include "service/etcd/convert.h"
+#include "service/etcd/handlers/handlers.h"
+#include "service/http/connection.h"
+
+namespace coord::service::etcd {
+
+namespace {
+
+// As in etcd with its default settings.
+constexpr std::int64_t kTtlSecondsMin = 2;
+constexpr std::int64_t kTtlSecondsMax = 9'000'000'000;
+constexpr KnownError kTtlTooLarge{Code::kOutOfRange, "etcdserver: too large lease TTL"};
+
+// For a client without a deadline. A lease with very many keys takes many entries to revoke.
+constexpr seconds kRevokeTimeout{60};
+constexpr std::size_t kLeaseWriteBytes = 160;
+// Keys of a lease, or leases, that are handled in one turn of the loop.
+constexpr int kLeaseItemsPerTurn = 1000;
+
+// Rounded down, so that a client does not count on more time than it has. Never 0: clients take
+// that for the end of the lease.
+std::int64_t ttl_seconds(std::uint64_t ttl_ms) {
+  return std::max<std::int64_t>(static_cast<std::int64_t>(ttl_ms / 1000), 1);
+}
+
+// Rounded down as in etcd, where a new lease of 60 s has 59 left. Coord's milliseconds are rounded
+// up. A lease of under a second can only be a native client's.
+std::int64_t remaining_seconds(schema::LeaseInfo::Reader lease) {
+  if (lease.getTtlMs() < 1000) return 1;
+  return static_cast<std::int64_t>((std::max<std::uint64_t>(lease.getRemainingMs(), 1) - 1) / 1000);
+}
+
+bool is_unknown_lease(schema::Failure::Reader failure) {
+  return decode(failure).code == ErrorCode::kLeaseNotFound;
+}
+
+// The leader has answered, but the header must name the member that the client called.
+rpc::Task<void> fill_lease_header(Call& call, std::uint64_t revision, pb::Header& header) {
+  co_await local_header(call, header);
+  header.set_revision(std::max<std::int64_t>(static_cast<std::int64_t>(revision), 1));
+}
+
+rpc::Task<CallStatus> revoke_lease(Call& call, const pb::LeaseRef& request, pb::Done& response) {
+  if (request.id() == 0) co_return kLeaseNotFound;
+  const Instant deadline =
+      call.deadline.value_or(call.shared.dependencies.clock.now() + kRevokeTimeout);
+  auto writing =
+      call.login->batcher().write({.request_bytes = kLeaseWriteBytes, .has_range = true}, deadline,
+                                  [&request](schema::Write::Builder write) {
+                                    write.setLeaseRevoke(static_cast<std::uint64_t>(request.id()));
+                                  });
+  const auto answer = co_await kj::mv(writing);
+  if (answer.error) co_return to_status(*answer.error);
+  const auto result = answer.result;
+  co_await fill_lease_header(call, result.getRevision(), *response.mutable_header());
+  co_return CallStatus();
+}
+
+// --- Keep-alive ----------------------------------------------------------------------------------
+
+// A renewal that has no answer after this long is sent once more, and both continue. It may have
+// gone to a leader that has become silent, and the lease could expire before that call times out.
+constexpr milliseconds kRenewalResend{500};
+constexpr milliseconds kRenewalRetryPause{50};
+// After this long the stream ends, and the client continues on another member.
+constexpr seconds kRenewalPatience{5};
+
+using RenewReply = capnp::Response<schema::Lease::RenewResults>;
+
+// `ids` must outlive the promise.
+kj::Promise<RenewReply> send_renewals(Call& call, std::span<const std::uint64_t> ids) {
+  auto request = call.services().getLease().renewRequest();
+  request.setIds(kj::arrayPtr(ids.data(), ids.size()));
+  request.setUrgent(true);
+  kj::Promise<RenewReply> reply = request.send();
+  return reply.exclusiveJoin(
+      call.shared.timer().afterDelay(to_kj(kRenewalResend)).then([&call, ids] {
+        return send_renewals(call, ids);
+      }));
+}
+
+// Whether a change of leader explains the error. Repeating a renewal does no harm.
+bool is_failover(const Error& error) {
+  return error.outcome != Outcome::kNotApplied || error.code == ErrorCode::kNotLeader ||
+         error.code == ErrorCode::kUnreachable || error.code == ErrorCode::kConnectionLost;
+}
+
+// Only a lease that is known to have ended gets TTL 0. Any other refusal ends the stream, after the
+// stream's other leases have their answers.
+CallStatus answer_renewals(Call& call, std::span<const std::uint64_t> ids,
+                           capnp::List<schema::RenewResult>::Reader results,
+                           pb::LeaseResponse& response) {
+  if (results.size() != ids.size()) return {Code::kInternal, "renewals are missing in the reply"};
+  CallStatus status;
+  for (unsigned i = 0; i < results.size(); ++i) {
+    if (results[i].isFailure() && !is_unknown_lease(results[i].getFailure())) {
+      status = to_status(results[i].getFailure());
+      continue;
+    }
+    response.set_id(static_cast<std::int64_t>(ids[i]));
+    response.set_ttl(results[i].isFailure() ? 0 : ttl_seconds(results[i].getTtlMs()));
+    call.send(response);
+  }
+  return status;
+}
+
+rpc::Task<CallStatus> renew_leases(Call& call, std::span<const std::uint64_t> ids) {
+  // From before the renewal, so that no lease is reported alive at the revision that ended it.
+  pb::LeaseResponse response;
+  co_await local_header(call, *response.mutable_header());
+  const Clock& clock = call.shared.dependencies.clock;
+  const Instant give_up = clock.now() + kRenewalPatience;
+  for (;;) {
+    const auto reply = co_await send_renewals(call, ids);
+    if (!reply.hasFailure()) co_return answer_renewals(call, ids, reply.getResults(), response);
+    const Error error = decode(reply.getFailure());
+    if (!is_failover(error) || clock.now() >= give_up) co_return to_status(error);
+    co_await clock.timer.afterDelay(to_kj(kRenewalRetryPause));
+  }
+}
+
+// The requests that arrive during one renewal form the next.
+struct RenewalQueue {
+  std::vector<std::uint64_t> ids;
+  bool ended = false;  // the client has sent its last request
+  http::Signal filled;
+  http::Signal emptied;
+};
+
+rpc::Task<void> gather_renewals(Call& call, RenewalQueue& queue) {
+  pb::LeaseRef request;
+  while (!queue.ended) {
+    const bool received = co_await call.receive(request);
+    if (received) queue.ids.push_back(static_cast<std::uint64_t>(request.id()));
+    queue.ended = !received;
+    queue.filled.notify();
+    while (queue.ids.size() >= call.shared.options.limits.call_operations_max) {
+      co_await queue.emptied.wait();
+    }
+  }
+}
+
+rpc::Task<CallStatus> keep_alive(Call& call) {
+  RenewalQueue queue;
+  const rpc::Task<void> gathering = gather_renewals(call, queue);
+  for (;;) {
+    while (queue.ids.empty() && !queue.ended) co_await queue.filled.wait();
+    if (queue.ids.empty()) co_return CallStatus();
+    const std::vector<std::uint64_t> ids = std::exchange(queue.ids, {});
+    queue.emptied.notify();
+    CallStatus status = co_await renew_leases(call, ids);
+    if (!status.ok()) co_return status;
+    co_await call.drained();
+  }
+}
+
+// --- Queries -------------------------------------------------------------------------------------
+
+// Both answers may be large, so they are serialized in parts, one in each turn of the loop.
+
+rpc::Task<CallStatus> time_to_live(Call& call) {
+  pb::TimeToLiveRequest request;
+  const bool received = co_await call.receive(request);
+  if (!received) co_return kNoRequest;
+  pb::TimeToLiveResponse response;
+  response.set_id(request.id());
+  std::vector<std::string> parts;
+  std::string after;
+  std::uint64_t revision = 0;
+  for (bool more = true; more;) {
+    auto get = call.services().getLease().getRequest();
+    get.setId(static_cast<std::uint64_t>(request.id()));
+    get.setWithoutKeys(!request.keys());
+    get.setLimit(kLeaseItemsPerTurn);
+    get.setAfter(to_data(after));
+    const auto page = co_await get.send();
+    revision = page.getHeader().getRevision();
+    if (page.hasFailure()) {
+      if (!is_unknown_lease(page.getFailure())) co_return to_status(page.getFailure());
+      response.set_ttl(-1);
+      response.clear_grantedttl();
+      parts.clear();
+      break;
+    }
+    response.set_ttl(remaining_seconds(page.getInfo()));
+    response.set_grantedttl(ttl_seconds(page.getInfo().getTtlMs()));
+    if (!request.keys() || page.getKeys().size() == 0) break;
+    pb::TimeToLiveResponse part;
+    for (const auto key : page.getKeys()) part.add_keys(key.begin(), key.size());
+    after = *part.keys().rbegin();
+    parts.push_back(part.SerializeAsString());
+    more = page.getMore();
+  }
+  co_await fill_lease_header(call, revision, *response.mutable_header());
+  call.send_joined(std::move(parts), response);
+  co_return CallStatus();
+}
+
+// In the order of their expiry, as etcd lists them.
+rpc::Task<CallStatus> list_leases(Call& call) {
+  pb::Empty request;
+  const bool received = co_await call.receive(request);
+  if (!received) co_return kNoRequest;
+  const Clock& clock = call.shared.dependencies.clock;
+  std::set<std::pair<Instant, std::uint64_t>> by_expiry;
+  std::uint64_t after = 0;
+  for (bool more = true; more;) {
+    auto list = call.services().getLease().listRequest();
+    list.setAfter(after);
+    const auto page = co_await list.send();
+    if (page.hasFailure()) co_return to_status(page.getFailure());
+    const Instant now = clock.now();
+    for (const auto lease : page.getLeases()) {
+      after = lease.getId();
+      by_expiry.emplace(now + milliseconds(lease.getRemainingMs()), after);
+    }
+    more = page.getMore();
+  }
+  std::vector<std::string> parts;
+  pb::LeasesResponse response;
+  while (!by_expiry.empty()) {
+    response.add_leases()->set_id(static_cast<std::int64_t>(by_expiry.begin()->second));
+    by_expiry.erase(by_expiry.begin());
+    if (response.leases_size() < kLeaseItemsPerTurn) continue;
+    parts.push_back(response.SerializeAsString());
+    response.Clear();
+    co_await clock.timer.afterDelay(0 * kj::NANOSECONDS);
+  }
+  co_await local_header(call, *response.mutable_header());
+  call.send_joined(std::move(parts), response);
+  co_return CallStatus();
+}
+
+}  // namespace
+
+rpc::Task<CallStatus> grant_lease(Call& call, const pb::GrantRequest& request,
+                                  pb::LeaseResponse& response) {
+  if (request.ttl() > kTtlSecondsMax) co_return kTtlTooLarge;
+  const auto longest = static_cast<std::uint64_t>(call.shared.options.limits.lease_ttl_max.count());
+  const std::int64_t ttl = std::min(std::max(request.ttl(), kTtlSecondsMin), ttl_seconds(longest));
+  const Batcher::FillWrite fill = [&request, ttl](schema::Write::Builder write) {
+    // Without a nonce, so that a second grant of the id fails.
+    auto grant = write.initLeaseGrant();
+    grant.setId(static_cast<std::uint64_t>(request.id()));
+    grant.setTtlMs(static_cast<std::uint64_t>(ttl) * 1000);
+    grant.setName("etcd");
+  };
+  auto writing =
+      call.login->batcher().write({.request_bytes = kLeaseWriteBytes}, call.deadline, fill);
+  const auto answer = co_await kj::mv(writing);
+  if (answer.error) co_return to_status(*answer.error);
+  const auto result = answer.result;
+  response.set_id(static_cast<std::int64_t>(result.getLeaseGrant().getId()));
+  response.set_ttl(ttl);
+  co_await fill_lease_header(call, result.getRevision(), *response.mutable_header());
+  co_return CallStatus();
+}
+
+std::span<const Method> lease_methods() {
+  static constexpr std::array kMethods = {
+      Method{"/etcdserverpb.Lease/LeaseGrant", "/lease/grant", unary<grant_lease>},
+      Method{"/etcdserverpb.Lease/LeaseRevoke", "/lease/revoke", unary<revoke_lease>},
+      Method{"/etcdserverpb.Lease/LeaseKeepAlive", "/lease/keepalive", keep_alive,
+             Method::Kind::kData, Method::Shape::kBothStreams},
+      Method{"/etcdserverpb.Lease/LeaseTimeToLive", "/lease/timetolive", time_to_live},
+      Method{"/etcdserverpb.Lease/LeaseLeases", "/lease/leases", list_leases},
+  };
+  return kMethods;
+}
+
+}  // namespace coord::service::etcd

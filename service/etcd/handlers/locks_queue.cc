@@ -1,0 +1,245 @@
+#include "service/etcd/handlers/locks_queue.h"
+
+#include <fmt/format.h>
+#include <kj/common.h>
+
+#include <array>
+#include <memory>
+#include <utility>
+
+#include "service/etcd/convert.h"
+#include "service/etcd/handlers/handlers.h"
+#include "service/etcd/handlers/locks_events.h"
+
+namespace coord::service::etcd {
+
+namespace {
+
+constexpr std::int64_t kImplicitLeaseSeconds = 60;
+constexpr int kEnterAttemptsMax = 3;
+
+bool is_temporary(const CallStatus& status) {
+  return status == CallStatus(kNoLeader) || status == CallStatus(kTimedOut) ||
+         status == CallStatus(kTooManyRequests);
+}
+
+// Acts with a call's login, and may outlive the call and its connection.
+class BackgroundCall final : public Call {
+ public:
+  // `unused` stands in for the connection's logins.
+  BackgroundCall(const Call& origin, Logins& unused) : Call(origin.shared, unused) {
+    login = origin.login;
+  }
+  ~BackgroundCall() noexcept {}
+
+ private:
+  rpc::Task<bool> receive(Message&) override { co_return false; }
+  void send(const Message&) override {}
+  kj::Promise<void> drained() override { return kj::READY_NOW; }
+};
+
+// One call's key in the queue. It outlives a cancelled call: the put may be in flight, and only its
+// result shows what to remove.
+class QueueEntry final {
+ public:
+  QueueEntry(const Call& origin, const Contender& contender, std::int64_t lease)
+      : key(fmt::format("{}/{:x}", contender.name, lease)),
+        logins_(origin.shared, {}),
+        call_(origin, logins_),
+        entering_(enter(entering_txn(contender, lease)).promise().fork()) {}
+  ~QueueEntry() noexcept {}
+
+  kj::Promise<CallStatus> entered() { return entering_.addBranch(); }
+
+  static rpc::Task<void> withdraw(std::shared_ptr<QueueEntry> entry) {
+    entry->abandoned_ = true;
+    const CallStatus entered = co_await entry->entered();
+    if (!entered.ok()) co_return;
+    const LoginPtr login = entry->call_.login;
+    const auto renewing = login->keep_alive();
+    // A key that was there before, and is the oldest, is a lock that its lease holds.
+    for (RetryPause pause; entry->created != entry->header.revision() && !entry->waited;) {
+      const pb::RangeRequest oldest = first_in_queue(entry->key.substr(0, entry->key.rfind('/')));
+      pb::RangeResponse found;
+      const CallStatus status = co_await read_range(entry->call_, oldest, found);
+      if (is_temporary(status)) {
+        co_await pause.wait(entry->call_);
+        continue;
+      }
+      if (!status.ok() || found.kvs().empty() || found.kvs(0).key() == entry->key) co_return;
+      entry->waited = true;
+    }
+    pb::TxnRequest txn;
+    pb::Compare& unchanged = *txn.add_compare();
+    unchanged.set_key(entry->key);
+    unchanged.set_target(pb::Compare::MOD);
+    unchanged.set_mod_revision(entry->header.revision());
+    txn.add_success()->mutable_request_delete_range()->set_key(entry->key);
+    // The key would block the queue for as long as its lease is renewed, so do not give up.
+    for (RetryPause pause;;) {
+      pb::TxnResponse response;
+      const CallStatus status = co_await run_txn(entry->call_, txn, response);
+      if (!is_temporary(status)) co_return;
+      co_await pause.wait(entry->call_);
+    }
+  }
+
+  const std::string key;
+  // Once it has entered: the header of the put, and the key's create revision.
+  pb::Header header;
+  std::int64_t created = 0;
+  // An older key was seen.
+  bool waited = false;
+
+ private:
+  // Unlike etcd, this also puts a key that exists. A client that lost its connection calls again,
+  // and the new mod revision keeps the old call's withdraw() from deleting a lock that it now
+  // holds.
+  pb::TxnRequest entering_txn(const Contender& contender, std::int64_t lease) const {
+    pb::TxnRequest txn;
+    require_created(key, 0, txn);
+    pb::PutRequest& put = *txn.add_success()->mutable_request_put();
+    put.set_key(key);
+    put.set_value(contender.value.value_or(""));
+    put.set_lease(lease);
+    pb::PutRequest& put_again = *txn.add_failure()->mutable_request_put();
+    put_again = put;
+    put_again.set_ignore_value(!contender.value);
+    txn.add_failure()->mutable_request_range()->set_key(key);
+    return txn;
+  }
+
+  // Repeats a put whose outcome is unknown, so that no key is left that nobody waits on.
+  rpc::Task<CallStatus> enter(pb::TxnRequest txn) {
+    for (int attempt = 1;; ++attempt) {
+      pb::TxnResponse response;
+      const CallStatus status = co_await run_txn(call_, txn, response);
+      if (status.ok()) {
+        header = response.header();
+        created = response.succeeded()
+                      ? header.revision()
+                      : response.responses(1).response_range().kvs(0).create_revision();
+        co_return status;
+      }
+      if (attempt > 1 && is_temporary(status) && status != CallStatus(kTimedOut))
+        co_return kTimedOut;
+      if (status != CallStatus(kTimedOut) || abandoned_ || attempt == kEnterAttemptsMax) {
+        co_return status;
+      }
+    }
+  }
+
+  Logins logins_;
+  BackgroundCall call_;
+  bool abandoned_ = false;
+  kj::ForkedPromise<CallStatus> entering_;
+};
+
+// A lease with very many keys ends before the last of them is deleted.
+rpc::Task<CallStatus> check_lease_lives(Call& call, std::int64_t lease, KnownError lost) {
+  auto get = call.services().getLease().getRequest();
+  get.setId(static_cast<std::uint64_t>(lease));
+  get.setWithoutKeys(true);
+  const auto reply = co_await get.send();
+  if (!reply.hasFailure()) co_return CallStatus();
+  const CallStatus status = to_status(reply.getFailure());
+  if (status == CallStatus(kLeaseNotFound)) co_return lost;
+  co_return status;
+}
+
+// Reads the key before the entry's, if the entry's still exists.
+pb::TxnRequest predecessor_txn(const std::string& name, const QueueEntry& entry) {
+  pb::TxnRequest txn;
+  require_created(entry.key, entry.created, txn);
+  pb::RangeRequest& range = *txn.add_success()->mutable_request_range();
+  range = first_in_queue(name);
+  range.set_sort_order(pb::RangeRequest::DESCEND);
+  range.set_max_create_revision(entry.created - 1);
+  range.set_keys_only(true);
+  return txn;
+}
+
+// Each waiter watches only its own key and the one before it, so a release wakes one waiter.
+// `header` is that of the last read.
+rpc::Task<CallStatus> wait_until_first(Call& call, const Contender& contender, QueueEntry& entry,
+                                       pb::Header& header) {
+  const pb::TxnRequest txn = predecessor_txn(contender.name, entry);
+  for (;;) {
+    pb::TxnResponse response;
+    CallStatus status = co_await run_txn(call, txn, response);
+    if (!status.ok()) co_return status;
+    if (!response.succeeded()) co_return contender.lost;
+    header = response.header();
+    const auto& older = response.responses(0).response_range().kvs();
+    // For a key of revision 1 the bound is 0, which means none.
+    if (older.empty() || older[0].create_revision() >= entry.created) co_return CallStatus();
+    entry.waited = true;
+    const std::array keys = {Keys{older[0].key(), {}}, Keys{entry.key, {}}};
+    KeyEvents deletes(call, keys, header.revision() + 1, KeyEvents::Kinds::kDeletes);
+    pb::Event event;
+    status = co_await deletes.next(event);
+    if (!status.ok() && status != CallStatus(kCompacted)) co_return status;
+  }
+}
+
+}  // namespace
+
+rpc::Task<CallStatus> contend(Call& call, const Contender& contender, pb::CampaignResponse& won) {
+  if (contender.name.size() >= call.shared.options.limits.key_bytes_max) co_return kRequestTooLarge;
+  std::int64_t lease = contender.lease;
+  if (lease == 0) {
+    pb::GrantRequest terms;
+    terms.set_ttl(kImplicitLeaseSeconds);
+    pb::LeaseResponse granted;
+    const CallStatus status = co_await grant_lease(call, terms, granted);
+    if (!status.ok()) co_return status;
+    lease = granted.id();
+  }
+  const auto entry = std::make_shared<QueueEntry>(call, contender, lease);
+  bool holds = false;
+  const auto withdrawal = kj::defer([&holds, &entry, &shared = call.shared] {
+    if (!holds) shared.detach(QueueEntry::withdraw(entry));
+  });
+  CallStatus status = co_await entry->entered();
+  if (!status.ok()) co_return status;
+  for (RetryPause pause;;) {
+    status = co_await wait_until_first(call, contender, *entry, *won.mutable_header());
+    if (status.ok() && entry->waited) {
+      status = co_await check_lease_lives(call, lease, contender.lost);
+    }
+    if (status.ok()) break;
+    if (!wait_continues(call, status)) co_return status;
+    co_await pause.wait(call);
+  }
+  holds = true;
+  if (!entry->waited) won.mutable_header()->set_revision(entry->header.revision());
+  pb::Candidacy& candidacy = *won.mutable_leader();
+  candidacy.set_name(contender.name);
+  candidacy.set_key(entry->key);
+  candidacy.set_rev(entry->created);
+  candidacy.set_lease(lease);
+  co_return CallStatus();
+}
+
+pb::RangeRequest first_in_queue(const std::string& name) {
+  pb::RangeRequest range;
+  range.set_key(name + '/');
+  range.set_range_end(name + static_cast<char>('/' + 1));
+  range.set_sort_target(pb::RangeRequest::CREATE);
+  range.set_sort_order(pb::RangeRequest::ASCEND);
+  range.set_limit(1);
+  return range;
+}
+
+void require_created(const std::string& key, std::int64_t revision, pb::TxnRequest& txn) {
+  pb::Compare& compare = *txn.add_compare();
+  compare.set_key(key);
+  compare.set_target(pb::Compare::CREATE);
+  compare.set_create_revision(revision);
+}
+
+bool wait_continues(const Call& call, const CallStatus& status) {
+  return is_temporary(status) && !(call.requires_leader && status == CallStatus(kNoLeader));
+}
+
+}  // namespace coord::service::etcd

@@ -1,0 +1,257 @@
+#include "service/etcd/handlers/range.h"
+
+#include <cstdint>
+#include <iterator>
+#include <optional>
+#include <set>
+#include <utility>
+
+#include "raft/base/limits.h"
+#include "service/api/codec.h"
+#include "service/etcd/convert.h"
+#include "service/etcd/handlers/handlers.h"
+#include "service/etcd/handlers/kv_operations.h"
+#include "service/state/selection.h"
+
+namespace coord::service::etcd {
+
+namespace {
+
+// What an item takes beside its key and value: serialized, and as an object.
+constexpr std::size_t kSerializedItemBytes = 32;
+constexpr std::size_t kItemObjectBytes = 192;
+// A small response never waits for large ones.
+constexpr std::size_t kUncountedBytes = 64 * limits::kKiB;
+
+Batcher::Freshness freshness_of(const pb::RangeRequest& request) {
+  return request.serializable() ? Batcher::Freshness::kSerializable
+                                : Batcher::Freshness::kLinearizable;
+}
+
+// The first keys in the order that a request asks for. They are sorted as they arrive, because
+// sorting them all at the end would block the loop.
+class SelectedKeys {
+ public:
+  explicit SelectedKeys(const pb::RangeRequest& request)
+      : selection_(selection_of(request)),
+        limit_(limit_of(request)),
+        keys_only_(request.keys_only()),
+        items_(Order{selection_}) {}
+
+  void offer(schema::KeyValue::Reader record) {
+    KeyValue item{.key = std::string(view(record.getKey())),
+                  .value = std::string(view(record.getValue())),
+                  .create_revision = Revision(record.getCreateRevision()),
+                  .mod_revision = Revision(record.getModRevision()),
+                  .version = record.getVersion(),
+                  .lease = LeaseId(record.getLease())};
+    if (!selection_.admits(item)) return;
+    bytes_ += bytes_of(item);
+    items_.insert(std::move(item));
+    if (items_.size() <= limit_) return;
+    more_ = true;
+    bytes_ -= bytes_of(items_.extract(std::prev(items_.end())).value());
+  }
+
+  // Returns whether any are left.
+  bool move_page_to(pb::RangeResponse& response) {
+    const std::size_t bytes_before = bytes_;
+    for (std::size_t i = 0; i < Pages::kKeysMax && !items_.empty(); ++i) {
+      if (bytes_before - bytes_ >= limits::kResponseBytesMax) break;
+      KeyValue item = std::move(items_.extract(items_.begin()).value());
+      bytes_ -= bytes_of(item);
+      pb::KeyValue& out = *response.add_kvs();
+      out.set_key(std::move(item.key));
+      if (!keys_only_) out.set_value(std::move(item.value));
+      out.set_create_revision(static_cast<std::int64_t>(item.create_revision.value()));
+      out.set_mod_revision(static_cast<std::int64_t>(item.mod_revision.value()));
+      out.set_version(static_cast<std::int64_t>(item.version));
+      out.set_lease(static_cast<std::int64_t>(item.lease.value()));
+    }
+    return !items_.empty();
+  }
+
+  std::size_t bytes() const { return bytes_; }
+  bool more() const { return more_; }
+
+ private:
+  using Order = Selector<KeyValue>::Order;
+
+  static std::size_t bytes_of(const KeyValue& item) {
+    return item.key.size() + item.value.size() + kItemObjectBytes;
+  }
+
+  const Selection selection_;
+  const std::size_t limit_;
+  const bool keys_only_;
+  std::set<KeyValue, Order> items_;
+  std::size_t bytes_ = 0;
+  bool more_ = false;
+};
+
+// The most frequent read, which shares a call with others. Nullopt if it needs a call of its own.
+rpc::Task<std::optional<CallStatus>> read_one_key(Call& call, const pb::RangeRequest& request,
+                                                  pb::RangeResponse& response) {
+  const PageQuery query = query_of(request);
+  auto reading =
+      call.login->batcher().read(freshness_of(request), call.deadline,
+                                 [&query](schema::Read::Builder out) { convert(query, out); });
+  const auto answer = co_await kj::mv(reading);
+  if (const auto& error = answer.error) {
+    const bool crowded_out =
+        error->code == ErrorCode::kOverloaded && error->retry_after.count() == 0;
+    const bool overtaken = error->code == ErrorCode::kCompacted && query.revision == 0;
+    if (crowded_out || overtaken) co_return std::nullopt;
+    co_return to_status(*error);
+  }
+  const auto range = answer.result.getRange();
+  convert(answer.header, *response.mutable_header());
+  if (query.revision == 0) set_revision(range.getRevision(), *response.mutable_header());
+  convert(range, response);
+  co_return CallStatus();
+}
+
+rpc::Task<CallStatus> read_pages(Call& call, const pb::RangeRequest& request,
+                                 pb::RangeResponse& response, Delivery delivery) {
+  const bool sends = delivery == Delivery::kSend;
+  Snapshot snapshot(call, freshness_of(request));
+  for (;;) {
+    std::vector<std::string> parts;
+    RangeReader reader(call.shared, snapshot, sends ? &parts : nullptr);
+    response.Clear();
+    CallStatus status = co_await reader.read(request, response);
+    if (snapshot.restart_after(status)) continue;
+    if (!status.ok()) co_return status;
+    *response.mutable_header() = snapshot.header();
+    if (!sends) co_return status;
+    if (parts.empty()) {
+      call.send(response);
+    } else {
+      call.send_joined(std::move(parts), response);
+      response = pb::RangeResponse();
+      co_await call.drained();
+    }
+    co_return status;
+  }
+}
+
+rpc::Task<CallStatus> answer_range(Call& call, const pb::RangeRequest& request,
+                                   pb::RangeResponse& response, Delivery delivery) {
+  const bool sends = delivery == Delivery::kSend;
+  if (CallStatus status = check(request); !status.ok()) co_return status;
+  if (request.serializable()) co_await await_own_writes(call);
+  if (Keys::of(request).is_single() && !selects(request)) {
+    std::optional<CallStatus> status = co_await read_one_key(call, request, response);
+    if (status && status->ok() && sends) call.send(response);
+    if (status) co_return std::move(*status);
+  }
+  co_return co_await read_pages(call, request, response, delivery);
+}
+
+}  // namespace
+
+rpc::Task<CallStatus> serve_range(Call& call) {
+  // Short, because clients repeat a read, and another member may have a leader.
+  constexpr milliseconds kReadPatience{1000};
+  return serve_request(call, answer_range, kReadPatience, Delivery::kSend);
+}
+
+rpc::Task<CallStatus> read_range(Call& call, const pb::RangeRequest& request,
+                                 pb::RangeResponse& response) {
+  return answer_range(call, request, response, Delivery::kReturn);
+}
+
+rpc::Task<CallStatus> RangeReader::read(const pb::RangeRequest& request,
+                                        pb::RangeResponse& response) {
+  auto reading =
+      selects(request) ? read_selected(request, response) : read_in_key_order(request, response);
+  CallStatus status = co_await std::move(reading);
+  if (status.ok() && is_large()) status = co_await make_room();
+  co_return status;
+}
+
+rpc::Task<CallStatus> RangeReader::make_room() {
+  return share_.resize(bytes_ > kUncountedBytes ? bytes_ : 0);
+}
+
+void RangeReader::append(schema::KeyValue::Reader item, pb::RangeResponse& response) {
+  convert(item, *response.add_kvs());
+  bytes_ += item.getKey().size() + item.getValue().size() +
+            (parts_ != nullptr ? kSerializedItemBytes : kItemObjectBytes);
+}
+
+rpc::Task<CallStatus> RangeReader::read_in_key_order(const pb::RangeRequest& request,
+                                                     pb::RangeResponse& response) {
+  const std::size_t limit = limit_of(request);
+  Pages pages(snapshot_, query_of(request));
+  std::size_t returned = 0;
+  for (;;) {
+    CallStatus status = co_await pages.next(limit - returned);
+    if (!status.ok()) co_return status;
+    for (const auto item : pages.page().getItems()) append(item, response);
+    returned += pages.page().getItems().size();
+    if (pages.done() || returned == limit) break;
+    end_part(response);
+    status = co_await make_room();
+    if (!status.ok()) co_return status;
+  }
+  const CallStatus status = co_await count(Keys::of(request), pages, response);
+  response.set_more(!request.count_only() && static_cast<std::size_t>(response.count()) > returned);
+  co_return status;
+}
+
+// Counts the whole range. Unless `pages` is done, `response` ends with the last key that was read.
+rpc::Task<CallStatus> RangeReader::count(const Keys& keys, Pages& pages,
+                                         pb::RangeResponse& response) {
+  const std::uint64_t returned = pages.page().getCount();
+  std::optional<std::uint64_t> total = returned;
+  if (!pages.done()) {
+    RememberedCounts::Scope scope{pages.page().getRevision(), keys.skips_reserved(),
+                                  std::string(keys.range_end)};
+    total = shared_.range_counts.count_from(scope, keys.key);
+    if (!total) {
+      // Counts take turns, so many pages may wait here.
+      CallStatus status = co_await make_room();
+      if (status.ok()) status = co_await pages.count_rest();
+      if (!status.ok()) co_return status;
+      total = pages.page().getCount();
+    }
+    shared_.range_counts.remember(std::move(scope), response.kvs().rbegin()->key(),
+                                  *total - returned);
+  }
+  response.set_count(static_cast<std::int64_t>(*total));
+  co_return CallStatus();
+}
+
+rpc::Task<CallStatus> RangeReader::read_selected(const pb::RangeRequest& request,
+                                                 pb::RangeResponse& response) {
+  SelectedKeys selected(request);
+  PageQuery query = query_of(request);
+  query.keys_only = request.keys_only() && request.sort_target() != pb::RangeRequest::VALUE;
+  Pages pages(snapshot_, query);
+  const std::size_t bytes_before = bytes_;
+  while (!pages.done()) {
+    CallStatus status = co_await make_room();
+    if (status.ok()) status = co_await pages.next();
+    if (!status.ok()) co_return status;
+    for (const auto item : pages.page().getItems()) selected.offer(item);
+    bytes_ = bytes_before + selected.bytes();
+  }
+  while (selected.move_page_to(response)) {
+    end_part(response);
+    co_await shared_.timer().afterDelay(0 * kj::NANOSECONDS);  // the next turn
+  }
+  // Only now: the earlier parts must hold nothing but keys.
+  response.set_count(static_cast<std::int64_t>(pages.page().getCount()));
+  response.set_more(selected.more());
+  co_return CallStatus();
+}
+
+void RangeReader::end_part(pb::RangeResponse& response) {
+  if (parts_ == nullptr) return;
+  parts_->push_back(response.SerializeAsString());
+  // Not Clear(), after which each reused item would keep the largest value that it ever had.
+  response = pb::RangeResponse();
+}
+
+}  // namespace coord::service::etcd

@@ -1,0 +1,143 @@
+#include "service/etcd/handlers/range_pages.h"
+
+#include <algorithm>
+#include <string>
+#include <utility>
+
+#include "service/api/codec.h"
+
+namespace coord::service::etcd {
+
+namespace {
+
+constexpr int kSnapshotRestartsMax = 3;
+// How long one page of a read that has begun may wait for the rate quota.
+constexpr seconds kPagePauseMax{30};
+
+constexpr std::uint32_t kOwnWritesWaitMs = 500;
+
+// Not etcd's "compacted": clients take that to be about a revision that they asked for.
+constexpr KnownError kOvertakenByCompaction{
+    Code::kUnavailable,
+    "compactions keep overtaking this read: set a limit, or compact to older revisions"};
+
+}  // namespace
+
+PageQuery query_of(const pb::RangeRequest& request) {
+  return {.keys = Keys::of(request),
+          .revision = static_cast<std::uint64_t>(std::max<std::int64_t>(request.revision(), 0)),
+          .keys_only = request.keys_only(),
+          .count_only = request.count_only()};
+}
+
+void convert(const PageQuery& query, schema::Read::Builder out) {
+  convert(query.keys, out.initRange());
+  out.setSkipReserved(query.keys.skips_reserved());
+  out.setRevision(query.revision);
+  out.setLimit(query.limit);
+  out.setKeysOnly(query.keys_only);
+  out.setCountOnly(query.count_only);
+  if (!query.cursor.empty()) out.setCursor(to_data(query.cursor));
+}
+
+rpc::Task<void> await_own_writes(Call& call) {
+  const std::uint64_t revision = call.shared.unapplied_revision;
+  if (revision == 0) co_return;
+  auto request = call.services().getKv().readRequest(capnp::MessageSize{16, 0});
+  request.initConsistency().setAtLeast(revision);
+  request.setDeadlineMs(kOwnWritesWaitMs);
+  const auto reply = co_await request.send();
+  const bool waited =
+      !reply.hasFailure() || decode(reply.getFailure()).code != ErrorCode::kOverloaded;
+  if (waited && call.shared.unapplied_revision == revision) call.shared.unapplied_revision = 0;
+}
+
+rpc::Task<CallStatus> Snapshot::read(std::span<const PageQuery> queries, ReadReply& reply) {
+  for (milliseconds paused{0};;) {
+    auto sending = send(queries);
+    auto received = co_await kj::mv(sending);
+    if (!received.hasFailure()) {
+      if (revision_ == 0) pin(queries, received);
+      reply = std::make_shared<ReadReply::element_type>(kj::mv(received));
+      co_return CallStatus();
+    }
+    // A read that has begun slows down: it could never finish if it has more pages than the quota.
+    const Error error = decode(received.getFailure());
+    const milliseconds pause(received.getFailure().getRetryAfterMs());
+    paused += pause;
+    const bool waits = revision_ != 0 && error.code == ErrorCode::kOverloaded &&
+                       pause.count() > 0 && paused <= kPagePauseMax;
+    if (!waits) co_return to_status(error);
+    co_await call_.shared.timer().afterDelay(to_kj(pause));
+  }
+}
+
+kj::Promise<capnp::Response<schema::Kv::ReadResults>> Snapshot::send(
+    std::span<const PageQuery> queries) {
+  auto request =
+      call_.services().getKv().readRequest(capnp::MessageSize{32 * queries.size() + 16, 0});
+  auto reads = request.initReads(list_size(queries.size()));
+  for (unsigned i = 0; i < reads.size(); ++i) {
+    convert(queries[i], reads[i]);
+    if (queries[i].revision == 0) reads[i].setRevision(revision_);
+  }
+  if (revision_ == 0) {
+    convert(freshness_, request.initConsistency());
+  } else {
+    request.initConsistency().setLocal();
+  }
+  request.setDeadlineMs(call_.deadline_ms());
+  return request.send();
+}
+
+void Snapshot::pin(std::span<const PageQuery> queries, schema::Kv::ReadResults::Reader reply) {
+  convert(reply.getHeader(), header_);
+  // The header is from the end of the call. A client that watches from the revision that it is
+  // given would miss the changes made while the call ran.
+  const auto results = reply.getResults();
+  for (unsigned i = 0; i < results.size(); ++i) {
+    if (queries[i].revision != 0 || !results[i].isRange()) continue;
+    const auto revision = static_cast<std::int64_t>(results[i].getRange().getRevision());
+    header_.set_revision(std::max<std::int64_t>(revision, 1));
+    break;
+  }
+  revision_ = static_cast<std::uint64_t>(header_.revision());
+}
+
+CallStatus Snapshot::status_of(const PageQuery& query, schema::Failure::Reader failure) {
+  const Error error = decode(failure);
+  compacted_ = query.revision == 0 && error.code == ErrorCode::kCompacted;
+  return to_status(error);
+}
+
+bool Snapshot::restart_after(CallStatus& status) {
+  if (!std::exchange(compacted_, false)) return false;
+  status = kOvertakenByCompaction;
+  revision_ = 0;
+  return ++restarts_ <= kSnapshotRestartsMax;
+}
+
+rpc::Task<CallStatus> Pages::next(std::size_t keys_max) {
+  query_.limit = static_cast<std::uint32_t>(std::min(keys_max, kKeysMax));
+  // The previous page is not kept while this one waits for its turn.
+  const std::string cursor(view(std::exchange(page_, {}).getCursor()));
+  reply_ = nullptr;
+  PageQuery query = query_;
+  query.cursor = cursor;
+  auto reading = snapshot_.read(std::span(&query, 1), reply_);
+  const CallStatus status = co_await std::move(reading);
+  if (!status.ok()) co_return status;
+  const auto result = reply_->getResults()[0];
+  if (result.isFailure()) co_return snapshot_.status_of(query, result.getFailure());
+  page_ = result.getRange();
+  co_return CallStatus();
+}
+
+rpc::Task<CallStatus> Pages::count_rest() {
+  query_.count_only = true;
+  CallStatus status;
+  while (status.ok() && !done()) status = co_await next(0);
+  co_return status;
+}
+
+}  // namespace coord::service::etcd

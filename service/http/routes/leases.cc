@@ -1,0 +1,156 @@
+// Leases and sessions.
+#include <fmt/format.h>
+
+#include <limits>
+#include <utility>
+
+#include "raft/base/limits.h"
+#include "service/api/codec.h"
+#include "service/http/routes/routes.h"
+#include "service/http/routes/translate.h"
+#include "service/http/wire/syntax.h"
+
+namespace coord::service::http {
+
+namespace {
+
+constexpr milliseconds kSessionTtlDefault{10'000};
+
+enum class LeaseKind { kLease, kSession };
+
+std::uint64_t read_lease_id(Exchange& exchange) {
+  const auto id = parse_number(exchange.captures.front());
+  if (!id) exchange.arguments->reject(exchange.captures.front(), "is not a decimal id");
+  return id.value_or(0);
+}
+
+std::uint64_t read_ttl_ms(Arguments& arguments, LeaseKind kind) {
+  const auto ttl = arguments.duration("ttl", milliseconds(limits::kLeaseTtlMsMax));
+  const auto ttl_ms = arguments.number("ttl_ms");
+  if (ttl && ttl_ms) arguments.reject("ttl", "excludes \"ttl_ms\"");
+  if (ttl_ms) return *ttl_ms;
+  if (kind == LeaseKind::kLease) arguments.require("ttl");
+  return static_cast<std::uint64_t>(ttl.value_or(kSessionTtlDefault).count());
+}
+
+Response ttl_response(std::uint64_t id, std::uint64_t ttl_ms, unsigned status) {
+  JsonWriter json;
+  json.object().id("id", id).number("ttl_ms", ttl_ms).number("remaining_ms", ttl_ms);
+  return {json, status};
+}
+
+void write_lease(JsonWriter& json, schema::LeaseInfo::Reader lease) {
+  json.id("id", lease.getId()).number("ttl_ms", lease.getTtlMs());
+  json.number("remaining_ms", lease.getRemainingMs()).boolean("session", lease.getSession());
+  json.bytes("name", view(lease.getName())).bytes("host", view(lease.getHost()));
+  json.number("pid", lease.getPid()).number("attached_keys", lease.getKeys()).array("held");
+  for (const auto lock : lease.getLocks()) {
+    json.object().bytes("name", view(lock.getName()));
+    json.boolean("election", lock.getElection()).end_object();
+  }
+  json.end_array().optional_time("granted", lease.getGrantedAtMs());
+  json.optional_text("owner", view(lease.getOwner()));
+}
+
+rpc::Task<Response> list_leases_of(Exchange& exchange, LeaseKind kind) {
+  auto call = exchange.services().getLease().listRequest();
+  call.setSessionsOnly(kind == LeaseKind::kSession);
+  if (exchange.arguments->text("cursor") != "") {
+    call.setAfter(exchange.arguments->number("cursor").value_or(0));
+  }
+  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
+  const auto reply = co_await call.send();
+  if (reply.hasFailure()) co_return reply.getFailure();
+
+  JsonWriter json;
+  json.object().array(kind == LeaseKind::kSession ? "sessions" : "leases");
+  std::uint64_t last = 0;
+  for (const auto lease : reply.getLeases()) {
+    write_lease(json.object(), lease);
+    json.end_object();
+    last = lease.getId();
+  }
+  json.end_array().boolean("more", reply.getMore());
+  co_return json.optional_id("cursor", reply.getMore() ? last : 0);
+}
+
+rpc::Task<Response> grant_lease(Exchange& exchange, LeaseKind kind) {
+  Arguments& arguments = *exchange.arguments;
+  SingleWrite call(exchange);
+  call.read_options();
+  auto grant = call.write().initLeaseGrant();
+  grant.setSession(kind == LeaseKind::kSession);
+  grant.setTtlMs(read_ttl_ms(arguments, kind));
+  const std::string name(client_name(exchange.request));
+  const std::string host = exchange.peer.address.substr(0, exchange.peer.address.rfind(':'));
+  grant.setName(to_text(arguments.text("name").value_or(name)));
+  grant.setHost(to_text(arguments.text("host").value_or(host)));
+  const auto pid = arguments.number("pid", std::numeric_limits<std::uint32_t>::max());
+  grant.setPid(static_cast<std::uint32_t>(pid.value_or(0)));
+  if (Status status = arguments.finish(); !status.ok()) co_return status.error();
+  auto failure = co_await call.send(schema::WriteResult::LEASE_GRANT);
+  if (failure) co_return *std::move(failure);
+
+  const auto granted = call.result().getLeaseGrant();
+  Response response = ttl_response(granted.getId(), granted.getTtlMs(), 201);
+  response.add_header("Location", fmt::format("{}/{}", exchange.request.path(), granted.getId()));
+  co_return response;
+}
+
+}  // namespace
+
+rpc::Task<Response> list_leases(Exchange& exchange) {
+  return list_leases_of(exchange, LeaseKind::kLease);
+}
+
+rpc::Task<Response> list_sessions(Exchange& exchange) {
+  return list_leases_of(exchange, LeaseKind::kSession);
+}
+
+rpc::Task<Response> create_lease(Exchange& exchange) {
+  return grant_lease(exchange, LeaseKind::kLease);
+}
+
+rpc::Task<Response> create_session(Exchange& exchange) {
+  return grant_lease(exchange, LeaseKind::kSession);
+}
+
+rpc::Task<Response> get_lease(Exchange& exchange) {
+  auto call = exchange.services().getLease().getRequest();
+  call.setId(read_lease_id(exchange));
+  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
+  const auto reply = co_await call.send();
+  if (reply.hasFailure()) co_return reply.getFailure();
+
+  JsonWriter json;
+  write_lease(json.object(), reply.getInfo());
+  json.array("keys");
+  for (const auto key : reply.getKeys()) json.bytes(JsonWriter::kItem, view(key));
+  co_return json.end_array();
+}
+
+rpc::Task<Response> renew_lease(Exchange& exchange) {
+  const std::uint64_t id = read_lease_id(exchange);
+  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
+  auto call = exchange.services().getLease().renewRequest(message_size(0));
+  call.initIds(1).set(0, id);
+  const auto reply = co_await call.send();
+  if (reply.hasFailure()) co_return Response(reply.getFailure(), Repetition::kSafe);
+  const auto result = reply.getResults()[0];
+  if (result.isFailure()) co_return Response(result.getFailure(), Repetition::kSafe);
+  co_return ttl_response(id, result.getTtlMs(), 200);
+}
+
+rpc::Task<Response> revoke_lease(Exchange& exchange) {
+  const std::uint64_t id = read_lease_id(exchange);
+  SingleWrite call(exchange);
+  call.read_options();
+  call.write().setLeaseRevoke(id);
+  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
+  auto failure = co_await call.send(schema::WriteResult::LEASE_REVOKE);
+  if (failure) co_return *std::move(failure);
+  JsonWriter json;
+  co_return json.object().id("id", id).boolean("revoked", true);
+}
+
+}  // namespace coord::service::http

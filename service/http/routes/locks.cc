@@ -1,0 +1,283 @@
+// Locks and elections.
+#include <algorithm>
+#include <utility>
+
+#include "raft/base/text.h"
+#include "service/api/codec.h"
+#include "service/http/routes/routes.h"
+#include "service/http/routes/translate.h"
+#include "service/state/printable.h"
+
+namespace coord::service::http {
+
+namespace {
+
+// One call of Lock.await. Between calls, the login is kept alive.
+constexpr kj::Duration kAwaitMax = 10 * kj::SECONDS;
+constexpr kj::Duration kAwaitRetryDelay = 100 * kj::MILLISECONDS;
+
+// A session's relation to a lock or an election.
+struct Claim {
+  bool election = false;
+  std::string name = {};
+  std::uint64_t session = 0;
+  std::uint64_t token = 0;                  // if held
+  std::optional<std::uint64_t> ahead = {};  // if queued
+  std::uint64_t revision = 0;               // at which this was so
+
+  const char* noun() const { return election ? "election" : "lock"; }
+
+  void write_name(schema::LockName::Builder out) const {
+    out.setElection(election);
+    out.setName(to_data(name));
+  }
+
+  void update(schema::LockAcquireResult::Reader standing, std::uint64_t as_of) {
+    token = standing.isGranted() ? standing.getGranted() : 0;
+    ahead = standing.isQueued() ? std::optional(standing.getQueued()) : std::nullopt;
+    revision = as_of;
+  }
+
+  Response response() const {
+    JsonWriter json;
+    json.object().bytes("name", name).id("session", session).optional_number("token", token);
+    if (ahead) json.number("ahead", *ahead);
+    return at_revision(json, revision, ahead ? 202 : 200);
+  }
+};
+
+bool is_election(const Exchange& exchange) {
+  return exchange.request.path().starts_with("/v1/elections");
+}
+
+Claim read_lock_name(Exchange& exchange) {
+  return {.election = is_election(exchange), .name = read_subject(exchange, "name")};
+}
+
+Claim read_claim(Exchange& exchange) {
+  Claim claim = read_lock_name(exchange);
+  exchange.arguments->require("session");
+  claim.session = exchange.arguments->positive("session").value_or(0);
+  return claim;
+}
+
+void write_holders(JsonWriter& json, std::string_view name,
+                   capnp::List<schema::LockHolder>::Reader holders) {
+  json.array(name);
+  for (const auto holder : holders) {
+    json.object().id("session", holder.getLease()).number("token", holder.getToken());
+    json.optional_time("since", holder.getSinceMs()).bytes("host", view(holder.getHost()));
+    json.number("pid", holder.getPid()).bytes("name", view(holder.getName())).end_object();
+  }
+  json.end_array();
+}
+
+void write_lock(JsonWriter& json, schema::LockInfo::Reader lock) {
+  json.bytes("name", view(lock.getLock().getName()));
+  if (lock.getLock().getElection()) {
+    json.bytes("value", view(lock.getValue()));
+  } else {
+    json.text("mode", lock.getMode() == schema::LockAcquire::Mode::SHARED ? "shared" : "exclusive");
+  }
+  write_holders(json, "holders", lock.getHolders());
+  write_holders(json, "waiters", lock.getWaiters());
+  json.number("revision", lock.getRevision());
+}
+
+// Sends a write whose only result is its revision.
+rpc::Task<Response> send_for_revision(Exchange& exchange, SingleWrite& call,
+                                      schema::WriteResult::Which expected) {
+  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
+  auto failure = co_await call.send(expected);
+  if (failure) co_return *std::move(failure);
+  JsonWriter json;
+  const std::uint64_t revision = call.result().getRevision();
+  co_return at_revision(json.object().number("revision", revision), revision);
+}
+
+// Returns the response if that failed.
+rpc::Task<std::optional<Response>> leave_queue(SingleWrite& call, Claim& claim) {
+  auto cancel = call.write().initLockCancel();
+  claim.write_name(cancel.initLock());
+  cancel.setLease(claim.session);
+  auto failure = co_await call.send(schema::WriteResult::LOCK_CANCEL);
+  if (!failure) claim.update(call.result().getLockCancel(), call.result().getRevision());
+  co_return failure;
+}
+
+// Waits while the claim is queued, until the deadline. The wait outlasts a change of leader.
+rpc::Task<Status> await_grant(Exchange& exchange, Claim& claim, kj::TimePoint deadline) {
+  kj::Timer& timer = exchange.timer();
+  while (claim.ahead && timer.now() < deadline) {
+    co_await exchange.identity.keep_alive();
+    auto call = exchange.services().getLock().awaitRequest(message_size(claim.name.size()));
+    claim.write_name(call.initLock());
+    call.setLease(claim.session);
+    const kj::Duration wait = std::min(deadline - timer.now(), kAwaitMax);
+    const auto left_ms = exchange.identity.wait_allowed(wait) / kj::MILLISECONDS;
+    call.setDeadlineMs(static_cast<std::uint32_t>(std::max<std::int64_t>(left_ms, 1)));
+    const auto reply = co_await call.send();
+    if (!reply.hasFailure()) {
+      claim.update(reply.getResult(), reply.getHeader().getRevision());
+      continue;
+    }
+    const Error error = decode(reply.getFailure());
+    if (status_of(error.code) != 503 || error.code == ErrorCode::kShuttingDown) co_return error;
+    co_await timer.afterDelay(kAwaitRetryDelay);
+  }
+  co_return Status::success();
+}
+
+// The session is still queued, so the request has had an effect.
+Response interrupted(Error error) {
+  error.outcome = Outcome::kUnknown;
+  error.message += "; the session may still be queued: ask again, or cancel";
+  return {error, Repetition::kSafe};
+}
+
+rpc::Task<Response> wait_in_queue(Exchange& exchange, Claim& claim, milliseconds wait,
+                                  bool keep_place) {
+  auto gone = exchange.connection.when_input_ends().then([] {
+    return Status(make_error(ErrorCode::kCancelled, "the client has closed the connection"));
+  });
+  auto granted = await_grant(exchange, claim, exchange.timer().now() + to_kj(wait)).promise();
+  const Status status = co_await granted.exclusiveJoin(kj::mv(gone));
+  if (!status.ok()) co_return interrupted(status.error());
+  if (claim.token != 0 || (claim.ahead && keep_place)) co_return claim.response();
+  if (!claim.ahead) {
+    co_return make_error(ErrorCode::kLockCancelled,
+                         "session {} is no longer queued for the {} {}: it has ended or cancelled",
+                         claim.session, claim.noun(), printable(claim.name));
+  }
+
+  SingleWrite cancel(exchange, claim.name.size());
+  const auto failure = co_await leave_queue(cancel, claim);
+  if (failure) {
+    co_return interrupted(make_error(ErrorCode::kDeadlineExceeded,
+                                     "the wait has ended, but leaving the queue failed"));
+  }
+  if (claim.token != 0) co_return claim.response();
+  co_return make_error(ErrorCode::kLockBusy, "the {} {} is still taken after {}", claim.noun(),
+                       printable(claim.name), format_duration(wait));
+}
+
+rpc::Task<Response> cancel_claim(Exchange& exchange) {
+  Claim claim = read_claim(exchange);
+  SingleWrite call(exchange, claim.name.size());
+  call.read_options();
+  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
+  auto failure = co_await leave_queue(call, claim);
+  if (failure) co_return *std::move(failure);
+  co_return claim.response();
+}
+
+rpc::Task<Response> break_hold(Exchange& exchange) {
+  SingleWrite call(exchange);
+  call.read_options();
+  auto hold = call.write().initLockBreak();
+  read_lock_name(exchange).write_name(hold.initLock());
+  exchange.arguments->require("token");
+  hold.setToken(exchange.arguments->positive("token").value_or(0));
+  Response response = co_await send_for_revision(exchange, call, schema::WriteResult::LOCK_BREAK);
+  co_return response;
+}
+
+rpc::Task<Response> release_hold(Exchange& exchange) {
+  const Claim claim = read_claim(exchange);
+  SingleWrite call(exchange, claim.name.size());
+  call.read_options();
+  auto hold = call.write().initLockRelease();
+  claim.write_name(hold.initLock());
+  hold.setLease(claim.session);
+  hold.setToken(exchange.arguments->positive("token").value_or(0));
+  Response response = co_await send_for_revision(exchange, call, schema::WriteResult::LOCK_RELEASE);
+  co_return response;
+}
+
+}  // namespace
+
+rpc::Task<Response> list_locks(Exchange& exchange) {
+  Arguments& arguments = *exchange.arguments;
+  auto call = exchange.services().getLock().listRequest();
+  call.setElections(is_election(exchange));
+  call.setPrefix(to_data(arguments.bytes("prefix").value_or("")));
+  call.setCursor(to_data(read_cursor(arguments)));
+  if (Status status = arguments.finish(); !status.ok()) co_return status.error();
+  const auto reply = co_await call.send();
+  if (reply.hasFailure()) co_return reply.getFailure();
+
+  JsonWriter json;
+  json.object().array(is_election(exchange) ? "elections" : "locks");
+  for (const auto lock : reply.getLocks()) {
+    write_lock(json.object(), lock);
+    json.end_object();
+  }
+  write_cursor(json.end_array(), reply.getMore() ? view(reply.getCursor()) : "");
+  co_return at_revision(json, reply.getHeader().getRevision());
+}
+
+rpc::Task<Response> get_lock(Exchange& exchange) {
+  auto call = exchange.services().getLock().showRequest();
+  read_lock_name(exchange).write_name(call.initLock());
+  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
+  const auto reply = co_await call.send();
+  JsonWriter json;
+  if (!reply.hasFailure()) write_lock(json.object(), reply.getInfo());
+  Response response = reply.hasFailure() ? Response(reply.getFailure()) : Response(json);
+  if (response.status == 200 || response.status == 404) {
+    response.add_revision(reply.getHeader().getRevision());
+  }
+  co_return response;
+}
+
+rpc::Task<Response> acquire_lock(Exchange& exchange) {
+  Arguments& arguments = *exchange.arguments;
+  Claim claim = read_claim(exchange);
+  const milliseconds wait = arguments.duration("wait", kWaitMax).value_or(milliseconds(0));
+  const bool keep_place = arguments.flag("keep_place");
+  SingleWrite call(exchange, exchange.body.size());
+  call.read_options();
+  auto acquire = call.write().initLockAcquire();
+  claim.write_name(acquire.initLock());
+  acquire.setLease(claim.session);
+  acquire.setWait(wait.count() > 0 || keep_place);
+  if (claim.election) {
+    acquire.setValue(to_data(arguments.bytes("value").value_or("")));
+  } else if (arguments.choice("mode", {"exclusive", "shared"}) == 1u) {
+    acquire.setMode(schema::LockAcquire::Mode::SHARED);
+  }
+  if (Status status = arguments.finish(); !status.ok()) co_return status.error();
+  auto failure = co_await call.send(schema::WriteResult::LOCK_ACQUIRE);
+  if (failure) co_return *std::move(failure);
+
+  claim.update(call.result().getLockAcquire(), call.result().getRevision());
+  if (!claim.ahead) co_return claim.response();
+  exchange.drop_body();
+  Response response = co_await wait_in_queue(exchange, claim, wait, keep_place);
+  co_return response;
+}
+
+rpc::Task<Response> release_lock(Exchange& exchange) {
+  const bool breaks = exchange.arguments->flag("break");
+  const bool cancels = exchange.arguments->flag("cancel");
+  if (breaks && cancels) exchange.arguments->reject("break", "excludes \"cancel\"");
+  return breaks ? break_hold(exchange) : cancels ? cancel_claim(exchange) : release_hold(exchange);
+}
+
+rpc::Task<Response> proclaim(Exchange& exchange) {
+  Arguments& arguments = *exchange.arguments;
+  const Claim claim = read_claim(exchange);
+  arguments.require("token");
+  arguments.require("value");
+  SingleWrite call(exchange, exchange.body.size());
+  call.read_options();
+  auto proclamation = call.write().initProclaim();
+  proclamation.setElection(to_data(claim.name));
+  proclamation.setLease(claim.session);
+  proclamation.setToken(arguments.positive("token").value_or(0));
+  proclamation.setValue(to_data(arguments.bytes("value").value_or("")));
+  Response response = co_await send_for_revision(exchange, call, schema::WriteResult::PROCLAIM);
+  co_return response;
+}
+
+}  // namespace coord::service::http

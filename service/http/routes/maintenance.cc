@@ -1,0 +1,157 @@
+// Compaction, backups, the log level, health and metrics.
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <set>
+#include <utility>
+
+#include "service/api/codec.h"
+#include "service/backup/backup_file.h"
+#include "service/http/routes/routes.h"
+#include "service/http/wire/syntax.h"
+
+namespace coord::service::http {
+
+namespace {
+
+constexpr std::string_view kMetricsType = "text/plain; version=0.0.4; charset=utf-8";
+constexpr kj::Duration kSnapshotPollInterval = 50 * kj::MILLISECONDS;
+
+// Sends the file and its label once the member has written it. A failure after that cuts the
+// response short.
+rpc::Task<Response> send_snapshot(Exchange& exchange, schema::SnapshotReader::Client reader,
+                                  std::string label) {
+  std::uint64_t offset = 0;
+  while (true) {
+    co_await exchange.identity.keep_alive();
+    auto call = reader.readRequest();
+    call.setOffset(offset);
+    const auto reply = co_await call.send();
+    if (reply.hasFailure()) co_return reply.getFailure();
+    if (reply.getSize() == 0) {
+      co_await exchange.timer().afterDelay(kSnapshotPollInterval);
+      continue;
+    }
+    if (reply.getData().size() == 0) {
+      co_return make_error(ErrorCode::kIo, "the snapshot ends at byte {}", offset);
+    }
+    if (offset == 0) {
+      Response head(kBytesType, "");
+      head.add_header("Content-Disposition", "attachment; filename=\"coord.backup\"");
+      co_await exchange.begin(std::move(head), reply.getSize() + label.size());
+    }
+    co_await exchange.send(std::string(view(reply.getData())));
+    offset += reply.getData().size();
+    if (offset >= reply.getSize() || exchange.request.method() == Method::HEAD) break;
+    co_await exchange.yield();
+  }
+  co_await exchange.send(std::move(label));
+  co_await exchange.end();
+  co_return Response();
+}
+
+// Returns the names of the checks to leave out. Probes that were written for etcd send its names
+// and its `serializable`, so an unknown name is no error.
+std::string read_exclusions(Arguments& arguments) {
+  std::string excluded = arguments.text("exclude").value_or("");
+  if (arguments.flag("serializable") || lists(excluded, "linearizable_read")) {
+    excluded += ",leader,read";
+  }
+  return excluded;
+}
+
+Response health_response(const std::vector<Check>& checks, bool verbose) {
+  const bool healthy =
+      std::ranges::all_of(checks, [](const Check& check) { return check.status.ok(); });
+  std::string text;
+  if (verbose || !healthy) {
+    for (const Check& check : checks) {
+      std::string line = check.status.ok() ? fmt::format("[+] {} ok", check.name)
+                                           : fmt::format("[-] {} failed: {}", check.name,
+                                                         check.status.error().message);
+      std::ranges::replace(line, '\n', ' ');
+      text += line + '\n';
+    }
+  }
+  Response response(kTextType, text + (healthy ? "ok\n" : "not ready\n"), healthy ? 200 : 503);
+  if (!healthy) response.add_header("Retry-After", 1);
+  return response;
+}
+
+}  // namespace
+
+rpc::Task<Response> compact_history(Exchange& exchange) {
+  auto call = exchange.services().getMaintenance().compactRequest();
+  exchange.arguments->require("revision");
+  call.setRevision(exchange.arguments->positive("revision").value_or(0));
+  call.setDeadlineMs(exchange.deadline_ms);
+  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
+  const auto reply = co_await call.send();
+  if (reply.hasFailure()) co_return reply.getFailure();
+  JsonWriter json;
+  co_return json.object().number("compact_revision", reply.getCompactRevision());
+}
+
+rpc::Task<Response> get_snapshot(Exchange& exchange) {
+  auto call = exchange.services().getMaintenance().snapshotRequest();
+  call.setLocal(exchange.arguments->flag("local"));
+  call.setDeadlineMs(exchange.deadline_ms);
+  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
+  const auto reply = co_await call.send();
+  if (reply.hasFailure()) co_return reply.getFailure();
+  std::string label = label_text(new_label(ClusterId(reply.getHeader().getClusterId())));
+  Response response = co_await send_snapshot(exchange, reply.getSnapshot(), std::move(label));
+  co_return response;
+}
+
+rpc::Task<Response> serve_log_level(Exchange& exchange) {
+  Arguments& arguments = *exchange.arguments;
+  auto call = exchange.services().getMaintenance().logLevelRequest();
+  if (exchange.request.method() == Method::PUT) {
+    arguments.require("level");
+    const auto level = arguments.text("level");
+    if (level == "") arguments.reject("level", "must not be empty");
+    call.setLevel(to_text(level.value_or("")));
+  }
+  if (Status status = arguments.finish(); !status.ok()) co_return status.error();
+  const auto reply = co_await call.send();
+  if (reply.hasFailure()) co_return reply.getFailure();
+  JsonWriter json;
+  co_return json.object().text("level", view(reply.getLevel()));
+}
+
+rpc::Task<Response> get_liveness(Exchange& exchange) {
+  const bool verbose = exchange.arguments->flag("verbose");
+  read_exclusions(*exchange.arguments);
+  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
+  // That this code runs is the check.
+  std::vector<Check> checks(1);
+  checks.front().name = "event-loop";
+  co_return health_response(checks, verbose);
+}
+
+rpc::Task<Response> get_readiness(Exchange& exchange) {
+  const bool verbose = exchange.arguments->flag("verbose");
+  const std::string excluded = read_exclusions(*exchange.arguments);
+  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
+  std::vector<Check> checks = co_await exchange.shared.dependencies.readiness();
+  std::erase_if(checks, [&excluded](const Check& check) { return lists(excluded, check.name); });
+  co_return health_response(checks, verbose);
+}
+
+rpc::Task<Response> get_metrics(Exchange& exchange) {
+  if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
+  const auto& metrics = exchange.shared.dependencies.metrics;
+  if (exchange.routes == Routes::kMonitoring) {
+    co_return Response(kMetricsType, metrics([](std::string_view) { return true; }));
+  }
+  // Metrics are for those who may see the status, and name the prefixes that it shows them.
+  const auto reply = co_await exchange.services().getCluster().statusRequest().send();
+  if (reply.hasFailure()) co_return reply.getFailure();
+  std::set<std::string_view> shown;
+  for (const auto quota : reply.getStatus().getQuotas()) shown.insert(view(quota.getPrefix()));
+  co_return Response(kMetricsType,
+                     metrics([&shown](std::string_view prefix) { return shown.contains(prefix); }));
+}
+
+}  // namespace coord::service::http

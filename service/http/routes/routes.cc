@@ -1,0 +1,285 @@
+#include "service/http/routes/routes.h"
+
+#include <fmt/format.h>
+
+#include <algorithm>
+#include <array>
+#include <set>
+#include <utility>
+
+#include "raft/base/limits.h"
+#include "service/http/wire/origin.h"
+#include "service/http/wire/syntax.h"
+#include "service/state/printable.h"
+
+namespace coord::service::http {
+
+namespace {
+
+using RouteKind = Route::Kind;
+
+// Applies ?timeout to a read or renewal, whose call has no deadline of its own.
+template <Handler* kHandler>
+rpc::Task<Response> with_timeout(Exchange& exchange) {
+  kj::Promise<Response> handling = kHandler(exchange);
+  if (const std::uint32_t ms = exchange.deadline_ms; ms != 0) {
+    Error late = make_error(ErrorCode::kDeadlineExceeded, "there was no answer within {} ms", ms);
+    if (exchange.request.method() == Method::POST) late.outcome = Outcome::kUnknown;
+    handling =
+        handling.exclusiveJoin(exchange.timer().afterDelay(ms * kj::MILLISECONDS).then([late] {
+          return Response(late, Repetition::kSafe);
+        }));
+  }
+  Response response = co_await kj::mv(handling);
+  co_return response;
+}
+
+// A condition that is ignored would make a write unconditional.
+bool has_unusable_condition(const Request& request, const Route& route) {
+  return route.method != Method::GET && route.path != "/v1/kv/{key}" &&
+         (request.header(Header::kIfMatch) || request.header(Header::kIfNoneMatch));
+}
+
+// The first match wins, so the most frequent requests come first.
+constexpr auto kRoutes = std::to_array<Route>({
+    {Method::GET, "/v1/kv/{key}", get_keys},
+    {Method::PUT, "/v1/kv/{key}", put_key, RouteKind::kValue},
+    {Method::DELETE, "/v1/kv/{key}", delete_keys},
+    {Method::POST, "/v1/txn", run_txn},
+    {Method::GET, "/v1/history/{key}", get_history},
+
+    {Method::GET, "/v1/leases", with_timeout<list_leases>},
+    {Method::POST, "/v1/leases", create_lease},
+    {Method::GET, "/v1/leases/{id}", with_timeout<get_lease>},
+    {Method::DELETE, "/v1/leases/{id}", revoke_lease},
+    {Method::POST, "/v1/leases/{id}/renew", with_timeout<renew_lease>},
+    {Method::GET, "/v1/sessions", with_timeout<list_sessions>},
+    {Method::POST, "/v1/sessions", create_session},
+    {Method::GET, "/v1/sessions/{id}", with_timeout<get_lease>},
+    {Method::DELETE, "/v1/sessions/{id}", revoke_lease},
+    {Method::POST, "/v1/sessions/{id}/renew", with_timeout<renew_lease>},
+
+    {Method::GET, "/v1/locks", with_timeout<list_locks>},
+    {Method::GET, "/v1/locks/{name}", with_timeout<get_lock>},
+    {Method::POST, "/v1/locks/{name}", acquire_lock},
+    {Method::DELETE, "/v1/locks/{name}", release_lock},
+    {Method::GET, "/v1/elections", with_timeout<list_locks>},
+    {Method::GET, "/v1/elections/{name}", with_timeout<get_lock>},
+    {Method::POST, "/v1/elections/{name}", acquire_lock},
+    {Method::PUT, "/v1/elections/{name}", proclaim},
+    {Method::DELETE, "/v1/elections/{name}", release_lock},
+
+    {Method::GET, "/v1/members", list_members},
+    {Method::POST, "/v1/members", add_member},
+    {Method::GET, "/v1/members/{member}", get_member},
+    {Method::PATCH, "/v1/members/{member}", update_member},
+    {Method::DELETE, "/v1/members/{member}", remove_member},
+    {Method::POST, "/v1/members/{member}/promote", promote_member},
+    {Method::POST, "/v1/members/{member}/replace", replace_member},
+    {Method::GET, "/v1/members/{member}/status", get_member_status},
+    {Method::GET, "/v1/leader", get_leader},
+    {Method::POST, "/v1/leader", transfer_leadership},
+    {Method::GET, "/v1/status", get_status},
+    {Method::POST, "/v1/compact", compact_history},
+    {Method::GET, "/v1/snapshot", get_snapshot},
+    {Method::GET, "/v1/log-level", serve_log_level},
+    {Method::PUT, "/v1/log-level", serve_log_level},
+
+    {Method::POST, "/v1/login", create_login, RouteKind::kLogin},
+    {Method::POST, "/v1/login/renew", renew_login},
+    {Method::POST, "/v1/logout", end_login},
+    {Method::GET, "/v1/auth", get_auth},
+    {Method::PUT, "/v1/auth", set_auth},
+    {Method::GET, "/v1/users", list_users},
+    {Method::POST, "/v1/users", add_user},
+    {Method::DELETE, "/v1/users/{user}", remove_user},
+    {Method::PUT, "/v1/users/{user}/password", set_password},
+    {Method::PUT, "/v1/users/{user}/roles/{role}", change_grant},
+    {Method::DELETE, "/v1/users/{user}/roles/{role}", change_grant},
+    {Method::GET, "/v1/roles", list_roles},
+    {Method::POST, "/v1/roles", add_role},
+    {Method::DELETE, "/v1/roles/{role}", remove_role},
+    {Method::POST, "/v1/roles/{role}/rules", change_rule},
+    {Method::DELETE, "/v1/roles/{role}/rules", change_rule},
+
+    {Method::GET, "/livez", get_liveness, RouteKind::kHealth},
+    {Method::GET, "/readyz", get_readiness, RouteKind::kHealth},
+    {Method::GET, "/metrics", get_metrics, RouteKind::kMetrics},
+    {Method::GET, "/v1/openapi.json", get_openapi, RouteKind::kFile},
+    {Method::GET, "/", get_console_file, RouteKind::kFile},
+    {Method::GET, "/console/{file}", get_console_file, RouteKind::kFile},
+});
+
+constexpr std::size_t kLoginBodyBytesMax = 16 * limits::kKiB;
+// More than the JSON of any one operation of a transaction has.
+constexpr std::size_t kValuesPerOperation = 16;
+
+// Appends the variable parts of the path to `captures`, also if it does not match in the end.
+bool matches(std::string_view pattern, std::string_view path,
+             std::vector<std::string_view>& captures) {
+  while (!pattern.empty()) {
+    if (pattern == "/{key}" || pattern == "/{name}") {
+      captures.push_back(path.substr(path.empty() ? 0 : 1));
+      return path.empty() || path.front() == '/';
+    }
+    if (!path.starts_with('/')) return false;
+    const std::string_view wanted = pattern.substr(0, pattern.find('/', 1));
+    const std::string_view segment = path.substr(0, path.find('/', 1));
+    if (wanted.starts_with("/{") && segment.size() > 1) {
+      captures.push_back(segment.substr(1));
+    } else if (wanted != segment) {
+      return false;
+    }
+    pattern.remove_prefix(wanted.size());
+    path.remove_prefix(segment.size());
+  }
+  return path.empty();
+}
+
+bool is_served(const Route& route, Routes routes) {
+  return routes == Routes::kAll || route.kind == RouteKind::kHealth ||
+         route.kind == RouteKind::kMetrics;
+}
+
+const Route* find_route(const Exchange& exchange, std::vector<std::string_view>& captures) {
+  const Request& request = exchange.request;
+  // HAProxy checks health with OPTIONS, by default of "/".
+  const bool is_check = request.method() == Method::OPTIONS;
+  const Method method =
+      is_check || request.method() == Method::HEAD ? Method::GET : request.method();
+  const std::string_view path = is_check && request.path() == "/" ? "/readyz" : request.path();
+  for (const Route& route : kRoutes) {
+    if (route.method != method || !is_served(route, exchange.routes)) continue;
+    if (is_check && route.kind != RouteKind::kHealth) continue;
+    captures.clear();
+    if (matches(route.path, path, captures)) return &route;
+  }
+  return nullptr;
+}
+
+Response no_route(const Exchange& exchange) {
+  const std::string_view path = exchange.request.path();
+  std::set<std::string> methods;
+  std::vector<std::string_view> captures;
+  for (const Route& route : kRoutes) {
+    if (!is_served(route, exchange.routes) || !matches(route.path, path, captures)) continue;
+    methods.insert(kj::str(route.method).cStr());
+    if (route.method == Method::GET) methods.insert("HEAD");
+    if (route.kind == RouteKind::kHealth || path == "/") methods.insert("OPTIONS");
+  }
+  if (methods.empty()) {
+    return problem(404, "unknownRoute",
+                   fmt::format("there is no route {}: {}", printable(path),
+                               exchange.routes == Routes::kAll
+                                   ? "/v1/openapi.json lists them"
+                                   : "this port serves /livez, /readyz and /metrics"));
+  }
+  const std::string allowed = fmt::format("{}", fmt::join(methods, ", "));
+  Response response = problem(405, "methodNotAllowed", "this route allows " + allowed);
+  response.add_header("Allow", allowed);
+  return response;
+}
+
+enum class Hosts { kKnown, kAny };
+
+// Probes and scrapers use any name, such as the machine's or a service's. The check of the Host
+// keeps out pages whose name was rebound to this member, so for the metrics it applies to browsers.
+Hosts hosts_of(const Route* route, const Request& request) {
+  if (route == nullptr) return Hosts::kKnown;
+  if (route->kind == RouteKind::kHealth) return Hosts::kAny;
+  const bool is_browser = request.header(Header::kOrigin) ||
+                          request.header(Header::kUserAgent).value_or("").starts_with("Mozilla/");
+  return route->kind == RouteKind::kMetrics && !is_browser ? Hosts::kAny : Hosts::kKnown;
+}
+
+Status check_sender(const Exchange& exchange, Hosts hosts) {
+  if (hosts == Hosts::kKnown && exchange.routes != Routes::kMonitoring) {
+    Status status = check_host(exchange.request.host(), exchange.shared.options.hosts);
+    if (const auto& more = exchange.shared.dependencies.certificate_hosts; !status.ok() && more) {
+      status = check_host(exchange.request.host(), more());
+    }
+    if (!status.ok()) return status;
+  }
+  return check_origin(exchange.request, exchange.peer.encrypted);
+}
+
+bool needs_login(const Route& route, Routes routes) {
+  return route.kind == RouteKind::kApi || route.kind == RouteKind::kValue ||
+         (route.kind == RouteKind::kMetrics && routes == Routes::kAll);
+}
+
+std::size_t body_bytes_max(const Route& route, const RequestLimits& limits) {
+  if (route.method == Method::GET) return 0;
+  if (route.kind == RouteKind::kValue) return limits.value_bytes_max;
+  if (route.kind == RouteKind::kLogin) return kLoginBodyBytesMax;
+  // Base64 and escapes make JSON larger than the request that it stands for.
+  return 2 * limits.request_bytes_max;
+}
+
+void read_arguments(Exchange& exchange, const Route& route) {
+  const std::string_view repeatable = route.kind == RouteKind::kHealth ? "exclude" : "";
+  Arguments& arguments = exchange.arguments.emplace(exchange.request.query(), repeatable);
+  if (route.kind != RouteKind::kValue) {
+    const std::size_t operations = exchange.limits().transaction_operations_max;
+    arguments.add_body(exchange.body, (operations + 1) * kValuesPerOperation);
+  }
+  if (const auto timeout = arguments.duration("timeout", kWaitMax)) {
+    exchange.deadline_ms = static_cast<std::uint32_t>(std::max(*timeout, milliseconds(1)).count());
+  }
+}
+
+}  // namespace
+
+std::span<const Route> all_routes() {
+  return kRoutes;
+}
+
+rpc::Task<Response> dispatch(Exchange& exchange) {
+  std::vector<std::string_view> captures;
+  const Route* route = find_route(exchange, captures);
+  const Hosts hosts = hosts_of(route, exchange.request);
+  if (Status status = check_sender(exchange, hosts); !status.ok()) co_return status.error();
+  if (route == nullptr) co_return no_route(exchange);
+  if (has_unusable_condition(exchange.request, *route)) {
+    co_return bad_request("If-Match and If-None-Match apply only to /v1/kv");
+  }
+  for (const std::string_view capture : captures) {
+    auto bytes = percent_decode(capture, Plus::kLiteral);
+    if (!bytes) {
+      co_return bad_request("the path has a % without two hexadecimal digits: write % as %25");
+    }
+    exchange.captures.push_back(*std::move(bytes));
+  }
+
+  if (needs_login(*route, exchange.routes) && !exchange.identity.is_current(exchange.request)) {
+    const Status status = co_await exchange.identity.log_in(exchange.request);
+    if (!status.ok()) {
+      // A connection beyond a quota must not stay open.
+      if (status.error().code == ErrorCode::kOverloaded) exchange.close_afterwards();
+      co_return status.error();
+    }
+  }
+  if (exchange.request.has_body()) {
+    const std::size_t bytes_max = body_bytes_max(*route, exchange.limits());
+    auto refusal = co_await exchange.read_body(bytes_max);
+    if (refusal && refusal->status == 413 && route->kind == RouteKind::kValue) {
+      co_return make_error(ErrorCode::kValueTooLarge, "a value may have at most {} bytes",
+                           bytes_max);
+    }
+    if (refusal) co_return *std::move(refusal);
+  }
+  read_arguments(exchange, *route);
+  Response response = co_await route->handler(exchange);
+  co_return response;
+}
+
+rpc::Task<Response> dispatch(Exchange& exchange, Extension& extension) {
+  // Its clients may use any name, such as a load balancer's. A browser sends an Origin with every
+  // request but a GET or HEAD, so an extension must not answer those with anything private.
+  const Hosts hosts = exchange.request.header(Header::kOrigin) ? Hosts::kKnown : Hosts::kAny;
+  if (Status status = check_sender(exchange, hosts); !status.ok()) co_return status.error();
+  Response response = co_await extension.serve(exchange);
+  co_return response;
+}
+
+}  // namespace coord::service::http

@@ -1,0 +1,106 @@
+// The translations that several handlers share: keys and ranges, cursors, and writes.
+#pragma once
+
+#include <capnp/capability.h>
+
+#include <cstddef>
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "schema/coord.capnp.h"
+#include "service/http/exchange.h"
+#include "service/http/json_writer.h"
+#include "service/http/wire/syntax.h"
+
+namespace coord::service::http {
+
+// --- Arguments ---
+
+// The key or name at the end of the path or, if the path has none, in the argument `name`.
+std::string read_subject(Exchange& exchange, std::string_view name);
+
+struct Range {
+  enum class Kind { kSingle, kPrefix, kBounded, kToEnd };
+
+  Kind kind = Kind::kSingle;
+  std::string begin = {};
+  std::string end = {};  // if kBounded
+
+  bool is_everything() const {
+    return begin.empty() && (kind == Kind::kPrefix || kind == Kind::kToEnd);
+  }
+  void write_to(schema::KeyRange::Builder out) const;
+};
+// The range that the arguments `prefix`, `from` and `end` make of `key`.
+Range read_range(Arguments& arguments, std::string key);
+// The same for a deletion, which needs the argument `all` for every key: an empty shell variable
+// must not delete everything.
+Range read_deleted_range(Arguments& arguments, std::string key);
+
+// The headers If-Match and If-None-Match.
+struct Preconditions {
+  std::optional<EntityTags> match = {};
+  std::optional<EntityTags> none_match = {};
+
+  bool any() const { return match || none_match; }
+};
+Preconditions read_preconditions(Exchange& exchange);
+
+std::uint32_t read_limit(Arguments& arguments);
+// Cursors are the services' own, in hexadecimal. Empty: the first page.
+std::string read_cursor(Arguments& arguments);
+
+// --- Results ---
+
+// Writes the fields `more` and `cursor`. An empty cursor marks the last page.
+void write_cursor(JsonWriter& json, std::string_view cursor);
+
+enum class Values { kIncluded, kOmitted };
+// Writes the fields of a key-value into the open object.
+void write_fields(JsonWriter& json, schema::KeyValue::Reader item,
+                  Values values = Values::kIncluded);
+// Writes null for a key-value that is absent from its message.
+void write_item(JsonWriter& json, std::string_view name, schema::KeyValue::Reader item,
+                Values values = Values::kIncluded);
+void write_items(JsonWriter& json, std::string_view name,
+                 capnp::List<schema::KeyValue>::Reader items, Values values = Values::kIncluded);
+
+// Ends the writer's object, and adds the header Coord-Revision.
+Response at_revision(JsonWriter& json, std::uint64_t revision, unsigned status = 200);
+
+// Status 412, with what the key was found to be. `found` is empty if the key does not exist.
+Response precondition_failed(schema::KeyValue::Reader found, std::uint64_t revision);
+
+// --- Writes ---
+
+// A call of Kv.write with one write.
+class SingleWrite final {
+ public:
+  // `bytes`: about how large the keys and values are.
+  explicit SingleWrite(Exchange& exchange, std::size_t bytes = 0);
+  ~SingleWrite() noexcept {}
+
+  // Reads the Idempotency-Key header and the argument `guard`. Errors go to the arguments.
+  void read_options();
+  schema::Write::Builder write() { return write_; }
+
+  // Returns the response if the write failed. Otherwise, result() is of the expected kind.
+  rpc::Task<std::optional<Response>> send(schema::WriteResult::Which expected);
+  schema::WriteResult::Reader result() const { return reply_->getResults()[0]; }
+
+ private:
+  Exchange& exchange_;
+  capnp::Request<schema::Kv::WriteParams, schema::Kv::WriteResults> call_;
+  schema::Write::Builder write_;
+  std::optional<capnp::Response<schema::Kv::WriteResults>> reply_;
+};
+
+// For a remembered result that does not fit the request.
+Response reused_idempotency_key();
+
+// Without a size, each message of a call allocates and clears 8 KiB.
+capnp::MessageSize message_size(std::size_t bytes);
+
+}  // namespace coord::service::http

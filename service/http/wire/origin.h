@@ -1,0 +1,22 @@
+// Keeps the pages of other sites out. A browser sends their requests from inside the operator's
+// network, and with the operator's client certificate.
+#pragma once
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "raft/base/result.h"
+#include "service/http/wire/request.h"
+
+namespace coord::service::http {
+
+// Fails unless the Host header is an IP address, localhost, or one of `names`. Another site can
+// point its own name at this member (DNS rebinding), and would then pass check_origin().
+Status check_host(std::string_view host, const std::vector<std::string>& names);
+
+// Fails if a browser says that a page of another origin caused the request. Following a link to the
+// console is allowed.
+Status check_origin(const Request& request, bool encrypted);
+
+}  // namespace coord::service::http

@@ -1,0 +1,565 @@
+#include "service/server/config/config.h"
+
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <charconv>
+#include <initializer_list>
+#include <iterator>
+#include <string_view>
+#include <utility>
+
+#include "raft/base/hash.h"
+#include "raft/base/text.h"
+#include "schema/rpc/busy_poll.h"
+#include "service/directory/data_directory.h"
+#include "service/server/config/addresses.h"
+#include "service/server/config/settings.h"
+#include "service/server/config/settings_file.h"
+#include "service/server/resource_limits.h"
+#include "service/state/printable.h"
+
+#ifndef COORD_VERSION
+#define COORD_VERSION "development"
+#endif
+
+namespace coord::service {
+
+namespace {
+
+constexpr int kUsageError = 2;
+constexpr const char* kDefaultPeerAddress = "127.0.0.1:4702";
+
+template <class... Arguments>
+Error invalid(fmt::format_string<Arguments...> format, Arguments&&... arguments) {
+  return make_error(ErrorCode::kInvalidArgument, format, std::forward<Arguments>(arguments)...);
+}
+
+PrintAndExit usage_error(const Error& error) {
+  return {"coordd: " + error.message + " (see coordd --help)\n", kUsageError};
+}
+
+// A setting's value and its source.
+struct Value {
+  std::string text;
+  std::string source = "default";  // or "--name", "COORD_NAME", "coord.conf:3"
+  bool in_file = false;
+};
+
+// The value of every setting, by name.
+class Values {
+ public:
+  void set(const std::string& name, Value value) { values_[name] = std::move(value); }
+
+  const Value& operator[](const std::string& name) const {
+    const auto found = values_.find(name);
+    CHECK(found != values_.end(), "there is no setting {}", name);
+    return found->second;
+  }
+  const std::string& text(const std::string& name) const { return (*this)[name].text; }
+  bool has(const std::string& name) const { return !text(name).empty(); }
+  std::uint64_t number(const std::string& name) const {
+    const std::string& digits = text(name);
+    std::uint64_t number = 0;
+    std::from_chars(digits.data(), digits.data() + digits.size(), number);
+    return number;
+  }
+
+ private:
+  std::map<std::string, Value> values_;
+};
+
+// The prefix of an error message: where the user finds the setting.
+std::string location_of(const std::string& name, const Value& value) {
+  if (value.in_file) return value.source + ": " + name;
+  return value.source == "default" ? "--" + name : value.source;
+}
+
+// For an error that involves several settings: the location of the first one that was set.
+std::string location_of(const Values& values, std::initializer_list<const char*> names) {
+  for (const char* name : names) {
+    if (values[name].source != "default") return location_of(name, values[name]);
+  }
+  return location_of(*names.begin(), values[*names.begin()]);
+}
+
+// ---- Reading flags, environment and file
+
+// `what` is "setting" or "flag". `prefix` goes before the suggested name.
+std::string unknown(std::string_view what, std::string_view prefix, std::string_view written) {
+  const std::string meant = suggest_name(written);
+  const std::string advice =
+      meant.empty() || meant == written ? "" : fmt::format("; did you mean {}{}?", prefix, meant);
+  return fmt::format("there is no {} {}{}", what, printable(written), advice);
+}
+
+// Returns the settings in a file, keyed by their canonical names.
+Result<std::map<std::string, Value>> read_settings(const std::string& path) {
+  const auto text = read_file(path);
+  if (!text) return text.error();
+  std::error_code error;
+  if (!*text || std::filesystem::is_directory(path, error)) {
+    return invalid("there is no settings file {}", printable(path));
+  }
+  const auto lines = parse_settings(**text);
+  if (!lines) return invalid("{}:{}", path, lines.error().message);
+  std::map<std::string, Value> values;
+  for (const FileSetting& line : *lines) {
+    const std::string location = fmt::format("{}:{}", path, line.line);
+    const Setting* setting = find_setting(line.name);
+    if (setting == nullptr) return invalid("{}: {}", location, unknown("setting", "", line.name));
+    if (line.values.size() > 1 && !setting->is_list()) {
+      return invalid("{}: {} takes one value, not {} (a comma at the end of a line continues it)",
+                     location, setting->name, line.values.size());
+    }
+    const std::string value = fmt::format("{}", fmt::join(line.values, ","));
+    const auto [earlier, added] = values.try_emplace(setting->name, Value{value, location, true});
+    if (!added && earlier->second.text != value) {
+      return invalid("{}: {} was already set to a different value at {}", location, setting->name,
+                     earlier->second.source);
+    }
+  }
+  return values;
+}
+
+// Strips quotes that no shell has removed (`docker run --env-file` keeps them) and surrounding
+// whitespace, such as the trailing newline of a secret read from a file.
+std::string strip_quotes_and_space(std::string_view text) {
+  constexpr std::string_view kBlanks = " \t\r\n";
+  text.remove_prefix(std::min(text.find_first_not_of(kBlanks), text.size()));
+  text = text.substr(0, text.find_last_not_of(kBlanks) + 1);
+  const bool quoted = text.size() > 1 && text.front() == text.back() &&
+                      (text.front() == '"' || text.front() == '\'');
+  return std::string(quoted ? text.substr(1, text.size() - 2) : text);
+}
+
+Error needs_value(const std::string& flag) {
+  return invalid("{} needs a value", flag);
+}
+
+// Looks up a setting on the command line, then in the environment.
+Result<std::optional<Value>> find_outside_file(const std::string& name, const CLI::App& flags,
+                                               Environment environment) {
+  const std::string flag = "--" + name;
+  const std::vector<std::string>& given = flags.get_option(flag)->results();
+  if (given.size() > 1) return invalid("{} is given {} times", flag, given.size());
+  if (!given.empty()) {
+    // `--join $NOTHING --name=n1`
+    if (given.front().starts_with("--")) return needs_value(flag);
+    return std::optional(Value{strip_quotes_and_space(given.front()), flag});
+  }
+  const std::string variable = variable_of(name);
+  const char* value = environment(variable.c_str());
+  // An empty variable counts as unset.
+  if (value == nullptr || *value == '\0') return std::optional<Value>();
+  return std::optional(Value{strip_quotes_and_space(value), variable});
+}
+
+Result<Values> read_all(const CLI::App& flags, Environment environment,
+                        std::vector<std::string>& warnings) {
+  std::map<std::string, Value> in_file;
+  const auto file = find_outside_file("config", flags, environment);
+  if (!file) return file.error();
+  if (*file && !(*file)->text.empty()) {
+    const auto path = read_value({.name = "config", .kind = Setting::Kind::kPath}, (*file)->text);
+    if (!path) return invalid("{}: {}", (*file)->source, path.error().message);
+    auto found = read_settings(*path);
+    if (!found) return found.error();
+    in_file = std::move(*found);
+    if (in_file.empty()) {
+      warnings.push_back(fmt::format("the settings file {} sets nothing", *path));
+    }
+  }
+  Values values;
+  for (const Setting& setting : settings()) {
+    auto outside = find_outside_file(setting.name, flags, environment);
+    if (!outside) return outside.error();
+    Value value{setting.default_value};
+    if (*outside) {
+      value = std::move(**outside);
+    } else if (const auto found = in_file.find(setting.name); found != in_file.end()) {
+      value = std::move(found->second);
+    }
+    auto text = read_value(setting, value.text);
+    if (!text) return invalid("{}: {}", location_of(setting.name, value), text.error().message);
+    value.text = std::move(*text);
+    values.set(setting.name, std::move(value));
+  }
+  return values;
+}
+
+// ---- Deriving the configuration
+
+// Determines this member's cluster and its peer port.
+Status derive_cluster(const Values& values, ServerConfig& config) {
+  // A rebuild keeps the member's usual settings, and may need to be told where the others are.
+  if (values.has("initial-cluster") && values.has("join") && !config.rebuild) {
+    return invalid(
+        "{}: initial-cluster starts a new cluster and join enters a running one: give "
+        "one of them",
+        location_of(values, {"join", "initial-cluster"}));
+  }
+  config.listen_peer = kDefaultPeerAddress;
+  if (values.has("initial-cluster")) {
+    config.initial_cluster = *parse_cluster(values.text("initial-cluster"));
+    config.initial_cluster_given = true;
+    const auto self = config.initial_cluster.find(config.name);
+    if (self == config.initial_cluster.end()) {
+      return invalid("{}: there is no member named '{}', which is this member's --name",
+                     location_of(values, {"initial-cluster"}), config.name);
+    }
+    config.listen_peer = config.advertise_peer = self->second;
+  }
+  if (values.has("join")) config.join = *parse_addresses(values.text("join"));
+  if (values.has("listen-peer")) config.listen_peer = values.text("listen-peer");
+  return {};
+}
+
+// Determines the advertised addresses. If a listen address is a wildcard, the host is taken from
+// the other port's address.
+Status derive_addresses(const Values& values, ServerConfig& config) {
+  for (const char* name : {"advertise-client", "advertise-peer"}) {
+    if (!values.has(name) || reach_of(values.text(name)) != Reach::kNowhere) continue;
+    return invalid(
+        "{}: {} is a wildcard and cannot be advertised: use this machine's own address or name",
+        location_of(values, {name}), values.text(name));
+  }
+  config.listen_etcd = values.text("listen-etcd");
+  config.advertise_etcd = values.text("advertise-etcd");
+  const std::string& given_peer = values.text("advertise-peer");
+  if (config.initial_cluster_given && !given_peer.empty() && given_peer != config.advertise_peer) {
+    return invalid("{}: {} differs from the address of '{}' in initial-cluster, {}",
+                   location_of(values, {"advertise-peer"}), given_peer, config.name,
+                   config.advertise_peer);
+  }
+  config.listen_client = values.text("listen-client");
+  // The client port serves etcd's clients anyway.
+  if (config.listen_etcd == config.listen_client && !config.listen_etcd.ends_with(":0")) {
+    config.listen_etcd.clear();
+  }
+  config.advertise_client =
+      values.has("advertise-client") ? values.text("advertise-client") : config.listen_client;
+  if (!config.initial_cluster_given) {
+    config.advertise_peer = given_peer.empty() ? config.listen_peer : given_peer;
+  }
+  const bool peer_address_chosen = config.initial_cluster_given || !given_peer.empty();
+
+  if (reach_of(config.advertise_peer) == Reach::kNowhere) {
+    const bool known = reach_of(config.advertise_client) != Reach::kNowhere;
+    config.advertise_peer =
+        with_host_of(known ? config.advertise_client : kDefaultPeerAddress, config.listen_peer);
+    if (reach_of(config.advertise_peer) == Reach::kThisMachine) {
+      config.warnings.push_back(
+          fmt::format("the advertised peer address {} is reachable from this machine only: add "
+                      "--advertise-peer HOST:PORT",
+                      config.advertise_peer));
+    }
+  }
+  if (reach_of(config.advertise_client) == Reach::kNowhere) {
+    const bool known = peer_address_chosen || reach_of(config.advertise_peer) == Reach::kNetwork;
+    config.advertise_client =
+        known ? with_host_of(config.advertise_peer, config.listen_client) : "";
+    if (!known) {
+      config.warnings.push_back(
+          fmt::format("no client address is advertised, because {} names no host: add "
+                      "--advertise-client HOST:PORT",
+                      config.listen_client));
+    } else if (reach_of(config.advertise_client) == Reach::kThisMachine) {
+      config.warnings.push_back(
+          fmt::format("the advertised client address {} is reachable from this machine only: add "
+                      "--advertise-client HOST:PORT",
+                      config.advertise_client));
+    }
+  }
+  return {};
+}
+
+// `prefix` is "tls" or "peer-tls". Files that are not set come from `inherited`.
+Result<PortTls> derive_port_tls(const Values& values, const std::string& prefix,
+                                const rpc::TlsFiles& inherited) {
+  const std::string cert = prefix + "-cert";
+  const std::string key = prefix + "-key";
+  const std::string mode = prefix + "-mode";
+  if (values.has(cert) != values.has(key)) {
+    return invalid("{}: {} and {} must be given together",
+                   location_of(values, {values.has(cert) ? cert.c_str() : key.c_str()}), cert, key);
+  }
+  PortTls tls{.files = inherited};
+  if (values.has(prefix + "-ca")) tls.files.ca = values.text(prefix + "-ca");
+  if (values.has(cert)) {
+    tls.files.certificate = values.text(cert);
+    tls.files.key = values.text(key);
+  }
+  if (values.text(mode) == "off") return tls;
+  if (!tls.files.certificate.empty()) {
+    tls.mode = values.text(mode) == "optional" ? TlsMode::kOptional : TlsMode::kRequired;
+  } else if (values.has(mode)) {
+    return invalid("{}: TLS needs {} and {}", location_of(values, {mode.c_str()}), cert, key);
+  }
+  return tls;
+}
+
+// A setting that would silently protect nothing is an error.
+Status derive_tls(const Values& values, ServerConfig& config) {
+  const auto clients = derive_port_tls(values, "tls", {});
+  if (!clients) return clients.error();
+  const auto peers = derive_port_tls(values, "peer-tls", clients->files);
+  if (!peers) return peers.error();
+  config.client_tls = *clients;
+  config.peer_tls = *peers;
+  config.client_certificates_required = values.text("tls-client-certs") == "required";
+  if (peers->mode != TlsMode::kOff && peers->files.ca.empty()) {
+    return invalid(
+        "{}: members verify each other by a CA: add tls-ca or peer-tls-ca, or set peer-tls-mode to "
+        "off for TLS with clients only",
+        location_of(values, {"peer-tls-cert", "tls-cert"}));
+  }
+  if (values.has("peer-tls-ca") && peers->files.certificate.empty()) {
+    return invalid("{}: a CA alone does not turn TLS on: add peer-tls-cert and peer-tls-key",
+                   location_of(values, {"peer-tls-ca"}));
+  }
+  if (config.client_certificates_required &&
+      (clients->mode != TlsMode::kRequired || clients->files.ca.empty())) {
+    return invalid(
+        "{}: requiring client certificates needs tls-cert, tls-key and tls-ca, and a tls-mode that "
+        "refuses plain text",
+        location_of(values, {"tls-client-certs"}));
+  }
+  // Not an error: a proxy may add TLS.
+  if (clients->mode == TlsMode::kRequired && config.advertise_etcd.starts_with("http://")) {
+    config.warnings.push_back(fmt::format(
+        "{}: clients that switch to this URL are refused, because TLS is required: use https://",
+        location_of(values, {"advertise-etcd"})));
+  }
+  // Not an error: the variable may be meant for coordctl, which uses the same name.
+  if (values.has("tls-ca") && peers->files.certificate.empty()) {
+    config.warnings.push_back(fmt::format("{} has no effect without tls-cert and tls-key",
+                                          location_of(values, {"tls-ca"})));
+  }
+  return {};
+}
+
+Status derive_limits(const Values& values, ServerConfig& config) {
+  config.limits.key_bytes_max = values.number("max-key-bytes");
+  config.limits.value_bytes_max = values.number("max-value-bytes");
+  config.limits.request_bytes_max = values.number("max-request-bytes");
+  config.limits.transaction_operations_max = values.number("max-txn-operations");
+  if (config.limits.key_bytes_max + config.limits.value_bytes_max <
+      config.limits.request_bytes_max) {
+    return {};
+  }
+  return invalid(
+      "{}: max-request-bytes ({}) must be more than max-key-bytes ({}) and "
+      "max-value-bytes ({}) together",
+      location_of(values, {"max-request-bytes", "max-value-bytes", "max-key-bytes"}),
+      config.limits.request_bytes_max, config.limits.key_bytes_max, config.limits.value_bytes_max);
+}
+
+Status derive_quotas(const Values& values, ServerConfig& config) {
+  config.limits.clients = {.connections = values.number("max-connections"),
+                           .client_connections = values.number("max-client-connections"),
+                           .watches = values.number("max-watches"),
+                           .client_watches = values.number("max-client-watches"),
+                           .client_operations_per_second = values.number("max-client-rate")};
+  config.limits.prefixes = {
+      .keys = *parse_prefix_limits(Setting::Kind::kPrefixCounts, values.text("max-prefix-keys")),
+      .bytes = *parse_prefix_limits(Setting::Kind::kPrefixBytes, values.text("max-prefix-bytes"))};
+  return {};
+}
+
+Status derive_timing(const Values& values, ServerConfig& config) {
+  config.heartbeat = milliseconds(values.number("heartbeat-ms"));
+  config.election = milliseconds(values.number("election-ms"));
+  if (values.has("busy-poll-us")) config.busy_poll = microseconds(values.number("busy-poll-us"));
+  if (config.election >= 5 * config.heartbeat) return {};
+  return invalid("{}: election-ms ({}) must be at least 5 times heartbeat-ms ({})",
+                 location_of(values, {"election-ms", "heartbeat-ms"}), config.election.count(),
+                 config.heartbeat.count());
+}
+
+Result<ServerConfig> derive_config(const Values& values, bool rebuild) {
+  ServerConfig config;
+  config.rebuild = rebuild;
+  config.name = values.text("name");
+  config.data_dir = values.has("data-dir") ? values.text("data-dir") : "coord-data/" + config.name;
+  for (const auto part : {derive_cluster, derive_addresses, derive_tls, derive_timing,
+                          derive_limits, derive_quotas}) {
+    if (Status status = part(values, config); !status.ok()) return status.error();
+  }
+  if (!config.initial_cluster_given && config.join.empty()) {
+    config.initial_cluster = {{config.name, config.advertise_peer}};
+  }
+  config.log_level = values.text("log-level");
+  config.log_format = values.text("log-format") == "json" ? LogFormat::kJson : LogFormat::kText;
+  config.slow_request = milliseconds(values.number("slow-request-ms"));
+  config.listen_metrics = values.text("listen-metrics");
+  if (values.has("http-hosts")) config.http_hosts = *parse_hosts(values.text("http-hosts"));
+  config.audit_log = values.has("audit-log") ? std::filesystem::path(values.text("audit-log"))
+                                             : config.data_dir / "audit.log";
+  config.token_ttl = milliseconds(values.number("token-ttl-ms"));
+  config.history_keep = *parse_duration(values.text("history-keep"));
+  config.history_revisions = values.number("history-revisions");
+  config.history_bytes = values.number("history-bytes");
+  config.log_bytes_kept = values.number("log-bytes-kept");
+  if (values.has("storage-reserve")) config.storage_reserve = values.number("storage-reserve");
+  return config;
+}
+
+// Returns a warning for each environment variable that looks like a misspelled setting.
+std::vector<std::string> misspelled_variables(const std::vector<std::string>& variables) {
+  // Set by Kubernetes for a service named coord, or by coordctl for a child process.
+  const auto is_unrelated = [](const std::string& variable) {
+    return variable.find("_PORT") != std::string::npos ||
+           variable.find("_SERVICE_") != std::string::npos || variable.starts_with("COORD_LOCK_") ||
+           variable.starts_with("COORD_ELECTION_");
+  };
+  std::vector<std::string> warnings;
+  for (const std::string& variable : variables) {
+    if (!variable.starts_with("COORD_") && !variable.starts_with("COORDD_")) continue;
+    const std::string meant = is_unrelated(variable) ? "" : suggest_name(variable);
+    if (meant.empty() || variable_of(meant) == variable) continue;
+    warnings.push_back(fmt::format("{} in the environment has no effect; did you mean {}?",
+                                   printable(variable), variable_of(meant)));
+  }
+  return warnings;
+}
+
+// Formats the effective settings as a settings file, with each value's source in a comment.
+std::string format_effective_settings(const Values& values, const ServerConfig& config) {
+  const std::map<std::string, std::string> derived = {
+      {"data-dir", config.data_dir.string()},
+      {"listen-peer", config.listen_peer},
+      {"advertise-client", config.advertise_client},
+      {"advertise-peer", config.advertise_peer},
+      {"busy-poll-us", fmt::to_string(std::chrono::duration_cast<microseconds>(
+                                          config.busy_poll_with(processors_allowed()))
+                                          .count())}};
+  std::string text;
+  for (const Setting& setting : settings()) {
+    const Value& value = values[setting.name];
+    const auto found = derived.find(setting.name);
+    const bool is_derived = value.text.empty() && found != derived.end();
+    text += fmt::format("{} = {}  # {}\n", setting.name,
+                        to_file_value(is_derived ? found->second : value.text),
+                        value.text.empty() ? "default" : value.source);
+  }
+  for (const std::string& warning : config.warnings) text += "# Warning: " + warning + "\n";
+  return text;
+}
+
+// Formats a sample settings file that includes the explicitly set values.
+std::string sample(const Values& values) {
+  std::map<std::string, std::string> given;
+  for (const Setting& setting : settings()) {
+    const Value& value = values[setting.name];
+    if (value.source != Value().source) given[setting.name] = value.text;
+  }
+  return sample_file(given);
+}
+
+// ---- The command line
+
+// Without this, CLI11 would take the next argument as the value of "--join=".
+std::vector<std::string> with_empty_values(std::vector<std::string> arguments,
+                                           const CLI::App& flags) {
+  for (auto it = arguments.begin(); it != arguments.end(); ++it) {
+    if (!it->ends_with('=')) continue;
+    if (flags.get_option_no_throw(it->substr(0, it->size() - 1)) == nullptr) continue;
+    it->pop_back();
+    it = arguments.insert(it + 1, "");
+  }
+  return arguments;
+}
+
+// Translates a CLI11 parse error into a clearer message where possible.
+Error explain(const CLI::ParseError& error, const CLI::App& flags, const std::string& last) {
+  // `--join $NOTHING --name n1`
+  for (const CLI::Option* flag : flags.get_options()) {
+    for (const std::string& value : flag->results()) {
+      if (value.starts_with("--")) return needs_value(flag->get_name());
+    }
+  }
+  if (const std::vector<std::string> rest = flags.remaining(); !rest.empty()) {
+    const std::string flag = rest.front().substr(0, rest.front().find('='));
+    if (flag.starts_with('-')) return invalid("{}", unknown("flag", "--", flag));
+    return invalid("unexpected argument {}: coordd takes flags only, such as --config FILE",
+                   printable(rest.front()));
+  }
+  if (dynamic_cast<const CLI::ArgumentMismatch*>(&error) != nullptr) {
+    return needs_value(last);
+  }
+  return invalid("{}", error.what());
+}
+
+}  // namespace
+
+std::string version_text() {
+  return COORD_VERSION;
+}
+
+// A process that exhausts its cgroup CPU quota is throttled for the rest of the period, which is as
+// long as two heartbeats. Lower latency is not worth that risk.
+Duration ServerConfig::busy_poll_with(double processors) const {
+  constexpr double kProcessorsWanted = 2;
+  if (busy_poll) return *busy_poll;
+  return processors < kProcessorsWanted ? Duration(0) : rpc::BusyPoll::kUsual;
+}
+
+std::string ServerConfig::etcd_url(const std::string& client_address,
+                                   const std::string& peer_address) const {
+  if (!advertise_etcd.empty()) return advertise_etcd;
+  std::string address = client_address;
+  if (!listen_etcd.empty()) {
+    const bool wildcard = reach_of(listen_etcd) == Reach::kNowhere;
+    // The client port may have been left on loopback.
+    if (wildcard && reach_of(address) != Reach::kNetwork &&
+        reach_of(peer_address) == Reach::kNetwork) {
+      address = peer_address;
+    }
+    if (!wildcard && host_of(listen_etcd) != host_of(listen_client)) address = listen_etcd;
+    if (!address.empty()) address = with_host_of(address, listen_etcd);
+  }
+  if (address.empty()) return address;
+  // Clients switch to this URL, so while TLS is optional it must suit those without TLS.
+  return (client_tls.mode == TlsMode::kRequired ? "https://" : "http://") + address;
+}
+
+ClusterId ServerConfig::cluster_id() const {
+  std::string canonical;
+  for (const auto& [member, address] : initial_cluster) canonical += member + "=" + address + ",";
+  const std::uint64_t id = hash64(canonical);
+  return ClusterId(id == 0 ? 1 : id);  // zero means none
+}
+
+MemberId ServerConfig::member_id(const std::string& member) const {
+  const auto it = initial_cluster.find(member);
+  CHECK(it != initial_cluster.end(), "{} is no member", member);
+  return MemberId(static_cast<std::uint64_t>(std::distance(initial_cluster.begin(), it)) + 1);
+}
+
+ParsedConfig parse_config(std::vector<std::string> arguments, Environment environment,
+                          const std::vector<std::string>& variables) {
+  const auto flags = command_line();
+  const std::string last = arguments.empty() ? "" : arguments.back();
+  arguments = with_empty_values(std::move(arguments), *flags);
+  std::reverse(arguments.begin(), arguments.end());  // CLI11 expects reverse order
+  try {
+    flags->parse(std::move(arguments));
+  } catch (const CLI::CallForHelp&) {
+    return PrintAndExit{flags->help(), 0};
+  } catch (const CLI::ParseError& error) {
+    return usage_error(explain(error, *flags, last));
+  }
+  if (flags->count("--version") > 0) return PrintAndExit{"coordd " + version_text() + "\n", 0};
+  std::vector<std::string> warnings = misspelled_variables(variables);
+  const auto values = read_all(*flags, environment, warnings);
+  if (!values) return usage_error(values.error());
+  auto config = derive_config(*values, flags->count("--rebuild") > 0);
+  if (!config) return usage_error(config.error());
+  config->warnings.insert(config->warnings.begin(), warnings.begin(), warnings.end());
+  if (flags->count("--check-config") > 0)
+    return PrintAndExit{format_effective_settings(*values, *config), 0};
+  if (flags->count("--sample-config") > 0) return PrintAndExit{sample(*values), 0};
+  return std::move(*config);
+}
+
+}  // namespace coord::service

@@ -1,0 +1,106 @@
+// coordd's effective configuration, derived from flags, COORD_... environment variables and a
+// settings file, in that order of precedence. The table of settings is in settings.cc.
+#pragma once
+
+#include <cstdint>
+#include <filesystem>
+#include <optional>
+#include <string>
+#include <variant>
+#include <vector>
+
+#include "raft/base/limits.h"
+#include "raft/base/result.h"
+#include "raft/base/types.h"
+#include "schema/rpc/tls/tls.h"
+#include "service/api/validate.h"
+#include "service/auth/passwords.h"
+#include "service/server/config/addresses.h"
+
+namespace coord::service {
+
+enum class LogFormat { kText, kJson };
+
+// kOptional serves both TLS and plain text, and dials plain text only where TLS is not spoken.
+enum class TlsMode { kOff, kOptional, kRequired };
+
+struct PortTls {
+  TlsMode mode = TlsMode::kOff;
+  rpc::TlsFiles files = {};  // unless the mode is kOff, with a certificate and a key
+};
+
+struct ServerConfig {
+  std::string name;
+  std::filesystem::path data_dir;
+  std::string listen_client;
+  std::string listen_peer;
+  // Advertised to clients and to peers; never a wildcard. The client address may be empty: clients
+  // then get the host of this member's peer address, once the cluster has other members.
+  std::string advertise_client;
+  std::string advertise_peer;
+  std::string listen_etcd;     // a second client port; empty: none
+  std::string advertise_etcd;  // a URL; empty: see etcd_url()
+  std::string listen_metrics;  // empty: none
+  std::vector<std::string> http_hosts;
+  PortTls client_tls;
+  PortTls peer_tls;
+  bool client_certificates_required = false;
+  // Name to peer address of every initial member, including this one. Empty if this member joins.
+  MemberList initial_cluster;
+  bool initial_cluster_given = false;
+  // Client addresses of members of the cluster to join.
+  std::vector<std::string> join;
+  bool rebuild = false;  // see rebuild.h
+  milliseconds heartbeat{50};
+  // Timeouts are drawn from [election, 2 * election).
+  milliseconds election{500};
+  // Unset: the default applies, see busy_poll_with().
+  std::optional<microseconds> busy_poll;
+  std::string log_level = "info";
+  LogFormat log_format = LogFormat::kText;
+  milliseconds slow_request{500};
+  std::filesystem::path audit_log;  // empty: none
+  milliseconds token_ttl{std::chrono::hours(1)};
+  PasswordCost password_cost = {};  // no setting: the simulation makes it cheap
+  // History retention: at least this long, and at least this many revisions. The leader's values
+  // apply.
+  milliseconds history_keep{std::chrono::hours(1)};
+  std::uint64_t history_revisions = 10'000;
+  std::uint64_t history_bytes = 8 * 1024 * std::uint64_t{limits::kMiB};  // upper bound; 0: none
+  // Disk space to keep free. Unset: DiskBudget::reserve.
+  std::optional<std::uint64_t> storage_reserve;
+  std::uint64_t log_bytes_kept = limits::kLogBytesKept;  // see raft::NodeOptions
+  // Enforced only while this member leads. Entries that another leader accepted are never rejected.
+  RequestLimits limits;
+  // To be logged later: logging is not set up yet while the configuration is parsed.
+  std::vector<std::string> warnings;
+
+  // Both are derived from `initial_cluster`, which must be set, so that all members compute the
+  // same origin (first_start.h) and member ids. A cluster of one has a random origin instead.
+  ClusterId cluster_id() const;
+  MemberId member_id(const std::string& member) const;
+
+  // The URL that etcd's clients find in the list of members, given the addresses that this member
+  // publishes. Empty if no host is known.
+  std::string etcd_url(const std::string& client_address, const std::string& peer_address) const;
+
+  // The busy-poll time for rpc::Loop in a process that may use this many processors.
+  Duration busy_poll_with(double processors) const;
+};
+
+// The result of a command line that does not start a server: help, version or a usage error.
+struct PrintAndExit {
+  std::string text;
+  int exit_code = 0;  // 0: print to standard output; otherwise to standard error
+};
+using ParsedConfig = std::variant<ServerConfig, PrintAndExit>;
+
+// `environment` returns a variable's value, or null if it is unset. `variables` lists the names of
+// all set variables, to warn about those that look like misspelled settings.
+using Environment = const char* (*)(const char* variable);
+ParsedConfig parse_config(std::vector<std::string> arguments, Environment environment,
+                          const std::vector<std::string>& variables = {});
+
+std::string version_text();
+
+}  // namespace coord::service

@@ -1,0 +1,708 @@
+#include "service/server/config/settings.h"
+
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <cctype>
+#include <charconv>
+#include <filesystem>
+#include <utility>
+
+#include "raft/base/limits.h"
+#include "raft/base/text.h"
+#include "service/server/config/addresses.h"
+#include "service/server/config/settings_file.h"
+#include "service/state/printable.h"
+
+namespace coord::service {
+
+namespace {
+
+using Kind = Setting::Kind;
+
+// Stands for "no upper bound".
+constexpr std::uint64_t kUnbounded = std::uint64_t{1} << 62;
+// Well below the range of a 64-bit count of nanoseconds.
+constexpr std::chrono::hours kDurationMax{100 * 365 * 24};
+
+constexpr const char* kMember = "This member";
+constexpr const char* kAddresses = "Addresses";
+constexpr const char* kCluster = "Cluster (first start only; the data directory records it)";
+constexpr const char* kTiming = "Timing";
+constexpr const char* kLog = "Log";
+constexpr const char* kHistory = "History (use the same values on all members)";
+constexpr const char* kLimits = "Request limits (use the same values on all members)";
+constexpr const char* kQuotas = "Quotas (use the same values on all members)";
+constexpr const char* kTlsGroup = "TLS (PEM files, read again when they change)";
+constexpr const char* kAccess = "Access control";
+constexpr const char* kOther = "Other flags";
+
+std::vector<Setting> table() {
+  return {
+      {.name = "name",
+       .kind = Kind::kName,
+       .group = kMember,
+       .help = "Name of this member, unique in the cluster",
+       .default_value = "n1"},
+      {.name = "data-dir",
+       .kind = Kind::kPath,
+       .group = kMember,
+       .help = "Directory for the log and the state",
+       .default_help = "coord-data/NAME in the current directory"},
+      {.name = "storage-reserve",
+       .kind = Kind::kBytes,
+       .group = kMember,
+       .help = "Disk space to keep free. Below it, history is compacted and then new data is "
+               "refused; 0 disables this",
+       .default_help = "288 MiB, at most a quarter of the disk",
+       .min = 0,
+       .max = kUnbounded},
+
+      {.name = "listen-client",
+       .kind = Kind::kAddress,
+       .group = kAddresses,
+       .help = "Address to listen on for clients; 0.0.0.0:PORT listens on all interfaces",
+       .default_value = "127.0.0.1:4701"},
+      {.name = "listen-peer",
+       .kind = Kind::kAddress,
+       .group = kAddresses,
+       .help = "Address to listen on for the other members",
+       .default_help = "this member's address in --initial-cluster, or 127.0.0.1:4702"},
+      {.name = "advertise-client",
+       .kind = Kind::kAddress,
+       .group = kAddresses,
+       .help = "Address at which clients reach this member, if it is not --listen-client",
+       .default_help =
+           "--listen-client; if that is 0.0.0.0:PORT, the host at which the other members "
+           "reach this one"},
+      {.name = "advertise-peer",
+       .kind = Kind::kAddress,
+       .group = kAddresses,
+       .help = "Address at which the other members reach this one, if it is not --listen-peer",
+       .default_help = "this member's address in --initial-cluster, or --listen-peer"},
+      {.name = "listen-etcd",
+       .kind = Kind::kAddress,
+       .group = kAddresses,
+       .help = "Additional address that works like --listen-client, for clients that expect etcd's "
+               "port 2379",
+       .default_help = "none"},
+      {.name = "advertise-etcd",
+       .kind = Kind::kUrl,
+       .group = kAddresses,
+       .help = "URL of this member in the member list that etcd's clients get",
+       .default_help =
+           "--advertise-client with the port of --listen-etcd, and https if TLS is required"},
+      {.name = "listen-metrics",
+       .kind = Kind::kAddress,
+       .group = kAddresses,
+       .help = "Additional address that serves only /metrics, /livez and /readyz, without a login",
+       .default_help = "none"},
+      {.name = "http-hosts",
+       .kind = Kind::kHosts,
+       .group = kAddresses,
+       .help = "Host names under which HTTP clients may reach this member, besides localhost, IP "
+               "addresses and the names in its own addresses",
+       .default_help = "none"},
+
+      {.name = "initial-cluster",
+       .kind = Kind::kMembers,
+       .group = kCluster,
+       .help = "Peer addresses of all members of a new cluster, including this one; must be the "
+               "same on each",
+       .default_help = "this member alone"},
+      {.name = "join",
+       .kind = Kind::kAddresses,
+       .group = kCluster,
+       .help = "Client addresses of a running cluster to join. Start with an empty data directory, "
+               "then run `coordctl member add`",
+       .default_help = "none"},
+
+      {.name = "heartbeat-ms",
+       .kind = Kind::kMilliseconds,
+       .group = kTiming,
+       .help = "Interval between the leader's heartbeats",
+       .default_value = "50",
+       .min = 1,
+       .max = 60'000},
+      {.name = "election-ms",
+       .kind = Kind::kMilliseconds,
+       .group = kTiming,
+       .help = "Election timeout, randomized between N and 2N; at least 5 heartbeats",
+       .default_value = "500",
+       .min = 5,
+       .max = 600'000},
+      {.name = "busy-poll-us",
+       .kind = Kind::kMicroseconds,
+       .group = kTiming,
+       .help = "How long to poll for work before sleeping, under load. Lowers latency and uses up "
+               "to one processor; 0 disables it",
+       .default_help = "400, or 0 if this process may use less than two processors",
+       .min = 0,
+       .max = 10'000},
+
+      {.name = "log-level",
+       .kind = Kind::kChoice,
+       .group = kLog,
+       .help = "Minimum level of the messages logged to standard error",
+       .default_value = "info",
+       .choices = {"trace", "debug", "info", "warn", "error"}},
+      {.name = "log-format",
+       .kind = Kind::kChoice,
+       .group = kLog,
+       .help = "Plain text, or one JSON object per line",
+       .default_value = "text",
+       .choices = {"text", "json"}},
+      {.name = "slow-request-ms",
+       .kind = Kind::kMilliseconds,
+       .group = kLog,
+       .help = "Log requests that take at least this long; 0 disables this",
+       .default_value = "500",
+       .min = 0,
+       .max = 3'600'000},
+
+      {.name = "history-keep",
+       .kind = Kind::kDuration,
+       .group = kHistory,
+       .help = "How long old values can be read and watched: 90s, 30m, 1h, 7d",
+       .default_value = "1h"},
+      {.name = "history-revisions",
+       .kind = Kind::kCount,
+       .group = kHistory,
+       .help = "Number of newest revisions to keep even if they are older than --history-keep",
+       .default_value = "10000",
+       .min = 0,
+       .max = kUnbounded},
+      {.name = "history-bytes",
+       .kind = Kind::kBytes,
+       .group = kHistory,
+       .help = "Maximum size of the history; overrides the two settings above. 0 means no limit",
+       .default_value = std::to_string(8 * 1024 * std::uint64_t{limits::kMiB}),
+       .min = 0,
+       .max = kUnbounded},
+      {.name = "log-bytes-kept",
+       .kind = Kind::kBytes,
+       .group = kHistory,
+       .help = "Size of the Raft log to keep for lagging members, at most 1/16 of the disk. A "
+               "member that is further behind gets a snapshot",
+       .default_value = std::to_string(limits::kLogBytesKept),
+       .min = 0,
+       .max = kUnbounded},
+
+      {.name = "max-key-bytes",
+       .kind = Kind::kBytes,
+       .group = kLimits,
+       .help = "Maximum size of a key",
+       .default_value = std::to_string(limits::kKeyBytesMax),
+       .min = 1,
+       .max = limits::kConfigurableKeyBytesMax},
+      {.name = "max-value-bytes",
+       .kind = Kind::kBytes,
+       .group = kLimits,
+       .help = "Maximum size of a value",
+       .default_value = std::to_string(limits::kValueBytesMax),
+       .min = 1,
+       .max = limits::kConfigurableRequestBytesMax},
+      {.name = "max-request-bytes",
+       .kind = Kind::kBytes,
+       .group = kLimits,
+       .help = "Maximum size of a write or transaction",
+       .default_value = std::to_string(limits::kRequestBytesMax),
+       .min = limits::kConfigurableRequestBytesMin,
+       .max = limits::kConfigurableRequestBytesMax},
+      {.name = "max-txn-operations",
+       .kind = Kind::kCount,
+       .group = kLimits,
+       .help = "Maximum number of comparisons and operations in a transaction",
+       .default_value = std::to_string(limits::kTransactionOperationsMax),
+       .min = 1,
+       .max = limits::kConfigurableTransactionOperationsMax},
+
+      {.name = "max-prefix-keys",
+       .kind = Kind::kPrefixCounts,
+       .group = kQuotas,
+       .help = "Maximum number of keys under each of these prefixes",
+       .default_help = "no limit"},
+      {.name = "max-prefix-bytes",
+       .kind = Kind::kPrefixBytes,
+       .group = kQuotas,
+       .help = "Maximum size of the keys and values under each of these prefixes, without history",
+       .default_help = "no limit"},
+      {.name = "max-client-rate",
+       .kind = Kind::kCount,
+       .group = kQuotas,
+       .help = "Maximum operations per second at this member for each user, or for each address "
+               "without a login; 0 means no limit",
+       .default_value = "0",
+       .min = 0,
+       .max = 100'000'000},
+      {.name = "max-connections",
+       .kind = Kind::kCount,
+       .group = kQuotas,
+       .help = "Maximum number of client connections to this member",
+       .default_help = "10000, or what the limit on open files allows",
+       .min = 1,
+       .max = kUnbounded},
+      {.name = "max-client-connections",
+       .kind = Kind::kCount,
+       .group = kQuotas,
+       .help = "Maximum number of connections to this member from each address; 0 means no limit",
+       .default_value = "0",
+       .min = 0,
+       .max = kUnbounded},
+      {.name = "max-watches",
+       .kind = Kind::kCount,
+       .group = kQuotas,
+       .help = "Maximum number of watches at this member",
+       .default_value = std::to_string(limits::kWatchesMax),
+       .min = 1,
+       .max = kUnbounded},
+      {.name = "max-client-watches",
+       .kind = Kind::kCount,
+       .group = kQuotas,
+       .help = "Maximum number of watches at this member for each user, or for each address "
+               "without a login; 0 means no limit",
+       .default_value = "0",
+       .min = 0,
+       .max = kUnbounded},
+
+      {.name = "tls-cert",
+       .kind = Kind::kFile,
+       .group = kTlsGroup,
+       .help =
+           "Certificate of this member, followed by any intermediates. Turns TLS on for clients "
+           "and members",
+       .default_help = "none"},
+      {.name = "tls-key",
+       .kind = Kind::kFile,
+       .group = kTlsGroup,
+       .help = "Private key of --tls-cert, not encrypted",
+       .default_help = "none"},
+      {.name = "tls-ca",
+       .kind = Kind::kFile,
+       .group = kTlsGroup,
+       .help = "Authorities that issue the certificates of clients and members",
+       .default_help = "none"},
+      {.name = "tls-client-certs",
+       .kind = Kind::kChoice,
+       .group = kTlsGroup,
+       .help = "Whether clients must present a certificate",
+       .default_value = "optional",
+       .choices = {"optional", "required"}},
+      {.name = "tls-mode",
+       .kind = Kind::kChoice,
+       .group = kTlsGroup,
+       .help = "TLS on the client port; optional also serves plain text, while clients move to TLS",
+       .default_help = "required with a certificate, otherwise off",
+       .choices = {"required", "optional", "off"}},
+      {.name = "peer-tls-cert",
+       .kind = Kind::kFile,
+       .group = kTlsGroup,
+       .help = "Certificate for connections between members",
+       .default_help = "--tls-cert"},
+      {.name = "peer-tls-key",
+       .kind = Kind::kFile,
+       .group = kTlsGroup,
+       .help = "Private key of --peer-tls-cert",
+       .default_help = "--tls-key"},
+      {.name = "peer-tls-ca",
+       .kind = Kind::kFile,
+       .group = kTlsGroup,
+       .help = "Authorities that issue the certificates of members",
+       .default_help = "--tls-ca"},
+      {.name = "peer-tls-mode",
+       .kind = Kind::kChoice,
+       .group = kTlsGroup,
+       .help = "TLS between members; optional also uses plain text with members that have no "
+               "certificate yet",
+       .default_help = "required with a certificate, otherwise off",
+       .choices = {"required", "optional", "off"}},
+
+      {.name = "audit-log",
+       .kind = Kind::kFile,
+       .group = kAccess,
+       .help = "File for logins, refusals and administration, one JSON object per line",
+       .default_help = "audit.log in the data directory"},
+      {.name = "token-ttl-ms",
+       .kind = Kind::kMilliseconds,
+       .group = kAccess,
+       .help = "How long a login's token is valid unless it is renewed",
+       .default_value = "3600000",
+       .min = 1000,
+       .max = 30ull * 24 * 3'600'000},
+  };
+}
+
+std::string lower(std::string_view text) {
+  std::string result(text);
+  std::transform(result.begin(), result.end(), result.begin(),
+                 [](unsigned char c) { return static_cast<char>(std::tolower(c)); });
+  return result;
+}
+
+// "COORD_DATA_DIR" -> "data-dir"
+std::string canonical_name(std::string_view written) {
+  std::string name = lower(written);
+  std::replace(name.begin(), name.end(), '_', '-');
+  for (const std::string_view prefix : {"--", "coord-", "coordd-"}) {
+    if (name.starts_with(prefix)) name.erase(0, prefix.size());
+  }
+  return name;
+}
+
+struct Unit {
+  std::string name;
+  std::uint64_t factor;
+};
+
+std::vector<Unit> units_of(Kind kind) {
+  if (kind == Kind::kMilliseconds) return {{"ms", 1}, {"s", 1000}, {"m", 60'000}, {"h", 3'600'000}};
+  if (kind == Kind::kMicroseconds) return {{"us", 1}, {"ms", 1000}};
+  if (kind == Kind::kBytes) {
+    return {{"KiB", limits::kKiB}, {"MiB", limits::kMiB}, {"GiB", 1024 * limits::kMiB}};
+  }
+  return {};
+}
+
+// Returns a range such as "1 to 60000 ms"; empty for a non-numeric setting.
+std::string range_of(const Setting& setting) {
+  if (setting.max == 0) return "";
+  const std::string unit = setting.kind == Kind::kMilliseconds   ? " ms"
+                           : setting.kind == Kind::kMicroseconds ? " us"
+                           : setting.kind == Kind::kBytes        ? " bytes"
+                                                                 : "";
+  return setting.max == kUnbounded ? fmt::format("{} or more{}", setting.min, unit)
+                                   : fmt::format("{} to {}{}", setting.min, setting.max, unit);
+}
+
+// Parses a decimal or 0x-prefixed hexadecimal number with an optional unit.
+std::optional<std::uint64_t> parse_number(std::string_view text, const std::vector<Unit>& units) {
+  const bool hexadecimal = text.starts_with("0x") || text.starts_with("0X");
+  if (hexadecimal) text.remove_prefix(2);
+  std::uint64_t number = 0;
+  const auto [end, error] =
+      std::from_chars(text.data(), text.data() + text.size(), number, hexadecimal ? 16 : 10);
+  if (error != std::errc()) return std::nullopt;
+  text.remove_prefix(static_cast<std::size_t>(end - text.data()));
+  if (text.empty()) return number;
+  text.remove_prefix(std::min(text.find_first_not_of(' '), text.size()));
+  for (const Unit& unit : units) {
+    if (lower(text) != lower(unit.name)) continue;
+    if (number > kUnbounded / unit.factor) return std::nullopt;
+    return number * unit.factor;
+  }
+  return std::nullopt;
+}
+
+Result<std::string> read_number(const Setting& setting, std::string_view text) {
+  const std::vector<Unit> units = units_of(setting.kind);
+  const auto number = parse_number(text, units);
+  if (number && *number >= setting.min && *number <= setting.max) return std::to_string(*number);
+  std::string allowed;
+  for (const Unit& unit : units)
+    allowed += (allowed.empty() ? "; with a unit: " : ", ") + unit.name;
+  return make_error(ErrorCode::kInvalidArgument, "{} is not a whole number ({}{})", printable(text),
+                    range_of(setting), allowed);
+}
+
+Result<std::string> read_choice(const Setting& setting, std::string_view text) {
+  std::string choice = lower(text);
+  if (choice == "warning") choice = "warn";
+  std::string all;
+  for (const std::string& known : setting.choices) {
+    if (choice == known) return choice;
+    all += (all.empty() ? "" : ", ") + known;
+  }
+  return make_error(ErrorCode::kInvalidArgument, "{} is not one of {}", printable(text), all);
+}
+
+Result<std::string> read_duration(std::string_view written) {
+  std::string text(written);
+  std::erase(text, ' ');
+  const auto duration = parse_duration(text);
+  if (!duration) return duration.error();
+  if (*duration <= kDurationMax) return text;
+  return make_error(ErrorCode::kInvalidArgument, "{} is longer than a hundred years",
+                    printable(text));
+}
+
+// Whether the path contains a shell expansion: ~, $HOME, ${HOME}, $(pwd).
+bool has_shell_expansion(std::string_view path) {
+  if (path.starts_with('~')) return true;
+  for (std::size_t at = 0; (at = path.find('$', at)) != std::string_view::npos; ++at) {
+    const char next = at + 1 < path.size() ? path[at + 1] : ' ';
+    if (std::string_view("{(_").find(next) != std::string_view::npos) return true;
+    if (std::isalpha(static_cast<unsigned char>(next)) != 0) return true;
+  }
+  return false;
+}
+
+// Never creates a path with an unexpanded ~ or $, but accepts one that already exists.
+Result<std::string> read_path(std::string_view text) {
+  std::error_code error;
+  if (has_shell_expansion(text) && !std::filesystem::exists(text, error)) {
+    return make_error(ErrorCode::kInvalidArgument,
+                      "{} has a ~ or a $ that only a shell expands: write the full path",
+                      printable(text));
+  }
+  const auto is_control = [](unsigned char c) { return c < ' ' || c == 0x7F; };
+  if (std::any_of(text.begin(), text.end(), is_control)) {
+    return make_error(ErrorCode::kInvalidArgument, "{} has a control character", printable(text));
+  }
+  return std::string(text);
+}
+
+std::string placeholder_of(const Setting& setting) {
+  switch (setting.kind) {
+    case Kind::kName:
+      return "NAME";
+    case Kind::kPath:
+      return "DIRECTORY";
+    case Kind::kFile:
+      return "FILE";
+    case Kind::kHosts:
+      return "HOST,...";
+    case Kind::kPrefixCounts:
+      return "PREFIX=N,...";
+    case Kind::kPrefixBytes:
+      return "PREFIX=BYTES,...";
+    case Kind::kAddress:
+      return "HOST:PORT";
+    case Kind::kAddresses:
+      return "HOST:PORT,...";
+    case Kind::kUrl:
+      return "URL";
+    case Kind::kMembers:
+      return "NAME=HOST:PORT,...";
+    case Kind::kDuration:
+      return "DURATION";
+    case Kind::kMilliseconds:
+      return "MS";
+    case Kind::kMicroseconds:
+      return "US";
+    case Kind::kBytes:
+      return "BYTES";
+    case Kind::kCount:
+      return "N";
+    case Kind::kChoice:
+      return fmt::format("{}", fmt::join(setting.choices, "|"));
+  }
+  return "";
+}
+
+std::string description_of(const Setting& setting) {
+  const std::string range = range_of(setting);
+  return fmt::format("{} ({}default: {})", setting.help, range.empty() ? "" : range + "; ",
+                     setting.default_value.empty() ? setting.default_help : setting.default_value);
+}
+
+// Wraps text. CLI11 indents the lines of a description but does not wrap them.
+std::string wrap_text(std::string text) {
+  constexpr std::size_t kWidth = 70;
+  for (std::size_t begin = 0; text.size() - begin > kWidth;) {
+    const std::size_t blank = text.rfind(' ', begin + kWidth);
+    if (blank == std::string::npos || blank <= begin) break;
+    text[blank] = '\n';
+    begin = blank + 1;
+  }
+  return text;
+}
+
+class Formatter final : public CLI::Formatter {
+ public:
+  Formatter() { column_width(30); }
+
+  // Leaves only one empty line between groups.
+  std::string make_help(const CLI::App* app, std::string name,
+                        CLI::AppFormatMode mode) const override {
+    return CLI::detail::find_and_replace(CLI::Formatter::make_help(app, std::move(name), mode),
+                                         "\n\n\n", "\n\n");
+  }
+
+  std::string make_option_desc(const CLI::Option* option) const override {
+    return wrap_text(option->get_description());
+  }
+};
+
+constexpr const char* kFooter =
+    "Every setting can also come from the environment (COORD_NAME, COORD_DATA_DIR, ...) or from\n"
+    "the file that --config names. A flag overrides the environment, which overrides the file.\n"
+    "Numbers may have a unit: 2s, 100ms, 4MiB.\n\n"
+    "Exit codes: 0 stopped by a signal; 1 failed; 2 wrong usage or settings; 4 this member was\n"
+    "removed from its cluster; 5 its data is unusable (corrupt, lost or an older copy).\n"
+    "Restarting does not help after 2, 4 and 5. After 4 and 5, use --rebuild.";
+
+}  // namespace
+
+std::string variable_of(std::string_view name) {
+  std::string variable = "COORD_" + std::string(name);
+  std::transform(variable.begin(), variable.end(), variable.begin(), [](unsigned char c) {
+    return c == '-' ? '_' : static_cast<char>(std::toupper(c));
+  });
+  return variable;
+}
+
+const std::vector<Setting>& settings() {
+  static const std::vector<Setting> all = table();
+  return all;
+}
+
+const Setting* find_setting(std::string_view written) {
+  const std::string name = canonical_name(written);
+  for (const Setting& setting : settings()) {
+    if (setting.name == name) return &setting;
+  }
+  return nullptr;
+}
+
+std::string suggest_name(std::string_view written) {
+  const std::string name = canonical_name(written);
+  if (name == "conf" || name == "config-file") return "config";
+  std::vector<std::string> names = {"config"};
+  for (const Setting& setting : settings()) {
+    if (setting.name.starts_with(name + "-")) return setting.name;
+    names.push_back(setting.name);
+  }
+  return nearest(name, names);
+}
+
+Result<std::map<std::string, std::uint64_t>> parse_prefix_limits(Kind kind, std::string_view text) {
+  std::map<std::string, std::uint64_t> by_prefix;
+  if (text.empty()) return by_prefix;
+  const auto items = split_list(text);
+  if (!items) return items.error();
+  const bool bytes = kind == Kind::kPrefixBytes;
+  for (const std::string& item : *items) {
+    const std::size_t equals = item.rfind('=');
+    const auto limit = equals == std::string::npos
+                           ? std::nullopt
+                           : parse_number(trim_blanks(item.substr(equals + 1)),
+                                          units_of(bytes ? Kind::kBytes : Kind::kCount));
+    if (!limit || *limit > kUnbounded) {
+      return make_error(ErrorCode::kInvalidArgument, "{} is not PREFIX=LIMIT, such as {}",
+                        printable(item), bytes ? "jobs/=64MiB" : "jobs/=10000");
+    }
+    const std::string prefix = trim_blanks(item.substr(0, equals));
+    if (!by_prefix.emplace(prefix, *limit).second) {
+      return make_error(ErrorCode::kInvalidArgument, "the prefix {} is given twice",
+                        printable(prefix));
+    }
+  }
+  return by_prefix;
+}
+
+Result<std::string> read_value(const Setting& setting, std::string_view written) {
+  if (written.empty()) {
+    if (setting.default_value.empty()) return std::string();
+    return make_error(ErrorCode::kInvalidArgument, "the value is missing");
+  }
+  const auto checked = [written](const Status& status) -> Result<std::string> {
+    if (!status.ok()) return status.error();
+    return std::string(written);
+  };
+  switch (setting.kind) {
+    case Kind::kName:
+      return checked(check_member_name(written));
+    case Kind::kPath:
+    case Kind::kFile:
+      return read_path(written);
+    case Kind::kUrl:
+      return parse_url(written);
+    case Kind::kHosts: {
+      const auto hosts = parse_hosts(written);
+      if (!hosts) return hosts.error();
+      return fmt::format("{}", fmt::join(*hosts, ","));
+    }
+    case Kind::kPrefixCounts:
+    case Kind::kPrefixBytes: {
+      const auto parsed = parse_prefix_limits(setting.kind, written);
+      if (!parsed) return parsed.error();
+      std::vector<std::string> items;
+      for (const auto& [prefix, limit] : *parsed)
+        items.push_back(fmt::format("{}={}", prefix, limit));
+      return fmt::format("{}", fmt::join(items, ","));
+    }
+    case Kind::kAddress:
+      return checked(check_address(written));
+    case Kind::kAddresses: {
+      const auto addresses = parse_addresses(written);
+      if (!addresses) return addresses.error();
+      return fmt::format("{}", fmt::join(*addresses, ","));
+    }
+    case Kind::kMembers: {
+      const auto cluster = parse_cluster(written);
+      if (!cluster) return cluster.error();
+      std::string members;
+      for (const auto& [name, address] : *cluster) {
+        members += (members.empty() ? "" : ",") + name + "=" + address;
+      }
+      return members;
+    }
+    case Kind::kDuration:
+      return read_duration(written);
+    case Kind::kMilliseconds:
+    case Kind::kMicroseconds:
+    case Kind::kBytes:
+    case Kind::kCount:
+      return read_number(setting, written);
+    case Kind::kChoice:
+      return read_choice(setting, written);
+  }
+  return std::string(written);
+}
+
+std::string sample_file(const std::map<std::string, std::string>& given) {
+  std::string text =
+      "# coordd settings, one per line: NAME = VALUE. Commented-out lines show the defaults.\n";
+  std::string group;
+  for (const Setting& setting : settings()) {
+    if (setting.group != group) text += fmt::format("\n# ---- {}\n", setting.group);
+    group = setting.group;
+    const std::string help =
+        CLI::detail::find_and_replace(wrap_text(description_of(setting)), "\n", "\n# ");
+    const auto found = given.find(setting.name);
+    text += fmt::format("\n# {}\n", help);
+    if (found != given.end()) {
+      text += fmt::format("{} = {}\n", setting.name, to_file_value(found->second));
+    } else {
+      text += fmt::format(
+          "# {} = {}\n", setting.name,
+          setting.default_value.empty() ? placeholder_of(setting) : setting.default_value);
+    }
+  }
+  return text;
+}
+
+std::shared_ptr<CLI::App> command_line() {
+  auto app = std::make_shared<CLI::App>("coordd: a member of a Coord cluster", "coordd");
+  app->formatter(std::make_shared<Formatter>());
+  app->footer(kFooter);
+  for (const Setting& setting : settings()) {
+    app->add_option(setting.flag(), CLI::callback_t(), description_of(setting))
+        ->group(setting.group)
+        ->default_str(setting.default_value)
+        ->option_text(placeholder_of(setting))
+        // Let CLI11 accept a repeated flag; parse_config() rejects it with a better message.
+        ->multi_option_policy(CLI::MultiOptionPolicy::TakeLast);
+  }
+  app->add_option("--config", CLI::callback_t(),
+                  "Settings file, with lines of NAME = VALUE, such as: name = n1")
+      ->group(kOther)
+      ->option_text("FILE")
+      ->multi_option_policy(CLI::MultiOptionPolicy::TakeLast);
+  app->add_flag("--rebuild")
+      ->description(
+          "Replace this member's data with the cluster's, and keep running. Use it after a disk "
+          "was damaged, lost, or put back to an older copy")
+      ->group(kOther);
+  app->add_flag("--check-config")
+      ->description("Print the effective settings and the source of each, and exit")
+      ->group(kOther);
+  app->add_flag("--sample-config")
+      ->description("Print a settings file with the given values and all defaults, and exit")
+      ->group(kOther);
+  app->add_flag("--version")->description("Print the version and exit")->group(kOther);
+  // Redefined here so that its group comes last.
+  app->set_help_flag("-h,--help", "Print this help and exit")->group(kOther);
+  return app;
+}
+
+}  // namespace coord::service

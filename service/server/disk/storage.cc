@@ -1,0 +1,165 @@
+#include "service/server/disk/storage.h"
+
+#include <future>
+#include <system_error>
+#include <thread>
+#include <utility>
+#include "service/migration/format1.h"
+#include "service/server/logging.h"
+#include "service/server/member.h"
+#include "service/state/records.h"
+#include "service/store/lmdb_database.h"
+#include "service/store/snapshot.h"
+
+namespace coord::service {
+
+namespace {
+
+// A failure to write the new database. A separate type, so that the reader of the old file does not
+// catch it as its own.
+struct CannotWrite {
+  Error error;
+};
+
+using ReadFormat1 = Result<Format1State> (*)(const std::filesystem::path&, const PutRecord&);
+
+// Builds a database from the records that `read` finds in a file of format 1.
+Result<std::unique_ptr<Database>> build_from_format1(const std::filesystem::path& file,
+                                                     const std::filesystem::path& directory,
+                                                     ReadFormat1 read, bool is_snapshot) {
+  auto builder = StateBuilder::begin(open_state, directory);
+  if (!builder.ok()) return builder.error();
+  Meta meta;
+  try {
+    const auto state = read(file, [&](Table table, std::string_view key, std::string_view value) {
+      if (table == Table::kMeta && key == kMetaKey) {
+        meta = read_record<Meta>(table, key, value);
+      }
+      try {
+        (*builder)->put(table, key, value);
+      } catch (const DatabaseFailure& failure) {
+        throw CannotWrite{failure.error};
+      }
+    });
+    if (!state.ok()) return state.error();
+    return (*builder)->finish(meta.applied, is_snapshot ? meta.applied : state->installed);
+  } catch (const CannotWrite& failure) {
+    return failure.error;
+  }
+}
+
+// The configuration in effect at the state's last applied entry.
+Result<raft::Configuration> configuration_of(const State& state,
+                                             const raft::Configuration& initial) {
+  const auto applied = state.configuration();
+  if (!applied) return initial;
+  auto configuration = raft::decode_configuration(applied->payload.span());
+  if (!configuration) {
+    return make_error(ErrorCode::kCorrupt, "the state holds an unreadable configuration, of {}",
+                      applied->at);
+  }
+  return std::move(*configuration);
+}
+
+}  // namespace
+
+Result<std::unique_ptr<Database>> open_state(const std::filesystem::path& directory) {
+  return open_lmdb(directory);
+}
+
+Result<std::unique_ptr<Database>> build_state(raft::FileSystem& files,
+                                              const std::filesystem::path& file,
+                                              const std::filesystem::path& directory) {
+  if (is_format1(file)) return build_from_format1(file, directory, read_format1_snapshot, true);
+  return load_snapshot(files, file, open_state, directory);
+}
+
+Status migrate_state(const std::filesystem::path& directory) {
+  const std::filesystem::path building = directory / "migrating";
+  std::error_code error;
+  std::filesystem::remove_all(building, error);  // of a migration that was interrupted
+  if (!is_format1(directory / kDataFile)) return Status::success();
+  auto database = build_from_format1(directory / kDataFile, building, read_format1, false);
+  if (!database.ok()) {
+    return make_error(database.error().code, "cannot convert the state in {} to this version: {}",
+                      directory.string(), database.error().message);
+  }
+  if (Status moved = (*database)->move_to(directory); !moved.ok()) return moved;
+  std::filesystem::remove_all(building, error);
+  std::filesystem::remove(directory / "lock", error);  // of format 1
+  return Status::success();
+}
+
+Status open_storage(rpc::Loop& loop, ClusterId cluster, MemberId self, MemberParts& parts) {
+  const auto disk = read_disk_usage(parts.log_directory.parent_path());
+  parts.shares = disk_budget(disk.ok() ? disk->total : 0);
+  parts.files = std::make_unique<LogFiles>(loop);
+  parts.state_files = std::make_unique<raft::PosixFileSystem>();
+  parts.build_state = [&files = *parts.state_files](const auto& file, const auto& directory) {
+    return build_state(files, file, directory);
+  };
+  // Open the log and the state in parallel, to shorten startup.
+  auto opening = std::async([&] {
+    return raft::Log::open(
+        parts.files->file_system(),
+        {.directory = parts.log_directory,
+         .cluster = cluster,
+         .member = self,
+         .segment_bytes = parts.shares.segment_bytes,
+         .wait_for_space = [files = parts.files.get()] { return files->wait_for_space(); }});
+  });
+  auto store = [&]() -> Result<std::unique_ptr<Store>> {
+    if (Status migrated = migrate_state(parts.state_directory); !migrated.ok()) {
+      return migrated.error();
+    }
+    return Store::open(
+        {.directory = parts.state_directory,
+         .open = open_state,
+         .checkpoint_bytes = parts.shares.checkpoint_bytes},
+        *parts.state_files, [&loop](std::function<void()> work) { loop.post(std::move(work)); },
+        [](const Error& error) { die(error); });
+  }();
+  auto log = opening.get();
+  if (!log) return log.error();
+  parts.log = std::move(*log);
+  if (!store) return store.error();
+  parts.store = std::move(*store);
+
+  parts.observers = std::make_unique<Observers>();
+  parts.state = std::make_unique<State>(*parts.store, *parts.observers);
+  auto configuration = configuration_of(*parts.state, parts.configuration);
+  if (!configuration) return configuration.error();
+  auto restored = raft::restore(*parts.log, parts.state->position().applied,
+                                std::move(*configuration), parts.store->installed_at());
+  if (!restored) return restored.error();
+  parts.restored = std::move(*restored);
+  return Status::success();
+}
+
+LogFiles::LogFiles(rpc::Loop& loop)
+    : background_(raft::BackgroundWrite::open()), file_system_(background_.get()) {
+  if (!background_) return;
+  finished_.emplace(loop.io(), background_->descriptor());
+  listen();
+}
+
+LogFiles::~LogFiles() {
+  if (finished_) finished_->release();
+}
+
+bool LogFiles::wait_for_space() const {
+  constexpr milliseconds kPause{50};
+  if (!stopping_) std::this_thread::sleep_for(kPause);
+  return !stopping_;
+}
+
+void LogFiles::listen() {
+  finished_->async_wait(asio::posix::stream_descriptor::wait_read,
+                        [this](const asio::error_code& error) {
+                          if (error) return;  // `this` was destroyed
+                          background_->report();
+                          listen();
+                        });
+}
+
+}  // namespace coord::service

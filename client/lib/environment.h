@@ -9,6 +9,7 @@
 #include <string>
 
 #include "raft/base/types.h"
+#include "schema/rpc/sync.h"
 
 namespace coord::internal {
 
@@ -22,10 +23,6 @@ struct Environment {
   std::string host;
   std::uint32_t pid = 0;
 };
-
-inline kj::Duration to_kj(Duration duration) {
-  return duration.count() * kj::NANOSECONDS;
-}
 
 // Returns a nonzero lease id below 2^53, so that JSON parsers read coordctl's output exactly.
 inline LeaseId random_lease_id(std::uint64_t random) {

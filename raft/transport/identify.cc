@@ -7,6 +7,7 @@
 
 #include "raft/transport/protocol.h"
 #include "schema/rpc/connection.h"
+#include "schema/rpc/sync.h"
 
 namespace coord::raft {
 
@@ -52,8 +53,7 @@ rpc::Task<Result<Survey>> ask_and_greet(kj::Network& network, kj::Timer& timer,
                                         const Transport::Handlers& handlers, PeerClaim peer,
                                         ClusterId origin) {
   const Duration lookup_timeout = std::max(options.silence_timeout, kSurveyTimeoutMin / 2);
-  auto parsed =
-      co_await resolve(network, timer, peer.address, lookup_timeout.count() * kj::NANOSECONDS);
+  auto parsed = co_await resolve(network, timer, peer.address, to_kj(lookup_timeout));
   auto stream = co_await parsed->connect();
   if (Status status = authenticate(*stream, peer, handlers); !status.ok()) co_return status.error();
   rpc::ConnectionOptions small;
@@ -96,7 +96,7 @@ rpc::Task<Result<Survey>> survey(kj::Network& network, kj::Timer& timer,
   std::string reason;
   try {
     auto asking = ask_and_greet(network, timer, options, handlers, peer, origin);
-    auto asked = timer.timeoutAfter(timeout.count() * kj::NANOSECONDS, std::move(asking).promise());
+    auto asked = timer.timeoutAfter(to_kj(timeout), std::move(asking).promise());
     co_return co_await kj::mv(asked);
   } catch (const kj::Exception& exception) {
     reason = reason_of(exception);
@@ -127,8 +127,7 @@ rpc::Task<Result<Identification>> identify(kj::Network& network, kj::Timer& time
                                            std::string address, Duration timeout) {
   std::string reason;
   try {
-    auto asked = timer.timeoutAfter(timeout.count() * kj::NANOSECONDS,
-                                    ask(network, timer, address).promise());
+    auto asked = timer.timeoutAfter(to_kj(timeout), ask(network, timer, address).promise());
     co_return co_await kj::mv(asked);
   } catch (const kj::Exception& exception) {
     reason = reason_of(exception);

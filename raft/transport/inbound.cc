@@ -7,6 +7,7 @@
 
 #include "raft/transport/codec.h"
 #include "raft/transport/protocol.h"
+#include "schema/rpc/sync.h"
 
 namespace coord::raft {
 
@@ -215,14 +216,14 @@ rpc::Task<void> InboundConnection::close_overdue() {
 
 kj::Duration InboundConnection::call_open_max() const {
   if (!state_->open() || state_->admission.reaches(member_)) return kCallOpenMax;
-  return state_->options.silence_timeout.count() / 4 * kj::NANOSECONDS;
+  return to_kj(state_->options.silence_timeout / 4);
 }
 
 // On a slow link, one call can take longer to arrive than the caller's silence timeout. The caller
 // would redial and send it again, forever. Such a link may also deliver in bursts, so the pings
 // go on for a while. If it is dead in both directions, they do not arrive.
 rpc::Task<void> InboundConnection::ping_during_slow_calls() {
-  const kj::Duration timeout = state_->options.silence_timeout.count() * kj::NANOSECONDS;
+  const kj::Duration timeout = to_kj(state_->options.silence_timeout);
   std::optional<kj::TimePoint> last_burst;
   while (true) {
     co_await state_->timer.afterDelay(timeout / 4);

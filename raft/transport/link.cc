@@ -21,10 +21,6 @@ constexpr kj::Duration kCommitUpdateDelay = 1 * kj::MILLISECONDS;
 // timeout of a fast network.
 constexpr kj::Duration kConnectTimeoutMin = 1 * kj::SECONDS;
 
-kj::Duration to_kj(Duration duration) {
-  return duration.count() * kj::NANOSECONDS;
-}
-
 Duration first_redial_delay(const TransportOptions& options) {
   return std::min(options.redial_min, options.redial_max);
 }
@@ -73,16 +69,14 @@ rpc::Task<void> Link::maintain_connection() {
       const std::optional<DialFailure> second = co_await std::move(falling_back);
       if (second && second->found) fallback_.clear();  // another server has that address now
     }
-    auto skip = kj::newPromiseAndFulfiller<void>();
-    skip_backoff_ = kj::mv(skip.fulfiller);
-    auto pause = timer_.afterDelay(jittered_delay()).exclusiveJoin(kj::mv(skip.promise));
+    auto pause = timer_.afterDelay(jittered_delay()).exclusiveJoin(skip_backoff_.wait());
     co_await kj::mv(pause);
   }
 }
 
 void Link::redial_now() {
   reset_backoff();
-  if (skip_backoff_.get() != nullptr) skip_backoff_->fulfill();
+  skip_backoff_.notify();
 }
 
 void Link::move_to(std::string address) {

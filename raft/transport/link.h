@@ -18,6 +18,7 @@
 #include "raft/base/prng.h"
 #include "raft/transport/transport.h"
 #include "schema/rpc/connection.h"
+#include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
 
 namespace coord::raft {
@@ -102,9 +103,9 @@ class Link final : private kj::TaskSet::ErrorHandler {
   std::size_t bytes_ = 0;  // in those calls
   // Time of the last response, or of sending the oldest call in flight if that is later.
   kj::TimePoint last_response_;
-  Backoff backoff_;                                   // advanced by each failed dial
-  Duration redial_delay_;                             // before the next dial, without jitter
-  kj::Own<kj::PromiseFulfiller<void>> skip_backoff_;  // ends the current backoff delay
+  Backoff backoff_;           // advanced by each failed dial
+  Duration redial_delay_;     // before the next dial, without jitter
+  rpc::Signal skip_backoff_;  // ends the current backoff delay
   bool loss_reported_ = false;
 
   kj::Own<kj::TaskSet> calls_in_flight_;

@@ -9,6 +9,7 @@
 #include "raft/transport/link.h"
 #include "raft/transport/protocol.h"
 #include "schema/rpc/server.h"
+#include "schema/rpc/sync.h"
 
 namespace coord::raft {
 
@@ -194,14 +195,14 @@ class Transport::Impl final : public Admission {
 
   rpc::Task<void> sweep_periodically() {
     while (true) {
-      co_await timer_.afterDelay(options_.linger.count() / 4 * kj::NANOSECONDS);
+      co_await timer_.afterDelay(to_kj(options_.linger / 4));
       sweep();
     }
   }
 
   void sweep() {
     kj::TimePoint now = timer_.now();
-    const kj::Duration linger = options_.linger.count() * kj::NANOSECONDS;
+    const kj::Duration linger = to_kj(options_.linger);
     for (auto entry = peers_.begin(); entry != peers_.end();) {
       auto& [member, peer] = *entry;
       if (peer.kind == PeerKind::kGuest && peer.link->connected()) peer.since = now;

@@ -19,18 +19,12 @@
 #include "schema/rpc/loop.h"
 #include "schema/rpc/mailbox.h"
 #include "schema/rpc/net/buffers.h"
+#include "schema/rpc/sync.h"
 
 namespace coord::rpc {
 
 class Resolver;
 class Stream;
-
-inline kj::TimePoint to_kj(Instant time) {
-  return kj::origin<kj::TimePoint>() + time.time_since_epoch().count() * kj::NANOSECONDS;
-}
-inline Instant from_kj(kj::TimePoint time) {
-  return Instant(nanoseconds((time - kj::origin<kj::TimePoint>()) / kj::NANOSECONDS));
-}
 
 class Loop::Impl final : public kj::EventPort {
  public:

@@ -10,6 +10,7 @@
 #include <utility>
 
 #include "schema/rpc/framing.h"
+#include "schema/rpc/sync.h"
 
 namespace coord::rpc {
 
@@ -192,7 +193,7 @@ void MessageStream::write_to_other(Segments message) {
       other_written_.addBranch()
           .then([this, words = kj::mv(words)]() mutable {
             const auto bytes = words.asBytes();
-            const auto timeout = options_.stall_timeout.count() * kj::NANOSECONDS;
+            const auto timeout = to_kj(options_.stall_timeout);
             return timer_.timeoutAfter(timeout, stream_.write(bytes.begin(), bytes.size()))
                 .attach(kj::mv(words));
           })
@@ -205,7 +206,7 @@ void MessageStream::write_to_other(Segments message) {
 Task<void> MessageStream::watch_for_stall() {
   constexpr int kChecks = 4;
   const auto backlogged = [this] { return ours_->unsent_bytes() > kBacklogBytes; };
-  const auto interval = options_.stall_timeout.count() * kj::NANOSECONDS / kChecks;
+  const auto interval = to_kj(options_.stall_timeout) / kChecks;
   std::uint64_t sent = ours_->sent_bytes();
   for (int checks = 0; checks < kChecks && backlogged(); ++checks) {
     co_await timer_.afterDelay(interval);

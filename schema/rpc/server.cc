@@ -4,6 +4,8 @@
 
 #include <utility>
 
+#include "schema/rpc/sync.h"
+
 namespace coord::rpc {
 
 struct Server::Peer::State {
@@ -80,7 +82,7 @@ Task<void> Server::serve(Arrival arrival) {
   auto over = connection->on_disconnect().exclusiveJoin(kj::mv(drop.promise)).fork();
   if (options_.handshake_timeout > Duration::zero()) {
     bool in_time = true;
-    const auto timeout = options_.handshake_timeout.count() * kj::NANOSECONDS;
+    const auto timeout = to_kj(options_.handshake_timeout);
     co_await handshake_done.promise.exclusiveJoin(over.addBranch())
         .exclusiveJoin(timer_.afterDelay(timeout).then([&in_time] { in_time = false; }));
     if (!in_time) co_return;

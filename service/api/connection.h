@@ -10,6 +10,7 @@
 #include <string>
 #include <string_view>
 
+#include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
 #include "service/api/api.h"
 #include "service/api/context.h"
@@ -24,7 +25,7 @@ struct ApiConnection {
   CallerPtr caller = {};
   Flow flow = {};
   // Held by a write that waits at the gate, so that later writes do not overtake it.
-  FifoMutex admission = {};
+  rpc::FifoMutex admission = {};
   ClientQuotas::Slot slot = {};  // taken at the first login
   std::string anonymous_author = {};
   std::uint64_t logins_begun = 0;

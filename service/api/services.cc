@@ -174,7 +174,7 @@ class KvService final : public Service<schema::Kv> {
     auto turn = connection_->admission.lock();
     auto admitting = api().gate.admit_after_barrier(caller, rule, deadline_of(api(), call));
     const Status status = co_await std::move(admitting);
-    FifoMutex::Guard guard = co_await kj::mv(turn);
+    rpc::FifoMutex::Guard guard = co_await kj::mv(turn);
     if (!status.ok()) co_return refuse(api(), call, status.error());
     auto writing = serve_write(api(), flow(), call, caller);
     guard.reset();

@@ -34,8 +34,9 @@ rpc::Task<CallStatus> RangeMemory::Share::resize(std::size_t bytes) {
   std::size_t pooled = bytes;
   if (memory_.pooled_bytes_ - pooled_bytes_ + bytes > allowed.pool_bytes) {
     if (memory_.oversized_.waiters() >= allowed.waiting_max) co_return kTooManyLargeRanges;
-    auto timeout =
-        memory_.timer_.afterDelay(to_kj(allowed.wait_max)).then([] { return FifoMutex::Guard(); });
+    auto timeout = memory_.timer_.afterDelay(to_kj(allowed.wait_max)).then([] {
+      return rpc::FifoMutex::Guard();
+    });
     auto locking = memory_.oversized_.lock().exclusiveJoin(kj::mv(timeout));
     oversized_ = co_await kj::mv(locking);
     if (oversized_ == nullptr) co_return kTooManyLargeRanges;

@@ -12,6 +12,7 @@
 #include <string_view>
 
 #include "raft/base/limits.h"
+#include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
 #include "service/etcd/status.h"
 #include "service/replica/scheduler.h"
@@ -43,7 +44,7 @@ class RangeMemory final {
    private:
     RangeMemory& memory_;
     std::size_t pooled_bytes_ = 0;
-    FifoMutex::Guard oversized_;
+    rpc::FifoMutex::Guard oversized_;
   };
 
   RangeMemory(Limits given, kj::Timer& timer) : limits_(given), timer_(timer) {}
@@ -52,7 +53,7 @@ class RangeMemory final {
   const Limits limits_;
   kj::Timer& timer_;
   std::size_t pooled_bytes_ = 0;  // the sum over all shares
-  FifoMutex oversized_;
+  rpc::FifoMutex oversized_;
 };
 
 // The number of keys that follow the last key of recent pages. A response counts its whole range,

@@ -26,18 +26,6 @@ kj::ArrayPtr<const kj::byte> as_piece(std::string_view bytes) {
 
 }  // namespace
 
-kj::Promise<void> Signal::wait() {
-  auto pair = kj::newPromiseAndFulfiller<void>();
-  waiter_ = kj::mv(pair.fulfiller);
-  return kj::mv(pair.promise);
-}
-
-void Signal::notify() {
-  if (waiter_.get() == nullptr) return;
-  waiter_->fulfill();
-  waiter_ = nullptr;
-}
-
 Connection::Connection(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, Budgets& budgets)
     : stream_(kj::mv(stream)),
       socket_(dynamic_cast<rpc::Stream*>(stream_.get())),

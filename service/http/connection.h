@@ -12,6 +12,7 @@
 #include <string>
 #include <string_view>
 
+#include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
 #include "service/http/memory_budget.h"
 
@@ -20,19 +21,6 @@ class Stream;
 }
 
 namespace coord::service::http {
-
-// Wakes the one coroutine that waits for it, if any.
-class Signal final {
- public:
-  Signal() = default;
-  ~Signal() noexcept {}
-
-  kj::Promise<void> wait();
-  void notify();
-
- private:
-  kj::Own<kj::PromiseFulfiller<void>> waiter_;
-};
 
 class Connection final {
  public:
@@ -85,10 +73,10 @@ class Connection final {
   bool input_ended_ = false;
   std::optional<kj::TimePoint> input_deadline_;
   std::optional<kj::TimePoint> write_deadline_;
-  Signal arrived_;
-  Signal ended_;
-  Signal room_;
-  Signal aborted_;
+  rpc::Signal arrived_;
+  rpc::Signal ended_;
+  rpc::Signal room_;
+  rpc::Signal aborted_;
   MemoryBudget::Share request_memory_;
   MemoryBudget::Share response_memory_;
   rpc::Task<void> receiving_;  // last, because it uses the others

@@ -10,13 +10,10 @@
 
 #include "raft/base/result.h"
 #include "raft/base/types.h"
+#include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
 
 namespace coord::service {
-
-inline kj::Duration to_kj(Duration duration) {
-  return duration.count() * kj::NANOSECONDS;
-}
 
 struct Clock {
   kj::Timer& timer;

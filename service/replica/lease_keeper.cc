@@ -16,14 +16,6 @@ namespace coord::service {
 
 namespace {
 
-// The timer has the same epoch as Instant, like that of rpc::Loop.
-kj::TimePoint to_kj(Instant time) {
-  return kj::origin<kj::TimePoint>() + time.time_since_epoch().count() * kj::NANOSECONDS;
-}
-Instant from_kj(kj::TimePoint time) {
-  return Instant(nanoseconds((time - kj::origin<kj::TimePoint>()) / kj::NANOSECONDS));
-}
-
 Instant on_cluster_clock(std::uint64_t ms) {
   return Instant(milliseconds(ms));
 }

@@ -1,7 +1,6 @@
 #include "service/replica/scheduler.h"
 
 #include <algorithm>
-#include <list>
 #include <utility>
 
 namespace coord::service {
@@ -40,60 +39,6 @@ kj::Maybe<kj::Promise<void>> backlog_of(const Flow& flow) {
 }
 
 }  // namespace
-
-struct FifoMutex::Queue {
-  // Lives in the promise of a waiter.
-  struct Waiter {
-    Waiter(kj::PromiseFulfiller<Guard>& fulfiller_in, std::shared_ptr<Queue> queue_in)
-        : fulfiller(fulfiller_in),
-          queue(std::move(queue_in)),
-          place(queue->waiters.insert(queue->waiters.end(), this)) {}
-    ~Waiter() { leave(); }
-    Waiter(const Waiter&) = delete;
-
-    void leave() {
-      if (queue != nullptr) std::exchange(queue, nullptr)->waiters.erase(place);
-    }
-
-    kj::PromiseFulfiller<Guard>& fulfiller;
-    std::shared_ptr<Queue> queue;  // null once dequeued
-    std::list<Waiter*>::iterator place;
-  };
-
-  bool locked = false;
-  std::list<Waiter*> waiters;  // empty unless locked
-};
-
-FifoMutex::FifoMutex() : queue_(std::make_shared<Queue>()) {}
-
-bool FifoMutex::locked() const {
-  return queue_->locked;
-}
-
-std::size_t FifoMutex::waiters() const {
-  return queue_->waiters.size();
-}
-
-FifoMutex::Guard FifoMutex::try_lock() {
-  return queue_->locked ? nullptr : make_guard(queue_);
-}
-
-kj::Promise<FifoMutex::Guard> FifoMutex::lock() {
-  if (!locked()) return try_lock();
-  return kj::newAdaptedPromise<Guard, Queue::Waiter>(queue_);
-}
-
-FifoMutex::Guard FifoMutex::make_guard(const std::shared_ptr<Queue>& queue) {
-  queue->locked = true;
-  const auto unlock = [queue](void*) {
-    queue->locked = false;
-    if (queue->waiters.empty()) return;
-    Queue::Waiter& next = *queue->waiters.front();
-    next.leave();
-    next.fulfiller.fulfill(make_guard(queue));
-  };
-  return {queue.get(), unlock};
-}
 
 Scheduler::Scheduler(Committer& committer, Clock clock, std::size_t records_per_turn)
     : committer_(committer), clock_(std::move(clock)), records_per_turn_(records_per_turn) {}
@@ -174,7 +119,7 @@ void Scheduler::refill(Budget& budget) {
   budget.spent -= std::min(budget.spent, records_per_turn_);
 }
 
-rpc::Task<Result<FifoMutex::Guard>> Scheduler::order_writes(Flow& flow, Instant deadline) {
+rpc::Task<Result<rpc::FifoMutex::Guard>> Scheduler::order_writes(Flow& flow, Instant deadline) {
   return lock(flow.writes, deadline);
 }
 
@@ -200,8 +145,8 @@ rpc::Task<Result<CommandResults>> Scheduler::commit_bulk(Bytes command, Instant 
   co_return applied;
 }
 
-rpc::Task<Result<FifoMutex::Guard>> Scheduler::lock(FifoMutex& mutex, Instant deadline) {
-  FifoMutex::Guard guard = mutex.try_lock();
+rpc::Task<Result<rpc::FifoMutex::Guard>> Scheduler::lock(rpc::FifoMutex& mutex, Instant deadline) {
+  rpc::FifoMutex::Guard guard = mutex.try_lock();
   if (guard == nullptr && mutex.waiters() < kQueuedCallsMax) {
     auto locking = until(deadline, mutex.lock());
     guard = co_await kj::mv(locking);

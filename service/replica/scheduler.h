@@ -17,33 +17,12 @@
 #include <functional>
 #include <memory>
 
+#include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
 #include "service/replica/clock.h"
 #include "service/replica/commands.h"
 
 namespace coord::service {
-
-// A first-come, first-served mutex for coroutines.
-class FifoMutex final {
- public:
-  // Unlocks when it is destroyed or reset. May outlive the mutex.
-  using Guard = std::shared_ptr<void>;
-
-  FifoMutex();
-
-  bool locked() const;
-  std::size_t waiters() const;
-  // Null if it is locked.
-  Guard try_lock();
-  // Dropping the promise gives up the place in the queue.
-  kj::Promise<Guard> lock();
-
- private:
-  struct Queue;
-  static Guard make_guard(const std::shared_ptr<Queue>& queue);
-
-  std::shared_ptr<Queue> queue_;
-};
 
 enum class Lane {
   // For reads of unknown size. While kLarge is idle they start there. Otherwise they get one small
@@ -60,9 +39,9 @@ struct Flow {
   // Returns null if the client has read nearly all responses, else a promise for when it has.
   using Backlog = std::function<kj::Maybe<kj::Promise<void>>()>;
   Backlog backlog = {};
-  std::array<FifoMutex, kLanes> reads = {};
+  std::array<rpc::FifoMutex, kLanes> reads = {};
   // Held by a call that has writes left to propose: later calls must not overtake it.
-  FifoMutex writes = {};
+  rpc::FifoMutex writes = {};
 };
 
 class Scheduler final {
@@ -86,7 +65,7 @@ class Scheduler final {
   rpc::Task<Status> read(Flow& flow, Lane lane, Instant deadline, std::function<Slice(Lane)> read);
 
   // Waits until the earlier writes of the connection have been proposed.
-  rpc::Task<Result<FifoMutex::Guard>> order_writes(Flow& flow, Instant deadline);
+  rpc::Task<Result<rpc::FifoMutex::Guard>> order_writes(Flow& flow, Instant deadline);
   // As Committer::commit(), after the previous bulk entry has been applied.
   rpc::Task<Result<CommandResults>> commit_bulk(Bytes command, Instant deadline);
 
@@ -97,13 +76,13 @@ class Scheduler final {
 
  private:
   struct Budget {
-    FifoMutex queue;
+    rpc::FifoMutex queue;
     std::size_t spent = 0;  // in records; what exceeds the budget is charged to the next turns
     Instant turn{};         // the loop's time is constant within a turn
   };
   struct Place {
-    FifoMutex::Guard in_flow;
-    FifoMutex::Guard in_lane;
+    rpc::FifoMutex::Guard in_flow;
+    rpc::FifoMutex::Guard in_lane;
   };
 
   bool is_idle(const Flow& flow, Lane lane);
@@ -113,13 +92,13 @@ class Scheduler final {
   // Resolves with T() at the deadline.
   template <class T>
   kj::Promise<T> until(Instant deadline, kj::Promise<T> promise);
-  rpc::Task<Result<FifoMutex::Guard>> lock(FifoMutex& mutex, Instant deadline);
+  rpc::Task<Result<rpc::FifoMutex::Guard>> lock(rpc::FifoMutex& mutex, Instant deadline);
 
   Committer& committer_;
   const Clock clock_;
   const std::size_t records_per_turn_;
   std::array<Budget, kLanes> budgets_;
-  FifoMutex bulk_;
+  rpc::FifoMutex bulk_;
   Duration bulk_pause_{0};  // before the next bulk entry
   kj::Canceler waits_;
 };

@@ -5,6 +5,7 @@
 #include <variant>
 
 #include "raft/base/check.h"
+#include "schema/rpc/sync.h"
 #include "service/watch/watch_hub_impl.h"
 
 namespace coord::service {
@@ -282,7 +283,7 @@ Result<WatchSpec> WatchHub::Impl::parse(schema::WatchRequest::Reader request,
                    .no_delete = request.getNoDelete(),
                    .awaits_start = request.getAwaitStart() && !request.getList(),
                    .ends_batch_after_split = service.serial,
-                   .progress_interval = progress.count() * kj::NANOSECONDS};
+                   .progress_interval = to_kj(progress)};
 }
 
 bool WatchHub::Impl::is_future(const WatchSpec& spec) const {
@@ -295,7 +296,7 @@ kj::Promise<void> WatchHub::Impl::wait_for(Revision revision) {
   }
   auto paf = kj::newPromiseAndFulfiller<void>();
   waiting_.emplace(revision, kj::mv(paf.fulfiller));
-  const kj::Duration timeout = options_.future_revision_timeout.count() * kj::NANOSECONDS;
+  const kj::Duration timeout = to_kj(options_.future_revision_timeout);
   return paf.promise.exclusiveJoin(timer_.afterDelay(timeout));
 }
 

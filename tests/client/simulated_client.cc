@@ -68,7 +68,7 @@ void SimulatedClientTest::settle() {
 }
 
 bool SimulatedClientTest::pass_until(const std::function<bool()>& holds, Duration most) {
-  const kj::TimePoint end = timer_.now() + internal::to_kj(most);
+  const kj::TimePoint end = timer_.now() + to_kj(most);
   while (true) {
     settle();
     if (holds()) return true;
@@ -93,7 +93,7 @@ void SimulatedClientTest::pass(Duration time) {
 }
 
 void SimulatedClientTest::freeze(Duration time) {
-  timer_.advanceTo(timer_.now() + internal::to_kj(time));
+  timer_.advanceTo(timer_.now() + to_kj(time));
 }
 
 Result<PutResult> SimulatedClientTest::put(std::string key, std::string value,

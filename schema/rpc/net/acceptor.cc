@@ -9,6 +9,7 @@
 
 #include "schema/rpc/net/socket_address.h"
 #include "schema/rpc/net/stream.h"
+#include "schema/rpc/sync.h"
 #include "schema/rpc/tls/handshake_pacer.h"
 
 namespace coord::rpc {
@@ -169,7 +170,7 @@ Task<void> Acceptor::run(Id id, kj::Own<kj::AsyncIoStream> stream) {
   arrival.admit = [unadmitted = unadmitted_, id] { unadmitted->erase(id); };
   kj::Promise<bool> preparing = prepare(id, arrival);
   if (options_.timeout > Duration::zero()) {
-    auto late = timer_.afterDelay(options_.timeout.count() * kj::NANOSECONDS);
+    auto late = timer_.afterDelay(to_kj(options_.timeout));
     preparing = preparing.exclusiveJoin(late.then([] { return false; }));
   }
   const bool prepared = co_await kj::mv(preparing);

@@ -12,6 +12,7 @@
 #include <utility>
 
 #include "raft/base/types.h"
+#include "schema/rpc/sync.h"
 
 namespace coord::rpc {
 
@@ -77,7 +78,7 @@ class HandshakePacer final : private kj::TaskSet::ErrorHandler {
   void rest() {
     resting_ = true;
     const Duration delay = std::min(3 * std::exchange(spent_, {}), kRestMax);
-    rests_.add(timer_.afterDelay(delay.count() * kj::NANOSECONDS).then([this] {
+    rests_.add(timer_.afterDelay(to_kj(delay)).then([this] {
       resting_ = false;
       run();
     }));

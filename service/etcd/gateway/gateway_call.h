@@ -10,6 +10,7 @@
 #include <string>
 #include <vector>
 
+#include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
 #include "service/etcd/call.h"
 #include "service/etcd/gateway/gateway_printer.h"
@@ -61,7 +62,7 @@ class GatewayCall final : public Call {
   std::size_t slice_bytes_ = 0;
   std::deque<JsonPrinter> responses_;
   std::size_t response_bytes_ = 0;  // held by responses_
-  http::Signal progressed_;         // there is a response, or the handler has ended
+  rpc::Signal progressed_;          // there is a response, or the handler has ended
   std::vector<kj::Own<kj::PromiseFulfiller<void>>> draining_;
   kj::Own<kj::PromiseFulfiller<CallStatus>> aborted_;
 };

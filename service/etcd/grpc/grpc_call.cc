@@ -70,7 +70,7 @@ void GrpcCall::start(const CallStatus& refusal) {
     if (*head_.timeout == Duration::zero()) return end(kDeadlinePassed);
     deadline = shared.dependencies.clock.now() + *head_.timeout;
     deadline_timer_ = shared.timer()
-                          .afterDelay(head_.timeout->count() * kj::NANOSECONDS)
+                          .afterDelay(to_kj(*head_.timeout))
                           .then([this] { cancel(kDeadlinePassed); })
                           .eagerlyEvaluate(nullptr);
   }

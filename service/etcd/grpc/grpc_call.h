@@ -12,6 +12,7 @@
 #include <string_view>
 #include <vector>
 
+#include "schema/rpc/sync.h"
 #include "service/etcd/call.h"
 #include "service/etcd/grpc/grpc_framing.h"
 #include "service/etcd/grpc/grpc_load.h"
@@ -94,17 +95,17 @@ class GrpcCall final : public Call, public Http2Session::Request {
   bool has_received_ = false;     // the handler has taken a message
   std::size_t served_bytes_ = 0;  // of the message that the handler has
   Progress input_progress_;
-  http::Signal input_changed_;
+  rpc::Signal input_changed_;
   // For a large message, from its prefix until it has been served.
-  std::optional<ByteSemaphore::Permit> connection_permit_;
-  std::optional<ByteSemaphore::Permit> server_permit_;
+  std::optional<rpc::ByteSemaphore::Permit> connection_permit_;
+  std::optional<rpc::ByteSemaphore::Permit> server_permit_;
   bool reserved_ = false;  // both are granted, and the window is open
 
   MessageWriter output_;
   bool responding_ = false;  // the headers are queued, and a body follows
   bool broken_off_ = false;
   Progress output_progress_;
-  Broadcast drained_;
+  rpc::Broadcast drained_;
 
   std::optional<CallStatus> status_;  // set once the call has ended
   kj::Promise<void> deadline_timer_ = nullptr;

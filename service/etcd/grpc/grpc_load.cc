@@ -14,44 +14,6 @@ constexpr std::size_t kBacklogBytesPerCallMax = 1 * limits::kMiB;
 
 }  // namespace
 
-kj::Promise<void> Broadcast::wait() {
-  if (!waiters_) waiters_.emplace(signal_.wait().fork());
-  return waiters_->addBranch();
-}
-
-void Broadcast::notify() {
-  signal_.notify();
-  waiters_.reset();
-}
-
-ByteSemaphore::Permit::Permit(ByteSemaphore& semaphore, std::size_t bytes, http::Signal& granted)
-    : semaphore_(semaphore),
-      bytes_(bytes),
-      signal_(granted),
-      place_(semaphore.waiting_.insert(semaphore.waiting_.end(), this)) {
-  semaphore_.grant();
-}
-
-ByteSemaphore::Permit::~Permit() {
-  if (granted_) {
-    semaphore_.bytes_ -= bytes_;
-  } else {
-    semaphore_.waiting_.erase(place_);
-  }
-  semaphore_.grant();
-}
-
-void ByteSemaphore::grant() {
-  while (!waiting_.empty()) {
-    Permit& next = *waiting_.front();
-    if (bytes_ > 0 && bytes_ + next.bytes_ > bytes_max_) return;
-    waiting_.pop_front();
-    bytes_ += next.bytes_;
-    next.granted_ = true;
-    next.signal_.notify();
-  }
-}
-
 ServerLoad::ServerLoad(Capacity given)
     : capacity(given), large_requests(given.request_bytes / 4), ended(all_methods().size() + 1) {}
 

@@ -20,58 +20,11 @@
 #include <optional>
 #include <vector>
 
+#include "schema/rpc/sync.h"
 #include "service/etcd/call.h"
 #include "service/etcd/grpc/server.h"
-#include "service/http/connection.h"
 
 namespace coord::service::etcd {
-
-// Wakes all that wait for it.
-class Broadcast final {
- public:
-  Broadcast() = default;
-  ~Broadcast() noexcept { notify(); }
-
-  kj::Promise<void> wait();
-  void notify();
-
- private:
-  http::Signal signal_;
-  std::optional<kj::ForkedPromise<void>> waiters_;
-};
-
-// A semaphore of bytes that grants in order of arrival.
-class ByteSemaphore final {
- public:
-  explicit ByteSemaphore(std::size_t bytes) : bytes_max_(bytes) {}
-
-  // A place in the queue, and then the bytes. One that is larger than the whole is granted alone.
-  class Permit final {
-   public:
-    Permit(ByteSemaphore& semaphore, std::size_t bytes, http::Signal& granted);
-    ~Permit();
-    Permit(const Permit&) = delete;
-
-    bool granted() const { return granted_; }
-
-   private:
-    friend class ByteSemaphore;
-    ByteSemaphore& semaphore_;
-    const std::size_t bytes_;
-    http::Signal& signal_;
-    bool granted_ = false;
-    std::list<Permit*>::iterator place_;  // until it is granted
-  };
-
-  bool contended() const { return !waiting_.empty(); }
-
- private:
-  void grant();
-
-  const std::size_t bytes_max_;
-  std::size_t bytes_ = 0;
-  std::list<Permit*> waiting_;
-};
 
 struct ServerLoad {
   explicit ServerLoad(Capacity given);
@@ -85,8 +38,8 @@ struct ServerLoad {
   std::size_t calls = 0;
   std::size_t request_bytes = 0;
   std::size_t response_bytes = 0;
-  ByteSemaphore large_requests;
-  http::Signal above_ceiling;
+  rpc::ByteSemaphore large_requests;
+  rpc::Signal above_ceiling;
   // A row for each of all_methods(), and a last one for unknown methods.
   std::vector<std::array<std::uint64_t, static_cast<std::size_t>(Code::kUnauthenticated) + 1>>
       ended;
@@ -121,14 +74,14 @@ class ConnectionLoad final {
   kj::Maybe<kj::Promise<void>> backlog();
 
   ServerLoad& server;
-  ByteSemaphore large_requests;  // taken before the server's
+  rpc::ByteSemaphore large_requests;  // taken before the server's
   bool logged_in = false;
   std::size_t calls = 0;
 
  private:
   std::size_t request_bytes_ = 0;
   std::size_t backlog_bytes_ = 0;
-  Broadcast backlog_taken_;
+  rpc::Broadcast backlog_taken_;
 };
 
 }  // namespace coord::service::etcd

@@ -17,8 +17,8 @@
 #include <string>
 #include <string_view>
 
+#include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
-#include "service/http/connection.h"
 
 struct nghttp2_session;
 
@@ -142,9 +142,9 @@ class Http2Session final {
   Owner& owner_;
   std::unique_ptr<nghttp2_session, Deleter> session_;
   Closing closing_ = Closing::kNo;
-  http::Signal output_ready_;
-  http::Signal output_taken_;
-  http::Signal aborted_;
+  rpc::Signal output_ready_;
+  rpc::Signal output_taken_;
+  rpc::Signal aborted_;
 
   kj::TimePoint turn_;  // the time of the turn that `turn_cost_` is for
   std::size_t turn_cost_ = 0;

@@ -15,6 +15,7 @@
 #include "service/etcd/grpc/grpc_call.h"
 #include "service/etcd/grpc/grpc_load.h"
 #include "service/etcd/grpc/http2_session.h"
+#include "service/http/connection.h"
 
 namespace coord::service::etcd {
 

@@ -10,10 +10,10 @@
 #include <utility>
 #include <vector>
 
+#include "schema/rpc/sync.h"
 #include "service/api/codec.h"
 #include "service/etcd/convert.h"
 #include "service/etcd/handlers/handlers.h"
-#include "service/http/connection.h"
 
 namespace coord::service::etcd {
 
@@ -136,8 +136,8 @@ rpc::Task<CallStatus> renew_leases(Call& call, std::span<const std::uint64_t> id
 struct RenewalQueue {
   std::vector<std::uint64_t> ids;
   bool ended = false;  // the client has sent its last request
-  http::Signal filled;
-  http::Signal emptied;
+  rpc::Signal filled;
+  rpc::Signal emptied;
 };
 
 rpc::Task<void> gather_renewals(Call& call, RenewalQueue& queue) {

@@ -4,8 +4,8 @@
 #include <optional>
 #include <utility>
 
+#include "schema/rpc/sync.h"
 #include "service/api/codec.h"
-#include "service/http/connection.h"
 
 namespace coord::service::etcd {
 
@@ -18,8 +18,8 @@ struct KeyEvents::Inbox {
 
   std::deque<pb::Event> events;  // of one batch
   std::optional<CallStatus> failure;
-  http::Signal filled;
-  http::Signal emptied;  // lets the service send the next batch
+  rpc::Signal filled;
+  rpc::Signal emptied;  // lets the service send the next batch
 };
 
 class KeyEvents::Sink final : public schema::WatchSink::Server {

@@ -21,6 +21,7 @@
 
 #include "raft/base/error.h"
 #include "schema/coord.capnp.h"
+#include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
 #include "service/etcd/call.h"
 #include "service/etcd/grpc/grpc_load.h"
@@ -115,7 +116,7 @@ class WatchStream final {
   // A watch was announced after that request, and the answer may not cover it.
   bool progress_outdated_ = false;
 
-  Broadcast changed_;  // wakes the three activities when one may be able to go on
+  rpc::Broadcast changed_;  // wakes the three activities when one may be able to go on
   kj::Own<kj::PromiseFulfiller<CallStatus>> end_;
   bool ended_ = false;
   // Last: these use everything above.

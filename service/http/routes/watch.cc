@@ -37,8 +37,8 @@ struct WatchFeed {
   std::optional<WatchEncoder> encoder;  // set before the first batch is wanted
   bool wanted = false;
   bool closed = false;  // the handler has ended
-  Signal asked;
-  Signal delivered;
+  rpc::Signal asked;
+  rpc::Signal delivered;
 };
 
 class FeedSink final : public schema::WatchSink::Server {

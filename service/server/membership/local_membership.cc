@@ -6,6 +6,7 @@
 #include <utility>
 #include <variant>
 
+#include "schema/rpc/sync.h"
 #include "service/state/access_control.h"
 #include "service/state/printable.h"
 
@@ -64,7 +65,7 @@ rpc::Task<void> LocalMembership::listen() {
   // In steps, so that the time cannot pass while this process is stalled and reads no handshake.
   constexpr int kSteps = 10;
   for (int step = 0; step < kSteps && listening_time_ > Duration(0); ++step) {
-    co_await timer_.afterDelay(listening_time_.count() / kSteps * kj::NANOSECONDS);
+    co_await timer_.afterDelay(to_kj(listening_time_ / kSteps));
     progress_at_ = timer_.now();
   }
   if (!first_start_) co_return;

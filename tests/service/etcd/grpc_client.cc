@@ -10,8 +10,8 @@
 #include <optional>
 
 #include "raft/base/check.h"
+#include "schema/rpc/sync.h"
 #include "service/etcd/grpc/grpc_framing.h"
-#include "service/http/connection.h"
 
 namespace coord::service::etcd {
 
@@ -53,7 +53,7 @@ struct GrpcClient::Stream::State {
   std::size_t unacknowledged = 0;  // input for which the window has not been reopened
   std::map<std::string, std::string, std::less<>> headers;
   GrpcEnd end;
-  http::Signal changed;
+  rpc::Signal changed;
 };
 
 struct GrpcClient::Connection {
@@ -175,7 +175,7 @@ struct GrpcClient::Connection {
   kj::Own<kj::AsyncIoStream> stream;  // null once it is closed
   nghttp2_session* session = nullptr;
   std::map<std::int32_t, std::shared_ptr<State>> calls;
-  http::Signal has_output;
+  rpc::Signal has_output;
   kj::Promise<void> running = nullptr;
 };
 

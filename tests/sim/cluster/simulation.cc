@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "raft/base/check.h"
+#include "schema/rpc/sync.h"
 
 namespace coord::sim::cluster {
 
@@ -11,13 +12,6 @@ namespace {
 constexpr std::int64_t kMillion = 1'000'000;
 // More turns than this without time advancing are a livelock.
 constexpr int kTurnsMax = 100'000;
-
-kj::TimePoint to_kj(Instant time) {
-  return kj::origin<kj::TimePoint>() + time.time_since_epoch().count() * kj::NANOSECONDS;
-}
-Instant from_kj(kj::TimePoint time) {
-  return Instant(Duration((time - kj::origin<kj::TimePoint>()) / kj::NANOSECONDS));
-}
 
 }  // namespace
 

@@ -13,4 +13,4 @@ add_test(NAME EtcdScripts.HaveNoFindings
                         flake8 --config=${config} ${scripts}"
          WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
 set_tests_properties(EtcdScripts.HaveNoFindings PROPERTIES
-                     LABELS lint ENVIRONMENT MYPYPATH=${PROJECT_SOURCE_DIR}/tests/http)
+                     LABELS lint ENVIRONMENT MYPYPATH=${PROJECT_SOURCE_DIR}/tests/support)

@@ -200,7 +200,7 @@ std::string program(const std::string& name) {
 namespace {
 
 // Tests run side by side, and a member's port is unbound while it restarts. So each test claims its
-// ports by the name of an abstract socket, as tests/http/harness.py does.
+// ports by the name of an abstract socket, as tests/support/harness.py does.
 bool claim(int port) {
   const std::string name = "coord-test-port-" + std::to_string(port);
   sockaddr_un address{};

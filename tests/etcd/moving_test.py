@@ -1,4 +1,4 @@
-"""Follows the manual's "Moving from etcd": a mirror to Coord while etcd is written to, and one back."""
+"""Follows "Moving from etcd" in service/ETCD.md: a mirror to Coord while etcd is written to, and one back."""
 
 import subprocess
 

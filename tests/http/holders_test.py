@@ -1,4 +1,4 @@
-"""The manual's HTTP snippets and the example programs stop their work before anybody else can lead.
+"""The snippets of client/HTTP.md and the example programs stop their work before anybody else can lead.
 
 Each runs as printed, with its TTL of 10 s, so all run at the same time, each against a member of its own. Only the
 members' addresses are replaced, and a snippet's one line of work is followed by work that never ends.
@@ -21,7 +21,7 @@ from pathlib import Path
 
 from harness import ENVIRONMENT, ROOT, Cluster, eventually, skip
 
-CHAPTER = (ROOT / "client/MANUAL.md").read_text().partition("### Elect a leader and hold a lock")[2]
+CHAPTER = (ROOT / "client/HTTP.md").read_text().partition("## Elect a leader and hold a lock")[2]
 SNIPPETS = dict(re.findall(r"^```(\w+)\n(.*?)^```$", CHAPTER, re.MULTILINE | re.DOTALL))
 ENDLESS_WORK = {
     "python": '    print("holding", flush=True); time.sleep(1000)',

@@ -1,6 +1,6 @@
 # Runs the commands and examples of the README and the manuals: see `run --help`.
 set(run ${CMAKE_CURRENT_SOURCE_DIR}/run)
-set(pages README.md service/MANUAL.md service/SECURITY.md client/MANUAL.md)
+set(pages README.md service/MANUAL.md service/SECURITY.md service/ETCD.md client/MANUAL.md client/HTTP.md)
 list(TRANSFORM pages PREPEND ${PROJECT_SOURCE_DIR}/ OUTPUT_VARIABLE page_files)
 
 add_custom_command(
@@ -22,6 +22,8 @@ manual_test(ReadmeCommands_Work commands README.md)
 manual_test(ServiceManualCommands_Work commands service/MANUAL.md)
 manual_test(SecurityPageCommands_Work commands service/SECURITY.md)
 manual_test(ClientManualCommands_Work commands client/MANUAL.md)
+manual_test(EtcdPageCommands_Work commands service/ETCD.md)
+manual_test(HttpPageCommands_Work commands client/HTTP.md)
 manual_test(CppExamples_Work examples)
 manual_test(HttpExamples_Work http-examples)
 manual_test(SettingsErrorCodesAndFlags_MatchTheProduct reference)

@@ -4,7 +4,7 @@
 usage: service.py NAME PREFIX URL...
 
 It keeps going while a member with a quorum is reachable. It exits before its session can expire, and as soon as it sees
-that its leadership or lock was broken: see "Elect a leader and hold a lock" in the manual. With access control, set
+that its leadership or lock was broken: see "Elect a leader and hold a lock" in client/HTTP.md. With access control, set
 COORDCTL_USER and COORDCTL_PASSWORD, or COORDCTL_TOKEN.
 """
 

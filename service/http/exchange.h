@@ -12,8 +12,8 @@
 #include <vector>
 
 #include "schema/rpc/task.h"
+#include "service/frontend/connection.h"
 #include "service/http/arguments.h"
-#include "service/http/connection.h"
 #include "service/http/identity.h"
 #include "service/http/response.h"
 #include "service/http/server.h"
@@ -35,7 +35,7 @@ inline constexpr milliseconds kWaitMax = std::chrono::hours(1);
 
 class Exchange final {
  public:
-  Exchange(Shared& server, Connection& client, Identity& login, const ClientPeer& origin,
+  Exchange(Shared& server, frontend::Connection& client, Identity& login, const ClientPeer& origin,
            Routes allowed)
       : shared(server), connection(client), identity(login), peer(origin), routes(allowed) {}
 
@@ -71,7 +71,7 @@ class Exchange final {
   kj::Promise<void> yield() const { return timer().afterDelay(0 * kj::SECONDS); }
 
   Shared& shared;
-  Connection& connection;
+  frontend::Connection& connection;
   Identity& identity;
   const ClientPeer& peer;
   const Routes routes;

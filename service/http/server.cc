@@ -8,7 +8,7 @@
 #include <optional>
 #include <utility>
 
-#include "service/http/connection.h"
+#include "service/frontend/connection.h"
 #include "service/http/exchange.h"
 #include "service/http/identity.h"
 #include "service/http/routes/routes.h"
@@ -25,7 +25,7 @@ constexpr kj::Duration kDeadlineCheckInterval = 1 * kj::SECONDS;
 constexpr std::size_t kRequestsPerTurn = 32;
 
 // Skips the empty lines that may precede a request. Returns whether one has begun.
-bool request_begun(Connection& connection) {
+bool request_begun(frontend::Connection& connection) {
   const std::string_view input = connection.input();
   connection.consume(std::min(input.find_first_not_of("\r\n"), input.size()));
   return !connection.input().empty();
@@ -57,7 +57,7 @@ class Server::Impl {
       return shared_.dependencies.connect(std::move(client));
     };
     identity.emplace(connect, timer());
-    Connection connection(kj::mv(stream), timer(), budgets_);
+    frontend::Connection connection(kj::mv(stream), timer(), budgets_);
     const auto place = connections_.insert(connections_.end(), &connection);
     KJ_DEFER(connections_.erase(place));
 
@@ -84,8 +84,8 @@ class Server::Impl {
 
   kj::Timer& timer() const { return shared_.dependencies.clock.timer; }
 
-  rpc::Task<void> serve_requests(Connection& connection, Identity& identity, const ClientPeer& peer,
-                                 Routes routes) {
+  rpc::Task<void> serve_requests(frontend::Connection& connection, Identity& identity,
+                                 const ClientPeer& peer, Routes routes) {
     const auto& make_extension = shared_.dependencies.extension;
     const std::unique_ptr<Extension> extension = make_extension ? make_extension(peer) : nullptr;
     std::size_t pipelined = 0;
@@ -124,13 +124,13 @@ class Server::Impl {
   rpc::Task<void> check_deadlines() {
     while (true) {
       co_await timer().afterDelay(kDeadlineCheckInterval);
-      for (Connection* connection : connections_) connection->check_deadlines();
+      for (frontend::Connection* connection : connections_) connection->check_deadlines();
     }
   }
 
-  Connection::Budgets budgets_;
+  frontend::Connection::Budgets budgets_;
   Shared shared_;
-  std::list<Connection*> connections_;
+  std::list<frontend::Connection*> connections_;
   rpc::Task<void> checking_;
 };
 

@@ -166,7 +166,7 @@ kj::Promise<CallStatus> GatewayCall::serve_method() {
 }
 
 rpc::Task<CallStatus> GatewayCall::watch_for_interruption() {
-  http::Connection& connection = exchange_.connection;
+  frontend::Connection& connection = exchange_.connection;
   for (bool had_leader = true;;) {
     co_await connection.when_input_ends().exclusiveJoin(
         shared.timer().afterDelay(kInterruptionCheckInterval));
@@ -185,7 +185,7 @@ rpc::Task<CallStatus> GatewayCall::watch_for_interruption() {
 
 // Watches, locks and campaigns last as long as their clients like, so the share stays evictable.
 void GatewayCall::hold(std::size_t bytes) {
-  http::MemoryBudget::Share& share = exchange_.connection.request_memory();
+  frontend::MemoryBudget::Share& share = exchange_.connection.request_memory();
   share.resize(0);
   share.resize(bytes);
 }
@@ -229,7 +229,8 @@ rpc::Task<http::Response> GatewayCall::respond_once() {
   http::Response response(http::kJsonType, "");
   printer.print(response.body, kJsonSliceBytes);
   // Exchange::respond() could replace a larger one with an error in another format.
-  if (printer.done() && response.body.size() <= http::MemoryBudget::kFreeBytes) co_return response;
+  if (printer.done() && response.body.size() <= frontend::MemoryBudget::kFreeBytes)
+    co_return response;
 
   std::string part = std::exchange(response.body, {});
   co_await exchange_.begin(std::move(response));

@@ -15,7 +15,7 @@
 #include "service/etcd/grpc/grpc_call.h"
 #include "service/etcd/grpc/grpc_load.h"
 #include "service/etcd/grpc/http2_session.h"
-#include "service/http/connection.h"
+#include "service/frontend/connection.h"
 
 namespace coord::service::etcd {
 
@@ -24,7 +24,7 @@ namespace {
 constexpr kj::Duration kCheckInterval = 1 * kj::SECONDS;
 // A connection without a login is then asked to go, and closed after as long again.
 constexpr kj::Duration kLoginTimeout = 10 * kj::SECONDS;
-// While memory is short, this replaces http::Connection::kWriteTimeout.
+// While memory is short, this replaces frontend::Connection::kWriteTimeout.
 constexpr kj::Duration kCrowdedWriteTimeout = 3 * kj::SECONDS;
 // etcd's three election timeouts.
 constexpr kj::Duration kNoLeaderTime = 3 * kj::SECONDS;
@@ -176,7 +176,7 @@ class Server::Impl {
     for (GrpcConnection* connection : connections_) {
       connection->check_login();
       connection->session().check_deadlines(crowded ? kCrowdedWriteTimeout
-                                                    : http::Connection::kWriteTimeout);
+                                                    : frontend::Connection::kWriteTimeout);
       if (connection->load().requests_crowded()) {
         for (auto& [stream, call] : connection->calls()) call.drop_if_request_stalled();
       }

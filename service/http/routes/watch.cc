@@ -103,7 +103,7 @@ milliseconds read_watch(Exchange& exchange, WatchFormat format, schema::WatchReq
 }
 
 rpc::Task<void> stream_watch(Exchange& exchange, WatchFeed& feed, WatchFormat format) {
-  Connection& connection = exchange.connection;
+  frontend::Connection& connection = exchange.connection;
   while (exchange.request.method() != Method::HEAD) {
     // No batch may be encoded between this take() and the check for a failure below.
     feed.wanted = false;

@@ -14,13 +14,13 @@
 
 #include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
-#include "service/http/memory_budget.h"
+#include "service/frontend/memory_budget.h"
 
 namespace coord::rpc {
 class Stream;
 }
 
-namespace coord::service::http {
+namespace coord::frontend {
 
 class Connection final {
  public:
@@ -82,4 +82,4 @@ class Connection final {
   rpc::Task<void> receiving_;  // last, because it uses the others
 };
 
-}  // namespace coord::service::http
+}  // namespace coord::frontend

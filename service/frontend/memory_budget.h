@@ -11,7 +11,7 @@
 #include <functional>
 #include <list>
 
-namespace coord::service::http {
+namespace coord::frontend {
 
 class MemoryBudget final {
  public:
@@ -51,4 +51,4 @@ class MemoryBudget final {
   std::list<Share*> evictable_;  // oldest first
 };
 
-}  // namespace coord::service::http
+}  // namespace coord::frontend

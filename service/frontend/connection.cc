@@ -1,4 +1,4 @@
-#include "service/http/connection.h"
+#include "service/frontend/connection.h"
 
 #include <algorithm>
 #include <array>
@@ -7,7 +7,7 @@
 #include "raft/base/limits.h"
 #include "schema/rpc/net/stream.h"
 
-namespace coord::service::http {
+namespace coord::frontend {
 
 namespace {
 
@@ -128,4 +128,4 @@ kj::Promise<void> Connection::drained(std::size_t bytes_max) {
   return socket_->drained(bytes_max);
 }
 
-}  // namespace coord::service::http
+}  // namespace coord::frontend

@@ -1,8 +1,8 @@
-#include "service/http/memory_budget.h"
+#include "service/frontend/memory_budget.h"
 
 #include <utility>
 
-namespace coord::service::http {
+namespace coord::frontend {
 
 MemoryBudget::Share::Share(MemoryBudget& budget, std::function<void()> evict)
     : budget_(budget), evict_(std::move(evict)) {}
@@ -39,4 +39,4 @@ void MemoryBudget::Share::pin() {
   if (std::exchange(evictable_, false)) budget_.evictable_.erase(place_);
 }
 
-}  // namespace coord::service::http
+}  // namespace coord::frontend

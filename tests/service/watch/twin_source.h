@@ -86,9 +86,11 @@ class TwinSource final : public WatchSource {
     if (from.revision < compacted_) return compacted_error();
     std::size_t bytes = 0;
     for (ChangeId at = from; at.revision <= revision(); at = {at.revision.next(), 0}) {
-      const std::vector<Change> all = changes_of(at.revision);
+      const std::vector<Stored>& all = stored(at.revision);
       std::vector<Change> changes;
-      for (const Change& change : std::span(all).subspan(at.number)) {
+      for (std::uint32_t number = at.number; number < all.size(); ++number) {
+        Change change = all[number].change();
+        change.number = number;
         ++changes_read;
         bytes += 100 + change.key.size() + change.value.size();  // about what a record takes
         if (bytes > bytes_max && at != from) return at;

@@ -30,6 +30,15 @@ function(coord_fast_malloc target)
   endif()
 endfunction()
 
+# coord_compile_quickly(TARGET): for test code, which takes far longer to optimize than to run. The libraries
+# that it tests stay optimized, and keep the sanitizer's checks of each pointer, a third of the compile time.
+function(coord_compile_quickly target)
+  target_compile_options(${target} PRIVATE -O0)
+  if(COORD_SANITIZE MATCHES "undefined")
+    target_compile_options(${target} PRIVATE -fno-sanitize=null,alignment,pointer-overflow)
+  endif()
+endfunction()
+
 # coord_test(NAME SOURCES a.cc ... DEPS lib ... LABELS unit|property|sim|integration|threads ...
 #            [TIMEOUT seconds] [TIMING regex ...] [OPTIMIZED])
 # One GoogleTest program, usually for a whole folder. Each of its tests is registered with ctest by name.
@@ -39,9 +48,8 @@ function(coord_test name)
   add_executable(${name} ${arg_SOURCES})
   target_link_libraries(${name} PRIVATE ${arg_DEPS} GTest::gtest_main GTest::gmock rapidcheck
                                         rapidcheck_gtest)
-  # Most tests take far longer to optimize than to run. The libraries that they test stay optimized.
   if(NOT arg_OPTIMIZED)
-    target_compile_options(${name} PRIVATE -O0)
+    coord_compile_quickly(${name})
   endif()
   if(NOT arg_TIMEOUT)
     set(arg_TIMEOUT 300)
@@ -79,7 +87,7 @@ endfunction()
 # coord_test_library(NAME SOURCES a.cc ... DEPS lib ...): fixtures, which are not worth optimizing.
 function(coord_test_library name)
   coord_library(${name} ${ARGN})
-  target_compile_options(${name} PRIVATE -O0)
+  coord_compile_quickly(${name})
 endfunction()
 
 # coord_tests_run(TARGET...): this folder's tests run these programs, so building the folder builds them.

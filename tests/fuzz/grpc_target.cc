@@ -23,7 +23,7 @@ enum GrpcStep : std::uint8_t {
   kWrite,
   kHalfClose,
   kCancel,
-  kWait,
+  kAdvanceTime,
   kGrpcSteps
 };
 
@@ -54,7 +54,7 @@ std::size_t run_grpc_steps(std::string_view input) {
         case kCancel:
           stream.reset();
           break;
-        case kWait:
+        case kAdvanceTime:
           member.settle();
           break;
       }
@@ -84,19 +84,19 @@ std::vector<std::string> grpc_seeds() {
                 {kOpen, 1, "/etcdserverpb.KV/Range"},
                 {kWrite, 1, framed(wire<pb::RangeRequest>("key: 'a'"))},
                 {kHalfClose, 1},
-                {kWait, 0}}),
+                {kAdvanceTime, 0}}),
       to_input({{kAddHeader, 0, "hasleader=true"},
                 {kOpen, 0, "/etcdserverpb.Watch/Watch"},
                 {kWrite, 0, watch + watch + framed(wire<pb::WatchRequest>("progress_request {}"))},
                 {kOpen, 1, "/etcdserverpb.Lease/LeaseKeepAlive"},
                 {kWrite, 1, renewal + renewal.substr(0, 6)},
-                {kWait, 0},
+                {kAdvanceTime, 0},
                 {kWrite, 1, renewal.substr(6)},
                 {kHalfClose, 1},
                 {kOpen, 2, "/etcdserverpb.KV/Put"},
                 {kWrite, 2, put},
                 {kHalfClose, 2},
-                {kWait, 0},
+                {kAdvanceTime, 0},
                 {kCancel, 0}}),
   };
   for (const std::string& seed : seeds) CHECK_GT(run_grpc_steps(seed), 0u);

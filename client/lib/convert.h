@@ -8,6 +8,7 @@
 #include <variant>
 
 #include "coord/operations.h"
+#include "schema/codec.h"
 #include "schema/coord.capnp.h"
 
 namespace coord::internal {
@@ -22,17 +23,11 @@ struct Queued {
 struct NotQueued {};
 using LockStatus = std::variant<Granted, Queued, NotQueued>;
 
-inline capnp::Data::Reader to_data(std::string_view bytes) {
-  return {reinterpret_cast<const kj::byte*>(bytes.data()), bytes.size()};
-}
 inline std::string to_string(capnp::Data::Reader data) {
   return {reinterpret_cast<const char*>(data.begin()), data.size()};
 }
 inline std::string to_string(capnp::Text::Reader text) {
   return {text.cStr(), text.size()};
-}
-inline capnp::Text::Reader to_text(const std::string& text) {
-  return {text.c_str(), text.size()};
 }
 
 Error to_error(schema::Failure::Reader failure);

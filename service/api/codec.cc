@@ -1,7 +1,6 @@
 #include "service/api/codec.h"
 
 #include <algorithm>
-#include <limits>
 #include <string>
 #include <variant>
 
@@ -15,18 +14,6 @@ struct Overloaded : Cases... {
 };
 template <class... Cases>
 Overloaded(Cases...) -> Overloaded<Cases...>;
-
-schema::Outcome encode(Outcome outcome) {
-  switch (outcome) {
-    case Outcome::kNotApplied:
-      return schema::Outcome::NOT_APPLIED;
-    case Outcome::kApplied:
-      return schema::Outcome::APPLIED;
-    case Outcome::kUnknown:
-      return schema::Outcome::UNKNOWN;
-  }
-  return schema::Outcome::UNKNOWN;
-}
 
 // List sizes are 32 bits on the wire. Responses are limited to far less.
 void encode_records(const std::vector<KeyValue>& records,
@@ -91,17 +78,6 @@ void encode_holders(const std::vector<LockHolder>& holders, const State& state,
 }
 
 }  // namespace
-
-void encode(const Error& error, schema::Failure::Builder out) {
-  out.setCode(static_cast<std::uint16_t>(error.code));
-  out.setOutcome(encode(error.outcome));
-  out.setMessage(to_text(error.message));
-  if (!error.leader_hint.empty()) out.setLeader(to_text(error.leader_hint));
-  const auto longest = static_cast<std::int64_t>(std::numeric_limits<std::uint32_t>::max());
-  out.setRetryAfterMs(
-      static_cast<std::uint32_t>(std::clamp<std::int64_t>(error.retry_after.count(), 0, longest)));
-  out.setRevision(error.revision.value());
-}
 
 void encode(const KeyValue& record, schema::KeyValue::Builder out) {
   out.setKey(to_data(record.key));
@@ -210,27 +186,6 @@ schema::Alarm::Kind encode(Alarm::Kind kind) {
                                        : schema::Alarm::Kind::CORRUPT;
 }
 
-KeyRange decode(schema::KeyRange::Reader range) {
-  KeyRange result;
-  result.begin = view(range.getBegin());
-  switch (range.which()) {
-    case schema::KeyRange::SINGLE:
-      result.kind = KeyRange::Kind::kSingle;
-      break;
-    case schema::KeyRange::PREFIX:
-      result.kind = KeyRange::Kind::kPrefix;
-      break;
-    case schema::KeyRange::END:
-      result.kind = KeyRange::Kind::kHalfOpen;
-      result.end = view(range.getEnd());
-      break;
-    case schema::KeyRange::TO_END:
-      result.kind = KeyRange::Kind::kToEnd;
-      break;
-  }
-  return result;
-}
-
 LockName decode(schema::LockName::Reader lock) {
   return {.election = lock.getElection(), .name = std::string(view(lock.getName()))};
 }
@@ -243,32 +198,6 @@ MemberRecord decode(schema::MemberInfo::Reader member) {
   record.client_address = std::string(view(member.getClientAddress()));
   record.etcd_url = std::string(view(member.getEtcdUrl()));
   return record;
-}
-
-Error decode(schema::Failure::Reader failure) {
-  Error error;
-  error.code = static_cast<ErrorCode>(failure.getCode());
-  // to_string() returns kInternal's name for values outside the enum.
-  if (to_string(error.code) == to_string(ErrorCode::kInternal)) error.code = ErrorCode::kInternal;
-  error.message = std::string(view(failure.getMessage()));
-  switch (failure.getOutcome()) {
-    case schema::Outcome::NOT_APPLIED:
-      error.outcome = Outcome::kNotApplied;
-      break;
-    case schema::Outcome::APPLIED:
-      error.outcome = Outcome::kApplied;
-      break;
-    case schema::Outcome::UNKNOWN:
-      error.outcome = Outcome::kUnknown;
-      break;
-    default:
-      error.outcome = Outcome::kUnknown;
-      break;  // a value from a newer version
-  }
-  error.leader_hint = std::string(view(failure.getLeader()));
-  error.retry_after = milliseconds(failure.getRetryAfterMs());
-  error.revision = Revision(failure.getRevision());
-  return error;
 }
 
 std::string describe(capnp::DynamicStruct::Reader request) {

@@ -8,7 +8,7 @@
 #include <vector>
 
 #include "raft/base/limits.h"
-#include "service/api/codec.h"
+#include "schema/codec.h"
 
 namespace coord::service::etcd {
 

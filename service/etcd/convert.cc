@@ -3,7 +3,8 @@
 #include <algorithm>
 #include <cstdint>
 
-#include "service/api/codec.h"
+#include "schema/codec.h"
+#include "schema/model.h"
 
 namespace coord::service::etcd {
 

@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "service/api/codec.h"
+#include "schema/codec.h"
 
 namespace coord::service::etcd {
 

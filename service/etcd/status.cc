@@ -1,6 +1,6 @@
 #include "service/etcd/status.h"
 
-#include "service/api/codec.h"
+#include "schema/codec.h"
 
 namespace coord::service::etcd {
 

@@ -6,7 +6,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "service/api/codec.h"
+#include "schema/codec.h"
 #include "service/http/wire/syntax.h"
 
 namespace coord::service::http {

@@ -7,7 +7,7 @@
 #include <chrono>
 #include <utility>
 
-#include "service/api/codec.h"
+#include "schema/codec.h"
 
 namespace coord::service::http {
 

@@ -20,9 +20,6 @@
 
 namespace coord::service {
 
-// Always exists, has Right::kAdmin, and cannot be changed.
-inline constexpr std::string_view kAdminRole = "admin";
-
 struct RoleRecord {
   std::string name{};
   std::vector<Rule> rules{};  // ordered by right, then by range

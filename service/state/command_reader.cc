@@ -41,22 +41,6 @@ kj::ArrayPtr<const capnp::word> words_of(const Bytes& payload, const kj::Array<c
 CommandReader::CommandReader(const Bytes& payload)
     : copy_(aligned_copy(payload)), message_(words_of(payload, copy_), reader_options()) {}
 
-std::optional<KeyRange> to_unchecked_range(schema::KeyRange::Reader range) {
-  const std::string_view begin = to_view(range.getBegin());
-  switch (range.which()) {
-    case schema::KeyRange::SINGLE:
-      return KeyRange{.kind = KeyRange::Kind::kSingle, .begin = begin};
-    case schema::KeyRange::PREFIX:
-      return KeyRange{.kind = KeyRange::Kind::kPrefix, .begin = begin};
-    case schema::KeyRange::END:
-      return KeyRange{
-          .kind = KeyRange::Kind::kHalfOpen, .begin = begin, .end = to_view(range.getEnd())};
-    case schema::KeyRange::TO_END:
-      return KeyRange{.kind = KeyRange::Kind::kToEnd, .begin = begin};
-  }
-  return std::nullopt;
-}
-
 Result<KeyRange> to_range(schema::KeyRange::Reader range) {
   const auto result = to_unchecked_range(range);
   if (!result) return unsupported("kind of range");

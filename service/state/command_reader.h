@@ -39,9 +39,7 @@ inline std::string_view to_view(capnp::Text::Reader text) {
   return {text.begin(), text.size()};
 }
 
-// Nothing for an unknown kind of range.
-std::optional<KeyRange> to_unchecked_range(schema::KeyRange::Reader range);
-// Also validates the range: see validate() in state.h.
+// Validates the range: see validate() in state.h.
 Result<KeyRange> to_range(schema::KeyRange::Reader range);
 // Errors: kEmptyKey.
 Result<LockName> to_lock_name(schema::LockName::Reader name);

@@ -19,24 +19,6 @@ Status validate(const KeyRange& range) {
   return Status::success();
 }
 
-bool is_past(const KeyRange& range, std::string_view key) {
-  switch (range.kind) {
-    case KeyRange::Kind::kSingle:
-      return key != range.begin;
-    case KeyRange::Kind::kPrefix:
-      return !key.starts_with(range.begin);
-    case KeyRange::Kind::kHalfOpen:
-      return key >= range.end;
-    case KeyRange::Kind::kToEnd:
-      return false;
-  }
-  return true;
-}
-
-bool KeyRange::contains(std::string_view key) const {
-  return key >= begin && !is_past(*this, key);
-}
-
 bool is_reserved(const KeyRange& range) {
   switch (range.kind) {
     case KeyRange::Kind::kSingle:

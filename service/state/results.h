@@ -9,19 +9,9 @@
 
 #include "raft/base/error.h"
 #include "raft/base/types.h"
+#include "schema/model.h"
 
 namespace coord::service {
-
-struct KeyValue {
-  std::string key;
-  std::string value;
-  Revision create_revision;
-  Revision mod_revision;
-  std::uint64_t version = 0;
-  LeaseId lease;
-
-  friend bool operator==(const KeyValue&, const KeyValue&) = default;
-};
 
 // Identifies a change: its revision, and its number within the revision, from 0. A key changes at
 // most once per revision, even if a transaction writes it several times.

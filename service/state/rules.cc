@@ -10,9 +10,6 @@ namespace coord::service {
 
 namespace {
 
-// The smallest key, and the smallest lock name: neither may be empty.
-constexpr std::string_view kFirstKey{"\0", 1};
-
 // Compares the ends of intervals, where empty means unbounded.
 bool ends_before(std::string_view left, std::string_view right) {
   return !left.empty() && (right.empty() || left < right);
@@ -65,26 +62,6 @@ std::string_view to_string(Right right) {
       return "admin";
   }
   return "unknown";
-}
-
-std::optional<RuleInterval> to_interval(const KeyRange& range) {
-  RuleInterval interval{.begin = std::string(std::max(range.begin, kFirstKey)), .end = {}};
-  switch (range.kind) {
-    case KeyRange::Kind::kSingle:
-      interval.end = std::string(range.begin).append(kFirstKey);
-      break;
-    case KeyRange::Kind::kPrefix:
-      interval.end = prefix_end(range.begin).value_or("");
-      break;
-    case KeyRange::Kind::kHalfOpen:
-      if (range.end.empty()) return std::nullopt;
-      interval.end = range.end;
-      break;
-    case KeyRange::Kind::kToEnd:
-      break;
-  }
-  if (!ends_before(interval.begin, interval.end)) return std::nullopt;
-  return interval;
 }
 
 RuleIndex::RuleIndex(std::span<const Rule> rules) {

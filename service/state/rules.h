@@ -30,17 +30,6 @@ struct Rule {
   friend bool operator==(const Rule&, const Rule&) = default;
 };
 
-// The keys with begin <= key < end. Never empty. Ranges with the same keys have the same interval.
-struct RuleInterval {
-  std::string begin;
-  std::string end;  // empty: unbounded
-
-  friend auto operator<=>(const RuleInterval&, const RuleInterval&) = default;
-};
-
-// Nothing if no key can be in the range.
-std::optional<RuleInterval> to_interval(const KeyRange& range);
-
 // The rules of one role, as sorted, disjoint intervals for each right.
 class RuleIndex {
  public:

@@ -25,46 +25,9 @@ namespace coord::service {
 class AccessControl;
 struct LeaseTime;
 
-// The newest command version (schema/log.capnp) that this program supports. The feature level in
-// force, State::level(), is raised to it once all members support it. Commands above the level in
-// force are not proposed.
-//   1  the first release
-//   2  changes have a time, a clock and an author; time stamps never go back
-//   3  access control: users, roles, tokens, and owners of leases; what etcd's clients need:
-//      more kinds of comparisons, gets and puts, the members' URLs, and alarms
-//   4  leases record the cluster clock of their last renewal
-inline constexpr std::uint16_t kFeatureLevel = 4;
-inline constexpr std::uint16_t kAccessControlLevel = 3;
-inline constexpr std::uint16_t kEtcdLevel = 3;
-inline constexpr std::uint16_t kLeaseTimeLevel = 4;
-
-// A range of keys. `begin` and `end` are views that the caller keeps valid.
-struct KeyRange {
-  enum class Kind : std::uint8_t { kSingle, kPrefix, kHalfOpen, kToEnd };
-  Kind kind = Kind::kSingle;
-  std::string_view begin{};
-  std::string_view end{};  // kHalfOpen only
-
-  bool contains(std::string_view key) const;
-};
-
 // Errors: kEmptyKey (an empty single key), kReversedRange (end < begin). A range with end == begin
 // is valid and empty.
 Status validate(const KeyRange& range);
-
-// True if neither `key` nor any later key is in the range. Requires key >= range.begin.
-bool is_past(const KeyRange& range, std::string_view key);
-
-// The prefix of the keys that the state machine writes itself: the mirror keys of locks and
-// elections (locks.h). Clients can read and watch them, but not write them.
-inline constexpr std::string_view kReservedPrefix = "_coord/";
-inline constexpr std::string_view kReservedEnd = "_coord0";  // the first key after them
-inline constexpr std::string_view kLockMirrorPrefix = "_coord/lock/";
-inline constexpr std::string_view kElectionMirrorPrefix = "_coord/election/";
-
-inline bool is_reserved(std::string_view key) {
-  return key.starts_with(kReservedPrefix);
-}
 
 // True if the range contains only reserved keys. A delete of a wider range is allowed, and skips
 // the reserved keys.

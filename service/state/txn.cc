@@ -4,11 +4,11 @@
 #include <utility>
 #include <vector>
 
+#include "schema/selection.h"
 #include "service/state/command_reader.h"
 #include "service/state/compare.h"
 #include "service/state/printable.h"
 #include "service/state/range.h"
-#include "service/state/selection.h"
 #include "service/state/state.h"
 #include "service/state/writes.h"
 

@@ -73,7 +73,7 @@ void run_login(std::string_view input) {
   const std::string rest(input.substr(1));
   auto login = member.request();
   if (input.front() == 't') {
-    login.initCredentials().setToken(service::to_text(rest));
+    login.initCredentials().setToken(to_text(rest));
     CHECK_EQ(member.admits(kj::mv(login)), rest == member.token);
   } else if (input.front() == 'p') {
     set_password(login.initCredentials().initPassword(), rest);

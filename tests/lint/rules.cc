@@ -78,7 +78,7 @@ const std::vector<Row>& table() {
       {"service/etcd",
        {"raft/base", "service/api/api.h", "service/frontend", "service/api/codec.h", "service/http",
         "service/replica/clock.h", "service/replica/scheduler.h", "service/state/printable.h",
-        "service/state/accounts.h", "service/state/selection.h", "schema", "schema/rpc"},
+        "service/state/accounts.h", "schema/selection.h", "schema", "schema/rpc"},
        {"capnp", "kj", "fmt", "nghttp2", "protobuf", "json"}},
       {"service/metrics", {"raft/base"}, {"fmt", "prometheus", "posix"}},
       {"service/server",

@@ -6,7 +6,7 @@
 #include <span>
 #include <utility>
 
-#include "service/api/codec.h"
+#include "schema/codec.h"
 #include "service/etcd/convert.h"
 #include "service/etcd/handlers/handlers.h"
 

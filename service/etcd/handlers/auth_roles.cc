@@ -9,10 +9,10 @@
 #include <utility>
 #include <vector>
 
-#include "service/api/codec.h"
+#include "schema/codec.h"
+#include "schema/model.h"
 #include "service/etcd/convert.h"
 #include "service/etcd/handlers/auth.h"
-#include "service/state/accounts.h"
 
 namespace coord::service::etcd {
 

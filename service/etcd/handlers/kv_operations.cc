@@ -2,7 +2,7 @@
 
 #include <algorithm>
 
-#include "service/api/codec.h"
+#include "schema/codec.h"
 #include "service/etcd/convert.h"
 
 namespace coord::service::etcd {

@@ -7,10 +7,10 @@
 #include <cstdint>
 
 #include "schema/coord.capnp.h"
+#include "schema/selection.h"
 #include "service/etcd/batcher.h"
 #include "service/etcd/etcd.pb.h"
 #include "service/etcd/status.h"
-#include "service/state/selection.h"
 
 namespace coord::service::etcd {
 

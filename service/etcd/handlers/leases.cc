@@ -10,8 +10,8 @@
 #include <utility>
 #include <vector>
 
+#include "schema/codec.h"
 #include "schema/rpc/sync.h"
-#include "service/api/codec.h"
 #include "service/etcd/convert.h"
 #include "service/etcd/handlers/handlers.h"
 

@@ -4,8 +4,8 @@
 #include <optional>
 #include <utility>
 
+#include "schema/codec.h"
 #include "schema/rpc/sync.h"
-#include "service/api/codec.h"
 
 namespace coord::service::etcd {
 

@@ -8,7 +8,7 @@
 #include <string>
 
 #include "raft/base/hash.h"
-#include "service/api/codec.h"
+#include "schema/codec.h"
 #include "service/etcd/convert.h"
 #include "service/etcd/handlers/handlers.h"
 

@@ -11,8 +11,8 @@
 
 #include "raft/base/backoff.h"
 #include "raft/base/limits.h"
+#include "schema/codec.h"
 #include "schema/rpc/net/socket_address.h"
-#include "service/api/codec.h"
 #include "service/etcd/convert.h"
 #include "service/etcd/handlers/handlers.h"
 

@@ -7,11 +7,12 @@
 #include <utility>
 
 #include "raft/base/limits.h"
-#include "service/api/codec.h"
+#include "schema/codec.h"
+#include "schema/model.h"
+#include "schema/selection.h"
 #include "service/etcd/convert.h"
 #include "service/etcd/handlers/handlers.h"
 #include "service/etcd/handlers/kv_operations.h"
-#include "service/state/selection.h"
 
 namespace coord::service::etcd {
 

@@ -4,7 +4,7 @@
 #include <string>
 #include <utility>
 
-#include "service/api/codec.h"
+#include "schema/codec.h"
 
 namespace coord::service::etcd {
 

@@ -5,7 +5,7 @@
 #include <optional>
 #include <string_view>
 
-#include "service/api/codec.h"
+#include "schema/codec.h"
 #include "service/etcd/convert.h"
 #include "service/etcd/handlers/handlers.h"
 #include "service/etcd/handlers/kv_operations.h"

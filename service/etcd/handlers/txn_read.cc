@@ -9,7 +9,7 @@
 #include <string_view>
 #include <vector>
 
-#include "service/api/codec.h"
+#include "schema/codec.h"
 #include "service/etcd/convert.h"
 #include "service/etcd/handlers/kv_operations.h"
 #include "service/etcd/handlers/range.h"

@@ -4,7 +4,8 @@
 #include <string_view>
 #include <utility>
 
-#include "service/api/codec.h"
+#include "schema/codec.h"
+#include "schema/model.h"
 #include "service/etcd/convert.h"
 #include "service/etcd/handlers/watch_stream.h"
 

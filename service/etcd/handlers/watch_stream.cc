@@ -9,7 +9,7 @@
 #include <string_view>
 #include <utility>
 
-#include "service/api/codec.h"
+#include "schema/codec.h"
 #include "service/etcd/handlers/handlers.h"
 
 namespace coord::service::etcd {

@@ -5,7 +5,7 @@
 #include <utility>
 
 #include "raft/base/limits.h"
-#include "service/api/codec.h"
+#include "schema/codec.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
 #include "service/http/wire/syntax.h"

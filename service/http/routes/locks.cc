@@ -3,7 +3,7 @@
 #include <utility>
 
 #include "raft/base/text.h"
-#include "service/api/codec.h"
+#include "schema/codec.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
 #include "service/state/printable.h"

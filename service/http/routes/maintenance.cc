@@ -5,7 +5,7 @@
 #include <set>
 #include <utility>
 
-#include "service/api/codec.h"
+#include "schema/codec.h"
 #include "service/backup/backup_file.h"
 #include "service/http/routes/routes.h"
 #include "service/http/wire/syntax.h"

@@ -5,7 +5,7 @@
 #include <array>
 #include <utility>
 
-#include "service/api/codec.h"
+#include "schema/codec.h"
 #include "service/http/routes/routes.h"
 #include "service/http/wire/syntax.h"
 #include "service/state/printable.h"

@@ -8,7 +8,7 @@
 
 #include "raft/base/limits.h"
 #include "raft/base/text.h"
-#include "service/api/codec.h"
+#include "schema/codec.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
 #include "service/http/wire/syntax.h"

@@ -7,7 +7,7 @@
 #include <utility>
 
 #include "raft/base/text.h"
-#include "service/api/codec.h"
+#include "schema/codec.h"
 #include "service/http/wire/syntax.h"
 
 namespace coord::service::http {

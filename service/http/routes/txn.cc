@@ -3,7 +3,7 @@
 #include <array>
 #include <utility>
 
-#include "service/api/codec.h"
+#include "schema/codec.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
 

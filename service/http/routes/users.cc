@@ -1,7 +1,7 @@
 // Logins, users and roles.
 #include <utility>
 
-#include "service/api/codec.h"
+#include "schema/codec.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
 

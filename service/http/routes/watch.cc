@@ -9,7 +9,7 @@
 #include <memory>
 #include <utility>
 
-#include "service/api/codec.h"
+#include "schema/codec.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
 #include "service/http/routes/watch_encoder.h"

@@ -5,7 +5,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "service/api/codec.h"
+#include "schema/codec.h"
 #include "service/http/response.h"
 #include "service/http/routes/translate.h"
 #include "service/http/wire/websocket.h"

@@ -2,7 +2,7 @@
 #include <limits>
 #include <utility>
 
-#include "service/api/codec.h"
+#include "schema/codec.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
 

@@ -14,8 +14,8 @@
 #include "raft/core/configuration.h"
 #include "schema/coord.capnp.h"
 #include "schema/log.capnp.h"
+#include "schema/selection.h"
 #include "service/state/results.h"
-#include "service/state/selection.h"
 
 namespace coord::service::commands {
 

@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "raft/base/limits.h"
-#include "service/state/selection.h"
+#include "schema/selection.h"
 #include "tests/service/state/access_fixture.h"
 #include "tests/service/state/machine.h"
 

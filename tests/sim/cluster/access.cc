@@ -65,7 +65,7 @@ class TenantSink final : public schema::WatchSink::Server {
     }
     if (!batch.isEvents()) return kj::READY_NOW;
     for (const auto event : batch.getEvents()) {
-      const std::string value(service::view(event.getCurrent().getValue()));
+      const std::string value(view(event.getCurrent().getValue()));
       if (value.empty() || std::stoull(value) < tenant_->marker) continue;
       simulation_.fail("a watch of {} delivered a change made after its revocation", tenant_->name);
     }
@@ -88,7 +88,7 @@ Status status_of_batch(const Response& response) {
 }
 
 kj::Promise<Status> send_probe(schema::Kv::Client kv, Probe probe) {
-  const auto key = service::to_data(kTenantKey);
+  const auto key = to_data(kTenantKey);
   if (probe == Probe::kPut) {
     auto request = kv.writeRequest();
     request.initWrites(1)[0].initPut().setKey(key);
@@ -151,10 +151,10 @@ rpc::Task<void> probe_connection(ClientHost& host, std::shared_ptr<const Tenant>
   auto request = connection->bootstrap().castAs<schema::Coord>().loginRequest();
   if (token.empty()) {
     auto account = request.initCredentials().initPassword();
-    account.setUser(service::to_text(tenant->name));
-    account.setPassword(service::to_data(tenant->name));
+    account.setUser(to_text(tenant->name));
+    account.setPassword(to_data(tenant->name));
   } else {
-    request.initCredentials().setToken(service::to_text(token));
+    request.initCredentials().setToken(to_text(token));
   }
   auto logging_in = host.timer().timeoutAfter(
       kProbeTimeout, kj::Promise<capnp::Response<schema::Coord::LoginResults>>(request.send()));
@@ -163,7 +163,7 @@ rpc::Task<void> probe_connection(ClientHost& host, std::shared_ptr<const Tenant>
   if (token.empty()) token = login.getLogin().getToken();
 
   auto watch = login.getServices().getWatch().watchRequest();
-  watch.initRequest().initRanges(1)[0].setBegin(service::to_data(kTenantKey));
+  watch.initRequest().initRanges(1)[0].setBegin(to_data(kTenantKey));
   watch.setSink(kj::heap<TenantSink>(host.simulation(), tenant));
   const auto watching = watch.send();
   while (keeps_probing(host, *tenant)) {

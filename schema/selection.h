@@ -14,7 +14,7 @@
 
 namespace coord::service {
 
-// As Selection in schema/coord.capnp. An Item is KeyValue (results.h), or a type with the same
+// As Selection in schema/coord.capnp. An Item is KeyValue (model.h), or a type with the same
 // `key`, `value`, `version`, `create_revision` and `mod_revision`, whose strings may be views.
 struct Selection {
   enum class Attribute : std::uint8_t { kKey, kVersion, kCreateRevision, kModRevision, kValue };

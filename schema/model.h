@@ -1,0 +1,137 @@
+// The data model behind the messages, as far as the state machine and the front ends share it:
+// keys, ranges, reserved names and feature levels. Pure.
+#pragma once
+
+#include <cstdint>
+#include <optional>
+#include <string>
+#include <string_view>
+
+#include "raft/base/text.h"
+#include "raft/base/types.h"
+#include "schema/codec.h"
+
+namespace coord::service {
+
+// The newest command version (schema/log.capnp) that this program supports. The feature level in
+// force, State::level(), is raised to it once all members support it. Commands above the level in
+// force are not proposed.
+//   1  the first release
+//   2  changes have a time, a clock and an author; time stamps never go back
+//   3  access control: users, roles, tokens, and owners of leases; what etcd's clients need:
+//      more kinds of comparisons, gets and puts, the members' URLs, and alarms
+//   4  leases record the cluster clock of their last renewal
+inline constexpr std::uint16_t kFeatureLevel = 4;
+inline constexpr std::uint16_t kAccessControlLevel = 3;
+inline constexpr std::uint16_t kEtcdLevel = 3;
+inline constexpr std::uint16_t kLeaseTimeLevel = 4;
+
+struct KeyValue {
+  std::string key;
+  std::string value;
+  Revision create_revision;
+  Revision mod_revision;
+  std::uint64_t version = 0;
+  LeaseId lease;
+
+  friend bool operator==(const KeyValue&, const KeyValue&) = default;
+};
+
+// A range of keys. `begin` and `end` are views that the caller keeps valid.
+struct KeyRange {
+  enum class Kind : std::uint8_t { kSingle, kPrefix, kHalfOpen, kToEnd };
+  Kind kind = Kind::kSingle;
+  std::string_view begin{};
+  std::string_view end{};  // kHalfOpen only
+
+  bool contains(std::string_view key) const;
+};
+
+// True if neither `key` nor any later key is in the range. Requires key >= range.begin.
+inline bool is_past(const KeyRange& range, std::string_view key) {
+  switch (range.kind) {
+    case KeyRange::Kind::kSingle:
+      return key != range.begin;
+    case KeyRange::Kind::kPrefix:
+      return !key.starts_with(range.begin);
+    case KeyRange::Kind::kHalfOpen:
+      return key >= range.end;
+    case KeyRange::Kind::kToEnd:
+      return false;
+  }
+  return true;
+}
+
+inline bool KeyRange::contains(std::string_view key) const {
+  return key >= begin && !is_past(*this, key);
+}
+
+// Holds views into the message. Nothing for an unknown kind of range.
+inline std::optional<KeyRange> to_unchecked_range(schema::KeyRange::Reader range) {
+  const std::string_view begin = view(range.getBegin());
+  switch (range.which()) {
+    case schema::KeyRange::SINGLE:
+      return KeyRange{.kind = KeyRange::Kind::kSingle, .begin = begin};
+    case schema::KeyRange::PREFIX:
+      return KeyRange{.kind = KeyRange::Kind::kPrefix, .begin = begin};
+    case schema::KeyRange::END:
+      return KeyRange{
+          .kind = KeyRange::Kind::kHalfOpen, .begin = begin, .end = view(range.getEnd())};
+    case schema::KeyRange::TO_END:
+      return KeyRange{.kind = KeyRange::Kind::kToEnd, .begin = begin};
+  }
+  return std::nullopt;
+}
+
+// A range that has passed validation.
+inline KeyRange decode(schema::KeyRange::Reader range) {
+  return to_unchecked_range(range).value_or(KeyRange{.begin = view(range.getBegin())});
+}
+
+// The smallest key, and the smallest lock name: neither may be empty.
+inline constexpr std::string_view kFirstKey{"\0", 1};
+
+// The keys with begin <= key < end. Never empty. Ranges with the same keys have the same interval.
+struct RuleInterval {
+  std::string begin;
+  std::string end;  // empty: unbounded
+
+  friend auto operator<=>(const RuleInterval&, const RuleInterval&) = default;
+};
+
+// Nothing if no key can be in the range.
+inline std::optional<RuleInterval> to_interval(const KeyRange& range) {
+  RuleInterval interval{.begin = std::string(std::max(range.begin, kFirstKey)), .end = {}};
+  switch (range.kind) {
+    case KeyRange::Kind::kSingle:
+      interval.end = std::string(range.begin).append(kFirstKey);
+      break;
+    case KeyRange::Kind::kPrefix:
+      interval.end = prefix_end(range.begin).value_or("");
+      break;
+    case KeyRange::Kind::kHalfOpen:
+      if (range.end.empty()) return std::nullopt;
+      interval.end = range.end;
+      break;
+    case KeyRange::Kind::kToEnd:
+      break;
+  }
+  if (!interval.end.empty() && interval.end <= interval.begin) return std::nullopt;
+  return interval;
+}
+
+// The prefix of the keys that the state machine writes itself: the mirror keys of locks and
+// elections (service/state/locks.h). Clients can read and watch them, but not write them.
+inline constexpr std::string_view kReservedPrefix = "_coord/";
+inline constexpr std::string_view kReservedEnd = "_coord0";  // the first key after them
+inline constexpr std::string_view kLockMirrorPrefix = "_coord/lock/";
+inline constexpr std::string_view kElectionMirrorPrefix = "_coord/election/";
+
+inline bool is_reserved(std::string_view key) {
+  return key.starts_with(kReservedPrefix);
+}
+
+// The role that always exists, has the right `admin`, and cannot be changed.
+inline constexpr std::string_view kAdminRole = "admin";
+
+}  // namespace coord::service

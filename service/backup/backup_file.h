@@ -1,12 +1,5 @@
-// The backup file format: a snapshot file (service/store/record_file.h) followed by a text label:
-//
-//   coord-backup 1
-//   cluster 0123456789abcdef     the cluster that it was taken from
-//   id 0123456789abcdef          random; a restored cluster's id is derived from it
-//   saved 1767225600000          when it was taken, in ms since 1970
-//   checksum 0123456789abcdef    of the lines above
-//
-// Every byte of the file is covered by a checksum. Any thread; blocks on the disk.
+// Reads and verifies a backup file, whose format is in service/directory/backup_label.h. Any
+// thread; blocks on the disk.
 #pragma once
 
 #include <cstdint>
@@ -15,18 +8,11 @@
 
 #include "raft/base/result.h"
 #include "raft/core/types.h"
+#include "service/directory/backup_label.h"
 #include "service/state/tables.h"
 #include "service/store/record_file.h"
 
 namespace coord::service {
-
-struct BackupLabel {
-  ClusterId cluster;
-  std::uint64_t id = 0;
-  std::uint64_t saved_ms = 0;
-
-  friend bool operator==(const BackupLabel&, const BackupLabel&) = default;
-};
 
 struct BackupSummary {
   BackupLabel label;
@@ -39,11 +25,6 @@ struct BackupSummary {
   std::uint64_t keys = 0;
   std::uint64_t bytes = 0;  // of the file
 };
-
-// A label for a backup of that cluster, taken now.
-BackupLabel new_label(ClusterId cluster);
-// What must follow a snapshot to make it a backup.
-std::string label_text(const BackupLabel& label);
 
 // A backup that is read once, from its start.
 struct BackupSource {

@@ -1,3 +1,3 @@
 coord_library(service_directory
-  SOURCES data_directory.cc member_files.cc
+  SOURCES backup_label.cc data_directory.cc member_files.cc
   DEPS service_store service_state raft_base)

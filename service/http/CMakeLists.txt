@@ -21,5 +21,5 @@ coord_library(service_http
           routes/leases.cc routes/locks.cc routes/maintenance.cc routes/members.cc routes/reads.cc
           routes/routes.cc routes/translate.cc routes/txn.cc routes/users.cc routes/watch.cc
           routes/watch_encoder.cc routes/writes.cc ${embedded_source}
-  DEPS service_api service_frontend service_backup schema_rpc CapnProto::kj-http nlohmann_json::nlohmann_json
+  DEPS service_api service_frontend schema_rpc CapnProto::kj-http nlohmann_json::nlohmann_json
        OpenSSL::Crypto)

@@ -61,6 +61,8 @@ struct Dependencies {
   // The body of /metrics.
   std::function<std::string(const PrefixFilter&)> metrics;
   std::function<kj::Promise<std::vector<Check>>()> readiness;
+  // What must follow a snapshot of that cluster, taken now, to make it a backup.
+  std::function<std::string(ClusterId)> backup_label = [](ClusterId) { return std::string(); };
   // Optional. Called once for each connection.
   std::function<std::unique_ptr<Extension>(const ClientPeer&)> extension = {};
   // Optional. Like Options::hosts, but a renewal may change them.

@@ -7,6 +7,7 @@
 
 #include "raft/transport/transport.h"
 #include "service/api/codec.h"
+#include "service/directory/backup_label.h"
 #include "service/directory/random.h"
 #include "service/etcd/gateway/gateway.h"
 #include "service/etcd/grpc/server.h"
@@ -490,6 +491,7 @@ http::Dependencies Member::http_dependencies() {
           .connect = [this](ClientPeer peer) { return api_->client_capability(std::move(peer)); },
           .metrics = [this](const http::PrefixFilter& may_see) { return metrics(may_see); },
           .readiness = [this] { return readiness().promise(); },
+          .backup_label = [](ClusterId of) { return label_text(new_label(of)); },
           .extension =
               [this, alarms](const ClientPeer& peer) {
                 return etcd::make_gateway(etcd_->shared(), peer, alarms);

@@ -6,7 +6,6 @@
 #include <utility>
 
 #include "schema/codec.h"
-#include "service/backup/backup_file.h"
 #include "service/http/routes/routes.h"
 #include "service/http/wire/syntax.h"
 
@@ -99,7 +98,8 @@ rpc::Task<Response> get_snapshot(Exchange& exchange) {
   if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
   const auto reply = co_await call.send();
   if (reply.hasFailure()) co_return reply.getFailure();
-  std::string label = label_text(new_label(ClusterId(reply.getHeader().getClusterId())));
+  const ClusterId cluster(reply.getHeader().getClusterId());
+  std::string label = exchange.shared.dependencies.backup_label(cluster);
   Response response = co_await send_snapshot(exchange, reply.getSnapshot(), std::move(label));
   co_return response;
 }

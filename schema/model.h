@@ -18,12 +18,12 @@ namespace coord::service {
 // force are not proposed.
 //   1  the first release
 //   2  changes have a time, a clock and an author; time stamps never go back
-//   3  access control: users, roles, tokens, and owners of leases; what etcd's clients need:
-//      more kinds of comparisons, gets and puts, the members' URLs, and alarms
+//   3  access control: users, roles, tokens, and owners of leases; the extended fields: more kinds
+//      of comparisons, gets and puts, the members' URLs, and alarms
 //   4  leases record the cluster clock of their last renewal
 inline constexpr std::uint16_t kFeatureLevel = 4;
 inline constexpr std::uint16_t kAccessControlLevel = 3;
-inline constexpr std::uint16_t kEtcdLevel = 3;
+inline constexpr std::uint16_t kExtendedLevel = 3;
 inline constexpr std::uint16_t kLeaseTimeLevel = 4;
 
 struct KeyValue {

@@ -22,16 +22,17 @@ inline constexpr std::size_t kTransactionDepthMax = 8;  // also enforced on appl
 inline constexpr std::size_t kResponseBytesMax = 2 * kMiB;  // also when applying a transaction
 inline constexpr std::size_t kNameBytesMax = 1 * kKiB;      // of a lock, election or session
 
-// The defaults for etcd's clients. Kubernetes stores objects of up to 1.5 MiB.
-inline constexpr std::size_t kEtcdKeyBytesMax = 8 * kKiB;
-inline constexpr std::size_t kEtcdValueBytesMax = 3 * kMiB / 2;
-inline constexpr std::size_t kEtcdRequestBytesMax = 2 * kMiB;
+// The defaults for an extended protocol (service/api/profile.h), whose clients store objects of up
+// to 1.5 MiB.
+inline constexpr std::size_t kExtendedKeyBytesMax = 8 * kKiB;
+inline constexpr std::size_t kExtendedValueBytesMax = 3 * kMiB / 2;
+inline constexpr std::size_t kExtendedRequestBytesMax = 2 * kMiB;
 // For a transaction with `comparesFirst`, also on apply. Each level takes two of the 64 levels of
 // pointers that Cap'n Proto reads.
-inline constexpr std::size_t kEtcdTransactionDepthMax = 24;
+inline constexpr std::size_t kExtendedTransactionDepthMax = 24;
 // Keys and values in its reply. With the framing of all keys that it may scan, the reply fits in a
 // message between members.
-inline constexpr std::size_t kEtcdReplyBytesMax = 8 * kMiB;
+inline constexpr std::size_t kExtendedReplyBytesMax = 8 * kMiB;
 
 // The range of limits that coordd's configuration accepts. The minimum request size is what the
 // client library batches into one call when many small writes are queued.
@@ -151,10 +152,10 @@ static_assert(kRevisionBits + kEpochBits == 63);
 static_assert(kWatchBatchBytesMax < kWatchRingBytesMax);
 static_assert(kRenewalsMax * 8 < kEntryBytesMax);
 static_assert(kKeyBytesMax + kValueBytesMax < kRequestBytesMax);
-static_assert(kEtcdKeyBytesMax + kEtcdValueBytesMax < kEtcdRequestBytesMax);
-static_assert(kEtcdKeyBytesMax <= kConfigurableKeyBytesMax);
-static_assert(kEtcdRequestBytesMax <= kConfigurableRequestBytesMax);
-static_assert(kEtcdReplyBytesMax + 80 * kWriteKeysScannedMax < 2 * kEntryBytesMax);
+static_assert(kExtendedKeyBytesMax + kExtendedValueBytesMax < kExtendedRequestBytesMax);
+static_assert(kExtendedKeyBytesMax <= kConfigurableKeyBytesMax);
+static_assert(kExtendedRequestBytesMax <= kConfigurableRequestBytesMax);
+static_assert(kExtendedReplyBytesMax + 80 * kWriteKeysScannedMax < 2 * kEntryBytesMax);
 static_assert(kConfigurableRequestBytesMax <= kKeptValueBytesMax);
 static_assert(kConfigurableRequestBytesMin <= kRequestBytesMax);
 static_assert(kRequestBytesMax <= kConfigurableRequestBytesMax);

@@ -26,6 +26,16 @@ Api::Api(ApiOptions options, ApiDependencies dependencies)
 
 Api::~Api() = default;
 
+Endpoint Api::endpoint() {
+  return {.clock = context_->deps.clock,
+          .connect = [this](ClientPeer peer) { return client_capability(std::move(peer)); },
+          .has_leader = [this] { return !context_->deps.node.leader().is_zero(); },
+          .check_level =
+              [this](const ProtocolProfile& profile) {
+                return context_->levels.require(profile.feature_level, profile.name);
+              }};
+}
+
 schema::Coord::Client Api::client_capability(ClientPeer peer) {
   return make_client_capability(*context_, std::move(peer));
 }
@@ -71,7 +81,7 @@ Status Api::may_receive_snapshot(MemberId member) const {
 
 kj::Promise<Status> Api::publish_self(MemberRecord record) {
   // The state would drop it. Once the level rises, the record differs and is published again.
-  if (context_->deps.state.level() < kEtcdLevel) record.etcd_url.clear();
+  if (context_->deps.state.level() < kExtendedLevel) record.client_url.clear();
   for (const MemberRecord& published : context_->deps.state.members()) {
     if (published == record) return Status::success();
   }

@@ -12,24 +12,9 @@
 #include "schema/coord.capnp.h"
 #include "schema/peer.capnp.h"
 #include "service/api/context.h"
+#include "service/api/endpoint.h"
 
 namespace coord::service {
-
-// What the server knows about one client's connection.
-struct ClientPeer {
-  std::string address = {};                 // HOST:PORT
-  std::function<void()> logged_in = [] {};  // called at each login
-  Flow::Backlog backlog = {};
-  bool encrypted = false;
-  std::string certificate_name = {};  // the common name of a verified client certificate
-  // That certificate is a member's. It allows what --join and --rebuild need, without a user.
-  bool member_certificate = false;
-  bool etcd = false;                     // it speaks etcd's protocol: see for_etcd()
-  bool http = false;                     // it uses the HTTP API
-  using WeakSlot = std::weak_ptr<void>;  // of a ClientQuotas::Slot
-  // Connections that share this count as one towards the quotas. Null: it counts by itself.
-  std::shared_ptr<WeakSlot> shared_slot = {};
-};
 
 // The bootstrap capabilities of one connection. The context must outlive them.
 schema::Coord::Client make_client_capability(Context& api, ClientPeer peer);
@@ -42,6 +27,8 @@ class Api {
   Api(const Api&) = delete;
   Api& operator=(const Api&) = delete;
 
+  // For the front ends.
+  Endpoint endpoint();
   // The bootstrap capability of a client's connection.
   schema::Coord::Client client_capability(ClientPeer peer);
   // The Forward capability, for peers.

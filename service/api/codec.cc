@@ -143,7 +143,7 @@ void encode(const MemberRecord& member, schema::MemberInfo::Builder out) {
   out.setName(to_text(member.name));
   out.setPeerAddress(to_text(member.peer_address));
   out.setClientAddress(to_text(member.client_address));
-  if (!member.etcd_url.empty()) out.setEtcdUrl(to_text(member.etcd_url));
+  if (!member.client_url.empty()) out.setEtcdUrl(to_text(member.client_url));
 }
 
 void encode(const std::vector<std::string>& texts, capnp::List<capnp::Text>::Builder out) {
@@ -196,7 +196,7 @@ MemberRecord decode(schema::MemberInfo::Reader member) {
   record.name = std::string(view(member.getName()));
   record.peer_address = std::string(view(member.getPeerAddress()));
   record.client_address = std::string(view(member.getClientAddress()));
-  record.etcd_url = std::string(view(member.getEtcdUrl()));
+  record.client_url = std::string(view(member.getEtcdUrl()));
   return record;
 }
 

@@ -17,18 +17,21 @@
 #include "raft/node/snapshots.h"
 #include "schema/coord.capnp.h"
 #include "service/api/codec.h"
+#include "service/api/profile.h"
 #include "service/api/validate.h"
 #include "service/auth/audit_log.h"
 #include "service/auth/gate.h"
 #include "service/auth/login_throttle.h"
 #include "service/auth/passwords.h"
 #include "service/replica/applier.h"
+#include "service/replica/client_quotas.h"
 #include "service/replica/clock.h"
 #include "service/replica/delete_finisher.h"
 #include "service/replica/feature_levels.h"
 #include "service/replica/forwarder.h"
 #include "service/replica/leader_tracker.h"
 #include "service/replica/lock_waiters.h"
+#include "service/replica/prefix_quotas.h"
 #include "service/replica/read_barrier.h"
 #include "service/replica/request_stats.h"
 #include "service/replica/scheduler.h"
@@ -140,8 +143,8 @@ struct Context {
   ApiOptions options;
   ApiDependencies deps;
   RequestValidator validator;
-  const RequestLimits etcd_limits;
-  RequestValidator etcd_validator;  // for writes with Origin.etcd
+  const RequestLimits limits_if_extended;
+  RequestValidator extended_validator;  // see ProtocolProfile::extended
   LeaderTracker leader;
   Forwarder forwarder;
   ReadBarrier barrier;

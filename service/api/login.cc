@@ -66,7 +66,7 @@ CallerPtr make_caller(const ApiConnection& connection, const LoginIdentity& iden
   auto origin = message.initRoot<schema::Origin>();
   origin.setAuthor(to_text(caller->author));
   origin.setAddress(to_text(caller->address));
-  origin.setEtcd(connection.peer.etcd);
+  origin.setEtcd(connection.peer.profile.extended);
   if (!anonymous) origin.setUser(to_text(caller->user));
   if (!caller->token_hash.empty()) origin.setTokenHash(to_data(caller->token_hash));
   caller->origin = capnp::clone(origin.asReader());
@@ -94,10 +94,8 @@ rpc::Task<Status> by_certificate(Context& api, const ClientPeer& peer, LoginIden
     if (!current.ok() && api.gate.enabled() && !peer.member_certificate) co_return current;
   }
   const bool exists = api.deps.state.access().user(name) != nullptr;
-  // etcd's clients cannot log in again with a certificate. They keep its name, which the gate looks
-  // up at each call, so that their connections and watches go on when access control is enabled.
-  identity.awaits_user =
-      !exists && peer.etcd && !api.gate.enabled() && name.size() <= limits::kAccountNameBytesMax;
+  identity.awaits_user = !exists && peer.profile.keeps_certificate_name && !api.gate.enabled() &&
+                         name.size() <= limits::kAccountNameBytesMax;
   if (exists || identity.awaits_user) identity.user = name;
   if (!identity.user.empty() || !api.gate.enabled() || peer.member_certificate)
     co_return Status::success();
@@ -130,9 +128,8 @@ rpc::Task<Status> by_token(Context& api, const Secret& token, LoginIdentity& ide
   co_return found.ok() || current.ok() ? found : current;
 }
 
-// While access control is off, an invalid token in a request's header is ignored. A sign-on proxy
-// passes on its own, and etcd's clients go on sending one that has ended, or that etcd gave them.
-rpc::Task<Status> by_header_token(Context& api, const Secret& token, LoginIdentity& identity) {
+// See ProtocolProfile::ignores_invalid_token.
+rpc::Task<Status> by_optional_token(Context& api, const Secret& token, LoginIdentity& identity) {
   auto finding = by_token(api, token, identity);
   const Status status = co_await std::move(finding);
   if (status.ok() || !is_refusal(status.error()) || api.gate.enabled()) co_return status;
@@ -177,8 +174,8 @@ rpc::Task<Status> by_password(Context& api, const ApiConnection& connection,
   auto catching_up = api.gate.catch_up();
   const Status current = co_await kj::mv(catching_up);
   if (!current.ok() && current.error().code != ErrorCode::kNoQuorum) co_return current;
-  // etcd's clients only want a token, and get none without a quorum or while access control is off.
-  if (connection.peer.etcd && (!current.ok() || !api.gate.enabled())) co_return current;
+  const bool can_issue_token = current.ok() && api.gate.enabled();
+  if (connection.peer.profile.password_only_gets_token && !can_issue_token) co_return current;
   const UserRecord* user = api.deps.state.access().user(credentials.user);
   if (user == nullptr && !api.gate.enabled()) co_return Status::success();
   const std::string hash = user == nullptr ? "" : user->password_hash;
@@ -220,8 +217,8 @@ rpc::Task<Status> identify_client(ApiConnection& connection, LoginCredentials& c
       return by_password(api, connection, credentials, identity);
     case schema::Credentials::TOKEN:
       how = "token";
-      if (connection.peer.etcd || connection.peer.http) {
-        return by_header_token(api, credentials.secret, identity);
+      if (connection.peer.profile.ignores_invalid_token) {
+        return by_optional_token(api, credentials.secret, identity);
       }
       return by_token(api, credentials.secret, identity);
   }

@@ -52,7 +52,7 @@ void answer_alarms(const Context& api, AlarmsCall& call, const std::vector<Alarm
 }
 
 rpc::Task<Status> alarms_locally(Context& api, AlarmsCall call, Instant deadline) {
-  auto awaiting = await_level(api, kEtcdLevel, "an alarm", deadline);
+  auto awaiting = await_level(api, kExtendedLevel, "an alarm", deadline);
   Status status = co_await std::move(awaiting);
   if (!status.ok()) co_return status;
   // A new leader may not have applied the alarms yet.
@@ -185,10 +185,9 @@ rpc::Task<void> serve_alarms(Context& api, AlarmsCall call, Forwarding forwardin
 
 std::string describe_alarms(const Context& api) {
   const Alarm& alarm = api.deps.state.alarms().front();
-  return fmt::format(
-      "new data is refused while the alarm {} is raised for {}; clear it with `etcdctl alarm "
-      "disarm`",
-      alarm.kind == Alarm::Kind::kNoSpace ? "NOSPACE" : "CORRUPT", api.name_of(alarm.member));
+  return fmt::format("new data is refused while the alarm {} is raised for {}; clear it with `{}`",
+                     alarm.kind == Alarm::Kind::kNoSpace ? "NOSPACE" : "CORRUPT",
+                     api.name_of(alarm.member), kClearAlarmCommand);
 }
 
 void serve_log_level(Context& api, LogLevelCall call) {

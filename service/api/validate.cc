@@ -23,7 +23,7 @@ bool keeps_value_or_lease(schema::Put::Reader put) {
   return put.getKeepValue() || put.getKeepLease();
 }
 
-bool txn_has_etcd_fields(schema::Txn::Reader txn) {
+bool txn_has_extended_fields(schema::Txn::Reader txn) {
   if (txn.getComparesFirst()) return true;
   for (const auto compare : txn.getCompares()) {
     if (compare.hasEach() || compare.getValueNeedsKey()) return true;
@@ -31,7 +31,7 @@ bool txn_has_etcd_fields(schema::Txn::Reader txn) {
   for (const auto branch : {txn.getThen(), txn.getElse()}) {
     for (const auto operation : branch) {
       if (operation.isPut() && keeps_value_or_lease(operation.getPut())) return true;
-      if (operation.isTxn() && txn_has_etcd_fields(operation.getTxn())) return true;
+      if (operation.isTxn() && txn_has_extended_fields(operation.getTxn())) return true;
       if (!operation.isGet()) continue;
       const auto get = operation.getGet();
       if (get.getRevision() != 0 || get.getSkipReserved() || get.hasSelection()) return true;
@@ -42,26 +42,13 @@ bool txn_has_etcd_fields(schema::Txn::Reader txn) {
 
 }  // namespace
 
-bool has_etcd_fields(schema::Write::Reader write) {
+bool has_extended_fields(schema::Write::Reader write) {
   if (write.isPut()) return keeps_value_or_lease(write.getPut());
-  return write.isTxn() && txn_has_etcd_fields(write.getTxn());
-}
-
-RequestLimits for_etcd(RequestLimits given) {
-  const auto raise = [](std::size_t& limit, std::size_t by_default, std::size_t to) {
-    if (limit == by_default) limit = to;
-  };
-  raise(given.key_bytes_max, limits::kKeyBytesMax, limits::kEtcdKeyBytesMax);
-  raise(given.value_bytes_max, limits::kValueBytesMax, limits::kEtcdValueBytesMax);
-  raise(given.request_bytes_max, limits::kRequestBytesMax, limits::kEtcdRequestBytesMax);
-  raise(given.transaction_depth_max, limits::kTransactionDepthMax,
-        limits::kEtcdTransactionDepthMax);
-  given.count_longest_list = true;
-  return given;
+  return write.isTxn() && txn_has_extended_fields(write.getTxn());
 }
 
 RequestValidator::RequestValidator(const RequestLimits& limits)
-    : limits_(limits), stored_key_bytes_max_(for_etcd(limits).key_bytes_max) {}
+    : limits_(limits), stored_key_bytes_max_(extended_limits(limits).key_bytes_max) {}
 
 // Returns from the enclosing function if the check fails.
 #define RETURN_IF_FAILED(expression)                               \

@@ -12,42 +12,14 @@
 #include "raft/base/result.h"
 #include "raft/base/types.h"
 #include "schema/coord.capnp.h"
-#include "service/replica/client_quotas.h"
-#include "service/replica/prefix_quotas.h"
+#include "service/replica/request_limits.h"
 #include "service/state/state.h"
 
 namespace coord::service {
 
-// Limits on one request. Checked where a request enters and where a write is proposed, but never
-// when applying, because members may be configured differently.
-struct RequestLimits {
-  std::size_t key_bytes_max = limits::kKeyBytesMax;
-  std::size_t value_bytes_max = limits::kValueBytesMax;
-  // Total of all writes in a call, which become one log entry.
-  std::size_t request_bytes_max = limits::kRequestBytesMax;
-  std::size_t transaction_operations_max = limits::kTransactionOperationsMax;
-  std::size_t transaction_depth_max = limits::kTransactionDepthMax;
-  std::size_t call_operations_max = limits::kCallOperationsMax;
-  std::size_t response_bytes_max = limits::kResponseBytesMax;
-  std::size_t name_bytes_max = limits::kNameBytesMax;
-  milliseconds lease_ttl_max = std::chrono::hours(24 * 366);
-  // Limit on the waiting calls of each kind.
-  std::size_t waiting_calls_max = 64 * 1024;
-  // Keys that one slice of a scan examines before it yields to the loop.
-  std::size_t scan_keys_per_slice = 2000;
-  ClientLimits clients = {};
-  PrefixLimits prefixes = {};
-  // transaction_operations_max limits the longest of a transaction's three lists instead of their
-  // sum, and a nested transaction gets what its parent leaves.
-  bool count_longest_list = false;
-};
-
-// The limits for etcd's clients: those that are at their defaults become etcd's.
-RequestLimits for_etcd(RequestLimits limits);
-
-// True if the write has a field that a member below kEtcdLevel would ignore, and so would apply a
-// different write.
-bool has_etcd_fields(schema::Write::Reader write);
+// True if the write has a field that a member below kExtendedLevel would ignore, and so would apply
+// a different write.
+bool has_extended_fields(schema::Write::Reader write);
 
 class RequestValidator {
  public:

@@ -61,13 +61,12 @@ rpc::Task<WatchHub::Admission> admit_watch(Context& api, CallerPtr caller, bool 
 
 schema::Watch::Client make_watch_service(std::shared_ptr<ApiConnection> connection) {
   WatchHub& hub = connection->api.deps.watches;
-  WatchServiceOptions options;
-  if (connection->peer.etcd) {
-    // A range may end at the longest key followed by a zero byte.
-    options = {.key_bytes_max = connection->api.etcd_limits.key_bytes_max + 1,
-               .waits_for_leader = true,
-               .serial = true};
-  }
+  const ProtocolProfile& profile = connection->peer.profile;
+  WatchServiceOptions options{.waits_for_leader = profile.watch_waits_for_leader,
+                              .serial = profile.serial_watches};
+  // A range may end at the longest key followed by a zero byte.
+  if (profile.extended)
+    options.key_bytes_max = connection->api.limits_if_extended.key_bytes_max + 1;
   return hub.service(
       [connection = std::move(connection)](
           schema::WatchRequest::Reader request) -> kj::Promise<WatchHub::Admission> {

@@ -158,8 +158,8 @@ Status check_rights(const Context& api, const Request& request, schema::Write::R
 Result<Validated> validate_writes(Context& api, Request& request) {
   const SpaceStatus& space_status = api.levels.space_status();
   const RequestValidator& validator =
-      request.origin().getEtcd() ? api.etcd_validator : api.validator;
-  const bool below_etcd_level = api.deps.state.level() < kEtcdLevel;
+      request.origin().getEtcd() ? api.extended_validator : api.validator;
+  const bool below_extended_level = api.deps.state.level() < kExtendedLevel;
   try {
     const auto params = request.params();
     const auto writes = params.getWrites();
@@ -171,8 +171,8 @@ Result<Validated> validate_writes(Context& api, Request& request) {
     validated.valid.reserve(writes.size());
     for (unsigned i = 0; i < writes.size(); ++i) {
       Status status = validator.check(writes[i]);
-      if (status.ok() && below_etcd_level && has_etcd_fields(writes[i])) {
-        status = api.levels.require(kEtcdLevel, "etcd's protocol");
+      if (status.ok() && below_extended_level && has_extended_fields(writes[i])) {
+        status = api.levels.require(kExtendedLevel, kExtendedProtocol);
       }
       if (status.ok() && api.gate.enabled()) status = check_rights(api, request, writes[i]);
       if (status.ok() && space_status.deletes_wait && writes[i].isDelete())
@@ -424,7 +424,7 @@ rpc::Task<Status> refuse_all(Context& api, Request& request, const Validated& va
 }
 
 rpc::Task<Status> write_locally(Context& api, Flow& flow, Request& request, Instant deadline) {
-  if (api.deps.state.level() < kEtcdLevel && request.origin().getEtcd()) {
+  if (api.deps.state.level() < kExtendedLevel && request.origin().getEtcd()) {
     // The forwarding member has applied that level. A new leader may not have yet.
     auto barrier = api.barrier.wait(deadline);
     const Status current = co_await std::move(barrier);
@@ -475,7 +475,7 @@ rpc::Task<Status> check_leader_level(Context& api, ForwardedWrite& forwarded,
   bool needed = false;
   try {
     for (const auto write : forwarded.getWrites().asReader())
-      needed = needed || has_etcd_fields(write);
+      needed = needed || has_extended_fields(write);
   } catch (const kj::Exception& exception) {
     co_return malformed(exception);
   }
@@ -484,15 +484,14 @@ rpc::Task<Status> check_leader_level(Context& api, ForwardedWrite& forwarded,
     auto sent = until<capnp::Response<schema::Forward::ConditionResults>>(
         api, deadline, leader.conditionRequest().send());
     const auto response = co_await kj::mv(sent);
-    if (response.getCondition().getLevel() >= kEtcdLevel) co_return Status::success();
+    if (response.getCondition().getLevel() >= kExtendedLevel) co_return Status::success();
   } catch (const kj::Exception& exception) {
     // The write has not been sent, so the forwarder may try again.
     if (exception.getType() != kj::Exception::Type::UNIMPLEMENTED) co_return api.not_leader();
   }
-  co_return make_error(
-      ErrorCode::kUnsupported,
-      "etcd's protocol needs feature level {} on all members, and {} runs an older version",
-      kEtcdLevel, api.name_of(api.deps.node.leader()));
+  co_return make_error(ErrorCode::kUnsupported,
+                       "{} needs feature level {} on all members, and {} runs an older version",
+                       kExtendedProtocol, kExtendedLevel, api.name_of(api.deps.node.leader()));
 }
 
 rpc::Task<Status> forward_write(Context& api, Flow& flow, Request& request,
@@ -505,7 +504,7 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, Request& request,
   bool may_queue = false;
   Result<ForwardedWrite> forwarded = make_forwarded_write(request, leader, may_queue);
   if (!forwarded) co_return forwarded.error();
-  if (api.deps.state.level() < kEtcdLevel) {
+  if (api.deps.state.level() < kExtendedLevel) {
     auto checking = check_leader_level(api, *forwarded, leader, deadline);
     const Status supported = co_await std::move(checking);
     if (!supported.ok()) co_return supported;

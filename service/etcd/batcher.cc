@@ -112,7 +112,7 @@ class Batcher::Batch final {
 
   std::uint32_t deadline_ms() const {
     if (!deadline_) return 0;
-    const Instant now = batcher_.shared_.dependencies.clock.now();
+    const Instant now = batcher_.shared_.endpoint.clock.now();
     const auto left = std::chrono::ceil<milliseconds>(*deadline_ - now);
     return static_cast<std::uint32_t>(std::clamp<std::int64_t>(left.count(), 1, UINT32_MAX));
   }

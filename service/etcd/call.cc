@@ -22,16 +22,16 @@ rpc::Task<Status> await_level(Shared& shared) {
   constexpr milliseconds kLevelWait{3000};
   for (milliseconds waited{0}; waited < kLevelWait; waited += kPollInterval) {
     co_await shared.timer().afterDelay(to_kj(kPollInterval));
-    if (shared.dependencies.check_level().ok()) break;
+    if (shared.endpoint.check_level(kProfile).ok()) break;
   }
-  co_return shared.dependencies.check_level();
+  co_return shared.endpoint.check_level(kProfile);
 }
 
 rpc::Task<bool> await_leader(Shared& shared, Instant until) {
-  const Clock& clock = shared.dependencies.clock;
+  const Clock& clock = shared.endpoint.clock;
   for (Backoff backoff(kPollInterval, 8 * kPollInterval); clock.now() < until;) {
     co_await clock.timer.afterDelay(to_kj(std::min(backoff.next(), until - clock.now())));
-    if (shared.dependencies.has_leader()) co_return true;
+    if (shared.endpoint.has_leader()) co_return true;
   }
   co_return false;
 }
@@ -82,10 +82,10 @@ rpc::Task<CallStatus> log_in_and_serve(const Method& method, Call& call) {
   if (call.login->expires()) renewing.emplace(call.login->keep_alive());
   const bool needs_level =
       method.kind == Method::Kind::kData || method.kind == Method::Kind::kWatch;
-  if (needs_level && !call.shared.dependencies.check_level().ok()) {
-    if (!call.shared.dependencies.has_leader()) {
+  if (needs_level && !call.shared.endpoint.check_level(kProfile).ok()) {
+    if (!call.shared.endpoint.has_leader()) {
       const bool elected =
-          co_await await_election(call, call.shared.dependencies.clock.now(), kLeaderPatience);
+          co_await await_election(call, call.shared.endpoint.clock.now(), kLeaderPatience);
       if (!elected) co_return not_started(method, call, kNoLeader);
     }
     const Status status = co_await await_level(call.shared);
@@ -105,7 +105,7 @@ void Call::send_joined(std::vector<std::string> parts, const Message& last) {
 
 std::uint32_t Call::deadline_ms() const {
   if (!deadline) return 0;
-  const auto left = std::chrono::ceil<milliseconds>(*deadline - shared.dependencies.clock.now());
+  const auto left = std::chrono::ceil<milliseconds>(*deadline - shared.endpoint.clock.now());
   return static_cast<std::uint32_t>(std::clamp<std::int64_t>(left.count(), 1, UINT32_MAX));
 }
 
@@ -147,10 +147,10 @@ rpc::Task<bool> await_election(Call& call, Instant began, milliseconds patience)
 }
 
 rpc::Task<CallStatus> serve(const Method& method, Call& call) {
-  if (call.requires_leader && !call.shared.dependencies.has_leader()) {
+  if (call.requires_leader && !call.shared.endpoint.has_leader()) {
     // Followers forget a killed leader at once, which is just when its clients reconnect. etcd's Go
     // client gives its watches up at kNoLeader, so an election gets time to finish.
-    const Instant until = call.shared.dependencies.clock.now() + seconds(1);
+    const Instant until = call.shared.endpoint.clock.now() + seconds(1);
     const bool elected = co_await await_leader(call.shared, until);
     if (!elected) co_return kNoLeader;
   }

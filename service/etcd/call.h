@@ -105,7 +105,7 @@ rpc::Task<CallStatus> serve_request(Call& call,
   Request request;
   const bool received = co_await call.receive(request);
   if (!received) co_return kNoRequest;
-  const Instant began = call.shared.dependencies.clock.now();
+  const Instant began = call.shared.endpoint.clock.now();
   for (;;) {
     Response response;
     CallStatus status = co_await work(call, request, response, extra...);

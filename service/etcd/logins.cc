@@ -30,7 +30,7 @@ Login::~Login() noexcept {}
 
 rpc::Task<void> Login::keep_alive() {
   while (renew_at_) {
-    const Instant now = shared_.dependencies.clock.now();
+    const Instant now = shared_.endpoint.clock.now();
     if (now >= *renew_at_) {
       renew_at_ = now + renewal_retry_;
       // Detached, because a client may make every call on a connection of its own.
@@ -53,14 +53,14 @@ void Login::schedule_renewal(schema::Login::Reader login) {
   if (login.getTtlMs() == 0) return renew_at_.reset();
   const milliseconds left(login.getTtlMs());
   const milliseconds full(login.getFullTtlMs());
-  renew_at_ = shared_.dependencies.clock.now() + left - full / 2;
+  renew_at_ = shared_.endpoint.clock.now() + left - full / 2;
   renewal_retry_ = std::clamp(full / 8, milliseconds(1), kRenewalRetryMax);
 }
 
 // --- Logins --------------------------------------------------------------------------------------
 
 Logins::Logins(Shared& shared, ClientPeer peer) : shared_(shared), peer_(std::move(peer)) {
-  peer_.etcd = true;
+  peer_.profile = kProfile;
   peer_.shared_slot = std::make_shared<ClientPeer::WeakSlot>();
 }
 
@@ -102,8 +102,7 @@ Logins::LoginRequest Logins::login_request(bool with_certificate) {
     peer.certificate_name.clear();
     peer.member_certificate = false;
   }
-  auto request =
-      shared_.dependencies.connect(std::move(peer)).loginRequest(capnp::MessageSize{64, 0});
+  auto request = shared_.endpoint.connect(std::move(peer)).loginRequest(capnp::MessageSize{64, 0});
   request.initClient().setName("etcd");
   return request;
 }

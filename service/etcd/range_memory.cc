@@ -4,8 +4,6 @@
 
 #include <utility>
 
-#include "service/replica/clock.h"
-
 namespace coord::service::etcd {
 
 namespace {

@@ -10,7 +10,8 @@
 #include <string_view>
 #include <utility>
 
-#include "service/api/api.h"
+#include "schema/model.h"
+#include "service/api/endpoint.h"
 #include "service/etcd/range_memory.h"
 
 namespace coord::service::etcd {
@@ -19,8 +20,17 @@ namespace coord::service::etcd {
 // kube-apiserver needs 3.5.13 to serve consistent reads from its cache.
 inline constexpr std::string_view kEtcdVersion = "3.5.21";
 
+inline constexpr ProtocolProfile kProfile{.name = kExtendedProtocol,
+                                          .feature_level = kExtendedLevel,
+                                          .extended = true,
+                                          .keeps_certificate_name = true,
+                                          .password_only_gets_token = true,
+                                          .ignores_invalid_token = true,
+                                          .watch_waits_for_leader = true,
+                                          .serial_watches = true};
+
 struct Options {
-  RequestLimits limits;  // as for_etcd() returns them
+  RequestLimits limits;  // as extended_limits() returns them
   std::string peer_scheme = "http";
   // This member's, for clients that may not list the members, and for a list that lacks its URL.
   std::string name = {};
@@ -28,29 +38,19 @@ struct Options {
   RangeMemory::Limits range_memory = {};
 };
 
-struct Dependencies {
-  Clock clock;
-  // The bootstrap capability for one login.
-  std::function<schema::Coord::Client(ClientPeer)> connect;
-  // Whether this member knows a leader.
-  std::function<bool()> has_leader;
-  // Fails while this member's state is below kEtcdLevel.
-  std::function<Status()> check_level = [] { return Status::success(); };
-};
-
 // Must be destroyed before the services that `connect` returns.
 class Shared final : private kj::TaskSet::ErrorHandler {
  public:
-  Shared(Options given, Dependencies provided)
-      : options(std::move(given)), dependencies(std::move(provided)), tasks_(*this) {}
+  Shared(Options given, Endpoint provided)
+      : options(std::move(given)), endpoint(std::move(provided)), tasks_(*this) {}
   ~Shared() noexcept {}
 
-  kj::Timer& timer() const { return dependencies.clock.timer; }
+  kj::Timer& timer() const { return endpoint.clock.timer; }
   // For work that must go on after its call has been cancelled. Its failure is ignored.
   void detach(kj::Promise<void> task) { tasks_.add(kj::mv(task)); }
 
   const Options options;
-  const Dependencies dependencies;
+  const Endpoint endpoint;
   // The newest revision of a write that was acknowledged here, but that this member may not have
   // applied yet, or 0: see await_own_writes().
   std::uint64_t unapplied_revision = 0;

@@ -38,7 +38,7 @@ Response out_of_buffers(std::string_view what) {
 }
 
 const std::string& date_header(Shared& shared) {
-  const std::uint64_t now_s = shared.dependencies.clock.wall_ms() / 1000;
+  const std::uint64_t now_s = shared.dependencies.endpoint.clock.wall_ms() / 1000;
   if (now_s != shared.date_s) {
     shared.date_s = now_s;
     shared.date_header = fmt::format("Date: {:%a, %d %b %Y %H:%M:%S} GMT\r\n",

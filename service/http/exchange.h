@@ -66,7 +66,7 @@ class Exchange final {
 
   schema::Services::Reader services() const { return identity.services(); }
   const RequestLimits& limits() const { return shared.options.limits; }
-  kj::Timer& timer() const { return shared.dependencies.clock.timer; }
+  kj::Timer& timer() const { return shared.dependencies.endpoint.clock.timer; }
   // Resolves in the next turn of the loop.
   kj::Promise<void> yield() const { return timer().afterDelay(0 * kj::SECONDS); }
 

@@ -44,8 +44,8 @@ Response internal_error(const Request& request, const kj::Exception& exception) 
 class Server::Impl {
  public:
   Impl(Options options, Dependencies dependencies)
-      : budgets_{{dependencies.clock.timer, options.buffered_bytes_max},
-                 {dependencies.clock.timer, options.buffered_bytes_max}},
+      : budgets_{{dependencies.endpoint.clock.timer, options.buffered_bytes_max},
+                 {dependencies.endpoint.clock.timer, options.buffered_bytes_max}},
         shared_{std::move(options), std::move(dependencies)},
         checking_(check_deadlines()) {}
 
@@ -53,8 +53,8 @@ class Server::Impl {
     std::optional<Identity> identity;
     const auto connect = [this, &peer] {
       ClientPeer client = peer;
-      client.http = true;
-      return shared_.dependencies.connect(std::move(client));
+      client.profile = kProfile;
+      return shared_.dependencies.endpoint.connect(std::move(client));
     };
     identity.emplace(connect, timer());
     frontend::Connection connection(kj::mv(stream), timer(), budgets_);
@@ -82,7 +82,7 @@ class Server::Impl {
     return promise.catch_([](kj::Exception&&) {});
   }
 
-  kj::Timer& timer() const { return shared_.dependencies.clock.timer; }
+  kj::Timer& timer() const { return shared_.dependencies.endpoint.clock.timer; }
 
   rpc::Task<void> serve_requests(frontend::Connection& connection, Identity& identity,
                                  const ClientPeer& peer, Routes routes) {

@@ -17,9 +17,11 @@
 
 #include "raft/base/limits.h"
 #include "schema/rpc/task.h"
-#include "service/api/api.h"
+#include "service/api/endpoint.h"
 
 namespace coord::service::http {
+
+inline constexpr ProtocolProfile kProfile{.ignores_invalid_token = true};
 
 struct Options {
   // Names that a Host header may have, in lower case, besides localhost and IP addresses. "*."
@@ -55,9 +57,7 @@ class Extension {
 using PrefixFilter = std::function<bool(std::string_view prefix)>;
 
 struct Dependencies {
-  Clock clock;
-  // The bootstrap capability for one connection.
-  std::function<schema::Coord::Client(ClientPeer)> connect;
+  Endpoint endpoint;
   // The body of /metrics.
   std::function<std::string(const PrefixFilter&)> metrics;
   std::function<kj::Promise<std::vector<Check>>()> readiness;

@@ -15,6 +15,7 @@
 #include "raft/base/limits.h"
 #include "raft/base/result.h"
 #include "raft/base/types.h"
+#include "service/replica/request_limits.h"
 
 namespace coord::service {
 
@@ -25,15 +26,6 @@ struct QuotaUsage {
   std::uint64_t limit = 0;
   std::uint64_t used = 0;
   std::uint64_t refused = 0;
-};
-
-// Zero means no limit.
-struct ClientLimits {
-  std::uint64_t connections = 0;
-  std::uint64_t client_connections = 0;
-  std::uint64_t watches = limits::kWatchesMax;
-  std::uint64_t client_watches = 0;
-  std::uint64_t client_operations_per_second = 0;
 };
 
 // All refusals are kOverloaded, with a time to retry.

@@ -21,15 +21,10 @@
 #include "schema/rpc/task.h"
 #include "service/replica/client_quotas.h"
 #include "service/replica/clock.h"
+#include "service/replica/request_limits.h"
 #include "service/state/state.h"
 
 namespace coord::service {
-
-// By prefix. A key counts for every prefix that it starts with.
-struct PrefixLimits {
-  std::map<std::string, std::uint64_t> keys;
-  std::map<std::string, std::uint64_t> bytes;
-};
 
 class PrefixQuotas final {
  public:

@@ -450,17 +450,11 @@ ApiDependencies Member::api_dependencies() {
 }
 
 std::unique_ptr<etcd::Server> Member::make_etcd_server() {
-  etcd::Options options{.limits = for_etcd(config_.limits),
+  etcd::Options options{.limits = extended_limits(config_.limits),
                         .name = config_.name,
-                        .client_url = own_record().etcd_url};
+                        .client_url = own_record().client_url};
   if (config_.peer_tls.mode != TlsMode::kOff) options.peer_scheme = "https";
-  etcd::Dependencies dependencies{
-      .clock = clock(),
-      .connect = [this](ClientPeer peer) { return api_->client_capability(std::move(peer)); },
-      .has_leader = [this] { return !node_->leader().is_zero(); },
-      .check_level =
-          [this] { return api_->context().levels.require(kEtcdLevel, "etcd's protocol"); }};
-  return std::make_unique<etcd::Server>(std::move(options), std::move(dependencies));
+  return std::make_unique<etcd::Server>(std::move(options), api_->endpoint());
 }
 
 http::Options Member::http_options() const {
@@ -487,8 +481,7 @@ http::Dependencies Member::http_dependencies() {
     }
     return kinds;
   };
-  return {.clock = clock(),
-          .connect = [this](ClientPeer peer) { return api_->client_capability(std::move(peer)); },
+  return {.endpoint = api_->endpoint(),
           .metrics = [this](const http::PrefixFilter& may_see) { return metrics(may_see); },
           .readiness = [this] { return readiness().promise(); },
           .backup_label = [](ClusterId of) { return label_text(new_label(of)); },
@@ -625,7 +618,7 @@ MemberRecord Member::own_record() const {
       reach_of(record.peer_address) != Reach::kNowhere) {
     record.client_address = with_host_of(record.peer_address, config_.listen_client);
   }
-  record.etcd_url = config_.etcd_url(record.client_address, record.peer_address);
+  record.client_url = config_.etcd_url(record.client_address, record.peer_address);
   return record;
 }
 

@@ -246,10 +246,10 @@ bool decode(std::string_view bytes, LockWaiter& record) {
 }
 
 void encode(const MemberRecord& record, std::string& out) {
-  const bool has_url = !record.etcd_url.empty();
+  const bool has_url = !record.client_url.empty();
   Encoder encoder = begin(out, has_url ? kMemberWithUrlVersion : kRecordVersion);
   encoder.bytes(record.name).bytes(record.peer_address).bytes(record.client_address);
-  if (has_url) encoder.bytes(record.etcd_url);
+  if (has_url) encoder.bytes(record.client_url);
 }
 
 bool decode(std::string_view bytes, MemberRecord& record) {
@@ -259,7 +259,7 @@ bool decode(std::string_view bytes, MemberRecord& record) {
   record.name = in.bytes();
   record.peer_address = in.bytes();
   record.client_address = in.bytes();
-  record.etcd_url = version == kMemberWithUrlVersion ? in.bytes() : std::string_view();
+  record.client_url = version == kMemberWithUrlVersion ? in.bytes() : std::string_view();
   return in.complete();
 }
 

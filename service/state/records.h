@@ -39,7 +39,7 @@
 //                                 version u8, lease u64, since u64 (ms), mode u8, value rest
 //   kSessions  session u64        see sessions.h
 //   kMembers   member u64         version u8, name bytes, peer address bytes, client address
-//                                 bytes; with a URL the version is 2, and etcd URL bytes follow
+//                                 bytes; with a URL the version is 2, and client URL bytes follow
 //   kAuth                         see accounts.h and tokens.h
 //   kRemoved   member u64 -> nothing
 //   kDeletes   as kChanges     -> key rest

@@ -16,7 +16,7 @@ constexpr std::uint8_t kRemovalVersion = 1;
 constexpr std::string_view kRemovalPrefix = "removal ";
 // A removal's number is the entry's index, followed by this many bits for a counter.
 constexpr int kNumberBits = 16;
-// From kEtcdLevel on, a batch of a range removal ends at this size of keys and values, which it
+// From kExtendedLevel on, a batch of a range removal ends at this size of keys and values, which it
 // copies to the history. Part of what a log entry means.
 constexpr std::size_t kRemovalBatchBytes = 1 * limits::kMiB;
 
@@ -170,7 +170,7 @@ bool Removals::has(LeaseId lease) const {
 // Returns true if this was the last batch.
 bool Removals::erase_range_batch(Removal& removal) {
   const KeyRange range{.kind = removal.kind, .begin = removal.begin, .end = removal.end};
-  const std::size_t bytes_max = keys_.level() >= kEtcdLevel ? kRemovalBatchBytes : SIZE_MAX;
+  const std::size_t bytes_max = keys_.level() >= kExtendedLevel ? kRemovalBatchBytes : SIZE_MAX;
   // The first batch looks further: a range that it can finish is deleted atomically, at any size.
   const bool is_first = removal.last_batch.is_zero();
   std::vector<std::string> keys;

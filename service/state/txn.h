@@ -47,7 +47,7 @@ class Txn {
   const bool compares_first_;
   Draft draft_;
   ReplyBudget budget_;
-  // With comparesFirst, the first get of an unreadable revision. As in etcd, the error of a later
+  // With comparesFirst, the first get of an unreadable revision. The error of a later
   // put takes precedence.
   Status unreadable_;
   std::size_t kept_bytes_ = 0;  // of the values that puts have kept

@@ -18,25 +18,17 @@ constexpr std::size_t kRecordsMax = 48;
 }  // namespace
 
 etcd::Options etcd_options() {
-  return {.limits = service::for_etcd({})};
+  return {.limits = service::extended_limits({})};
 }
 
-etcd::Dependencies etcd_dependencies(service::TestCluster& cluster) {
-  service::Api& api = cluster.leader().api();
-  return {.clock = cluster.clock(),
-          .connect =
-              [&api](service::ClientPeer peer) { return api.client_capability(std::move(peer)); },
-          .has_leader = [] { return true; }};
-}
-
-EtcdMember::EtcdMember() : server_(etcd_options(), etcd_dependencies(cluster_)) {
+EtcdMember::EtcdMember() : server_(etcd_options(), cluster_.leader().api().endpoint()) {
   kj::_::Debug::setLogLevel(kj::LogSeverity::FATAL);
   // MemberList would wait for it.
   const service::MemberRecord record{.id = cluster_.leader().id(),
                                      .name = "n1",
                                      .peer_address = "n1:1",
                                      .client_address = "n1:2",
-                                     .etcd_url = "http://n1:2"};
+                                     .client_url = "http://n1:2"};
   CHECK(cluster_.wait(cluster_.leader().api().publish_self(record)).ok());
 }
 

@@ -22,7 +22,6 @@ namespace pb = service::etcd::pb;
 
 // For etcd::Shared and etcd::Server.
 etcd::Options etcd_options();
-etcd::Dependencies etcd_dependencies(service::TestCluster& cluster);
 
 class EtcdMember final {
  public:

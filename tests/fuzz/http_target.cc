@@ -33,11 +33,10 @@ std::string send_requests(std::string_view input) {
   kj::_::Debug::setLogLevel(kj::LogSeverity::FATAL);
   service::TestCluster cluster(1);
   service::Api& api = cluster.leader().api();
-  etcd::Shared etcd_shared(etcd_options(), etcd_dependencies(cluster));
+  etcd::Shared etcd_shared(etcd_options(), cluster.leader().api().endpoint());
   service::http::Server server(
       {.hosts = {"coord.example"}, .limits = {}},
-      {.clock = cluster.clock(),
-       .connect = [&](service::ClientPeer peer) { return api.client_capability(std::move(peer)); },
+      {.endpoint = api.endpoint(),
        .metrics = [](const auto&) { return std::string(); },
        .readiness = []() -> kj::Promise<std::vector<service::http::Check>> {
          return std::vector<service::http::Check>();

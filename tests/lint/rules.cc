@@ -66,19 +66,18 @@ const std::vector<Row>& table() {
        {"raft/base", "raft/core", "raft/node", "service/state", "service/watch", "service/replica",
         "service/auth", "schema", "schema/rpc"},
        {"capnp", "kj", "fmt"}},
+      // The front ends reach the state only through the API's capabilities.
       {"service/frontend",
-       {"raft/base", "service/api/api.h", "schema", "schema/rpc"},
+       {"raft/base", "service/api/endpoint.h", "schema", "schema/rpc"},
        {"capnp", "kj", "fmt", "openssl"}},
-      // It reaches the state only through the API's capabilities.
       {"service/http",
-       {"raft/base", "service/api/api.h", "service/frontend", "service/api/codec.h",
-        "service/backup/backup_file.h", "service/state/printable.h", "schema", "schema/rpc"},
+       {"raft/base", "service/api/endpoint.h", "service/frontend", "service/state/printable.h",
+        "schema", "schema/rpc"},
        {"capnp", "kj", "fmt", "json", "openssl", "posix"}},
-      // As service/http, whose connections also carry the JSON gateway.
+      // The connections of service/http also carry the JSON gateway.
       {"service/etcd",
-       {"raft/base", "service/api/api.h", "service/frontend", "service/api/codec.h", "service/http",
-        "service/replica/clock.h", "service/replica/scheduler.h", "service/state/printable.h",
-        "service/state/accounts.h", "schema/selection.h", "schema", "schema/rpc"},
+       {"raft/base", "service/api/endpoint.h", "service/frontend", "service/http",
+        "service/state/printable.h", "schema", "schema/rpc"},
        {"capnp", "kj", "fmt", "nghttp2", "protobuf", "json"}},
       {"service/metrics", {"raft/base"}, {"fmt", "prometheus", "posix"}},
       {"service/server",

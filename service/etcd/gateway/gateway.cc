@@ -96,7 +96,7 @@ class Gateway final : public http::Extension {
     }
     // A liveness probe sets this, so that the loss of the quorum restarts no member.
     if (!arguments.flag("serializable")) {
-      if (!shared_.dependencies.has_leader()) co_return unhealthy_response("RAFT NO LEADER");
+      if (!shared_.endpoint.has_leader()) co_return unhealthy_response("RAFT NO LEADER");
       const std::vector<http::Check> checks = co_await exchange.shared.dependencies.readiness();
       for (const http::Check& check : checks) {
         if (!check.status.ok()) co_return unhealthy_response(check.status.error().message);

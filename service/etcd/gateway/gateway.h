@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "schema/coord.capnp.h"
-#include "service/api/api.h"
+#include "service/api/endpoint.h"
 #include "service/etcd/shared.h"
 #include "service/http/server.h"
 

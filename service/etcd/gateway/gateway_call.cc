@@ -145,7 +145,7 @@ CallStatus GatewayCall::read_metadata() {
   if (text.empty()) return {};
   const std::optional<Duration> timeout = parse_timeout(text);
   if (!timeout) return {Code::kInvalidArgument, "invalid grpc-timeout: " + printable(text)};
-  if (*timeout > Duration::zero()) deadline = shared.dependencies.clock.now() + *timeout;
+  if (*timeout > Duration::zero()) deadline = shared.endpoint.clock.now() + *timeout;
   return {};
 }
 
@@ -155,7 +155,7 @@ kj::Promise<CallStatus> GatewayCall::serve_method() {
   kj::Promise<CallStatus> ended = aborted.promise.exclusiveJoin(watch_for_interruption());
   if (deadline) {
     const auto expiry = [] { return CallStatus(kDeadlinePassed); };
-    const kj::Duration left = to_kj(*deadline - shared.dependencies.clock.now());
+    const kj::Duration left = to_kj(*deadline - shared.endpoint.clock.now());
     ended = ended.exclusiveJoin(shared.timer().afterDelay(left).then(expiry));
   }
   return ended.exclusiveJoin(serve(method_, *this)).then([this](CallStatus status) {
@@ -177,7 +177,7 @@ rpc::Task<CallStatus> GatewayCall::watch_for_interruption() {
       co_return kClientGone;
     }
     if (!requires_leader || method_.shape == Method::Shape::kUnary) continue;
-    const bool has_leader = shared.dependencies.has_leader();
+    const bool has_leader = shared.endpoint.has_leader();
     if (!has_leader && !had_leader) co_return kNoLeader;
     had_leader = has_leader;
   }

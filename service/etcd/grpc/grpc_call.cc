@@ -68,7 +68,7 @@ void GrpcCall::start(const CallStatus& refusal) {
   }
   if (head_.timeout) {
     if (*head_.timeout == Duration::zero()) return end(kDeadlinePassed);
-    deadline = shared.dependencies.clock.now() + *head_.timeout;
+    deadline = shared.endpoint.clock.now() + *head_.timeout;
     deadline_timer_ = shared.timer()
                           .afterDelay(to_kj(*head_.timeout))
                           .then([this] { cancel(kDeadlinePassed); })
@@ -142,7 +142,7 @@ CallStatus GrpcCall::ask_for_message() {
   if (status_) return {Code::kCancelled, "the call has ended"};
   // As in etcd, a message that is a little too large gets the error of its handler.
   const std::size_t bytes_max =
-      std::max(shared.options.limits.request_bytes_max, limits::kEtcdRequestBytesMax);
+      std::max(shared.options.limits.request_bytes_max, limits::kExtendedRequestBytesMax);
   if (CallStatus status = input_.check_front(bytes_max); !status.ok()) return status;
   const std::size_t wanted = input_.front_bytes();
   if (input_.size() >= wanted) return {};

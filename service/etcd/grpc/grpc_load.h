@@ -70,7 +70,7 @@ class ConnectionLoad final {
   };
   void update(Share& share, Holding now);
 
-  // As Flow::Backlog.
+  // As ClientPeer::backlog.
   kj::Maybe<kj::Promise<void>> backlog();
 
   ServerLoad& server;

@@ -110,8 +110,8 @@ class GrpcConnection final : private Http2Session::Owner {
 
 class Server::Impl {
  public:
-  Impl(Options options, Dependencies dependencies, Capacity capacity)
-      : shared_(std::move(options), std::move(dependencies)),
+  Impl(Options options, Endpoint endpoint, Capacity capacity)
+      : shared_(std::move(options), std::move(endpoint)),
         load_(capacity),
         checking_(check_periodically()),
         shedding_(enforce_ceiling()) {}
@@ -161,7 +161,7 @@ class Server::Impl {
     kj::TimePoint leader_seen = shared_.timer().now();
     while (true) {
       co_await shared_.timer().afterDelay(kCheckInterval);
-      if (shared_.dependencies.has_leader()) leader_seen = shared_.timer().now();
+      if (shared_.endpoint.has_leader()) leader_seen = shared_.timer().now();
       if (shared_.timer().now() - leader_seen >= kNoLeaderTime) {
         for_each_call([](GrpcCall& call) { call.on_no_leader(); });
       }
@@ -224,8 +224,8 @@ class Server::Impl {
   std::optional<rpc::Task<void>> stopping_;
 };
 
-Server::Server(Options options, Dependencies dependencies, Capacity capacity)
-    : impl_(std::make_unique<Impl>(std::move(options), std::move(dependencies), capacity)) {}
+Server::Server(Options options, Endpoint endpoint, Capacity capacity)
+    : impl_(std::make_unique<Impl>(std::move(options), std::move(endpoint), capacity)) {}
 
 Server::~Server() = default;
 

@@ -11,7 +11,7 @@
 #include <utility>
 
 #include "raft/base/limits.h"
-#include "service/api/api.h"
+#include "service/api/endpoint.h"
 #include "service/etcd/shared.h"
 #include "service/etcd/status.h"
 
@@ -26,10 +26,10 @@ struct Capacity {
   std::size_t calls = 100'000;
 };
 
-// Must be destroyed before the services that Dependencies::connect returns.
+// Must be destroyed before the services that Endpoint::connect returns.
 class Server final {
  public:
-  Server(Options options, Dependencies dependencies, Capacity capacity = {});
+  Server(Options options, Endpoint endpoint, Capacity capacity = {});
   ~Server();
 
   // For the JSON gateway, whose calls must end before the server.

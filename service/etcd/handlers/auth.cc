@@ -78,7 +78,7 @@ rpc::Task<CallStatus> disable_auth(Call& call, const pb::Empty&, pb::Done& respo
 // failures of others at its address, waits for its turn.
 rpc::Task<LoginReply> create_token_in_turn(Call& call, const pb::PasswordRequest& request) {
   constexpr seconds kWaitMax{10};
-  const Clock& clock = call.shared.dependencies.clock;
+  const Clock& clock = call.shared.endpoint.clock;
   const Instant until = std::min(clock.now() + kWaitMax, call.deadline.value_or(Instant::max()));
   while (true) {
     auto reply = co_await call.logins.create_token(request.name(), request.password());

@@ -56,7 +56,7 @@ rpc::Task<void> fill_lease_header(Call& call, std::uint64_t revision, pb::Header
 rpc::Task<CallStatus> revoke_lease(Call& call, const pb::LeaseRef& request, pb::Done& response) {
   if (request.id() == 0) co_return kLeaseNotFound;
   const Instant deadline =
-      call.deadline.value_or(call.shared.dependencies.clock.now() + kRevokeTimeout);
+      call.deadline.value_or(call.shared.endpoint.clock.now() + kRevokeTimeout);
   auto writing =
       call.login->batcher().write({.request_bytes = kLeaseWriteBytes, .has_range = true}, deadline,
                                   [&request](schema::Write::Builder write) {
@@ -121,7 +121,7 @@ rpc::Task<CallStatus> renew_leases(Call& call, std::span<const std::uint64_t> id
   // From before the renewal, so that no lease is reported alive at the revision that ended it.
   pb::LeaseResponse response;
   co_await local_header(call, *response.mutable_header());
-  const Clock& clock = call.shared.dependencies.clock;
+  const Clock& clock = call.shared.endpoint.clock;
   const Instant give_up = clock.now() + kRenewalPatience;
   for (;;) {
     const auto reply = co_await send_renewals(call, ids);
@@ -214,7 +214,7 @@ rpc::Task<CallStatus> list_leases(Call& call) {
   pb::Empty request;
   const bool received = co_await call.receive(request);
   if (!received) co_return kNoRequest;
-  const Clock& clock = call.shared.dependencies.clock;
+  const Clock& clock = call.shared.endpoint.clock;
   std::set<std::pair<Instant, std::uint64_t>> by_expiry;
   std::uint64_t after = 0;
   for (bool more = true; more;) {

@@ -92,7 +92,7 @@ rpc::Task<void> add_alarms_as_errors(Call& call, pb::StatusResponse& response) {
 }
 
 rpc::Task<CallStatus> report_status(Call& call, const pb::Empty&, pb::StatusResponse& response) {
-  if (call.shared.dependencies.has_leader()) co_await add_alarms_as_errors(call, response);
+  if (call.shared.endpoint.has_leader()) co_await add_alarms_as_errors(call, response);
   const auto reply = co_await call.services().getCluster().statusRequest().send();
   if (reply.hasFailure()) co_return to_status(reply.getFailure());
   const auto status = reply.getStatus();

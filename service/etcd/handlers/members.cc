@@ -87,8 +87,8 @@ rpc::Task<CallStatus> fill_members(Call& call, Response& response) {
 rpc::Task<void> await_urls(Call& call) {
   constexpr milliseconds kUrlWait{2000};  // covers one retry of a member's publishing
   Shared& shared = call.shared;
-  const Clock& clock = shared.dependencies.clock;
-  if (!shared.dependencies.has_leader()) co_return;
+  const Clock& clock = shared.endpoint.clock;
+  if (!shared.endpoint.has_leader()) co_return;
   if (!shared.urls_due) shared.urls_due = clock.now() + kUrlWait;
   const Instant give_up = std::min(*shared.urls_due, clock.now() + spare_time(call, kUrlWait));
   for (Backoff backoff(milliseconds(10), milliseconds(80)); clock.now() < give_up;) {
@@ -104,7 +104,7 @@ rpc::Task<CallStatus> list_members(Call& call, const pb::MemberListRequest& requ
                                    pb::MembersResponse& response) {
   if (request.linearizable()) {
     const bool current = co_await passes_barrier(call, call.deadline_ms());
-    if (!current) co_return call.shared.dependencies.has_leader() ? kTimedOut : kNoLeader;
+    if (!current) co_return call.shared.endpoint.has_leader() ? kTimedOut : kNoLeader;
   }
   co_await await_urls(call);
   const CallStatus status = co_await fill_members(call, response);
@@ -187,11 +187,11 @@ rpc::Task<Result<bool>> has_caught_up(schema::Membership::Client membership, std
 
 // Ends early if the learner is removed, the login loses its rights, or this member stops.
 rpc::Task<void> promote_when_caught_up(Shared& shared, LoginPtr login, std::uint64_t id) {
-  const Instant give_up = shared.dependencies.clock.now() + kPromotionTimeout;
+  const Instant give_up = shared.endpoint.clock.now() + kPromotionTimeout;
   Backoff backoff(milliseconds(10), seconds(1));
   auto membership = login->services().getMembership();
   const auto renewing = login->keep_alive();
-  while (shared.dependencies.clock.now() < give_up) {
+  while (shared.endpoint.clock.now() < give_up) {
     Result<bool> ready = co_await has_caught_up(membership, id);
     if (ready.ok() && *ready) {
       auto request = membership.changeRequest();
@@ -320,7 +320,7 @@ rpc::Task<CallStatus> promote_member(Call& call, const pb::MemberRef& request,
 
 rpc::Task<void> try_to_catch_up(Call& call) {
   const auto patience = static_cast<std::uint32_t>(spare_time(call, seconds(1)).count());
-  if (call.shared.dependencies.has_leader()) co_await passes_barrier(call, patience);
+  if (call.shared.endpoint.has_leader()) co_await passes_barrier(call, patience);
 }
 
 rpc::Task<void> local_header(Call& call, pb::Header& header) {

@@ -304,7 +304,7 @@ rpc::Task<Response> read_keys(Exchange& exchange) {
   }
   if (separator) {
     const auto page = std::make_unique<LevelPage>(std::move(query), key, *separator,
-                                                  for_etcd(exchange.limits()).key_bytes_max);
+                                                  extended_limits(exchange.limits()).key_bytes_max);
     Response response = co_await list_level(exchange, *page);
     co_return response;
   }

@@ -141,7 +141,7 @@ TEST_F(Backups, MayBeFollowedByOtherBytes_OnlyIfPadded) {
 }
 
 TEST_F(Backups, Restore_DropsTheAlarms) {
-  m_.apply(raise_level(kEtcdLevel));
+  m_.apply(raise_level(kExtendedLevel));
   ASSERT_FALSE(m_.apply(change_alarms({{MemberId(1)}})).failure);
   write_file();
   ASSERT_TRUE(

@@ -69,23 +69,11 @@ bool TestCall::read_into(Message& response, milliseconds patience) {
   return true;
 }
 
-Dependencies dependencies_of(TestCluster& cluster, TestMember& member) {
-  return {
-      .clock = cluster.clock(),
-      .connect =
-          [&member](ClientPeer peer) { return member.api().client_capability(std::move(peer)); },
-      .has_leader = [&member] { return !member.node().leader().is_zero(); },
-      .check_level =
-          [&member] {
-            return member.api().context().levels.require(kEtcdLevel, "etcd's protocol");
-          }};
-}
-
 TestClient::TestClient(TestCluster& cluster, TestMember& member, ClientPeer peer)
     : cluster_(cluster),
-      shared_(
-          {.limits = for_etcd(member.api().context().options.limits), .client_url = "http://own:1"},
-          dependencies_of(cluster, member)),
+      shared_({.limits = extended_limits(member.api().context().options.limits),
+               .client_url = "http://own:1"},
+              member.api().endpoint()),
       logins_(shared_, std::move(peer)) {}
 
 std::unique_ptr<TestCall> TestClient::open(std::string_view path) {

@@ -56,8 +56,6 @@ class TestCall final : public Call {
   kj::Promise<void> serving_ = nullptr;
 };
 
-Dependencies dependencies_of(TestCluster& cluster, TestMember& member);
-
 // One connection to a member. It must outlive its calls.
 class TestClient final {
  public:

@@ -64,15 +64,14 @@ class EtcdGateway : public ::testing::Test {
   bool has_leader_ = true;
   Status ready_;
   std::vector<schema::Alarm::Kind> alarms_;
-  Shared shared_{{.limits = for_etcd({})}, [this] {
-                   Dependencies dependencies = dependencies_of(cluster_, member_);
-                   dependencies.has_leader = [this] { return has_leader_; };
-                   return dependencies;
+  Shared shared_{{.limits = extended_limits({})}, [this] {
+                   Endpoint endpoint = member_.api().endpoint();
+                   endpoint.has_leader = [this] { return has_leader_; };
+                   return endpoint;
                  }()};
   http::Server server_{
       {.hosts = {"coord.example"}, .limits = {}, .buffered_bytes_max = 8 * limits::kMiB},
-      {.clock = cluster_.clock(),
-       .connect = shared_.dependencies.connect,
+      {.endpoint = shared_.endpoint,
        .metrics = [](const auto&) { return ""; },
        .readiness = [this]() -> kj::Promise<std::vector<http::Check>> {
          return std::vector<http::Check>{{"read", ready_}};

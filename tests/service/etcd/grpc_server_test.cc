@@ -115,8 +115,8 @@ class GrpcServer : public ::testing::Test {
     EXPECT_TRUE(done());
     return cluster_.now() - begin;
   }
-  Dependencies dependencies() {
-    Dependencies given = dependencies_of(cluster_, member_);
+  Endpoint endpoint() {
+    Endpoint given = member_.api().endpoint();
     given.has_leader = [this] { return has_leader_; };
     return given;
   }
@@ -124,7 +124,7 @@ class GrpcServer : public ::testing::Test {
   TestCluster cluster_{1};
   TestMember& member_ = cluster_.leader();
   bool has_leader_ = true;
-  Server server_{{.limits = for_etcd({})}, dependencies(), kCapacity};
+  Server server_{{.limits = extended_limits({})}, endpoint(), kCapacity};
   std::unique_ptr<Link> link_ = connect();
   GrpcClient& client_ = *link_->client;
 };

@@ -59,7 +59,7 @@ class RecordingLogin final : public schema::Coord::Server {
   schema::Coord::Client real_;
 };
 
-Dependencies recording(KvClient& client, Dependencies real) {
+Endpoint recording(KvClient& client, Endpoint real) {
   real.connect = [&client, connect = real.connect](ClientPeer peer) -> schema::Coord::Client {
     return kj::heap<RecordingLogin>(client, connect(std::move(peer)));
   };
@@ -70,8 +70,9 @@ Dependencies recording(KvClient& client, Dependencies real) {
 
 KvClient::KvClient(TestCluster& cluster, TestMember& member, RangeMemory::Limits memory)
     : cluster_(cluster),
-      shared_({.limits = for_etcd(member.api().context().options.limits), .range_memory = memory},
-              recording(*this, dependencies_of(cluster, member))),
+      shared_({.limits = extended_limits(member.api().context().options.limits),
+               .range_memory = memory},
+              recording(*this, member.api().endpoint())),
       logins_(shared_, {.address = "test:1"}) {
   range("key: 'log in'");
   seen = {};

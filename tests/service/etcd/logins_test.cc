@@ -32,16 +32,15 @@ bool delivers_event(TestCall& stream) {
 
 // A connection whose logins at the services are counted.
 struct CountedLogins {
-  CountedLogins(TestCluster& cluster, TestMember& member)
-      : shared({}, counting(dependencies_of(cluster, member))),
-        logins(shared, {.address = "test:1"}) {}
+  explicit CountedLogins(TestMember& member)
+      : shared({}, counting(member.api().endpoint())), logins(shared, {.address = "test:1"}) {}
 
-  Dependencies counting(Dependencies dependencies) {
-    dependencies.connect = [this, connect = dependencies.connect](ClientPeer peer) {
+  Endpoint counting(Endpoint endpoint) {
+    endpoint.connect = [this, connect = endpoint.connect](ClientPeer peer) {
       ++count;
       return connect(std::move(peer));
     };
-    return dependencies;
+    return endpoint;
   }
 
   int count = 0;
@@ -51,7 +50,7 @@ struct CountedLogins {
 
 TEST(Logins, ConcurrentCalls_ShareOneLogin_WhenTheFirstIsCancelled) {
   TestCluster cluster(1);
-  CountedLogins connection(cluster, cluster.leader());
+  CountedLogins connection(cluster.leader());
   auto first = connection.logins.log_in("");
   auto second = connection.logins.log_in("");
   auto third = connection.logins.log_in("");
@@ -64,7 +63,7 @@ TEST(Logins, ConcurrentCalls_ShareOneLogin_WhenTheFirstIsCancelled) {
 
 TEST(Logins, Login_IsKept_WhenAllItsCallsWereCancelled) {
   TestCluster cluster(1);
-  CountedLogins connection(cluster, cluster.leader());
+  CountedLogins connection(cluster.leader());
   static_cast<void>(connection.logins.log_in(""));
   cluster.run(milliseconds(5));
   EXPECT_NE(connection.logins.find(""), nullptr);
@@ -72,7 +71,7 @@ TEST(Logins, Login_IsKept_WhenAllItsCallsWereCancelled) {
 
 TEST(Logins, UnusedLogins_AreDropped_AndThoseInUseAreLimited) {
   TestCluster cluster(1);
-  CountedLogins connection(cluster, cluster.leader());
+  CountedLogins connection(cluster.leader());
   Logins& logins = connection.logins;
   std::vector<LoginPtr> in_use = {*cluster.wait(logins.log_in("held"))};
   const std::weak_ptr<Login> unused = *cluster.wait(logins.log_in("unused"));
@@ -133,8 +132,7 @@ TEST(Logins, Token_LivesWhileItIsUsed_AlsoWithAConnectionForEachCall) {
   secured.enable();
   TestClient first(secured.cluster, secured.leader);
   authenticate_as(first, "worker");
-  Shared shared({.limits = for_etcd({})},
-                dependencies_of(secured.cluster, secured.cluster.follower()));
+  Shared shared({.limits = extended_limits({})}, secured.cluster.follower().api().endpoint());
   for (int i = 0; i < 6; ++i) {
     secured.cluster.run(milliseconds(800));
     Logins logins(shared, {.address = "test:2"});
@@ -219,10 +217,10 @@ TEST(Logins, CertificateWithoutAUser_HasNoRights_ButMayUseAPassword) {
 TEST(Logins, CallThatRequiresALeader_WaitsForAnElection_ButNotForLong) {
   TestCluster cluster(3);
   TestMember& member = cluster.follower();
-  Dependencies dependencies = dependencies_of(cluster, member);
+  Endpoint endpoint = member.api().endpoint();
   Instant elected_at = cluster.now() + milliseconds(300);
-  dependencies.has_leader = [&] { return cluster.now() >= elected_at; };
-  Shared shared({}, dependencies);
+  endpoint.has_leader = [&] { return cluster.now() >= elected_at; };
+  Shared shared({}, endpoint);
   Logins logins(shared, {.address = "test:1"});
   for (const std::string_view expected : {std::string_view(), kNoLeader.text}) {
     TestCall call(cluster, shared, logins);

@@ -50,7 +50,7 @@ TEST_F(EtcdMembers, List_HasThePublishedUrls_OrTheClientAddress) {
   MemberRecord second = first;
   second.id = MemberId(2);
   second.client_address = "b:1";
-  first.etcd_url = "https://a.example:2379";
+  first.client_url = "https://a.example:2379";
   ASSERT_TRUE(cluster.wait(cluster.member(1).api().publish_self(first)).ok());
   ASSERT_TRUE(cluster.wait(cluster.member(2).api().publish_self(second)).ok());
   const auto response =
@@ -75,7 +75,7 @@ TEST_F(EtcdMembers, List_WaitsForTheUrls_JustAfterTheFirstElection) {
                               .name = "a",
                               .peer_address = "x:1",
                               .client_address = "a:1",
-                              .etcd_url = fmt::format("http://a:{}", id)};
+                              .client_url = fmt::format("http://a:{}", id)};
     ASSERT_TRUE(cluster.wait(leader.api().publish_self(record)).ok());
   }
   const auto response = call->read<pb::MembersResponse>(milliseconds(200));

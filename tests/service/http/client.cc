@@ -107,8 +107,7 @@ HttpTest::HttpTest(std::size_t members)
       server_({.hosts = {"coord.example", "*.coord.svc"},
                .limits = {},
                .buffered_bytes_max = kBufferedBytesMax},
-              {.clock = cluster_.clock(),
-               .connect = [this](ClientPeer peer) { return member_.api().client_capability(peer); },
+              {.endpoint = member_.api().endpoint(),
                .metrics = [](const auto&) { return "coord_up 1\n"; },
                .readiness = [this]() -> kj::Promise<std::vector<Check>> {
                  return std::vector<Check>{{"disk", Status::success()}, {"quorum", ready_}};

@@ -355,7 +355,7 @@ CommandFill publish_member(MemberRecord member) {
     info.setName(member.name);
     info.setPeerAddress(member.peer_address);
     info.setClientAddress(member.client_address);
-    if (!member.etcd_url.empty()) info.setEtcdUrl(member.etcd_url);
+    if (!member.client_url.empty()) info.setEtcdUrl(member.client_url);
   };
 }
 

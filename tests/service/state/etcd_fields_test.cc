@@ -17,7 +17,7 @@ using namespace commands;  // NOLINT: the command builders of these tests
 
 class EtcdFields : public testing::Test {
  protected:
-  EtcdFields() { m_.apply(raise_level(kEtcdLevel)); }
+  EtcdFields() { m_.apply(raise_level(kExtendedLevel)); }
 
   RangeResult get_in_txn(RangeFill range, GetOptions options) {
     const auto result = m_.write(txn({.then = {op_get(std::move(range), options)}}));
@@ -40,7 +40,7 @@ TEST(EtcdFieldsBelowTheirLevel, Fields_AreIgnored_AsByAnOlderMember) {
                .compares_first = true}));
   EXPECT_EQ(m.read(with_prefix("")), "a=new b=1 c=1");
   m.apply(publish_member({MemberId(1), "n1", "p", "c", "http://c"}));
-  EXPECT_EQ(m.state().members().at(0).etcd_url, "");
+  EXPECT_EQ(m.state().members().at(0).client_url, "");
   EXPECT_TRUE(m.apply(change_alarms({{MemberId(1)}})).failure);
   EXPECT_TRUE(m.state().alarms().empty());
 }
@@ -141,8 +141,8 @@ TEST_F(EtcdFields, ComparesFirst_AllowsDeeperNesting) {
     parts.compares_first = true;
     return txn(parts);
   };
-  EXPECT_FALSE(m_.write(nested(limits::kEtcdTransactionDepthMax)).failed());
-  EXPECT_EQ(error_of(m_.write(nested(limits::kEtcdTransactionDepthMax + 1))),
+  EXPECT_FALSE(m_.write(nested(limits::kExtendedTransactionDepthMax)).failed());
+  EXPECT_EQ(error_of(m_.write(nested(limits::kExtendedTransactionDepthMax + 1))),
             ErrorCode::kTooManyOperations);
 }
 

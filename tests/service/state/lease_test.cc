@@ -38,7 +38,7 @@ TEST(Lease, Grant_UsesTheGivenIdOrChoosesOne) {
 TEST(Lease, ClockOfTheRenewal_IsStored_FromLevelFourOn) {
   Machine m;
   const auto renewed_clock = [&] { return m.state().lease(LeaseId(1))->renewed_clock_ms; };
-  m.apply(raise_level(kEtcdLevel));
+  m.apply(raise_level(kExtendedLevel));
   m.set_clock(100);
   m.write(grant(1));
   EXPECT_EQ(renewed_clock(), 0u) << "the record is as an older member stores it";

@@ -1,0 +1,48 @@
+// All that a front end sees of the service. It translates its protocol into calls of the Cap'n
+// Proto services, in-process, so every protocol passes the same gate, validator and scheduler.
+//
+// Loop thread.
+#pragma once
+
+#include <kj/async.h>
+
+#include <functional>
+#include <memory>
+#include <string>
+
+#include "raft/base/result.h"
+#include "schema/coord.capnp.h"
+#include "service/api/profile.h"
+#include "service/replica/clock.h"
+#include "service/replica/request_limits.h"
+
+namespace coord::service {
+
+// What the server knows about one client's connection.
+struct ClientPeer {
+  std::string address = {};                 // HOST:PORT
+  std::function<void()> logged_in = [] {};  // called at each login
+  // Returns null if the client has read nearly all responses, else a promise for when it has.
+  std::function<kj::Maybe<kj::Promise<void>>()> backlog = {};
+  bool encrypted = false;
+  std::string certificate_name = {};  // the common name of a verified client certificate
+  // That certificate is a member's. It allows what --join and --rebuild need, without a user.
+  bool member_certificate = false;
+  ProtocolProfile profile = {};
+  using WeakSlot = std::weak_ptr<void>;  // of a ClientQuotas::Slot
+  // Connections that share this count as one towards the quotas. Null: it counts by itself.
+  std::shared_ptr<WeakSlot> shared_slot = {};
+};
+
+// One member's service, which must outlive the capabilities that `connect` returns.
+struct Endpoint {
+  Clock clock;
+  // The bootstrap capability for one connection, or for one of its logins.
+  std::function<schema::Coord::Client(ClientPeer)> connect;
+  // Whether this member knows a leader.
+  std::function<bool()> has_leader;
+  // Fails with kUnsupported while this member's state is below the profile's feature level.
+  std::function<Status(const ProtocolProfile&)> check_level;
+};
+
+}  // namespace coord::service

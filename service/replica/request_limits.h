@@ -1,0 +1,67 @@
+// The configurable limits on requests and on clients.
+#pragma once
+
+#include <cstddef>
+#include <cstdint>
+#include <map>
+#include <string>
+
+#include "raft/base/limits.h"
+#include "raft/base/types.h"
+
+namespace coord::service {
+
+// Zero means no limit.
+struct ClientLimits {
+  std::uint64_t connections = 0;
+  std::uint64_t client_connections = 0;
+  std::uint64_t watches = limits::kWatchesMax;
+  std::uint64_t client_watches = 0;
+  std::uint64_t client_operations_per_second = 0;
+};
+
+// By prefix. A key counts for every prefix that it starts with.
+struct PrefixLimits {
+  std::map<std::string, std::uint64_t> keys;
+  std::map<std::string, std::uint64_t> bytes;
+};
+
+// Limits on one request. Checked where a request enters and where a write is proposed, but never
+// when applying, because members may be configured differently.
+struct RequestLimits {
+  std::size_t key_bytes_max = limits::kKeyBytesMax;
+  std::size_t value_bytes_max = limits::kValueBytesMax;
+  // Total of all writes in a call, which become one log entry.
+  std::size_t request_bytes_max = limits::kRequestBytesMax;
+  std::size_t transaction_operations_max = limits::kTransactionOperationsMax;
+  std::size_t transaction_depth_max = limits::kTransactionDepthMax;
+  std::size_t call_operations_max = limits::kCallOperationsMax;
+  std::size_t response_bytes_max = limits::kResponseBytesMax;
+  std::size_t name_bytes_max = limits::kNameBytesMax;
+  milliseconds lease_ttl_max = std::chrono::hours(24 * 366);
+  // Limit on the waiting calls of each kind.
+  std::size_t waiting_calls_max = 64 * 1024;
+  // Keys that one slice of a scan examines before it yields to the loop.
+  std::size_t scan_keys_per_slice = 2000;
+  ClientLimits clients = {};
+  PrefixLimits prefixes = {};
+  // transaction_operations_max limits the longest of a transaction's three lists instead of their
+  // sum, and a nested transaction gets what its parent leaves.
+  bool count_longest_list = false;
+};
+
+// For ProtocolProfile::extended: raises the limits that are at their defaults.
+inline RequestLimits extended_limits(RequestLimits given) {
+  const auto raise = [](std::size_t& limit, std::size_t by_default, std::size_t to) {
+    if (limit == by_default) limit = to;
+  };
+  raise(given.key_bytes_max, limits::kKeyBytesMax, limits::kExtendedKeyBytesMax);
+  raise(given.value_bytes_max, limits::kValueBytesMax, limits::kExtendedValueBytesMax);
+  raise(given.request_bytes_max, limits::kRequestBytesMax, limits::kExtendedRequestBytesMax);
+  raise(given.transaction_depth_max, limits::kTransactionDepthMax,
+        limits::kExtendedTransactionDepthMax);
+  given.count_longest_list = true;
+  return given;
+}
+
+}  // namespace coord::service

@@ -59,8 +59,7 @@ class TenantSink final : public schema::WatchSink::Server {
 
   kj::Promise<void> deliver(DeliverContext context) override {
     const auto batch = context.getParams().getBatch();
-    if (batch.isFailure() &&
-        service::decode(batch.getFailure()).code == ErrorCode::kPermissionDenied) {
+    if (batch.isFailure() && decode(batch.getFailure()).code == ErrorCode::kPermissionDenied) {
       simulation_.reached(Situation::kClusterWatchRevoked);
     }
     if (!batch.isEvents()) return kj::READY_NOW;
@@ -82,9 +81,9 @@ enum class Probe : std::uint8_t { kPut, kGet, kLocalGet, kHistory };
 
 template <class Response>
 Status status_of_batch(const Response& response) {
-  if (response.hasFailure()) return service::decode(response.getFailure());
+  if (response.hasFailure()) return decode(response.getFailure());
   const auto result = response.getResults()[0];
-  return result.isFailure() ? service::decode(result.getFailure()) : Status::success();
+  return result.isFailure() ? decode(result.getFailure()) : Status::success();
 }
 
 kj::Promise<Status> send_probe(schema::Kv::Client kv, Probe probe) {
@@ -99,7 +98,7 @@ kj::Promise<Status> send_probe(schema::Kv::Client kv, Probe probe) {
     request.setKey(key);
     request.setLimit(1);
     return request.send().then([](auto&& response) {
-      return response.hasFailure() ? service::decode(response.getFailure()) : Status::success();
+      return response.hasFailure() ? decode(response.getFailure()) : Status::success();
     });
   }
   auto request = kv.readRequest();

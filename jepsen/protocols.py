@@ -30,7 +30,7 @@ class Client:
         endpoints = cluster.endpoints
         if self.protocol == "etcd":
             # etcd's client rotates over its endpoints, and would spend a partition waiting for unreachable ones.
-            endpoints = next((member.client for member in cluster.members if member.name == node), endpoints)
+            endpoints = next((member.address for member in cluster.members if member.name == node), endpoints)
         return [str(self.program), "--endpoints", endpoints, "--client", node, "--seed", str(seed), workload]
 
 

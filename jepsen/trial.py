@@ -8,6 +8,7 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
+from harness import wait_until
 from judges import watches
 from judges.history import Finding, History, parse
 from nemeses.clocks import Jump
@@ -16,7 +17,7 @@ from protocols import Client
 from schedule import Fault, Schedule
 from workloads import WORKLOADS
 from world.disk import Disk
-from world.members import PEER_PORT, Cluster, Member, wait_until
+from world.members import Cluster, Member
 from world.network import Network
 from world.sandbox import CannotTest
 
@@ -90,14 +91,14 @@ class Trial:
         except RuntimeError as error:
             raise CannotTest(f"no network could be made: {error}") from error
         self.clients = list(network.address)
-        seeds = ",".join(f"{name}={network.address[name]}:{PEER_PORT}" for name in names)
-        members = [Member(name, network, Disk(DISKS / name, self.plan.loop_devices), self.plan.first_binaries,
-                          self.output / f"{name}.log", seeds) for name in names]
-        for member in members:
+        cluster = Cluster([Member(name, network, Disk(DISKS / name, self.plan.loop_devices), self.plan.first_binaries,
+                                  self.output) for name in names], self.plan.binaries)
+        for member in cluster.members:
+            member.flags = ["--initial-cluster", cluster.member_list]
             if "clock-jump" in self.plan.nemeses:
                 Jump.prepare(member)
             member.start()
-        return Cluster(members, self.plan.binaries), network
+        return cluster, network
 
     def start_clients(self, cluster: Cluster, network: Network) -> dict[str, subprocess.Popen[bytes]]:
         clients = {}
@@ -123,7 +124,7 @@ class Trial:
             member.start()
         if not cluster.wait_until_healthy(30):
             self.problem("30 s after the last fault the cluster is not healthy: "
-                         + cluster.coordctl("health", "--strict").stdout.strip())
+                         + cluster.attempt("health", "--strict").stdout.strip())
         time.sleep(QUIET)
         for client in clients.values():
             assert client.stdin is not None
@@ -152,7 +153,7 @@ class Trial:
         network.drop({node: everyone - {node} for node in everyone})
         states: dict[str, tuple[int, str]] = {}
         for member in cluster.members:
-            command = [*network.on(member.name), str(cluster.binaries / "coordctl"), "--endpoints", member.client,
+            command = [*network.on(member.name), str(cluster.binaries / "coordctl"), "--endpoints", member.address,
                        "-o", "json", "get", "", "--prefix", "--stale", "--rev", str(revision)]
             done = subprocess.run(command, capture_output=True, text=True)
             states[member.name] = done.returncode, done.stdout or done.stderr

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import shutil
 
+from harness import wait_until
 from nemeses.nemesis import Nemesis, World
-from world.members import Member, wait_until
+from world.members import Member
 
 
 class Transfer(Nemesis):
     def inject(self, world: World) -> str:
         target = world.random.choice(world.cluster.members).name
-        done = world.cluster.coordctl("leader", "transfer", target)
+        done = world.cluster.attempt("leader", "transfer", target)
         return f"transferred leadership to {target}" if done.returncode == 0 else ""
 
     def undo(self, world: World) -> None:
@@ -26,7 +27,7 @@ class Membership(Nemesis):
 
     def inject(self, world: World) -> str:
         member = world.one()
-        if world.cluster.coordctl("member", "remove", member.name, timeout=10).returncode != 0:
+        if world.cluster.attempt("member", "remove", member.name, timeout=10).returncode != 0:
             return ""
         member.may_exit = True
         self.removed = member
@@ -42,6 +43,7 @@ class Membership(Nemesis):
         member = self.removed
         member.stop()
         shutil.rmtree(member.data, ignore_errors=True)
-        others = [other.client for other in world.cluster.members if other is not member]
+        others = [other.address for other in world.cluster.members if other is not member]
         member.start("--join", ",".join(others))
-        return world.cluster.coordctl("member", "add", member.name, "--peer", member.peer, timeout=10).returncode == 0
+        added = world.cluster.attempt("member", "add", member.name, "--peer", member.peer_address, timeout=10)
+        return added.returncode == 0

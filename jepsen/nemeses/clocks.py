@@ -16,7 +16,7 @@ class Jump(Nemesis):
 
     @staticmethod
     def prepare(member: Member) -> None:
-        file = member.log.with_suffix(".clock")
+        file = member.log_file.with_suffix(".clock")
         file.write_text("+0\n")
         member.environment = {"LD_PRELOAD": str(LIBRARY), "FAKETIME_TIMESTAMP_FILE": str(file),
                               "FAKETIME_CACHE_DURATION": "1", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
@@ -24,12 +24,12 @@ class Jump(Nemesis):
     def inject(self, world: World) -> str:
         member = world.one()
         seconds = world.random.choice([-36000, -60, -1, 1, 60, 36000])
-        member.log.with_suffix(".clock").write_text(f"{seconds:+}\n")
+        member.log_file.with_suffix(".clock").write_text(f"{seconds:+}\n")
         return f"the clock of {member.name} jumps to {seconds:+} s"
 
     def undo(self, world: World) -> None:
         for member in world.cluster.members:
-            member.log.with_suffix(".clock").write_text("+0\n")
+            member.log_file.with_suffix(".clock").write_text("+0\n")
 
 
 class Drift(Nemesis):

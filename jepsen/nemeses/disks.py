@@ -16,7 +16,7 @@ class Power(Nemesis):
 
     def inject(self, world: World) -> str:
         everywhere = world.random.random() < 0.4
-        self.off = world.cluster.members[:] if everywhere else world.some(len(world.cluster.members) - 1)
+        self.off = list(world.cluster.members) if everywhere else world.some(len(world.cluster.members) - 1)
         self.victims = len(self.off)
         for member in self.off:
             member.check_exit()
@@ -107,6 +107,6 @@ class Damage(Nemesis):
             return
         # It may detect the damage only when it reads that part, so it is always rebuilt.
         member.stop()
-        member.start("--rebuild", "--initial-cluster", member.seeds)
+        member.start("--rebuild", *member.flags)
         if not world.cluster.wait_until_healthy(60):
             raise RuntimeError(f"{member.name} could not be rebuilt within 60 s")

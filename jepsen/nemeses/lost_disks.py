@@ -2,13 +2,11 @@
 
 from __future__ import annotations
 
-import http.client
-import json
 import shutil
-from pathlib import Path
 
+from harness import wait_until
 from nemeses.nemesis import Nemesis, World, names
-from world.members import Cluster, Member, wait_until
+from world.members import Cluster, Member
 
 # The clients' histories assume one cluster, so they must not find one that is rightly founded again.
 BLANK_CLIENT_PORT = 4711
@@ -38,7 +36,7 @@ class Empty(Nemesis):
         for member in self.lost:
             member.kill()
             member.wait()
-        self.blank = [blank_twin(member, world.new_binaries) for member in self.lost]
+        self.blank = [blank_twin(member, world) for member in self.lost]
         without_list = count < len(members) and world.random.random() < 0.5
         for member in self.blank:
             member.start(*(("--log-level", "info") if without_list else ()))
@@ -69,29 +67,25 @@ class Empty(Nemesis):
         lost, self.lost, self.blank = self.lost, [], []
         if len(lost) == 1:
             shutil.rmtree(lost[0].data)
-            lost[0].start("--rebuild", "--initial-cluster", lost[0].seeds)
+            lost[0].start("--rebuild", *lost[0].flags)
             if not wait_until(lambda: not (lost[0].data / "rebuild").exists() and world.cluster.healthy(), 60):
                 raise RuntimeError(f"{lost[0].name} could not be rebuilt within 60 s")
         for member in lost:
             member.start()
 
 
-def blank_twin(member: Member, binaries: Path) -> Member:
-    twin = Member(member.name, member.network, member.disk, binaries, member.log, member.seeds)
+def blank_twin(member: Member, world: World) -> Member:
+    twin = Member(member.name, world.network, member.disk, world.new_binaries, member.log_file.parent)
+    twin.flags = member.flags
     twin.data = member.disk.path / "blank"
-    twin.client = f"{member.network.address[member.name]}:{BLANK_CLIENT_PORT}"
+    twin.address = f"{world.network.address[member.name]}:{BLANK_CLIENT_PORT}"
     return twin
 
 
 def commits(member: Member, world: World) -> bool:
-    return member.running() and Cluster([member], world.new_binaries).coordctl(
+    return member.running() and Cluster([member], world.new_binaries).attempt(
         "put", "probe", "1", timeout=1).returncode == 0
 
 
 def cluster_id(member: Member) -> str:
-    connection = http.client.HTTPConnection(member.client, timeout=10)
-    try:
-        connection.request("GET", "/v1/members", headers={"Accept": "application/json"})
-        return str(json.load(connection.getresponse())["cluster"])
-    finally:
-        connection.close()
+    return str(member.request("GET", "/v1/members", headers={"Accept": "application/json"}).json()["cluster"])

@@ -12,7 +12,7 @@ from pathlib import Path
 from random import Random
 
 ROOT = Path(__file__).resolve().parents[2]
-sys.path.append(str(ROOT / "jepsen"))
+sys.path += [str(ROOT / "jepsen"), str(ROOT / "tests/support")]
 
 import audit  # noqa: E402
 import events  # noqa: E402

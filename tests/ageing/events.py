@@ -183,7 +183,7 @@ def start_blank(life: Life, blank: list[Member], dice: Random, listed: bool, sec
     while time.monotonic() < until and any(member.running() for member in blank):
         for member in blank:
             try:
-                status, _ = send(member.client, "GET", target("kv/none", {"timeout": "200ms"}))
+                status, _ = send(member.address, "GET", target("kv/none", {"timeout": "200ms"}))
             except NotYet:
                 continue
             require(status >= 500, f"{member.name} lost its disk, and answers a linearizable read with {status}")
@@ -227,7 +227,8 @@ def restore_from(life: Life, backup: Backup, dice: Random) -> None:
     machines.empty(machines.members)
     for member in machines.members:
         machines.coordctl("snapshot", "restore", str(backup.file), "--data-dir", str(member.data), "--name",
-                          member.name, "--initial-cluster", machines.member_list, "--attempt", str(attempt))
+                          member.name, "--initial-cluster", machines.cluster.member_list, "--attempt",
+                          str(attempt))
     life.begin(dice, backup.keys)
     require(life.cluster_id != old_cluster, "a restored cluster has the id of the earlier one")
     require(life.model.revision > old_revision, f"revision {life.model.revision} follows {old_revision}")

@@ -15,7 +15,7 @@ from api import send
 from patience import PATIENCE_SECONDS, NotYet, Violation, in_background, patiently, require, wait_for
 from settings import Settings
 from world.disk import Disk
-from world.members import PEER_PORT, Cluster, Member
+from world.members import Cluster, Member
 from world.network import Network
 
 SCRATCH = Path("/run/ageing")  # the sandbox has a /run of its own
@@ -26,11 +26,10 @@ class Machines:
         self.settings = settings
         names = [f"n{number}" for number in range(1, settings.members + 1)]
         self.network = Network(names)
-        self.member_list = ",".join(f"{name}={self.network.address[name]}:{PEER_PORT}" for name in names)
         self.members = [Member(name, self.network, Disk(SCRATCH / name, loop_devices, settings.disk_bytes), binaries,
-                               logs / f"{name}.log", self.member_list) for name in names]
+                               logs) for name in names]
         self.cluster = Cluster(self.members, binaries)
-        self.addresses = [member.client for member in self.members]
+        self.addresses = [member.address for member in self.members]
         self.quorum = len(names) // 2 + 1
         self.mutex = threading.Lock()  # keeps the supervisor from seeing a member between two of its states
         in_background(self._supervise)
@@ -47,7 +46,7 @@ class Machines:
     def start(self, members: Sequence[Member], dice: Random, *flags: str, listed: bool = True,
               may_exit: bool = False) -> None:
         """Unless `listed`, without `initial-cluster`."""
-        founders = ["--initial-cluster", self.member_list] if listed else []
+        founders = ["--initial-cluster", self.cluster.member_list] if listed else []
         for member in members:
             member.environment = self.settings.environment(dice)
             with self.mutex:
@@ -77,14 +76,14 @@ class Machines:
                 shutil.rmtree(member.data)
 
     def rebuild(self, member: Member, dice: Random) -> None:
-        begin = member.log.stat().st_size
+        begin = len(member.log())
         self.start([member], dice, "--rebuild")
-        wait_for(f"the rebuild of {member.name}", lambda: b"rebuild complete" in member.log.read_bytes()[begin:])
+        wait_for(f"the rebuild of {member.name}", lambda: "rebuild complete" in member.log()[begin:])
 
     def coordctl(self, *words: str, transient: bool = False) -> str:
         """Its output. If failures may be `transient`, it is repeated."""
         def attempt() -> str:
-            done = self.cluster.coordctl(*words, timeout=30)
+            done = self.cluster.attempt(*words, timeout=30)
             if done.returncode != 0:
                 raise (NotYet if transient else Violation)(f"coordctl {' '.join(words)}: {done.stderr.strip()}")
             return done.stdout
@@ -93,14 +92,14 @@ class Machines:
     def leader(self) -> Member:
         def attempt() -> Member:
             for member in self.members:
-                if json.loads(send(member.client, "GET", "/v1/status")[1]).get("role") == "leader":
+                if json.loads(send(member.address, "GET", "/v1/status")[1]).get("role") == "leader":
                     return member
             raise NotYet("no member leads")
         return patiently("a leader", attempt)
 
     def wait_until_ready(self, members: Sequence[Member]) -> None:
         def attempt(member: Member) -> None:
-            status, text = send(member.client, "GET", "/readyz", seconds=10)
+            status, text = send(member.address, "GET", "/readyz", seconds=10)
             if status != 200:
                 raise NotYet(text.decode(errors="replace"))
         for member in members:

@@ -12,5 +12,4 @@ add_test(NAME EtcdScripts.HaveNoFindings
          COMMAND sh -c "mypy --config-file=${config} --cache-dir=/dev/null --scripts-are-modules ${scripts} && \
                         flake8 --config=${config} ${scripts}"
          WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
-set_tests_properties(EtcdScripts.HaveNoFindings PROPERTIES
-                     LABELS lint ENVIRONMENT MYPYPATH=${PROJECT_SOURCE_DIR}/tests/support)
+set_tests_properties(EtcdScripts.HaveNoFindings PROPERTIES LABELS lint)

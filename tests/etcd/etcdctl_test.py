@@ -250,7 +250,7 @@ def membership(ctl, cluster):
     first, second = cluster.members[:2]
     add = "member add n4 --learner --peer-urls http://"
     # Coord adds a member that runs already. etcd starts a member that was added.
-    if isinstance(cluster, Cluster):
+    if not isinstance(cluster, Etcd):
         new = Member("n4", cluster.directory)
         new.flags = ["--join", first.address]
         new.start()

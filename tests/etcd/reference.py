@@ -3,11 +3,9 @@
 from __future__ import annotations
 
 import shutil
-import tempfile
-from collections.abc import Sequence
 from pathlib import Path
 
-from harness import Member, eventually, skip
+from harness import Cluster, Member, skip
 
 
 def require(*programs: str) -> None:
@@ -19,43 +17,19 @@ def require(*programs: str) -> None:
 
 class EtcdMember(Member):
     def command(self) -> list[str | Path]:
+        require("etcd")
         peer_url = f"http://{self.peer_address}"
         return ["etcd", "--name", self.name, "--data-dir", self.data, "--listen-client-urls", self.url,
                 "--advertise-client-urls", self.url, "--listen-peer-urls", peer_url,
-                "--initial-advertise-peer-urls", peer_url, "--bcrypt-cost", "4", *self.flags]
-
-    def is_healthy(self) -> bool:
-        connection = self.connect(timeout=5)
-        try:
-            connection.request("GET", "/health")
-            return connection.getresponse().status == 200
-        finally:
-            connection.close()
+                "--initial-advertise-peer-urls", peer_url, "--bcrypt-cost", "4"]
 
 
-class Etcd:
-    """As a context manager it starts the members, and kills them at the end."""
+class Etcd(Cluster):
+    member_type = EtcdMember
 
-    def __init__(self, size: int = 1, flags: Sequence[str] = ()) -> None:
-        require("etcd")
-        self.directory = Path(tempfile.mkdtemp(prefix="coord-test-etcd-"))
-        self.members = [EtcdMember(f"n{number}", self.directory) for number in range(1, size + 1)]
-        peers = ",".join(f"{member.name}=http://{member.peer_address}" for member in self.members)
-        for member in self.members:
-            member.flags = ["--initial-cluster", peers, *flags]
+    @property
+    def member_list(self) -> str:
+        return super().member_list.replace("=", "=http://")
 
-    def __enter__(self) -> Etcd:
-        try:
-            for member in self.members:
-                member.start()
-            for member in self.members:
-                eventually(f"etcd's {member.name} is healthy", member.is_healthy)
-        except BaseException:
-            self.__exit__()
-            raise
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        for member in self.members:
-            member.kill()
-        shutil.rmtree(self.directory)
+    def healthy(self) -> bool:
+        return all(member.request("GET", "/health").status == 200 for member in self.members)

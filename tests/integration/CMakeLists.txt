@@ -32,5 +32,4 @@ add_test(NAME Grpc.PythonFile_HasNoFindings
          COMMAND sh -c "mypy --config-file=${config} --cache-dir=/dev/null grpc_test.py && \
                         flake8 --config=${config} grpc_test.py"
          WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
-set_tests_properties(Grpc.PythonFile_HasNoFindings PROPERTIES
-                     LABELS lint ENVIRONMENT MYPYPATH=${PROJECT_SOURCE_DIR}/tests/support)
+set_tests_properties(Grpc.PythonFile_HasNoFindings PROPERTIES LABELS lint)

@@ -1,4 +1,4 @@
-"""Real members on loopback, and a minimal HTTP client, for tests written in Python.
+"""The launcher of real members for all tests outside C++, and a minimal HTTP client.
 
 The programs are taken from the folder that COORD_BIN names (default: build/release/bin).
 """
@@ -10,6 +10,7 @@ import json
 import os
 import random
 import shutil
+import signal
 import socket
 import ssl
 import subprocess
@@ -25,6 +26,7 @@ ROOT = Path(__file__).resolve().parents[2]
 BIN = Path(os.environ.get("COORD_BIN", ROOT / "build/release/bin")).resolve()
 ENVIRONMENT = {name: value for name, value in os.environ.items() if not name.startswith(("COORD_", "COORDCTL_"))}
 T = TypeVar("T")
+C = TypeVar("C", bound="Cluster")
 
 _port_claims: list[socket.socket] = []
 
@@ -52,18 +54,28 @@ def free_port() -> int:
         return port
 
 
+def wait_until(attempt: Callable[[], T | None], seconds: float) -> T | None:
+    """Repeats `attempt` until it returns something true, or the time is over. Returns its last result."""
+    deadline = time.monotonic() + seconds
+    while not (result := attempt()) and time.monotonic() <= deadline:
+        time.sleep(0.02)  # the polling interval
+    return result
+
+
 def eventually(what: str, attempt: Callable[[], T | None], seconds: float = 30) -> T:
-    """Repeats `attempt` until it returns something true. A failed connection counts as not yet."""
-    deadline, failure = time.monotonic() + seconds, ""
-    while True:
+    """Like wait_until(), but fails at the end. A failed connection counts as not yet."""
+    failure = ""
+
+    def guarded() -> T | None:
+        nonlocal failure
         try:
-            if result := attempt():
-                return result
+            return attempt()
         except (OSError, http.client.HTTPException) as error:
             failure = f" ({error!r})"
-        if time.monotonic() > deadline:
-            raise AssertionError(f"timed out waiting until {what}{failure}")
-        time.sleep(0.02)  # the polling interval
+            return None
+    if result := wait_until(guarded, seconds):
+        return result
+    raise AssertionError(f"timed out waiting until {what}{failure}")
 
 
 @dataclass
@@ -77,40 +89,51 @@ class Response:
 
 
 class Member:
-    """One coordd. `flags` may be changed between two starts."""
+    """One coordd: on free ports of loopback, or on the default ports of a `host` of its own.
+    Its attributes may be changed between two starts."""
 
-    def __init__(self, name: str, directory: Path) -> None:
+    def __init__(self, name: str, directory: Path, host: str | None = None) -> None:
         self.name = name
-        self.port = free_port()
-        self.address = f"127.0.0.1:{self.port}"
-        self.peer_address = f"127.0.0.1:{free_port()}"
+        self.port, peer_port = (4701, 4702) if host else (free_port(), free_port())
+        self.address, self.peer_address = (f"{host or '127.0.0.1'}:{port}" for port in (self.port, peer_port))
         self.url = f"http://{self.address}"
         self.data = directory / name
         self.log_file = directory / f"{name}.log"
+        self.binaries = BIN
+        self.wrapper: list[str] = []  # a command that runs coordd, for example in a namespace
         self.flags: list[str] = []
+        self.environment = {"COORD_BUSY_POLL_US": "0"}  # tests run side by side
         self.tls: ssl.SSLContext | None = None  # for request()
         self.process: subprocess.Popen[bytes] | None = None
 
     def command(self) -> list[str | Path]:
-        return [BIN / "coordd", "--name", self.name, "--data-dir", self.data, "--listen-client", self.address,
-                "--listen-peer", self.peer_address, "--busy-poll-us", "0", *self.flags]
+        return [self.binaries / "coordd", "--name", self.name, "--data-dir", self.data, "--listen-client", self.address,
+                "--listen-peer", self.peer_address]
 
-    def start(self) -> None:
+    def start(self, *flags: str) -> None:
+        """With these flags instead of its usual ones, if there are any."""
         with self.log_file.open("ab") as log:
-            self.process = subprocess.Popen(self.command(), stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                            env=ENVIRONMENT)
+            self.process = subprocess.Popen([*self.wrapper, *self.command(), *(flags or self.flags)], stdout=log,
+                                            stderr=log, stdin=subprocess.DEVNULL, env=ENVIRONMENT | self.environment)
+
+    def running(self) -> bool:
+        return self.process is not None and self.process.poll() is None
+
+    def signal(self, number: int) -> None:
+        if self.process is not None:
+            self.process.send_signal(number)
 
     def stop(self) -> None:
         """Shuts it down cleanly."""
-        if self.process is not None:
-            self.process.terminate()
-            self.process.wait(30)
-            self.process = None
+        self._end(signal.SIGTERM, 30)
 
     def kill(self) -> None:
+        self._end(signal.SIGKILL, None)
+
+    def _end(self, number: int, seconds: float | None) -> None:
         if self.process is not None:
-            self.process.kill()
-            self.process.wait()
+            self.process.send_signal(number)
+            self.process.wait(seconds)
             self.process = None
 
     def log(self) -> str:
@@ -135,18 +158,58 @@ class Member:
             connection.close()
 
 
-class Cluster:
-    """Members in a temporary directory. As a context manager it starts them, and kills them at the end."""
+class Group:
+    """Members as coordctl sees them."""
 
-    def __init__(self, size: int = 3, flags: Sequence[str] = ()) -> None:
-        self.directory = Path(tempfile.mkdtemp(prefix="coord-test-"))
-        self.members = [Member(f"n{number}", self.directory) for number in range(1, size + 1)]
+    def __init__(self, members: Sequence[Member], binaries: Path = BIN) -> None:
+        self.members = members
+        self.binaries = binaries  # for coordctl
         self.ctl_flags: list[str] = []  # for every call of coordctl()
-        peers = ",".join(f"{member.name}={member.peer_address}" for member in self.members)
-        for member in self.members:
-            member.flags = ["--initial-cluster", peers, *flags]
+        self.health = ["health", "--strict"]  # version 0.1 lacks the flag
 
-    def __enter__(self) -> Cluster:
+    @property
+    def endpoints(self) -> str:
+        return ",".join(member.address for member in self.members)
+
+    @property
+    def member_list(self) -> str:
+        """The value of --initial-cluster."""
+        return ",".join(f"{member.name}={member.peer_address}" for member in self.members)
+
+    def start(self) -> None:
+        """Starts the members that were stopped or never started, and waits until all serve."""
+        for member in self.members:
+            if member.process is None:
+                member.start()
+        eventually("the cluster is healthy", self.healthy)
+
+    def healthy(self) -> bool:
+        return self.coordctl("--timeout", "2s", *self.health, check=False).returncode == 0
+
+    def coordctl(self, *arguments: str, stdin: str = "", check: bool = True,
+                 environment: Mapping[str, str] | None = None) -> subprocess.CompletedProcess[str]:
+        command = [str(self.binaries / "coordctl"), "--endpoints", self.endpoints, *self.ctl_flags, *arguments]
+        done = subprocess.run(command, input=stdin, capture_output=True, text=True, timeout=120,
+                              env={**ENVIRONMENT, **(environment or {})})
+        if check and done.returncode != 0:
+            raise AssertionError(f"coordctl {' '.join(arguments)}: exit code {done.returncode}: {done.stderr}")
+        return done
+
+
+class Cluster(Group):
+    """Members on loopback, in a temporary directory below `parent`. As a context manager it starts them, and kills
+    them at the end."""
+
+    members: list[Member]
+    member_type = Member
+
+    def __init__(self, size: int = 3, flags: Sequence[str] = (), parent: Path | None = None) -> None:
+        self.directory = Path(tempfile.mkdtemp(prefix="coord-test-", dir=parent))
+        super().__init__([self.member_type(f"n{number}", self.directory) for number in range(1, size + 1)])
+        for member in self.members:
+            member.flags = ["--initial-cluster", self.member_list, *flags]
+
+    def __enter__(self: C) -> C:
         try:
             self.start()
         except BaseException:
@@ -157,30 +220,12 @@ class Cluster:
     def __exit__(self, failure: object, *_: object) -> None:
         self.close(show_logs=failure is not None)
 
-    def start(self) -> None:
-        """Starts the members that are not running, and waits until all serve."""
-        for member in self.members:
-            if member.process is None:
-                member.start()
-        eventually("the cluster is healthy",
-                   lambda: self.coordctl("--timeout", "2s", "health", "--strict", check=False).returncode == 0)
-
     def close(self, show_logs: bool = False) -> None:
         for member in self.members:
             member.kill()
             if show_logs and member.log_file.exists():
                 print(f"--- {member.name}\n{member.log()[-3000:]}", file=sys.stderr)
         shutil.rmtree(self.directory, ignore_errors=True)
-
-    def coordctl(self, *arguments: str, stdin: str = "", check: bool = True,
-                 environment: Mapping[str, str] | None = None) -> subprocess.CompletedProcess[str]:
-        endpoints = ",".join(member.address for member in self.members)
-        done = subprocess.run([str(BIN / "coordctl"), "--endpoints", endpoints, *self.ctl_flags, *arguments],
-                              input=stdin, capture_output=True, text=True, timeout=120,
-                              env={**ENVIRONMENT, **(environment or {})})
-        if check and done.returncode != 0:
-            raise AssertionError(f"coordctl {' '.join(arguments)}: exit code {done.returncode}: {done.stderr}")
-        return done
 
     def leader(self) -> Member:
         def find() -> Member | None:

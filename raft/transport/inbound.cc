@@ -66,7 +66,6 @@ kj::Promise<void> PeerBootstrap::greet(GreetContext context) {
 }
 
 rpc::Task<void> PeerBootstrap::answer(GreetContext context) {
-  context.allowCancellation();
   auto admitting = admit(context.getParams().getGreeting());
   const Status admitted = co_await std::move(admitting);
   auto results = context.getResults();
@@ -176,7 +175,6 @@ kj::Promise<void> InboundConnection::deliver(DeliverContext context) {
     return KJ_EXCEPTION(FAILED, received.error().message.c_str());
   }
   context.releaseParams();
-  context.allowCancellation();
 
   auto paf = kj::newPromiseAndFulfiller<void>();
   const std::uint64_t number = ++calls_started_;

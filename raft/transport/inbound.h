@@ -13,6 +13,7 @@
 
 #include "raft/transport/transport.h"
 #include "schema/peer.capnp.h"
+#include "schema/rpc/kj_compat.h"
 #include "schema/rpc/server.h"
 #include "schema/rpc/task.h"
 
@@ -69,7 +70,7 @@ class InboundPeers final : private kj::TaskSet::ErrorHandler {
 };
 
 // The bootstrap capability of one connection.
-class PeerBootstrap final : public schema::Peer::Server {
+class PeerBootstrap final : public rpc::CancellableServer<schema::Peer> {
  public:
   PeerBootstrap(std::shared_ptr<InboundPeers> state, rpc::Server::Peer connection)
       : state_(std::move(state)), connection_(std::move(connection)) {}
@@ -95,7 +96,7 @@ class PeerBootstrap final : public schema::Peer::Server {
 // result. That halves the traffic compared to sending replies as calls. If the caller cannot be
 // dialled, calls stay open longer: a vote that waits for the disk has no other way back. Replies
 // need no ordering, and the caller may have many calls in flight.
-class InboundConnection final : public schema::PeerSession::Server {
+class InboundConnection final : public rpc::CancellableServer<schema::PeerSession> {
  public:
   InboundConnection(std::shared_ptr<InboundPeers> state, rpc::Server::Peer connection,
                     MemberId member)

@@ -4,8 +4,8 @@
 // of one connection affects neither the others nor the listener.
 //
 // Destroying the server drops every connection. A call that is running then, or whose client
-// disconnects, runs to completion unless it called context.allowCancellation(). Every call that may
-// wait indefinitely must do so. Loop thread only.
+// disconnects, runs to completion unless its server is a CancellableServer (kj_compat.h). Every
+// server whose calls may wait indefinitely must be one. Loop thread only.
 #pragma once
 
 #include <capnp/capability.h>

@@ -12,19 +12,20 @@
 //
 // Compiler bugs: g++ 12 may destroy an aggregate twice if it is created in an expression that
 // awaits, so create it in a separate statement. Under a sanitizer, clang 14 reads locals of a
-// branch that a co_return did not reach, so keep those out of switches.
+// branch that a co_return did not reach, so keep those out of switches. For g++ 14, see
+// kj_noexcept.h.
 //
-// The return type is not kj::Promise because the packaged KJ has no coroutine support, and because
-// g++ 12 generates crashing code for a return type whose destructor may throw. Loop thread only.
+// The return type is not kj::Promise because KJ 0.9 has no coroutine support, and because g++ 12
+// generates crashing code for a return type whose destructor may throw. Loop thread only.
 #pragma once
 
 #include <kj/async.h>
 #include <kj/exception.h>
 
-#include <concepts>
 #include <coroutine>
-#include <type_traits>
 #include <utility>
+
+#include "schema/rpc/kj_compat.h"
 
 namespace coord::rpc {
 
@@ -34,23 +35,29 @@ class Task;
 namespace internal {
 
 template <class T>
-class PromiseAwaiter;
-template <class T>
-class TaskAwaiter;
-
-// The coroutine as KJ sees it: a node of the promise graph, and the event that resumes it.
-class TaskNode : public kj::_::PromiseNode, public kj::_::Event {
+class [[nodiscard]] Awaiter {
  public:
-  TaskNode() = default;
-  // KJ's destructors are allowed to throw; ours must not, see above.
-  ~TaskNode() noexcept {}
+  Awaiter(CoroutineNode& waiter, kj::Promise<T>&& promise)
+      : waiter_(waiter), node_(to_node(kj::mv(promise))) {}
+  // Awaiting a finished task does not go through the event queue.
+  Awaiter(CoroutineNode& waiter, Task<T>&& task)
+      : waiter_(waiter), ready_(task.done()), node_(kj::mv(task.node_)) {}
+  Awaiter(Awaiter&&) = delete;
+  ~Awaiter() noexcept {}
 
-  void onReady(kj::_::Event* event) noexcept override { on_ready_.init(event); }
-  void tracePromise(kj::_::TraceBuilder&, bool) override {}
-  void traceEvent(kj::_::TraceBuilder& builder) override { on_ready_.traceEvent(builder); }
+  bool await_ready() noexcept { return ready_; }
+  void await_suspend(std::coroutine_handle<>) noexcept { waiter_.resume_after(node_); }
+  T await_resume() { return take_result<T>(node_); }
 
-  // The event that an awaited promise arms when it is ready.
-  kj::_::Event& event() { return *this; }
+ private:
+  CoroutineNode& waiter_;
+  bool ready_ = false;
+  OwnNode node_;
+};
+
+// The part of a coroutine's promise that does not depend on its result.
+class TaskNode : public CoroutineNode {
+ public:
   bool done() const { return done_; }
 
   // Safe to run eagerly: the frame has no owner until the creating call returns.
@@ -62,154 +69,60 @@ class TaskNode : public kj::_::PromiseNode, public kj::_::Event {
     void await_suspend(std::coroutine_handle<P> frame) noexcept {
       TaskNode& node = frame.promise();
       node.done_ = true;
-      node.on_ready_.arm();
+      node.set_ready();
     }
     void await_resume() noexcept {}
   };
   FinalAwaiter final_suspend() noexcept { return {}; }
 
   template <class U>
-  PromiseAwaiter<U> await_transform(kj::Promise<U>&& promise) {
-    return PromiseAwaiter<U>(*this, kj::_::PromiseNode::from(kj::mv(promise)));
+  Awaiter<U> await_transform(kj::Promise<U>&& promise) {
+    return Awaiter<U>(*this, kj::mv(promise));
   }
   template <class U>
-  TaskAwaiter<U> await_transform(Task<U>&& task) {
-    return TaskAwaiter<U>(*this, std::move(task));
-  }
-
- protected:
-  // Resumes the frame until it suspends again. Returns true if its owner dropped it meanwhile; the
-  // caller must then destroy it.
-  bool run(std::coroutine_handle<> frame) {
-    running_ = true;
-    frame.resume();
-    running_ = false;
-    return abandoned_;
-  }
-  // Called when the owner drops the task. False if it is running; run() then reports the drop.
-  bool may_destroy() {
-    if (!running_) return true;
-    abandoned_ = true;
-    on_ready_.init(nullptr);
-    return false;
+  Awaiter<U> await_transform(Task<U>&& task) {
+    return Awaiter<U>(*this, std::move(task));
   }
 
  private:
-  OnReadyEvent on_ready_;
   bool done_ = false;
-  bool running_ = false;
-  bool abandoned_ = false;
 };
 
 template <class T>
 class TaskResult {
  public:
-  void return_value(T value) { result_.value.emplace(kj::mv(value)); }
+  void return_value(T value) { outcome_.succeed(kj::mv(value)); }
 
  protected:
-  kj::_::ExceptionOr<T> result_;
+  Outcome<T> outcome_;
 };
 
 template <>
 class TaskResult<void> {
  public:
-  void return_void() { result_.value.emplace(); }
+  void return_void() { outcome_.succeed(); }
 
  protected:
-  kj::_::ExceptionOr<kj::_::Void> result_;
+  Outcome<void> outcome_;
 };
 
 template <class T>
 class TaskPromise final : public TaskNode, public TaskResult<T> {
  public:
-  using Value = kj::_::FixVoid<T>;
-  using Frame = std::coroutine_handle<TaskPromise>;
-
   TaskPromise() = default;
   ~TaskPromise() noexcept {}
 
-  Task<T> get_return_object() noexcept;
+  Task<T> get_return_object() noexcept {
+    return Task<T>(start(std::coroutine_handle<TaskPromise>::from_promise(*this)));
+  }
 
   void unhandled_exception() noexcept {
     KJ_IF_MAYBE (exception, kj::runCatchingExceptions([] { throw; })) {
-      this->result_.exception = kj::mv(*exception);
+      this->outcome_.fail(kj::mv(*exception));
     }
   }
 
-  void get(kj::_::ExceptionOrValue& output) noexcept override {
-    output.as<Value>() = kj::mv(this->result_);
-  }
-
-  // Destroys the frame instead of deleting the promise object inside it.
-  class FrameDisposer final : public kj::Disposer {
-   public:
-    void disposeImpl(void* pointer) const override {
-      auto* promise = static_cast<TaskPromise*>(pointer);
-      if (promise->may_destroy()) Frame::from_promise(*promise).destroy();
-    }
-  };
-  static constexpr FrameDisposer kDisposer{};
-
- private:
-  kj::Maybe<kj::Own<kj::_::Event>> fire() override {
-    if (run(Frame::from_promise(*this))) return kj::Own<kj::_::Event>(this, kDisposer);
-    return nullptr;
-  }
-};
-
-// Returns the value of an awaited node, or throws its exception. Destroys the node first, as
-// .then() does: its attachments must not outlive the wait.
-template <class T>
-T take_result(kj::Own<kj::_::PromiseNode>& node) {
-  kj::_::ExceptionOr<kj::_::FixVoid<T>> result;
-  node->get(result);
-  KJ_IF_MAYBE (exception, kj::runCatchingExceptions([&] { node = nullptr; })) {
-    result.addException(kj::mv(*exception));
-  }
-  KJ_IF_MAYBE (exception, result.exception) kj::throwFatalException(kj::mv(*exception));
-  if constexpr (!std::is_void_v<T>) {
-    KJ_IF_MAYBE (value, result.value) return kj::mv(*value);
-    KJ_UNREACHABLE;
-  }
-}
-
-template <class T>
-class [[nodiscard]] PromiseAwaiter {
- public:
-  PromiseAwaiter(TaskNode& waiter, kj::Own<kj::_::PromiseNode> node)
-      : waiter_(waiter), node_(kj::mv(node)) {}
-  PromiseAwaiter(PromiseAwaiter&&) = delete;
-  ~PromiseAwaiter() noexcept {}
-
-  bool await_ready() noexcept { return false; }
-  void await_suspend(std::coroutine_handle<>) noexcept {
-    node_->setSelfPointer(&node_);
-    node_->onReady(&waiter_.event());
-  }
-  T await_resume() { return take_result<T>(node_); }
-
- private:
-  TaskNode& waiter_;
-  kj::Own<kj::_::PromiseNode> node_;
-};
-
-// As above, but awaiting a finished task does not go through the event queue.
-template <class T>
-class [[nodiscard]] TaskAwaiter {
- public:
-  TaskAwaiter(TaskNode& waiter, Task<T>&& task)
-      : waiter_(waiter), ready_(task.done()), node_(kj::mv(task.node_)) {}
-  TaskAwaiter(TaskAwaiter&&) = delete;
-  ~TaskAwaiter() noexcept {}
-
-  bool await_ready() noexcept { return ready_; }
-  void await_suspend(std::coroutine_handle<>) noexcept { node_->onReady(&waiter_.event()); }
-  T await_resume() { return take_result<T>(node_); }
-
- private:
-  TaskNode& waiter_;
-  bool ready_;
-  kj::Own<kj::_::PromiseNode> node_;
+  void get(Output& output) noexcept override { this->outcome_.move_to(output); }
 };
 
 }  // namespace internal
@@ -228,31 +141,20 @@ class [[nodiscard]] Task {
   ~Task() noexcept {}
 
   // Whether the task has finished, so that awaiting it will not suspend.
-  bool done() const { return node_->done(); }
+  bool done() const { return static_cast<const internal::TaskNode&>(*node_).done(); }
 
-  operator kj::Promise<T>() && {
-    kj::Own<kj::_::PromiseNode> node = kj::mv(node_);
-    return kj::_::PromiseNode::to<kj::Promise<T>>(kj::mv(node));
-  }
+  operator kj::Promise<T>() && { return internal::to_promise<T>(kj::mv(node_)); }
   kj::Promise<T> promise() && { return std::move(*this); }
   // From top level code only, as kj::Promise::wait().
   T wait(kj::WaitScope& scope) && { return std::move(*this).promise().wait(scope); }
 
  private:
   friend promise_type;
-  template <class U>
-  friend class internal::TaskAwaiter;
+  friend class internal::Awaiter<T>;
 
-  explicit Task(promise_type& node) noexcept : node_(&node, promise_type::kDisposer) {}
+  explicit Task(internal::OwnNode&& node) noexcept : node_(kj::mv(node)) {}
 
-  kj::Own<promise_type> node_;
+  internal::OwnNode node_;
 };
-
-namespace internal {
-template <class T>
-Task<T> TaskPromise<T>::get_return_object() noexcept {
-  return Task<T>(*this);
-}
-}  // namespace internal
 
 }  // namespace coord::rpc

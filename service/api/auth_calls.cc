@@ -133,7 +133,6 @@ template <class Call>
 rpc::Task<void> list_accounts(Context& api, Flow& flow, Call call, CallerPtr caller,
                               std::string_view method,
                               std::size_t (*answer)(const Context&, Call&)) {
-  call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   auto awaiting = await_level(api, kAccessControlLevel, "access control", deadline);
   const Status known = co_await std::move(awaiting);
@@ -154,7 +153,6 @@ void serve_auth_status(Context& api, AuthStatusCall call, const Caller& caller) 
 }
 
 rpc::Task<void> serve_auth_renew(Context& api, AuthRenewCall call, CallerPtr caller) {
-  call.allowCancellation();
   Status status = api.gate.check_login(*caller);
   if (status.ok() && !caller->token_hash.empty()) {
     capnp::MallocMessageBuilder message(16);
@@ -172,7 +170,6 @@ rpc::Task<void> serve_auth_renew(Context& api, AuthRenewCall call, CallerPtr cal
 }
 
 rpc::Task<void> serve_logout(ApiConnection& connection, LogoutCall call, CallerPtr caller) {
-  call.allowCancellation();
   Context& api = connection.api;
   Status status;
   if (!caller->token_hash.empty()) {
@@ -199,7 +196,6 @@ Secret take_password(schema::AuthChange::Reader change) {
 
 rpc::Task<void> serve_auth_change(Context& api, AuthChangeCall call, CallerPtr caller,
                                   Secret password) {
-  call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   const auto change = call.getParams().getChange();
   capnp::MallocMessageBuilder message;

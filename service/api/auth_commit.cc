@@ -160,7 +160,6 @@ rpc::Task<AuthCommitted> commit_auth(Context& api, schema::AuthCommand::Reader c
 }
 
 rpc::Task<void> serve_commit_auth(Context& api, CommitAuthCall call) {
-  call.allowCancellation();
   const auto params = call.getParams();
   auto committing = commit_auth(api, params.getCommand(), params.getOrigin(),
                                 api.deadline(params.getDeadlineMs()), Forwarding::kRefused);
@@ -172,7 +171,6 @@ rpc::Task<void> serve_commit_auth(Context& api, CommitAuthCall call) {
 }
 
 rpc::Task<void> serve_await_applied(Context& api, AwaitAppliedCall call) {
-  call.allowCancellation();
   const auto params = call.getParams();
   const Instant deadline = api.deadline(params.getDeadlineMs());
   auto applying = api.deps.applier.applied(Index(params.getIndex()), deadline);

@@ -99,7 +99,6 @@ rpc::Task<Status> transfer_locally(Context& api, LeadershipTransferCall call, In
 
 rpc::Task<void> serve_leadership_transfer(Context& api, LeadershipTransferCall call,
                                           Forwarding forwarding) {
-  call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   auto local = [&] { return transfer_locally(api, call, deadline); };
   auto remote = [&](schema::Forward::Client leader) {

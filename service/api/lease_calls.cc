@@ -239,7 +239,6 @@ rpc::Task<Status> list_own(Context& api, LeaseListCall call, const Caller& calle
 }  // namespace
 
 rpc::Task<void> serve_renew(Context& api, RenewCall call, CallerPtr caller) {
-  call.allowCancellation();
   const Instant deadline = api.deadline(0);
   const auto ids = call.getParams().getIds();
   Status status = api.validator.check_call_size(ids.size(), 0);
@@ -270,7 +269,6 @@ rpc::Task<void> serve_renew(Context& api, RenewCall call, CallerPtr caller) {
 }
 
 rpc::Task<void> serve_lease_get(Context& api, Flow& flow, LeaseGetCall call, CallerPtr caller) {
-  call.allowCancellation();
   const Instant deadline = api.deadline(0);
   const LeaseId id(call.getParams().getId());
   Status status = api.gate.record(*caller, "Lease.get", api.gate.may_use(*caller, id));
@@ -313,7 +311,6 @@ rpc::Task<void> serve_lease_get(Context& api, Flow& flow, LeaseGetCall call, Cal
 }
 
 rpc::Task<void> serve_lease_list(Context& api, Flow& flow, LeaseListCall call, CallerPtr caller) {
-  call.allowCancellation();
   const Instant deadline = api.deadline(0);
   const bool own_only = api.gate.restricts(*caller);
   auto local = [&] {

@@ -77,7 +77,6 @@ Status check_await(Context& api, const Caller& caller, schema::Lock::AwaitParams
 }  // namespace
 
 rpc::Task<void> serve_lock_await(Context& api, LockAwaitCall call, CallerPtr caller) {
-  call.allowCancellation();
   const auto params = call.getParams();
   const Instant deadline = api.deadline(params.getDeadlineMs());
   Status status = api.validator.check_lock(params.getLock());
@@ -103,7 +102,6 @@ rpc::Task<void> serve_lock_await(Context& api, LockAwaitCall call, CallerPtr cal
 }
 
 rpc::Task<void> serve_lock_show(Context& api, Flow& flow, LockShowCall call, CallerPtr caller) {
-  call.allowCancellation();
   Status status = api.validator.check_lock(call.getParams().getLock());
   if (!status.ok()) co_return refuse(api, call, status.error());
   const Lane lane = call.getParams().getHoldersOnly() ? Lane::kSmall : Lane::kListings;
@@ -115,7 +113,6 @@ rpc::Task<void> serve_lock_show(Context& api, Flow& flow, LockShowCall call, Cal
 }
 
 rpc::Task<void> serve_lock_list(Context& api, Flow& flow, LockListCall call, CallerPtr caller) {
-  call.allowCancellation();
   const KeyRange names{.kind = KeyRange::Kind::kPrefix,
                        .begin = view(call.getParams().getPrefix())};
   auto reading = read_if_allowed(

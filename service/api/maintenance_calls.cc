@@ -164,7 +164,6 @@ class SnapshotDownload final : public schema::SnapshotReader::Server {
 }  // namespace
 
 rpc::Task<void> serve_alarms(Context& api, AlarmsCall call, Forwarding forwarding) {
-  call.allowCancellation();
   const auto params = call.getParams();
   const Instant deadline = api.deadline(params.getDeadlineMs());
   Status status = api.validator.check_call_size(params.getRaise().size() + params.getClear().size(),
@@ -202,7 +201,6 @@ void serve_log_level(Context& api, LogLevelCall call) {
 }
 
 rpc::Task<void> serve_compact(Context& api, CompactCall call, Forwarding forwarding) {
-  call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   Status status;
   if (call.getParams().getRevision() == 0) {
@@ -222,7 +220,6 @@ rpc::Task<void> serve_compact(Context& api, CompactCall call, Forwarding forward
 }
 
 rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call, CallerPtr caller) {
-  call.allowCancellation();
   if (!api.deps.take_snapshot) {
     co_return refuse(api, call,
                      make_error(ErrorCode::kUnsupported, "this member takes no snapshots"));

@@ -165,7 +165,6 @@ void encode_condition(const Context& api, schema::MemberCondition::Builder condi
 }
 
 rpc::Task<void> serve_probe(Context& api, ProbeCall call, Forwarding forwarding) {
-  call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   auto local = [&] { return probe_locally(api, call); };
   auto remote = [&](schema::Forward::Client leader) {
@@ -180,7 +179,6 @@ rpc::Task<void> serve_probe(Context& api, ProbeCall call, Forwarding forwarding)
 }
 
 rpc::Task<void> serve_change(Context& api, ChangeCall call, Forwarding forwarding) {
-  call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   auto local = [&] { return change_locally(api, call, deadline); };
   auto remote = [&](schema::Forward::Client leader) {
@@ -195,7 +193,6 @@ rpc::Task<void> serve_change(Context& api, ChangeCall call, Forwarding forwardin
 }
 
 rpc::Task<void> serve_progress(Context& api, ProgressCall call, Forwarding forwarding) {
-  call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   auto local = [&] { return progress_locally(api, call, deadline); };
   auto remote = [&](schema::Forward::Client leader) {

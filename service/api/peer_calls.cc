@@ -54,7 +54,6 @@ rpc::Task<Status> publish_locally(Context& api, schema::MemberInfo::Reader membe
 }
 
 rpc::Task<void> serve_publish(Context& api, PublishCall call) {
-  call.allowCancellation();
   const auto member = call.getParams().getMember();
   Status status = check(api, member);
   if (status.ok() && !api.leader.is_local()) status = api.not_leader();

@@ -278,7 +278,6 @@ std::size_t answer_history(const Context& api, HistoryCall& call) {
 }  // namespace
 
 rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, CallerPtr caller) {
-  call.allowCancellation();
   const auto params = call.getParams();
   const auto reads = params.getReads();
   if (Status status = api.validator.check_call_size(reads.size(), 0); !status.ok()) {
@@ -313,7 +312,6 @@ rpc::Task<void> serve_read(Context& api, Flow& flow, ReadCall call, CallerPtr ca
 }
 
 rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call, CallerPtr caller) {
-  call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   const KeyRange key{.begin = view(call.getParams().getKey())};
   auto reading = read_if_allowed(
@@ -324,7 +322,6 @@ rpc::Task<void> serve_history(Context& api, Flow& flow, HistoryCall call, Caller
 }
 
 rpc::Task<void> serve_revision_at(Context& api, RevisionAtCall call, CallerPtr caller) {
-  call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   auto awaiting = await_level(api, 2, "reading by time", deadline);
   Status status = co_await std::move(awaiting);

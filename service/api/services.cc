@@ -10,6 +10,7 @@
 #include <type_traits>
 #include <utility>
 
+#include "schema/rpc/kj_compat.h"
 #include "service/api/api.h"
 #include "service/api/calls.h"
 #include "service/api/connection.h"
@@ -68,7 +69,7 @@ Instant deadline_of(const Context& api, Call& call) {
 }
 
 template <class Interface>
-class Service : public Interface::Server {
+class Service : public rpc::CancellableServer<Interface> {
  public:
   explicit Service(std::shared_ptr<ApiConnection> connection)
       : connection_(std::move(connection)) {}
@@ -81,7 +82,6 @@ class Service : public Interface::Server {
     const std::optional<Status> admitted = api().gate.admit(*caller, rule);
     if (admitted && !admitted->ok()) return refuse_at_gate(api(), call, admitted->error());
     if (admitted) return api().calls.wrap(start(serve, caller));
-    call.allowCancellation();
     kj::Promise<Status> admitting =
         api().gate.admit_after_barrier(caller, rule, deadline_of(api(), call));
     return api().calls.wrap(
@@ -170,7 +170,6 @@ class KvService final : public Service<schema::Kv> {
  private:
   // The barriers of several writes overlap, but the writes continue in the order of their arrival.
   rpc::Task<void> write_in_order(WriteContext call, CallerPtr caller, CallRule rule) {
-    call.allowCancellation();
     auto turn = connection_->admission.lock();
     auto admitting = api().gate.admit_after_barrier(caller, rule, deadline_of(api(), call));
     const Status status = co_await std::move(admitting);
@@ -402,7 +401,6 @@ class LoginService final : public Service<schema::Coord> {
 
  private:
   rpc::Task<void> serve(LoginContext call) {
-    call.allowCancellation();
     auto logging_in = log_in(*connection_, call);
     const Status status = co_await std::move(logging_in);
     // A stranger's connection stays subject to the port's timeout and eviction, and takes no slot,

@@ -155,7 +155,6 @@ void serve_status(Context& api, StatusCall call, const Caller& caller) {
 }
 
 rpc::Task<void> serve_status_of(Context& api, StatusOfCall call, CallerPtr caller) {
-  call.allowCancellation();
   const MemberId member(call.getParams().getMember());
   const std::uint32_t timeout_ms = call.getParams().getDeadlineMs();
   const Instant deadline = api.deadline(timeout_ms == 0 ? kStatusOfTimeoutMs : timeout_ms);
@@ -171,7 +170,6 @@ rpc::Task<void> serve_status_of(Context& api, StatusOfCall call, CallerPtr calle
 }
 
 rpc::Task<void> serve_health(Context& api, HealthCall call) {
-  call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   Status status;
   const auto idle = api.deps.why_not_serving ? api.deps.why_not_serving() : std::nullopt;

@@ -565,7 +565,6 @@ void add_operations(WriteCall& call, RequestTimer& timer) {
 }  // namespace
 
 rpc::Task<void> serve_write(Context& api, Flow& flow, WriteCall call, CallerPtr caller) {
-  call.allowCancellation();
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   const Forwarding forwarding = forwarding_for(*caller);
   RequestTimer timer(api.requests, caller->author);

@@ -3,6 +3,7 @@
 #include <capnp/serialize.h>
 
 #include <algorithm>
+#include <bit>
 #include <cstring>
 
 namespace coord::service {
@@ -15,11 +16,15 @@ Bytes to_flat_bytes(capnp::MessageBuilder& message) {
   for (const auto segment : segments) words += segment.size();
   return Bytes::make(words * sizeof(capnp::word), [&](std::span<std::byte> out) {
     std::memset(out.data(), 0, table_words * sizeof(capnp::word));
-    auto* table = reinterpret_cast<capnp::_::WireValue<std::uint32_t>*>(out.data());
-    table[0].set(static_cast<std::uint32_t>(segments.size() - 1));
+    const auto set_entry = [out](std::size_t index, std::size_t value) {
+      static_assert(std::endian::native == std::endian::little, "the table is little-endian");
+      const auto entry = static_cast<std::uint32_t>(value);
+      std::memcpy(out.data() + index * sizeof(entry), &entry, sizeof(entry));
+    };
+    set_entry(0, segments.size() - 1);
     std::size_t offset = table_words * sizeof(capnp::word);
     for (std::size_t i = 0; i < segments.size(); ++i) {
-      table[i + 1].set(static_cast<std::uint32_t>(segments[i].size()));
+      set_entry(i + 1, segments[i].size());
       const auto bytes = segments[i].asBytes();
       std::memcpy(out.data() + offset, bytes.begin(), bytes.size());
       offset += bytes.size();

@@ -19,7 +19,13 @@ namespace {
 constexpr std::uint64_t kAnyInterface = 0x8000'0000'0000'0001;
 enum Method : std::uint16_t { kEcho, kNewCapability, kWait };
 
-class AnyService final : public capnp::Capability::Server {
+capnp::Capability::Client make_service();
+
+struct AnyInterface {
+  class Server;
+};
+
+class AnyInterface::Server : public capnp::Capability::Server {
  public:
   DispatchCallResult dispatchCall(
       std::uint64_t, std::uint16_t method,
@@ -27,9 +33,8 @@ class AnyService final : public capnp::Capability::Server {
     if (method == kEcho) {
       call.getResults().set(call.getParams());
     } else if (method == kNewCapability) {
-      call.getResults().setAs<capnp::Capability>(kj::heap<AnyService>());
+      call.getResults().setAs<capnp::Capability>(make_service());
     } else if (method == kWait) {
-      call.allowCancellation();
       return {kj::NEVER_DONE, false};
     } else {
       return {KJ_EXCEPTION(UNIMPLEMENTED, "no such method"), false};
@@ -38,10 +43,15 @@ class AnyService final : public capnp::Capability::Server {
   }
 };
 
+capnp::Capability::Client make_service() {
+  class Service final : public rpc::CancellableServer<AnyInterface> {};
+  return kj::heap<Service>();
+}
+
 void run_rpc(std::string_view input) {
   kj::_::Debug::setLogLevel(kj::LogSeverity::FATAL);
   rpc::Loop loop;
-  rpc::Server server(loop.timer(), [](const rpc::Server::Peer&) { return kj::heap<AnyService>(); },
+  rpc::Server server(loop.timer(), [](const rpc::Server::Peer&) { return make_service(); },
                      {.connection = {.messages = {.hold_reads = true}}});
   auto pipe = rpc::make_pipe(loop);
   rpc::Arrival arrival{.stream = kj::mv(pipe.ends[0])};
@@ -60,7 +70,7 @@ std::string record_calls(Method method, unsigned data_bytes) {
         connection->bootstrap().typelessRequest(kAnyInterface, method, capnp::MessageSize{8, 1});
     auto pointers = request.initAsAnyStruct(1, 2).getPointerSection();
     pointers[0].initAs<capnp::Data>(data_bytes);
-    pointers[1].setAs<capnp::Capability>(kj::heap<AnyService>());
+    pointers[1].setAs<capnp::Capability>(make_service());
     auto first = request.send();
     auto second = capnp::Capability::Client(first.asCap())
                       .typelessRequest(kAnyInterface, kEcho, nullptr)

@@ -3,10 +3,10 @@
 // against a timer without losing data.
 #pragma once
 
-#include <kj/async.h>
-
 #include <cstddef>
-#include <variant>
+#include <type_traits>
+
+#include "schema/rpc/kj_compat.h"
 
 namespace coord::rpc {
 
@@ -20,13 +20,9 @@ struct ReadTarget {
   std::size_t bytes_max = 0;
 };
 
-class ReadNode : public kj::_::PromiseNode {
+class ReadNode : public internal::Node {
  public:
   ReadNode(Stream& stream, ReadTarget target) : stream_(&stream), target_(target) {}
-  virtual ~ReadNode() noexcept;
-
-  void onReady(kj::_::Event* event) noexcept override { on_ready_.init(event); }
-  void tracePromise(kj::_::TraceBuilder&, bool) override {}
 
   std::byte* free_space() const { return target_.buffer + got_; }
   std::size_t free_bytes() const { return target_.bytes_max - got_; }
@@ -48,6 +44,7 @@ class ReadNode : public kj::_::PromiseNode {
   void detach() { stream_ = nullptr; }
 
  protected:
+  ~ReadNode() noexcept;
   // The consumer has taken the result.
   void taken();
 
@@ -58,41 +55,33 @@ class ReadNode : public kj::_::PromiseNode {
  private:
   void arm() {
     ready_ = true;
-    on_ready_.arm();
+    set_ready();
   }
 
   Stream* stream_;
   ReadTarget target_;
-  OnReadyEvent on_ready_;
   bool ready_ = false;
 };
 
-// tryRead().
-class BytesReadNode final : public ReadNode {
+// T is size_t for tryRead(), and bool for fill().
+template <class T>
+class ReadNodeOf final : public ReadNode {
  public:
   using ReadNode::ReadNode;
-  void get(kj::_::ExceptionOrValue& output) noexcept override {
-    if (exception_ != nullptr) {
-      output.exception = kj::mv(exception_);
-    } else {
-      output.as<size_t>() = kj::_::ExceptionOr<size_t>(size_t(got_));
-    }
-    taken();
-  }
-};
 
-// fill().
-class FillNode final : public ReadNode {
- public:
-  explicit FillNode(Stream& stream) : ReadNode(stream, {}) {}
-  void get(kj::_::ExceptionOrValue& output) noexcept override {
-    if (exception_ != nullptr) {
-      output.exception = kj::mv(exception_);
+  void get(Output& output) noexcept override {
+    internal::Outcome<T> outcome;
+    KJ_IF_MAYBE (exception, exception_) {
+      outcome.fail(kj::mv(*exception));
+    } else if constexpr (std::is_same_v<T, bool>) {
+      outcome.succeed(!end_of_file_);
     } else {
-      output.as<bool>() = kj::_::ExceptionOr<bool>(!end_of_file_);
+      outcome.succeed(got_);
     }
+    outcome.move_to(output);
     taken();
   }
+  void destroy() override { delete this; }
 };
 
 }  // namespace coord::rpc

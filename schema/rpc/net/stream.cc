@@ -102,17 +102,20 @@ int Stream::fd() const {
 // ---------------------------------------------------------------------------------------------
 // Reading
 
-kj::Promise<size_t> Stream::tryRead(void* buffer, size_t bytes_min, size_t bytes_max) {
-  auto node = kj::heap<BytesReadNode>(
-      *this, ReadTarget{static_cast<std::byte*>(buffer), bytes_min, bytes_max});
+template <class T>
+kj::Promise<T> Stream::start_read(const ReadTarget& target) {
+  auto* node = new ReadNodeOf<T>(*this, target);
+  auto promise = internal::to_promise<T>(internal::own(node));
   start_reader(*node);
-  return kj::_::PromiseNode::to<kj::Promise<size_t>>(kj::mv(node));
+  return promise;
+}
+
+kj::Promise<size_t> Stream::tryRead(void* buffer, size_t bytes_min, size_t bytes_max) {
+  return start_read<size_t>({static_cast<std::byte*>(buffer), bytes_min, bytes_max});
 }
 
 kj::Promise<bool> Stream::fill() {
-  auto node = kj::heap<FillNode>(*this);
-  start_reader(*node);
-  return kj::_::PromiseNode::to<kj::Promise<bool>>(kj::mv(node));
+  return start_read<bool>({});
 }
 
 void Stream::start_reader(ReadNode& reader) {

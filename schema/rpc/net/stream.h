@@ -24,6 +24,7 @@
 namespace coord::rpc {
 
 class ReadNode;
+struct ReadTarget;
 
 class Stream final : public kj::AsyncIoStream {
  public:
@@ -101,6 +102,8 @@ class Stream final : public kj::AsyncIoStream {
   void finish_shutdown();
   bool hung_up() const;
 
+  template <class T>
+  kj::Promise<T> start_read(const ReadTarget& target);
   void start_reader(ReadNode& reader);
   void continue_reader(ReadNode& reader);
   bool take_buffered(ReadNode& reader);

@@ -659,12 +659,9 @@ TEST_F(TransportTest, MessageWithTheWrongSender_IsRefused) {
 // Completes the handshake as member B, then never answers a call.
 class Mute final : public schema::Peer::Server {
  public:
-  class MuteConnection final : public schema::PeerSession::Server {
+  class MuteConnection final : public rpc::CancellableServer<schema::PeerSession> {
    protected:
-    kj::Promise<void> deliver(DeliverContext context) override {
-      context.allowCancellation();
-      return kj::NEVER_DONE;
-    }
+    kj::Promise<void> deliver(DeliverContext) override { return kj::NEVER_DONE; }
   };
 
  protected:

@@ -21,7 +21,7 @@ namespace {
 
 // greet() echoes the cluster and sender IDs in `failure`. It never answers member 7, and answers
 // member 8 with a megabyte.
-class Echo final : public schema::Peer::Server {
+class Echo final : public CancellableServer<schema::Peer> {
  public:
   Echo(coord::rpc::Server::Peer peer, int& pending, int& answered)
       : peer_(peer), pending_(pending), answered_(answered) {}
@@ -35,10 +35,7 @@ class Echo final : public schema::Peer::Server {
     const auto greeting = context.getParams().getGreeting();
     ++pending_;
     KJ_DEFER(--pending_);
-    if (greeting.getFrom() == 7) {
-      context.allowCancellation();
-      co_await kj::Promise<void>(kj::NEVER_DONE);
-    }
+    if (greeting.getFrom() == 7) co_await kj::Promise<void>(kj::NEVER_DONE);
     ++answered_;
     if (greeting.getFrom() == 8) {
       auto text = context.getResults().initFailure(1 << 20);

@@ -6,12 +6,11 @@ namespace coord::service::etcd {
 
 namespace {
 
-class RecordingKv final : public schema::Kv::Server {
+class RecordingKv final : public rpc::CancellableServer<schema::Kv> {
  public:
   RecordingKv(KvClient& client, schema::Kv::Client real) : client_(client), real_(kj::mv(real)) {}
 
   kj::Promise<void> write(WriteContext call) override {
-    call.allowCancellation();
     const auto params = call.getParams();
     client_.seen.writes.push_back(params.getWrites().size());
     auto request = real_.writeRequest();
@@ -21,7 +20,6 @@ class RecordingKv final : public schema::Kv::Server {
   }
 
   kj::Promise<void> read(ReadContext call) override {
-    call.allowCancellation();
     const auto params = call.getParams();
     client_.seen.reads.push_back(params.getReads().size());
     for (const auto one : params.getReads()) client_.seen.counts += one.getCountOnly();

@@ -6,6 +6,30 @@
 # aborts on that). Defining the macro here makes the choice the same everywhere.
 set(COORD_ASIO_DEFINITIONS ASIO_STANDALONE ASIO_HAS_STD_ALIGNED_ALLOC)
 
+# coord_uses_tasks(TARGET PUBLIC|PRIVATE): applies schema/rpc/kj_noexcept.h if the compiler needs it.
+function(coord_uses_tasks target scope)
+  include(CheckCXXSourceCompiles)
+  check_cxx_source_compiles([[
+    #include <coroutine>
+    struct Throws { ~Throws() noexcept(false) {} };
+    struct Task {
+      ~Task() {}
+      struct promise_type {
+        Task get_return_object() { return {}; }
+        std::suspend_never initial_suspend() { return {}; }
+        std::suspend_never final_suspend() noexcept { return {}; }
+        void return_void() {}
+        void unhandled_exception() {}
+      };
+    };
+    Task run(Throws) { co_return; }
+    int main() { run(Throws()); }]] COORD_COROUTINES_TAKE_THROWING_DESTRUCTORS)
+  if(NOT COORD_COROUTINES_TAKE_THROWING_DESTRUCTORS)
+    target_compile_options(${target} ${scope}
+                           "SHELL:-include \"${PROJECT_SOURCE_DIR}/schema/rpc/kj_noexcept.h\"")
+  endif()
+endfunction()
+
 # coord_library(NAME SOURCES a.cc ... DEPS lib ...): the static library of one subfolder.
 # Dependencies are public: what a library may use is decided by the lint test, not hidden here.
 function(coord_library name)

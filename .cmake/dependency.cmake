@@ -19,6 +19,7 @@ add_library(coord STATIC ${sources} ${schema_sources})
 add_library(coord::coord ALIAS coord)
 
 set_target_properties(coord PROPERTIES UNITY_BUILD ON UNITY_BUILD_BATCH_SIZE 12)
+coord_uses_tasks(coord PRIVATE)
 target_compile_features(coord PUBLIC cxx_std_20)
 target_compile_definitions(coord PUBLIC ${COORD_ASIO_DEFINITIONS})
 target_link_libraries(coord PUBLIC CapnProto::capnp-rpc fmt::fmt OpenSSL::SSL OpenSSL::Crypto

@@ -35,7 +35,6 @@ Core::Impl::Impl(CoreOptions options, Restored restored, Instant now)
       handed_out_(restored.applied.index),
       applied_(restored.applied.index),
       log_first_(restored.first_index),
-      promised_until_(options.lease_reads ? now + options.election_timeout_min : now),
       asked_reads_(limits::kReadsWaitingMax, first_request_id(options, restored, now)) {
   // A batch torn by a crash may have left its entries without its hard state. A vote lost with it
   // was never sent, so this member has not voted in that term.
@@ -48,10 +47,9 @@ Core::Impl::Impl(CoreOptions options, Restored restored, Instant now)
     configurations_.append(entry.id.index, std::move(*configuration));
   }
   Follower follower;
-  // A sole voter need not wait for another leader. It waits only for a lease that it may have
-  // granted when the cluster was larger (Raft §6.4.1).
+  // A sole voter need not wait for another leader.
   follower.deadline =
-      decides_alone(configuration(), options_.self) ? promised_until_ : draw_election_deadline();
+      decides_alone(configuration(), options_.self) ? now : draw_election_deadline();
   role_ = follower;
 }
 
@@ -161,8 +159,6 @@ void Core::Impl::on(const PeerClosed& event) {
     if (leader->transfer && leader->transfer->target == event.peer) abort_transfer(*leader);
     return;
   }
-  // Lease reads rely on the full election timeout.
-  if (options_.lease_reads) return;
   Follower* follower = std::get_if<Follower>(&role_);
   if (follower == nullptr) return;
   // Until a leader is known, treat the candidate that this member voted for as the leader.
@@ -247,12 +243,10 @@ CoreStatus Core::Impl::status() const {
                     .configuration_index = configurations_.latest_index(),
                     .transferring_to = {},
                     .uncommitted_bytes = 0,
-                    .lease_end = {},
                     .peers = {}};
   if (const Leader* leader = std::get_if<Leader>(&role_)) {
     if (leader->transfer) status.transferring_to = leader->transfer->target;
     status.uncommitted_bytes = uncommitted_bytes();
-    status.lease_end = lease_end(*leader);
     for (const auto& [id, peer] : leader->peers) {
       status.peers[id] = {
           .match = peer.match(),

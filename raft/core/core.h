@@ -42,13 +42,6 @@ struct CoreOptions {
   // About this much of the committed, applied and durable entries stays in memory for followers
   // that are slightly behind. Older entries are loaded from disk.
   std::size_t cached_log_bytes_max = limits::kInflightBytesMax;
-  // Serves linearizable reads without a heartbeat round while the leader holds a lease: a member
-  // that receives a message from the leader elects no other for an election timeout (Raft §6.4.1).
-  // Assumes that clocks drift apart by at most `clock_drift_percent_max` per election timeout. Must
-  // be set on every member, with the same `election_timeout_min`: a member that waits less can make
-  // the leader's reads stale.
-  bool lease_reads = false;
-  int clock_drift_percent_max = 10;
   // The first campaign after a start raises the term by a random number from 1 to this, so that
   // entries written after a disk was restored from an older copy have terms of their own
   // (old_copies.cc).
@@ -100,8 +93,6 @@ struct CoreStatus {
   Index configuration_index;          // its log index
   MemberId transferring_to;           // leader only: the transfer target, or zero
   std::size_t uncommitted_bytes = 0;  // leader only: log size beyond the commit index
-  // Leader only: when its read lease expires, by its own clock (CoreOptions::lease_reads).
-  std::optional<Instant> lease_end;
   std::map<MemberId, PeerProgress> peers;  // leader only
 };
 

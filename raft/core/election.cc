@@ -12,10 +12,8 @@ void Core::Impl::on(const Message& message, const VoteRequest& request) {
     return;
   }
   // A repeated request from the same candidate is granted again: the first reply may have been
-  // lost. Once a leader is known the term is decided, and no new vote is cast. A higher term, from
-  // any message, does not end the previous leader's lease (Raft §6.4.1).
-  const bool free = hard_state_.vote.is_zero() && leader().is_zero() &&
-                    (request.transfer || now_ >= promised_until_);
+  // lost. Once a leader is known the term is decided, and no new vote is cast.
+  const bool free = hard_state_.vote.is_zero() && leader().is_zero();
   const bool granted = (free || hard_state_.vote == message.from) && is_up_to_date(request.last);
   if (!granted) {
     reply(message, refusal(/*pre_vote=*/false, request.last));
@@ -99,7 +97,6 @@ void Core::Impl::on(const Message& message, const TimeoutNow&) {
 }
 
 bool Core::Impl::sticks_to_leader() const {
-  if (now_ < promised_until_) return true;
   if (const Follower* follower = std::get_if<Follower>(&role_)) {
     return !follower->leader.is_zero() && follower->heard &&
            now_ - *follower->heard < options_.election_timeout_min;

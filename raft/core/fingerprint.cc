@@ -146,12 +146,6 @@ class RoleFingerprint {
     fingerprint_.add(leader.transfer ? leader.transfer->target : MemberId{});
     if (leader.transfer) fingerprint_.add_until(leader.transfer->deadline);
     fingerprint_.add(std::uint64_t{leader.voted_out});
-    fingerprint_.add(leader.round_starts.size());
-    for (const Leader::RoundStart& start : leader.round_starts) {
-      fingerprint_.add(start.round);
-      fingerprint_.add_since(start.at);
-    }
-    fingerprint_.add(std::uint64_t{leader.lease_void});
   }
 
  private:
@@ -200,7 +194,6 @@ std::uint64_t Core::Impl::fingerprint() const {
     fingerprint.add(installing_->last);
     fingerprint.add_text(encode(installing_->configuration).view());
   }
-  fingerprint.add_until(promised_until_);
   fingerprint.add(role_.index());
   std::visit(RoleFingerprint(fingerprint, durability_.newest()), role_);
   asked_reads_.add_to(fingerprint);

@@ -13,7 +13,6 @@ bool Core::Impl::follow(const Message& message) {
   if (follower != nullptr && !follower->leader.is_zero() && follower->leader != message.from) {
     return false;
   }
-  if (options_.lease_reads) promised_until_ = now_ + options_.election_timeout_min;
   if (follower == nullptr) {
     become_follower(term(), message.from);
     return true;

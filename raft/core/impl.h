@@ -194,9 +194,7 @@ class Core::Impl {
   // --- read_index.cc ---
   void on(const Message& message, const ReadIndexRequest& request);
   void on(const Message& message, const ReadIndexReply& reply);
-  void begin_round(Leader& leader);
   void start_read_round(Leader& leader);
-  std::optional<Instant> lease_end(const Leader& leader) const;
   Round quorum_round(const Leader& leader) const;
   void answer(const LeaderReads::Ready& reads);
   void count_acknowledgements(Leader& leader);
@@ -230,9 +228,6 @@ class Core::Impl {
   Index held_by_all_{};
   // The snapshot being installed. No committed entries are output until that is done.
   std::optional<SnapshotReceived> installing_;
-  // With lease reads: this member helps elect no other leader until then. It outlasts the term in
-  // which it was set. At startup it covers any lease granted before the restart.
-  Instant promised_until_;
 
   Role role_;
   AskedReads asked_reads_;

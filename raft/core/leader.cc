@@ -211,7 +211,7 @@ void Core::Impl::leader_tick(Leader& leader) {
     held = std::min(held, match_of(leader, member));
   }
   held_by_all_ = std::max(held_by_all_, held);
-  begin_round(leader);
+  ++leader.round;
   drop_departed_peers(leader);
   if (leader.transfer) send_timeout_now(leader);
   for (auto& [id, peer] : leader.peers) {

@@ -1,17 +1,9 @@
 // Linearizable reads without the log (Raft §6.4).
-#include <algorithm>
-#include <iterator>
 #include <utility>
 
 #include "raft/core/impl.h"
 
 namespace coord::raft {
-
-namespace {
-// Round start times kept for the lease. A lease from an older round has expired, unless a thousand
-// rounds fit into one round trip.
-constexpr std::size_t kRoundStartsMax = 1024;
-}  // namespace
 
 void Core::Impl::on(const Read& event) {
   const bool taken = [&] {
@@ -43,11 +35,7 @@ void Core::Impl::on(const Message& message, const ReadIndexReply& reply) {
 void Core::Impl::start_read_round(Leader& leader) {
   // Before its first commit a leader may not know of everything that is committed (Raft §6.4).
   if (!leader.confirmed || !leader.reads.want_round()) return;
-  if (const auto end = lease_end(leader); end && now_ < *end) {
-    answer(leader.reads.take_waiting(commit_));
-    return;
-  }
-  begin_round(leader);
+  ++leader.round;
   leader.reads.start(leader.round, commit_);
   for (auto& [id, peer] : leader.peers) {
     if (configuration().is_voter(id)) send_heartbeat(leader, id, peer, leader.round);
@@ -66,27 +54,6 @@ Round Core::Impl::quorum_round(const Leader& leader) const {
 void Core::Impl::count_acknowledgements(Leader& leader) {
   if (!leader.confirmed || leader.reads.size() == 0) return;
   answer_reads(leader, quorum_round(leader));
-}
-
-void Core::Impl::begin_round(Leader& leader) {
-  ++leader.round;
-  if (!options_.lease_reads) return;
-  leader.round_starts.push_back({leader.round, now_});
-  if (leader.round_starts.size() > kRoundStartsMax) leader.round_starts.pop_front();
-}
-
-// A member that acknowledged a round helps elect no other leader for an election timeout. That
-// counts from when it received the round, which is no earlier than the round's start (Raft §6.4.1).
-std::optional<Instant> Core::Impl::lease_end(const Leader& leader) const {
-  if (!options_.lease_reads || leader.lease_void) return std::nullopt;
-  const auto& starts = leader.round_starts;
-  const auto behind = std::upper_bound(
-      starts.begin(), starts.end(), quorum_round(leader),
-      [](Round round, const Leader::RoundStart& start) { return round < start.round; });
-  if (behind == starts.begin()) return std::nullopt;
-  const Duration lease =
-      options_.election_timeout_min * (100 - options_.clock_drift_percent_max) / 100;
-  return std::prev(behind)->at + lease;
 }
 
 void Core::Impl::answer_reads(Leader& leader, Round round) {

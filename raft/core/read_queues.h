@@ -37,8 +37,6 @@ class LeaderReads {
   void start(Round round, Index commit);
   // Every round up to `round` was acknowledged by a majority.
   std::vector<Ready> acknowledged(Round round);
-  // Takes the reads that wait for a round to start, to serve them under the lease.
-  Ready take_waiting(Index commit);
   // Takes all reads, to refuse them.
   std::vector<Asker> drain();
   std::size_t size() const { return size_; }

@@ -1,7 +1,6 @@
 // Per-role state. A role change discards the previous role's data.
 #pragma once
 
-#include <deque>
 #include <map>
 #include <optional>
 #include <set>
@@ -70,16 +69,6 @@ struct Leader {
   // This member is not a voter in the committed configuration. It steps down as soon as it has sent
   // the new commit index (Raft §4.2.2).
   bool voted_out = false;
-  // Start times of rounds, kept only for lease reads. The lease from an acknowledged round counts
-  // from the round's start.
-  struct RoundStart {
-    Round round;
-    Instant at;
-  };
-  std::deque<RoundStart> round_starts;
-  // TimeoutNow was sent. Its campaign overrides stickiness and the message may arrive at any time,
-  // so there is no lease for the rest of this term (Raft §6.4.1).
-  bool lease_void = false;
 };
 
 using Role = std::variant<Follower, PreCandidate, Candidate, Leader>;

@@ -44,7 +44,6 @@ MemberId Core::Impl::best_transfer_target(const Leader& leader) const {
 void Core::Impl::send_timeout_now(Leader& leader) {
   const auto peer = leader.peers.find(leader.transfer->target);
   if (peer == leader.peers.end() || peer->second.match() < log_.last_index()) return;
-  leader.lease_void = true;
   send(leader.transfer->target, term(), TimeoutNow{});
 }
 

@@ -57,7 +57,6 @@ bool quorums_intersect(const raft::Configuration& one, const raft::Configuration
 
 Checker::Checker(const Swarm& swarm)
     : base_(swarm.base),
-      lease_reads_(swarm.core.lease_reads),
       election_timeout_min_(swarm.core.election_timeout_min),
       heartbeat_interval_(swarm.core.heartbeat_interval),
       reference_(swarm.base, swarm.configuration) {
@@ -490,23 +489,19 @@ void Checker::learn_commit(MemberId id, Term term, Index commit,
   }
 }
 
-void Checker::check_outgoing(const Message& message, const raft::Core& core, Instant clock) {
+void Checker::check_outgoing(const Message& message, const raft::Core& core) {
   const Member& member = members_[message.from.value()];
   if (const auto* reply = std::get_if<raft::VoteReply>(&message.body)) {
     if (reply->pre_vote) return;
     if (reply->granted) {
       check_vote(message.from, message.term, message.to);
-      check_lease_vote(message.from, message.to, message.term, clock);
     } else {
       check_refusal(message, core.status());
     }
   } else if (const auto* request = std::get_if<raft::VoteRequest>(&message.body)) {
     if (request->pre_vote) return;
     check_vote(message.from, message.term, message.from);
-    Campaign& campaign = campaigns_[{message.from, message.term}];
-    campaign.last = request->last;
-    campaign.transfer = request->transfer;
-    check_lease_vote(message.from, message.from, message.term, clock);
+    campaigns_[{message.from, message.term}].last = request->last;
   } else if (const auto* append = std::get_if<raft::AppendReply>(&message.body)) {
     check_search(message, *append);
     if (!append->accepted) return;
@@ -568,22 +563,10 @@ void Checker::check_refusal(const Message& reply, const raft::CoreStatus& voter)
   // The reply may also belong to an earlier campaign.
   if (campaign == campaigns_.end() || !campaign->second.heard_by.contains(voter.self)) return;
   const bool owed = voter.term == reply.term && voter.vote.is_zero() &&
-                    campaign->second.last >= voter.last && !leaders_.contains(voter.term) &&
-                    !lease_reads_;
+                    campaign->second.last >= voter.last && !leaders_.contains(voter.term);
   if (owed) {
     violated("member {} refuses its vote to {} in term {} without a reason", voter.self, reply.to,
              reply.term);
-  }
-}
-
-// With read leases, a member that has followed a leader must not vote for another for one election
-// timeout by its own clock, even across a restart, except in a leadership transfer (Raft §6.4.1).
-void Checker::check_lease_vote(MemberId voter, MemberId candidate, Term term, Instant clock) const {
-  if (!lease_reads_ || campaigns_.at({candidate, term}).transfer) return;
-  const Duration silence = confirmations_.silence(voter, term, clock);
-  if (silence < election_timeout_min_) {
-    violated("member {} votes for {} in term {}, and followed a leader of an earlier one {} ms ago",
-             voter, candidate, term, silence / milliseconds(1));
   }
 }
 
@@ -639,7 +622,6 @@ void Checker::read_answered(const Read& read, const raft::CoreStatus& member, In
     violated("a read is answered as of {}, when it was asked {} was committed", answer,
              read.committed);
   }
-  if (lease_reads_) return;
   Instant confirmed = confirmations_.anyone_confirmed();
   // A leader that kept its term confirmed the read itself; in a cluster of one, immediately.
   if (member.role == raft::RoleName::kLeader && member.term == read.leads) {

@@ -67,26 +67,22 @@ class Checker {
   void followed(MemberId id, MemberId leader, Term term, Instant sent, Instant clock) {
     confirmations_.heard(id, leader, term, sent, clock);
   }
-  // Whether the member may ignore candidates: it has followed a leader recently, or may be bound by
-  // a leader's read lease.
+  // Whether the member may ignore candidates: it has followed a leader recently.
   bool may_ignore_candidates(MemberId id, Instant clock) const {
-    return lease_reads_ ||
-           confirmations_.silence(id, Term(UINT64_MAX), clock) < election_timeout_min_;
+    return confirmations_.silence(id, clock) < election_timeout_min_;
   }
   // The member, as leader of that term, received a follower's reply.
   void answered(MemberId id, MemberId follower, Term term, Instant clock) {
     confirmations_.answered(id, follower, term, clock);
   }
-  // The latest time such that a quorum has accepted messages that the leader sent then or later.
-  Instant confirmed(MemberId leader) const { return confirmations_.confirmed(leader); }
   // The member has run all timers that were due by its clock (CheckQuorum, Raft §6.2).
   void after_turn(const raft::CoreStatus& now, Instant clock);
   // The leader, whose status before the call is given, accepted a membership change.
   void change_accepted(const raft::CoreStatus& leader, const raft::Configuration& target,
                        Instant clock) const;
-  // The member sends a message. Checks that what it acknowledges is durable, that a vote violates
-  // no read lease, and that a refused vote has a reason.
-  void check_outgoing(const raft::Message& message, const raft::Core& core, Instant clock);
+  // The member sends a message. Checks that what it acknowledges is durable, and that a refused
+  // vote has a reason.
+  void check_outgoing(const raft::Message& message, const raft::Core& core);
 
   // --- Clients ---
   // The newest index that anyone knows to be committed.
@@ -167,19 +163,16 @@ class Checker {
   void check_vote(MemberId from, Term term, MemberId vote);
   void check_transfer_target(MemberId successor, const raft::CoreStatus& leader) const;
   void check_refusal(const raft::Message& reply, const raft::CoreStatus& voter) const;
-  void check_lease_vote(MemberId voter, MemberId candidate, Term term, Instant clock) const;
   bool was_elected(MemberId id, Term term) const;
 
   const raft::LogId base_;
-  const bool lease_reads_;
   const Duration election_timeout_min_;
   const Duration heartbeat_interval_;
   std::array<Member, kMembersMax> members_;  // by id
   std::map<Term, MemberId> leaders_;
   std::map<std::pair<MemberId, Term>, MemberId> votes_;
   struct Campaign {
-    raft::LogId last;       // the candidate's
-    bool transfer = false;  // part of a leadership transfer
+    raft::LogId last;  // the candidate's
     std::set<MemberId> heard_by;
   };
   std::map<std::pair<MemberId, Term>, Campaign> campaigns_;

@@ -28,7 +28,7 @@ void Confirmations::heard(MemberId follower, MemberId leader, Term term, Instant
   Heard& heard = heard_[leader.value()][follower.value()];
   // Messages may overtake each other, and a member that restarts may have lost the newest term.
   if (heard.term < term || (heard.term == term && heard.sent < sent)) heard = {term, sent};
-  followed_[follower.value()] = {term, clock};
+  followed_[follower.value()] = clock;
 }
 
 void Confirmations::answered(MemberId leader, MemberId follower, Term term, Instant clock) {
@@ -60,10 +60,9 @@ Instant Confirmations::anyone_confirmed() const {
   return *std::max_element(confirmed_.begin(), confirmed_.end());
 }
 
-Duration Confirmations::silence(MemberId member, Term before, Instant clock) const {
-  const Followed& followed = followed_[member.value()];
-  if (followed.term.is_zero() || followed.term >= before) return Duration::max();
-  return clock - followed.clock;
+Duration Confirmations::silence(MemberId member, Instant clock) const {
+  const std::optional<Instant>& followed = followed_[member.value()];
+  return followed ? clock - *followed : Duration::max();
 }
 
 }  // namespace coord::sim

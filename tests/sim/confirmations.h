@@ -1,10 +1,11 @@
 // Tracks which messages each follower has accepted from each leader, and which replies the leader
-// has received. ReadIndex, read leases and CheckQuorum depend on that (Raft §6.2, §6.4). It counts
+// has received. ReadIndex and CheckQuorum depend on that (Raft §6.2, §6.4). It counts
 // actual messages, not the core's round numbers: a reply to an older message may carry any number,
 // and confirms nothing.
 #pragma once
 
 #include <array>
+#include <optional>
 
 #include "raft/core/configuration.h"
 #include "tests/sim/stage.h"
@@ -24,8 +25,8 @@ class Confirmations {
   // that it sent then or later.
   Instant confirmed(MemberId leader) const { return confirmed_[leader.value()]; }
   Instant anyone_confirmed() const;
-  // How long ago, by its own clock, the member followed a leader of a term before this one.
-  Duration silence(MemberId member, Term before, Instant clock) const;
+  // How long ago, by its own clock, the member followed a leader.
+  Duration silence(MemberId member, Instant clock) const;
   // How long ago, by its own clock, the leader last had replies from a quorum. A voter that has not
   // replied in this term since `without` counts as having replied then.
   Duration unanswered(MemberId leader, Term term, const raft::Configuration& configuration,
@@ -36,11 +37,6 @@ class Confirmations {
     Term term;
     Instant sent{};
   };
-  struct Followed {
-    Term term;
-    Instant clock{};
-  };
-
   struct Answered {
     Term term;
     Instant clock{};
@@ -48,7 +44,7 @@ class Confirmations {
 
   std::array<std::array<Heard, kMembersMax>, kMembersMax> heard_{};        // [leader][follower]
   std::array<std::array<Answered, kMembersMax>, kMembersMax> answered_{};  // likewise
-  std::array<Followed, kMembersMax> followed_{};
+  std::array<std::optional<Instant>, kMembersMax> followed_{};
   std::array<Instant, kMembersMax> confirmed_{};
 };
 

@@ -60,8 +60,6 @@ std::string_view to_string(Situation situation) {
       return "a snapshot was installed";
     case Situation::kSnapshotAmidAppends:
       return "a snapshot was installed and the log was kept";
-    case Situation::kLeaseRead:
-      return "a cluster with read leases made progress";
     case Situation::kRemovedMemberRefused:
       return "a member unaware of its removal was refused";
     case Situation::kQuorumLost:

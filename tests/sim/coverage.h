@@ -31,7 +31,6 @@ enum class Situation : std::uint8_t {
   kSnapshotStale,
   kSnapshotInstalled,
   kSnapshotAmidAppends,
-  kLeaseRead,
   kRemovedMemberRefused,
   kDiskTooSlowToLead,
   kConnectionCloseHint,

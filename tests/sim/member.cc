@@ -51,9 +51,7 @@ Member::Member(Stage& stage, Checker& checker, Observer& observer, MemberId id)
   Prng& rng = stage_.clock_rng;
   clock_offset_ = seconds(rng.below(1000));
   const std::uint64_t drift = stage_.swarm.clock_drift;
-  const bool extreme = stage_.swarm.extreme_clocks;
-  clock_rate_ = static_cast<std::int64_t>(
-      1000 - drift + (extreme ? rng.below(2) * 2 * drift : rng.below(2 * drift + 1)));
+  clock_rate_ = static_cast<std::int64_t>(1000 - drift + rng.below(2 * drift + 1));
   if (!stage_.swarm.base.index.is_zero()) {
     files_.put(log_options().directory / raft::segment_name(1),
                segment_after(stage_.swarm.base, id_, log_options().first_segment_bytes));
@@ -426,7 +424,6 @@ void Member::check_after_events(int events) {
   raft::CoreStatus status = node_->status();
   checker_.after_event(node_->core(), status, before_, stage_.now);
   check_bounds(status);
-  check_lease(status);
   if (status.term != before_.term || status.transferring_to != before_.transferring_to) {
     transferring_since_ = local();
   }
@@ -458,18 +455,6 @@ void Member::check_reads() const {
     return;
   }
   violated("member {} is the only voter, and {} reads are still waiting", id_, reads_waiting_);
-}
-
-// A lease starts when the leader sent the messages that a quorum accepted, and must allow for clock
-// drift (Raft §6.4.1).
-void Member::check_lease(const raft::CoreStatus& status) const {
-  if (!status.lease_end || stage_.healed) return;
-  const raft::CoreOptions& options = stage_.swarm.core;
-  const Instant most = local(checker_.confirmed(id_)) +
-                       options.election_timeout_min * (100 - options.clock_drift_percent_max) / 100;
-  if (*status.lease_end <= most) return;
-  violated("member {} relies on its lease for {} us too long", id_,
-           (*status.lease_end - most) / microseconds(1));
 }
 
 // A leader's uncommitted bytes are bounded.

@@ -29,7 +29,7 @@ class Member final : private raft::PeerLinks,
     virtual void on_applied(Member& member, raft::LogId id, const Answer& answer) = 0;
     // A snapshot replaced the entries through that index, so on_applied() is not called for them.
     virtual void on_skipped_by_snapshot(Member& member, Index through) = 0;
-    virtual void on_leads(Member& member, Term term) = 0;
+    virtual void on_leads(Term term) = 0;
     // A message was refused because its sender had been removed from the cluster.
     virtual void on_refused(MemberId removed) = 0;
     // The process exited: its disk failed, or it was removed from the cluster.
@@ -89,8 +89,6 @@ class Member final : private raft::PeerLinks,
   bool is(Life life) const { return (node_ || opening_) && life_ == life; }
   const raft::Node& node() const { return *node_; }
   raft::RoleName role() const { return node_->role(); }
-  // Whether it would answer a read under its lease right now.
-  bool may_read_under_lease() const;
   raft::testing::FaultFileSystem& files() { return files_; }
   std::uint64_t wall_clock() const;
   void jump_wall_clock(Duration by) { wall_offset_ += by; }
@@ -133,7 +131,6 @@ class Member final : private raft::PeerLinks,
   void step(Event event);
   void check_after_events(int events);
   void check_bounds(const raft::CoreStatus& status) const;
-  void check_lease(const raft::CoreStatus& status) const;
   void check_transfer_timeout() const;
   void check_reads() const;
   void cover(const raft::CoreStatus& status);

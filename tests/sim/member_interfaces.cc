@@ -11,7 +11,7 @@ namespace coord::sim {
 
 void Member::send(std::vector<raft::Message> messages) {
   for (const raft::Message& message : messages) {
-    checker_.check_outgoing(message, node_->core(), local());
+    checker_.check_outgoing(message, node_->core());
     ++stage_.messages;
     if (const auto* append = std::get_if<raft::AppendRequest>(&message.body)) {
       if (append->entries.empty()) stage_.reached(Situation::kProbeWhileReplicating);
@@ -43,7 +43,7 @@ void Member::on_fact(const raft::Fact& fact) {
   if (stage_.trace.keeps_text()) stage_.log_event("[{}]   {}", id_, raft::describe(fact));
   if (const auto* leader = std::get_if<raft::BecameLeader>(&fact)) {
     checker_.leads(id_, leader->term, local());
-    observer_.on_leads(*this, leader->term);
+    observer_.on_leads(leader->term);
     if (before_.configuration.is_joint()) stage_.reached(Situation::kJointElection);
   } else if (const auto* down = std::get_if<raft::SteppedDown>(&fact)) {
     const bool told = node_->term() != down->term;
@@ -94,11 +94,6 @@ Status Member::transfer(MemberId target) {
   check_after_events(1);
   request_turn();
   return accepted;
-}
-
-bool Member::may_read_under_lease() const {
-  return node_ && before_.role == raft::RoleName::kLeader && before_.lease_end &&
-         local() < *before_.lease_end;
 }
 
 void Member::read_barrier(std::function<void(Status)> done) {

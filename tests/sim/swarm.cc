@@ -122,19 +122,6 @@ void draw_clients(Prng& prng, Swarm& swarm) {
   swarm.probe_every = between(prng, milliseconds(5), milliseconds(150));
 }
 
-// A lease that expires too late only shows if a new leader is elected as early as possible, while
-// clients still read from the old one.
-void draw_tight_lease(Prng& prng, Swarm& swarm) {
-  swarm.clock_drift = 47;  // the most that the core assumes
-  swarm.extreme_clocks = true;
-  swarm.core.heartbeat_interval = swarm.core.election_timeout_min / 3;
-  swarm.core.election_timeout_max = swarm.core.election_timeout_min + milliseconds(5);
-  swarm.partition_every = between(prng, milliseconds(200), milliseconds(1500));
-  swarm.delay_mean = std::min<Duration>(swarm.delay_mean, milliseconds(5));
-  swarm.sync_mean = std::min<Duration>(swarm.sync_mean, milliseconds(2));
-  swarm.probe_every = milliseconds(5);
-}
-
 void draw_operator(Prng& prng, Swarm& swarm) {
   if (prng.chance(1, 4)) swarm.transfer_every = between(prng, milliseconds(200), seconds(4));
   if (prng.chance(2, 3)) {
@@ -157,13 +144,6 @@ void draw_operator(Prng& prng, Swarm& swarm) {
   // joining member starts with an empty log.
   if (changes && swarm.damage_every == Duration(0) && swarm.base.index.is_zero()) {
     swarm.change_every = every;
-  }
-  if (prng.chance(1, 5)) {
-    swarm.core.lease_reads = true;
-    // Two clocks that drift this much in opposite directions are still within the core's
-    // assumption.
-    swarm.clock_drift = std::min<std::uint64_t>(swarm.clock_drift, 40);
-    if (prng.chance(1, 2)) draw_tight_lease(prng, swarm);
   }
 }
 
@@ -342,7 +322,6 @@ std::string describe(const Swarm& swarm) {
   text += swarm.closes_connections ? "close connections on exit" : "exit silently";
   text += every("crash", swarm.crash_every) + rate("crash in writes", swarm.crash_in_write) +
           every("pause", swarm.pause_every) + rate("drift", swarm.clock_drift) +
-          (swarm.extreme_clocks ? ", extreme clocks" : "") +
           every("wall clock jumps", swarm.wall_jump_every);
   text += every("change", swarm.change_every) + every("transfer", swarm.transfer_every);
   if (swarm.log_bytes_kept != limits::kLogBytesKept) {
@@ -350,7 +329,6 @@ std::string describe(const Swarm& swarm) {
                         swarm.log_bytes_kept, ms(swarm.snapshot_mean), swarm.snapshots.chunk_bytes);
     text += rate("leaders unseated", swarm.unseated_leaders);
   }
-  if (swarm.core.lease_reads) text += ", reads under a lease";
   if (swarm.turn_max > Duration(0)) text += fmt::format(", turns {:.3f} ms", ms(swarm.turn_max));
   text += fmt::format(
       "\n  core: append {} bytes, window {}, cache {}, uncommitted {}, unapplied {}",

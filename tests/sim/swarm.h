@@ -84,7 +84,6 @@ struct Swarm {
   Duration pause_every{0};
   Duration pause_max = seconds(2);
   std::uint64_t clock_drift = 0;  // in 1/1000, either way
-  bool extreme_clocks = false;    // each clock drifts by the maximum
   Duration wall_jump_every{0};    // consensus must not depend on the wall clock
   Duration turn_max{0};           // outputs are taken this much later than events are stepped
 

@@ -54,7 +54,6 @@ void World::run() {
   expect_quiet(members_.size());
   expect_stable_with_deaf_member();
   clients_.check_history();
-  if (stage_.swarm.core.lease_reads) stage_.reached(Situation::kLeaseRead);
 }
 
 void World::process_one() {
@@ -129,14 +128,7 @@ void World::on_skipped_by_snapshot(Member& member, Index through) {
   clients_.skipped_by_snapshot(member, through);
 }
 
-void World::on_leads(Member& member, Term term) {
-  for (const auto& other : members_) {
-    // A late vote may still elect the leader of a term that others have left behind.
-    if (other->may_read_under_lease() && other->node().term() < term) {
-      violated("member {} leads term {} while member {} may still answer reads under its lease",
-               member.id(), term, other->id());
-    }
-  }
+void World::on_leads(Term term) {
   nemesis_.leads(term);
 }
 

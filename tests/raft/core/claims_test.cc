@@ -186,25 +186,21 @@ TEST(Claim, NoTwoMajoritiesDuringAChange) {
 
 // A linearizable read sees every write that was acknowledged before it began (§6.4).
 TEST(Claim, ReadsAreLinearizable) {
-  for (const bool leases : {false, true}) {
-    for (std::uint64_t seed = 0; seed < kSeeds; ++seed) {
-      Prng prng(seed);
-      Cluster::Options options = random_options(prng);
-      options.core.lease_reads = leases;
-      Cluster cluster(options);
-      std::size_t answered = 0;
-      for (int i = 0; i < 40; ++i) {
-        run_random_commands(cluster, prng, 4);
-        for (int member = 1; member <= cluster.size(); ++member) {
-          cluster.step(member, Read{ReadId(1000 + static_cast<std::uint64_t>(i))});
-        }
-      }
-      ASSERT_EQ(recover(cluster), "");
+  for (std::uint64_t seed = 0; seed < kSeeds; ++seed) {
+    Prng prng(seed);
+    Cluster cluster(random_options(prng));
+    std::size_t answered = 0;
+    for (int i = 0; i < 40; ++i) {
+      run_random_commands(cluster, prng, 4);
       for (int member = 1; member <= cluster.size(); ++member) {
-        answered += cluster.reads(member).size();
+        cluster.step(member, Read{ReadId(1000 + static_cast<std::uint64_t>(i))});
       }
-      EXPECT_GT(answered, 0u);
     }
+    ASSERT_EQ(recover(cluster), "");
+    for (int member = 1; member <= cluster.size(); ++member) {
+      answered += cluster.reads(member).size();
+    }
+    EXPECT_GT(answered, 0u);
   }
 }
 

@@ -195,8 +195,7 @@ std::ostream& operator<<(std::ostream& out, const Setup& setup) {
   return out << setup.voters << " voters, " << setup.learners << " learners, " << setup.joining
              << " joining" << (setup.fast_disk ? ", fast disk" : "")
              << (setup.fast_snapshots ? ", fast snapshots" : "")
-             << (setup.fast_installs ? ", fast installs" : "") << (setup.leases ? ", leases" : "")
-             << (setup.small ? ", small" : "");
+             << (setup.fast_installs ? ", fast installs" : "") << (setup.small ? ", small" : "");
 }
 
 Cluster::Options options_of(const Setup& setup) {
@@ -209,7 +208,6 @@ Cluster::Options options_of(const Setup& setup) {
   options.fast_snapshots = setup.fast_snapshots;
   options.fast_installs = setup.fast_installs;
   options.fail_test = false;
-  options.core.lease_reads = setup.leases;
   if (setup.small) {
     options.core.append_bytes_max = 150;
     options.core.inflight_appends_max = 2;

@@ -58,7 +58,6 @@ struct Setup {
   bool fast_disk = false;
   bool fast_snapshots = false;
   bool fast_installs = false;
-  bool leases = false;
   bool small = false;  // appends, windows and memory
 };
 std::ostream& operator<<(std::ostream& out, const Setup& setup);

@@ -41,7 +41,6 @@ Setup any_setup() {
   setup.fast_disk = flag();
   setup.fast_snapshots = flag();
   setup.fast_installs = flag();
-  setup.leases = flag();
   setup.small = flag();
   return setup;
 }

@@ -160,7 +160,6 @@ COORD_PROPERTY(ValidationProperty, ArbitraryMessages_NeverBreakInvariants, kCase
   Cluster::Options options;
   options.fast_disk = *rc::gen::arbitrary<bool>();
   options.core.cached_log_bytes_max = *rc::gen::element<std::size_t>(0, 1000);
-  options.core.lease_reads = *rc::gen::arbitrary<bool>();
   options.fail_test = false;
   Cluster cluster(options);
   if (options.fast_disk && *rc::gen::arbitrary<bool>()) cluster.elect(2);

@@ -6,7 +6,7 @@
 #include <algorithm>
 
 #include "client/lib/convert.h"
-#include "raft/base/limits.h"
+#include "schema/limits.h"
 #include "schema/rpc/tls/tls.h"
 
 namespace coord::internal {

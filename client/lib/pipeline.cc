@@ -3,7 +3,7 @@
 #include <algorithm>
 
 #include "client/lib/calls.h"
-#include "raft/base/limits.h"
+#include "schema/limits.h"
 
 namespace coord::internal {
 namespace {

@@ -3,7 +3,7 @@
 #include <vector>
 
 #include "client/lib/convert.h"
-#include "raft/base/limits.h"
+#include "schema/limits.h"
 
 namespace coord::internal {
 namespace {

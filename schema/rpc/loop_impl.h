@@ -19,6 +19,7 @@
 #include "schema/rpc/loop.h"
 #include "schema/rpc/mailbox.h"
 #include "schema/rpc/net/buffers.h"
+#include "schema/rpc/net/network.h"
 #include "schema/rpc/sync.h"
 
 namespace coord::rpc {
@@ -61,7 +62,7 @@ class Loop::Impl final : public kj::EventPort {
   const DurationHistogram& turn_durations() const { return turn_durations_; }
 
   BusyPoll busy_poll;
-  BlockPool read_blocks{limits::kStreamReadBuffer, 4};
+  BlockPool read_blocks{kStreamReadBuffer, 4};
   BlockPool write_blocks{16 * limits::kKiB, 256};
   kj::Own<kj::Network> network;
 

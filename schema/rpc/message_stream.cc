@@ -104,7 +104,7 @@ void MessageStream::admit() {
 
 bool MessageStream::blocked() const {
   if (ours_ == nullptr) return other_writes_ > 0;
-  return ours_->unsent_bytes() > limits::kStreamWriteBufferMax;
+  return ours_->unsent_bytes() > kStreamWriteBufferMax;
 }
 
 Task<void> MessageStream::until_written() {

@@ -8,10 +8,10 @@
 #include <string_view>
 #include <utility>
 
-#include "raft/base/limits.h"
 #include "service/api/calls.h"
 #include "service/api/connection.h"
 #include "service/state/access_control.h"
+#include "service/state/limits.h"
 #include "service/state/printable.h"
 
 namespace coord::service {

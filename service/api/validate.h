@@ -8,10 +8,10 @@
 #include <cstddef>
 #include <string_view>
 
-#include "raft/base/limits.h"
 #include "raft/base/result.h"
 #include "raft/base/types.h"
 #include "schema/coord.capnp.h"
+#include "schema/limits.h"
 #include "service/replica/request_limits.h"
 #include "service/state/state.h"
 

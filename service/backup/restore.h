@@ -20,9 +20,9 @@
 #include <map>
 #include <string>
 
-#include "raft/base/limits.h"
 #include "raft/base/result.h"
 #include "raft/base/types.h"
+#include "schema/limits.h"
 #include "service/backup/backup_file.h"
 
 namespace coord::service {

@@ -7,8 +7,8 @@
 #include <utility>
 #include <vector>
 
-#include "raft/base/limits.h"
 #include "schema/codec.h"
+#include "schema/limits.h"
 
 namespace coord::service::etcd {
 

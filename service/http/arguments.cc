@@ -7,8 +7,8 @@
 #include <nlohmann/json.hpp>
 #include <utility>
 
-#include "raft/base/limits.h"
 #include "raft/base/text.h"
+#include "schema/limits.h"
 #include "service/http/wire/syntax.h"
 #include "service/state/printable.h"
 

@@ -7,7 +7,7 @@
 #include <ctime>
 #include <utility>
 
-#include "raft/base/limits.h"
+#include "schema/limits.h"
 
 namespace coord::service::http {
 

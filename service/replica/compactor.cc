@@ -6,6 +6,7 @@
 
 #include "service/replica/cluster_clock.h"
 #include "service/replica/commands.h"
+#include "service/state/limits.h"
 
 namespace coord::service {
 
@@ -168,10 +169,9 @@ void Compactor::advance() {
                                  static_cast<double>(options_.rate_max));
   allowance_ += rate * seconds_of(since);
   // The allowance may go negative, so the last part of a backlog is not delayed.
-  while (proposed_ < compact_to && in_flight_.size() < limits::kCompactCommandsMax &&
-         allowance_ > 0) {
-    const CompactionStep step = state_.compaction_step(
-        proposed_, compact_to, limits::kCompactDeletesMax, limits::kCompactBytesMax);
+  while (proposed_ < compact_to && in_flight_.size() < kCompactCommandsMax && allowance_ > 0) {
+    const CompactionStep step =
+        state_.compaction_step(proposed_, compact_to, limits::kCompactDeletesMax, kCompactBytesMax);
     allowance_ -= static_cast<double>(step.compact_to - proposed_ + step.deletes);
     proposed_ = step.compact_to;
     tasks_.add(propose(step.compact_to));

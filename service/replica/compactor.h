@@ -30,6 +30,12 @@
 
 namespace coord::service {
 
+// One compaction command covers limits::kCompactDeletesMax deletes and about this many bytes of
+// changes, but at least one whole revision.
+inline constexpr std::uint64_t kCompactBytesMax = limits::kMiB / 2;
+// Compaction commands that may be proposed but not yet applied.
+inline constexpr std::size_t kCompactCommandsMax = 8;
+
 struct CompactorOptions {
   // Keep history for this long, and at least this many revisions ...
   Duration keep = std::chrono::hours(1);

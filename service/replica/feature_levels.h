@@ -19,8 +19,8 @@
 #include <string_view>
 #include <vector>
 
-#include "raft/base/limits.h"
 #include "raft/node/node.h"
+#include "schema/limits.h"
 #include "schema/rpc/task.h"
 #include "service/replica/clock.h"
 #include "service/replica/commands.h"

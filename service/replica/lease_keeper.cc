@@ -82,12 +82,12 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
   kj::Promise<Result<std::vector<Renewal>>> renew(std::vector<LeaseId> leases, Pace pace) {
     if (shut_down_) return Result<std::vector<Renewal>>(shutting_down());
     if (leases.empty()) return Result<std::vector<Renewal>>(std::vector<Renewal>());
-    if (leases.size() > limits::kRenewalsMax) {
+    if (leases.size() > kRenewalsMax) {
       return Result<std::vector<Renewal>>(make_error(ErrorCode::kTooManyOperations,
                                                      "{} renewals in one call, {} are allowed",
-                                                     leases.size(), limits::kRenewalsMax));
+                                                     leases.size(), kRenewalsMax));
     }
-    if (batch_.leases.size() + leases.size() > limits::kRenewalsMax) send_renewals();
+    if (batch_.leases.size() + leases.size() > kRenewalsMax) send_renewals();
     const Instant now = from_kj(timer_.now());
     Instant due = now + options_.batch_delay_max;
     for (const LeaseId lease : leases) {

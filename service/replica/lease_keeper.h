@@ -33,6 +33,11 @@
 
 namespace coord::service {
 
+// Leases that one command renews, or expires.
+inline constexpr std::size_t kRenewalsMax = 4096;
+inline constexpr std::size_t kExpireBatchMax = 256;
+static_assert(kRenewalsMax * 8 < limits::kEntryBytesMax);
+
 struct LeaseKeeperOptions {
   // Renewals are batched for at most min(TTL/10, this).
   Duration batch_delay_max = milliseconds(100);
@@ -43,7 +48,7 @@ struct LeaseKeeperOptions {
   // Pause between expire commands, so that a mass expiry does not starve other requests.
   Duration expire_pause = milliseconds(2);
   // Limit on leases plus attached keys in one expire command.
-  std::size_t expire_batch_max = limits::kExpireBatchMax;
+  std::size_t expire_batch_max = kExpireBatchMax;
   // How long to wait for a command's outcome.
   Duration commit_timeout = seconds(5);
 };

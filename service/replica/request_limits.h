@@ -6,16 +6,18 @@
 #include <map>
 #include <string>
 
-#include "raft/base/limits.h"
 #include "raft/base/types.h"
+#include "schema/limits.h"
 
 namespace coord::service {
+
+inline constexpr std::size_t kWatchesMax = 100'000;  // per member
 
 // Zero means no limit.
 struct ClientLimits {
   std::uint64_t connections = 0;
   std::uint64_t client_connections = 0;
-  std::uint64_t watches = limits::kWatchesMax;
+  std::uint64_t watches = kWatchesMax;
   std::uint64_t client_watches = 0;
   std::uint64_t client_operations_per_second = 0;
 };

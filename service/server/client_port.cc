@@ -4,7 +4,7 @@
 
 #include <utility>
 
-#include "raft/base/limits.h"
+#include "schema/limits.h"
 #include "service/api/codec.h"
 #include "service/etcd/grpc/server.h"
 

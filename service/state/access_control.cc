@@ -4,9 +4,9 @@
 #include <string>
 #include <utility>
 
-#include "raft/base/limits.h"
 #include "service/state/command_reader.h"
 #include "service/state/leases.h"
+#include "service/state/limits.h"
 #include "service/state/printable.h"
 
 namespace coord::service {

@@ -5,9 +5,9 @@
 #include <optional>
 #include <utility>
 
-#include "raft/base/limits.h"
 #include "service/state/command_reader.h"
 #include "service/state/encoding.h"
+#include "service/state/limits.h"
 #include "service/state/printable.h"
 #include "service/state/records.h"
 

@@ -3,8 +3,8 @@
 #include <set>
 #include <string>
 
-#include "raft/base/limits.h"
 #include "service/state/command_reader.h"
+#include "service/state/limits.h"
 #include "service/state/records.h"
 
 namespace coord::service {

@@ -4,8 +4,8 @@
 
 #include <vector>
 
-#include "raft/base/limits.h"
 #include "service/state/history.h"
+#include "service/state/limits.h"
 #include "service/state/state.h"
 
 namespace coord::service {

@@ -22,9 +22,9 @@
 #include <string_view>
 #include <vector>
 
-#include "raft/base/limits.h"
 #include "service/state/digest.h"
 #include "service/state/leases.h"
+#include "service/state/limits.h"
 #include "service/state/records.h"
 #include "service/state/state.h"
 

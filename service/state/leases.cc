@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "raft/base/limits.h"
+#include "schema/limits.h"
 #include "service/state/accounts.h"
 #include "service/state/command_reader.h"
 #include "service/state/keyspace.h"

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "raft/base/limits.h"
+#include "service/state/limits.h"
 #include "service/state/printable.h"
 #include "service/state/state.h"
 

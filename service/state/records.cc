@@ -2,9 +2,9 @@
 
 #include <algorithm>
 
-#include "raft/base/limits.h"
 #include "service/state/encoding.h"
 #include "service/state/lease_time.h"
+#include "service/state/limits.h"
 #include "service/state/restored.h"
 
 namespace coord::service {

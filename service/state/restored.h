@@ -13,7 +13,7 @@
 #include <string>
 #include <string_view>
 
-#include "raft/base/limits.h"
+#include "schema/limits.h"
 
 namespace coord::service {
 

@@ -5,9 +5,9 @@
 #include <type_traits>
 #include <utility>
 
-#include "raft/base/limits.h"
 #include "raft/base/result.h"
 #include "service/state/encoding.h"
+#include "service/state/limits.h"
 
 namespace coord::service {
 

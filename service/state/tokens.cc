@@ -1,7 +1,7 @@
 #include "service/state/tokens.h"
 
-#include "raft/base/limits.h"
 #include "service/state/encoding.h"
+#include "service/state/limits.h"
 #include "service/state/records.h"
 
 namespace coord::service {

@@ -5,9 +5,9 @@
 #include <span>
 #include <utility>
 
-#include "raft/base/limits.h"
 #include "service/state/command_reader.h"
 #include "service/state/impl.h"
+#include "service/state/limits.h"
 #include "service/state/printable.h"
 #include "service/state/state.h"
 #include "service/state/txn.h"

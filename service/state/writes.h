@@ -8,9 +8,9 @@
 #include <string_view>
 #include <vector>
 
-#include "raft/base/limits.h"
 #include "raft/base/result.h"
 #include "schema/coord.capnp.h"
+#include "schema/limits.h"
 #include "service/state/keyspace.h"
 #include "service/state/leases.h"
 #include "service/state/results.h"

@@ -23,12 +23,16 @@
 
 namespace coord::service {
 
+// A checkpoint starts when this many bytes of changes are in memory. About as much again may
+// accumulate while it runs. A higher value uses more memory and makes checkpoints cheaper.
+inline constexpr std::size_t kCheckpointBytes = 64 * limits::kMiB;
+
 struct StoreOptions {
   std::filesystem::path directory;
   OpenDatabase open;  // null: LMDB
   // The overlay size at which a checkpoint is due. During a checkpoint the new overlay may grow to
   // the same size.
-  std::size_t checkpoint_bytes = limits::kCheckpointBytes;
+  std::size_t checkpoint_bytes = kCheckpointBytes;
   // Records per transaction of a checkpoint; zero: Checkpoint::kRecordsMax.
   std::size_t transaction_records = 0;
   // The Worker::Run for all background work; null: the store starts its own threads.

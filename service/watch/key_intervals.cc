@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <utility>
 
-#include "raft/base/limits.h"
 #include "raft/base/text.h"
 
 namespace coord::service {
@@ -60,9 +59,9 @@ KeyRange KeyInterval::range() const {
 Result<KeyIntervals> KeyIntervals::parse(capnp::List<schema::KeyRange>::Reader ranges,
                                          std::size_t key_bytes_max) {
   if (ranges.size() == 0) return make_error(ErrorCode::kInvalidArgument, "nothing to watch");
-  if (ranges.size() > limits::kWatchRangesMax) {
+  if (ranges.size() > kWatchRangesMax) {
     return make_error(ErrorCode::kInvalidArgument, "a watch of {} ranges, {} are allowed",
-                      ranges.size(), limits::kWatchRangesMax);
+                      ranges.size(), kWatchRangesMax);
   }
   std::vector<KeyInterval> intervals;
   intervals.reserve(ranges.size());

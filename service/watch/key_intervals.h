@@ -14,6 +14,8 @@
 
 namespace coord::service {
 
+inline constexpr std::size_t kWatchRangesMax = 1024;  // per watch
+
 // begin <= key < end
 struct KeyInterval {
   std::string begin;

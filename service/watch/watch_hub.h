@@ -24,13 +24,17 @@
 #include <memory>
 #include <span>
 
-#include "raft/base/limits.h"
 #include "schema/coord.capnp.h"
+#include "schema/limits.h"
 #include "service/watch/key_intervals.h"
 #include "service/watch/quorum_monitor.h"
 #include "service/watch/source.h"
 
 namespace coord::service {
+
+inline constexpr std::size_t kWatchBatchBytesMax = 128 * limits::kKiB;  // but at least one event
+inline constexpr std::size_t kWatchRingBytesMax = 16 * limits::kMiB;
+static_assert(kWatchBatchBytesMax < kWatchRingBytesMax);
 
 struct WatchOptions {
   // A watch that has been idle this long is sent a progress notification.
@@ -40,8 +44,8 @@ struct WatchOptions {
   Duration future_revision_timeout = seconds(1);
   // Quorum is considered lost when a read barrier does not succeed within this time.
   Duration quorum_timeout = seconds(3);
-  std::size_t ring_bytes_max = limits::kWatchRingBytesMax;
-  std::size_t batch_bytes_max = limits::kWatchBatchBytesMax;
+  std::size_t ring_bytes_max = kWatchRingBytesMax;
+  std::size_t batch_bytes_max = kWatchBatchBytesMax;
   std::size_t key_bytes_max = limits::kKeyBytesMax;  // of a key or prefix to watch
 };
 

@@ -11,7 +11,7 @@ namespace coord::service {
 
 namespace {
 // With this much in flight, an outlet gets neither turns nor requested progress.
-constexpr std::size_t kOutletWindowBytes = 2 * limits::kWatchBatchBytesMax;
+constexpr std::size_t kOutletWindowBytes = 2 * kWatchBatchBytesMax;
 }  // namespace
 
 bool WatchOutlet::is_ready() const {

@@ -1,5 +1,5 @@
 // Writes under faults: retries, exactly-once semantics, and the outcome of a failed write.
-#include "raft/base/limits.h"
+#include "schema/limits.h"
 #include "tests/client/simulated_client.h"
 
 namespace coord::fake {

@@ -49,8 +49,8 @@ const std::vector<Row>& table() {
        {"fmt", "posix"}},
       // Offline tools for files and directories, used without a running member.
       {"service/backup",
-       {"raft/base", "raft/core", "raft/storage", "raft/node/durable_log.h", "service/state",
-        "service/store", "service/directory"},
+       {"raft/base", "raft/core", "raft/storage", "raft/node/durable_log.h", "schema/limits.h",
+        "service/state", "service/store", "service/directory"},
        {"fmt", "posix"}},
       {"service/watch",
        {"raft/base", "raft/core", "raft/node", "service/state", "schema", "schema/rpc"},
@@ -90,8 +90,8 @@ const std::vector<Row>& table() {
       {"jepsen", {"coord"}, {"cli11", "fmt", "posix"}},
       // The one part of the client that also works on files of the server.
       {"client/coordctl",
-       {"client", "raft/base", "coord", "service/backup", "service/server/config/addresses.h",
-        "service/store/files.h"},
+       {"client", "raft/base", "coord", "schema/limits.h", "service/backup",
+        "service/server/config/addresses.h", "service/store/files.h"},
        {"capnp", "kj", "asio", "cli11", "fmt", "json", "openssl", "posix"}},
   };
   return rows;

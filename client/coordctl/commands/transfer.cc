@@ -23,7 +23,7 @@
 #include "client/coordctl/io/line_reader.h"
 #include "client/coordctl/io/record.h"
 #include "client/coordctl/io/text.h"
-#include "raft/base/limits.h"
+#include "schema/limits.h"
 #include "service/store/files.h"
 
 namespace coord::ctl {

@@ -10,7 +10,7 @@
 #include <cstring>
 
 #include "client/coordctl/io/text.h"
-#include "raft/base/limits.h"
+#include "schema/limits.h"
 
 namespace coord::ctl {
 

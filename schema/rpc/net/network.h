@@ -2,8 +2,8 @@
 //
 // A stream buffers everything written during one turn of the loop and sends it in one writev; large
 // writes are sent at once. A write's promise resolves as soon as the bytes are copied, unless more
-// than limits::kStreamWriteBufferMax are pending: then it resolves when the peer has read enough.
-// Reads read ahead into a buffer of limits::kStreamReadBuffer. Cancelling a read loses no bytes;
+// than kStreamWriteBufferMax are pending: then it resolves when the peer has read enough.
+// Reads read ahead into a buffer of kStreamReadBuffer. Cancelling a read loses no bytes;
 // after cancelling a write, the bytes already copied are still sent. TCP_NODELAY is set. Destroying
 // a stream sends as much pending output as the kernel takes without blocking, and closes the
 // socket.
@@ -13,10 +13,14 @@
 
 #include <string>
 
+#include "raft/base/limits.h"
 #include "raft/base/result.h"
 #include "schema/rpc/loop.h"
 
 namespace coord::rpc {
+
+inline constexpr std::size_t kStreamReadBuffer = 256 * limits::kKiB;
+inline constexpr std::size_t kStreamWriteBufferMax = 4 * limits::kMiB;
 
 // A connected pair of streams on this loop (a socket pair), for tests and for use within a process.
 kj::TwoWayPipe make_pipe(Loop& loop);

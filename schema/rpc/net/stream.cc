@@ -281,7 +281,7 @@ kj::Maybe<kj::Exception> Stream::post(kj::ArrayPtr<const kj::ArrayPtr<const kj::
     sent -= skipped;
     out_.append(piece.begin() + skipped, piece.size() - skipped);
   }
-  if (unsent_bytes() > limits::kStreamWriteBufferMax && !waiting_writable_) {
+  if (unsent_bytes() > kStreamWriteBufferMax && !waiting_writable_) {
     flush();
     KJ_IF_MAYBE (error, write_error_) return kj::cp(*error);
   }

@@ -56,7 +56,7 @@ class Stream final : public kj::AsyncIoStream {
   // Sends queued output now instead of at the end of the turn.
   void flush_now();
   // Resolves when at most `bytes_max` are unsent; fails if writing fails.
-  kj::Promise<void> drained(std::size_t bytes_max = limits::kStreamWriteBufferMax);
+  kj::Promise<void> drained(std::size_t bytes_max = kStreamWriteBufferMax);
   // Drops unsent output, and fails all pending and future reads and writes with `why`.
   void break_off(const kj::Exception& why);
 

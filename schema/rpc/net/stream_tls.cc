@@ -13,7 +13,7 @@ namespace coord::rpc {
 
 namespace {
 // What is read or encrypted at a time. The plain text of that much always fits a read buffer.
-constexpr std::size_t kCipherBytesMax = limits::kStreamReadBuffer - 2 * TlsSession::kRecordBytes;
+constexpr std::size_t kCipherBytesMax = kStreamReadBuffer - 2 * TlsSession::kRecordBytes;
 }  // namespace
 
 void Stream::start_tls(TlsContext& context, const TlsRole& role) {

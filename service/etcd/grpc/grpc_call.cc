@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "raft/base/limits.h"
+#include "schema/limits.h"
 
 namespace coord::service::etcd {
 

@@ -6,8 +6,8 @@
 #include <set>
 #include <utility>
 
-#include "raft/base/limits.h"
 #include "schema/codec.h"
+#include "schema/limits.h"
 #include "schema/model.h"
 #include "schema/selection.h"
 #include "service/etcd/convert.h"

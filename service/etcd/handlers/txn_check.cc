@@ -6,7 +6,7 @@
 #include <set>
 #include <string_view>
 
-#include "raft/base/limits.h"
+#include "schema/limits.h"
 #include "service/etcd/convert.h"
 #include "service/etcd/handlers/kv_operations.h"
 #include "service/etcd/handlers/txn.h"

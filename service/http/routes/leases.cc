@@ -4,8 +4,8 @@
 #include <limits>
 #include <utility>
 
-#include "raft/base/limits.h"
 #include "schema/codec.h"
+#include "schema/limits.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
 #include "service/http/wire/syntax.h"

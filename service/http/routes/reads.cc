@@ -6,9 +6,9 @@
 #include <memory>
 #include <utility>
 
-#include "raft/base/limits.h"
 #include "raft/base/text.h"
 #include "schema/codec.h"
+#include "schema/limits.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
 #include "service/http/wire/syntax.h"

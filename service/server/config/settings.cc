@@ -7,8 +7,9 @@
 #include <filesystem>
 #include <utility>
 
-#include "raft/base/limits.h"
 #include "raft/base/text.h"
+#include "schema/limits.h"
+#include "service/replica/request_limits.h"
 #include "service/server/config/addresses.h"
 #include "service/server/config/settings_file.h"
 #include "service/state/printable.h"
@@ -252,7 +253,7 @@ std::vector<Setting> table() {
        .kind = Kind::kCount,
        .group = kQuotas,
        .help = "Maximum number of watches at this member",
-       .default_value = std::to_string(limits::kWatchesMax),
+       .default_value = std::to_string(kWatchesMax),
        .min = 1,
        .max = kUnbounded},
       {.name = "max-client-watches",

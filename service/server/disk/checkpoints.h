@@ -19,7 +19,7 @@ struct CheckpointOptions {
   Duration low_space_age = milliseconds(500);
   // Entries that change nothing need a checkpoint too, or the log could never be truncated.
   std::uint64_t entries = 100'000;
-  std::size_t bytes = limits::kCheckpointBytes;
+  std::size_t bytes = kCheckpointBytes;
   std::size_t low_space_bytes = 3 * limits::kMiB;
 };
 

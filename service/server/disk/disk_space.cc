@@ -61,8 +61,8 @@ DiskBudget disk_budget(std::uint64_t disk_bytes) {
   // A file system that does not report its size is treated as unlimited.
   if (disk_bytes == 0) return {.log_bytes_kept = UINT64_MAX};
   constexpr std::uint64_t kLeast = 4 * limits::kMiB;
-  constexpr std::uint64_t kWanted = 4 * limits::kCheckpointBytes + 2 * limits::kSegmentBytes;
-  return {.checkpoint_bytes = fraction_of(disk_bytes, 32, kLeast, limits::kCheckpointBytes),
+  constexpr std::uint64_t kWanted = 4 * kCheckpointBytes + 2 * limits::kSegmentBytes;
+  return {.checkpoint_bytes = fraction_of(disk_bytes, 32, kLeast, kCheckpointBytes),
           .segment_bytes = fraction_of(disk_bytes, 64, kLeast, limits::kSegmentBytes),
           .uncommitted_bytes = fraction_of(disk_bytes, 64, kLeast, limits::kUncommittedBytesMax),
           .log_tail_bytes = fraction_of(disk_bytes, 64, kLeast, limits::kLogTailBytesMax),

@@ -17,6 +17,7 @@
 #include "raft/base/result.h"
 #include "raft/core/message.h"
 #include "service/replica/feature_levels.h"
+#include "service/store/store.h"
 
 namespace coord::service {
 
@@ -35,7 +36,7 @@ Result<DiskUsage> read_disk_usage(const std::filesystem::path& directory);
 
 // Disk budgets of a member's components, scaled down on small disks.
 struct DiskBudget {
-  std::size_t checkpoint_bytes = limits::kCheckpointBytes;
+  std::size_t checkpoint_bytes = kCheckpointBytes;
   std::size_t segment_bytes = limits::kSegmentBytes;
   std::size_t uncommitted_bytes = limits::kUncommittedBytesMax;
   std::uint64_t log_tail_bytes = limits::kLogTailBytesMax;

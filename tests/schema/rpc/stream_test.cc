@@ -319,7 +319,7 @@ TEST_F(StreamTest, PeerThatDoesNotRead_MakesTheWriterWait_WithBoundedBuffers) {
   }
   ASSERT_LT(written, 1000 * chunk.size()) << "the writer never had to wait";
   auto& stream = static_cast<Stream&>(*pair.ends[0]);
-  EXPECT_LE(stream.unsent_bytes(), limits::kStreamWriteBufferMax + chunk.size());
+  EXPECT_LE(stream.unsent_bytes(), kStreamWriteBufferMax + chunk.size());
   // The write resumes once the peer reads, and nothing is lost.
   size_t received = 0;
   std::vector<char> buffer(1 << 20);

@@ -6,6 +6,7 @@
 #include <gtest/gtest.h>
 
 #include "service/replica/commands.h"
+#include "service/state/limits.h"
 #include "tests/service/api/cluster.h"
 #include "tests/service/state/machine.h"
 
@@ -246,7 +247,7 @@ TEST_F(CompactorTest, Backlog_IsCompactedInSmallCommands_WithPauses) {
   EXPECT_EQ(compacted(), newest());
   std::size_t all = 0;
   for (const std::size_t changes : taken) {
-    EXPECT_LE(changes, limits::kCompactBytesMax / limits::kChangeBytesMin + 1);
+    EXPECT_LE(changes, kCompactBytesMax / limits::kChangeBytesMin + 1);
     all += changes;
   }
   EXPECT_EQ(all, 20'000u + 4 * 100) << "the newest revision is kept";
@@ -257,7 +258,7 @@ TEST_F(CompactorTest, Backlog_IsCompactedInSmallCommands_WithPauses) {
 // A command covers only a few large values, so it takes more commands.
 TEST_F(CompactorTest, LargeValues_AreBatchedByBytes_AtTheSameRate) {
   make({.keep = seconds(1), .revisions_kept = 0, .catch_up = seconds(2)});
-  const std::size_t large = limits::kCompactBytesMax / 4;
+  const std::size_t large = kCompactBytesMax / 4;
   for (int i = 0; i < 400; ++i) machine.write(commands::put("k", std::string(large, 'x')));
   run(seconds(2));
   lead();

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "raft/base/limits.h"
+#include "schema/limits.h"
 #include "tests/service/api/secured.h"
 
 namespace coord::service {

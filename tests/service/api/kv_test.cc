@@ -7,8 +7,8 @@
 #include <string_view>
 #include <utility>
 
-#include "raft/base/limits.h"
 #include "service/replica/commands.h"
+#include "service/state/limits.h"
 #include "tests/service/api/cluster.h"
 
 namespace coord::service {

@@ -4,8 +4,8 @@
 #include <string>
 #include <vector>
 
-#include "raft/base/limits.h"
 #include "service/state/access_control.h"
+#include "service/state/limits.h"
 #include "tests/service/etcd/auth_fixture.h"
 
 namespace coord::service::etcd {

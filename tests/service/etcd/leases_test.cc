@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "service/api/codec.h"
+#include "service/state/limits.h"
 #include "tests/service/api/secured.h"
 #include "tests/service/etcd/fixture.h"
 

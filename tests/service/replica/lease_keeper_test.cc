@@ -215,7 +215,7 @@ TEST_F(LeaseKeeperTest, MassExpiry_ComesInBoundedBatches_OneAtATime) {
   while (member.leases.size() > 0) {
     ASSERT_EQ(member.proposals.size(), 1u);
     CommandReader reader(member.proposals.front().command);
-    ASSERT_LE(reader.get().getExpire().size(), limits::kExpireBatchMax);
+    ASSERT_LE(reader.get().getExpire().size(), kExpireBatchMax);
     ended += reader.get().getExpire().size();
     member.commit_one();
     time.scope.poll();
@@ -463,7 +463,7 @@ TEST_F(LeaseKeeperTest, Lease_DoesNotExpire_WhileItsRenewalIsInFlight) {
 TEST_F(LeaseKeeperTest, TooManyRenewalsForOneCommand_AreSplit) {
   lead();
   std::vector<std::uint64_t> ids;
-  for (std::uint64_t i = 1; i <= limits::kRenewalsMax; ++i) ids.push_back(i);
+  for (std::uint64_t i = 1; i <= kRenewalsMax; ++i) ids.push_back(i);
   RenewCall a(member, ids);
   RenewCall b(member, {5000});
   time.advance(milliseconds(100));

@@ -92,7 +92,7 @@ TEST(DiskBudget, LeavesMoreThanHalfForData_OnSmallDisks) {
 
 TEST(DiskBudget, IsTheDefault_OnLargeDisks) {
   const DiskBudget shares = disk_budget(20'000 * kMiB);
-  EXPECT_EQ(shares.checkpoint_bytes, limits::kCheckpointBytes);
+  EXPECT_EQ(shares.checkpoint_bytes, kCheckpointBytes);
   EXPECT_EQ(shares.segment_bytes, limits::kSegmentBytes);
   EXPECT_EQ(shares.uncommitted_bytes, limits::kUncommittedBytesMax);
   EXPECT_EQ(shares.log_tail_bytes, limits::kLogTailBytesMax);

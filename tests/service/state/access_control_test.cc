@@ -4,7 +4,7 @@
 #include <string>
 #include <vector>
 
-#include "raft/base/limits.h"
+#include "service/state/limits.h"
 #include "tests/service/state/access_fixture.h"
 
 namespace coord::service {

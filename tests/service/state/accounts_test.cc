@@ -5,8 +5,8 @@
 #include <string>
 #include <vector>
 
-#include "raft/base/limits.h"
 #include "service/state/encoding.h"
+#include "service/state/limits.h"
 #include "service/state/records.h"
 #include "tests/service/state/access_fixture.h"
 

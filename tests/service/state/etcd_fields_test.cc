@@ -5,8 +5,8 @@
 #include <string>
 #include <vector>
 
-#include "raft/base/limits.h"
 #include "schema/selection.h"
+#include "service/state/limits.h"
 #include "tests/service/state/access_fixture.h"
 #include "tests/service/state/machine.h"
 

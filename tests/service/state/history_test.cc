@@ -2,6 +2,7 @@
 
 #include <array>
 
+#include "service/state/limits.h"
 #include "service/state/records.h"
 #include "tests/service/state/machine.h"
 

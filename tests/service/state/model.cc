@@ -4,7 +4,7 @@
 #include <tuple>
 
 #include "raft/base/check.h"
-#include "raft/base/limits.h"
+#include "schema/limits.h"
 
 namespace coord::service {
 

@@ -4,7 +4,7 @@
 
 #include <algorithm>
 
-#include "raft/base/limits.h"
+#include "service/state/limits.h"
 #include "tests/service/state/machine.h"
 
 namespace coord::service {

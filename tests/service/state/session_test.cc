@@ -1,6 +1,6 @@
 #include <gtest/gtest.h>
 
-#include "raft/base/limits.h"
+#include "service/state/limits.h"
 #include "tests/service/state/machine.h"
 
 namespace coord::service {

@@ -103,7 +103,7 @@ class Fixture {
 
   TemporaryDirectory directory;
   raft::PosixFileSystem files;
-  std::size_t checkpoint_bytes = limits::kCheckpointBytes;
+  std::size_t checkpoint_bytes = kCheckpointBytes;
   PostQueue queue;
   std::vector<Error> failures;
   std::unique_ptr<Store> store;

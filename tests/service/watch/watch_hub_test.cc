@@ -614,7 +614,7 @@ TEST(WatchHub, SerialSinks_FinishTheirRevisions_BeforeManyOthersBegin) {
     handles.push_back(request.send().wait(h.scope).getHandle());
   }
   h.run();
-  const std::string value(limits::kWatchBatchBytesMax, 'v');
+  const std::string value(kWatchBatchBytesMax, 'v');
   h.change({{"a", value}, {"b", value}, {"c", value}});
   for (std::size_t turn = 0; turn < kSinks * 3; ++turn) {
     h.scope.poll();

@@ -1,6 +1,7 @@
 // Requests too large for one turn of a member's event loop. member.cc checks the work per turn.
 #include <kj/vector.h>
 
+#include "service/state/limits.h"
 #include "tests/sim/cluster/client.h"
 
 namespace coord::sim::cluster {

@@ -1,5 +1,7 @@
 #include "tests/sim/cluster/truth.h"
 
+#include "service/state/limits.h"
+
 namespace coord::sim::cluster {
 
 void Truth::applied(std::uint64_t member, Revision revision,

@@ -1,0 +1,57 @@
+// The limits of the client protocol, which clients, front ends and the API share.
+#pragma once
+
+#include "raft/base/limits.h"
+
+namespace coord::limits {
+
+// Requests. These are defaults; coordd can be configured higher or lower. They are checked when a
+// write is proposed, never when it is applied, because members may be configured differently.
+inline constexpr std::size_t kKeyBytesMax = 4 * kKiB;
+inline constexpr std::size_t kValueBytesMax = 1 * kMiB;
+inline constexpr std::size_t kRequestBytesMax = 3 * kMiB / 2;
+inline constexpr std::size_t kTransactionOperationsMax = 128;
+// Writes, or reads, in one call, each with its own outcome.
+inline constexpr std::size_t kCallOperationsMax = 1024;
+inline constexpr std::size_t kTransactionDepthMax = 8;  // also enforced on apply
+// A longer response is truncated and carries a cursor to continue from.
+inline constexpr std::size_t kResponseBytesMax = 2 * kMiB;  // also when applying a transaction
+inline constexpr std::size_t kNameBytesMax = 1 * kKiB;      // of a lock, election or session
+
+// The defaults for an extended protocol (service/api/profile.h), whose clients store objects of up
+// to 1.5 MiB.
+inline constexpr std::size_t kExtendedKeyBytesMax = 8 * kKiB;
+inline constexpr std::size_t kExtendedValueBytesMax = 3 * kMiB / 2;
+inline constexpr std::size_t kExtendedRequestBytesMax = 2 * kMiB;
+// For a transaction with `comparesFirst`, also on apply. Each level takes two of the 64 levels of
+// pointers that Cap'n Proto reads.
+inline constexpr std::size_t kExtendedTransactionDepthMax = 24;
+
+// The range of limits that coordd's configuration accepts. The minimum request size is what the
+// client library batches into one call when many small writes are queued.
+inline constexpr std::size_t kConfigurableKeyBytesMax = 8 * kKiB;
+inline constexpr std::size_t kConfigurableRequestBytesMin = 1 * kMiB;
+inline constexpr std::size_t kConfigurableRequestBytesMax = 8 * kMiB;
+inline constexpr std::size_t kConfigurableTransactionOperationsMax = 4096;
+
+// The longest TTL that applying a command accepts.
+inline constexpr std::uint64_t kLeaseTtlMsMax = 10ull * 365 * 24 * 3600 * 1000;  // API: 366 days
+
+// The revision and the epoch (which grows when a cluster is restored from a backup) fit together
+// into one positive 64-bit number, which clients of other protocols use as the revision.
+inline constexpr int kRevisionBits = 48;
+inline constexpr int kEpochBits = 15;
+inline constexpr std::uint64_t kRevisionMax = (1ull << kRevisionBits) - 1;
+inline constexpr std::uint64_t kEpochMax = (1ull << kEpochBits) - 1;
+
+static_assert(kRevisionBits + kEpochBits == 63);
+static_assert(kKeyBytesMax + kValueBytesMax < kRequestBytesMax);
+static_assert(kExtendedKeyBytesMax + kExtendedValueBytesMax < kExtendedRequestBytesMax);
+static_assert(kExtendedKeyBytesMax <= kConfigurableKeyBytesMax);
+static_assert(kExtendedRequestBytesMax <= kConfigurableRequestBytesMax);
+static_assert(kConfigurableRequestBytesMin <= kRequestBytesMax);
+static_assert(kRequestBytesMax <= kConfigurableRequestBytesMax);
+static_assert(kTransactionOperationsMax <= kCallOperationsMax);
+static_assert(kConfigurableRequestBytesMax + kMiB / 2 <= kEntryBytesMax);
+
+}  // namespace coord::limits

@@ -1,0 +1,59 @@
+// The limits of the replicated state, and the relations that must hold between them.
+#pragma once
+
+#include "schema/limits.h"
+
+namespace coord::limits {
+
+// These affect the result of applying a command, so they must be equal on all members. Changing one
+// changes the meaning of the log and needs a new command version.
+inline constexpr std::size_t kSessionRepliesMax = 4096;  // kept until the client acknowledges them
+inline constexpr std::size_t kSessionReplyBytesMax = 16 * kMiB;
+inline constexpr std::size_t kLockHoldersMax = 1024;  // of a shared lock; further ones wait
+inline constexpr std::size_t kLockWaitersMax = 16 * 1024;
+// Holders listed in a shared lock's mirror key. Each grant adds the whole list to the history.
+inline constexpr std::size_t kLockHoldersMirrored = 32;
+// Keys changed by one write, or by anything else that one entry does. Larger work continues in
+// later entries, or is rejected if it must be atomic. Not enforced below feature level 2.
+inline constexpr std::size_t kWriteKeysMax = 10'000;
+// Keys that one write scans to count, read or delete them.
+inline constexpr std::size_t kWriteKeysScannedMax = 10 * kWriteKeysMax;
+// Values that the puts of one transaction keep, and so copy to the history.
+inline constexpr std::size_t kKeptValueBytesMax = 8 * kMiB;
+inline constexpr std::size_t kAlarmsMax = 128;
+// The minimum accounted size of a change in the history. This also bounds the number of changes.
+inline constexpr std::uint64_t kChangeBytesMin = kKiB / 2;
+// Keys and values in the reply of a transaction with `comparesFirst`. With the framing of all keys
+// that it may scan, the reply fits in a message between members.
+inline constexpr std::size_t kExtendedReplyBytesMax = 8 * kMiB;
+
+// Access control. All but the last affect the result of applying a command, as above.
+inline constexpr std::size_t kAccountNameBytesMax = 128;  // of a user or role
+inline constexpr std::size_t kUsersMax = 10'000;
+inline constexpr std::size_t kRolesMax = 10'000;
+inline constexpr std::size_t kUserRolesMax = 64;
+inline constexpr std::size_t kRoleRulesMax = 1000;
+inline constexpr std::size_t kRoleBytesMax = 128 * kKiB;  // of the ranges of a role's rules
+// Beyond these, a login evicts the token that expires first.
+inline constexpr std::size_t kUserTokensMax = 25'000;
+inline constexpr std::size_t kTokensMax = 100'000;
+inline constexpr std::size_t kTokensPurgedMax = 16;  // by one command
+// A page of users or roles ends once it has about this size.
+inline constexpr std::size_t kAccountPageBytes = 128 * kKiB;
+
+// Deletes that one compaction command covers. Applying it takes tens of microseconds plus a lookup
+// per delete. Compacting a revision that deleted very many keys takes as long as the deletion did.
+inline constexpr std::size_t kCompactDeletesMax = 256;
+// Versions returned by one read of a key's history.
+inline constexpr std::size_t kHistoryItemsMax = 1000;
+
+static_assert(kUsersMax <= kWriteKeysMax);  // removing a role rewrites its users in one entry
+static_assert(kUserTokensMax < kTokensMax);
+static_assert(kExtendedReplyBytesMax + 80 * kWriteKeysScannedMax < 2 * kEntryBytesMax);
+static_assert(kConfigurableRequestBytesMax <= kKeptValueBytesMax);
+static_assert(kCallOperationsMax <= kSessionRepliesMax);
+static_assert(kResponseBytesMax <= kSessionReplyBytesMax);
+// A reply that carries one previous value must fit in the session's reply cache.
+static_assert(kEntryBytesMax <= kSessionReplyBytesMax);
+
+}  // namespace coord::limits

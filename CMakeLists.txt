@@ -74,7 +74,7 @@ include_directories(${CMAKE_SOURCE_DIR})
 find_package(Threads REQUIRED)
 # Makes the CapnProto package use static libraries. A short operation spends much of its time on
 # instruction cache misses, and shared objects add to them.
-foreach(name kj kj-async kj-http capnp capnp-json capnp-rpc)
+foreach(name kj kj-async kj-http capnp capnp-rpc)
   find_library(CapnProto_${name}_IMPORTED_LOCATION lib${name}.a)
 endforeach()
 find_package(CapnProto REQUIRED)

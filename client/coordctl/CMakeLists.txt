@@ -2,7 +2,7 @@
 coord_library(coordctl_text
   SOURCES cli/arguments.cc cli/suggestions.cc commands/txn_parser.cc
           io/console.cc io/json.cc io/line_reader.cc io/password.cc io/record.cc io/text.cc
-  DEPS coord raft_base CapnProto::capnp-json nlohmann_json::nlohmann_json)
+  DEPS coord raft_base nlohmann_json::nlohmann_json)
 coord_library(coordctl_child
   SOURCES process/child.cc process/process_tree.cc process/signal_waiter.cc
           process/terminal_loan.cc process/watchdog.cc

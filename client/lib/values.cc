@@ -3,12 +3,12 @@
 #include <string.h>
 
 #include <algorithm>
-#include <cctype>
 #include <charconv>
 #include <cstdlib>
 
 #include "coord/auth.h"
 #include "coord/client.h"
+#include "raft/base/ascii.h"
 
 namespace coord {
 namespace {
@@ -38,10 +38,7 @@ std::string_view variable(const char* name) {
 }
 
 std::optional<bool> parse_switch(std::string_view text) {
-  std::string word(text);
-  for (char& letter : word) {
-    letter = static_cast<char>(std::tolower(static_cast<unsigned char>(letter)));
-  }
+  const std::string word = lower_case(text);
   if (word == "1" || word == "true" || word == "yes" || word == "on") return true;
   if (word.empty() || word == "0" || word == "false" || word == "no" || word == "off") return false;
   return std::nullopt;

@@ -9,6 +9,8 @@
 #include <cstddef>
 #include <cstdint>
 
+#include "raft/base/ascii.h"
+
 namespace coord {
 
 namespace {
@@ -34,11 +36,8 @@ const Unit* find_unit(std::string_view name) {
 }
 
 std::string folded(std::string_view name) {
-  std::string folded(name);
-  for (char& c : folded) {
-    if (c >= 'A' && c <= 'Z') c = static_cast<char>(c - 'A' + 'a');
-    if (c == '_') c = '-';
-  }
+  std::string folded = lower_case(name);
+  std::ranges::replace(folded, '_', '-');
   return folded;
 }
 

@@ -6,10 +6,10 @@
 #include <string>
 #include <utility>
 
+#include "raft/base/printable.h"
 #include "service/api/calls.h"
 #include "service/api/connection.h"
 #include "service/state/access_control.h"
-#include "service/state/printable.h"
 
 namespace coord::service {
 

@@ -6,9 +6,9 @@
 #include <string_view>
 
 #include "raft/base/limits.h"
+#include "raft/base/printable.h"
 #include "raft/base/result.h"
 #include "schema/rpc/net/socket_address.h"
-#include "service/state/printable.h"
 
 namespace coord::service {
 

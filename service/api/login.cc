@@ -8,11 +8,11 @@
 #include <string_view>
 #include <utility>
 
+#include "raft/base/printable.h"
 #include "service/api/calls.h"
 #include "service/api/connection.h"
 #include "service/state/access_control.h"
 #include "service/state/limits.h"
-#include "service/state/printable.h"
 
 namespace coord::service {
 

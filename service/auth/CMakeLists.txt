@@ -1,5 +1,5 @@
 coord_library(
   service_auth
   SOURCES audit_log.cc gate.cc login_throttle.cc passwords.cc secrets.cc
-  DEPS service_state service_replica service_store nlohmann_json::nlohmann_json PkgConfig::ARGON2
+  DEPS service_state service_replica service_store PkgConfig::ARGON2
        OpenSSL::Crypto)

@@ -6,17 +6,15 @@
 #include <unistd.h>
 
 #include <cerrno>
-#include <nlohmann/json.hpp>
 #include <system_error>
 #include <utility>
 
-#include "service/state/printable.h"
+#include "raft/base/date_time.h"
+#include "raft/base/json_writer.h"
 
 namespace coord::service {
 
 namespace {
-
-using AuditJson = nlohmann::ordered_json;
 
 constexpr std::size_t kAuditNameBytesMax = 256;
 constexpr std::size_t kAuditTextBytesMax = 16 * 1024;
@@ -40,20 +38,16 @@ std::string truncated(std::string_view text, std::size_t bytes_max) {
   return std::string(text.substr(0, bytes_max)) + (text.size() > bytes_max ? "..." : "");
 }
 
-// As 2026-01-31T23:59:59.123Z.
-std::string audit_time(std::uint64_t ms) {
-  std::string time = printable_time(ms - ms % 1000);
-  return time.insert(time.size() - 1, fmt::format(".{:03}", ms % 1000));
-}
-
-AuditJson begin_line(const AuditLog::Dependencies& deps, std::string_view event) {
-  return {
-      {"time", audit_time(deps.clock.wall_ms())}, {"member", deps.member_name()}, {"event", event}};
-}
-
 // Pure ASCII, so that no text can end the line or control a terminal.
-std::string to_line(const AuditJson& json) {
-  return json.dump(-1, ' ', true, AuditJson::error_handler_t::replace) + '\n';
+JsonWriter begin_line(const AuditLog::Dependencies& deps, std::string_view event) {
+  JsonWriter json({.letters = "btnfr", .non_ascii = JsonEscapes::NonAscii::kEscaped});
+  json.object().text("time", format_time(deps.clock.wall_ms()));
+  json.text("member", deps.member_name()).text("event", event);
+  return json;
+}
+
+std::string to_line(JsonWriter& json) {
+  return json.end_object().take() + '\n';
 }
 
 // O_NONBLOCK: a named pipe without a reader must fail rather than block the worker.
@@ -99,16 +93,16 @@ void AuditLog::add(const AuditRecord& record, const Status& outcome) {
   if (path_.empty()) return;
   const bool refused = !outcome.ok() && record.event != AuditRecord::Event::kAdministration;
   if (refused && summarize(record)) return;
-  AuditJson json = begin_line(deps_, event_name(record.event));
-  json["user"] = truncated(record.user, kAuditNameBytesMax);
-  json["address"] = truncated(record.address, kAuditNameBytesMax);
-  json["what"] = truncated(record.what, kAuditTextBytesMax);
+  JsonWriter json = begin_line(deps_, event_name(record.event));
+  json.text("user", truncated(record.user, kAuditNameBytesMax));
+  json.text("address", truncated(record.address, kAuditNameBytesMax));
+  json.text("what", truncated(record.what, kAuditTextBytesMax));
   if (outcome.ok()) {
-    json["outcome"] = "ok";
+    json.text("outcome", "ok");
   } else {
     const Error& error = outcome.error();
-    json["outcome"] = error.outcome == Outcome::kUnknown ? "unknown" : to_string(error.code);
-    json["reason"] = truncated(error.message, kAuditTextBytesMax);
+    json.text("outcome", error.outcome == Outcome::kUnknown ? "unknown" : to_string(error.code));
+    json.text("reason", truncated(error.message, kAuditTextBytesMax));
   }
   enqueue(to_line(json));
 }
@@ -134,12 +128,12 @@ void AuditLog::end_window() {
   refusals_ = 0;
   for (const auto& [key, count] : std::exchange(summaries_, {})) {
     const auto& [event, user, host] = key;
-    AuditJson json = begin_line(deps_, event_name(event));
-    json["user"] = user;
-    json["address"] = host;
-    json["what"] = "further refusals, not listed one by one";
-    json["outcome"] = "refused";
-    json["count"] = count;
+    JsonWriter json = begin_line(deps_, event_name(event));
+    json.text("user", user);
+    json.text("address", host);
+    json.text("what", "further refusals, not listed one by one");
+    json.text("outcome", "refused");
+    json.number("count", count);
     enqueue(to_line(json));
   }
 }
@@ -158,8 +152,8 @@ void AuditLog::enqueue(const std::string& line) {
 
 void AuditLog::report_lost() {
   if (unreported_ == 0) return;
-  AuditJson json = begin_line(deps_, "lost");
-  json["count"] = unreported_;
+  JsonWriter json = begin_line(deps_, "lost");
+  json.number("count", unreported_);
   queued_.lines += to_line(json);
   queued_.reported += std::exchange(unreported_, 0);
 }

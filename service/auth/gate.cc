@@ -2,9 +2,9 @@
 
 #include <utility>
 
+#include "raft/base/printable.h"
 #include "raft/base/text.h"
 #include "service/state/access_control.h"
-#include "service/state/printable.h"
 
 namespace coord::service {
 

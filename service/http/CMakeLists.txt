@@ -15,7 +15,7 @@ set_source_files_properties(${embedded_source} PROPERTIES SKIP_UNITY_BUILD_INCLU
                                                           SKIP_LINTING ON)
 
 coord_library(service_http
-  SOURCES arguments.cc exchange.cc identity.cc json_writer.cc
+  SOURCES arguments.cc exchange.cc identity.cc
           response.cc server.cc files.cc
           wire/origin.cc wire/request.cc wire/syntax.cc wire/websocket.cc
           routes/leases.cc routes/locks.cc routes/maintenance.cc routes/members.cc routes/reads.cc

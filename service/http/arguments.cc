@@ -3,14 +3,15 @@
 #include <fmt/format.h>
 
 #include <algorithm>
-#include <charconv>
 #include <nlohmann/json.hpp>
 #include <utility>
 
+#include "raft/base/ascii.h"
+#include "raft/base/encoding.h"
+#include "raft/base/printable.h"
 #include "raft/base/text.h"
 #include "schema/limits.h"
 #include "service/http/wire/syntax.h"
-#include "service/state/printable.h"
 
 namespace coord::service::http {
 
@@ -208,10 +209,7 @@ std::optional<std::int64_t> Arguments::integer(std::string_view name) {
   constexpr std::string_view kComplaint = "must be a signed 64-bit integer";
   const auto text = scalar(name, kComplaint);
   if (!text) return std::nullopt;
-  std::int64_t number = 0;
-  const char* const end = text->data() + text->size();
-  const auto result = std::from_chars(text->data(), end, number);
-  if (result.ec == std::errc() && result.ptr == end) return number;
+  if (const auto number = parse_number<std::int64_t>(*text)) return number;
   reject(name, kComplaint);
   return std::nullopt;
 }

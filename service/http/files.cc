@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <string>
 
+#include "raft/base/printable.h"
 #include "service/http/routes/routes.h"
-#include "service/state/printable.h"
 
 namespace coord::service::http {
 

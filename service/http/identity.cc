@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "raft/base/ascii.h"
 #include "schema/codec.h"
 #include "service/http/wire/syntax.h"
 

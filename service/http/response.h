@@ -6,8 +6,8 @@
 #include <string_view>
 
 #include "raft/base/error.h"
+#include "raft/base/json_writer.h"
 #include "schema/coord.capnp.h"
-#include "service/http/json_writer.h"
 
 namespace coord::service::http {
 

@@ -9,43 +9,25 @@
 #include <iterator>
 
 #include "raft/base/check.h"
+#include "raft/base/encoding.h"
 
 namespace coord::service::metrics {
 
 namespace {
 
-// The length of the printable UTF-8 character that `text` starts with, or zero (RFC 3629 §4).
-std::size_t character_length(std::string_view text) {
-  const auto is_in = [text](std::size_t at, unsigned low, unsigned high) {
-    if (at >= text.size()) return false;
-    const auto byte = static_cast<unsigned char>(text[at]);
-    return byte >= low && byte <= high;
-  };
-  if (is_in(0, ' ', '~')) return 1;
-  if (!is_in(0, 0xc2, 0xf4)) return 0;
-  const auto lead = static_cast<unsigned char>(text[0]);
-  const std::size_t length = lead < 0xe0 ? 2 : lead < 0xf0 ? 3 : 4;
-  // Exclude overlong forms, surrogates, and code points beyond U+10FFFF.
-  const unsigned low = lead == 0xe0 ? 0xa0 : lead == 0xf0 ? 0x90 : 0x80;
-  const unsigned high = lead == 0xed ? 0x9f : lead == 0xf4 ? 0x8f : 0xbf;
-  if (!is_in(1, low, high)) return 0;
-  for (std::size_t at = 2; at < length; ++at) {
-    if (!is_in(at, 0x80, 0xbf)) return 0;
-  }
-  return length;
-}
-
 // The serializer escapes quotes and backslashes, but copies invalid UTF-8 unchanged.
 std::string label_text(std::string_view bytes) {
   std::string text;
   while (!bytes.empty()) {
+    const Utf8Character next = decode_utf8(bytes);
     // A literal "\x" must not look like an escaped byte.
-    const std::size_t length = bytes.starts_with("\\x") ? 0 : character_length(bytes);
-    if (length == 0) {
+    if (!next.valid || next.point < ' ' || next.point == 0x7f || bytes.starts_with("\\x")) {
       fmt::format_to(std::back_inserter(text), "\\x{:02x}", static_cast<unsigned char>(bytes[0]));
+      bytes.remove_prefix(1);
+    } else {
+      text += bytes.substr(0, next.size);
+      bytes.remove_prefix(next.size);
     }
-    text += bytes.substr(0, length);
-    bytes.remove_prefix(std::max<std::size_t>(length, 1));
   }
   return text;
 }

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "service/state/printable.h"
+#include "raft/base/printable.h"
 
 namespace coord::service {
 

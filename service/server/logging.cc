@@ -11,6 +11,7 @@
 #include <memory>
 #include <string>
 
+#include "raft/base/json_writer.h"
 #include "service/directory/data_directory.h"
 #include "service/server/config/settings.h"
 
@@ -18,34 +19,25 @@ namespace coord::service {
 
 namespace {
 
-// Escapes the message for use inside a JSON string.
+std::string json_string(std::string_view text) {
+  JsonWriter json({.letters = "", .non_ascii = JsonEscapes::NonAscii::kCopied});
+  return json.text(JsonWriter::kItem, text).take();
+}
+
 class JsonMessage final : public spdlog::custom_flag_formatter {
  public:
   void format(const spdlog::details::log_msg& line, const std::tm&,
               spdlog::memory_buf_t& out) override {
-    for (const char c : line.payload) append(c, out);
+    out.append(json_string({line.payload.data(), line.payload.size()}));
   }
   std::unique_ptr<custom_flag_formatter> clone() const override {
     return std::make_unique<JsonMessage>();
-  }
-
- private:
-  static void append(char c, spdlog::memory_buf_t& out) {
-    if (c == '"' || c == '\\') {
-      out.push_back('\\');
-      out.push_back(c);
-    } else if (static_cast<unsigned char>(c) < 0x20) {
-      fmt::format_to(std::back_inserter(out), "\\u{:04x}", static_cast<unsigned>(c));
-    } else {
-      out.push_back(c);
-    }
   }
 };
 
 // Member names never need JSON escaping.
 std::string json_pattern(const std::string& name) {
-  return R"({"time":"%Y-%m-%dT%H:%M:%S.%eZ","level":"%l","member":")" + name +
-         R"(","message":"%*"})";
+  return R"({"time":"%Y-%m-%dT%H:%M:%S.%eZ","level":"%l","member":")" + name + R"(","message":%*})";
 }
 
 constexpr const char* kRebuildAdvice =
@@ -73,10 +65,8 @@ void install_sigbus_handler(const ServerConfig& config) {
       "its usual settings",
       data_directory.string());
   if (config.log_format == LogFormat::kJson) {
-    spdlog::memory_buf_t escaped;
-    JsonMessage().format({"", spdlog::level::critical, text}, {}, escaped);
-    sigbus_line = fmt::format(R"({{"level":"critical","member":"{}","message":"{}"}})", config.name,
-                              fmt::to_string(escaped));
+    sigbus_line = fmt::format(R"({{"level":"critical","member":"{}","message":{}}})", config.name,
+                              json_string(text));
   } else {
     sigbus_line = fmt::format("coordd: {}", text);
   }

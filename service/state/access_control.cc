@@ -4,10 +4,10 @@
 #include <string>
 #include <utility>
 
+#include "raft/base/printable.h"
 #include "service/state/command_reader.h"
 #include "service/state/leases.h"
 #include "service/state/limits.h"
-#include "service/state/printable.h"
 
 namespace coord::service {
 

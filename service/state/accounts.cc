@@ -5,10 +5,10 @@
 #include <optional>
 #include <utility>
 
+#include "raft/base/printable.h"
 #include "service/state/command_reader.h"
 #include "service/state/encoding.h"
 #include "service/state/limits.h"
-#include "service/state/printable.h"
 #include "service/state/records.h"
 
 namespace coord::service {

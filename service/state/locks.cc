@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <utility>
 
+#include "raft/base/printable.h"
 #include "service/state/limits.h"
-#include "service/state/printable.h"
 #include "service/state/state.h"
 
 namespace coord::service {

@@ -4,10 +4,11 @@
 #include <utility>
 #include <vector>
 
+#include "raft/base/date_time.h"
+#include "raft/base/printable.h"
 #include "service/state/command_reader.h"
 #include "service/state/history.h"
 #include "service/state/impl.h"
-#include "service/state/printable.h"
 #include "service/state/range.h"
 #include "service/state/records.h"
 #include "service/state/restored.h"
@@ -256,7 +257,7 @@ Result<Revision> State::Impl::revision_at(std::uint64_t time_ms) const {
   }
   const auto too_old = [&](std::uint64_t oldest_ms) {
     Error error = make_error(ErrorCode::kCompacted, "the oldest time that can be read is {}",
-                             printable_time(oldest_ms));
+                             format_time_rounded_up(oldest_ms));
     error.revision = keys_.compacted();
     return error;
   };

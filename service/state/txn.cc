@@ -4,10 +4,10 @@
 #include <utility>
 #include <vector>
 
+#include "raft/base/printable.h"
 #include "schema/selection.h"
 #include "service/state/command_reader.h"
 #include "service/state/compare.h"
-#include "service/state/printable.h"
 #include "service/state/range.h"
 #include "service/state/state.h"
 #include "service/state/writes.h"

@@ -5,10 +5,10 @@
 #include <span>
 #include <utility>
 
+#include "raft/base/printable.h"
 #include "service/state/command_reader.h"
 #include "service/state/impl.h"
 #include "service/state/limits.h"
-#include "service/state/printable.h"
 #include "service/state/state.h"
 #include "service/state/txn.h"
 

@@ -5,6 +5,7 @@
 #include <utility>
 
 #include "client/coordctl/io/text.h"
+#include "raft/base/ascii.h"
 #include "raft/base/text.h"
 
 namespace coord::ctl {

@@ -15,6 +15,8 @@
 #include "client/coordctl/commands/commands.h"
 #include "client/coordctl/io/partial_file.h"
 #include "client/coordctl/io/text.h"
+#include "raft/base/ascii.h"
+#include "raft/base/date_time.h"
 #include "service/store/files.h"
 
 namespace coord::ctl {
@@ -64,7 +66,7 @@ std::string_view kind_name(SubjectKind kind) {
 
 void print_certificate(const Printer& out, const PemPaths& paths, const Certificate& certificate) {
   const CertificateSubject subject = subject_of(certificate);
-  const std::string expires = utc_time(expiry_of(certificate));
+  const std::string expires = format_time(expiry_of(certificate));
   if (out.json()) {
     return out.object(
         Json::object({{"kind", subject.kind == SubjectKind::kAuthority ? std::string_view("ca")
@@ -211,7 +213,7 @@ Result<CertifiedKey> read_authority(const std::string& directory) {
   if (expiry_of(*certificate) / 1000 <= static_cast<std::uint64_t>(std::time(nullptr))) {
     return make_error(ErrorCode::kInvalidArgument,
                       "{} expired at {}: create a new CA in another directory",
-                      paths.certificate.string(), utc_time(expiry_of(*certificate)));
+                      paths.certificate.string(), format_time(expiry_of(*certificate)));
   }
   return CertifiedKey{.certificate = *certificate, .key = *key};
 }

@@ -11,6 +11,7 @@
 #include "client/coordctl/commands/tree.h"
 #include "client/coordctl/io/console.h"
 #include "client/coordctl/io/text.h"
+#include "raft/base/date_time.h"
 #include "service/store/files.h"
 
 namespace coord::ctl {
@@ -30,7 +31,7 @@ Result<std::uint64_t> count_keys(Client& client, const KeyRange& range, RangeOpt
 }
 
 void print_version(const Printer& out, const KeyVersion& version) {
-  const std::string time = version.time_ms == 0 ? "-" : utc_time(version.time_ms);
+  const std::string time = version.time_ms == 0 ? "-" : format_time(version.time_ms);
   if (!out.json()) {
     return out.line(fmt::format("{}\t{}\t{}\t{}", version.revision, time,
                                 version.author.empty() ? "-" : escape(version.author),

@@ -3,6 +3,7 @@
 
 #include "client/coordctl/commands/commands.h"
 #include "client/coordctl/io/text.h"
+#include "raft/base/date_time.h"
 
 namespace coord::ctl {
 
@@ -15,7 +16,7 @@ std::string_view to_string(LockMode mode) {
 Json json_of_holder(const LockHolder& holder) {
   return Json::object({{"session", Json::number(holder.session)},
                        {"token", Json::number(holder.token)},
-                       {"since", utc_time(holder.since_ms)},
+                       {"since", format_time(holder.since_ms)},
                        {"host", Json::bytes(holder.host)},
                        {"pid", Json::number(std::uint64_t{holder.pid})},
                        {"name", Json::bytes(holder.name)}});
@@ -39,7 +40,7 @@ Json json_of_lock(const LockInfo& lock) {
 
 std::string text_of(const LockHolder& holder) {
   return fmt::format("session {}  {}:{} ({})  since {}", holder.session, escape(holder.host),
-                     holder.pid, escape(holder.name), utc_time(holder.since_ms));
+                     holder.pid, escape(holder.name), format_time(holder.since_ms));
 }
 
 // One line for the lock, then one line per holder and waiter.

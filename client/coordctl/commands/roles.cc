@@ -10,6 +10,7 @@
 #include "client/coordctl/commands/commands.h"
 #include "client/coordctl/commands/users.h"
 #include "client/coordctl/io/text.h"
+#include "raft/base/ascii.h"
 #include "raft/base/text.h"
 
 namespace coord::ctl {
@@ -59,8 +60,7 @@ Json json_of_rules(const std::vector<AccessRule>& rules) {
 
 Result<std::vector<AccessRight>> parse_rights(const std::string& list) {
   std::vector<AccessRight> rights;
-  for (std::string name : split_list(list)) {
-    for (char& c : name) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+  for (const std::string& name : split_list(lower_case(list))) {
     const auto found = std::find_if(kAccessRights.begin(), kAccessRights.end(),
                                     [&](AccessRight right) { return to_string(right) == name; });
     if (found == kAccessRights.end()) {

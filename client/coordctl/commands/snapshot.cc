@@ -8,6 +8,7 @@
 #include "client/coordctl/io/backup_io.h"
 #include "client/coordctl/io/console.h"
 #include "client/coordctl/io/text.h"
+#include "raft/base/date_time.h"
 #include "raft/base/text.h"
 #include "service/backup/backup_file.h"
 #include "service/backup/recover.h"
@@ -43,7 +44,7 @@ class DownloadProgress {
 
 ExitCode print_backup(const Printer& out, const std::string& file,
                       const service::BackupSummary& backup) {
-  const std::string changed = backup.changed_ms == 0 ? "" : utc_time(backup.changed_ms);
+  const std::string changed = backup.changed_ms == 0 ? "" : format_time(backup.changed_ms);
   if (out.json()) {
     out.object(Json::object({{"file", Json::bytes(file)},
                              {"cluster", fmt::format("{:016x}", backup.label.cluster.value())},
@@ -52,7 +53,7 @@ ExitCode print_backup(const Printer& out, const std::string& file,
                              {"index", Json::number(backup.position.index)},
                              {"epoch", Json::number(backup.epoch)},
                              {"changed", changed.empty() ? Json() : Json(changed)},
-                             {"saved", utc_time(backup.label.saved_ms)},
+                             {"saved", format_time(backup.label.saved_ms)},
                              {"keys", Json::number(backup.keys)},
                              {"bytes", Json::number(backup.bytes)}}));
     return ExitCode::kOk;
@@ -61,7 +62,7 @@ ExitCode print_backup(const Printer& out, const std::string& file,
   out.line(fmt::format("revision     {}", backup.revision));
   out.line(fmt::format("entry        {} of term {}", backup.position.index, backup.position.term));
   out.line(fmt::format("last change  {}", changed.empty() ? "not known" : changed));
-  out.line(fmt::format("saved        {}", utc_time(backup.label.saved_ms)));
+  out.line(fmt::format("saved        {}", format_time(backup.label.saved_ms)));
   out.line(fmt::format("keys         {}", backup.keys));
   out.line(fmt::format("size         {}", format_size(backup.bytes)));
   return ExitCode::kOk;
@@ -89,7 +90,7 @@ void print_recovery_warnings(const Printer& out, const service::SurvivingState& 
       "{} has revision {} (entry {} of term {}{}). Anything that only the lost members had is "
       "lost, including writes that were acknowledged after that revision",
       escape(found.name), found.revision, found.last.index, found.last.term,
-      found.changed_ms == 0 ? "" : ", at " + utc_time(found.changed_ms)));
+      found.changed_ms == 0 ? "" : ", at " + format_time(found.changed_ms)));
   if (found.entries_in_doubt != 0) {
     out.note(
         fmt::format("the last {} entries of its log, after revision {} up to {}, are included "

@@ -8,6 +8,7 @@
 #include <optional>
 
 #include "client/coordctl/io/text.h"
+#include "raft/base/ascii.h"
 
 namespace coord::ctl {
 

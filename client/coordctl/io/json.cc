@@ -1,122 +1,61 @@
 #include "client/coordctl/io/json.h"
 
-#include <capnp/compat/json.h>
-#include <capnp/message.h>
 #include <fmt/format.h>
-#include <kj/encoding.h>
 
-#include <cstddef>
+#include <cstdlib>
+
+#include "raft/base/json_writer.h"
 
 namespace coord::ctl {
 
 namespace {
 
-// Integers up to this value are exact in a double.
-constexpr std::uint64_t kExactMax = std::uint64_t{1} << 53;
+constexpr std::string_view kItem = JsonWriter::kItem;
 
-template <class... Handlers>
-struct Overloaded : Handlers... {
-  using Handlers::operator()...;
-};
-template <class... Handlers>
-Overloaded(Handlers...) -> Overloaded<Handlers...>;
-
-kj::StringPtr kj_text(const std::string& text) {
-  return {text.c_str(), text.size()};
-}
-
-// Length of the UTF-8 sequence at the start of `bytes` (RFC 3629; Unicode table 3-7), or 0 if it is
-// invalid.
-std::size_t sequence_size(std::string_view bytes) {
-  const auto at = [&](std::size_t i) { return static_cast<unsigned char>(bytes[i]); };
-  const unsigned lead = at(0);
-  if (lead < 0x80) return 1;
-  std::size_t size = 0;
-  unsigned second_min = 0x80;
-  unsigned second_max = 0xbf;
-  if (lead >= 0xc2 && lead <= 0xdf) {
-    size = 2;
-  } else if (lead >= 0xe0 && lead <= 0xef) {
-    size = 3;
-    if (lead == 0xe0) second_min = 0xa0;  // overlong encodings
-    if (lead == 0xed) second_max = 0x9f;  // surrogates
-  } else if (lead >= 0xf0 && lead <= 0xf4) {
-    size = 4;
-    if (lead == 0xf0) second_min = 0x90;
-    if (lead == 0xf4) second_max = 0x8f;  // beyond U+10FFFF
-  }
-  if (size == 0 || bytes.size() < size) return 0;
-  if (at(1) < second_min || at(1) > second_max) return 0;
-  for (std::size_t i = 2; i < size; ++i) {
-    if (at(i) < 0x80 || at(i) > 0xbf) return 0;
-  }
-  return size;
+JsonWriter json_writer() {
+  return JsonWriter({.letters = "btnfr", .non_ascii = JsonEscapes::NonAscii::kCopied});
 }
 
 }  // namespace
 
-bool is_utf8(std::string_view bytes) {
-  while (!bytes.empty()) {
-    const std::size_t size = sequence_size(bytes);
-    if (size == 0) return false;
-    bytes.remove_prefix(size);
-  }
-  return true;
+Json::Json(std::string_view text) : text_(json_writer().text(kItem, text).take()) {}
+
+Json::Json(const Array& items) {
+  JsonWriter json;
+  json.array(kItem);
+  for (const Json& item : items) json.literal(kItem, item.text_);
+  text_ = json.end_array().take();
+}
+
+Json::Json(const Object& members) {
+  JsonWriter json;
+  json.object();
+  for (const auto& [name, value] : members) json.literal(name, value.text_);
+  text_ = json.end_object().take();
 }
 
 Json Json::number(std::int64_t number) {
-  if (number >= 0) return Json::number(static_cast<std::uint64_t>(number));
-  Json json(fmt::to_string(number));
-  if (-(number + 1) < static_cast<std::int64_t>(kExactMax)) {
-    json.value_ = static_cast<double>(number);
+  std::string text = JsonWriter().integer(kItem, number).take();
+  // As a double is printed with 15 significant digits, where those are enough: 1.2e15.
+  if (text.back() == '0' && std::abs(number) >= 1'000'000'000'000'000) {
+    text = fmt::format("{:.15g}e15", static_cast<double>(number) / 1e15);
   }
-  return json;
+  return serialized(std::move(text));
 }
 
 Json Json::number(std::uint64_t number) {
-  Json json(fmt::to_string(number));
-  if (number <= kExactMax) json.value_ = static_cast<double>(number);
-  return json;
+  if (!std::in_range<std::int64_t>(number)) return fmt::to_string(number);
+  return Json::number(static_cast<std::int64_t>(number));
 }
 
 Json Json::bytes(std::string_view bytes) {
-  if (is_utf8(bytes)) return bytes;
-  const auto encoded =
-      kj::encodeBase64(kj::arrayPtr(reinterpret_cast<const kj::byte*>(bytes.data()), bytes.size()));
-  return object({{"base64", std::string_view(encoded.cStr(), encoded.size())}});
+  return serialized(json_writer().bytes(kItem, bytes).take());
 }
 
-// Converts a Json tree to a capnp::JsonValue.
-class JsonWriter {
- public:
-  static void write(const Json& json, capnp::JsonValue::Builder target) {
-    std::visit(Overloaded{
-                   [&](std::nullptr_t) { target.setNull(); },
-                   [&](bool value) { target.setBoolean(value); },
-                   [&](double value) { target.setNumber(value); },
-                   [&](const std::string& value) { target.setString(kj_text(value)); },
-                   [&](const Json::Array& items) {
-                     auto list = target.initArray(static_cast<unsigned>(items.size()));
-                     for (unsigned i = 0; i < list.size(); ++i) write(items[i], list[i]);
-                   },
-                   [&](const Json::Object& members) {
-                     auto list = target.initObject(static_cast<unsigned>(members.size()));
-                     for (unsigned i = 0; i < list.size(); ++i) {
-                       list[i].setName(kj_text(members[i].first));
-                       write(members[i].second, list[i].initValue());
-                     }
-                   },
-               },
-               json.value_);
-  }
-};
-
-std::string Json::text() const {
-  capnp::MallocMessageBuilder message;
-  auto root = message.initRoot<capnp::JsonValue>();
-  JsonWriter::write(*this, root);
-  const kj::String text = capnp::JsonCodec().encodeRaw(root);
-  return std::string(text.cStr(), text.size());
+Json Json::serialized(std::string text) {
+  Json json;
+  json.text_ = std::move(text);
+  return json;
 }
 
 }  // namespace coord::ctl

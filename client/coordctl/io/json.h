@@ -1,7 +1,7 @@
 // Json: a value in coordctl's machine-readable output.
 //
-// A tree of plain values, serialized by Cap'n Proto's JSON codec. Stored keys and values are
-// arbitrary bytes: valid UTF-8 becomes a string, anything else {"base64": "..."}.
+// Values are composed from smaller ones, and each holds its serialized form. Stored keys and values
+// are arbitrary bytes: valid UTF-8 becomes a string, anything else {"base64": "..."}.
 #pragma once
 
 #include <cstdint>
@@ -9,7 +9,6 @@
 #include <string>
 #include <string_view>
 #include <utility>
-#include <variant>
 #include <vector>
 
 #include "raft/base/strong.h"
@@ -23,12 +22,12 @@ class Json {
   using Object = std::vector<Member>;  // in output order
 
   Json() = default;  // null
-  Json(bool value) : value_(value) {}
-  Json(const char* text) : value_(std::string(text)) {}
-  Json(std::string text) : value_(std::move(text)) {}
-  Json(std::string_view text) : value_(std::string(text)) {}
-  Json(Array items) : value_(std::move(items)) {}
-  Json(Object members) : value_(std::move(members)) {}
+  Json(bool value) : text_(value ? "true" : "false") {}
+  Json(std::string_view text);
+  Json(const char* text) : Json(std::string_view(text)) {}
+  Json(const std::string& text) : Json(std::string_view(text)) {}
+  Json(const Array& items);
+  Json(const Object& members);
   // Most JSON parsers store numbers as doubles. An integer that a double cannot represent is
   // written as a decimal string, so that it is not rounded.
   static Json number(std::int64_t number);
@@ -40,15 +39,13 @@ class Json {
   static Json bytes(std::string_view bytes);
   static Json object(std::initializer_list<Member> members) { return Object(members); }
 
-  // Serializes to one line without whitespace.
-  std::string text() const;
+  // One line without whitespace.
+  const std::string& text() const { return text_; }
 
  private:
-  friend class JsonWriter;
+  static Json serialized(std::string text);
 
-  std::variant<std::nullptr_t, bool, double, std::string, Array, Object> value_ = nullptr;
+  std::string text_ = "null";
 };
-
-bool is_utf8(std::string_view bytes);
 
 }  // namespace coord::ctl

@@ -7,20 +7,13 @@
 #include <cerrno>
 #include <cstring>
 
+#include "raft/base/encoding.h"
+
 namespace coord::ctl {
 
 namespace {
 
 constexpr std::size_t kChunkBytes = 65536;
-
-// An unpaired surrogate is encoded like any other code point, which gives invalid UTF-8 for the
-// caller to report with its line.
-void append_utf8(std::string& text, std::uint32_t point) {
-  const int tail = point < 0x80 ? 0 : point < 0x800 ? 1 : point < 0x10000 ? 2 : 3;
-  const std::uint32_t lead = tail == 0 ? 0 : 0xff80U >> tail;
-  text += static_cast<char>(lead | point >> (6 * tail));
-  for (int i = tail - 1; i >= 0; --i) text += static_cast<char>(0x80 | (point >> (6 * i) & 0x3f));
-}
 
 }  // namespace
 
@@ -122,7 +115,8 @@ void LineReader::decode_utf16() {
         point = 0x10000 + ((point & 0x3ff) << 10 | (unit(at) & 0x3ff));
       }
     }
-    append_utf8(text_, point);
+    // An unpaired surrogate gives invalid UTF-8, for the caller to report with its line.
+    text_ += encode_utf8(point);
   }
   raw_.erase(0, at);
 }

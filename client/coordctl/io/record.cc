@@ -11,6 +11,7 @@
 
 #include "client/coordctl/io/json.h"
 #include "client/coordctl/io/text.h"
+#include "raft/base/encoding.h"
 
 namespace coord::ctl {
 
@@ -26,12 +27,12 @@ constexpr auto kRecordFields = std::to_array<std::string_view>(
 std::optional<std::string> decode_base64(const std::string& text) {
   const auto bytes = kj::decodeBase64(kj::arrayPtr(text.data(), text.size()));
   if (bytes.hadErrors) return std::nullopt;
-  const kj::String again = kj::encodeBase64(bytes);
   const auto unpadded = [](std::string_view all) {
     return all.substr(0, all.find_last_not_of('=') + 1);
   };
-  if (unpadded(text) != unpadded({again.cStr(), again.size()})) return std::nullopt;
-  return std::string(bytes.asChars().begin(), bytes.asChars().end());
+  std::string decoded(bytes.asChars().begin(), bytes.asChars().end());
+  if (unpadded(text) != unpadded(to_base64(decoded))) return std::nullopt;
+  return decoded;
 }
 
 Result<std::string> take_bytes(Parsed& object, const char* name) {

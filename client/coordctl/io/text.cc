@@ -1,16 +1,16 @@
 #include "client/coordctl/io/text.h"
 
-#include <fmt/chrono.h>
 #include <fmt/format.h>
 
 #include <algorithm>
 #include <cstddef>
-#include <ctime>
 #include <optional>
 #include <string_view>
 
-#include "client/coordctl/io/json.h"
 #include "coord/values.h"
+#include "raft/base/ascii.h"
+#include "raft/base/date_time.h"
+#include "raft/base/encoding.h"
 #include "raft/base/text.h"
 
 namespace coord::ctl {
@@ -38,13 +38,6 @@ std::string escape_all(std::string_view bytes, bool text, char quote) {
     }
   }
   return escaped;
-}
-
-int hex_digit(char c) {
-  if (c >= '0' && c <= '9') return c - '0';
-  if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-  if (c >= 'A' && c <= 'F') return c - 'A' + 10;
-  return -1;
 }
 
 }  // namespace
@@ -94,9 +87,10 @@ Result<std::string> unescape(std::string_view text) {
       bytes += '\r';
     } else if (kind == '\\' || kind == '"') {
       bytes += kind;
-    } else if (kind == 'x' && i + 3 < text.size() && hex_digit(text[i + 2]) >= 0 &&
-               hex_digit(text[i + 3]) >= 0) {
-      bytes += static_cast<char>(hex_digit(text[i + 2]) * 16 + hex_digit(text[i + 3]));
+    } else if (const auto byte = kind == 'x' && i + 3 < text.size()
+                                     ? parse_number<std::uint8_t>(text.substr(i + 2, 2), 16)
+                                     : std::nullopt) {
+      bytes += static_cast<char>(*byte);
       i += 2;
     } else {
       return make_error(ErrorCode::kInvalidArgument,
@@ -108,72 +102,9 @@ Result<std::string> unescape(std::string_view text) {
   return bytes;
 }
 
-std::string utc_time(std::uint64_t since_1970_ms) {
-  const auto seconds = static_cast<std::time_t>(since_1970_ms / 1000);
-  std::tm parts{};
-  if (::gmtime_r(&seconds, &parts) == nullptr) return fmt::format("{}ms", since_1970_ms);
-  return fmt::format("{:%Y-%m-%dT%H:%M:%S}.{:03}Z", parts, since_1970_ms % 1000);
-}
-
-namespace {
-
-constexpr std::uint64_t kDayMs = 24ull * 3600 * 1000;
-
-// Consumes a fraction of a second from `text` and returns it in milliseconds; 0 if there is none.
-std::optional<std::uint64_t> take_fraction(std::string_view& text) {
-  if (text.empty() || text.front() != '.') return 0;
-  const std::size_t end = std::min(text.find_first_not_of("0123456789", 1), text.size());
-  std::string digits(text.substr(1, end - 1));
-  if (digits.empty()) return std::nullopt;
-  digits.resize(3, '0');
-  text.remove_prefix(end);
-  return parse_number<std::uint64_t>(digits);
-}
-
-// Converts to seconds since 1970. `zone` is empty for local time, "Z", or an offset like "+01:00".
-std::optional<std::int64_t> to_seconds(std::tm parts, const std::string& zone) {
-  const std::tm typed = parts;
-  std::int64_t seconds = 0;
-  if (zone.empty()) {
-    parts.tm_isdst = -1;
-    seconds = std::mktime(&parts);
-  } else {
-    std::tm offset{};
-    const char* const end = ::strptime(zone.c_str(), "%z", &offset);
-    if (end == nullptr || *end != '\0') return std::nullopt;
-    seconds = ::timegm(&parts) - offset.tm_gmtoff;
-  }
-  // Reject dates that were normalized, such as the 31st of a 30-day month.
-  if (parts.tm_mday != typed.tm_mday || parts.tm_mon != typed.tm_mon) return std::nullopt;
-  return seconds;
-}
-
-// Returns milliseconds since 1970.
-std::optional<std::uint64_t> parse_point(const std::string& text, std::uint64_t now_ms) {
-  const auto now = static_cast<std::time_t>(now_ms / 1000);
-  for (const char* const format : {"%Y-%m-%dT%H:%M:%S", "%Y-%m-%d %H:%M:%S", "%Y-%m-%dT%H:%M",
-                                   "%Y-%m-%d %H:%M", "%Y-%m-%d", "%H:%M:%S", "%H:%M"}) {
-    const bool has_date = format[1] == 'Y';
-    std::tm parts{};
-    if (!has_date && ::localtime_r(&now, &parts) == nullptr) return std::nullopt;
-    parts.tm_sec = 0;
-    const char* const end = ::strptime(text.c_str(), format, &parts);
-    if (end == nullptr) continue;
-    std::string_view rest(end);
-    const auto fraction = take_fraction(rest);
-    const auto seconds = to_seconds(parts, std::string(rest));
-    if (!fraction || !seconds || *seconds < 0) continue;
-    const std::uint64_t ms = static_cast<std::uint64_t>(*seconds) * 1000 + *fraction;
-    return !has_date && ms > now_ms ? ms - kDayMs : ms;
-  }
-  return std::nullopt;
-}
-
-}  // namespace
-
 Result<PointInTime> parse_time(const std::string& text, std::uint64_t now_ms) {
   if (const auto ago = parse_duration(text)) return PointInTime{.time = *ago, .ago = true};
-  const auto point = parse_point(text, now_ms);
+  const auto point = parse_date_time(text, now_ms);
   if (!point) {
     return make_error(ErrorCode::kInvalidArgument,
                       "'{}' is neither a duration, as in 10m, nor a time, as in 14:30, 2024-05-01, "
@@ -181,8 +112,8 @@ Result<PointInTime> parse_time(const std::string& text, std::uint64_t now_ms) {
                       text);
   }
   // Allow for the cluster's clock being ahead of the local one.
-  if (*point > now_ms + kDayMs) {
-    return make_error(ErrorCode::kInvalidArgument, "{} is in the future", utc_time(*point));
+  if (*point > now_ms + 24ull * 3600 * 1000) {
+    return make_error(ErrorCode::kInvalidArgument, "{} is in the future", format_time(*point));
   }
   return PointInTime{.time = milliseconds(static_cast<std::int64_t>(*point)), .ago = false};
 }

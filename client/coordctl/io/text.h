@@ -1,12 +1,9 @@
-// Conversions between values and command-line text: escaping, numbers, times and endpoints.
+// Conversions between values and command-line text: escaping, times and endpoints.
 #pragma once
 
-#include <charconv>
 #include <cstdint>
-#include <optional>
 #include <string>
 #include <string_view>
-#include <system_error>
 #include <vector>
 
 #include "raft/base/result.h"
@@ -30,27 +27,11 @@ std::string shell_word(std::string_view text);
 // Fails with kInvalidArgument, naming the invalid escape.
 Result<std::string> unescape(std::string_view text);
 
-// Parses a decimal number that spans the whole text and fits in Number. An unsigned Number accepts
-// no sign.
-template <class Number>
-std::optional<Number> parse_number(std::string_view text) {
-  Number number{};
-  const char* const end = text.data() + text.size();
-  const auto [stop, error] = std::from_chars(text.data(), end, number);
-  if (error != std::errc() || stop != end) return std::nullopt;
-  return number;
-}
-
-// Formats a time as "2024-05-01T12:34:56.789Z".
-std::string utc_time(std::uint64_t since_1970_ms);
-
 struct PointInTime {
   milliseconds time{0};  // since 1970, or that long ago
   bool ago = false;
 };
-// Parses "10m" (ago), "14:30" or "14:30:05" (today, or yesterday if that would be in the future),
-// "2024-05-01", "2024-05-01 14:30" or "2024-05-01T12:34:56.789Z". Without Z or an offset (+01:00)
-// the time is local. Fails with kInvalidArgument.
+// Parses "10m" (ago), or what parse_date_time() does. Fails with kInvalidArgument.
 Result<PointInTime> parse_time(const std::string& text, std::uint64_t now_ms);
 
 // Splits at commas, semicolons and whitespace, and drops empty items.

@@ -12,6 +12,7 @@
 #include <span>
 #include <string>
 
+#include "raft/base/ascii.h"
 #include "schema/rpc/tls/tls.h"
 #include "schema/rpc/tls/tls_impl.h"
 
@@ -20,12 +21,6 @@ namespace coord::rpc {
 namespace {
 
 constexpr std::size_t kCertificateNameBytesMax = 255;
-
-std::string ascii_lower(std::string_view text) {
-  std::string lower(text);
-  for (char& c : lower) c = c >= 'A' && c <= 'Z' ? static_cast<char>(c - 'A' + 'a') : c;
-  return lower;
-}
 
 // A NUL could cut a name short, and a line break could forge a line of the log.
 bool is_usable_name(std::string_view name) {
@@ -68,7 +63,7 @@ void read_hosts(X509& certificate, Certificate& read) {
       const bool ascii = std::ranges::all_of(host, [](unsigned char c) { return c < 0x80; });
       if (!ascii || !is_usable_name(host)) continue;
       // An address counts only in an entry of its own type, as in OpenSSL's verification.
-      (canonical_ip(host) ? read.misplaced_addresses : hosts).push_back(ascii_lower(host));
+      (canonical_ip(host) ? read.misplaced_addresses : hosts).push_back(lower_case(host));
     } else if (name.type == GEN_IPADD) {
       const std::string_view address = bytes_of(*name.d.iPAddress);
       if (address.size() == sizeof(in_addr)) hosts.push_back(format_ip(AF_INET, address.data()));
@@ -130,7 +125,7 @@ bool Certificate::covers(std::string_view host) const {
   };
   if (const auto address = canonical_ip(host)) return has(*address);
   if (host.ends_with('.')) host.remove_suffix(1);
-  const std::string name = ascii_lower(host);
+  const std::string name = lower_case(host);
   if (has(name)) return true;
   // A wildcard stands for exactly one label, and needs two more after it (RFC 6125, 6.4.3).
   const std::size_t dot = name.find('.');

@@ -48,7 +48,7 @@ http::Response version_response() {
 }
 
 http::Response unhealthy_response(std::string_view reason) {
-  http::JsonWriter json;
+  JsonWriter json;
   json.object().text("health", "false").text("reason", reason).end_object();
   return {http::kTextType, json.take() + '\n', 503};
 }

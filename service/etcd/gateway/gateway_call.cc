@@ -9,8 +9,8 @@
 #include <utility>
 
 #include "raft/base/limits.h"
+#include "raft/base/printable.h"
 #include "service/etcd/grpc/grpc_framing.h"
-#include "service/state/printable.h"
 
 namespace coord::service::etcd {
 
@@ -36,7 +36,7 @@ unsigned http_status_of(Code code) {
 }
 
 http::Response error_response(const CallStatus& status) {
-  http::JsonWriter json;
+  JsonWriter json;
   json.object().text("error", status.message).text("message", status.message);
   json.number("code", static_cast<unsigned>(status.code)).end_object();
   // etcd sends 503, after which HTTP libraries repeat a write that may have been applied.
@@ -47,7 +47,7 @@ http::Response error_response(const CallStatus& status) {
 // The last chunk of a stream that fails.
 std::string error_chunk(const CallStatus& status) {
   const unsigned http_status = http_status_of(status.code);
-  http::JsonWriter json;
+  JsonWriter json;
   json.object().object("error").number("grpc_code", static_cast<unsigned>(status.code));
   json.number("http_code", http_status).text("message", status.message);
   return json.text("http_status", http::title_of(http_status)).end_object().end_object().take();

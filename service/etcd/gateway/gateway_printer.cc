@@ -8,8 +8,8 @@
 #include <utility>
 
 #include "raft/base/check.h"
-#include "service/http/json_writer.h"
-#include "service/http/wire/syntax.h"
+#include "raft/base/encoding.h"
+#include "raft/base/json_writer.h"
 
 namespace coord::service::etcd {
 
@@ -93,7 +93,7 @@ void JsonPrinter::print_field(std::string& out) {
     bytes_left_ = value;
   } else if (field->type() == Field::TYPE_STRING) {
     const std::string_view text = std::string_view(wire_).substr(position_, value);
-    out += http::JsonWriter().text(http::JsonWriter::kItem, text).take();
+    out += JsonWriter().text(JsonWriter::kItem, text).take();
     position_ += value;
   } else {
     append_json_number(out, *field, value);
@@ -113,7 +113,7 @@ void JsonPrinter::print_name(std::string& out, const Field& field) {
 void JsonPrinter::print_base64(std::string& out, std::size_t bytes) {
   // Whole groups of three, because only the last may be padded.
   const std::size_t taken = std::min(bytes_left_, (bytes / 4 + 1) * 3);
-  out += http::to_base64(std::string_view(wire_).substr(position_, taken));
+  out += to_base64(std::string_view(wire_).substr(position_, taken));
   position_ += taken;
   bytes_left_ -= taken;
   if (bytes_left_ == 0) out += '"';

@@ -4,13 +4,13 @@
 
 #include <algorithm>
 #include <array>
-#include <charconv>
 #include <optional>
 #include <utility>
 
+#include "raft/base/ascii.h"
+#include "raft/base/encoding.h"
 #include "raft/base/limits.h"
-#include "service/http/wire/syntax.h"
-#include "service/state/printable.h"
+#include "raft/base/printable.h"
 
 namespace coord::service::etcd {
 
@@ -64,14 +64,6 @@ bool is_json_number(std::string_view word) {
   if (!skip("eE")) return word.empty();
   skip("+-");
   return skip_digits() && word.empty();
-}
-
-template <class Integer>
-std::optional<Integer> to_integer(std::string_view text) {
-  Integer value = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), value);
-  if (error != std::errc() || end != text.data() + text.size()) return std::nullopt;
-  return value;
 }
 
 }  // namespace
@@ -156,7 +148,7 @@ void JsonReader::read_escape(std::string_view& text) {
   if (escape_.front() == 'u' && escape_.size() < std::string_view("u0000").size()) return;
   token_ = Token::kString;
   if (escape_.front() == 'u') {
-    const auto unit = http::parse_number(std::string_view(escape_).substr(1), 16);
+    const auto unit = parse_number(std::string_view(escape_).substr(1), 16);
     if (unit) return append_utf16(static_cast<std::uint32_t>(*unit));
   }
   const std::size_t index = std::string_view("\"\\/bfnrt").find(escape_.front());
@@ -219,11 +211,7 @@ void JsonReader::append_utf16(std::uint32_t unit) {
   if (unit >> 10 == 0xdc00 >> 10 && high_surrogate_ != 0) {
     point = 0x10000 + ((std::exchange(high_surrogate_, 0) & 0x3ff) << 10 | (unit & 0x3ff));
   }
-  const unsigned more = point < 0x80 ? 0 : point < 0x800 ? 1 : point < 0x10000 ? 2 : 3;
-  constexpr std::array<std::uint32_t, 4> kLeads = {0, 0xc0, 0xe0, 0xf0};
-  std::string utf8(1, static_cast<char>(kLeads[more] | point >> 6 * more));
-  for (unsigned i = more; i-- > 0;) utf8 += static_cast<char>(0x80 | (point >> 6 * i & 0x3f));
-  append(utf8);
+  append(encode_utf8(point));
 }
 
 void JsonReader::end_string() {
@@ -313,7 +301,7 @@ void JsonReader::store_string() {
   }
   if (field()->cpp_type() != Field::CPPTYPE_STRING) return store_integer();
   // A last group of one digit has no byte.
-  if (content_ == Content::kBase64 ? bit_count_ == 6 : !http::is_utf8(value_)) return fail_type();
+  if (content_ == Content::kBase64 ? bit_count_ == 6 : !is_utf8(value_)) return fail_type();
   if (field()->is_repeated()) return fields.AddString(message, field(), std::move(value_));
   fields.SetString(message, field(), std::move(value_));
 }
@@ -321,7 +309,7 @@ void JsonReader::store_string() {
 void JsonReader::store_word() {
   if (field() != nullptr && field()->type() == Field::TYPE_BYTES && !field()->is_repeated() &&
       open_.back().is_array) {
-    const auto octet = to_integer<std::uint8_t>(value_);
+    const auto octet = parse_number<std::uint8_t>(value_);
     if (!octet) return fail_type();
     octets_ += static_cast<char>(*octet);
     return;
@@ -337,15 +325,16 @@ void JsonReader::store_word() {
 void JsonReader::store_integer() {
   google::protobuf::Message* message = open_.back().message;
   const auto& fields = *message->GetReflection();
-  const std::string_view digits = http::trim(value_);
+  const std::string_view digits = trim(value_);
   const Field::Type type = field()->type();
-  if (const auto number = to_integer<std::int64_t>(digits); number && type == Field::TYPE_INT64) {
+  if (const auto number = parse_number<std::int64_t>(digits); number && type == Field::TYPE_INT64) {
     return fields.SetInt64(message, field(), *number);
   }
-  if (const auto number = to_integer<std::uint64_t>(digits); number && type == Field::TYPE_UINT64) {
+  if (const auto number = parse_number<std::uint64_t>(digits);
+      number && type == Field::TYPE_UINT64) {
     return fields.SetUInt64(message, field(), *number);
   }
-  const auto number = to_integer<int>(digits);
+  const auto number = parse_number<int>(digits);
   if (!number || type != Field::TYPE_ENUM) return fail_type();
   if (field()->is_repeated()) return fields.AddEnumValue(message, field(), *number);
   fields.SetEnumValue(message, field(), *number);

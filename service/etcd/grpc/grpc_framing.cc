@@ -5,11 +5,12 @@
 #include <google/protobuf/io/coded_stream.h>
 
 #include <algorithm>
-#include <charconv>
 #include <chrono>
 #include <cstdint>
 #include <limits>
 #include <utility>
+
+#include "raft/base/ascii.h"
 
 namespace coord::service::etcd {
 
@@ -112,12 +113,9 @@ std::optional<Duration> parse_timeout(std::string_view text) {
                                  milliseconds(1),       microseconds(1),         nanoseconds(1)};
   if (text.size() < 2 || text.size() > kDigitsMax + 1) return std::nullopt;
   const std::size_t unit = kUnitNames.find(text.back());
-  std::uint32_t count = 0;
-  const auto [end, error] = std::from_chars(text.data(), &text.back(), count);
-  if (unit == std::string_view::npos || error != std::errc() || end != &text.back()) {
-    return std::nullopt;
-  }
-  return count > kLongest / kUnits[unit] ? kLongest : count * kUnits[unit];
+  const auto count = parse_number<std::uint32_t>(text.substr(0, text.size() - 1));
+  if (unit == std::string_view::npos || !count) return std::nullopt;
+  return *count > kLongest / kUnits[unit] ? kLongest : *count * kUnits[unit];
 }
 
 std::string percent_encode(std::string_view text) {

@@ -4,11 +4,11 @@
 #include <limits>
 #include <utility>
 
+#include "raft/base/ascii.h"
 #include "schema/codec.h"
 #include "schema/limits.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
-#include "service/http/wire/syntax.h"
 
 namespace coord::service::http {
 

@@ -2,11 +2,11 @@
 #include <algorithm>
 #include <utility>
 
+#include "raft/base/printable.h"
 #include "raft/base/text.h"
 #include "schema/codec.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
-#include "service/state/printable.h"
 
 namespace coord::service::http {
 

@@ -5,10 +5,10 @@
 #include <array>
 #include <utility>
 
+#include "raft/base/ascii.h"
+#include "raft/base/printable.h"
 #include "schema/codec.h"
 #include "service/http/routes/routes.h"
-#include "service/http/wire/syntax.h"
-#include "service/state/printable.h"
 
 namespace coord::service::http {
 

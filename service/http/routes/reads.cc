@@ -6,13 +6,15 @@
 #include <memory>
 #include <utility>
 
+#include "raft/base/ascii.h"
+#include "raft/base/date_time.h"
+#include "raft/base/printable.h"
 #include "raft/base/text.h"
 #include "schema/codec.h"
 #include "schema/limits.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
 #include "service/http/wire/syntax.h"
-#include "service/state/printable.h"
 
 namespace coord::service::http {
 
@@ -92,7 +94,7 @@ Result<schema::RangeResult::Reader> range_of(const ReadReply& reply) {
 
 rpc::Task<Result<std::uint64_t>> find_revision_at(const Exchange& exchange, std::string time) {
   const auto ago = parse_duration(time);
-  const auto point = parse_time(time);
+  const auto point = parse_rfc3339(time);
   if (!ago && !point) {
     co_return make_error(ErrorCode::kInvalidArgument,
                          "\"at\" must be a time such as 2026-01-31T12:00:00Z, or a duration ago "

@@ -8,9 +8,9 @@
 #include <utility>
 
 #include "raft/base/limits.h"
+#include "raft/base/printable.h"
 #include "service/http/wire/origin.h"
 #include "service/http/wire/syntax.h"
-#include "service/state/printable.h"
 
 namespace coord::service::http {
 

@@ -6,6 +6,7 @@
 #include <limits>
 #include <utility>
 
+#include "raft/base/ascii.h"
 #include "raft/base/text.h"
 #include "schema/codec.h"
 #include "service/http/wire/syntax.h"

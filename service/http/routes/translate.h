@@ -9,9 +9,9 @@
 #include <string>
 #include <string_view>
 
+#include "raft/base/json_writer.h"
 #include "schema/coord.capnp.h"
 #include "service/http/exchange.h"
-#include "service/http/json_writer.h"
 #include "service/http/wire/syntax.h"
 
 namespace coord::service::http {

@@ -9,6 +9,7 @@
 #include <memory>
 #include <utility>
 
+#include "raft/base/ascii.h"
 #include "schema/codec.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"

@@ -5,8 +5,9 @@
 
 #include <algorithm>
 
+#include "raft/base/ascii.h"
+#include "raft/base/printable.h"
 #include "service/http/wire/syntax.h"
-#include "service/state/printable.h"
 
 namespace coord::service::http {
 

@@ -6,6 +6,7 @@
 #include <algorithm>
 #include <array>
 
+#include "raft/base/ascii.h"
 #include "service/http/wire/syntax.h"
 
 namespace coord::service::http {

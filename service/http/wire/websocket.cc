@@ -4,6 +4,7 @@
 
 #include <array>
 
+#include "raft/base/encoding.h"
 #include "service/http/wire/syntax.h"
 
 namespace coord::service::http {

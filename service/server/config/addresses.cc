@@ -2,11 +2,11 @@
 
 #include <algorithm>
 #include <cctype>
-#include <utility>
 
+#include "raft/base/ascii.h"
+#include "raft/base/printable.h"
 #include "schema/rpc/net/socket_address.h"
 #include "service/api/host_port.h"
-#include "service/state/printable.h"
 
 namespace coord::service {
 
@@ -59,8 +59,7 @@ std::string with_host_of(std::string_view host_from, std::string_view port_from)
 }
 
 Result<std::string> parse_url(std::string_view text) {
-  std::string scheme(text.substr(0, text.find("://")));
-  for (char& c : scheme) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+  const std::string scheme = lower_case(text.substr(0, text.find("://")));
   const std::string address = address_in_url(text);
   if ((scheme != "http" && scheme != "https") || !check_address(address).ok() ||
       address.ends_with(":0")) {
@@ -85,16 +84,11 @@ std::string address_in_url(std::string_view url) {
   return std::string(url);
 }
 
-std::string trim_blanks(std::string_view text) {
-  text.remove_prefix(std::min(text.find_first_not_of(" \t"), text.size()));
-  return std::string(text.substr(0, text.find_last_not_of(" \t") + 1));
-}
-
 Result<std::vector<std::string>> split_list(std::string_view text) {
   std::vector<std::string> parts;
   for (std::size_t begin = 0; begin <= text.size();) {
     const std::size_t end = std::min(text.find(',', begin), text.size());
-    parts.push_back(trim_blanks(text.substr(begin, end - begin)));
+    parts.emplace_back(trim(text.substr(begin, end - begin)));
     // Not skipped: an item that comes from an unset variable would silently drop a member.
     if (parts.back().empty()) {
       return make_error(ErrorCode::kInvalidArgument, "the list {} has an empty item",
@@ -114,7 +108,7 @@ Result<std::vector<std::string>> parse_hosts(std::string_view text) {
                         "{} is not a host name: give it without a scheme or a port",
                         printable(host));
     }
-    for (char& c : host) c = static_cast<char>(std::tolower(static_cast<unsigned char>(c)));
+    host = lower_case(host);
   }
   return hosts;
 }
@@ -138,8 +132,8 @@ Result<MemberList> parse_cluster(std::string_view text) {
     if (equals == std::string::npos) {
       return make_error(ErrorCode::kInvalidArgument, "{} is not NAME=HOST:PORT", printable(part));
     }
-    const std::string name = trim_blanks(part.substr(0, equals));
-    const std::string address = trim_blanks(part.substr(equals + 1));
+    const std::string name(trim(part.substr(0, equals)));
+    const std::string address(trim(part.substr(equals + 1)));
     if (Status status = check_member_name(name); !status.ok()) return status.error();
     if (Status status = check_address(address); !status.ok()) return status.error();
     if (reach_of(address) == Reach::kNowhere) {

@@ -33,7 +33,6 @@ Result<std::string> parse_url(std::string_view text);
 // The HOST:PORT of such a URL.
 std::string address_in_url(std::string_view url);
 
-std::string trim_blanks(std::string_view text);
 // Splits a list at its commas, and drops the spaces around them. Rejects an empty item.
 Result<std::vector<std::string>> split_list(std::string_view text);
 // Parses "HOST:PORT,HOST:PORT".

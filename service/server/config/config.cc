@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "raft/base/hash.h"
+#include "raft/base/printable.h"
 #include "raft/base/text.h"
 #include "schema/rpc/busy_poll.h"
 #include "service/directory/data_directory.h"
@@ -16,7 +17,6 @@
 #include "service/server/config/settings.h"
 #include "service/server/config/settings_file.h"
 #include "service/server/resource_limits.h"
-#include "service/state/printable.h"
 
 #ifndef COORD_VERSION
 #define COORD_VERSION "development"

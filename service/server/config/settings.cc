@@ -7,12 +7,13 @@
 #include <filesystem>
 #include <utility>
 
+#include "raft/base/ascii.h"
+#include "raft/base/printable.h"
 #include "raft/base/text.h"
 #include "schema/limits.h"
 #include "service/replica/request_limits.h"
 #include "service/server/config/addresses.h"
 #include "service/server/config/settings_file.h"
-#include "service/state/printable.h"
 
 namespace coord::service {
 
@@ -332,16 +333,9 @@ std::vector<Setting> table() {
   };
 }
 
-std::string lower(std::string_view text) {
-  std::string result(text);
-  std::transform(result.begin(), result.end(), result.begin(),
-                 [](unsigned char c) { return static_cast<char>(std::tolower(c)); });
-  return result;
-}
-
 // "COORD_DATA_DIR" -> "data-dir"
 std::string canonical_name(std::string_view written) {
-  std::string name = lower(written);
+  std::string name = lower_case(written);
   std::replace(name.begin(), name.end(), '_', '-');
   for (const std::string_view prefix : {"--", "coord-", "coordd-"}) {
     if (name.starts_with(prefix)) name.erase(0, prefix.size());
@@ -386,7 +380,7 @@ std::optional<std::uint64_t> parse_number(std::string_view text, const std::vect
   if (text.empty()) return number;
   text.remove_prefix(std::min(text.find_first_not_of(' '), text.size()));
   for (const Unit& unit : units) {
-    if (lower(text) != lower(unit.name)) continue;
+    if (lower_case(text) != lower_case(unit.name)) continue;
     if (number > kUnbounded / unit.factor) return std::nullopt;
     return number * unit.factor;
   }
@@ -405,7 +399,7 @@ Result<std::string> read_number(const Setting& setting, std::string_view text) {
 }
 
 Result<std::string> read_choice(const Setting& setting, std::string_view text) {
-  std::string choice = lower(text);
+  std::string choice = lower_case(text);
   if (choice == "warning") choice = "warn";
   std::string all;
   for (const std::string& known : setting.choices) {
@@ -575,13 +569,13 @@ Result<std::map<std::string, std::uint64_t>> parse_prefix_limits(Kind kind, std:
     const std::size_t equals = item.rfind('=');
     const auto limit = equals == std::string::npos
                            ? std::nullopt
-                           : parse_number(trim_blanks(item.substr(equals + 1)),
+                           : parse_number(trim(std::string_view(item).substr(equals + 1)),
                                           units_of(bytes ? Kind::kBytes : Kind::kCount));
     if (!limit || *limit > kUnbounded) {
       return make_error(ErrorCode::kInvalidArgument, "{} is not PREFIX=LIMIT, such as {}",
                         printable(item), bytes ? "jobs/=64MiB" : "jobs/=10000");
     }
-    const std::string prefix = trim_blanks(item.substr(0, equals));
+    const std::string prefix(trim(item.substr(0, equals)));
     if (!by_prefix.emplace(prefix, *limit).second) {
       return make_error(ErrorCode::kInvalidArgument, "the prefix {} is given twice",
                         printable(prefix));

@@ -4,18 +4,14 @@
 #include <cctype>
 #include <utility>
 
-#include "service/state/printable.h"
+#include "raft/base/ascii.h"
+#include "raft/base/printable.h"
 
 namespace coord::service {
 
 namespace {
 
 constexpr std::string_view kBlanks = " \t";
-
-std::string_view trimmed(std::string_view text) {
-  const std::size_t begin = std::min(text.find_first_not_of(kBlanks), text.size());
-  return text.substr(begin, text.find_last_not_of(kBlanks) + 1 - begin);
-}
 
 bool is_quote(char c) {
   return c == '"' || c == '\'';
@@ -98,13 +94,13 @@ class Parser {
     const std::string_view line = rest_of_line();
     if (line.starts_with('[')) return parse_section(line);
     if (list_is_open_ && line.starts_with("- ")) return parse_dash();
-    if (found_.empty() && trimmed(line) == "---") {  // YAML document start
+    if (found_.empty() && trim(line) == "---") {  // YAML document start
       at_ += line.size();
       return {};
     }
     const std::size_t separator = line.find_first_of("=:");
     if (separator == std::string_view::npos) {
-      return syntax_error("expected NAME = VALUE, not " + printable(trimmed(line)));
+      return syntax_error("expected NAME = VALUE, not " + printable(trim(line)));
     }
     FileSetting setting{.name = name_in(line.substr(0, separator)), .values = {}, .line = line_};
     at_ += separator + 1;
@@ -117,7 +113,7 @@ class Parser {
   }
 
   static std::string name_in(std::string_view text) {
-    text = trimmed(text);
+    text = trim(text);
     if (text.size() > 1 && is_quote(text.front()) && text.back() == text.front()) {
       text = text.substr(1, text.size() - 2);
     }
@@ -127,12 +123,10 @@ class Parser {
   // Only [coordd] is valid, and [default], which is CLI11's name for the top level.
   Status parse_section(std::string_view line) {
     const std::size_t end = std::min(line.find(']'), line.size() - 1);
-    std::string name(trimmed(line.substr(1, end - 1)));
-    std::transform(name.begin(), name.end(), name.begin(),
-                   [](unsigned char c) { return static_cast<char>(std::tolower(c)); });
+    const std::string name = lower_case(trim(line.substr(1, end - 1)));
     at_ += end + 1;
     if (line[end] != ']' || !line_ends() || (name != "coordd" && name != "default")) {
-      return syntax_error("the only section is [coordd], not " + printable(trimmed(line)));
+      return syntax_error("the only section is [coordd], not " + printable(trim(line)));
     }
     return {};
   }
@@ -243,10 +237,10 @@ class Parser {
       if (depth == 0 && (c == ',' || c == ']')) break;
       depth += c == '[' ? 1 : c == ']' ? -1 : 0;  // brackets of IPv6 addresses
     }
-    std::string_view value = trimmed(line.substr(0, end));
+    std::string_view value = trim(line.substr(0, end));
     if (within == Within::kLine) {
       for (const char separator : {'\\', ','}) {
-        if (value.ends_with(separator)) value = trimmed(value.substr(0, value.size() - 1));
+        if (value.ends_with(separator)) value = trim(value.substr(0, value.size() - 1));
       }
     }
     if (value.starts_with('=') || value.starts_with('>')) {

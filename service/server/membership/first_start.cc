@@ -6,8 +6,8 @@
 #include <utility>
 
 #include "raft/base/hash.h"
+#include "raft/base/printable.h"
 #include "service/server/config/addresses.h"
-#include "service/state/printable.h"
 
 namespace coord::service {
 

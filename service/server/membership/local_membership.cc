@@ -6,9 +6,9 @@
 #include <utility>
 #include <variant>
 
+#include "raft/base/printable.h"
 #include "schema/rpc/sync.h"
 #include "service/state/access_control.h"
-#include "service/state/printable.h"
 
 namespace coord::service {
 

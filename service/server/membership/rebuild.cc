@@ -12,6 +12,7 @@
 #include <utility>
 #include <vector>
 
+#include "raft/base/printable.h"
 #include "raft/storage/log.h"
 #include "raft/storage/posix_file_system.h"
 #include "raft/transport/transport.h"
@@ -19,7 +20,6 @@
 #include "schema/rpc/connection.h"
 #include "schema/rpc/task.h"
 #include "service/server/membership/join.h"
-#include "service/state/printable.h"
 #include "service/state/state.h"
 
 namespace coord::service {

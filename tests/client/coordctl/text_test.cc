@@ -7,6 +7,8 @@
 
 #include <ctime>
 
+#include "raft/base/date_time.h"
+
 namespace coord::ctl {
 
 namespace {
@@ -60,7 +62,7 @@ class PastTimes : public ::testing::Test {
     const Result<PointInTime> time = parse_time(text, kNow);
     if (!time) return "error";
     return time->ago ? std::to_string(time->time.count()) + " ms ago"
-                     : utc_time(static_cast<std::uint64_t>(time->time.count()));
+                     : format_time(static_cast<std::uint64_t>(time->time.count()));
   }
 };
 
@@ -88,7 +90,7 @@ TEST_F(PastTimes, WithADate_AreLocal_UnlessTheyHaveAZone) {
 
 // The times that `history` prints must be valid for `get --at`.
 TEST_F(PastTimes, RoundTrip) {
-  EXPECT_EQ(at(utc_time(kNow - 123)), utc_time(kNow - 123));
+  EXPECT_EQ(at(format_time(kNow - 123)), format_time(kNow - 123));
 }
 
 TEST_F(PastTimes, AreRefused_WhenInvalid) {

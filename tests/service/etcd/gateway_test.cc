@@ -9,7 +9,7 @@
 #include <string>
 #include <vector>
 
-#include "service/http/wire/syntax.h"
+#include "raft/base/encoding.h"
 #include "tests/service/etcd/fixture.h"
 #include "tests/service/http/client.h"
 
@@ -35,8 +35,8 @@ class EtcdGateway : public ::testing::Test {
     return client_->ask("POST " + path, headers, body);
   }
   http::Reply put_a(std::string_view value, std::string_view headers = "") {
-    return post("/v3/kv/put",
-                fmt::format(R"({{"key":"YQ==","value":"{}"}})", http::to_base64(value)), headers);
+    return post("/v3/kv/put", fmt::format(R"({{"key":"YQ==","value":"{}"}})", to_base64(value)),
+                headers);
   }
   // A connection whose watch of "a" has been created.
   std::unique_ptr<http::TestClient> watch_a(std::string_view headers = "") {
@@ -129,14 +129,14 @@ TEST_F(EtcdGateway, LargeValue_IsReadAndPrintedOverSeveralTurns) {
   EXPECT_GE(cluster_.now() - start, milliseconds(12));  // a turn for each 64 KiB
 
   const auto event = nlohmann::json::parse(next_chunk(*watcher));
-  EXPECT_TRUE(event["result"]["events"][0]["kv"]["value"] == http::to_base64(value));
+  EXPECT_TRUE(event["result"]["events"][0]["kv"]["value"] == to_base64(value));
   EXPECT_EQ(post("/v3/kv/range", R"({"key":"YQ=="})").header("Transfer-Encoding"), "chunked");
   std::string body;
   for (std::string chunk; !(chunk = next_chunk(*client_)).empty(); body += chunk) {
     ASSERT_LT(chunk.size(), 66'000u);
     ASSERT_LT(body.size(), 900'000u);
   }
-  EXPECT_TRUE(nlohmann::json::parse(body)["kvs"][0]["value"] == http::to_base64(value));
+  EXPECT_TRUE(nlohmann::json::parse(body)["kvs"][0]["value"] == to_base64(value));
 }
 
 TEST_F(EtcdGateway, Call_EndsAtItsDeadline) {

@@ -2,7 +2,7 @@
 #include <fmt/format.h>
 #include <gmock/gmock.h>
 
-#include "service/http/wire/syntax.h"
+#include "raft/base/encoding.h"
 #include "tests/service/http/client.h"
 
 namespace coord::service::http {

@@ -4,13 +4,13 @@
 #include <rapidcheck.h>
 #include <rapidcheck/detail/TestListenerAdapter.h>
 
-#include <nlohmann/json.hpp>
 #include <sstream>
 #include <string>
 #include <vector>
 
+#include "raft/base/encoding.h"
+#include "raft/base/json_writer.h"
 #include "service/http/arguments.h"
-#include "service/http/json_writer.h"
 #include "service/http/routes/translate.h"
 #include "service/http/wire/request.h"
 #include "service/http/wire/syntax.h"
@@ -68,40 +68,16 @@ TEST(HttpSyntax, Encodings_RoundTrip) {
     EXPECT_FALSE(percent_decode(bad, Plus::kSpace));
 }
 
-TEST(HttpSyntax, Time_IsReadAsRfc3339) {
-  EXPECT_EQ(parse_time("1970-01-02T00:00:01.5Z"), 86'401'500u);
-  EXPECT_EQ(parse_time("1970-01-01T02:00:00+01:00"), 3'600'000u);
-  EXPECT_EQ(parse_time("1970-01-01T02:00:00 01:00"), 3'600'000u);
-  EXPECT_EQ(parse_time("1970-01-01t00:00:00.000999-00:01"), 60'000u);
-  for (const char* bad :
-       {"2026-02-30T00:00:00Z", "2026-01-01T00:00:00", "2026-01-01T00:00:00.Z",
-        "2026-01-01T00:00:00.5", "1969-12-31T00:00:00Z", "2026-01-01T24:00:00Z"}) {
-    EXPECT_FALSE(parse_time(bad)) << bad;
-  }
-  expect_always([](std::uint64_t number) {
-    const std::uint64_t ms = number % 200'000'000'000'000;
-    RC_ASSERT(parse_time(format_time(ms)).value() == ms);
-  });
-}
-
 TEST(HttpSyntax, Lists_IgnoreCaseAndItemsOfWeightZero) {
   EXPECT_TRUE(lists("text/html, Application/JSON; q=0.5", "application/json"));
   EXPECT_FALSE(lists("application/json;q=0.0, */*", "application/json"));
   EXPECT_FALSE(lists("application/jsonl", "application/json"));
 }
 
-TEST(HttpJson, Writer_AgreesWithTheLibrary_OnAnyBytes) {
-  const std::vector<std::string> pieces = {"a",    "\"",   "\\",   "\n",   "\x01", "é",    "😀",
-                                           "\xc0", "\xe0", "\xed", "\xf4", "\x80", "\xa0", "\x90"};
-  expect_always([&](const std::string& seed) {
-    const std::string bytes = made_of(pieces, seed.substr(0, 5));
-    JsonWriter writer;
-    writer.object().bytes("bytes", bytes).text("text", bytes).array("empty").end_array();
-    const auto json = nlohmann::json::parse(writer.end_object().take());
-    const bool valid = json["text"] == bytes;
-    RC_ASSERT(is_utf8(bytes) == valid);
+TEST(HttpArguments, Bytes_AreReadAsTheyAreWritten) {
+  expect_always([](const std::string& bytes) {
     Arguments arguments;
-    arguments.add_body(json.dump(), 20);
+    arguments.add_body(JsonWriter().object().bytes("bytes", bytes).end_object().take(), 20);
     RC_ASSERT(arguments.bytes("bytes").value() == bytes);
   });
 }

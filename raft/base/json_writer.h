@@ -8,13 +8,28 @@
 #include <string_view>
 #include <utility>
 
-namespace coord::service::http {
+namespace coord {
+
+// The escapes in strings, where JSON leaves a choice. Each output keeps its own, because scripts
+// search it as text.
+struct JsonEscapes {
+  enum class NonAscii {
+    kCopied,
+    kValidated,  // each byte of invalid UTF-8 becomes \ufffd
+    kEscaped,    // as \uXXXX, and so is DEL; each invalid sequence becomes \ufffd
+  };
+  std::string_view letters = "n";  // of "btnfr": written as \n instead of \u000a, and so on
+  NonAscii non_ascii = NonAscii::kValidated;
+};
 
 // Each function writes a field of an object or, with kItem as its name, an item of an array or the
 // outermost value. Names must not need escaping.
 class JsonWriter final {
  public:
   static constexpr std::string_view kItem = "";
+
+  JsonWriter() = default;
+  explicit JsonWriter(JsonEscapes escapes) : escapes_(escapes) {}
 
   JsonWriter& object(std::string_view name = kItem);
   JsonWriter& end_object();
@@ -24,14 +39,15 @@ class JsonWriter final {
   JsonWriter& null(std::string_view name);
   JsonWriter& boolean(std::string_view name, bool value);
   JsonWriter& number(std::string_view name, std::uint64_t value);
-  // A string if a double cannot represent the value, as in coordctl.
+  // A string if a double cannot represent the value, because most parsers would round it.
   JsonWriter& integer(std::string_view name, std::int64_t value);
   // A decimal string.
   JsonWriter& id(std::string_view name, std::uint64_t value);
-  // Invalid UTF-8 is replaced by U+FFFD.
   JsonWriter& text(std::string_view name, std::string_view value);
   // A string, or {"base64": ...} if the bytes are not UTF-8.
   JsonWriter& bytes(std::string_view name, std::string_view value);
+  // `value` is JSON already.
+  JsonWriter& literal(std::string_view name, std::string_view value);
 
   // These write null for a value that is zero or empty.
   JsonWriter& optional_number(std::string_view name, std::uint64_t value);
@@ -46,12 +62,13 @@ class JsonWriter final {
  private:
   JsonWriter& open(std::string_view name, char bracket);
   JsonWriter& close(char bracket);
-  JsonWriter& literal(std::string_view name, std::string_view value);
   void begin_value(std::string_view name);
+  void escape(std::uint32_t point);
 
+  JsonEscapes escapes_;
   std::string out_;
   std::size_t depth_ = 0;
   bool first_ = true;  // the innermost object or array is still empty
 };
 
-}  // namespace coord::service::http
+}  // namespace coord

@@ -1,29 +1,11 @@
-#include "service/http/json_writer.h"
+#include "raft/base/json_writer.h"
 
 #include <fmt/format.h>
 
-#include "service/http/wire/syntax.h"
+#include "raft/base/date_time.h"
+#include "raft/base/encoding.h"
 
-namespace coord::service::http {
-
-namespace {
-
-// `c` is a control character, a quote, a backslash, or a byte that is not part of valid UTF-8.
-void append_escaped(std::string& out, unsigned char c) {
-  constexpr std::string_view kDigits = "0123456789abcdef";
-  if (c >= 0x80) {
-    out += "\\ufffd";
-  } else if (c >= 0x20 || c == '\n') {
-    out += '\\';
-    out += c == '\n' ? 'n' : static_cast<char>(c);
-  } else {
-    out += "\\u00";
-    out += kDigits[c >> 4];
-    out += kDigits[c & 0xf];
-  }
-}
-
-}  // namespace
+namespace coord {
 
 JsonWriter& JsonWriter::object(std::string_view name) {
   return open(name, '{');
@@ -66,19 +48,26 @@ JsonWriter& JsonWriter::id(std::string_view name, std::uint64_t value) {
 }
 
 JsonWriter& JsonWriter::text(std::string_view name, std::string_view value) {
+  using enum JsonEscapes::NonAscii;
+  const auto mode = escapes_.non_ascii;
   begin_value(name);
   out_ += '"';
   std::size_t copied = 0;
   for (std::size_t i = 0; i < value.size();) {
     const auto c = static_cast<unsigned char>(value[i]);
-    const std::size_t verbatim = c >= 0x80                           ? utf8_length(value.substr(i))
-                                 : c < 0x20 || c == '"' || c == '\\' ? 0
-                                                                     : 1;
-    i += verbatim;
-    if (verbatim != 0) continue;
+    if (c >= 0x20 && c < 0x7f && c != '"' && c != '\\') {
+      ++i;
+      continue;
+    }
+    const Utf8Character next = decode_utf8(value.substr(i));
+    if (c >= 0x7f && (mode == kCopied || (mode == kValidated && next.valid))) {
+      i += next.size;
+      continue;
+    }
     out_ += value.substr(copied, i - copied);
-    append_escaped(out_, c);
-    copied = ++i;
+    escape(next.point);
+    i += mode == kEscaped ? next.size : 1;
+    copied = i;
   }
   out_ += value.substr(copied);
   out_ += '"';
@@ -134,4 +123,22 @@ void JsonWriter::begin_value(std::string_view name) {
   out_ += "\":";
 }
 
-}  // namespace coord::service::http
+void JsonWriter::escape(std::uint32_t point) {
+  constexpr std::string_view kLetters = "btn-fr";  // of the characters from \b on
+  if (point > 0xffff) {
+    escape(0xd800 | (point - 0x10000) >> 10);
+    return escape(0xdc00 | (point & 0x3ff));
+  }
+  out_ += '\\';
+  if (point == '"' || point == '\\') {
+    out_ += static_cast<char>(point);
+  } else if (point >= '\b' && point <= '\r' &&
+             escapes_.letters.find(kLetters[point - '\b']) != std::string_view::npos) {
+    out_ += kLetters[point - '\b'];
+  } else {
+    out_ += 'u';
+    for (const int shift : {12, 8, 4, 0}) out_ += "0123456789abcdef"[point >> shift & 0xf];
+  }
+}
+
+}  // namespace coord

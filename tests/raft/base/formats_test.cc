@@ -1,0 +1,72 @@
+// UTF-8, times and JSON, on examples and on seeded random input.
+#include <gtest/gtest.h>
+
+#include <nlohmann/json.hpp>
+
+#include "raft/base/date_time.h"
+#include "raft/base/encoding.h"
+#include "raft/base/json_writer.h"
+#include "raft/base/prng.h"
+
+namespace coord {
+namespace {
+
+using enum JsonEscapes::NonAscii;
+
+std::string json_of(std::string_view text, JsonEscapes escapes) {
+  return JsonWriter(escapes).text(JsonWriter::kItem, text).take();
+}
+
+TEST(Utf8, EveryCodePoint_RoundTrips_ExceptSurrogatesAndThoseTooLarge) {
+  for (std::uint32_t point = 0; point < 0x110100; ++point) {
+    const std::string bytes = encode_utf8(point);
+    const bool valid = point < 0xd800 || (point > 0xdfff && point <= 0x10ffff);
+    ASSERT_EQ(is_utf8(bytes), valid) << point;
+    ASSERT_EQ(decode_utf8(bytes).point, valid ? point : 0xfffd);
+  }
+}
+
+TEST(JsonWriter, AnyBytes_AreWrittenAsTheLibraryDoes) {
+  using Library = nlohmann::json;
+  // Random bytes are seldom near a valid sequence. These are at the edges of the ranges.
+  constexpr std::string_view kBytes =
+      "a\"\\\b\t\n\v\f\r\x1f\x7f\x80\x8f\x90\x9f\xa0\xbf\xc1\xc2\xdf\xe0\xe1\xed\xef\xf0\xf4\xf5";
+  Prng prng(47);
+  for (int i = 0; i < 50'000; ++i) {
+    std::string bytes(prng.below(6), ' ');
+    for (char& c : bytes) c = kBytes[prng.below(kBytes.size())];
+    ASSERT_EQ(json_of(bytes, {.letters = "btnfr", .non_ascii = kEscaped}),
+              Library(bytes).dump(-1, ' ', true, Library::error_handler_t::replace));
+    ASSERT_EQ(Library::parse(json_of(bytes, {})) == bytes, is_utf8(bytes));
+  }
+}
+
+TEST(JsonWriter, Escapes_AreAsChosen) {
+  constexpr std::string_view kText = "\t\n\x7fé\xe2\x82";
+  EXPECT_EQ(json_of(kText, {}), "\"\\u0009\\n\x7fé\\ufffd\\ufffd\"");
+  EXPECT_EQ(json_of(kText, {.letters = "", .non_ascii = kCopied}),
+            "\"\\u0009\\u000a\x7fé\xe2\x82\"");
+}
+
+TEST(Time, IsReadAsRfc3339) {
+  EXPECT_EQ(parse_rfc3339("1970-01-02T00:00:01.5Z"), 86'401'500u);
+  EXPECT_EQ(parse_rfc3339("1970-01-01T02:00:00+01:00"), 3'600'000u);
+  EXPECT_EQ(parse_rfc3339("1970-01-01 02:00:00 01:00"), 3'600'000u);
+  EXPECT_EQ(parse_rfc3339("1970-01-01t00:00:00.000999-00:01"), 60'000u);
+  EXPECT_EQ(parse_rfc3339("1970-01-01T23:59:60z"), 86'400'000u);
+  for (const char* bad :
+       {"2026-02-30T00:00:00Z", "2026-01-01T00:00:00", "2026-01-01T00:00:00.Z",
+        "2026-01-01T00:00:00.5", "1969-12-31T00:00:00Z", "2026-01-01T24:00:00Z",
+        "2026-01-01T00:00:61Z", "2026-01-01T00:00:00+24:00", "2026-01-01T00:00+01:00"}) {
+    EXPECT_FALSE(parse_rfc3339(bad)) << bad;
+  }
+  Prng prng(47);
+  for (int i = 0; i < 1000; ++i) {
+    const std::uint64_t ms = prng.below(200'000'000'000'000);
+    ASSERT_EQ(parse_rfc3339(format_time(ms)), ms);
+    ASSERT_EQ(parse_rfc3339(format_time_rounded_up(ms)), (ms + 999) / 1000 * 1000);
+  }
+}
+
+}  // namespace
+}  // namespace coord

@@ -3,12 +3,12 @@
 #include <string.h>
 
 #include <algorithm>
-#include <charconv>
 #include <cstdlib>
 
 #include "coord/auth.h"
 #include "coord/client.h"
 #include "raft/base/ascii.h"
+#include "schema/rpc/net/socket_address.h"
 
 namespace coord {
 namespace {
@@ -18,17 +18,12 @@ bool is_host(std::string_view text) {
   return !text.empty() && text.find_first_of(" :/\t[]") == std::string_view::npos;
 }
 
+// Leaves the host to the resolver, so that one wrong name does not disable the other endpoints.
 bool is_endpoint(std::string_view text) {
-  const std::size_t colon = text.rfind(':');
-  if (colon == std::string_view::npos || colon == 0) return false;
-  const std::string_view host = text.substr(0, colon);
+  const auto [host, port] = rpc::split_port(text);
   const bool bracketed = host.starts_with('[') && host.ends_with(']');
-  if (host.find_first_of(" /\t") != std::string_view::npos) return false;
-  if (!bracketed && host.find(':') != std::string_view::npos) return false;
-  const std::string_view port = text.substr(colon + 1);
-  std::uint16_t number = 0;
-  const auto [end, error] = std::from_chars(port.data(), port.data() + port.size(), number);
-  return error == std::errc() && end == port.data() + port.size() && number != 0;
+  return port.value_or(0) != 0 && !host.empty() &&
+         host.find_first_of(bracketed ? " /\t" : " /\t:") == std::string_view::npos;
 }
 
 // Returns the environment variable; empty if it is not set.

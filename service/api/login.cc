@@ -9,6 +9,7 @@
 #include <utility>
 
 #include "raft/base/printable.h"
+#include "schema/rpc/net/socket_address.h"
 #include "service/api/calls.h"
 #include "service/api/connection.h"
 #include "service/state/access_control.h"
@@ -38,7 +39,7 @@ struct LoginCredentials {
 };
 
 std::string host_of(const ClientPeer& peer) {
-  return peer.address.substr(0, peer.address.rfind(':'));
+  return std::string(rpc::split_port(peer.address).host);
 }
 
 // "billing (10.0.0.7)". The client chooses the name, so it is shortened and kept to plain ASCII.

@@ -9,7 +9,6 @@
 
 #include "service/api/calls.h"
 #include "service/api/forward.h"
-#include "service/api/host_port.h"
 #include "service/api/reconfigure.h"
 
 namespace coord::service {

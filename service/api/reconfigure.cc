@@ -9,8 +9,9 @@
 #include <utility>
 #include <vector>
 
+#include "raft/base/printable.h"
+#include "schema/rpc/net/socket_address.h"
 #include "service/api/calls.h"
-#include "service/api/host_port.h"
 #include "service/api/target_configuration.h"
 
 namespace coord::service {
@@ -302,6 +303,17 @@ rpc::Task<Result<raft::Identification>> probe(Context& api, std::string address)
   KJ_DEFER(--api.probes);
   auto asking = api.deps.identify(std::move(address), kProbeTimeout);
   co_return co_await kj::mv(asking);
+}
+
+Status check_peer_address(const std::string& address) {
+  if (!rpc::is_storable(address)) {
+    return make_error(ErrorCode::kInvalidArgument, "a member's peer address is HOST:PORT, not {}",
+                      printable(address));
+  }
+  if (!rpc::parse_host_and_port(address) || rpc::reach_of(address) != rpc::Reach::kNowhere)
+    return {};
+  return make_error(ErrorCode::kInvalidArgument,
+                    "nobody can dial {}: give the member's own address or name", address);
 }
 
 }  // namespace coord::service

@@ -28,4 +28,7 @@ rpc::Task<Result<ChangedMembers>> change_members(Context& api, schema::MemberCha
 // number is limited. Errors: kUnreachable, kOverloaded.
 rpc::Task<Result<raft::Identification>> probe(Context& api, std::string address);
 
+// Rejects wildcards, and what cannot be stored as a member's address.
+Status check_peer_address(const std::string& address);
+
 }  // namespace coord::service

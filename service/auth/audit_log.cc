@@ -11,6 +11,7 @@
 
 #include "raft/base/date_time.h"
 #include "raft/base/json_writer.h"
+#include "schema/rpc/net/socket_address.h"
 
 namespace coord::service {
 
@@ -111,7 +112,7 @@ bool AuditLog::summarize(const AuditRecord& record) {
   if (refusals_++ == 0) window_.emplace(end_window_later());
   if (refusals_ <= kRefusalsPerWindow) return false;
   SummaryKey key(record.event, truncated(record.user, kAuditNameBytesMax),
-                 record.address.substr(0, record.address.rfind(':')));
+                 rpc::split_port(record.address).host);
   if (summaries_.size() >= kSummariesMax && !summaries_.contains(key)) {
     key = SummaryKey(record.event, "*", "*");
   }

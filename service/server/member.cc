@@ -463,7 +463,7 @@ http::Options Member::http_options() const {
        {config_.listen_client, config_.advertise_client, config_.listen_peer,
         config_.advertise_peer, config_.listen_metrics, config_.listen_etcd,
         address_in_url(config_.advertise_etcd)}) {
-    if (const auto hosts = parse_hosts(host_of(address))) {
+    if (const auto hosts = parse_hosts(rpc::host_of(address))) {
       options.hosts.insert(options.hosts.end(), hosts->begin(), hosts->end());
     }
   }
@@ -615,8 +615,8 @@ MemberRecord Member::own_record() const {
   record.client_address = config_.advertise_client;
   // Assume that clients can reach this member on the same host as its peers do.
   if (record.client_address.empty() && addresses.size() > 1 &&
-      reach_of(record.peer_address) != Reach::kNowhere) {
-    record.client_address = with_host_of(record.peer_address, config_.listen_client);
+      rpc::reach_of(record.peer_address) != rpc::Reach::kNowhere) {
+    record.client_address = rpc::with_host_of(record.peer_address, config_.listen_client);
   }
   record.client_url = config_.etcd_url(record.client_address, record.peer_address);
   return record;

@@ -36,7 +36,7 @@ bool has_authority(const rpc::TlsContext& context, const std::string& fingerprin
 }
 
 bool serves_plain_text_to_network(const PortTls& tls, const std::string& listen) {
-  return tls.mode != TlsMode::kRequired && reach_of(listen) != Reach::kThisMachine;
+  return tls.mode != TlsMode::kRequired && rpc::reach_of(listen) != rpc::Reach::kThisMachine;
 }
 
 Status check_fits_a_member(const rpc::Certificate& certificate) {
@@ -55,7 +55,7 @@ Status check_fits_a_member(const rpc::Certificate& certificate) {
 std::string check_host(const rpc::TlsFiles& files, const rpc::TlsContents& contents,
                        const char* who, const std::string& address) {
   const rpc::Certificate& own = *contents.certificate;
-  if (address.empty() || own.covers(host_of(address))) return {};
+  if (address.empty() || own.covers(rpc::host_of(address))) return {};
   return fmt::format(
       "{} that dial {} will refuse the certificate {} in {}: it lacks that host ({})", who, address,
       own.label(), files.certificate.string(), own.describe_hosts());
@@ -91,7 +91,7 @@ Status check_member_certificate(const rpc::Certificate& certificate, const Claim
     return make_error(ErrorCode::kTls, "the certificate {} was shown for a member that is unknown",
                       certificate.label());
   }
-  if (certificate.covers(host_of(claimed.peer_address))) return {};
+  if (certificate.covers(rpc::host_of(claimed.peer_address))) return {};
   // The address of an unknown member is the other side's text, and stays out of the log.
   if (!named) {
     return make_error(ErrorCode::kTls,
@@ -100,7 +100,7 @@ Status check_member_certificate(const rpc::Certificate& certificate, const Claim
   }
   return make_error(ErrorCode::kTls,
                     "the certificate {} is neither for the member {} nor for its host {}",
-                    certificate.label(), claimed.name, host_of(claimed.peer_address));
+                    certificate.label(), claimed.name, rpc::host_of(claimed.peer_address));
 }
 
 // ---- Loading
@@ -276,7 +276,7 @@ void MemberTls::log_refusal(const char* port, const std::string& address,
     refusals_logged_.clear();
   }
   if (refusals_logged_.size() == kRefusalsLoggedMax) return;
-  if (!refusals_logged_.insert(port + host_of(address) + reason).second) return;
+  if (!refusals_logged_.insert(port + rpc::host_of(address) + reason).second) return;
   spdlog::warn("TLS with {} failed on the {} port: {}{}", address, port, reason,
                refusals_logged_.size() == kRefusalsLoggedMax
                    ? " (no more such failures are logged for up to a minute)"

@@ -45,7 +45,8 @@ const std::vector<Row>& table() {
         "service/store/lmdb_length.h"},
        {"lmdb", "absl", "fmt"}},
       {"service/directory",
-       {"raft/base", "service/state/results.h", "service/store/files.h"},
+       {"raft/base", "schema/rpc/net/socket_address.h", "service/state/results.h",
+        "service/store/files.h"},
        {"fmt", "posix"}},
       // Offline tools for files and directories, used without a running member.
       {"service/backup",
@@ -89,8 +90,8 @@ const std::vector<Row>& table() {
       {"jepsen", {"coord"}, {"cli11", "fmt", "posix"}},
       // The one part of the client that also works on files of the server.
       {"client/coordctl",
-       {"client", "raft/base", "coord", "schema/limits.h", "service/backup",
-        "service/server/config/addresses.h", "service/store/files.h"},
+       {"client", "raft/base", "coord", "schema/limits.h", "schema/rpc/net/socket_address.h",
+        "service/backup", "service/directory/member_list.h", "service/store/files.h"},
        {"capnp", "kj", "asio", "cli11", "fmt", "json", "openssl", "posix"}},
   };
   return rows;

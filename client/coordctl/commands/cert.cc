@@ -15,8 +15,8 @@
 #include "client/coordctl/commands/commands.h"
 #include "client/coordctl/io/partial_file.h"
 #include "client/coordctl/io/text.h"
-#include "raft/base/ascii.h"
 #include "raft/base/date_time.h"
+#include "schema/rpc/net/socket_address.h"
 #include "service/store/files.h"
 
 namespace coord::ctl {
@@ -106,12 +106,7 @@ Status check_subject_name(const std::string& name, SubjectKind kind) {
 
 // Drops a port, so that the list of --initial-cluster can be pasted.
 Result<std::string> host_for_certificate(const std::string& typed) {
-  std::string host = typed;
-  const std::size_t colon = host.rfind(':');
-  if (!is_ip_address(host) && colon != host.npos &&
-      parse_number<std::uint16_t>(host.substr(colon + 1))) {
-    host.erase(colon);
-  }
+  std::string host(is_ip_address(typed) ? typed : rpc::split_port(typed).host);
   if (host.size() > 2 && host.front() == '[' && host.back() == ']') {
     host = host.substr(1, host.size() - 2);
   }

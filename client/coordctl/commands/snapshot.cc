@@ -13,7 +13,7 @@
 #include "service/backup/backup_file.h"
 #include "service/backup/recover.h"
 #include "service/backup/restore.h"
-#include "service/server/config/addresses.h"
+#include "service/directory/member_list.h"
 
 namespace coord::ctl {
 

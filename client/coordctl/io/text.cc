@@ -120,10 +120,9 @@ Result<PointInTime> parse_time(const std::string& text, std::uint64_t now_ms) {
 
 namespace {
 
-std::string with_port(std::string_view endpoint) {
-  constexpr std::string_view kDefaultPort = ":4701";
-  const bool has_port = endpoint.find(':') != std::string_view::npos && endpoint.back() != ']';
-  return std::string(endpoint) + std::string(has_port ? "" : kDefaultPort);
+std::string with_port(const std::string& endpoint) {
+  const std::string completed = endpoint + ":4701";
+  return check_endpoint(completed).ok() ? completed : endpoint;
 }
 
 }  // namespace

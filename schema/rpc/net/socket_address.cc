@@ -5,8 +5,11 @@
 #include <unistd.h>
 
 #include <algorithm>
-#include <charconv>
 #include <cstring>
+
+#include "raft/base/ascii.h"
+#include "raft/base/limits.h"
+#include "raft/base/printable.h"
 
 namespace coord::rpc {
 
@@ -35,15 +38,6 @@ bool machine_has_ipv6() {
   const bool usable = ::bind(fd, any.get(), any.length) == 0;
   ::close(fd);
   return usable;
-}
-
-Result<std::uint16_t> parse_port(std::string_view text, std::string_view whole) {
-  std::uint16_t port = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), port);
-  if (error != std::errc() || end != text.data() + text.size()) {
-    return make_error(ErrorCode::kInvalidArgument, "'{}' in '{}' is not a port", text, whole);
-  }
-  return port;
 }
 
 }  // namespace
@@ -83,42 +77,93 @@ std::string SocketAddress::to_string() const {
   return "(local)";
 }
 
+SplitAddress split_port(std::string_view text) {
+  const std::size_t colon = text.rfind(':');
+  if (colon == std::string_view::npos) return {text, std::nullopt};
+  const auto port = parse_number<std::uint16_t>(text.substr(colon + 1));
+  return {port ? text.substr(0, colon) : text, port};
+}
+
 Result<HostAndPort> parse_host_and_port(std::string_view text,
                                         std::optional<std::uint16_t> port_hint) {
-  std::string_view host = text;
-  std::optional<std::string_view> port;
-  if (text.starts_with('[')) {
-    const std::size_t close = text.find(']');
-    if (close == std::string_view::npos) {
-      return make_error(ErrorCode::kInvalidArgument, "'{}' has no closing bracket", text);
-    }
-    host = text.substr(1, close - 1);
-    const std::string_view rest = text.substr(close + 1);
-    if (rest.starts_with(':')) port = rest.substr(1);
-    if (!rest.empty() && !port.has_value()) {
-      return make_error(ErrorCode::kInvalidArgument, "'{}' is not HOST:PORT", text);
-    }
-  } else if (std::count(text.begin(), text.end(), ':') == 1) {
-    const std::size_t colon = text.find(':');
-    host = text.substr(0, colon);
-    port = text.substr(colon + 1);
-  } else if (text.find(':') != std::string_view::npos) {
-    return make_error(ErrorCode::kInvalidArgument, "the IPv6 address in '{}' needs brackets", text);
+  constexpr ErrorCode kInvalid = ErrorCode::kInvalidArgument;
+  const bool bracketed = text.starts_with('[');
+  const std::size_t end = text.find(bracketed ? ']' : ':');
+  if (bracketed && end == std::string_view::npos) {
+    return make_error(kInvalid, "'{}' has no closing bracket", text);
   }
-  if (host == "*") host = {};
+  if (!bracketed && end != text.rfind(':')) {
+    return make_error(kInvalid, "the IPv6 address in '{}' needs brackets", text);
+  }
+  const std::string_view host = bracketed ? text.substr(1, end - 1) : text.substr(0, end);
+  const std::string_view rest = text.substr(host.size() + (bracketed ? 2 : 0));
   // The resolver validates names; reject only characters that can never be right.
-  if (host.find_first_of(" \t\r\n/,\0") != std::string_view::npos) {
-    return make_error(ErrorCode::kInvalidArgument, "'{}' is not HOST:PORT", text);
+  if (host.find_first_of(" \t\r\n/,") != std::string_view::npos ||
+      (!rest.empty() && rest.front() != ':')) {
+    return make_error(kInvalid, "'{}' is not HOST:PORT", text);
   }
-  if (!port.has_value()) {
-    if (!port_hint.has_value() || text.empty()) {
-      return make_error(ErrorCode::kInvalidArgument, "'{}' has no port (HOST:PORT)", text);
-    }
-    return HostAndPort{std::string(host), *port_hint};
+  const auto [before_port, port] = split_port(rest);
+  if (!before_port.empty()) {
+    return make_error(kInvalid, "'{}' in '{}' is not a port", rest.substr(1), text);
   }
-  auto number = parse_port(*port, text);
-  if (!number.ok()) return std::move(number).error();
-  return HostAndPort{std::string(host), *number};
+  if (!port && (!port_hint || text.empty())) {
+    return make_error(kInvalid, "'{}' has no port (HOST:PORT)", text);
+  }
+  return HostAndPort{std::string(host == "*" ? "" : host), port ? *port : *port_hint};
+}
+
+bool is_storable(std::string_view address) {
+  const auto [host, port] = split_port(address);
+  // No whitespace or control characters, because addresses are written to text files. A slash
+  // indicates a URL.
+  const auto plain = [](char c) { return c > ' ' && c <= '~' && c != '/'; };
+  return port && !host.empty() && address.size() <= limits::kAddressBytesMax &&
+         address.size() - host.size() <= std::string_view(":65535").size() &&
+         std::ranges::all_of(host, plain);
+}
+
+Status check_address(std::string_view address) {
+  const auto wrong = [address](std::string_view why) {
+    return make_error(ErrorCode::kInvalidArgument, "{} is not HOST:PORT: {}", printable(address),
+                      why);
+  };
+  if (const auto scheme = address.find("://"); scheme != std::string_view::npos) {
+    return wrong("leave out " + printable(address.substr(0, scheme + 3)));
+  }
+  if (address.find(',') != std::string_view::npos) {
+    return wrong("give one address (use 0.0.0.0 to listen on all interfaces)");
+  }
+  if (address.starts_with(':')) {
+    return wrong("the host is missing (use 0.0.0.0 to listen on all interfaces)");
+  }
+  if (address.find(':') == std::string_view::npos) {
+    return wrong("it needs a host and a port, as in 10.0.0.1:4701");
+  }
+  if (!is_storable(address)) return wrong("10.0.0.1:4701 is an example");
+  if (auto parsed = parse_host_and_port(address); !parsed) return parsed.error();
+  return {};
+}
+
+Reach reach_of(std::string_view address) {
+  const auto parsed = parse_host_and_port(address);
+  // Empty for "*"; resolvers take "0" for 0.0.0.0.
+  if (!parsed || parsed->host.find_first_not_of("0.") == std::string::npos) return Reach::kNowhere;
+  const auto numeric = numeric_address(*parsed);
+  const std::string text = numeric ? numeric->to_string() : std::string(address);
+  if (text.starts_with("[::]:") || text.starts_with("[::ffff:0.0.0.0]:")) return Reach::kNowhere;
+  for (const char* loopback : {"127.", "localhost:", "[::1]:", "[::ffff:127."}) {
+    if (text.starts_with(loopback)) return Reach::kThisMachine;
+  }
+  return Reach::kNetwork;
+}
+
+std::string host_of(std::string_view address) {
+  const auto parsed = parse_host_and_port(address);
+  return parsed.ok() ? parsed->host : std::string();
+}
+
+std::string with_host_of(std::string_view host_from, std::string_view port_from) {
+  return fmt::format("{}{}", split_port(host_from).host, port_from.substr(port_from.rfind(':')));
 }
 
 std::optional<SocketAddress> numeric_address(const HostAndPort& where) {

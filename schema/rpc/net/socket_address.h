@@ -8,6 +8,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "raft/base/result.h"
 
@@ -28,6 +29,13 @@ struct SocketAddress {
   static SocketAddress from(const void* address, socklen_t length);
 };
 
+struct SplitAddress {
+  std::string_view host;  // as written, with any brackets; the whole text if there is no port
+  std::optional<std::uint16_t> port;
+};
+// Splits off a final ":PORT". Does not check the host.
+SplitAddress split_port(std::string_view text);
+
 struct HostAndPort {
   std::string host;  // empty: every address of this machine ("*")
   std::uint16_t port = 0;
@@ -36,6 +44,25 @@ struct HostAndPort {
 // if there is a hint. Errors are kInvalidArgument, with the reason.
 Result<HostAndPort> parse_host_and_port(std::string_view text,
                                         std::optional<std::uint16_t> port_hint = {});
+
+// Whether it has a host and a port, and is short and plain enough to store as a member's address.
+bool is_storable(std::string_view address);
+// Checks an address that an operator wrote: it must be storable and parse. The error names the
+// cause.
+Status check_address(std::string_view address);
+
+// From where an address can be dialed.
+enum class Reach {
+  kNowhere,      // a wildcard (0.0.0.0, [::], *), valid only for listening
+  kThisMachine,  // loopback
+  kNetwork,
+};
+// Returns kNowhere for a malformed address.
+Reach reach_of(std::string_view address);
+// The host, without the brackets of an IPv6 address. Empty for a malformed address.
+std::string host_of(std::string_view address);
+// Combines a host and a port: "10.0.0.1:1" and "10.0.0.2:4702" give "10.0.0.1:4702".
+std::string with_host_of(std::string_view host_from, std::string_view port_from);
 
 // The address of a numeric host. An empty host yields the IPv6 wildcard, which also accepts IPv4,
 // or the IPv4 wildcard if the machine has no IPv6.

@@ -10,7 +10,6 @@
 #include <string_view>
 
 #include "raft/base/backoff.h"
-#include "raft/base/limits.h"
 #include "schema/codec.h"
 #include "schema/rpc/net/socket_address.h"
 #include "service/etcd/convert.h"
@@ -141,11 +140,7 @@ CallStatus parse_peer_urls(const google::protobuf::RepeatedPtrField<std::string>
   while (url.ends_with(' ')) url.remove_suffix(1);
   if (!url.starts_with("http://") && !url.starts_with("https://")) return kBadUrls;
   address = url.substr(url.find(kSchemeEnd) + kSchemeEnd.size());
-  const auto is_plain = [](char c) { return c > ' ' && c <= '~' && c != '/'; };
-  const bool valid = address.size() <= limits::kAddressBytesMax &&
-                     std::ranges::all_of(address, is_plain) &&
-                     rpc::parse_host_and_port(address).ok();
-  return valid ? CallStatus() : kBadUrls;
+  return rpc::check_address(address).ok() ? CallStatus() : kBadUrls;
 }
 
 // Whether a member other than `except` has that peer address.

@@ -7,6 +7,7 @@
 #include "raft/base/ascii.h"
 #include "schema/codec.h"
 #include "schema/limits.h"
+#include "schema/rpc/net/socket_address.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
 
@@ -82,7 +83,7 @@ rpc::Task<Response> grant_lease(Exchange& exchange, LeaseKind kind) {
   grant.setSession(kind == LeaseKind::kSession);
   grant.setTtlMs(read_ttl_ms(arguments, kind));
   const std::string name(client_name(exchange.request));
-  const std::string host = exchange.peer.address.substr(0, exchange.peer.address.rfind(':'));
+  const std::string host(rpc::split_port(exchange.peer.address).host);
   grant.setName(to_text(arguments.text("name").value_or(name)));
   grant.setHost(to_text(arguments.text("host").value_or(host)));
   const auto pid = arguments.number("pid", std::numeric_limits<std::uint32_t>::max());

@@ -218,7 +218,7 @@ Status derive_cluster(const Values& values, ServerConfig& config) {
 // the other port's address.
 Status derive_addresses(const Values& values, ServerConfig& config) {
   for (const char* name : {"advertise-client", "advertise-peer"}) {
-    if (!values.has(name) || reach_of(values.text(name)) != Reach::kNowhere) continue;
+    if (!values.has(name) || rpc::reach_of(values.text(name)) != rpc::Reach::kNowhere) continue;
     return invalid(
         "{}: {} is a wildcard and cannot be advertised: use this machine's own address or name",
         location_of(values, {name}), values.text(name));
@@ -243,27 +243,28 @@ Status derive_addresses(const Values& values, ServerConfig& config) {
   }
   const bool peer_address_chosen = config.initial_cluster_given || !given_peer.empty();
 
-  if (reach_of(config.advertise_peer) == Reach::kNowhere) {
-    const bool known = reach_of(config.advertise_client) != Reach::kNowhere;
-    config.advertise_peer =
-        with_host_of(known ? config.advertise_client : kDefaultPeerAddress, config.listen_peer);
-    if (reach_of(config.advertise_peer) == Reach::kThisMachine) {
+  if (rpc::reach_of(config.advertise_peer) == rpc::Reach::kNowhere) {
+    const bool known = rpc::reach_of(config.advertise_client) != rpc::Reach::kNowhere;
+    config.advertise_peer = rpc::with_host_of(known ? config.advertise_client : kDefaultPeerAddress,
+                                              config.listen_peer);
+    if (rpc::reach_of(config.advertise_peer) == rpc::Reach::kThisMachine) {
       config.warnings.push_back(
           fmt::format("the advertised peer address {} is reachable from this machine only: add "
                       "--advertise-peer HOST:PORT",
                       config.advertise_peer));
     }
   }
-  if (reach_of(config.advertise_client) == Reach::kNowhere) {
-    const bool known = peer_address_chosen || reach_of(config.advertise_peer) == Reach::kNetwork;
+  if (rpc::reach_of(config.advertise_client) == rpc::Reach::kNowhere) {
+    const bool known =
+        peer_address_chosen || rpc::reach_of(config.advertise_peer) == rpc::Reach::kNetwork;
     config.advertise_client =
-        known ? with_host_of(config.advertise_peer, config.listen_client) : "";
+        known ? rpc::with_host_of(config.advertise_peer, config.listen_client) : "";
     if (!known) {
       config.warnings.push_back(
           fmt::format("no client address is advertised, because {} names no host: add "
                       "--advertise-client HOST:PORT",
                       config.listen_client));
-    } else if (reach_of(config.advertise_client) == Reach::kThisMachine) {
+    } else if (rpc::reach_of(config.advertise_client) == rpc::Reach::kThisMachine) {
       config.warnings.push_back(
           fmt::format("the advertised client address {} is reachable from this machine only: add "
                       "--advertise-client HOST:PORT",
@@ -509,14 +510,15 @@ std::string ServerConfig::etcd_url(const std::string& client_address,
   if (!advertise_etcd.empty()) return advertise_etcd;
   std::string address = client_address;
   if (!listen_etcd.empty()) {
-    const bool wildcard = reach_of(listen_etcd) == Reach::kNowhere;
+    const bool wildcard = rpc::reach_of(listen_etcd) == rpc::Reach::kNowhere;
     // The client port may have been left on loopback.
-    if (wildcard && reach_of(address) != Reach::kNetwork &&
-        reach_of(peer_address) == Reach::kNetwork) {
+    if (wildcard && rpc::reach_of(address) != rpc::Reach::kNetwork &&
+        rpc::reach_of(peer_address) == rpc::Reach::kNetwork) {
       address = peer_address;
     }
-    if (!wildcard && host_of(listen_etcd) != host_of(listen_client)) address = listen_etcd;
-    if (!address.empty()) address = with_host_of(address, listen_etcd);
+    if (!wildcard && rpc::host_of(listen_etcd) != rpc::host_of(listen_client))
+      address = listen_etcd;
+    if (!address.empty()) address = rpc::with_host_of(address, listen_etcd);
   }
   if (address.empty()) return address;
   // Clients switch to this URL, so while TLS is optional it must suit those without TLS.

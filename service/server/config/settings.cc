@@ -616,7 +616,7 @@ Result<std::string> read_value(const Setting& setting, std::string_view written)
       return fmt::format("{}", fmt::join(items, ","));
     }
     case Kind::kAddress:
-      return checked(check_address(written));
+      return checked(rpc::check_address(written));
     case Kind::kAddresses: {
       const auto addresses = parse_addresses(written);
       if (!addresses) return addresses.error();

@@ -19,7 +19,7 @@ bool needs_first_start(const Identity& identity, const raft::Restored& restored,
 
 Duration listening_time(const std::string& peer_address, Duration election_timeout) {
   const Duration redial = 2 * raft::TransportOptions().redial_max;
-  if (reach_of(peer_address) == Reach::kThisMachine) return redial;
+  if (rpc::reach_of(peer_address) == rpc::Reach::kThisMachine) return redial;
   // An attempt that began while this machine was down must time out first.
   return redial + std::max<Duration>(2 * election_timeout, seconds(1));
 }

@@ -199,7 +199,7 @@ std::string bound_address(kj::ConnectionReceiver& receiver) {
 
 rpc::Task<std::string> check_loopback_listener(kj::Network& network, std::string listen,
                                                std::string bound, std::vector<std::string> others) {
-  if (reach_of(bound) != Reach::kThisMachine) co_return std::string();
+  if (rpc::reach_of(bound) != rpc::Reach::kThisMachine) co_return std::string();
   for (const std::string& other : others) {
     std::string found;
     try {
@@ -209,7 +209,7 @@ rpc::Task<std::string> check_loopback_listener(kj::Network& network, std::string
     } catch (const kj::Exception&) {
       continue;  // reported when the transport dials it
     }
-    if (reach_of(found) == Reach::kThisMachine) continue;
+    if (rpc::reach_of(found) == rpc::Reach::kThisMachine) continue;
     const std::string cause =
         listen == bound ? "" : fmt::format(" ({} resolves to it: see /etc/hosts)", listen);
     co_return fmt::format(

@@ -15,6 +15,7 @@
 #include <string>
 #include <vector>
 
+#include "raft/base/prng.h"
 #include "schema/rpc/loop.h"
 #include "schema/rpc/loop_impl.h"
 #include "schema/rpc/net/network.h"
@@ -586,6 +587,25 @@ TEST(SocketAddressTest, HostAndPort_IsReadAsWritten) {
   EXPECT_EQ(known_addresses({"localhost", 80})[0].to_string(), "127.0.0.1:80");
   EXPECT_EQ(known_addresses({"localhost", 80})[1].to_string(), "[::1]:80");
   EXPECT_TRUE(known_addresses({"localhost.example", 80}).empty());
+}
+
+// An address that an operator may configure can be stored, and is split alike by both functions.
+TEST(SocketAddressTest, CheckedAddress_ParsesAsItSplits) {
+  const std::vector<std::string> pieces = {"a", "[", "]", "[::1]", ":", ":80", ":65536", ",", " "};
+  Prng prng(47);
+  int accepted = 0;
+  for (int i = 0; i < 20'000; ++i) {
+    std::string text;
+    for (auto left = prng.below(5); left > 0; --left) text += pieces[prng.below(pieces.size())];
+    if (!check_address(text).ok()) continue;
+    ++accepted;
+    const std::string host = host_of(text);
+    const SplitAddress split = split_port(text);
+    ASSERT_EQ(split.host, text[0] == '[' ? '[' + host + ']' : host) << text;
+    ASSERT_EQ(with_host_of(text, "b:80"), text);
+    ASSERT_EQ(host.find_first_of(text[0] == '[' ? ", " : ", :"), std::string::npos) << text;
+  }
+  EXPECT_GT(accepted, 100);
 }
 
 }  // namespace

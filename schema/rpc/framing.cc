@@ -9,6 +9,8 @@
 #include <string_view>
 #include <utility>
 
+#include "schema/rpc/other_protocols.h"
+
 namespace coord::rpc {
 
 namespace {
@@ -27,16 +29,6 @@ std::uint32_t table_entry(std::span<const std::byte> bytes, std::size_t index) {
   return value;
 }
 
-// `bytes` are at least a word, and no segment table.
-const char* describe_foreign(std::span<const std::byte> bytes) {
-  const std::string_view text(reinterpret_cast<const char*>(bytes.data()), bytes.size());
-  if (text.starts_with("HTTP/") || text.starts_with('<')) return "it answers in HTTP";
-  // A server begins with a short SETTINGS frame (RFC 9113, 3.4).
-  if (text[0] == 0 && text[1] == 0 && text[3] == 4) return "it answers in HTTP/2";
-  if (text[0] == 0x15 && text[1] == 3) return "it answers with a TLS alert";
-  return "it does not speak Coord's protocol";
-}
-
 struct BytesHolder {
   std::vector<std::byte> bytes;
 };
@@ -53,13 +45,6 @@ class OwningReader final : private BytesHolder, public capnp::FlatArrayMessageRe
 };
 
 }  // namespace
-
-kj::Exception foreign_protocol(const char* symptom) {
-  return kj::Exception(kj::Exception::Type::DISCONNECTED, __FILE__, __LINE__,
-                       kj::str(symptom,
-                               " (an HTTP proxy, or etcd?): use a member's own address, or a proxy "
-                               "that passes TCP through"));
-}
 
 std::optional<std::size_t> framed_size(std::span<const std::byte> bytes, std::size_t bytes_max) {
   if (bytes.size() < kWord) return std::nullopt;

@@ -18,9 +18,6 @@ namespace coord::rpc {
 // table is incomplete. Throws if the table announces more than `bytes_max` or too many segments.
 std::optional<std::size_t> framed_size(std::span<const std::byte> bytes, std::size_t bytes_max);
 
-// The DISCONNECTED exception for another side that is no member of Coord. `symptom` is a clause.
-kj::Exception foreign_protocol(const char* symptom);
-
 // Returns a reader over a copy of one complete framed message.
 kj::Own<capnp::MessageReader> read_framed(std::span<const std::byte> message,
                                           capnp::ReaderOptions options);

@@ -104,7 +104,7 @@ rpc::Task<void> ClientPort::serve(rpc::Arrival arrival) {
     serving = serve_http(std::move(arrival), http::Routes::kAll);
   } else {
     auto refusing =
-        rpc::refuse_over_http(*arrival.stream, "This port accepts only TLS: use https://.");
+        rpc::refuse_in_text(*arrival.stream, "This port accepts only TLS: use https://.");
     serving = timer_.timeoutAfter(kRefusalTimeout, std::move(refusing).promise());
   }
   co_await kj::mv(serving);

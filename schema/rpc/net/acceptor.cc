@@ -1,6 +1,5 @@
 #include "schema/rpc/net/acceptor.h"
 
-#include <fmt/format.h>
 #include <kj/debug.h>
 
 #include <array>
@@ -9,6 +8,7 @@
 
 #include "schema/rpc/net/socket_address.h"
 #include "schema/rpc/net/stream.h"
+#include "schema/rpc/other_protocols.h"
 #include "schema/rpc/sync.h"
 #include "schema/rpc/tls/handshake_pacer.h"
 
@@ -105,11 +105,8 @@ Task<void> close_gently(kj::AsyncIoStream& stream) {
 
 }  // namespace
 
-Task<void> refuse_over_http(kj::AsyncIoStream& stream, std::string sentence) {
-  const std::string response = fmt::format(
-      "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\nContent-Length: {}\r\n"
-      "Connection: close\r\n\r\n{}\n",
-      sentence.size() + 1, sentence);
+Task<void> refuse_in_text(kj::AsyncIoStream& stream, std::string sentence) {
+  const std::string response = text_refusal(sentence);
   co_await stream.write(response.data(), response.size());
   co_await close_gently(stream);
 }
@@ -186,7 +183,7 @@ Task<bool> Acceptor::prepare(Id id, Arrival& arrival) {
   if (options_.tls.context == nullptr || stream == nullptr) {
     report_failure(arrival.remote.address, "the client uses TLS, but this port has no certificate");
     // TLS libraries report any answer that is not TLS as such; an alert would mislead.
-    auto refusing = refuse_over_http(*arrival.stream, "This port does not use TLS.");
+    auto refusing = refuse_in_text(*arrival.stream, "This port does not use TLS.");
     co_await std::move(refusing);
     co_return false;
   }

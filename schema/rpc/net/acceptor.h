@@ -113,8 +113,8 @@ class Acceptor final : private kj::TaskSet::ErrorHandler {
   kj::TaskSet tasks_;
 };
 
-// Sends an HTTP response with status 400 and this sentence, then waits for the other side to close.
-// The caller must limit the time.
-Task<void> refuse_over_http(kj::AsyncIoStream& stream, std::string sentence);
+// Sends text_refusal() (other_protocols.h) with this sentence, then waits for the other side to
+// close. The caller must limit the time.
+Task<void> refuse_in_text(kj::AsyncIoStream& stream, std::string sentence);
 
 }  // namespace coord::rpc

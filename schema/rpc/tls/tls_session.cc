@@ -13,7 +13,7 @@
 #include <string_view>
 #include <utility>
 
-#include "schema/rpc/framing.h"
+#include "schema/rpc/other_protocols.h"
 #include "schema/rpc/tls/tls_impl.h"
 
 namespace coord::rpc {
@@ -22,12 +22,6 @@ namespace {
 
 constexpr std::string_view kTlsFailurePrefix = "TLS: ";
 constexpr std::byte kTlsAlertByte{0x15};
-
-// ALPN lists: each name follows its length. The first decrypted byte selects the protocol, so
-// clients without ALPN work too. HTTP/2 serves only gRPC, whose clients offer nothing else, so
-// browsers and curl must get HTTP/1.1.
-constexpr std::string_view kProtocolsOffered = "\011coord-rpc";
-constexpr std::string_view kProtocolsAccepted = "\011coord-rpc\010http/1.1\002h2\010http/1.0";
 
 // Key updates and alerts cost far more than their size, and no other limit sees them. Each must be
 // paid for with a record's worth of data, beyond an initial allowance.
@@ -217,7 +211,7 @@ std::string TlsSession::Impl::explain_failure() const {
     case SSL_R_NO_SHARED_CIPHER:
       return "the client offers no acceptable cipher (ECDHE with AES-GCM or ChaCha20)";
     case SSL_R_NO_APPLICATION_PROTOCOL:
-      return "the client offers none of http/1.1, h2 and coord-rpc in ALPN";
+      return kNoProtocolAccepted;
     default:
       return fmt::format("the exchange with the {} failed: {}", other_side(), text);
   }

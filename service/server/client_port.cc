@@ -2,10 +2,11 @@
 
 #include <kj/debug.h>
 
+#include <algorithm>
 #include <utility>
 
+#include "schema/codec.h"
 #include "schema/limits.h"
-#include "service/api/codec.h"
 #include "service/etcd/grpc/server.h"
 
 namespace coord::service {
@@ -14,10 +15,15 @@ namespace {
 
 constexpr auto kRefusalTimeout = 2 * kj::SECONDS;
 
+// HTTP/2's preface starts with a method that is reserved for it.
+bool starts_grpc(std::string_view start) {
+  return std::string_view("PRI ").starts_with(start);
+}
+
 // An HTTP request starts with a word or an empty line. A Cap'n Proto message starts with its number
 // of segments minus one, which is zero for the first message of a connection.
-bool starts_http(std::byte first) {
-  const auto c = static_cast<unsigned char>(first);
+bool starts_http(std::string_view start) {
+  const char c = start.front();
   return (c >= ' ' && c <= '~') || c == '\r' || c == '\n';
 }
 
@@ -47,6 +53,18 @@ class LoginRefusal final : public schema::Coord::Server {
 
 }  // namespace
 
+const std::array<ClientPort::Protocol, 3> ClientPort::kProtocols = {{
+    {"grpc", starts_grpc, 4, &ClientPort::serve_grpc},
+    {"http", starts_http, 1, &ClientPort::serve_http},
+    {"rpc", [](std::string_view) { return true; }, 1, &ClientPort::serve_rpc},
+}};
+
+bool ClientPort::needs_more(std::string_view start) {
+  const auto first = std::ranges::find_if(
+      kProtocols, [start](const Protocol& protocol) { return protocol.matches(start); });
+  return start.size() < first->start_bytes;
+}
+
 schema::Coord::Client refuse_logins(Error why) {
   return kj::heap<LoginRefusal>(std::move(why));
 }
@@ -61,12 +79,13 @@ ClientPort::ClientPort(kj::Timer& timer, const ConnectionLimits& limits, MemberT
       rpc_(
           timer, [this](const rpc::Server::Peer& connection) { return bootstrap(connection); },
           rpc_options()),
-      clients_(timer, {.connections_max = limits.clients, .tls = tls.for_client_port()},
+      clients_(timer,
+               {.connections_max = limits.clients,
+                .tls = tls.for_client_port(),
+                .needs_more = needs_more},
                [this](rpc::Arrival arrival) { return serve(std::move(arrival)).promise(); }),
       monitoring_(timer, {.connections_max = limits.monitoring, .tls = tls.for_monitoring_port()},
-                  [this](rpc::Arrival arrival) {
-                    return serve_http(std::move(arrival), http::Routes::kMonitoring);
-                  }) {}
+                  [this](rpc::Arrival arrival) { return serve_monitoring(std::move(arrival)); }) {}
 
 kj::Promise<void> ClientPort::listen(kj::Own<kj::ConnectionReceiver> receiver) {
   return clients_.listen(kj::mv(receiver));
@@ -79,42 +98,49 @@ kj::Promise<void> ClientPort::listen_for_monitoring(kj::Own<kj::ConnectionReceiv
 ClientPort::Stats ClientPort::stats() const {
   Stats stats = stats_;
   stats.connections = clients_.connections();
+  std::uint64_t unknown = stats.connections;
+  for (const Protocol& protocol : kProtocols) unknown -= stats.by_protocol[protocol.name];
+  stats.by_protocol["unknown"] = unknown;
   stats.totals = clients_.stats();
   return stats;
 }
 
 rpc::Task<void> ClientPort::serve(rpc::Arrival arrival) {
-  const bool is_http = starts_http(arrival.first_byte);
+  // A stream that ended within a protocol's first bytes goes to a later one.
+  const auto protocol = std::ranges::find_if(kProtocols, [&arrival](const Protocol& candidate) {
+    return arrival.start.size() >= candidate.start_bytes && candidate.matches(arrival.start);
+  });
   const std::uint64_t encrypted = arrival.remote.encrypted ? 1 : 0;
-  std::uint64_t& connections = arrival.http2 ? stats_.grpc_connections
-                               : is_http     ? stats_.http_connections
-                                             : stats_.rpc_connections;
+  std::uint64_t& connections = stats_.by_protocol[protocol->name];
   ++connections;
   stats_.encrypted_connections += encrypted;
   KJ_DEFER({
     --connections;
     stats_.encrypted_connections -= encrypted;
   });
-  kj::Promise<void> serving = nullptr;
-  if (arrival.http2) {
-    serving = serve_grpc(std::move(arrival));
-  } else if (!is_http) {
-    serving = rpc_.serve(std::move(arrival));
-  } else if (tls_.admits_client(arrival.remote)) {
-    serving = serve_http(std::move(arrival), http::Routes::kAll);
-  } else {
-    auto refusing =
-        rpc::refuse_in_text(*arrival.stream, "This port accepts only TLS: use https://.");
-    serving = timer_.timeoutAfter(kRefusalTimeout, std::move(refusing).promise());
-  }
+  auto serving = (this->*protocol->serve)(std::move(arrival));
   co_await kj::mv(serving);
 }
 
-kj::Promise<void> ClientPort::serve_http(rpc::Arrival arrival, http::Routes routes) {
+kj::Promise<void> ClientPort::serve_rpc(rpc::Arrival arrival) {
+  return rpc_.serve(std::move(arrival));
+}
+
+kj::Promise<void> ClientPort::serve_http(rpc::Arrival arrival) {
+  if (!tls_.admits_client(arrival.remote)) {
+    auto refusing =
+        rpc::refuse_in_text(*arrival.stream, "This port accepts only TLS: use https://.");
+    return timer_.timeoutAfter(kRefusalTimeout, std::move(refusing).promise())
+        .attach(kj::mv(arrival.stream));
+  }
   ClientPeer peer = describe(arrival.remote);
-  // The monitoring port has no logins, so its oldest connection always makes room.
-  if (routes == http::Routes::kAll) peer.logged_in = std::move(arrival.admit);
-  return http_.serve(kj::mv(arrival.stream), std::move(peer), routes);
+  peer.logged_in = std::move(arrival.admit);
+  return http_.serve(kj::mv(arrival.stream), std::move(peer), http::Routes::kAll);
+}
+
+// This port has no logins, so its oldest connection always makes room.
+kj::Promise<void> ClientPort::serve_monitoring(rpc::Arrival arrival) {
+  return http_.serve(kj::mv(arrival.stream), describe(arrival.remote), http::Routes::kMonitoring);
 }
 
 kj::Promise<void> ClientPort::serve_grpc(rpc::Arrival arrival) {

@@ -5,13 +5,16 @@
 #include <kj/async-io.h>
 #include <kj/timer.h>
 
+#include <array>
 #include <cstdint>
 #include <functional>
+#include <map>
+#include <string_view>
 
 #include "schema/rpc/net/acceptor.h"
 #include "schema/rpc/server.h"
 #include "schema/rpc/task.h"
-#include "service/api/api.h"
+#include "service/api/endpoint.h"
 #include "service/http/server.h"
 #include "service/server/member_tls.h"
 #include "service/server/resource_limits.h"
@@ -32,11 +35,9 @@ class ClientPort final {
 
   // Of the client port.
   struct Stats {
-    // Open connections. Those that are in no protocol's count have not shown their protocol yet.
     std::uint64_t connections = 0;
-    std::uint64_t rpc_connections = 0;
-    std::uint64_t http_connections = 0;
-    std::uint64_t grpc_connections = 0;
+    // The open connections by protocol. Those that have not shown it yet are "unknown".
+    std::map<std::string_view, std::uint64_t> by_protocol = {};
     std::uint64_t encrypted_connections = 0;  // of any protocol
     rpc::Acceptor::Stats totals = {};
   };
@@ -53,9 +54,22 @@ class ClientPort final {
   Stats stats() const;
 
  private:
+  struct Protocol {
+    std::string_view name;  // in metrics
+    // Whether a connection that starts with these bytes is of this protocol, or still may be.
+    bool (*matches)(std::string_view start);
+    std::size_t start_bytes;  // how many make that certain; at most four
+    kj::Promise<void> (ClientPort::*serve)(rpc::Arrival);
+  };
+  // The first that matches serves the connection. The last matches everything.
+  static const std::array<Protocol, 3> kProtocols;
+  static bool needs_more(std::string_view start);
+
   rpc::Task<void> serve(rpc::Arrival arrival);
-  kj::Promise<void> serve_http(rpc::Arrival arrival, http::Routes routes);
   kj::Promise<void> serve_grpc(rpc::Arrival arrival);
+  kj::Promise<void> serve_http(rpc::Arrival arrival);
+  kj::Promise<void> serve_rpc(rpc::Arrival arrival);
+  kj::Promise<void> serve_monitoring(rpc::Arrival arrival);
   capnp::Capability::Client bootstrap(const rpc::Server::Peer& connection);
   ClientPeer describe(const rpc::Remote& remote) const;
 

@@ -153,12 +153,7 @@ void add_quotas(Exposition& out, const std::vector<QuotaUsage>& quotas,
 }
 
 void add_connections(Exposition& out, const ClientPort::Stats& port) {
-  for (const auto& [protocol, open] :
-       {std::pair("rpc", port.rpc_connections),
-        {"http", port.http_connections},
-        {"grpc", port.grpc_connections},
-        {"unknown", port.connections - port.rpc_connections - port.http_connections -
-                        port.grpc_connections}}) {
+  for (const auto& [protocol, open] : port.by_protocol) {
     out.gauge("coord_client_connections", "Open connections of the client port.", open,
               {{"protocol", protocol}});
   }

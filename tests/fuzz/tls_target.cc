@@ -44,7 +44,7 @@ std::string send_to_port(std::string_view input) {
       .client_certificates = rpc::ClientCertificates::kOptional,
       .failed = [](const std::string&, const std::string& why) { check_fits_one_line(why); }};
   rpc::Acceptor acceptor(loop.timer(), {.tls = tls}, [input](rpc::Arrival arrival) {
-    CHECK(!arrival.remote.encrypted && arrival.first_byte == std::byte(input.front()),
+    CHECK(!arrival.remote.encrypted && input.starts_with(arrival.start),
           "a connection arrived with the wrong protocol");
     return kj::Promise<void>(kj::READY_NOW);
   });

@@ -127,6 +127,16 @@ class GrpcTest(unittest.TestCase):
         self.assertEqual(metric(self.member, 'coord_client_connections{protocol="grpc"}'), 1)
         self.assertEqual(metric(self.member, 'coord_grpc_calls_total{method="etcdserverpb.KV/Put",code="OK"}'), 1)
 
+    def test_Port_AnswersOrCloses_WhenAClientSendsFewerThanFourBytes(self) -> None:
+        waiting = self.connect(b"PRI")
+        short = self.connect(b"x\n\n")
+        self.assertEqual(short.input.readline().split()[:2], [b"HTTP/1.1", b"400"])
+        for start in b"P", b"PRI", b"\0":
+            ended = self.connect(start)
+            ended.socket.shutdown(socket.SHUT_WR)
+            ended.input.read()  # until the member closes
+        self.assertEqual(waiting.input.read(), b"")  # after the port's timeout
+
     def test_Floods_EndTheirConnection_ButPingsDoNot(self) -> None:
         bystander = self.connect()
         bystander.send(frame(PING, 0, 0, b"12345678") * 5000)
@@ -210,7 +220,9 @@ class GrpcOverTlsTest(unittest.TestCase):
 
         def put(tls: ssl.SSLContext | None) -> str:
             with contextlib.closing(Client(member.port, tls)) as client:
-                client.send(PREFACE + frame(SETTINGS, 0, 0))
+                for piece in b"P", b"RI", PREFACE[3:] + frame(SETTINGS, 0, 0):  # a TLS record each
+                    client.send(piece)
+                    cluster.coordctl("status")  # takes a turn of the member's loop
                 return client.call(PUT, KEY)
         tls = ssl.create_default_context(cafile=certs / "ca.crt")
         for offered, chosen in (["h2", "http/1.1"], "http/1.1"), (["grpc-exp", "h2"], "h2"):

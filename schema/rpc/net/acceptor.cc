@@ -2,6 +2,7 @@
 
 #include <kj/debug.h>
 
+#include <algorithm>
 #include <array>
 #include <string_view>
 #include <utility>
@@ -62,27 +63,34 @@ class RewoundStream final : public kj::AsyncIoStream {
   kj::Own<kj::AsyncIoStream> rest_;
 };
 
-// Sets Arrival::first_byte and Arrival::http2. False at the end of the stream.
-Task<bool> peek(Arrival& arrival) {
-  // A method that is reserved for the preface. It may arrive in pieces.
-  constexpr std::string_view kHttp2Start = "PRI ";
+bool starts_tls(std::string_view start) {
+  return static_cast<std::byte>(start.front()) == kTlsHandshakeByte;
+}
+
+// Sets Arrival::start. False if the stream ends before its first byte.
+Task<bool> peek(Arrival& arrival, const AcceptorOptions& options) {
+  const auto is_enough = [&options](std::string_view start) {
+    return start.size() == Arrival::kStartBytesMax ||
+           (!start.empty() && (starts_tls(start) || !options.needs_more(start)));
+  };
   auto* ours = dynamic_cast<Stream*>(arrival.stream.get());
   if (ours != nullptr) {
     const bool has_data = co_await ours->fill();
     if (!has_data) co_return false;
-    arrival.first_byte = ours->buffered().front();
-    if (static_cast<char>(arrival.first_byte) != kHttp2Start.front()) co_return true;
+    const auto bytes = ours->buffered();
+    arrival.start.assign(reinterpret_cast<const char*>(bytes.data()),
+                         std::min(bytes.size(), Arrival::kStartBytesMax));
+    if (is_enough(arrival.start)) co_return true;
   }
   std::string start;
-  while (start != kHttp2Start && kHttp2Start.starts_with(start)) {
+  while (!is_enough(start)) {
     char next = 0;
     const std::size_t got = co_await arrival.stream->tryRead(&next, 1, 1);
     if (got == 0) break;
     start += next;
   }
   if (start.empty()) co_return false;
-  arrival.first_byte = static_cast<std::byte>(start.front());
-  arrival.http2 = start == kHttp2Start;
+  arrival.start = start;
   if (ours != nullptr) {
     ours->put_back(reinterpret_cast<const std::byte*>(start.data()), start.size());
   } else {
@@ -177,8 +185,8 @@ Task<void> Acceptor::run(Id id, kj::Own<kj::AsyncIoStream> stream) {
 }
 
 Task<bool> Acceptor::prepare(Id id, Arrival& arrival) {
-  const bool has_data = co_await peek(arrival);
-  if (!has_data || arrival.first_byte != kTlsHandshakeByte) co_return has_data;
+  const bool has_data = co_await peek(arrival, options_);
+  if (!has_data || !starts_tls(arrival.start)) co_return has_data;
   auto* stream = dynamic_cast<Stream*>(arrival.stream.get());
   if (options_.tls.context == nullptr || stream == nullptr) {
     report_failure(arrival.remote.address, "the client uses TLS, but this port has no certificate");
@@ -191,7 +199,7 @@ Task<bool> Acceptor::prepare(Id id, Arrival& arrival) {
   if (!secured) co_return false;
   arrival.remote.encrypted = true;
   arrival.remote.certificate = stream->tls()->peer_certificate();
-  co_return co_await peek(arrival);
+  co_return co_await peek(arrival, options_);
 }
 
 Task<bool> Acceptor::secure(Id id, Stream& stream, const std::string& address) {

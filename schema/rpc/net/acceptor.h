@@ -1,6 +1,6 @@
-// Accepts connections, and brings each to the point where its protocol is known: waits for the
-// first byte, and if that starts TLS, completes the handshake and waits for the first decrypted
-// byte.
+// Accepts connections, and brings each to the point where its protocol is known: waits for its
+// first bytes, and if they start TLS, completes the handshake and waits for the first decrypted
+// bytes.
 //
 // Until then a connection holds no buffers. At the limit, the oldest connection that is not yet
 // admitted makes room for a new one, so strangers who connect and stall cannot lock anyone out.
@@ -20,6 +20,7 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <string_view>
 
 #include "raft/base/types.h"
 #include "schema/rpc/task.h"
@@ -38,12 +39,15 @@ struct Remote {
   std::optional<Certificate> certificate = {};  // verified
 };
 
-// A connection whose first byte has arrived.
+// A connection whose first bytes have arrived.
 struct Arrival {
-  // An rpc::Stream if it was accepted as one. The first byte is still to be read.
+  static constexpr std::size_t kStartBytesMax = 4;
+
+  // An rpc::Stream if it was accepted as one. The first bytes are still to be read.
   kj::Own<kj::AsyncIoStream> stream;
-  std::byte first_byte{};
-  bool http2 = false;  // it starts like HTTP/2's preface
+  // At least one of them, and as many as AcceptorOptions::needs_more asks for, unless the stream
+  // ended.
+  std::string start = {};
   Remote remote = {};
   // Keeps the connection from being closed to make room. May outlive the connection.
   std::function<void()> admit = [] {};
@@ -61,6 +65,8 @@ struct AcceptorOptions {
   // Time allowed from accept until the arrival; zero: unlimited.
   Duration timeout = seconds(5);
   AcceptorTls tls = {};
+  // Whether these first bytes are too few to identify the protocol.
+  bool (*needs_more)(std::string_view start) = [](std::string_view) { return false; };
 };
 
 class Acceptor final : private kj::TaskSet::ErrorHandler {

@@ -328,7 +328,7 @@ TEST_F(TlsTest, OtherStreamTypes_GetTheirFirstByteBack) {
   acceptor_->add(kj::mv(pipe.ends[0]));
   auto writing = pipe.ends[1]->write("GET /", 5);
   run_until([&] { return !arrivals_.empty(); });
-  EXPECT_EQ(arrivals_[0].first_byte, std::byte{'G'});
+  EXPECT_EQ(arrivals_[0].start, "G");
   EXPECT_EQ(read(*arrivals_[0].stream, 5), "GET /");
 }
 

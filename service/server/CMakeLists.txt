@@ -1,13 +1,15 @@
 find_package(CLI11 REQUIRED)
 
 coord_library(service_server
-  SOURCES disk/checkpoints.cc disk/disk_space.cc disk/state_snapshots.cc disk/storage.cc
+  SOURCES disk/checkpoints.cc disk/disk_policy.cc disk/disk_space.cc disk/state_snapshots.cc
+          disk/storage.cc
           client_port.cc logging.cc member.cc member_tls.cc monitoring.cc resource_limits.cc
           server.cc tls_trial.cc
           config/addresses.cc config/config.cc config/initial_cluster.cc config/settings.cc
           config/settings_file.cc
           membership/first_start.cc membership/incarnations.cc membership/join.cc
-          membership/local_membership.cc membership/peer_health.cc membership/rebuild.cc
+          membership/local_membership.cc membership/peer_contact.cc membership/peer_health.cc
+          membership/rebuild.cc
   DEPS service_api service_directory service_etcd service_http service_metrics
        service_replica service_migration service_state service_store service_watch raft_node
        raft_storage raft_transport raft_base schema schema_rpc spdlog::spdlog CLI11::CLI11)

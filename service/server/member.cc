@@ -15,23 +15,12 @@
 #include "service/server/config/initial_cluster.h"
 #include "service/server/logging.h"
 #include "service/server/resource_limits.h"
-#include "service/state/access_control.h"
 
 namespace coord::service {
 
 namespace {
 
 constexpr milliseconds kPeriodicInterval{200};
-constexpr milliseconds kPublishRetryDelay{1000};
-constexpr milliseconds kPeerPollInterval{1000};
-// The number of proposals that may queue while the disk cannot keep up: about half a second's
-// worth.
-constexpr std::size_t kWritesWaitingMax = 8192;
-// The history that is kept even on a full disk.
-constexpr std::uint64_t kHistoryBytesMin = limits::kMiB;
-constexpr seconds kCompactTimeout{10};
-// Loop turns of at least this length are logged.
-constexpr milliseconds kStallToReport{100};
 
 kj::Promise<void> keep_listening(kj::Promise<void> listening, const char* what) {
   return listening.eagerlyEvaluate([what](kj::Exception&& error) {
@@ -80,7 +69,6 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
                                       config, environment_.network, environment_.now))),
       budget_(parts.shares),
       space_(std::filesystem::absolute(config.data_dir), config.name, config.storage_reserve),
-      started_(environment_.now()),
       files_(std::move(parts.files)),
       state_files_(std::move(parts.state_files)),
       store_(std::move(parts.store)),
@@ -92,15 +80,18 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
                   environment_.timer, disk_, membership_handlers(std::move(ended))),
       applier_(std::make_unique<Applier>(*state_, clock())),
       links_(membership_),
-      wakeup_(environment_.timer),
-      peers_listening_(kj::READY_NOW),
-      clients_listening_(kj::READY_NOW),
-      etcd_listening_(kj::READY_NOW),
-      monitoring_listening_(kj::READY_NOW),
-      publishing_task_(kj::READY_NOW),
-      periodic_tasks_(kj::READY_NOW),
-      peer_polling_(kj::READY_NOW),
-      compacting_(kj::READY_NOW) {
+      wakeup_(environment_.timer) {
+  build_consensus(parts);
+  build_service();
+  connect_peers(kj::mv(parts.peers));
+  build_front_ends();
+  listen(parts);
+  membership_.begin(node_->status().configuration);
+  disk_policy_->poll();
+  tasks_.push_back(run_periodic_tasks());
+}
+
+void Member::build_consensus(MemberParts& parts) {
   snapshots_ = std::make_unique<StateSnapshots>(
       *store_, *state_, *state_files_, environment_.post,
       StateSnapshots::Options{
@@ -132,7 +123,9 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
       *state_, *store_, *node_, CheckpointOptions{.bytes = budget_.checkpoint_bytes});
   applier_->after_apply([this] { checkpoints_->poll(environment_.now()); });
   applier_->wait_while([this] { return !store_->has_room(); });
+}
 
+void Member::build_service() {
   lease_source_ = std::make_unique<StateLeaseSource>(*state_);
   leases_ = std::make_unique<LeaseKeeper>(*lease_source_, *applier_, environment_.timer);
   watch_source_ = std::make_unique<StateWatchSource>(*state_);
@@ -150,11 +143,18 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
   api_ = std::make_unique<Api>(api_options(), api_dependencies());
   keys_ = std::make_unique<KeyCounter>(*state_, environment_.timer);
   observers_->attach(membership_, *api_, *compactor_, *leases_, *watches_, *keys_);
+  disk_policy_ = std::make_unique<DiskPolicy>(
+      DiskPolicy::Dependencies{space_, *state_, *store_, *log_, *node_, *applier_, *checkpoints_,
+                               *compactor_, *api_, clock()});
+}
 
+void Member::connect_peers(kj::Own<kj::ConnectionReceiver> receiver) {
   transport_ = std::make_unique<raft::Transport>(tls_->peer_network(), environment_.timer,
                                                  transport_options(), transport_handlers());
   links_.attach(transport_.get());
-  peers_listening_ = keep_listening(transport_->listen(kj::mv(parts.peers)), "members");
+  contact_ = std::make_unique<PeerContact>(PeerContact::Dependencies{
+      config_, *state_, *node_, *transport_, membership_, peers_, *tls_, *api_, clock()});
+  tasks_.push_back(keep_listening(transport_->listen(kj::mv(receiver)), "members"));
   digests_ = std::make_unique<DigestChecker>(
       applier_->digests(), environment_.timer,
       [this](MemberId other) { return transport_->service_of(other); },
@@ -163,7 +163,10 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
                                     peers_.protocol_error(environment_.now(), other, error);
                                   },
                               .outvoted = [this](const Error& error) { environment_.die(error); }});
-  etcd_ = make_etcd_server();
+}
+
+void Member::build_front_ends() {
+  etcd_ = std::make_unique<etcd::Server>(etcd_options(), api_->endpoint());
   http_ = std::make_unique<http::Server>(http_options(), http_dependencies());
   clients_ = std::make_unique<ClientPort>(
       environment_.timer, connection_limits_, *tls_, *http_, *etcd_, [this](ClientPeer peer) {
@@ -171,18 +174,22 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
         if (!cluster().is_zero()) return api_->client_capability(std::move(peer));
         return refuse_logins(make_error(ErrorCode::kNoQuorum, "{}", why_no_leader()));
       });
+  monitoring_ = std::make_unique<Monitoring>(
+      Monitoring::Dependencies{*state_, *store_, *log_, space_, *node_, *transport_, membership_,
+                               *tls_, contact_->tls_trial(), *watches_, *keys_, *api_, *clients_,
+                               *http_, *etcd_, clock(), environment_.turn_durations});
+}
+
+void Member::listen(MemberParts& parts) {
   if (parts.monitoring.get() != nullptr) {
-    monitoring_listening_ =
-        keep_listening(clients_->listen_for_monitoring(kj::mv(parts.monitoring)), "metrics");
+    tasks_.push_back(
+        keep_listening(clients_->listen_for_monitoring(kj::mv(parts.monitoring)), "metrics"));
   }
   if (parts.etcd_clients.get() != nullptr) {
-    etcd_listening_ = keep_listening(clients_->listen(kj::mv(parts.etcd_clients)), "etcd clients");
+    client_listeners_.push_back(
+        keep_listening(clients_->listen(kj::mv(parts.etcd_clients)), "etcd clients"));
   }
-  clients_listening_ = keep_listening(clients_->listen(kj::mv(parts.clients)), "clients");
-  membership_.begin(node_->status().configuration);
-  check_disk_space();
-  periodic_tasks_ = run_periodic_tasks();
-  peer_polling_ = poll_waiting_peers();
+  client_listeners_.push_back(keep_listening(clients_->listen(kj::mv(parts.clients)), "clients"));
 }
 
 Member::~Member() {
@@ -194,41 +201,25 @@ Member::~Member() {
 void Member::finish(kj::WaitScope& scope) {
   // Disconnect first, so that the peers can elect a leader while this member is still writing.
   disconnect();
-  write_final_checkpoint(scope);
+  checkpoints_->write_final(environment_.timer, scope);
 }
 
 void Member::disconnect() {
   membership_.disconnect();
   links_.attach(nullptr);
-  for (auto* task :
-       {&peers_listening_, &clients_listening_, &etcd_listening_, &monitoring_listening_,
-        &publishing_task_, &periodic_tasks_, &peer_polling_, &compacting_}) {
-    *task = kj::READY_NOW;
-  }
+  client_listeners_.clear();
+  tasks_.clear();
   clients_.reset();
   http_.reset();
   etcd_.reset();
+  monitoring_.reset();
   digests_.reset();
+  contact_.reset();
   transport_.reset();
 }
 
-// The log has these entries too, but after a restart they are replayed only once a leader confirms
-// that they are committed. Until then, stale reads would not see them.
-void Member::write_final_checkpoint(kj::WaitScope& scope) {
-  const auto wait_for_checkpoint = [&] {
-    while (store_->checkpointing() && !store_->storage_full()) {
-      environment_.timer.afterDelay(1 * kj::MILLISECONDS).wait(scope);
-    }
-  };
-  wait_for_checkpoint();
-  if (store_->checkpointing()) return;
-  checkpoints_->write();
-  wait_for_checkpoint();
-}
-
 void Member::shut_down() {
-  clients_listening_ = kj::READY_NOW;
-  etcd_listening_ = kj::READY_NOW;
+  client_listeners_.clear();
   etcd_->shut_down();
   watches_->shut_down();
   leases_->shut_down();
@@ -293,8 +284,10 @@ raft::Transport::Handlers Member::transport_handlers() {
             membership_.accepted_by(peer);
           },
       .refused = [this](MemberId peer, const Error& error) { membership_.refused(peer, error); },
-      .dial_failed = [this](MemberId peer,
-                            const raft::DialFailure& failure) { dial_failed(peer, failure); },
+      .dial_failed =
+          [this](MemberId peer, const raft::DialFailure& failure) {
+            contact_->dial_failed(peer, failure);
+          },
       .dialled_by_other_cluster =
           [this](ClusterId cluster, const std::string& address) {
             membership_.dialled_by_other_cluster(cluster, address);
@@ -304,73 +297,29 @@ raft::Transport::Handlers Member::transport_handlers() {
       .authenticate =
           [this](const rpc::Remote& remote, const std::optional<raft::PeerClaim>& claim) {
             if (!claim || !remote.certificate) return tls_->admit_peer(remote, std::nullopt);
-            return tls_->admit_peer(remote, claimed_member(*claim));
+            return tls_->admit_peer(remote, contact_->claimed_member(*claim));
           }};
 }
 
-void Member::dial_failed(MemberId peer, const raft::DialFailure& failure) {
-  peers_.failed(environment_.now(), peer,
-                explain(failure, membership_.identity(), cluster(), api_->name_of(peer)));
-}
-
-// Until the id is settled, the transport dials nobody, and only surveys show who is in reach.
-rpc::Task<Result<raft::Survey>> Member::survey(MemberId peer, std::string address) {
-  const ClusterId origin = membership_.identity().cluster;
-  auto asking = transport_->survey(peer, std::move(address), origin);
-  const Result<raft::Survey> found = co_await std::move(asking);
-  peers_.set_wait_reason(peer, found.ok() ? found->founding.waits_for : std::string());
-  if (!cluster().is_zero()) co_return found;
-  raft::DialFailure failure;
-  if (!found.ok()) {
-    failure.error = found.error();
-  } else if (found->founding.origin != origin || found->identity.member != peer) {
-    failure.found = found->identity;
-  } else if (found->refusal) {
-    failure.error = *found->refusal;
-  } else {
-    peers_.reached(peer);
-    co_return found;
-  }
-  dial_failed(peer, failure);
-  co_return found;
-}
-
-// What the configuration says about a member counts, not what the other side says.
-ClaimedMember Member::claimed_member(const raft::PeerClaim& claim) const {
-  // A removed member goes on to the handshake, which notifies it of its removal.
-  ClaimedMember claimed{
-      .peer_address = claim.address,
-      .may_be_unknown = node_->leader().is_zero() || state_->was_removed(claim.member)};
-  const auto addresses = node_->status().configuration.addresses;
-  for (const auto& [member, address] : addresses) {
-    if (member == claim.member) {
-      claimed.name = api_->name_of(member);
-      claimed.peer_address = address;
-    } else {
-      claimed.other_names.insert(api_->name_of(member));
-    }
-  }
-  return claimed;
-}
-
 LocalMembership::Handlers Member::membership_handlers(std::function<void(const Error&)> ended) {
-  return {.peers =
-              [this](const auto& addresses) {
-                peers_.set_members(addresses);
-                if (!cluster().is_zero()) transport_->set_peers(addresses);
-              },
-          .survey = [this](MemberId peer,
-                           std::string address) { return survey(peer, std::move(address)); },
-          .settled =
-              [this] {
-                api_->set_cluster(cluster());
-                transport_->set_cluster(cluster());
-                transport_->set_peers(node_->status().configuration.addresses);
-              },
-          .other_voters = [this](const auto& voters) { digests_->set_others(voters); },
-          .ended = std::move(ended),
-          .failed = [this](const Error& error) { environment_.die(error); },
-          .describe = [this](MemberId member) { return peers_.describe(member); }};
+  return {
+      .peers =
+          [this](const auto& addresses) {
+            peers_.set_members(addresses);
+            if (!cluster().is_zero()) transport_->set_peers(addresses);
+          },
+      .survey = [this](MemberId peer,
+                       std::string address) { return contact_->survey(peer, std::move(address)); },
+      .settled =
+          [this] {
+            api_->set_cluster(cluster());
+            transport_->set_cluster(cluster());
+            transport_->set_peers(node_->status().configuration.addresses);
+          },
+      .other_voters = [this](const auto& voters) { digests_->set_others(voters); },
+      .ended = std::move(ended),
+      .failed = [this](const Error& error) { environment_.die(error); },
+      .describe = [this](MemberId member) { return peers_.describe(member); }};
 }
 
 raft::Identification Member::identify() const {
@@ -380,7 +329,7 @@ raft::Identification Member::identify() const {
           .incarnation = membership_.identity().incarnation,
           .empty = node_->status().configuration.members().empty(),
           .version = version_text(),
-          .client_address = own_record().client_address,
+          .client_address = contact_->own_record().client_address,
           .initial_cluster = to_text(initial_members(membership_.identity())),
           .feature_level = kFeatureLevel};
 }
@@ -421,14 +370,8 @@ ApiDependencies Member::api_dependencies() {
         if (transport_ == nullptr) return nullptr;  // shutting down
         return transport_->service_of(peer);
       },
-      .refuse_writes = [this]() -> std::optional<Error> {
-        if (store_->has_room() || applier_->pending() < kWritesWaitingMax) return std::nullopt;
-        Error error =
-            make_error(ErrorCode::kOverloaded, "the disk is too slow: the write backlog is full");
-        error.retry_after = milliseconds(100);
-        return error;
-      },
-      .stats = [this] { return stats(); },
+      .refuse_writes = [this] { return disk_policy_->refuse_writes(); },
+      .stats = [this] { return monitoring_->stats(); },
       .identify =
           [this](std::string address, Duration timeout) {
             return raft::identify(tls_->peer_network(), environment_.timer, std::move(address),
@@ -439,7 +382,7 @@ ApiDependencies Member::api_dependencies() {
       .describe = [this](MemberId member) { return peers_.describe(member); },
       .space_status = [this]() -> const SpaceStatus& { return space_.space_status(); },
       .take_snapshot = [this]() -> kj::Promise<Result<std::shared_ptr<raft::Snapshot>>> {
-        return take_snapshot();
+        return checkpoints_->take_snapshot(*snapshots_, environment_.timer);
       },
       .warn = [](const std::string& line) { spdlog::warn("{}", line); },
       .log_level = change_log_level,
@@ -449,12 +392,12 @@ ApiDependencies Member::api_dependencies() {
       .access_control_is_durable = [this] { return checkpoints_->access_control_is_durable(); }};
 }
 
-std::unique_ptr<etcd::Server> Member::make_etcd_server() {
+etcd::Options Member::etcd_options() const {
   etcd::Options options{.limits = extended_limits(config_.limits),
                         .name = config_.name,
-                        .client_url = own_record().client_url};
+                        .client_url = contact_->own_record().client_url};
   if (config_.peer_tls.mode != TlsMode::kOff) options.peer_scheme = "https";
-  return std::make_unique<etcd::Server>(std::move(options), api_->endpoint());
+  return options;
 }
 
 http::Options Member::http_options() const {
@@ -482,8 +425,9 @@ http::Dependencies Member::http_dependencies() {
     return kinds;
   };
   return {.endpoint = api_->endpoint(),
-          .metrics = [this](const http::PrefixFilter& may_see) { return metrics(may_see); },
-          .readiness = [this] { return readiness().promise(); },
+          .metrics =
+              [this](const http::PrefixFilter& may_see) { return monitoring_->metrics(may_see); },
+          .readiness = [this] { return monitoring_->readiness().promise(); },
           .backup_label = [](ClusterId of) { return label_text(new_label(of)); },
           .extension =
               [this, alarms](const ClientPeer& peer) {
@@ -496,31 +440,6 @@ std::string Member::why_no_leader() const {
   // The member that the others cannot reach learns that only from them.
   if (const auto idle = membership_.why_not_serving()) return *idle + peers_.wait_reasons();
   return peers_.why_no_leader(node_->status().configuration);
-}
-
-// A member that is waiting for its first-start quorum does not vote, and only it knows which peer
-// is missing. Poll the voters, so that this member can also explain why there is no leader.
-rpc::Task<void> Member::poll_waiting_peers() {
-  for (;;) {
-    co_await environment_.timer.afterDelay(kPeerPollInterval.count() * kj::MILLISECONDS);
-    if (!node_->leader().is_zero() || !membership_.participates()) continue;
-    const std::vector<MemberId> voters = node_->status().configuration.voters;
-    for (const MemberId voter : voters) {
-      auto service = transport_->service_of(voter);
-      KJ_IF_MAYBE (capability, service) {
-        // Older versions do not implement this call.
-        auto asked = environment_.timer.timeoutAfter(
-            kPeerPollInterval.count() * kj::MILLISECONDS,
-            capability->castAs<schema::Forward>().waitsForRequest().send());
-        auto recorded = asked.then(
-            [this, voter](capnp::Response<schema::Forward::WaitsForResults>&& answer) {
-              peers_.set_wait_reason(voter, answer.getReason().cStr());
-            },
-            [this, voter](kj::Exception&&) { peers_.set_wait_reason(voter, {}); });
-        co_await kj::mv(recorded);
-      }
-    }
-  }
 }
 
 void Member::receive(raft::Message message) {
@@ -539,143 +458,11 @@ void Member::end_turn() {
 rpc::Task<void> Member::run_periodic_tasks() {
   for (;;) {
     co_await environment_.timer.afterDelay(kPeriodicInterval.count() * kj::MILLISECONDS);
-    const Duration longest = environment_.longest_turn();
-    stalls_.record(environment_.now(), longest);
-    if (longest >= kStallToReport) {
-      spdlog::warn("event loop blocked for {} ms",
-                   std::chrono::duration_cast<milliseconds>(longest).count());
-    }
-    check_disk_space();
-    refresh_tls();
+    monitoring_->record_turn(environment_.longest_turn());
+    disk_policy_->poll();
     checkpoints_->poll(environment_.now());
-    for (const PeerHealth::Line& line : peers_.take_lines(environment_.now())) {
-      spdlog::log(line.level, "{}", line.text);
-    }
-    if (!publishing_) publishing_task_ = publish_self();
+    contact_->poll();
   }
-}
-
-void Member::refresh_tls() {
-  const MemberId self = membership_.identity().member;
-  ClaimedMember claimed = claimed_member({self, config_.advertise_peer});
-  // Until it is restarted, a member whose address was updated is dialled at the old one.
-  claimed.peer_address = config_.advertise_peer;
-  tls_->refresh(std::move(claimed));
-  std::map<std::string, std::string> peers;
-  const auto addresses = node_->status().configuration.addresses;
-  for (const auto& [member, address] : addresses) {
-    if (member != self) peers.emplace(api_->name_of(member), address);
-  }
-  tls_trial_.poll(tls_->peer_reloads(), std::move(peers));
-}
-
-void Member::check_disk_space() {
-  const bool has_history = state_->oldest_within(kHistoryBytesMin) > state_->compacted();
-  space_.poll({.reusable = store_->stats().disk.free_bytes,
-               .log_room = log_->stats().room_bytes,
-               .checkpoint_blocked = store_->storage_full()},
-              has_history);
-  checkpoints_->set_low_space(space_.level() >= DiskLevel::kShort);
-  const SpaceStatus& space_status = api_->space_status();
-  const bool refuses =
-      node_->confirmed_leader() && space_status.amount == SpaceStatus::Amount::kNone;
-  if (refuses != std::exchange(refuses_data_, refuses)) {
-    if (refuses) {
-      spdlog::error("the leader refuses new data: {}", space_status.reason);
-    } else {
-      spdlog::info("this member has stopped refusing new data");
-    }
-  }
-  if (space_status.amount == SpaceStatus::Amount::kEnough) {
-    history_bytes_ = space_.reserve();
-    compacted_at_checkpoint_.reset();
-  } else if (node_->confirmed_leader()) {
-    compact_for_space();
-  }
-}
-
-// Halves the history once per checkpoint, because only a checkpoint shows how much space was freed.
-void Member::compact_for_space() {
-  const std::uint64_t checkpoints = store_->stats().checkpoints;
-  if (compactor_->backlog() > 0 || checkpoints == compacted_at_checkpoint_) return;
-  compacted_at_checkpoint_ = checkpoints;
-  history_bytes_ = std::max(history_bytes_ / 2, kHistoryBytesMin);
-  const Revision revision = state_->oldest_within(history_bytes_);
-  if (revision <= state_->compacted()) return;
-  compacting_ = compactor_->compact(revision, environment_.now() + kCompactTimeout).ignoreResult();
-}
-
-MemberRecord Member::own_record() const {
-  MemberRecord record;
-  record.id = membership_.identity().member;
-  record.name = config_.name;
-  const auto addresses = node_->status().configuration.addresses;
-  const auto address = addresses.find(record.id);
-  record.peer_address = address == addresses.end() ? config_.advertise_peer : address->second;
-  record.client_address = config_.advertise_client;
-  // Assume that clients can reach this member on the same host as its peers do.
-  if (record.client_address.empty() && addresses.size() > 1 &&
-      rpc::reach_of(record.peer_address) != rpc::Reach::kNowhere) {
-    record.client_address = rpc::with_host_of(record.peer_address, config_.listen_client);
-  }
-  record.client_url = config_.etcd_url(record.client_address, record.peer_address);
-  return record;
-}
-
-rpc::Task<void> Member::publish_self() {
-  if (node_->leader().is_zero()) co_return;
-  publishing_ = true;
-  auto publishing = api_->publish_self(own_record());
-  const Status status = co_await kj::mv(publishing);
-  if (!status.ok()) {
-    spdlog::debug("could not publish this member's addresses: {}", status.error().message);
-    co_await environment_.timer.afterDelay(kPublishRetryDelay.count() * kj::MILLISECONDS);
-  }
-  publishing_ = false;
-}
-
-// A snapshot is made from a checkpoint, so first bring the checkpoint up to date.
-rpc::Task<Result<std::shared_ptr<raft::Snapshot>>> Member::take_snapshot() {
-  const Index wanted = state_->position().applied.index;
-  if (wanted.is_zero()) {
-    co_return make_error(ErrorCode::kNotCaughtUp, "this member has no data yet");
-  }
-  while (checkpoints_->written() < wanted) {
-    if (store_->storage_full()) {
-      co_return make_error(ErrorCode::kStorageFull, "the disk of this member is full");
-    }
-    if (!store_->checkpointing()) {
-      checkpoints_->write();
-    } else {
-      co_await environment_.timer.afterDelay(5 * kj::MILLISECONDS);
-    }
-  }
-  using Opened = Result<std::shared_ptr<raft::Snapshot>>;
-  auto opened = kj::newPromiseAndFulfiller<Opened>();
-  // A shared_ptr, because the callback must be copyable.
-  const auto fulfiller =
-      std::make_shared<kj::Own<kj::PromiseFulfiller<Opened>>>(kj::mv(opened.fulfiller));
-  snapshots_->open(wanted,
-                   [fulfiller](Opened snapshot) { (*fulfiller)->fulfill(std::move(snapshot)); });
-  co_return co_await kj::mv(opened.promise);
-}
-
-ServerStats Member::stats() const {
-  ServerStats stats;
-  stats.version = version_text();
-  stats.uptime = std::chrono::duration_cast<milliseconds>(environment_.now() - started_);
-  stats.log_bytes = log_->stats().disk_bytes;
-  stats.state_bytes = store_->stats().disk.file_bytes;
-  stats.disk_free_bytes = space_.usage().free();
-  stats.disk_reserve_bytes = space_.reserve();
-  stats.connections = clients_->stats().connections;
-  stats.watches = watches_->stats().watches;
-  stats.loop_stall_max = stalls_.longest();
-  stats.warnings = tls_->warnings(state_->access().enabled());
-  const std::vector<std::string> rejections = tls_->rejections();
-  stats.restart_risk = rejections.empty() ? tls_trial_.failure() : rejections.front();
-  if (!tls_trial_.failure().empty()) stats.warnings.push_back(tls_trial_.failure());
-  return stats;
 }
 
 }  // namespace coord::service

@@ -28,6 +28,7 @@
 #include "service/server/client_port.h"
 #include "service/server/config/config.h"
 #include "service/server/disk/checkpoints.h"
+#include "service/server/disk/disk_policy.h"
 #include "service/server/disk/disk_space.h"
 #include "service/server/disk/state_snapshots.h"
 #include "service/server/disk/storage.h"
@@ -36,14 +37,15 @@
 #include "service/server/member_tls.h"
 #include "service/server/membership/incarnations.h"
 #include "service/server/membership/local_membership.h"
+#include "service/server/membership/peer_contact.h"
 #include "service/server/membership/peer_health.h"
-#include "service/server/tls_trial.h"
+#include "service/server/monitoring.h"
 #include "service/store/worker.h"
 
 namespace coord::service {
 
 namespace etcd {
-class Server;
+struct Options;
 }
 
 // A member's external dependencies: network, clocks, randomness and threads. Real in coordd,
@@ -132,17 +134,21 @@ class Member {
   ClusterId cluster() const { return membership_.cluster(); }
 
  private:
+  // The steps of construction.
+  void build_consensus(MemberParts& parts);
+  void build_service();
+  void connect_peers(kj::Own<kj::ConnectionReceiver> receiver);
+  void build_front_ends();
+  void listen(MemberParts& parts);
+
   Clock clock() const;
   raft::CoreOptions core_options(std::size_t cached_log_bytes) const;
   raft::TransportOptions transport_options() const;
   raft::Transport::Handlers transport_handlers();
-  void dial_failed(MemberId peer, const raft::DialFailure& failure);
-  rpc::Task<Result<raft::Survey>> survey(MemberId peer, std::string address);
-  ClaimedMember claimed_member(const raft::PeerClaim& claim) const;
   Duration leader_timeout() const;
   ApiOptions api_options() const;
   ApiDependencies api_dependencies();
-  std::unique_ptr<etcd::Server> make_etcd_server();
+  etcd::Options etcd_options() const;
   http::Options http_options() const;
   http::Dependencies http_dependencies();
   LocalMembership::Handlers membership_handlers(std::function<void(const Error&)> ended);
@@ -151,33 +157,14 @@ class Member {
   void disconnect();
   void receive(raft::Message message);
   rpc::Task<void> run_periodic_tasks();
-  rpc::Task<void> poll_waiting_peers();
   std::string why_no_leader() const;
-  void write_final_checkpoint(kj::WaitScope& scope);
-  void check_disk_space();
-  void refresh_tls();
-  void compact_for_space();
-  MemberRecord own_record() const;
-  rpc::Task<void> publish_self();
-  ServerStats stats() const;
-  // In monitoring.cc.
-  std::string metrics(const http::PrefixFilter& may_see) const;
-  rpc::Task<std::vector<http::Check>> readiness();
-  rpc::Task<Result<std::shared_ptr<raft::Snapshot>>> take_snapshot();
 
   MemberEnvironment environment_;
   ServerConfig config_;
   const ConnectionLimits connection_limits_;
   const std::shared_ptr<MemberTls> tls_;
-  TlsTrial tls_trial_{tls_->peer_network(), environment_.timer};
   const DiskBudget budget_;
   DiskSpace space_;
-  // While space is short: the current history limit, and the checkpoint at which it was last
-  // halved.
-  std::uint64_t history_bytes_ = 0;
-  std::optional<std::uint64_t> compacted_at_checkpoint_;
-  bool refuses_data_ = false;
-  Instant started_;
 
   // In construction order: later components refer to earlier ones.
   std::unique_ptr<LogFiles> files_;
@@ -201,22 +188,17 @@ class Member {
   std::unique_ptr<Compactor> compactor_;
   std::unique_ptr<KeyCounter> keys_;
   std::unique_ptr<Api> api_;
+  std::unique_ptr<DiskPolicy> disk_policy_;
   std::unique_ptr<raft::Transport> transport_;
+  std::unique_ptr<PeerContact> contact_;
   std::unique_ptr<DigestChecker> digests_;
   std::unique_ptr<etcd::Server> etcd_;
   std::unique_ptr<http::Server> http_;
   std::unique_ptr<ClientPort> clients_;
-  StallTracker stalls_;
-  bool publishing_ = false;
+  std::unique_ptr<Monitoring> monitoring_;
   WakeupTimer wakeup_;
-  kj::Promise<void> peers_listening_;
-  kj::Promise<void> clients_listening_;
-  kj::Promise<void> etcd_listening_;
-  kj::Promise<void> monitoring_listening_;
-  kj::Promise<void> publishing_task_;
-  kj::Promise<void> periodic_tasks_;
-  kj::Promise<void> peer_polling_;
-  kj::Promise<void> compacting_;
+  std::vector<kj::Promise<void>> client_listeners_;  // until shut_down()
+  std::vector<kj::Promise<void>> tasks_;             // until disconnect()
 };
 
 }  // namespace coord::service

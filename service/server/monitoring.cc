@@ -1,7 +1,7 @@
-// A member's metrics and readiness checks.
-//
-// A scrape runs on the loop, so it reads counters: its cost does not grow with keys, leases or
-// locks.
+#include "service/server/monitoring.h"
+
+#include <spdlog/spdlog.h>
+
 #include <array>
 #include <cstddef>
 #include <cstdint>
@@ -16,7 +16,8 @@
 #include "service/etcd/grpc/server.h"
 #include "service/metrics/exposition.h"
 #include "service/metrics/process.h"
-#include "service/server/member.h"
+#include "service/server/config/config.h"
+#include "service/state/access_control.h"
 
 namespace coord::service {
 
@@ -26,6 +27,8 @@ using metrics::Exposition;
 
 // Below one second, which is how long Kubernetes waits for a probe by default.
 constexpr milliseconds kReadinessTimeout{900};
+// Loop turns of at least this length are logged.
+constexpr milliseconds kStallToReport{100};
 
 // Exported from the start, because increase() misses the first event of a series that is new.
 constexpr std::array kErrorsAlwaysExported = {
@@ -276,37 +279,37 @@ void add_disk(Exposition& out, const DiskSpace& space) {
 
 }  // namespace
 
-std::string Member::metrics(const http::PrefixFilter& may_see) const {
-  const raft::CoreStatus core = node_->status();
-  const Context& api = api_->context();
+std::string Monitoring::metrics(const http::PrefixFilter& may_see) const {
+  const raft::CoreStatus core = deps_.node.status();
+  const Context& api = deps_.api.context();
   Exposition out;
-  add_identity(out, membership_.identity(), *state_);
-  add_consensus(out, core, node_->counts());
-  add_peers(out, core, *transport_, *api_);
+  add_identity(out, deps_.membership.identity(), deps_.state);
+  add_consensus(out, core, deps_.node.counts());
+  add_peers(out, core, deps_.transport, deps_.api);
   add_requests(out, api.requests);
   add_queues(out, api);
   add_quotas(out, api.quotas(), may_see);
-  add_connections(out, clients_->stats());
-  add_http(out, http_->stats().responses);
-  add_grpc(out, etcd_->stats());
-  add_security(out, api, *tls_);
-  add_state(out, *state_, *keys_);
-  add_watches(out, watches_->stats());
-  add_storage(out, *log_, *store_);
-  add_disk(out, space_);
-  if (environment_.turn_durations) {
+  add_connections(out, deps_.clients.stats());
+  add_http(out, deps_.http.stats().responses);
+  add_grpc(out, deps_.etcd.stats());
+  add_security(out, api, deps_.tls);
+  add_state(out, deps_.state, deps_.keys);
+  add_watches(out, deps_.watches.stats());
+  add_storage(out, deps_.log, deps_.store);
+  add_disk(out, deps_.space);
+  if (deps_.turn_durations) {
     out.histogram("coord_event_loop_turn_duration_seconds",
-                  "Time that the event loop worked between two waits.",
-                  environment_.turn_durations());
+                  "Time that the event loop worked between two waits.", deps_.turn_durations());
   }
   metrics::add_process_metrics(out);
   return out.text();
 }
 
 // A full disk is not checked: such a member still serves reads, and the deletes that free space.
-rpc::Task<std::vector<http::Check>> Member::readiness() {
+rpc::Task<std::vector<http::Check>> Monitoring::readiness() {
   // Without a leader, answer at once instead of waiting for an election.
-  auto barrier = api_->read_index(node_->leader().is_zero() ? Duration(0) : kReadinessTimeout);
+  auto barrier =
+      deps_.api.read_index(deps_.node.leader().is_zero() ? Duration(0) : kReadinessTimeout);
   const Result<Index> read = co_await std::move(barrier);
 
   std::vector<http::Check> checks;
@@ -314,14 +317,42 @@ rpc::Task<std::vector<http::Check>> Member::readiness() {
     checks.push_back({.name = name, .status = Status::success()});
     if (problem) checks.back().status = make_error(ErrorCode::kNoQuorum, "{}", *problem);
   };
-  add("member", membership_.why_not_serving());
-  add("leader", node_->leader().is_zero() ? std::optional(why_no_leader()) : std::nullopt);
+  add("member", deps_.membership.why_not_serving());
+  add("leader", deps_.node.leader().is_zero()
+                    ? std::optional(deps_.api.context().deps.why_no_leader())
+                    : std::nullopt);
   checks.push_back(
       {.name = "read", .status = read.ok() ? Status::success() : Status(read.error())});
-  const bool stopping = api_->context().shutting_down;
+  const bool stopping = deps_.api.context().shutting_down;
   checks.push_back(
       {.name = "shutdown", .status = stopping ? Status(shutting_down()) : Status::success()});
   co_return checks;
+}
+
+ServerStats Monitoring::stats() const {
+  ServerStats stats;
+  stats.version = version_text();
+  stats.uptime = std::chrono::duration_cast<milliseconds>(deps_.clock.now() - started_);
+  stats.log_bytes = deps_.log.stats().disk_bytes;
+  stats.state_bytes = deps_.store.stats().disk.file_bytes;
+  stats.disk_free_bytes = deps_.space.usage().free();
+  stats.disk_reserve_bytes = deps_.space.reserve();
+  stats.connections = deps_.clients.stats().connections;
+  stats.watches = deps_.watches.stats().watches;
+  stats.loop_stall_max = stalls_.longest();
+  stats.warnings = deps_.tls.warnings(deps_.state.access().enabled());
+  const std::vector<std::string> rejections = deps_.tls.rejections();
+  stats.restart_risk = rejections.empty() ? deps_.tls_trial.failure() : rejections.front();
+  if (!deps_.tls_trial.failure().empty()) stats.warnings.push_back(deps_.tls_trial.failure());
+  return stats;
+}
+
+void Monitoring::record_turn(Duration longest) {
+  stalls_.record(deps_.clock.now(), longest);
+  if (longest >= kStallToReport) {
+    spdlog::warn("event loop blocked for {} ms",
+                 std::chrono::duration_cast<milliseconds>(longest).count());
+  }
 }
 
 }  // namespace coord::service

@@ -53,4 +53,45 @@ void CheckpointScheduler::write() {
   });
 }
 
+// The log has these entries too, but after a restart they are replayed only once a leader confirms
+// that they are committed. Until then, stale reads would not see them.
+void CheckpointScheduler::write_final(kj::Timer& timer, kj::WaitScope& scope) {
+  const auto wait_for_checkpoint = [&] {
+    while (store_.checkpointing() && !store_.storage_full()) {
+      timer.afterDelay(1 * kj::MILLISECONDS).wait(scope);
+    }
+  };
+  wait_for_checkpoint();
+  if (store_.checkpointing()) return;
+  write();
+  wait_for_checkpoint();
+}
+
+// A snapshot is made from a checkpoint, so first bring the checkpoint up to date.
+rpc::Task<Result<std::shared_ptr<raft::Snapshot>>> CheckpointScheduler::take_snapshot(
+    StateSnapshots& snapshots, kj::Timer& timer) {
+  const Index wanted = state_.position().applied.index;
+  if (wanted.is_zero()) {
+    co_return make_error(ErrorCode::kNotCaughtUp, "this member has no data yet");
+  }
+  while (written_ < wanted) {
+    if (store_.storage_full()) {
+      co_return make_error(ErrorCode::kStorageFull, "the disk of this member is full");
+    }
+    if (!store_.checkpointing()) {
+      write();
+    } else {
+      co_await timer.afterDelay(5 * kj::MILLISECONDS);
+    }
+  }
+  using Opened = Result<std::shared_ptr<raft::Snapshot>>;
+  auto opened = kj::newPromiseAndFulfiller<Opened>();
+  // A shared_ptr, because the callback must be copyable.
+  const auto fulfiller =
+      std::make_shared<kj::Own<kj::PromiseFulfiller<Opened>>>(kj::mv(opened.fulfiller));
+  snapshots.open(wanted,
+                 [fulfiller](Opened snapshot) { (*fulfiller)->fulfill(std::move(snapshot)); });
+  co_return co_await kj::mv(opened.promise);
+}
+
 }  // namespace coord::service

@@ -4,10 +4,15 @@
 // Loop thread.
 #pragma once
 
+#include <kj/timer.h>
+
+#include <memory>
 #include <optional>
 
 #include "raft/base/limits.h"
 #include "raft/node/node.h"
+#include "schema/rpc/task.h"
+#include "service/server/disk/state_snapshots.h"
 #include "service/state/state.h"
 #include "service/store/store.h"
 
@@ -31,11 +36,14 @@ class CheckpointScheduler {
   void poll(Instant now);
   // Writes everything applied so far. No other checkpoint may be in progress.
   void write();
+  // The same at a clean stop. Waits until it is on disk, unless the disk is full.
+  void write_final(kj::Timer& timer, kj::WaitScope& scope);
+  // As ApiDependencies::take_snapshot.
+  rpc::Task<Result<std::shared_ptr<raft::Snapshot>>> take_snapshot(StateSnapshots& snapshots,
+                                                                   kj::Timer& timer);
   // When disk space is short, checkpoints are small enough to need no journal, and frequent enough
   // that space freed by compaction soon becomes reusable.
   void set_low_space(bool space_is_short);
-  // The last entry covered by the latest checkpoint, whether complete or in progress.
-  Index written() const { return written_; }
   // False while access control is on, but a restart would begin with a state in which it is off.
   bool access_control_is_durable() const;
 
@@ -47,7 +55,7 @@ class CheckpointScheduler {
   raft::Node& node_;
   const CheckpointOptions options_;
   Duration age_ = options_.age;
-  Index written_;
+  Index written_;  // the last entry of the latest checkpoint, whether complete or in progress
   // Whether access control is on in the latest checkpoint, and in the latest durable one.
   bool secured_when_written_;
   bool secured_on_disk_;

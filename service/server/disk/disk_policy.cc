@@ -1,0 +1,66 @@
+#include "service/server/disk/disk_policy.h"
+
+#include <spdlog/spdlog.h>
+
+#include <algorithm>
+#include <utility>
+
+namespace coord::service {
+
+namespace {
+
+// The number of proposals that may queue while the disk cannot keep up: about half a second's
+// worth.
+constexpr std::size_t kWritesWaitingMax = 8192;
+// The history that is kept even on a full disk.
+constexpr std::uint64_t kHistoryBytesMin = limits::kMiB;
+constexpr seconds kCompactTimeout{10};
+
+}  // namespace
+
+std::optional<Error> DiskPolicy::refuse_writes() const {
+  if (deps_.store.has_room() || deps_.applier.pending() < kWritesWaitingMax) return std::nullopt;
+  Error error =
+      make_error(ErrorCode::kOverloaded, "the disk is too slow: the write backlog is full");
+  error.retry_after = milliseconds(100);
+  return error;
+}
+
+void DiskPolicy::poll() {
+  const bool has_history = deps_.state.oldest_within(kHistoryBytesMin) > deps_.state.compacted();
+  deps_.space.poll({.reusable = deps_.store.stats().disk.free_bytes,
+                    .log_room = deps_.log.stats().room_bytes,
+                    .checkpoint_blocked = deps_.store.storage_full()},
+                   has_history);
+  deps_.checkpoints.set_low_space(deps_.space.level() >= DiskLevel::kShort);
+  const SpaceStatus& space_status = deps_.api.space_status();
+  const bool refuses =
+      deps_.node.confirmed_leader() && space_status.amount == SpaceStatus::Amount::kNone;
+  if (refuses != std::exchange(refuses_data_, refuses)) {
+    if (refuses) {
+      spdlog::error("the leader refuses new data: {}", space_status.reason);
+    } else {
+      spdlog::info("this member has stopped refusing new data");
+    }
+  }
+  if (space_status.amount == SpaceStatus::Amount::kEnough) {
+    history_bytes_ = deps_.space.reserve();
+    compacted_at_checkpoint_.reset();
+  } else if (deps_.node.confirmed_leader()) {
+    compact_for_space();
+  }
+}
+
+// Halves the history once per checkpoint, because only a checkpoint shows how much space was freed.
+void DiskPolicy::compact_for_space() {
+  const std::uint64_t checkpoints = deps_.store.stats().checkpoints;
+  if (deps_.compactor.backlog() > 0 || checkpoints == compacted_at_checkpoint_) return;
+  compacted_at_checkpoint_ = checkpoints;
+  history_bytes_ = std::max(history_bytes_ / 2, kHistoryBytesMin);
+  const Revision revision = deps_.state.oldest_within(history_bytes_);
+  if (revision <= deps_.state.compacted()) return;
+  compacting_ =
+      deps_.compactor.compact(revision, deps_.clock.now() + kCompactTimeout).ignoreResult();
+}
+
+}  // namespace coord::service

@@ -1,0 +1,61 @@
+// A member's metrics, readiness checks and statistics.
+//
+// A scrape runs on the loop, so it reads counters: its cost does not grow with keys, leases or
+// locks.
+#pragma once
+
+#include <functional>
+#include <string>
+#include <vector>
+
+#include "raft/node/durable_log.h"
+#include "raft/transport/transport.h"
+#include "service/api/api.h"
+#include "service/server/client_port.h"
+#include "service/server/disk/disk_space.h"
+#include "service/server/key_counter.h"
+#include "service/server/loop_timing.h"
+#include "service/server/membership/local_membership.h"
+#include "service/server/tls_trial.h"
+#include "service/store/store.h"
+#include "service/watch/watch_hub.h"
+
+namespace coord::service {
+
+class Monitoring final {
+ public:
+  struct Dependencies {
+    const State& state;
+    const Store& store;
+    const raft::WriterLog& log;
+    const DiskSpace& space;
+    const raft::Node& node;
+    const raft::Transport& transport;
+    const LocalMembership& membership;
+    const MemberTls& tls;
+    const TlsTrial& tls_trial;
+    const WatchHub& watches;
+    KeyCounter& keys;
+    Api& api;
+    const ClientPort& clients;
+    const http::Server& http;
+    const etcd::Server& etcd;
+    Clock clock;
+    std::function<DurationHistogram()> turn_durations;  // see MemberEnvironment
+  };
+
+  explicit Monitoring(Dependencies dependencies) : deps_(std::move(dependencies)) {}
+
+  std::string metrics(const http::PrefixFilter& may_see) const;
+  rpc::Task<std::vector<http::Check>> readiness();
+  ServerStats stats() const;
+  // Takes the longest loop turn since the previous call, and logs it if it was a stall.
+  void record_turn(Duration longest);
+
+ private:
+  const Dependencies deps_;
+  const Instant started_ = deps_.clock.now();
+  StallTracker stalls_;
+};
+
+}  // namespace coord::service

@@ -93,15 +93,15 @@ struct ApiDependencies {
   std::function<kj::Promise<Result<raft::Identification>>(std::string address, Duration timeout)>
       identify = {};
   // For messages: why this member is not serving. Nullopt if it is.
-  std::function<std::optional<std::string>()> why_not_serving = {};
+  std::function<std::optional<std::string>()> why_not_serving = [] { return std::nullopt; };
   // For messages: why there is no leader, naming the missing members.
   std::function<std::string()> why_no_leader = {};
   // For messages: a peer's name and, if it is unreachable, the reason.
   std::function<std::string(MemberId)> describe = {};
   // The room on this member's disk; see FeatureLevels.
-  std::function<const SpaceStatus&()> space_status = {};
+  std::function<const SpaceStatus&()> space_status;
   // Writes a snapshot of the current state, or of a slightly later one.
-  std::function<kj::Promise<Result<std::shared_ptr<raft::Snapshot>>>()> take_snapshot = {};
+  std::function<kj::Promise<Result<std::shared_ptr<raft::Snapshot>>>()> take_snapshot;
   // Writes a warning to the member's log.
   std::function<void(const std::string&)> warn = [](const std::string&) {};
   // Sets the log level, unless the argument is empty, and returns the level in effect.

@@ -220,10 +220,6 @@ rpc::Task<void> serve_compact(Context& api, CompactCall call, Forwarding forward
 }
 
 rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call, CallerPtr caller) {
-  if (!api.deps.take_snapshot) {
-    co_return refuse(api, call,
-                     make_error(ErrorCode::kUnsupported, "this member takes no snapshots"));
-  }
   if (!call.getParams().getLocal()) {
     auto barrier = api.barrier.wait(api.deadline(call.getParams().getDeadlineMs()));
     const Status status = co_await std::move(barrier);

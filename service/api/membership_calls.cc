@@ -155,7 +155,6 @@ void encode_condition(const Context& api, schema::MemberCondition::Builder condi
     if (api.deps.peer_service(id) == nullptr) unreached.push_back(id.value());
   }
   condition.setUnreached(kj::arrayPtr(std::as_const(unreached).data(), unreached.size()));
-  if (!api.deps.space_status) return;
   const SpaceStatus& space_status = api.deps.space_status();
   condition.setRoom(space_status.amount == SpaceStatus::Amount::kEnough  ? Wire::ENOUGH
                     : space_status.amount == SpaceStatus::Amount::kShort ? Wire::SHORT

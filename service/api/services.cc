@@ -380,7 +380,7 @@ class ForwardService final : public Service<schema::Forward> {
     return kj::READY_NOW;
   }
   kj::Promise<void> waitsFor(WaitsForContext call) override {
-    const auto reason = api().deps.why_not_serving ? api().deps.why_not_serving() : std::nullopt;
+    const auto reason = api().deps.why_not_serving();
     if (reason) call.getResults().setReason(to_text(*reason));
     return kj::READY_NOW;
   }

@@ -118,7 +118,7 @@ void serve_members(Context& api, MembersCall call) {
   api.fill(out.initHeader());
   if (ids.empty()) {
     // Clients call this first. They must not mistake a server that has not joined for a member.
-    const auto idle = api.deps.why_not_serving ? api.deps.why_not_serving() : std::nullopt;
+    const auto idle = api.deps.why_not_serving();
     return api.fail(
         make_error(ErrorCode::kNoQuorum, "{}", idle.value_or("this server is not a member")),
         out.initFailure());
@@ -172,7 +172,7 @@ rpc::Task<void> serve_status_of(Context& api, StatusOfCall call, CallerPtr calle
 rpc::Task<void> serve_health(Context& api, HealthCall call) {
   const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
   Status status;
-  const auto idle = api.deps.why_not_serving ? api.deps.why_not_serving() : std::nullopt;
+  const auto idle = api.deps.why_not_serving();
   if (idle) {
     status = make_error(ErrorCode::kNoQuorum, "{}", *idle);
   } else if (call.getParams().getLinearizable()) {

@@ -1,5 +1,5 @@
 // Commits changes of users, roles and tokens through the leader, and waits for the members to apply
-// those that can take a right away.
+// those that can revoke a right.
 #include <fmt/format.h>
 #include <fmt/ranges.h>
 #include <kj/vector.h>

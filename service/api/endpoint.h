@@ -18,7 +18,7 @@
 
 namespace coord::service {
 
-// What the server knows about one client's connection.
+// The description of one client's connection.
 struct ClientPeer {
   std::string address = {};                 // HOST:PORT
   std::function<void()> logged_in = [] {};  // called at each login

@@ -16,9 +16,10 @@ constexpr std::size_t kQueueEntriesPerPage = 4096;
 
 Error lock_not_found(const LockName& name) {
   if (name.election) {
-    return make_error(ErrorCode::kNoLeaderElected, "nobody leads {} or wants to", name.name);
+    return make_error(ErrorCode::kNoLeaderElected,
+                      "the election {} has no leader and no candidates", name.name);
   }
-  return make_error(ErrorCode::kLockNotFound, "nobody holds the lock {} or waits for it",
+  return make_error(ErrorCode::kLockNotFound, "the lock {} has no holder and no waiters",
                     name.name);
 }
 

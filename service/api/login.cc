@@ -1,4 +1,4 @@
-// Coord.login: finds out who the client is, from a password, a token or a certificate.
+// Coord.login: authenticates the client by a password, a token or a certificate.
 #include <capnp/message.h>
 #include <fmt/format.h>
 
@@ -249,7 +249,7 @@ rpc::Task<Status> log_in(ApiConnection& connection, LoginCall call) {
   const std::string host = host_of(connection.peer);
   connection.anonymous_author = author_of(call.getParams().getClient().getName(), host);
   LoginCredentials credentials = take_credentials(call.getParams().getCredentials());
-  // Held here too, because a concurrent login that fails gives the connection's slot up.
+  // Held here too, because a concurrent login that fails releases the connection's slot.
   ClientQuotas::Slot slot = connection.slot;
   const auto& shared_slot = connection.peer.shared_slot;
   if (slot == nullptr && shared_slot != nullptr) slot = shared_slot->lock();

@@ -57,7 +57,7 @@ bool is_active(const raft::CoreStatus& core, MemberId id) {
   return id == core.self || (peer != core.peers.end() && peer->second.recently_active);
 }
 
-// Why the member could not make up for a voter that stops, which may be the leader.
+// Why the member could not replace a voter that stops, which may be the leader.
 std::string obstacle_of(const Context& api, const raft::CoreStatus& core, MemberId id,
                         schema::MemberCondition::Reader condition) {
   const raft::Configuration& configuration = core.configuration;

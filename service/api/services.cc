@@ -342,7 +342,7 @@ class AuthService final : public Service<schema::Auth> {
   }
 };
 
-// What other members call. The requests that they forward go to the services above. The peer port
+// The service for peers. The requests that they forward go to the services above. The peer port
 // has authenticated the member, so the gate admits everything.
 class ForwardService final : public Service<schema::Forward> {
  public:
@@ -403,8 +403,8 @@ class LoginService final : public Service<schema::Coord> {
   rpc::Task<void> serve(LoginContext call) {
     auto logging_in = log_in(*connection_, call);
     const Status status = co_await std::move(logging_in);
-    // A stranger's connection stays subject to the port's timeout and eviction, and takes no slot,
-    // so that strangers cannot lock out the users.
+    // An anonymous connection stays subject to the port's timeout and eviction, and takes no slot,
+    // so that such connections cannot lock out the users.
     const Caller& caller = *connection_->caller;
     const bool stranger = api().gate.enabled() && caller.user.empty() && !caller.member_certificate;
     if (stranger) connection_->slot = nullptr;

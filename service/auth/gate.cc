@@ -212,7 +212,7 @@ rpc::Task<void> Gate::run_barriers() {
     auto waiters = std::exchange(catching_up_, {});
     auto barrier = deps_.barrier.wait(deps_.clock.now() + kCatchUpTimeout);
     const Status status = co_await std::move(barrier);
-    // Those who came meanwhile share a failure, so that nobody waits for two timeouts.
+    // Queued callers fail too, so that none waits for two timeouts.
     if (!status.ok()) {
       for (auto& waiter : std::exchange(catching_up_, {})) waiters.push_back(kj::mv(waiter));
     }

@@ -34,14 +34,15 @@
 
 namespace coord::service {
 
-// Who makes a call. A login creates a new one, so a call or a watch keeps the one it began with.
+// The identity behind a call. A login creates a new one, so a call or a watch keeps the one it
+// began with.
 struct Caller {
   // A member calls on the peer port, for itself or with a request that it admitted and forwards.
   enum class Kind : std::uint8_t { kClient, kMember };
   Kind kind = Kind::kClient;
   std::string address = {};         // a client's HOST:PORT
   std::string author = {};          // recorded with its changes, and shown in logs
-  std::string account = {};         // what its rate and its watches are counted under
+  std::string account = {};         // the key of its rate and watch quotas
   std::string user = {};            // empty: not logged in
   std::string token_hash = {};      // empty: a certificate, or a login that made no token
   std::string password_hash = {};   // the one that a login without a token matched
@@ -52,7 +53,7 @@ struct Caller {
 };
 using CallerPtr = std::shared_ptr<const Caller>;
 
-// What a method requires before its handler runs. The handler checks the keys, locks and leases.
+// A method's preconditions for the gate. The handler checks the keys, locks and leases.
 struct CallRule {
   enum class Needs : std::uint8_t { kNothing, kLogin, kAdmin };
   enum class Barrier : std::uint8_t {

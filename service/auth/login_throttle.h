@@ -7,7 +7,7 @@
 //
 // The first is the tightest, so that one client with wrong passwords exhausts neither of the
 // others. The last binds only addresses from which that user's login failed in the past minutes:
-// strangers can empty the bucket, but cannot keep out a client that has the right password.
+// attackers can empty the bucket, but cannot lock out a client that has the right password.
 //
 // Memory is fixed: names are hashed, with a secret key, to a table of buckets. A collision can only
 // make a limit stricter. Unknown users are treated like all others. Loop thread.
@@ -41,7 +41,7 @@ class LoginThrottle final {
   Result<Attempt> admit(Source source);
   // Call before the password is verified, or parallel guesses would all be admitted.
   void charge(const Attempt& attempt);
-  // Takes charge() back, because the password was correct.
+  // Reverts charge(), because the password was correct.
   void refund(const Attempt& attempt);
 
  private:

@@ -76,7 +76,7 @@ class Passwords final {
   std::optional<Secret> digest_key_;
   // All by digest_of(). It covers the stored hash, so a changed password matches nothing here.
   std::set<std::string> verified_;
-  std::set<std::string> refused_;  // apart, so that guesses evict no correct password
+  std::set<std::string> refused_;  // separate, so that guesses evict no correct password
   std::map<std::string, Waiters> verifying_;
   std::map<std::uint64_t, kj::Own<kj::PromiseFulfiller<Result<std::string>>>> hashing_;
   std::uint64_t last_hashing_ = 0;

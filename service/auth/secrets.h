@@ -47,7 +47,7 @@ Secret random_secret(const RandomSource& random, std::size_t size);
 std::string keyed_digest(const Secret& key, std::string_view bytes);
 
 // A limited token is for lending: it cannot change its user's password. The mark is part of the
-// text, and so of the hash. Nobody can remove it, and members that predate it accept the token.
+// text, and so of the hash. It cannot be removed, and members that predate it accept the token.
 enum class TokenKind { kFull, kLimited };
 Secret make_token(const RandomSource& random, TokenKind kind = TokenKind::kFull);
 TokenKind kind_of_token(std::string_view text);

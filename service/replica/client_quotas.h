@@ -1,4 +1,4 @@
-// Limits on what clients use of one member: connections, watches, and operations per second. A
+// Quotas on the clients of one member: connections, watches, and operations per second. A
 // client is a user or, without a login, a host address.
 //
 // Loop thread.
@@ -39,7 +39,8 @@ class ClientQuotas final {
   Result<Slot> add_connection(const std::string& client);
   Result<Slot> add_watch(const std::string& client);
   // A client may burst one second's worth of operations. A call is admitted whole if at least one
-  // operation is left, and the client then waits off the debt, so that no batch is too large.
+  // operation is left, and the client then waits until the debt is paid, so that no batch is too
+  // large.
   Status take_operations(const std::string& client, std::size_t operations);
 
   std::vector<QuotaUsage> usage() const;

@@ -57,7 +57,7 @@ class ClusterClock {
   Duration time_{0};
   std::optional<Instant> read_at_;
   Index proposed_;  // the last entry of this leadership
-  // While some of its entries are not applied: since when none has been.
+  // The time of the last progress, while some of its entries are not applied.
   std::optional<Instant> waiting_since_;
 };
 

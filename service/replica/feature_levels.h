@@ -1,6 +1,6 @@
 // The leader's poll of each member's supported feature level and free disk space.
 //
-// The leader raises the cluster's feature level (service/state/state.h) to the highest one that all
+// The leader raises the cluster's feature level (schema/model.h) to the highest one that all
 // members support. An unresponsive member blocks the raise.
 //
 // Writes need room on the disks of the leader and of a majority.

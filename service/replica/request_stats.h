@@ -36,7 +36,7 @@ inline constexpr std::size_t kOperations = static_cast<std::size_t>(Operation::k
 // "get", "compare_and_swap"
 std::string_view to_string(Operation operation);
 
-// What a request spends its time on.
+// The stages of a request.
 enum class Stage : std::uint8_t {
   kServing,
   kFindingLeader,

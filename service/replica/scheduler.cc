@@ -95,7 +95,7 @@ rpc::Task<Status> Scheduler::enter(Flow& flow, Lane lane, Instant deadline, Plac
     if (!guard) co_return guard.error();
     place.in_lane = std::move(*guard);
   }
-  while (!is_left(budget)) {
+  while (!has_budget(budget)) {
     auto next_turn = waits_.wrap(clock_.timer.afterDelay(0 * kj::NANOSECONDS));
     co_await kj::mv(next_turn);
     refill(budget);
@@ -105,11 +105,11 @@ rpc::Task<Status> Scheduler::enter(Flow& flow, Lane lane, Instant deadline, Plac
 
 bool Scheduler::is_idle(const Flow& flow, Lane lane) {
   Budget& budget = budgets_[index_of(lane)];
-  return !budget.queue.locked() && is_left(budget) && !flow.reads[index_of(lane)].locked() &&
+  return !budget.queue.locked() && has_budget(budget) && !flow.reads[index_of(lane)].locked() &&
          backlog_of(flow) == nullptr;
 }
 
-bool Scheduler::is_left(Budget& budget) {
+bool Scheduler::has_budget(Budget& budget) {
   if (budget.turn != clock_.now()) refill(budget);
   return budget.spent < records_per_turn_;
 }

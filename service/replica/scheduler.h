@@ -50,7 +50,7 @@ class Scheduler final {
   static constexpr std::size_t kSmallRecords = 256;
   static constexpr std::size_t kSmallBytes = 64 * limits::kKiB;
 
-  // What one slice of a read did.
+  // The result and cost of one slice of a read.
   struct Slice {
     bool done = true;
     std::size_t records = 0;
@@ -86,7 +86,7 @@ class Scheduler final {
   };
 
   bool is_idle(const Flow& flow, Lane lane);
-  bool is_left(Budget& budget);
+  bool has_budget(Budget& budget);
   void refill(Budget& budget);
   rpc::Task<Status> enter(Flow& flow, Lane lane, Instant deadline, Place& place);
   // Resolves with T() at the deadline.

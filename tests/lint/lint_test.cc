@@ -100,6 +100,37 @@ TEST(IncludeRule, AllowedIncludes_Pass) {
             Findings{});
 }
 
+TEST(IncludeRule, FrontEnds_SeeOnlyTheEndpoint_AndServerAndBackupStayApart) {
+  const auto allows = [](const char* path, const std::string& header) {
+    return check_includes(path, "#include \"" + header + "\"\n").empty();
+  };
+  for (const char* path :
+       {"service/http/a.cc", "service/etcd/gateway/a.cc", "service/frontend/a.h"}) {
+    EXPECT_TRUE(allows(path, "service/api/endpoint.h") && allows(path, "service/frontend/b.h"));
+    for (const char* header :
+         {"service/api/api.h", "service/state/state.h", "service/replica/clock.h"}) {
+      EXPECT_FALSE(allows(path, header)) << path << " " << header;
+    }
+  }
+  EXPECT_TRUE(allows("service/etcd/gateway/a.cc", "service/http/exchange.h"));
+  EXPECT_FALSE(allows("service/etcd/gateway/a.cc", "service/http/routes/routes.h"));
+  EXPECT_FALSE(allows("service/etcd/grpc/a.cc", "service/http/exchange.h"));
+  EXPECT_FALSE(allows("service/api/endpoint.h", "service/api/context.h"));
+  EXPECT_FALSE(allows("service/replica/clock.h", "raft/node/node.h"));
+  EXPECT_FALSE(allows("service/server/a.cc", "service/backup/restore.h"));
+  EXPECT_FALSE(allows("service/backup/a.cc", "service/server/member.h"));
+}
+
+TEST(ProtocolRule, Name_IsFoundBelowTheFrontEnds_ExceptInTheProfileAndFormats) {
+  const char* text = "bool for_etcd;\n// gRPC\nint kHttpMax;\na.getEtcd();\na.getEtcd(); // etcd\n";
+  for (const char* path : {"raft/base/a.h", "schema/rpc/net/a.cc", "service/api/a.cc"}) {
+    EXPECT_EQ(check_protocol_names(path, text).size(), 4u) << path;
+  }
+  for (const char* path : {"service/api/profile.h", "schema/a.capnp", "service/server/a.cc"}) {
+    EXPECT_EQ(check_protocol_names(path, text), Findings{}) << path;
+  }
+}
+
 TEST(SymbolRule, ClockRandomThreadAndIo_AreFound) {
   const Findings findings =
       check_pure_symbols("x.a",
@@ -166,15 +197,28 @@ TEST(Tree, EveryRelativeLink_Resolves) {
   EXPECT_TRUE(findings.empty()) << join(findings);
 }
 
-TEST(Tree, EveryInclude_IsInTheDependencyTable) {
+Findings check_sources(Findings (*rule)(std::string_view path, std::string_view text)) {
   Findings findings;
   const std::size_t files = for_each_source([&](const std::string& path) {
-    for (auto& finding : check_includes(path, read_file(kRoot / path))) {
+    for (auto& finding : rule(path, read_file(kRoot / path)))
       findings.push_back(std::move(finding));
-    }
   });
   EXPECT_GT(files, 50u) << "the tree was not found";
-  EXPECT_TRUE(findings.empty()) << join(findings);
+  return findings;
+}
+
+TEST(Tree, EveryInclude_IsInTheDependencyTable) {
+  EXPECT_EQ(join(check_sources(check_includes)), "");
+}
+
+TEST(Tree, NothingBelowTheFrontEnds_NamesAProtocol) {
+  EXPECT_EQ(join(check_sources(check_protocol_names)), "");
+}
+
+TEST(Tree, NoGroupedFolder_IsCrowded) {
+  EXPECT_EQ(join(check_folder_sizes(all_files())), "");
+  EXPECT_EQ(check_folder_sizes(std::vector<std::string>(35, "schema/rpc/a")), Findings{});
+  EXPECT_EQ(check_folder_sizes(std::vector<std::string>(36, "schema/rpc/a")).size(), 1u);
 }
 
 TEST(Tree, PureLibraries_NeedNoClockThreadRandomnessOrIo) {
@@ -202,13 +246,7 @@ TEST(Tree, EveryTopFolder_HasAReadme) {
 }
 
 TEST(Tree, NoSource_NamesAMachineSpecificPath) {
-  Findings findings;
-  for_each_source([&](const std::string& path) {
-    for (auto& finding : check_machine_paths(path, read_file(kRoot / path))) {
-      findings.push_back(std::move(finding));
-    }
-  });
-  EXPECT_TRUE(findings.empty()) << join(findings);
+  EXPECT_EQ(join(check_sources(check_machine_paths)), "");
 }
 
 TEST(Tree, EveryHeader_IsGuarded) {

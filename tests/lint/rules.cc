@@ -4,6 +4,7 @@
 #include <array>
 #include <cctype>
 #include <fstream>
+#include <map>
 #include <optional>
 #include <regex>
 #include <set>
@@ -74,10 +75,8 @@ const std::vector<Row>& table() {
       {"service/http",
        {"raft/base", "service/api/endpoint.h", "service/frontend", "schema", "schema/rpc"},
        {"capnp", "kj", "fmt", "json", "openssl", "posix"}},
-      // The connections of service/http also carry the JSON gateway.
       {"service/etcd",
-       {"raft/base", "service/api/endpoint.h", "service/frontend", "service/http", "schema",
-        "schema/rpc"},
+       {"raft/base", "service/api/endpoint.h", "service/frontend", "schema", "schema/rpc"},
        {"capnp", "kj", "fmt", "nghttp2", "protobuf", "json"}},
       {"service/metrics", {"raft/base"}, {"fmt", "prometheus", "posix"}},
       {"service/server",
@@ -173,7 +172,24 @@ bool is_ours(std::string_view header) {
   return false;
 }
 
-bool may_include(const Row& row, std::string_view header) {
+// service/api/endpoint.h and all that it reaches in service/. None may pull in the state or the
+// node.
+bool is_endpoint(std::string_view path) {
+  static const std::set<std::string_view> headers = {
+      "service/api/endpoint.h", "service/api/profile.h", "service/auth/secrets.h",
+      "service/replica/clock.h", "service/replica/request_limits.h"};
+  return headers.contains(path);
+}
+
+bool may_include(const Row& row, std::string_view path, std::string_view header) {
+  if (is_endpoint(path))
+    return is_endpoint(header) || within(header, "raft/base") || within(header, "schema");
+  // The JSON gateway is an extension of the HTTP server.
+  if (within(path, "service/etcd/gateway") && within(header, "service/http")) {
+    return !within(header, "service/http/routes");
+  }
+  // What the server shares with the offline tools is in service/directory.
+  if (within(path, "service/server") && within(header, "service/backup")) return false;
   // Compare the header's row, so that "schema" does not allow "schema/rpc".
   const Row* const owner = row_of(header);
   if (owner == &row) return true;
@@ -255,13 +271,57 @@ Findings check_includes(std::string_view path, std::string_view text) {
                          ", " + std::string(why));
     };
     if (is_ours(header)) {
-      if (!may_include(*row, header)) complain("which this folder may not use");
+      if (!may_include(*row, path, header)) complain("which this folder may not use");
     } else if (const auto package = package_of(header)) {
       if (std::find(row->external.begin(), row->external.end(), *package) == row->external.end()) {
         complain("of a package that this folder may not use");
       }
     } else if (row->pure && impure_headers().contains(header)) {
       complain("which is not allowed in pure code");
+    }
+  }
+  return findings;
+}
+
+Findings check_protocol_names(std::string_view path, std::string_view text) {
+  const auto has_path = [path](std::string_view folder) { return within(path, folder); };
+  constexpr std::array kAbove = {"service/frontend", "service/http", "service/etcd",
+                                 "service/server"};
+  constexpr std::array kFormats = {"service/api/profile.h", "schema/rpc/other_protocols.h"};
+  if (!(has_path("raft") || has_path("schema") || has_path("service")) ||
+      path.ends_with(".capnp") || std::ranges::any_of(kAbove, has_path) ||
+      std::ranges::any_of(kFormats, has_path)) {
+    return {};
+  }
+  // The accessors of the schema's two fields that are named after a protocol, and
+  // "OutgoingRpcMessage".
+  static const std::regex field(R"re(\b[gs]etEtcd(Url)?\b|ingRpc)re");
+  static const std::regex protocol("etcd|grpc|http|zookeeper|kubernetes|k8s", std::regex::icase);
+  Findings findings;
+  std::istringstream lines{std::string(text)};
+  std::string line;
+  for (int number = 1; std::getline(lines, line); ++number) {
+    if (std::regex_search(line, protocol) &&
+        std::regex_search(std::regex_replace(line, field, ""), protocol)) {
+      findings.push_back(std::string(path) + ":" + std::to_string(number) +
+                         ": names a protocol; name the behaviour, in service/api/profile.h");
+    }
+  }
+  return findings;
+}
+
+Findings check_folder_sizes(const std::vector<std::string>& paths) {
+  constexpr std::size_t kFilesMax = 35;
+  constexpr std::array kGrouped = {"service/server", "service/etcd", "service/http", "schema/rpc",
+                                   "client/coordctl"};
+  std::map<std::string, std::size_t> counts;
+  Findings findings;
+  for (const std::string& path : paths) {
+    const std::string folder = std::filesystem::path(path).parent_path();
+    const auto has_folder = [&folder](std::string_view top) { return within(folder, top); };
+    if (std::ranges::any_of(kGrouped, has_folder) && ++counts[folder] == kFilesMax + 1) {
+      findings.push_back(folder + ": has more than " + std::to_string(kFilesMax) +
+                         " files; group them by subject");
     }
   }
   return findings;

@@ -11,7 +11,7 @@ target_include_directories(service_etcd_messages SYSTEM PUBLIC ${PROJECT_BINARY_
 target_compile_options(service_etcd_messages PRIVATE -w)
 
 coord_library(service_etcd
-  SOURCES batcher.cc range_memory.cc call.cc convert.cc logins.cc status.cc
+  SOURCES range_memory.cc call.cc convert.cc logins.cc status.cc
           handlers/kv.cc handlers/kv_operations.cc handlers/range.cc handlers/range_pages.cc
           handlers/txn.cc handlers/txn_check.cc handlers/txn_read.cc handlers/leases.cc
           handlers/maintenance.cc handlers/members.cc handlers/watch_output.cc
@@ -21,4 +21,4 @@ coord_library(service_etcd
           grpc/server.cc
           gateway/gateway.cc gateway/gateway_call.cc gateway/gateway_printer.cc
           gateway/gateway_reader.cc
-  DEPS service_api service_etcd_messages service_http schema_rpc PkgConfig::NGHTTP2)
+  DEPS service_frontend service_etcd_messages service_http schema_rpc PkgConfig::NGHTTP2)

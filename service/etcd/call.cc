@@ -1,7 +1,6 @@
 #include "service/etcd/call.h"
 
 #include <algorithm>
-#include <chrono>
 #include <cstddef>
 #include <memory>
 #include <utility>
@@ -84,8 +83,7 @@ rpc::Task<CallStatus> log_in_and_serve(const Method& method, Call& call) {
       method.kind == Method::Kind::kData || method.kind == Method::Kind::kWatch;
   if (needs_level && !call.shared.endpoint.check_level(kProfile).ok()) {
     if (!call.shared.endpoint.has_leader()) {
-      const bool elected =
-          co_await await_election(call, call.shared.endpoint.clock.now(), kLeaderPatience);
+      const bool elected = co_await await_election(call, call.shared.now(), kLeaderPatience);
       if (!elected) co_return not_started(method, call, kNoLeader);
     }
     const Status status = co_await await_level(call.shared);
@@ -101,12 +99,6 @@ void Call::send_joined(std::vector<std::string> parts, const Message& last) {
   for (std::string& part : parts) whole->MergeFromString(std::exchange(part, {}));
   whole->MergeFrom(last);
   send(*whole);
-}
-
-std::uint32_t Call::deadline_ms() const {
-  if (!deadline) return 0;
-  const auto left = std::chrono::ceil<milliseconds>(*deadline - shared.endpoint.clock.now());
-  return static_cast<std::uint32_t>(std::clamp<std::int64_t>(left.count(), 1, UINT32_MAX));
 }
 
 CallStatus Call::refine(CallStatus status) const {
@@ -150,7 +142,7 @@ rpc::Task<CallStatus> serve(const Method& method, Call& call) {
   if (call.requires_leader && !call.shared.endpoint.has_leader()) {
     // Followers forget a killed leader at once, which is just when its clients reconnect. etcd's Go
     // client gives its watches up at kNoLeader, so an election gets time to finish.
-    const Instant until = call.shared.endpoint.clock.now() + seconds(1);
+    const Instant until = call.shared.now() + seconds(1);
     const bool elected = co_await await_leader(call.shared, until);
     if (!elected) co_return kNoLeader;
   }

@@ -43,7 +43,7 @@ class Call {
 
   schema::Services::Reader services() const { return login->services(); }
   // For calls of the services. 0, their default, if the client has set no deadline.
-  std::uint32_t deadline_ms() const;
+  std::uint32_t deadline_ms() const { return shared.deadline_ms(deadline); }
   // Replaces kInvalidToken with etcd's error for a client that has sent no token. serve() does this
   // for the status of the call; a handler needs it for errors that it reports in a message.
   CallStatus refine(CallStatus status) const;
@@ -105,7 +105,7 @@ rpc::Task<CallStatus> serve_request(Call& call,
   Request request;
   const bool received = co_await call.receive(request);
   if (!received) co_return kNoRequest;
-  const Instant began = call.shared.endpoint.clock.now();
+  const Instant began = call.shared.now();
   for (;;) {
     Response response;
     CallStatus status = co_await work(call, request, response, extra...);

@@ -30,7 +30,7 @@ Login::~Login() noexcept {}
 
 rpc::Task<void> Login::keep_alive() {
   while (renew_at_) {
-    const Instant now = shared_.endpoint.clock.now();
+    const Instant now = shared_.now();
     if (now >= *renew_at_) {
       renew_at_ = now + renewal_retry_;
       // Detached, because a client may make every call on a connection of its own.
@@ -53,7 +53,7 @@ void Login::schedule_renewal(schema::Login::Reader login) {
   if (login.getTtlMs() == 0) return renew_at_.reset();
   const milliseconds left(login.getTtlMs());
   const milliseconds full(login.getFullTtlMs());
-  renew_at_ = shared_.endpoint.clock.now() + left - full / 2;
+  renew_at_ = shared_.now() + left - full / 2;
   renewal_retry_ = std::clamp(full / 8, milliseconds(1), kRenewalRetryMax);
 }
 

@@ -18,11 +18,12 @@
 #include "raft/base/result.h"
 #include "schema/coord.capnp.h"
 #include "schema/rpc/task.h"
-#include "service/etcd/batcher.h"
 #include "service/etcd/shared.h"
+#include "service/frontend/batcher.h"
 
 namespace coord::service::etcd {
 
+using frontend::Batcher;
 using LoginReply = capnp::Response<schema::Coord::LoginResults>;
 
 // The services as one user. Calls share it, and it may outlive the client's connection.

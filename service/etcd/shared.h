@@ -1,10 +1,6 @@
 // What the calls of all connections share. Loop thread.
 #pragma once
 
-#include <kj/async.h>
-
-#include <cstdint>
-#include <functional>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -13,6 +9,7 @@
 #include "schema/model.h"
 #include "service/api/endpoint.h"
 #include "service/etcd/range_memory.h"
+#include "service/frontend/context.h"
 
 namespace coord::service::etcd {
 
@@ -38,31 +35,17 @@ struct Options {
   RangeMemory::Limits range_memory = {};
 };
 
-// Must be destroyed before the services that `connect` returns.
-class Shared final : private kj::TaskSet::ErrorHandler {
+class Shared final : public frontend::Context {
  public:
   Shared(Options given, Endpoint provided)
-      : options(std::move(given)), endpoint(std::move(provided)), tasks_(*this) {}
-  ~Shared() noexcept {}
-
-  kj::Timer& timer() const { return endpoint.clock.timer; }
-  // For work that must go on after its call has been cancelled. Its failure is ignored.
-  void detach(kj::Promise<void> task) { tasks_.add(kj::mv(task)); }
+      : Context(std::move(provided), given.limits), options(std::move(given)) {}
+  ~Shared() noexcept override { cancel_detached(); }
 
   const Options options;
-  const Endpoint endpoint;
-  // The newest revision of a write that was acknowledged here, but that this member may not have
-  // applied yet, or 0: see await_own_writes().
-  std::uint64_t unapplied_revision = 0;
   // When MemberList stops waiting for the members' URLs: see await_urls().
   std::optional<Instant> urls_due;
   RangeMemory range_memory{options.range_memory, timer()};
   RememberedCounts range_counts;
-
- private:
-  void taskFailed(kj::Exception&&) override {}
-
-  kj::TaskSet tasks_;
 };
 
 }  // namespace coord::service::etcd

@@ -50,7 +50,7 @@ rpc::Task<CallStatus> delete_keys(Call& call, const pb::DeleteRequest& request,
   const Weight weight = weight_of(request);
   std::optional<Instant> deadline = call.deadline;
   if (!deadline && weight.has_range) {
-    deadline = call.shared.endpoint.clock.now() + kBulkWorkTimeout;
+    deadline = call.shared.now() + kBulkWorkTimeout;
   }
   auto writing = call.login->batcher().write(
       weight, deadline, [&request](schema::Write::Builder out) { fill_delete(request, out); });

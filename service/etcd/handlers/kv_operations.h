@@ -8,11 +8,14 @@
 
 #include "schema/coord.capnp.h"
 #include "schema/selection.h"
-#include "service/etcd/batcher.h"
 #include "service/etcd/etcd.pb.h"
 #include "service/etcd/status.h"
+#include "service/frontend/batcher.h"
 
 namespace coord::service::etcd {
+
+using frontend::Answer;
+using frontend::Weight;
 
 // The errors that etcd reports before it looks at the store, in its order.
 CallStatus check(const pb::RangeRequest& request);

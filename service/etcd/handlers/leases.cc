@@ -55,8 +55,7 @@ rpc::Task<void> fill_lease_header(Call& call, std::uint64_t revision, pb::Header
 
 rpc::Task<CallStatus> revoke_lease(Call& call, const pb::LeaseRef& request, pb::Done& response) {
   if (request.id() == 0) co_return kLeaseNotFound;
-  const Instant deadline =
-      call.deadline.value_or(call.shared.endpoint.clock.now() + kRevokeTimeout);
+  const Instant deadline = call.deadline.value_or(call.shared.now() + kRevokeTimeout);
   auto writing =
       call.login->batcher().write({.request_bytes = kLeaseWriteBytes, .has_range = true}, deadline,
                                   [&request](schema::Write::Builder write) {

@@ -182,11 +182,11 @@ rpc::Task<Result<bool>> has_caught_up(schema::Membership::Client membership, std
 
 // Ends early if the learner is removed, the login loses its rights, or this member stops.
 rpc::Task<void> promote_when_caught_up(Shared& shared, LoginPtr login, std::uint64_t id) {
-  const Instant give_up = shared.endpoint.clock.now() + kPromotionTimeout;
+  const Instant give_up = shared.now() + kPromotionTimeout;
   Backoff backoff(milliseconds(10), seconds(1));
   auto membership = login->services().getMembership();
   const auto renewing = login->keep_alive();
-  while (shared.endpoint.clock.now() < give_up) {
+  while (shared.now() < give_up) {
     Result<bool> ready = co_await has_caught_up(membership, id);
     if (ready.ok() && *ready) {
       auto request = membership.changeRequest();

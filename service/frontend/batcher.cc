@@ -1,7 +1,6 @@
-#include "service/etcd/batcher.h"
+#include "service/frontend/batcher.h"
 
 #include <algorithm>
-#include <chrono>
 #include <cstdint>
 #include <type_traits>
 #include <utility>
@@ -10,7 +9,7 @@
 #include "schema/codec.h"
 #include "schema/limits.h"
 
-namespace coord::service::etcd {
+namespace coord::frontend {
 
 namespace {
 
@@ -24,7 +23,7 @@ constexpr std::size_t kBatchResultBytesMax =
 
 // The rate quota admits a call as a whole, and refuses all calls until that debt is paid. A batch
 // is therefore at most what the quota allows in 10 ms.
-std::size_t batch_operations_max(const RequestLimits& allowed) {
+std::size_t batch_operations_max(const service::RequestLimits& allowed) {
   std::size_t most = std::min(kBatchOperationsMax, allowed.call_operations_max);
   if (const std::size_t rate = allowed.clients.client_operations_per_second; rate != 0) {
     most = std::min(most, rate / 100);
@@ -52,7 +51,7 @@ class Batcher::Batch final {
   ~Batch() noexcept {}
 
   bool has_room(Weight weight, std::optional<Instant> deadline) const {
-    const RequestLimits& allowed = batcher_.shared_.options.limits;
+    const service::RequestLimits& allowed = batcher_.context_.request_limits;
     const std::size_t result_bytes = (weight_.values_returned + weight.values_returned) *
                                      (allowed.key_bytes_max + allowed.value_bytes_max);
     // Without a deadline the services' default applies, which may be earlier or later.
@@ -95,13 +94,13 @@ class Batcher::Batch final {
     if constexpr (std::is_same_v<Operation, schema::Write>) {
       auto request = batcher_.kv_.writeRequest(size);
       fill(request.initWrites(count));
-      request.setDeadlineMs(deadline_ms());
+      request.setDeadlineMs(batcher_.context_.deadline_ms(deadline_));
       return request;
     } else {
       auto request = batcher_.kv_.readRequest(size);
       fill(request.initReads(count));
       convert(freshness_, request.initConsistency());
-      request.setDeadlineMs(deadline_ms());
+      request.setDeadlineMs(batcher_.context_.deadline_ms(deadline_));
       return request;
     }
   }
@@ -110,20 +109,13 @@ class Batcher::Batch final {
     for (unsigned i = 0; i < operations.size(); ++i) entries_[i].fill(operations[i]);
   }
 
-  std::uint32_t deadline_ms() const {
-    if (!deadline_) return 0;
-    const Instant now = batcher_.shared_.endpoint.clock.now();
-    const auto left = std::chrono::ceil<milliseconds>(*deadline_ - now);
-    return static_cast<std::uint32_t>(std::clamp<std::int64_t>(left.count(), 1, UINT32_MAX));
-  }
-
   template <class Reply>
   void answer(Reply received) {
     if (received.hasFailure()) return fail(decode(received.getFailure()));
     const auto reply = std::make_shared<Reply>(kj::mv(received));
     const auto header = reply->getHeader();
     if (header.getMemberId() != batcher_.member_id_) {
-      std::uint64_t& unapplied = batcher_.shared_.unapplied_revision;
+      std::uint64_t& unapplied = batcher_.context_.unapplied_revision;
       unapplied = std::max(unapplied, header.getRevision());
     }
     const auto results = reply->getResults();
@@ -154,11 +146,11 @@ class Batcher::Batch final {
   kj::Promise<void> call_ = nullptr;
 };
 
-Batcher::Batcher(Shared& shared, schema::Coord::LoginResults::Reader login)
-    : shared_(shared),
+Batcher::Batcher(Context& context, schema::Coord::LoginResults::Reader login)
+    : context_(context),
       kv_(login.getServices().getKv()),
       member_id_(login.getHeader().getMemberId()),
-      operations_max_(batch_operations_max(shared.options.limits)) {}
+      operations_max_(batch_operations_max(context.request_limits)) {}
 
 template <class SomeBatch>
 std::shared_ptr<SomeBatch> Batcher::batch_for(std::weak_ptr<SomeBatch>& newest, Freshness freshness,
@@ -194,4 +186,4 @@ void convert(Batcher::Freshness freshness, schema::Consistency::Builder out) {
   out.setLocal();
 }
 
-}  // namespace coord::service::etcd
+}  // namespace coord::frontend

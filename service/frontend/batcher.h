@@ -16,9 +16,9 @@
 #include <optional>
 
 #include "schema/coord.capnp.h"
-#include "service/etcd/shared.h"
+#include "service/frontend/context.h"
 
-namespace coord::service::etcd {
+namespace coord::frontend {
 
 // What the services answered to one operation.
 template <class OperationResult>
@@ -45,7 +45,7 @@ class Batcher final {
   using FillRead = std::function<void(schema::Read::Builder)>;
   enum class Freshness { kLinearizable, kSerializable };
 
-  Batcher(Shared& shared, schema::Coord::LoginResults::Reader login);
+  Batcher(Context& context, schema::Coord::LoginResults::Reader login);
   ~Batcher() noexcept {}
 
   std::uint64_t member_id() const { return member_id_; }
@@ -67,7 +67,7 @@ class Batcher final {
   std::shared_ptr<SomeBatch> batch_for(std::weak_ptr<SomeBatch>& newest, Freshness freshness,
                                        Weight weight, std::optional<Instant> deadline);
 
-  Shared& shared_;
+  Context& context_;
   schema::Kv::Client kv_;
   const std::uint64_t member_id_;
   const std::size_t operations_max_;
@@ -80,4 +80,4 @@ class Batcher final {
 // Sets what a first read of that freshness requires.
 void convert(Batcher::Freshness freshness, schema::Consistency::Builder out);
 
-}  // namespace coord::service::etcd
+}  // namespace coord::frontend

@@ -13,6 +13,7 @@
 #include "raft/base/result.h"
 #include "schema/coord.capnp.h"
 #include "service/api/profile.h"
+#include "service/auth/secrets.h"
 #include "service/replica/clock.h"
 #include "service/replica/request_limits.h"
 

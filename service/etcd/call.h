@@ -12,17 +12,31 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "schema/rpc/task.h"
 #include "service/etcd/etcd.pb.h"
-#include "service/etcd/logins.h"
 #include "service/etcd/shared.h"
 #include "service/etcd/status.h"
+#include "service/frontend/logins.h"
 
 namespace coord::service::etcd {
 
+using frontend::Batcher;
+using frontend::LoginPtr;
+using frontend::LoginReply;
 using Message = google::protobuf::Message;
+
+// etcd's clients send a token with each call, and expect it to live while it is used.
+struct Logins final : frontend::Logins {
+  static constexpr frontend::LoginPolicy kPolicy{.profile = kProfile,
+                                                 .client_name = "etcd",
+                                                 .parse = frontend::set_token,
+                                                 .concurrent = true,
+                                                 .renews_client_tokens = true};
+  Logins(Shared& shared, ClientPeer peer) : frontend::Logins(shared, kPolicy, std::move(peer)) {}
+};
 
 class Call {
  public:

@@ -15,11 +15,11 @@ set_source_files_properties(${embedded_source} PROPERTIES SKIP_UNITY_BUILD_INCLU
                                                           SKIP_LINTING ON)
 
 coord_library(service_http
-  SOURCES arguments.cc exchange.cc identity.cc
+  SOURCES arguments.cc credentials.cc exchange.cc
           response.cc server.cc files.cc
           wire/origin.cc wire/request.cc wire/syntax.cc wire/websocket.cc
           routes/leases.cc routes/locks.cc routes/maintenance.cc routes/members.cc routes/reads.cc
           routes/routes.cc routes/translate.cc routes/txn.cc routes/users.cc routes/watch.cc
           routes/watch_encoder.cc routes/writes.cc ${embedded_source}
-  DEPS service_api service_frontend schema_rpc CapnProto::kj-http nlohmann_json::nlohmann_json
+  DEPS service_frontend schema_rpc CapnProto::kj-http nlohmann_json::nlohmann_json
        OpenSSL::Crypto)

@@ -38,7 +38,7 @@ Response out_of_buffers(std::string_view what) {
 }
 
 const std::string& date_header(Shared& shared) {
-  const std::uint64_t now_s = shared.dependencies.endpoint.clock.wall_ms() / 1000;
+  const std::uint64_t now_s = shared.endpoint.clock.wall_ms() / 1000;
   if (now_s != shared.date_s) {
     shared.date_s = now_s;
     shared.date_header = fmt::format("Date: {:%a, %d %b %Y %H:%M:%S} GMT\r\n",
@@ -178,7 +178,7 @@ std::string Exchange::start_response(const Response& response,
                                      std::optional<std::uint64_t> length) {
   begun_ = true;
   ++shared.responses[response.status];
-  if (response.status == 401) identity.invalidate();
+  if (response.status == 401 && login) login->invalidate();
   std::string head = format_head(response);
   head += date_header(shared);
   const bool upgrades = response.status == 101;

@@ -9,12 +9,13 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "schema/rpc/task.h"
 #include "service/frontend/connection.h"
+#include "service/frontend/logins.h"
 #include "service/http/arguments.h"
-#include "service/http/identity.h"
 #include "service/http/response.h"
 #include "service/http/server.h"
 #include "service/http/wire/request.h"
@@ -22,7 +23,12 @@
 namespace coord::service::http {
 
 // What the exchanges of all connections share.
-struct Shared {
+struct Shared final : frontend::Context {
+  Shared(Options given, Dependencies provided)
+      : Context(provided.endpoint, given.limits),
+        options(std::move(given)),
+        dependencies(std::move(provided)) {}
+
   const Options options;
   const Dependencies dependencies;
   std::map<unsigned, std::uint64_t> responses = {};  // by status code
@@ -35,9 +41,9 @@ inline constexpr milliseconds kWaitMax = std::chrono::hours(1);
 
 class Exchange final {
  public:
-  Exchange(Shared& server, frontend::Connection& client, Identity& login, const ClientPeer& origin,
-           Routes allowed)
-      : shared(server), connection(client), identity(login), peer(origin), routes(allowed) {}
+  Exchange(Shared& server, frontend::Connection& client, frontend::Logins& users,
+           const ClientPeer& origin, Routes allowed)
+      : shared(server), connection(client), logins(users), peer(origin), routes(allowed) {}
 
   // These return the refusal if the request is malformed, too large, too slow or cut off.
   rpc::Task<std::optional<Response>> read_head();
@@ -64,20 +70,21 @@ class Exchange final {
   bool is_reusable() const { return keep_alive_ && ended_; }
   void close_afterwards() { keep_alive_ = false; }
 
-  schema::Services::Reader services() const { return identity.services(); }
+  schema::Services::Reader services() const { return login->services(); }
   const RequestLimits& limits() const { return shared.options.limits; }
-  kj::Timer& timer() const { return shared.dependencies.endpoint.clock.timer; }
+  kj::Timer& timer() const { return shared.timer(); }
   // Resolves in the next turn of the loop.
   kj::Promise<void> yield() const { return timer().afterDelay(0 * kj::SECONDS); }
 
   Shared& shared;
   frontend::Connection& connection;
-  Identity& identity;
+  frontend::Logins& logins;
   const ClientPeer& peer;
   const Routes routes;
 
   Request request;
   // The router sets these before it calls the handler.
+  frontend::LoginPtr login;           // if the route needs one
   std::vector<std::string> captures;  // the decoded variable parts of the path
   std::optional<Arguments> arguments;
   std::string body;

@@ -9,8 +9,8 @@
 #include <utility>
 
 #include "service/frontend/connection.h"
+#include "service/http/credentials.h"
 #include "service/http/exchange.h"
-#include "service/http/identity.h"
 #include "service/http/routes/routes.h"
 
 namespace coord::service::http {
@@ -50,23 +50,17 @@ class Server::Impl {
         checking_(check_deadlines()) {}
 
   rpc::Task<void> serve(kj::Own<kj::AsyncIoStream> stream, ClientPeer peer, Routes routes) {
-    std::optional<Identity> identity;
-    const auto connect = [this, &peer] {
-      ClientPeer client = peer;
-      client.profile = kProfile;
-      return shared_.dependencies.endpoint.connect(std::move(client));
-    };
-    identity.emplace(connect, timer());
+    std::optional<frontend::Logins> logins(std::in_place, shared_, kLoginPolicy, peer);
     frontend::Connection connection(kj::mv(stream), timer(), budgets_);
     const auto place = connections_.insert(connections_.end(), &connection);
     KJ_DEFER(connections_.erase(place));
 
     auto aborted = connection.when_aborted().fork();
-    auto serving = serve_requests(connection, *identity, peer, routes).promise();
+    auto serving = serve_requests(connection, *logins, peer, routes).promise();
     co_await ignore_failure(serving.exclusiveJoin(aborted.addBranch()));
     // The client must not wait for the logout, nor keep its slot while the connection lingers.
-    auto released = ignore_failure(identity->release())
-                        .then([&identity] { identity.reset(); })
+    auto released = ignore_failure(logins->release())
+                        .then([&logins] { logins.reset(); })
                         .eagerlyEvaluate(nullptr);
     co_await ignore_failure(aborted.addBranch().exclusiveJoin(connection.close()));
     co_await kj::mv(released);
@@ -82,9 +76,9 @@ class Server::Impl {
     return promise.catch_([](kj::Exception&&) {});
   }
 
-  kj::Timer& timer() const { return shared_.dependencies.endpoint.clock.timer; }
+  kj::Timer& timer() const { return shared_.timer(); }
 
-  rpc::Task<void> serve_requests(frontend::Connection& connection, Identity& identity,
+  rpc::Task<void> serve_requests(frontend::Connection& connection, frontend::Logins& logins,
                                  const ClientPeer& peer, Routes routes) {
     const auto& make_extension = shared_.dependencies.extension;
     const std::unique_ptr<Extension> extension = make_extension ? make_extension(peer) : nullptr;
@@ -97,7 +91,7 @@ class Server::Impl {
         co_await connection.await_input(deadline);
       }
       if (++pipelined % kRequestsPerTurn == 0) co_await timer().afterDelay(0 * kj::SECONDS);
-      Exchange exchange(shared_, connection, identity, peer, routes);
+      Exchange exchange(shared_, connection, logins, peer, routes);
       const bool reusable = co_await serve_request(exchange, extension.get());
       if (!reusable) co_return;
     }

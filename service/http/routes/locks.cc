@@ -12,7 +12,7 @@ namespace coord::service::http {
 
 namespace {
 
-// One call of Lock.await. Between calls, the login is kept alive.
+// One call of Lock.await. Each call checks the user's rights again.
 constexpr kj::Duration kAwaitMax = 10 * kj::SECONDS;
 constexpr kj::Duration kAwaitRetryDelay = 100 * kj::MILLISECONDS;
 
@@ -108,13 +108,13 @@ rpc::Task<std::optional<Response>> leave_queue(SingleWrite& call, Claim& claim) 
 // Waits while the claim is queued, until the deadline. The wait outlasts a change of leader.
 rpc::Task<Status> await_grant(Exchange& exchange, Claim& claim, kj::TimePoint deadline) {
   kj::Timer& timer = exchange.timer();
+  const auto renewing = exchange.login->keep_alive();
   while (claim.ahead && timer.now() < deadline) {
-    co_await exchange.identity.keep_alive();
     auto call = exchange.services().getLock().awaitRequest(message_size(claim.name.size()));
     claim.write_name(call.initLock());
     call.setLease(claim.session);
     const kj::Duration wait = std::min(deadline - timer.now(), kAwaitMax);
-    const auto left_ms = exchange.identity.wait_allowed(wait) / kj::MILLISECONDS;
+    const auto left_ms = wait / kj::MILLISECONDS;
     call.setDeadlineMs(static_cast<std::uint32_t>(std::max<std::int64_t>(left_ms, 1)));
     const auto reply = co_await call.send();
     if (!reply.hasFailure()) {

@@ -20,9 +20,9 @@ constexpr kj::Duration kSnapshotPollInterval = 50 * kj::MILLISECONDS;
 // response short.
 rpc::Task<Response> send_snapshot(Exchange& exchange, schema::SnapshotReader::Client reader,
                                   std::string label) {
+  const auto renewing = exchange.login->keep_alive();
   std::uint64_t offset = 0;
   while (true) {
-    co_await exchange.identity.keep_alive();
     auto call = reader.readRequest();
     call.setOffset(offset);
     const auto reply = co_await call.send();

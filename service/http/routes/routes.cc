@@ -9,6 +9,7 @@
 
 #include "raft/base/limits.h"
 #include "raft/base/printable.h"
+#include "service/http/credentials.h"
 #include "service/http/wire/origin.h"
 #include "service/http/wire/syntax.h"
 
@@ -251,12 +252,16 @@ rpc::Task<Response> dispatch(Exchange& exchange) {
     exchange.captures.push_back(*std::move(bytes));
   }
 
-  if (needs_login(*route, exchange.routes) && !exchange.identity.is_current(exchange.request)) {
-    const Status status = co_await exchange.identity.log_in(exchange.request);
-    if (!status.ok()) {
+  if (needs_login(*route, exchange.routes)) {
+    const std::string_view credentials = credentials_of(exchange.request);
+    const std::string_view name = client_name(exchange.request);
+    exchange.login = exchange.logins.find(credentials, name);
+    if (!exchange.login) {
+      auto login = co_await exchange.logins.log_in(credentials, name);
       // A connection beyond a quota must not stay open.
-      if (status.error().code == ErrorCode::kOverloaded) exchange.close_afterwards();
-      co_return status.error();
+      if (!login && login.error().code == ErrorCode::kOverloaded) exchange.close_afterwards();
+      if (!login) co_return login.error();
+      exchange.login = *std::move(login);
     }
   }
   if (exchange.request.has_body()) {

@@ -2,6 +2,7 @@
 #include <utility>
 
 #include "schema/codec.h"
+#include "service/http/credentials.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
 
@@ -61,12 +62,13 @@ void write_rule(JsonWriter& json, schema::Rule::Reader rule) {
 
 rpc::Task<Response> create_login(Exchange& exchange) {
   Arguments& arguments = *exchange.arguments;
-  std::string user = required_text(arguments, "user");
+  const std::string user = required_text(arguments, "user");
   arguments.require("password");
   std::string password = arguments.secret("password").value_or("");
   if (Status status = arguments.finish(); !status.ok()) co_return status.error();
-  const auto reply = co_await exchange.identity.create_token(exchange.request, std::move(user),
-                                                             std::move(password));
+  auto creating = exchange.logins.create_token(user, password, client_name(exchange.request));
+  wipe(password.data(), password.size());
+  const auto reply = co_await std::move(creating);
   if (reply.hasFailure()) co_return reply.getFailure();
   const auto login = reply.getLogin();
   if (login.getUser().size() != 0 && login.getToken().size() == 0) {
@@ -89,7 +91,7 @@ rpc::Task<Response> end_login(Exchange& exchange) {
   if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
   auto call = exchange.services().getAuth().logoutRequest();
   call.setDeadlineMs(exchange.deadline_ms);
-  exchange.identity.invalidate();
+  exchange.login->invalidate();
   const auto reply = co_await call.send();
   if (reply.hasFailure()) co_return reply.getFailure();
   co_return Response();

@@ -121,7 +121,6 @@ rpc::Task<void> stream_watch(Exchange& exchange, WatchFeed& feed, WatchFormat fo
     // Input may have arrived during the write, so only an iteration without one waits.
     if (!idle) continue;
     co_await feed.next().exclusiveJoin(connection.await_input());
-    co_await exchange.identity.keep_alive();
   }
   if (!feed.encoder->within_revision()) co_await exchange.end();
 }
@@ -141,7 +140,6 @@ rpc::Task<Response> long_poll(Exchange& exchange, WatchFeed& feed, milliseconds 
     auto next = feed.next().exclusiveJoin(exchange.connection.when_input_ends());
     if (caught_up) next = next.exclusiveJoin(timer.atTime(deadline));
     co_await kj::mv(next);
-    co_await exchange.identity.keep_alive();
   }
   feed.wanted = false;
   if (!encoder.within_revision()) {
@@ -201,6 +199,7 @@ rpc::Task<Response> watch_keys(Exchange& exchange) {
   if (reply.hasFailure()) co_return refuse_watch(exchange, format, decode(reply.getFailure()));
   options.after = reply.getStartRevision() - 1;
   feed->encoder.emplace(options);
+  const auto renewing = exchange.login->keep_alive();
 
   if (format == WatchFormat::kLongPoll) {
     Response response = co_await long_poll(exchange, *feed, wait, reply.getHeader().getRevision());

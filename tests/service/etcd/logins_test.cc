@@ -1,4 +1,4 @@
-#include "service/etcd/logins.h"
+#include "service/etcd/call.h"
 
 #include <gtest/gtest.h>
 
@@ -74,7 +74,7 @@ TEST(Logins, UnusedLogins_AreDropped_AndThoseInUseAreLimited) {
   CountedLogins connection(cluster.leader());
   Logins& logins = connection.logins;
   std::vector<LoginPtr> in_use = {*cluster.wait(logins.log_in("held"))};
-  const std::weak_ptr<Login> unused = *cluster.wait(logins.log_in("unused"));
+  const std::weak_ptr<frontend::Login> unused = *cluster.wait(logins.log_in("unused"));
   for (std::size_t i = 0; i < Logins::kKept; ++i) {
     EXPECT_TRUE(cluster.wait(logins.log_in("brief" + std::to_string(i))).ok());
   }

@@ -30,6 +30,7 @@ Endpoint Api::endpoint() {
   return {.clock = context_->deps.clock,
           .connect = [this](ClientPeer peer) { return client_capability(std::move(peer)); },
           .has_leader = [this] { return !context_->deps.node.leader().is_zero(); },
+          .leader_changed = [this] { return context_->leader.changed(); },
           .check_level =
               [this](const ProtocolProfile& profile) {
                 return context_->levels.require(profile.feature_level, profile.name);

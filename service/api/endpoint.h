@@ -42,6 +42,8 @@ struct Endpoint {
   std::function<schema::Coord::Client(ClientPeer)> connect;
   // Whether this member knows a leader.
   std::function<bool()> has_leader;
+  // Resolves at the next change of leadership, which includes learning of a leader.
+  std::function<kj::Promise<void>()> leader_changed;
   // Fails with kUnsupported while this member's state is below the profile's feature level.
   std::function<Status(const ProtocolProfile&)> check_level;
 };

@@ -6,33 +6,19 @@
 #include <utility>
 #include <vector>
 
-#include "raft/base/backoff.h"
 #include "service/etcd/handlers/handlers.h"
 
 namespace coord::service::etcd {
 
 namespace {
 
-constexpr milliseconds kPollInterval{10};
-
 // A cluster reaches the level just after its first election, and a restarted member may have to
 // apply it again. From then on its revision is at least 1, as that of etcd's empty store is.
 rpc::Task<Status> await_level(Shared& shared) {
   constexpr milliseconds kLevelWait{3000};
-  for (milliseconds waited{0}; waited < kLevelWait; waited += kPollInterval) {
-    co_await shared.timer().afterDelay(to_kj(kPollInterval));
-    if (shared.endpoint.check_level(kProfile).ok()) break;
-  }
+  Retry retry(shared, milliseconds(10), shared.now() + kLevelWait);
+  while (!shared.endpoint.check_level(kProfile).ok() && !retry.expired()) co_await retry.pause();
   co_return shared.endpoint.check_level(kProfile);
-}
-
-rpc::Task<bool> await_leader(Shared& shared, Instant until) {
-  const Clock& clock = shared.endpoint.clock;
-  for (Backoff backoff(kPollInterval, 8 * kPollInterval); clock.now() < until;) {
-    co_await clock.timer.afterDelay(to_kj(std::min(backoff.next(), until - clock.now())));
-    if (shared.endpoint.has_leader()) co_return true;
-  }
-  co_return false;
 }
 
 // For a failure before the handler runs. A stream that does not require a leader must be retried.
@@ -135,7 +121,7 @@ rpc::Task<bool> await_election(Call& call, Instant began, milliseconds patience)
   Duration wait = call.requires_leader ? Duration::zero() : Duration(patience);
   // The client should learn that its request had no effect, rather than time out.
   if (call.deadline) wait = std::min(wait, (*call.deadline - began) / 10 * 9);
-  return await_leader(call.shared, began + wait);
+  return frontend::await_leader(call.shared, began + wait);
 }
 
 rpc::Task<CallStatus> serve(const Method& method, Call& call) {
@@ -143,7 +129,7 @@ rpc::Task<CallStatus> serve(const Method& method, Call& call) {
     // Followers forget a killed leader at once, which is just when its clients reconnect. etcd's Go
     // client gives its watches up at kNoLeader, so an election gets time to finish.
     const Instant until = call.shared.now() + seconds(1);
-    const bool elected = co_await await_leader(call.shared, until);
+    const bool elected = co_await frontend::await_leader(call.shared, until);
     if (!elected) co_return kNoLeader;
   }
   CallStatus status;

@@ -20,12 +20,14 @@
 #include "service/etcd/shared.h"
 #include "service/etcd/status.h"
 #include "service/frontend/logins.h"
+#include "service/frontend/retry.h"
 
 namespace coord::service::etcd {
 
 using frontend::Batcher;
 using frontend::LoginPtr;
 using frontend::LoginReply;
+using frontend::Retry;
 using Message = google::protobuf::Message;
 
 // etcd's clients send a token with each call, and expect it to live while it is used.

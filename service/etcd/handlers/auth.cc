@@ -78,17 +78,14 @@ rpc::Task<CallStatus> disable_auth(Call& call, const pb::Empty&, pb::Done& respo
 // failures of others at its address, waits for its turn.
 rpc::Task<LoginReply> create_token_in_turn(Call& call, const pb::PasswordRequest& request) {
   constexpr seconds kWaitMax{10};
-  const Clock& clock = call.shared.endpoint.clock;
-  const Instant until = std::min(clock.now() + kWaitMax, call.deadline.value_or(Instant::max()));
+  const Instant until =
+      std::min(call.shared.now() + kWaitMax, call.deadline.value_or(Instant::max()));
   while (true) {
     auto reply = co_await call.logins.create_token(request.name(), request.password());
     if (!reply.hasFailure()) co_return kj::mv(reply);
     const Error error = decode(reply.getFailure());
-    if (error.code != ErrorCode::kOverloaded || error.retry_after.count() == 0 ||
-        clock.now() + error.retry_after >= until) {
-      co_return kj::mv(reply);
-    }
-    co_await clock.timer.afterDelay(to_kj(error.retry_after));
+    const bool again = co_await frontend::await_quota(call.shared, error, until);
+    if (!again) co_return kj::mv(reply);
   }
 }
 

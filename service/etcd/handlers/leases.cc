@@ -120,14 +120,12 @@ rpc::Task<CallStatus> renew_leases(Call& call, std::span<const std::uint64_t> id
   // From before the renewal, so that no lease is reported alive at the revision that ended it.
   pb::LeaseResponse response;
   co_await local_header(call, *response.mutable_header());
-  const Clock& clock = call.shared.endpoint.clock;
-  const Instant give_up = clock.now() + kRenewalPatience;
-  for (;;) {
+  for (Retry retry(call.shared, kRenewalRetryPause, call.shared.now() + kRenewalPatience);;) {
     const auto reply = co_await send_renewals(call, ids);
     if (!reply.hasFailure()) co_return answer_renewals(call, ids, reply.getResults(), response);
     const Error error = decode(reply.getFailure());
-    if (!is_failover(error) || clock.now() >= give_up) co_return to_status(error);
-    co_await clock.timer.afterDelay(to_kj(kRenewalRetryPause));
+    if (!is_failover(error) || retry.expired()) co_return to_status(error);
+    co_await retry.pause();
   }
 }
 

@@ -146,10 +146,10 @@ rpc::Task<CallStatus> observe_election(Call& call) {
   const bool received = co_await call.receive(request);
   if (!received) co_return kNoRequest;
   pb::KeyValue sent;
-  for (RetryPause pause;;) {
+  for (Retry retry(call.shared, kQueueBackoff);;) {
     const CallStatus status = co_await follow_election(call, request.name(), sent);
     if (status != CallStatus(kCompacted) && !wait_continues(call, status)) co_return status;
-    co_await pause.wait(call);
+    co_await retry.pause();
   }
 }
 

@@ -58,12 +58,13 @@ class QueueEntry final {
     const LoginPtr login = entry->call_.login;
     const auto renewing = login->keep_alive();
     // A key that was there before, and is the oldest, is a lock that its lease holds.
-    for (RetryPause pause; entry->created != entry->header.revision() && !entry->waited;) {
+    for (Retry retry(entry->call_.shared, kQueueBackoff);
+         entry->created != entry->header.revision() && !entry->waited;) {
       const pb::RangeRequest oldest = first_in_queue(entry->key.substr(0, entry->key.rfind('/')));
       pb::RangeResponse found;
       const CallStatus status = co_await read_range(entry->call_, oldest, found);
       if (is_temporary(status)) {
-        co_await pause.wait(entry->call_);
+        co_await retry.pause();
         continue;
       }
       if (!status.ok() || found.kvs().empty() || found.kvs(0).key() == entry->key) co_return;
@@ -76,11 +77,11 @@ class QueueEntry final {
     unchanged.set_mod_revision(entry->header.revision());
     txn.add_success()->mutable_request_delete_range()->set_key(entry->key);
     // The key would block the queue for as long as its lease is renewed, so do not give up.
-    for (RetryPause pause;;) {
+    for (Retry retry(entry->call_.shared, kQueueBackoff);;) {
       pb::TxnResponse response;
       const CallStatus status = co_await run_txn(entry->call_, txn, response);
       if (!is_temporary(status)) co_return;
-      co_await pause.wait(entry->call_);
+      co_await retry.pause();
     }
   }
 
@@ -202,14 +203,14 @@ rpc::Task<CallStatus> contend(Call& call, const Contender& contender, pb::Campai
   });
   CallStatus status = co_await entry->entered();
   if (!status.ok()) co_return status;
-  for (RetryPause pause;;) {
+  for (Retry retry(call.shared, kQueueBackoff);;) {
     status = co_await wait_until_first(call, contender, *entry, *won.mutable_header());
     if (status.ok() && entry->waited) {
       status = co_await check_lease_lives(call, lease, contender.lost);
     }
     if (status.ok()) break;
     if (!wait_continues(call, status)) co_return status;
-    co_await pause.wait(call);
+    co_await retry.pause();
   }
   holds = true;
   if (!entry->waited) won.mutable_header()->set_revision(entry->header.revision());

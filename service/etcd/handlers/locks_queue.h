@@ -37,15 +37,7 @@ void require_created(const std::string& key, std::int64_t revision, pb::TxnReque
 // quorum unless its client requires a leader.
 bool wait_continues(const Call& call, const CallStatus& status);
 
-// The pauses of one wait after its failures.
-class RetryPause final {
- public:
-  kj::Promise<void> wait(Call& call) {
-    return call.shared.timer().afterDelay(to_kj(backoff_.next()));
-  }
-
- private:
-  Backoff backoff_{milliseconds(50), milliseconds(800)};
-};
+// Between the attempts of a wait.
+inline constexpr Backoff kQueueBackoff{milliseconds(50), milliseconds(800)};
 
 }  // namespace coord::service::etcd

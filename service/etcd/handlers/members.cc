@@ -86,16 +86,16 @@ rpc::Task<CallStatus> fill_members(Call& call, Response& response) {
 rpc::Task<void> await_urls(Call& call) {
   constexpr milliseconds kUrlWait{2000};  // covers one retry of a member's publishing
   Shared& shared = call.shared;
-  const Clock& clock = shared.endpoint.clock;
   if (!shared.endpoint.has_leader()) co_return;
-  if (!shared.urls_due) shared.urls_due = clock.now() + kUrlWait;
-  const Instant give_up = std::min(*shared.urls_due, clock.now() + spare_time(call, kUrlWait));
-  for (Backoff backoff(milliseconds(10), milliseconds(80)); clock.now() < give_up;) {
+  if (!shared.urls_due) shared.urls_due = shared.now() + kUrlWait;
+  const Instant give_up = std::min(*shared.urls_due, shared.now() + spare_time(call, kUrlWait));
+  for (Retry retry(shared, Backoff(milliseconds(10), milliseconds(80)), give_up);
+       !retry.expired();) {
     const auto reply = co_await call.services().getCluster().membersRequest().send();
     bool missing = false;
     for (const auto member : reply.getMembers()) missing |= member.getEtcdUrl().size() == 0;
     if (!missing) co_return;  // also after a failure, which the caller's own request reports
-    co_await clock.timer.afterDelay(to_kj(std::min(backoff.next(), give_up - clock.now())));
+    co_await retry.pause();
   }
 }
 
@@ -182,11 +182,10 @@ rpc::Task<Result<bool>> has_caught_up(schema::Membership::Client membership, std
 
 // Ends early if the learner is removed, the login loses its rights, or this member stops.
 rpc::Task<void> promote_when_caught_up(Shared& shared, LoginPtr login, std::uint64_t id) {
-  const Instant give_up = shared.now() + kPromotionTimeout;
-  Backoff backoff(milliseconds(10), seconds(1));
+  Retry retry(shared, Backoff(milliseconds(10), seconds(1)), shared.now() + kPromotionTimeout);
   auto membership = login->services().getMembership();
   const auto renewing = login->keep_alive();
-  while (shared.now() < give_up) {
+  while (!retry.expired()) {
     Result<bool> ready = co_await has_caught_up(membership, id);
     if (ready.ok() && *ready) {
       auto request = membership.changeRequest();
@@ -202,7 +201,7 @@ rpc::Task<void> promote_when_caught_up(Shared& shared, LoginPtr login, std::uint
         co_return;
       }
     }
-    co_await shared.timer().afterDelay(to_kj(backoff.next()));
+    co_await retry.pause();
   }
 }
 

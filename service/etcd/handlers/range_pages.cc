@@ -53,7 +53,8 @@ rpc::Task<void> await_own_writes(Call& call) {
 }
 
 rpc::Task<CallStatus> Snapshot::read(std::span<const PageQuery> queries, ReadReply& reply) {
-  for (milliseconds paused{0};;) {
+  const Instant give_up = call_.shared.now() + kPagePauseMax;
+  for (;;) {
     auto sending = send(queries);
     auto received = co_await kj::mv(sending);
     if (!received.hasFailure()) {
@@ -63,12 +64,9 @@ rpc::Task<CallStatus> Snapshot::read(std::span<const PageQuery> queries, ReadRep
     }
     // A read that has begun slows down: it could never finish if it has more pages than the quota.
     const Error error = decode(received.getFailure());
-    const milliseconds pause(received.getFailure().getRetryAfterMs());
-    paused += pause;
-    const bool waits = revision_ != 0 && error.code == ErrorCode::kOverloaded &&
-                       pause.count() > 0 && paused <= kPagePauseMax;
-    if (!waits) co_return to_status(error);
-    co_await call_.shared.timer().afterDelay(to_kj(pause));
+    if (revision_ == 0) co_return to_status(error);
+    const bool again = co_await frontend::await_quota(call_.shared, error, give_up);
+    if (!again) co_return to_status(error);
   }
 }
 

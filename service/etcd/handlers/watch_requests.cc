@@ -72,11 +72,10 @@ std::string_view defect_of(const CreateWatch& create) {
 // Clients take a refusal as final, and resume all their watches at once after a failover. So the
 // rate quota and a full queue only delay a watch. A quota on the number of watches, which asks for
 // a second's pause, refuses it.
-std::optional<milliseconds> pause_before_retry(schema::Watch::WatchResults::Reader reply) {
-  if (!reply.hasFailure()) return std::nullopt;
-  const Error error = decode(reply.getFailure());
-  if (error.code != ErrorCode::kOverloaded || error.retry_after >= seconds(1)) return std::nullopt;
-  return error.retry_after.count() > 0 ? error.retry_after : milliseconds(50);
+rpc::Task<bool> await_admission(Call& call, Error error, Instant deadline) {
+  if (error.retry_after >= seconds(1)) co_return false;
+  if (error.retry_after.count() == 0) error.retry_after = milliseconds(50);
+  co_return co_await frontend::await_quota(call.shared, error, deadline);
 }
 
 }  // namespace
@@ -163,11 +162,11 @@ rpc::Task<void> WatchStream::answer(Create create) {
   if (auto* opening = std::get_if<kj::Promise<Opened>>(&create.reply)) {
     reply.emplace(co_await kj::mv(*opening));
   }
-  for (milliseconds paused{0}; reply && paused < kBusyPatience;) {
-    const std::optional<milliseconds> pause = pause_before_retry(*reply);
-    if (!pause) break;
-    paused += *pause;
-    co_await call_.shared.timer().afterDelay(to_kj(*pause));
+  const Instant give_up = call_.shared.now() + kBusyPatience;
+  while (reply && reply->hasFailure()) {
+    auto waiting = await_admission(call_, decode(reply->getFailure()), give_up);
+    const bool again = co_await std::move(waiting);
+    if (!again) break;
     reply.emplace(co_await ask_service(create));
   }
   request_bytes_ -= create.request.ByteSizeLong();

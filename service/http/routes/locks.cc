@@ -5,6 +5,7 @@
 #include "raft/base/printable.h"
 #include "raft/base/text.h"
 #include "schema/codec.h"
+#include "service/frontend/retry.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
 
@@ -13,8 +14,8 @@ namespace coord::service::http {
 namespace {
 
 // One call of Lock.await. Each call checks the user's rights again.
-constexpr kj::Duration kAwaitMax = 10 * kj::SECONDS;
-constexpr kj::Duration kAwaitRetryDelay = 100 * kj::MILLISECONDS;
+constexpr seconds kAwaitMax{10};
+constexpr milliseconds kAwaitRetryDelay{100};
 
 // A session's relation to a lock or an election.
 struct Claim {
@@ -106,16 +107,15 @@ rpc::Task<std::optional<Response>> leave_queue(SingleWrite& call, Claim& claim) 
 }
 
 // Waits while the claim is queued, until the deadline. The wait outlasts a change of leader.
-rpc::Task<Status> await_grant(Exchange& exchange, Claim& claim, kj::TimePoint deadline) {
-  kj::Timer& timer = exchange.timer();
+rpc::Task<Status> await_grant(Exchange& exchange, Claim& claim, Instant deadline) {
+  const Shared& shared = exchange.shared;
   const auto renewing = exchange.login->keep_alive();
-  while (claim.ahead && timer.now() < deadline) {
+  for (frontend::Retry retry(shared, kAwaitRetryDelay, deadline);
+       claim.ahead && !retry.expired();) {
     auto call = exchange.services().getLock().awaitRequest(message_size(claim.name.size()));
     claim.write_name(call.initLock());
     call.setLease(claim.session);
-    const kj::Duration wait = std::min(deadline - timer.now(), kAwaitMax);
-    const auto left_ms = wait / kj::MILLISECONDS;
-    call.setDeadlineMs(static_cast<std::uint32_t>(std::max<std::int64_t>(left_ms, 1)));
+    call.setDeadlineMs(shared.deadline_ms(std::min(deadline, shared.now() + kAwaitMax)));
     const auto reply = co_await call.send();
     if (!reply.hasFailure()) {
       claim.update(reply.getResult(), reply.getHeader().getRevision());
@@ -123,7 +123,7 @@ rpc::Task<Status> await_grant(Exchange& exchange, Claim& claim, kj::TimePoint de
     }
     const Error error = decode(reply.getFailure());
     if (status_of(error.code) != 503 || error.code == ErrorCode::kShuttingDown) co_return error;
-    co_await timer.afterDelay(kAwaitRetryDelay);
+    co_await retry.pause();
   }
   co_return Status::success();
 }
@@ -140,7 +140,7 @@ rpc::Task<Response> wait_in_queue(Exchange& exchange, Claim& claim, milliseconds
   auto gone = exchange.connection.when_input_ends().then([] {
     return Status(make_error(ErrorCode::kCancelled, "the client has closed the connection"));
   });
-  auto granted = await_grant(exchange, claim, exchange.timer().now() + to_kj(wait)).promise();
+  auto granted = await_grant(exchange, claim, exchange.shared.now() + wait).promise();
   const Status status = co_await granted.exclusiveJoin(kj::mv(gone));
   if (!status.ok()) co_return interrupted(status.error());
   if (claim.token != 0 || (claim.ahead && keep_place)) co_return claim.response();

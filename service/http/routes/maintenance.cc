@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "schema/codec.h"
+#include "service/frontend/retry.h"
 #include "service/http/routes/routes.h"
 #include "service/http/wire/syntax.h"
 
@@ -14,7 +15,7 @@ namespace coord::service::http {
 namespace {
 
 constexpr std::string_view kMetricsType = "text/plain; version=0.0.4; charset=utf-8";
-constexpr kj::Duration kSnapshotPollInterval = 50 * kj::MILLISECONDS;
+constexpr milliseconds kSnapshotPollInterval{50};
 
 // Sends the file and its label once the member has written it. A failure after that cuts the
 // response short.
@@ -22,13 +23,13 @@ rpc::Task<Response> send_snapshot(Exchange& exchange, schema::SnapshotReader::Cl
                                   std::string label) {
   const auto renewing = exchange.login->keep_alive();
   std::uint64_t offset = 0;
-  while (true) {
+  for (frontend::Retry retry(exchange.shared, kSnapshotPollInterval);;) {
     auto call = reader.readRequest();
     call.setOffset(offset);
     const auto reply = co_await call.send();
     if (reply.hasFailure()) co_return reply.getFailure();
     if (reply.getSize() == 0) {
-      co_await exchange.timer().afterDelay(kSnapshotPollInterval);
+      co_await retry.pause();
       continue;
     }
     if (reply.getData().size() == 0) {

@@ -5,13 +5,15 @@
 #include <kj/async.h>
 
 #include <cstdint>
-#include <memory>
+#include <deque>
+#include <optional>
 #include <span>
 
 #include "schema/coord.capnp.h"
 #include "schema/rpc/task.h"
 #include "service/etcd/call.h"
 #include "service/etcd/convert.h"
+#include "service/frontend/watch_reader.h"
 
 namespace coord::service::etcd {
 
@@ -20,17 +22,18 @@ class KeyEvents final {
   enum class Kinds : std::uint8_t { kAll, kDeletes };
 
   KeyEvents(Call& call, std::span<const Keys> keys, std::int64_t from_revision, Kinds kinds);
-  ~KeyEvents() noexcept;
+  ~KeyEvents() noexcept {}
 
   // Waits for the next event. After a failure, there are no more.
   rpc::Task<CallStatus> next(pb::Event& event);
 
  private:
-  struct Inbox;
-  class Sink;
+  void add(schema::WatchBatch::Reader batch);
 
-  std::shared_ptr<Inbox> inbox_;
-  kj::Promise<void> watching_ = nullptr;  // owns the watch's handle
+  std::deque<pb::Event> events_;  // of one batch
+  std::optional<CallStatus> failure_;
+  frontend::WatchReader reader_;
+  std::optional<kj::Promise<void>> opening_;  // until the first next()
 };
 
 }  // namespace coord::service::etcd

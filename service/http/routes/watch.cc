@@ -1,16 +1,14 @@
 // Watches, as an event stream, a WebSocket or a long poll.
 //
-// The watch service sends the next batch when the previous one has been acknowledged, and a batch
-// is acknowledged only when the output before it has been written. A slow reader therefore holds
-// two batches, and the watch falls behind in the history instead of in a queue.
-#include <kj/debug.h>
-
+// The next batch is read only when the output before it has been written, so a slow client holds
+// two batches.
 #include <algorithm>
-#include <memory>
+#include <optional>
 #include <utility>
 
 #include "raft/base/ascii.h"
 #include "schema/codec.h"
+#include "service/frontend/watch_reader.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
 #include "service/http/routes/watch_encoder.h"
@@ -24,44 +22,6 @@ namespace {
 constexpr std::string_view kEventStreamType = "text/event-stream";
 // Less than the idle timeouts of proxies.
 constexpr milliseconds kProgressInterval{10'000};
-
-// Shared by the handler and the sink, either of which may end first.
-struct WatchFeed {
-  // Resolves when the encoder has been given a batch. Dropping the promise loses nothing.
-  kj::Promise<void> next() {
-    if (encoder->failure()) return kj::READY_NOW;
-    wanted = true;
-    asked.notify();
-    return delivered.wait();
-  }
-
-  std::optional<WatchEncoder> encoder;  // set before the first batch is wanted
-  bool wanted = false;
-  bool closed = false;  // the handler has ended
-  rpc::Signal asked;
-  rpc::Signal delivered;
-};
-
-class FeedSink final : public schema::WatchSink::Server {
- public:
-  explicit FeedSink(std::shared_ptr<WatchFeed> feed) : feed_(std::move(feed)) {}
-
- protected:
-  kj::Promise<void> deliver(DeliverContext call) override { return pass_on(feed_, call); }
-  // The failure before it has said everything.
-  kj::Promise<void> done(DoneContext) override { return kj::READY_NOW; }
-
- private:
-  static rpc::Task<void> pass_on(std::shared_ptr<WatchFeed> feed, DeliverContext call) {
-    while (!feed->wanted && !feed->closed) co_await feed->asked.wait();
-    if (feed->closed) co_return;
-    feed->wanted = false;
-    feed->encoder->add(call.getParams().getBatch());
-    feed->delivered.notify();
-  }
-
-  const std::shared_ptr<WatchFeed> feed_;
-};
 
 WatchFormat format_of(const Request& request) {
   if (is_websocket(request)) return WatchFormat::kWebSocket;
@@ -103,32 +63,30 @@ milliseconds read_watch(Exchange& exchange, WatchFormat format, schema::WatchReq
   return wait;
 }
 
-rpc::Task<void> stream_watch(Exchange& exchange, WatchFeed& feed, WatchFormat format) {
+rpc::Task<void> stream_watch(Exchange& exchange, frontend::WatchReader& reader,
+                             WatchEncoder& encoder, WatchFormat format) {
   frontend::Connection& connection = exchange.connection;
   while (exchange.request.method() != Method::HEAD) {
-    // No batch may be encoded between this take() and the check for a failure below.
-    feed.wanted = false;
-    std::string out = feed.encoder->take();
+    std::string out = encoder.take();
     FramesRead frames{.bytes = connection.input().size()};
-    if (format == WatchFormat::kWebSocket && !feed.encoder->failure()) {
+    if (format == WatchFormat::kWebSocket && !encoder.failure()) {
       frames = answer_frames(connection.input(), out);
     }
     connection.consume(frames.bytes);
-    const bool last = frames.closed || feed.encoder->failure() || connection.input_ended();
+    const bool last = frames.closed || encoder.failure() || connection.input_ended();
     const bool idle = out.empty();
     co_await exchange.send(std::move(out));
     if (last) break;
     // Input may have arrived during the write, so only an iteration without one waits.
     if (!idle) continue;
-    co_await feed.next().exclusiveJoin(connection.await_input());
+    co_await reader.next().exclusiveJoin(connection.await_input());
   }
-  if (!feed.encoder->within_revision()) co_await exchange.end();
+  if (!encoder.within_revision()) co_await exchange.end();
 }
 
 // `newest`: the revision when the watch was opened.
-rpc::Task<Response> long_poll(Exchange& exchange, WatchFeed& feed, milliseconds wait,
-                              std::uint64_t newest) {
-  WatchEncoder& encoder = *feed.encoder;
+rpc::Task<Response> long_poll(Exchange& exchange, frontend::WatchReader& reader,
+                              WatchEncoder& encoder, milliseconds wait, std::uint64_t newest) {
   kj::Timer& timer = exchange.timer();
   const kj::TimePoint deadline = timer.now() + to_kj(wait);
   while (!encoder.has_events()) {
@@ -137,11 +95,10 @@ rpc::Task<Response> long_poll(Exchange& exchange, WatchFeed& feed, milliseconds 
     // However short the wait, changes that have already happened are reported.
     const bool caught_up = encoder.through() >= newest;
     if (caught_up && timer.now() >= deadline) break;
-    auto next = feed.next().exclusiveJoin(exchange.connection.when_input_ends());
+    auto next = reader.next().exclusiveJoin(exchange.connection.when_input_ends());
     if (caught_up) next = next.exclusiveJoin(timer.atTime(deadline));
     co_await kj::mv(next);
   }
-  feed.wanted = false;
   if (!encoder.within_revision()) {
     encoder.finish();
     co_return Response(kJsonType, encoder.take());
@@ -150,7 +107,7 @@ rpc::Task<Response> long_poll(Exchange& exchange, WatchFeed& feed, milliseconds 
   co_await exchange.begin(Response(kJsonType, ""));
   while (encoder.within_revision()) {
     co_await exchange.send(encoder.take());
-    co_await feed.next();
+    co_await reader.next();
     if (encoder.failure()) co_return Response();
   }
   encoder.finish();
@@ -191,24 +148,25 @@ rpc::Task<Response> watch_keys(Exchange& exchange) {
   WatchEncoder::Options options{.format = format,
                                 .list = call.getRequest().getList(),
                                 .previous = call.getRequest().getWantPrevious()};
-  const auto feed = std::make_shared<WatchFeed>();
-  KJ_DEFER(feed->closed = true; feed->asked.notify());
-  call.setSink(kj::heap<FeedSink>(feed));
-  // The reply holds the handle, whose release ends the watch.
-  const auto reply = co_await call.send();
+  std::optional<WatchEncoder> encoder;
+  frontend::WatchReader reader(
+      [&encoder](schema::WatchBatch::Reader batch) { encoder->add(batch); });
+  auto opening = reader.open(kj::mv(call));
+  const auto reply = co_await kj::mv(opening);
   if (reply.hasFailure()) co_return refuse_watch(exchange, format, decode(reply.getFailure()));
   options.after = reply.getStartRevision() - 1;
-  feed->encoder.emplace(options);
+  encoder.emplace(options);
   const auto renewing = exchange.login->keep_alive();
 
   if (format == WatchFormat::kLongPoll) {
-    Response response = co_await long_poll(exchange, *feed, wait, reply.getHeader().getRevision());
+    Response response =
+        co_await long_poll(exchange, reader, *encoder, wait, reply.getHeader().getRevision());
     co_return response;
   }
   head.add_revision(options.after);
   exchange.close_afterwards();
   co_await exchange.begin(std::move(head));
-  co_await stream_watch(exchange, *feed, format);
+  co_await stream_watch(exchange, reader, *encoder, format);
   co_return Response();
 }
 

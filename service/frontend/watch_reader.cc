@@ -1,0 +1,65 @@
+#include "service/frontend/watch_reader.h"
+
+#include <utility>
+
+#include "schema/rpc/sync.h"
+#include "schema/rpc/task.h"
+
+namespace coord::frontend {
+
+struct WatchReader::State {
+  bool is_wanted() { return consumed.get() != nullptr && consumed->isWaiting(); }
+
+  Consumer consume;  // null once the reader is gone
+  bool failed = false;
+  rpc::Signal wanted;
+  kj::Own<kj::PromiseFulfiller<void>> consumed;  // of next()
+};
+
+class WatchReader::Sink final : public schema::WatchSink::Server {
+ public:
+  explicit Sink(std::shared_ptr<State> state) : state_(std::move(state)) {}
+
+ private:
+  kj::Promise<void> deliver(DeliverContext call) override { return hand_over(state_, call); }
+  // Follows a batch that has already reported the failure.
+  kj::Promise<void> done(DoneContext) override { return kj::READY_NOW; }
+
+  static rpc::Task<void> hand_over(std::shared_ptr<State> state, DeliverContext call) {
+    while (state->consume && !state->is_wanted()) co_await state->wanted.wait();
+    if (!state->consume) co_return;
+    const auto batch = call.getParams().getBatch();
+    state->failed = batch.isFailure();
+    state->consume(batch);
+    state->consumed->fulfill();
+  }
+
+  const std::shared_ptr<State> state_;
+};
+
+WatchReader::WatchReader(Consumer consume) : state_(std::make_shared<State>()) {
+  state_->consume = std::move(consume);
+}
+
+WatchReader::~WatchReader() noexcept {
+  state_->consume = nullptr;
+  state_->wanted.notify();
+}
+
+kj::Promise<WatchReader::Reply> WatchReader::open(Request request) {
+  request.setSink(kj::heap<Sink>(state_));
+  return request.send().then([this](Reply reply) {
+    if (!reply.hasFailure()) handle_ = reply.getHandle();
+    return reply;
+  });
+}
+
+kj::Promise<void> WatchReader::next() {
+  if (state_->failed) return kj::READY_NOW;
+  state_->wanted.notify();
+  auto pair = kj::newPromiseAndFulfiller<void>();
+  state_->consumed = kj::mv(pair.fulfiller);
+  return kj::mv(pair.promise);
+}
+
+}  // namespace coord::frontend

@@ -1,0 +1,42 @@
+// A watch that a handler reads batch by batch. Dropping the reader cancels the watch. Loop thread.
+//
+// The Watch service sends a batch when the previous one has been acknowledged, which happens only
+// when the handler takes it. So the watch of a slow client falls behind in the history instead of
+// in a queue.
+#pragma once
+
+#include <kj/async.h>
+
+#include <functional>
+#include <memory>
+
+#include "schema/coord.capnp.h"
+
+namespace coord::frontend {
+
+class WatchReader final {
+ public:
+  using Request = capnp::Request<schema::Watch::WatchParams, schema::Watch::WatchResults>;
+  using Reply = capnp::Response<schema::Watch::WatchResults>;
+  using Consumer = std::function<void(schema::WatchBatch::Reader)>;
+
+  // `consume` is called only while a promise of next() is pending, and once for each.
+  explicit WatchReader(Consumer consume);
+  ~WatchReader() noexcept;
+  WatchReader(const WatchReader&) = delete;
+
+  // Sets the request's sink, and sends it. The promise must be dropped before the reader.
+  kj::Promise<Reply> open(Request request);
+  // Resolves when a batch has been consumed, or at once if the last one was a failure. Dropping the
+  // promise loses nothing. One at a time.
+  kj::Promise<void> next();
+
+ private:
+  struct State;
+  class Sink;
+
+  const std::shared_ptr<State> state_;  // shared with the sink, which the service may keep longer
+  schema::WatchHandle::Client handle_ = nullptr;
+};
+
+}  // namespace coord::frontend

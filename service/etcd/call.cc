@@ -47,7 +47,7 @@ void normalize_token(const Method& method, std::string& token) {
 }
 
 // etcd's Go client gets a new token when a watch is refused, but not when the stream fails.
-bool continues_as_stranger(const Method& method, const Error& login_error) {
+bool continues_anonymously(const Method& method, const Error& login_error) {
   return method.kind == Method::Kind::kOptionalLogin ||
          (method.kind == Method::Kind::kWatch && login_error.code == ErrorCode::kUnauthenticated);
 }
@@ -57,7 +57,7 @@ rpc::Task<CallStatus> log_in_and_serve(const Method& method, Call& call) {
   call.login = call.logins.find(call.token);
   if (!call.login) {
     Status status = co_await log_in(call, call.token);
-    if (!status.ok() && continues_as_stranger(method, status.error())) {
+    if (!status.ok() && continues_anonymously(method, status.error())) {
       auto logging_in = log_in(call, std::string(Logins::kNoCredentials));
       status = co_await std::move(logging_in);
     }
@@ -69,7 +69,7 @@ rpc::Task<CallStatus> log_in_and_serve(const Method& method, Call& call) {
       method.kind == Method::Kind::kData || method.kind == Method::Kind::kWatch;
   if (needs_level && !call.shared.endpoint.check_level(kProfile).ok()) {
     if (!call.shared.endpoint.has_leader()) {
-      const bool elected = co_await await_election(call, call.shared.now(), kLeaderPatience);
+      const bool elected = co_await await_election(call, call.shared.now(), kLeaderTimeout);
       if (!elected) co_return not_started(method, call, kNoLeader);
     }
     const Status status = co_await await_level(call.shared);
@@ -117,8 +117,8 @@ const Method* find_method(std::string_view path) {
   return found == methods.end() ? nullptr : &*found;
 }
 
-rpc::Task<bool> await_election(Call& call, Instant began, milliseconds patience) {
-  Duration wait = call.requires_leader ? Duration::zero() : Duration(patience);
+rpc::Task<bool> await_election(Call& call, Instant began, milliseconds timeout) {
+  Duration wait = call.requires_leader ? Duration::zero() : Duration(timeout);
   // The client should learn that its request had no effect, rather than time out.
   if (call.deadline) wait = std::min(wait, (*call.deadline - began) / 10 * 9);
   return frontend::await_leader(call.shared, began + wait);

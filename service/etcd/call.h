@@ -1,4 +1,4 @@
-// One call, as its handler sees it, whether it came by gRPC or through the JSON gateway.
+// A handler's view of one call, by gRPC or through the JSON gateway.
 //
 // The transport owns the call and its handler's task. It drops the task when the client cancels,
 // the deadline passes, a message is malformed or the connection closes. Loop thread.
@@ -54,7 +54,7 @@ class Call {
   // The parts must hold only items of one repeated field. A transport that can send them as they
   // are overrides this.
   virtual void send_joined(std::vector<std::string> parts, const Message& last);
-  // Resolves when little is unsent. Several may wait.
+  // Resolves when the unsent output is below the low-water mark. Several callers may wait.
   virtual kj::Promise<void> drained() = 0;
 
   schema::Services::Reader services() const { return login->services(); }
@@ -83,9 +83,9 @@ using Handler = rpc::Task<CallStatus>(Call& call);
 struct Method {
   enum class Kind : std::uint8_t {
     kData,           // needs the feature level that has etcd's transactions
-    kWatch,          // the same, and an unknown token makes a stranger, whose watches are refused
+    kWatch,          // the same, and with an unknown token the stream opens but refuses watches
     kCluster,        // works without a quorum if its handler does
-    kOptionalLogin,  // the same, and a client whose credentials are refused goes on as a stranger
+    kOptionalLogin,  // the same, and a client with refused credentials continues anonymously
     kOpen,           // the same, and the client's token and certificate are ignored
   };
   enum class Shape : std::uint8_t { kUnary, kServerStream, kBothStreams };
@@ -105,11 +105,11 @@ std::span<const Method> all_methods();
 rpc::Task<CallStatus> serve(const Method& method, Call& call);
 
 // How long a request waits for a leader. It is etcd's request timeout.
-inline constexpr milliseconds kLeaderPatience{7000};
+inline constexpr milliseconds kLeaderTimeout{7000};
 
-// For a request that began then, and has failed with kNoLeader. True once there is a leader again.
-// False if the client has asked not to wait, or `patience` or most of its own time has passed.
-rpc::Task<bool> await_election(Call& call, Instant began, milliseconds patience);
+// Waits for a leader after a request has failed with kNoLeader. False if the client has asked not
+// to wait, or if `timeout` or most of the time to its deadline has passed since `began`.
+rpc::Task<bool> await_election(Call& call, Instant began, milliseconds timeout);
 
 // Receives a call's one request and runs `work(call, request, response, extra...)`, again after an
 // election. Sends the response unless there are `extra` arguments: then `work` does.
@@ -117,7 +117,7 @@ template <class Request, class Response, class... Extra>
 rpc::Task<CallStatus> serve_request(Call& call,
                                     rpc::Task<CallStatus> (*work)(Call&, const Request&, Response&,
                                                                   Extra...),
-                                    milliseconds patience, Extra... extra) {
+                                    milliseconds timeout, Extra... extra) {
   Request request;
   const bool received = co_await call.receive(request);
   if (!received) co_return kNoRequest;
@@ -127,7 +127,7 @@ rpc::Task<CallStatus> serve_request(Call& call,
     CallStatus status = co_await work(call, request, response, extra...);
     if (status.ok() && sizeof...(extra) == 0) call.send(response);
     if (status.ok() || status != CallStatus(kNoLeader)) co_return status;
-    const bool elected = co_await await_election(call, began, patience);
+    const bool elected = co_await await_election(call, began, timeout);
     if (!elected) co_return status;
   }
 }
@@ -135,7 +135,7 @@ rpc::Task<CallStatus> serve_request(Call& call,
 // The handler for `rpc::Task<CallStatus> work(Call&, const Request&, Response&)`.
 template <auto work>
 rpc::Task<CallStatus> unary(Call& call) {
-  return serve_request(call, work, kLeaderPatience);
+  return serve_request(call, work, kLeaderTimeout);
 }
 
 }  // namespace coord::service::etcd

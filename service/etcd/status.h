@@ -48,7 +48,7 @@ struct KnownError {
   operator CallStatus() const { return {code, std::string(text)}; }
 };
 
-// Those that several files use.
+// Errors that several files use.
 inline constexpr KnownError kNoRequest{Code::kInternal, "the call has no request message"};
 inline constexpr KnownError kDeadlinePassed{Code::kDeadlineExceeded, "context deadline exceeded"};
 inline constexpr KnownError kEmptyKey{Code::kInvalidArgument, "etcdserver: key is not provided"};

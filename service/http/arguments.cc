@@ -32,7 +32,7 @@ std::string_view source_of(std::string_view name) {
   return "";
 }
 
-// What replaces a parameter of other stores, in a request that takes the arguments `known`.
+// Suggests the equivalent of another store's parameter, among the arguments `known`.
 std::string_view replacement_of(std::string_view name, const std::vector<std::string_view>& known) {
   const auto takes = [&](std::string_view each) { return std::ranges::count(known, each) != 0; };
   if (lists("ttl,ttl_ms,expire,expires", name) && takes("lease")) {

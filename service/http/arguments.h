@@ -1,7 +1,7 @@
 // The named arguments of a request, from its query and from the fields of its JSON body.
 //
 // A handler asks for each argument that it understands, and then calls finish(), which reports the
-// first malformed one, or one that nobody asked for: an ignored typo could delete too much.
+// first malformed one, or an unknown one: an ignored typo could delete too much.
 #pragma once
 
 #include <cstddef>

@@ -17,7 +17,7 @@ std::string_view type_of_file(std::string_view name) {
   return name.ends_with(".svg") ? "image/svg+xml" : kJsonType;
 }
 
-// The query is ignored: links collect parameters on their way.
+// The query is ignored: links often gain tracking parameters.
 Response file_response(const Request& request, std::string_view name) {
   const auto files = embedded_files();
   const auto file = std::ranges::find(files, name, &EmbeddedFile::name);

@@ -221,7 +221,7 @@ rpc::Task<CallStatus> commit(AuthChangeRequest request, pb::Done& response) {
     convert(reply.getHeader(), *response.mutable_header());
     co_return CallStatus();
   }
-  // For these, etcd's texts about the space for keys and about the leader would mislead.
+  // etcd's texts for these errors, about key space and the leader, would mislead.
   const Error error = decode(reply.getFailure());
   if (error.outcome == Outcome::kNotApplied &&
       (error.code == ErrorCode::kQuotaExceeded || error.code == ErrorCode::kUnreachable)) {

@@ -1,4 +1,4 @@
-// What the handlers of etcd's Auth service share. They work on Coord's own users and roles.
+// Helpers for etcd's Auth service. They work on Coord's own users and roles.
 //
 // Two names of roles differ. A user has etcd's role "root" if the user has Coord's built-in role
 // "admin". A role that etcd's clients call "admin" is an ordinary one, stored as "etcd.admin".
@@ -25,7 +25,7 @@ inline constexpr KnownError kInvalidManagement{Code::kInvalidArgument,
 // The role of Coord that has the rules of etcd's role. Empty, which no role is called, for the
 // name that "admin" is stored under.
 std::string role_with_rules(std::string_view etcd_name);
-// The role of Coord that the members of etcd's role have.
+// The Coord role that a user with this etcd role has.
 std::string role_of_members(std::string_view etcd_name);
 // The inverses. Nullopt for a role that etcd's clients do not see in that place.
 std::optional<std::string> name_for_rules(std::string_view role);
@@ -48,7 +48,7 @@ rpc::Task<CallStatus> commit(AuthChangeRequest request, pb::Done& response);
 rpc::Task<CallStatus> for_each_user(Call& call, pb::Header& header,
                                     std::function<void(schema::UserInfo::Reader)> visit);
 
-// For what etcd forbids even administrators while access control is on: changes to "root".
+// While access control is on, etcd forbids even administrators to change "root".
 rpc::Task<CallStatus> require_disabled(Call& call);
 
 // --- The handlers for roles ---

@@ -39,14 +39,14 @@ struct KeyRights {
   bool any() const { return read || write; }
 };
 
-// What the rules of a role say about exactly one range.
+// A role's rules for exactly one range.
 struct RangeRules {
   KeyRights allowed = {};
   KeyRights denied = {};
   bool is_single = false;
 };
 
-// By interval, as Coord tells rules apart. That is also etcd's order.
+// Keyed by interval, which identifies a rule in Coord. That is also etcd's order.
 std::map<RuleInterval, RangeRules> key_rules(schema::RoleInfo::Reader role) {
   std::map<RuleInterval, RangeRules> ranges;
   for (const auto rule : role.getRules()) {
@@ -61,7 +61,7 @@ std::map<RuleInterval, RangeRules> key_rules(schema::RoleInfo::Reader role) {
   return ranges;
 }
 
-// A prefix if the keys are one, so that coordctl shows them that way. Nullopt if there are none.
+// Uses a prefix where possible, so that coordctl shows one. Nullopt for an empty range.
 std::optional<KeyRange> rule_range(const Keys& keys) {
   using enum KeyRange::Kind;
   KeyRange range{.kind = kHalfOpen, .begin = keys.key, .end = keys.range_end};
@@ -235,7 +235,7 @@ rpc::Task<CallStatus> grant_permission(Call& call, const pb::GrantPermissionRequ
   auto change = new_change(call);
   fill_rules(role, *range, wanted, change.getChange().initSetRules());
   CallStatus status = co_await commit(kj::mv(change), response);
-  // Half of it has been applied.
+  // The change is partly applied.
   if (!status.ok() && lost.any()) co_return kTimedOut;
   co_return status;
 }

@@ -110,7 +110,7 @@ void convert(const pb::RangeRequest& request, schema::Get::Builder out) {
       static_cast<std::uint32_t>(std::clamp<std::int64_t>(request.limit(), 0, UINT32_MAX)));
   out.setKeysOnly(request.keys_only());
   out.setCountOnly(request.count_only());
-  // Even one that selects everything: it makes the count whole, and the result uncut.
+  // Set even if it selects everything, so that the count and the result are complete.
   const Selection selection = selection_of(request);
   auto selected = out.initSelection();
   selected.setSortBy(static_cast<schema::Selection::Attribute>(selection.sort_by));

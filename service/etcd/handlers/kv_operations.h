@@ -34,19 +34,19 @@ std::int64_t number_operand(const pb::Compare& compare);
 // does.
 bool accepts(const pb::Compare& compare, std::strong_ordering order);
 
-// What an operation or a compare takes in the services' message, beside its keys and its value.
+// The size of an operation or compare in the services' message, without its keys and value.
 inline constexpr std::size_t kOperationBytes = 192;
 Weight weight_of(const pb::PutRequest& request);
 Weight weight_of(const pb::DeleteRequest& request);
 
 // For a transaction or delete that has passed etcd's checks. If it fails for the amount of data
-// that it meets, it keeps Coord's message: etcd's texts would blame the request.
+// that it reads, it keeps Coord's message: etcd's texts would blame the request.
 CallStatus status_of_write(const Error& error, const Weight& weight, const RequestLimits& allowed);
 
 void convert(const pb::RangeRequest& request, schema::Get::Builder out);
 void convert(const pb::PutRequest& request, schema::Put::Builder out);
 void convert(const pb::DeleteRequest& request, schema::Delete::Builder out);
-// These leave the header alone.
+// These do not set the header.
 void convert(schema::RangeResult::Reader result, pb::RangeResponse& out);
 void convert(schema::PutResult::Reader result, pb::PutResponse& out);
 void convert(schema::DeleteResult::Reader result, pb::DeleteResponse& out);

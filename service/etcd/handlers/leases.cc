@@ -75,7 +75,7 @@ rpc::Task<CallStatus> revoke_lease(Call& call, const pb::LeaseRef& request, pb::
 constexpr milliseconds kRenewalResend{500};
 constexpr milliseconds kRenewalRetryPause{50};
 // After this long the stream ends, and the client continues on another member.
-constexpr seconds kRenewalPatience{5};
+constexpr seconds kRenewalTimeout{5};
 
 using RenewReply = capnp::Response<schema::Lease::RenewResults>;
 
@@ -120,7 +120,7 @@ rpc::Task<CallStatus> renew_leases(Call& call, std::span<const std::uint64_t> id
   // From before the renewal, so that no lease is reported alive at the revision that ended it.
   pb::LeaseResponse response;
   co_await local_header(call, *response.mutable_header());
-  for (Retry retry(call.shared, kRenewalRetryPause, call.shared.now() + kRenewalPatience);;) {
+  for (Retry retry(call.shared, kRenewalRetryPause, call.shared.now() + kRenewalTimeout);;) {
     const auto reply = co_await send_renewals(call, ids);
     if (!reply.hasFailure()) co_return answer_renewals(call, ids, reply.getResults(), response);
     const Error error = decode(reply.getFailure());

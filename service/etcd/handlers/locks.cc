@@ -17,7 +17,7 @@ namespace {
 
 constexpr KnownError kLockLost{Code::kUnknown, "mutex: session is expired"};
 constexpr KnownError kNotElected{Code::kUnknown, "election: not leader"};
-constexpr KnownError kNobodyElected{Code::kUnknown, "election: no leader"};
+constexpr KnownError kNoElectionLeader{Code::kUnknown, "election: no leader"};
 constexpr KnownError kNoCandidacy{Code::kUnknown, "\"leader\" field must be provided"};
 
 // --- Locks ---------------------------------------------------------------------------------------
@@ -83,7 +83,7 @@ rpc::Task<CallStatus> resign(Call& call, const pb::ResignRequest& request, pb::D
   co_return status;
 }
 
-// Leaves `leader.kv` unset if nobody is elected.
+// Leaves `leader.kv` unset if the election has no leader.
 rpc::Task<CallStatus> read_elected(Call& call, const pb::RangeRequest& first,
                                    pb::LeaderResponse& leader) {
   pb::RangeResponse found;
@@ -98,7 +98,7 @@ rpc::Task<CallStatus> show_elected(Call& call, const pb::LeaderRequest& request,
                                    pb::LeaderResponse& response) {
   const pb::RangeRequest first = first_in_queue(request.name());
   const CallStatus status = co_await read_elected(call, first, response);
-  if (status.ok() && !response.has_kv()) co_return kNobodyElected;
+  if (status.ok() && !response.has_kv()) co_return kNoElectionLeader;
   co_return status;
 }
 

@@ -86,7 +86,7 @@ class QueueEntry final {
   }
 
   const std::string key;
-  // Once it has entered: the header of the put, and the key's create revision.
+  // Set once the key is queued: the header of the put, and the key's create revision.
   pb::Header header;
   std::int64_t created = 0;
   // An older key was seen.
@@ -110,7 +110,7 @@ class QueueEntry final {
     return txn;
   }
 
-  // Repeats a put whose outcome is unknown, so that no key is left that nobody waits on.
+  // Repeats a put whose outcome is unknown, so that no orphaned key blocks the queue.
   rpc::Task<CallStatus> enter(pb::TxnRequest txn) {
     for (int attempt = 1;; ++attempt) {
       pb::TxnResponse response;
@@ -137,7 +137,7 @@ class QueueEntry final {
 };
 
 // A lease with very many keys ends before the last of them is deleted.
-rpc::Task<CallStatus> check_lease_lives(Call& call, std::int64_t lease, KnownError lost) {
+rpc::Task<CallStatus> check_lease_alive(Call& call, std::int64_t lease, KnownError lost) {
   auto get = call.services().getLease().getRequest();
   get.setId(static_cast<std::uint64_t>(lease));
   get.setWithoutKeys(true);
@@ -206,7 +206,7 @@ rpc::Task<CallStatus> contend(Call& call, const Contender& contender, pb::Campai
   for (Retry retry(call.shared, kQueueBackoff);;) {
     status = co_await wait_until_first(call, contender, *entry, *won.mutable_header());
     if (status.ok() && entry->waited) {
-      status = co_await check_lease_lives(call, lease, contender.lost);
+      status = co_await check_lease_alive(call, lease, contender.lost);
     }
     if (status.ok()) break;
     if (!wait_continues(call, status)) co_return status;

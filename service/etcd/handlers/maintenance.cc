@@ -16,8 +16,8 @@ namespace coord::service::etcd {
 
 namespace {
 
-// For calls that reach no service which is reserved for administrators. Asking for the log level is
-// such a call, and changes nothing.
+// Checks that the caller is an administrator, by reading the log level: only they may, and it
+// changes nothing.
 rpc::Task<CallStatus> require_administrator(Call& call) {
   const auto reply = co_await call.services().getMaintenance().logLevelRequest().send();
   if (!reply.hasFailure()) co_return CallStatus();
@@ -111,7 +111,7 @@ rpc::Task<CallStatus> report_status(Call& call, const pb::Empty&, pb::StatusResp
 }
 
 // --- Hashes --------------------------------------------------------------------------------------
-// Of this member's own keys at one revision, including those under `_coord/`. etcd also hashes the
+// Hashes this member's keys at one revision, including those under `_coord/`. etcd also hashes the
 // history, so only the values of Coord's members can be compared with each other.
 
 constexpr std::uint32_t kKeysPerHashPage = 500;

@@ -34,8 +34,8 @@ rpc::Task<bool> passes_barrier(Call& call, std::uint32_t deadline_ms) {
   co_return reply.getHealthy();
 }
 
-// `most`, or less, so that the response still reaches the client before its deadline.
-milliseconds spare_time(const Call& call, milliseconds most) {
+// Shortens a wait so that the response still reaches the client before its deadline.
+milliseconds wait_limit(const Call& call, milliseconds most) {
   return call.deadline ? std::min(most, milliseconds(call.deadline_ms() / 2 + 1)) : most;
 }
 
@@ -88,7 +88,7 @@ rpc::Task<void> await_urls(Call& call) {
   Shared& shared = call.shared;
   if (!shared.endpoint.has_leader()) co_return;
   if (!shared.urls_due) shared.urls_due = shared.now() + kUrlWait;
-  const Instant give_up = std::min(*shared.urls_due, shared.now() + spare_time(call, kUrlWait));
+  const Instant give_up = std::min(*shared.urls_due, shared.now() + wait_limit(call, kUrlWait));
   for (Retry retry(shared, Backoff(milliseconds(10), milliseconds(80)), give_up);
        !retry.expired();) {
     const auto reply = co_await call.services().getCluster().membersRequest().send();
@@ -248,7 +248,7 @@ rpc::Task<CallStatus> add_member(Call& call, const pb::MemberAddRequest& request
     auto promoting = promote_when_caught_up(call.shared, call.login, id).promise().fork();
     call.shared.detach(promoting.addBranch());
     auto waiting = promoting.addBranch().exclusiveJoin(
-        call.shared.timer().afterDelay(to_kj(spare_time(call, kPromotionWait))));
+        call.shared.timer().afterDelay(to_kj(wait_limit(call, kPromotionWait))));
     co_await kj::mv(waiting);
   }
   co_await fill_changed_members(call, response);
@@ -313,8 +313,8 @@ rpc::Task<CallStatus> promote_member(Call& call, const pb::MemberRef& request,
 }  // namespace
 
 rpc::Task<void> try_to_catch_up(Call& call) {
-  const auto patience = static_cast<std::uint32_t>(spare_time(call, seconds(1)).count());
-  if (call.shared.endpoint.has_leader()) co_await passes_barrier(call, patience);
+  const auto timeout = static_cast<std::uint32_t>(wait_limit(call, seconds(1)).count());
+  if (call.shared.endpoint.has_leader()) co_await passes_barrier(call, timeout);
 }
 
 rpc::Task<void> local_header(Call& call, pb::Header& header) {

@@ -18,7 +18,7 @@ namespace coord::service::etcd {
 
 namespace {
 
-// What an item takes beside its key and value: serialized, and as an object.
+// An item's size without its key and value: serialized, and as an object.
 constexpr std::size_t kSerializedItemBytes = 32;
 constexpr std::size_t kItemObjectBytes = 192;
 // A small response never waits for large ones.
@@ -153,8 +153,8 @@ rpc::Task<CallStatus> answer_range(Call& call, const pb::RangeRequest& request,
 
 rpc::Task<CallStatus> serve_range(Call& call) {
   // Short, because clients repeat a read, and another member may have a leader.
-  constexpr milliseconds kReadPatience{1000};
-  return serve_request(call, answer_range, kReadPatience, Delivery::kSend);
+  constexpr milliseconds kReadLeaderTimeout{1000};
+  return serve_request(call, answer_range, kReadLeaderTimeout, Delivery::kSend);
 }
 
 rpc::Task<CallStatus> read_range(Call& call, const pb::RangeRequest& request,
@@ -211,7 +211,7 @@ rpc::Task<CallStatus> RangeReader::count(const Keys& keys, Pages& pages,
                                   std::string(keys.range_end)};
     total = shared_.range_counts.count_from(scope, keys.key);
     if (!total) {
-      // Counts take turns, so many pages may wait here.
+      // Counts are queued, so many pages may wait here.
       CallStatus status = co_await make_room();
       if (status.ok()) status = co_await pages.count_rest();
       if (!status.ok()) co_return status;

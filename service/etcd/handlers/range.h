@@ -14,7 +14,7 @@ namespace coord::service::etcd {
 // The handler of KV.Range.
 rpc::Task<CallStatus> serve_range(Call& call);
 
-// What becomes of a response. A large one counts as memory in use until the client has read it, so
+// Who sends a response. A large one counts as memory in use until the client has read it, so
 // a handler leaves the sending to the function that built it.
 enum class Delivery { kReturn, kSend };
 

@@ -31,7 +31,7 @@ Weight weight_of_read(const Keys& keys, std::size_t values_returned) {
 }
 
 void add_weight(const pb::TxnRequest& txn, Weight& whole) {
-  // The result has the key that the first failed compare met.
+  // The result includes the key of the first failed compare.
   add_weight({.request_bytes = kOperationBytes, .values_returned = txn.compare().empty() ? 0u : 1u},
              whole);
   for (const pb::Compare& compare : txn.compare()) {
@@ -194,7 +194,7 @@ rpc::Task<CallStatus> answer_txn(Call& call, const pb::TxnRequest& request,
 }  // namespace
 
 rpc::Task<CallStatus> serve_txn(Call& call) {
-  return serve_request(call, answer_txn, kLeaderPatience, Delivery::kSend);
+  return serve_request(call, answer_txn, kLeaderTimeout, Delivery::kSend);
 }
 
 rpc::Task<CallStatus> run_txn(Call& call, const pb::TxnRequest& request,

@@ -19,7 +19,7 @@ using CreateWatch = pb::WatchRequest::Create;
 constexpr std::size_t kWatchRequestsMax = 256;
 constexpr std::size_t kWatchRequestBytesMax = 64 * limits::kKiB;
 // How long a create request is repeated while the member is busy.
-constexpr seconds kBusyPatience{30};
+constexpr seconds kBusyTimeout{30};
 // Further progress requests are merged with those that wait.
 constexpr std::size_t kProgressOwedMax = 16;
 // The interval of progress_notify that Kubernetes recommends; etcd's default is ten minutes.
@@ -162,7 +162,7 @@ rpc::Task<void> WatchStream::answer(Create create) {
   if (auto* opening = std::get_if<kj::Promise<Opened>>(&create.reply)) {
     reply.emplace(co_await kj::mv(*opening));
   }
-  const Instant give_up = call_.shared.now() + kBusyPatience;
+  const Instant give_up = call_.shared.now() + kBusyTimeout;
   while (reply && reply->hasFailure()) {
     auto waiting = await_admission(call_, decode(reply->getFailure()), give_up);
     const bool again = co_await std::move(waiting);

@@ -1,4 +1,4 @@
-// The life of a watch stream, and what it does with the service's batches.
+// A watch stream's lifecycle, and its handling of the service's batches.
 #include "service/etcd/handlers/watch_stream.h"
 
 #include <fmt/format.h>
@@ -93,7 +93,7 @@ rpc::Task<void> WatchStream::deliver_failure(schema::WatchBatch::Reader batch) {
   }
   for (const Number number : batch.getWatches()) {
     if (!watches_.contains(number)) continue;
-    // Waiting for the last fragment is no option: it is queued behind this batch.
+    // This cannot wait for the last fragment: it is queued behind this batch.
     const auto fragmenting = output_.fragmenting();
     if (fragmenting && fragmenting != watches_.at(number).id) co_return interrupt(error);
     co_await wait_for(number);

@@ -41,7 +41,7 @@ class WatchStream final {
 
  private:
   class Sink;
-  // The service's name for a watch. Unlike ids, numbers are not soon used again.
+  // Identifies a watch to the service. Unlike ids, numbers are not soon reused.
   using Number = std::uint32_t;
   using Opened = capnp::Response<schema::Watch::WatchResults>;
 
@@ -116,7 +116,7 @@ class WatchStream final {
   // A watch was announced after that request, and the answer may not cover it.
   bool progress_outdated_ = false;
 
-  rpc::Broadcast changed_;  // wakes the three activities when one may be able to go on
+  rpc::Broadcast changed_;  // wakes the three activities when one may be unblocked
   kj::Own<kj::PromiseFulfiller<CallStatus>> end_;
   bool ended_ = false;
   // Last: these use everything above.

@@ -17,14 +17,14 @@ namespace {
 constexpr seconds kAwaitMax{10};
 constexpr milliseconds kAwaitRetryDelay{100};
 
-// A session's relation to a lock or an election.
+// A session's state in a lock or an election: holding, queued, or neither.
 struct Claim {
   bool election = false;
   std::string name = {};
   std::uint64_t session = 0;
   std::uint64_t token = 0;                  // if held
   std::optional<std::uint64_t> ahead = {};  // if queued
-  std::uint64_t revision = 0;               // at which this was so
+  std::uint64_t revision = 0;               // of this state
 
   const char* noun() const { return election ? "election" : "lock"; }
 
@@ -96,7 +96,7 @@ rpc::Task<Response> send_for_revision(Exchange& exchange, SingleWrite& call,
   co_return at_revision(json.object().number("revision", revision), revision);
 }
 
-// Returns the response if that failed.
+// Returns the error response, if any.
 rpc::Task<std::optional<Response>> leave_queue(SingleWrite& call, Claim& claim) {
   auto cancel = call.write().initLockCancel();
   claim.write_name(cancel.initLock());

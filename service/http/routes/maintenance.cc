@@ -125,7 +125,7 @@ rpc::Task<Response> get_liveness(Exchange& exchange) {
   const bool verbose = exchange.arguments->flag("verbose");
   read_exclusions(*exchange.arguments);
   if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
-  // That this code runs is the check.
+  // Responding at all shows liveness.
   std::vector<Check> checks(1);
   checks.front().name = "event-loop";
   co_return health_response(checks, verbose);
@@ -146,7 +146,7 @@ rpc::Task<Response> get_metrics(Exchange& exchange) {
   if (exchange.routes == Routes::kMonitoring) {
     co_return Response(kMetricsType, metrics([](std::string_view) { return true; }));
   }
-  // Metrics are for those who may see the status, and name the prefixes that it shows them.
+  // Metrics need the right to read the status, and name only the prefixes in the caller's status.
   const auto reply = co_await exchange.services().getCluster().statusRequest().send();
   if (reply.hasFailure()) co_return reply.getFailure();
   std::set<std::string_view> shown;

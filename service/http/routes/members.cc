@@ -43,7 +43,7 @@ Result<schema::MemberInfo::Reader> find_member(const Result<MemberList>& list,
   return make_error(ErrorCode::kMemberNotFound, "there is no member {}", printable(name));
 }
 
-// Null if it is not wanted or, unless `wanted` is true, if no leader answers.
+// Null if `wanted` is false, or if it is unset and no leader answers.
 rpc::Task<Result<std::optional<ProgressReply>>> fetch_progress(const Exchange& exchange,
                                                                const MemberList& list,
                                                                std::optional<bool> wanted) {
@@ -58,7 +58,7 @@ rpc::Task<Result<std::optional<ProgressReply>>> fetch_progress(const Exchange& e
   co_return std::move(progress);
 }
 
-// The name of an enumerant, which a newer member may have more of.
+// The name of an enumerant. A newer member may send an unknown one.
 template <class Enum, std::size_t kSize>
 const char* name_of(Enum value, const std::array<const char*, kSize>& names) {
   return static_cast<std::size_t>(value) < kSize ? names[static_cast<std::size_t>(value)]
@@ -87,7 +87,7 @@ void write_member(JsonWriter& json, schema::MemberInfo::Reader member, std::uint
   }
 }
 
-// A leader that has just been confirmed by a majority is fresher than this member's belief.
+// A leader that has just been confirmed by a majority is more current than this member's view.
 std::uint64_t leader_of(const MemberList& list, const std::optional<ProgressReply>& progress) {
   return progress ? progress->getHeader().getMemberId() : list.getLeader();
 }

@@ -251,7 +251,7 @@ class LevelPage {
     if (!done_) query_.range.begin = *std::move(next);
   }
 
-  ReadQuery query_;  // its range is what has not been listed yet
+  ReadQuery query_;  // its range is the remainder
   const std::string prefix_;
   const std::string separator_;
   const std::size_t key_bytes_max_;

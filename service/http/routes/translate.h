@@ -70,7 +70,7 @@ void write_items(JsonWriter& json, std::string_view name,
 // Ends the writer's object, and adds the header Coord-Revision.
 Response at_revision(JsonWriter& json, std::uint64_t revision, unsigned status = 200);
 
-// Status 412, with what the key was found to be. `found` is empty if the key does not exist.
+// Status 412, with the key's current state. `found` is empty if the key does not exist.
 Response precondition_failed(schema::KeyValue::Reader found, std::uint64_t revision);
 
 // --- Writes ---

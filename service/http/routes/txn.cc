@@ -11,7 +11,7 @@ namespace coord::service::http {
 
 namespace {
 
-// What writing a transaction's results needs to know of its operations, because the results do not
+// The shape of a transaction's operations. Encoding the results needs it, because they do not
 // say whether a value is empty or was left out.
 struct TxnShape {
   struct Operation;

@@ -1,5 +1,4 @@
-#include "service/etcd/call.h"
-
+// etcd's calls with tokens and certificates.
 #include <gtest/gtest.h>
 
 #include <memory>
@@ -28,65 +27,6 @@ std::unique_ptr<TestCall> watch_app_key(TestClient& client) {
 bool delivers_event(TestCall& stream) {
   const auto response = stream.read<pb::WatchResponse>(seconds(1));
   return response && response->events_size() == 1;
-}
-
-// A connection whose logins at the services are counted.
-struct CountedLogins {
-  explicit CountedLogins(TestMember& member)
-      : shared({}, counting(member.api().endpoint())), logins(shared, {.address = "test:1"}) {}
-
-  Endpoint counting(Endpoint endpoint) {
-    endpoint.connect = [this, connect = endpoint.connect](ClientPeer peer) {
-      ++count;
-      return connect(std::move(peer));
-    };
-    return endpoint;
-  }
-
-  int count = 0;
-  Shared shared;
-  Logins logins;
-};
-
-TEST(Logins, ConcurrentCalls_ShareOneLogin_WhenTheFirstIsCancelled) {
-  TestCluster cluster(1);
-  CountedLogins connection(cluster.leader());
-  auto first = connection.logins.log_in("");
-  auto second = connection.logins.log_in("");
-  auto third = connection.logins.log_in("");
-  first = nullptr;
-  const LoginPtr login = *cluster.wait(kj::mv(second));
-  EXPECT_EQ(*cluster.wait(kj::mv(third)), login);
-  EXPECT_EQ(connection.logins.find(""), login);
-  EXPECT_EQ(connection.count, 1);
-}
-
-TEST(Logins, Login_IsKept_WhenAllItsCallsWereCancelled) {
-  TestCluster cluster(1);
-  CountedLogins connection(cluster.leader());
-  static_cast<void>(connection.logins.log_in(""));
-  cluster.run(milliseconds(5));
-  EXPECT_NE(connection.logins.find(""), nullptr);
-}
-
-TEST(Logins, UnusedLogins_AreDropped_AndThoseInUseAreLimited) {
-  TestCluster cluster(1);
-  CountedLogins connection(cluster.leader());
-  Logins& logins = connection.logins;
-  std::vector<LoginPtr> in_use = {*cluster.wait(logins.log_in("held"))};
-  const std::weak_ptr<frontend::Login> unused = *cluster.wait(logins.log_in("unused"));
-  for (std::size_t i = 0; i < Logins::kKept; ++i) {
-    EXPECT_TRUE(cluster.wait(logins.log_in("brief" + std::to_string(i))).ok());
-  }
-  EXPECT_TRUE(unused.expired());
-  EXPECT_EQ(logins.find("held"), in_use.front());
-
-  while (in_use.size() < Logins::kMax) {
-    in_use.push_back(*cluster.wait(logins.log_in(std::to_string(in_use.size()))));
-  }
-  EXPECT_EQ(cluster.wait(logins.log_in("more")).error().code, ErrorCode::kOverloaded);
-  in_use.pop_back();
-  EXPECT_TRUE(cluster.wait(logins.log_in("more")).ok());
 }
 
 TEST(Logins, Connection_CountsOnce_AndOnlyAfterAUserLoggedIn) {

@@ -1,0 +1,5 @@
+coord_test(
+  service_frontend_test
+  SOURCES logins_test.cc retry_test.cc
+  DEPS service_frontend test_api
+  LABELS unit)

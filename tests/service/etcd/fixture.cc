@@ -17,18 +17,17 @@ void TestCall::start(std::string_view path) {
 
 void TestCall::write(const Message& request) {
   requests_.push_back(request.SerializeAsString());
-  if (readable_.get() != nullptr) readable_->fulfill();
+  readable_.notify();
 }
 
 void TestCall::half_close() {
   half_closed_ = true;
-  if (readable_.get() != nullptr) readable_->fulfill();
+  readable_.notify();
 }
 
 void TestCall::set_stalled(bool stalled) {
   stalled_ = stalled;
-  if (stalled) return;
-  for (auto& waiter : std::exchange(draining_, {})) waiter->fulfill();
+  if (!stalled) drained_.notify();
 }
 
 CallStatus TestCall::finish() {
@@ -38,11 +37,7 @@ CallStatus TestCall::finish() {
 }
 
 rpc::Task<bool> TestCall::receive(Message& request) {
-  while (requests_.empty() && !half_closed_) {
-    auto pair = kj::newPromiseAndFulfiller<void>();
-    readable_ = kj::mv(pair.fulfiller);
-    co_await kj::mv(pair.promise);
-  }
+  while (requests_.empty() && !half_closed_) co_await readable_.wait();
   if (requests_.empty()) co_return false;
   EXPECT_TRUE(request.ParseFromString(requests_.front()));
   requests_.pop_front();
@@ -55,9 +50,7 @@ void TestCall::send(const Message& response) {
 
 kj::Promise<void> TestCall::drained() {
   if (!stalled_) return kj::READY_NOW;
-  auto pair = kj::newPromiseAndFulfiller<void>();
-  draining_.push_back(kj::mv(pair.fulfiller));
-  return kj::mv(pair.promise);
+  return drained_.wait();
 }
 
 bool TestCall::read_into(Message& response, milliseconds patience) {

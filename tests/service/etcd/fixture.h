@@ -9,7 +9,6 @@
 #include <string>
 #include <string_view>
 #include <utility>
-#include <vector>
 
 #include "service/etcd/call.h"
 #include "tests/service/api/cluster.h"
@@ -50,8 +49,8 @@ class TestCall final : public Call {
   std::deque<std::string> responses_;
   bool half_closed_ = false;
   bool stalled_ = false;
-  kj::Own<kj::PromiseFulfiller<void>> readable_;
-  std::vector<kj::Own<kj::PromiseFulfiller<void>>> draining_;
+  rpc::Signal readable_;
+  rpc::Broadcast drained_;
   std::optional<CallStatus> status_;
   kj::Promise<void> serving_ = nullptr;
 };

@@ -111,7 +111,8 @@ HttpTest::HttpTest(std::size_t members)
                .metrics = [](const auto&) { return "coord_up 1\n"; },
                .readiness = [this]() -> kj::Promise<std::vector<Check>> {
                  return std::vector<Check>{{"disk", Status::success()}, {"quorum", ready_}};
-               }}) {}
+               },
+               .backup_label = [](ClusterId) { return "coord-backup 1\n"; }}) {}
 
 std::unique_ptr<TestClient> HttpTest::connect(Routes routes) {
   return std::make_unique<TestClient>(cluster_, server_, routes);

@@ -249,6 +249,19 @@ TEST(Tree, NoSource_NamesAMachineSpecificPath) {
   EXPECT_EQ(join(check_sources(check_machine_paths)), "");
 }
 
+// CI builds with one version of Cap'n Proto, and would not notice that the other one breaks.
+TEST(Tree, OnlyKjCompat_DependsOnTheVersionOfCapnProto) {
+  for_each_source([&](const std::string& path) {
+    if (path == "schema/rpc/kj_compat.h" || path.starts_with("tests/lint/")) return;
+    const std::string text = read_file(kRoot / path);
+    for (const char* name : {"allowCancellation", "CAPNP_VERSION", "capnp::_::", "kj::_::"}) {
+      // Tests set KJ's log level, for which there is no other way.
+      if (path.starts_with("tests/") && name == std::string_view("kj::_::")) continue;
+      EXPECT_EQ(text.find(name), std::string::npos) << path << " uses " << name;
+    }
+  });
+}
+
 TEST(Tree, EveryHeader_IsGuarded) {
   for_each_source([&](const std::string& path) {
     if (path.ends_with(".h")) {

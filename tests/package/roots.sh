@@ -1,0 +1,49 @@
+# shellcheck shell=bash
+# Bare Debian systems in folders. The including script sets $log.
+
+say() { printf '== %s\n' "$*"; }
+fail() {
+  printf 'tests/package/%s: %s\n' "${0##*/}" "$*" >&2
+  exit 1
+}
+cannot_run() {
+  printf 'tests/package/%s: cannot run here: %s\n' "${0##*/}" "$*" >&2
+  exit 77
+}
+
+[ "$(id -u)" = 0 ] || cannot_run "it needs root, to install packages into another root directory"
+for program in debootstrap apt-get ip unshare; do
+  command -v $program >/dev/null || cannot_run "$program is missing (.ci/setup --with package --packages)"
+done
+unshare --mount --net --pid --fork --kill-child true 2>/dev/null ||
+  cannot_run "namespaces are not allowed here (unshare)"
+host_suite=$(sed -n 's/^VERSION_CODENAME=//p' /etc/os-release)
+
+# enter ROOT COMMAND...: runs COMMAND in a chroot and a PID namespace, so no process outlives it.
+# enter_alone: also in a network namespace that has only a loopback interface, which also answers 10.0.0.0/24.
+own=(--mount --pid --fork --kill-child)
+clean='env -i PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/root LC_ALL=C.UTF-8 DEBIAN_FRONTEND=noninteractive'
+# shellcheck disable=SC2016  # expanded by the inner shell
+go='mount -t proc proc "$1/proc" && root=$1 && shift && exec chroot "$root" '"$clean"' "$@"'
+enter() { unshare "${own[@]}" sh -c "$go" - "$@"; }
+enter_alone() { unshare "${own[@]}" --net sh -c "ip link set lo up && ip address add 10.0.0.1/24 dev lo && $go" - "$@"; }
+
+# The Debian repositories that apt is configured for, changed to SUITE: URI, suite and component, one per line.
+# shellcheck disable=SC2016  # apt-get's own variables
+repositories() {  # repositories SUITE
+  apt-get indextargets --format '$(REPO_URI) $(RELEASE) $(COMPONENT)' 'Created-By: Packages' \
+    'Origin: Debian' | sed -n "s/ $host_suite/ $1/p" | sort -u
+}
+
+# shellcheck disable=SC2154  # $log
+make_root() {  # make_root SUITE FOLDER
+  local mirror proxy=
+  mirror=$(repositories "$1" | awk -v suite="$1" '$2 == suite && $3 == "main" { print $1; exit }')
+  [ -n "$mirror" ] || cannot_run "apt has no mirror of Debian configured"
+  eval "$(apt-config shell proxy Acquire::http::Proxy)"
+  say "Creating a bare Debian $1 (cached for the next run)"
+  http_proxy=$proxy debootstrap --variant=minbase "$1" "$2" "$mirror" >>"$log" 2>&1 ||
+    cannot_run "debootstrap failed: $(tail -n 3 "$log")"
+  repositories "$1" | sed 's/^/deb /' >"$2/etc/apt/sources.list"
+  apt-config dump | grep -i '::proxy' >"$2/etc/apt/apt.conf.d/90proxy" || true
+}

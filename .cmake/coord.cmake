@@ -45,10 +45,14 @@ endfunction()
 
 # coord_fast_malloc(TARGET): links an allocator suited to many small messages, which makes coordd 10 to
 # 20% faster. Call it before linking other libraries: the first malloc wins. Sanitizers bring their own
-# allocator; without them, COORD_FAST_MALLOC is defined.
+# allocator. If it is linked, COORD_FAST_MALLOC is defined.
 function(coord_fast_malloc target)
-  if(NOT COORD_SANITIZE)
-    find_package(mimalloc REQUIRED)
+  if(COORD_SANITIZE)
+    return()
+  endif()
+  find_package(mimalloc REQUIRED)
+  # Debian 13's 3.0.1 hands out blocks that are still in use: coordd crashed in one start of four.
+  if(NOT mimalloc_VERSION MATCHES "^3\\.0($|\\.)")
     target_link_libraries(${target} PRIVATE mimalloc)
     target_compile_definitions(${target} PRIVATE COORD_FAST_MALLOC)
   endif()

@@ -18,7 +18,7 @@ from typing import Any
 from harness import BIN, Cluster, Member, eventually, free_port, skip
 
 try:
-    import hpack  # type: ignore[import]
+    import hpack
 except ImportError:
     skip("python3-h2 is not installed: run .ci/setup --with etcd --packages")
 

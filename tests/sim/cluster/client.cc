@@ -27,7 +27,7 @@ ClientHost::ClientHost(Context context, Host host, ClientOptions options)
   client_.emplace(internal::Access::client(engine));
 }
 
-ClientHost::~ClientHost() {
+ClientHost::~ClientHost() noexcept {
   engine()->detach();
 }
 

@@ -43,7 +43,7 @@ class ClientHost final : public Process {
   };
 
   ClientHost(Context context, Host host, ClientOptions options);
-  ~ClientHost() override;
+  ~ClientHost() noexcept override;
 
   // Runs a workload in the background. Call it after construction.
   void begin(kj::Promise<void> work) { work_.add(std::move(work)); }

@@ -15,7 +15,6 @@
 #include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
 #include "service/etcd/status.h"
-#include "service/replica/scheduler.h"
 
 namespace coord::service::etcd {
 

@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Any, Callable
 
 sys.dont_write_bytecode = True
-sys.path.insert(0, str(Path(__file__).resolve().parent.parent))
+ROOT = Path(__file__).resolve().parents[2]
+sys.path[:0] = [str(ROOT / "jepsen"), str(ROOT / "tests/support")]
 
 from judges import counters, holds, keys, leases, outcomes, watches  # noqa: E402
 from judges.history import Finding, History, Operation, parse  # noqa: E402

@@ -155,6 +155,17 @@ bool wants_json(const std::vector<std::string>& words) {
   return variable != nullptr && std::string_view(variable) == "json";
 }
 
+// CLI11 2.4 ignores a variable that fails its option's check, so COORDCTL_TLS=ture would mean no
+// TLS.
+void reject_ignored_variables(CLI::App& app) {
+  for (CLI::Option* option : app.get_options()) {
+    const char* value = std::getenv(option->get_envname().c_str());
+    if (option->count() > 0 || value == nullptr || *value == '\0') continue;
+    option->add_result(std::string(value));
+    option->run_callback();
+  }
+}
+
 // If the rejected value came from the environment, names the variable instead of the flag.
 std::string attribute_to_variable(const CLI::App& app, std::string message,
                                   const std::vector<std::string>& words) {
@@ -247,6 +258,7 @@ int run_command_line(int argc, const char* const* argv) {
     if (sorter.wants_help()) return print_help(sorter.command());
     globals.program = sorter.program();
     app.parse(std::vector<std::string>(words.rbegin(), words.rend()));
+    reject_ignored_variables(app);
   } catch (const CLI::ParseError& error) {
     return usage_error(sorter.command(), attribute_to_variable(app, error.what(), words),
                        wants_json(typed));

@@ -48,8 +48,6 @@ JsonWriter& JsonWriter::id(std::string_view name, std::uint64_t value) {
 }
 
 JsonWriter& JsonWriter::text(std::string_view name, std::string_view value) {
-  using enum JsonEscapes::NonAscii;
-  const auto mode = escapes_.non_ascii;
   begin_value(name);
   out_ += '"';
   std::size_t copied = 0;
@@ -60,13 +58,13 @@ JsonWriter& JsonWriter::text(std::string_view name, std::string_view value) {
       continue;
     }
     const Utf8Character next = decode_utf8(value.substr(i));
-    if (c >= 0x7f && (mode == kCopied || (mode == kValidated && next.valid))) {
+    if (c >= 0x7f && next.valid && !escapes_.ascii_only) {
       i += next.size;
       continue;
     }
     out_ += value.substr(copied, i - copied);
     escape(next.point);
-    i += mode == kEscaped ? next.size : 1;
+    i += escapes_.ascii_only ? next.size : 1;
     copied = i;
   }
   out_ += value.substr(copied);

@@ -11,15 +11,10 @@
 namespace coord {
 
 // The escapes in strings, where JSON leaves a choice. Each output keeps its own, because scripts
-// search it as text.
+// search it as text. Invalid UTF-8 always becomes \ufffd.
 struct JsonEscapes {
-  enum class NonAscii {
-    kCopied,
-    kValidated,  // each byte of invalid UTF-8 becomes \ufffd
-    kEscaped,    // as \uXXXX, and so is DEL; each invalid sequence becomes \ufffd
-  };
   std::string_view letters = "n";  // of "btnfr": written as \n instead of \u000a, and so on
-  NonAscii non_ascii = NonAscii::kValidated;
+  bool ascii_only = false;         // DEL and everything above it as \uXXXX
 };
 
 // Each function writes a field of an object or, with kItem as its name, an item of an array or the

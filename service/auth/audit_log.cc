@@ -41,7 +41,7 @@ std::string truncated(std::string_view text, std::size_t bytes_max) {
 
 // Pure ASCII, so that no text can end the line or control a terminal.
 JsonWriter begin_line(const AuditLog::Dependencies& deps, std::string_view event) {
-  JsonWriter json({.letters = "btnfr", .non_ascii = JsonEscapes::NonAscii::kEscaped});
+  JsonWriter json({.letters = "btnfr", .ascii_only = true});
   json.object().text("time", format_time(deps.clock.wall_ms()));
   json.text("member", deps.member_name()).text("event", event);
   return json;

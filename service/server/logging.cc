@@ -20,7 +20,7 @@ namespace coord::service {
 namespace {
 
 std::string json_string(std::string_view text) {
-  JsonWriter json({.letters = "", .non_ascii = JsonEscapes::NonAscii::kCopied});
+  JsonWriter json({.letters = ""});
   return json.text(JsonWriter::kItem, text).take();
 }
 

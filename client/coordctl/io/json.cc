@@ -2,8 +2,6 @@
 
 #include <fmt/format.h>
 
-#include <cstdlib>
-
 #include "raft/base/json_writer.h"
 
 namespace coord::ctl {
@@ -13,7 +11,7 @@ namespace {
 constexpr std::string_view kItem = JsonWriter::kItem;
 
 JsonWriter json_writer() {
-  return JsonWriter({.letters = "btnfr", .non_ascii = JsonEscapes::NonAscii::kCopied});
+  return JsonWriter({.letters = "btnfr"});
 }
 
 }  // namespace
@@ -35,12 +33,7 @@ Json::Json(const Object& members) {
 }
 
 Json Json::number(std::int64_t number) {
-  std::string text = JsonWriter().integer(kItem, number).take();
-  // As a double is printed with 15 significant digits, where those are enough: 1.2e15.
-  if (text.back() == '0' && std::abs(number) >= 1'000'000'000'000'000) {
-    text = fmt::format("{:.15g}e15", static_cast<double>(number) / 1e15);
-  }
-  return serialized(std::move(text));
+  return serialized(JsonWriter().integer(kItem, number).take());
 }
 
 Json Json::number(std::uint64_t number) {

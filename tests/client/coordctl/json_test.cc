@@ -23,7 +23,7 @@ TEST(Json, Integers_AreStrings_WhenADoubleWouldRoundThem) {
   EXPECT_EQ(Json::number(INT64_MIN).text(), R"("-9223372036854775808")");
   EXPECT_EQ(Json::number(std::int64_t{-9007199254740992}).text(), "-9007199254740992");
   EXPECT_EQ(Json::number(std::uint64_t{1234567890123}).text(), "1234567890123");
-  EXPECT_EQ(Json::number(std::int64_t{-1'200'000'000'000'000}).text(), "-1.2e15");
+  EXPECT_EQ(Json::number(std::int64_t{-1'200'000'000'000'000}).text(), "-1200000000000000");
 }
 
 TEST(Json, Bytes_AreBase64_WhenNotUtf8) {

@@ -11,8 +11,6 @@
 namespace coord {
 namespace {
 
-using enum JsonEscapes::NonAscii;
-
 std::string json_of(std::string_view text, JsonEscapes escapes) {
   return JsonWriter(escapes).text(JsonWriter::kItem, text).take();
 }
@@ -35,7 +33,7 @@ TEST(JsonWriter, AnyBytes_AreWrittenAsTheLibraryDoes) {
   for (int i = 0; i < 50'000; ++i) {
     std::string bytes(prng.below(6), ' ');
     for (char& c : bytes) c = kBytes[prng.below(kBytes.size())];
-    ASSERT_EQ(json_of(bytes, {.letters = "btnfr", .non_ascii = kEscaped}),
+    ASSERT_EQ(json_of(bytes, {.letters = "btnfr", .ascii_only = true}),
               Library(bytes).dump(-1, ' ', true, Library::error_handler_t::replace));
     ASSERT_EQ(Library::parse(json_of(bytes, {})) == bytes, is_utf8(bytes));
   }
@@ -44,8 +42,7 @@ TEST(JsonWriter, AnyBytes_AreWrittenAsTheLibraryDoes) {
 TEST(JsonWriter, Escapes_AreAsChosen) {
   constexpr std::string_view kText = "\t\n\x7fé\xe2\x82";
   EXPECT_EQ(json_of(kText, {}), "\"\\u0009\\n\x7fé\\ufffd\\ufffd\"");
-  EXPECT_EQ(json_of(kText, {.letters = "", .non_ascii = kCopied}),
-            "\"\\u0009\\u000a\x7fé\xe2\x82\"");
+  EXPECT_EQ(json_of(kText, {.letters = ""}), "\"\\u0009\\u000a\x7fé\\ufffd\\ufffd\"");
 }
 
 TEST(Time, IsReadAsRfc3339) {

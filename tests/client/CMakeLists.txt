@@ -1,6 +1,6 @@
-# Tests of the client library.
-coord_test_library(client_test_support SOURCES fake_access.cc fake_cluster.cc simulated_client.cc
-                   DEPS coord GTest::gtest)
+# Tests of the client library, against the real services behind scripted faults.
+coord_test_library(client_test_support SOURCES cluster.cc faults.cc simulated_client.cc
+                   DEPS coord test_api)
 
 coord_test(client_test SOURCES calls_test.cc discovery_test.cc membership_test.cc one_cluster_test.cc
                               write_test.cc lock_test.cc login_test.cc watch_test.cc

@@ -1,7 +1,7 @@
 // The retry loop of unbatched calls: reported outcomes, and the deadline of each attempt.
 #include "tests/client/simulated_client.h"
 
-namespace coord::fake {
+namespace coord::scripted {
 namespace {
 
 class CallsTest : public SimulatedClientTest {
@@ -19,39 +19,40 @@ class CallsTest : public SimulatedClientTest {
     EXPECT_EQ(result.error().outcome, outcome) << result.error().message;
   }
 
-  Compaction& compaction = cluster.compaction;
+  Script& compaction = cluster.on(capnp::typeId<schema::Maintenance::CompactParams>());
 };
 
 TEST_F(CallsTest, UnfinishedCompaction_IsUnknown_WithTheLeadersMessage) {
-  compaction.faults = {Fault::kApplyThenUnknown, Fault::kStall};
+  compaction.next = {apply_then_unknown(ErrorCode::kDeadlineExceeded, "not committed in time"),
+                     kStall};
   const auto compacted = compact();
   expect_failure(compacted, ErrorCode::kDeadlineExceeded, Outcome::kUnknown);
   EXPECT_EQ(compacted.error().message, "not committed in time");
 }
 
 TEST_F(CallsTest, ChangeThatIsNeverAnswered_IsUnknown) {
-  compaction.faults = {Fault::kStall};
+  compaction.next = {kStall};
   expect_failure(compact(), ErrorCode::kDeadlineExceeded, Outcome::kUnknown);
-  compaction.faults = std::deque<Fault>(1000, Fault::kDropBefore);
+  compaction.always = kDropBefore;
   EXPECT_EQ(compact().error().outcome, Outcome::kUnknown);
-  for (std::size_t i = 0; i < cluster.size(); ++i) member(i).renews = false;
+  cluster.on(kRenew).always = kStall;
   EXPECT_EQ(renew().error().outcome, Outcome::kUnknown);
 }
 
 TEST_F(CallsTest, RefusalAfterALostAnswer_LeavesTheOutcomeUnknown) {
-  compaction.faults = std::deque<Fault>(1000, Fault::kNoQuorum);
-  compaction.faults.front() = Fault::kApplyThenDrop;
+  compaction.always = refuse(ErrorCode::kNoQuorum);
+  compaction.next = {kApplyThenDrop};
   expect_failure(compact(), ErrorCode::kNoQuorum, Outcome::kUnknown);
 }
 
 TEST_F(CallsTest, RefusalsAlone_AreNotApplied) {
-  cluster.elect(nullptr);
+  cluster.lose_quorum();
   expect_failure(compact(), ErrorCode::kNoQuorum, Outcome::kNotApplied);
   expect_failure(renew(), ErrorCode::kNoQuorum, Outcome::kNotApplied);
 }
 
 TEST_F(CallsTest, ReadOnlyCall_IsNotApplied_WhenItTimesOut) {
-  for (std::size_t i = 0; i < cluster.size(); ++i) member(i).stopped = true;
+  for (std::size_t i = 0; i < 3; ++i) member(i).stopped = true;
   const auto members = perform(op::Members{.timeout = milliseconds(2000)});
   ASSERT_FALSE(members.ok());
   EXPECT_EQ(members.error().outcome, Outcome::kNotApplied);
@@ -59,9 +60,9 @@ TEST_F(CallsTest, ReadOnlyCall_IsNotApplied_WhenItTimesOut) {
 
 TEST_F(CallsTest, Timeout_IsReportedAsNoQuorum_WhenThereIsNoLeader) {
   ASSERT_TRUE(put("a", "1").ok());
-  compaction.faults = std::deque<Fault>(1000, Fault::kStall);
-  compaction.faults.front() = Fault::kNoQuorum;
-  cluster.elect(nullptr);
+  compaction.always = kStall;
+  compaction.next = {refuse(ErrorCode::kNoQuorum)};
+  cluster.lose_quorum();
   const auto refused = compact();
   ASSERT_FALSE(refused.ok());
   EXPECT_EQ(refused.error().code, ErrorCode::kNoQuorum) << refused.error().message;
@@ -78,16 +79,20 @@ TEST_F(CallsTest, LockError_NamesEveryEndpoint_WhenAllAreDown) {
 }
 
 TEST_F(CallsTest, Retry_HasADeadlineShorterThanTheRemainingTime) {
-  cluster.elect(nullptr);
+  std::vector<std::uint32_t> deadlines_ms;
+  compaction.observe = [&](Reader request, Reader) {
+    deadlines_ms.push_back(request.get("deadlineMs").as<std::uint32_t>());
+  };
+  cluster.lose_quorum();
   std::optional<Result<Revision>> compacted;
   client().async_compact(Revision(1), milliseconds(2000), into(compacted));
   pass(milliseconds(1000));
-  cluster.elect(&member(0));
+  cluster.elect(0);
   ASSERT_TRUE(wait(compacted).ok());
-  ASSERT_GT(compaction.deadlines_ms.size(), 1u);
-  EXPECT_LE(compaction.deadlines_ms.front(), 1500u);
-  EXPECT_LE(compaction.deadlines_ms.back(), 750u);
+  ASSERT_GT(deadlines_ms.size(), 1u);
+  EXPECT_LE(deadlines_ms.front(), 1500u);
+  EXPECT_LE(deadlines_ms.back(), 750u);
 }
 
 }  // namespace
-}  // namespace coord::fake
+}  // namespace coord::scripted

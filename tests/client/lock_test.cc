@@ -1,24 +1,42 @@
 // Locks and sessions: acquiring, releasing, and when a holder detects a loss.
 #include "tests/client/simulated_client.h"
 
-namespace coord::fake {
+namespace coord::scripted {
 namespace {
 
 using std::chrono::milliseconds;
 using std::chrono::seconds;
+namespace commands = service::commands;
+
+const service::LockName kL{.name = "l"};
 
 class LockTest : public SimulatedClientTest {
  protected:
-  LockTest() { options.session_ttl = seconds(3); }
+  LockTest() {
+    options.session_ttl = seconds(3);
+    cluster.on(kWrite).observe = [this](Reader request, Reader) {
+      for (const auto write : request.as<schema::Kv::WriteParams>().getWrites()) {
+        if (write.isLeaseRevoke()) revoked_.insert(write.getLeaseRevoke());
+      }
+    };
+  }
 
-  void refuse_renewals() {
-    for (std::size_t i = 0; i < 3; ++i) {
-      member(i).renewal_error = make_error(ErrorCode::kPermissionDenied, "the right was revoked");
-    }
+  void refuse_renewals() { renewals.always = refuse(ErrorCode::kPermissionDenied); }
+  // By the client, rather than expired.
+  bool is_revoked(const Session& session) const { return revoked_.contains(session.id().value()); }
+  service::LockRecord record(const service::LockName& name) {
+    return cluster.state().lock(name).value_or(service::LockRecord());
   }
-  bool is_revoked(const Session& session) const {
-    return !cluster.state.sessions.contains(session.id().value());
+  // The holders and waiters of the lock "l".
+  std::size_t claims() { return record(kL).holders.size() + record(kL).waiters.size(); }
+  void break_lock(const service::LockName& name) {
+    cluster.write(commands::break_hold(name, record(name).holders.at(0).token.value()));
   }
+
+  Script& renewals = cluster.on(kRenew);
+
+ private:
+  std::set<std::uint64_t> revoked_;
 };
 
 TEST_F(LockTest, Lock_IsReleased_WhenDestroyed) {
@@ -26,11 +44,11 @@ TEST_F(LockTest, Lock_IsReleased_WhenDestroyed) {
     auto held = lock("l");
     ASSERT_TRUE(held.ok()) << held.error().message;
     EXPECT_TRUE(held->held());
-    EXPECT_EQ(held->token().value(), cluster.state.locks["l"].token);
-    EXPECT_EQ(cluster.state.locks["l"].queue.size(), 1u);
+    EXPECT_EQ(held->token(), record(kL).holders.at(0).token);
+    EXPECT_EQ(claims(), 1u);
   }
   settle();
-  EXPECT_TRUE(cluster.state.locks["l"].queue.empty());
+  EXPECT_EQ(claims(), 0u);
 }
 
 TEST_F(LockTest, SecondAcquireInOneClient_WaitsForTheFirst) {
@@ -61,7 +79,7 @@ TEST_F(LockTest, TryAndTimedAcquire_ReturnBusy_AndLeaveTheQueue) {
   ASSERT_FALSE(timed.ok());
   EXPECT_EQ(timed.error().code, ErrorCode::kLockBusy);
   EXPECT_EQ(now() - begin, milliseconds(1500));
-  EXPECT_EQ(cluster.state.locks["l"].queue.size(), 1u);
+  EXPECT_EQ(claims(), 1u);
 }
 
 TEST_F(LockTest, Lock_StaysHeld_WhileRenewalsSucceed) {
@@ -70,13 +88,13 @@ TEST_F(LockTest, Lock_StaysHeld_WhileRenewalsSucceed) {
   pass(seconds(60));
   EXPECT_TRUE(held->held());
   EXPECT_FALSE(held->stop_token().stop_requested());
-  EXPECT_GE(cluster.state.renewals, 75u);
+  EXPECT_GE(renewals.calls, 75u);
 }
 
 TEST_F(LockTest, SessionRemaining_CountsDown_WithoutRenewals) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
-  for (std::size_t i = 0; i < 3; ++i) member(i).renews = false;
+  renewals.always = kStall;
   const milliseconds remaining = held->session().remaining();
   EXPECT_GT(remaining, seconds(2));
   EXPECT_LT(remaining, seconds(3));
@@ -91,7 +109,7 @@ TEST_F(LockTest, Loss_IsReported_BeforeTheLeaseCanExpire) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
   pass(milliseconds(2500));  // three renewals; the last was sent 250 ms ago
-  for (std::size_t i = 0; i < 3; ++i) member(i).renews = false;
+  renewals.always = kStall;
   // On the server the lease lasts at least one TTL from then.
   const Instant last_sent = now() - milliseconds(250);
   pass_until([&] { return held->stop_token().stop_requested(); });
@@ -111,18 +129,17 @@ TEST_F(LockTest, Loss_IsReportedBeforeTheNextGrant_DespiteClockDrift) {
     SCOPED_TRACE(rate.there);
     auto held = lock("l");
     ASSERT_TRUE(held.ok()) << held.error().message;
-    const std::uint64_t session = held->session().id().value();
-    const std::uint64_t renewals = cluster.state.renewals;
-    ASSERT_TRUE(pass_until([&] { return cluster.state.renewals > renewals + 2; }));
+    const std::size_t before = renewals.calls;
+    ASSERT_TRUE(pass_until([&] { return renewals.calls > before + 2; }));
     const Instant renewed = now();
-    for (std::size_t i = 0; i < 3; ++i) member(i).renews = false;
+    renewals.always = kStall;
     pass(Duration(seconds(3)) * rate.here / rate.there);
     EXPECT_GE((now() - renewed) * rate.there / rate.here, seconds(3) - nanoseconds(2));
     // held() reads the clock itself and does not depend on the I/O thread.
     EXPECT_FALSE(held->held());
     EXPECT_TRUE(held->stop_token().stop_requested());
-    cluster.state.end_session(session);
-    for (std::size_t i = 0; i < 3; ++i) member(i).renews = true;
+    end_session(held->session().id());
+    renewals.always.reset();
   }
 }
 
@@ -135,7 +152,7 @@ TEST_F(LockTest, Lock_SurvivesALostRenewal_EvenWithAShortTtl) {
     auto held = lock("l");
     ASSERT_TRUE(held.ok()) << held.error().message;
     for (int i = 0; i < 10; ++i) {
-      member(0).renewals_to_ignore = 1;
+      renewals.next = {kStall};
       pass(options.session_ttl);
     }
     EXPECT_TRUE(held->held());
@@ -177,7 +194,7 @@ TEST_F(LockTest, LostLock_IsNotResurrected_ByALateRenewal) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
   pass(milliseconds(900));
-  freeze(milliseconds(4000));  // the fake server does not expire the lease
+  freeze(milliseconds(4000));  // the lease has not expired by the cluster's clock
   pass(seconds(10));
   EXPECT_FALSE(held->held());
   EXPECT_TRUE(held->stop_token().stop_requested());
@@ -186,7 +203,7 @@ TEST_F(LockTest, LostLock_IsNotResurrected_ByALateRenewal) {
 TEST_F(LockTest, Lock_IsLost_WhenAServerReportsExpiry) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
-  cluster.state.end_session(cluster.state.sessions.begin()->first);
+  end_session(held->session().id());
   ASSERT_TRUE(pass_until([&] { return held->stop_token().stop_requested(); }, milliseconds(1001)));
   EXPECT_FALSE(held->held());
   // The next lock is in a new session.
@@ -195,7 +212,6 @@ TEST_F(LockTest, Lock_IsLost_WhenAServerReportsExpiry) {
   EXPECT_TRUE(again->held());
 }
 
-// The fake never expires a lease by itself.
 TEST_F(LockTest, RefusedSession_IsRevoked_OnlyWhenAllItsHoldersHaveStopped) {
   auto released = lock("released");
   auto destroyed = lock("destroyed");
@@ -228,7 +244,7 @@ TEST_F(LockTest, RefusedSession_KeepsItsKeys_ForTheTimeThatItReported) {
 TEST_F(LockTest, SessionLostByTheClock_IsLeftToExpire_WhileItsHolderRuns) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
-  for (std::size_t i = 0; i < 3; ++i) member(i).renews = false;
+  renewals.always = kStall;
   pass(seconds(60));
   EXPECT_FALSE(held->held());
   EXPECT_FALSE(is_revoked(held->session()));
@@ -250,7 +266,7 @@ TEST_F(LockTest, Session_CanCampaignAgain_WhenProclaimNoticedTheBreak) {
   ASSERT_TRUE(session.ok());
   auto first = perform(op::Campaign{"e", "me", {.session = *session}});
   ASSERT_TRUE(first.ok());
-  cluster.state.break_lock("e");
+  break_lock(commands::election("e"));
   std::optional<Status> answer;
   first->async_proclaim("still me", into(answer));
   EXPECT_FALSE(wait(answer).ok());
@@ -264,7 +280,7 @@ TEST_F(LockTest, BrokenLock_IsNoticedAtOnce) {
     auto held = lock("l");
     ASSERT_TRUE(held.ok());
     pass(age);
-    cluster.state.break_lock("l");
+    break_lock(kL);
     ASSERT_TRUE(pass_until([&] { return held->stop_token().stop_requested(); }, milliseconds(110)));
   }
 }
@@ -273,7 +289,7 @@ TEST_F(LockTest, RevokedSession_LosesItsLock_AndTheNextLockUsesANewSession) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
   pass(milliseconds(300));
-  cluster.state.end_session(held->session().id().value());
+  end_session(held->session().id());
   ASSERT_TRUE(pass_until([&] { return !held->held(); }, milliseconds(10)));
   auto again = lock("l");
   ASSERT_TRUE(again.ok()) << again.error().message;
@@ -281,12 +297,14 @@ TEST_F(LockTest, RevokedSession_LosesItsLock_AndTheNextLockUsesANewSession) {
 }
 
 TEST_F(LockTest, BrokenLock_AtAnOlderServer_IsNoticedByPolling) {
-  cluster.state.holders_may_wait = false;
+  // The first release ignores heldToken.
+  Script& polls = cluster.on(capnp::typeId<schema::Lock::AwaitParams>());
+  polls.always = Fault{.edit_request = [](Builder request) { request.clear("heldToken"); }};
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
   pass(seconds(3));
-  EXPECT_LE(cluster.state.lock_polls, 5u);
-  cluster.state.break_lock("l");
+  EXPECT_LE(polls.calls, 5u);
+  break_lock(kL);
   ASSERT_TRUE(pass_until([&] { return held->stop_token().stop_requested(); }, milliseconds(1001)));
   EXPECT_FALSE(held->held());
   EXPECT_TRUE(held->session().alive());
@@ -295,28 +313,29 @@ TEST_F(LockTest, BrokenLock_AtAnOlderServer_IsNoticedByPolling) {
 TEST_F(LockTest, AcquireInDoubt_IsRolledBack) {
   ASSERT_TRUE(put("a", "1").ok());
   // The lock is granted, but the response is lost and there is no leader until the call times out.
-  member(0).faults = {Fault::kApplyThenDrop};
+  member(0).on(kWrite).next = {kApplyThenStall};
   std::optional<Result<Lock>> answer;
   client().async_lock("l", {.timeout = milliseconds(500)}, into(answer));
   settle();
-  cluster.elect(nullptr);
+  cluster.lose_quorum();
+  member(0).cut();
   auto result = wait(answer);
   ASSERT_FALSE(result.ok());
   EXPECT_EQ(result.error().outcome, Outcome::kUnknown);
-  cluster.elect(&member(1));
-  ASSERT_TRUE(pass_until([&] { return cluster.state.locks["l"].queue.empty(); }, seconds(8)));
+  cluster.elect(1);
+  ASSERT_TRUE(pass_until([&] { return claims() == 0; }, seconds(8)));
   EXPECT_TRUE(lock("l").ok());
 }
 
 TEST_F(LockTest, ReleaseInDoubt_IsRetried) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
-  cluster.elect(nullptr);
+  cluster.lose_quorum();
   std::optional<Status> answer;
   held->async_release(into(answer));
   pass_until([&] { return answer.has_value(); });
-  cluster.elect(&member(1));
-  ASSERT_TRUE(pass_until([&] { return cluster.state.locks["l"].queue.empty(); }, seconds(8)));
+  cluster.elect(1);
+  ASSERT_TRUE(pass_until([&] { return claims() == 0; }, seconds(8)));
 }
 
 TEST_F(LockTest, GuardedWrite_WithAnOldToken_IsRefused) {
@@ -324,7 +343,7 @@ TEST_F(LockTest, GuardedWrite_WithAnOldToken_IsRefused) {
   ASSERT_TRUE(held.ok());
   const Guard guard = held->guard();
   EXPECT_TRUE(put("a", "1", {.guard = guard}).ok());
-  cluster.state.break_lock("l");
+  break_lock(kL);
   auto result = put("a", "2", {.guard = guard});
   ASSERT_FALSE(result.ok());
   EXPECT_EQ(result.error().code, ErrorCode::kStaleToken);
@@ -339,11 +358,11 @@ TEST_F(LockTest, Guard_RejectsEveryWrite_WhenNoLockIsHeld) {
   std::optional<Status> answer;
   released->async_release(into(answer));
   ASSERT_TRUE(wait(answer).ok());
-  cluster.state.break_lock("lost");
+  break_lock(commands::lock("lost"));
   ASSERT_TRUE(pass_until([&] { return lost->stop_token().stop_requested(); }));
   EXPECT_TRUE(put("a", "1", {.guard = taken.guard()}).ok());
 
-  const std::size_t writes = member(0).writes;
+  const std::size_t writes = member(0).on(kWrite).calls;
   for (const Guard& guard : {Lock().guard(), Leadership().guard(), released->guard(),
                              moved->guard(), lost->guard(), Guard{.lock = {.name = "l"}}}) {
     SCOPED_TRACE(guard.lock.name);
@@ -356,7 +375,7 @@ TEST_F(LockTest, Guard_RejectsEveryWrite_WhenNoLockIsHeld) {
     EXPECT_TRUE(refused(perform(op::Cas{"a", Expect::value("1"), "2", {.guard = guard}})));
     EXPECT_TRUE(refused(perform(op::Transact{Txn(), {.guard = guard}})));
   }
-  EXPECT_EQ(member(0).writes, writes);
+  EXPECT_EQ(member(0).on(kWrite).calls, writes);
   EXPECT_TRUE(put("a", "3", {.guard = Guard()}).ok());
 }
 
@@ -368,7 +387,7 @@ TEST_F(LockTest, WaitingAcquire_SurvivesTheLossOfItsMember) {
   pass(milliseconds(100));
   member(0).up = false;
   member(0).cut();
-  cluster.elect(&member(1));
+  cluster.elect(1);
   pass(milliseconds(100));
   EXPECT_FALSE(second.has_value());
   std::optional<Status> released;
@@ -389,7 +408,7 @@ TEST_F(LockTest, Wait_IsCancelled_WhenStopIsRequested) {
   settle();
   ASSERT_TRUE(second.has_value());
   EXPECT_EQ(second->error().code, ErrorCode::kCancelled);
-  EXPECT_EQ(cluster.state.locks["l"].queue.size(), 1u);
+  EXPECT_EQ(claims(), 1u);
 }
 
 TEST_F(LockTest, ClosedClient_LosesItsLocks) {
@@ -418,23 +437,20 @@ TEST_F(LockTest, Observer_RetriesTheLeaderLookup_AfterItFailed) {
   EXPECT_FALSE(first->has_value());
   next.reset();
   observer.async_next(into(next));
-  cluster.elect(nullptr);
-  cluster.state.locks["e"] = {.queue = {7}, .token = 5};
-  capnp::MallocMessageBuilder message;
-  auto write = message.initRoot<schema::Write>();
-  write.initPut().setKey(kj::StringPtr("_coord/election/e").asBytes());
-  capnp::MallocMessageBuilder result;
-  cluster.state.apply(write, result.initRoot<schema::WriteResult>());
+  Script& lookups = cluster.on(capnp::typeId<schema::Lock::ShowParams>());
+  lookups.always = refuse(ErrorCode::kNoQuorum);
+  cluster.write(commands::grant(7, {.ttl_ms = 60'000}));
+  cluster.write(commands::acquire(commands::election("e"), 7));
   const auto failed = wait(next);
   ASSERT_FALSE(failed.ok());
   EXPECT_EQ(failed.error().code, ErrorCode::kNoQuorum);
-  cluster.elect(&member(0));
+  lookups.always.reset();
   next.reset();
   observer.async_next(into(next));
   const auto received = wait(next);
   ASSERT_TRUE(received.ok()) << received.error().message;
   ASSERT_TRUE(received->has_value());
-  EXPECT_EQ((*received)->token, LockToken(5));
+  EXPECT_EQ((*received)->token, record(commands::election("e")).holders.at(0).token);
 }
 
 TEST_F(LockTest, Observer_CancelsAPendingNext_WhenDestroyed) {
@@ -466,4 +482,4 @@ TEST_F(LockTest, Observer_CancelsAPendingNext_WhenDestroyed) {
 }
 
 }  // namespace
-}  // namespace coord::fake
+}  // namespace coord::scripted

@@ -1,30 +1,58 @@
 // Logins, tokens, refusals and quotas, as the application sees them.
+#include <gmock/gmock.h>
+
 #include <cstdlib>
 #include <string>
 #include <vector>
 
+#include "service/state/access_control.h"
 #include "tests/client/simulated_client.h"
 
-namespace coord::fake {
+namespace coord::scripted {
 namespace {
 
+using ::testing::HasSubstr;
 using AuthKind = op::ChangeAuth::Kind;
 
-class LoginTest : public SimulatedClientTest {
+constexpr milliseconds kTokenTtl{9000};
+constexpr Method kChangeAuth = capnp::typeId<schema::Auth::ChangeParams>();
+
+// The client has the password of "ada", who does not exist yet. Access control is off.
+class OpenClusterTest : public SimulatedClientTest {
  protected:
-  LoginTest() {
-    access.enabled = true;
-    access.passwords = {{"ada", "secret"}};
+  explicit OpenClusterTest(std::uint64_t operations_per_second = 0)
+      : SimulatedClientTest({.configure = [operations_per_second](service::ApiOptions& api) {
+          api.token_ttl = kTokenTtl;
+          api.limits.clients.client_operations_per_second = operations_per_second;
+        }}) {
     options.user = "ada";
-    options.password = "secret";
+    options.password = "secret of ada";
+    cluster.on(kLogin).observe = [this](Reader request, Reader response) {
+      password_logins += request.as<schema::Coord::LoginParams>().getCredentials().isPassword();
+      failed_logins += response.has("failure");
+    };
   }
 
+  void add_administrator(const std::string& user) {
+    EXPECT_EQ(cluster.admin().add_user(user), "ok");
+    EXPECT_EQ(cluster.admin().grant(user, "admin"), "ok");
+  }
+  void enable() {
+    for (const char* user : {"root", "ada"}) add_administrator(user);
+    EXPECT_EQ(cluster.admin().enable(), "ok");
+  }
+  void disable() {
+    EXPECT_EQ(cluster.admin().change([](auto change) { change.setDisable(); }), "ok");
+  }
+  // This ends the user's tokens, even if the password is the same.
+  void set_password(const std::string& password) {
+    EXPECT_EQ(cluster.admin().set_password("ada", password), "ok");
+  }
+  void evict_tokens() { set_password("secret of ada"); }
+  std::size_t tokens() { return cluster.state().access().token_count(); }
   void forget_credentials() {
     options.user = {};
     options.password = {};
-  }
-  void restart_all() {
-    for (std::size_t i = 0; i < cluster.size(); ++i) member(i).cut();
   }
   // Expects a put to fail well before its timeout, and returns the message.
   std::string expect_quick_failure(ErrorCode code) {
@@ -55,40 +83,44 @@ class LoginTest : public SimulatedClientTest {
   }
   // Starts the puts 0 to count - 1 at once, and expects each to be applied once and in order.
   void expect_puts_in_order(std::size_t count) {
-    cluster.state.applied.clear();
     std::vector<std::optional<Result<PutResult>>> results(count);
-    std::vector<std::string> expected;
+    std::vector<std::string> expected = applied();
     for (std::size_t i = 0; i < count; ++i) {
       client().async_put("k", std::to_string(i), into(results[i]));
-      expected.push_back("put k=" + std::to_string(i));
+      expected.push_back("k=" + std::to_string(i));
     }
     for (auto& result : results) EXPECT_TRUE(wait(result).ok());
-    EXPECT_EQ(cluster.state.applied, expected);
+    EXPECT_EQ(applied(), expected);
   }
   static Error overloaded(const char* message) {
     return {.code = ErrorCode::kOverloaded, .message = message, .retry_after = seconds(1)};
   }
 
-  AccessControl& access = cluster.access;
+  std::size_t password_logins = 0;  // including failed ones
+  std::size_t failed_logins = 0;
   std::vector<std::string> seen;
   std::optional<Error> watch_error;
+};
+
+class LoginTest : public OpenClusterTest {
+ protected:
+  LoginTest() { enable(); }
 };
 
 // ---- Passwords and tokens
 
 TEST_F(LoginTest, Password_IsSentOnce_AcrossConnectionsRestartsAndManyTtls) {
-  access.token_ttl = seconds(9);
   ASSERT_TRUE(put("a", "1").ok());
-  restart_all();
-  cluster.elect(&member(1));
+  cluster.cut_all();
+  cluster.elect(1);
   pass(seconds(40));
   ASSERT_TRUE(put("a", "2").ok());
-  EXPECT_EQ(access.password_logins, 1u);
-  EXPECT_EQ(access.failed_logins, 0u);
+  EXPECT_EQ(password_logins, 1u);
+  EXPECT_EQ(failed_logins, 0u);
 }
 
 TEST_F(LoginTest, Login_IsNotDelayed_WhenAMemberHangs) {
-  cluster.elect(&member(2));
+  cluster.elect(2);
   member(0).mute = member(1).mute = true;
   const Instant start = now();
   ASSERT_TRUE(put("a", "1").ok());
@@ -96,25 +128,25 @@ TEST_F(LoginTest, Login_IsNotDelayed_WhenAMemberHangs) {
 }
 
 TEST_F(LoginTest, Login_SucceedsElsewhere_WhenAMemberHangsAfterReceivingThePassword) {
-  cluster.elect(&member(2));
+  cluster.elect(2);
   member(0).stopped = member(1).stopped = true;
   EXPECT_TRUE(put("a", "1").ok());
 }
 
 TEST_F(LoginTest, Writes_ApplyOnceAndInOrder_WhenTheTokenIsEvicted) {
   ASSERT_TRUE(put("a", "1").ok());
-  access.tokens.clear();
+  evict_tokens();
   expect_puts_in_order(200);
-  EXPECT_EQ(access.password_logins, 2u);
+  EXPECT_EQ(password_logins, 2u);
 }
 
 TEST_F(LoginTest, WriteInFlight_KeepsItsOutcome_WhileTheConnectionLogsInAgain) {
   ASSERT_TRUE(put("a", "1").ok());
-  member(0).faults = {Fault::kServeLate};
+  member(0).on(kWrite).next = {kServeLate};
   std::optional<Result<PutResult>> slow;
   client().async_put("slow", "1", {.retry = Retry::kNever}, into(slow));
   settle();
-  access.tokens.clear();
+  evict_tokens();
   EXPECT_TRUE(put("b", "1", {.retry = Retry::kNever}).ok());
   EXPECT_TRUE(wait(slow).ok());
 }
@@ -125,10 +157,10 @@ TEST_F(LoginTest, LockAndWatch_Survive_WhenTheTokenIsEvicted) {
   const Watcher watcher = watch_all();
   pass(seconds(1));
   ASSERT_TRUE(put("a", "1").ok());
-  access.tokens.clear();
+  evict_tokens();
   ASSERT_TRUE(put("b", "1").ok());
   pass(seconds(1));
-  access.tokens.clear();
+  evict_tokens();
   pass(seconds(15));
   ASSERT_TRUE(put("c", "1").ok());
   pass(seconds(1));
@@ -139,7 +171,7 @@ TEST_F(LoginTest, LockAndWatch_Survive_WhenTheTokenIsEvicted) {
 
 TEST_F(LoginTest, FirstWatchOfAConnection_Opens_WhenItsTokenWasEvicted) {
   ASSERT_TRUE(put("a", "1").ok());
-  access.tokens.clear();
+  evict_tokens();
   const Watcher watcher = watch_all();
   pass(seconds(1));
   ASSERT_TRUE(put("b", "1").ok());
@@ -151,23 +183,23 @@ TEST_F(LoginTest, FirstWatchOfAConnection_Opens_WhenItsTokenWasEvicted) {
 TEST_F(LoginTest, StatusOfAnEndpoint_Succeeds_WhenTheTokenIsEvicted) {
   ASSERT_TRUE(put("a", "1").ok());
   pass(seconds(1));
-  access.tokens.clear();
+  evict_tokens();
   EXPECT_TRUE(perform(op::EndpointStatus{"member2:1", {}}).ok());
-  EXPECT_EQ(access.password_logins, 2u);
+  EXPECT_EQ(password_logins, 2u);
 }
 
 TEST_F(LoginTest, WrongPassword_FailsAtOnce_AndIsSentRarely) {
   options.password = "guess";
   member(2).mute = true;
-  EXPECT_EQ(expect_quick_failure(ErrorCode::kUnauthenticated), "wrong user or password");
-  pass(seconds(300));
-  EXPECT_EQ(access.failed_logins, 1u) << "an idle client tried again";
+  EXPECT_EQ(expect_quick_failure(ErrorCode::kUnauthenticated), "wrong user name or password");
+  pass(seconds(120));
+  EXPECT_EQ(failed_logins, 1u) << "an idle client tried again";
   for (int i = 0; i < 60; ++i) {
     expect_quick_failure(ErrorCode::kUnauthenticated);
     pass(seconds(1));
   }
-  EXPECT_LE(access.failed_logins, 7u);
-  access.passwords["ada"] = "guess";
+  EXPECT_LE(failed_logins, 7u);
+  set_password("guess");
   pass(seconds(60));
   EXPECT_TRUE(put("a", "1").ok());
 }
@@ -184,7 +216,7 @@ TEST_F(LoginTest, ClientWithoutCredentials_IsRefusedAtOnce_ExceptForOpenCalls) {
   ASSERT_TRUE(status.ok());
   EXPECT_TRUE(status->enabled);
   EXPECT_EQ(status->user, "");
-  access.enabled = false;
+  disable();
   EXPECT_TRUE(put("a", "1").ok());
 }
 
@@ -193,60 +225,63 @@ TEST_F(LoginTest, IncompleteCredentials_AreAnInvalidArgument) {
   expect_quick_failure(ErrorCode::kInvalidArgument);
 }
 
-TEST_F(LoginTest, Client_KeepsWorking_WhenItsUserIsCreatedAndAccessControlEnabled) {
-  access.enabled = false;
-  access.passwords.clear();
+TEST_F(OpenClusterTest, Client_KeepsWorking_WhenItsUserIsCreatedAndAccessControlEnabled) {
   ASSERT_TRUE(put("a", "1").ok());
   expect_error(perform(op::Login{}), ErrorCode::kUnauthenticated);
-  access.passwords["ada"] = "secret";
-  access.enabled = true;
+  enable();
   EXPECT_TRUE(put("a", "2").ok());
-  access.enabled = false;
+  disable();
   EXPECT_TRUE(put("a", "3").ok());
 }
 
-TEST_F(LoginTest, Credentials_AreHarmless_WhenMembersAreTooOld) {
-  access.enabled = false;
-  for (std::size_t i = 0; i < cluster.size(); ++i) member(i).knows_logins = false;
+TEST_F(OpenClusterTest, Credentials_AreHarmless_WhenMembersAreTooOld) {
+  cluster.on(kLogin).always =
+      Fault{.edit_request = [](Builder request) { request.clear("credentials"); },
+            .edit_response =
+                [](Reader, Builder response) {
+                  response.clear("login");
+                  response.get("services").as<capnp::DynamicStruct>().clear("auth");
+                }};
   EXPECT_TRUE(put("a", "1").ok());
   expect_error(perform(op::GetAuthStatus{}), ErrorCode::kUnsupported);
   expect_error(perform(op::Login{}), ErrorCode::kUnsupported);
 }
 
-TEST_F(LoginTest, LocalRead_Succeeds_WhenALoginWithoutQuorumGivesNoToken) {
-  cluster.elect(nullptr);
-  EXPECT_TRUE(perform(op::Get{"a", {.consistency = Consistency::local()}}).ok());
-  expect_error(perform(op::Login{milliseconds(300)}), ErrorCode::kNoQuorum);
-  cluster.elect(&member(0));
+TEST_F(LoginTest, MemberList_IsServed_WhenALoginWithoutQuorumGivesNoToken) {
+  cluster.lose_quorum();
+  EXPECT_TRUE(perform(op::Members{}).ok());
+  expect_error(perform(op::Login{milliseconds(120)}), ErrorCode::kNoQuorum);
+  cluster.elect(0);
   const auto login = perform(op::Login{});
   ASSERT_TRUE(login.ok());
-  EXPECT_TRUE(access.tokens.contains(std::string(login->token.reveal())));
+  EXPECT_EQ(cluster.admin().log_in(service::TestClient::token(std::string(login->token.reveal()))),
+            "ok");
 }
 
 TEST_F(LoginTest, Token_IsKept_WhenAMemberOfAnotherClusterRefusesIt) {
   ASSERT_TRUE(put("a", "1").ok());
-  member(2).restart_alone();
-  member(2).login_error = make_error(ErrorCode::kUnauthenticated, "the token is not valid");
+  cluster.restart_alone(2);
   member(0).cut();
   pass(seconds(5));
   EXPECT_TRUE(put("a", "2").ok());
-  EXPECT_EQ(access.password_logins, 1u);
+  EXPECT_GT(failed_logins, 0u);
+  EXPECT_EQ(password_logins, 1u);
 }
 
 TEST_F(LoginTest, OwnToken_IsLoggedOutOnClose) {
   ASSERT_TRUE(put("a", "1").ok());
-  ASSERT_EQ(access.tokens.size(), 1u);
+  ASSERT_EQ(tokens(), 1u);
   const Session session = *perform(op::DefaultSession{});  // keeps the engine running
   destroy_client();
   pass(milliseconds(100));
-  EXPECT_TRUE(access.tokens.empty());
-  EXPECT_TRUE(cluster.state.sessions.empty());
+  EXPECT_EQ(tokens(), 0u);
+  EXPECT_TRUE(sessions().empty());
 }
 
 TEST_F(LoginTest, SharedToken_OutlivesItsClients_UntilLogout) {
   const auto login = perform(op::Login{});
   ASSERT_TRUE(login.ok());
-  EXPECT_EQ(login->ttl, access.token_ttl);
+  EXPECT_EQ(login->ttl, kTokenTtl);
   forget_credentials();
   options.token = login->token;
   for (int i = 0; i < 2; ++i) {
@@ -255,9 +290,9 @@ TEST_F(LoginTest, SharedToken_OutlivesItsClients_UntilLogout) {
     pass(seconds(1));
   }
   ASSERT_TRUE(put("a", "1").ok());
-  EXPECT_EQ(access.password_logins, 1u);
+  EXPECT_EQ(password_logins, 1u);
   EXPECT_TRUE(perform(op::Logout{}).ok());
-  EXPECT_TRUE(access.tokens.empty());
+  EXPECT_EQ(tokens(), 0u);
   expect_quick_failure(ErrorCode::kUnauthenticated);
 }
 
@@ -265,16 +300,16 @@ TEST_F(LoginTest, InvalidToken_FailsAtOnce_AndIsNotRetriedInTheBackground) {
   forget_credentials();
   options.token = "stale";
   expect_quick_failure(ErrorCode::kUnauthenticated);
-  pass(seconds(300));
-  EXPECT_LE(access.failed_logins, cluster.size());
+  pass(seconds(120));
+  EXPECT_LE(failed_logins, 3);
 }
 
 TEST_F(LoginTest, TokenOfAnotherUser_IsNotUsed) {
-  access.passwords["bob"] = "other";
+  add_administrator("bob");
   options.token = perform(op::Login{})->token;
   destroy_client();
   options.user = "bob";
-  options.password = "other";
+  options.password = "secret of bob";
   EXPECT_EQ(perform(op::GetAuthStatus{})->user, "bob");
 }
 
@@ -286,8 +321,7 @@ TEST_F(LoginTest, SessionLockAndWatch_End_WhenTheRightIsRevoked) {
   const Watcher watcher = watch_all();
   pass(seconds(1));
   EXPECT_TRUE(held->session().status().ok());
-  access.denies = true;
-  cluster.state.break_lock("l");  // any change wakes the fake's watches
+  ASSERT_EQ(cluster.admin().revoke("ada", "admin"), "ok");
   ASSERT_TRUE(pass_until([&] { return !held->session().alive(); }, seconds(3)));
   EXPECT_TRUE(held->stop_token().stop_requested());
   expect_error(held->session().status(), ErrorCode::kPermissionDenied);
@@ -298,51 +332,60 @@ TEST_F(LoginTest, SessionLockAndWatch_End_WhenTheRightIsRevoked) {
 TEST_F(LoginTest, Session_Ends_WhenSomebodyChangesThePassword) {
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
-  access.passwords["ada"] = "new";
-  access.tokens.clear();
+  set_password("new");
   ASSERT_TRUE(pass_until([&] { return !held->held(); }, seconds(4)));
   expect_error(held->session().status(), ErrorCode::kUnauthenticated);
 }
 
 TEST_F(LoginTest, DeniedLock_LeavesNothingToCleanUp) {
   ASSERT_TRUE(put("a", "1").ok());
-  member(0).validation_error = ErrorCode::kPermissionDenied;
+  ASSERT_EQ(cluster.admin().revoke("ada", "admin"), "ok");
   expect_error(lock("l"), ErrorCode::kPermissionDenied);
-  const std::size_t writes = member(0).writes;
+  const std::size_t writes = member(0).on(kWrite).calls;
   pass(seconds(5));
-  EXPECT_EQ(member(0).writes, writes);
+  EXPECT_EQ(member(0).on(kWrite).calls, writes);
 }
 
 // ---- Administration
 
 TEST_F(LoginTest, AddAndRemove_Succeed_WhenTheirLostFirstAttemptWasApplied) {
-  cluster.auth_faults = {Fault::kApplyThenDrop};
+  cluster.on(kChangeAuth).next = {kApplyThenDrop};
   EXPECT_TRUE(perform(op::ChangeAuth{.kind = AuthKind::kAddUser, .user = "bob"}).ok());
-  cluster.auth_faults = {Fault::kApplyThenDrop};
+  cluster.on(kChangeAuth).next = {kApplyThenDrop};
   EXPECT_TRUE(perform(op::ChangeAuth{.kind = AuthKind::kRemoveUser, .user = "bob"}).ok());
   expect_error(perform(op::ChangeAuth{.kind = AuthKind::kRemoveUser, .user = "bob"}),
                ErrorCode::kUserNotFound);
 }
 
 TEST_F(LoginTest, AddOfAnExistingUser_Fails_EvenAfterALostAttempt) {
-  cluster.auth_faults = {Fault::kApplyThenDrop};
+  cluster.on(kChangeAuth).next = {kApplyThenDrop};
   const auto added = perform(op::ChangeAuth{.kind = AuthKind::kAddUser, .user = "ada"});
   ASSERT_FALSE(added.ok());
   EXPECT_EQ(added.error().code, ErrorCode::kUserExists);
 }
 
 TEST_F(LoginTest, UserList_JoinsThePages) {
-  access.passwords.insert({{"bob", ""}, {"cy", ""}, {"di", ""}, {"ed", ""}});
+  // Shortens the pages to two users.
+  const auto keep_two = [](Reader, Builder response) {
+    auto page = response.as<schema::Auth::UsersResults>();
+    page.setMore(page.getUsers().size() > 2);
+    auto users = page.disownUsers();
+    if (page.getMore()) users.truncate(2);
+    page.adoptUsers(kj::mv(users));
+  };
+  cluster.on(capnp::typeId<schema::Auth::UsersParams>()).always = Fault{.edit_response = keep_two};
+  for (const char* user : {"bob", "cy", "di"}) add_administrator(user);
   const auto users = perform(op::ListUsers{});
   ASSERT_TRUE(users.ok());
   ASSERT_EQ(users->size(), 5u);
-  EXPECT_EQ(users->back().name, "ed");
+  EXPECT_EQ(users->back().name, "root");
 }
 
 TEST_F(LoginTest, Client_UsesItsNewPassword_EvenIfTheResponseToTheChangeIsLost) {
-  for (const Fault fault : {Fault::kServe, Fault::kApplyThenDrop}) {
-    cluster.auth_faults = {fault};
-    const Secret password = access.passwords["ada"] + "+";
+  std::string text = "new";
+  for (const Fault& fault : {kServe, kApplyThenDrop}) {
+    cluster.on(kChangeAuth).next = {fault};
+    const Secret password = text += "+";
     EXPECT_TRUE(
         perform(op::ChangeAuth{.kind = AuthKind::kSetPassword, .user = "ada", .password = password})
             .ok());
@@ -352,86 +395,94 @@ TEST_F(LoginTest, Client_UsesItsNewPassword_EvenIfTheResponseToTheChangeIsLost) 
 
 // ---- Quotas
 
-TEST_F(LoginTest, RateLimitedClient_KeepsOrderLockAndConnections_WithoutSpinning) {
+class RateLimitTest : public OpenClusterTest {
+ protected:
+  RateLimitTest() : OpenClusterTest(/*operations_per_second=*/20) {
+    enable();
+    cluster.on(kWrite).observe = [this](Reader, Reader response) {
+      refusals += response.has("failure");
+    };
+  }
+  std::size_t refusals = 0;
+};
+
+TEST_F(RateLimitTest, RateLimitedClient_KeepsOrderLockAndConnections_WithoutSpinning) {
   options.timeout = seconds(30);
   auto held = lock("l");
   ASSERT_TRUE(held.ok());
-  access.rate = 20;
   expect_puts_in_order(300);
   EXPECT_TRUE(held->held());
-  EXPECT_LE(access.rate_refusals, 10u);
+  EXPECT_LE(refusals, 10u);
   EXPECT_EQ(member(0).connections, 1u);
 }
 
 TEST_F(LoginTest, Batches_AreSentOneAtATime_AfterARefusal) {
   ASSERT_TRUE(put("a", "1").ok());
-  access.rate = 10;
-  ASSERT_TRUE(put("a", "2").ok());
+  Script& writes = member(0).on(kWrite);
+  writes.always = refuse(overloaded("over the rate limit"));
   std::vector<std::optional<Result<PutResult>>> results(200);
   for (auto& result : results) client().async_put("k", "v", into(result));
   settle();
-  ASSERT_GT(access.rate_refusals, 0u);
-  access.rate = 0;
-  member(0).faults = {Fault::kServeLate};
-  const std::size_t calls = member(0).write_calls;
-  pass(milliseconds(200));
-  EXPECT_EQ(member(0).write_calls, calls + 1);
+  writes.always = kServeLate;
+  const std::size_t calls = writes.calls;
+  ASSERT_TRUE(pass_until([&] { return writes.calls > calls; }));
+  pass(milliseconds(100));
+  EXPECT_EQ(writes.calls, calls + 1);
   for (auto& result : results) EXPECT_TRUE(wait(result).ok());
 }
 
-TEST_F(LoginTest, RateLimit_IsTheError_OfWritesThatTimeOut) {
+TEST_F(RateLimitTest, RateLimit_IsTheError_OfWritesThatTimeOut) {
+  options.timeout = milliseconds(500);
   ASSERT_TRUE(put("a", "1").ok());
-  access.rate = 1;
   std::vector<std::optional<Result<PutResult>>> results(66);
   for (std::size_t i = 0; i < 65; ++i) client().async_put("k", "v", into(results[i]));
-  EXPECT_EQ(expect_error(wait(results[64]), ErrorCode::kOverloaded), "over the rate limit");
+  EXPECT_THAT(expect_error(wait(results[64]), ErrorCode::kOverloaded),
+              HasSubstr("20 operations per second"));
   client().async_put("k", "v", into(results[65]));
-  EXPECT_EQ(expect_error(wait(results[65]), ErrorCode::kOverloaded), "over the rate limit");
-  EXPECT_EQ(access.rate_refusals, 1u);
+  EXPECT_THAT(expect_error(wait(results[65]), ErrorCode::kOverloaded),
+              HasSubstr("20 operations per second"));
+  EXPECT_EQ(refusals, 1u);
 }
 
 TEST_F(LoginTest, PrefixQuota_IsRetriedOnlyWhileItsUsageIsUnknown) {
   ASSERT_TRUE(put("a", "1").ok());
-  member(0).validation_error = ErrorCode::kQuotaExceeded;
+  member(0).on(kWrite).always = refuse_each_write(ErrorCode::kQuotaExceeded);
   expect_quick_failure(ErrorCode::kQuotaExceeded);
-  member(0).validation_error = ErrorCode::kOverloaded;
+  member(0).on(kWrite).always = refuse_each_write(ErrorCode::kOverloaded);
   std::optional<Result<PutResult>> result;
   client().async_put("b", "1", into(result));
   pass(seconds(1));
-  member(0).validation_error.reset();
+  member(0).on(kWrite).always.reset();
   EXPECT_TRUE(wait(result).ok());
 }
 
 TEST_F(LoginTest, ConnectionQuota_IsTheErrorAtTheTimeout_UnlessAMemberHasRoom) {
-  for (std::size_t i = 0; i < cluster.size(); ++i) member(i).login_error = overloaded("no room");
+  cluster.on(kLogin).always = refuse(overloaded("no room"));
   EXPECT_NE(expect_error(put("a", "1"), ErrorCode::kOverloaded).find("member2:1: no room"),
             std::string::npos);
   EXPECT_LE(member(1).connections, 6u);
   expect_error(perform(op::Members{}), ErrorCode::kOverloaded);
-  member(1).login_error.reset();
-  member(1).refuses = false;
+  member(1).on(kLogin).always = kServe;
   EXPECT_TRUE(put("a", "1").ok());
 }
 
 TEST_F(LoginTest, NewWatch_FailsWithTheQuota_AfterFewAttempts) {
   ASSERT_TRUE(put("a", "1").ok());
-  for (std::size_t i = 0; i < cluster.size(); ++i) member(i).watch_error = overloaded("too many");
+  cluster.on(kWatch).always = refuse(overloaded("too many"));
   const Watcher watcher = watch_all();
   ASSERT_TRUE(pass_until([&] { return watch_error.has_value(); }, options.timeout));
   EXPECT_EQ(watch_error->message, "too many");
-  EXPECT_LE(member(0).watch_calls + member(1).watch_calls + member(2).watch_calls, 8u);
+  EXPECT_LE(cluster.on(kWatch).calls, 8u);
 }
 
 // ---- TLS and options
 
 TEST_F(LoginTest, TlsFailure_IsQuick_OnlyIfEveryMemberFailsThatWay) {
-  for (std::size_t i = 0; i < cluster.size(); ++i) {
-    member(i).login_error = make_error(ErrorCode::kTls, "TLS only");
-  }
+  cluster.on(kLogin).always = refuse(ErrorCode::kTls);
   expect_quick_failure(ErrorCode::kTls);
   pass(seconds(60));
   EXPECT_EQ(member(1).connections, 1u);
-  member(0).login_error.reset();
+  member(0).on(kLogin).always = kServe;
   EXPECT_TRUE(put("a", "1").ok());
 }
 
@@ -460,4 +511,4 @@ TEST(ClientOptionsTest, Environment_SetsTheOptions_OrNamesTheMalformedVariable) 
 }
 
 }  // namespace
-}  // namespace coord::fake
+}  // namespace coord::scripted

@@ -1,79 +1,83 @@
-// A fake cluster on loopback sockets with its own thread, for clients in other threads or
-// processes.
+// A Cluster (cluster.h) on loopback sockets and in real time, with its own thread, for clients in
+// other threads or processes.
 #pragma once
 
+#include <deque>
 #include <functional>
 #include <future>
+#include <mutex>
 #include <string>
 #include <thread>
 #include <vector>
 
 #include "schema/rpc/loop.h"
 #include "schema/rpc/net/network.h"
-#include "tests/client/fake_cluster.h"
+#include "tests/client/cluster.h"
 
-namespace coord::fake {
+namespace coord::scripted {
 
 class LoopbackCluster {
  public:
-  LoopbackCluster() {
-    std::promise<void> ready;
-    thread_ = std::thread([this, &ready] { run(ready); });
-    ready.get_future().wait();
-  }
-  ~LoopbackCluster() {
-    loop_->post([this] { loop_->stop(); });
-    thread_.join();
+  explicit LoopbackCluster(const ClusterOptions& options = {})
+      : thread_([this, options](const std::stop_token& stop) { run(options, stop); }) {
+    with([](Cluster&) {});
   }
 
+  // Of the initial voters.
   const std::vector<std::string>& endpoints() const { return endpoints_; }
 
   // Runs `work` on the cluster's thread and waits for it.
   void with(std::function<void(Cluster&)> work) {
-    std::promise<void> done;
-    loop_->post([&] {
-      work(*cluster_);
-      done.set_value();
-    });
-    done.get_future().wait();
+    std::unique_lock lock(mutex_);
+    std::future<void> done = jobs_.emplace_back(std::move(work)).get_future();
+    lock.unlock();
+    done.get();
   }
 
  private:
-  class Ignore final : public kj::TaskSet::ErrorHandler {
-    void taskFailed(kj::Exception&&) override {}
-  };
+  using Jobs = std::deque<std::packaged_task<void(Cluster&)>>;
 
-  void run(std::promise<void>& ready) {
+  void run(const ClusterOptions& options, const std::stop_token& stop) {
+    kj::TimerImpl timer(kj::origin<kj::TimePoint>());
     rpc::Loop loop;
-    Cluster cluster(loop.timer(), 3);
-    Ignore ignore;
-    kj::TaskSet tasks(ignore);
     std::vector<kj::Own<kj::ConnectionReceiver>> receivers;
-    for (std::size_t i = 0; i < cluster.size(); ++i) {
+    for (std::size_t i = 0; i < options.servers; ++i) {
       auto listener = rpc::listen(loop, "127.0.0.1:0");
-      Member& member = cluster.member(i);
-      member.address = "127.0.0.1:" + std::to_string(listener->port);
-      endpoints_.push_back(member.address);
+      endpoints_.push_back("127.0.0.1:" + std::to_string(listener->port));
       receivers.push_back(kj::mv(listener->receiver));
-      tasks.add(accept(*receivers.back(), member));
     }
-    loop_ = &loop;
-    cluster_ = &cluster;
-    ready.set_value();
-    loop.run();
+    Cluster cluster({timer, loop.wait_scope()}, loop.timer(), endpoints_, options);
+    endpoints_.resize(options.voters);
+    std::vector<kj::Promise<void>> accepting;
+    for (std::size_t i = 0; i < options.servers; ++i) {
+      accepting.push_back(accept(*receivers[i], cluster, i).eagerlyEvaluate(nullptr));
+    }
+    // Jobs run the loop themselves, so they cannot be posted to it.
+    while (!stop.stop_requested()) {
+      const Instant begin = rpc::Loop::clock();
+      loop.timer().afterDelay(1 * kj::MILLISECONDS).wait(loop.wait_scope());
+      cluster.run(rpc::Loop::clock() - begin);
+      for (auto& job : take_jobs()) job(cluster);
+    }
   }
 
-  static kj::Promise<void> accept(kj::ConnectionReceiver& receiver, Member& member) {
-    return receiver.accept().then([&](kj::Own<kj::AsyncIoStream> stream) {
-      member.serve(kj::mv(stream));
-      return accept(receiver, member);
+  Jobs take_jobs() {
+    const std::lock_guard lock(mutex_);
+    return std::exchange(jobs_, {});
+  }
+
+  static kj::Promise<void> accept(kj::ConnectionReceiver& receiver, Cluster& cluster,
+                                  std::size_t index) {
+    return receiver.accept().then([&, index](kj::Own<kj::AsyncIoStream> stream) {
+      cluster.connect(cluster.port(index).address, kj::mv(stream));
+      return accept(receiver, cluster, index);
     });
   }
 
-  std::thread thread_;
   std::vector<std::string> endpoints_;
-  rpc::Loop* loop_ = nullptr;
-  Cluster* cluster_ = nullptr;
+  std::mutex mutex_;
+  Jobs jobs_;
+  std::jthread thread_;
 };
 
-}  // namespace coord::fake
+}  // namespace coord::scripted

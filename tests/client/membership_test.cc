@@ -1,19 +1,21 @@
 // Retries of membership changes and leadership transfers, and the outcomes that they report.
 #include "tests/client/simulated_client.h"
 
-namespace coord::fake {
+namespace coord::scripted {
 namespace {
 
 constexpr MemberId kNew{4};
 
 class ClientMembershipTest : public SimulatedClientTest {
  protected:
-  ClientMembershipTest() { cluster.membership.waiting.emplace("new:1", 4); }
+  ClientMembershipTest() : SimulatedClientTest({.servers = 4}) {}
 
   Result<MemberChanged> change(decltype(op::ChangeMembers::change) wanted) {
     return perform(op::ChangeMembers{std::move(wanted), milliseconds(2000)});
   }
-  Result<MemberChanged> add() { return change(op::AddLearner{"n4", "new:1"}); }
+  Result<MemberChanged> add() {
+    return change(op::AddLearner{"n4", service::TestCluster::address_of(kNew)});
+  }
   Result<MemberChanged> remove() { return change(op::RemoveMember{kNew}); }
   Result<MemberChanged> promote() { return change(op::PromoteMember{kNew}); }
   Result<MemberId> transfer(MemberId target) {
@@ -25,7 +27,10 @@ class ClientMembershipTest : public SimulatedClientTest {
     EXPECT_EQ(result.error().outcome, outcome) << result.error().message;
   }
 
-  Membership& members = cluster.membership;
+  raft::Configuration configuration() { return cluster.server(0).node().status().configuration; }
+
+  Script& changes = cluster.on(kChangeMembers);
+  Script& transfers = cluster.on(capnp::typeId<schema::Membership::TransferParams>());
 };
 
 TEST_F(ClientMembershipTest, Change_ReportsWhetherItChangedAnything) {
@@ -39,47 +44,47 @@ TEST_F(ClientMembershipTest, Change_ReportsWhetherItChangedAnything) {
 }
 
 TEST_F(ClientMembershipTest, Change_IsRetriedAndReportedAsMade_WhenItsResponseIsLost) {
-  members.faults = {Fault::kApplyThenDrop};
+  changes.next = {kApplyThenDrop};
   const auto added = add();
   ASSERT_TRUE(added.ok()) << added.error().message;
   EXPECT_TRUE(added->made);
-  EXPECT_EQ(members.made, std::vector<std::string>{"add 4"});
-  members.faults = {Fault::kApplyThenDrop};
+  EXPECT_EQ(configuration().learners, std::vector{kNew});
+  changes.next = {kApplyThenDrop};
   const auto removed = remove();
   ASSERT_TRUE(removed.ok()) << removed.error().message;
   EXPECT_TRUE(removed->made);
 }
 
 TEST_F(ClientMembershipTest, RefusalAfterALostAnswer_LeavesTheOutcomeUnknown) {
-  members.learners = {4};
-  members.faults = {Fault::kApplyThenDrop, Fault::kChangeInFlight};
+  cluster.configure({1, 2, 3}, {4});
+  changes.next = {kApplyThenDrop, refuse(ErrorCode::kChangeInFlight)};
   const auto promoted = promote();
   ASSERT_FALSE(promoted.ok());
   expect_outcome(promoted, Outcome::kUnknown);
   EXPECT_EQ(promoted.error().code, ErrorCode::kChangeInFlight);
-  EXPECT_TRUE(members.voters.contains(4));
+  EXPECT_TRUE(configuration().is_voter(kNew));
 }
 
 TEST_F(ClientMembershipTest, ChangeThatIsNeverAnswered_HasAnUnknownOutcome) {
-  members.faults = {Fault::kApplyThenStall};
+  changes.next = {kApplyThenStall};
   expect_outcome(add(), Outcome::kUnknown);
-  members.faults = std::deque<Fault>(1000, Fault::kNoQuorum);
-  members.faults.front() = Fault::kApplyThenDrop;
+  changes.always = refuse(ErrorCode::kNoQuorum);
+  changes.next = {kApplyThenDrop};
   expect_outcome(promote(), Outcome::kUnknown);
-  EXPECT_TRUE(members.voters.contains(4));
+  EXPECT_TRUE(configuration().is_voter(kNew));
 }
 
 TEST_F(ClientMembershipTest, RefusalsAlone_AreNotApplied) {
-  members.learners = {4};
-  members.faults = {Fault::kNotLeader, Fault::kChangeInFlight};
+  cluster.configure({1, 2, 3}, {4});
+  changes.next = {refuse(ErrorCode::kNotLeader), refuse(ErrorCode::kChangeInFlight)};
   expect_outcome(promote(), Outcome::kNotApplied);
-  members.faults = std::deque<Fault>(1000, Fault::kNoQuorum);
+  changes.always = refuse(ErrorCode::kNoQuorum);
   expect_outcome(promote(), Outcome::kNotApplied);
-  EXPECT_TRUE(members.made.empty());
+  EXPECT_FALSE(configuration().is_voter(kNew));
 }
 
 TEST_F(ClientMembershipTest, RemovingAnUnknownMember_IsNotFound_EvenAfterARetry) {
-  members.faults = {Fault::kNotLeader};
+  changes.next = {refuse(ErrorCode::kNotLeader)};
   const auto removed = remove();
   ASSERT_FALSE(removed.ok());
   expect_outcome(removed, Outcome::kNotApplied);
@@ -87,22 +92,24 @@ TEST_F(ClientMembershipTest, RemovingAnUnknownMember_IsNotFound_EvenAfterARetry)
 }
 
 TEST_F(ClientMembershipTest, TransferWithoutATarget_HappensOnce_WhenItsResponseIsLost) {
-  members.faults = {Fault::kApplyThenDrop};
+  const Term term = cluster.server(0).node().term();
+  transfers.next = {kApplyThenDrop};
   const auto leader = transfer(MemberId());
   ASSERT_TRUE(leader.ok()) << leader.error().message;
-  EXPECT_EQ(*leader, MemberId(2));
-  EXPECT_EQ(members.made, std::vector<std::string>{"transfer 2"});
+  EXPECT_NE(*leader, MemberId(1));
+  EXPECT_EQ(cluster.server(0).node().leader(), *leader);
+  EXPECT_EQ(cluster.server(0).node().term(), term.next());
   const auto next = transfer(MemberId());
   ASSERT_TRUE(next.ok()) << next.error().message;
-  EXPECT_EQ(*next, MemberId(3));
+  EXPECT_NE(*next, *leader);
 }
 
 TEST_F(ClientMembershipTest, TransferThatIsNeverAnswered_HasAnUnknownOutcome) {
-  members.faults = {Fault::kApplyThenStall};
+  transfers.next = {kApplyThenStall};
   expect_outcome(transfer(MemberId(2)), Outcome::kUnknown);
-  members.faults = std::deque<Fault>(1000, Fault::kNotLeader);
+  transfers.always = refuse(ErrorCode::kNotLeader);
   expect_outcome(transfer(MemberId(3)), Outcome::kNotApplied);
 }
 
 }  // namespace
-}  // namespace coord::fake
+}  // namespace coord::scripted

@@ -4,14 +4,17 @@
 
 #include "tests/client/simulated_client.h"
 
-namespace coord::fake {
+namespace coord::scripted {
 namespace {
 
 using ::testing::HasSubstr;
 
 class OneClusterTest : public SimulatedClientTest {
  protected:
-  std::size_t writes() { return member(0).writes + member(1).writes + member(2).writes; }
+  std::size_t writes() { return cluster.on(kWrite).calls; }
+  void delay_logins(std::size_t index, int ms) {
+    member(index).on(kLogin).always = Fault{.request_delay = milliseconds(ms)};
+  }
   void expect_refused(const Error& error) {
     EXPECT_EQ(error.code, ErrorCode::kWrongCluster) << error.message;
     EXPECT_EQ(error.outcome, Outcome::kNotApplied);
@@ -19,7 +22,7 @@ class OneClusterTest : public SimulatedClientTest {
 };
 
 TEST_F(OneClusterTest, Operations_Fail_WhenEndpointsAreInDifferentClusters) {
-  for (std::size_t i = 0; i < 3; ++i) member(i).restart_alone();
+  for (std::size_t i = 0; i < 3; ++i) cluster.restart_alone(i);
   // Repeat, so that different endpoints are tried first.
   for (int i = 0; i < 10; ++i) {
     destroy_client();
@@ -43,8 +46,8 @@ TEST_F(OneClusterTest, Operations_Fail_WhenEndpointsAreInDifferentClusters) {
 }
 
 TEST_F(OneClusterTest, Writes_Fail_WhenOneOfThreeEndpointsIsForeign) {
-  cluster.membership.voters = {1, 2};
-  member(2).restart_alone();
+  cluster.configure({1, 2});
+  cluster.restart_alone(2);
   for (int i = 0; i < 10; ++i) {
     destroy_client();
     expect_refused(put("a", "1").error());
@@ -53,15 +56,15 @@ TEST_F(OneClusterTest, Writes_Fail_WhenOneOfThreeEndpointsIsForeign) {
 }
 
 TEST_F(OneClusterTest, EndpointThatAnswersLate_IsWaitedFor) {
-  for (std::size_t i = 0; i < 3; ++i) member(i).restart_alone();
-  member(1).login_delay = milliseconds(300);
-  member(2).login_delay = milliseconds(400);
+  for (std::size_t i = 0; i < 3; ++i) cluster.restart_alone(i);
+  delay_logins(1, 300);
+  delay_logins(2, 400);
   expect_refused(put("a", "1").error());
   EXPECT_EQ(writes(), 0u);
 }
 
 TEST_F(OneClusterTest, EndpointThatWasDown_IsNoticed_WhenItIsBack) {
-  for (std::size_t i = 0; i < 3; ++i) member(i).restart_alone();
+  for (std::size_t i = 0; i < 3; ++i) cluster.restart_alone(i);
   member(1).up = false;
   member(2).stopped = true;
   auto held = lock("l");
@@ -70,7 +73,7 @@ TEST_F(OneClusterTest, EndpointThatWasDown_IsNoticed_WhenItIsBack) {
   pass(seconds(11));
   expect_refused(put("a", "1").error());
   EXPECT_FALSE(held->held());
-  EXPECT_EQ(member(1).writes, 0u);
+  EXPECT_EQ(member(1).on(kWrite).calls, 0u);
 }
 
 TEST_F(OneClusterTest, FirstRequest_IsNotDelayed_ByADownOrSilentMember) {
@@ -86,7 +89,7 @@ TEST_F(OneClusterTest, FirstRequest_IsNotDelayed_ByADownOrSilentMember) {
   member(1).up = true;
   member(2).address = "alias:1";
   options.endpoints = {"member1:1", "member2:1", "alias:1"};
-  cluster.membership.voters = {1, 2};
+  cluster.configure({1, 2});
   destroy_client();
   const Instant begin = now();
   ASSERT_TRUE(put("a", "1").ok());
@@ -94,41 +97,41 @@ TEST_F(OneClusterTest, FirstRequest_IsNotDelayed_ByADownOrSilentMember) {
 }
 
 TEST_F(OneClusterTest, MemberRestartedAlone_IsIgnored_InAnyResponseOrder) {
-  member(2).restart_alone();
+  cluster.restart_alone(2);
   for (int i = 0; i < 10; ++i) {
     destroy_client();
     // The restarted member responds first or last.
-    for (std::size_t m = 0; m < 2; ++m) member(m).login_delay = milliseconds(i % 2 * 40);
-    member(2).login_delay = milliseconds(40 - i % 2 * 40);
+    for (std::size_t m = 0; m < 2; ++m) delay_logins(m, i % 2 * 40);
+    delay_logins(2, 40 - i % 2 * 40);
     const auto stored = put("a", "1");
     ASSERT_TRUE(stored.ok()) << stored.error().message;
     pass(seconds(11));
     EXPECT_TRUE(put("a", "2").ok());
   }
-  EXPECT_EQ(member(2).writes, 0u);
+  EXPECT_EQ(member(2).on(kWrite).calls, 0u);
 }
 
 TEST_F(OneClusterTest, MemberOfAnEarlierCluster_IsIgnored_InAnyResponseOrder) {
-  member(2).cluster_id = 2;
+  cluster.make_foreign(2);
   for (int i = 0; i < 10; ++i) {
     destroy_client();
-    for (std::size_t m = 0; m < 2; ++m) member(m).login_delay = milliseconds(i % 2 * 40);
-    member(2).login_delay = milliseconds(40 - i % 2 * 40);
+    for (std::size_t m = 0; m < 2; ++m) delay_logins(m, i % 2 * 40);
+    delay_logins(2, 40 - i % 2 * 40);
     const auto stored = put("a", "1");
     ASSERT_TRUE(stored.ok()) << stored.error().message;
   }
-  EXPECT_EQ(member(2).writes, 0u);
+  EXPECT_EQ(member(2).on(kWrite).calls, 0u);
 }
 
 TEST_F(OneClusterTest, RunningClient_NeverSwitchesClusters) {
   ASSERT_TRUE(put("a", "1").ok());
-  pass(std::chrono::hours(1));
+  pass(seconds(60));
   const std::size_t before = writes();
-  member(2).restart_alone();
+  cluster.restart_alone(2);
   EXPECT_TRUE(put("a", "2").ok());
-  EXPECT_EQ(member(2).writes, 0u);
-  member(0).restart_alone();
-  member(1).restart_alone();
+  EXPECT_EQ(member(2).on(kWrite).calls, 0u);
+  cluster.restart_alone(0);
+  cluster.restart_alone(1);
   const auto stored = put("a", "3");
   ASSERT_FALSE(stored.ok());
   EXPECT_EQ(stored.error().code, ErrorCode::kWrongCluster) << stored.error().message;
@@ -136,25 +139,21 @@ TEST_F(OneClusterTest, RunningClient_NeverSwitchesClusters) {
 }
 
 TEST_F(OneClusterTest, RunningClient_Continues_WhenAMinorityOfEndpointsIsForeign) {
-  cluster.membership.voters = {1, 2};
-  member(2).restart_alone();
+  cluster.configure({1, 2});
+  cluster.restart_alone(2);
   member(2).up = false;
   ASSERT_TRUE(put("a", "1").ok());
   member(2).up = true;
   pass(seconds(30));
   EXPECT_TRUE(put("a", "2").ok());
-  EXPECT_EQ(member(2).writes, 0u);
+  EXPECT_EQ(member(2).on(kWrite).calls, 0u);
 }
 
 TEST_F(OneClusterTest, RefusedClient_Works_OnceTheMembersAreOneCluster) {
-  for (std::size_t i = 0; i < 3; ++i) member(i).restart_alone();
+  for (std::size_t i = 0; i < 3; ++i) cluster.restart_alone(i);
   expect_refused(lock("l").error());
   expect_refused(put("a", "1").error());
-  for (std::size_t i = 0; i < 3; ++i) {
-    member(i).alone = false;
-    member(i).cluster_id = 1;
-    member(i).cut();
-  }
+  for (std::size_t i = 0; i < 3; ++i) cluster.rejoin(i);
   pass(seconds(11));
   const auto stored = put("a", "1");
   EXPECT_TRUE(stored.ok()) << stored.error().message;
@@ -178,4 +177,4 @@ TEST_F(OneClusterTest, InvalidEndpoints_FailImmediately) {
 }
 
 }  // namespace
-}  // namespace coord::fake
+}  // namespace coord::scripted

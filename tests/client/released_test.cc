@@ -38,7 +38,7 @@ class Config {
 };
 
 TEST(ReleasedProgram, Works) {
-  coord::fake::LoopbackCluster members;
+  coord::scripted::LoopbackCluster members;
   coord::Client client({.endpoints = members.endpoints(),
                         .timeout = seconds(30),
                         .name = "released",

@@ -1,7 +1,11 @@
 #include "tests/client/simulated_client.h"
 
-namespace coord::fake {
+#include "schema/codec.h"
+
+namespace coord::scripted {
 namespace {
+
+const std::vector<std::string> kAddresses = {"member1:1", "member2:1", "member3:1", "member4:1"};
 
 class PipeAddress final : public kj::NetworkAddress {
  public:
@@ -9,12 +13,10 @@ class PipeAddress final : public kj::NetworkAddress {
       : cluster_(cluster), address_(std::move(address)) {}
 
   kj::Promise<kj::Own<kj::AsyncIoStream>> connect() override {
-    Member* member = cluster_.at(address_);
-    if (member == nullptr || !member->up) {
+    auto pipe = kj::newTwoWayPipe();
+    if (!cluster_.connect(address_, kj::mv(pipe.ends[0]))) {
       return KJ_EXCEPTION(DISCONNECTED, "connection refused");
     }
-    auto pipe = kj::newTwoWayPipe();
-    member->serve(kj::mv(pipe.ends[0]));
     return kj::mv(pipe.ends[1]);
   }
   kj::Own<kj::ConnectionReceiver> listen() override { KJ_UNIMPLEMENTED("not on pipes"); }
@@ -34,8 +36,18 @@ kj::Promise<kj::Own<kj::NetworkAddress>> PipeNetwork::parseAddress(kj::StringPtr
   return kj::mv(parsed);
 }
 
-SimulatedClientTest::SimulatedClientTest() {
-  options.endpoints = {"member1:1", "member2:1", "member3:1"};
+Fault refuse_each_write(ErrorCode code) {
+  return {.deliver = false, .edit_response = [code](Reader request, Builder response) {
+            const unsigned writes = request.as<schema::Kv::WriteParams>().getWrites().size();
+            for (auto result : response.as<schema::Kv::WriteResults>().initResults(writes)) {
+              schema::encode(make_error(code, "refused"), result.initFailure());
+            }
+          }};
+}
+
+SimulatedClientTest::SimulatedClientTest(const ClusterOptions& cluster_options)
+    : cluster({cluster_timer_, wait_scope_}, timer_, kAddresses, cluster_options) {
+  options.endpoints = {kAddresses.begin(), kAddresses.begin() + 3};
   options.name = "test";
 }
 
@@ -63,29 +75,15 @@ void SimulatedClientTest::destroy_client() {
   client_.reset();
 }
 
-void SimulatedClientTest::settle() {
-  wait_scope_.poll();
-}
-
 bool SimulatedClientTest::pass_until(const std::function<bool()>& holds, Duration most) {
   const kj::TimePoint end = timer_.now() + to_kj(most);
-  while (true) {
-    settle();
-    if (holds()) return true;
-    auto next = timer_.nextEvent();
-    KJ_IF_MAYBE (time, next) {
-      if (*time > end) {
-        timer_.advanceTo(end);
-        settle();
-        return holds();
-      }
-      timer_.advanceTo(*time);
-    } else {
-      timer_.advanceTo(end);
-      settle();
-      return holds();
-    }
+  for (settle(); !holds(); settle()) {
+    if (timer_.now() == end) return false;
+    const kj::TimePoint next = kj::min(end, timer_.nextEvent().orDefault(end));
+    const Duration step = cluster.advance(from_kj(next) - from_kj(timer_.now()));
+    timer_.advanceTo(timer_.now() + to_kj(step));
   }
+  return true;
 }
 
 void SimulatedClientTest::pass(Duration time) {
@@ -109,4 +107,20 @@ Result<Lock> SimulatedClientTest::lock(std::string name, LockOptions lock_option
   return wait(answer);
 }
 
-}  // namespace coord::fake
+std::vector<std::string> SimulatedClientTest::applied() {
+  std::vector<std::string> puts;
+  const auto add = [&](Revision, std::span<const service::Change> changes) {
+    for (const service::Change& change : changes) {
+      if (change.deleted || service::is_reserved(change.key)) continue;
+      puts.push_back(fmt::format("{}={}", change.key, change.value));
+    }
+  };
+  EXPECT_TRUE(cluster.state().changes_since(Revision(1), SIZE_MAX, add).ok());
+  return puts;
+}
+
+void SimulatedClientTest::end_session(LeaseId id) {
+  if (cluster.state().lease(id).has_value()) cluster.write(service::commands::revoke(id.value()));
+}
+
+}  // namespace coord::scripted

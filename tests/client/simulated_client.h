@@ -1,5 +1,6 @@
-// A client and fake members on one KJ loop in virtual time: connections are pipes, and time passes
-// only when nothing else is left to do.
+// A client and real members on one KJ loop in virtual time: connections are pipes, and time passes
+// only when nothing else is left to do. The client has a clock of its own, which stands still while
+// a test changes the cluster.
 #pragma once
 
 #include <gtest/gtest.h>
@@ -14,9 +15,9 @@
 #include "client/lib/handles.h"
 #include "coord/client.h"
 #include "raft/base/prng.h"
-#include "tests/client/fake_cluster.h"
+#include "tests/client/cluster.h"
 
-namespace coord::fake {
+namespace coord::scripted {
 
 // Connects to members by name.
 class PipeNetwork final : public kj::Network {
@@ -36,18 +37,26 @@ class PipeNetwork final : public kj::Network {
   Cluster& cluster_;
 };
 
+// Fails each write of a call with the code, as the validation of a member with other limits would.
+Fault refuse_each_write(ErrorCode code);
+
 class SimulatedClientTest : public ::testing::Test {
  private:
-  // Starts well above zero, which often means "never". Must outlive the loop, which owns the RPC
-  // calls that are still waiting on this timer when a test ends.
+  // The timers must outlive the loop, which owns the RPC calls that are still waiting on them when
+  // a test ends. The client's starts well above zero, which often means "never".
   kj::TimerImpl timer_{kj::origin<kj::TimePoint>() + 1000 * kj::SECONDS};
+  kj::TimerImpl cluster_timer_{kj::origin<kj::TimePoint>()};
   kj::EventLoop loop_;
   kj::WaitScope wait_scope_{loop_};
+  // These outlive the cluster, whose destructor runs the loop.
+  Duration suspended_{0};
+  PipeNetwork network_{cluster};
+  Prng prng_{42};
 
  protected:
-  Cluster cluster{timer_, 3};
+  Cluster cluster;
 
-  SimulatedClientTest();
+  explicit SimulatedClientTest(const ClusterOptions& cluster_options = {});
   ~SimulatedClientTest() noexcept override;
 
   // The client is made with the first call; options may be changed before.
@@ -55,17 +64,14 @@ class SimulatedClientTest : public ::testing::Test {
   void destroy_client();
   ClientOptions options;
 
-  Instant now() const {
-    return Instant(Duration((timer_.now() - kj::origin<kj::TimePoint>()) / kj::NANOSECONDS) +
-                   suspended_);
-  }
+  Instant now() const { return from_kj(timer_.now()) + suspended_; }
   // Lets that much time pass, with all that happens in it.
   void pass(Duration time);
   // Lets time pass until it holds; false if it does not within `most`.
   bool pass_until(const std::function<bool()>& holds, Duration most = std::chrono::seconds(60));
   // What happens at this moment of time.
-  void settle();
-  // Time goes on without this process, as if it had been stopped.
+  void settle() { cluster.settle(); }
+  // The client's clock jumps, as if its process had been stopped. The cluster's does not.
   void freeze(Duration time);
   // The client's machine is suspended for so long: its clock counts that, and its timers do not.
   void suspend(Duration time) { suspended_ += time; }
@@ -93,14 +99,16 @@ class SimulatedClientTest : public ::testing::Test {
   Result<PutResult> put(std::string key, std::string value, PutOptions put_options = {});
   Result<Lock> lock(std::string name, LockOptions lock_options = {});
 
-  Member& member(std::size_t index) { return cluster.member(index); }
+  Port& member(std::size_t index) { return cluster.port(index); }
+  // The puts in the cluster's history as "KEY=VALUE", in order.
+  std::vector<std::string> applied();
+  std::vector<service::LeaseRecord> sessions() { return cluster.state().leases(); }
+  // Revokes the session behind the client's back, unless it has expired.
+  void end_session(LeaseId id);
 
  private:
-  Duration suspended_{0};
-  PipeNetwork network_{cluster};
-  Prng prng_{42};
   std::weak_ptr<internal::Engine> engine_;  // the client's
   std::optional<Client> client_;
 };
 
-}  // namespace coord::fake
+}  // namespace coord::scripted

@@ -17,7 +17,7 @@
 #include "coord/client.h"
 #include "tests/client/loopback_cluster.h"
 
-namespace coord::fake {
+namespace coord::scripted {
 namespace {
 
 using std::chrono::seconds;
@@ -52,10 +52,9 @@ TEST_F(ClientThreadsTest, Increments_SumUp_WhileConnectionsAreCut) {
   // Inject a fault after each increment, while other increments are in flight.
   const auto inject_fault = [&](std::size_t i) {
     members.with([i](Cluster& cluster) {
-      Member& member = cluster.member(i % 3);
-      cluster.elect(&member);
-      if (i % 2 == 0) member.faults = {Fault::kServe, Fault::kApplyThenDrop};
-      if (i % 5 == 0) cluster.member((i + 1) % 3).cut();
+      cluster.elect(i % 3);
+      if (i % 2 == 0) cluster.port(i % 3).on(kWrite).next = {kServe, kApplyThenDrop};
+      if (i % 5 == 0) cluster.port((i + 1) % 3).cut();
     });
   };
   std::vector<std::thread> callers;
@@ -134,7 +133,7 @@ TEST_F(ClientThreadsTest, DestroyedClient_CancelsAllOutstandingOperations) {
   std::optional<Client> client(std::in_place, options);
   ASSERT_TRUE(client->put("a", "1").ok());
   members.with([](Cluster& cluster) {
-    for (std::size_t i = 0; i < 3; ++i) cluster.member(i).stopped = true;
+    for (std::size_t i = 0; i < 3; ++i) cluster.port(i).stopped = true;
   });
   std::vector<std::future<Result<PutResult>>> outstanding;
   for (int i = 0; i < 100; ++i) {
@@ -173,8 +172,8 @@ TEST_F(ClientThreadsTest, Lock_IsReleasedAndLost_WhenItOutlivesTheClient) {
   EXPECT_TRUE(lock.stop_token().stop_requested());
   EXPECT_FALSE(lock.release().ok());
   members.with([](Cluster& cluster) {
-    EXPECT_TRUE(cluster.state.sessions.empty());
-    EXPECT_TRUE(cluster.state.locks["l"].queue.empty());
+    EXPECT_TRUE(cluster.state().leases().empty());
+    EXPECT_EQ(cluster.state().lock_counts().locks, 0u);
   });
 }
 
@@ -290,7 +289,7 @@ TEST_F(ClientThreadsTest, CallbackThatThrows_IsNamed) {
         client.async_put("a", "1", [](Result<PutResult>) { throw std::runtime_error("oh"); });
         client.async_get("a", asio::use_future).wait();
       },
-      "CallbackThatThrows.*threw an exception.*: oh");
+      "(CallbackThatThrows|threads_test.cc).*threw an exception.*: oh");
   EXPECT_DEATH(
       {
         Client client(options);
@@ -326,4 +325,4 @@ TEST_F(ClientThreadsTest, Watcher_IsPulledFromAnyThread) {
 }
 
 }  // namespace
-}  // namespace coord::fake
+}  // namespace coord::scripted

@@ -1,7 +1,7 @@
 // Resumable watches: every event once and in order, or an error.
 #include "tests/client/simulated_client.h"
 
-namespace coord::fake {
+namespace coord::scripted {
 namespace {
 
 using Kind = WatchUpdate::Kind;
@@ -18,7 +18,7 @@ class WatchTest : public SimulatedClientTest {
   // Destroy the client while the state that its callbacks write to still exists.
   void TearDown() override { destroy_client(); }
 
-  // Records each update as "KEY@REVISION" or as its kind.
+  // Records each update as "KEY@REVISION" or as its kind. A cluster's first write has revision 2.
   WatchCallback record() {
     return [this](Result<WatchUpdate> update) {
       if (!update.ok()) {
@@ -46,9 +46,7 @@ class WatchTest : public SimulatedClientTest {
       }
     };
   }
-  std::size_t watch_calls() {
-    return member(0).watch_calls + member(1).watch_calls + member(2).watch_calls;
-  }
+  std::size_t watch_calls() { return cluster.on(kWatch).calls; }
   std::vector<std::string> received;
   using Received = std::vector<std::string>;
 };
@@ -57,7 +55,24 @@ class WatchTest : public SimulatedClientTest {
 class WatchAtAnyVersion : public WatchTest, public testing::WithParamInterface<bool> {
  protected:
   WatchAtAnyVersion() {
-    for (std::size_t i = 0; i < 3; ++i) member(i).shares_watches = GetParam();
+    if (GetParam()) return;
+    cluster.on(kLogin).always = Fault{.edit_response = [](Reader, Builder response) {
+      response.as<schema::Coord::LoginResults>().getServices().setWatchesAreShared(false);
+    }};
+    cluster.on(capnp::typeId<schema::Watch::ShareParams>()).observe = [](Reader, Reader) {
+      ADD_FAILURE() << "the first release has no shared sinks";
+    };
+  }
+
+  // The member applies nothing from now on. The first release then refuses a newer start at once,
+  // where later ones wait for a read barrier.
+  void lag(std::size_t index) {
+    cluster.server(index).lags = true;
+    if (!GetParam()) member(index).on(kWatch).always = refuse(ErrorCode::kFutureRevision);
+  }
+  void catch_up(std::size_t index) {
+    cluster.server(index).lags = false;
+    member(index).on(kWatch).always.reset();
   }
 };
 INSTANTIATE_TEST_SUITE_P(Members, WatchAtAnyVersion, testing::Values(true, false),
@@ -68,7 +83,7 @@ TEST_P(WatchAtAnyVersion, Events_ArriveOnceAndInOrder_AcrossDisconnects) {
   Received expected;
   for (int i = 1; i <= 30; ++i) {
     ASSERT_TRUE(put("k", std::to_string(i)).ok());
-    expected.push_back("k@" + std::to_string(i));
+    expected.push_back("k@" + std::to_string(i + 1));
     if (i % 3 == 0) {
       // Events that happen while disconnected must arrive too.
       member(static_cast<std::size_t>(i) % 3).cut();
@@ -86,17 +101,12 @@ TEST_P(WatchAtAnyVersion, FromNow_MeansTheFirstAnswer_NotTheLatestReconnection) 
     member(i).cut();
     member(i).up = false;
   }
-  cluster.state.applied.clear();
   // This write happens while the watch is disconnected.
-  capnp::MallocMessageBuilder message;
-  auto write = message.initRoot<schema::Write>();
-  write.initPut().setKey(kj::StringPtr("x").asBytes());
-  capnp::MallocMessageBuilder result;
-  cluster.state.apply(write, result.initRoot<schema::WriteResult>());
+  cluster.write(service::commands::put("x", ""));
   pass(std::chrono::milliseconds(100));
   for (std::size_t i = 0; i < 3; ++i) member(i).up = true;
   pass(std::chrono::seconds(2));
-  EXPECT_EQ(received, (Received{"x@1"}));
+  EXPECT_EQ(received, (Received{"x@2"}));
 }
 
 TEST_P(WatchAtAnyVersion, ListThenWatch_LeavesNoGap) {
@@ -106,12 +116,12 @@ TEST_P(WatchAtAnyVersion, ListThenWatch_LeavesNoGap) {
   pass(std::chrono::milliseconds(10));
   ASSERT_TRUE(put("k3", "").ok());
   pass(std::chrono::milliseconds(10));
-  EXPECT_EQ(received, (Received{"begin", "listed k1", "listed k2", "end 2", "k3@3"}));
+  EXPECT_EQ(received, (Received{"begin", "listed k1", "listed k2", "end 3", "k3@4"}));
 }
 
 TEST_P(WatchAtAnyVersion, Watch_Fails_WhenItsStartIsCompacted) {
   for (int i = 0; i < 5; ++i) ASSERT_TRUE(put("k", "").ok());
-  cluster.state.compacted = 3;
+  ASSERT_TRUE(perform(op::Compact{Revision(4), {}}).ok());
   auto watcher = client().watch(KeyRange::all(), {.from = Revision(2)});
   std::optional<Result<WatchUpdate>> update;
   watcher.async_next(into(update));
@@ -144,8 +154,8 @@ TEST_P(WatchAtAnyVersion, SlowConsumer_AppliesBackpressure_AndMissesNothing) {
   auto watcher = client().watch(KeyRange::prefix("k"), {.from = Revision(1)});
   for (int i = 1; i <= 40; ++i) ASSERT_TRUE(put("k", std::string(100'000, 'x')).ok());
   pass(std::chrono::seconds(30));
-  std::uint64_t expected = 1;
-  while (expected <= 40) {
+  std::uint64_t expected = 2;
+  while (expected <= 41) {
     std::optional<Result<WatchUpdate>> update;
     watcher.async_next(into(update));
     auto got = wait(update);
@@ -159,13 +169,13 @@ TEST_P(WatchAtAnyVersion, SlowConsumer_AppliesBackpressure_AndMissesNothing) {
 // A slow watch must not block other watches on the same connection.
 TEST_P(WatchAtAnyVersion, SlowConsumer_DoesNotKeepOthersWaiting) {
   options.endpoints = {"member1:1"};
-  cluster.membership.voters = {1};
+  cluster.configure({1});
   auto slow = client().watch(KeyRange::prefix("k"), {.from = Revision(1)});
   auto watcher = client().watch({KeyRange::prefix("k")}, {.from = Revision(1)}, record());
   Received expected;
   for (int i = 1; i <= 40; ++i) {
     ASSERT_TRUE(put("k", std::string(100'000, 'x')).ok());
-    expected.push_back("k@" + std::to_string(i));
+    expected.push_back("k@" + std::to_string(i + 1));
   }
   pass(seconds(1));
   EXPECT_EQ(received, expected);
@@ -181,7 +191,7 @@ TEST_P(WatchAtAnyVersion, Subscription_DoesNotTimeOut_UnderBackpressure) {
     const auto got = wait(update);
     ASSERT_TRUE(got.ok());
     for (const WatchEvent& each : got->events) {
-      ASSERT_EQ(each.current.mod_revision, Revision(++seen));
+      ASSERT_EQ(each.current.mod_revision, Revision(++seen + 1));
     }
   };
   // The buffer is below its limit, but not low enough to lift backpressure.
@@ -197,67 +207,68 @@ TEST_P(WatchAtAnyVersion, Subscription_DoesNotTimeOut_UnderBackpressure) {
 
 TEST_P(WatchAtAnyVersion, LateBatches_AreIgnored_AfterTheWatchHasMoved) {
   ASSERT_TRUE(put("k1", "").ok());
-  for (std::size_t i = 0; i < 3; ++i) member(i).delivery_delay = seconds(8);
+  Script& batches = cluster.on(capnp::typeId<schema::WatchSink::DeliverParams>());
+  batches.always = Fault{.request_delay = seconds(8)};
   auto watcher = client().watch({KeyRange::prefix("k")}, {.list = true}, record());
   // The subscription times out and the watch is reopened.
   pass(seconds(9));
   EXPECT_EQ(watch_calls(), 2u);
   EXPECT_EQ(received, Received());
-  for (std::size_t i = 0; i < 3; ++i) member(i).delivery_delay = seconds(0);
+  batches.always.reset();
   pass(seconds(10));
   EXPECT_EQ(watch_calls(), 3u);
-  EXPECT_EQ(received, (Received{"begin", "listed k1", "end 1"}));
+  EXPECT_EQ(received, (Received{"begin", "listed k1", "end 2"}));
 }
 
 TEST_P(WatchAtAnyVersion, Watch_MovesToAnotherMember_WhenItsMemberLags) {
+  lag(1);
+  lag(2);
+  member(1).up = member(2).up = false;
   auto watcher = client().watch({KeyRange::prefix("k")}, {.from = Revision(1)}, record());
   for (int i = 0; i < 3; ++i) ASSERT_TRUE(put("k", "").ok());
   pass(std::chrono::milliseconds(100));
-  ASSERT_EQ(received, (Received{"k@1", "k@2", "k@3"}));
-  // Every member now lags behind the watch's position.
-  for (std::size_t i = 0; i < 3; ++i) {
-    member(i).lags_at = 0;
-    member(i).watch_calls = 0;
-    member(i).cut();
-  }
+  ASSERT_EQ(received, (Received{"k@2", "k@3", "k@4"}));
+  // Every member that can be reached now lags behind the watch's position.
+  member(1).up = member(2).up = true;
+  member(0).up = false;
+  member(0).cut();
   pass(std::chrono::seconds(2));
   EXPECT_LT(watch_calls(), 40u);
-  member(1).lags_at.reset();
-  pass(std::chrono::seconds(2));
-  member(0).lags_at.reset();
-  ASSERT_TRUE(put("k", "").ok());
-  pass(std::chrono::seconds(1));
-  EXPECT_EQ(received, (Received{"k@1", "k@2", "k@3", "k@4"}));
+  catch_up(1);
+  cluster.write(service::commands::put("k", ""));
+  pass(std::chrono::seconds(5));
+  EXPECT_EQ(received, (Received{"k@2", "k@3", "k@4", "k@5"}));
 }
 
 TEST_P(WatchAtAnyVersion, Watch_StartsElsewhere_WhenTheFirstMemberLags) {
+  lag(1);
+  lag(2);
   for (int i = 0; i < 5; ++i) ASSERT_TRUE(put("k", "").ok());
-  member(1).lags_at = 0;
-  member(2).lags_at = 0;
   destroy_client();
   options.endpoints = {"member2:1"};
-  auto watcher = client().watch({KeyRange::prefix("k")}, {.from = Revision(5)}, record());
+  auto watcher = client().watch({KeyRange::prefix("k")}, {.from = Revision(6)}, record());
   pass(std::chrono::seconds(10));
-  EXPECT_EQ(received, (Received{"k@5"}));
+  EXPECT_EQ(received, (Received{"k@6"}));
 }
 
 TEST_P(WatchAtAnyVersion, Watch_LeavesAnIsolatedMember_WhenOtherEndpointsAreDead) {
   ASSERT_TRUE(put("k", "").ok());
   destroy_client();
   options.endpoints.insert(options.endpoints.end(), {"gone1:1", "gone2:1"});
-  member(0).isolated = true;
+  cluster.isolate(0);
+  member(0).on(kWatch).always = Fault{.response_delay = seconds(1)};
   member(1).up = member(2).up = false;
   auto watcher = client().watch({KeyRange::prefix("k")}, {.from = Revision(1)}, record());
-  ASSERT_TRUE(pass_until([&] { return member(0).watch_calls == 1; }));
+  ASSERT_TRUE(pass_until([&] { return member(0).on(kWatch).calls == 1; }));
   member(1).up = member(2).up = true;
   ASSERT_TRUE(pass_until([&] { return !received.empty(); }));
-  EXPECT_EQ(received, (Received{"k@1"}));
-  EXPECT_EQ(member(0).watch_calls, 1u);
+  EXPECT_EQ(received, (Received{"k@2"}));
+  EXPECT_EQ(member(0).on(kWatch).calls, 1u);
 }
 
 TEST_P(WatchAtAnyVersion, Watch_Fails_WhenItsStartIsInTheFuture) {
   ASSERT_TRUE(put("k", "").ok());
-  auto watcher = client().watch({KeyRange::prefix("k")}, {.from = Revision(3)}, record());
+  auto watcher = client().watch({KeyRange::prefix("k")}, {.from = Revision(4)}, record());
   pass(std::chrono::seconds(1));
   EXPECT_EQ(received, (Received{"error futureRevision"}));
 }
@@ -265,29 +276,26 @@ TEST_P(WatchAtAnyVersion, Watch_Fails_WhenItsStartIsInTheFuture) {
 TEST_P(WatchAtAnyVersion, Learner_IsNotAsked_WhileOthersCanBeReached) {
   ASSERT_TRUE(put("k", "").ok());
   destroy_client();
-  cluster.membership.voters = {1, 2};
-  cluster.membership.learners = {3};
-  member(2).lags_at = 0;
+  cluster.configure({1, 2}, {3});
   options.endpoints = {"member3:1"};
   auto watcher = client().watch({KeyRange::prefix("k")}, {.list = true}, record());
   pass(std::chrono::seconds(1));
-  EXPECT_EQ(received, (Received{"begin", "listed k", "end 1"}));
+  EXPECT_EQ(received, (Received{"begin", "listed k", "end 2"}));
   // Also when the one that serves the watch is lost.
   for (std::size_t i = 0; i < 2; ++i) {
     member(i).cut();
     pass(std::chrono::seconds(1));
   }
-  EXPECT_EQ(member(2).watch_calls, 0u);
+  EXPECT_EQ(member(2).on(kWatch).calls, 0u);
 }
 
 TEST_P(WatchAtAnyVersion, Learner_IsAsked_WhenNobodyElseCanBeReached) {
-  cluster.membership.voters = {1, 2};
-  cluster.membership.learners = {3};
+  cluster.configure({1, 2}, {3});
   member(0).up = false;
   member(1).up = false;
   auto watcher = client().watch({KeyRange::prefix("k")}, {.list = true}, record());
   pass(std::chrono::seconds(2));
-  EXPECT_EQ(received, (Received{"begin", "end 0"}));
+  EXPECT_EQ(received, (Received{"begin", "end 1"}));
 }
 
 TEST_P(WatchAtAnyVersion, Callback_IsNotCalled_AfterTheWatcherIsDestroyed) {
@@ -295,7 +303,7 @@ TEST_P(WatchAtAnyVersion, Callback_IsNotCalled_AfterTheWatcherIsDestroyed) {
     auto watcher = client().watch(KeyRange::all(), {}, record());
     ASSERT_TRUE(put("a", "").ok());
     pass(milliseconds(10));
-    ASSERT_EQ(received, (Received{"a@1"}));
+    ASSERT_EQ(received, (Received{"a@2"}));
     ASSERT_TRUE(put("b", "").ok());
   }
   received.clear();
@@ -382,4 +390,4 @@ TEST_F(LiveWatchTest, Backpressure_IsLifted_WhenTheSubscriptionEnds) {
 }
 
 }  // namespace
-}  // namespace coord::fake
+}  // namespace coord::scripted

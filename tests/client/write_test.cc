@@ -2,25 +2,31 @@
 #include "schema/limits.h"
 #include "tests/client/simulated_client.h"
 
-namespace coord::fake {
+namespace coord::scripted {
 namespace {
 
 class WriteTest : public SimulatedClientTest {
  protected:
-  std::size_t write_calls() const {
-    std::size_t calls = 0;
-    for (std::size_t i = 0; i < cluster.size(); ++i) {
-      calls += const_cast<Cluster&>(cluster).member(i).write_calls;
+  std::size_t write_calls() { return cluster.on(kWrite).calls; }
+  // The size of the replies that the cluster keeps for retries.
+  std::size_t kept_bytes() {
+    cluster.state().save();
+    std::size_t bytes = 0;
+    constexpr auto kTable = static_cast<std::size_t>(service::Table::kSessions);
+    for (const auto& [key, value] : cluster.newest().tables().contents()[kTable]) {
+      bytes += value.size();
     }
-    return calls;
+    return bytes;
   }
+  const Fault apply_then_lose_leadership =
+      apply_then_unknown(ErrorCode::kNotLeader, "not the leader any more");
   using Applied = std::vector<std::string>;
 };
 
 TEST_F(WriteTest, Put_IsAcknowledged_AndReadBack) {
   auto result = put("a", "1");
   ASSERT_TRUE(result.ok()) << result.error().message;
-  EXPECT_EQ(result->revision, Revision(1));
+  EXPECT_EQ(result->revision, cluster.state().revision());
   std::optional<Result<GetResult>> got;
   client().async_get("a", {}, into(got));
   auto record = wait(got);
@@ -65,42 +71,42 @@ TEST_F(WriteTest, OversizedRequest_IsRejected_WithoutBeingSent) {
 
 TEST_F(WriteTest, RetriedWrite_AppliesOnce_WhenItsResponseWasLost) {
   ASSERT_TRUE(put("a", "1").ok());
-  member(0).faults = {Fault::kApplyThenDrop};
+  member(0).on(kWrite).next = {kApplyThenDrop};
   auto result = put("a", "2");
   ASSERT_TRUE(result.ok()) << result.error().message;
-  EXPECT_EQ(cluster.state.applied, (Applied{"put a=1", "put a=2"}));
+  EXPECT_EQ(applied(), (Applied{"a=1", "a=2"}));
 }
 
 TEST_F(WriteTest, RetriedWrite_AppliesOnce_AfterAnUnknownOutcome) {
   ASSERT_TRUE(put("a", "1").ok());
-  member(0).faults = {Fault::kApplyThenUnknown};
+  member(0).on(kWrite).next = {apply_then_lose_leadership};
   ASSERT_TRUE(put("a", "2").ok());
-  EXPECT_EQ(cluster.state.applied, (Applied{"put a=1", "put a=2"}));
+  EXPECT_EQ(applied(), (Applied{"a=1", "a=2"}));
 }
 
 TEST_F(WriteTest, LostConnection_CostsNoTimeout_WhenAnotherMemberLeads) {
   ASSERT_TRUE(put("a", "1").ok());
-  member(0).faults = {Fault::kDropBefore};
+  member(0).on(kWrite).next = {kDropBefore};
   std::optional<Result<PutResult>> answer;
   client().async_put("a", "2", {}, into(answer));
-  cluster.elect(&member(1));
   member(0).up = false;
+  cluster.elect(1);
   const Instant begin = now();
   ASSERT_TRUE(wait(answer).ok());
   EXPECT_LT(now() - begin, std::chrono::milliseconds(30));
-  EXPECT_EQ(cluster.state.applied, (Applied{"put a=1", "put a=2"}));
+  EXPECT_EQ(applied(), (Applied{"a=1", "a=2"}));
 }
 
 TEST_F(WriteTest, Write_SucceedsPromptly_AfterAnElection) {
   ASSERT_TRUE(put("a", "1").ok());
-  member(0).faults = {Fault::kDropBefore};
+  member(0).on(kWrite).next = {kDropBefore};
   member(0).up = false;
-  cluster.elect(nullptr);
+  cluster.lose_quorum();
   std::optional<Result<PutResult>> answer;
   client().async_put("a", "2", {}, into(answer));
   pass(std::chrono::milliseconds(200));
   EXPECT_FALSE(answer.has_value());
-  cluster.elect(&member(2));
+  cluster.elect(2);
   const Instant elected = now();
   ASSERT_TRUE(wait(answer).ok());
   EXPECT_LE(now() - elected, std::chrono::milliseconds(60));
@@ -108,23 +114,24 @@ TEST_F(WriteTest, Write_SucceedsPromptly_AfterAnElection) {
 
 TEST_F(WriteTest, Refusal_WithAHint_GoesToTheLeaderAtOnce) {
   ASSERT_TRUE(put("a", "1").ok());
-  cluster.elect(&member(2));
+  cluster.elect(2);
+  member(0).on(kWrite).always =
+      refuse({.code = ErrorCode::kNotLeader, .message = "moved", .leader_hint = "member3:1"});
   const Instant begin = now();
   ASSERT_TRUE(put("a", "2").ok());
   EXPECT_EQ(now(), begin);
-  EXPECT_EQ(cluster.state.applied, (Applied{"put a=1", "put a=2"}));
+  EXPECT_EQ(applied(), (Applied{"a=1", "a=2"}));
 }
 
 TEST_F(WriteTest, Client_SwitchesToTheLeader_AfterAForwardedResponse) {
-  for (std::size_t i = 0; i < 3; ++i) member(i).refuses = false;
   ASSERT_TRUE(put("a", "1").ok());
-  cluster.elect(&member(2));
+  cluster.elect(2);
   ASSERT_TRUE(put("a", "2").ok());  // answered by the new leader, through the old one
   pass(std::chrono::milliseconds(10));
-  const std::size_t before = member(0).write_calls;
+  const std::size_t before = member(0).on(kWrite).calls;
   ASSERT_TRUE(put("a", "3").ok());
-  EXPECT_EQ(member(0).write_calls, before);
-  EXPECT_GE(member(2).write_calls, 1u);
+  EXPECT_EQ(member(0).on(kWrite).calls, before);
+  EXPECT_GE(member(2).on(kWrite).calls, 1u);
 }
 
 TEST_F(WriteTest, StoppedLeader_IsDropped_WhenANewOneIsElected) {
@@ -134,16 +141,14 @@ TEST_F(WriteTest, StoppedLeader_IsDropped_WhenANewOneIsElected) {
   client().async_put("a", "2", {}, into(answer));
   pass(std::chrono::milliseconds(600));
   EXPECT_FALSE(answer.has_value());
-  cluster.elect(&member(1));
+  cluster.elect(1);
   const Instant elected = now();
   ASSERT_TRUE(wait(answer).ok());
   EXPECT_LE(now() - elected, std::chrono::milliseconds(300));
-  EXPECT_EQ(cluster.state.applied, (Applied{"put a=1", "put a=2"}));
+  EXPECT_EQ(applied(), (Applied{"a=1", "a=2"}));
 }
 
 TEST_F(WriteTest, UnresponsiveLeader_IsDropped_ForAForwardingFollower) {
-  member(1).refuses = false;
-  member(2).refuses = false;
   ASSERT_TRUE(put("a", "1").ok());
   // Only the client's link to the leader is dead; the other members still reach it.
   member(0).stopped = true;
@@ -153,19 +158,19 @@ TEST_F(WriteTest, UnresponsiveLeader_IsDropped_ForAForwardingFollower) {
   EXPECT_LT(now() - begin, seconds(2));
   ASSERT_TRUE(put("a", "3").ok());
   EXPECT_LT(now() - begin, seconds(2));
-  EXPECT_EQ(cluster.state.applied, (Applied{"put a=1", "put a=2", "put a=3"}));
+  EXPECT_EQ(applied(), (Applied{"a=1", "a=2", "a=3"}));
   // The client returns to the leader once it is reachable.
   member(0).stopped = false;
   pass(seconds(5));
   ASSERT_TRUE(put("a", "4").ok());
   pass(seconds(1));
-  const std::size_t before = member(0).write_calls;
+  const std::size_t before = member(0).on(kWrite).calls;
   ASSERT_TRUE(put("a", "5").ok());
-  EXPECT_EQ(member(0).write_calls, before + 1);
+  EXPECT_EQ(member(0).on(kWrite).calls, before + 1);
 }
 
 TEST_F(WriteTest, Client_Reconnects_WhenTheOnlyMemberIsUnresponsive) {
-  cluster.present = {0, 1};
+  cluster.configure({1});
   options.endpoints = {"member1:1"};
   ASSERT_TRUE(put("a", "1").ok());
   // Neither the write nor the liveness probe sent meanwhile is ever answered.
@@ -182,7 +187,7 @@ TEST_F(WriteTest, Client_Reconnects_WhenTheOnlyMemberIsUnresponsive) {
 TEST_F(WriteTest, SlowLeader_IsKept_WhileItAnswersProbes) {
   ASSERT_TRUE(put("a", "1").ok());
   const std::size_t connections = member(0).connections;
-  member(0).faults = {Fault::kStall};
+  member(0).on(kWrite).next = {kStall};
   auto result = put("a", "2", {.timeout = seconds(20)});
   EXPECT_EQ(result.error().outcome, Outcome::kUnknown);
   EXPECT_EQ(member(0).connections, connections);
@@ -191,27 +196,27 @@ TEST_F(WriteTest, SlowLeader_IsKept_WhileItAnswersProbes) {
 TEST_F(WriteTest, SessionlessWrite_IsUnknown_WhenItsResponseWasLost) {
   options.exactly_once = false;
   ASSERT_TRUE(put("a", "1").ok());
-  EXPECT_TRUE(cluster.state.sessions.empty());
-  for (const Fault fault : {Fault::kApplyThenDrop, Fault::kDropBefore, Fault::kApplyThenUnknown}) {
-    member(0).faults = {fault};
+  EXPECT_TRUE(sessions().empty());
+  for (const Fault& fault : {kApplyThenDrop, kDropBefore, apply_then_lose_leadership}) {
+    member(0).on(kWrite).next = {fault};
     auto result = put("a", "2");
     ASSERT_FALSE(result.ok());
     EXPECT_EQ(result.error().outcome, Outcome::kUnknown);
     pass(std::chrono::milliseconds(100));
   }
-  EXPECT_EQ(cluster.state.applied, (Applied{"put a=1", "put a=2", "put a=2"}));
+  EXPECT_EQ(applied(), (Applied{"a=1", "a=2", "a=2"}));
 }
 
 TEST_F(WriteTest, SessionlessWrite_IsRetried_WhenItWasRejected) {
   options.exactly_once = false;
-  member(0).faults = {Fault::kNotLeader, Fault::kNoQuorum};
+  member(0).on(kWrite).next = {refuse(ErrorCode::kNotLeader), refuse(ErrorCode::kNoQuorum)};
   ASSERT_TRUE(put("a", "1").ok());
-  EXPECT_EQ(cluster.state.applied, (Applied{"put a=1"}));
+  EXPECT_EQ(applied(), (Applied{"a=1"}));
 }
 
 TEST_F(WriteTest, NoQuorum_IsRefusedAtTheTimeout_AsNotApplied) {
   ASSERT_TRUE(put("a", "1").ok());
-  cluster.elect(nullptr);
+  cluster.lose_quorum();
   const Instant begin = now();
   auto result = put("a", "2", {.timeout = milliseconds(700)});
   ASSERT_FALSE(result.ok());
@@ -222,7 +227,7 @@ TEST_F(WriteTest, NoQuorum_IsRefusedAtTheTimeout_AsNotApplied) {
 }
 
 TEST_F(WriteTest, NoQuorum_IsReported_BeforeASessionExists) {
-  cluster.elect(nullptr);
+  cluster.lose_quorum();
   auto result = put("a", "2", {.timeout = milliseconds(700)});
   ASSERT_FALSE(result.ok());
   EXPECT_EQ(result.error().code, ErrorCode::kNoQuorum);
@@ -239,11 +244,12 @@ TEST_F(WriteTest, Write_IsUnreachableAndNotApplied_WhenAllMembersAreDown) {
 
 TEST_F(WriteTest, TimeoutAfterAnAttemptInDoubt_IsUnknown) {
   ASSERT_TRUE(put("a", "1").ok());
-  member(0).faults = {Fault::kApplyThenDrop};
+  member(0).on(kWrite).next = {kApplyThenStall};
   std::optional<Result<PutResult>> answer;
   client().async_put("a", "2", {.timeout = milliseconds(500)}, into(answer));
   settle();
-  cluster.elect(nullptr);
+  cluster.lose_quorum();
+  member(0).cut();
   auto result = wait(answer);
   ASSERT_FALSE(result.ok());
   EXPECT_EQ(result.error().outcome, Outcome::kUnknown);
@@ -257,16 +263,12 @@ TEST_F(WriteTest, ValidationError_IsUnknown_AfterAnAttemptInDoubt) {
         kRequestTooLarge, kTooManyOperations, kReservedKey, kUnsupported, kStorageFull,
         kPermissionDenied, kFutureRevision, kCompacted}) {
     SCOPED_TRACE(to_string(code));
-    cluster.elect(&member(0));
-    member(1).validation_error.reset();
+    cluster.on(kWrite).always.reset();
     ASSERT_TRUE(put("a", "1").ok());
-    member(0).faults = {Fault::kApplyThenDrop};
-    member(1).validation_error = code;
-    std::optional<Result<PutResult>> answer;
-    client().async_put("a", "2", {}, into(answer));
-    cluster.elect(&member(1));
-    auto result = wait(answer);
-    EXPECT_EQ(cluster.state.applied.back(), "put a=2");
+    cluster.on(kWrite).next = {kApplyThenDrop};
+    cluster.on(kWrite).always = refuse_each_write(code);
+    auto result = put("a", "2");
+    EXPECT_EQ(applied().back(), "a=2");
     ASSERT_FALSE(result.ok());
     EXPECT_EQ(result.error().code, code);
     EXPECT_EQ(result.error().outcome, Outcome::kUnknown);
@@ -279,7 +281,7 @@ TEST_F(WriteTest, ValidationError_IsUnknown_AfterAnAttemptInDoubt) {
 
 TEST_F(WriteTest, StateMachineError_IsDefinitive_AfterAnAttemptInDoubt) {
   ASSERT_TRUE(put("a", "1").ok());
-  member(0).faults = {Fault::kApplyThenDrop};
+  member(0).on(kWrite).next = {kApplyThenDrop};
   auto result = put("a", "2", {.guard = Guard{LockName{"job"}, LockToken(7)}});
   ASSERT_FALSE(result.ok());
   EXPECT_EQ(result.error().code, ErrorCode::kStaleToken);
@@ -288,7 +290,7 @@ TEST_F(WriteTest, StateMachineError_IsDefinitive_AfterAnAttemptInDoubt) {
 
 TEST_F(WriteTest, Timeout_IsUnknown_WhenTheWriteIsInFlight) {
   ASSERT_TRUE(put("a", "1").ok());
-  member(0).faults = {Fault::kStall};
+  member(0).on(kWrite).next = {kStall};
   auto result = put("a", "2", {.timeout = milliseconds(300)});
   ASSERT_FALSE(result.ok());
   EXPECT_EQ(result.error().code, ErrorCode::kDeadlineExceeded);
@@ -305,37 +307,35 @@ TEST_F(WriteTest, InvalidRequest_IsNotRetried) {
 
 TEST_F(WriteTest, ExpiredSession_IsReplaced_WhenNoWriteIsInDoubt) {
   ASSERT_TRUE(put("a", "1").ok());
-  ASSERT_EQ(cluster.state.sessions.size(), 1u);
-  const std::uint64_t old = cluster.state.sessions.begin()->first;
-  cluster.state.end_session(old);
+  ASSERT_EQ(sessions().size(), 1u);
+  const LeaseId old = sessions()[0].id;
+  end_session(old);
   ASSERT_TRUE(put("a", "2").ok());
-  ASSERT_EQ(cluster.state.sessions.size(), 1u);
-  EXPECT_NE(cluster.state.sessions.begin()->first, old);
-  EXPECT_EQ(cluster.state.applied, (Applied{"put a=1", "put a=2"}));
+  ASSERT_EQ(sessions().size(), 1u);
+  EXPECT_NE(sessions()[0].id, old);
+  EXPECT_EQ(applied(), (Applied{"a=1", "a=2"}));
 }
 
 TEST_F(WriteTest, ExpiredSession_MakesAWriteInDoubtUnknown_AndIsNotReplaced) {
   ASSERT_TRUE(put("a", "1").ok());
-  member(0).faults = {Fault::kApplyThenDrop};
+  member(0).on(kWrite).next = {kApplyThenStall};
   std::optional<Result<PutResult>> answer;
   client().async_put("a", "2", {}, into(answer));
   settle();
   // The stored response is lost with the session.
-  while (!cluster.state.sessions.empty()) {
-    cluster.state.end_session(cluster.state.sessions.begin()->first);
-  }
+  end_session(sessions()[0].id);
+  member(0).cut();
   auto result = wait(answer);
-  if (!result.ok()) {
-    EXPECT_EQ(result.error().code, ErrorCode::kSessionExpired);
-    EXPECT_EQ(result.error().outcome, Outcome::kUnknown);
-  }
-  EXPECT_EQ(cluster.state.applied, (Applied{"put a=1", "put a=2"}));
+  ASSERT_FALSE(result.ok());
+  EXPECT_EQ(result.error().code, ErrorCode::kSessionExpired);
+  EXPECT_EQ(result.error().outcome, Outcome::kUnknown);
+  EXPECT_EQ(applied(), (Applied{"a=1", "a=2"}));
 }
 
 TEST_F(WriteTest, LocallyExpiredSession_IsRevoked_OnlyAfterItsWritesAreAnswered) {
   ASSERT_TRUE(put("a", "1").ok());
-  const std::uint64_t id = cluster.state.sessions.begin()->first;
-  member(0).faults = {Fault::kApplyThenStall};
+  const LeaseId id = sessions()[0].id;
+  member(0).on(kWrite).next = {kApplyThenStall};
   std::optional<Result<PutResult>> answer;
   client().async_put("a", "2", {.timeout = seconds(60)}, into(answer));
   settle();
@@ -344,9 +344,9 @@ TEST_F(WriteTest, LocallyExpiredSession_IsRevoked_OnlyAfterItsWritesAreAnswered)
   member(0).cut();
   auto result = wait(answer);
   ASSERT_TRUE(result.ok()) << result.error().message;
-  EXPECT_EQ(cluster.state.applied, (Applied{"put a=1", "put a=2"}));
+  EXPECT_EQ(applied(), (Applied{"a=1", "a=2"}));
   pass(seconds(1));
-  EXPECT_FALSE(cluster.state.sessions.contains(id));
+  EXPECT_FALSE(cluster.state().lease(id).has_value());
 }
 
 TEST_F(WriteTest, IdleClient_AcknowledgesLargeReplies) {
@@ -354,16 +354,9 @@ TEST_F(WriteTest, IdleClient_AcknowledgesLargeReplies) {
   std::optional<Result<CasResult>> swapped;
   client().async_cas("a", Expect::absent(), "b", {}, into(swapped));
   EXPECT_FALSE(wait(swapped)->succeeded);
-  const auto kept_words = [this] {
-    std::size_t words = 0;
-    for (auto& [id, session] : cluster.state.sessions) {
-      for (auto& [sequence, reply] : session.replies) words += reply->sizeInWords();
-    }
-    return words;
-  };
-  EXPECT_GT(kept_words(), 200'000u / 8);
+  EXPECT_GT(kept_bytes(), 200'000u);
   pass(seconds(10));
-  EXPECT_LT(kept_words(), 1000u);
+  EXPECT_LT(kept_bytes(), 1000u);
   // The acknowledgement is not repeated.
   const std::size_t before = write_calls();
   pass(seconds(60));
@@ -371,34 +364,37 @@ TEST_F(WriteTest, IdleClient_AcknowledgesLargeReplies) {
 }
 
 TEST_F(WriteTest, Responses_AreAcknowledged_SoTheServerCanDiscardThem) {
+  ASSERT_TRUE(put("a", "").ok());
+  const std::size_t one_reply = kept_bytes();
   for (int i = 0; i < 50; ++i) ASSERT_TRUE(put("a", std::to_string(i)).ok());
-  EXPECT_LE(cluster.state.sessions.begin()->second.replies.size(), 1u);
+  EXPECT_EQ(kept_bytes(), one_reply);
 }
 
 TEST_F(WriteTest, SessionOpening_NeverRepeatsAnId) {
   // The first grant is applied but its response is lost. That session must stay unused.
-  member(0).faults = {Fault::kApplyThenDrop};
+  member(0).on(kWrite).next = {kApplyThenDrop};
   ASSERT_TRUE(put("a", "1").ok());
-  EXPECT_EQ(cluster.state.sessions.size(), 2u);
+  EXPECT_EQ(sessions().size(), 2u);
   std::size_t used = 0;
-  for (const auto& [id, session] : cluster.state.sessions) used += !session.replies.empty();
+  for (const auto& session : sessions())
+    used += cluster.state().was_answered(session.id, Sequence(1));
   EXPECT_EQ(used, 1u);
 }
 
 TEST_F(WriteTest, Session_IsReplaced_WhenGrantedTooLate) {
   options.session_ttl = milliseconds(100);
-  member(0).faults = {Fault::kServeLate};
+  member(0).on(kWrite).next = {kServeLate};
   auto result = put("a", "1");
   ASSERT_TRUE(result.ok()) << result.error().message;
   EXPECT_TRUE(put("a", "2").ok());
   // The first session is revoked, not left to expire.
   settle();
-  EXPECT_EQ(cluster.state.sessions.size(), 1u);
+  EXPECT_EQ(sessions().size(), 1u);
 }
 
 TEST_F(WriteTest, Error_NamesTheCause_WhenEverySessionIsGrantedTooLate) {
   options.session_ttl = milliseconds(100);
-  member(0).faults = std::deque<Fault>(1000, Fault::kServeLate);
+  member(0).on(kWrite).always = kServeLate;
   auto result = put("a", "1", {.timeout = milliseconds(700)});
   ASSERT_FALSE(result.ok());
   EXPECT_EQ(result.error().code, ErrorCode::kDeadlineExceeded);
@@ -413,7 +409,7 @@ TEST_F(WriteTest, Error_NamesTheCause_WhenEverySessionIsGrantedTooLate) {
 
 TEST_F(WriteTest, ClosedClient_CancelsOutstandingWrites) {
   ASSERT_TRUE(put("a", "1").ok());
-  member(0).faults = {Fault::kStall};
+  member(0).on(kWrite).next = {kStall};
   std::optional<Result<PutResult>> sent;
   std::optional<Result<PutResult>> unsent;
   client().async_put("a", "2", {}, into(sent));
@@ -429,7 +425,7 @@ TEST_F(WriteTest, ClosedClient_CancelsOutstandingWrites) {
 
 TEST_F(WriteTest, StaleReads_AreServed_WithoutAQuorum) {
   ASSERT_TRUE(put("a", "1").ok());
-  cluster.elect(nullptr);
+  cluster.lose_quorum();
   std::optional<Result<GetResult>> got;
   client().async_get("a", {.consistency = Consistency::local()}, into(got));
   auto stale = wait(got);
@@ -446,4 +442,4 @@ TEST_F(WriteTest, StaleReads_AreServed_WithoutAQuorum) {
 }
 
 }  // namespace
-}  // namespace coord::fake
+}  // namespace coord::scripted

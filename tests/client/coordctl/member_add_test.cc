@@ -1,4 +1,4 @@
-// Rollback in coordctl member add and replace, against fake members that drop replies.
+// Rollback in coordctl member add and replace, against members that drop replies.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 #include <signal.h>
@@ -10,7 +10,7 @@
 #include "tests/integration/process.h"
 #include "tests/temporary_directory.h"
 
-namespace coord::fake {
+namespace coord::scripted {
 namespace {
 
 using test::Milliseconds;
@@ -18,18 +18,49 @@ using test::Process;
 using ::testing::ElementsAre;
 using ::testing::HasSubstr;
 
+constexpr Method kProgress = capnp::typeId<schema::Membership::ProgressParams>();
+const std::string kPeer = service::TestCluster::address_of(MemberId(4));
+
+// The fourth server waits to be added.
 class CoordctlMemberAdd : public ::testing::Test {
  protected:
   CoordctlMemberAdd() {
-    with([](Membership& members) { members.waiting.emplace("new:1", 4); });
+    cluster_.with([this](Cluster& cluster) {
+      cluster.on(kChangeMembers).observe = [this](Reader request, Reader response) {
+        if (!response.get("made").as<bool>()) return;
+        const auto change = request.as<schema::Membership::ChangeParams>().getChange();
+        const char* const kinds[] = {"add", "promote", "remove", "replace", "move"};
+        made_.push_back(fmt::format("{} {}", kinds[change.which()],
+                                    response.get("member").as<std::uint64_t>()));
+      };
+    });
   }
 
-  void with(const std::function<void(Membership&)>& work) {
-    cluster_.with([&](Cluster& cluster) { work(cluster.membership); });
+  // The faults of the next membership changes, and of all later ones.
+  void script(std::deque<Fault> next, const Fault& then = kServe) {
+    cluster_.with([&](Cluster& cluster) {
+      cluster.on(kChangeMembers).next = next;
+      cluster.on(kChangeMembers).always = then;
+    });
   }
+  void configure(const std::vector<std::uint64_t>& voters,
+                 const std::vector<std::uint64_t>& learners) {
+    cluster_.with([&](Cluster& cluster) { cluster.configure(voters, learners); });
+  }
+  // The new member cannot catch up, until elect().
+  void isolate_new_member() {
+    cluster_.with([](Cluster& cluster) { cluster.isolate(3); });
+  }
+  void lose_quorum() {
+    cluster_.with([](Cluster& cluster) { cluster.lose_quorum(); });
+  }
+  void elect() {
+    cluster_.with([](Cluster& cluster) { cluster.elect(0); });
+  }
+  // The changes that coordctl has made.
   std::vector<std::string> made() {
     std::vector<std::string> all;
-    with([&](Membership& members) { all = members.made; });
+    cluster_.with([&](Cluster&) { all = made_; });
     return all;
   }
   bool eventually_made(const std::string& change) {
@@ -38,11 +69,11 @@ class CoordctlMemberAdd : public ::testing::Test {
       return std::find(all.begin(), all.end(), change) != all.end();
     });
   }
-  // Waits until coordctl has polled the new member's progress that many times.
-  bool eventually_asked_for_progress(std::size_t times) {
+  // Waits until coordctl has made the call that many times.
+  bool eventually_called(Method method, std::size_t times) {
     return test::eventually([&] {
       std::size_t asked = 0;
-      with([&](Membership& members) { asked = members.asked_for_progress; });
+      cluster_.with([&](Cluster& cluster) { asked = cluster.on(method).calls; });
       return asked >= times;
     });
   }
@@ -60,19 +91,14 @@ class CoordctlMemberAdd : public ::testing::Test {
       return process.wait(Milliseconds(300)).has_value();
     });
   }
-  void elect(std::optional<std::size_t> member) {
-    cluster_.with([&](Cluster& cluster) {
-      cluster.elect(member.has_value() ? &cluster.member(*member) : nullptr);
-    });
-  }
   bool eventually_used_up_faults() {
     return test::eventually([&] {
       bool none = false;
-      with([&](Membership& members) { none = members.faults.empty(); });
+      cluster_.with([&](Cluster& cluster) { none = cluster.on(kChangeMembers).next.empty(); });
       return none;
     });
   }
-  Process start_add() { return start({"add", "n4", "--peer", "new:1"}); }
+  Process start_add() { return start({"add", "n4", "--peer", kPeer}); }
   std::string endpoints() const {
     std::string all;
     for (const std::string& each : cluster_.endpoints()) all += (all.empty() ? "" : ",") + each;
@@ -88,16 +114,17 @@ class CoordctlMemberAdd : public ::testing::Test {
     return text.str();
   }
 
-  LoopbackCluster cluster_;
+  std::vector<std::string> made_;  // on the cluster's thread
+  LoopbackCluster cluster_{{.servers = 4}};
   test::TemporaryDirectory directory_;
   const std::string output_ = directory_.path() / "output";
 };
 
 TEST_F(CoordctlMemberAdd, Interrupt_RemovesTheLearner_RetryingIfNeeded) {
-  with([](Membership& members) { members.caught_up = false; });
+  isolate_new_member();
   Process add = start_add();
-  ASSERT_TRUE(eventually_asked_for_progress(3));
-  with([](Membership& members) { members.faults = {Fault::kChangeInFlight, Fault::kDropBefore}; });
+  ASSERT_TRUE(eventually_called(kProgress, 3));
+  script({refuse(ErrorCode::kChangeInFlight), kDropBefore});
   add.signal(SIGINT);
   EXPECT_EQ(wait_for_exit(add), 1);
   EXPECT_THAT(output(), HasSubstr("interrupted; n4 was removed again"));
@@ -105,14 +132,12 @@ TEST_F(CoordctlMemberAdd, Interrupt_RemovesTheLearner_RetryingIfNeeded) {
 }
 
 TEST_F(CoordctlMemberAdd, ExistingLearner_IsNotRemoved) {
-  with([](Membership& members) {
-    members.learners = {4};
-    members.caught_up = false;
-    // On a retry, the leader cannot know whether an earlier attempt added the learner.
-    members.faults = {Fault::kApplyThenDrop};
-  });
+  configure({1, 2, 3}, {4});
+  isolate_new_member();
+  // On a retry, the leader cannot know whether an earlier attempt added the learner.
+  script({kApplyThenDrop});
   Process add = start_add();
-  ASSERT_TRUE(eventually_asked_for_progress(3));
+  ASSERT_TRUE(eventually_called(kProgress, 3));
   add.signal(SIGINT);
   EXPECT_EQ(wait_for_exit(add), 1);
   EXPECT_THAT(output(), HasSubstr("n4 remains a learner, as before"));
@@ -120,12 +145,10 @@ TEST_F(CoordctlMemberAdd, ExistingLearner_IsNotRemoved) {
 }
 
 TEST_F(CoordctlMemberAdd, UnansweredAdd_IsRetried_AndRolledBackOnInterrupt) {
-  with([](Membership& members) {
-    members.caught_up = false;
-    members.faults = {Fault::kApplyThenStall, Fault::kStall};
-  });
+  isolate_new_member();
+  script({kApplyThenStall, kStall});
   Process add = start_add();
-  ASSERT_TRUE(eventually_asked_for_progress(4));
+  ASSERT_TRUE(eventually_called(kProgress, 4));
   add.signal(SIGTERM);
   EXPECT_EQ(wait_for_exit(add), 1);
   EXPECT_THAT(output(), HasSubstr("interrupted; n4 was removed again"));
@@ -133,25 +156,21 @@ TEST_F(CoordctlMemberAdd, UnansweredAdd_IsRetried_AndRolledBackOnInterrupt) {
 }
 
 TEST_F(CoordctlMemberAdd, Replace_Succeeds_WhenAppliedWithoutAReplyAndInterrupted) {
-  with([](Membership& members) {
-    // The learner is added; no later request gets a reply.
-    members.faults = std::deque<Fault>(100, Fault::kStall);
-    members.faults[0] = Fault::kServe;
-    members.faults[1] = Fault::kApplyThenStall;
-  });
-  Process replace = start({"replace", "2", "n4", "--peer", "new:1"});
-  ASSERT_TRUE(eventually_made("replace 2 4"));
+  // The learner is added; no later request gets a reply.
+  script({kServe, kApplyThenStall}, kStall);
+  Process replace = start({"replace", "2", "n4", "--peer", kPeer});
+  ASSERT_TRUE(eventually_made("replace 4"));
   replace.signal(SIGINT);
   EXPECT_EQ(wait_for_exit(replace), 0);
   EXPECT_THAT(output(), HasSubstr("has taken the place of"));
-  EXPECT_THAT(made(), ElementsAre("add 4", "replace 2 4"));
+  EXPECT_THAT(made(), ElementsAre("add 4", "replace 4"));
 }
 
 TEST_F(CoordctlMemberAdd, InterruptedReplace_RollsBack_WhenAnotherClientRemovedTheOldMember) {
-  with([](Membership& members) { members.caught_up = false; });
-  Process replace = start({"replace", "2", "n4", "--peer", "new:1"});
-  ASSERT_TRUE(eventually_asked_for_progress(3));
-  with([](Membership& members) { members.voters.erase(2); });
+  isolate_new_member();
+  Process replace = start({"replace", "2", "n4", "--peer", kPeer});
+  ASSERT_TRUE(eventually_called(kProgress, 3));
+  configure({1, 3}, {4});
   replace.signal(SIGINT);
   EXPECT_EQ(wait_for_exit(replace), 1);
   EXPECT_THAT(output(), HasSubstr("interrupted; n4 was removed again"));
@@ -159,22 +178,18 @@ TEST_F(CoordctlMemberAdd, InterruptedReplace_RollsBack_WhenAnotherClientRemovedT
 }
 
 TEST_F(CoordctlMemberAdd, UnappliedReplace_RollsBack_WhenTheOldMemberIsGone) {
-  with([](Membership& members) { members.faults = {Fault::kServe, Fault::kStall}; });
-  Process replace = start({"replace", "2", "n4", "--peer", "new:1"});
+  script({kServe, kStall});
+  Process replace = start({"replace", "2", "n4", "--peer", kPeer});
   ASSERT_TRUE(eventually_used_up_faults());
-  with([](Membership& members) { members.voters.erase(2); });
+  configure({1, 3}, {4});
   EXPECT_EQ(wait_for_exit(replace), 3);
   EXPECT_THAT(output(), HasSubstr("n4 was removed again"));
   EXPECT_THAT(made(), ElementsAre("add 4", "remove 4"));
 }
 
 TEST_F(CoordctlMemberAdd, Promotion_Succeeds_WhenAppliedWithoutAReplyAndInterrupted) {
-  with([](Membership& members) {
-    members.learners = {4};
-    members.faults = std::deque<Fault>(100, Fault::kStall);
-    members.faults[0] = Fault::kServe;
-    members.faults[1] = Fault::kApplyThenStall;
-  });
+  configure({1, 2, 3}, {4});
+  script({kServe, kApplyThenStall}, kStall);
   Process add = start_add();
   ASSERT_TRUE(eventually_made("promote 4"));
   add.signal(SIGINT);
@@ -183,15 +198,11 @@ TEST_F(CoordctlMemberAdd, Promotion_Succeeds_WhenAppliedWithoutAReplyAndInterrup
 }
 
 TEST_F(CoordctlMemberAdd, Promotion_HasAnUnknownOutcome_WhenNoLeaderCanConfirmIt) {
-  with([](Membership& members) {
-    members.learners = {4};
-    members.faults = std::deque<Fault>(1000, Fault::kStall);
-    members.faults[0] = Fault::kServe;
-    members.faults[1] = Fault::kApplyThenStall;
-  });
+  configure({1, 2, 3}, {4});
+  script({kServe, kApplyThenStall}, kStall);
   Process add = start_add();
   ASSERT_TRUE(eventually_made("promote 4"));
-  elect(std::nullopt);
+  lose_quorum();
   keep_interrupting(add);
   EXPECT_EQ(wait_for_exit(add), 6);
   EXPECT_THAT(output(), HasSubstr("unknown whether n4 is now a voter"));
@@ -199,13 +210,10 @@ TEST_F(CoordctlMemberAdd, Promotion_HasAnUnknownOutcome_WhenNoLeaderCanConfirmIt
 }
 
 TEST_F(CoordctlMemberAdd, UnappliedPromotion_KeepsAnExistingLearner) {
-  with([](Membership& members) {
-    members.learners = {4};
-    members.faults = std::deque<Fault>(1000, Fault::kStall);
-    members.faults[0] = Fault::kServe;
-  });
+  configure({1, 2, 3}, {4});
+  script({kServe}, kStall);
   Process add = start_add();
-  ASSERT_TRUE(eventually_asked_for_progress(2));
+  ASSERT_TRUE(eventually_called(kProgress, 2));
   add.signal(SIGINT);
   EXPECT_EQ(wait_for_exit(add), 1);
   EXPECT_THAT(output(), HasSubstr("n4 remains a learner, as before"));
@@ -213,29 +221,29 @@ TEST_F(CoordctlMemberAdd, UnappliedPromotion_KeepsAnExistingLearner) {
 }
 
 TEST_F(CoordctlMemberAdd, FailedRollback_MakesTheOutcomeUnknown) {
-  with([](Membership& members) { members.caught_up = false; });
+  isolate_new_member();
   Process add = start_add();
-  ASSERT_TRUE(eventually_asked_for_progress(3));
-  elect(std::nullopt);
+  ASSERT_TRUE(eventually_called(kProgress, 3));
+  lose_quorum();
   keep_interrupting(add);
   EXPECT_EQ(wait_for_exit(add), 6);
   EXPECT_THAT(output(), HasSubstr("n4 could not be removed again"));
 }
 
 TEST_F(CoordctlMemberAdd, Interrupt_AddsNoMember_WhileWaitingForALeader) {
-  elect(std::nullopt);
+  lose_quorum();
   Process add = start_add();
-  ASSERT_TRUE(eventually_asked_for_progress(1));
+  ASSERT_TRUE(eventually_called(capnp::typeId<schema::Membership::ProbeParams>(), 1));
   add.signal(SIGINT);
-  elect(0);
+  elect();
   EXPECT_EQ(wait_for_exit(add), 1);
   EXPECT_THAT(output(), HasSubstr("interrupted"));
   EXPECT_THAT(made(), ElementsAre());
 }
 
 TEST_F(CoordctlMemberAdd, Interrupt_RollsBack_WhileAddingALearner) {
-  with([](Membership& members) { members.faults = {Fault::kServeLate}; });
-  Process add = start({"add", "n4", "--peer", "new:1", "--learner"});
+  script({kServeLate});
+  Process add = start({"add", "n4", "--peer", kPeer, "--learner"});
   ASSERT_TRUE(eventually_made("add 4"));
   add.signal(SIGINT);
   EXPECT_EQ(wait_for_exit(add), 1);
@@ -244,7 +252,7 @@ TEST_F(CoordctlMemberAdd, Interrupt_RollsBack_WhileAddingALearner) {
 }
 
 TEST_F(CoordctlMemberAdd, Add_Succeeds_WhenInterruptedDuringTheFinalStep) {
-  with([](Membership& members) { members.faults = {Fault::kServe, Fault::kServeLate}; });
+  script({kServe, kServeLate});
   Process add = start_add();
   ASSERT_TRUE(eventually_made("promote 4"));
   add.signal(SIGINT);
@@ -254,11 +262,15 @@ TEST_F(CoordctlMemberAdd, Add_Succeeds_WhenInterruptedDuringTheFinalStep) {
 }
 
 TEST_F(CoordctlMemberAdd, MemberThatWasNeverAdded_IsNotReportedAsRemoved) {
-  with([](Membership& members) { members.faults = {Fault::kStall}; });
+  // The first attempt to add it is lost, and later ones find nobody.
+  const auto misdirect = [](Builder request) {
+    auto change = request.as<schema::Membership::ChangeParams>().getChange();
+    if (change.isAddLearner()) change.getAddLearner().setPeerAddress("gone:1");
+  };
+  script({kStall}, {.edit_request = misdirect});
   Process add = start_add();
-  ASSERT_TRUE(eventually_asked_for_progress(1));
+  ASSERT_TRUE(eventually_called(kProgress, 1));
   ASSERT_TRUE(eventually_used_up_faults());
-  with([](Membership& members) { members.waiting.clear(); });
   add.signal(SIGINT);
   EXPECT_EQ(wait_for_exit(add), 1);
   EXPECT_THAT(output(), HasSubstr("n4 was not added"));
@@ -266,16 +278,16 @@ TEST_F(CoordctlMemberAdd, MemberThatWasNeverAdded_IsNotReportedAsRemoved) {
 }
 
 TEST_F(CoordctlMemberAdd, Add_Continues_WhenStandardOutputIsClosed) {
-  with([](Membership& members) { members.caught_up = false; });
-  Process pipe(
-      {"/bin/sh", "-c", test::program("coordctl") + " member add n4 --peer new:1 | head -n 1"},
-      {.environment = {{"COORDCTL_ENDPOINTS", endpoints()}}, .output_file = output_});
+  isolate_new_member();
+  Process pipe({"/bin/sh", "-c",
+                test::program("coordctl") + " member add n4 --peer " + kPeer + " | head -n 1"},
+               {.environment = {{"COORDCTL_ENDPOINTS", endpoints()}}, .output_file = output_});
   // A line is printed on every fifth poll.
-  EXPECT_TRUE(eventually_asked_for_progress(17));
-  with([](Membership& members) { members.caught_up = true; });
+  EXPECT_TRUE(eventually_called(kProgress, 17));
+  elect();
   EXPECT_TRUE(eventually_made("promote 4"));
-  EXPECT_THAT(output(), HasSubstr("n4 has 10 of 1000 entries"));
+  EXPECT_THAT(output(), HasSubstr("n4 has 0 of "));
 }
 
 }  // namespace
-}  // namespace coord::fake
+}  // namespace coord::scripted

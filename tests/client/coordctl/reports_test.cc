@@ -1,4 +1,4 @@
-// coordctl against fake members: misconfigured members, refusals, and coordctl's own failures.
+// coordctl against scripted members: misconfigured members, refusals, and coordctl's own failures.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
@@ -6,7 +6,7 @@
 #include "tests/integration/cluster.h"
 #include "tests/integration/process.h"
 
-namespace coord::fake {
+namespace coord::scripted {
 namespace {
 
 using test::RunResult;
@@ -23,7 +23,10 @@ class CoordctlReports : public ::testing::Test {
 };
 
 TEST_F(CoordctlReports, MemberOfAnotherCluster_IsReportedAsForeign) {
-  cluster_.with([](Cluster& cluster) { cluster.member(0).cluster_id = 2; });
+  cluster_.with([](Cluster& cluster) {
+    cluster.elect(2);
+    cluster.make_foreign(0);
+  });
   const RunResult json = ctl("-o json status");
   EXPECT_EQ(json.exit_code, 0) << json.err;
   const std::string foreign = test::lines(json.out).at(0);
@@ -42,7 +45,7 @@ TEST_F(CoordctlReports, Outcome_IsApplied_WhenOnlyTheOutputFails) {
 }
 
 TEST_F(CoordctlReports, Outcome_IsNotApplied_WhenEveryAttemptIsRefused) {
-  cluster_.with([](Cluster& cluster) { cluster.elect(nullptr); });
+  cluster_.with([](Cluster& cluster) { cluster.lose_quorum(); });
   for (int i = 0; i < 3; ++i) {
     const RunResult compact = ctl("-o json --timeout 300ms compact 1");
     EXPECT_EQ(compact.exit_code, 7) << compact.err;
@@ -52,18 +55,18 @@ TEST_F(CoordctlReports, Outcome_IsNotApplied_WhenEveryAttemptIsRefused) {
 
 TEST_F(CoordctlReports, TransferToAnEmptyName_IsAUsageError) {
   EXPECT_EQ(ctl("leader transfer \"\"").exit_code, 2);
-  cluster_.with([](Cluster& cluster) { EXPECT_TRUE(cluster.membership.made.empty()); });
+  cluster_.with([](Cluster& cluster) { EXPECT_TRUE(cluster.server(0).node().confirmed_leader()); });
 }
 
 TEST_F(CoordctlReports, Member_IsFoundByDecimalOrHexadecimalId) {
-  cluster_.with([](Cluster& cluster) { cluster.membership.learners = {0x1f}; });
+  cluster_.with([](Cluster& cluster) { cluster.configure({1, 2, 3}, {0x1f}); });
   EXPECT_EQ(ctl("member remove 31").exit_code, 0);
-  cluster_.with([](Cluster& cluster) { cluster.membership.learners = {0x1f}; });
+  cluster_.with([](Cluster& cluster) { cluster.configure({1, 2, 3}, {0x1f}); });
   EXPECT_EQ(ctl("member remove 1f").exit_code, 0);
   // "31" is the hexadecimal ID of one member and the decimal ID of the other.
-  cluster_.with([](Cluster& cluster) { cluster.membership.learners = {0x31, 31}; });
+  cluster_.with([](Cluster& cluster) { cluster.configure({1, 2, 3}, {31, 0x31}); });
   EXPECT_EQ(ctl("member remove 31").exit_code, 1);
 }
 
 }  // namespace
-}  // namespace coord::fake
+}  // namespace coord::scripted

@@ -56,8 +56,13 @@ struct TestCluster::Cut final : public capnp::MembranePolicy, public kj::Refcoun
 };
 
 TestCluster::TestCluster(std::size_t members, RequestLimits limits, CompactorOptions history,
-                         std::function<void(ApiOptions&)> configure)
-    : history_(history), configure_(std::move(configure)), limits_(limits) {
+                         std::function<void(ApiOptions&)> configure, std::optional<Host> host)
+    : history_(history),
+      configure_(std::move(configure)),
+      own_loop_(host ? nullptr : std::make_unique<OwnLoop>()),
+      timer_(host ? host->timer : own_loop_->timer),
+      scope_(host ? host->scope : own_loop_->scope),
+      limits_(limits) {
   raft::Configuration configuration;
   for (std::size_t i = 1; i <= members; ++i) {
     configuration.voters.push_back(MemberId(i));
@@ -71,8 +76,8 @@ TestCluster::TestCluster(std::size_t members, RequestLimits limits, CompactorOpt
 TestCluster::~TestCluster() noexcept = default;
 
 Clock TestCluster::clock() {
-  return {timer_, [this] { return now_; }, [this] { return wall_ms_of(now_); },
-          [this] { return now_ + suspended; }};
+  return {timer_, [this] { return now(); }, [this] { return wall_ms_of(now()); },
+          [this] { return now() + suspended; }};
 }
 
 TestMember& TestCluster::add_waiting() {
@@ -103,19 +108,32 @@ Result<raft::Identification> TestCluster::identify(const std::string& address) {
 }
 
 void TestCluster::step() {
-  now_ += milliseconds(1);
-  timer_.advanceTo(kj::origin<kj::TimePoint>() + now_.time_since_epoch().count() * kj::NANOSECONDS);
+  timer_.advanceTo(timer_.now() + 1 * kj::MILLISECONDS);
+  exchange();
+}
+
+void TestCluster::exchange() {
+  timer_.advanceTo(timer_.now());  // for delays of zero
   scope_.poll();
   for (raft::Message& message : std::exchange(messages_, {})) {
     if (!linked(message.from, message.to) || muted_.contains(message.from)) continue;
     TestMember& to = member(message.to.value());
     to.receive(std::move(message));
   }
-  for (const auto& member : members_) member->turn(now_);
+  for (const auto& member : members_) member->turn(now());
   scope_.poll();
   // Callbacks that ran in this turn may have given the nodes more work.
-  for (const auto& member : members_) member->node().pump(now_);
+  for (const auto& member : members_) member->node().pump(now());
   scope_.poll();
+}
+
+Duration TestCluster::idle_for() {
+  Instant next = messages_.empty() ? Instant::max() : now();
+  for (const auto& member : members_) {
+    next = std::min(next, member->log().has_durable() ? now() : member->node().deadline());
+  }
+  next = std::min(next, from_kj(timer_.nextEvent().orDefault(to_kj(next))));
+  return std::max(next, now()) - now();
 }
 
 void TestCluster::run(milliseconds time) {

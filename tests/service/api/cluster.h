@@ -10,10 +10,12 @@
 #include <functional>
 #include <map>
 #include <memory>
+#include <optional>
 #include <set>
 #include <string>
 #include <vector>
 
+#include "schema/rpc/sync.h"
 #include "service/api/api.h"
 #include "service/replica/applier.h"
 #include "service/replica/compactor.h"
@@ -36,6 +38,7 @@ class TestLog final : public raft::DurableLog {
   std::vector<raft::Ticket> take() {
     return held ? std::vector<raft::Ticket>{} : std::exchange(submitted_, {});
   }
+  bool has_durable() const { return !held && !submitted_.empty(); }
   bool held = false;
 
  private:
@@ -114,9 +117,15 @@ class TestMember final : public StateObserver, public raft::NodeObserver, public
 
 class TestCluster {
  public:
+  // A loop that the cluster shares with others. The timer must outlive the loop's detached tasks.
+  struct Host {
+    kj::TimerImpl& timer;
+    kj::WaitScope& scope;
+  };
   explicit TestCluster(std::size_t members, RequestLimits limits = {},
                        CompactorOptions history = {},
-                       std::function<void(ApiOptions&)> configure = {});
+                       std::function<void(ApiOptions&)> configure = {},
+                       std::optional<Host> host = {});
   ~TestCluster() noexcept;
 
   TestMember& member(std::size_t number) { return *members_.at(number - 1); }
@@ -127,6 +136,10 @@ class TestCluster {
 
   // Advances time by one millisecond.
   void step();
+  // Delivers the messages and completes the disk writes in flight, without advancing time.
+  void exchange();
+  // The time until exchange() has something to do.
+  Duration idle_for();
   void run(milliseconds time);
   // Runs until the promise resolves, for at most a minute.
   template <class T>
@@ -159,7 +172,7 @@ class TestCluster {
     muted_.clear();
   }
 
-  Instant now() const { return now_; }
+  Instant now() const { return from_kj(timer_.now()); }
   const CompactorOptions& history() const { return history_; }
   kj::WaitScope& scope() { return scope_; }
   kj::Timer& timer() { return timer_; }
@@ -168,19 +181,23 @@ class TestCluster {
  private:
   friend class TestMember;
   struct Cut;
+  struct OwnLoop {
+    kj::TimerImpl timer{kj::origin<kj::TimePoint>()};
+    kj::EventLoop loop;
+    kj::WaitScope scope{loop};
+  };
 
   bool linked(MemberId a, MemberId b) const {
-    return !isolated_.contains(a) && !isolated_.contains(b);
+    return !isolated_.contains(a) && !isolated_.contains(b) && b.value() <= members_.size();
   }
   kj::Maybe<capnp::Capability::Client> peer_service(MemberId from, MemberId to);
   Result<raft::Identification> identify(const std::string& address);
 
   const CompactorOptions history_;
   const std::function<void(ApiOptions&)> configure_;
-  kj::TimerImpl timer_{kj::origin<kj::TimePoint>()};  // outlives the loop's detached tasks
-  kj::EventLoop loop_;
-  kj::WaitScope scope_{loop_};
-  Instant now_{};
+  const std::unique_ptr<OwnLoop> own_loop_;  // null with a Host
+  kj::TimerImpl& timer_;
+  kj::WaitScope& scope_;
   RequestLimits limits_;
   std::set<MemberId> isolated_;
   std::set<MemberId> muted_;

@@ -8,6 +8,7 @@ if(MOLD)
   add_link_options(-fuse-ld=mold)
 endif()
 
+add_subdirectory(support)
 add_subdirectory(raft)
 add_subdirectory(schema)
 add_subdirectory(service)

@@ -28,8 +28,8 @@
 #include "tests/bench/measurement.h"
 #include "tests/bench/options.h"
 #include "tests/bench/program.h"
-#include "tests/integration/cluster.h"
-#include "tests/integration/tcp.h"
+#include "tests/support/cluster.h"
+#include "tests/support/tcp.h"
 
 namespace coord::bench {
 

@@ -20,7 +20,7 @@
 #include "coord/client.h"
 #include "raft/base/prng.h"
 #include "tests/bench/program.h"
-#include "tests/integration/cluster.h"
+#include "tests/support/cluster.h"
 
 namespace coord::bench {
 

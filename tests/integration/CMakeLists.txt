@@ -1,9 +1,6 @@
-# Real processes on loopback. The library is shared with tests/bench.
-coord_test_library(integration_support SOURCES process.cc cluster.cc tcp.cc DEPS Threads::Threads)
+# Real processes on loopback.
 coord_test_library(integration_load SOURCES stall_monitor.cc peer_network.cc write_load.cc
-                   DEPS integration_support coord)
-target_compile_definitions(integration_support PRIVATE
-                           COORD_BINARY_DIR="${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
+                   DEPS test_support coord)
 
 add_executable(cas_counter cas_counter.cc)
 target_link_libraries(cas_counter PRIVATE coord)

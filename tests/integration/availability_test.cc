@@ -3,7 +3,7 @@
 
 #include <set>
 
-#include "tests/integration/cluster.h"
+#include "tests/support/cluster.h"
 
 namespace coord::test {
 namespace {

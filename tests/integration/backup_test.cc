@@ -7,8 +7,8 @@
 #include <map>
 #include <set>
 
-#include "tests/integration/cluster.h"
 #include "tests/integration/write_load.h"
+#include "tests/support/cluster.h"
 
 namespace coord::test {
 namespace {

@@ -5,7 +5,7 @@
 #include <fstream>
 #include <string>
 
-#include "tests/integration/cluster.h"
+#include "tests/support/cluster.h"
 
 namespace coord::test {
 namespace {

@@ -7,7 +7,7 @@
 #include <fstream>
 #include <functional>
 
-#include "tests/integration/cluster.h"
+#include "tests/support/cluster.h"
 
 namespace coord::test {
 namespace {

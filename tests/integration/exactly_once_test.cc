@@ -9,7 +9,7 @@
 #include <map>
 #include <thread>
 
-#include "tests/integration/cluster.h"
+#include "tests/support/cluster.h"
 
 namespace coord::test {
 namespace {

@@ -4,8 +4,8 @@
 #include <memory>
 #include <random>
 
-#include "tests/integration/cluster.h"
-#include "tests/integration/tcp.h"
+#include "tests/support/cluster.h"
+#include "tests/support/tcp.h"
 
 namespace coord::test {
 namespace {

@@ -5,7 +5,7 @@
 
 #include <filesystem>
 
-#include "tests/integration/cluster.h"
+#include "tests/support/cluster.h"
 
 namespace coord::test {
 namespace {

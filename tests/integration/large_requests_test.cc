@@ -20,7 +20,7 @@
 #include "raft/base/prng.h"
 #include "schema/rpc/loop.h"
 #include "tests/eventually.h"
-#include "tests/integration/cluster.h"
+#include "tests/support/cluster.h"
 
 namespace coord::test {
 namespace {

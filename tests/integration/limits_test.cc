@@ -2,7 +2,7 @@
 // limits work end to end.
 #include <gtest/gtest.h>
 
-#include "tests/integration/cluster.h"
+#include "tests/support/cluster.h"
 
 namespace coord::test {
 namespace {

@@ -2,11 +2,10 @@
 #include <gtest/gtest.h>
 #include <signal.h>
 
-#include <fstream>
 #include <map>
 #include <sstream>
 
-#include "tests/integration/cluster.h"
+#include "tests/support/cluster.h"
 
 namespace coord::test {
 namespace {
@@ -24,12 +23,7 @@ class Locks : public testing::Test {
                                .output_file = directory_.path() / output});
   }
 
-  std::string output(const std::string& name) const {
-    std::ifstream file(directory_.path() / name);
-    std::ostringstream text;
-    text << file.rdbuf();
-    return text.str();
-  }
+  std::string output(const std::string& name) const { return file_text(directory_.path() / name); }
 
   std::string holder_token(const std::string& lock) {
     const RunResult show = cluster_.ctl({"-o", "json", "lock", "--show", lock});

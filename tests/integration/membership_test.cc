@@ -9,10 +9,10 @@
 #include <optional>
 #include <sstream>
 
-#include "tests/integration/cluster.h"
 #include "tests/integration/peer_network.h"
 #include "tests/integration/stall_monitor.h"
 #include "tests/integration/write_load.h"
+#include "tests/support/cluster.h"
 
 namespace coord::test {
 namespace {

@@ -12,8 +12,8 @@
 #include <thread>
 #include <vector>
 
-#include "tests/integration/cluster.h"
 #include "tests/integration/peer_network.h"
+#include "tests/support/cluster.h"
 
 namespace coord::test {
 namespace {

@@ -14,7 +14,7 @@
 #include <thread>
 #include <vector>
 
-#include "tests/integration/tcp.h"
+#include "tests/support/tcp.h"
 
 namespace coord::test {
 

@@ -6,8 +6,8 @@
 #include <map>
 #include <string>
 
-#include "tests/integration/cluster.h"
 #include "tests/integration/write_load.h"
+#include "tests/support/cluster.h"
 
 namespace coord::test {
 namespace {

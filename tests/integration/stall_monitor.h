@@ -11,7 +11,7 @@
 #include <thread>
 #include <vector>
 
-#include "tests/integration/process.h"
+#include "tests/support/process.h"
 
 namespace coord::test {
 

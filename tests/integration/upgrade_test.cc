@@ -10,7 +10,7 @@
 #include <regex>
 #include <sstream>
 
-#include "tests/integration/cluster.h"
+#include "tests/support/cluster.h"
 
 namespace coord::test {
 namespace {

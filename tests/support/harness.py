@@ -39,7 +39,7 @@ def skip(reason: str) -> None:
 
 def free_port() -> int:
     """A port that stays free while a member restarts: it is below the kernel's range for outgoing connections,
-    and claimed against other tests by the name of an abstract socket, as in tests/integration/process.cc."""
+    and claimed against other tests by the name of an abstract socket, as in process.cc."""
     while True:
         port = random.SystemRandom().randrange(10_000, 32_000)
         claim = socket.socket(socket.AF_UNIX)

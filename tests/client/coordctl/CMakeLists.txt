@@ -4,7 +4,7 @@ coord_test(coordctl_test
            DEPS coordctl_text LABELS unit)
 
 coord_test(coordctl_threads_test SOURCES child_test.cc member_add_test.cc reports_test.cc
-           DEPS coordctl_child client_test_support integration_support LABELS threads)
+           DEPS coordctl_child client_test_support test_support LABELS threads)
 add_dependencies(coordctl_threads_test coordctl)
 
 coord_test(coordctl_integration_test

@@ -3,10 +3,9 @@
 #include <gtest/gtest.h>
 #include <signal.h>
 
-#include <fstream>
 #include <sstream>
 
-#include "tests/integration/cluster.h"
+#include "tests/support/cluster.h"
 
 namespace coord::test {
 namespace {
@@ -41,12 +40,7 @@ class Coordctl : public ::testing::Test {
         {.environment = {{"COORDCTL_ENDPOINTS", cluster_.endpoints()}}, .output_file = path(name)});
   }
   std::string path(const std::string& name) const { return directory_.path() / name; }
-  std::string printed(const std::string& name) const {
-    std::ifstream file(path(name));
-    std::ostringstream text;
-    text << file.rdbuf();
-    return text.str();
-  }
+  std::string printed(const std::string& name) const { return file_text(path(name)); }
   bool eventually_printed(const std::string& name, const std::string& text) const {
     return eventually([&] { return printed(name).find(text) != std::string::npos; });
   }

@@ -2,8 +2,8 @@
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
-#include "tests/integration/cluster.h"
 #include "tests/integration/peer_network.h"
+#include "tests/support/cluster.h"
 
 namespace coord::test {
 namespace {

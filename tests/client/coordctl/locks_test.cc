@@ -7,13 +7,12 @@
 #include <unistd.h>
 
 #include <array>
-#include <fstream>
 #include <sstream>
 #include <string>
 #include <vector>
 
 #include "tests/client/coordctl/terminal.h"
-#include "tests/integration/cluster.h"
+#include "tests/support/cluster.h"
 
 namespace coord::test {
 namespace {
@@ -40,12 +39,7 @@ class CoordctlLocks : public ::testing::Test {
     return Process(std::move(arguments), {.output_file = path(name)});
   }
   std::string path(const std::string& name) const { return directory_.path() / name; }
-  std::string printed(const std::string& name) const {
-    std::ifstream file(path(name));
-    std::ostringstream text;
-    text << file.rdbuf();
-    return text.str();
-  }
+  std::string printed(const std::string& name) const { return file_text(path(name)); }
   bool eventually_printed(const std::string& name, const std::string& text) const {
     return eventually([&] { return printed(name).find(text) != std::string::npos; });
   }

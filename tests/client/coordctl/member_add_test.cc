@@ -3,11 +3,8 @@
 #include <gtest/gtest.h>
 #include <signal.h>
 
-#include <fstream>
-#include <sstream>
-
 #include "tests/client/loopback_cluster.h"
-#include "tests/integration/process.h"
+#include "tests/support/process.h"
 #include "tests/temporary_directory.h"
 
 namespace coord::scripted {
@@ -107,12 +104,7 @@ class CoordctlMemberAdd : public ::testing::Test {
   static int wait_for_exit(Process& process) {
     return process.wait(Milliseconds(20'000)).value_or(-1);
   }
-  std::string output() const {
-    std::ifstream file(output_);
-    std::ostringstream text;
-    text << file.rdbuf();
-    return text.str();
-  }
+  std::string output() const { return test::file_text(output_); }
 
   std::vector<std::string> made_;  // on the cluster's thread
   LoopbackCluster cluster_{{.servers = 4}};

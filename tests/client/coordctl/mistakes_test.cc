@@ -6,7 +6,7 @@
 #include <fstream>
 #include <sstream>
 
-#include "tests/integration/cluster.h"
+#include "tests/support/cluster.h"
 
 namespace coord::test {
 namespace {

@@ -3,8 +3,8 @@
 #include <gtest/gtest.h>
 
 #include "tests/client/loopback_cluster.h"
-#include "tests/integration/cluster.h"
-#include "tests/integration/process.h"
+#include "tests/support/cluster.h"
+#include "tests/support/process.h"
 
 namespace coord::scripted {
 namespace {

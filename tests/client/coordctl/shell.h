@@ -11,7 +11,7 @@
 #include <utility>
 #include <vector>
 
-#include "tests/integration/cluster.h"
+#include "tests/support/cluster.h"
 
 namespace coord::test {
 

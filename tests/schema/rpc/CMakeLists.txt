@@ -11,5 +11,5 @@ target_link_libraries(bad_names PRIVATE ${CMAKE_DL_LIBS})
 set_target_properties(bad_names PROPERTIES PREFIX "" LIBRARY_OUTPUT_DIRECTORY
                                                       "${CMAKE_RUNTIME_OUTPUT_DIRECTORY}")
 coord_test(schema_rpc_integration_test SOURCES names_test.cc rpc_speed_test.cc
-           DEPS integration_support schema schema_rpc LABELS integration TIMING ^RpcSpeed OPTIMIZED)
+           DEPS test_support schema schema_rpc LABELS integration TIMING ^RpcSpeed OPTIMIZED)
 add_dependencies(schema_rpc_integration_test coordd coordctl bad_names)

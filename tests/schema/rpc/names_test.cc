@@ -6,12 +6,10 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
-#include <fstream>
-#include <sstream>
 #include <string>
 #include <vector>
 
-#include "tests/integration/process.h"
+#include "tests/support/process.h"
 
 namespace coord::test {
 namespace {
@@ -43,12 +41,6 @@ class SilentPort {
   const int filler_ = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
 };
 
-std::string text_of(const std::string& file) {
-  std::ostringstream text;
-  text << std::ifstream(file).rdbuf();
-  return text.str();
-}
-
 class Names : public testing::Test {
  protected:
   std::string log(const std::string& name) const { return directory_.path() / (name + ".log"); }
@@ -59,7 +51,7 @@ class Names : public testing::Test {
     return Process(arguments, {.environment = environment_, .output_file = log(name)});
   }
   static bool await(const std::string& file, const std::string& text) {
-    return eventually([&] { return text_of(file).find(text) != std::string::npos; });
+    return eventually([&] { return file_text(file).find(text) != std::string::npos; });
   }
   RunResult ctl(std::vector<std::string> arguments) {
     arguments.insert(arguments.begin(), program("coordctl"));
@@ -77,7 +69,7 @@ TEST_F(Names, SlowNames_DoNotExtendCoordctlsTimeout) {
   const RunResult result =
       ctl({"--endpoints", "db1.slow:4701,db2.slow:4701", "--timeout", "500ms", "get", "key"});
   EXPECT_GT(result.exit_code, 0) << result.err;
-  const std::string asked = text_of(look_ups_);
+  const std::string asked = file_text(look_ups_);
   EXPECT_NE(asked.find("db1.slow"), std::string::npos) << result.err;
   EXPECT_NE(asked.find("db2.slow"), std::string::npos) << "one lookup blocked the other";
   EXPECT_NE(result.err.find("db1.slow:4701 cannot be reached: its name is still being looked up"),
@@ -89,7 +81,7 @@ TEST_F(Names, OwnName_IsWaitedFor_UntilItResolvesToThisMachine) {
   const std::string self = "n1.late:" + std::to_string(free_port());
   Process member =
       start("n1", {"--listen-client", at(free_port()), "--initial-cluster", "n1=" + self});
-  EXPECT_TRUE(await(log("n1"), "serving clients")) << text_of(log("n1"));
+  EXPECT_TRUE(await(log("n1"), "serving clients")) << file_text(log("n1"));
   EXPECT_TRUE(await(log("n1"), "for " + self + " to resolve"));
 }
 
@@ -97,7 +89,7 @@ TEST_F(Names, SlowPeerName_IsLogged_AndDoesNotDelayShutdown) {
   const std::string self = at(free_port());
   Process member = start("n1", {"--listen-client", at(free_port()), "--listen-peer", self,
                                 "--initial-cluster", "n1=" + self + ",n2=n2.slow:4702"});
-  EXPECT_TRUE(await(log("n1"), "its name is still being looked up")) << text_of(log("n1"));
+  EXPECT_TRUE(await(log("n1"), "its name is still being looked up")) << file_text(log("n1"));
   member.signal(SIGTERM);
   EXPECT_EQ(member.wait(kTimeout), 0);
 }
@@ -105,7 +97,7 @@ TEST_F(Names, SlowPeerName_IsLogged_AndDoesNotDelayShutdown) {
 TEST_F(Names, SlowListenName_DoesNotDelayShutdown) {
   Process member =
       start("n1", {"--listen-client", "own.slow:4701", "--listen-peer", at(free_port())});
-  EXPECT_TRUE(await(look_ups_, "own.slow")) << text_of(log("n1"));
+  EXPECT_TRUE(await(look_ups_, "own.slow")) << file_text(log("n1"));
   member.signal(SIGTERM);
   EXPECT_EQ(member.wait(kTimeout), 0);
 }
@@ -130,7 +122,7 @@ TEST_F(Names, NameWithASilentFirstAddress_IsReached_ByMembersAndClients) {
   const RunResult result =
       ctl({"--endpoints", named("n1", clients[0]) + "," + named("n2", clients[1]), "--timeout",
            "20s", "put", "key", "value"});
-  EXPECT_EQ(result.exit_code, 0) << result.err << text_of(log("n1"));
+  EXPECT_EQ(result.exit_code, 0) << result.err << file_text(log("n1"));
 }
 
 }  // namespace

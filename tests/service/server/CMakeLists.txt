@@ -10,7 +10,7 @@ coord_test(
 coord_test(
   coordd_test
   SOURCES coordd_test.cc
+  DEPS test_support
   LABELS integration
   TIMING WithinASecond)
-target_compile_definitions(coordd_test PRIVATE COORDD="$<TARGET_FILE:coordd>")
 add_dependencies(coordd_test coordd)

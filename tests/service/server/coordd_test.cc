@@ -1,14 +1,8 @@
 // Runs the real binary: its messages and exit codes when it cannot start, and its handling of
 // signals.
-#include <arpa/inet.h>
-#include <fcntl.h>
 #include <gtest/gtest.h>
-#include <netinet/in.h>
 #include <poll.h>
 #include <signal.h>
-#include <spawn.h>
-#include <sys/socket.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include <chrono>
@@ -19,9 +13,8 @@
 #include <string>
 #include <vector>
 
-#include "tests/temporary_directory.h"
-
-extern char** environ;
+#include "tests/support/process.h"
+#include "tests/support/tcp.h"
 
 namespace coord::service {
 namespace {
@@ -31,72 +24,39 @@ using SteadyClock = std::chrono::steady_clock;
 
 constexpr std::chrono::seconds kTimeout{30};
 
-// One coordd process. The destructor kills it if it is still running.
+// One coordd process and its output.
 class Process {
  public:
-  explicit Process(std::vector<std::string> arguments) : Process(COORDD, std::move(arguments)) {}
+  explicit Process(std::vector<std::string> arguments, std::vector<std::string> launcher = {}) {
+    launcher.push_back(test::program("coordd"));
+    launcher.insert(launcher.end(), arguments.begin(), arguments.end());
+    process_ = test::Process(std::move(launcher), {.output_file = output_});
+  }
   // Runs the given `ulimit` command first.
   static Process limited(const std::string& ulimit, std::vector<std::string> arguments) {
-    arguments.insert(arguments.begin(), {"-c", ulimit + "; exec \"$0\" \"$@\"", COORDD});
-    return Process("/bin/sh", std::move(arguments));
+    return Process(std::move(arguments), {"/bin/sh", "-c", ulimit + "; exec \"$0\" \"$@\""});
   }
-  Process(const char* program, std::vector<std::string> arguments) {
-    int pipe_ends[2];
-    if (::pipe2(pipe_ends, O_CLOEXEC) != 0) throw std::runtime_error("pipe");
-    output_ = pipe_ends[0];
-    std::vector<char*> argv{const_cast<char*>(program)};
-    for (std::string& argument : arguments) argv.push_back(argument.data());
-    argv.push_back(nullptr);
-    posix_spawn_file_actions_t actions;
-    posix_spawn_file_actions_init(&actions);
-    posix_spawn_file_actions_adddup2(&actions, pipe_ends[1], STDERR_FILENO);
-    posix_spawn_file_actions_adddup2(&actions, pipe_ends[1], STDOUT_FILENO);
-    const int error = ::posix_spawn(&pid_, program, &actions, nullptr, argv.data(), environ);
-    posix_spawn_file_actions_destroy(&actions);
-    ::close(pipe_ends[1]);
-    if (error != 0) throw std::runtime_error("spawn");
-  }
-  ~Process() {
-    if (pid_ > 0) ::kill(pid_, SIGKILL);
-    (void)exit_code();
-    ::close(output_);
-  }
-  Process(const Process&) = delete;
-  Process& operator=(const Process&) = delete;
 
-  void signal(int number) { ::kill(pid_, number); }
-  fs::path proc() const { return fs::path("/proc") / std::to_string(pid_); }
+  void signal(int number) { process_.signal(number); }
+  fs::path proc() const { return fs::path("/proc") / std::to_string(process_.pid()); }
+  int exit_code() { return process_.wait(kTimeout).value_or(-1); }
 
-  // Reads until the output contains `text`, or to end of file. Returns all output so far.
+  // Waits until the output contains `text`, or the process has exited. Returns all output so far.
   std::string until(const std::string& text) {
-    const auto deadline = SteadyClock::now() + kTimeout;
-    while (text.empty() || text_.find(text) == std::string::npos) {
-      pollfd ready{output_, POLLIN, 0};
-      if (SteadyClock::now() > deadline || ::poll(&ready, 1, 1000) < 0) break;
-      if (ready.revents == 0) continue;
-      char buffer[4096];
-      const ssize_t size = ::read(output_, buffer, sizeof buffer);
-      if (size <= 0) break;
-      text_.append(buffer, static_cast<std::size_t>(size));
-    }
-    return text_;
+    test::eventually([&] {
+      return !process_.running() || test::file_text(output_).find(text) != std::string::npos;
+    });
+    return test::file_text(output_);
   }
-  std::string to_end() { return until(""); }
-
-  // Returns -1 if a signal killed the process.
-  int exit_code() {
-    if (pid_ <= 0) return code_;
-    int status = 0;
-    ::waitpid(pid_, &status, 0);
-    pid_ = 0;
-    return code_ = WIFEXITED(status) ? WEXITSTATUS(status) : -1;
+  std::string to_end() {
+    process_.wait(kTimeout);
+    return test::file_text(output_);
   }
 
  private:
-  pid_t pid_ = 0;
-  int output_ = -1;
-  int code_ = -1;
-  std::string text_;
+  const test::TemporaryDirectory directory_;
+  const std::string output_ = directory_.path() / "output";
+  test::Process process_;
 };
 
 class Coordd : public testing::Test {
@@ -283,16 +243,6 @@ TEST_F(Coordd, RaisesItsSoftDescriptorLimit) {
   FAIL() << "no limit of open files";
 }
 
-int connect_to(const std::string& address) {
-  sockaddr_in to{};
-  to.sin_family = AF_INET;
-  to.sin_port = htons(static_cast<std::uint16_t>(std::stoi(address.substr(address.find(':') + 1))));
-  to.sin_addr.s_addr = htonl(INADDR_LOOPBACK);
-  const int stream = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  EXPECT_EQ(::connect(stream, reinterpret_cast<const sockaddr*>(&to), sizeof to), 0);
-  return stream;
-}
-
 TEST_F(Coordd, ClosesExcessConnections_AndKeepsADescriptorReserve) {
   constexpr long kLimit = 128;
   Process process = Process::limited("ulimit -n 128", arguments());
@@ -300,7 +250,10 @@ TEST_F(Coordd, ClosesExcessConnections_AndKeepsADescriptorReserve) {
   std::vector<int> streams;
   for (const char* port : {"serving clients on ", "members on "}) {
     const std::string address = address_after(output, port);
-    for (long i = 0; i < kLimit; ++i) streams.push_back(connect_to(address));
+    for (long i = 0; i < kLimit; ++i) {
+      streams.push_back(test::connect_to(std::stoi(address.substr(address.find(':') + 1))));
+      ASSERT_GE(streams.back(), 0);
+    }
     // The oldest one has made room.
     pollfd closed{*(streams.end() - kLimit), POLLIN, 0};
     EXPECT_EQ(::poll(&closed, 1, 1500), 1) << port;

@@ -1,4 +1,4 @@
-#include "tests/integration/tcp.h"
+#include "tests/support/tcp.h"
 
 #include <netinet/in.h>
 #include <poll.h>

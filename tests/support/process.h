@@ -55,6 +55,9 @@ RunResult run(const std::vector<std::string>& arguments, const std::string& inpu
               Milliseconds timeout = Milliseconds(30000),
               const std::map<std::string, std::string>& environment = {});
 
+// A file's contents, such as a process's output so far. Empty if there is no such file.
+std::string file_text(const std::string& path);
+
 // The path of a program of this build.
 std::string program(const std::string& name);
 

@@ -1,10 +1,9 @@
-#include "tests/integration/cluster.h"
+#include "tests/support/cluster.h"
 
 #include <signal.h>
 
 #include <cstdlib>
 #include <filesystem>
-#include <fstream>
 #include <sstream>
 #include <stdexcept>
 
@@ -172,10 +171,7 @@ void Cluster::wait_until_serving() {
 }
 
 std::string Cluster::log(int member) const {
-  std::ifstream file(directory_.path() / (name(member) + ".log"));
-  std::ostringstream text;
-  text << file.rdbuf();
-  return text.str();
+  return file_text(directory_.path() / (name(member) + ".log"));
 }
 
 std::string json_field(const std::string& line, const std::string& field) {

@@ -1,4 +1,4 @@
-#include "tests/integration/process.h"
+#include "tests/support/process.h"
 
 #include <fcntl.h>
 #include <netinet/in.h>
@@ -15,6 +15,7 @@
 #include <filesystem>
 #include <fstream>
 #include <random>
+#include <sstream>
 #include <stdexcept>
 #include <utility>
 
@@ -193,6 +194,12 @@ RunResult run(const std::vector<std::string>& arguments, const std::string& inpu
   return result;
 }
 
+std::string file_text(const std::string& path) {
+  std::ostringstream text;
+  text << std::ifstream(path, std::ios::binary).rdbuf();
+  return text.str();
+}
+
 std::string program(const std::string& name) {
   return std::string(COORD_BINARY_DIR) + "/" + name;
 }
@@ -200,7 +207,7 @@ std::string program(const std::string& name) {
 namespace {
 
 // Tests run side by side, and a member's port is unbound while it restarts. So each test claims its
-// ports by the name of an abstract socket, as tests/support/harness.py does.
+// ports by the name of an abstract socket, as harness.py does.
 bool claim(int port) {
   const std::string name = "coord-test-port-" + std::to_string(port);
   sockaddr_un address{};

@@ -1,6 +1,7 @@
 #include "client/lib/sessions.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "client/lib/convert.h"
 #include "client/lib/locks.h"
@@ -283,8 +284,9 @@ rpc::Task<void> Sessions::renew(std::shared_ptr<LiveSession> session) {
   const Duration interval = renew_interval(session->ttl);
   // The server batches renewals for up to a tenth of the TTL.
   const Duration attempt_timeout = renew_timeout(session->ttl);
+  Duration pause = interval;
   while (true) {
-    co_await environment_.timer.afterDelay(to_kj(interval));
+    co_await environment_.timer.afterDelay(to_kj(std::exchange(pause, interval)));
     if (session->ended.load()) co_return;
     const bool idle = std::find(extra_.begin(), extra_.end(), session) != extra_.end() &&
                       session->names.empty() &&
@@ -311,6 +313,8 @@ rpc::Task<void> Sessions::renew(std::shared_ptr<LiveSession> session) {
     if (session->ended.load()) co_return;
     if (sent.ok()) {
       extend(*session, *sent);
+      // Validity counts from the send, so a slow response must not delay the next renewal.
+      pause = std::max(Duration(0), *sent + interval - environment_.clock());
       if (session->unacknowledged_bytes > kUnacknowledgedBytesMax && !session->has_outstanding()) {
         tasks_.add(acknowledge(session));
       }

@@ -28,6 +28,7 @@ class MessageAssembler {
   explicit MessageAssembler(std::size_t bytes_max) : bytes_max_(bytes_max) {}
 
   bool empty() const { return bytes_.empty(); }
+  std::size_t received() const { return bytes_.size(); }
   // Known once the segment table has arrived.
   std::optional<std::size_t> size() const { return size_; }
   bool complete() const { return size_.has_value() && bytes_.size() == *size_; }

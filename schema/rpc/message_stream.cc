@@ -67,6 +67,7 @@ Task<MessageStream::Received> MessageStream::receive_from_ours(capnp::ReaderOpti
       KJ_IF_MAYBE (reader, take_buffered(options)) co_return kj::mv(*reader);
     }
     ours_->consume(assembler.take(ours_->buffered()));
+    if (meter() != nullptr) meter()->set_partial(assembler.complete() ? 0 : assembler.received());
     if (assembler.complete()) {
       incomplete_since_.reset();
       co_return assembler.read(options);

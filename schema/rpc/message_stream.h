@@ -58,6 +58,8 @@ class MessageStream : private kj::TaskSet::ErrorHandler {
   kj::TimePoint last_received() const { return last_received_; }
   // When the first bytes of the message that is now incomplete arrived, if there is one.
   std::optional<kj::TimePoint> incomplete_since() const { return incomplete_since_; }
+  // See Stream::meter().
+  Meter* meter() { return ours_ == nullptr ? nullptr : ours_->meter(); }
   // Shuts down writing. Resolves when all output is sent, except what the stream itself buffers.
   kj::Promise<void> end();
 

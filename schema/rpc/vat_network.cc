@@ -14,16 +14,31 @@ using capnp::rpc::twoparty::VatId;
 // How much a streaming call may have in flight before its sender waits.
 constexpr std::size_t kStreamingWindowBytes = 256 * limits::kKiB;
 constexpr unsigned kFirstSegmentWords = 128;  // if the message size is unknown
+// An estimate of what a call in progress holds beside its message: promises and coroutine frames.
+constexpr std::size_t kCallOverheadBytes = 4 * limits::kKiB;
 
+// Lives as long as its call has parameters.
 class Incoming final : public capnp::IncomingRpcMessage {
  public:
-  explicit Incoming(kj::Own<capnp::MessageReader> message) : message_(kj::mv(message)) {}
+  Incoming(kj::Own<capnp::MessageReader> message, Meter* meter) : message_(kj::mv(message)) {
+    if (meter == nullptr) return;
+    meter_ = kj::addRef(*meter);
+    // A reader has no size before its root has been read.
+    message_->getRoot<capnp::AnyPointer>();
+    bytes_ = message_->sizeInWords() * sizeof(capnp::word) + kCallOverheadBytes;
+    meter_->add_message(bytes_);
+  }
+  ~Incoming() noexcept {
+    if (bytes_ > 0) meter_->remove_message(bytes_);
+  }
 
   capnp::AnyPointer::Reader getBody() override { return message_->getRoot<capnp::AnyPointer>(); }
   std::size_t sizeInWords() override { return message_->sizeInWords(); }
 
  private:
   kj::Own<capnp::MessageReader> message_;
+  kj::Own<Meter> meter_;
+  std::size_t bytes_ = 0;  // charged to it
 };
 
 }  // namespace
@@ -69,10 +84,10 @@ class VatNetwork::Link final : public VatNetwork::Connection, public kj::Refcoun
 
   kj::Promise<kj::Maybe<kj::Own<capnp::IncomingRpcMessage>>> receiveIncomingMessage() override {
     return network_.messages_.receive(network_.reader_options_)
-        .then([](MessageStream::Received&& received)
+        .then([meter = network_.messages_.meter()](MessageStream::Received&& received)
                   -> kj::Maybe<kj::Own<capnp::IncomingRpcMessage>> {
           KJ_IF_MAYBE (message, received) {
-            return kj::Own<capnp::IncomingRpcMessage>(kj::heap<Incoming>(kj::mv(*message)));
+            return kj::Own<capnp::IncomingRpcMessage>(kj::heap<Incoming>(kj::mv(*message), meter));
           }
           return nullptr;
         });

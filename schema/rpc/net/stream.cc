@@ -83,6 +83,7 @@ Stream::Stream(Loop::Impl& loop, Socket socket)
 
 Stream::~Stream() noexcept {
   *self_ = nullptr;
+  if (meter() != nullptr) meter_->close();
   if (tls_ != nullptr) shutdown_ = true;  // sends close_notify, unless output is cut short
   if ((shutdown_ || !out_.empty()) && write_error_ == nullptr && !waiting_writable_) flush();
   if (reading_ || dirty_ || lingering_) loop_.forget(*this);
@@ -170,6 +171,7 @@ void Stream::consume(std::size_t bytes) {
 void Stream::drop_buffer() {
   loop_.read_blocks.give_back(std::move(in_));
   in_begin_ = in_end_ = 0;
+  update_meter();
 }
 
 void Stream::put_back(const std::byte* data, std::size_t bytes) {
@@ -243,6 +245,7 @@ void Stream::keep(BlockPool::Block block, std::size_t bytes) {
   in_ = std::move(block);
   in_begin_ = 0;
   in_end_ = bytes;
+  update_meter();
 }
 
 void Stream::abortRead() {
@@ -285,6 +288,8 @@ kj::Maybe<kj::Exception> Stream::post(kj::ArrayPtr<const kj::ArrayPtr<const kj::
     flush();
     KJ_IF_MAYBE (error, write_error_) return kj::cp(*error);
   }
+  // Otherwise the flush at the end of this turn does it.
+  if (waiting_writable_) update_meter();
   if (urgent || out_.size() > kLingeringBytesMax) {
     need_flush();
   } else if (!lingering_) {
@@ -339,11 +344,13 @@ void Stream::flush_now() {
 }
 
 void Stream::flush() {
+  const std::uint64_t sent_before = sent_bytes_;
   if (tls_ != nullptr) {
     send_encrypted();
   } else {
     send_queue(out_);
   }
+  update_meter(sent_bytes_ - sent_before);
   release_writers();
   if (unsent_bytes() == 0) {
     finish_shutdown();
@@ -410,6 +417,7 @@ void Stream::fail_write(const kj::Exception& why) {
   write_error_ = kj::cp(why);
   out_.clear();
   if (tls_ != nullptr) tls_->output().clear();
+  update_meter();
   auto writers = std::exchange(writers_, {});
   for (auto& [bytes_max, writer] : writers) writer->reject(kj::cp(why));
   KJ_IF_MAYBE (disconnect, disconnect_) (*disconnect)->fulfill();
@@ -419,6 +427,16 @@ void Stream::break_off(const kj::Exception& why) {
   if (write_error_ == nullptr) fail_write(why);
   if (read_error_ == nullptr) read_error_ = kj::cp(why);
   if (reader_ != nullptr && !reader_->ready()) reader_->fail(kj::cp(why));
+}
+
+void Stream::evict() {
+  break_off(KJ_EXCEPTION(DISCONNECTED, "the connection holds too much memory"));
+  while (!buffered().empty()) consume(buffered().size());
+}
+
+// The whole input block is held until its last byte is consumed.
+void Stream::update_meter(std::size_t just_sent) {
+  if (meter() != nullptr) meter_->set_buffers(unsent_bytes(), in_end_, just_sent);
 }
 
 void Stream::release_writers() {

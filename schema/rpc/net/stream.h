@@ -19,6 +19,7 @@
 
 #include "schema/rpc/loop_impl.h"
 #include "schema/rpc/net/buffers.h"
+#include "schema/rpc/net/meter.h"
 #include "schema/rpc/tls/tls_session.h"
 
 namespace coord::rpc {
@@ -59,6 +60,13 @@ class Stream final : public kj::AsyncIoStream {
   kj::Promise<void> drained(std::size_t bytes_max = kStreamWriteBufferMax);
   // Drops unsent output, and fails all pending and future reads and writes with `why`.
   void break_off(const kj::Exception& why);
+  // The same, and drops unread input too.
+  void evict();
+
+  // Reports this stream's memory to `listener`, until it is destroyed. Call it at most once.
+  void measure(Meter::Listener listener) { meter_ = kj::refcounted<Meter>(std::move(listener)); }
+  // Null unless the stream is measured.
+  Meter* meter() { return meter_.get(); }
 
   // Zero-copy alternative to tryRead(). buffered() returns the data already received, valid until
   // the next consume() or wait. Once it is all consumed, fill() waits for more; false means end of
@@ -101,6 +109,7 @@ class Stream final : public kj::AsyncIoStream {
   void release_writers();
   void finish_shutdown();
   bool hung_up() const;
+  void update_meter(std::size_t just_sent = 0);
 
   template <class T>
   kj::Promise<T> start_read(const ReadTarget& target);
@@ -126,6 +135,7 @@ class Stream final : public kj::AsyncIoStream {
   std::shared_ptr<Stream*> self_;
   // Null without TLS. It lies between the socket and the buffers below, which hold plain text.
   std::unique_ptr<TlsSession> tls_;
+  kj::Own<Meter> meter_;
 
   // Read side. Bytes [in_begin_, in_end_) of in_ are received but not consumed; in_ is held only
   // while there are any.

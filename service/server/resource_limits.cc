@@ -2,6 +2,7 @@
 
 #include <sched.h>
 #include <sys/resource.h>
+#include <unistd.h>
 #include <algorithm>
 #include <array>
 #include <fstream>
@@ -33,6 +34,61 @@ double v2_quota(const std::filesystem::path& group) {
   return quota > 0 && period > 0 ? quota / period : kUnlimited;
 }
 
+// The number in a file. One that is missing, or says "max", sets no limit.
+double bytes_in(const std::filesystem::path& file) {
+  double bytes = 0;
+  return std::ifstream(file) >> bytes && bytes >= 0 ? bytes : kUnlimited;
+}
+
+// Without a limit the numbers are near 2^63. memory.stat includes the ancestors that a container
+// cannot see.
+double v1_memory(const std::filesystem::path& group) {
+  double least = bytes_in(group / "memory.limit_in_bytes");
+  std::ifstream stat(group / "memory.stat");
+  std::string name;
+  for (double bytes = 0; stat >> name >> bytes;) {
+    if (name == "hierarchical_memory_limit") least = std::min(least, bytes);
+  }
+  return least;
+}
+
+double v2_memory(const std::filesystem::path& group) {
+  return std::min(bytes_in(group / "memory.max"), bytes_in(group / "memory.high"));
+}
+
+struct Controller {
+  std::string name;
+  // Each returns the limit of one group.
+  double (*v1)(const std::filesystem::path& group);
+  double (*v2)(const std::filesystem::path& group);
+};
+
+// The lowest limit of this process's group and its ancestors.
+double least_limit(const std::filesystem::path& root, const std::filesystem::path& membership,
+                   const Controller& controller) {
+  double least = kUnlimited;
+  std::ifstream groups(membership);
+  // Each line is ID:CONTROLLERS:/GROUP. The unified (v2) hierarchy lists no controllers.
+  for (std::string line; std::getline(groups, line);) {
+    const std::size_t begin = line.find(':') + 1;
+    const std::size_t end = line.find(":/", begin);
+    if (end == std::string::npos) continue;
+    const std::string controllers = line.substr(begin, end - begin);
+    const bool is_v1 =
+        ("," + controllers + ",").find("," + controller.name + ",") != std::string::npos;
+    if (!is_v1 && !controllers.empty()) continue;
+    // A container may see its own group as the root, under the full name. So missing groups are
+    // skipped. A v1 hierarchy is mounted under the names of all its controllers, or of one.
+    for (std::filesystem::path group = line.substr(end + 2);; group = group.parent_path()) {
+      least = is_v1 ? std::min({least, controller.v1(root / controllers / group),
+                                controller.v1(root / controller.name / group)})
+                    : std::min(least, controller.v2(root / group));
+      if (group.empty()) break;
+    }
+  }
+  return least;
+}
+
 }  // namespace
 
 std::uint64_t descriptor_limit() {
@@ -59,26 +115,17 @@ void keep_memory_out_of_core_dumps(const std::filesystem::path& filter) {
 
 double cgroup_processors(const std::filesystem::path& root,
                          const std::filesystem::path& membership) {
-  double least = kUnlimited;
-  std::ifstream groups(membership);
-  // Each line is ID:CONTROLLERS:/GROUP. The unified (v2) hierarchy lists no controllers.
-  for (std::string line; std::getline(groups, line);) {
-    const std::size_t begin = line.find(':') + 1;
-    const std::size_t end = line.find(":/", begin);
-    if (end == std::string::npos) continue;
-    const std::string controllers = line.substr(begin, end - begin);
-    const bool is_v1 = ("," + controllers + ",").find(",cpu,") != std::string::npos;
-    if (!is_v1 && !controllers.empty()) continue;
-    // A container may see its own group as the root, under the full name. So missing groups are
-    // skipped. A v1 hierarchy is mounted under the names of all its controllers, or as "cpu".
-    for (std::filesystem::path group = line.substr(end + 2);; group = group.parent_path()) {
-      least = is_v1 ? std::min({least, v1_quota(root / controllers / group),
-                                v1_quota(root / "cpu" / group)})
-                    : std::min(least, v2_quota(root / group));
-      if (group.empty()) break;
-    }
-  }
-  return least;
+  return least_limit(root, membership, {.name = "cpu", .v1 = v1_quota, .v2 = v2_quota});
+}
+
+double cgroup_memory(const std::filesystem::path& root, const std::filesystem::path& membership) {
+  return least_limit(root, membership, {.name = "memory", .v1 = v1_memory, .v2 = v2_memory});
+}
+
+std::uint64_t memory_allowed() {
+  const double machine =
+      static_cast<double>(::sysconf(_SC_PHYS_PAGES)) * static_cast<double>(::sysconf(_SC_PAGESIZE));
+  return static_cast<std::uint64_t>(std::clamp(machine, 0.0, cgroup_memory()));
 }
 
 double processors_allowed() {

@@ -1,4 +1,5 @@
-// The operating system's limits on this process: file descriptors, core dumps and processors.
+// The operating system's limits on this process: file descriptors, core dumps, processors and
+// memory.
 #pragma once
 
 #include <algorithm>
@@ -61,5 +62,13 @@ double cgroup_processors(const std::filesystem::path& root = "/sys/fs/cgroup",
 
 // The number of processors that this process may use, given its affinity mask and cgroup quotas.
 double processors_allowed();
+
+// The same for the memory limit, in bytes. In v2 that includes memory.high, above which the kernel
+// throttles the group.
+double cgroup_memory(const std::filesystem::path& root = "/sys/fs/cgroup",
+                     const std::filesystem::path& membership = "/proc/self/cgroup");
+
+// The bytes that this process may use, given the machine's memory and cgroup limits.
+std::uint64_t memory_allowed();
 
 }  // namespace coord::service

@@ -67,6 +67,25 @@ class ControlGroupsTest : public testing::Test {
   test::TemporaryDirectory directory_;
 };
 
+TEST_F(ControlGroupsTest, Memory_IsTheLowestLimit_OfEitherVersion) {
+  const auto memory = [&] { return cgroup_memory(directory_.path(), directory_.path() / "self"); };
+  write("a/b/memory.max", "max\n");
+  write("a/b/memory.high", "max\n");
+  EXPECT_EQ(memory(), std::numeric_limits<double>::infinity());
+  write("a/memory.max", "8589934592\n");
+  EXPECT_EQ(memory(), 8589934592);
+  write("a/b/memory.high", "5000\n");
+  EXPECT_EQ(memory(), 5000);
+
+  // A container that sees only its own group, whose parent has the limit.
+  write("self", "4:memory:/docker/abc\n0::/\n");
+  write("memory/memory.limit_in_bytes", "9223372036854771712\n");
+  write("memory/memory.stat", "cache 0\nhierarchical_memory_limit 4000\ntotal_rss 1\n");
+  EXPECT_EQ(memory(), 4000);
+  write("memory/docker/abc/memory.limit_in_bytes", "3000\n");
+  EXPECT_EQ(memory(), 3000);
+}
+
 TEST_F(ControlGroupsTest, Quota_IsUnlimited_WithoutFiles) {
   EXPECT_EQ(processors(), std::numeric_limits<double>::infinity());
 }

@@ -25,6 +25,8 @@ struct ClientPeer {
   std::function<void()> logged_in = [] {};  // called at each login
   // Returns null if the client has read nearly all responses, else a promise for when it has.
   std::function<kj::Maybe<kj::Promise<void>>()> backlog = {};
+  // The same for the member's memory budget. Large reads wait for it.
+  std::function<kj::Maybe<kj::Promise<void>>()> room = {};
   bool encrypted = false;
   std::string certificate_name = {};  // the common name of a verified client certificate
   // That certificate is a member's. It allows what --join and --rebuild need, without a user.

@@ -439,6 +439,7 @@ class LoginService final : public Service<schema::Coord> {
 schema::Coord::Client make_client_capability(Context& api, ClientPeer peer) {
   auto connection = std::make_shared<ApiConnection>(api);
   connection->flow.backlog = std::move(peer.backlog);
+  connection->flow.room = std::move(peer.room);
   connection->peer = std::move(peer);
   connection->caller = anonymous_caller(*connection);
   return kj::heap<LoginService>(std::move(connection));

@@ -11,7 +11,7 @@ target_include_directories(service_etcd_messages SYSTEM PUBLIC ${PROJECT_BINARY_
 target_compile_options(service_etcd_messages PRIVATE -w)
 
 coord_library(service_etcd
-  SOURCES range_memory.cc call.cc convert.cc status.cc
+  SOURCES remembered_counts.cc call.cc convert.cc status.cc
           handlers/kv.cc handlers/kv_operations.cc handlers/range.cc handlers/range_pages.cc
           handlers/txn.cc handlers/txn_check.cc handlers/txn_read.cc handlers/leases.cc
           handlers/maintenance.cc handlers/members.cc handlers/watch_output.cc

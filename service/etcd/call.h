@@ -56,6 +56,8 @@ class Call {
   virtual void send_joined(std::vector<std::string> parts, const Message& last);
   // Resolves when the unsent output is below the low-water mark. Several callers may wait.
   virtual kj::Promise<void> drained() = 0;
+  // Charges the call for what its handler holds for later messages, in place of the last charge.
+  virtual void hold(std::size_t /*bytes*/) {}
 
   schema::Services::Reader services() const { return login->services(); }
   // For calls of the services. 0, their default, if the client has set no deadline.

@@ -8,8 +8,9 @@
 
 #include "schema/model.h"
 #include "service/api/endpoint.h"
-#include "service/etcd/range_memory.h"
+#include "service/etcd/remembered_counts.h"
 #include "service/frontend/context.h"
+#include "service/frontend/memory_budget.h"
 
 namespace coord::service::etcd {
 
@@ -32,19 +33,19 @@ struct Options {
   // This member's, for clients that may not list the members, and for a list that lacks its URL.
   std::string name = {};
   std::string client_url = {};
-  RangeMemory::Limits range_memory = {};
 };
 
 class Shared final : public frontend::Context {
  public:
-  Shared(Options given, Endpoint provided)
-      : Context(std::move(provided), given.limits), options(std::move(given)) {}
+  Shared(Options given, Endpoint provided, frontend::MemoryBudget& budget)
+      : Context(std::move(provided), given.limits), options(std::move(given)), memory(budget) {}
   ~Shared() noexcept override { cancel_detached(); }
 
   const Options options;
+  frontend::MemoryBudget& memory;
   // When MemberList stops waiting for the members' URLs: see await_urls().
   std::optional<Instant> urls_due;
-  RangeMemory range_memory{options.range_memory, timer()};
+  rpc::FifoMutex range_turn;  // see RangeReader
   RememberedCounts range_counts;
 };
 

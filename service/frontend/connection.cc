@@ -26,12 +26,12 @@ kj::ArrayPtr<const kj::byte> as_piece(std::string_view bytes) {
 
 }  // namespace
 
-Connection::Connection(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, Budgets& budgets)
+Connection::Connection(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, MemoryBudget& budget)
     : stream_(kj::mv(stream)),
       socket_(dynamic_cast<rpc::Stream*>(stream_.get())),
       timer_(timer),
-      request_memory_(budgets.requests, [this] { aborted_.notify(); }),
-      response_memory_(budgets.responses, [this] { aborted_.notify(); }),
+      request_memory_(budget, [this] { aborted_.notify(); }),
+      response_memory_(budget, [this] { aborted_.notify(); }),
       receiving_(receive()) {}
 
 void Connection::consume(std::size_t bytes) {
@@ -62,19 +62,29 @@ kj::Promise<void> Connection::when_input_ends() {
 }
 
 rpc::Task<void> Connection::write(std::string_view head, std::string_view body) {
+  writing_bytes_ = body.size();
+  set_pending(pending_bytes_);
   while (!head.empty() || !body.empty()) {
     const std::string_view part = body.substr(0, kWritePieceBytes);
     const std::array pieces = {as_piece(head), as_piece(part)};
     const auto used = kj::arrayPtr(pieces.data(), 2).slice(head.empty(), part.empty() ? 1 : 2);
     write_deadline_ = timer_.now() + kWriteTimeout;
     co_await stream_->write(used);
-    if (socket_ != nullptr && socket_->unsent_bytes() > MemoryBudget::kFreeBytes) {
-      co_await drained(MemoryBudget::kFreeBytes);
+    if (socket_ != nullptr && socket_->unsent_bytes() > kUnsentBytesMax) {
+      co_await drained(kUnsentBytesMax);
     }
+    response_memory_.advance(part.size());
     head = {};
     body.remove_prefix(part.size());
   }
   write_deadline_.reset();
+  writing_bytes_ = 0;
+  set_pending(pending_bytes_);
+}
+
+void Connection::set_pending(std::size_t bytes) {
+  pending_bytes_ = bytes;
+  response_memory_.hold(writing_bytes_ + pending_bytes_);
 }
 
 rpc::Task<void> Connection::close() {
@@ -107,6 +117,7 @@ rpc::Task<void> Connection::receive() {
       if (bytes == 0) break;
       input_.erase(0, std::exchange(consumed_, 0));
       input_.append(buffer.begin(), bytes);
+      request_memory_.advance(bytes);
       if (bytes < buffer.size()) {
         large = nullptr;
       } else if (large == nullptr) {

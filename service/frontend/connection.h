@@ -8,6 +8,7 @@
 #include <kj/timer.h>
 
 #include <cstddef>
+#include <list>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -22,17 +23,39 @@ class Stream;
 
 namespace coord::frontend {
 
+// A client that takes no output for this long is disconnected.
+inline constexpr kj::Duration kWriteTimeout = 30 * kj::SECONDS;
+// A writer goes on once no more than this is unsent.
+inline constexpr std::size_t kUnsentBytesMax = 16 * limits::kKiB;
+
+// The open connections of one server. Calls their check_deadlines() once a second.
+template <class Open>
+class ConnectionSet final {
+ public:
+  explicit ConnectionSet(kj::Timer& timer) : checking_(check(timer)) {}
+  ~ConnectionSet() noexcept {}
+
+  // Adds a connection until the result is destroyed.
+  [[nodiscard]] auto add(Open& connection) {
+    return kj::defer([this, place = all_.insert(all_.end(), &connection)] { all_.erase(place); });
+  }
+  const std::list<Open*>& all() const { return all_; }
+
+ private:
+  rpc::Task<void> check(kj::Timer& timer) {
+    while (true) {
+      co_await timer.afterDelay(1 * kj::SECONDS);
+      for (Open* connection : all_) connection->check_deadlines();
+    }
+  }
+
+  std::list<Open*> all_;
+  rpc::Task<void> checking_;
+};
+
 class Connection final {
  public:
-  // A client that takes no output for this long is disconnected.
-  static constexpr kj::Duration kWriteTimeout = 30 * kj::SECONDS;
-
-  struct Budgets {
-    MemoryBudget requests;
-    MemoryBudget responses;
-  };
-
-  Connection(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, Budgets& budgets);
+  Connection(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, MemoryBudget& budget);
   ~Connection() noexcept {}
 
   // What has been received but not consumed. Valid until the next co_await or consume().
@@ -52,9 +75,10 @@ class Connection final {
   // the connection, which can destroy the last response.
   rpc::Task<void> close();
 
-  // What the current request, and the response being written, hold.
+  // What the current request holds.
   MemoryBudget::Share& request_memory() { return request_memory_; }
-  MemoryBudget::Share& response_memory() { return response_memory_; }
+  // Records what is held for later writes. write() accounts for its own body.
+  void set_pending(std::size_t bytes);
 
   // Resolves when the connection must be dropped: it was evicted, or a write timed out.
   kj::Promise<void> when_aborted() { return aborted_.wait(); }
@@ -69,6 +93,8 @@ class Connection final {
   kj::Timer& timer_;
   std::string input_;
   std::size_t consumed_ = 0;
+  std::size_t writing_bytes_ = 0;
+  std::size_t pending_bytes_ = 0;
   bool input_wanted_ = false;  // the buffered input is not enough, however much it is
   bool input_ended_ = false;
   std::optional<kj::TimePoint> input_deadline_;

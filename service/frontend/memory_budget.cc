@@ -1,42 +1,124 @@
 #include "service/frontend/memory_budget.h"
 
+#include <algorithm>
+#include <memory>
 #include <utility>
 
+#include "schema/rpc/net/stream.h"
+
 namespace coord::frontend {
+
+namespace {
+
+constexpr std::size_t kStepBytesMin = 16 * limits::kKiB;
+constexpr std::size_t kStepsMax = 64;
+constexpr kj::Duration kStallCheckInterval = 250 * kj::MILLISECONDS;
+
+}  // namespace
 
 MemoryBudget::Share::Share(MemoryBudget& budget, std::function<void()> evict)
     : budget_(budget), evict_(std::move(evict)) {}
 
-MemoryBudget::Share::~Share() {
-  resize(0);
-}
-
-bool MemoryBudget::Share::resize(std::size_t bytes) {
-  if (bytes <= kFreeBytes) {
-    budget_.bytes_ -= std::exchange(bytes_, 0);
-    pin();
-    return true;
-  }
-  const kj::TimePoint now = budget_.timer_.now();
+void MemoryBudget::Share::update(std::size_t bytes, WaitsFor waits_for) {
+  if (evicted_) return;
+  if (bytes <= kUncountedBytes) bytes = 0;
+  std::vector<Share*>& holders = budget_.holders_;
   if (bytes_ == 0) {
-    evictable_ = true;
-    place_ = budget_.evictable_.insert(budget_.evictable_.end(), this);
-    since_ = now;
+    index_ = holders.size();
+    holders.push_back(this);
+  } else if (bytes == 0) {
+    holders.back()->index_ = index_;
+    holders[index_] = holders.back();
+    holders.pop_back();
   }
-  budget_.bytes_ = budget_.bytes_ - bytes_ + bytes;
-  bytes_ = bytes;
-  while (budget_.bytes_ > budget_.bytes_max_ && !budget_.evictable_.empty()) {
-    Share& oldest = *budget_.evictable_.front();
-    const bool overdrawn = budget_.bytes_ / 2 > budget_.bytes_max_;
-    if (&oldest == this || (now - oldest.since_ < kEvictableAfter && !overdrawn)) break;
-    oldest.resize(0);
-    oldest.evict_();
+  if (bytes_ == 0 || waits_for == WaitsFor::kMember || waits_for_ == WaitsFor::kMember) {
+    last_advance_ = step_began_ = budget_.timer_.now();
+    step_bytes_ = 0;
   }
-  return budget_.bytes_ <= budget_.bytes_max_;
+  waits_for_ = waits_for;
+  budget_.bytes_ += bytes - std::exchange(bytes_, bytes);
+  if (budget_.has_room()) budget_.room_.notify();
+  if (budget_.bytes_ > budget_.stalled_bytes_max()) budget_.filling_.notify();
+  if (budget_.bytes_ > budget_.bytes_max_) budget_.exceeded_.notify();
 }
 
-void MemoryBudget::Share::pin() {
-  if (std::exchange(evictable_, false)) budget_.evictable_.erase(place_);
+bool MemoryBudget::Share::admit(std::size_t bytes) {
+  hold(bytes);
+  return bytes <= kSmallBytes || budget_.has_room();
+}
+
+void MemoryBudget::Share::advance(std::size_t bytes) {
+  if (bytes_ == 0 || bytes == 0) return;
+  last_advance_ = budget_.timer_.now();
+  step_bytes_ += bytes;
+  if (step_bytes_ < std::max(kStepBytesMin, bytes_ / kStepsMax)) return;
+  step_began_ = last_advance_;
+  step_bytes_ = 0;
+}
+
+bool MemoryBudget::Share::is_stalled() const {
+  const kj::Duration waited = budget_.timer_.now() - step_began_;
+  if (waits_for_ == WaitsFor::kClient) return waited >= kStallTime;
+  return bytes_ > kSmallBytes && waited >= kMemberStallTime;
+}
+
+MemoryBudget::MemoryBudget(kj::Timer& timer, std::size_t bytes_max)
+    : timer_(timer), bytes_max_(bytes_max), reclaiming_(reclaim()) {}
+
+void MemoryBudget::charge(kj::AsyncIoStream& stream) {
+  auto* const socket = dynamic_cast<rpc::Stream*>(&stream);
+  if (socket == nullptr) return;  // a pipe or a simulated network, which has no buffers of ours
+  const auto share = std::make_shared<Share>(*this, [socket] { socket->evict(); });
+  socket->measure([share](const rpc::Meter::Usage& usage) {
+    share->hold(usage.bytes, usage.waits_for_peer ? WaitsFor::kClient : WaitsFor::kMember);
+    share->advance(usage.transferred);
+  });
+}
+
+kj::Maybe<kj::Promise<void>> MemoryBudget::room() {
+  if (has_room()) return nullptr;
+  return room_.wait();
+}
+
+rpc::Task<void> MemoryBudget::reclaim() {
+  while (true) {
+    if (bytes_ <= stalled_bytes_max()) co_await filling_.wait();
+    evict_down_to(
+        stalled_bytes_max(), [](const Share& share) { return share.is_stalled(); },
+        [](const Share* share) { return share->bytes_; });
+    if (bytes_ > bytes_max_) {
+      // The holders below this size have at most a quarter of the memory between them.
+      const std::size_t bytes_min = bytes_ / holders_.size() / 4;
+      // Somewhat below the limit, or each new holder would cost a sort.
+      evict_down_to(
+          bytes_max_ / 8 * 7, [bytes_min](const Share& share) { return share.bytes_ >= bytes_min; },
+          [now = timer_.now()](const Share* share) {
+            return std::pair(share->waits_for_ == WaitsFor::kClient,
+                             (now - share->last_advance_) / kj::NANOSECONDS);
+          });
+    }
+    co_await exceeded_.wait().exclusiveJoin(timer_.afterDelay(kStallCheckInterval));
+  }
+}
+
+// Evicts the victims of the highest rank first. They are taken from the end of holders_, not from a
+// copy, because an eviction may destroy other shares.
+template <class IsVictim, class Rank>
+void MemoryBudget::evict_down_to(std::size_t bytes, IsVictim is_victim, Rank rank) {
+  const auto is_spared = [&](const Share* share) { return !share->evict_ || !is_victim(*share); };
+  while (bytes_ > bytes) {
+    const auto victims = std::stable_partition(holders_.begin(), holders_.end(), is_spared);
+    if (victims == holders_.end()) return;  // and nothing has moved
+    std::ranges::stable_sort(victims, holders_.end(), {}, rank);
+    for (std::size_t i = 0; i < holders_.size(); ++i) holders_[i]->index_ = i;
+    while (bytes_ > bytes && !is_spared(holders_.back())) {
+      Share& victim = *holders_.back();
+      victim.hold(0);
+      victim.evicted_ = true;
+      ++evictions_;
+      victim.evict_();
+    }
+  }
 }
 
 }  // namespace coord::frontend

@@ -1,54 +1,112 @@
-// A limit on the memory that all connections together hold for slow clients.
+// The limit on the memory that a member holds for all clients of all protocols: unsent responses
+// and events, requests, and large responses that are being built. Loop thread.
 //
-// When it is exceeded, connections that have held their memory for seconds are closed, oldest
-// first, so that slow clients cannot lock out the others. Streams cannot be refused and go on
-// beyond the limit; at twice the limit, the oldest are closed whatever their age. Loop thread.
+//   in use     what happens
+//   above 3/8  stalled holders are evicted, the largest first
+//   above 1/2  has_room() is false: large reads wait, and large requests wait or are refused
+//   above all  holders are evicted at once, those that have waited longest for their client first
+//
+// Responses to writes and watch events cannot be refused, so the upper half is left to them and to
+// one large range. A request that waits for room holds no response, so waiters cannot deadlock.
 #pragma once
 
+#include <kj/async-io.h>
 #include <kj/timer.h>
 
 #include <cstddef>
+#include <cstdint>
 #include <functional>
-#include <list>
+#include <vector>
+
+#include "raft/base/limits.h"
+#include "schema/rpc/sync.h"
+#include "schema/rpc/task.h"
 
 namespace coord::frontend {
 
 class MemoryBudget final {
  public:
-  // A share up to this size is not counted, and never refused.
-  static constexpr std::size_t kFreeBytes = std::size_t{16} << 10;
-  static constexpr kj::Duration kEvictableAfter = 2 * kj::SECONDS;
+  // A request or response up to this size neither waits nor is refused.
+  static constexpr std::size_t kSmallBytes = 64 * limits::kKiB;
+  // The limits on connections and calls bound the shares up to this size.
+  static constexpr std::size_t kUncountedBytes = 1 * limits::kKiB;
+  // A holder is stalled if its transfer has not advanced by 1/64, and 16 KiB, in this time.
+  static constexpr kj::Duration kStallTime = 2 * kj::SECONDS;
+  // The same for a large holder that waits for the member, as a campaign may do for days.
+  static constexpr kj::Duration kMemberStallTime = 30 * kj::SECONDS;
 
-  MemoryBudget(kj::Timer& timer, std::size_t bytes_max) : timer_(timer), bytes_max_(bytes_max) {}
+  // The side that a holder waits for: the client, to send or read, or the member, to respond.
+  enum class WaitsFor : std::uint8_t { kClient, kMember };
 
-  // One connection's part. Must not outlive the budget.
+  // The memory of one connection or call. Must not outlive the budget.
   class Share final {
    public:
-    // `evict` must make the owner free the memory soon, but not destroy the share at once.
-    Share(MemoryBudget& budget, std::function<void()> evict);
-    ~Share();
+    // `evict` must end the connection or call, after which the share counts no more. It is never
+    // called from within hold(). Without it, the owner must respect has_room().
+    explicit Share(MemoryBudget& budget, std::function<void()> evict = {});
+    ~Share() { hold(0); }
     Share(const Share&) = delete;
     Share& operator=(const Share&) = delete;
 
-    // Records that the owner holds `bytes`. False if the budget is exceeded even after evictions.
-    bool resize(std::size_t bytes);
-    // Exempts the share from eviction until it is emptied: the client is not the one who is slow.
-    void pin();
+    // Records what the owner holds now.
+    void hold(std::size_t bytes, WaitsFor waits_for = WaitsFor::kClient) {
+      if (bytes > kUncountedBytes || bytes_ > 0) update(bytes, waits_for);
+    }
+    // The same for a request. False if it is large and there is no room: it must be refused.
+    bool admit(std::size_t bytes);
+    // Records that the client has sent or read this many bytes.
+    void advance(std::size_t bytes);
+    std::size_t bytes() const { return bytes_; }
 
    private:
+    friend class MemoryBudget;
+    void update(std::size_t bytes, WaitsFor waits_for);
+    bool is_stalled() const;
+
     MemoryBudget& budget_;
     const std::function<void()> evict_;
     std::size_t bytes_ = 0;
-    bool evictable_ = false;  // if so, place_ and since_ are valid
-    std::list<Share*>::iterator place_;
-    kj::TimePoint since_ = kj::origin<kj::TimePoint>();
+    bool evicted_ = false;
+    // The rest is valid while bytes_ > 0.
+    WaitsFor waits_for_ = WaitsFor::kClient;
+    std::size_t index_ = 0;  // in holders_
+    kj::TimePoint last_advance_ = kj::origin<kj::TimePoint>();
+    kj::TimePoint step_began_ = kj::origin<kj::TimePoint>();
+    std::size_t step_bytes_ = 0;  // transferred since then
   };
 
+  MemoryBudget(kj::Timer& timer, std::size_t bytes_max);
+  ~MemoryBudget() noexcept {}
+
+  // Charges a client's socket for its buffers, and for the Cap'n Proto calls that arrive on it.
+  void charge(kj::AsyncIoStream& stream);
+
+  // Whether there is room, not counting the caller's `own_bytes`.
+  bool has_room(std::size_t own_bytes = 0) const { return bytes_ - own_bytes <= bytes_max_ / 2; }
+  // Null if there is room, else a promise for when there was: another waiter may have taken it.
+  kj::Maybe<kj::Promise<void>> room();
+
+  std::size_t bytes() const { return bytes_; }
+  std::size_t bytes_max() const { return bytes_max_; }
+  std::uint64_t evictions() const { return evictions_; }
+
  private:
+  // Below the limit of has_room(): a refused request frees its memory, and must not thereby save
+  // the stalled holders that are in its way.
+  std::size_t stalled_bytes_max() const { return bytes_max_ / 8 * 3; }
+  rpc::Task<void> reclaim();
+  template <class IsVictim, class Rank>
+  void evict_down_to(std::size_t bytes, IsVictim is_victim, Rank rank);
+
   kj::Timer& timer_;
   const std::size_t bytes_max_;
-  std::size_t bytes_ = 0;
-  std::list<Share*> evictable_;  // oldest first
+  std::size_t bytes_ = 0;        // the sum over holders_
+  std::vector<Share*> holders_;  // the shares with bytes, in no order
+  std::uint64_t evictions_ = 0;
+  rpc::Signal filling_;   // above stalled_bytes_max()
+  rpc::Signal exceeded_;  // above bytes_max_
+  rpc::Broadcast room_;
+  rpc::Task<void> reclaiming_;  // last, because it uses the others
 };
 
 }  // namespace coord::frontend

@@ -11,6 +11,7 @@ struct WatchReader::State {
   bool is_wanted() { return consumed.get() != nullptr && consumed->isWaiting(); }
 
   Consumer consume;  // null once the reader is gone
+  Holder hold;
   bool failed = false;
   rpc::Signal wanted;
   kj::Own<kj::PromiseFulfiller<void>> consumed;  // of next()
@@ -26,9 +27,12 @@ class WatchReader::Sink final : public schema::WatchSink::Server {
   kj::Promise<void> done(DoneContext) override { return kj::READY_NOW; }
 
   static rpc::Task<void> hand_over(std::shared_ptr<State> state, DeliverContext call) {
+    const auto batch = call.getParams().getBatch();
+    const bool waits = state->consume && !state->is_wanted();
+    if (waits) state->hold(batch.totalSize().wordCount * sizeof(capnp::word));
     while (state->consume && !state->is_wanted()) co_await state->wanted.wait();
     if (!state->consume) co_return;
-    const auto batch = call.getParams().getBatch();
+    if (waits) state->hold(0);
     state->failed = batch.isFailure();
     state->consume(batch);
     state->consumed->fulfill();
@@ -37,12 +41,14 @@ class WatchReader::Sink final : public schema::WatchSink::Server {
   const std::shared_ptr<State> state_;
 };
 
-WatchReader::WatchReader(Consumer consume) : state_(std::make_shared<State>()) {
+WatchReader::WatchReader(Consumer consume, Holder hold) : state_(std::make_shared<State>()) {
   state_->consume = std::move(consume);
+  state_->hold = std::move(hold);
 }
 
 WatchReader::~WatchReader() noexcept {
   state_->consume = nullptr;
+  state_->hold(0);
   state_->wanted.notify();
 }
 

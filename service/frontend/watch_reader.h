@@ -7,6 +7,7 @@
 
 #include <kj/async.h>
 
+#include <cstddef>
 #include <functional>
 #include <memory>
 
@@ -19,9 +20,11 @@ class WatchReader final {
   using Request = capnp::Request<schema::Watch::WatchParams, schema::Watch::WatchResults>;
   using Reply = capnp::Response<schema::Watch::WatchResults>;
   using Consumer = std::function<void(schema::WatchBatch::Reader)>;
+  using Holder = std::function<void(std::size_t bytes)>;
 
-  // `consume` is called only while a promise of next() is pending, and once for each.
-  explicit WatchReader(Consumer consume);
+  // `consume` is called only while a promise of next() is pending, and once for each. `hold` gets
+  // the size of a batch that must wait for next(), and then 0.
+  WatchReader(Consumer consume, Holder hold);
   ~WatchReader() noexcept;
   WatchReader(const WatchReader&) = delete;
 

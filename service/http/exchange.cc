@@ -13,6 +13,8 @@ namespace coord::service::http {
 
 namespace {
 
+constexpr auto kMember = frontend::MemoryBudget::WaitsFor::kMember;
+
 // Enough for the longest key and the end of its range, with every byte escaped.
 constexpr std::size_t kHeadBytesMax = 64 * limits::kKiB;
 static_assert(kHeadBytesMax > 2 * 3 * limits::kConfigurableKeyBytesMax);
@@ -33,8 +35,9 @@ Response body_too_large(std::size_t bytes_max) {
   return bad_request(fmt::format("this request's body may have at most {} bytes", bytes_max), 413);
 }
 
-Response out_of_buffers(std::string_view what) {
-  return make_error(ErrorCode::kOverloaded, "this member is buffering too many large {}", what);
+Response no_room() {
+  return make_error(ErrorCode::kOverloaded,
+                    "this member's memory for clients is in use (client-memory)");
 }
 
 const std::string& date_header(Shared& shared) {
@@ -56,7 +59,7 @@ rpc::Task<std::optional<Response>> Exchange::read_head() {
     const std::size_t searched = connection.input().size();
     if (connection.input_ended()) co_return bad_request("the request ends within its headers");
     if (timer().now() >= deadline) co_return too_slow("headers");
-    if (!connection.request_memory().resize(searched)) co_return out_of_buffers("requests");
+    connection.request_memory().hold(searched);
     co_await connection.await_input(deadline);
     size = head_size(connection.input(), searched);
   }
@@ -64,7 +67,7 @@ rpc::Task<std::optional<Response>> Exchange::read_head() {
     co_return bad_request(
         fmt::format("the URL and the headers may have at most {} bytes", kHeadBytesMax), 431);
   }
-  if (!connection.request_memory().resize(size)) co_return out_of_buffers("requests");
+  connection.request_memory().hold(size, kMember);
   auto refusal = request.parse(connection.input().substr(0, size));
   connection.consume(size);
   keep_alive_ = !refusal && request.wants_keep_alive();
@@ -82,8 +85,7 @@ rpc::Task<std::optional<Response>> Exchange::read_body(std::size_t bytes_max) {
     if (body.size() > bytes_max || decoder_->remaining() > bytes_max - body.size()) {
       co_return body_too_large(bytes_max);
     }
-    if (!connection.request_memory().resize(head_bytes_ + body.capacity()))
-      co_return out_of_buffers("requests");
+    if (!connection.request_memory().admit(head_bytes_ + body.size())) co_return no_room();
     if (decoder_->done()) break;
     if (connection.input_ended()) co_return bad_request(kBodyCutOff);
 
@@ -93,7 +95,7 @@ rpc::Task<std::optional<Response>> Exchange::read_body(std::size_t bytes_max) {
     co_await connection.await_input(deadline);
     if (timer().now() >= deadline) co_return too_slow("body");
   }
-  connection.request_memory().pin();
+  connection.request_memory().hold(head_bytes_ + body.size(), kMember);
   body_read_ = true;
   co_return std::nullopt;
 }
@@ -113,27 +115,15 @@ rpc::Task<std::optional<Response>> Exchange::read_body_part() {
 void Exchange::drop_body() {
   std::string().swap(body);
   arguments.reset();
-  // Emptying the share makes it evictable again.
-  connection.request_memory().resize(0);
-  connection.request_memory().resize(head_bytes_);
+  connection.request_memory().hold(head_bytes_, kMember);
 }
 
 rpc::Task<void> Exchange::respond(Response response) {
   if (begun_) co_return;
   drop_body();
-  const bool is_read = request.method() == Method::GET || request.method() == Method::HEAD;
-  if (!connection.response_memory().resize(response.body.size())) {
-    // The result of a write must not turn into an error that invites a retry.
-    Error lost = make_error(ErrorCode::kReplyDiscarded,
-                            "the result was dropped: this member is buffering too many large ones");
-    lost.outcome = response.status < 400 ? Outcome::kApplied : Outcome::kNotApplied;
-    response = is_read ? out_of_buffers("responses") : Response(lost);
-    connection.response_memory().resize(0);
-  }
   const std::string head = start_response(response, response.body.size());
   if (request.method() == Method::HEAD) response.body.clear();
   co_await connection.write(head, response.body);
-  connection.response_memory().resize(0);
   ended_ = true;
 }
 
@@ -142,18 +132,14 @@ rpc::Task<void> Exchange::begin(Response head, std::optional<std::uint64_t> leng
   co_await connection.write(text);
 }
 
-rpc::Task<void> Exchange::send(std::string part, std::size_t pending_bytes) {
+rpc::Task<void> Exchange::send(std::string part) {
   if (part.empty() || request.method() == Method::HEAD) co_return;
   std::string chunk_size;
   if (chunked_) {
     chunk_size = fmt::format("{:x}\r\n", part.size());
     part += "\r\n";
   }
-  // A stream cannot be refused any more. Its parts count, so that a slow reader is evicted, and
-  // count twice, because its source holds the next part.
-  connection.response_memory().resize(2 * part.size() + pending_bytes);
   co_await connection.write(chunk_size, part);
-  connection.response_memory().resize(0);
 }
 
 rpc::Task<void> Exchange::end() {

@@ -62,8 +62,7 @@ class Exchange final {
   // A response in parts. Unless end() is called, the connection closes, and the client can tell
   // that the response is incomplete. After status 101, the parts are sent as they are.
   rpc::Task<void> begin(Response head, std::optional<std::uint64_t> length = std::nullopt);
-  // `pending_bytes`: the memory that the caller holds for later parts.
-  rpc::Task<void> send(std::string part, std::size_t pending_bytes = 0);
+  rpc::Task<void> send(std::string part);
   rpc::Task<void> end();
 
   // Whether the connection can carry another request.

@@ -1,9 +1,6 @@
 #include "service/http/server.h"
 
-#include <kj/debug.h>
-
 #include <algorithm>
-#include <list>
 #include <memory>
 #include <optional>
 #include <utility>
@@ -20,7 +17,6 @@ namespace {
 constexpr kj::Duration kFirstRequestTimeout = 10 * kj::SECONDS;
 // Longer than the usual timeouts of connection pools and proxies, so that they close first.
 constexpr kj::Duration kIdleTimeout = 120 * kj::SECONDS;
-constexpr kj::Duration kDeadlineCheckInterval = 1 * kj::SECONDS;
 // Pipelined requests that one connection is served in one turn of the loop.
 constexpr std::size_t kRequestsPerTurn = 32;
 
@@ -43,17 +39,18 @@ Response internal_error(const Request& request, const kj::Exception& exception) 
 
 class Server::Impl {
  public:
-  Impl(Options options, Dependencies dependencies)
-      : budgets_{{dependencies.endpoint.clock.timer, options.buffered_bytes_max},
-                 {dependencies.endpoint.clock.timer, options.buffered_bytes_max}},
+  Impl(Options options, Dependencies dependencies, frontend::MemoryBudget& memory)
+      : memory_(memory),
         shared_{std::move(options), std::move(dependencies)},
-        checking_(check_deadlines()) {}
+        connections_(timer()) {}
 
   rpc::Task<void> serve(kj::Own<kj::AsyncIoStream> stream, ClientPeer peer, Routes routes) {
-    std::optional<frontend::Logins> logins(std::in_place, shared_, kLoginPolicy, peer);
-    frontend::Connection connection(kj::mv(stream), timer(), budgets_);
-    const auto place = connections_.insert(connections_.end(), &connection);
-    KJ_DEFER(connections_.erase(place));
+    // Not for an extension's calls, which may read in steps and hold memory meanwhile.
+    ClientPeer reader = peer;
+    reader.room = [this] { return memory_.room(); };
+    std::optional<frontend::Logins> logins(std::in_place, shared_, kLoginPolicy, std::move(reader));
+    frontend::Connection connection(kj::mv(stream), timer(), memory_);
+    const auto listed = connections_.add(connection);
 
     auto aborted = connection.when_aborted().fork();
     auto serving = serve_requests(connection, *logins, peer, routes).promise();
@@ -67,7 +64,7 @@ class Server::Impl {
   }
 
   Stats stats() const {
-    return {.connections = connections_.size(), .responses = shared_.responses};
+    return {.connections = connections_.all().size(), .responses = shared_.responses};
   }
 
  private:
@@ -111,25 +108,18 @@ class Server::Impl {
       }
     }
     co_await exchange.respond(*std::move(response));
-    exchange.connection.request_memory().resize(0);
+    exchange.connection.request_memory().hold(0);
+    exchange.connection.set_pending(0);
     co_return exchange.is_reusable();
   }
 
-  rpc::Task<void> check_deadlines() {
-    while (true) {
-      co_await timer().afterDelay(kDeadlineCheckInterval);
-      for (frontend::Connection* connection : connections_) connection->check_deadlines();
-    }
-  }
-
-  frontend::Connection::Budgets budgets_;
+  frontend::MemoryBudget& memory_;
   Shared shared_;
-  std::list<frontend::Connection*> connections_;
-  rpc::Task<void> checking_;
+  frontend::ConnectionSet<frontend::Connection> connections_;
 };
 
-Server::Server(Options options, Dependencies dependencies)
-    : impl_(std::make_unique<Impl>(std::move(options), std::move(dependencies))) {}
+Server::Server(Options options, Dependencies dependencies, frontend::MemoryBudget& memory)
+    : impl_(std::make_unique<Impl>(std::move(options), std::move(dependencies), memory)) {}
 
 Server::~Server() = default;
 

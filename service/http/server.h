@@ -6,7 +6,6 @@
 
 #include <kj/async-io.h>
 
-#include <cstddef>
 #include <cstdint>
 #include <functional>
 #include <map>
@@ -15,9 +14,9 @@
 #include <string_view>
 #include <vector>
 
-#include "raft/base/limits.h"
 #include "schema/rpc/task.h"
 #include "service/api/endpoint.h"
+#include "service/frontend/memory_budget.h"
 
 namespace coord::service::http {
 
@@ -28,8 +27,6 @@ struct Options {
   // at the start stands for one label.
   std::vector<std::string> hosts;
   RequestLimits limits;
-  // For the large requests of all connections together, and again for their large responses.
-  std::size_t buffered_bytes_max = 48 * coord::limits::kMiB;
 };
 
 // One line of /readyz.
@@ -73,7 +70,7 @@ enum class Routes { kAll, kMonitoring };
 
 class Server final {
  public:
-  Server(Options options, Dependencies dependencies);
+  Server(Options options, Dependencies dependencies, frontend::MemoryBudget& memory);
   ~Server();
 
   // Serves one connection until it closes. The promise must be dropped before the server.

@@ -33,9 +33,16 @@ Error queued_too_long() {
   return error;
 }
 
-kj::Maybe<kj::Promise<void>> backlog_of(const Flow& flow) {
-  if (!flow.backlog) return nullptr;
-  return flow.backlog();
+Error no_room() {
+  Error error = make_error(ErrorCode::kOverloaded,
+                           "this member's memory for clients is in use (client-memory)");
+  error.retry_after = milliseconds(50);
+  return error;
+}
+
+kj::Maybe<kj::Promise<void>> ask(const Flow::Backlog& backlog) {
+  if (!backlog) return nullptr;
+  return backlog();
 }
 
 }  // namespace
@@ -83,17 +90,26 @@ rpc::Task<Status> Scheduler::enter(Flow& flow, Lane lane, Instant deadline, Plac
     auto guard = co_await lock(flow.reads[index_of(lane)], deadline);
     if (!guard) co_return guard.error();
     place.in_flow = std::move(*guard);
-    auto backlog = backlog_of(flow);
+    auto backlog = ask(flow.backlog);
     KJ_IF_MAYBE (taken, backlog) {
       auto waiting = until(deadline, taken->then([] { return true; }));
       const bool in_time = co_await kj::mv(waiting);
       if (!in_time) co_return queued_too_long();
     }
   }
-  if (place.in_lane == nullptr) {
+  while (place.in_lane == nullptr) {
     auto guard = co_await lock(budget.queue, deadline);
     if (!guard) co_return guard.error();
     place.in_lane = std::move(*guard);
+    if (lane != Lane::kLarge) break;
+    // Only at the head of the lane, because the reads before it may have taken the room.
+    auto room = ask(flow.room);
+    KJ_IF_MAYBE (freed, room) {
+      place.in_lane.reset();
+      auto waiting = until(deadline, freed->then([] { return true; }));
+      const bool in_time = co_await kj::mv(waiting);
+      if (!in_time) co_return no_room();
+    }
   }
   while (!has_budget(budget)) {
     auto next_turn = waits_.wrap(clock_.timer.afterDelay(0 * kj::NANOSECONDS));
@@ -106,7 +122,7 @@ rpc::Task<Status> Scheduler::enter(Flow& flow, Lane lane, Instant deadline, Plac
 bool Scheduler::is_idle(const Flow& flow, Lane lane) {
   Budget& budget = budgets_[index_of(lane)];
   return !budget.queue.locked() && has_budget(budget) && !flow.reads[index_of(lane)].locked() &&
-         backlog_of(flow) == nullptr;
+         ask(flow.backlog) == nullptr && ask(flow.room) == nullptr;
 }
 
 bool Scheduler::has_budget(Budget& budget) {

@@ -39,6 +39,7 @@ struct Flow {
   // Returns null if the client has read nearly all responses, else a promise for when it has.
   using Backlog = std::function<kj::Maybe<kj::Promise<void>>()>;
   Backlog backlog = {};
+  Backlog room = {};  // the same for the memory of all clients; only Lane::kLarge waits for it
   std::array<rpc::FifoMutex, kLanes> reads = {};
   // Held by a call that has writes left to propose: later calls must not overtake it.
   rpc::FifoMutex writes = {};

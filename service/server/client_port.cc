@@ -29,8 +29,11 @@ bool starts_http(std::string_view start) {
 
 // Accepts messages up to the largest configurable size, so that a request above this member's limit
 // gets a descriptive error.
-rpc::ServerOptions rpc_options() {
+rpc::ServerOptions rpc_options(const frontend::MemoryBudget& memory) {
   rpc::ServerOptions options;
+  // A client that pipelines large writes must wait long before it would be evicted.
+  options.connection.calls_bytes_max =
+      std::min(options.connection.calls_bytes_max, memory.bytes_max() / 4);
   options.connection.messages.message_bytes_max =
       limits::kConfigurableRequestBytesMax + limits::kMiB;
   return options;
@@ -70,15 +73,17 @@ schema::Coord::Client refuse_logins(Error why) {
 }
 
 ClientPort::ClientPort(kj::Timer& timer, const ConnectionLimits& limits, MemberTls& tls,
-                       http::Server& http, etcd::Server& grpc, Connect connect)
+                       http::Server& http, etcd::Server& grpc, frontend::MemoryBudget& memory,
+                       Connect connect)
     : timer_(timer),
       tls_(tls),
       http_(http),
       grpc_(grpc),
+      memory_(memory),
       connect_(std::move(connect)),
       rpc_(
           timer, [this](const rpc::Server::Peer& connection) { return bootstrap(connection); },
-          rpc_options()),
+          rpc_options(memory)),
       clients_(timer,
                {.connections_max = limits.clients,
                 .tls = tls.for_client_port(),
@@ -118,6 +123,7 @@ rpc::Task<void> ClientPort::serve(rpc::Arrival arrival) {
     --connections;
     stats_.encrypted_connections -= encrypted;
   });
+  memory_.charge(*arrival.stream);
   auto serving = (this->*protocol->serve)(std::move(arrival));
   co_await kj::mv(serving);
 }
@@ -165,6 +171,7 @@ capnp::Capability::Client ClientPort::bootstrap(const rpc::Server::Peer& connect
   ClientPeer peer = describe(connection.remote());
   peer.logged_in = [connection] { connection.handshake_done(); };
   peer.backlog = [connection] { return connection.backlog(); };
+  peer.room = [this] { return memory_.room(); };
   return connect_(std::move(peer));
 }
 

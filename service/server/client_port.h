@@ -42,9 +42,9 @@ class ClientPort final {
     rpc::Acceptor::Stats totals = {};
   };
 
-  // `tls`, `http` and `grpc` must outlive the port.
+  // `tls`, `http`, `grpc` and `memory` must outlive the port.
   ClientPort(kj::Timer& timer, const ConnectionLimits& limits, MemberTls& tls, http::Server& http,
-             etcd::Server& grpc, Connect connect);
+             etcd::Server& grpc, frontend::MemoryBudget& memory, Connect connect);
 
   // Both accept until the promise is dropped, or accepting fails permanently. Several receivers of
   // listen() share one limit.
@@ -77,6 +77,7 @@ class ClientPort final {
   MemberTls& tls_;
   http::Server& http_;
   etcd::Server& grpc_;
+  frontend::MemoryBudget& memory_;
   const Connect connect_;
   Stats stats_;
   rpc::Server rpc_;

@@ -166,18 +166,19 @@ void Member::connect_peers(kj::Own<kj::ConnectionReceiver> receiver) {
 }
 
 void Member::build_front_ends() {
-  etcd_ = std::make_unique<etcd::Server>(etcd_options(), api_->endpoint());
-  http_ = std::make_unique<http::Server>(http_options(), http_dependencies());
+  etcd_ = std::make_unique<etcd::Server>(etcd_options(), api_->endpoint(), client_memory_);
+  http_ = std::make_unique<http::Server>(http_options(), http_dependencies(), client_memory_);
   clients_ = std::make_unique<ClientPort>(
-      environment_.timer, connection_limits_, *tls_, *http_, *etcd_, [this](ClientPeer peer) {
+      environment_.timer, connection_limits_, *tls_, *http_, *etcd_, client_memory_,
+      [this](ClientPeer peer) {
         // libcoord keeps to the cluster id of its first login.
         if (!cluster().is_zero()) return api_->client_capability(std::move(peer));
         return refuse_logins(make_error(ErrorCode::kNoQuorum, "{}", why_no_leader()));
       });
-  monitoring_ = std::make_unique<Monitoring>(
-      Monitoring::Dependencies{*state_, *store_, *log_, space_, *node_, *transport_, membership_,
-                               *tls_, contact_->tls_trial(), *watches_, *keys_, *api_, *clients_,
-                               *http_, *etcd_, clock(), environment_.turn_durations});
+  monitoring_ = std::make_unique<Monitoring>(Monitoring::Dependencies{
+      *state_, *store_, *log_, space_, *node_, *transport_, membership_, *tls_,
+      contact_->tls_trial(), *watches_, *keys_, *api_, *clients_, *http_, *etcd_, client_memory_,
+      clock(), environment_.turn_durations});
 }
 
 void Member::listen(MemberParts& parts) {

@@ -187,6 +187,7 @@ class Member {
   std::unique_ptr<WatchHub> watches_;
   std::unique_ptr<Compactor> compactor_;
   std::unique_ptr<KeyCounter> keys_;
+  frontend::MemoryBudget client_memory_{environment_.timer, config_.client_memory};
   std::unique_ptr<Api> api_;
   std::unique_ptr<DiskPolicy> disk_policy_;
   std::unique_ptr<raft::Transport> transport_;

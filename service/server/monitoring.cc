@@ -182,6 +182,14 @@ void add_http(Exposition& out, std::map<unsigned, std::uint64_t> responses) {
   }
 }
 
+void add_client_memory(Exposition& out, const frontend::MemoryBudget& memory) {
+  out.gauge("coord_client_memory_bytes", "Memory held for the clients of all protocols.",
+            memory.bytes());
+  out.gauge("coord_client_memory_limit_bytes", "The setting client-memory.", memory.bytes_max());
+  out.counter("coord_client_evictions_total",
+              "Connections and gRPC calls that were ended to free memory.", memory.evictions());
+}
+
 void add_grpc(Exposition& out, etcd::Server::Stats grpc) {
   // In the order of their numbers.
   constexpr std::array kCodes = {
@@ -291,6 +299,7 @@ std::string Monitoring::metrics(const http::PrefixFilter& may_see) const {
   add_quotas(out, api.quotas(), may_see);
   add_connections(out, deps_.clients.stats());
   add_http(out, deps_.http.stats().responses);
+  add_client_memory(out, deps_.client_memory);
   add_grpc(out, deps_.etcd.stats());
   add_security(out, api, deps_.tls);
   add_state(out, deps_.state, deps_.keys);

@@ -21,7 +21,7 @@ etcd::Options etcd_options() {
   return {.limits = service::extended_limits({})};
 }
 
-EtcdMember::EtcdMember() : server_(etcd_options(), cluster_.leader().api().endpoint()) {
+EtcdMember::EtcdMember() : server_(etcd_options(), cluster_.leader().api().endpoint(), memory_) {
   kj::_::Debug::setLogLevel(kj::LogSeverity::FATAL);
   // MemberList would wait for it.
   const service::MemberRecord record{.id = cluster_.leader().id(),
@@ -57,6 +57,7 @@ void EtcdMember::check_health() {
   settle();
   const etcd::Server::Stats stats = server_.stats();
   CHECK_EQ(stats.calls, 0u);
+  CHECK_EQ(memory_.bytes(), 0u);
   CHECK_EQ(stats.request_bytes, 0u);
   CHECK_EQ(stats.response_bytes, 0u);
 

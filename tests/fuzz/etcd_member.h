@@ -41,6 +41,7 @@ class EtcdMember final {
 
  private:
   service::TestCluster cluster_{1};
+  frontend::MemoryBudget memory_{cluster_.clock().timer, 64 * limits::kMiB};
   etcd::Server server_;
   std::vector<kj::Promise<void>> connections_;
 };

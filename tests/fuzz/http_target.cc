@@ -33,7 +33,8 @@ std::string send_requests(std::string_view input) {
   kj::_::Debug::setLogLevel(kj::LogSeverity::FATAL);
   service::TestCluster cluster(1);
   service::Api& api = cluster.leader().api();
-  etcd::Shared etcd_shared(etcd_options(), cluster.leader().api().endpoint());
+  frontend::MemoryBudget memory(cluster.clock().timer, 64 * limits::kMiB);
+  etcd::Shared etcd_shared(etcd_options(), cluster.leader().api().endpoint(), memory);
   service::http::Server server(
       {.hosts = {"coord.example"}, .limits = {}},
       {.endpoint = api.endpoint(),
@@ -45,7 +46,8 @@ std::string send_requests(std::string_view input) {
            [&](const service::ClientPeer& peer) {
              return etcd::make_gateway(etcd_shared, peer,
                                        [] { return std::vector<schema::Alarm::Kind>(); });
-           }});
+           }},
+      memory);
   auto pipe = kj::newTwoWayPipe();
   const auto ignore = [](kj::Exception&&) {};
   std::string output;

@@ -18,10 +18,12 @@ namespace {
 
 // The JSON that one call reads or prints in a turn of the loop.
 constexpr std::size_t kJsonSliceBytes = 64 * limits::kKiB;
-// What a message counts for at least, because its handler has work to do as well.
+// The minimum cost of a message, because its handler has work to do as well.
 constexpr std::size_t kJsonMessageBytesMin = limits::kKiB;
 // A stream with more than this unsent is not drained.
 constexpr std::size_t kUnsentJsonBytesMax = 64 * limits::kKiB;
+// A larger unary response is sent in chunks.
+constexpr std::size_t kUnchunkedBytesMax = 16 * limits::kKiB;
 // A stream that requires a leader outlasts an election.
 constexpr kj::Duration kInterruptionCheckInterval = 3 * kj::SECONDS;
 
@@ -74,7 +76,6 @@ rpc::Task<http::Response> GatewayCall::run() {
   if (refusal && refusal->status == 413) co_return error_response(json_too_large(body_bytes_max()));
   if (refusal && refusal->status == 429) co_return error_response(kTooManyRequests);
   if (refusal) co_return *std::move(refusal);
-  hold(exchange_.body.capacity());
   if (const CallStatus status = read_metadata(); !status.ok()) co_return error_response(status);
 
   auto responding = method_.shape == Method::Shape::kUnary ? respond_once() : respond_with_stream();
@@ -108,7 +109,7 @@ rpc::Task<bool> GatewayCall::receive(Message& request) {
     // The call may wait for long now, and holds the message instead of the body.
     exchange_.drop_body();
     parsed_ = 0;
-    hold(bytes);
+    exchange_.connection.request_memory().hold(bytes, frontend::MemoryBudget::WaitsFor::kMember);
   }
   // Outside a stream of requests, an empty body is an empty message.
   co_return takes_many ? reader.done() : is_first;
@@ -120,6 +121,7 @@ void GatewayCall::send(const Message& response) {
 
 void GatewayCall::send_joined(std::vector<std::string> parts, const Message& last) {
   response_bytes_ += responses_.emplace_back(last, std::move(parts)).held_bytes();
+  hold(handler_bytes_);
   progressed_.notify();
 }
 
@@ -183,11 +185,9 @@ rpc::Task<CallStatus> GatewayCall::watch_for_interruption() {
   }
 }
 
-// Watches, locks and campaigns last as long as their clients like, so the share stays evictable.
 void GatewayCall::hold(std::size_t bytes) {
-  frontend::MemoryBudget::Share& share = exchange_.connection.request_memory();
-  share.resize(0);
-  share.resize(bytes);
+  handler_bytes_ = bytes;
+  exchange_.connection.set_pending(response_bytes_ + handler_bytes_);
 }
 
 kj::Promise<void> GatewayCall::abort(CallStatus status) {
@@ -198,7 +198,7 @@ kj::Promise<void> GatewayCall::abort(CallStatus status) {
 rpc::Task<CallStatus> GatewayCall::read_message(JsonReader& reader) {
   if (slice_is_used_up(kJsonMessageBytesMin)) co_await exchange_.yield();
   // The previous message of a stream is no longer held.
-  if (!exchange_.is_body_read()) exchange_.connection.request_memory().resize(0);
+  if (!exchange_.is_body_read()) exchange_.connection.request_memory().hold(0);
   std::size_t bytes = 0;
   while (!reader.done() && !reader.failed()) {
     if (parsed_ == exchange_.body.size()) {
@@ -206,7 +206,7 @@ rpc::Task<CallStatus> GatewayCall::read_message(JsonReader& reader) {
       exchange_.body.clear();
       parsed_ = 0;
       // An incomplete message counts, so that a slow sender is evicted.
-      if (!exchange_.connection.request_memory().resize(bytes)) co_return kTooManyRequests;
+      if (!exchange_.connection.request_memory().admit(bytes)) co_return kTooManyRequests;
       const std::optional<http::Response> refusal = co_await exchange_.read_body_part();
       if (refusal) co_return CallStatus{Code::kInvalidArgument, "the body's chunks are malformed"};
     }
@@ -228,14 +228,12 @@ rpc::Task<http::Response> GatewayCall::respond_once() {
   JsonPrinter& printer = responses_.at(0);
   http::Response response(http::kJsonType, "");
   printer.print(response.body, kJsonSliceBytes);
-  // Exchange::respond() could replace a larger one with an error in another format.
-  if (printer.done() && response.body.size() <= frontend::MemoryBudget::kFreeBytes)
-    co_return response;
+  if (printer.done() && response.body.size() <= kUnchunkedBytesMax) co_return response;
 
   std::string part = std::exchange(response.body, {});
   co_await exchange_.begin(std::move(response));
   for (;;) {
-    co_await exchange_.send(std::exchange(part, {}), response_bytes_);
+    co_await exchange_.send(std::exchange(part, {}));
     if (printer.done()) break;
     co_await exchange_.yield();
     printer.print(part, kJsonSliceBytes);
@@ -284,7 +282,8 @@ rpc::Task<void> GatewayCall::send_line() {
   line += "}\n";
   response_bytes_ -= printer.held_bytes();
   responses_.pop_front();
-  co_await exchange_.send(std::move(line), response_bytes_);
+  hold(handler_bytes_);
+  co_await exchange_.send(std::move(line));
   if (response_bytes_ > kUnsentJsonBytesMax) co_return;
   for (auto& waiter : std::exchange(draining_, {})) waiter->fulfill();
 }

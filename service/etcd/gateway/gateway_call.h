@@ -33,13 +33,12 @@ class GatewayCall final : public Call {
   void send(const Message& response) override;
   void send_joined(std::vector<std::string> parts, const Message& last) override;
   kj::Promise<void> drained() override;
+  void hold(std::size_t bytes) override;
 
   CallStatus read_metadata();
   // Runs the handler until it returns or the call is interrupted.
   kj::Promise<CallStatus> serve_method();
   rpc::Task<CallStatus> watch_for_interruption();
-  // Counts the request in the memory budget of all connections.
-  void hold(std::size_t bytes);
   // Ends the call. Never resolves.
   kj::Promise<void> abort(CallStatus status);
   // Feeds the reader until its message or the body ends.
@@ -55,7 +54,8 @@ class GatewayCall final : public Call {
 
   const Method& method_;
   http::Exchange& exchange_;
-  std::size_t parsed_ = 0;  // of the exchange's body
+  std::size_t parsed_ = 0;         // of the exchange's body
+  std::size_t handler_bytes_ = 0;  // see hold()
   bool has_received_ = false;
   bool malformed_ = false;        // the first request was, so the call has been aborted
   bool input_abandoned_ = false;  // a later one was, so nothing more is read

@@ -12,11 +12,9 @@ namespace {
 // A stream produces more once it has no more than this unsent.
 constexpr std::size_t kDrainedBytes = 32 * limits::kKiB;
 // A request up to this size is never refused for its memory: the number of calls bounds that.
-constexpr std::size_t kSmallRequestBytes = 1 * limits::kKiB;
-// While memory is short, a transfer must move by its step in this time.
-constexpr kj::Duration kStallTime = 2 * kj::SECONDS;
+constexpr std::size_t kSmallRequestBytes = frontend::MemoryBudget::kUncountedBytes;
+// While others are queued, a large request must advance by this much within the stall time.
 constexpr std::size_t kRequestStepBytes = 64 * limits::kKiB;
-constexpr std::size_t kResponseStepBytes = 16 * limits::kKiB;
 // Clients limit the size of trailers, most of them to 8 KiB, and encoding may triple the text.
 constexpr std::size_t kStatusTextBytesMax = 2 * limits::kKiB;
 
@@ -37,7 +35,8 @@ GrpcCall::GrpcCall(Context context, Http2Session::StreamId stream)
     : Call(context.shared, context.logins),
       session_(context.session),
       load_(context.load),
-      stream_(stream) {
+      stream_(stream),
+      memory_(shared.memory, [this] { evict(); }) {
   ++load_.calls;
   ++load_.server.calls;
 }
@@ -90,6 +89,16 @@ void GrpcCall::account() {
   load_.update(share_, {.request_bytes = input_.size() + served_bytes_ + token.size(),
                         .response_bytes = output_.held_bytes(),
                         .unary = is_unary()});
+  using WaitsFor = frontend::MemoryBudget::WaitsFor;
+  const bool queued = connection_permit_ && !reserved_;
+  const bool receiving = input_.size() > 0 && served_bytes_ == 0 && !queued;
+  memory_.hold(share_.request_bytes + share_.response_bytes + handler_bytes_,
+               receiving || output_.size() > 0 ? WaitsFor::kClient : WaitsFor::kMember);
+}
+
+void GrpcCall::hold(std::size_t bytes) {
+  handler_bytes_ = bytes;
+  account();
 }
 
 // ---------------------------------------------------------------------------------------------
@@ -108,6 +117,7 @@ void GrpcCall::on_data(std::string_view bytes) {
   }
   input_.feed(bytes);
   account();
+  memory_.advance(bytes.size());
   if (input_.size() > kSmallRequestBytes && !reserved_ && !load_.has_room_for_request()) {
     cancel(kTooManyRequests);
   }
@@ -152,7 +162,9 @@ CallStatus GrpcCall::ask_for_message() {
   if (wanted > Http2Session::kInitialWindowBytes) {
     const bool must_give_way = !load_.logged_in && load_.server.large_requests.contended();
     if (must_give_way) return kTooManyRequests;
-    if (!reserve(wanted)) return {};
+    const bool has_turn = reserve(wanted);
+    account();
+    if (!has_turn) return {};
   }
   const std::size_t window = std::max(wanted, Http2Session::kInitialWindowBytes) - input_.size();
   session_.allow_input(stream_,
@@ -200,11 +212,10 @@ void GrpcCall::release_permits() {
 }
 
 void GrpcCall::drop_if_request_stalled() {
-  const bool queued = connection_permit_ && !reserved_;
-  if (status_ || queued || now() - input_progress_.since < kStallTime) return;
+  if (!reserved_ || now() - input_progress_.since < frontend::MemoryBudget::kStallTime) return;
   // A campaign, for one, may keep its message for days.
-  if (served_bytes_ > 0) release_permits();
-  if (reserved_ || input_.size() > kSmallRequestBytes) cancel(kTooManyRequests);
+  if (served_bytes_ > 0) return release_permits();
+  cancel(kTooManyRequests);
 }
 
 // ---------------------------------------------------------------------------------------------
@@ -216,7 +227,6 @@ void GrpcCall::send(const Message& response) {
 
 void GrpcCall::send_joined(std::vector<std::string> parts, const Message& last) {
   if (status_) return;
-  if (output_.size() == 0) output_progress_.restart(now());
   if (CallStatus status = output_.append(last, std::move(parts)); !status.ok()) {
     return end(std::move(status));
   }
@@ -235,8 +245,7 @@ GrpcCall::Output GrpcCall::take_output(std::span<std::uint8_t> room) {
   if (broken_off_) return {};
   Output output{.bytes = output_.take(room)};
   account();
-  output_progress_.bytes += output.bytes;
-  if (output_progress_.bytes >= kResponseStepBytes) output_progress_.restart(now());
+  memory_.advance(output.bytes);
   if (output_.size() <= kDrainedBytes) drained_.notify();
   if (output_.size() > 0) return output;
   output.last = status_.has_value();
@@ -249,10 +258,6 @@ GrpcCall::Output GrpcCall::take_output(std::span<std::uint8_t> room) {
                                      {"grpc-message", text_for_trailer(*status_)}});
   }
   return output;
-}
-
-void GrpcCall::drop_if_response_stalled() {
-  if (output_.size() > 0 && now() - output_progress_.since >= kStallTime) break_off();
 }
 
 // ---------------------------------------------------------------------------------------------
@@ -290,8 +295,10 @@ void GrpcCall::on_no_leader() {
   if (requires_leader && !is_unary()) cancel(kNoLeader);
 }
 
-void GrpcCall::break_off() {
-  if (std::exchange(broken_off_, true)) return;
+void GrpcCall::evict() {
+  // Without its request, the call has had no effect.
+  if (!has_received_ && !responding_) return cancel(kTooManyRequests);
+  broken_off_ = true;
   cancel({Code::kResourceExhausted, "the client does not read"});
   output_.clear();
   account();

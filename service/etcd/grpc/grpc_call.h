@@ -43,17 +43,11 @@ class GrpcCall final : public Call, public Http2Session::Request {
   // Ends the call unless it is a unary one that may be having its effect.
   void shut_down();
   void on_no_leader();
-  // Ends the call if it holds memory for its request or its response, but makes no progress.
+  // Ends the call if it has the turn for a large request, but does not send it.
   void drop_if_request_stalled();
-  void drop_if_response_stalled();
-  // Resets the stream, and frees the responses that are queued.
-  void break_off();
-
-  std::size_t response_bytes() const { return share_.response_bytes; }
-  kj::TimePoint last_response_progress() const { return output_progress_.since; }
 
  private:
-  // When a transfer last began, or moved by a step.
+  // When the request last began, or moved by a step.
   struct Progress {
     void restart(kj::TimePoint now) { *this = {now, 0}; }
     kj::TimePoint since = kj::origin<kj::TimePoint>();
@@ -64,6 +58,7 @@ class GrpcCall final : public Call, public Http2Session::Request {
   void send(const Message& response) override;
   void send_joined(std::vector<std::string> parts, const Message& last) override;
   kj::Promise<void> drained() override;
+  void hold(std::size_t bytes) override;
 
   void on_header(std::string_view name, std::string_view value) override;
   void on_head_complete() override { has_head_ = true; }
@@ -80,6 +75,7 @@ class GrpcCall final : public Call, public Http2Session::Request {
   void end(CallStatus status);
   void answer_plain_http();
   void account();
+  void evict();
   bool is_unary() const;
   kj::TimePoint now() const { return shared.timer().now(); }
 
@@ -87,6 +83,8 @@ class GrpcCall final : public Call, public Http2Session::Request {
   ConnectionLoad& load_;
   const Http2Session::StreamId stream_;
   ConnectionLoad::Share share_;
+  frontend::MemoryBudget::Share memory_;
+  std::size_t handler_bytes_ = 0;  // see hold()
   RequestHead head_;
   bool has_head_ = false;
 
@@ -104,7 +102,6 @@ class GrpcCall final : public Call, public Http2Session::Request {
   MessageWriter output_;
   bool responding_ = false;  // the headers are queued, and a body follows
   bool broken_off_ = false;
-  Progress output_progress_;
   rpc::Broadcast drained_;
 
   std::optional<CallStatus> status_;  // set once the call has ended

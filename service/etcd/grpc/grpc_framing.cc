@@ -16,7 +16,7 @@ namespace coord::service::etcd {
 
 namespace {
 
-// Of a client's text that an error repeats.
+// The longest input that an error quotes.
 constexpr std::size_t kEchoedBytesMax = 256;
 
 CallStatus unknown_method(std::string_view path) {

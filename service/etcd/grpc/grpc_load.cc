@@ -12,10 +12,19 @@ constexpr std::size_t kBacklogBytesMax = 4 * limits::kMiB;
 // A response counts for no more than this, so that a huge one does not hold up small reads.
 constexpr std::size_t kBacklogBytesPerCallMax = 1 * limits::kMiB;
 
+// Large requests in progress. Far below what the leader's log accepts uncommitted, so that a burst
+// of large writes waits here instead of failing there.
+std::size_t large_request_bytes_max(const frontend::MemoryBudget& memory) {
+  return std::min(32 * limits::kMiB, memory.bytes_max() / 4);
+}
+
 }  // namespace
 
-ServerLoad::ServerLoad(Capacity given)
-    : capacity(given), large_requests(given.request_bytes / 4), ended(all_methods().size() + 1) {}
+ServerLoad::ServerLoad(const frontend::MemoryBudget& budget, std::size_t calls_limit)
+    : memory(budget),
+      calls_max(calls_limit),
+      large_requests(large_request_bytes_max(budget)),
+      ended(all_methods().size() + 1) {}
 
 void ServerLoad::count_end(const Method* method, Code code) {
   auto& row = method == nullptr ? ended.back()
@@ -24,23 +33,20 @@ void ServerLoad::count_end(const Method* method, Code code) {
 }
 
 ConnectionLoad::ConnectionLoad(ServerLoad& all)
-    : server(all), large_requests(all.capacity.request_bytes / 16) {}
+    : server(all), large_requests(large_request_bytes_max(all.memory) / 4) {}
 
 bool ConnectionLoad::has_room_for_call() const {
   constexpr std::size_t kModestCallsMax = 256;
   const bool modest = logged_in && calls <= kModestCallsMax;
-  return server.calls <= server.capacity.calls / (modest ? 1 : 2);
+  return server.calls <= server.calls_max / (modest ? 1 : 2);
 }
 
 bool ConnectionLoad::has_room_for_request() const {
-  const std::size_t capacity = server.capacity.request_bytes;
-  const bool modest = logged_in && request_bytes_ <= capacity / 16;
-  return server.request_bytes <= capacity / (modest ? 1 : 2);
+  return server.memory.has_room() || request_bytes_ <= server.memory.bytes_max() / 32;
 }
 
-bool ConnectionLoad::requests_crowded() const {
-  return server.request_bytes > server.capacity.request_bytes / 2 || large_requests.contended() ||
-         server.large_requests.contended();
+bool ConnectionLoad::has_queued_requests() const {
+  return large_requests.contended() || server.large_requests.contended();
 }
 
 void ConnectionLoad::update(Share& share, Holding now) {
@@ -48,10 +54,6 @@ void ConnectionLoad::update(Share& share, Holding now) {
       .request_bytes = now.request_bytes,
       .response_bytes = now.response_bytes,
       .backlog_bytes = now.unary ? std::min(now.response_bytes, kBacklogBytesPerCallMax) : 0};
-  if (next.response_bytes > share.response_bytes &&
-      server.response_bytes > server.response_bytes_ceiling()) {
-    server.above_ceiling.notify();
-  }
   server.request_bytes += next.request_bytes - share.request_bytes;
   server.response_bytes += next.response_bytes - share.response_bytes;
   request_bytes_ += next.request_bytes - share.request_bytes;

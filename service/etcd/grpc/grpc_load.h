@@ -1,13 +1,8 @@
-// What gRPC calls hold, for each connection and for the server, and who must wait or give way.
+// Call counts and backpressure for gRPC, for each connection and for the server. Loop thread.
 //
-// Requests: a message that is larger than a stream's initial window waits, in order of arrival,
-// until there is room for all of it; flow control keeps the rest with the client meanwhile. Smaller
-// ones arrive unasked, and are refused when there is no room.
-//
-// Responses cannot be refused, because their calls have had their effect. So a connection's reads
-// wait while it has a backlog, and when room is short the calls that make no progress are reset.
-//
-// Loop thread.
+// A request that is larger than a stream's initial window waits for its turn, and flow control
+// keeps it with the client meanwhile. A connection's reads wait while it has a backlog of
+// responses. The memory of each call is a share of the member's MemoryBudget.
 #pragma once
 
 #include <kj/async.h>
@@ -22,24 +17,21 @@
 
 #include "schema/rpc/sync.h"
 #include "service/etcd/call.h"
-#include "service/etcd/grpc/server.h"
 
 namespace coord::service::etcd {
 
 struct ServerLoad {
-  explicit ServerLoad(Capacity given);
+  ServerLoad(const frontend::MemoryBudget& budget, std::size_t calls_limit);
 
-  // Above this, calls are reset whatever their progress.
-  std::size_t response_bytes_ceiling() const { return 8 * capacity.response_bytes; }
   // `method` is null if it is unknown.
   void count_end(const Method* method, Code code);
 
-  const Capacity capacity;
+  const frontend::MemoryBudget& memory;
+  const std::size_t calls_max;
   std::size_t calls = 0;
-  std::size_t request_bytes = 0;
+  std::size_t request_bytes = 0;  // this and the next are only reported
   std::size_t response_bytes = 0;
   rpc::ByteSemaphore large_requests;
-  rpc::Signal above_ceiling;
   // A row for each of all_methods(), and a last one for unknown methods.
   std::vector<std::array<std::uint64_t, static_cast<std::size_t>(Code::kUnauthenticated) + 1>>
       ended;
@@ -50,11 +42,12 @@ class ConnectionLoad final {
  public:
   explicit ConnectionLoad(ServerLoad& all);
 
-  // Strangers, and connections that already hold much, get only the first half of the capacity.
+  // Unauthenticated or heavy connections get only the first half of the calls.
   bool has_room_for_call() const;
+  // Without room in the budget, only light connections may add requests.
   bool has_room_for_request() const;
-  // Whether stalled requests of this connection may be in the way of others.
-  bool requests_crowded() const;
+  // Whether large requests are queued, so that stalled ones must give up their turn.
+  bool has_queued_requests() const;
 
   // What one call holds.
   struct Share {

@@ -11,6 +11,7 @@
 #include "raft/base/check.h"
 #include "raft/base/limits.h"
 #include "schema/rpc/net/stream.h"
+#include "service/frontend/connection.h"
 
 namespace coord::service::etcd {
 
@@ -31,7 +32,7 @@ constexpr std::size_t kQueuedFramesMax = 512;
 
 // Just above the size from which rpc::Stream writes without a copy.
 constexpr std::size_t kBatchBytes = 65 * limits::kKiB;
-constexpr std::size_t kUnsentBytesMax = 16 * limits::kKiB;
+using frontend::kUnsentBytesMax;
 
 // Against "rapid reset" (CVE-2023-44487): 10,000 at once, then 1,000 a second. nghttp2's own limit
 // is off, because it reads the real clock, and counts the reset that ends each lease renewal of
@@ -288,7 +289,9 @@ rpc::Task<void> Http2Session::write_output() {
     co_await stream_->write(batch.data(), batch.size());
     const bool has_more = batch.size() >= kBatchBytes;
     std::string().swap(batch);
-    if (unsent_bytes() > kUnsentBytesMax) co_await socket_->drained(kUnsentBytesMax);
+    if (socket_ != nullptr && socket_->unsent_bytes() > kUnsentBytesMax) {
+      co_await socket_->drained(kUnsentBytesMax);
+    }
     writing_.reset();
     if (has_more && !spend_turn(kBatchBytes)) co_await next_turn();
   }
@@ -318,10 +321,6 @@ bool Http2Session::spend_turn(std::size_t bytes) {
 // In virtual time, a turn with a delay of zero would look like the same turn.
 kj::Promise<void> Http2Session::next_turn() {
   return timer_.afterDelay(1 * kj::NANOSECONDS);
-}
-
-std::size_t Http2Session::unsent_bytes() const {
-  return socket_ == nullptr ? 0 : socket_->unsent_bytes();
 }
 
 // ---------------------------------------------------------------------------------------------
@@ -394,12 +393,12 @@ void Http2Session::abort() {
   aborted_.notify();
 }
 
-void Http2Session::check_deadlines(kj::Duration write_timeout) {
+void Http2Session::check_deadlines() {
   const kj::TimePoint now = timer_.now();
   const auto passed = [now](const std::optional<kj::TimePoint>& since, kj::Duration timeout) {
     return since && now - *since >= timeout;
   };
-  if (passed(writing_, write_timeout) || passed(pinged_, kPingTimeout) ||
+  if (passed(writing_, frontend::kWriteTimeout) || passed(pinged_, kPingTimeout) ||
       passed(lingering_, kLingerTime)) {
     return abort();
   }

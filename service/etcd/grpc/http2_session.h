@@ -117,11 +117,9 @@ class Http2Session final {
   bool close_committed() const { return closing_ == Closing::kCommitted; }
   void abort();
 
-  // Call about once a second. Closes the connection if it has taken no output for `write_timeout`,
-  // or does not answer a ping.
-  void check_deadlines(kj::Duration write_timeout);
-  // Output that has left nghttp2 but not this process.
-  std::size_t unsent_bytes() const;
+  // Call about once a second. Closes the connection if it has taken no output for too long, or
+  // does not answer a ping.
+  void check_deadlines();
 
  private:
   struct Callbacks;

@@ -2,15 +2,11 @@
 
 #include <google/protobuf/stubs/common.h>
 #include <google/protobuf/stubs/logging.h>
-#include <kj/debug.h>
 
-#include <algorithm>
-#include <list>
 #include <map>
 #include <memory>
 #include <optional>
 #include <utility>
-#include <vector>
 
 #include "service/etcd/grpc/grpc_call.h"
 #include "service/etcd/grpc/grpc_load.h"
@@ -21,11 +17,9 @@ namespace coord::service::etcd {
 
 namespace {
 
-constexpr kj::Duration kCheckInterval = 1 * kj::SECONDS;
+constexpr kj::Duration kLeaderCheckInterval = 1 * kj::SECONDS;
 // A connection without a login is then asked to go, and closed after as long again.
 constexpr kj::Duration kLoginTimeout = 10 * kj::SECONDS;
-// While memory is short, this replaces frontend::Connection::kWriteTimeout.
-constexpr kj::Duration kCrowdedWriteTimeout = 3 * kj::SECONDS;
 // etcd's three election timeouts.
 constexpr kj::Duration kNoLeaderTime = 3 * kj::SECONDS;
 // Between the two GOAWAY frames of a shutdown, at most. coordd exits soon afterwards.
@@ -44,7 +38,6 @@ class GrpcConnection final : private Http2Session::Owner {
   ~GrpcConnection() noexcept {}
 
   Http2Session& session() { return session_; }
-  const ConnectionLoad& load() const { return *load_; }
   std::map<Http2Session::StreamId, GrpcCall>& calls() { return calls_; }
 
   // Calls that begin from now on end with this status.
@@ -56,6 +49,14 @@ class GrpcConnection final : private Http2Session::Owner {
     session_.announce_close();
   }
 
+  void check_deadlines() {
+    check_login();
+    session_.check_deadlines();
+    if (!load_->has_queued_requests()) return;
+    for (auto& [stream, call] : calls_) call.drop_if_request_stalled();
+  }
+
+ private:
   void check_login() {
     const kj::Duration age = shared_.timer().now() - opened_;
     session_.commit_close();
@@ -64,7 +65,6 @@ class GrpcConnection final : private Http2Session::Owner {
     if (age >= 2 * kLoginTimeout) session_.abort();
   }
 
- private:
   // A login may outlive the connection.
   ClientPeer observed(ClientPeer peer) const {
     const std::weak_ptr<ConnectionLoad> weak = load_;
@@ -110,19 +110,18 @@ class GrpcConnection final : private Http2Session::Owner {
 
 class Server::Impl {
  public:
-  Impl(Options options, Endpoint endpoint, Capacity capacity)
-      : shared_(std::move(options), std::move(endpoint)),
-        load_(capacity),
-        checking_(check_periodically()),
-        shedding_(enforce_ceiling()) {}
+  Impl(Options options, Endpoint endpoint, frontend::MemoryBudget& memory, std::size_t calls_max)
+      : shared_(std::move(options), std::move(endpoint), memory),
+        load_(memory, calls_max),
+        connections_(shared_.timer()),
+        checking_(check_leader()) {}
   ~Impl() noexcept {}
 
   Shared& shared() { return shared_; }
 
   rpc::Task<void> serve(kj::Own<kj::AsyncIoStream> stream, ClientPeer peer, CallStatus refusal) {
     GrpcConnection connection(kj::mv(stream), std::move(peer), shared_, load_);
-    const auto place = connections_.insert(connections_.end(), &connection);
-    KJ_DEFER(connections_.erase(place));
+    const auto listed = connections_.add(connection);
     connection.refuse_calls(std::move(refusal));
     if (stopping_) connection.shut_down();
     co_await connection.session().run();
@@ -133,7 +132,7 @@ class Server::Impl {
   }
 
   Stats stats() const {
-    Stats stats{.connections = connections_.size(),
+    Stats stats{.connections = connections_.all().size(),
                 .calls = load_.calls,
                 .request_bytes = load_.request_bytes,
                 .response_bytes = load_.response_bytes};
@@ -149,67 +148,23 @@ class Server::Impl {
   }
 
  private:
-  // Calls are destroyed only from inside their sessions, so `visit` may end them.
-  template <class Visit>
-  void for_each_call(Visit visit) {
-    for (GrpcConnection* connection : connections_) {
-      for (auto& [stream, call] : connection->calls()) visit(call);
-    }
-  }
-
-  rpc::Task<void> check_periodically() {
+  rpc::Task<void> check_leader() {
     kj::TimePoint leader_seen = shared_.timer().now();
     while (true) {
-      co_await shared_.timer().afterDelay(kCheckInterval);
+      co_await shared_.timer().afterDelay(kLeaderCheckInterval);
       if (shared_.endpoint.has_leader()) leader_seen = shared_.timer().now();
-      if (shared_.timer().now() - leader_seen >= kNoLeaderTime) {
-        for_each_call([](GrpcCall& call) { call.on_no_leader(); });
-      }
-      check_connections();
-    }
-  }
-
-  void check_connections() {
-    std::size_t unsent = load_.response_bytes;
-    for (GrpcConnection* connection : connections_) unsent += connection->session().unsent_bytes();
-    const bool crowded = unsent > load_.capacity.response_bytes;
-    for (GrpcConnection* connection : connections_) {
-      connection->check_login();
-      connection->session().check_deadlines(crowded ? kCrowdedWriteTimeout
-                                                    : frontend::Connection::kWriteTimeout);
-      if (connection->load().requests_crowded()) {
-        for (auto& [stream, call] : connection->calls()) call.drop_if_request_stalled();
-      }
-    }
-    if (crowded) for_each_call([](GrpcCall& call) { call.drop_if_response_stalled(); });
-  }
-
-  // Resets the calls that have waited longest for their clients, down to half the ceiling. The
-  // largest response does not count, because it may be above the ceiling by itself.
-  rpc::Task<void> enforce_ceiling() {
-    while (true) {
-      co_await load_.above_ceiling.wait();
-      std::vector<GrpcCall*> holders;
-      std::size_t largest = 0;
-      for_each_call([&](GrpcCall& call) {
-        if (call.response_bytes() > 0) holders.push_back(&call);
-        largest = std::max(largest, call.response_bytes());
-      });
-      if (load_.response_bytes - largest <= load_.response_bytes_ceiling()) continue;
-      std::ranges::stable_sort(holders, [](const GrpcCall* a, const GrpcCall* b) {
-        return a->last_response_progress() < b->last_response_progress();
-      });
-      for (GrpcCall* call : holders) {
-        if (load_.response_bytes <= largest + load_.response_bytes_ceiling() / 2) break;
-        call->break_off();
+      if (shared_.timer().now() - leader_seen < kNoLeaderTime) continue;
+      // Calls are destroyed only from inside their sessions, so this loop may end them.
+      for (GrpcConnection* connection : connections_.all()) {
+        for (auto& [stream, call] : connection->calls()) call.on_no_leader();
       }
     }
   }
 
   rpc::Task<void> say_goodbye() {
-    for (GrpcConnection* connection : connections_) connection->shut_down();
+    for (GrpcConnection* connection : connections_.all()) connection->shut_down();
     co_await shared_.timer().afterDelay(kGoodbyeTime);
-    for (GrpcConnection* connection : connections_) connection->session().commit_close();
+    for (GrpcConnection* connection : connections_.all()) connection->session().commit_close();
   }
 
 #if GOOGLE_PROTOBUF_VERSION < 4022000
@@ -218,14 +173,14 @@ class Server::Impl {
 #endif
   Shared shared_;
   ServerLoad load_;
-  std::list<GrpcConnection*> connections_;
+  frontend::ConnectionSet<GrpcConnection> connections_;
   rpc::Task<void> checking_;
-  rpc::Task<void> shedding_;
   std::optional<rpc::Task<void>> stopping_;
 };
 
-Server::Server(Options options, Endpoint endpoint, Capacity capacity)
-    : impl_(std::make_unique<Impl>(std::move(options), std::move(endpoint), capacity)) {}
+Server::Server(Options options, Endpoint endpoint, frontend::MemoryBudget& memory,
+               std::size_t calls_max)
+    : impl_(std::make_unique<Impl>(std::move(options), std::move(endpoint), memory, calls_max)) {}
 
 Server::~Server() = default;
 

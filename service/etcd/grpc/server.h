@@ -10,26 +10,18 @@
 #include <string_view>
 #include <utility>
 
-#include "raft/base/limits.h"
 #include "service/api/endpoint.h"
 #include "service/etcd/shared.h"
 #include "service/etcd/status.h"
 
 namespace coord::service::etcd {
 
-// What all connections together may hold: see grpc_load.h.
-struct Capacity {
-  // Request messages that are incomplete, unread or being served.
-  std::size_t request_bytes = 128 * limits::kMiB;
-  // Responses that their clients have not taken, before those that stall are reset.
-  std::size_t response_bytes = 64 * limits::kMiB;
-  std::size_t calls = 100'000;
-};
-
 // Must be destroyed before the services that Endpoint::connect returns.
 class Server final {
  public:
-  Server(Options options, Endpoint endpoint, Capacity capacity = {});
+  // `calls_max`: in progress, on all connections together.
+  Server(Options options, Endpoint endpoint, frontend::MemoryBudget& memory,
+         std::size_t calls_max = 100'000);
   ~Server();
 
   // For the JSON gateway, whose calls must end before the server.

@@ -8,7 +8,8 @@ namespace coord::service::etcd {
 
 KeyEvents::KeyEvents(Call& call, std::span<const Keys> keys, std::int64_t from_revision,
                      Kinds kinds)
-    : reader_([this](schema::WatchBatch::Reader batch) { add(batch); }) {
+    : reader_([this](schema::WatchBatch::Reader batch) { add(batch); },
+              [&call](std::size_t bytes) { call.hold(bytes); }) {
   auto watch = call.services().getWatch().watchRequest();
   auto request = watch.initRequest();
   auto ranges = request.initRanges(list_size(keys.size()));

@@ -1,5 +1,8 @@
 #include "service/etcd/handlers/range.h"
 
+#include <fmt/format.h>
+
+#include <algorithm>
 #include <cstdint>
 #include <iterator>
 #include <optional>
@@ -21,8 +24,12 @@ namespace {
 // An item's size without its key and value: serialized, and as an object.
 constexpr std::size_t kSerializedItemBytes = 32;
 constexpr std::size_t kItemObjectBytes = 192;
-// A small response never waits for large ones.
-constexpr std::size_t kUncountedBytes = 64 * limits::kKiB;
+constexpr std::size_t kRangeBytesMax = 256 * limits::kMiB;
+constexpr kj::Duration kTurnTimeout = 30 * kj::SECONDS;
+
+constexpr KnownError kNoRoomForRange{
+    Code::kResourceExhausted,
+    "this member's memory for clients is in use (client-memory): try again, or set a limit"};
 
 Batcher::Freshness freshness_of(const pb::RangeRequest& request) {
   return request.serializable() ? Batcher::Freshness::kSerializable
@@ -116,24 +123,22 @@ rpc::Task<CallStatus> read_pages(Call& call, const pb::RangeRequest& request,
                                  pb::RangeResponse& response, Delivery delivery) {
   const bool sends = delivery == Delivery::kSend;
   Snapshot snapshot(call, freshness_of(request));
+  RangeReader reader(call.shared, snapshot, {.serializes = sends});
   for (;;) {
-    std::vector<std::string> parts;
-    RangeReader reader(call.shared, snapshot, sends ? &parts : nullptr);
-    response.Clear();
     CallStatus status = co_await reader.read(request, response);
-    if (snapshot.restart_after(status)) continue;
-    if (!status.ok()) co_return status;
-    *response.mutable_header() = snapshot.header();
-    if (!sends) co_return status;
-    if (parts.empty()) {
-      call.send(response);
-    } else {
-      call.send_joined(std::move(parts), response);
-      response = pb::RangeResponse();
-      co_await call.drained();
-    }
-    co_return status;
+    if (status.ok()) break;
+    response = pb::RangeResponse();
+    const bool again = co_await reader.restart_after(status);
+    if (!again) co_return status;
   }
+  *response.mutable_header() = snapshot.header();
+  std::vector<std::string> parts = reader.release();
+  if (!parts.empty()) {
+    call.send_joined(std::move(parts), response);
+  } else if (sends) {
+    call.send(response);
+  }
+  co_return CallStatus();
 }
 
 rpc::Task<CallStatus> answer_range(Call& call, const pb::RangeRequest& request,
@@ -167,18 +172,57 @@ rpc::Task<CallStatus> RangeReader::read(const pb::RangeRequest& request,
   auto reading =
       selects(request) ? read_selected(request, response) : read_in_key_order(request, response);
   CallStatus status = co_await std::move(reading);
-  if (status.ok() && is_large()) status = co_await make_room();
-  co_return status;
+  co_return status.ok() ? check_size() : status;
 }
 
-rpc::Task<CallStatus> RangeReader::make_room() {
-  return share_.resize(bytes_ > kUncountedBytes ? bytes_ : 0);
+CallStatus RangeReader::check_size() const {
+  const std::size_t bytes_max = std::min(kRangeBytesMax, shared_.memory.bytes_max() / 2);
+  if (bytes_ <= bytes_max) return {};
+  return {Code::kResourceExhausted,
+          fmt::format("the response would take more than {} MiB{}: set a limit, and read the range "
+                      "in pages",
+                      bytes_max / limits::kMiB,
+                      bytes_max < kRangeBytesMax ? ", half of the member's client-memory" : "")};
+}
+
+CallStatus RangeReader::make_room(std::size_t bytes) {
+  bytes_ += bytes;
+  if (bytes_ <= frontend::MemoryBudget::kSmallBytes) return {};
+  if (CallStatus status = check_size(); !status.ok()) return status;
+  share_.hold(bytes_);
+  if (turn_ != nullptr || shared_.memory.has_room()) return {};
+  if (shared_.memory.has_room(share_.bytes())) turn_ = shared_.range_turn.try_lock();
+  return turn_ != nullptr ? CallStatus() : CallStatus(kNoRoomForRange);
+}
+
+rpc::Task<bool> RangeReader::restart_after(CallStatus& status) {
+  release();
+  if (status != CallStatus(kNoRoomForRange)) co_return snapshot_.restart_after(status);
+  bool in_time = true;
+  auto timeout = shared_.timer().afterDelay(kTurnTimeout).then([&in_time] { in_time = false; });
+  co_await timeout.exclusiveJoin(await_turn());
+  co_return in_time;
+}
+
+rpc::Task<void> RangeReader::await_turn() {
+  turn_ = co_await shared_.range_turn.lock();
+  while (!shared_.memory.has_room()) {
+    auto room = shared_.memory.room();
+    KJ_IF_MAYBE (freed, room) co_await kj::mv(*freed);
+  }
+}
+
+std::vector<std::string> RangeReader::release() {
+  bytes_ = 0;
+  share_.hold(0);
+  turn_ = nullptr;
+  return std::exchange(parts_, {});
 }
 
 void RangeReader::append(schema::KeyValue::Reader item, pb::RangeResponse& response) {
   convert(item, *response.add_kvs());
   bytes_ += item.getKey().size() + item.getValue().size() +
-            (parts_ != nullptr ? kSerializedItemBytes : kItemObjectBytes);
+            (options_.serializes ? kSerializedItemBytes : kItemObjectBytes);
 }
 
 rpc::Task<CallStatus> RangeReader::read_in_key_order(const pb::RangeRequest& request,
@@ -193,7 +237,7 @@ rpc::Task<CallStatus> RangeReader::read_in_key_order(const pb::RangeRequest& req
     returned += pages.page().getItems().size();
     if (pages.done() || returned == limit) break;
     end_part(response);
-    status = co_await make_room();
+    status = make_room();
     if (!status.ok()) co_return status;
   }
   const CallStatus status = co_await count(Keys::of(request), pages, response);
@@ -212,7 +256,7 @@ rpc::Task<CallStatus> RangeReader::count(const Keys& keys, Pages& pages,
     total = shared_.range_counts.count_from(scope, keys.key);
     if (!total) {
       // Counts are queued, so many pages may wait here.
-      CallStatus status = co_await make_room();
+      CallStatus status = make_room();
       if (status.ok()) status = co_await pages.count_rest();
       if (!status.ok()) co_return status;
       total = pages.page().getCount();
@@ -232,7 +276,7 @@ rpc::Task<CallStatus> RangeReader::read_selected(const pb::RangeRequest& request
   Pages pages(snapshot_, query);
   const std::size_t bytes_before = bytes_;
   while (!pages.done()) {
-    CallStatus status = co_await make_room();
+    CallStatus status = make_room();
     if (status.ok()) status = co_await pages.next();
     if (!status.ok()) co_return status;
     for (const auto item : pages.page().getItems()) selected.offer(item);
@@ -249,8 +293,8 @@ rpc::Task<CallStatus> RangeReader::read_selected(const pb::RangeRequest& request
 }
 
 void RangeReader::end_part(pb::RangeResponse& response) {
-  if (parts_ == nullptr) return;
-  parts_->push_back(response.SerializeAsString());
+  if (!options_.serializes) return;
+  parts_.push_back(response.SerializeAsString());
   // Not Clear(), after which each reused item would keep the largest value that it ever had.
   response = pb::RangeResponse();
 }

@@ -1,4 +1,4 @@
-// Range requests of any size: page by page at one revision, within the member's RangeMemory.
+// Range requests of any size: page by page at one revision, within the memory budget.
 #pragma once
 
 #include <cstddef>
@@ -14,25 +14,35 @@ namespace coord::service::etcd {
 // The handler of KV.Range.
 rpc::Task<CallStatus> serve_range(Call& call);
 
-// Who sends a response. A large one counts as memory in use until the client has read it, so
-// a handler leaves the sending to the function that built it.
+// Whether the function that builds a response also sends it, which saves copying a large one.
 enum class Delivery { kReturn, kSend };
 
 // Builds the responses to the ranges of one call, and accounts for their memory while it lives.
+//
+// Large responses grow side by side while the budget has room. Beyond that, only the one that has
+// the turn goes on. The others drop what they have read, wait for the turn, and start again.
 class RangeReader final {
  public:
-  // With `parts`, all pages but the last are serialized into it: see Call::send_joined().
-  RangeReader(Shared& shared, Snapshot& snapshot, std::vector<std::string>* parts = nullptr)
-      : shared_(shared), snapshot_(snapshot), parts_(parts), share_(shared.range_memory) {}
+  // With `serializes`, all pages but the last become parts: see Call::send_joined().
+  struct Options {
+    bool serializes;
+  };
+  RangeReader(Shared& shared, Snapshot& snapshot, Options options)
+      : shared_(shared), snapshot_(snapshot), options_(options), share_(shared.memory) {}
 
   // Sets everything but the header. The request must be valid.
   rpc::Task<CallStatus> read(const pb::RangeRequest& request, pb::RangeResponse& response);
-  // Call before reading more: waits until there is room for what has been read so far.
-  rpc::Task<CallStatus> make_room();
-  // Whether the responses have taken more than one page.
-  bool is_large() const { return !share_.is_empty(); }
+  // Call before reading more. `bytes`: what the caller has come to hold beside the responses.
+  CallStatus make_room(std::size_t bytes = 0);
+  // Call after a failure, once the responses are freed. True if the caller must start again, as it
+  // must after a compaction or a wait for the turn.
+  rpc::Task<bool> restart_after(CallStatus& status);
+  // Call just before sending, from when on the transport accounts for the memory.
+  std::vector<std::string> release();
 
  private:
+  CallStatus check_size() const;
+  rpc::Task<void> await_turn();
   rpc::Task<CallStatus> read_in_key_order(const pb::RangeRequest& request,
                                           pb::RangeResponse& response);
   rpc::Task<CallStatus> count(const Keys& keys, Pages& pages, pb::RangeResponse& response);
@@ -42,8 +52,10 @@ class RangeReader final {
 
   Shared& shared_;
   Snapshot& snapshot_;
-  std::vector<std::string>* const parts_;
-  RangeMemory::Share share_;
+  const Options options_;
+  std::vector<std::string> parts_;
+  frontend::MemoryBudget::Share share_;
+  rpc::FifoMutex::Guard turn_;
   std::size_t bytes_ = 0;  // of all responses so far
 };
 

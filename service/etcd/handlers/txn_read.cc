@@ -60,8 +60,8 @@ PageQuery query_of_compare(const pb::Compare& compare) {
 
 class ReadOnlyTxn {
  public:
-  ReadOnlyTxn(Call& call, Snapshot& snapshot)
-      : call_(call), snapshot_(snapshot), reader_(call.shared, snapshot) {}
+  ReadOnlyTxn(Call& call, Snapshot& snapshot, RangeReader& reader)
+      : call_(call), snapshot_(snapshot), reader_(reader) {}
 
   rpc::Task<CallStatus> run(const pb::TxnRequest& request, pb::TxnResponse& response) {
     plan(request);
@@ -69,8 +69,6 @@ class ReadOnlyTxn {
     if (status.ok()) status = co_await evaluate(request, response);
     co_return status;
   }
-
-  bool is_large() const { return reader_.is_large(); }
 
  private:
   // Lists one read for each compare and get of all branches, because each needs its right whether
@@ -114,6 +112,11 @@ class ReadOnlyTxn {
         }
         // Otherwise the read is allowed, but the response was full. It is repeated if it is needed.
       }
+      if (found_.size() == queries_.size()) break;
+      // The reply is kept during further reads, and so is its copy in the response.
+      const std::size_t words = replies_.back()->totalSize().wordCount;
+      const CallStatus room = reader_.make_room(2 * words * sizeof(capnp::word));
+      if (!room.ok()) co_return room;
     } while (first < queries_.size());
     co_return CallStatus();
   }
@@ -163,14 +166,14 @@ class ReadOnlyTxn {
       convert(found->second, response);
       co_return CallStatus();
     }
-    CallStatus status = co_await reader_.make_room();
+    CallStatus status = reader_.make_room();
     if (status.ok()) status = co_await reader_.read(request, response);
     co_return status;
   }
 
   Call& call_;
   Snapshot& snapshot_;
-  RangeReader reader_;
+  RangeReader& reader_;
   std::vector<PageQuery> queries_;
   std::vector<const Message*> owners_;  // the compare or get that a query answers; null: a probe
   std::vector<ReadReply> replies_;
@@ -193,19 +196,22 @@ rpc::Task<CallStatus> read_txn(Call& call, const pb::TxnRequest& request, pb::Tx
   const Batcher::Freshness freshness = freshness_of_gets(request);
   if (freshness == Batcher::Freshness::kSerializable) co_await await_own_writes(call);
   Snapshot snapshot(call, freshness);
+  RangeReader reader(call.shared, snapshot, {.serializes = false});
   for (;;) {
-    ReadOnlyTxn txn(call, snapshot);
-    response.Clear();
-    CallStatus status = co_await txn.run(request, response);
-    if (snapshot.restart_after(status)) continue;
-    if (!status.ok()) co_return status;
-    *response.mutable_header() = snapshot.header();
-    if (delivery == Delivery::kReturn) co_return status;
-    call.send(response);
+    CallStatus status;
+    {
+      ReadOnlyTxn txn(call, snapshot, reader);
+      status = co_await txn.run(request, response);
+    }
+    if (status.ok()) break;
     response = pb::TxnResponse();
-    if (txn.is_large()) co_await call.drained();
-    co_return status;
+    const bool again = co_await reader.restart_after(status);
+    if (!again) co_return status;
   }
+  *response.mutable_header() = snapshot.header();
+  reader.release();
+  if (delivery == Delivery::kSend) call.send(response);
+  co_return CallStatus();
 }
 
 }  // namespace coord::service::etcd

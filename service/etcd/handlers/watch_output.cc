@@ -1,5 +1,7 @@
 #include "service/etcd/handlers/watch_output.h"
 
+#include <fmt/format.h>
+
 #include <algorithm>
 
 #include "service/etcd/convert.h"
@@ -97,7 +99,7 @@ bool WatchOutput::send_events(pb::WatchResponse& response, EventOptions options)
       joined_->fragment_sent = true;
     }
     joined_->bytes += bytes;
-    if (joined_->bytes > kWatchResponseBytesMax) return false;
+    if (joined_->bytes > joined_bytes_max()) return false;
     *joined.add_events() = event;
   }
   if (!options.partial) {
@@ -105,6 +107,18 @@ bool WatchOutput::send_events(pb::WatchResponse& response, EventOptions options)
     joined_.reset();
   }
   return true;
+}
+
+// The JSON gateway holds a response several times over.
+std::size_t WatchOutput::joined_bytes_max() const {
+  return std::min(kWatchResponseBytesMax, call_.shared.memory.bytes_max() / 4);
+}
+
+std::string WatchOutput::too_large(std::int64_t revision) const {
+  const std::size_t bytes_max = joined_bytes_max();
+  return fmt::format("revision {} has more than {} MiB of events{}: watch with fragment", revision,
+                     bytes_max / limits::kMiB,
+                     bytes_max < kWatchResponseBytesMax ? ", a quarter of client-memory" : "");
 }
 
 std::optional<std::int64_t> WatchOutput::fragmenting() const {

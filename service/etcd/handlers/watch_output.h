@@ -59,8 +59,14 @@ class WatchOutput final {
   bool is_joining() const { return joined_.has_value(); }
   // The watch that has received some fragments of a revision, but not the last.
   std::optional<std::int64_t> fragmenting() const;
+  // The size of the part of a revision that has been joined so far.
+  std::size_t joined_bytes() const { return joined_ ? joined_->bytes : 0; }
+  // Why send_events() has returned false.
+  std::string too_large(std::int64_t revision) const;
 
  private:
+  std::size_t joined_bytes_max() const;
+
   struct Joined {
     std::int64_t id = 0;
     pb::WatchResponse response = {};

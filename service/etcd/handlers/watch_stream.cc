@@ -62,6 +62,9 @@ rpc::Task<void> WatchStream::deliver(schema::WatchBatch::Reader batch) {
 rpc::Task<void> WatchStream::deliver_events(schema::WatchBatch::Reader batch) {
   pb::WatchResponse all;
   convert_events(batch, 0, all);
+  const std::size_t bytes = 2 * batch.totalSize().wordCount * sizeof(capnp::word);  // with `all`
+  call_.hold((batch_bytes_ += bytes) + output_.joined_bytes());
+  KJ_DEFER(call_.hold((batch_bytes_ -= bytes) + output_.joined_bytes()));
   for (const Number number : batch.getWatches()) {
     // A half-joined revision must not wait for the client: the transport could not reclaim it.
     if (!output_.is_joining() || output_.fragmenting()) co_await wait_for(number);
@@ -76,10 +79,7 @@ rpc::Task<void> WatchStream::deliver_events(schema::WatchBatch::Reader batch) {
     if (!output_.send_events(wants_all ? all : some, options)) {
       // Clients recover from a compaction by reading the keys again. Some ignore other reasons.
       const std::int64_t revision = all.events().rbegin()->kv().mod_revision();
-      output_.send_compacted(
-          options.id, revision + 1,
-          fmt::format("revision {} has more than {} MiB of events: watch with fragment", revision,
-                      kWatchResponseBytesMax / limits::kMiB));
+      output_.send_compacted(options.id, revision + 1, output_.too_large(revision));
       close(number);
     }
     if (was_fragmenting) changed_.notify();

@@ -24,7 +24,6 @@
 #include "schema/rpc/sync.h"
 #include "schema/rpc/task.h"
 #include "service/etcd/call.h"
-#include "service/etcd/grpc/grpc_load.h"
 #include "service/etcd/handlers/watch_output.h"
 
 namespace coord::service::etcd {
@@ -104,6 +103,7 @@ class WatchStream final {
 
   std::deque<Request> requests_;
   std::size_t request_bytes_ = 0;  // of the unanswered create requests
+  std::size_t batch_bytes_ = 0;    // of the events that are being delivered
   bool half_closed_ = false;
   std::map<Number, Watch> watches_;
   std::map<std::int64_t, Number> announced_;  // by id

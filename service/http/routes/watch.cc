@@ -150,7 +150,8 @@ rpc::Task<Response> watch_keys(Exchange& exchange) {
                                 .previous = call.getRequest().getWantPrevious()};
   std::optional<WatchEncoder> encoder;
   frontend::WatchReader reader(
-      [&encoder](schema::WatchBatch::Reader batch) { encoder->add(batch); });
+      [&encoder](schema::WatchBatch::Reader batch) { encoder->add(batch); },
+      [&exchange](std::size_t bytes) { exchange.connection.set_pending(bytes); });
   auto opening = reader.open(kj::mv(call));
   const auto reply = co_await kj::mv(opening);
   if (reply.hasFailure()) co_return refuse_watch(exchange, format, decode(reply.getFailure()));

@@ -377,13 +377,25 @@ Status derive_timing(const Values& values, ServerConfig& config) {
                  config.heartbeat.count());
 }
 
+Status derive_memory(const Values& values, ServerConfig& config) {
+  const std::uint64_t allowed = memory_allowed();
+  config.client_memory =
+      values.has("client-memory") ? values.number("client-memory") : default_client_memory(allowed);
+  if (config.client_memory <= allowed / 2) return {};
+  config.warnings.push_back(fmt::format(
+      "client-memory ({} MiB) is more than half of the {} MiB that this process may use: slow "
+      "clients can make it run out of memory",
+      config.client_memory / limits::kMiB, allowed / limits::kMiB));
+  return {};
+}
+
 Result<ServerConfig> derive_config(const Values& values, bool rebuild) {
   ServerConfig config;
   config.rebuild = rebuild;
   config.name = values.text("name");
   config.data_dir = values.has("data-dir") ? values.text("data-dir") : "coord-data/" + config.name;
   for (const auto part : {derive_cluster, derive_addresses, derive_tls, derive_timing,
-                          derive_limits, derive_quotas}) {
+                          derive_limits, derive_quotas, derive_memory}) {
     if (Status status = part(values, config); !status.ok()) return status.error();
   }
   if (!config.initial_cluster_given && config.join.empty()) {
@@ -431,6 +443,7 @@ std::string format_effective_settings(const Values& values, const ServerConfig& 
       {"listen-peer", config.listen_peer},
       {"advertise-client", config.advertise_client},
       {"advertise-peer", config.advertise_peer},
+      {"client-memory", fmt::to_string(config.client_memory)},
       {"busy-poll-us", fmt::to_string(std::chrono::duration_cast<microseconds>(
                                           config.busy_poll_with(processors_allowed()))
                                           .count())}};
@@ -499,6 +512,11 @@ std::string version_text() {
 
 // A process that exhausts its cgroup CPU quota is throttled for the rest of the period, which is as
 // long as two heartbeats. Lower latency is not worth that risk.
+std::uint64_t default_client_memory(std::uint64_t allowed_bytes) {
+  return std::clamp<std::uint64_t>(allowed_bytes / 3 / limits::kMiB * limits::kMiB,
+                                   kClientMemoryMin, ServerConfig().client_memory);
+}
+
 Duration ServerConfig::busy_poll_with(double processors) const {
   constexpr double kProcessorsWanted = 2;
   if (busy_poll) return *busy_poll;

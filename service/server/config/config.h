@@ -72,6 +72,7 @@ struct ServerConfig {
   std::uint64_t log_bytes_kept = limits::kLogBytesKept;  // see raft::NodeOptions
   // Enforced only while this member leads. Entries that another leader accepted are never rejected.
   RequestLimits limits;
+  std::uint64_t client_memory = 1024 * limits::kMiB;  // see frontend::MemoryBudget
   // To be logged later: logging is not set up yet while the configuration is parsed.
   std::vector<std::string> warnings;
 
@@ -87,6 +88,9 @@ struct ServerConfig {
   // The busy-poll time for rpc::Loop in a process that may use this many processors.
   Duration busy_poll_with(double processors) const;
 };
+
+// The default of client-memory for a process that may use this many bytes.
+std::uint64_t default_client_memory(std::uint64_t allowed_bytes);
 
 // The result of a command line that does not start a server: help, version or a usage error.
 struct PrintAndExit {

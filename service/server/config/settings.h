@@ -18,6 +18,9 @@ class App;
 
 namespace coord::service {
 
+// Half of it holds the largest request that any setting allows, twice over and as JSON.
+inline constexpr std::uint64_t kClientMemoryMin = std::uint64_t{64} << 20;
+
 // "data-dir" -> "COORD_DATA_DIR"
 std::string variable_of(std::string_view name);
 

@@ -64,9 +64,10 @@ bool TestCall::read_into(Message& response, milliseconds patience) {
 
 TestClient::TestClient(TestCluster& cluster, TestMember& member, ClientPeer peer)
     : cluster_(cluster),
+      memory_(cluster.clock().timer, kTestMemoryBytes),
       shared_({.limits = extended_limits(member.api().context().options.limits),
                .client_url = "http://own:1"},
-              member.api().endpoint()),
+              member.api().endpoint(), memory_),
       logins_(shared_, std::move(peer)) {}
 
 std::unique_ptr<TestCall> TestClient::open(std::string_view path) {

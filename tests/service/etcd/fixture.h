@@ -55,6 +55,8 @@ class TestCall final : public Call {
   kj::Promise<void> serving_ = nullptr;
 };
 
+inline constexpr std::size_t kTestMemoryBytes = 1024 * limits::kMiB;
+
 // One connection to a member. It must outlive its calls.
 class TestClient final {
  public:
@@ -89,6 +91,7 @@ class TestClient final {
 
  private:
   TestCluster& cluster_;
+  frontend::MemoryBudget memory_;
   Shared shared_;
   Logins logins_;
 };

@@ -64,22 +64,25 @@ class EtcdGateway : public ::testing::Test {
   bool has_leader_ = true;
   Status ready_;
   std::vector<schema::Alarm::Kind> alarms_;
-  Shared shared_{{.limits = extended_limits({})}, [this] {
+  frontend::MemoryBudget memory_{cluster_.clock().timer, 16 * limits::kMiB};
+  Shared shared_{{.limits = extended_limits({})},
+                 [this] {
                    Endpoint endpoint = member_.api().endpoint();
                    endpoint.has_leader = [this] { return has_leader_; };
                    return endpoint;
-                 }()};
-  http::Server server_{
-      {.hosts = {"coord.example"}, .limits = {}, .buffered_bytes_max = 8 * limits::kMiB},
-      {.endpoint = shared_.endpoint,
-       .metrics = [](const auto&) { return ""; },
-       .readiness = [this]() -> kj::Promise<std::vector<http::Check>> {
-         return std::vector<http::Check>{{"read", ready_}};
-       },
-       .extension =
-           [this](const ClientPeer& peer) {
-             return make_gateway(shared_, peer, [this] { return alarms_; });
-           }}};
+                 }(),
+                 memory_};
+  http::Server server_{{.hosts = {"coord.example"}, .limits = {}},
+                       {.endpoint = shared_.endpoint,
+                        .metrics = [](const auto&) { return ""; },
+                        .readiness = [this]() -> kj::Promise<std::vector<http::Check>> {
+                          return std::vector<http::Check>{{"read", ready_}};
+                        },
+                        .extension =
+                            [this](const ClientPeer& peer) {
+                              return make_gateway(shared_, peer, [this] { return alarms_; });
+                            }},
+                       memory_};
   std::unique_ptr<http::TestClient> client_ = connect();
 };
 

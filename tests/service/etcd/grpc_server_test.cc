@@ -55,8 +55,8 @@ class GrpcServer : public ::testing::Test {
   static constexpr std::string_view kPut = "/etcdserverpb.KV/Put";
   static constexpr std::string_view kRange = "/etcdserverpb.KV/Range";
   static constexpr std::string_view kKeepAlive = "/etcdserverpb.Lease/LeaseKeepAlive";
-  static constexpr Capacity kCapacity{
-      .request_bytes = 4 * limits::kMiB, .response_bytes = limits::kMiB, .calls = 1000};
+  static constexpr std::size_t kMemoryBytes = 4 * limits::kMiB;
+  static constexpr std::size_t kCallsMax = 1000;
 
   struct Link {
     ~Link() noexcept {}
@@ -66,6 +66,8 @@ class GrpcServer : public ::testing::Test {
     std::unique_ptr<GrpcClient> client;
   };
 
+  explicit GrpcServer(std::size_t memory_bytes = kMemoryBytes)
+      : memory_(cluster_.clock().timer, memory_bytes) {}
   ~GrpcServer() noexcept override {}
 
   std::unique_ptr<Link> connect(PacedStream::Pace pace = {SIZE_MAX, true}) {
@@ -124,9 +126,15 @@ class GrpcServer : public ::testing::Test {
   TestCluster cluster_{1};
   TestMember& member_ = cluster_.leader();
   bool has_leader_ = true;
-  Server server_{{.limits = extended_limits({})}, endpoint(), kCapacity};
+  frontend::MemoryBudget memory_;
+  Server server_{{.limits = extended_limits({})}, endpoint(), memory_, kCallsMax};
   std::unique_ptr<Link> link_ = connect();
   GrpcClient& client_ = *link_->client;
+};
+
+class GrpcServerWithRoom : public GrpcServer {
+ protected:
+  GrpcServerWithRoom() : GrpcServer(kTestMemoryBytes) {}
 };
 
 TEST_F(GrpcServer, Call_IsAnswered_WhenBytesArriveOneByOne) {
@@ -233,7 +241,7 @@ TEST_F(GrpcServer, LargeRequests_WaitForMemory_WhenTheyExceedItTogether) {
     return std::ranges::all_of(puts, [](const auto& call) { return call->ended(); });
   });
   for (const auto& call : puts) EXPECT_TRUE(finish(*call).ok());
-  EXPECT_LT(most, kCapacity.request_bytes / 2);
+  EXPECT_LT(most, kMemoryBytes / 2);
 }
 
 TEST_F(GrpcServer, StalledUpload_GivesWay_WhenAnotherWaits) {
@@ -256,15 +264,15 @@ TEST_F(GrpcServer, FloodOfRequests_LeavesRoomForOthers) {
     flood.back()->write_bytes(std::string("\0\0\0\xf0\0", 5) + std::string(bytes, 'x'));
   }
   cluster_.run(milliseconds(200));
-  EXPECT_LE(server_.stats().calls, kCapacity.calls / 2);
-  const std::size_t half = kCapacity.request_bytes / 2;
+  EXPECT_LE(server_.stats().calls, kCallsMax / 2);
+  const std::size_t half = kMemoryBytes / 2;
   EXPECT_NEAR(server_.stats().request_bytes, half, 100'000);
   EXPECT_EQ(finish(*flood.back()).status, CallStatus(kTooManyRequests));
   EXPECT_TRUE(put(client_, 50'000).ok());
 }
 
 TEST_F(GrpcServer, UnreadResponses_AreReset_OnlyWhenMemoryIsShort) {
-  ASSERT_TRUE(put(client_, 700'000).ok());
+  ASSERT_TRUE(put(client_, 900'000).ok());
   const Calls first = start_gets(client_, 1);
   cluster_.run(seconds(4));
   EXPECT_FALSE(first[0]->ended());
@@ -275,7 +283,7 @@ TEST_F(GrpcServer, UnreadResponses_AreReset_OnlyWhenMemoryIsShort) {
   EXPECT_EQ(server_.stats().response_bytes, 0U);
 }
 
-TEST_F(GrpcServer, UnreadResponses_HoldUpTheReadsOfTheirConnectionOnly) {
+TEST_F(GrpcServerWithRoom, UnreadResponses_HoldUpTheReadsOfTheirConnectionOnly) {
   ASSERT_TRUE(put(client_, limits::kMiB).ok());
   Calls unread = start_gets(client_, 5);
   cluster_.run(milliseconds(100));
@@ -288,14 +296,14 @@ TEST_F(GrpcServer, UnreadResponses_HoldUpTheReadsOfTheirConnectionOnly) {
   EXPECT_TRUE(finish(*next[0]).ok());
 }
 
-TEST_F(GrpcServer, UnreadResponses_StayBelowTheCeiling) {
+TEST_F(GrpcServer, UnreadResponses_StayWithinTheBudget) {
   ASSERT_TRUE(put(client_, limits::kMiB).ok());
   std::vector<std::unique_ptr<Link>> links;
   std::vector<Calls> unread;
   while (links.size() < 16) {
     unread.push_back(start_gets(*links.emplace_back(connect())->client, 1));
     run_until([&] { return unread.back()[0]->header(":status") == "200"; });
-    EXPECT_LT(server_.stats().response_bytes, 10 * kCapacity.response_bytes);
+    EXPECT_LE(server_.stats().response_bytes, kMemoryBytes);
   }
   EXPECT_EQ(finish(*unread.front()[0]).cause, GrpcEnd::Cause::kBroken);
   EXPECT_TRUE(finish(*unread.back()[0]).ok());
@@ -351,7 +359,7 @@ TEST(GrpcKeepalive, IdleConnection_IsClosed_OnlyWhenItIgnoresThePing) {
   auto running = session.run();
   const auto is_closed_after = [&](kj::Duration time) {
     timer.advanceTo(timer.now() + time);
-    session.check_deadlines(100 * kj::HOURS);
+    session.check_deadlines();
     return running.poll(scope);
   };
   ASSERT_FALSE(is_closed_after(0 * kj::SECONDS));

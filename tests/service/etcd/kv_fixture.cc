@@ -66,11 +66,11 @@ Endpoint recording(KvClient& client, Endpoint real) {
 
 }  // namespace
 
-KvClient::KvClient(TestCluster& cluster, TestMember& member, RangeMemory::Limits memory)
-    : cluster_(cluster),
-      shared_({.limits = extended_limits(member.api().context().options.limits),
-               .range_memory = memory},
-              recording(*this, member.api().endpoint())),
+KvClient::KvClient(TestCluster& cluster, TestMember& member, std::size_t memory_bytes)
+    : memory(cluster.clock().timer, memory_bytes),
+      cluster_(cluster),
+      shared_({.limits = extended_limits(member.api().context().options.limits)},
+              recording(*this, member.api().endpoint()), memory),
       logins_(shared_, {.address = "test:1"}) {
   range("key: 'log in'");
   seen = {};

@@ -19,7 +19,7 @@ namespace coord::service::etcd {
 // A connection to one member. Requests are in protobuf's text format.
 class KvClient final {
  public:
-  KvClient(TestCluster& cluster, TestMember& member, RangeMemory::Limits memory = {});
+  KvClient(TestCluster& cluster, TestMember& member, std::size_t memory_bytes = kTestMemoryBytes);
 
   // Sends a request to a method of the KV service, without running the loop.
   std::unique_ptr<TestCall> start(std::string_view method, const Message& request,
@@ -49,6 +49,7 @@ class KvClient final {
     unsigned counts = 0;  // reads with countOnly
   };
   Seen seen;
+  frontend::MemoryBudget memory;
   // Runs before each Kv.read is passed on.
   std::function<kj::Promise<void>()> before_read = [] { return kj::READY_NOW; };
 

@@ -72,7 +72,9 @@ TEST(Logins, Token_LivesWhileItIsUsed_AlsoWithAConnectionForEachCall) {
   secured.enable();
   TestClient first(secured.cluster, secured.leader);
   authenticate_as(first, "worker");
-  Shared shared({.limits = extended_limits({})}, secured.cluster.follower().api().endpoint());
+  frontend::MemoryBudget memory(secured.cluster.clock().timer, kTestMemoryBytes);
+  Shared shared({.limits = extended_limits({})}, secured.cluster.follower().api().endpoint(),
+                memory);
   for (int i = 0; i < 6; ++i) {
     secured.cluster.run(milliseconds(800));
     Logins logins(shared, {.address = "test:2"});
@@ -160,7 +162,8 @@ TEST(Logins, CallThatRequiresALeader_WaitsForAnElection_ButNotForLong) {
   Endpoint endpoint = member.api().endpoint();
   Instant elected_at = cluster.now() + milliseconds(300);
   endpoint.has_leader = [&] { return cluster.now() >= elected_at; };
-  Shared shared({}, endpoint);
+  frontend::MemoryBudget memory(cluster.clock().timer, kTestMemoryBytes);
+  Shared shared({}, endpoint, memory);
   Logins logins(shared, {.address = "test:1"});
   for (const std::string_view expected : {std::string_view(), kNoLeader.text}) {
     TestCall call(cluster, shared, logins);

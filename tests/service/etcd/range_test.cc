@@ -151,29 +151,48 @@ TEST_F(EtcdRange, Selection_CoversAllPages) {
 
 TEST_F(EtcdRange, Response_IsRefused_WhenItExceedsTheLimit) {
   kv.put_many(10, std::string(limits::kMiB, 'x'));
-  KvClient small(cluster, cluster.leader(), {.response_bytes_max = 8 * limits::kMiB});
+  KvClient small(cluster, cluster.leader(), 16 * limits::kMiB);
   const CallStatus status = small.start_range(all)->finish();
   EXPECT_EQ(status.code, Code::kResourceExhausted);
-  EXPECT_NE(status.message.find("more than 8 MiB"), std::string::npos) << status.message;
+  EXPECT_NE(status.message.find("8 MiB, half of the member's client-memory"), std::string::npos)
+      << status.message;
   EXPECT_EQ(small.range(all + "limit: 7").kvs_size(), 7);
   EXPECT_EQ(small.start_range(all + "sort_order: DESCEND")->finish(), status);
   EXPECT_EQ(keys_of(small.range(all + "sort_order: DESCEND limit: 1")), "k00009");
 }
 
-TEST_F(EtcdRange, LargeRanges_TakeTurns_WhenThePoolIsFull) {
-  kv.put_many(4, std::string(limits::kMiB, 'x'));
-  KvClient small(cluster, cluster.leader(), {.pool_bytes = limits::kMiB, .waiting_max = 1});
-  const auto unread = small.start_range(all);
-  unread->set_stalled(true);
-  cluster.run(milliseconds(50));
-  const auto waiting = small.start_range(all);
-  cluster.run(milliseconds(50));
+TEST_F(EtcdRange, LargeRanges_TakeTurns_WhenTheyExceedTheBudgetTogether) {
+  kv.put_many(7, std::string(limits::kMiB, 'x'));
+  KvClient small(cluster, cluster.leader(), 16 * limits::kMiB);
+  small.before_read = [&] {
+    EXPECT_LE(small.memory.bytes(), small.memory.bytes_max());
+    return kj::READY_NOW;
+  };
+  const auto txn = parse<pb::TxnRequest>("success { request_range {" + all + "} }");
+  std::vector<std::unique_ptr<TestCall>> ranges, txns;
+  while (ranges.size() < 4) {
+    ranges.push_back(small.start_range(all));
+    txns.push_back(small.start("Txn", txn));
+  }
+  for (const auto& call : ranges)
+    EXPECT_EQ(small.response_of<pb::RangeResponse>(call).kvs_size(), 7);
+  for (const auto& call : txns) {
+    EXPECT_EQ(small.response_of<pb::TxnResponse>(call).responses(0).response_range().kvs_size(), 7);
+  }
+}
 
-  EXPECT_EQ(small.start_range(all)->finish().code, Code::kResourceExhausted);
-  EXPECT_EQ(small.range(all + "keys_only: true").kvs_size(), 4);
+TEST_F(EtcdRange, LargeRange_WaitsForRoom_ButNotForever) {
+  kv.put_many(4, std::string(limits::kMiB, 'x'));
+  frontend::MemoryBudget::Share others(kv.memory);
+  others.hold(kTestMemoryBytes);
+  EXPECT_EQ(kv.start_range(all)->finish().code, Code::kResourceExhausted);
+  const auto waiting = kv.start_range(all);
+  cluster.run(milliseconds(50));
+  EXPECT_EQ(kv.range(all + "keys_only: true").kvs_size(), 4);
   EXPECT_FALSE(waiting->ended());
-  unread->set_stalled(false);
-  EXPECT_EQ(small.response_of<pb::RangeResponse>(waiting).kvs_size(), 4);
+  EXPECT_EQ(kv.memory.bytes(), kTestMemoryBytes);
+  others.hold(0);
+  EXPECT_EQ(kv.response_of<pb::RangeResponse>(waiting).kvs_size(), 4);
 }
 
 TEST(EtcdRangeAtAFollower, Compact_HasTakenEffectThere_WhenItReturns) {

@@ -104,15 +104,14 @@ rpc::Task<void> TestClient::receive() {
 
 HttpTest::HttpTest(std::size_t members)
     : cluster_(members),
-      server_({.hosts = {"coord.example", "*.coord.svc"},
-               .limits = {},
-               .buffered_bytes_max = kBufferedBytesMax},
+      server_({.hosts = {"coord.example", "*.coord.svc"}, .limits = {}},
               {.endpoint = member_.api().endpoint(),
                .metrics = [](const auto&) { return "coord_up 1\n"; },
                .readiness = [this]() -> kj::Promise<std::vector<Check>> {
                  return std::vector<Check>{{"disk", Status::success()}, {"quorum", ready_}};
                },
-               .backup_label = [](ClusterId) { return "coord-backup 1\n"; }}) {}
+               .backup_label = [](ClusterId) { return "coord-backup 1\n"; }},
+              memory_) {}
 
 std::unique_ptr<TestClient> HttpTest::connect(Routes routes) {
   return std::make_unique<TestClient>(cluster_, server_, routes);

@@ -66,7 +66,7 @@ class TestClient {
 
 class HttpTest : public ::testing::Test {
  protected:
-  static constexpr std::size_t kBufferedBytesMax = 3 * limits::kMiB / 2;
+  static constexpr std::size_t kMemoryBytes = 3 * limits::kMiB;
 
   explicit HttpTest(std::size_t members = 1);
   ~HttpTest() noexcept override {}
@@ -83,6 +83,7 @@ class HttpTest : public ::testing::Test {
   TestCluster cluster_;
   TestMember& member_ = cluster_.leader();
   Status ready_;
+  frontend::MemoryBudget memory_{cluster_.clock().timer, kMemoryBytes};
   Server server_;
   std::unique_ptr<TestClient> client_ = connect();
 };

@@ -2,6 +2,8 @@
 #include <fmt/format.h>
 #include <gmock/gmock.h>
 
+#include <array>
+
 #include "tests/service/http/client.h"
 
 namespace coord::service::http {
@@ -118,16 +120,18 @@ TEST_F(HttpConnection, StalledBody_IsEvicted_WhenAnotherNeedsItsMemory) {
   EXPECT_TRUE(stalled->closes_within(milliseconds(10)));
 }
 
-TEST_F(HttpConnection, StalledReader_IsEvicted_WhenAnotherNeedsItsMemory) {
+TEST_F(HttpConnection, LargeRead_Waits_UntilAStalledReaderIsEvicted) {
   put("k", std::string(900 * limits::kKiB, 'v'));
-  const auto stalled = connect();
-  stalled->set_reading(false);
-  stalled->start("GET /v1/kv/k");
+  const std::array stalled = {connect(), connect()};
+  for (const auto& reader : stalled) {
+    reader->set_reading(false);
+    reader->start("GET /v1/kv/k");
+  }
   cluster_.run(milliseconds(100));
-  EXPECT_EQ(ask("GET /v1/kv/k").status, 429u);
-  cluster_.run(milliseconds(2000));
+  EXPECT_EQ(ask("GET /v1/kv/none").status, 404u);
+  EXPECT_EQ(memory_.evictions(), 0u);
   EXPECT_EQ(ask("GET /v1/kv/k").status, 200u);
-  EXPECT_TRUE(stalled->closes_within(milliseconds(10)));
+  EXPECT_EQ(memory_.evictions(), 1u);
 }
 
 TEST_F(HttpConnection, Host_MustBeAnAddressOrAKnownName) {

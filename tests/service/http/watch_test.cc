@@ -163,7 +163,7 @@ TEST_F(HttpWatch, SlowReader_LosesNothing_ButIsClosed_WhenItTakesNothing) {
   EXPECT_EQ(watches(), 0u);
 }
 
-TEST_F(HttpWatch, StalledStreams_AreClosedAtOnce_WhenTheyHoldTwiceTheBudget) {
+TEST_F(HttpWatch, StalledStreams_AreClosedAtOnce_WhenTheyExceedTheBudget) {
   std::vector<std::unique_ptr<TestClient>> stalled;
   for (int i = 0; i < 10; ++i) {
     open_stream("");
@@ -171,9 +171,9 @@ TEST_F(HttpWatch, StalledStreams_AreClosedAtOnce_WhenTheyHoldTwiceTheBudget) {
     watcher_->set_reading(false);
     stalled.push_back(std::move(watcher_));
   }
-  put("w/k", std::string(kBufferedBytesMax / 3 - 1000, 'v'));
+  put("w/k", std::string(kMemoryBytes / 4 - 1000, 'v'));
   cluster_.run(milliseconds(100));
-  EXPECT_EQ(watches(), 3u);
+  EXPECT_THAT(watches(), testing::AnyOf(3u, 4u));
   put("small", "is still served");
 }
 

@@ -556,6 +556,16 @@ TEST(Config, EtcdUrl_GivesAWarning_WhenItLacksRequiredTls) {
   EXPECT_TRUE(warnings("https://a:1").empty());
 }
 
+TEST(Config, ClientMemory_FollowsTheMemoryAllowed_UnlessItIsSet) {
+  using limits::kMiB;
+  EXPECT_EQ(default_client_memory(100 * kMiB), 64 * kMiB);
+  EXPECT_EQ(default_client_memory(1536 * kMiB), 512 * kMiB);
+  EXPECT_EQ(default_client_memory(65'536 * kMiB), 1024 * kMiB);
+  EXPECT_EQ(good({"--client-memory=100MiB"}).client_memory, 100 * kMiB);
+  EXPECT_NE(refused({"--client-memory=63MiB"}).text.find("client-memory"), std::string::npos);
+  EXPECT_EQ(good({"--client-memory=1000000GiB"}).warnings.size(), 1u);
+}
+
 TEST(Config, EtcdPort_IsNotOpenedTwice_WhenItIsTheClientPort) {
   EXPECT_EQ(good({"--listen-client=127.0.0.1:2379", "--listen-etcd=127.0.0.1:2379"}).listen_etcd,
             "");

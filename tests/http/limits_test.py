@@ -90,7 +90,7 @@ class Limits(unittest.TestCase):
                 pass
 
     def test_slow_senders_and_readers_use_bounded_memory(self):
-        self.start()
+        self.start("--client-memory", "128MiB")
         header = b"PUT /v1/kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1048576\r\n\r\n"
         for _ in range(500):
             sender = self.open(header)

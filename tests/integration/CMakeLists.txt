@@ -23,6 +23,7 @@ target_compile_definitions(integration_test PRIVATE
 coord_python_test(Links.MayBeSlowOrMove links_test.py)
 coord_python_test(Tls.WorksWithRealMembers tls_test.py)
 coord_python_test(Grpc.WithstandsBadClients grpc_test.py)
+coord_python_test(Memory.IsBoundedWithSlowClients memory_test.py)
 coord_python_test(LeaseTime.IsClusterTime lease_time_test.py)
 set(config ${PROJECT_SOURCE_DIR}/jepsen/setup.cfg)
 add_test(NAME Grpc.PythonFile_HasNoFindings

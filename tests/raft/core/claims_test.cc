@@ -156,8 +156,7 @@ TEST(Claim, ServersCanRestartWithoutLosingSafety) {
 // The old and the new configuration never make decisions independently (§4.3).
 TEST(Claim, NoTwoMajoritiesDuringAChange) {
   for (int reached = 0; reached < 8; ++reached) {
-    Cluster cluster({.members = 3, .learners = 2});
-    cluster.elect(1);
+    Cluster cluster = with_new_leader({.members = 3, .learners = 2});
     cluster.run(milliseconds(300));
     ASSERT_TRUE(cluster.change(1, voters({1, 4, 5})));
     // The change has reached an arbitrary subset of the others.
@@ -259,9 +258,7 @@ TEST(Claim, FollowersLogsConvergeToTheLeaders) {
 
 // Entries that earlier leaders left uncommitted are committed with the new leader's first (§3.6.2).
 TEST(Claim, EntriesOfEarlierTermsAreCommittedWithThoseOfTheNewOne) {
-  Cluster cluster({});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader();
   cluster.propose(1, "a");
   cluster.deliver(1, 2);
   cluster.crash(1);
@@ -273,8 +270,7 @@ TEST(Claim, EntriesOfEarlierTermsAreCommittedWithThoseOfTheNewOne) {
 // A configuration change is either finished by a later leader or rolled back (§4.3).
 TEST(Claim, AChangeIsFinishedOrUndoneAfterALeaderCrash) {
   for (int after = 0; after < 12; ++after) {
-    Cluster cluster({.members = 3, .learners = 2});
-    cluster.elect(1);
+    Cluster cluster = with_new_leader({.members = 3, .learners = 2});
     cluster.run(milliseconds(300));
     ASSERT_TRUE(cluster.change(1, voters({1, 4, 5})));
     for (int i = 0; i < after && !cluster.in_flight().empty(); ++i) {
@@ -293,8 +289,7 @@ TEST(Claim, AChangeIsFinishedOrUndoneAfterALeaderCrash) {
 
 // Removed or partitioned members do not disrupt a working cluster (§4.2.3, §9.6).
 TEST(Claim, NobodyDisruptsAWorkingLeader) {
-  Cluster cluster({.members = 5});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.members = 5});
   cluster.run(milliseconds(200));
   const Term term = cluster.core(1).term();
   cluster.isolate(5), cluster.isolate(4);
@@ -309,8 +304,7 @@ TEST(Claim, NobodyDisruptsAWorkingLeader) {
 
 // New members catch up as learners while the cluster stays available (§4.2.1).
 TEST(Claim, CatchingUpCostsNoAvailability) {
-  Cluster cluster({.members = 2, .joining = 1});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.members = 2, .joining = 1});
   ASSERT_TRUE(cluster.change(1, voters({1, 2}, {3})));
   cluster.isolate(3);
   for (int i = 0; i < 20; ++i) {
@@ -323,8 +317,7 @@ TEST(Claim, CatchingUpCostsNoAvailability) {
 // The leader's disk may be written in parallel: an entry may be committed before it is there
 // (§10.2.1).
 TEST(Claim, AnEntryMayBeCommittedBeforeItIsOnTheLeadersDisk) {
-  Cluster cluster({.members = 3, .core = {}, .fast_disk = false});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.members = 3, .core = {}, .fast_disk = false});
   const Index place = cluster.propose(1, "a").value().index;
   cluster.deliver();
   cluster.persist(2), cluster.persist(3);
@@ -338,9 +331,7 @@ TEST(Claim, AnEntryMayBeCommittedBeforeItIsOnTheLeadersDisk) {
 
 // A leadership transfer needs no election timeout and loses no entry (§3.10).
 TEST(Claim, TransferNeedsNoElectionTimeout) {
-  Cluster cluster({.members = 5});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader({.members = 5});
   cluster.propose(1, "a");
   const Instant before = cluster.now();
   cluster.transfer(1, 3);

@@ -392,6 +392,18 @@ std::string Cluster::terms(int member) const {
   return terms;
 }
 
+Cluster with_new_leader(Cluster::Options options) {
+  Cluster cluster(std::move(options));
+  cluster.elect(1);
+  return cluster;
+}
+
+Cluster with_settled_leader(Cluster::Options options) {
+  Cluster cluster = with_new_leader(std::move(options));
+  cluster.run(milliseconds(100));
+  return cluster;
+}
+
 Configuration voters(std::vector<int> voters, std::vector<int> learners) {
   Configuration configuration;
   for (const int voter : voters) configuration.voters.push_back(Cluster::id(voter));

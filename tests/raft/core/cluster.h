@@ -211,6 +211,11 @@ class Cluster {
   std::function<void(std::string)> listener_;
 };
 
+// Member 1 has just been elected.
+Cluster with_new_leader(Cluster::Options options = {});
+// Member 1 has led for 100 ms.
+Cluster with_settled_leader(Cluster::Options options = {});
+
 // Builds a configuration from member numbers.
 Configuration voters(std::vector<int> voters, std::vector<int> learners = {});
 

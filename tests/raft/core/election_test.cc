@@ -160,8 +160,7 @@ TEST(Election, SingleMember_LeadsAndCommits_OnceItsWritesAreDurable) {
 }
 
 TEST(Election, MemberInContactWithTheLeader_GrantsNoVote) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   const Term term = cluster.core(1).term();
   cluster.receive(
       2, cluster.message(3, 2, term + 1, VoteRequest{.pre_vote = true, .last = {term, Index(99)}}));
@@ -176,8 +175,7 @@ TEST(Election, MemberInContactWithTheLeader_GrantsNoVote) {
 }
 
 TEST(Election, PreVote_IsGranted_AfterTheMinimumTimeoutWithoutALeader) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   const Term term = cluster.core(1).term();
   cluster.pass(milliseconds(499));
   cluster.receive(
@@ -205,8 +203,7 @@ TEST(Election, MemberWithAHigherTermAndAShorterLog_Rejoins) {
 }
 
 TEST(Election, LeaderWithoutAQuorum_StepsDownWithinAnElectionTimeout) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.isolate(1);
   cluster.run(milliseconds(560));
   EXPECT_EQ(cluster.core(1).role(), RoleName::kFollower);
@@ -214,8 +211,7 @@ TEST(Election, LeaderWithoutAQuorum_StepsDownWithinAnElectionTimeout) {
 }
 
 TEST(Election, LeaderWithAMajority_Stays_WhenOneMemberIsIsolated) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   const Term term = cluster.core(1).term();
   cluster.isolate(3);
   cluster.run(seconds(10));
@@ -226,8 +222,7 @@ TEST(Election, LeaderWithAMajority_Stays_WhenOneMemberIsIsolated) {
 }
 
 TEST(Election, LeaderWithAStuckDisk_StepsDown) {
-  Cluster cluster({.members = 3, .core = {}, .fast_disk = false});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.members = 3, .core = {}, .fast_disk = false});
   cluster.put_to_sleep(2);
   cluster.put_to_sleep(3);
   cluster.propose(1, "a");
@@ -255,8 +250,7 @@ TEST(Election, CrashedLeader_IsReplacedInTensOfMilliseconds_WhenItsConnectionsCl
 }
 
 TEST(Election, PreVote_IsRetriedQuickly_WhenAFollowerNoticesTheCloseLate) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.run(milliseconds(10));
   cluster.crash(1);
   cluster.step(2, PeerClosed{Cluster::id(1)});
@@ -270,8 +264,7 @@ TEST(Election, PreVote_IsRetriedQuickly_WhenAFollowerNoticesTheCloseLate) {
 }
 
 TEST(Election, OneBrokenConnection_DeposesNobody) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   const Term term = cluster.core(1).term();
   cluster.step(2, PeerClosed{Cluster::id(1)});
   cluster.run(seconds(3));
@@ -281,8 +274,7 @@ TEST(Election, OneBrokenConnection_DeposesNobody) {
 }
 
 TEST(Election, CloseOfAnotherFollowersConnection_IsIgnored) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   const Instant before = cluster.core(2).deadline();
   cluster.step(2, PeerClosed{Cluster::id(3)});
   EXPECT_EQ(cluster.core(2).leader(), Cluster::id(1));
@@ -290,8 +282,7 @@ TEST(Election, CloseOfAnotherFollowersConnection_IsIgnored) {
 }
 
 TEST(Election, TimeoutNowFromTheLeader_StartsACampaignAtOnce) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   const Term term = cluster.core(1).term();
   cluster.receive(2, cluster.message(3, 2, term, TimeoutNow{}));
   EXPECT_EQ(cluster.core(2).role(), RoleName::kFollower) << "only the leader may ask for it";

@@ -16,8 +16,7 @@ void add_learners(Cluster& cluster, int leader, std::vector<int> learners) {
 }
 
 TEST(Membership, ChangeOfVoters_EntersAndLeavesAJointConfiguration) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   const LogId place = cluster.change(1, voters({1, 2})).value();
   EXPECT_EQ(describe(cluster.configuration(1)), "voters 1 2, outgoing 1 2 3");
   EXPECT_LT(cluster.core(1).commit(), place.index) << "in effect when appended";
@@ -29,8 +28,7 @@ TEST(Membership, ChangeOfVoters_EntersAndLeavesAJointConfiguration) {
 }
 
 TEST(Membership, ChangeOfLearnersOnly_NeedsNoJointConfiguration) {
-  Cluster cluster({.joining = 1});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.joining = 1});
   const LogId place = cluster.change(1, voters({1, 2, 3}, {4})).value();
   EXPECT_EQ(describe(cluster.configuration(1)), "voters 1 2 3, learners 4");
   cluster.run(milliseconds(100));
@@ -57,8 +55,7 @@ TEST(Membership, FromOneToThree_AndBackToOne_KeepsEverything) {
 }
 
 TEST(Membership, Learner_ReceivesEntries_ButCountsInNoQuorum) {
-  Cluster cluster({.members = 2, .learners = 2});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.members = 2, .learners = 2});
   cluster.isolate(2);
   const Index before = cluster.core(1).commit();
   cluster.propose(1, "a");
@@ -73,8 +70,7 @@ TEST(Membership, Learner_ReceivesEntries_ButCountsInNoQuorum) {
 }
 
 TEST(Membership, Learner_ServesReads_AtTheLeadersIndex) {
-  Cluster cluster({.members = 3, .learners = 1});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.members = 3, .learners = 1});
   const Index place = cluster.propose(1, "a").value().index;
   cluster.deliver();
   cluster.step(4, Read{ReadId(1)});
@@ -98,8 +94,7 @@ TEST(Membership, Change_IsRefused_UntilTheLeaderHasCommittedInItsTerm) {
 }
 
 TEST(Membership, SecondChange_IsRefused_UntilTheFirstIsFinished) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   ASSERT_TRUE(cluster.change(1, voters({1, 2})));
   EXPECT_FALSE(cluster.change(1, voters({1, 3})));
   EXPECT_EQ(cluster.refusal(1), Refusal::kChangeInFlight);
@@ -113,8 +108,7 @@ TEST(Membership, SecondChange_IsRefused_UntilTheFirstIsFinished) {
 }
 
 TEST(Membership, Change_IsRefused_WhileThePreviousLeadersChangeIsUnfinished) {
-  Cluster cluster({.members = 4});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.members = 4});
   ASSERT_TRUE(cluster.change(1, voters({1, 2, 3})));
   for (const int member : {2, 3, 4}) cluster.deliver(1, member);
   cluster.crash(1);
@@ -136,8 +130,7 @@ TEST(Membership, Change_IsRefused_WhileThePreviousLeadersChangeIsUnfinished) {
 }
 
 TEST(Membership, BadConfigurations_AreRefused) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   Configuration joint = voters({1, 2});
   joint.outgoing = {Cluster::id(3)};
   Configuration twice = voters({1, 2}, {2});
@@ -153,8 +146,7 @@ TEST(Membership, BadConfigurations_AreRefused) {
 }
 
 TEST(Membership, NewVoter_IsRefused_UnlessItIsALearnerThatHasCaughtUp) {
-  Cluster cluster({.joining = 1});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.joining = 1});
   EXPECT_FALSE(cluster.change(1, voters({1, 2, 3, 4})));
   EXPECT_EQ(cluster.refusal(1), Refusal::kNotCaughtUp) << "it is no learner";
   cluster.isolate(4);
@@ -170,8 +162,7 @@ TEST(Membership, NewVoter_IsRefused_UnlessItIsALearnerThatHasCaughtUp) {
 
 // No further append is sent that could end the probing.
 TEST(Membership, Learner_IsCaughtUpAfterAReconnect_WithoutAWrite) {
-  Cluster cluster({.members = 3, .learners = 1});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.members = 3, .learners = 1});
   cluster.run(milliseconds(300));
   for (const bool restarted : {false, true}) {
     if (restarted) {
@@ -187,8 +178,7 @@ TEST(Membership, Learner_IsCaughtUpAfterAReconnect_WithoutAWrite) {
 }
 
 TEST(Membership, LearnerThatIsSilent_IsNoLongerCaughtUp) {
-  Cluster cluster({.members = 3, .learners = 1});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.members = 3, .learners = 1});
   cluster.run(milliseconds(300));
   ASSERT_TRUE(cluster.core(1).status().peers.at(Cluster::id(4)).caught_up);
   cluster.isolate(4);
@@ -198,8 +188,7 @@ TEST(Membership, LearnerThatIsSilent_IsNoLongerCaughtUp) {
 }
 
 TEST(Membership, RemovedMember_MustRejoinAsALearner) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.run(milliseconds(300));
   ASSERT_TRUE(cluster.change(1, voters({1, 2})));
   cluster.run(milliseconds(100));
@@ -208,8 +197,7 @@ TEST(Membership, RemovedMember_MustRejoinAsALearner) {
 }
 
 TEST(Membership, Change_IsRefused_WhenNewVotersHaveNotRepliedToThisLeader) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.isolate(3);
   cluster.run(milliseconds(600));
   ASSERT_TRUE(cluster.transfer(1, 2));
@@ -226,8 +214,7 @@ TEST(Membership, Change_IsRefused_WhenNewVotersHaveNotRepliedToThisLeader) {
 }
 
 TEST(Membership, ChangeThatWouldLoseTheQuorum_IsRefused) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.isolate(3);
   cluster.run(milliseconds(600));
   ASSERT_EQ(cluster.core(1).role(), RoleName::kLeader);
@@ -243,8 +230,7 @@ TEST(Membership, ChangeThatWouldLoseTheQuorum_IsRefused) {
 TEST(Membership, ConfigurationEntries_AreExemptFromTheUncommittedLimit) {
   Cluster::Options options;
   options.core.uncommitted_bytes_max = 100;
-  Cluster cluster(options);
-  cluster.elect(1);
+  Cluster cluster = with_new_leader(options);
   ASSERT_TRUE(cluster.propose(1, std::string(90, 'x')));
   ASSERT_FALSE(cluster.propose(1, std::string(90, 'x')));
   EXPECT_TRUE(cluster.change(1, voters({1, 2})));
@@ -256,8 +242,7 @@ TEST(Membership, ConfigurationEntries_AreExemptFromTheUncommittedLimit) {
 
 // Voters {4, 5, 6} replace {1, 2, 3}; only the leader has the joint configuration.
 Cluster joint_cluster() {
-  Cluster cluster({.members = 3, .learners = 3});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.members = 3, .learners = 3});
   cluster.run(milliseconds(300));
   EXPECT_TRUE(cluster.change(1, voters({4, 5, 6})));
   return cluster;
@@ -297,8 +282,7 @@ TEST(Membership, ElectionInAJointConfiguration_NeedsAMajorityOfEach) {
 
 TEST(Membership, CheckQuorumInAJointConfiguration_NeedsAMajorityOfEach) {
   for (const std::vector<int>& silent : {std::vector{4, 5}, std::vector{2, 3}}) {
-    Cluster cluster({.members = 3, .learners = 3});
-    cluster.elect(1);
+    Cluster cluster = with_new_leader({.members = 3, .learners = 3});
     cluster.run(milliseconds(300));
     // The joint configuration cannot be committed either way, and so is not left.
     for (const int member : silent) cluster.isolate(member);
@@ -330,9 +314,7 @@ TEST(Membership, JointConfiguration_IsLeftByTheNextLeader) {
 }
 
 TEST(Membership, TruncatedConfiguration_RevertsToThePreviousOne) {
-  Cluster cluster({});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader();
   cluster.isolate(1);
   ASSERT_TRUE(cluster.change(1, voters({1, 2})));
   EXPECT_TRUE(cluster.configuration(1).is_joint());
@@ -345,8 +327,7 @@ TEST(Membership, TruncatedConfiguration_RevertsToThePreviousOne) {
 }
 
 TEST(Membership, TruncatedConfiguration_RevertsToThePreviousOne_AfterACutAndARestart) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   ASSERT_TRUE(cluster.change(1, voters({1, 2, 3}, {4})));
   cluster.deliver();
   cluster.compact(1);
@@ -362,8 +343,7 @@ TEST(Membership, TruncatedConfiguration_RevertsToThePreviousOne_AfterACutAndARes
 }
 
 TEST(Membership, PromotedPeer_KeepsItsProgress) {
-  Cluster cluster({.members = 3, .learners = 1});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.members = 3, .learners = 1});
   cluster.propose(1, "a");
   cluster.run(milliseconds(300));
   const Index match = cluster.core(1).status().peers.at(Cluster::id(4)).match;
@@ -374,8 +354,7 @@ TEST(Membership, PromotedPeer_KeepsItsProgress) {
 
 TEST(Membership, Vote_DependsOnTheLog_NotOnTheVotersConfiguration) {
   // 4 does not know yet that it is a voter, but it is one in the candidate's log.
-  Cluster cluster({.members = 3, .learners = 1});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.members = 3, .learners = 1});
   cluster.run(milliseconds(300));
   cluster.cut(1, 4);
   ASSERT_TRUE(cluster.change(1, voters({1, 2, 3, 4})));

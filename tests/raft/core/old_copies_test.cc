@@ -50,8 +50,7 @@ void expect_silence(Cluster& cluster, int member) {
 }
 
 TEST(OldCopy, OfAFollower_IsDetected_UnderTheSameLeader) {
-  Cluster cluster(with_term_skipping());
-  cluster.elect(1);
+  Cluster cluster = with_new_leader(with_term_skipping());
   write(cluster, 1, "old");
   const Disk copy = copy_of(cluster, 2);
   write(cluster, 1, "new", 5);
@@ -65,8 +64,7 @@ TEST(OldCopy, OfAFollower_IsDetected_UnderTheSameLeader) {
 }
 
 TEST(OldCopy, IsDetected_UnderANewLeader_BeforeTheLostEntriesAreResent) {
-  Cluster cluster(with_term_skipping());
-  cluster.elect(1);
+  Cluster cluster = with_new_leader(with_term_skipping());
   write(cluster, 1, "old");
   const Disk copy = copy_of(cluster, 1);
   write(cluster, 1, "new", 5);
@@ -82,8 +80,7 @@ TEST(OldCopy, IsDetected_UnderANewLeader_BeforeTheLostEntriesAreResent) {
 
 // If its vote counted, entries that only it and the leader had would be lost.
 TEST(OldCopy, DoesNotElectACandidateThatLacksTheLostEntries) {
-  Cluster cluster(with_term_skipping());
-  cluster.elect(1);
+  Cluster cluster = with_new_leader(with_term_skipping());
   write(cluster, 1, "old");
   const Disk copy = copy_of(cluster, 2);
   write(cluster, 1, "new", 5);
@@ -102,8 +99,7 @@ TEST(OldCopy, DoesNotElectACandidateThatLacksTheLostEntries) {
 
 // A granted vote waits for the disk, so a refusal arrives first. Here it comes from member 1.
 TEST(OldCopy, OfAMajority_IsRepairedFromTheUpToDateMember) {
-  Cluster cluster(with_term_skipping());
-  cluster.elect(1);
+  Cluster cluster = with_new_leader(with_term_skipping());
   write(cluster, 1, "old");
   const Disk second = copy_of(cluster, 2);
   const Disk third = copy_of(cluster, 3);
@@ -154,8 +150,7 @@ TEST(OldCopy, OfAMajorityThatContinued_IsDetectedByTheMemberWhoseStateIsAhead) {
 
 // Backups of three disks, taken one after the other.
 TEST(OldCopy, OfEveryMemberAtDifferentTimes_KeepsAllThatAnyCopyHas) {
-  Cluster cluster(with_term_skipping());
-  cluster.elect(1);
+  Cluster cluster = with_new_leader(with_term_skipping());
   std::map<int, Disk> copies;
   for (const int member : {3, 2, 1}) {
     write(cluster, 1, "x", 3);

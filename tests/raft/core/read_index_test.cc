@@ -39,8 +39,7 @@ TEST(ReadIndex, Leader_AnswersNoReads_UntilFirstCommitInTerm) {
 }
 
 TEST(ReadIndex, ReadsOfOneTurn_ShareOneRound) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.run(milliseconds(10));
   Core& leader = cluster.core(1);
   for (std::uint64_t i = 1; i <= 50; ++i) leader.step(cluster.now(), Read{ReadId(i)});
@@ -50,8 +49,7 @@ TEST(ReadIndex, ReadsOfOneTurn_ShareOneRound) {
 }
 
 TEST(ReadIndex, ReadThatArrivesDuringARound_WaitsForTheNext) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.run(milliseconds(10));
   cluster.step(1, Read{ReadId(1)});
   const auto first = cluster.take(1, 2);
@@ -68,8 +66,7 @@ TEST(ReadIndex, ReadThatArrivesDuringARound_WaitsForTheNext) {
 }
 
 TEST(ReadIndex, RepeatedAcknowledgement_ConfirmsNoLaterRound) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.run(milliseconds(10));
   cluster.step(1, Read{ReadId(1)});
   cluster.deliver(1, 2);
@@ -82,8 +79,7 @@ TEST(ReadIndex, RepeatedAcknowledgement_ConfirmsNoLaterRound) {
 }
 
 TEST(ReadIndex, IsolatedLeader_AnswersNoRead_AndRefusesWhenItStepsDown) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.run(milliseconds(10));
   cluster.isolate(1);
   cluster.step(1, Read{ReadId(1)});
@@ -95,8 +91,7 @@ TEST(ReadIndex, IsolatedLeader_AnswersNoRead_AndRefusesWhenItStepsDown) {
 }
 
 TEST(ReadIndex, LostRound_IsReplacedByTheNextHeartbeat) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.run(milliseconds(10));
   cluster.step(1, Read{ReadId(1)});
   cluster.drop(1, 2);
@@ -106,8 +101,7 @@ TEST(ReadIndex, LostRound_IsReplacedByTheNextHeartbeat) {
 }
 
 TEST(ReadIndex, LeaderThatBecomesSoleVoter_AnswersTheRoundInFlight) {
-  Cluster cluster({.members = 2, .core = {}, .fast_disk = false});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.members = 2, .core = {}, .fast_disk = false});
   cluster.deliver();
   ASSERT_TRUE(cluster.core(1).confirmed());
   ASSERT_TRUE(cluster.change(1, voters({1})));
@@ -127,8 +121,7 @@ TEST(ReadIndex, LeaderThatBecomesSoleVoter_AnswersTheRoundInFlight) {
 }
 
 TEST(ReadIndex, Follower_SendsOneRequest_ForAllWaitingReads) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   const Index place = cluster.propose(1, "a").value().index;
   cluster.deliver();
   Core& follower = cluster.core(2);
@@ -152,8 +145,7 @@ TEST(ReadIndex, FollowerWithoutALeader_RefusesAfterAnElectionTimeout) {
 }
 
 TEST(ReadIndex, ReadOnAFollower_SurvivesAChangeOfLeader) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.run(milliseconds(10));
   cluster.crash(1);
   cluster.step(3, Read{ReadId(1)});
@@ -165,8 +157,7 @@ TEST(ReadIndex, ReadOnAFollower_SurvivesAChangeOfLeader) {
 }
 
 TEST(ReadIndex, ReplyFromBeforeARestart_IsIgnored) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.run(milliseconds(10));
   cluster.step(2, Read{ReadId(1)});
   cluster.deliver(2, 1);

@@ -7,9 +7,7 @@ namespace coord::raft {
 namespace {
 
 TEST(Removal, LeaderThatRemovesItself_LeadsUntilThatIsCommitted_AndDoesNotCountItself) {
-  Cluster cluster({});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader();
   ASSERT_TRUE(cluster.change(1, voters({2, 3})));
   cluster.deliver(1, 2), cluster.deliver(2, 1);
   ASSERT_EQ(cluster.core(1).role(), RoleName::kLeader);
@@ -29,8 +27,7 @@ TEST(Removal, LeaderThatRemovesItself_LeadsUntilThatIsCommitted_AndDoesNotCountI
 }
 
 TEST(Removal, LeaderThatRemovedItself_HasAConfirmedSuccessorAtOnce) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.propose(1, "a");
   cluster.run(milliseconds(100));
   ASSERT_TRUE(cluster.change(1, voters({2, 3})));
@@ -46,9 +43,7 @@ TEST(Removal, LeaderThatRemovedItself_HasAConfirmedSuccessorAtOnce) {
 }
 
 TEST(Removal, DemotedLeader_TransfersLeadership_AndStaysAMember) {
-  Cluster cluster({});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader();
   ASSERT_TRUE(cluster.change(1, voters({2, 3}, {1})));
   cluster.deliver();
   ASSERT_TRUE(cluster.leader());
@@ -60,9 +55,7 @@ TEST(Removal, DemotedLeader_TransfersLeadership_AndStaysAMember) {
 }
 
 TEST(Removal, Successor_IsElectedAfterATimeout_WhenTimeoutNowIsLost) {
-  Cluster cluster({});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader();
   ASSERT_TRUE(cluster.change(1, voters({2, 3})));
   while (cluster.core(1).role() == RoleName::kLeader) {
     for (const int member : {2, 3}) cluster.deliver(1, member), cluster.deliver(member, 1);
@@ -76,9 +69,7 @@ TEST(Removal, Successor_IsElectedAfterATimeout_WhenTimeoutNowIsLost) {
 TEST(Removal, LeaderThatIsNoVoterOfTheNewConfiguration_MayBeNeededToCommitIt) {
   // Only the removed leader has the entry that removes it. Unless it campaigns, no member can be
   // elected (Raft §4.2.2).
-  Cluster cluster({});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader();
   ASSERT_TRUE(cluster.change(1, voters({2, 3})));
   for (const int member : {2, 3}) cluster.deliver(1, member), cluster.deliver(member, 1);
   ASSERT_FALSE(cluster.configuration(1).is_joint());
@@ -97,8 +88,7 @@ TEST(Removal, LeaderThatIsNoVoterOfTheNewConfiguration_MayBeNeededToCommitIt) {
 
 TEST(Removal, DemotedVoter_Campaigns_WhenItsKnownCommitIndexPredatesItsPromotion) {
   // As above, but after the restart its commit index dates from when it was still a learner.
-  Cluster cluster({.members = 1, .learners = 1});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.members = 1, .learners = 1});
   cluster.run(milliseconds(300));
   ASSERT_TRUE(cluster.change(1, voters({1, 2})));
   cluster.run(milliseconds(300));
@@ -117,8 +107,7 @@ TEST(Removal, DemotedVoter_Campaigns_WhenItsKnownCommitIndexPredatesItsPromotion
 }
 
 TEST(Removal, RemovedMember_IsNotified) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   ASSERT_TRUE(cluster.change(1, voters({1, 2})));
   cluster.deliver();
   EXPECT_EQ(cluster.count<Removed>(3), 1);
@@ -128,9 +117,7 @@ TEST(Removal, RemovedMember_IsNotified) {
 }
 
 TEST(Removal, RemovedMember_IsNotified_AfterAShortPartition) {
-  Cluster cluster({});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader();
   cluster.isolate(3);
   ASSERT_TRUE(cluster.change(1, voters({1, 2})));
   cluster.run(seconds(1));
@@ -141,9 +128,7 @@ TEST(Removal, RemovedMember_IsNotified_AfterAShortPartition) {
 }
 
 TEST(Removal, RemovedMember_IsNotified_ByTheNextLeader) {
-  Cluster cluster({});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader();
   ASSERT_TRUE(cluster.change(1, voters({1, 2})));
   while (!cluster.configuration(3).is_joint()) {
     ASSERT_TRUE(cluster.deliver_one(1, 3, 0, /*again=*/false));
@@ -161,8 +146,7 @@ TEST(Removal, RemovedMember_IsNotified_ByTheNextLeader) {
 }
 
 TEST(Removal, Learner_IsNotified_WhenItReceivesAdditionAndRemovalTogether) {
-  Cluster cluster({.joining = 1});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.joining = 1});
   cluster.isolate(4);
   ASSERT_TRUE(cluster.change(1, voters({1, 2, 3}, {4})));
   cluster.run(milliseconds(100));
@@ -176,8 +160,7 @@ TEST(Removal, Learner_IsNotified_WhenItReceivesAdditionAndRemovalTogether) {
 }
 
 TEST(Removal, JoiningMember_IsNotReportedAsRemoved) {
-  Cluster cluster({.joining = 1});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.joining = 1});
   ASSERT_TRUE(cluster.change(1, voters({1, 2})));
   cluster.run(milliseconds(100));
   ASSERT_TRUE(cluster.change(1, voters({1, 2}, {4})));
@@ -187,9 +170,7 @@ TEST(Removal, JoiningMember_IsNotReportedAsRemoved) {
 }
 
 TEST(Removal, UnnotifiedRemovedMember_DoesNotDisruptTheCluster) {
-  Cluster cluster({});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader();
   cluster.isolate(3);
   ASSERT_TRUE(cluster.change(1, voters({1, 2})));
   cluster.run(seconds(4));
@@ -204,9 +185,7 @@ TEST(Removal, UnnotifiedRemovedMember_DoesNotDisruptTheCluster) {
 }
 
 TEST(Removal, RemovedMembersAcknowledgements_AreNotCounted) {
-  Cluster cluster({.members = 4});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader({.members = 4});
   ASSERT_TRUE(cluster.change(1, voters({1, 2, 3})));
   cluster.run(milliseconds(100));
   ASSERT_FALSE(cluster.configuration(1).contains(Cluster::id(4)));
@@ -218,8 +197,7 @@ TEST(Removal, RemovedMembersAcknowledgements_AreNotCounted) {
 }
 
 TEST(Removal, LastRemainingVoter_DecidesAlone) {
-  Cluster cluster({.members = 2});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.members = 2});
   ASSERT_TRUE(cluster.change(1, voters({1})));
   cluster.run(milliseconds(100));
   cluster.crash(2);

@@ -41,8 +41,7 @@ TEST(Replication, Cluster_ElectsALeader_AndAppliesCommandsEverywhere) {
 }
 
 TEST(Replication, ManyProposalsInOneTurn_BecomeOneAppendForEachPeer_AndOneWrite) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.run(milliseconds(10));
   Core& leader = cluster.core(1);
   for (int i = 0; i < 100; ++i) leader.step(cluster.now(), Propose{ProposalId(1), text("x")});
@@ -55,8 +54,7 @@ TEST(Replication, ManyProposalsInOneTurn_BecomeOneAppendForEachPeer_AndOneWrite)
 }
 
 TEST(Replication, Leader_SendsBeforeItsOwnDiskHasIt_AndMayCommitWithoutItself) {
-  Cluster cluster({.members = 3, .core = {}, .fast_disk = false});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.members = 3, .core = {}, .fast_disk = false});
   cluster.run(milliseconds(1));
   for (int member : {1, 2, 3}) cluster.persist(member);
   cluster.deliver();
@@ -71,8 +69,7 @@ TEST(Replication, Leader_SendsBeforeItsOwnDiskHasIt_AndMayCommitWithoutItself) {
 }
 
 TEST(Replication, Leader_CountsItselfOnlyOnceItsDiskHasIt) {
-  Cluster cluster({.members = 3, .core = {}, .fast_disk = false});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.members = 3, .core = {}, .fast_disk = false});
   for (int member : {1, 2, 3}) cluster.persist(member);
   cluster.deliver();
   const Index before = cluster.core(1).commit();
@@ -276,8 +273,7 @@ TEST(Replication, Figure37_EntryOfAnEarlierTermIsNotCommittedByCounting) {
 }
 
 TEST(Replication, AcknowledgementsOfAnEarlierLeadership_DoNotCount) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   const Term old_term = cluster.core(1).term();
   cluster.isolate(1);
   cluster.propose(1, "a");
@@ -296,8 +292,7 @@ TEST(Replication, AcknowledgementsOfAnEarlierLeadership_DoNotCount) {
 
 // The same member leads again when an append of its earlier leadership is answered.
 TEST(Replication, ReplyToAStaleAppend_IsNotARejectionInTheCurrentTerm) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   const Term old_term = cluster.core(1).term();
   const LogId old = cluster.propose(1, "a").value();
   cluster.deliver();
@@ -313,8 +308,7 @@ TEST(Replication, ReplyToAStaleAppend_IsNotARejectionInTheCurrentTerm) {
 }
 
 TEST(Replication, LostAppend_IsSentAgain_ThoughNothingElseHappens) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.run(milliseconds(200));
   cluster.propose(1, "a");
   cluster.drop(1, 2);
@@ -326,8 +320,7 @@ TEST(Replication, LostAppend_IsSentAgain_ThoughNothingElseHappens) {
 TEST(Replication, FullWindow_ReopensAfterEverythingInItWasLost) {
   Cluster::Options options;
   options.core.inflight_appends_max = 4;
-  Cluster cluster(options);
-  cluster.elect(1);
+  Cluster cluster = with_new_leader(options);
   cluster.run(milliseconds(200));
   for (int i = 0; i < 20; ++i) cluster.propose(1, std::to_string(i));
   const auto lost = cluster.take(1, 2);
@@ -342,16 +335,14 @@ TEST(Replication, WindowIsBoundedInBytesToo) {
   Cluster::Options options;
   options.core.append_bytes_max = 1000;
   options.core.inflight_bytes_max = 3000;
-  Cluster cluster(options);
-  cluster.elect(1);
+  Cluster cluster = with_new_leader(options);
   cluster.run(milliseconds(200));
   for (int i = 0; i < 20; ++i) cluster.propose(1, std::string(900, 'x'));
   EXPECT_EQ(count_appends(cluster.take(1, 2)), 4u) << "no append starts beyond the limit";
 }
 
 TEST(Replication, UnreachablePeer_IsSentNoAppend_UntilItReplies) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.run(milliseconds(200));
   cluster.isolate(2);
   for (int i = 0; i < 10; ++i) {
@@ -410,8 +401,7 @@ TEST(Replication, Follower_ReportsApplyLag_AndItsEnd) {
 }
 
 TEST(Replication, LaggingFollower_IsSentNoEntries_ButStillCounts) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.run(milliseconds(10));
   const Term term = cluster.core(1).term();
   cluster.isolate(3);
@@ -425,16 +415,14 @@ TEST(Replication, LaggingFollower_IsSentNoEntries_ButStillCounts) {
 }
 
 TEST(Replication, CommitIndex_ReachesFollowersAtOnce) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.propose(1, "a");
   cluster.deliver();
   for (int member : {1, 2, 3}) EXPECT_EQ(cluster.commands(member), Strings{"a"});
 }
 
 TEST(Replication, Heartbeat_IsSkipped_WhenAnAppendWasSent) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.run(milliseconds(500));
   int heartbeats = 0;
   for (int i = 0; i < 40; ++i) {
@@ -455,8 +443,7 @@ TEST(Replication, Heartbeat_IsSkipped_WhenAnAppendWasSent) {
 TEST(Replication, TooManyUncommittedBytes_AreRefused_ButTheNoOpNever) {
   Cluster::Options options;
   options.core.uncommitted_bytes_max = 1000;
-  Cluster cluster(options);
-  cluster.elect(1);
+  Cluster cluster = with_new_leader(options);
   cluster.isolate(1);
   ASSERT_TRUE(cluster.propose(1, std::string(900, 'x')));
   EXPECT_FALSE(cluster.propose(1, std::string(200, 'x')));
@@ -482,8 +469,7 @@ TEST(Replication, Proposal_IsRefusedByNonLeaders) {
 }
 
 TEST(Replication, HeldByAll_IsSentByTheLeader) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.propose(1, "a");
   cluster.run(milliseconds(300));
   const Index last = cluster.core(1).status().last.index;
@@ -498,8 +484,7 @@ TEST(Replication, Entries_AreLoadedFromDisk_WhenNoLongerInMemory) {
   Cluster::Options options;
   options.core.cached_log_bytes_max = 100;
   options.core.append_bytes_max = 200;
-  Cluster cluster(options);
-  cluster.elect(1);
+  Cluster cluster = with_new_leader(options);
   cluster.isolate(3);
   for (int i = 0; i < 30; ++i) {
     cluster.propose(1, "0123456789");

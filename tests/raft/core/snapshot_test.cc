@@ -32,8 +32,7 @@ void propose(Cluster& cluster, int leader, int count) {
 
 // 1 leads, and 3 lacks entries that 1 and 2 have cut from their logs.
 Cluster with_a_laggard(Cluster::Options options, int commands = 10) {
-  Cluster cluster(std::move(options));
-  cluster.elect(1);
+  Cluster cluster = with_new_leader(std::move(options));
   cluster.isolate(3);
   propose(cluster, 1, commands);
   cluster.compact(1);
@@ -65,8 +64,7 @@ TEST(Snapshot, PeerThatNeedsCutEntries_ReceivesTheSnapshot_AndThenTheLog) {
 TEST(Snapshot, JoiningMember_ReceivesTheSnapshot_AndItsConfiguration) {
   Cluster::Options with_joining = options();
   with_joining.joining = 1;
-  Cluster cluster(with_joining);
-  cluster.elect(1);
+  Cluster cluster = with_new_leader(with_joining);
   propose(cluster, 1, 5);
   ASSERT_TRUE(cluster.change(1, voters({1, 2, 3}, {4})));
   cluster.drop(1, 4);
@@ -140,8 +138,7 @@ TEST(Snapshot, Unavailable_IsRetriedAfterAnElectionTimeout) {
 }
 
 TEST(Snapshot, OlderThanTheCommitIndex_IsAcknowledged_ButNotInstalled) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   propose(cluster, 1, 5);
   const CoreStatus before = cluster.core(2).status();
   cluster.receive(2, cluster.message(1, 2, cluster.core(1).term(),
@@ -158,8 +155,7 @@ TEST(Snapshot, OlderThanTheCommitIndex_IsAcknowledged_ButNotInstalled) {
 }
 
 TEST(Snapshot, ObsoleteOnArrival_IsNotInstalled) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   propose(cluster, 1, 5);
   const LogId old{cluster.core(2).term(), Index(3)};
   cluster.step(2, SnapshotReceived{old, cluster.configuration(2)});
@@ -168,8 +164,7 @@ TEST(Snapshot, ObsoleteOnArrival_IsNotInstalled) {
 }
 
 TEST(Snapshot, ObsoleteAfterVerification_IsNotAcknowledgedByALeaderToItself) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   propose(cluster, 1, 5);
   const LogId old{cluster.core(1).term(), Index(3)};
   cluster.step(1, SnapshotReceived{old, cluster.configuration(1)});
@@ -178,8 +173,7 @@ TEST(Snapshot, ObsoleteAfterVerification_IsNotAcknowledgedByALeaderToItself) {
 }
 
 TEST(Snapshot, ChunkOfAStaleTerm_IsAnsweredWithTheCurrentTerm) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.elect(2);
   cluster.receive(
       3, cluster.message(1, 3, Term(1), SnapshotChunk{.last = {Term(1), Index(9)}, .size = 1}));
@@ -272,8 +266,7 @@ TEST(Snapshot, NothingIsApplied_WhileItIsInstalled) {
 Cluster with_an_install_in_progress(Cluster::Options manual, bool entries) {
   manual.fast_installs = false;
   manual.core.cached_log_bytes_max = 1000000;
-  Cluster cluster(std::move(manual));
-  cluster.elect(1);
+  Cluster cluster = with_new_leader(std::move(manual));
   cluster.isolate(3);
   propose(cluster, 1, 5);
   cluster.flush(1);
@@ -387,9 +380,7 @@ TEST(Snapshot, ConflictingLog_IsDiscarded_WithItsConfiguration) {
 }
 
 TEST(Snapshot, ItsConfiguration_TakesEffect) {
-  Cluster cluster(options());
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader(options());
   cluster.isolate(3);
   ASSERT_TRUE(cluster.change(1, voters({1, 2}, {3})));
   cluster.deliver();
@@ -402,9 +393,7 @@ TEST(Snapshot, ItsConfiguration_TakesEffect) {
 }
 
 TEST(Snapshot, WithoutTheMember_NotifiesItOfItsRemoval) {
-  Cluster cluster(options());
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader(options());
   cluster.isolate(3);
   ASSERT_TRUE(cluster.change(1, voters({1, 2})));
   cluster.deliver();
@@ -434,8 +423,7 @@ TEST(Snapshot, CrashBetweenInstallAndLogReset_LosesNothing) {
   Cluster::Options slow = options();
   slow.fast_disk = false;
   slow.fast_installs = false;
-  Cluster cluster(slow);
-  cluster.elect(1);
+  Cluster cluster = with_new_leader(slow);
   const auto settle = [&](std::vector<int> members) {
     for (int i = 0; i < 4; ++i) {
       for (const int member : members) cluster.persist(member);

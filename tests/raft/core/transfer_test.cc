@@ -13,9 +13,7 @@ bool has_timeout_now(const std::vector<Message>& messages) {
 }
 
 TEST(LeadershipTransfer, TargetTakesOver_InOneRoundOfMessages) {
-  Cluster cluster({});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader();
   const Instant before = cluster.now();
   EXPECT_EQ(cluster.transfer(1, 2), cluster.core(1).status().last);
   cluster.deliver();
@@ -26,9 +24,7 @@ TEST(LeadershipTransfer, TargetTakesOver_InOneRoundOfMessages) {
 }
 
 TEST(LeadershipTransfer, TargetThatIsBehind_IsBroughtUpToDateFirst) {
-  Cluster cluster({});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader();
   cluster.propose(1, "a");
   cluster.drop(1, 2);
   cluster.transfer(1, 2);
@@ -39,9 +35,7 @@ TEST(LeadershipTransfer, TargetThatIsBehind_IsBroughtUpToDateFirst) {
 }
 
 TEST(LeadershipTransfer, Proposals_AreRefused_AndNothingIsAppended) {
-  Cluster cluster({});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader();
   cluster.transfer(1, 2);
   const LogId last = cluster.core(1).status().last;
   EXPECT_FALSE(cluster.propose(1, "a"));
@@ -54,9 +48,7 @@ TEST(LeadershipTransfer, Proposals_AreRefused_AndNothingIsAppended) {
 }
 
 TEST(LeadershipTransfer, IsAborted_AfterAnElectionTimeout) {
-  Cluster cluster({});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader();
   const Term term = cluster.core(1).term();
   cluster.propose(1, "a");
   cluster.cut(1, 2);
@@ -73,9 +65,7 @@ TEST(LeadershipTransfer, IsAborted_AfterAnElectionTimeout) {
 }
 
 TEST(LeadershipTransfer, LostTimeoutNow_IsRepeated) {
-  Cluster cluster({});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader();
   cluster.transfer(1, 2);
   ASSERT_TRUE(has_timeout_now(cluster.take(1, 2)));
   cluster.run(milliseconds(100));
@@ -83,9 +73,7 @@ TEST(LeadershipTransfer, LostTimeoutNow_IsRepeated) {
 }
 
 TEST(LeadershipTransfer, IsAbortedAtOnce_WhenTheTargetsConnectionCloses) {
-  Cluster cluster({});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader();
   cluster.crash(2);
   cluster.transfer(1, 2);
   cluster.step(1, PeerClosed{Cluster::id(2)});
@@ -94,9 +82,7 @@ TEST(LeadershipTransfer, IsAbortedAtOnce_WhenTheTargetsConnectionCloses) {
 }
 
 TEST(LeadershipTransfer, WithoutATarget_PicksTheMostUpToDateVoter) {
-  Cluster cluster({});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader();
   cluster.cut(1, 2);
   cluster.propose(1, "a");
   cluster.deliver();
@@ -105,9 +91,7 @@ TEST(LeadershipTransfer, WithoutATarget_PicksTheMostUpToDateVoter) {
 }
 
 TEST(LeadershipTransfer, BadTargets_AreRefused) {
-  Cluster cluster({.members = 3, .learners = 1});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader({.members = 3, .learners = 1});
   for (const int bad : {1, 4, 9}) {
     EXPECT_FALSE(cluster.transfer(1, bad)) << bad;
     EXPECT_EQ(cluster.refusal(1), Refusal::kBadTarget) << bad;
@@ -139,17 +123,14 @@ TEST(LeadershipTransfer, BeforeTheFirstCommitOfTheTerm_IsRefused) {
 }
 
 TEST(LeadershipTransfer, Campaign_OverridesStickiness) {
-  Cluster cluster({.members = 5});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader({.members = 5});
   cluster.transfer(1, 5);
   cluster.deliver();
   EXPECT_EQ(cluster.leader(), 5);
 }
 
 TEST(LeadershipTransfer, InAJointConfiguration_TheTargetFinishesTheChange) {
-  Cluster cluster({.members = 3, .learners = 1});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.members = 3, .learners = 1});
   cluster.run(milliseconds(300));
   ASSERT_TRUE(cluster.change(1, voters({2, 3, 4})));
   ASSERT_TRUE(cluster.transfer(1, 4)) << "a voter of the new half";
@@ -160,8 +141,7 @@ TEST(LeadershipTransfer, InAJointConfiguration_TheTargetFinishesTheChange) {
 }
 
 TEST(LeadershipTransfer, Leader_FinishesAJointChange_WhenTheTransferFails) {
-  Cluster cluster({.members = 3, .learners = 1});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader({.members = 3, .learners = 1});
   cluster.run(milliseconds(300));
   ASSERT_TRUE(cluster.change(1, voters({1, 2, 3, 4})));
   ASSERT_TRUE(cluster.transfer(1, 4));
@@ -175,9 +155,7 @@ TEST(LeadershipTransfer, Leader_FinishesAJointChange_WhenTheTransferFails) {
 }
 
 TEST(LeadershipTransfer, RemovedLeader_StepsDown_WhenTheTransferFails) {
-  Cluster cluster({});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader();
   ASSERT_TRUE(cluster.change(1, voters({2, 3})));
   for (const int member : {2, 3}) cluster.deliver(1, member), cluster.deliver(member, 1);
   ASSERT_FALSE(cluster.configuration(1).is_joint());
@@ -204,9 +182,7 @@ TEST(LeadershipTransfer, RemovedLeader_StepsDown_WhenTheTransferFails) {
 }
 
 TEST(LeadershipTransfer, TwentyInARow_LoseNothing) {
-  Cluster cluster({});
-  cluster.elect(1);
-  cluster.run(milliseconds(100));
+  Cluster cluster = with_settled_leader();
   for (int i = 0; i < 20; ++i) {
     const int from = cluster.leader().value();
     ASSERT_TRUE(cluster.propose(from, std::to_string(i)));

@@ -50,23 +50,20 @@ TEST(Validation, AppendThatConflictsWithCommittedEntries_TruncatesNothing) {
 }
 
 TEST(Validation, SecondLeaderOfATerm_IsRefused) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.receive(1, cluster.message(2, 1, cluster.core(1).term(), Heartbeat{}));
   EXPECT_EQ(refused(cluster, 1), MessageRefused::Reason::kMalformed);
   EXPECT_EQ(cluster.core(1).role(), RoleName::kLeader);
 }
 
 TEST(Validation, AcknowledgementOfARoundThatWasNeverStarted_IsRefused) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.receive(1, cluster.message(2, 1, cluster.core(1).term(), HeartbeatReply{Round(1000)}));
   EXPECT_EQ(refused(cluster, 1), MessageRefused::Reason::kMalformed);
 }
 
 TEST(Validation, AcknowledgementBeyondTheLog_IsRefused) {
-  Cluster cluster({});
-  cluster.elect(1);
+  Cluster cluster = with_new_leader();
   cluster.receive(1, cluster.message(2, 1, cluster.core(1).term(),
                                      AppendReply{.accepted = true, .match = Index(1000)}));
   EXPECT_EQ(refused(cluster, 1), MessageRefused::Reason::kMalformed);

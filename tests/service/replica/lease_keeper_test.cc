@@ -50,10 +50,14 @@ class LeaseKeeperTest : public testing::Test {
   LeaseMember member;
 };
 
+class LeadingKeeper : public LeaseKeeperTest {
+ protected:
+  LeadingKeeper() { lead(); }
+};
+
 // --- Expiry --------------------------------------------------------------------------------------
 
-TEST_F(LeaseKeeperTest, Lease_ExpiresOneTtlAfterTheGrant_AndNotBefore) {
-  lead();
+TEST_F(LeadingKeeper, Lease_ExpiresOneTtlAfterTheGrant_AndNotBefore) {
   grant(1, milliseconds(1000));
   time.advance(milliseconds(999));
   EXPECT_TRUE(member.leases.has(1));
@@ -61,8 +65,7 @@ TEST_F(LeaseKeeperTest, Lease_ExpiresOneTtlAfterTheGrant_AndNotBefore) {
   EXPECT_FALSE(member.leases.has(1));
 }
 
-TEST_F(LeaseKeeperTest, Renewal_ExtendsByAFullTtl_FromWhenItWasApplied) {
-  lead();
+TEST_F(LeadingKeeper, Renewal_ExtendsByAFullTtl_FromWhenItWasApplied) {
   grant(1, milliseconds(1000));
   time.advance(milliseconds(900));
   renewed(1);
@@ -87,8 +90,7 @@ TEST_F(LeaseKeeperTest, Leader_ProposesNothing_BeforeItsLeadershipIsConfirmed) {
   expect_end_after(milliseconds(100));
 }
 
-TEST_F(LeaseKeeperTest, RestartedLeader_ContinuesTheTtl) {
-  lead();
+TEST_F(LeadingKeeper, RestartedLeader_ContinuesTheTtl) {
   grant(1, seconds(8));
   time.advance(seconds(5));
   member.restart();
@@ -98,8 +100,7 @@ TEST_F(LeaseKeeperTest, RestartedLeader_ContinuesTheTtl) {
   expect_end_after(remaining(1));
 }
 
-TEST_F(LeaseKeeperTest, AbandonedLease_Ends_ThoughEveryLeadershipIsShort) {
-  lead();
+TEST_F(LeadingKeeper, AbandonedLease_Ends_ThoughEveryLeadershipIsShort) {
   grant(1, seconds(300));
   for (int i = 0; i < 200; ++i) {
     member.restart();
@@ -109,8 +110,7 @@ TEST_F(LeaseKeeperTest, AbandonedLease_Ends_ThoughEveryLeadershipIsShort) {
   EXPECT_FALSE(member.leases.has(1));
 }
 
-TEST_F(LeaseKeeperTest, LeaseWithoutARecordedTime_CountsFromTheStartOfLeaseTime) {
-  lead();
+TEST_F(LeadingKeeper, LeaseWithoutARecordedTime_CountsFromTheStartOfLeaseTime) {
   grant(1, seconds(30));
   time.advance(seconds(25));
   member.leases.start_ttls_again();
@@ -119,8 +119,7 @@ TEST_F(LeaseKeeperTest, LeaseWithoutARecordedTime_CountsFromTheStartOfLeaseTime)
   expect_end_after(seconds(30));
 }
 
-TEST_F(LeaseKeeperTest, IdleLeader_RecordsTheClockRarely_AndOnlyForLeases) {
-  lead();
+TEST_F(LeadingKeeper, IdleLeader_RecordsTheClockRarely_AndOnlyForLeases) {
   time.advance(seconds(60));
   EXPECT_EQ(member.clock_commands, 0u);
   grant(1, std::chrono::hours(1));
@@ -128,8 +127,7 @@ TEST_F(LeaseKeeperTest, IdleLeader_RecordsTheClockRarely_AndOnlyForLeases) {
   EXPECT_EQ(member.clock_commands, 6u);
 }
 
-TEST_F(LeaseKeeperTest, LeaderWithoutAQuorum_ProposesNoExpiry) {
-  lead();
+TEST_F(LeadingKeeper, LeaderWithoutAQuorum_ProposesNoExpiry) {
   grant(1, milliseconds(100));
   member.commit_at_once = member.record_clock_at_once = false;
   time.advance(seconds(1));
@@ -137,8 +135,7 @@ TEST_F(LeaseKeeperTest, LeaderWithoutAQuorum_ProposesNoExpiry) {
   EXPECT_TRUE(CommandReader(member.proposals.front().command).get().isCompact());
 }
 
-TEST_F(LeaseKeeperTest, RenewalEarlierInTheLog_OverridesAProposedExpiry) {
-  lead();
+TEST_F(LeadingKeeper, RenewalEarlierInTheLog_OverridesAProposedExpiry) {
   member.commit_at_once = false;
   grant(1, milliseconds(1000));
   time.advance(milliseconds(1050));
@@ -154,8 +151,7 @@ TEST_F(LeaseKeeperTest, RenewalEarlierInTheLog_OverridesAProposedExpiry) {
   EXPECT_FALSE(member.leases.has(1));
 }
 
-TEST_F(LeaseKeeperTest, Expiry_IsProposedOnce_WhileItIsPending) {
-  lead();
+TEST_F(LeadingKeeper, Expiry_IsProposedOnce_WhileItIsPending) {
   member.commit_at_once = false;
   grant(1, milliseconds(100));
   grant(2, seconds(5));
@@ -167,8 +163,7 @@ TEST_F(LeaseKeeperTest, Expiry_IsProposedOnce_WhileItIsPending) {
       << "waiting for a commit is not a stall";
 }
 
-TEST_F(LeaseKeeperTest, RefusedExpiry_IsProposedAgain) {
-  lead();
+TEST_F(LeadingKeeper, RefusedExpiry_IsProposedAgain) {
   member.commit_at_once = false;
   grant(1, milliseconds(100));
   time.advance(milliseconds(200));
@@ -180,8 +175,7 @@ TEST_F(LeaseKeeperTest, RefusedExpiry_IsProposedAgain) {
   EXPECT_FALSE(member.leases.has(1));
 }
 
-TEST_F(LeaseKeeperTest, RevokedLease_IsForgotten_AndItsIdCanBeReused) {
-  lead();
+TEST_F(LeadingKeeper, RevokedLease_IsForgotten_AndItsIdCanBeReused) {
   grant(1, milliseconds(1000));
   time.advance(milliseconds(900));
   member.keeper->on_lease_ended(LeaseId(1));
@@ -205,8 +199,7 @@ TEST(LeaseDeadlines, ShortLivedLeases_DoNotLeakMemory) {
   EXPECT_EQ(deadlines.take_due(Instant(seconds(9000)), Instant()), std::nullopt);
 }
 
-TEST_F(LeaseKeeperTest, MassExpiry_ComesInBoundedBatches_OneAtATime) {
-  lead();
+TEST_F(LeadingKeeper, MassExpiry_ComesInBoundedBatches_OneAtATime) {
   for (std::uint64_t i = 1; i <= 1000; ++i) grant(i, milliseconds(500));
   grant(2000, milliseconds(500), 10'000);
   member.commit_at_once = false;
@@ -225,8 +218,7 @@ TEST_F(LeaseKeeperTest, MassExpiry_ComesInBoundedBatches_OneAtATime) {
   EXPECT_EQ(ended, 1001u);
 }
 
-TEST_F(LeaseKeeperTest, AttachedKeys_CountInABatch) {
-  lead();
+TEST_F(LeadingKeeper, AttachedKeys_CountInABatch) {
   for (std::uint64_t i = 1; i <= 10; ++i) grant(i, milliseconds(500), 100);
   member.commit_at_once = false;
   time.advance(milliseconds(600));
@@ -237,8 +229,7 @@ TEST_F(LeaseKeeperTest, AttachedKeys_CountInABatch) {
 
 // --- Outages -------------------------------------------------------------------------------------
 
-TEST_F(LeaseKeeperTest, ShortGapWithoutALeader_DoesNotCount_AndAddsNothing) {
-  lead();
+TEST_F(LeadingKeeper, ShortGapWithoutALeader_DoesNotCount_AndAddsNothing) {
   grant(1, seconds(5));
   time.advance(seconds(2));
   renewed(2);  // records the clock
@@ -246,8 +237,7 @@ TEST_F(LeaseKeeperTest, ShortGapWithoutALeader_DoesNotCount_AndAddsNothing) {
   expect_end_after(seconds(3));
 }
 
-TEST_F(LeaseKeeperTest, Outage_LeavesEveryLeaseItsTtl_OrTenSeconds) {
-  lead();
+TEST_F(LeadingKeeper, Outage_LeavesEveryLeaseItsTtl_OrTenSeconds) {
   grant(2, seconds(60));
   grant(3, seconds(15));
   time.advance(seconds(10));
@@ -262,8 +252,7 @@ TEST_F(LeaseKeeperTest, Outage_LeavesEveryLeaseItsTtl_OrTenSeconds) {
   expect_end_after(milliseconds(4950));
 }
 
-TEST_F(LeaseKeeperTest, RepeatedOutages_ExtendALeaseByTwoGracePeriods_UntilItIsRenewed) {
-  lead();
+TEST_F(LeadingKeeper, RepeatedOutages_ExtendALeaseByTwoGracePeriods_UntilItIsRenewed) {
   grant(1, seconds(5));
   grant(2, seconds(5));
   for (int i = 0; i < 4; ++i) {
@@ -296,8 +285,7 @@ TEST(ClusterClock, StandsStill_WhileNothingCommits) {
 
 // --- Stalls --------------------------------------------------------------------------------------
 
-TEST_F(LeaseKeeperTest, StoppedProcess_ExpiresNothing_WhenItResumes) {
-  lead();
+TEST_F(LeadingKeeper, StoppedProcess_ExpiresNothing_WhenItResumes) {
   grant(1, milliseconds(1000));
   time.advance(milliseconds(300));
   time.stall(seconds(60));
@@ -309,8 +297,7 @@ TEST_F(LeaseKeeperTest, StoppedProcess_ExpiresNothing_WhenItResumes) {
   EXPECT_TRUE(member.leases.has(1));
 }
 
-TEST_F(LeaseKeeperTest, NearlyExpiredLease_SurvivesALongStall_ForTheGracePeriod) {
-  lead();
+TEST_F(LeadingKeeper, NearlyExpiredLease_SurvivesALongStall_ForTheGracePeriod) {
   grant(1, milliseconds(1000));
   time.advance(milliseconds(999));
   time.stall(seconds(5));
@@ -318,8 +305,7 @@ TEST_F(LeaseKeeperTest, NearlyExpiredLease_SurvivesALongStall_ForTheGracePeriod)
   expect_end_after(remaining(1));
 }
 
-TEST_F(LeaseKeeperTest, StalledTime_DoesNotCount_AndTheRestDoes) {
-  lead();
+TEST_F(LeadingKeeper, StalledTime_DoesNotCount_AndTheRestDoes) {
   grant(1, milliseconds(1000));
   time.advance(milliseconds(400));
   time.stall(seconds(1));
@@ -330,8 +316,7 @@ TEST_F(LeaseKeeperTest, StalledTime_DoesNotCount_AndTheRestDoes) {
   EXPECT_FALSE(member.leases.has(1));
 }
 
-TEST_F(LeaseKeeperTest, PermanentlyStarvedProcess_StillExpiresLeases) {
-  lead();
+TEST_F(LeadingKeeper, PermanentlyStarvedProcess_StillExpiresLeases) {
   grant(1, milliseconds(1000));
   for (int i = 0; i < 6; ++i) time.stall(milliseconds(200));
   EXPECT_TRUE(member.leases.has(1));
@@ -341,8 +326,7 @@ TEST_F(LeaseKeeperTest, PermanentlyStarvedProcess_StillExpiresLeases) {
 
 // --- Renewals ------------------------------------------------------------------------------------
 
-TEST_F(LeaseKeeperTest, Renewals_AreBatched_ForATenthOfTheSmallestTtl) {
-  lead();
+TEST_F(LeadingKeeper, Renewals_AreBatched_ForATenthOfTheSmallestTtl) {
   member.commit_at_once = false;
   grant(1, milliseconds(10'000));
   grant(2, milliseconds(500));
@@ -366,8 +350,7 @@ TEST_F(LeaseKeeperTest, Renewals_AreBatched_ForATenthOfTheSmallestTtl) {
       << "one command for both calls";
 }
 
-TEST_F(LeaseKeeperTest, Renewals_WaitForAHundredMillisecondsAtMost) {
-  lead();
+TEST_F(LeadingKeeper, Renewals_WaitForAHundredMillisecondsAtMost) {
   grant(1, seconds(60));
   RenewCall call(member, {1});
   time.advance(milliseconds(99));
@@ -397,8 +380,7 @@ TEST_F(LeaseKeeperTest, UrgentRenewal_GoesAtOnce_AndOthersGatherWhileItIsInFligh
   EXPECT_TRUE(member.proposals.empty());
 }
 
-TEST_F(LeaseKeeperTest, UrgentRenewal_WaitsNoLongerThanOthers_WhenAnEntryIsStuck) {
-  lead();
+TEST_F(LeadingKeeper, UrgentRenewal_WaitsNoLongerThanOthers_WhenAnEntryIsStuck) {
   member.commit_at_once = false;
   grant(1, seconds(60));
   RenewCall stuck(member, {1}, LeaseKeeper::Pace::kUrgent);
@@ -407,8 +389,7 @@ TEST_F(LeaseKeeperTest, UrgentRenewal_WaitsNoLongerThanOthers_WhenAnEntryIsStuck
   EXPECT_EQ(member.proposals.size(), 2u);
 }
 
-TEST_F(LeaseKeeperTest, ManySessions_CostTenEntriesASecond_AndOneForAnUrgentRenewal) {
-  lead();
+TEST_F(LeadingKeeper, ManySessions_CostTenEntriesASecond_AndOneForAnUrgentRenewal) {
   std::deque<RenewCall> calls;
   for (std::uint64_t i = 1; i <= 1000; ++i) {
     grant(i, seconds(60));
@@ -421,8 +402,7 @@ TEST_F(LeaseKeeperTest, ManySessions_CostTenEntriesASecond_AndOneForAnUrgentRene
   EXPECT_EQ(member.committed.size(), 11u);
 }
 
-TEST_F(LeaseKeeperTest, UnknownLease_GetsItsOwnError_WhichTheLogDecides) {
-  lead();
+TEST_F(LeadingKeeper, UnknownLease_GetsItsOwnError_WhichTheLogDecides) {
   grant(1, milliseconds(1000));
   RenewCall call(member, {7, 1});
   time.advance(milliseconds(100));
@@ -432,8 +412,7 @@ TEST_F(LeaseKeeperTest, UnknownLease_GetsItsOwnError_WhichTheLogDecides) {
   EXPECT_TRUE((**call.answer)[1].ok());
 }
 
-TEST_F(LeaseKeeperTest, RefusedRenewals_FailAsTheCommitDid) {
-  lead();
+TEST_F(LeadingKeeper, RefusedRenewals_FailAsTheCommitDid) {
   member.commit_at_once = false;
   grant(1, milliseconds(1000));
   RenewCall a(member, {1});
@@ -445,8 +424,7 @@ TEST_F(LeaseKeeperTest, RefusedRenewals_FailAsTheCommitDid) {
   EXPECT_EQ(b.answer->error().code, ErrorCode::kNotLeader);
 }
 
-TEST_F(LeaseKeeperTest, Lease_DoesNotExpire_WhileItsRenewalIsInFlight) {
-  lead();
+TEST_F(LeadingKeeper, Lease_DoesNotExpire_WhileItsRenewalIsInFlight) {
   member.commit_at_once = false;
   grant(1, milliseconds(1000));
   time.advance(milliseconds(990));
@@ -460,8 +438,7 @@ TEST_F(LeaseKeeperTest, Lease_DoesNotExpire_WhileItsRenewalIsInFlight) {
   EXPECT_FALSE(member.leases.has(1));
 }
 
-TEST_F(LeaseKeeperTest, TooManyRenewalsForOneCommand_AreSplit) {
-  lead();
+TEST_F(LeadingKeeper, TooManyRenewalsForOneCommand_AreSplit) {
   std::vector<std::uint64_t> ids;
   for (std::uint64_t i = 1; i <= kRenewalsMax; ++i) ids.push_back(i);
   RenewCall a(member, ids);
@@ -486,8 +463,7 @@ TEST_F(LeaseKeeperTest, Remaining_IsTheTimeUntilExpiry_OnTheLeader) {
   EXPECT_EQ(member.keeper->remaining(LeaseId(2)), std::nullopt);
 }
 
-TEST_F(LeaseKeeperTest, ShutDown_FailsPendingRenewals_AndProposesNothing) {
-  lead();
+TEST_F(LeadingKeeper, ShutDown_FailsPendingRenewals_AndProposesNothing) {
   grant(1, milliseconds(1000));
   RenewCall waiting(member, {1});
   member.keeper->shut_down();
@@ -500,8 +476,7 @@ TEST_F(LeaseKeeperTest, ShutDown_FailsPendingRenewals_AndProposesNothing) {
 
 // --- After installing a snapshot -----------------------------------------------------------------
 
-TEST_F(LeaseKeeperTest, Reloaded_CountsFromTheRenewalsInTheSnapshot) {
-  lead();
+TEST_F(LeadingKeeper, Reloaded_CountsFromTheRenewalsInTheSnapshot) {
   grant(1, seconds(30));
   time.advance(seconds(20));
   member.step_down();

@@ -9,23 +9,25 @@ namespace {
 using namespace commands;  // NOLINT: the command builders of these tests
 using Lines = std::vector<std::string>;
 
-TEST(Keys, Put_TakesTheNextRevision_AndCountsVersions) {
+class KeysTest : public ::testing::Test {
+ protected:
   Machine m;
+};
+
+TEST_F(KeysTest, Put_TakesTheNextRevision_AndCountsVersions) {
   EXPECT_EQ(m.write(put("a", "1")).revision, Revision(1));
   EXPECT_EQ(m.write(put("a", "1")).revision, Revision(2)) << "an equal value is a change too";
   EXPECT_EQ(m.observer().take(), (Lines{"1: put a=1 v1 c1 prev0", "2: put a=1 v2 c1 prev1"}));
   EXPECT_EQ(m.get("a"), "a=1");
 }
 
-TEST(Keys, RecreatedKey_StartsAtVersionOne) {
-  Machine m;
+TEST_F(KeysTest, RecreatedKey_StartsAtVersionOne) {
   m.write_all({put("a", "1"), put("a", "2"), erase(single("a")), put("a", "3")});
   EXPECT_EQ(m.observer().take(), (Lines{"1: put a=1 v1 c1 prev0", "2: put a=2 v2 c1 prev1",
                                         "3: delete a prev2", "4: put a=3 v1 c4 prev0"}));
 }
 
-TEST(Keys, DeleteOfNothing_TakesNoRevision) {
-  Machine m;
+TEST_F(KeysTest, DeleteOfNothing_TakesNoRevision) {
   m.write(put("b", "1"));
   const WriteResult result = m.write(erase(single("a")));
   EXPECT_EQ(result.revision, Revision(1));
@@ -33,8 +35,7 @@ TEST(Keys, DeleteOfNothing_TakesNoRevision) {
   EXPECT_EQ(m.state().revision(), Revision(1));
 }
 
-TEST(Keys, OldRevisions_ReadAsTheyWere) {
-  Machine m;
+TEST_F(KeysTest, OldRevisions_ReadAsTheyWere) {
   m.write_all({put("a", "1"), put("b", "1"), put("a", "2"), erase(prefix("")), put("b", "3")});
   EXPECT_EQ(m.read(with_prefix(""), Revision(1)), "a=1");
   EXPECT_EQ(m.read(with_prefix(""), Revision(2)), "a=1 b=1");
@@ -45,8 +46,7 @@ TEST(Keys, OldRevisions_ReadAsTheyWere) {
   EXPECT_EQ(m.read(with_prefix(""), Revision(6)), "futureRevision");
 }
 
-TEST(Keys, InvalidPuts_FailWithSpecificErrors) {
-  Machine m;
+TEST_F(KeysTest, InvalidPuts_FailWithSpecificErrors) {
   const auto results = m.write_all(
       {put("", "1"), put("a", "1", {.lease = 9}), put("_coord/a", "1"), put("_coord", "fine"),
        erase(single("")), erase(half_open("b", "a")), erase(half_open("a", "a")),
@@ -66,8 +66,7 @@ TEST(Keys, InvalidPuts_FailWithSpecificErrors) {
   EXPECT_EQ(m.state().revision(), Revision(1));
 }
 
-TEST(Keys, DeleteOfEverything_SkipsReservedKeys) {
-  Machine m;
+TEST_F(KeysTest, DeleteOfEverything_SkipsReservedKeys) {
   m.write_all({grant(1), acquire(lock("l"), 1), put("a", "1"), put("z", "2")});
   const auto result = m.write(erase(prefix(""), true));
   EXPECT_EQ(expect<DeleteResult>(result).deleted, 2u);
@@ -75,16 +74,14 @@ TEST(Keys, DeleteOfEverything_SkipsReservedKeys) {
   EXPECT_EQ(m.read(with_prefix("")), "_coord/lock/l=1 1\n");
 }
 
-TEST(Keys, Delete_Fails_WhenPreviousValuesExceedTheReplyLimit) {
-  Machine m;
+TEST_F(KeysTest, Delete_Fails_WhenPreviousValuesExceedTheReplyLimit) {
   for (const char* name : {"a", "b", "c"}) m.write(put(name, std::string(1 << 20, 'x')));
   EXPECT_EQ(error_of(m.write(erase(prefix(""), true))), ErrorCode::kRequestTooLarge);
   EXPECT_EQ(m.state().revision(), Revision(3));
   EXPECT_EQ(expect<DeleteResult>(m.write(erase(prefix("")))).deleted, 3u);
 }
 
-TEST(Keys, OnePreviousValue_IsReturnedAtAnySize) {
-  Machine m;
+TEST_F(KeysTest, OnePreviousValue_IsReturnedAtAnySize) {
   const std::string large(limits::kConfigurableRequestBytesMax, 'x');
   m.write(put("a", large));
   m.write(put("b", "1"));
@@ -123,8 +120,9 @@ std::string keys_of(const RangeResult& result) {
   return text;
 }
 
-TEST(Range, Pages_AreConsistent_DespiteWritesBetweenThem) {
-  Machine m;
+using RangeTest = KeysTest;
+
+TEST_F(RangeTest, Pages_AreConsistent_DespiteWritesBetweenThem) {
   m.write_all({put("a", "1"), put("b", "1"), put("c", "1"), put("d", "1"), put("e", "1")});
   const RangeResult first = page(m, {.range = with_prefix(""), .limit = 2});
   EXPECT_EQ(keys_of(first), "ab");
@@ -143,8 +141,7 @@ TEST(Range, Pages_AreConsistent_DespiteWritesBetweenThem) {
   EXPECT_EQ(third.count, 5u);
 }
 
-TEST(Range, ExactlyFullLastPage_ReportsNoMore) {
-  Machine m;
+TEST_F(RangeTest, ExactlyFullLastPage_ReportsNoMore) {
   m.write_all({put("a", "1"), put("b", "1"), put("c", "1"), erase(single("c"))});
   const RangeResult result = page(m, {.range = with_prefix(""), .limit = 2});
   EXPECT_EQ(keys_of(result), "ab");
@@ -152,8 +149,7 @@ TEST(Range, ExactlyFullLastPage_ReportsNoMore) {
   EXPECT_EQ(result.count, 2u);
 }
 
-TEST(Range, BytesAndScanBounds_EndAPage) {
-  Machine m;
+TEST_F(RangeTest, BytesAndScanBounds_EndAPage) {
   m.write_all({put("a", "1234"), put("b", "1234"), put("c", "1234")});
   EXPECT_EQ(keys_of(page(m, {.range = with_prefix(""), .bytes_max = 10})), "ab");
   EXPECT_EQ(keys_of(page(m, {.range = with_prefix(""), .bytes_max = 1})), "a");
@@ -166,8 +162,7 @@ TEST(Range, BytesAndScanBounds_EndAPage) {
   EXPECT_FALSE(page(m, {.range = with_prefix(""), .cursor = scanned.cursor, .scan_max = 2}).more);
 }
 
-TEST(Range, CountOnly_CountsAcrossScanBounds) {
-  Machine m;
+TEST_F(RangeTest, CountOnly_CountsAcrossScanBounds) {
   m.write_all({put("a", "1"), put("b", "1"), put("c", "1")});
   RangeQuery query{.range = with_prefix(""), .limit = 1, .count_only = true};
   EXPECT_EQ(page(m, query).count, 3u);
@@ -178,8 +173,7 @@ TEST(Range, CountOnly_CountsAcrossScanBounds) {
   EXPECT_EQ(page(m, query).count, 3u);
 }
 
-TEST(Range, EveryKind_ContainsItsKeys) {
-  Machine m;
+TEST_F(RangeTest, EveryKind_ContainsItsKeys) {
   m.write_all({put("a", "1"), put("ab", "1"), put("b", "1"), put(std::string("\xff", 1), "1")});
   EXPECT_EQ(m.read({.begin = "a"}), "a=1");
   EXPECT_EQ(m.read({.kind = KeyRange::Kind::kHalfOpen, .begin = "a", .end = "b"}), "a=1 ab=1");
@@ -190,8 +184,7 @@ TEST(Range, EveryKind_ContainsItsKeys) {
   EXPECT_EQ(m.read({.begin = ""}), "emptyKey");
 }
 
-TEST(Range, ForeignCursors_AreRefused) {
-  Machine m;
+TEST_F(RangeTest, ForeignCursors_AreRefused) {
   m.write_all({put("a", "1"), put("b", "1"), put("c", "1")});
   const std::string cursor = page(m, {.range = with_prefix(""), .limit = 1}).cursor;
   const auto code = [&](const RangeQuery& query) {

@@ -10,8 +10,12 @@ namespace {
 using namespace commands;  // NOLINT: the command builders of these tests
 using Lines = std::vector<std::string>;
 
-TEST(Lease, Grant_UsesTheGivenIdOrChoosesOne) {
+class LeaseTest : public ::testing::Test {
+ protected:
   Machine m;
+};
+
+TEST_F(LeaseTest, Grant_UsesTheGivenIdOrChoosesOne) {
   m.set_now(1234);
   const auto results = m.write_all(
       {grant(2, {.ttl_ms = 500, .session = true, .name = "n", .host = "h", .pid = 3}), grant(0),
@@ -35,8 +39,7 @@ TEST(Lease, Grant_UsesTheGivenIdOrChoosesOne) {
             (Lines{"lease 2 granted 500", "lease 1 granted 1000", "lease 3 granted 1000"}));
 }
 
-TEST(Lease, ClockOfTheRenewal_IsStored_FromLevelFourOn) {
-  Machine m;
+TEST_F(LeaseTest, ClockOfTheRenewal_IsStored_FromLevelFourOn) {
   const auto renewed_clock = [&] { return m.state().lease(LeaseId(1))->renewed_clock_ms; };
   m.apply(raise_level(kExtendedLevel));
   m.set_clock(100);
@@ -55,8 +58,7 @@ TEST(Lease, ClockOfTheRenewal_IsStored_FromLevelFourOn) {
   EXPECT_EQ(renewed_clock(), 300u);
 }
 
-TEST(Lease, Outage_IsAStepBetweenTheWallClockAndTheClusterClock) {
-  Machine m;
+TEST_F(LeaseTest, Outage_IsAStepBetweenTheWallClockAndTheClusterClock) {
   m.apply(raise_level(kLeaseTimeLevel));
   const auto resumed_after = [&](LeaseTime::Reading now) {
     m.set_now(now.wall_ms);
@@ -72,8 +74,7 @@ TEST(Lease, Outage_IsAStepBetweenTheWallClockAndTheClusterClock) {
   EXPECT_EQ(resumed_after({.wall_ms = 1000, .clock_ms = 12'000}), 12'000u) << "a clock set back";
 }
 
-TEST(Lease, Outage_Counts_IfTheLeaderKeptProposing) {
-  Machine m;
+TEST_F(LeaseTest, Outage_Counts_IfTheLeaderKeptProposing) {
   m.apply(raise_level(kLeaseTimeLevel));
   m.set_clock(1000);
   for (std::uint64_t wall_ms = 1000; wall_ms <= 5000; wall_ms += 100) {
@@ -87,15 +88,13 @@ TEST(Lease, Outage_Counts_IfTheLeaderKeptProposing) {
   EXPECT_EQ(m.state().lease_time().resumed_ms, 1100u);
 }
 
-TEST(Lease, IdOnceChosen_IsNotChosenAgain) {
-  Machine m;
+TEST_F(LeaseTest, IdOnceChosen_IsNotChosenAgain) {
   m.write_all({grant(0), revoke(1)});
   m.restart();
   EXPECT_EQ(expect<LeaseGrantResult>(m.write(grant(0))).id, LeaseId(2));
 }
 
-TEST(Lease, GrantAgain_SucceedsWithTheSameNonceOnly) {
-  Machine m;
+TEST_F(LeaseTest, GrantAgain_SucceedsWithTheSameNonceOnly) {
   m.write(grant(5, {.ttl_ms = 100, .nonce = 9}));
   const auto expiry = m.expiry(5);
   const auto again = m.write(grant(5, {.ttl_ms = 200, .nonce = 9}));
@@ -109,8 +108,7 @@ TEST(Lease, GrantAgain_SucceedsWithTheSameNonceOnly) {
   EXPECT_EQ(error_of(m.write(grant(6))), ErrorCode::kLeaseExists) << "nonce zero never matches";
 }
 
-TEST(Lease, End_DeletesItsKeysInOneRevision) {
-  Machine m;
+TEST_F(LeaseTest, End_DeletesItsKeysInOneRevision) {
   m.write_all({grant(7), put("c", "1"), put("b", "1", {.lease = 7}), put("a", "1", {.lease = 7})});
   m.observer().take();
   const auto result = m.write(revoke(7));
@@ -123,8 +121,7 @@ TEST(Lease, End_DeletesItsKeysInOneRevision) {
   EXPECT_EQ(m.state().lease_count(), 0u);
 }
 
-TEST(Lease, LastPut_DecidesTheAttachment) {
-  Machine m;
+TEST_F(LeaseTest, LastPut_DecidesTheAttachment) {
   m.write_all({grant(1), grant(2), put("a", "1", {.lease = 1}), put("b", "1", {.lease = 1}),
                put("c", "1", {.lease = 1}), put("d", "1", {.lease = 1})});
   m.write_all({put("a", "2", {.lease = 2}), put("b", "2"), erase(single("c")),
@@ -138,8 +135,7 @@ TEST(Lease, LastPut_DecidesTheAttachment) {
   EXPECT_EQ(m.read(with_prefix("")), "a=2 b=2 e=1");
 }
 
-TEST(Lease, Expiry_IsIgnored_WhenRenewedMeanwhile) {
-  Machine m;
+TEST_F(LeaseTest, Expiry_IsIgnored_WhenRenewedMeanwhile) {
   m.write_all({grant(1, {.ttl_ms = 50}), grant(2)});
   const auto first = m.expiry(1);
   const auto second = m.expiry(2);
@@ -154,8 +150,7 @@ TEST(Lease, Expiry_IsIgnored_WhenRenewedMeanwhile) {
   EXPECT_EQ(m.observer().take(), Lines{"lease 1 ended"});
 }
 
-TEST(Lease, GrantAfterItsEnd_CreatesANewLease) {
-  Machine m;
+TEST_F(LeaseTest, GrantAfterItsEnd_CreatesANewLease) {
   m.write_all({grant(1, {.nonce = 3}), put("a", "1", {.lease = 1})});
   const auto expiry = m.expiry(1);
   m.write_all({revoke(1), grant(1, {.nonce = 3})});
@@ -164,8 +159,7 @@ TEST(Lease, GrantAfterItsEnd_CreatesANewLease) {
   EXPECT_TRUE(m.state().lease(LeaseId(1))) << "an expiry of the earlier lease does not apply";
 }
 
-TEST(Lease, VeryManyKeys_AreDeletedInOneEntry) {
-  Machine m;
+TEST_F(LeaseTest, VeryManyKeys_AreDeletedInOneEntry) {
   m.write(grant(1));
   constexpr int kKeys = 20000;
   std::vector<WriteFill> puts;

@@ -18,8 +18,12 @@ const T& at(const TxnResult& result, std::size_t i) {
   return std::get<T>(result.results.at(i).value);
 }
 
-TEST(Txn, Comparisons_SelectTheBranch) {
+class TxnTest : public ::testing::Test {
+ protected:
   Machine m;
+};
+
+TEST_F(TxnTest, Comparisons_SelectTheBranch) {
   m.write(put("a", "1"));
   EXPECT_TRUE(run(m, {.compares = {value_is("a", Operator::EQUAL, "1")},
                       .then = {op_put("b", "then")},
@@ -35,8 +39,7 @@ TEST(Txn, Comparisons_SelectTheBranch) {
   EXPECT_EQ(m.get("b"), "b=else");
 }
 
-TEST(Txn, EveryComparison_EvaluatesCorrectly) {
-  Machine m;
+TEST_F(TxnTest, EveryComparison_EvaluatesCorrectly) {
   m.write_all({grant(7), put("x", "0"), put("a", "m", {.lease = 7}), put("a", "m", {.lease = 7})});
   // a: value m, create revision 2, modify revision 3, version 2, lease 7.
   const auto holds = [&](CompareFill compare) { return run(m, {.compares = {compare}}).succeeded; };
@@ -67,8 +70,7 @@ TEST(Txn, EveryComparison_EvaluatesCorrectly) {
   EXPECT_FALSE(holds(count_is(prefix(""), Operator::LESS, 2)));
 }
 
-TEST(Txn, KeyThatDoesNotExist_ComparesAsZeroAndHasNoValue) {
-  Machine m;
+TEST_F(TxnTest, KeyThatDoesNotExist_ComparesAsZeroAndHasNoValue) {
   const auto holds = [&](CompareFill compare) { return run(m, {.compares = {compare}}).succeeded; };
   for (const auto make : {version_is, create_revision_is, mod_revision_is, lease_is}) {
     EXPECT_TRUE(holds(make("a", Operator::EQUAL, 0)));
@@ -81,8 +83,7 @@ TEST(Txn, KeyThatDoesNotExist_ComparesAsZeroAndHasNoValue) {
   EXPECT_TRUE(holds(value_is("a", Operator::NOT_EQUAL, "")));
 }
 
-TEST(Txn, Operations_SeeEarlierOperations) {
-  Machine m;
+TEST_F(TxnTest, Operations_SeeEarlierOperations) {
   m.write_all({put("a", "1"), put("b", "1")});
   const TxnResult result =
       run(m, {.then = {op_put("c", "2"), op_get(prefix("")), op_erase(prefix("a"), true),
@@ -98,8 +99,7 @@ TEST(Txn, Operations_SeeEarlierOperations) {
   EXPECT_EQ(m.state().revision(), Revision(3));
 }
 
-TEST(Txn, KeyWrittenSeveralTimes_ChangesOnce) {
-  Machine m;
+TEST_F(TxnTest, KeyWrittenSeveralTimes_ChangesOnce) {
   m.write_all({put("a", "1"), put("gone", "1")});
   m.observer().take();
   run(m, {.then = {op_put("b", "1"), op_put("a", "2"), op_put("b", "2"), op_put("a", "3"),
@@ -109,8 +109,7 @@ TEST(Txn, KeyWrittenSeveralTimes_ChangesOnce) {
                                         "3: put gone=2 v1 c3 prev2"}));
 }
 
-TEST(Txn, ThatChangesNothing_TakesNoRevision) {
-  Machine m;
+TEST_F(TxnTest, ThatChangesNothing_TakesNoRevision) {
   m.write(put("a", "1"));
   const auto result = m.write(txn({.then = {op_put("new", "1"), op_erase(single("new")),
                                             op_erase(single("x")), op_get(single("a"))}}));
@@ -118,8 +117,7 @@ TEST(Txn, ThatChangesNothing_TakesNoRevision) {
   EXPECT_EQ(m.state().revision(), Revision(1));
 }
 
-TEST(Txn, FailedOperation_UndoesTheWholeWrite) {
-  Machine m;
+TEST_F(TxnTest, FailedOperation_UndoesTheWholeWrite) {
   m.write_all({grant(7), put("a", "x"), put("max", "9223372036854775807")});
   m.observer().take();
   const auto failing = [&](OperationFill last) {
@@ -144,13 +142,11 @@ TEST(Txn, FailedOperation_UndoesTheWholeWrite) {
   EXPECT_EQ(at<std::string>(first, 0), "s00000000000000000001");
 }
 
-TEST(Txn, UntakenBranch_IsNotValidated) {
-  Machine m;
+TEST_F(TxnTest, UntakenBranch_IsNotValidated) {
   EXPECT_TRUE(run(m, {.then = {}, .otherwise = {op_put("", "")}}).succeeded);
 }
 
-TEST(Txn, Nested_SharesChangesWithItsParent) {
-  Machine m;
+TEST_F(TxnTest, Nested_SharesChangesWithItsParent) {
   const TxnResult result =
       run(m, {.then = {op_put("a", "1"),
                        op_txn({.compares = {value_is("a", Operator::EQUAL, "1")},
@@ -162,8 +158,7 @@ TEST(Txn, Nested_SharesChangesWithItsParent) {
   EXPECT_EQ(m.state().revision(), Revision(1));
 }
 
-TEST(Txn, NestedTooDeep_Fails) {
-  Machine m;
+TEST_F(TxnTest, NestedTooDeep_Fails) {
   TxnParts parts{.then = {op_put("a", "1")}};
   for (std::size_t i = 1; i < limits::kTransactionDepthMax; ++i) parts = {.then = {op_txn(parts)}};
   EXPECT_FALSE(m.write(txn(parts)).failed());
@@ -211,8 +206,7 @@ TEST(SequentialPut, Numbers_GrowThroughDeletesCompactionAndRestart) {
   EXPECT_EQ(m.get("q/00000000000000000006"), "q/00000000000000000006=a user's");
 }
 
-TEST(Txn, OversizedReply_IsPagedOrFails) {
-  Machine m;
+TEST_F(TxnTest, OversizedReply_IsPagedOrFails) {
   for (const char* name : {"a", "b", "c"}) m.write(put(name, std::string(1 << 20, 'x')));
   const TxnResult paged = run(m, {.then = {op_get(prefix(""))}});
   EXPECT_EQ(at<RangeResult>(paged, 0).items.size(), 1u);

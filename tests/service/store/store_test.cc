@@ -14,9 +14,14 @@ namespace {
 
 using testing::HasSubstr;
 
-TEST(Store, Write_IsRead_BeforeDuringAndAfterItsCheckpoint) {
+class OpenStore : public testing::Test {
+ protected:
+  OpenStore() { f.open(); }
+
   Fixture f;
-  f.open();
+};
+
+TEST_F(OpenStore, Write_IsRead_BeforeDuringAndAfterItsCheckpoint) {
   f.store->put(kTable, "a", "1");
   EXPECT_EQ(f.get("a"), "1");
   bool durable = false;
@@ -30,9 +35,7 @@ TEST(Store, Write_IsRead_BeforeDuringAndAfterItsCheckpoint) {
   EXPECT_EQ(f.store->stats().checkpoints, 1u);
 }
 
-TEST(Store, Tables_AreIndependent) {
-  Fixture f;
-  f.open();
+TEST_F(OpenStore, Tables_AreIndependent) {
   f.store->put(Table::kKeys, "a", "1");
   f.store->put(Table::kMeta, "a", "2");
   f.checkpoint();
@@ -42,9 +45,7 @@ TEST(Store, Tables_AreIndependent) {
   EXPECT_EQ(f.get("a", Table::kLocks), "(none)");
 }
 
-TEST(Store, Erase_HidesWhatEachLayerHolds) {
-  Fixture f;
-  f.open();
+TEST_F(OpenStore, Erase_HidesWhatEachLayerHolds) {
   for (const char* key : {"a", "b", "c", "d"}) f.store->put(kTable, key, "disk");
   f.checkpoint();
   f.store->put(kTable, "b", "frozen");
@@ -63,9 +64,7 @@ TEST(Store, Erase_HidesWhatEachLayerHolds) {
   EXPECT_EQ(f.scan(), "c=active d=disk");
 }
 
-TEST(Store, Reopen_FindsTheLastCheckpoint_AndNothingElse) {
-  Fixture f;
-  f.open();
+TEST_F(OpenStore, Reopen_FindsTheLastCheckpoint_AndNothingElse) {
   f.store->put(kTable, "written", "1");
   f.checkpoint();
   f.store->put(kTable, "not written", "2");
@@ -73,9 +72,7 @@ TEST(Store, Reopen_FindsTheLastCheckpoint_AndNothingElse) {
   EXPECT_EQ(f.scan(), "written=1");
 }
 
-TEST(Store, InterruptedCheckpoint_ResumesAtTheNextStart) {
-  Fixture f;
-  f.open();
+TEST_F(OpenStore, InterruptedCheckpoint_ResumesAtTheNextStart) {
   for (int i = 0; i < 20'000; ++i) f.store->put(kTable, fmt::format("{:05}", i), "value");
   bool durable = false;
   f.store->checkpoint({Term(1), Index(5)}, [&] { durable = true; });
@@ -92,9 +89,7 @@ TEST(Store, InterruptedCheckpoint_ResumesAtTheNextStart) {
   EXPECT_EQ(f.get("19999"), "value");
 }
 
-TEST(Store, Checkpoint_CanStart_WhenThePreviousOneHasFinished) {
-  Fixture f;
-  f.open();
+TEST_F(OpenStore, Checkpoint_CanStart_WhenThePreviousOneHasFinished) {
   f.store->put(kTable, "a", "1");
   f.checkpoint();
   f.store->put(kTable, "b", "2");
@@ -128,9 +123,7 @@ TEST(Store, Room_GrowsWithTheProgressOfTheCheckpoint) {
 }
 
 // erase_before() applies equally to records in the active overlay, the frozen one and the database.
-TEST(Store, Queue_IsTrimmedAtTheFront_InEveryLayer) {
-  Fixture f;
-  f.open();
+TEST_F(OpenStore, Queue_IsTrimmedAtTheFront_InEveryLayer) {
   const auto append = [&](int first, int last) {
     for (int i = first; i <= last; ++i) {
       f.store->append(Table::kChanges, fmt::format("{:02}", i), fmt::format("{}", i));
@@ -164,9 +157,7 @@ TEST(Store, Queue_IsTrimmedAtTheFront_InEveryLayer) {
   EXPECT_EQ(f.scan("", Table::kDeletes), "") << "each queue has its own front";
 }
 
-TEST(Store, Values_MayHaveAnySize) {
-  Fixture f;
-  f.open();
+TEST_F(OpenStore, Values_MayHaveAnySize) {
   std::string expected;
   int number = 0;
   for (const std::size_t size : {0, 1, 900, 1979, 1980, 1981, 2100, 4096, 5, 3'000'000, 30}) {
@@ -182,17 +173,13 @@ TEST(Store, Values_MayHaveAnySize) {
   EXPECT_EQ(f.scan(), expected);
 }
 
-TEST(Store, Put_MayTakeItsValueFromTheRecordItReplaces) {
-  Fixture f;
-  f.open();
+TEST_F(OpenStore, Put_MayTakeItsValueFromTheRecordItReplaces) {
   f.store->put(kTable, "a", "0123456789");
   f.store->put(kTable, "a", f.store->get(kTable, "a")->substr(3));
   EXPECT_EQ(f.get("a"), "3456789");
 }
 
-TEST(Store, AnotherFormatVersion_IsRefused) {
-  Fixture f;
-  f.open();
+TEST_F(OpenStore, AnotherFormatVersion_IsRefused) {
   f.store.reset();
   MDB_env* env = nullptr;
   MDB_txn* txn = nullptr;

@@ -27,8 +27,15 @@ std::vector<std::uint64_t> revisions_of(const Received& received) {
   return revisions;
 }
 
-TEST(WatchHub, Watch_FromNow_SeesLaterChangesOfItsKeysOnly) {
+class DefaultHub : public testing::Test {
+ protected:
+  // KJ's destructors may throw, GoogleTest's must not.
+  ~DefaultHub() noexcept override {}
+
   Harness h;
+};
+
+TEST_F(DefaultHub, Watch_FromNow_SeesLaterChangesOfItsKeysOnly) {
   h.put("a", "0");
   Client& c = h.watch({.intervals = {single("a"), from_to("m", "p")}});
   h.run();
@@ -42,8 +49,7 @@ TEST(WatchHub, Watch_FromNow_SeesLaterChangesOfItsKeysOnly) {
   EXPECT_EQ(c.received.events[2], (Received::Event{true, "a", "", 4, 0, 0, std::nullopt}));
 }
 
-TEST(WatchHub, Watch_FromThePast_SeesHistoryThenTheLiveChanges) {
-  Harness h;
+TEST_F(DefaultHub, Watch_FromThePast_SeesHistoryThenTheLiveChanges) {
   for (int i = 0; i < 100; ++i) h.put("k" + std::to_string(i % 10), std::to_string(i));
   Client& c = h.watch({.intervals = {everything()}, .from = 51});
   h.run();
@@ -53,8 +59,7 @@ TEST(WatchHub, Watch_FromThePast_SeesHistoryThenTheLiveChanges) {
   for (int i = 0; i < 60; ++i) EXPECT_EQ(c.received.events[i].mod_revision, 51u + i);
 }
 
-TEST(WatchHub, PreviousValue_IsSent_WhenThereIsOne) {
-  Harness h;
+TEST_F(DefaultHub, PreviousValue_IsSent_WhenThereIsOne) {
   h.put("a", "1");
   Client& c = h.watch({.intervals = {single("a")}, .from = 1, .want_previous = true});
   h.put("a", "2");
@@ -69,8 +74,7 @@ TEST(WatchHub, PreviousValue_IsSent_WhenThereIsOne) {
 }
 
 // These lookups are slow, and block other requests.
-TEST(WatchHub, OldPreviousValues_AreLookedUpAFewAtATime) {
-  Harness h;
+TEST_F(DefaultHub, OldPreviousValues_AreLookedUpAFewAtATime) {
   for (int i = 0; i <= 200; ++i) h.put("a", std::to_string(i));
   Client& c = h.watch({.intervals = {everything()}, .from = 2, .want_previous = true});
   h.run();
@@ -79,8 +83,7 @@ TEST(WatchHub, OldPreviousValues_AreLookedUpAFewAtATime) {
   EXPECT_GE(c.received.batches, 200u / 40);
 }
 
-TEST(WatchHub, Filters_LeaveOutPutsOrDeletes) {
-  Harness h;
+TEST_F(DefaultHub, Filters_LeaveOutPutsOrDeletes) {
   Client& puts = h.watch({.intervals = {everything()}, .no_delete = true});
   Client& deletes = h.watch({.intervals = {everything()}, .no_put = true});
   h.run();
@@ -113,8 +116,7 @@ TEST(WatchHub, ListThenWatch_GivesTheStateOnce_AndThenEverythingAfterIt) {
   }
 }
 
-TEST(WatchHub, List_OfTheEmptyState_EndsAtOnce) {
-  Harness h;
+TEST_F(DefaultHub, List_OfTheEmptyState_EndsAtOnce) {
   Client& c = h.watch({.intervals = {everything()}, .list = true});
   h.run();
   EXPECT_EQ(c.received.list_end, 0u);
@@ -190,8 +192,7 @@ TEST(WatchHub, RevisionTooLargeForTheRing_IsReadOnce_InSteps) {
   EXPECT_LT(work(200'000), 12 * usual);
 }
 
-TEST(WatchHub, IdleWatch_GetsProgressNotifications) {
-  Harness h;
+TEST_F(DefaultHub, IdleWatch_GetsProgressNotifications) {
   Client& c = h.watch({.intervals = {single("a")}, .progress_ms = 500});
   Client& by_default = h.watch({.intervals = {single("a")}});
   Client& filtered = h.watch({.intervals = {everything()}, .no_put = true, .progress_ms = 500});
@@ -215,8 +216,7 @@ TEST(WatchHub, IdleWatch_GetsProgressNotifications) {
   EXPECT_EQ(by_default.received.progress.size(), 1u);
 }
 
-TEST(WatchHub, IdleWatch_GetsProgressAtLeastOnceAMinute) {
-  Harness h;
+TEST_F(DefaultHub, IdleWatch_GetsProgressAtLeastOnceAMinute) {
   h.put("b", "1");
   Client& c = h.watch({.intervals = {single("a")}, .progress_ms = UINT32_MAX});
   h.run();
@@ -226,8 +226,7 @@ TEST(WatchHub, IdleWatch_GetsProgressAtLeastOnceAMinute) {
   EXPECT_THAT(c.received.progress, ElementsAre(1));
 }
 
-TEST(WatchHub, CompactedStart_IsRefused_WithTheOldestRevisionKept) {
-  Harness h;
+TEST_F(DefaultHub, CompactedStart_IsRefused_WithTheOldestRevisionKept) {
   for (int i = 0; i < 10; ++i) h.put("a", std::to_string(i));
   h.source.compact(Revision(5));
   Client& c = h.watch({.intervals = {single("a")}, .from = 4});
@@ -256,8 +255,7 @@ TEST(WatchHub, WatchOvertakenByCompaction_Fails_AfterTheEventsAlreadyFound) {
   }
 }
 
-TEST(WatchHub, NextRevision_CanBeWatched_AndALaterOneTimesOut) {
-  Harness h;
+TEST_F(DefaultHub, NextRevision_CanBeWatched_AndALaterOneTimesOut) {
   h.put("a", "1");
   Client& next = h.watch({.intervals = {single("a")}, .from = 2});
   Client& beyond = h.watch({.intervals = {single("a")}, .from = 5});
@@ -269,8 +267,7 @@ TEST(WatchHub, NextRevision_CanBeWatched_AndALaterOneTimesOut) {
   EXPECT_EQ(beyond.refused_revision, 1u);
 }
 
-TEST(WatchHub, WatchAheadOfThisMember_Starts_WhenTheMemberCatchesUp) {
-  Harness h;
+TEST_F(DefaultHub, WatchAheadOfThisMember_Starts_WhenTheMemberCatchesUp) {
   h.put("a", "1");
   Client& ahead = h.watch({.intervals = {single("a")}, .from = 4});
   h.run();
@@ -281,8 +278,7 @@ TEST(WatchHub, WatchAheadOfThisMember_Starts_WhenTheMemberCatchesUp) {
   EXPECT_EQ(ahead.received.events[0].mod_revision, 4u);
 }
 
-TEST(WatchHub, InvalidRequests_GetSpecificErrors) {
-  Harness h;
+TEST_F(DefaultHub, InvalidRequests_GetSpecificErrors) {
   Client& nothing = h.watch({});
   Client& empty = h.watch({.intervals = {single("")}});
   Client& reversed = h.watch({.intervals = {from_to("b", "a")}});
@@ -292,8 +288,7 @@ TEST(WatchHub, InvalidRequests_GetSpecificErrors) {
   EXPECT_EQ(reversed.refused, ErrorCode::kReversedRange);
 }
 
-TEST(WatchHub, DroppingTheHandle_EndsTheWatch) {
-  Harness h;
+TEST_F(DefaultHub, DroppingTheHandle_EndsTheWatch) {
   Client& c = h.watch({.intervals = {everything()}});
   h.run();
   EXPECT_EQ(h.hub->stats().watches, 1u);
@@ -322,8 +317,7 @@ TEST(WatchHub, ClientThatFails_LosesItsWatch) {
   EXPECT_EQ(h.hub->stats().watches, 0u);
 }
 
-TEST(WatchHub, ShutDown_FailsEveryWatch_AndRejectsNewOnes) {
-  Harness h;
+TEST_F(DefaultHub, ShutDown_FailsEveryWatch_AndRejectsNewOnes) {
   Client& idle = h.watch({.intervals = {single("a")}});
   Client& slow = h.watch({.intervals = {single("a")}});
   Client& waiting = h.watch({.intervals = {single("a")}, .from = 100});
@@ -345,8 +339,7 @@ TEST(WatchHub, ShutDown_FailsEveryWatch_AndRejectsNewOnes) {
   EXPECT_EQ(late.refused, ErrorCode::kShuttingDown);
 }
 
-TEST(WatchHub, CapabilitiesMayOutliveTheHub) {
-  Harness h;
+TEST_F(DefaultHub, CapabilitiesMayOutliveTheHub) {
   Client& c = h.watch({.intervals = {single("a")}});
   h.run();
   auto service = h.hub->service();
@@ -360,8 +353,7 @@ TEST(WatchHub, CapabilitiesMayOutliveTheHub) {
 }
 
 // Unwatched changes are not copied, and cost watches of other keys nothing.
-TEST(WatchHub, UnwatchedChanges_UseNoMemory) {
-  Harness h;
+TEST_F(DefaultHub, UnwatchedChanges_UseNoMemory) {
   Client& c = h.watch({.intervals = {single("a"), from_to("m", "n")}});
   h.run();
   for (int i = 0; i < 100; ++i) h.put("b" + std::to_string(i), "x");
@@ -383,10 +375,11 @@ TEST(WatchHub, WorkOfATurn_IsBounded) {
   EXPECT_EQ(h.hub->stats().behind, 0u);
 }
 
+using WatchQuorum = DefaultHub;
+
 // --- Contact with the majority ------------------------------------------------------------------
 
-TEST(WatchQuorum, IsolatedMember_FailsItsWatches_AndRejectsNewOnes) {
-  Harness h;
+TEST_F(WatchQuorum, IsolatedMember_FailsItsWatches_AndRejectsNewOnes) {
   Client& idle = h.watch({.intervals = {single("a")}, .progress_ms = 100});
   Client& busy = h.watch({.intervals = {single("b")}});
   h.run();
@@ -421,8 +414,7 @@ TEST(WatchQuorum, IsolatedMember_FailsItsWatches_AndRejectsNewOnes) {
   EXPECT_FALSE(healed.received.failure);
 }
 
-TEST(WatchQuorum, ShortInterruption_FailsNoWatch) {
-  Harness h;
+TEST_F(WatchQuorum, ShortInterruption_FailsNoWatch) {
   Client& c = h.watch({.intervals = {single("a")}, .progress_ms = 100});
   h.run();
   const auto reachable = h.read_index;
@@ -442,8 +434,7 @@ TEST(WatchQuorum, ShortInterruption_FailsNoWatch) {
 }
 
 // Changes that a lagging member has yet to apply are in the past for a new watch.
-TEST(WatchQuorum, FromNow_StartsAtTheClustersRevision) {
-  Harness h;
+TEST_F(WatchQuorum, FromNow_StartsAtTheClustersRevision) {
   h.put("a", "1");
   std::vector<kj::Own<kj::PromiseFulfiller<Result<Index>>>> gates;
   h.read_index = [&](Duration) {
@@ -468,8 +459,7 @@ TEST(WatchQuorum, FromNow_StartsAtTheClustersRevision) {
   EXPECT_THAT(revisions_of(list.received), ElementsAre(4, 5));
 }
 
-TEST(WatchQuorum, FromNow_IncludesWritesDuringTheReadBarrier) {
-  Harness h;
+TEST_F(WatchQuorum, FromNow_IncludesWritesDuringTheReadBarrier) {
   h.put("a", "1");
   Client* c = nullptr;
   h.read_index = [&](Duration) {
@@ -485,8 +475,7 @@ TEST(WatchQuorum, FromNow_IncludesWritesDuringTheReadBarrier) {
   EXPECT_THAT(revisions_of(c->received), ElementsAre(2));
 }
 
-TEST(WatchQuorum, FromNow_DoesNotStartBeforeASnapshotInstalledMeanwhile) {
-  Harness h;
+TEST_F(WatchQuorum, FromNow_DoesNotStartBeforeASnapshotInstalledMeanwhile) {
   h.put("a", "1");
   h.read_index = [&](Duration) {
     return h.timer.afterDelay(10 * kj::MILLISECONDS).then([]() -> Result<Index> {
@@ -680,10 +669,11 @@ TEST_F(WatchesThatShare, Watches_CanEndIndividuallyOrTogether) {
   EXPECT_THAT(take(), ElementsAre(testing::StartsWith("1 3: failure")));
 }
 
+using WatchHubReloaded = DefaultHub;
+
 // --- After installing a snapshot ----------------------------------------------------------------
 
-TEST(WatchHubReloaded, LiveWatch_SeesTheSnapshotsChanges_Once) {
-  Harness h;
+TEST_F(WatchHubReloaded, LiveWatch_SeesTheSnapshotsChanges_Once) {
   Client& all = h.watch({.intervals = {everything()}});
   Client& b = h.watch({.intervals = {single("b")}});
   h.run();
@@ -698,8 +688,7 @@ TEST(WatchHubReloaded, LiveWatch_SeesTheSnapshotsChanges_Once) {
   EXPECT_THAT(revisions_of(b.received), ElementsAre(2, 4, 5));
 }
 
-TEST(WatchHubReloaded, WatchWithABatchInFlight_ContinuesAfterIt) {
-  Harness h;
+TEST_F(WatchHubReloaded, WatchWithABatchInFlight_ContinuesAfterIt) {
   Client& c = h.watch({.intervals = {everything()}});
   h.run();
   c.sink->set_slow(true);
@@ -719,8 +708,7 @@ TEST(WatchHubReloaded, WatchWithABatchInFlight_ContinuesAfterIt) {
 }
 
 // The watch has unread offers. The snapshot's changes must not displace them.
-TEST(WatchHubReloaded, WatchWithPendingRevisions_ReadsThemAll) {
-  Harness h;
+TEST_F(WatchHubReloaded, WatchWithPendingRevisions_ReadsThemAll) {
   Client& c = h.watch({.intervals = {everything()}});
   h.run();
   c.sink->set_slow(true);
@@ -739,8 +727,7 @@ TEST(WatchHubReloaded, WatchWithPendingRevisions_ReadsThemAll) {
 }
 
 // Changes that were not yet offered when the snapshot was installed must not be skipped.
-TEST(WatchHubReloaded, UndeliveredChanges_AreDelivered) {
-  Harness h;
+TEST_F(WatchHubReloaded, UndeliveredChanges_AreDelivered) {
   Client& c = h.watch({.intervals = {everything()}});
   h.run();
   h.put("a", "1");
@@ -751,8 +738,7 @@ TEST(WatchHubReloaded, UndeliveredChanges_AreDelivered) {
   EXPECT_THAT(revisions_of(c.received), ElementsAre(1, 2, 3));
 }
 
-TEST(WatchHubReloaded, WatchAtACompactedPosition_Fails) {
-  Harness h;
+TEST_F(WatchHubReloaded, WatchAtACompactedPosition_Fails) {
   Client& live = h.watch({.intervals = {everything()}});
   Client& ahead = h.watch({.intervals = {everything()}, .progress_ms = 1000});
   h.run();
@@ -768,8 +754,7 @@ TEST(WatchHubReloaded, WatchAtACompactedPosition_Fails) {
   EXPECT_EQ(h.hub->stats().watches, 0u);
 }
 
-TEST(WatchHubReloaded, WatchOfAFutureRevision_Starts_WhenTheSnapshotReachesIt) {
-  Harness h;
+TEST_F(WatchHubReloaded, WatchOfAFutureRevision_Starts_WhenTheSnapshotReachesIt) {
   Client& c = h.watch({.intervals = {everything()}, .from = 4});
   h.run();
   EXPECT_FALSE(c.answered);
@@ -780,8 +765,7 @@ TEST(WatchHubReloaded, WatchOfAFutureRevision_Starts_WhenTheSnapshotReachesIt) {
   EXPECT_THAT(revisions_of(c.received), ElementsAre(4, 5));
 }
 
-TEST(WatchHubReloaded, Progress_ReflectsTheNewState) {
-  Harness h;
+TEST_F(WatchHubReloaded, Progress_ReflectsTheNewState) {
   Client& c = h.watch({.intervals = {single("a")}, .progress_ms = 1000});
   h.run();
   for (int i = 0; i < 5; ++i) h.source.apply({{"untold", "x"}});

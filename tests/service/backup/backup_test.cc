@@ -144,12 +144,8 @@ TEST_F(Backups, Restore_DropsTheAlarms) {
   m_.apply(raise_level(kExtendedLevel));
   ASSERT_FALSE(m_.apply(change_alarms({{MemberId(1)}})).failure);
   write_file();
-  ASSERT_TRUE(
-      restore_member(source_of(file_),
-                     {.data_directory = in("n1"), .name = "n1", .initial_cluster = kMembers})
-          .ok());
   Machine machine;
-  load(in("n1"), machine);
+  ASSERT_NO_FATAL_FAILURE(restore(file_, machine));
   EXPECT_TRUE(machine.state().alarms().empty());
 }
 
@@ -159,12 +155,8 @@ TEST_F(Backups, Restore_StartsEveryTtlAgain) {
   m_.set_clock(59'000);
   m_.write(put("a", "1"));
   write_file();
-  ASSERT_TRUE(
-      restore_member(source_of(file_),
-                     {.data_directory = in("n1"), .name = "n1", .initial_cluster = kMembers})
-          .ok());
   Machine machine;
-  load(in("n1"), machine);
+  ASSERT_NO_FATAL_FAILURE(restore(file_, machine));
   EXPECT_EQ(machine.state().lease_time().started_ms, 59'000u);
 }
 
@@ -193,12 +185,8 @@ TEST_F(Backups, Restore_CreatesMembersOfOneNewCluster) {
 
 TEST_F(Backups, Restore_SkipsPastAllRevisionsOfTheOldCluster) {
   save();
-  ASSERT_TRUE(
-      restore_member(source_of(file_),
-                     {.data_directory = in("n1"), .name = "n1", .initial_cluster = kMembers})
-          .ok());
   Machine machine;
-  load(in("n1"), machine);
+  ASSERT_NO_FATAL_FAILURE(restore(file_, machine));
   State& state = machine.state();
   const Revision old = m_.state().revision();
   EXPECT_EQ(state.epoch(), m_.state().epoch() + 1);
@@ -237,12 +225,8 @@ TEST_F(Backups, Restore_KeepsUsersAndOwners_ButNoTokens) {
     ASSERT_FALSE(m_.apply(command).failure);
   }
   write_file();
-  ASSERT_TRUE(
-      restore_member(source_of(file_),
-                     {.data_directory = in("n1"), .name = "n1", .initial_cluster = kMembers})
-          .ok());
   Machine machine;
-  load(in("n1"), machine);
+  ASSERT_NO_FATAL_FAILURE(restore(file_, machine));
   const auto writing = writes({put("app/a", "1", {.lease = 7}), put("other", "1")});
   EXPECT_EQ(error_of(machine.apply(as("ann", "token", writing)).writes.at(0)),
             ErrorCode::kUnauthenticated);

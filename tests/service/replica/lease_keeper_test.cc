@@ -59,20 +59,14 @@ class LeadingKeeper : public LeaseKeeperTest {
 
 TEST_F(LeadingKeeper, Lease_ExpiresOneTtlAfterTheGrant_AndNotBefore) {
   grant(1, milliseconds(1000));
-  time.advance(milliseconds(999));
-  EXPECT_TRUE(member.leases.has(1));
-  time.advance(kLate);
-  EXPECT_FALSE(member.leases.has(1));
+  expect_end_after(milliseconds(999));
 }
 
 TEST_F(LeadingKeeper, Renewal_ExtendsByAFullTtl_FromWhenItWasApplied) {
   grant(1, milliseconds(1000));
   time.advance(milliseconds(900));
   renewed(1);
-  time.advance(milliseconds(999));
-  EXPECT_TRUE(member.leases.has(1));
-  time.advance(kLate);
-  EXPECT_FALSE(member.leases.has(1));
+  expect_end_after(milliseconds(999));
 }
 
 TEST_F(LeaseKeeperTest, Follower_ProposesNothing) {
@@ -180,10 +174,7 @@ TEST_F(LeadingKeeper, RevokedLease_IsForgotten_AndItsIdCanBeReused) {
   time.advance(milliseconds(900));
   member.keeper->on_lease_ended(LeaseId(1));
   grant(1, milliseconds(1000));
-  time.advance(milliseconds(999));
-  EXPECT_TRUE(member.leases.has(1));
-  time.advance(kLate);
-  EXPECT_FALSE(member.leases.has(1));
+  expect_end_after(milliseconds(999));
 }
 
 TEST(LeaseDeadlines, ShortLivedLeases_DoNotLeakMemory) {
@@ -310,10 +301,7 @@ TEST_F(LeadingKeeper, StalledTime_DoesNotCount_AndTheRestDoes) {
   time.advance(milliseconds(400));
   time.stall(seconds(1));
   // Only the maximum gap between two clock samples counts: 150 ms of the stall.
-  time.advance(milliseconds(449));
-  EXPECT_TRUE(member.leases.has(1));
-  time.advance(kLate);
-  EXPECT_FALSE(member.leases.has(1));
+  expect_end_after(milliseconds(449));
 }
 
 TEST_F(LeadingKeeper, PermanentlyStarvedProcess_StillExpiresLeases) {

@@ -70,6 +70,13 @@ class Coordd : public testing::Test {
     return all;
   }
 
+  void create_data_directory() {
+    Process first(arguments());
+    first.until("serving clients");
+    first.signal(SIGTERM);
+    EXPECT_EQ(first.exit_code(), 0);
+  }
+
   // Runs coordd to completion and expects exactly one line of output, containing `text`.
   void expect_failure(const std::vector<std::string>& arguments, int code,
                       const std::string& text) {
@@ -126,12 +133,7 @@ TEST_F(Coordd, ExitsWith1_WhenTheDataDirectoryIsInUse) {
 }
 
 TEST_F(Coordd, ExitsWith1_WhenTheDataDirectoryHasAnotherOwner) {
-  {
-    Process first(arguments());
-    first.until("serving clients");
-    first.signal(SIGTERM);
-    EXPECT_EQ(first.exit_code(), 0);
-  }
+  create_data_directory();
   expect_failure(arguments({"--name", "n2"}), 1, "belongs to the member 'n1', this is 'n2'");
   expect_failure(arguments({"--initial-cluster", "n1=127.0.0.1:1,n2=127.0.0.1:2"}), 1,
                  "belongs to another cluster");
@@ -146,23 +148,13 @@ TEST_F(Coordd, Join_FailsWithoutCreatingTheDirectory_WhenNoMemberIsReachable) {
 }
 
 TEST_F(Coordd, Join_IsIgnored_WhenTheMemberHasData) {
-  {
-    Process first(arguments());
-    first.until("serving clients");
-    first.signal(SIGTERM);
-    EXPECT_EQ(first.exit_code(), 0);
-  }
+  create_data_directory();
   Process again(arguments({"--join", "127.0.0.1:1"}));
   EXPECT_NE(again.until("serving clients").find("serving clients"), std::string::npos);
 }
 
 TEST_F(Coordd, ExitsWith5_WhenTheLogIsCorrupt) {
-  {
-    Process first(arguments());
-    first.until("serving clients");
-    first.signal(SIGTERM);
-    EXPECT_EQ(first.exit_code(), 0);
-  }
+  create_data_directory();
   for (const auto& file : fs::directory_iterator(directory_ / "data" / "log")) {
     std::fstream out(file.path(), std::ios::in | std::ios::out | std::ios::binary);
     out.seekp(4);

@@ -3,6 +3,7 @@
 
 #include <gtest/gtest.h>
 
+#include <memory>
 #include <string>
 #include <utility>
 #include <vector>
@@ -10,6 +11,7 @@
 #include "raft/base/prng.h"
 #include "raft/storage/log.h"
 #include "raft/storage/segment.h"
+#include "tests/raft/storage/fault_file_system.h"
 
 namespace coord::raft::testing {
 
@@ -67,6 +69,26 @@ inline LogOptions small_segments(std::filesystem::path directory = "/log",
           .first_segment_bytes = segment_bytes,
           .prepare_in_background = false};
 }
+
+// A log of small segments on a file system in memory.
+class LogFixture : public ::testing::Test {
+ protected:
+  std::unique_ptr<Log> open() {
+    auto opened = Log::open(files_, options_);
+    if (!opened.ok()) {
+      ADD_FAILURE() << opened.error().message;
+      return nullptr;
+    }
+    return std::move(*opened);
+  }
+  void write(Log& log, const std::vector<Durable>& batches) {
+    const Status written = log.write(batches);
+    ASSERT_TRUE(written.ok()) << written.error().message;
+  }
+
+  FaultFileSystem files_;
+  LogOptions options_ = small_segments();
+};
 
 // Reads the whole log, in slices of `bytes_max`.
 inline std::vector<Entry> read_all(Log& log, Index first, Index last,

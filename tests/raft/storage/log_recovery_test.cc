@@ -10,7 +10,7 @@
 namespace coord::raft::testing {
 namespace {
 
-class LogRecovery : public ::testing::Test {
+class LogRecovery : public LogFixture {
  protected:
   // A payload size at which a record fills exactly one 512-byte sector.
   static constexpr std::size_t kSector = 512;
@@ -18,14 +18,6 @@ class LogRecovery : public ::testing::Test {
 
   std::filesystem::path segment(std::uint64_t number) {
     return options_.directory / segment_name(number);
-  }
-  std::unique_ptr<Log> open() {
-    auto opened = Log::open(files_, options_);
-    if (!opened.ok()) {
-      ADD_FAILURE() << opened.error().message;
-      return nullptr;
-    }
-    return std::move(*opened);
   }
   // Expects open() to fail, naming file, offset and problem, and to change nothing.
   void expect_refusal(std::uint64_t number, std::uint64_t offset, std::string_view what) {
@@ -39,10 +31,6 @@ class LogRecovery : public ::testing::Test {
     EXPECT_NE(message.find(what), std::string::npos) << message;
     EXPECT_NE(message.find("cannot be trusted"), std::string::npos) << message;
     EXPECT_EQ(files_.operations(), before);
-  }
-  void write(Log& log, const std::vector<Durable>& batches) {
-    const Status written = log.write(batches);
-    ASSERT_TRUE(written.ok()) << written.error().message;
   }
   // Writes each entry as its own group of one sector.
   void write_singly(Log& log, std::uint64_t from, std::uint64_t through) {
@@ -65,9 +53,6 @@ class LogRecovery : public ::testing::Test {
     return std::all_of(bytes.begin() + static_cast<long>(from), bytes.end(),
                        [](std::byte byte) { return byte == std::byte{0}; });
   }
-
-  FaultFileSystem files_;
-  LogOptions options_ = small_segments();
 };
 
 TEST_F(LogRecovery, EmptyDirectory) {

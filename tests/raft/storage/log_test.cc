@@ -6,20 +6,8 @@
 namespace coord::raft::testing {
 namespace {
 
-class LogTest : public ::testing::Test {
+class LogTest : public LogFixture {
  protected:
-  std::unique_ptr<Log> open() {
-    auto opened = Log::open(files_, options_);
-    if (!opened.ok()) {
-      ADD_FAILURE() << opened.error().message;
-      return nullptr;
-    }
-    return std::move(*opened);
-  }
-  void write(Log& log, const std::vector<Durable>& batches) {
-    const Status written = log.write(batches);
-    ASSERT_TRUE(written.ok()) << written.error().message;
-  }
   std::size_t segments() {
     std::size_t count = 0;
     for (const std::string& name : *files_.list(options_.directory)) {
@@ -27,9 +15,6 @@ class LogTest : public ::testing::Test {
     }
     return count;
   }
-
-  FaultFileSystem files_;
-  LogOptions options_ = small_segments();
 };
 
 TEST_F(LogTest, NewLog_IsEmpty_AlsoAfterReopening) {

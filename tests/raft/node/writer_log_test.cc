@@ -3,9 +3,9 @@
 
 #include "raft/node/durable_log.h"
 #include "raft/storage/posix_file_system.h"
+#include "tests/posted_loop.h"
 #include "tests/raft/node/fake_snapshots.h"
 #include "tests/raft/node/fakes.h"
-#include "tests/raft/storage/posted_loop.h"
 #include "tests/temporary_directory.h"
 
 namespace coord::raft::testing {
@@ -74,7 +74,7 @@ class WriterLogTest : public ::testing::Test {
       node_->pump(now_ += microseconds(100));
       if (condition()) break;
       const bool waits = log_->stats().batches < submitted_->batches || loop_.waiting() > 0;
-      if (waits && !loop_.run_one()) return false;
+      if (waits && !loop_.try_run_one()) return false;
       if (turns > 100'000) return false;
     }
     return true;
@@ -82,7 +82,7 @@ class WriterLogTest : public ::testing::Test {
 
   const test::TemporaryDirectory directory_;
   PosixFileSystem files_;
-  PostedLoop loop_;
+  test::PostedLoop loop_;
   Journal journal_;
   FakeLinks links_{journal_};
   FakeObserver observer_;

@@ -9,8 +9,8 @@
 #include <thread>
 
 #include "raft/storage/posix_file_system.h"
+#include "tests/posted_loop.h"
 #include "tests/raft/storage/log_fixture.h"
-#include "tests/raft/storage/posted_loop.h"
 #include "tests/temporary_directory.h"
 
 namespace coord::raft::testing {
@@ -101,7 +101,7 @@ class LogWriterTest : public ::testing::Test {
   }
 
   Gate gate_;
-  PostedLoop loop_;
+  test::PostedLoop loop_;
   std::vector<Ticket> persisted_;
   std::vector<std::string> failures_;
   std::unique_ptr<LogWriter> writer_;

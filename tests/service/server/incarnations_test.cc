@@ -40,7 +40,7 @@ class IncarnationsTest : public testing::Test {
   const std::filesystem::path file_ = directory_.path() / "met";
   kj::EventLoop loop_;
   kj::WaitScope scope_{loop_};
-  PostQueue queue_;
+  test::PostedLoop queue_;
   Worker disk_{queue_.post()};
   std::optional<Error> failed_;
   raft::Configuration members_{

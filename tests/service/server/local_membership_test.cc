@@ -65,7 +65,7 @@ class NewClusterOfOne : public testing::Test {
   kj::WaitScope scope_{loop_};
   kj::TimerImpl timer_{kj::origin<kj::TimePoint>()};
   Machine machine_;
-  PostQueue queue_;
+  test::PostedLoop queue_;
   Worker disk_{queue_.post()};
   std::optional<DataDirectory> data_;
   std::optional<Error> ended_;

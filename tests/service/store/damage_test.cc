@@ -31,7 +31,7 @@ void change_byte(const std::filesystem::path& path, std::uint64_t offset, int by
 Status reopened_with(const std::function<void(MemoryDisk::Contents&)>& damage) {
   raft::testing::FaultFileSystem files;
   MemoryDisk disk(files);
-  PostQueue queue;
+  test::PostedLoop queue;
   const auto open = [&] {
     return Store::open({.directory = "/state", .open = disk.opener()}, files, queue.post(),
                        [](const Error&) {});

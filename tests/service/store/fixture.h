@@ -1,17 +1,13 @@
-// Shared by the store's tests: a temporary directory, a manually driven event loop, and a table's
+// Shared by the store's tests: a store with a manually driven event loop, and a table's
 // contents in a form that can be compared with a reference model.
 #pragma once
 
 #include <gtest/gtest.h>
 
 #include <array>
-#include <condition_variable>
 #include <cstdint>
-#include <deque>
-#include <functional>
 #include <map>
 #include <memory>
-#include <mutex>
 #include <optional>
 #include <string>
 #include <vector>
@@ -19,48 +15,12 @@
 #include "raft/storage/posix_file_system.h"
 #include "service/store/lmdb_database.h"
 #include "service/store/store.h"
+#include "tests/posted_loop.h"
 #include "tests/temporary_directory.h"
 
 namespace coord::service {
 
 using test::TemporaryDirectory;
-
-// The loop's post(), under the test's control.
-class PostQueue {
- public:
-  Store::Post post() {
-    return [this](std::function<void()> work) {
-      const std::lock_guard lock(mutex_);
-      work_.push_back(std::move(work));
-      arrived_.notify_one();
-    };
-  }
-  // Waits for one posted function and runs it.
-  void run_one() {
-    std::function<void()> work;
-    {
-      std::unique_lock lock(mutex_);
-      arrived_.wait(lock, [this] { return !work_.empty(); });
-      work = std::move(work_.front());
-      work_.pop_front();
-    }
-    work();
-  }
-  // Waits until a function is posted, without running it.
-  void await_one() {
-    std::unique_lock lock(mutex_);
-    arrived_.wait(lock, [this] { return !work_.empty(); });
-  }
-  bool empty() {
-    const std::lock_guard lock(mutex_);
-    return work_.empty();
-  }
-
- private:
-  std::mutex mutex_;
-  std::condition_variable arrived_;
-  std::deque<std::function<void()>> work_;
-};
 
 constexpr Table kTable = Table::kKeys;
 
@@ -104,7 +64,7 @@ class Fixture {
   TemporaryDirectory directory;
   raft::PosixFileSystem files;
   std::size_t checkpoint_bytes = kCheckpointBytes;
-  PostQueue queue;
+  test::PostedLoop queue;
   std::vector<Error> failures;
   std::unique_ptr<Store> store;
 

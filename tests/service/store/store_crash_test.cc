@@ -25,7 +25,7 @@ std::string queue_key(int generation, int number) {
 // Writes checkpoints in a loop. Each writes every key, appends to a queue and removes what was
 // appended a few generations ago. Reports when each one is durable.
 [[noreturn]] void write_until_killed(const std::filesystem::path& directory, int pipe) {
-  PostQueue queue;
+  test::PostedLoop queue;
   raft::PosixFileSystem files;
   auto store = Store::open(
       {.directory = directory, .open = [](const auto& path) { return open_lmdb(path); }}, files,

@@ -217,7 +217,7 @@ class ModelledStore {
   Prng random_;
   raft::testing::FaultFileSystem files_;
   MemoryDisk disk_;
-  PostQueue queue_;
+  test::PostedLoop queue_;
   std::unique_ptr<Store> store_;
   bool failed_ = false;
   int power_cuts_ = 0;

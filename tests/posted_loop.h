@@ -1,4 +1,4 @@
-// A stand-in event loop: runs the log writer's posted completions on the test's thread.
+// A stand-in event loop: runs what other threads post on the test's thread.
 #pragma once
 
 #include <chrono>
@@ -7,18 +7,14 @@
 #include <functional>
 #include <mutex>
 
-#include "raft/storage/log_writer.h"
-
-namespace coord::raft::testing {
+namespace coord::test {
 
 class PostedLoop {
  public:
-  LogWriter::Post post() {
+  std::function<void(std::function<void()>)> post() {
     return [this](std::function<void()> run) {
-      {
-        const std::lock_guard lock(mutex_);
-        posted_.push_back(std::move(run));
-      }
+      const std::lock_guard lock(mutex_);
+      posted_.push_back(std::move(run));
       wake_.notify_one();
     };
   }
@@ -32,7 +28,20 @@ class PostedLoop {
     return true;
   }
   // Waits for one posted function and runs it.
-  bool run_one() { return run_one(std::chrono::steady_clock::now() + std::chrono::seconds(30)); }
+  void run_one() {
+    await_one();
+    try_run_one();
+  }
+  // The same, but false on timeout.
+  bool try_run_one() {
+    return run_one(std::chrono::steady_clock::now() + std::chrono::seconds(30));
+  }
+  // Waits until a function is posted, without running it.
+  void await_one() {
+    std::unique_lock lock(mutex_);
+    wake_.wait(lock, [this] { return !posted_.empty(); });
+  }
+  bool empty() { return waiting() == 0; }
   std::size_t waiting() {
     const std::lock_guard lock(mutex_);
     return posted_.size();
@@ -62,4 +71,4 @@ class PostedLoop {
   std::deque<std::function<void()>> posted_;
 };
 
-}  // namespace coord::raft::testing
+}  // namespace coord::test

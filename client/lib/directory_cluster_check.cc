@@ -4,7 +4,6 @@
 // same lock. So every configured endpoint is asked for its cluster id before the first request is
 // sent. "One cluster" in client/MANUAL.md gives the guarantees when some do not respond.
 #include <algorithm>
-#include <utility>
 
 #include "client/lib/directory.h"
 

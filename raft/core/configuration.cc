@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <cstring>
 #include <iterator>
-#include <string_view>
 
 #include "raft/base/check.h"
 #include "raft/base/limits.h"

@@ -1,5 +1,4 @@
 // Linearizable reads without the log (Raft §6.4).
-#include <utility>
 
 #include "raft/core/impl.h"
 

@@ -1,6 +1,5 @@
 // Validation and dispatch of incoming messages: sender, recipient and term. No field of a message
 // is used before it has been checked here or in its handler.
-#include <algorithm>
 #include <utility>
 
 #include "raft/core/impl.h"

@@ -3,7 +3,6 @@
 #include <capnp/orphan.h>
 
 #include <cstring>
-#include <optional>
 #include <type_traits>
 #include <utility>
 

@@ -2,7 +2,6 @@
 #include <capnp/message.h>
 
 #include <algorithm>
-#include <optional>
 #include <string>
 #include <utility>
 

@@ -1,12 +1,7 @@
 #include "service/backup/backup_file.h"
 
-#include <fmt/format.h>
-
 #include <algorithm>
-#include <array>
-#include <optional>
 #include <string>
-#include <utility>
 
 #include "service/state/records.h"
 #include "service/state/state.h"

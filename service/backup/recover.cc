@@ -1,12 +1,8 @@
 #include "service/backup/recover.h"
 
-#include <fmt/format.h>
-
 #include <memory>
-#include <optional>
 #include <span>
 #include <system_error>
-#include <utility>
 
 #include "raft/node/durable_log.h"
 #include "raft/storage/log.h"

@@ -1,6 +1,5 @@
 #include "service/migration/format1.h"
 
-#include <array>
 #include <cerrno>
 #include <map>
 #include <string>

@@ -1,6 +1,5 @@
 #include "service/state/sessions.h"
 
-#include <array>
 #include <string>
 #include <type_traits>
 #include <utility>

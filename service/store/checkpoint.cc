@@ -1,7 +1,6 @@
 #include "service/store/checkpoint.h"
 
 #include <algorithm>
-#include <array>
 #include <utility>
 
 namespace coord::service {

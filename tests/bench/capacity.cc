@@ -35,7 +35,6 @@ namespace coord::bench {
 
 namespace {
 
-using std::chrono::duration_cast;
 using std::chrono::milliseconds;
 using std::chrono::seconds;
 

@@ -278,7 +278,6 @@ void Clients::finish(std::uint32_t number, std::optional<Answer> answer, bool fa
     operation.answer = *answer;
     operation.answered = next_moment();
     client.seen = answer->object;
-    ++answered_;
   } else if (failed) {
     // It never took effect, so a history that shows its effect is invalid.
     operation.request = {.op = Op::kNothing};

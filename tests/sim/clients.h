@@ -37,7 +37,6 @@ class Clients {
   bool probe_progress(std::span<const MemberId> members);
   // Checks that every object's history is linearizable.
   void check_history() const;
-  std::uint64_t operations_answered() const { return answered_; }
 
  private:
   static constexpr std::uint32_t kNone = UINT32_MAX;
@@ -114,7 +113,6 @@ class Clients {
   std::vector<std::vector<Operation>> histories_;  // by key
   std::uint64_t moments_ = 0;
   std::uint64_t values_ = 0;
-  std::uint64_t answered_ = 0;
   bool stopped_ = false;
   std::optional<std::uint32_t> fresh_write_;  // attempts of probe_progress()
   std::optional<std::uint32_t> fresh_read_;

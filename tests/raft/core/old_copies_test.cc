@@ -5,8 +5,6 @@
 namespace coord::raft {
 namespace {
 
-using Strings = std::vector<std::string>;
-
 // Three members whose first campaign after a start skips a random number of terms.
 Cluster::Options with_term_skipping() {
   Cluster::Options options;

@@ -1,5 +1,4 @@
 // Quorum arithmetic and MemoryLog, compared with naive models.
-#include <algorithm>
 #include <set>
 
 #include "raft/core/memory_log.h"

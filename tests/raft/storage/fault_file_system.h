@@ -65,7 +65,6 @@ class FaultFileSystem final : public FileSystem {
   // A failed group may have written nothing, so the previous one may still be the newest.
   enum class Outcome { kDone, kFailed };
   void finish(Outcome outcome = Outcome::kDone);
-  bool under_way() const { return under_way_.has_value(); }
 
   // --- Inspection and corruption ----------------------------------------------------------------
 

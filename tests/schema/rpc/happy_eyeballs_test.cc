@@ -6,7 +6,6 @@
 #include <kj/debug.h>
 
 #include <map>
-#include <optional>
 #include <string>
 #include <vector>
 

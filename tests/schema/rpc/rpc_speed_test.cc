@@ -7,7 +7,6 @@
 #include <unistd.h>
 
 #include <string>
-#include <vector>
 
 #include "schema/peer.capnp.h"
 #include "schema/rpc/connection.h"

@@ -5,7 +5,6 @@
 
 #include <memory>
 #include <string>
-#include <vector>
 
 #include "schema/rpc/loop.h"
 #include "tests/schema/rpc/test_authority.h"

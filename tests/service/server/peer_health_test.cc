@@ -11,7 +11,6 @@ namespace coord::service {
 namespace {
 
 using testing::HasSubstr;
-using testing::Not;
 
 constexpr MemberId kFirst{1};
 constexpr MemberId kSecond{2};

@@ -9,7 +9,6 @@ namespace coord::service {
 namespace {
 
 using namespace commands;  // NOLINT: the command builders of these tests
-using Lines = std::vector<std::string>;
 
 void do_a_bit_of_everything(Machine& m) {
   m.write_all({grant(1, {.session = true}), grant(2, {.ttl_ms = 5000}), put("a", "1", {.lease = 2}),

@@ -2,8 +2,6 @@
 // long, whatever the size of the state. The tests count steps.
 #include <gtest/gtest.h>
 
-#include <algorithm>
-
 #include "service/state/limits.h"
 #include "tests/service/state/machine.h"
 

@@ -2,8 +2,6 @@
 // progress at random, and restarts that replay the log from the last durable checkpoint.
 #include <gtest/gtest.h>
 
-#include <utility>
-
 #include "raft/base/prng.h"
 #include "tests/service/state/machine.h"
 #include "tests/service/store/fixture.h"

@@ -193,6 +193,23 @@ void write_too_late(Worker& worker, const Guard& over, const std::string& resour
   if (worker.random(4) == 0) worker.put(resource, worker.unique(), {.guard = over});
 }
 
+// Records the outcome of the request `id`. If it was granted, works under the hold and ends it.
+template <class Id, class Held, class End>
+void use_hold(Worker& worker, Id id, const std::string& name, Result<Held>& held, End end) {
+  History& history = worker.history();
+  if (!held) return history.fail(id, held.error());
+  history.succeed(id, Json().number("token", held->token().value()));
+  const Guard guard = held->guard();
+  const std::uint64_t held_until = work_while_held(worker, *held, name);
+  const auto release = history.begin("release", Json()
+                                                    .text("name", name)
+                                                    .number("token", guard.token.value())
+                                                    .number("held_until", held_until));
+  const Status ended = end(*held);
+  ended ? history.succeed(release, {}) : history.fail(release, ended.error());
+  write_too_late(worker, guard, name);
+}
+
 }  // namespace
 
 void lock(Worker& worker) {
@@ -201,21 +218,7 @@ void lock(Worker& worker) {
     const std::string name = fmt::format("l/{}", worker.random(2));
     const auto id = history.begin("lock", Json().text("name", name));
     auto held = worker.client().lock(name, {.wait = milliseconds(4'000)});
-    if (!held) {
-      history.fail(id, held.error());
-      worker.rest();
-      continue;
-    }
-    history.succeed(id, Json().number("token", held->token().value()));
-    const Guard guard = held->guard();
-    const std::uint64_t held_until = work_while_held(worker, *held, name);
-    const auto release = history.begin("release", Json()
-                                                      .text("name", name)
-                                                      .number("token", guard.token.value())
-                                                      .number("held_until", held_until));
-    const Status released = held->release();
-    released ? history.succeed(release, {}) : history.fail(release, released.error());
-    write_too_late(worker, guard, name);
+    use_hold(worker, id, name, held, [](Lock& each) { return each.release(); });
     worker.rest();
   }
 }
@@ -241,21 +244,7 @@ void election(Worker& worker) {
     const std::string value = worker.unique();
     const auto id = history.begin("lock", Json().text("name", name).text("value", value));
     auto held = worker.client().campaign(name, value, {.wait = milliseconds(4'000)});
-    if (!held) {
-      history.fail(id, held.error());
-      worker.rest();
-      continue;
-    }
-    history.succeed(id, Json().number("token", held->token().value()));
-    const Guard guard = held->guard();
-    const std::uint64_t held_until = work_while_held(worker, *held, name);
-    const auto release = history.begin("release", Json()
-                                                      .text("name", name)
-                                                      .number("token", guard.token.value())
-                                                      .number("held_until", held_until));
-    const Status resigned = held->resign();
-    resigned ? history.succeed(release, {}) : history.fail(release, resigned.error());
-    write_too_late(worker, guard, name);
+    use_hold(worker, id, name, held, [](Leadership& each) { return each.resign(); });
     worker.rest();
   }
 }

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "schema/codec.h"
+
 namespace coord::service {
 
 namespace {
@@ -9,13 +11,9 @@ namespace {
 // Overhead of a KeyValue or an event in a message: structs, pointers, padding.
 constexpr std::size_t kRecordWords = 12;
 
-capnp::Data::Reader data_of(std::string_view text) {
-  return {reinterpret_cast<const kj::byte*>(text.data()), text.size()};
-}
-
 void put_record(const KeyValue& record, schema::KeyValue::Builder out) {
-  out.setKey(data_of(record.key));
-  out.setValue(data_of(record.value));
+  out.setKey(to_data(record.key));
+  out.setValue(to_data(record.value));
   out.setCreateRevision(record.create_revision.value());
   out.setModRevision(record.mod_revision.value());
   out.setVersion(record.version);
@@ -25,11 +23,11 @@ void put_record(const KeyValue& record, schema::KeyValue::Builder out) {
 void put_event(const WatchEvents::Event& event, schema::WatchEvent::Builder out) {
   const Change& change = event.change;
   auto current = out.initCurrent();
-  current.setKey(data_of(change.key));
+  current.setKey(to_data(change.key));
   current.setModRevision(change.mod_revision.value());
   out.setDeleted(change.deleted);
   if (!change.deleted) {
-    current.setValue(data_of(change.value));
+    current.setValue(to_data(change.value));
     current.setCreateRevision(change.create_revision.value());
     current.setVersion(change.version);
     current.setLease(change.lease.value());

@@ -14,6 +14,7 @@
 
 #include "raft/base/check.h"
 #include "raft/core/describe.h"
+#include "tests/file_text.h"
 #include "tests/raft/core/cluster.h"
 
 namespace coord::raft {
@@ -239,12 +240,6 @@ std::string difference(std::string_view expected, std::string_view actual) {
   return text;
 }
 
-std::string contents(const std::filesystem::path& path) {
-  std::ostringstream out;
-  out << std::ifstream(path).rdbuf();
-  return out.str();
-}
-
 std::vector<std::string> scripts() {
   std::vector<std::string> names;
   for (const auto& file : std::filesystem::directory_iterator(COORD_SCRIPTS)) {
@@ -258,7 +253,7 @@ class Script : public testing::TestWithParam<std::string> {};
 
 TEST_P(Script, MatchesItsTranscript) {
   const std::filesystem::path path = std::filesystem::path(COORD_SCRIPTS) / (GetParam() + ".txt");
-  const std::string recorded = contents(path);
+  const std::string recorded = test::file_text(path);
   ASSERT_NE(recorded, "");
   const std::string played = play(recorded);
   EXPECT_EQ(played.find("BROKEN"), std::string::npos);

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "schema/rpc/tls/tls.h"
+#include "tests/file_text.h"
 #include "tests/schema/rpc/test_authority.h"
 
 namespace coord::rpc {
@@ -21,11 +22,6 @@ using testing::HasSubstr;
 
 class TlsContextTest : public testing::Test {
  protected:
-  static std::string contents(const fs::path& file) {
-    std::ostringstream text;
-    text << std::ifstream(file).rdbuf();
-    return text.str();
-  }
   static std::string refusal(const TlsFiles& files) {
     const auto loaded = TlsContext::load(files);
     if (loaded.ok()) return "accepted";
@@ -55,7 +51,7 @@ TEST_F(TlsContextTest, Load_NamesTheFileAndTheCause_WhenAFileIsUnusable) {
   EXPECT_THAT(refusal(authority_.issue({.passphrase = "secret"})), HasSubstr("is encrypted"));
   EXPECT_THAT(refusal({.ca = good.key}), HasSubstr(good.key.string() + " contains no certificate"));
 
-  const std::string whole = contents(good.ca);
+  const std::string whole = test::file_text(good.ca);
   std::ofstream(good.ca) << whole << whole.substr(0, whole.size() / 2);
   EXPECT_THAT(refusal(good), HasSubstr("certificate 2 in the CA file"));
 }
@@ -65,7 +61,7 @@ TEST_F(TlsContextTest, Load_AcceptsCrlfAndByteOrderMarks_InOneJoinedFile) {
   std::string joined;
   for (const fs::path& file : {files.key, files.certificate, files.ca}) {
     joined += "\xEF\xBB\xBF";
-    for (const char c : contents(file)) joined += c == '\n' ? "\r\n" : std::string(1, c);
+    for (const char c : test::file_text(file)) joined += c == '\n' ? "\r\n" : std::string(1, c);
   }
   std::ofstream(files.key) << joined;
   const auto context = load({files.key, files.key, files.key});
@@ -76,7 +72,7 @@ TEST_F(TlsContextTest, Load_AcceptsCrlfAndByteOrderMarks_InOneJoinedFile) {
 TEST_F(TlsContextTest, Load_AcceptsIndentedAndTrustedCertificates) {
   const TlsFiles files = authority_.issue();
   for (const fs::path& file : {files.key, files.certificate, files.ca}) {
-    std::istringstream lines(contents(file));
+    std::istringstream lines(test::file_text(file));
     std::ofstream out(file);
     for (std::string line; std::getline(lines, line);) {
       if (file == files.ca && line.starts_with("-----")) line.insert(line.find(' '), " TRUSTED");

@@ -5,13 +5,12 @@
 
 #include <deque>
 #include <filesystem>
-#include <fstream>
-#include <iterator>
 #include <string>
 #include <vector>
 
 #include "schema/peer.capnp.h"
 #include "service/api/connection.h"
+#include "tests/file_text.h"
 #include "tests/service/api/secured.h"
 
 namespace coord::service {
@@ -276,8 +275,7 @@ TEST(Audit, NamesLoginsRefusalsAndAdministration_ButNoSecrets) {
   auto compact = secured.root.services().getMaintenance().compactRequest();
   compact.setRevision(99);
   EXPECT_EQ(secured.root.send(kj::mv(compact)), "futureRevision");
-  std::ifstream file(path);
-  const std::string log(std::istreambuf_iterator<char>(file), {});
+  const std::string log = test::file_text(path);
   std::filesystem::remove(path);
   for (
       const char* line :

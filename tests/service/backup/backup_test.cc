@@ -1,7 +1,6 @@
 // Backup files, and restoring data directories from them.
 #include <gtest/gtest.h>
 
-#include <fstream>
 #include <iterator>
 #include <span>
 #include <utility>
@@ -14,6 +13,7 @@
 #include "service/state/restored.h"
 #include "service/store/lmdb_database.h"
 #include "service/store/snapshot.h"
+#include "tests/file_text.h"
 #include "tests/service/state/auth_commands.h"
 #include "tests/service/state/machine.h"
 #include "tests/temporary_directory.h"
@@ -28,11 +28,6 @@ const std::map<std::string, std::string> kMembers = {
     {"n1", "10.0.0.1:4702"}, {"n2", "10.0.0.2:4702"}, {"n3", "10.0.0.3:4702"}};
 
 constexpr std::uint64_t kIn2030Ms = 1'900'000'000'000;
-
-std::string content_of(const fs::path& file) {
-  std::ifstream in(file, std::ios::binary);
-  return {std::istreambuf_iterator<char>(in), {}};
-}
 
 BackupSource source_of(std::string bytes) {
   return {.read =
@@ -326,9 +321,9 @@ TEST_F(Backups, Restore_RefusesANonEmptyDirectory) {
   const RestoreOptions member{
       .data_directory = in("n1"), .name = "n1", .initial_cluster = kMembers};
   ASSERT_TRUE(restore_member(source_of(file_), member).ok());
-  const std::string identity = content_of(in("n1") / "identity");
+  const std::string identity = test::file_text(in("n1") / "identity");
   EXPECT_EQ(restore_member(source_of(file_), member).error().code, ErrorCode::kInUse);
-  EXPECT_EQ(content_of(in("n1") / "identity"), identity);
+  EXPECT_EQ(test::file_text(in("n1") / "identity"), identity);
 }
 
 TEST_F(Backups, Restore_CreatesNoMember_WhenTheFileIsCorrupt) {

@@ -19,6 +19,7 @@
 #include "raft/storage/posix_file_system.h"
 #include "service/state/records.h"
 #include "service/state/state.h"
+#include "tests/file_text.h"
 #include "tests/service/state/machine.h"
 #include "tests/service/state/map_tables.h"
 #include "tests/service/store/short_file.h"
@@ -31,20 +32,13 @@ namespace {
 using ctl::Json;
 using testing::HasSubstr;
 
-std::string read_file(const std::filesystem::path& path) {
-  std::ifstream file(path, std::ios::binary);
-  std::ostringstream text;
-  text << file.rdbuf();
-  return text.str();
-}
-
 void write_file(const std::filesystem::path& path, std::string_view content) {
   std::ofstream(path, std::ios::binary) << content;
 }
 
 std::vector<std::string> lines_of(const std::filesystem::path& path) {
   std::vector<std::string> lines;
-  std::istringstream text(read_file(path));
+  std::istringstream text(test::file_text(path));
   for (std::string line; std::getline(text, line);) lines.push_back(line);
   return lines;
 }
@@ -344,7 +338,7 @@ void discard_record(Table, std::string_view, std::string_view) {}
 
 TEST(Format1Snapshot, IsRefused_WhenAByteHasChanged) {
   const Archive archive("snapshot");
-  std::string bytes = read_file(archive.data());
+  std::string bytes = test::file_text(archive.data());
   bytes[bytes.size() / 2] ^= 1;
   write_file(archive.data(), bytes);
   int passed = 0;
@@ -360,10 +354,10 @@ TEST(Format1Snapshot, IsRefused_WithoutItsChecksum) {
 
 TEST(Format1, DoesNotModifyTheFile) {
   const Archive archive("killed");
-  const std::string before = read_file(archive.state());
+  const std::string before = test::file_text(archive.state());
   ASSERT_TRUE(is_format1(archive.state()));
   ASSERT_TRUE(read_format1(archive.state(), discard_record).ok());
-  EXPECT_EQ(read_file(archive.state()), before);
+  EXPECT_EQ(test::file_text(archive.state()), before);
   const std::filesystem::directory_iterator files(archive.state().parent_path());
   EXPECT_EQ(std::distance(begin(files), end(files)), 1);
 }

@@ -14,6 +14,7 @@
 #include "raft/base/hash.h"
 #include "raft/base/prng.h"
 #include "service/state/encoding.h"
+#include "tests/file_text.h"
 #include "tests/service/state/machine.h"
 
 namespace coord::service {
@@ -27,8 +28,7 @@ struct Recorded {
 };
 
 std::vector<Recorded> read_log() {
-  std::ifstream file(COORD_GOLDEN_LOG, std::ios::binary);
-  const std::string bytes((std::istreambuf_iterator<char>(file)), {});
+  const std::string bytes = test::file_text(COORD_GOLDEN_LOG);
   std::vector<Recorded> entries;
   for (Decoder in(bytes); !in.complete();) {
     const auto type = static_cast<raft::EntryType>(in.u8());

@@ -81,14 +81,7 @@ class Backups : public ::testing::Test {
     const auto database = open_lmdb(data_directory / "state");
     ASSERT_TRUE(database.ok()) << database.error().message;
     const auto read = (*database)->read();
-    const StoredTables tables(*read);
-    MapTables::Contents contents;
-    for (std::size_t i = 0; i < kTableCount; ++i) {
-      for (auto each = tables.seek(static_cast<Table>(i), {}); each->valid(); each->next()) {
-        contents[i].emplace(each->key(), each->value());
-      }
-    }
-    machine.tables().replace(contents);
+    machine.tables().replace(contents_of(StoredTables(*read)));
     machine.state().reload();
   }
 

@@ -67,4 +67,15 @@ class MapTables final : public Tables {
   mutable std::vector<std::unique_ptr<std::string>> lent_;
 };
 
+// A copy of every record.
+inline MapTables::Contents contents_of(const Tables& tables) {
+  MapTables::Contents contents;
+  for (std::size_t i = 0; i < kTableCount; ++i) {
+    for (auto at = tables.seek(static_cast<Table>(i), ""); at->valid(); at->next()) {
+      contents[i].emplace(at->key(), at->value());
+    }
+  }
+  return contents;
+}
+
 }  // namespace coord::service

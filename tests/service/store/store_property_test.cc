@@ -6,6 +6,7 @@
 
 #include "raft/base/prng.h"
 #include "service/store/snapshot.h"
+#include "tests/service/state/map_tables.h"
 #include "tests/service/store/fixture.h"
 #include "tests/service/store/memory_database.h"
 
@@ -87,16 +88,6 @@ class Writer {
   Reference& reference_;
   std::uint64_t next_ = 0;
 };
-
-Reference contents_of(const Store& store) {
-  Reference contents;
-  for (std::size_t i = 0; i < kTableCount; ++i) {
-    for (auto at = store.seek(static_cast<Table>(i), ""); at->valid(); at->next()) {
-      contents[i].emplace(at->key(), at->value());
-    }
-  }
-  return contents;
-}
 
 // A store on a machine that can lose power at any moment.
 class ModelledStore {

@@ -40,13 +40,7 @@ class StoredState {
   State& state() { return *state_; }
   MapTables::Contents contents() {
     state_->save();
-    MapTables::Contents contents;
-    for (std::size_t i = 0; i < kTableCount; ++i) {
-      for (auto at = fixture_.store->seek(static_cast<Table>(i), ""); at->valid(); at->next()) {
-        contents[i].emplace(at->key(), at->value());
-      }
-    }
-    return contents;
+    return contents_of(*fixture_.store);
   }
 
  private:

@@ -6,6 +6,7 @@
 #include <future>
 
 #include "raft/storage/posix_file_system.h"
+#include "tests/raft/storage/borrowed_file_system.h"
 #include "tests/raft/storage/fault_file_system.h"
 #include "tests/temporary_directory.h"
 
@@ -13,35 +14,19 @@ namespace coord::raft::testing {
 namespace {
 
 // Blocks the first rename until the test releases it.
-class HeldAtRename final : public FileSystem {
+class HeldAtRename final : public BorrowedFileSystem {
  public:
+  using BorrowedFileSystem::BorrowedFileSystem;
   void await_rename() { begun_.get_future().wait(); }
   void go_on() { allowed_.set_value(); }
 
-  Result<std::unique_ptr<File>> open(const std::filesystem::path& path, Mode mode) override {
-    return files_.open(path, mode);
-  }
-  Result<std::unique_ptr<BlockFile>> open_blocks(const std::filesystem::path& path) override {
-    return files_.open_blocks(path);
-  }
-  Result<std::vector<std::string>> list(const std::filesystem::path& directory) override {
-    return files_.list(directory);
-  }
-  Status create_directories(const std::filesystem::path& directory) override {
-    return files_.create_directories(directory);
-  }
   Status rename(const std::filesystem::path& from, const std::filesystem::path& to) override {
     begun_.set_value();
     allowed_.get_future().wait();
-    return files_.rename(from, to);
-  }
-  Status remove(const std::filesystem::path& path) override { return files_.remove(path); }
-  Status sync_directory(const std::filesystem::path& directory) override {
-    return files_.sync_directory(directory);
+    return BorrowedFileSystem::rename(from, to);
   }
 
  private:
-  PosixFileSystem files_;
   std::promise<void> begun_;
   std::promise<void> allowed_;
 };
@@ -49,7 +34,8 @@ class HeldAtRename final : public FileSystem {
 TEST(SpareSegments, SlowRename_DoesNotBlockTheLog) {
   constexpr std::uint64_t kFileBytes = 8192;
   const test::TemporaryDirectory directory;
-  HeldAtRename files;
+  PosixFileSystem disk;
+  HeldAtRename files(disk);
   SpareSegments spares(files, {.directory = directory.path(), .file_bytes = kFileBytes});
   spares.prepare();
   files.await_rename();

@@ -4,6 +4,7 @@
 
 #include "raft/base/check.h"
 #include "service/store/snapshot.h"
+#include "tests/raft/storage/borrowed_file_system.h"
 #include "tests/sim/cluster/metered_tables.h"
 
 namespace coord::sim::cluster {
@@ -65,34 +66,6 @@ class TruthRecorder final : public service::StateObserver {
   Truth& truth_;
   const std::uint64_t member_;
   service::StateObserver& next_;
-};
-
-// A non-owning wrapper: a member owns its FileSystem, but the files must outlive the process.
-class BorrowedFileSystem final : public raft::FileSystem {
- public:
-  explicit BorrowedFileSystem(raft::FileSystem& files) : files_(files) {}
-  Result<std::unique_ptr<raft::File>> open(const std::filesystem::path& path, Mode mode) override {
-    return files_.open(path, mode);
-  }
-  Result<std::unique_ptr<raft::BlockFile>> open_blocks(const std::filesystem::path& path) override {
-    return files_.open_blocks(path);
-  }
-  Result<std::vector<std::string>> list(const std::filesystem::path& directory) override {
-    return files_.list(directory);
-  }
-  Status create_directories(const std::filesystem::path& directory) override {
-    return files_.create_directories(directory);
-  }
-  Status rename(const std::filesystem::path& from, const std::filesystem::path& to) override {
-    return files_.rename(from, to);
-  }
-  Status remove(const std::filesystem::path& path) override { return files_.remove(path); }
-  Status sync_directory(const std::filesystem::path& directory) override {
-    return files_.sync_directory(directory);
-  }
-
- private:
-  raft::FileSystem& files_;
 };
 
 }  // namespace
@@ -276,7 +249,8 @@ Result<service::MemberParts> Member::open_parts(Running& process,
     parts.configuration.addresses.emplace(id, member.peer_address);
   }
   parts.snapshot_directory = process.data->snapshot();
-  parts.state_files = std::make_unique<BorrowedFileSystem>(state_disk_.files);
+  // A member owns its FileSystem, but the files must outlive the process.
+  parts.state_files = std::make_unique<raft::testing::BorrowedFileSystem>(state_disk_.files);
   parts.shares = options_.shares;
   // Otherwise the whole log stays in memory, and no member ever needs a snapshot.
   parts.cached_log_bytes = options_.shares.log_tail_bytes;

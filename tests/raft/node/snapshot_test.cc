@@ -114,10 +114,17 @@ TEST_F(SnapshotSenderTest, RateLimit_IsEnforced) {
   EXPECT_EQ(sender_->deadline(), now_ + milliseconds(85)) << "it must make up for the 15 ms delay";
 }
 
+// Has sent the first window of a snapshot of 1000 bytes.
+class SenderUnderWay : public SnapshotSenderTest {
+ protected:
+  void SetUp() override {
+    start(1000);
+    ASSERT_TRUE(run());
+  }
+};
+
 // The peer may be down. A single probe shows that, and whether the other chunks were lost too.
-TEST_F(SnapshotSenderTest, SilentPeer_IsProbed_AndLostChunksAreResent) {
-  start(1000);
-  ASSERT_TRUE(run());
+TEST_F(SenderUnderWay, SilentPeer_IsProbed_AndLostChunksAreResent) {
   peer_has(100);
   ASSERT_TRUE(run());
   EXPECT_EQ(offsets(), (Offsets{0, 100, 200, 300}));
@@ -135,9 +142,7 @@ TEST_F(SnapshotSenderTest, SilentPeer_IsProbed_AndLostChunksAreResent) {
   EXPECT_EQ(offsets(), (Offsets{200, 300, 400}));
 }
 
-TEST_F(SnapshotSenderTest, ChunksInFlight_AreNotResent_WhenThePeerIsSlow) {
-  start(1000);
-  ASSERT_TRUE(run());
+TEST_F(SenderUnderWay, ChunksInFlight_AreNotResent_WhenThePeerIsSlow) {
   const std::uint64_t first = sent_[0].number;
   pass(seconds(1));
   ASSERT_TRUE(run());
@@ -170,9 +175,7 @@ TEST_F(SnapshotSenderTest, ProbeTimeout_IsExtended_WhenTheLastReplyWasSlow) {
 }
 
 // The peer drops chunks that arrive out of order.
-TEST_F(SnapshotSenderTest, LostChunk_IsResentWithItsSuccessors_WhenALaterOneIsAnswered) {
-  start(1000);
-  ASSERT_TRUE(run());
+TEST_F(SenderUnderWay, LostChunk_IsResentWithItsSuccessors_WhenALaterOneIsAnswered) {
   const std::vector<SnapshotChunk> sent = sent_;
   offsets();
   answer(sent[1].number, 0);
@@ -183,9 +186,7 @@ TEST_F(SnapshotSenderTest, LostChunk_IsResentWithItsSuccessors_WhenALaterOneIsAn
   EXPECT_EQ(offsets(), (Offsets{})) << "once";
 }
 
-TEST_F(SnapshotSenderTest, Transfer_Restarts_WhenThePeerLostItsCopy) {
-  start(1000);
-  ASSERT_TRUE(run());
+TEST_F(SenderUnderWay, Transfer_Restarts_WhenThePeerLostItsCopy) {
   peer_has(300);
   ASSERT_TRUE(run());
   offsets();
@@ -194,9 +195,7 @@ TEST_F(SnapshotSenderTest, Transfer_Restarts_WhenThePeerLostItsCopy) {
   EXPECT_EQ(offsets(), (Offsets{0, 100, 200}));
 }
 
-TEST_F(SnapshotSenderTest, Reply_IsIgnored_WhenForAnotherSnapshotOrOutOfRange) {
-  start(1000);
-  ASSERT_TRUE(run());
+TEST_F(SenderUnderWay, Reply_IsIgnored_WhenForAnotherSnapshotOrOutOfRange) {
   offsets();
   sender_->stored({kPeer, {Term(3), Index(71)}, 100}, now_);
   sender_->stored({kPeer, kLast, 1001}, now_);
@@ -204,9 +203,7 @@ TEST_F(SnapshotSenderTest, Reply_IsIgnored_WhenForAnotherSnapshotOrOutOfRange) {
   EXPECT_EQ(offsets(), (Offsets{}));
 }
 
-TEST_F(SnapshotSenderTest, Transfer_Fails_WhenThereIsNoProgress) {
-  start(1000);
-  ASSERT_TRUE(run());
+TEST_F(SenderUnderWay, Transfer_Fails_WhenThereIsNoProgress) {
   for (int second = 1; second < 10; ++second) {
     pass(seconds(1));
     ASSERT_TRUE(run()) << second;
@@ -292,9 +289,7 @@ TEST_F(SnapshotSenderTest, Snapshot_IsInvalidated_WhenItCannotBeRead) {
 }
 
 // A snapshot of the same entry, from an earlier failed transfer.
-TEST_F(SnapshotSenderTest, Reply_IsIgnored_WhenItsSnapshotIdDiffers) {
-  start(1000);
-  ASSERT_TRUE(run());
+TEST_F(SenderUnderWay, Reply_IsIgnored_WhenItsSnapshotIdDiffers) {
   offsets();
   sender_->stored({kPeer, kLast, 98, 900}, now_);
   ASSERT_TRUE(run());
@@ -302,9 +297,7 @@ TEST_F(SnapshotSenderTest, Reply_IsIgnored_WhenItsSnapshotIdDiffers) {
 }
 
 // Replies may be reordered, or be meant for an earlier sender of the same snapshot.
-TEST_F(SnapshotSenderTest, StaleReply_IsIgnored) {
-  start(1000);
-  ASSERT_TRUE(run());
+TEST_F(SenderUnderWay, StaleReply_IsIgnored) {
   const std::uint64_t first = sent_[0].number;
   answer(first - 1, 900);
   ASSERT_TRUE(run());
@@ -318,9 +311,7 @@ TEST_F(SnapshotSenderTest, StaleReply_IsIgnored) {
 }
 
 // Otherwise all later replies would count as stale.
-TEST_F(SnapshotSenderTest, Reply_IsIgnored_WhenItsChunkWasNeverSent) {
-  start(1000);
-  ASSERT_TRUE(run());
+TEST_F(SenderUnderWay, Reply_IsIgnored_WhenItsChunkWasNeverSent) {
   offsets();
   answer(latest_ + 1, 900);
   ASSERT_TRUE(run());
@@ -331,9 +322,7 @@ TEST_F(SnapshotSenderTest, Reply_IsIgnored_WhenItsChunkWasNeverSent) {
 }
 
 // That chunk may have been freed while the one needed now still exists.
-TEST_F(SnapshotSenderTest, FailedRead_IsIgnored_WhenTheChunkIsNoLongerNeeded) {
-  start(1000);
-  ASSERT_TRUE(run());
+TEST_F(SenderUnderWay, FailedRead_IsIgnored_WhenTheChunkIsNoLongerNeeded) {
   peer_has(100);
   ASSERT_TRUE(sender_->run(now_).ok());
   peer_has_nothing();

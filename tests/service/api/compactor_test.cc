@@ -323,9 +323,16 @@ TEST_F(CompactorTest, FailedCommand_IsProposedAgain) {
   EXPECT_EQ(compacted(), 1000u);
 }
 
-TEST_F(CompactorTest, Request_Completes_WhenTheRevisionIsCompacted) {
-  make({});
-  lead();
+// With the default options.
+class LeadingCompactor : public CompactorTest {
+ protected:
+  LeadingCompactor() {
+    make({});
+    lead();
+  }
+};
+
+TEST_F(LeadingCompactor, Request_Completes_WhenTheRevisionIsCompacted) {
   write(5000);
   auto& answer = ask(3000);
   step();
@@ -337,9 +344,7 @@ TEST_F(CompactorTest, Request_Completes_WhenTheRevisionIsCompacted) {
   EXPECT_EQ(compacted(), 3000u) << "and no further";
 }
 
-TEST_F(CompactorTest, Request_IsRejected_ForAFutureOrCompactedRevision) {
-  make({});
-  lead();
+TEST_F(LeadingCompactor, Request_IsRejected_ForAFutureOrCompactedRevision) {
   write(100);
   EXPECT_EQ(ask(101)->error().code, ErrorCode::kFutureRevision);
   EXPECT_EQ(ask(101)->error().revision, Revision(101));
@@ -365,9 +370,7 @@ TEST_F(CompactorTest, Request_IsRejected_ByAFollowerOrAFormerLeader) {
   EXPECT_EQ(answer->error().outcome, Outcome::kNotApplied) << "the next leader may be asked";
 }
 
-TEST_F(CompactorTest, Outcome_IsUnknown_WhenLeadershipEndsWithCommandsInFlight) {
-  make({});
-  lead();
+TEST_F(LeadingCompactor, Outcome_IsUnknown_WhenLeadershipEndsWithCommandsInFlight) {
   write(5000);
   auto& answer = ask(5000);
   step();
@@ -380,9 +383,7 @@ TEST_F(CompactorTest, Outcome_IsUnknown_WhenLeadershipEndsWithCommandsInFlight) 
   EXPECT_EQ(later->error().outcome, Outcome::kNotApplied) << "nothing was proposed for that one";
 }
 
-TEST_F(CompactorTest, Outcome_IsUnknown_WhenLeadershipEndsAfterSomeCommandsApplied) {
-  make({});
-  lead();
+TEST_F(LeadingCompactor, Outcome_IsUnknown_WhenLeadershipEndsAfterSomeCommandsApplied) {
   write(5000);
   auto& answer = ask(5000);
   while (compacted() == 0) run(milliseconds(1));
@@ -392,9 +393,7 @@ TEST_F(CompactorTest, Outcome_IsUnknown_WhenLeadershipEndsAfterSomeCommandsAppli
   EXPECT_EQ(answer->error().outcome, Outcome::kUnknown);
 }
 
-TEST_F(CompactorTest, Outcome_IsNotApplied_WhenLeadershipEndsAndAllCommandsWereRejected) {
-  make({});
-  lead();
+TEST_F(LeadingCompactor, Outcome_IsNotApplied_WhenLeadershipEndsAndAllCommandsWereRejected) {
   write(5000);
   auto& answer = ask(5000);
   step();
@@ -408,9 +407,7 @@ TEST_F(CompactorTest, Outcome_IsNotApplied_WhenLeadershipEndsAndAllCommandsWereR
   EXPECT_EQ(answer->error().outcome, Outcome::kNotApplied);
 }
 
-TEST_F(CompactorTest, Compaction_Starts_EvenWhenRequestedInEveryTurn) {
-  make({});
-  lead();
+TEST_F(LeadingCompactor, Compaction_Starts_EvenWhenRequestedInEveryTurn) {
   write(5000);
   for (int turn = 0; turn < 5 && proposals.empty(); ++turn) {
     now += milliseconds(1);
@@ -430,9 +427,7 @@ TEST_F(CompactorTest, Request_IsRejected_WhenTooManyAreWaiting) {
   EXPECT_EQ(ask(5000)->error().outcome, Outcome::kNotApplied);
 }
 
-TEST_F(CompactorTest, Outcome_IsUnknownAtTheDeadline_AndCompactionContinues) {
-  make({});
-  lead();
+TEST_F(LeadingCompactor, Outcome_IsUnknownAtTheDeadline_AndCompactionContinues) {
   write(20'000);
   auto& answer = ask(20'000, milliseconds(20));
   run(milliseconds(40));
@@ -443,9 +438,7 @@ TEST_F(CompactorTest, Outcome_IsUnknownAtTheDeadline_AndCompactionContinues) {
   EXPECT_EQ(compacted(), 20'000u);
 }
 
-TEST_F(CompactorTest, ShutDown_FailsWaitingRequests) {
-  make({});
-  lead();
+TEST_F(LeadingCompactor, ShutDown_FailsWaitingRequests) {
   write(5000);
   auto& answer = ask(5000);
   compactor->shut_down();
@@ -455,9 +448,7 @@ TEST_F(CompactorTest, ShutDown_FailsWaitingRequests) {
   EXPECT_EQ(ask(5000)->error().code, ErrorCode::kShuttingDown);
 }
 
-TEST_F(CompactorTest, ShutDown_ReportsUnknown_WithCommandsInFlight) {
-  make({});
-  lead();
+TEST_F(LeadingCompactor, ShutDown_ReportsUnknown_WithCommandsInFlight) {
   write(5000);
   auto& answer = ask(5000);
   step();

@@ -53,9 +53,14 @@ void make_history(Machine& m) {
                put("a", "3")});
 }
 
-TEST(History, ChangesSince_MatchesWhatTheObserverReceived) {
+class GivenAHistory : public ::testing::Test {
+ protected:
+  GivenAHistory() { make_history(m); }
+
   Machine m;
-  make_history(m);
+};
+
+TEST_F(GivenAHistory, ChangesSince_MatchesWhatTheObserverReceived) {
   const Lines told = m.observer().take();
   EXPECT_EQ(changes_from(m, 0), told);
   EXPECT_EQ(changes_from(m, 1), told);
@@ -66,9 +71,7 @@ TEST(History, ChangesSince_MatchesWhatTheObserverReceived) {
   EXPECT_EQ(told[5], "4: put b=2 v2 c2 prev2");
 }
 
-TEST(History, ChangesSince_SplitsARevision_OnlyWhenItAloneExceedsTheLimit) {
-  Machine m;
-  make_history(m);
+TEST_F(GivenAHistory, ChangesSince_SplitsARevision_OnlyWhenItAloneExceedsTheLimit) {
   const Lines told = m.observer().take();
   const auto parts = [&](ChangeId from, std::size_t bytes_max) {
     Lines found;
@@ -174,9 +177,7 @@ TEST(History, PageOfOldRecords_EndsAtTheScanLimit) {
   EXPECT_LE(m.tables().take_steps().reads, 70u);
 }
 
-TEST(History, ChangesSince_ReturnsWholeRevisions_AtLeastOne) {
-  Machine m;
-  make_history(m);
+TEST_F(GivenAHistory, ChangesSince_ReturnsWholeRevisions_AtLeastOne) {
   Revision next;
   EXPECT_EQ(changes_from(m, 4, 1, &next).size(), 3u);
   EXPECT_EQ(next, Revision(5));
@@ -190,9 +191,7 @@ TEST(History, ChangesSince_ReturnsWholeRevisions_AtLeastOne) {
   EXPECT_EQ(next, Revision(100));
 }
 
-TEST(History, PreviousOf_IsWhatAChangeReplaced) {
-  Machine m;
-  make_history(m);
+TEST_F(GivenAHistory, PreviousOf_IsWhatAChangeReplaced) {
   EXPECT_EQ(previous_from(m, 1), (Lines{"a: -", "b: -", "a: 1 v1 c1 m1", "c: -", "a: 2 v2 c1 m3",
                                         "b: 1 v1 c2 m2", "a: -"}));
 }
@@ -225,9 +224,7 @@ TEST(Compaction, ReadsFromTheCompactionRevisionOn_AreUnchanged) {
   }
 }
 
-TEST(Compaction, PreviousValueOfTheFirstKeptChange_IsKept) {
-  Machine m;
-  make_history(m);
+TEST_F(GivenAHistory, PreviousValueOfTheFirstKeptChange_IsKept) {
   const Change second{
       .key = "a", .mod_revision = Revision(3), .previous_mod_revision = Revision(1)};
   EXPECT_EQ(m.state().previous_of(second)->value, "1");
@@ -250,9 +247,7 @@ Sizes sizes(Machine& m) {
 constexpr std::uint64_t kChangeBytes = limits::kChangeBytesMin;
 
 // The tables hold exactly what keyspace.h describes.
-TEST(Compaction, LeavesNothingBehind) {
-  Machine m;
-  make_history(m);
+TEST_F(GivenAHistory, LeavesNothingBehind) {
   EXPECT_EQ(sizes(m), (Sizes{3, 7, 1}));
   m.write(erase(single("c")));  // 6
   m.apply(compact(6));
@@ -266,9 +261,7 @@ TEST(Compaction, LeavesNothingBehind) {
   EXPECT_EQ(sizes(m), (Sizes{2, 1, 0}));
 }
 
-TEST(Compaction, OfTheFutureOrThePast_DoesNothing) {
-  Machine m;
-  make_history(m);
+TEST_F(GivenAHistory, OfTheFutureOrThePast_DoesNothing) {
   m.observer().take();
   m.apply(compact(6));
   m.apply(compact(0));

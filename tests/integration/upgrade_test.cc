@@ -8,19 +8,11 @@
 #include <filesystem>
 #include <fstream>
 #include <regex>
-#include <sstream>
 
 #include "tests/support/cluster.h"
 
 namespace coord::test {
 namespace {
-
-std::string read_file(const std::filesystem::path& path) {
-  std::ifstream file(path, std::ios::binary);
-  std::ostringstream text;
-  text << file.rdbuf();
-  return text.str();
-}
 
 // One of the archives, unpacked.
 class Written {
@@ -34,7 +26,7 @@ class Written {
 
   std::filesystem::path data() const { return directory_.path() / "data"; }
   std::string answer(const std::string& name) const {
-    return read_file(directory_.path() / "answers" / name);
+    return file_text(directory_.path() / "answers" / name);
   }
   // The newest revision with a recorded answer.
   std::uint64_t revision() const {
@@ -48,7 +40,7 @@ class Written {
   }
   // The peer address in the identity file.
   std::string peer() const {
-    const std::string identity = read_file(data() / "identity");
+    const std::string identity = file_text(data() / "identity");
     std::smatch match;
     if (!std::regex_search(identity, match, std::regex("initial [0-9a-f]+ [^ ]+ ([^\n]+)"))) {
       throw std::runtime_error(identity);

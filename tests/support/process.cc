@@ -15,7 +15,6 @@
 #include <filesystem>
 #include <fstream>
 #include <random>
-#include <sstream>
 #include <stdexcept>
 #include <utility>
 
@@ -192,12 +191,6 @@ RunResult run(const std::vector<std::string>& arguments, const std::string& inpu
   }
   result.exit_code = timed_out ? -1 : exit_code_of(status);
   return result;
-}
-
-std::string file_text(const std::string& path) {
-  std::ostringstream text;
-  text << std::ifstream(path, std::ios::binary).rdbuf();
-  return text.str();
 }
 
 std::string program(const std::string& name) {

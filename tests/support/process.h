@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "tests/eventually.h"
+#include "tests/file_text.h"
 #include "tests/temporary_directory.h"
 
 namespace coord::test {
@@ -54,9 +55,6 @@ struct RunResult {
 RunResult run(const std::vector<std::string>& arguments, const std::string& input = {},
               Milliseconds timeout = Milliseconds(30000),
               const std::map<std::string, std::string>& environment = {});
-
-// A file's contents, such as a process's output so far. Empty if there is no such file.
-std::string file_text(const std::string& path);
 
 // The path of a program of this build.
 std::string program(const std::string& name);

@@ -68,9 +68,14 @@ TEST_F(LockTest, SecondAcquireInOneClient_WaitsForTheFirst) {
   EXPECT_TRUE((*second)->held());
 }
 
-TEST_F(LockTest, TryAndTimedAcquire_ReturnBusy_AndLeaveTheQueue) {
-  auto held = lock("l");
-  ASSERT_TRUE(held.ok());
+class HeldLockTest : public LockTest {
+ protected:
+  void SetUp() override { ASSERT_TRUE(held.ok()); }
+
+  Result<Lock> held = lock("l");
+};
+
+TEST_F(HeldLockTest, TryAndTimedAcquire_ReturnBusy_AndLeaveTheQueue) {
   auto tried = lock("l", {.wait = milliseconds(0)});
   ASSERT_FALSE(tried.ok());
   EXPECT_EQ(tried.error().code, ErrorCode::kLockBusy);
@@ -82,18 +87,14 @@ TEST_F(LockTest, TryAndTimedAcquire_ReturnBusy_AndLeaveTheQueue) {
   EXPECT_EQ(claims(), 1u);
 }
 
-TEST_F(LockTest, Lock_StaysHeld_WhileRenewalsSucceed) {
-  auto held = lock("l");
-  ASSERT_TRUE(held.ok());
+TEST_F(HeldLockTest, Lock_StaysHeld_WhileRenewalsSucceed) {
   pass(seconds(60));
   EXPECT_TRUE(held->held());
   EXPECT_FALSE(held->stop_token().stop_requested());
   EXPECT_GE(renewals.calls, 75u);
 }
 
-TEST_F(LockTest, SessionRemaining_CountsDown_WithoutRenewals) {
-  auto held = lock("l");
-  ASSERT_TRUE(held.ok());
+TEST_F(HeldLockTest, SessionRemaining_CountsDown_WithoutRenewals) {
   renewals.always = kStall;
   const milliseconds remaining = held->session().remaining();
   EXPECT_GT(remaining, seconds(2));
@@ -105,9 +106,7 @@ TEST_F(LockTest, SessionRemaining_CountsDown_WithoutRenewals) {
   EXPECT_EQ(Session().remaining(), milliseconds(0));
 }
 
-TEST_F(LockTest, Loss_IsReported_BeforeTheLeaseCanExpire) {
-  auto held = lock("l");
-  ASSERT_TRUE(held.ok());
+TEST_F(HeldLockTest, Loss_IsReported_BeforeTheLeaseCanExpire) {
   pass(milliseconds(2500));  // three renewals; the last was sent 250 ms ago
   renewals.always = kStall;
   // On the server the lease lasts at least one TTL from then.
@@ -159,9 +158,7 @@ TEST_F(LockTest, Lock_SurvivesALostRenewal_EvenWithAShortTtl) {
   }
 }
 
-TEST_F(LockTest, Lock_IsLost_AfterALongSuspend) {
-  auto held = lock("l");
-  ASSERT_TRUE(held.ok());
+TEST_F(HeldLockTest, Lock_IsLost_AfterALongSuspend) {
   pass(milliseconds(100));
   suspend(seconds(15));
   EXPECT_FALSE(held->held());
@@ -170,9 +167,7 @@ TEST_F(LockTest, Lock_IsLost_AfterALongSuspend) {
   EXPECT_TRUE(held->stop_token().stop_requested());
 }
 
-TEST_F(LockTest, Lock_SurvivesAnUnreachableLeader_WhenAFollowerForwards) {
-  auto held = lock("l");
-  ASSERT_TRUE(held.ok());
+TEST_F(HeldLockTest, Lock_SurvivesAnUnreachableLeader_WhenAFollowerForwards) {
   pass(milliseconds(2500));
   member(0).stopped = true;
   pass(seconds(30));
@@ -180,9 +175,7 @@ TEST_F(LockTest, Lock_SurvivesAnUnreachableLeader_WhenAFollowerForwards) {
   EXPECT_FALSE(held->stop_token().stop_requested());
 }
 
-TEST_F(LockTest, Lock_IsLostImmediately_WhenAStoppedProcessResumes) {
-  auto held = lock("l");
-  ASSERT_TRUE(held.ok());
+TEST_F(HeldLockTest, Lock_IsLostImmediately_WhenAStoppedProcessResumes) {
   freeze(milliseconds(2990));
   // The event loop has not run yet; held() reads the clock itself.
   EXPECT_FALSE(held->held());
@@ -190,9 +183,7 @@ TEST_F(LockTest, Lock_IsLostImmediately_WhenAStoppedProcessResumes) {
   EXPECT_TRUE(held->stop_token().stop_requested());
 }
 
-TEST_F(LockTest, LostLock_IsNotResurrected_ByALateRenewal) {
-  auto held = lock("l");
-  ASSERT_TRUE(held.ok());
+TEST_F(HeldLockTest, LostLock_IsNotResurrected_ByALateRenewal) {
   pass(milliseconds(900));
   freeze(milliseconds(4000));  // the lease has not expired by the cluster's clock
   pass(seconds(10));
@@ -200,9 +191,7 @@ TEST_F(LockTest, LostLock_IsNotResurrected_ByALateRenewal) {
   EXPECT_TRUE(held->stop_token().stop_requested());
 }
 
-TEST_F(LockTest, Lock_IsLost_WhenAServerReportsExpiry) {
-  auto held = lock("l");
-  ASSERT_TRUE(held.ok());
+TEST_F(HeldLockTest, Lock_IsLost_WhenAServerReportsExpiry) {
   end_session(held->session().id());
   ASSERT_TRUE(pass_until([&] { return held->stop_token().stop_requested(); }, milliseconds(1001)));
   EXPECT_FALSE(held->held());
@@ -241,18 +230,14 @@ TEST_F(LockTest, RefusedSession_KeepsItsKeys_ForTheTimeThatItReported) {
   EXPECT_TRUE(is_revoked(*session));
 }
 
-TEST_F(LockTest, SessionLostByTheClock_IsLeftToExpire_WhileItsHolderRuns) {
-  auto held = lock("l");
-  ASSERT_TRUE(held.ok());
+TEST_F(HeldLockTest, SessionLostByTheClock_IsLeftToExpire_WhileItsHolderRuns) {
   renewals.always = kStall;
   pass(seconds(60));
   EXPECT_FALSE(held->held());
   EXPECT_FALSE(is_revoked(held->session()));
 }
 
-TEST_F(LockTest, ClosedClient_RevokesItsRefusedSession) {
-  auto held = lock("l");
-  ASSERT_TRUE(held.ok());
+TEST_F(HeldLockTest, ClosedClient_RevokesItsRefusedSession) {
   refuse_renewals();
   ASSERT_TRUE(pass_until([&] { return !held->held(); }, seconds(1)));
   EXPECT_FALSE(is_revoked(held->session()));
@@ -285,9 +270,7 @@ TEST_F(LockTest, BrokenLock_IsNoticedAtOnce) {
   }
 }
 
-TEST_F(LockTest, RevokedSession_LosesItsLock_AndTheNextLockUsesANewSession) {
-  auto held = lock("l");
-  ASSERT_TRUE(held.ok());
+TEST_F(HeldLockTest, RevokedSession_LosesItsLock_AndTheNextLockUsesANewSession) {
   pass(milliseconds(300));
   end_session(held->session().id());
   ASSERT_TRUE(pass_until([&] { return !held->held(); }, milliseconds(10)));
@@ -327,9 +310,7 @@ TEST_F(LockTest, AcquireInDoubt_IsRolledBack) {
   EXPECT_TRUE(lock("l").ok());
 }
 
-TEST_F(LockTest, ReleaseInDoubt_IsRetried) {
-  auto held = lock("l");
-  ASSERT_TRUE(held.ok());
+TEST_F(HeldLockTest, ReleaseInDoubt_IsRetried) {
   cluster.lose_quorum();
   std::optional<Status> answer;
   held->async_release(into(answer));
@@ -338,9 +319,7 @@ TEST_F(LockTest, ReleaseInDoubt_IsRetried) {
   ASSERT_TRUE(pass_until([&] { return claims() == 0; }, seconds(8)));
 }
 
-TEST_F(LockTest, GuardedWrite_WithAnOldToken_IsRefused) {
-  auto held = lock("l");
-  ASSERT_TRUE(held.ok());
+TEST_F(HeldLockTest, GuardedWrite_WithAnOldToken_IsRefused) {
   const Guard guard = held->guard();
   EXPECT_TRUE(put("a", "1", {.guard = guard}).ok());
   break_lock(kL);
@@ -411,9 +390,7 @@ TEST_F(LockTest, Wait_IsCancelled_WhenStopIsRequested) {
   EXPECT_EQ(claims(), 1u);
 }
 
-TEST_F(LockTest, ClosedClient_LosesItsLocks) {
-  auto held = lock("l");
-  ASSERT_TRUE(held.ok());
+TEST_F(HeldLockTest, ClosedClient_LosesItsLocks) {
   const auto token = held->stop_token();
   destroy_client();
   EXPECT_TRUE(token.stop_requested());

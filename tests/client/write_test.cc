@@ -58,8 +58,13 @@ TEST_F(WriteTest, Batches_StayBelowTheServersSizeLimit) {
   EXPECT_EQ(write_calls(), 1 + 8u);  // one for the session, then one per put
 }
 
-TEST_F(WriteTest, OversizedRequest_IsRejected_WithoutBeingSent) {
-  ASSERT_TRUE(put("a", "1").ok());
+// After a first write that succeeded.
+class SecondWriteTest : public WriteTest {
+ protected:
+  void SetUp() override { ASSERT_TRUE(put("a", "1").ok()); }
+};
+
+TEST_F(SecondWriteTest, OversizedRequest_IsRejected_WithoutBeingSent) {
   const std::size_t before = write_calls();
   auto result = put("a", std::string(limits::kConfigurableRequestBytesMax, 'x'));
   ASSERT_FALSE(result.ok());
@@ -69,23 +74,20 @@ TEST_F(WriteTest, OversizedRequest_IsRejected_WithoutBeingSent) {
   EXPECT_TRUE(put("a", "2").ok());
 }
 
-TEST_F(WriteTest, RetriedWrite_AppliesOnce_WhenItsResponseWasLost) {
-  ASSERT_TRUE(put("a", "1").ok());
+TEST_F(SecondWriteTest, RetriedWrite_AppliesOnce_WhenItsResponseWasLost) {
   member(0).on(kWrite).next = {kApplyThenDrop};
   auto result = put("a", "2");
   ASSERT_TRUE(result.ok()) << result.error().message;
   EXPECT_EQ(applied(), (Applied{"a=1", "a=2"}));
 }
 
-TEST_F(WriteTest, RetriedWrite_AppliesOnce_AfterAnUnknownOutcome) {
-  ASSERT_TRUE(put("a", "1").ok());
+TEST_F(SecondWriteTest, RetriedWrite_AppliesOnce_AfterAnUnknownOutcome) {
   member(0).on(kWrite).next = {apply_then_lose_leadership};
   ASSERT_TRUE(put("a", "2").ok());
   EXPECT_EQ(applied(), (Applied{"a=1", "a=2"}));
 }
 
-TEST_F(WriteTest, LostConnection_CostsNoTimeout_WhenAnotherMemberLeads) {
-  ASSERT_TRUE(put("a", "1").ok());
+TEST_F(SecondWriteTest, LostConnection_CostsNoTimeout_WhenAnotherMemberLeads) {
   member(0).on(kWrite).next = {kDropBefore};
   std::optional<Result<PutResult>> answer;
   client().async_put("a", "2", {}, into(answer));
@@ -97,8 +99,7 @@ TEST_F(WriteTest, LostConnection_CostsNoTimeout_WhenAnotherMemberLeads) {
   EXPECT_EQ(applied(), (Applied{"a=1", "a=2"}));
 }
 
-TEST_F(WriteTest, Write_SucceedsPromptly_AfterAnElection) {
-  ASSERT_TRUE(put("a", "1").ok());
+TEST_F(SecondWriteTest, Write_SucceedsPromptly_AfterAnElection) {
   member(0).on(kWrite).next = {kDropBefore};
   member(0).up = false;
   cluster.lose_quorum();
@@ -112,8 +113,7 @@ TEST_F(WriteTest, Write_SucceedsPromptly_AfterAnElection) {
   EXPECT_LE(now() - elected, std::chrono::milliseconds(60));
 }
 
-TEST_F(WriteTest, Refusal_WithAHint_GoesToTheLeaderAtOnce) {
-  ASSERT_TRUE(put("a", "1").ok());
+TEST_F(SecondWriteTest, Refusal_WithAHint_GoesToTheLeaderAtOnce) {
   cluster.elect(2);
   member(0).on(kWrite).always =
       refuse({.code = ErrorCode::kNotLeader, .message = "moved", .leader_hint = "member3:1"});
@@ -123,8 +123,7 @@ TEST_F(WriteTest, Refusal_WithAHint_GoesToTheLeaderAtOnce) {
   EXPECT_EQ(applied(), (Applied{"a=1", "a=2"}));
 }
 
-TEST_F(WriteTest, Client_SwitchesToTheLeader_AfterAForwardedResponse) {
-  ASSERT_TRUE(put("a", "1").ok());
+TEST_F(SecondWriteTest, Client_SwitchesToTheLeader_AfterAForwardedResponse) {
   cluster.elect(2);
   ASSERT_TRUE(put("a", "2").ok());  // answered by the new leader, through the old one
   pass(std::chrono::milliseconds(10));
@@ -134,8 +133,7 @@ TEST_F(WriteTest, Client_SwitchesToTheLeader_AfterAForwardedResponse) {
   EXPECT_GE(member(2).on(kWrite).calls, 1u);
 }
 
-TEST_F(WriteTest, StoppedLeader_IsDropped_WhenANewOneIsElected) {
-  ASSERT_TRUE(put("a", "1").ok());
+TEST_F(SecondWriteTest, StoppedLeader_IsDropped_WhenANewOneIsElected) {
   member(0).stopped = true;
   std::optional<Result<PutResult>> answer;
   client().async_put("a", "2", {}, into(answer));
@@ -148,8 +146,7 @@ TEST_F(WriteTest, StoppedLeader_IsDropped_WhenANewOneIsElected) {
   EXPECT_EQ(applied(), (Applied{"a=1", "a=2"}));
 }
 
-TEST_F(WriteTest, UnresponsiveLeader_IsDropped_ForAForwardingFollower) {
-  ASSERT_TRUE(put("a", "1").ok());
+TEST_F(SecondWriteTest, UnresponsiveLeader_IsDropped_ForAForwardingFollower) {
   // Only the client's link to the leader is dead; the other members still reach it.
   member(0).stopped = true;
   const Instant begin = now();
@@ -184,8 +181,7 @@ TEST_F(WriteTest, Client_Reconnects_WhenTheOnlyMemberIsUnresponsive) {
   EXPECT_EQ(member(0).connections, 2u);
 }
 
-TEST_F(WriteTest, SlowLeader_IsKept_WhileItAnswersProbes) {
-  ASSERT_TRUE(put("a", "1").ok());
+TEST_F(SecondWriteTest, SlowLeader_IsKept_WhileItAnswersProbes) {
   const std::size_t connections = member(0).connections;
   member(0).on(kWrite).next = {kStall};
   auto result = put("a", "2", {.timeout = seconds(20)});
@@ -214,8 +210,7 @@ TEST_F(WriteTest, SessionlessWrite_IsRetried_WhenItWasRejected) {
   EXPECT_EQ(applied(), (Applied{"a=1"}));
 }
 
-TEST_F(WriteTest, NoQuorum_IsRefusedAtTheTimeout_AsNotApplied) {
-  ASSERT_TRUE(put("a", "1").ok());
+TEST_F(SecondWriteTest, NoQuorum_IsRefusedAtTheTimeout_AsNotApplied) {
   cluster.lose_quorum();
   const Instant begin = now();
   auto result = put("a", "2", {.timeout = milliseconds(700)});
@@ -242,8 +237,7 @@ TEST_F(WriteTest, Write_IsUnreachableAndNotApplied_WhenAllMembersAreDown) {
   EXPECT_EQ(result.error().outcome, Outcome::kNotApplied);
 }
 
-TEST_F(WriteTest, TimeoutAfterAnAttemptInDoubt_IsUnknown) {
-  ASSERT_TRUE(put("a", "1").ok());
+TEST_F(SecondWriteTest, TimeoutAfterAnAttemptInDoubt_IsUnknown) {
   member(0).on(kWrite).next = {kApplyThenStall};
   std::optional<Result<PutResult>> answer;
   client().async_put("a", "2", {.timeout = milliseconds(500)}, into(answer));
@@ -279,8 +273,7 @@ TEST_F(WriteTest, ValidationError_IsUnknown_AfterAnAttemptInDoubt) {
   }
 }
 
-TEST_F(WriteTest, StateMachineError_IsDefinitive_AfterAnAttemptInDoubt) {
-  ASSERT_TRUE(put("a", "1").ok());
+TEST_F(SecondWriteTest, StateMachineError_IsDefinitive_AfterAnAttemptInDoubt) {
   member(0).on(kWrite).next = {kApplyThenDrop};
   auto result = put("a", "2", {.guard = Guard{LockName{"job"}, LockToken(7)}});
   ASSERT_FALSE(result.ok());
@@ -288,8 +281,7 @@ TEST_F(WriteTest, StateMachineError_IsDefinitive_AfterAnAttemptInDoubt) {
   EXPECT_EQ(result.error().outcome, Outcome::kNotApplied);
 }
 
-TEST_F(WriteTest, Timeout_IsUnknown_WhenTheWriteIsInFlight) {
-  ASSERT_TRUE(put("a", "1").ok());
+TEST_F(SecondWriteTest, Timeout_IsUnknown_WhenTheWriteIsInFlight) {
   member(0).on(kWrite).next = {kStall};
   auto result = put("a", "2", {.timeout = milliseconds(300)});
   ASSERT_FALSE(result.ok());
@@ -305,8 +297,7 @@ TEST_F(WriteTest, InvalidRequest_IsNotRetried) {
   EXPECT_EQ(write_calls(), 2u);  // the session, and the put
 }
 
-TEST_F(WriteTest, ExpiredSession_IsReplaced_WhenNoWriteIsInDoubt) {
-  ASSERT_TRUE(put("a", "1").ok());
+TEST_F(SecondWriteTest, ExpiredSession_IsReplaced_WhenNoWriteIsInDoubt) {
   ASSERT_EQ(sessions().size(), 1u);
   const LeaseId old = sessions()[0].id;
   end_session(old);
@@ -316,8 +307,7 @@ TEST_F(WriteTest, ExpiredSession_IsReplaced_WhenNoWriteIsInDoubt) {
   EXPECT_EQ(applied(), (Applied{"a=1", "a=2"}));
 }
 
-TEST_F(WriteTest, ExpiredSession_MakesAWriteInDoubtUnknown_AndIsNotReplaced) {
-  ASSERT_TRUE(put("a", "1").ok());
+TEST_F(SecondWriteTest, ExpiredSession_MakesAWriteInDoubtUnknown_AndIsNotReplaced) {
   member(0).on(kWrite).next = {kApplyThenStall};
   std::optional<Result<PutResult>> answer;
   client().async_put("a", "2", {}, into(answer));
@@ -332,8 +322,7 @@ TEST_F(WriteTest, ExpiredSession_MakesAWriteInDoubtUnknown_AndIsNotReplaced) {
   EXPECT_EQ(applied(), (Applied{"a=1", "a=2"}));
 }
 
-TEST_F(WriteTest, LocallyExpiredSession_IsRevoked_OnlyAfterItsWritesAreAnswered) {
-  ASSERT_TRUE(put("a", "1").ok());
+TEST_F(SecondWriteTest, LocallyExpiredSession_IsRevoked_OnlyAfterItsWritesAreAnswered) {
   const LeaseId id = sessions()[0].id;
   member(0).on(kWrite).next = {kApplyThenStall};
   std::optional<Result<PutResult>> answer;
@@ -407,8 +396,7 @@ TEST_F(WriteTest, Error_NamesTheCause_WhenEverySessionIsGrantedTooLate) {
   EXPECT_EQ(session.error().code, ErrorCode::kDeadlineExceeded);
 }
 
-TEST_F(WriteTest, ClosedClient_CancelsOutstandingWrites) {
-  ASSERT_TRUE(put("a", "1").ok());
+TEST_F(SecondWriteTest, ClosedClient_CancelsOutstandingWrites) {
   member(0).on(kWrite).next = {kStall};
   std::optional<Result<PutResult>> sent;
   std::optional<Result<PutResult>> unsent;
@@ -423,8 +411,7 @@ TEST_F(WriteTest, ClosedClient_CancelsOutstandingWrites) {
   EXPECT_EQ(unsent->error().outcome, Outcome::kNotApplied);
 }
 
-TEST_F(WriteTest, StaleReads_AreServed_WithoutAQuorum) {
-  ASSERT_TRUE(put("a", "1").ok());
+TEST_F(SecondWriteTest, StaleReads_AreServed_WithoutAQuorum) {
   cluster.lose_quorum();
   std::optional<Result<GetResult>> got;
   client().async_get("a", {.consistency = Consistency::local()}, into(got));

@@ -1,7 +1,5 @@
 #include "schema/rpc/connection.h"
 
-#include <utility>
-
 namespace coord::rpc {
 
 namespace {

@@ -6,7 +6,6 @@
 #include <bit>
 #include <cstdint>
 #include <cstring>
-#include <string_view>
 #include <utility>
 
 #include "schema/rpc/other_protocols.h"

@@ -1,6 +1,5 @@
 #include "service/frontend/connection.h"
 
-#include <algorithm>
 #include <array>
 #include <utility>
 

@@ -2,7 +2,6 @@
 #include <gtest/gtest.h>
 #include <signal.h>
 
-#include <map>
 #include <sstream>
 
 #include "tests/support/cluster.h"

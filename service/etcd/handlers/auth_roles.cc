@@ -4,7 +4,6 @@
 // Rules that deny, and those for other rights, are neither shown nor changed.
 #include <algorithm>
 #include <map>
-#include <span>
 #include <string>
 #include <utility>
 #include <vector>

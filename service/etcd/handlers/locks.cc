@@ -4,7 +4,6 @@
 #include <cstdint>
 #include <span>
 #include <string>
-#include <utility>
 
 #include "service/etcd/convert.h"
 #include "service/etcd/handlers/handlers.h"

@@ -7,7 +7,6 @@
 #include <charconv>
 #include <functional>
 #include <map>
-#include <optional>
 
 #include "raft/base/check.h"
 #include "schema/rpc/sync.h"

@@ -113,6 +113,10 @@ rpc::Task<std::optional<CallStatus>> read_one_key(Call& call, const pb::RangeReq
     co_return to_status(*error);
   }
   const auto range = answer.result.getRange();
+  if (!call.shared.memory.has_room() &&
+      range.totalSize().wordCount * sizeof(capnp::word) > frontend::MemoryBudget::kSmallBytes) {
+    co_return std::nullopt;
+  }
   convert(answer.header, *response.mutable_header());
   if (query.revision == 0) set_revision(range.getRevision(), *response.mutable_header());
   convert(range, response);
@@ -172,7 +176,7 @@ rpc::Task<CallStatus> RangeReader::read(const pb::RangeRequest& request,
   auto reading =
       selects(request) ? read_selected(request, response) : read_in_key_order(request, response);
   CallStatus status = co_await std::move(reading);
-  co_return status.ok() ? check_size() : status;
+  co_return status.ok() ? make_room() : status;
 }
 
 CallStatus RangeReader::check_size() const {

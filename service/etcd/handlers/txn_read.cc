@@ -112,10 +112,11 @@ class ReadOnlyTxn {
         }
         // Otherwise the read is allowed, but the response was full. It is repeated if it is needed.
       }
-      if (found_.size() == queries_.size()) break;
+      const bool complete = found_.size() == queries_.size();
+      if (complete && call_.shared.memory.has_room()) break;
       // The reply is kept during further reads, and so is its copy in the response.
-      const std::size_t words = replies_.back()->totalSize().wordCount;
-      const CallStatus room = reader_.make_room(2 * words * sizeof(capnp::word));
+      const std::size_t words = replies_.back()->totalSize().wordCount * (complete ? 1 : 2);
+      const CallStatus room = reader_.make_room(words * sizeof(capnp::word));
       if (!room.ok()) co_return room;
     } while (first < queries_.size());
     co_return CallStatus();

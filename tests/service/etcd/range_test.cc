@@ -195,6 +195,25 @@ TEST_F(EtcdRange, LargeRange_WaitsForRoom_ButNotForever) {
   EXPECT_EQ(kv.response_of<pb::RangeResponse>(waiting).kvs_size(), 4);
 }
 
+TEST_F(EtcdRange, LargeValue_WaitsForRoom_ThoughItTakesOnePage) {
+  kv.put("k", std::string(100'000, 'x'));
+  kv.put("small");
+  frontend::MemoryBudget::Share others(kv.memory);
+  others.hold(kTestMemoryBytes);
+  const auto key = kv.start_range("key: 'k'");
+  const auto range = kv.start_range(all);
+  const auto txn = kv.start("Txn", parse<pb::TxnRequest>("success { request_range { key: 'k' } }"));
+  cluster.run(milliseconds(50));
+  EXPECT_EQ(keys_of(kv.range("key: 'small'")), "small");
+  EXPECT_FALSE(key->ended());
+  EXPECT_FALSE(range->ended());
+  EXPECT_FALSE(txn->ended());
+  others.hold(0);
+  EXPECT_EQ(keys_of(kv.response_of<pb::RangeResponse>(key)), "k");
+  EXPECT_EQ(keys_of(kv.response_of<pb::RangeResponse>(range)), "k");
+  EXPECT_EQ(keys_of(kv.response_of<pb::TxnResponse>(txn).responses(0).response_range()), "k");
+}
+
 TEST(EtcdRangeAtAFollower, Compact_HasTakenEffectThere_WhenItReturns) {
   TestCluster cluster(3);
   cluster.leader();

@@ -35,9 +35,11 @@ void MemoryBudget::Share::update(std::size_t bytes, WaitsFor waits_for) {
     last_advance_ = step_began_ = budget_.timer_.now();
     step_bytes_ = 0;
   }
+  if (waits_for_ == WaitsFor::kMember) budget_.member_bytes_ -= bytes_;
+  if (waits_for == WaitsFor::kMember) budget_.member_bytes_ += bytes;
   waits_for_ = waits_for;
   budget_.bytes_ += bytes - std::exchange(bytes_, bytes);
-  if (budget_.has_room()) budget_.room_.notify();
+  if (budget_.may_read()) budget_.room_.notify();
   if (budget_.bytes_ > budget_.stalled_bytes_max()) budget_.filling_.notify();
   if (budget_.bytes_ > budget_.bytes_max_) budget_.exceeded_.notify();
 }
@@ -76,7 +78,7 @@ void MemoryBudget::charge(kj::AsyncIoStream& stream) {
 }
 
 kj::Maybe<kj::Promise<void>> MemoryBudget::room() {
-  if (has_room()) return nullptr;
+  if (may_read()) return nullptr;
   return room_.wait();
 }
 

@@ -7,7 +7,8 @@
 //   above all  holders are evicted at once, those that have waited longest for their client first
 //
 // Responses to writes and watch events cannot be refused, so the upper half is left to them and to
-// one large range. A request that waits for room holds no response, so waiters cannot deadlock.
+// one large range. A read that waits for room holds no response, and does not wait for the memory
+// of requests that wait themselves, so waiters cannot deadlock.
 #pragma once
 
 #include <kj/async-io.h>
@@ -83,7 +84,7 @@ class MemoryBudget final {
 
   // Whether there is room, not counting the caller's `own_bytes`.
   bool has_room(std::size_t own_bytes = 0) const { return bytes_ - own_bytes <= bytes_max_ / 2; }
-  // Null if there is room, else a promise for when there was: another waiter may have taken it.
+  // Null if a large read may start, else a promise for when one could: another may have since.
   kj::Maybe<kj::Promise<void>> room();
 
   std::size_t bytes() const { return bytes_; }
@@ -94,14 +95,17 @@ class MemoryBudget final {
   // Below the limit of has_room(): a refused request frees its memory, and must not thereby save
   // the stalled holders that are in its way.
   std::size_t stalled_bytes_max() const { return bytes_max_ / 8 * 3; }
+  // Without room, an eighth is left to reads, or queued ones could wait for their own memory.
+  bool may_read() const { return has_room() || bytes_ - member_bytes_ <= bytes_max_ / 8; }
   rpc::Task<void> reclaim();
   template <class IsVictim, class Rank>
   void evict_down_to(std::size_t bytes, IsVictim is_victim, Rank rank);
 
   kj::Timer& timer_;
   const std::size_t bytes_max_;
-  std::size_t bytes_ = 0;        // the sum over holders_
-  std::vector<Share*> holders_;  // the shares with bytes, in no order
+  std::size_t bytes_ = 0;         // the sum over holders_
+  std::size_t member_bytes_ = 0;  // over those that wait for the member
+  std::vector<Share*> holders_;   // the shares with bytes, in no order
   std::uint64_t evictions_ = 0;
   rpc::Signal filling_;   // above stalled_bytes_max()
   rpc::Signal exceeded_;  // above bytes_max_

@@ -210,8 +210,9 @@ rpc::Task<bool> RangeReader::restart_after(CallStatus& status) {
 
 rpc::Task<void> RangeReader::await_turn() {
   turn_ = co_await shared_.range_turn.lock();
-  while (!shared_.memory.has_room()) {
+  for (;;) {
     auto room = shared_.memory.room();
+    if (room == nullptr) co_return;
     KJ_IF_MAYBE (freed, room) co_await kj::mv(*freed);
   }
 }

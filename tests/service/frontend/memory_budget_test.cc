@@ -56,6 +56,18 @@ TEST_F(Budget, Holder_IsStalled_WhenItTrickles_ButNotWhenItReadsOrWaitsForTheMem
   }
 }
 
+TEST_F(Budget, LargeReads_WaitForUnreadResponses_ButNotForQueuedRequests) {
+  const Held queued = hold('q', 40, WaitsFor::kMember);
+  EXPECT_FALSE(budget_.has_room());
+  EXPECT_TRUE(budget_.room() == nullptr);
+  queued->hold(42 * limits::kMiB, WaitsFor::kClient);
+  auto room = budget_.room();
+  kj::Promise<void>& freed = KJ_ASSERT_NONNULL(room);
+  EXPECT_FALSE(freed.poll(scope_));
+  queued->hold(40 * limits::kMiB, WaitsFor::kMember);
+  EXPECT_TRUE(freed.poll(scope_));
+}
+
 TEST_F(Budget, ExceededLimit_EvictsAtOnce_ButSparesSmallAndActiveHolders) {
   const Held small = hold('s', 1), reader = hold('r', 30),
              waiter = hold('w', 10, WaitsFor::kMember);

@@ -510,13 +510,13 @@ std::string version_text() {
   return COORD_VERSION;
 }
 
-// A process that exhausts its cgroup CPU quota is throttled for the rest of the period, which is as
-// long as two heartbeats. Lower latency is not worth that risk.
 std::uint64_t default_client_memory(std::uint64_t allowed_bytes) {
   return std::clamp<std::uint64_t>(allowed_bytes / 3 / limits::kMiB * limits::kMiB,
                                    kClientMemoryMin, ServerConfig().client_memory);
 }
 
+// A process that exhausts its cgroup CPU quota is throttled for the rest of the period, which is as
+// long as two heartbeats. Lower latency is not worth that risk.
 Duration ServerConfig::busy_poll_with(double processors) const {
   constexpr double kProcessorsWanted = 2;
   if (busy_poll) return *busy_poll;

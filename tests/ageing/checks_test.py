@@ -19,7 +19,7 @@ import events  # noqa: E402
 import patience  # noqa: E402
 from life import Life  # noqa: E402
 from model import Change, Put  # noqa: E402
-from sandboxed import sandboxed  # noqa: E402
+from sandboxed import SKIPPED, sandboxed  # noqa: E402
 from settings import Settings  # noqa: E402
 
 KEY = b"k/folder/key"
@@ -148,7 +148,8 @@ def try_in_sandbox(case: Callable[[Life], None]) -> int:
 
 def main() -> int:
     with multiprocessing.Pool(len(CASES)) as pool:  # each waits for the first start of its cluster
-        return max(pool.map(try_in_sandbox, CASES))
+        codes = set(pool.map(try_in_sandbox, CASES))
+    return 1 if codes - {0, SKIPPED} else max(codes)
 
 
 if __name__ == "__main__":

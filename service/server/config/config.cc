@@ -511,8 +511,12 @@ std::string version_text() {
 }
 
 std::uint64_t default_client_memory(std::uint64_t allowed_bytes) {
-  return std::clamp<std::uint64_t>(allowed_bytes / 3 / limits::kMiB * limits::kMiB,
-                                   kClientMemoryMin, ServerConfig().client_memory);
+  // The member's total, as the manual states it, is this and twice the budget.
+  constexpr std::uint64_t kBaseMiB = 300;
+  const std::uint64_t allowed_mib = std::max(allowed_bytes / limits::kMiB, kBaseMiB);
+  const std::uint64_t mib = std::min(allowed_mib / 3, (allowed_mib - kBaseMiB) / 2);
+  return std::clamp<std::uint64_t>(mib * limits::kMiB, kClientMemoryMin,
+                                   ServerConfig().client_memory);
 }
 
 // A process that exhausts its cgroup CPU quota is throttled for the rest of the period, which is as

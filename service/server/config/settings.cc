@@ -241,7 +241,7 @@ std::vector<Setting> table() {
        .group = kQuotas,
        .help = "Memory for the requests, responses and watch events of all clients. Slow clients "
                "are disconnected to stay within it",
-       .default_help = "a third of the machine's or cgroup's memory, at most 1 GiB",
+       .default_help = "up to a third of the machine's or cgroup's memory, at most 1 GiB",
        .min = kClientMemoryMin,
        .max = kUnbounded},
       {.name = "max-connections",

@@ -559,6 +559,7 @@ TEST(Config, EtcdUrl_GivesAWarning_WhenItLacksRequiredTls) {
 TEST(Config, ClientMemory_FollowsTheMemoryAllowed_UnlessItIsSet) {
   using limits::kMiB;
   EXPECT_EQ(default_client_memory(100 * kMiB), 64 * kMiB);
+  EXPECT_EQ(default_client_memory(512 * kMiB), 106 * kMiB);
   EXPECT_EQ(default_client_memory(1536 * kMiB), 512 * kMiB);
   EXPECT_EQ(default_client_memory(65'536 * kMiB), 1024 * kMiB);
   EXPECT_EQ(good({"--client-memory=100MiB"}).client_memory, 100 * kMiB);

@@ -4,7 +4,7 @@ coord_test(schema_rpc_test
            DEPS schema schema_rpc LABELS unit)
 coord_test(schema_rpc_threads_test
            SOURCES busy_poll_test.cc loop_test.cc mailbox_test.cc resolver_test.cc
-           DEPS schema_rpc LABELS unit threads)
+           DEPS schema_rpc LABELS unit threads TIMING Loop_Polls_WhenEnabled)
 
 add_library(bad_names MODULE bad_names.cc)
 target_link_libraries(bad_names PRIVATE ${CMAKE_DL_LIBS})

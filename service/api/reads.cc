@@ -73,18 +73,19 @@ rpc::Task<Status> wait_for_consistency(Context& api, schema::Consistency::Reader
 }
 
 // Before a stale read: runs a barrier if this member's rules are too old, or if they deny a read
-// and so may lack a new right.
+// and so may lack a new right. If that barrier fails, the client is sent to another member.
 rpc::Task<Status> refresh_rules(Context& api, const Caller& caller,
                                 capnp::List<schema::Read>::Reader reads) {
-  bool current = api.gate.check_rules_age().ok();
+  bool allowed = true;
   for (const auto read : reads) {
-    current = current && (!api.validator.check(read).ok() ||
+    allowed = allowed && (!api.validator.check(read).ok() ||
                           api.gate.may_read(caller, decode(read.getRange())).ok());
   }
-  if (current) co_return Status::success();
+  if (allowed && api.gate.check_rules_age().ok()) co_return Status::success();
   auto catching_up = api.gate.catch_up();
-  static_cast<void>(co_await kj::mv(catching_up));
-  co_return api.gate.check_rules_age();
+  const Status caught_up = co_await kj::mv(catching_up);
+  const Status age = api.gate.check_rules_age();
+  co_return allowed || !age.ok() ? age : caught_up;
 }
 
 std::size_t bytes_of(const RangeResult& range) {

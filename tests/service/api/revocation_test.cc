@@ -100,6 +100,13 @@ TEST_F(Revocation, LaggingMember_WaitsForANewTokenOrRight_RatherThanRefusing) {
   EXPECT_TRUE(cluster_.wait(kj::mv(reading)).getResults()[0].isRange());
 }
 
+TEST_F(Revocation, IsolatedMember_SendsTheClientElsewhere_WhenItMayHaveMissedARight) {
+  TestClient guest = secured_.connect(follower_, "guest");
+  cluster_.isolate(follower_.id());
+  ASSERT_EQ(root_.grant("guest", "app"), "ok");
+  EXPECT_EQ(guest.read_local("app/a"), "noQuorum");
+}
+
 TEST_F(Revocation, IsolatedMember_RefusesLocalReadsAndWatches_AfterFiveSeconds) {
   const auto watched = worker_.watch("app/");
   cluster_.isolate(follower_.id());

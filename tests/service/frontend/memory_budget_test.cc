@@ -1,7 +1,6 @@
 #include "service/frontend/memory_budget.h"
 
 #include <gtest/gtest.h>
-#include <kj/debug.h>
 
 #include <memory>
 #include <string>
@@ -61,8 +60,7 @@ TEST_F(Budget, LargeReads_WaitForUnreadResponses_ButNotForQueuedRequests) {
   EXPECT_FALSE(budget_.has_room());
   EXPECT_TRUE(budget_.room() == nullptr);
   queued->hold(42 * limits::kMiB, WaitsFor::kClient);
-  auto room = budget_.room();
-  kj::Promise<void>& freed = KJ_ASSERT_NONNULL(room);
+  kj::Promise<void> freed = budget_.room().orDefault(kj::Promise<void>(kj::READY_NOW));
   EXPECT_FALSE(freed.poll(scope_));
   queued->hold(40 * limits::kMiB, WaitsFor::kMember);
   EXPECT_TRUE(freed.poll(scope_));
@@ -95,8 +93,7 @@ TEST_F(Budget, LargeRequests_NeedRoom_ButSmallOnesDoNot) {
   MemoryBudget::Share request(budget_);
   EXPECT_FALSE(request.admit(MemoryBudget::kSmallBytes + 1));
   EXPECT_TRUE(request.admit(MemoryBudget::kSmallBytes));
-  auto waiting = budget_.room();
-  kj::Promise<void>& room = KJ_ASSERT_NONNULL(waiting);
+  kj::Promise<void> room = budget_.room().orDefault(kj::Promise<void>(kj::READY_NOW));
   EXPECT_FALSE(room.poll(scope_));
   large.reset();
   EXPECT_TRUE(room.poll(scope_));

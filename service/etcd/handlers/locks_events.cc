@@ -16,11 +16,13 @@ KeyEvents::KeyEvents(Call& call, std::span<const Keys> keys, std::int64_t from_r
   for (unsigned i = 0; i < ranges.size(); ++i) convert(keys[i], ranges[i]);
   request.setFromRevision(static_cast<std::uint64_t>(from_revision));
   request.setNoPut(kinds == Kinds::kDeletes);
-  const auto opened = [this](frontend::WatchReader::Reply reply) {
+  // KJ keeps only a reference to a continuation that is passed as an lvalue.
+  auto opened = [this](frontend::WatchReader::Reply reply) {
     if (reply.hasFailure()) failure_ = to_status(reply.getFailure());
   };
-  opening_ =
-      reader_.open(kj::mv(watch)).then(opened, [this](kj::Exception&&) { failure_ = kStopped; });
+  opening_ = reader_.open(kj::mv(watch)).then(kj::mv(opened), [this](kj::Exception&&) {
+    failure_ = kStopped;
+  });
 }
 
 rpc::Task<CallStatus> KeyEvents::next(pb::Event& event) {

@@ -98,13 +98,14 @@ class Watches::OwnSink final : public schema::WatchSink::Server {
   kj::Promise<void> deliver(DeliverContext context) override {
     const auto batch = context.getParams().getBatch();
     note_answer(directory_, connection_, batch);
+    if (subscription_->left) return kj::READY_NOW;  // the environment may be gone too
     subscription_->last_received = environment_.clock();
     subscription_->take(batch);
     if (subscription_->left || !subscription_->watch->full()) return kj::READY_NOW;
     // Restart the idle timeout when the member is allowed to send again.
     return subscription_->watch->wait_for_space().then(
         [subscription = subscription_, &environment = environment_] {
-          subscription->last_received = environment.clock();
+          if (!subscription->left) subscription->last_received = environment.clock();
         });
   }
 
@@ -166,7 +167,7 @@ class Watches::SharedSink final : public schema::WatchSink::Server {
     subscription->watch->wait_for_space()
         .then([subscription, &environment = environment_] {
           if (subscription->left) return;
-          subscription->last_received = environment.clock();
+          if (!subscription->left) subscription->last_received = environment.clock();
           subscription->hold(false);
         })
         .detach([](kj::Exception&&) {});

@@ -1,4 +1,4 @@
-// The shared main() of the failover, capacity and fan-out benchmarks.
+// The shared main() of the failover and fan-out benchmarks.
 #pragma once
 
 #include <fmt/format.h>

@@ -7,13 +7,14 @@
 #include <sys/socket.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <array>
 #include <cerrno>
 #include <cstdint>
 #include <cstdio>
 #include <cstdlib>
 #include <cstring>
-#include <optional>
+#include <utility>
 
 namespace coord::bench {
 
@@ -21,6 +22,9 @@ namespace {
 
 // Large enough that HTTP/2 flow control never blocks.
 constexpr std::int32_t kWindowBytes = 1 << 30;
+
+// Long enough for the compaction of millions of keys.
+constexpr std::chrono::minutes kSilenceMax{5};
 
 // The gRPC message prefix: a compression flag and the length.
 constexpr std::size_t kPrefixBytes = 5;
@@ -61,12 +65,13 @@ nghttp2_nv header(std::string_view name, std::string_view value) {
 
 class WaitingCall final : public Call {
  public:
-  std::optional<bool> succeeded;
+  bool done = false;
   std::string response;
 
  private:
   void answered(bool success, std::string_view message) override {
-    succeeded = success;
+    if (!success) fail(failure());
+    done = true;
     response = message;
   }
 };
@@ -74,8 +79,26 @@ class WaitingCall final : public Call {
 }  // namespace
 
 void fail(const std::string& message) {
-  std::fprintf(stderr, "etcd-bench: %s\n", message.c_str());
+  std::fprintf(stderr, "%s: %s\n", program_invocation_short_name, message.c_str());
   std::exit(1);
+}
+
+Message::Field require(std::string_view response, unsigned field) {
+  const auto found = Message::find(response, field);
+  if (!found) fail("a response lacks field " + std::to_string(field));
+  return *found;
+}
+
+std::string find_leader(const std::vector<std::string>& endpoints) {
+  for (const std::string& endpoint : endpoints) {
+    const std::string status =
+        Connection(endpoint).call("/etcdserverpb.Maintenance/Status", std::string_view());
+    const std::string_view header = require(status, 1).bytes;
+    // Protobuf omits a zero, which here means that there is no leader.
+    const auto leader = Message::find(status, 4);
+    if (leader && leader->number == require(header, 2).number) return endpoint;
+  }
+  fail("none of the endpoints is the leader's");
 }
 
 Connection::Connection(const std::string& endpoint)
@@ -86,17 +109,20 @@ Connection::Connection(const std::string& endpoint)
       callbacks, [](nghttp2_session* session, const nghttp2_frame* frame, const std::uint8_t* name,
                     std::size_t name_size, const std::uint8_t* value, std::size_t value_size,
                     std::uint8_t, void*) {
-        if (std::string_view(reinterpret_cast<const char*>(name), name_size) == "grpc-status") {
-          static_cast<Call*>(nghttp2_session_get_stream_user_data(session, frame->hd.stream_id))
-              ->status_.assign(reinterpret_cast<const char*>(value), value_size);
-        }
+        auto* call =
+            static_cast<Call*>(nghttp2_session_get_stream_user_data(session, frame->hd.stream_id));
+        const std::string_view key(reinterpret_cast<const char*>(name), name_size);
+        const std::string_view text(reinterpret_cast<const char*>(value), value_size);
+        if (key == "grpc-status") call->status_ = text;
+        if (key == "grpc-message") call->reason_ = text;
         return 0;
       });
   nghttp2_session_callbacks_set_on_data_chunk_recv_callback(
       callbacks, [](nghttp2_session* session, std::uint8_t, std::int32_t stream,
                     const std::uint8_t* data, std::size_t size, void*) {
-        static_cast<Call*>(nghttp2_session_get_stream_user_data(session, stream))
-            ->response_.append(reinterpret_cast<const char*>(data), size);
+        auto* call = static_cast<Call*>(nghttp2_session_get_stream_user_data(session, stream));
+        call->response_.append(reinterpret_cast<const char*>(data), size);
+        if (call->on_message_) deliver_messages(*call);
         return 0;
       });
   nghttp2_session_callbacks_set_on_stream_close_callback(
@@ -128,6 +154,35 @@ void Connection::check(int code) const {
 
 void Connection::begin(std::string_view method, std::string_view request, Call& call) {
   call.request_ = prefix_of(request.size()).append(request);
+  submit(method, call);
+}
+
+void Connection::open(std::string_view method, Stream& stream,
+                      std::function<void(std::string_view)> on_message) {
+  stream.on_message_ = std::move(on_message);
+  submit(method, stream);
+}
+
+void Connection::write(Stream& stream, std::string_view request) {
+  // Fails harmlessly if nghttp2 is not waiting for data.
+  if (stream.request_.empty()) nghttp2_session_resume_data(session_.get(), stream.stream_id_);
+  stream.request_.append(prefix_of(request.size())).append(request);
+}
+
+void Connection::deliver_messages(Call& call) {
+  std::string_view rest = call.response_;
+  while (rest.size() >= kPrefixBytes) {
+    std::size_t size = 0;
+    for (const char byte : rest.substr(1, 4)) size = size << 8 | static_cast<std::uint8_t>(byte);
+    if (rest.size() < kPrefixBytes + size) break;
+    call.on_message_(rest.substr(kPrefixBytes, size));
+    rest.remove_prefix(kPrefixBytes + size);
+  }
+  call.response_.erase(0, call.response_.size() - rest.size());
+}
+
+void Connection::submit(std::string_view method, Call& call) {
+  call.method_ = method;
   call.sent_ = 0;
   call.response_.clear();
   call.status_.clear();
@@ -142,36 +197,40 @@ void Connection::begin(std::string_view method, std::string_view request, Call& 
   body.read_callback = [](nghttp2_session*, std::int32_t, std::uint8_t* buffer, std::size_t size,
                           std::uint32_t* flags, nghttp2_data_source* source, void*) {
     auto* of = static_cast<Call*>(source->ptr);
+    if (of->request_.empty()) return static_cast<ssize_t>(NGHTTP2_ERR_DEFERRED);
     const std::size_t piece = of->request_.copy(reinterpret_cast<char*>(buffer), size, of->sent_);
     of->sent_ += piece;
-    if (of->sent_ == of->request_.size()) *flags |= NGHTTP2_DATA_FLAG_EOF;
+    if (of->sent_ == of->request_.size()) {
+      of->request_.clear();
+      of->sent_ = 0;
+      if (!of->on_message_) *flags |= NGHTTP2_DATA_FLAG_EOF;
+    }
     return static_cast<ssize_t>(piece);
   };
-  const std::int32_t stream =
+  call.stream_id_ =
       nghttp2_submit_request(session_.get(), nullptr, headers.data(), headers.size(), &body, &call);
-  if (stream < 0) check(stream);
+  if (call.stream_id_ < 0) check(call.stream_id_);
 }
 
 std::string Connection::call(std::string_view method, std::string_view request) {
   WaitingCall call;
   begin(method, request, call);
-  while (!call.succeeded) exchange({this});
-  if (!*call.succeeded) {
-    fail(endpoint_ + " answers " + std::string(method) + " with gRPC status " + call.status_);
-  }
-  return call.response;
+  while (!call.done) exchange({this});
+  return std::move(call.response);
 }
 
-void Connection::exchange(const std::vector<Connection*>& connections) {
-  constexpr int kTimeoutMs = 30'000;
+void Connection::exchange(const std::vector<Connection*>& connections,
+                          std::chrono::milliseconds wait) {
   std::vector<pollfd> sockets;
   for (Connection* connection : connections) {
     connection->send();
     const int events = connection->unsent_.empty() ? POLLIN : POLLIN | POLLOUT;
     sockets.push_back({connection->socket_, static_cast<short>(events), 0});
   }
-  const int ready = ::poll(sockets.data(), sockets.size(), kTimeoutMs);
-  if (ready == 0) fail("no answer for 30 s");
+  const int ready = ::poll(sockets.data(), sockets.size(), static_cast<int>(wait.count()));
+  const auto now = std::chrono::steady_clock::now();
+  const auto is_silent = [&](Connection* each) { return now - each->received_at_ > kSilenceMax; };
+  if (ready == 0 && std::ranges::all_of(connections, is_silent)) fail("no answer for 5 minutes");
   if (ready < 0 && errno != EINTR) fail(std::string("poll: ") + std::strerror(errno));
   for (std::size_t i = 0; i < sockets.size(); ++i) {
     if ((sockets[i].revents & ~POLLOUT) != 0) connections[i]->receive();
@@ -195,10 +254,11 @@ void Connection::send() {
 }
 
 void Connection::receive() {
-  std::array<std::uint8_t, 65536> buffer;  // NOLINT: recv fills it
+  std::array<std::uint8_t, 256 * 1024> buffer;  // NOLINT: recv fills it
   const ssize_t size = ::recv(socket_, buffer.data(), buffer.size(), MSG_DONTWAIT);
   if (size < 0 && (errno == EAGAIN || errno == EINTR)) return;
   if (size <= 0) fail("lost the connection to " + endpoint_);
+  received_at_ = std::chrono::steady_clock::now();
   const ssize_t used =
       nghttp2_session_mem_recv(session_.get(), buffer.data(), static_cast<std::size_t>(size));
   if (used < 0) check(static_cast<int>(used));

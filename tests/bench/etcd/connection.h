@@ -1,4 +1,4 @@
-// Connection: unary gRPC calls to etcd over HTTP/2, with minimal CPU use. nghttp2 does the framing,
+// Connection: gRPC calls over HTTP/2, with minimal CPU use. nghttp2 does the framing,
 // one thread serves all connections, and the calls begun in one loop iteration go out in one write.
 //
 // Errors that make the measurement pointless, such as a lost connection, exit the process.
@@ -6,15 +6,25 @@
 
 #include <nghttp2/nghttp2.h>
 
+#include <chrono>
 #include <cstddef>
+#include <cstdint>
+#include <functional>
 #include <memory>
 #include <string>
 #include <string_view>
 #include <vector>
 
+#include "tests/bench/etcd/message.h"
+
 namespace coord::bench {
 
 [[noreturn]] void fail(const std::string& message);
+
+// The first field with that number, which must exist.
+Message::Field require(std::string_view response, unsigned field);
+// Returns the leader's endpoint, which saves requests a forwarding hop.
+std::string find_leader(const std::vector<std::string>& endpoints);
 
 // Holds one call at a time, and must outlive it.
 class Call {
@@ -28,14 +38,26 @@ class Call {
   // `succeeded` is false if the server answered with an error, which gRPC sends with HTTP status
   // 200 and in the trailers. The response is valid until the next call begins.
   virtual void answered(bool succeeded, std::string_view response) = 0;
+  // "/package.Service/Method: gRPC status 14 ...", for a call that has failed.
+  std::string failure() const { return method_ + ": gRPC status " + status_ + " " + reason_; }
 
  private:
   friend class Connection;
 
+  // Called for each response of a stream; empty for a unary call.
+  std::function<void(std::string_view)> on_message_;
+  std::int32_t stream_id_ = 0;
+  std::string method_;
   std::string request_;  // with gRPC's prefix
   std::size_t sent_ = 0;
   std::string response_;  // with gRPC's prefix
   std::string status_;
+  std::string reason_;
+};
+
+// A call with any number of requests and responses, which lasts as long as its connection.
+class Stream final : public Call {
+  void answered(bool, std::string_view) override { fail("a stream ended: " + failure()); }
 };
 
 class Connection final {
@@ -49,16 +71,23 @@ class Connection final {
   void begin(std::string_view method, std::string_view request, Call& call);
   // Makes a blocking call and returns the response.
   std::string call(std::string_view method, std::string_view request);
+  // Opens a stream. The view that `on_message` gets is valid until it returns.
+  void open(std::string_view method, Stream& stream,
+            std::function<void(std::string_view)> on_message);
+  void write(Stream& stream, std::string_view request);
 
   // Sends pending requests, waits for data on any of the connections, and dispatches it to the
-  // calls, which may begin new ones.
-  static void exchange(const std::vector<Connection*>& connections);
+  // calls, which may begin new ones. Waits for at most `wait`.
+  static void exchange(const std::vector<Connection*>& connections,
+                       std::chrono::milliseconds wait = std::chrono::seconds(1));
 
  private:
   struct DeleteSession {
     void operator()(nghttp2_session* session) const { nghttp2_session_del(session); }
   };
 
+  void submit(std::string_view method, Call& call);
+  static void deliver_messages(Call& call);
   void send();
   void receive();
   void check(int code) const;
@@ -67,6 +96,7 @@ class Connection final {
   const int socket_;
   std::unique_ptr<nghttp2_session, DeleteSession> session_;
   std::string unsent_;
+  std::chrono::steady_clock::time_point received_at_ = std::chrono::steady_clock::now();
 };
 
 }  // namespace coord::bench

@@ -23,25 +23,6 @@ std::string put_request(std::string_view key, std::string_view value) {
   return Message().add(1, key).add(2, value).bytes();
 }
 
-Message::Field require(std::string_view response, unsigned field) {
-  const auto found = Message::find(response, field);
-  if (!found) fail("a response lacks field " + std::to_string(field));
-  return *found;
-}
-
-// Returns the leader's endpoint, which saves requests a forwarding hop.
-std::string find_leader(const std::vector<std::string>& endpoints) {
-  for (const std::string& endpoint : endpoints) {
-    const std::string status =
-        Connection(endpoint).call("/etcdserverpb.Maintenance/Status", std::string_view());
-    const std::string_view header = require(status, 1).bytes;
-    // Protobuf omits a zero, which here means that there is no leader.
-    const auto leader = Message::find(status, 4);
-    if (leader && leader->number == require(header, 2).number) return endpoint;
-  }
-  fail("none of the endpoints is the leader's");
-}
-
 // A lease for a lock holder. It outlasts the measurement, so it needs no renewal.
 std::uint64_t grant_lease(const Options& options, Connection& connection) {
   const auto seconds = std::chrono::ceil<std::chrono::seconds>(options.warmup + options.duration);

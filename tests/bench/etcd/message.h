@@ -33,6 +33,10 @@ class Message {
   // Returns the first field with that number; nullopt if there is none or the message is malformed
   // before it.
   static std::optional<Field> find(std::string_view message, unsigned wanted) {
+    return take(message, wanted);
+  }
+  // Like find(), and advances `message` past the field. For repeated fields.
+  static std::optional<Field> take(std::string_view& message, unsigned wanted) {
     while (!message.empty()) {
       const std::optional<std::uint64_t> tag = take_varint(message);
       const std::optional<std::uint64_t> value = take_varint(message);

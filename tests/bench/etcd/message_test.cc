@@ -21,6 +21,14 @@ TEST(Message, Find_SkipsOtherFields) {
   EXPECT_FALSE(Message::find(message, 4));
 }
 
+TEST(Message, Take_VisitsEachOfARepeatedField) {
+  const std::string message = Message().add(2, "a").add(1, 7).add(2, "b").bytes();
+  std::string_view rest = message;
+  EXPECT_EQ(Message::take(rest, 2)->bytes, "a");
+  EXPECT_EQ(Message::take(rest, 2)->bytes, "b");
+  EXPECT_FALSE(Message::take(rest, 2));
+}
+
 TEST(Message, Find_InAMalformedMessage_FindsNothing) {
   EXPECT_FALSE(Message::find("\x12\x07testin", 2)) << "truncated bytes";
   EXPECT_FALSE(Message::find("\x08\x96", 1)) << "truncated varint";

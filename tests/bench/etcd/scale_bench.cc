@@ -1,0 +1,471 @@
+// scale-bench: the workloads of tests/bench/scale, for any server of etcd's protocol. Prints its
+// figures as one JSON object. A failed call, or a wrong or missing answer, exits with code 1.
+//
+// Field numbers are from etcd's rpc.proto.
+#include <fmt/format.h>
+
+#include <CLI/CLI.hpp>
+#include <algorithm>
+#include <csignal>
+#include <cstring>
+#include <ctime>
+#include <deque>
+#include <map>
+#include <thread>
+
+#include "raft/base/prng.h"
+#include "tests/bench/etcd/connection.h"
+#include "tests/bench/measurement.h"
+
+namespace coord::bench {
+
+namespace {
+
+using std::chrono::milliseconds;
+using std::chrono::seconds;
+using Figures = std::vector<std::pair<std::string, double>>;
+
+struct Plan {
+  std::vector<std::string> endpoints = {"127.0.0.1:2379"};
+  std::string leader;
+  std::uint64_t keys = 100'000;
+  std::size_t value_bytes = 2048;
+  std::size_t outstanding = 256;
+  std::uint64_t updates = 100'000;
+  std::uint64_t rate = 0;
+  std::uint64_t watches = 500'000;
+  std::uint64_t leases = 500'000;
+  std::uint32_t ttl_s = 60;
+  std::uint32_t duration_s = 0;
+};
+
+constexpr std::string_view kRange = "/etcdserverpb.KV/Range";
+constexpr std::string_view kTxn = "/etcdserverpb.KV/Txn";
+constexpr std::string_view kWatch = "/etcdserverpb.Watch/Watch";
+constexpr std::uint64_t kTxnOperations = 100;
+constexpr std::size_t kTxnsOutstanding = 8;
+// Connections that share the watches or the leases, with one stream each.
+constexpr std::size_t kStreams = 10;
+
+volatile std::sig_atomic_t stop_requested = 0;
+
+double in_s(Clock::duration time) {
+  return std::chrono::duration<double>(time).count();
+}
+double real(std::uint64_t count) {
+  return static_cast<double>(count);
+}
+
+// Protobuf omits a zero.
+std::uint64_t number_in(std::string_view message, unsigned field) {
+  return Message::find(message, field).value_or(Message::Field()).number;
+}
+std::uint64_t revision_of(std::string_view response) {
+  return number_in(require(response, 1).bytes, 3);
+}
+Message key_range(std::string_view begin, std::string_view end) {
+  return Message().add(1, begin).add(2, end);
+}
+std::string put_operation(std::string_view key, std::string_view value, std::uint64_t lease = 0) {
+  return Message().add(2, Message().add(1, key).add(2, value).add(3, lease).bytes()).bytes();
+}
+
+std::string random_value(Prng& prng, std::size_t bytes) {
+  std::string value(bytes, '\0');
+  for (std::size_t at = 0; at < bytes; at += 8) {
+    const std::uint64_t word = prng.next();
+    std::memcpy(&value[at], &word, std::min<std::size_t>(8, bytes - at));
+  }
+  return value;
+}
+
+// A connection for unary calls to the leader, and any number of streams on their own connections.
+class Client final {
+ public:
+  using Handler = std::function<void(std::string_view response)>;
+
+  explicit Client(const Plan& plan) : unary_(plan.leader) {}
+
+  std::size_t outstanding() const { return requests_.size() - idle_.size(); }
+  void begin(std::string_view method, const Message& message, Handler handler) {
+    if (idle_.empty()) idle_.push_back(&requests_.emplace_back(idle_));
+    Request* request = idle_.back();
+    idle_.pop_back();
+    request->handler = std::move(handler);
+    unary_.begin(method, message.bytes(), *request);
+  }
+
+  // Streams are numbered from 0.
+  void open(const std::string& endpoint, std::string_view method, Handler handler) {
+    polled_.push_back(&connections_.emplace_back(endpoint));
+    connections_.back().open(method, streams_.emplace_back(), std::move(handler));
+  }
+  void write(std::size_t stream, const Message& message) {
+    connections_[stream].write(streams_[stream], message.bytes());
+  }
+
+  void exchange(milliseconds wait = seconds(1)) { Connection::exchange(polled_, wait); }
+  void drain() {
+    while (outstanding() > 0) exchange();
+  }
+
+ private:
+  struct Request final : Call {
+    explicit Request(std::vector<Request*>& pool) : idle(pool) {}
+    void answered(bool succeeded, std::string_view response) override {
+      if (!succeeded) fail(failure());
+      handler(response);
+      idle.push_back(this);
+    }
+    std::vector<Request*>& idle;
+    Handler handler;
+  };
+
+  std::deque<Request> requests_;
+  std::vector<Request*> idle_;
+  std::deque<Stream> streams_;
+  Connection unary_;
+  std::deque<Connection> connections_;
+  std::vector<Connection*> polled_ = {&unary_};
+};
+
+// Applies operation(0) to operation(count - 1) in transactions. Returns the last revision.
+std::uint64_t apply_all(Client& client, std::uint64_t count, std::uint64_t per_txn,
+                        const std::function<std::string(std::uint64_t)>& operation) {
+  std::uint64_t revision = 0;
+  for (std::uint64_t next = 0; next < count;) {
+    while (client.outstanding() >= kTxnsOutstanding) client.exchange();
+    Message txn;
+    for (const auto end = std::min(next + per_txn, count); next < end; ++next) {
+      txn.add(2, operation(next));
+    }
+    client.begin(kTxn, txn, [&](std::string_view response) {
+      revision = std::max(revision, revision_of(response));
+    });
+  }
+  client.drain();
+  return revision;
+}
+
+Figures fill(const Plan& plan) {
+  Client client(plan);
+  Prng prng(1);
+  const auto begun = Clock::now();
+  const auto per_txn = std::min<std::uint64_t>((1 << 20) / plan.value_bytes, kTxnOperations);
+  apply_all(client, plan.keys, per_txn, [&](std::uint64_t key) {
+    return put_operation(key_name(key), random_value(prng, plan.value_bytes));
+  });
+  return {{"keys_per_s", real(plan.keys) / in_s(Clock::now() - begun)}};
+}
+
+// Deletes nine of every ten keys, so that no file becomes empty by itself, and compacts.
+Figures thin(const Plan& plan) {
+  Client client(plan);
+  const auto begun = Clock::now();
+  const auto revision = apply_all(client, (plan.keys + 9) / 10, kTxnOperations, [](auto group) {
+    const Message range = key_range(key_name(10 * group + 1), key_name(10 * group + 10));
+    return Message().add(3, range.bytes()).bytes();
+  });
+  const auto deleted = Clock::now();
+  Connection(plan.leader)
+      .call("/etcdserverpb.KV/Compact", Message().add(1, revision).add(2, 1).bytes());
+  return {{"delete_s", in_s(deleted - begun)}, {"compact_s", in_s(Clock::now() - deleted)}};
+}
+
+// --- Updates -------------------------------------------------------------------------------------
+
+std::vector<std::uint64_t> read_modify_revisions(const Plan& plan) {
+  constexpr std::uint64_t kKeysPerRange = 2000;
+  Connection connection(plan.leader);
+  std::vector<std::uint64_t> revisions;
+  for (std::uint64_t first = 0; first < plan.keys; first += kKeysPerRange) {
+    const std::uint64_t end = std::min(first + kKeysPerRange, plan.keys);
+    const std::string page =
+        connection.call(kRange, key_range(key_name(first), key_name(end)).add(8, 1).bytes());
+    std::string_view rest = page;
+    while (const auto kv = Message::take(rest, 2)) revisions.push_back(number_in(kv->bytes, 3));
+    if (revisions.size() != end) fail("keys are missing: run `fill` with the same --keys first");
+  }
+  return revisions;
+}
+
+// Summarizes the revisions of the acknowledged updates, or of one watcher's events.
+struct Revisions {
+  std::uint64_t count = 0;
+  std::uint64_t sum = 0;
+  std::uint64_t last = 0;
+
+  void add(std::uint64_t revision) {
+    ++count;
+    sum += revision;
+    last = std::max(last, revision);
+  }
+  friend bool operator==(const Revisions&, const Revisions&) = default;
+};
+
+void record_events(const Plan& plan, std::string_view response, Revisions& seen) {
+  if (number_in(response, 4) != 0) fail("the server canceled a watch");
+  while (const auto event = Message::take(response, 11)) {
+    for (const unsigned kv : {2u, 3u}) {
+      if (require(require(event->bytes, kv).bytes, 5).bytes.size() != plan.value_bytes) {
+        fail("an event has a value of another size than --value-bytes");
+      }
+    }
+    const std::uint64_t revision = number_in(require(event->bytes, 2).bytes, 3);
+    if (revision <= seen.last) fail("an event is repeated or out of order");
+    seen.add(revision);
+  }
+}
+
+// If the key is unchanged, put; otherwise get.
+Message update_request(const std::string& key, std::uint64_t revision, std::string_view value) {
+  return Message()
+      .add(1, Message().add(2, 2).add(3, key).add(6, revision).bytes())
+      .add(2, put_operation(key, value))
+      .add(3, Message().add(1, Message().add(1, key).bytes()).bytes());
+}
+
+Figures update(const Plan& plan) {
+  std::vector<std::uint64_t> revisions = read_modify_revisions(plan);
+  Client client(plan);
+  std::array<Revisions, 3> watchers;
+  std::size_t created = 0;
+  for (std::size_t i = 0; i < watchers.size(); ++i) {
+    client.open(plan.endpoints[i % plan.endpoints.size()], kWatch,
+                [&, i](std::string_view response) {
+                  created += number_in(response, 3);
+                  record_events(plan, response, watchers[i]);
+                });
+    const std::uint64_t start = std::ranges::max(revisions) + 1;
+    client.write(i,
+                 Message().add(1, key_range("bench/", "bench0").add(3, start).add(6, 1).bytes()));
+  }
+  while (created < watchers.size()) client.exchange();
+
+  std::signal(SIGTERM, [](int) { stop_requested = 1; });
+  Prng prng(revisions.front());
+  Revisions updated;
+  Histogram latencies;
+  const auto begin_update = [&] {
+    const std::uint64_t key = prng.below(plan.keys);
+    const Message txn =
+        update_request(key_name(key), revisions[key], random_value(prng, plan.value_bytes));
+    client.begin(kTxn, txn, [&, key, sent = Clock::now()](std::string_view response) {
+      latencies.record(Clock::now() - sent);
+      // A conflict is with one of our own updates, whose response has the new revision.
+      if (number_in(response, 2) == 0) return;
+      revisions[key] = revision_of(response);
+      updated.add(revisions[key]);
+    });
+  };
+  const auto begun = Clock::now();
+  while (updated.count < plan.updates && stop_requested == 0) {
+    const double elapsed_s = in_s(Clock::now() - begun);
+    if (plan.duration_s != 0 && elapsed_s >= plan.duration_s) break;
+    std::uint64_t due = plan.updates;
+    if (plan.rate != 0)
+      due = std::min(due, static_cast<std::uint64_t>(elapsed_s * real(plan.rate)));
+    while (client.outstanding() < plan.outstanding && updated.count + client.outstanding() < due) {
+      begin_update();
+    }
+    client.exchange(milliseconds(plan.rate != 0 ? 1 : 100));
+  }
+  client.drain();
+  const auto acknowledged = Clock::now();
+  for (const Revisions& seen : watchers) {
+    while (seen.last < updated.last) client.exchange();
+    if (seen != updated) fail(fmt::format("{} events for {} updates", seen.count, updated.count));
+  }
+  return {{"updates", real(updated.count)},
+          {"updates_per_s", real(updated.count) / in_s(Clock::now() - begun)},
+          {"p50_ms", 1000 * in_s(latencies.percentile(0.5))},
+          {"p99_ms", 1000 * in_s(latencies.percentile(0.99))},
+          {"slowest_ms", 1000 * in_s(latencies.max())},
+          {"last_event_after_ms", 1000 * in_s(Clock::now() - acknowledged)}};
+}
+
+// --- Lists and watches ---------------------------------------------------------------------------
+
+Figures list(const Plan& plan) {
+  Connection connection(plan.leader);
+  Histogram pages;
+  std::string from = "bench/";
+  std::uint64_t revision = 0;
+  std::uint64_t keys = 0;
+  const auto begun = Clock::now();
+  for (bool more = true; more;) {
+    const auto sent = Clock::now();
+    const std::string page = connection.call(
+        kRange, key_range(from, key_name(plan.keys)).add(3, 500).add(4, revision).bytes());
+    pages.record(Clock::now() - sent);
+    if (revision == 0) revision = revision_of(page);
+    more = number_in(page, 3) != 0;
+    if (number_in(page, 4) != plan.keys - keys) fail("a page's count does not match --keys");
+    for (std::string_view rest = page; const auto kv = Message::take(rest, 2); ++keys) {
+      from = std::string(require(kv->bytes, 1).bytes) + '\0';
+    }
+  }
+  if (keys != plan.keys) fail(fmt::format("listed {} of {} keys", keys, plan.keys));
+  return {{"whole_s", in_s(Clock::now() - begun)},
+          {"p50_page_ms", 1000 * in_s(pages.percentile(0.5))},
+          {"slowest_page_ms", 1000 * in_s(pages.max())}};
+}
+
+// One watch for each key, all at the leader. Then puts a sample of the keys.
+Figures watches(const Plan& plan) {
+  const auto key_of = [](std::uint64_t id) { return fmt::format("bench-watch/{:010}", id); };
+  Client client(plan);
+  std::uint64_t created = 0;
+  std::uint64_t fired = 0;
+  for (std::size_t i = 0; i < kStreams; ++i) {
+    client.open(plan.leader, kWatch, [&](std::string_view response) {
+      if (number_in(response, 4) != 0) {
+        const auto reason = Message::find(response, 6).value_or(Message::Field()).bytes;
+        fail(fmt::format("the server canceled a watch: {}", reason));
+      }
+      created += number_in(response, 3);
+      const std::uint64_t id = number_in(response, 2);
+      for (; const auto event = Message::take(response, 11); ++fired) {
+        if (require(require(event->bytes, 2).bytes, 1).bytes != key_of(id)) {
+          fail("a watch got another key's event");
+        }
+      }
+    });
+  }
+  const auto begun = Clock::now();
+  for (std::uint64_t id = 1; created < plan.watches; client.exchange()) {
+    for (; id <= std::min(plan.watches, created + kStreams * plan.outstanding); ++id) {
+      client.write(id % kStreams,
+                   Message().add(1, Message().add(1, key_of(id)).add(7, id).bytes()));
+    }
+  }
+  const auto ready = Clock::now();
+  const std::uint64_t sample = std::min<std::uint64_t>(plan.watches, 997);  // prime: on all streams
+  // A new connection, because a server may close one that has been idle.
+  Client writer(plan);
+  apply_all(writer, sample, kTxnOperations, [&](std::uint64_t i) {
+    return put_operation(key_of(1 + i * plan.watches / sample), "x");
+  });
+  while (fired < sample) client.exchange();
+  const auto end = Clock::now() + seconds(std::max(plan.duration_s, 1u));
+  while (Clock::now() < end) client.exchange(milliseconds(100));
+  if (fired != sample) fail(fmt::format("{} events for {} puts", fired, sample));
+  return {{"create_s", in_s(ready - begun)}};
+}
+
+// --- Leases --------------------------------------------------------------------------------------
+
+std::uint64_t count_leased_keys(const Plan& plan) {
+  const Message request = key_range("bench-lease/", "bench-lease0").add(9, 1);
+  return number_in(Connection(plan.leader).call(kRange, request.bytes()), 4);
+}
+
+// Grants leases with one key each, and renews each a third of its TTL after the last response, as
+// etcd's client does. Returns when the last renewal was sent.
+Clock::time_point keep_leases(const Plan& plan, Figures& figures) {
+  Client client(plan);
+  std::deque<std::pair<Clock::time_point, std::uint64_t>> due;
+  const auto schedule = [&](std::uint64_t id) {
+    due.emplace_back(Clock::now() + milliseconds(seconds(plan.ttl_s)) / 3, id);
+  };
+  std::array<std::deque<Clock::time_point>, kStreams> sent;
+  Histogram latencies;
+  for (std::size_t i = 0; i < kStreams; ++i) {
+    client.open(plan.leader, "/etcdserverpb.Lease/LeaseKeepAlive",
+                [&, i](std::string_view response) {
+                  latencies.record(Clock::now() - sent[i].front());
+                  sent[i].pop_front();
+                  if (number_in(response, 3) != 0) schedule(number_in(response, 2));
+                });
+  }
+  const auto begun = Clock::now();
+  auto last_sent = begun;
+  const auto renew_due = [&] {
+    for (const auto now = Clock::now(); !due.empty() && due.front().first <= now; due.pop_front()) {
+      const std::uint64_t id = due.front().second;
+      client.write(id % kStreams, Message().add(1, id));
+      sent[id % kStreams].push_back(last_sent = now);
+    }
+    client.exchange(milliseconds(10));
+  };
+  Message puts;
+  std::uint64_t granted = 0;
+  const auto on_granted = [&](std::string_view response) {
+    const std::uint64_t id = number_in(response, 2);
+    schedule(id);
+    puts.add(2, put_operation(fmt::format("bench-lease/{}", id), "x", id));
+    if (++granted % kTxnOperations != 0 && granted != plan.leases) return;
+    client.begin(kTxn, std::exchange(puts, {}), [](std::string_view) {});
+  };
+  for (std::uint64_t next = 0; next < plan.leases || client.outstanding() > 0; renew_due()) {
+    for (; next < plan.leases && client.outstanding() < plan.outstanding; ++next) {
+      client.begin("/etcdserverpb.Lease/LeaseGrant", Message().add(1, plan.ttl_s), on_granted);
+    }
+  }
+  figures.emplace_back("grants_per_s", real(plan.leases) / in_s(Clock::now() - begun));
+  const auto end =
+      Clock::now() + seconds(plan.duration_s != 0 ? plan.duration_s : plan.ttl_s * 7 / 6);
+  while (Clock::now() < end) renew_due();
+  for (const auto& stream : sent) {
+    while (!stream.empty()) client.exchange();
+  }
+  figures.emplace_back("renewal_p99_ms", 1000 * in_s(latencies.percentile(0.99)));
+  return last_sent;
+}
+
+Figures leases(const Plan& plan) {
+  constexpr seconds kExpiryWait{30};
+  if (count_leased_keys(plan) != 0) fail("leases of an earlier run have not expired yet");
+  Figures figures;
+  const auto end = keep_leases(plan, figures) + seconds(plan.ttl_s);
+  std::uint64_t left = count_leased_keys(plan);
+  figures.emplace_back("lost", real(plan.leases - left));
+  std::this_thread::sleep_until(end);
+  while ((left = count_leased_keys(plan)) > 0 && Clock::now() < end + kExpiryWait) {
+    std::this_thread::sleep_for(milliseconds(250));  // counting takes the server's time
+  }
+  figures.emplace_back("last_expiry_after_s", in_s(Clock::now() - end));
+  figures.emplace_back("left_after_30_s", real(left));
+  return figures;
+}
+
+}  // namespace
+
+}  // namespace coord::bench
+
+int main(int argc, char** argv) {
+  using namespace coord::bench;
+  const std::map<std::string, Figures (*)(const Plan&)> workloads = {
+      {"fill", fill}, {"update", update},   {"list", list},
+      {"thin", thin}, {"watches", watches}, {"leases", leases}};
+  Plan plan;
+  std::string workload;
+  CLI::App app("Large workloads over etcd's protocol; see tests/bench/README.md", "scale-bench");
+  app.option_defaults()->always_capture_default();
+  const auto add_count = [&](const char* name, auto& count, const char* help) {
+    return app.add_option(name, count, help)->check(CLI::PositiveNumber);
+  };
+  app.add_option("WORKLOAD", workload)->required()->check(CLI::IsMember(workloads));
+  app.add_option("--endpoints", plan.endpoints, "HOST:PORT,...")->delimiter(',');
+  add_count("--keys", plan.keys, "Keys that fill writes, and update, list and thin expect");
+  add_count("--value-bytes", plan.value_bytes, "Size of a value")->check(CLI::Range(1, 1 << 20));
+  add_count("--outstanding", plan.outstanding, "Outstanding updates or grants");
+  add_count("--updates", plan.updates, "Number of updates; SIGTERM ends them early");
+  app.add_option("--rate", plan.rate, "Updates a second; 0 means no limit");
+  add_count("--watches", plan.watches, "Number of watches");
+  add_count("--leases", plan.leases, "Number of leases");
+  add_count("--ttl", plan.ttl_s, "TTL of the leases in seconds");
+  app.add_option("--seconds", plan.duration_s,
+                 "Time limit for updates; time to hold the watches (1) or leases (7/6 of the TTL)");
+  try {
+    app.parse(argc, argv);
+  } catch (const CLI::ParseError& error) {
+    return app.exit(error) == 0 ? 0 : 2;
+  }
+  plan.leader = find_leader(plan.endpoints);
+  const Figures figures = workloads.at(workload)(plan);
+  for (const char* before = "{"; const auto& [name, value] : figures) {
+    fmt::print("{}\"{}\":{:.3f}", std::exchange(before, ","), name, value);
+  }
+  fmt::print(",\"client_cpu_s\":{:.3f}}}\n", static_cast<double>(std::clock()) / CLOCKS_PER_SEC);
+}

@@ -622,7 +622,7 @@ struct Alarm {
 interface SnapshotReader {
   read @0 (offset :UInt64) -> (size :UInt64, data :Data, failure :Failure);
   # Returns some bytes from `offset` on, and the total size. The size is 0 while the member is still
-  # writing the file: retry.
+  # measuring the state: retry.
 }
 
 # ---------------------------------------------------------------------------------------------
@@ -670,8 +670,8 @@ struct MemberProgress {
   replication @2 :Replication;
   caughtUp @3 :Bool;          # may be promoted to voter
   recentlyActive @4 :Bool;    # the leader received a message from it within an election timeout
-  # The next two are human-readable, and known only of a member that is active and has caught up.
-  obstacle @5 :Text;          # why it could not make up for another voter: "has a full disk"
+  # The next two are human-readable, and known only of a member that is active.
+  obstacle @5 :Text;          # why it cannot catch up or make up for a voter: "has a full disk"
   restartRisk @6 :Text;       # why it might not come back from a restart
 }
 

@@ -85,6 +85,7 @@ struct MemberCondition {
   noRoom @2 :Text;            # if space is short: human-readable, which disk and how much is left
   unreached @3 :List(UInt64); # the voters that it has no connection to
   restartRisk @4 :Text;       # human-readable: why it might not come back from a restart
+  noSnapshot @5 :Text;        # human-readable: why it cannot take the leader's snapshot
 
   enum Room { enough @0; short @1; none @2; }
 }

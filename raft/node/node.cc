@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <cstdint>
 #include <deque>
-#include <set>
+#include <map>
 #include <utility>
 
 #include "raft/base/check.h"
@@ -26,8 +26,6 @@ constexpr Duration kApplyTimeMax = microseconds(300);
 // Handling one output may trigger another, such as a proposal on becoming leader. Outputs beyond
 // this limit wait for the next turn.
 constexpr int kOutputsPerPumpMax = 4;
-// During a snapshot transfer, the retained log may grow to this multiple of its usual limit.
-constexpr std::uint64_t kLogKeptForSnapshot = 4;
 
 }  // namespace
 
@@ -130,6 +128,12 @@ class Node::Impl {
   const NodeCounts& counts() const { return facts_.counts(); }
 
  private:
+  // A peer's match index, and when it was first seen there.
+  struct Resuming {
+    Index match;
+    Instant since;
+  };
+
   static Error cancelled() {
     return make_error(ErrorCode::kCancelled, "this member is shutting down");
   }
@@ -155,7 +159,7 @@ class Node::Impl {
     for (const SnapshotTransfer& transfer : output.snapshot_transfers) {
       if (!transfer.wanted) {
         if (senders_.erase(transfer.peer) == 0) continue;
-        resuming_.insert(transfer.peer);
+        resuming_[transfer.peer] = {.match = {}, .since = now_};
         continue;
       }
       auto& sender = senders_[transfer.peer];
@@ -316,26 +320,37 @@ class Node::Impl {
     return LogBudget(first, options_.log_bytes_kept / 64 + 1);
   }
 
-  // Saturates: log_bytes_kept may be huge, meaning unlimited.
-  std::uint64_t kept_for_snapshot() const {
-    return std::min(options_.log_bytes_kept, UINT64_MAX / kLogKeptForSnapshot) *
-           kLogKeptForSnapshot;
-  }
-
   // The index up to which the log exceeds the retention limit for lagging members.
   Index retention_limit(const CoreStatus& status) {
     Index through = budget_.beyond(options_.log_bytes_kept);
     // A snapshot's receiver needs the entries after it, or it would need another snapshot at once.
+    // A sender fails by itself if its peer is stuck or the disk has no room.
     for (const auto& [peer, sender] : senders_) {
       through = std::min(through, sender->needs_log_after());
     }
-    const Index nearly_all = budget_.beyond(options_.log_tail_bytes_max);
-    std::erase_if(resuming_, [&](MemberId id) {
-      const auto peer = status.peers.find(id);
-      return peer == status.peers.end() || peer->second.match >= nearly_all;
-    });
-    for (const MemberId id : resuming_) through = std::min(through, status.peers.at(id).match);
-    return std::max(through, budget_.beyond(kept_for_snapshot()));
+    for (auto each = resuming_.begin(); each != resuming_.end();) {
+      if (still_resumes(each->first, each->second, status)) {
+        through = std::min(through, (each++)->second.match);
+      } else {
+        each = resuming_.erase(each);
+      }
+    }
+    return through;
+  }
+
+  // Whether to go on retaining the log for a peer that got a snapshot. Updates `seen`.
+  bool still_resumes(MemberId id, Resuming& seen, const CoreStatus& status) {
+    const auto peer = status.peers.find(id);
+    if (peer == status.peers.end() || peer->second.snapshot) return false;
+    const Index match = peer->second.match;
+    const std::uint64_t near = std::min(options_.log_tail_bytes_max, options_.log_bytes_kept);
+    if (match >= budget_.beyond(near)) return false;
+    if (match > seen.match) seen = {.match = match, .since = now_};
+    if (now_ - seen.since >= options_.snapshots.progress_timeout) return false;
+    const Status room = dependencies_.snapshots.room_to_send();
+    if (room.ok() || match >= budget_.beyond(options_.log_bytes_kept)) return true;
+    facts_.note_send_failure(id, room.error());
+    return false;
   }
 
   Dependencies dependencies_;
@@ -353,7 +368,7 @@ class Node::Impl {
   ApplyQueue to_apply_;
   LogBudget budget_;
   std::map<MemberId, std::unique_ptr<SnapshotSender>> senders_;
-  std::set<MemberId> resuming_;  // peers that got a snapshot and have not caught up since
+  std::map<MemberId, Resuming> resuming_;  // peers that got a snapshot and have not caught up since
   SnapshotReceiver receiver_;
   bool verdict_due_ = false;  // the next output installs or rejects a received snapshot
   bool installing_ = false;   // nothing is applied meanwhile

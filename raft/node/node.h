@@ -70,7 +70,8 @@ struct NodeOptions {
   CoreOptions core;
   SnapshotSendOptions snapshots = {};
   // How much of the log before the last checkpoint is retained for lagging members. A member that
-  // needs more gets a snapshot; until it has caught up, up to four times as much is retained.
+  // needs more gets a snapshot; the log after that is retained until the member has caught up, as
+  // long as it makes progress and the disk has room (SnapshotStore::room_to_send).
   std::uint64_t log_bytes_kept = limits::kLogBytesKept;
   // The tail that is retained even though every member has it, limited in entries and in bytes.
   std::uint64_t log_entries_kept = limits::kLogEntriesKept;

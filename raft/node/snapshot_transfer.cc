@@ -39,18 +39,13 @@ struct SnapshotSender::State {
   Instant not_before{};                // the rate limit
   Instant now{};                       // of the last run()
   std::optional<Instant> progress_at;  // time of the last progress
-  int rejections = 0;                  // how often the peer dropped a complete copy
+  int rejections = 0;                  // how often the peer dropped its copy
   // If no reply arrives by then, probe the peer's progress with a chunk that it may already have.
   Instant probe_at{};
   bool probing = false;
 
   void fail(Error error) {
     if (!failed) failed = std::move(error);
-  }
-  // Invalidates the snapshot, so that the next transfer opens a new one.
-  void fail_and_invalidate(Error error) {
-    snapshot->invalidate();
-    fail(std::move(error));
   }
   bool whole() const { return stored == snapshot->size(); }
   void schedule_probe(Instant from) { probe_at = from + options.probe_timeout; }
@@ -119,10 +114,9 @@ void SnapshotSender::stored(const StoredByPeer& report, Instant now) {
                        std::min(took, kProbeTimeoutExtensionMax * state.options.probe_timeout));
   state.probing = false;
 
-  if (report.received == 0 && state.whole() && ++state.rejections == kRejectionsMax) {
-    state.fail_and_invalidate(make_error(
-        ErrorCode::kCorrupt, "the member received the whole snapshot and rejected it {} times",
-        kRejectionsMax));
+  if (report.received == 0 && state.stored > 0 && ++state.rejections == kRejectionsMax) {
+    state.fail(make_error(ErrorCode::kCorrupt, "the member dropped the snapshot {} times",
+                          kRejectionsMax));
   }
   // Fewer bytes than before also count as progress: the peer lost its copy and starts over. So does
   // an unchanged full size: the peer is verifying and installing the snapshot.
@@ -173,11 +167,10 @@ void SnapshotSender::read_next(const std::shared_ptr<State>& state) {
     state->reading = false;
     if (state->closed) return;
     if (offset != state->offset_to_read()) return;  // a different offset is needed now
-    if (!data.ok()) return state->fail_and_invalidate(std::move(data).error());
+    if (!data.ok()) return state->fail(std::move(data).error());
     if (data->empty()) {
-      return state->fail_and_invalidate(make_error(ErrorCode::kCorrupt,
-                                                   "the snapshot ends after {} of {} bytes", offset,
-                                                   state->snapshot->size()));
+      return state->fail(make_error(ErrorCode::kCorrupt, "the snapshot ends after {} of {} bytes",
+                                    offset, state->snapshot->size()));
     }
     if (offset == state->next) state->next += data->size();
     state->probing = false;

@@ -22,8 +22,8 @@ struct SnapshotSendOptions {
   Duration probe_timeout = seconds(1);
   // After this long without progress the transfer fails, and restarts with a newer snapshot.
   // Replies from a peer that has the whole snapshot count as progress, because verifying and
-  // installing take time. If the peer asks for it from the start twice, the sender's copy is
-  // considered corrupt.
+  // installing take time. The transfer also fails if the peer starts over twice. The same timeout
+  // applies while the peer catches up on the log afterwards.
   Duration progress_timeout = seconds(30);
 };
 

@@ -25,13 +25,10 @@ class Snapshot {
   virtual std::uint64_t size() const = 0;
   // Distinguishes it from any other snapshot of the same entry, on this member or another.
   virtual std::uint64_t id() const = 0;
-  // Reads from `offset`: at most `bytes_max` bytes, and at least one unless at the end. Data more
-  // than one send window before the furthest read may have been freed. Reading it fails, and open()
-  // then returns a new snapshot.
+  // Reads from `offset`: at most `bytes_max` bytes, and at least one unless at the end. After a
+  // failure the transfer needs a new snapshot.
   virtual void read(std::uint64_t offset, std::size_t bytes_max,
                     std::function<void(Result<Bytes>)> done) = 0;
-  // Marks the snapshot as unusable: open() no longer returns it.
-  virtual void invalidate() = 0;
 };
 
 class SnapshotStore {
@@ -41,9 +38,12 @@ class SnapshotStore {
   // Returns an error if that member cannot be sent a snapshot now.
   virtual Status may_be_sent_to(MemberId /*peer*/) const { return Status::success(); }
 
-  // Opens an existing or new snapshot that includes `at_least`, which must already be applied.
+  // Opens a snapshot that includes `at_least`, which must already be applied.
   using Opened = std::function<void(Result<std::shared_ptr<Snapshot>>)>;
   virtual void open(Index at_least, Opened done) = 0;
+  // Returns an error once the disk has no room left for the log that is retained for the receivers.
+  // Reads of the open snapshots then fail too.
+  virtual Status room_to_send() const { return Status::success(); }
 
   // Stores a chunk. `done` gets the number of contiguous bytes stored so far; it never decreases
   // except to zero. A chunk of a different snapshot starts over, and earlier calls that are still

@@ -100,8 +100,10 @@ struct ApiDependencies {
   std::function<std::string(MemberId)> describe = {};
   // The room on this member's disk; see FeatureLevels.
   std::function<const SpaceStatus&()> space_status;
-  // Writes a snapshot of the current state, or of a slightly later one.
+  // Opens a snapshot of the current state, or of a slightly later one.
   std::function<kj::Promise<Result<std::shared_ptr<raft::Snapshot>>>()> take_snapshot;
+  // Empty unless this member cannot take the leader's snapshot. To follow the member's name.
+  std::function<std::string()> why_no_snapshot = [] { return std::string(); };
   // Writes a warning to the member's log.
   std::function<void(const std::string&)> warn = [](const std::string&) {};
   // Sets the log level, unless the argument is empty, and returns the level in effect.

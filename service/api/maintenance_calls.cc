@@ -74,10 +74,10 @@ rpc::Task<Status> alarms_locally(Context& api, AlarmsCall call, Instant deadline
   co_return Status::success();
 }
 
-// Each snapshot takes as much disk space as the state.
+// Each snapshot holds a read transaction, and reads the whole state from the disk.
 constexpr std::size_t kReadersMax = 2;
 constexpr kj::Duration kIdleMax = 60 * kj::SECONDS;
-// While the file is being written, a read returns empty after this long.
+// While the snapshot is being opened, a read returns empty after this long.
 constexpr kj::Duration kAnswerAfter = 500 * kj::MILLISECONDS;
 constexpr milliseconds kRetryAfter{1000};
 

@@ -77,6 +77,7 @@ rpc::Task<void> add_condition(Context& api, const raft::CoreStatus& core,
                               schema::MemberProgress::Builder out, Instant deadline) {
   const MemberId id(out.getId());
   const auto add = [&](schema::MemberCondition::Reader condition) {
+    if (!out.getCaughtUp()) return out.setObstacle(condition.getNoSnapshot());
     out.setObstacle(to_text(obstacle_of(api, core, id, condition)));
     out.setRestartRisk(condition.getRestartRisk());
   };
@@ -99,7 +100,7 @@ rpc::Task<void> add_condition(Context& api, const raft::CoreStatus& core,
       if (exception.getType() == kj::Exception::Type::UNIMPLEMENTED) co_return;
     }
   }
-  out.setObstacle("does not answer the leader");
+  if (out.getCaughtUp()) out.setObstacle("does not answer the leader");
 }
 
 rpc::Task<Status> progress_locally(Context& api, ProgressCall call, Instant deadline) {
@@ -135,7 +136,7 @@ rpc::Task<Status> progress_locally(Context& api, ProgressCall call, Instant dead
   const Instant answer_by = now + std::min<Duration>((deadline - now) / 2, kConditionTimeout);
   std::vector<rpc::Task<void>> asked;
   for (auto member : list) {
-    if (!member.getRecentlyActive() || !member.getCaughtUp()) continue;
+    if (!member.getRecentlyActive()) continue;
     asked.push_back(add_condition(api, core, member, answer_by));
   }
   for (auto& asking : asked) co_await std::move(asking);
@@ -148,6 +149,7 @@ void encode_condition(const Context& api, schema::MemberCondition::Builder condi
   using Wire = schema::MemberCondition::Room;
   condition.setLevel(kFeatureLevel);
   condition.setRestartRisk(to_text(api.deps.stats().restart_risk));
+  condition.setNoSnapshot(to_text(api.deps.why_no_snapshot()));
   const raft::Configuration configuration = api.deps.node.status().configuration;
   std::vector<std::uint64_t> unreached;
   for (const MemberId id : configuration.members()) {

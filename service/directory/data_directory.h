@@ -11,7 +11,7 @@
 //   rebuild    the plan of a rebuild in progress (rebuild.h)
 //   log/       raft/storage
 //   state/     service/store
-//   snapshot/  snapshots being sent or received; emptied at startup
+//   snapshot/  the snapshot being received; emptied at startup
 //
 // The identity prevents a member from running on another member's vote and log after a swapped
 // disk or a mistyped flag, which would silently break consensus. It also records what later flags

@@ -98,8 +98,13 @@ void Member::build_consensus(MemberParts& parts) {
           .directory = std::move(parts.snapshot_directory),
           .initial = std::move(parts.configuration),
           .may_be_sent_to = [this](MemberId peer) { return api_->may_receive_snapshot(peer); },
-          .disk_bytes_max = [this] { return space_.temporary_bytes_max(); },
-          .build = std::move(parts.build_state),
+          .disk =
+              [this] {
+                return StateSnapshots::Disk{.available = space_.usage().available,
+                                            .reserve = space_.reserve(),
+                                            .for_snapshot = space_.temporary_bytes_max()};
+              },
+          .open = std::move(parts.open_state),
           .random = environment_.random,
           .run = environment_.run});
   log_ = std::make_unique<raft::WriterLog>(
@@ -385,6 +390,7 @@ ApiDependencies Member::api_dependencies() {
       .take_snapshot = [this]() -> kj::Promise<Result<std::shared_ptr<raft::Snapshot>>> {
         return checkpoints_->take_snapshot(*snapshots_, environment_.timer);
       },
+      .why_no_snapshot = [this] { return snapshots_->why_no_room(); },
       .warn = [](const std::string& line) { spdlog::warn("{}", line); },
       .log_level = change_log_level,
       .post = environment_.post,
@@ -461,6 +467,7 @@ rpc::Task<void> Member::run_periodic_tasks() {
     co_await environment_.timer.afterDelay(kPeriodicInterval.count() * kj::MILLISECONDS);
     monitoring_->record_turn(environment_.longest_turn());
     disk_policy_->poll();
+    snapshots_->poll();
     checkpoints_->poll(environment_.now());
     contact_->poll();
   }

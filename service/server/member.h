@@ -85,10 +85,7 @@ struct MemberParts {
   std::filesystem::path state_directory;
   std::filesystem::path snapshot_directory;
 
-  // Builds a database from a received snapshot: see StateSnapshots::Options.
-  std::function<Result<std::unique_ptr<Database>>(const std::filesystem::path& file,
-                                                  const std::filesystem::path& directory)>
-      build_state;
+  OpenDatabase open_state;  // for the database that is built from a received snapshot
   // Like MemberEnvironment::run, for the log.
   raft::LogWriter::Run run_log = {};
 

@@ -353,6 +353,9 @@ ServerStats Monitoring::stats() const {
   const std::vector<std::string> rejections = deps_.tls.rejections();
   stats.restart_risk = rejections.empty() ? deps_.tls_trial.failure() : rejections.front();
   if (!deps_.tls_trial.failure().empty()) stats.warnings.push_back(deps_.tls_trial.failure());
+  if (const std::string why = deps_.api.context().deps.why_no_snapshot(); !why.empty()) {
+    stats.warnings.push_back("this member " + why);
+  }
   return stats;
 }
 

@@ -30,6 +30,13 @@ class ReadTransaction {
   virtual ~ReadTransaction() = default;
   virtual std::optional<std::string_view> get(Table table, std::string_view key) const = 0;
   virtual std::unique_ptr<Cursor> seek(Table table, std::string_view from) const = 0;
+  // Visits the keys from `from` on with the sizes of their values, until `visit` returns false. A
+  // database that must read a value to show it overrides this: each snapshot begins with this pass.
+  using VisitSize = std::function<bool(std::string_view key, std::size_t value_bytes)>;
+  virtual void visit_sizes(Table table, std::string_view from, const VisitSize& visit) const {
+    const auto at = seek(table, from);
+    while (at->valid() && visit(at->key(), at->value().size())) at->next();
+  }
   // A small metadata record of the store, by name; empty if there is none.
   virtual std::string property(std::string_view name) const = 0;
   // Moves to the newest commit. Until then the database cannot reuse the space of records that
@@ -69,6 +76,12 @@ class Database {
   // Atomically replaces the database in that directory with this one, which stays open. A crash
   // leaves one of the two intact.
   [[nodiscard]] virtual Status move_to(const std::filesystem::path& directory) = 0;
+};
+
+// A read transaction that keeps its database open.
+struct PinnedState {
+  std::shared_ptr<Database> database;
+  std::shared_ptr<ReadTransaction> transaction;  // last, to be destroyed first
 };
 
 // Opens or creates the database in that directory. Errors: kCorrupt, kUnsupported (written by

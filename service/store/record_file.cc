@@ -10,10 +10,7 @@ namespace coord::service {
 
 namespace {
 
-constexpr std::string_view kMagic = "coordrec";
 constexpr std::uint32_t kVersion = 1;
-constexpr std::size_t kHeaderBytes = 8 + 2 * 4 + 5 * 8;
-constexpr std::size_t kBlockHeaderBytes = 4 + 4 + 8;
 // Exceeded only by a block with one larger record.
 constexpr std::size_t kBlockBytes = std::size_t{256} << 10;
 // Several times the largest log entry, which bounds the size of a record.
@@ -23,11 +20,47 @@ constexpr std::uint64_t kSyncBytes = std::uint64_t{1} << 20;
 
 enum Operation : std::uint8_t { kPut = 0, kErase = 1, kSetFront = 2 };
 
+void append_record(std::string& records, std::uint8_t operation, Table table, std::string_view key,
+                   std::string_view value) {
+  Encoder(records).u8(operation).u8(static_cast<std::uint8_t>(table)).bytes(key).bytes(value);
+}
+
 }  // namespace
+
+std::string RecordFormat::header(const RecordFileHeader& header) {
+  std::string bytes(kMagic);
+  Encoder out(bytes);
+  out.u32(kVersion).u32(static_cast<std::uint32_t>(header.kind));
+  for (const raft::LogId id : {header.position, header.base}) {
+    out.u64(id.term.value()).u64(id.index.value());
+  }
+  out.u64(hash64(bytes));
+  return bytes;
+}
+
+std::string RecordFormat::block_header(std::uint32_t number, std::string_view records) {
+  std::string bytes;
+  Encoder(bytes)
+      .u32(static_cast<std::uint32_t>(records.size()))
+      .u32(number)
+      .u64(hash64(records, number));
+  return bytes;
+}
+
+void RecordFormat::append_put(std::string& records, Table table, std::string_view key,
+                              std::string_view value) {
+  append_record(records, kPut, table, key, value);
+}
+
+bool RecordFormat::starts_with_block(std::string_view bytes) {
+  if (bytes.size() < kBlockHeaderBytes) return false;
+  const std::size_t size = Decoder(bytes).u32();
+  return size > kBlockBytesMax || bytes.size() >= kBlockHeaderBytes + size;
+}
 
 Result<RecordFileWriter> RecordFileWriter::create(raft::FileSystem& files,
                                                   const std::filesystem::path& path,
-                                                  const RecordFileHeader& header, Written written) {
+                                                  const RecordFileHeader& header) {
   const auto names = files.list(path.parent_path());
   if (!names.ok()) return names.error();
   for (const std::string& name : *names) {
@@ -38,27 +71,17 @@ Result<RecordFileWriter> RecordFileWriter::create(raft::FileSystem& files,
   if (!file.ok()) return file.error();
   RecordFileWriter writer;
   writer.file_ = std::move(*file);
-  writer.written_ = std::move(written);
-  if (Status status = writer.write_header(header); !status.ok()) return status.error();
+  if (Status status = writer.write(RecordFormat::header(header)); !status.ok())
+    return status.error();
   return writer;
 }
 
 Result<RecordFileWriter> RecordFileWriter::create(ByteSink sink, const RecordFileHeader& header) {
   RecordFileWriter writer;
   writer.sink_ = std::move(sink);
-  if (Status status = writer.write_header(header); !status.ok()) return status.error();
+  if (Status status = writer.write(RecordFormat::header(header)); !status.ok())
+    return status.error();
   return writer;
-}
-
-Status RecordFileWriter::write_header(const RecordFileHeader& header) {
-  std::string bytes(kMagic);
-  Encoder out(bytes);
-  out.u32(kVersion).u32(static_cast<std::uint32_t>(header.kind));
-  for (const raft::LogId id : {header.position, header.base}) {
-    out.u64(id.term.value()).u64(id.index.value());
-  }
-  out.u64(hash64(bytes));
-  return write(bytes);
 }
 
 Status RecordFileWriter::put(Table table, std::string_view key, std::string_view value) {
@@ -76,17 +99,12 @@ Status RecordFileWriter::add(std::uint8_t operation, Table table, std::string_vi
   if (!block_.empty() && block_.size() + key.size() + value.size() > kBlockBytes) {
     if (Status status = write_block(); !status.ok()) return status;
   }
-  Encoder(block_).u8(operation).u8(static_cast<std::uint8_t>(table)).bytes(key).bytes(value);
+  append_record(block_, operation, table, key, value);
   return Status::success();
 }
 
 Status RecordFileWriter::write_block() {
-  std::string header;
-  Encoder(header)
-      .u32(static_cast<std::uint32_t>(block_.size()))
-      .u32(blocks_)
-      .u64(hash64(block_, blocks_));
-  ++blocks_;
+  const std::string header = RecordFormat::block_header(blocks_++, block_);
   if (Status status = write(header); !status.ok()) return status;
   if (Status status = write(block_); !status.ok()) return status;
   block_.clear();
@@ -106,7 +124,7 @@ Status RecordFileWriter::write(std::string_view bytes) {
     if (status = file_->sync(); !status.ok()) return status;
     synced_ = size_;
   }
-  return written_ ? written_(bytes.size()) : Status::success();
+  return Status::success();
 }
 
 Result<std::uint64_t> RecordFileWriter::finish() {
@@ -157,11 +175,11 @@ Status RecordFileReader::fill(std::size_t bytes, std::string& out) {
 
 Status RecordFileReader::read_header() {
   std::string bytes;
-  if (Status status = fill(kHeaderBytes, bytes); !status.ok()) return status;
-  if (!std::string_view(bytes).starts_with(kMagic)) {
+  if (Status status = fill(RecordFormat::kHeaderBytes, bytes); !status.ok()) return status;
+  if (!std::string_view(bytes).starts_with(RecordFormat::kMagic)) {
     return make_error(ErrorCode::kCorrupt, "{} is neither a snapshot nor a journal", path_);
   }
-  Decoder in(std::string_view(bytes).substr(kMagic.size()));
+  Decoder in(std::string_view(bytes).substr(RecordFormat::kMagic.size()));
   const std::uint32_t version = in.u32();
   if (version > kVersion) {
     return make_error(ErrorCode::kUnsupported,
@@ -173,25 +191,31 @@ Status RecordFileReader::read_header() {
     id->term = Term(in.u64());
     id->index = Index(in.u64());
   }
-  const std::string_view checked(bytes.data(), kHeaderBytes - sizeof(std::uint64_t));
+  const std::string_view checked(bytes.data(), bytes.size() - sizeof(std::uint64_t));
   return in.u64() == hash64(checked) ? Status::success() : Status(damaged());
 }
 
 Status RecordFileReader::read(const Visitor& visitor) {
-  std::string header;
-  std::string records;
-  for (std::uint32_t number = 0;; ++number) {
-    if (Status status = fill(kBlockHeaderBytes, header); !status.ok()) return status;
-    Decoder in(header);
-    const std::uint32_t size = in.u32();
-    const std::uint32_t stored_number = in.u32();
-    const std::uint64_t checksum = in.u64();
-    if (size > kBlockBytesMax || stored_number != number) return damaged();
-    if (Status status = fill(size, records); !status.ok()) return status;
-    if (checksum != hash64(records, number)) return damaged();
-    if (size == 0) return Status::success();
-    if (Status status = visit_block(records, visitor); !status.ok()) return status;
+  while (true) {
+    const Result<bool> ended = read_block(visitor);
+    if (!ended.ok()) return ended.error();
+    if (*ended) return Status::success();
   }
+}
+
+Result<bool> RecordFileReader::read_block(const Visitor& visitor) {
+  std::string header;
+  if (Status status = fill(RecordFormat::kBlockHeaderBytes, header); !status.ok())
+    return status.error();
+  Decoder in(header);
+  const std::uint32_t size = in.u32();
+  const std::uint32_t number = in.u32();
+  const std::uint64_t checksum = in.u64();
+  if (size > kBlockBytesMax || number != blocks_++) return damaged();
+  if (Status status = fill(size, block_); !status.ok()) return status.error();
+  if (checksum != hash64(block_, number)) return damaged();
+  if (Status status = visit_block(block_, visitor); !status.ok()) return status.error();
+  return size == 0;
 }
 
 Status RecordFileReader::visit_block(std::string_view records, const Visitor& visitor) const {

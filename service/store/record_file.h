@@ -34,18 +34,30 @@ struct RecordFileHeader {
   friend bool operator==(const RecordFileHeader&, const RecordFileHeader&) = default;
 };
 
+// The parts of the format, for those that produce or consume a file block by block.
+struct RecordFormat {
+  static constexpr std::string_view kMagic = "coordrec";
+  static constexpr std::size_t kHeaderBytes = 8 + 2 * 4 + 5 * 8;
+  static constexpr std::size_t kBlockHeaderBytes = 4 + 4 + 8;
+  static constexpr std::size_t kRecordHeaderBytes = 1 + 1 + 4 + 4;
+
+  static std::string header(const RecordFileHeader& header);
+  static std::string block_header(std::uint32_t number, std::string_view records);
+  static void append_put(std::string& records, Table table, std::string_view key,
+                         std::string_view value);
+  // Whether `bytes` starts with a whole block, or with enough of one to show that it is damaged.
+  static bool starts_with_block(std::string_view bytes);
+};
+
 // The ends of a stream. A source fills the buffer unless the stream ends, and returns the count.
 using ByteSink = std::function<Status(std::string_view bytes)>;
 using ByteSource = std::function<Result<std::size_t>(std::span<char> buffer)>;
 
 class RecordFileWriter {
  public:
-  // Called with the size of each write. Returning an error aborts the file.
-  using Written = std::function<Status(std::uint64_t bytes)>;
-
   // Replaces a file of that name.
   static Result<RecordFileWriter> create(raft::FileSystem& files, const std::filesystem::path& path,
-                                         const RecordFileHeader& header, Written written = nullptr);
+                                         const RecordFileHeader& header);
   // Writes to a stream, which the caller syncs.
   static Result<RecordFileWriter> create(ByteSink sink, const RecordFileHeader& header);
 
@@ -57,14 +69,12 @@ class RecordFileWriter {
 
  private:
   RecordFileWriter() = default;
-  Status write_header(const RecordFileHeader& header);
   Status add(std::uint8_t operation, Table table, std::string_view key, std::string_view value);
   Status write_block();
   Status write(std::string_view bytes);
 
   ByteSink sink_;  // null: `file_` is written
   std::unique_ptr<raft::File> file_;
-  Written written_;
   std::string block_;
   std::uint32_t blocks_ = 0;
   std::uint64_t size_ = 0;
@@ -87,6 +97,8 @@ class RecordFileReader {
   const RecordFileHeader& header() const { return header_; }
   // Visits all records in order. Call once. On an error some may already have been visited.
   [[nodiscard]] Status read(const Visitor& visitor);
+  // Visits the records of the next block only. Returns true if it was the end block.
+  [[nodiscard]] Result<bool> read_block(const Visitor& visitor);
   // After read(): where the records end, which need not be the end of the file.
   std::uint64_t end() const { return offset_; }
 
@@ -102,6 +114,8 @@ class RecordFileReader {
   std::string path_;
   RecordFileHeader header_;
   std::uint64_t offset_ = 0;
+  std::uint32_t blocks_ = 0;
+  std::string block_;
 };
 
 }  // namespace coord::service

@@ -4,15 +4,14 @@
 #include <array>
 #include <atomic>
 #include <chrono>
-#include <thread>
 #include <utility>
+#include <vector>
 
 #include "raft/base/check.h"
 #include "service/store/checkpoint.h"
 #include "service/store/files.h"
 #include "service/store/lmdb_database.h"
 #include "service/store/overlay.h"
-#include "service/store/snapshot.h"
 #include "service/store/stored_tables.h"
 #include "service/store/worker.h"
 
@@ -20,9 +19,6 @@ namespace coord::service {
 
 namespace {
 
-// A slower snapshot keeps the database from reusing space for longer; a faster one competes with
-// the log for the disk.
-constexpr std::uint64_t kSaveBytesPerSecond = std::uint64_t{100} << 20;
 // A database up to this size is scrubbed before use, which takes a fraction of a second.
 constexpr std::uint64_t kScrubFirstBytes = std::uint64_t{64} << 20;
 // The fraction of the new overlay that may be filled when a checkpoint starts. The rest is released
@@ -30,22 +26,6 @@ constexpr std::uint64_t kScrubFirstBytes = std::uint64_t{64} << 20;
 constexpr double kInitialRoom = 0.25;
 // The overlay's limit while the disk is full, in multiples of `checkpoint_bytes`.
 constexpr std::size_t kRoomOnFullDisk = 2;
-
-// Sleeps to hold its caller to a byte rate.
-class RateLimiter {
- public:
-  explicit RateLimiter(std::uint64_t bytes_per_second) : bytes_per_second_(bytes_per_second) {}
-  void wait_for(std::uint64_t bytes) {
-    bytes_ += bytes;
-    std::this_thread::sleep_until(begun_ +
-                                  std::chrono::milliseconds(1000 * bytes_ / bytes_per_second_));
-  }
-
- private:
-  const std::uint64_t bytes_per_second_;
-  const std::chrono::steady_clock::time_point begun_ = std::chrono::steady_clock::now();
-  std::uint64_t bytes_ = 0;
-};
 
 }  // namespace
 
@@ -162,11 +142,11 @@ class Store::Impl {
     if (std::exchange(storage_full_, false)) step();
   }
 
-  void save(std::filesystem::path file, std::function<void(Result<Saved>)> done) {
-    CHECK(!saving_, "one snapshot at a time");
-    saving_ = Saving{std::move(file), std::move(done)};
-    if (frozen_ == nullptr) begin_saving();
+  void pin(std::function<void(Result<PinnedState>)> done) {
+    pinning_.push_back(std::move(done));
+    if (frozen_ == nullptr) finish_pinning();
   }
+  std::filesystem::path data_file() const { return options_.directory / kDataFile; }
 
   void replace(std::shared_ptr<Database> later, std::function<void()> done) {
     CHECK(!replacing_, "one replacement at a time");
@@ -188,18 +168,9 @@ class Store::Impl {
   const DurationHistogram& checkpoint_durations() const { return checkpoint_durations_; }
 
  private:
-  struct Saving {
-    std::filesystem::path file;
-    std::function<void(Result<Saved>)> done;
-  };
   struct Replacing {
     std::shared_ptr<Database> later;
     std::function<void()> done;
-  };
-  // The order matters: the transaction must be destroyed before its database.
-  struct Reading {
-    std::shared_ptr<Database> database;
-    std::shared_ptr<ReadTransaction> transaction;
   };
   // A cursor over the database that treats failures as fatal: Cursor cannot report an error.
   class StoredCursor final : public Cursor {
@@ -305,26 +276,19 @@ class Store::Impl {
     // Freeing this much memory would block the event loop for too long.
     writer_.run([overlay = std::shared_ptr(std::move(frozen_)),
                  checkpoint = std::exchange(checkpoint_, nullptr)] {});
-    if (saving_) begin_saving();
+    finish_pinning();
   }
 
-  void begin_saving() {
-    // Called only between checkpoints, when the database holds one consistent state.
-    const Reading reading{database_, database_->read()};
-    Saving saving = *std::exchange(saving_, std::nullopt);
-    background_.run(
-        [this, reading, position = position_.complete, file = std::move(saving.file)] {
-          RateLimiter limiter(kSaveBytesPerSecond);
-          auto bytes = write_snapshot(
-              *reading.transaction, files_, file, [&](std::uint64_t written) -> Status {
-                if (stopping_)
-                  return make_error(ErrorCode::kCancelled, "the store is being closed");
-                limiter.wait_for(written);
-                return Status::success();
-              });
-          return bytes.ok() ? Result<Saved>(Saved{position, *bytes}) : Result<Saved>(bytes.error());
-        },
-        std::move(saving.done));
+  // Called only between checkpoints, when the database holds one consistent state.
+  void finish_pinning() {
+    for (const auto& done : std::exchange(pinning_, {})) done(pinned_state());
+  }
+  Result<PinnedState> pinned_state() const {
+    try {
+      return PinnedState{database_, database_->read()};
+    } catch (const DatabaseFailure& failure) {
+      return explain(failure.error);
+    }
   }
 
   void begin_scrub() {
@@ -356,15 +320,15 @@ class Store::Impl {
     writer_.run([checkpoint = std::exchange(checkpoint_, nullptr),
                  overlays = std::array{std::shared_ptr(std::move(active_)),
                                        std::shared_ptr(std::move(frozen_))},
-                 reading = Reading{std::exchange(database_, std::move(replacing.later)),
-                                   std::move(reader_)}] {});
+                 reading = PinnedState{std::exchange(database_, std::move(replacing.later)),
+                                       std::move(reader_)}] {});
     active_ = std::make_unique<Overlay>();
     try {
       read();
     } catch (const DatabaseFailure& failure) {
       die(failure.error);
     }
-    if (saving_) begin_saving();
+    finish_pinning();
     replacing.done();
   }
 
@@ -390,7 +354,7 @@ class Store::Impl {
   bool stuck_ = false;  // since the disk was found full, until a step succeeds
   std::chrono::steady_clock::time_point checkpoint_began_;
   DurationHistogram checkpoint_durations_;
-  std::optional<Saving> saving_;  // waits for the checkpoint under way
+  std::vector<std::function<void(Result<PinnedState>)>> pinning_;  // wait for the checkpoint
   std::optional<Replacing> replacing_;
 
   std::atomic<bool> stopping_ = false;
@@ -451,8 +415,11 @@ bool Store::storage_full() const {
 void Store::retry_checkpoint() {
   impl_->retry_checkpoint();
 }
-void Store::save(std::filesystem::path file, std::function<void(Result<Saved>)> done) {
-  impl_->save(std::move(file), std::move(done));
+void Store::pin(std::function<void(Result<PinnedState>)> done) {
+  impl_->pin(std::move(done));
+}
+std::filesystem::path Store::data_file() const {
+  return impl_->data_file();
 }
 void Store::replace(std::shared_ptr<Database> later, std::function<void()> done) {
   impl_->replace(std::move(later), std::move(done));

@@ -74,13 +74,11 @@ class Store final : public Tables {
   bool storage_full() const;
   void retry_checkpoint();
 
-  // Writes a snapshot to a file, at a bounded rate, as of the running checkpoint or else the last
-  // one. One at a time.
-  struct Saved {
-    raft::LogId position;
-    std::uint64_t bytes = 0;
-  };
-  void save(std::filesystem::path file, std::function<void(Result<Saved>)> done);
+  // Calls `done`, possibly at once, with the state as of the running checkpoint or else the last
+  // one. While that is held, the space of the records that are replaced since is not freed.
+  void pin(std::function<void(Result<PinnedState>)> done);
+  // The file to prefetch before a scan of the whole state.
+  std::filesystem::path data_file() const;
 
   // Replaces the whole store, overlays included, with a later state. Reads and writes continue
   // until the swap, which happens in the loop iteration that calls `done`; anything cached from the

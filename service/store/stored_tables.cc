@@ -117,6 +117,12 @@ std::unique_ptr<Cursor> StoredTables::seek(Table table, std::string_view from) c
   return std::make_unique<VerifiedCursor>(read_.seek(table, std::max(from, front(table))), table);
 }
 
+void StoredTables::visit_sizes(Table table, const ReadTransaction::VisitSize& visit) const {
+  read_.visit_sizes(table, front(table), [&](std::string_view key, std::size_t stored_bytes) {
+    return visit(key, stored_bytes - std::min(stored_bytes, kChecksumBytes));
+  });
+}
+
 TableSum StoredTables::sum(Table table) const {
   const std::string name = sum_name(table);
   return from_bytes<TableSum>(read_property(read_.property(name), name));

@@ -79,6 +79,8 @@ class StoredTables final : public Tables {
   std::unique_ptr<Cursor> seek(Table table, std::string_view from) const override;
   std::string_view front(Table queue) const { return fronts_[static_cast<std::size_t>(queue)]; }
   TableSum sum(Table table) const;
+  // As ReadTransaction::visit_sizes, for the whole table. Verifies nothing.
+  void visit_sizes(Table table, const ReadTransaction::VisitSize& visit) const;
 
   // Call after the transaction was renewed.
   void renewed();

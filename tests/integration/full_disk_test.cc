@@ -37,11 +37,11 @@ class SmallDisk {
 
   bool mounted() const { return mounted_; }
   const std::string& why_not() const { return why_not_; }
-  // Fills the disk to the last byte with an unrelated file.
-  void fill() {
+  // Fills the disk with an unrelated file, by default to the last byte.
+  void fill(std::streamoff bytes = 1 << 30) {
     std::ofstream out(file(), std::ios::binary);
     const std::string block(1 << 16, 'x');
-    while (out.write(block.data(), static_cast<std::streamsize>(block.size())).flush()) continue;
+    while (out && out.tellp() < bytes) out << block << std::flush;
   }
   void free() { std::filesystem::remove(file()); }
 
@@ -189,6 +189,27 @@ TEST_F(FullDisk, OnOneFollower_BlocksNoWrites_AndItCatchesUpLater) {
       Milliseconds(60000)))
       << cluster_.log(full);
   expect_all_running();
+}
+
+TEST_F(FullDisk, MemberWithoutRoomForTheState_SaysSo_AndIsRebuiltFromFullMembers) {
+  const int behind = (cluster_.leader() + 1) % 3;
+  cluster_.kill(behind);
+  write_until_refused();
+  disks_[behind]->fill(100 << 20);
+  cluster_.start(behind);
+  RunResult health;
+  EXPECT_TRUE(eventually([&] {
+    health = cluster_.ctl({"health", "--strict"});
+    return health.err.find(cluster_.name(behind) + " has not enough disk space") !=
+           std::string::npos;
+  })) << health.err
+      << cluster_.log(behind);
+  cluster_.kill(behind);
+  disks_[behind]->free();
+  cluster_.start(behind, {"--rebuild"});
+  EXPECT_TRUE(
+      eventually([&] { return count(behind, "rebuild complete") == 1; }, Milliseconds(60000)))
+      << cluster_.log(behind) << cluster_.log(cluster_.leader());
 }
 
 TEST_F(FullDisk, FilledByOtherFiles_RefusesWritesUntilTheyAreRemoved) {

@@ -38,9 +38,6 @@ class SimSnapshot final : public raft::Snapshot {
     later_(microseconds(10),
            [done = std::move(done), piece = bytes_.slice(offset, size)] { done(piece); });
   }
-  // Nothing to do: simulated snapshots are intact at the sender, and every open() creates a new
-  // one.
-  void invalidate() override {}
 
  private:
   Stage& stage_;

@@ -22,7 +22,8 @@ namespace coord::ctl {
 namespace {
 
 constexpr milliseconds kPollInterval{200};
-// Limits how long the new member may be unreachable, and how long a step is retried.
+// Limits how long the new member may be unreachable or lack disk space, and how long a step is
+// retried.
 constexpr milliseconds kTimeout{30'000};
 
 // Catch-up progress: updated in place on a terminal, otherwise printed on every fifth poll.
@@ -61,6 +62,7 @@ class ProgressLine {
 
   static std::string_view state_of(const MemberProgress& member) {
     if (!member.recently_active) return ", not heard at the moment";
+    if (!member.caught_up && !member.obstacle.empty()) return ", cannot take the state";
     return member.replication == Replication::kSnapshot ? ", is sent the state" : "";
   }
 
@@ -166,6 +168,7 @@ class MemberAddition {
   ExitCode catch_up_and_apply() {
     ProgressLine line(out());
     Instant last_active = now();
+    std::optional<Instant> hindered_since;
     Instant caught_up = now();  // when it was last seen lagging
     while (true) {
       if (interrupted()) {
@@ -187,6 +190,15 @@ class MemberAddition {
       }
       if (progress == nullptr) continue;
       line.show(name_, *all, *progress);
+      if (progress->caught_up || progress->obstacle.empty()) {
+        hindered_since.reset();
+      } else if (!hindered_since || now() - *hindered_since > kTimeout) {
+        line.clear();
+        const std::string why = fmt::format("{} {}", shown(), escape(progress->obstacle));
+        if (hindered_since) return roll_back(make_error(ErrorCode::kStorageFull, "{}", why));
+        out().note(why);
+        hindered_since = now();
+      }
       if (!progress->caught_up) {
         caught_up = now();
         continue;

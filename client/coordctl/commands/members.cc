@@ -77,6 +77,7 @@ namespace {
 
 // `caught_up` alone would pass a member that is back from a short stop, however much it has missed.
 std::string why_unfit(const MemberProgress& voter, Index needed) {
+  if (!voter.caught_up && !voter.obstacle.empty()) return escape(voter.obstacle);
   if (voter.replication == Replication::kSnapshot) return "is receiving a snapshot";
   if (!voter.caught_up || voter.match_index < needed) return "has not caught up";
   return escape(voter.obstacle);
@@ -88,6 +89,7 @@ FaultTolerance fault_tolerance_of(const std::vector<MemberInfo>& members,
   FaultTolerance tolerance;
   std::size_t voters = 0;
   std::vector<FaultTolerance::Reason> learners;
+  std::vector<FaultTolerance::Reason> stuck_learners;
   // The list of members may come from one that is behind, so it only adds names and roles.
   for (const MemberProgress& member : progress.members) {
     const std::string name = display_name(members, member.id);
@@ -96,7 +98,9 @@ FaultTolerance fault_tolerance_of(const std::vector<MemberInfo>& members,
     }
     const MemberInfo* const listed = find(members, member.id);
     if (listed != nullptr && listed->learner) {
-      learners.push_back({name, "does not vote yet"});
+      const bool stuck = !member.caught_up && !member.obstacle.empty();
+      learners.push_back({name, stuck ? escape(member.obstacle) : "does not vote yet"});
+      if (stuck) stuck_learners.push_back(learners.back());
       continue;
     }
     ++voters;
@@ -112,6 +116,9 @@ FaultTolerance fault_tolerance_of(const std::vector<MemberInfo>& members,
   const std::size_t tolerated = voters == 0 ? 0 : (voters - 1) / 2;
   tolerance.failures_tolerated =
       tolerated - std::min(tolerated, tolerance.missing.size() + tolerance.unfit.size());
+  if (voters != 2) {
+    tolerance.unfit.insert(tolerance.unfit.end(), stuck_learners.begin(), stuck_learners.end());
+  }
   return tolerance;
 }
 

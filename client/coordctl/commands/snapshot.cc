@@ -29,7 +29,7 @@ class DownloadProgress {
   DownloadProgress& operator=(const DownloadProgress&) = delete;
 
   void show(const SnapshotPiece& piece) {
-    if (piece.size == 0) return show("waiting for the member to write its state");
+    if (piece.size == 0) return show("waiting for the member to measure its state");
     show(fmt::format("{} of {}", format_size(piece.offset + piece.data.size()),
                      format_size(piece.size)));
   }

@@ -407,7 +407,7 @@ struct HealthResult {
 struct SnapshotPiece {
   std::string_view data = {};
   std::uint64_t offset = 0;
-  std::uint64_t size = 0;  // total size; zero: no data yet, the member is still writing the file
+  std::uint64_t size = 0;  // total size; zero: no data yet, the member is still measuring it
 };
 // Runs on the client's I/O thread and blocks it meanwhile. Returning an error stops the read, which
 // then fails with that error.
@@ -451,8 +451,8 @@ struct MemberProgress {
   Replication replication = Replication::kProbe;
   bool caught_up = false;        // it can be promoted to voter
   bool recently_active = false;  // it responded to the leader within an election timeout
-  // The next two are known only of a member that is active and has caught up, and usually empty.
-  std::string obstacle = {};      // why it could not make up for another voter: "has a full disk"
+  // The next two are known only of a member that is active, and usually empty.
+  std::string obstacle = {};  // why it cannot catch up or make up for a voter: "has a full disk"
   std::string restart_risk = {};  // why it might not come back from a restart
 };
 struct MembersProgress {

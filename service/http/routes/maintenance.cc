@@ -17,7 +17,7 @@ namespace {
 constexpr std::string_view kMetricsType = "text/plain; version=0.0.4; charset=utf-8";
 constexpr milliseconds kSnapshotPollInterval{50};
 
-// Sends the file and its label once the member has written it. A failure after that cuts the
+// Sends the file and its label once its size is known. A failure after that cuts the
 // response short.
 rpc::Task<Response> send_snapshot(Exchange& exchange, schema::SnapshotReader::Client reader,
                                   std::string label) {

@@ -5,8 +5,9 @@
 
 #include "raft/base/check.h"
 #include "raft/base/text.h"
-#include "service/server/logging.h"
+#include "service/server/disk/storage.h"
 #include "service/state/state.h"
+#include "service/store/files.h"
 #include "service/store/stored_tables.h"
 
 namespace coord::service {
@@ -20,44 +21,42 @@ Error dropped() {
 }
 }  // namespace
 
-// An unlinked file, so its space is freed when the last snapshot transfer releases it.
+// One reader's view of a stream.
 class SentSnapshot final : public raft::Snapshot {
  public:
-  SentSnapshot(const Store::Saved& saved, std::uint64_t id, std::unique_ptr<raft::File> file,
-               std::shared_ptr<Worker> worker)
-      : saved_(saved), id_(id), file_(std::move(file)), worker_(std::move(worker)) {}
-  // Freeing a large file would block the loop, so the worker closes it.
-  ~SentSnapshot() override {
-    worker_->run([file = std::move(file_)] {});
-  }
+  SentSnapshot(const SnapshotStream& stream, std::uint64_t id, std::shared_ptr<Worker> worker)
+      : last_(stream.position()),
+        size_(stream.size()),
+        id_(id),
+        stream_(std::make_shared<SnapshotStream>(stream)),
+        worker_(std::move(worker)) {}
+  ~SentSnapshot() override { close(dropped()); }
 
-  raft::LogId last() const override { return saved_.position; }
-  std::uint64_t size() const override { return saved_.bytes; }
+  raft::LogId last() const override { return last_; }
+  std::uint64_t size() const override { return size_; }
   std::uint64_t id() const override { return id_; }
   void read(std::uint64_t offset, std::size_t bytes_max,
             std::function<void(Result<Bytes>)> done) override {
-    const std::size_t bytes = std::min<std::uint64_t>(bytes_max, saved_.bytes - offset);
-    worker_->run([file = file_, offset, bytes] { return read_from(*file, offset, bytes); },
-                 std::move(done));
+    worker_->run(
+        [stream = stream_, closed = closed_, offset, bytes_max] {
+          return closed ? Result<Bytes>(*closed) : stream->read(offset, bytes_max);
+        },
+        std::move(done));
   }
-  void invalidate() override { damaged_ = true; }
-  bool is_damaged() const { return damaged_; }
+  // Later reads fail with `error`. The worker ends the transaction, because that may free large
+  // files.
+  void close(const Error& error) {
+    closed_ = error;
+    worker_->run([stream = std::move(stream_)] {});
+  }
 
  private:
-  static Result<Bytes> read_from(raft::File& file, std::uint64_t offset, std::size_t bytes) {
-    Result<std::size_t> got = std::size_t{0};
-    Bytes piece =
-        Bytes::make(bytes, [&](std::span<std::byte> out) { got = file.read_at(offset, out); });
-    if (!got.ok()) return got.error();
-    if (*got < bytes) return make_error(ErrorCode::kIo, "the snapshot file is truncated");
-    return piece;
-  }
-
-  const Store::Saved saved_;
+  const raft::LogId last_;
+  const std::uint64_t size_;
   const std::uint64_t id_;
-  std::shared_ptr<raft::File> file_;
+  std::shared_ptr<SnapshotStream> stream_;  // used by the worker; null once closed
+  std::optional<Error> closed_;
   const std::shared_ptr<Worker> worker_;
-  bool damaged_ = false;
 };
 
 StateSnapshots::StateSnapshots(Store& store, State& state, raft::FileSystem& files,
@@ -66,112 +65,166 @@ StateSnapshots::StateSnapshots(Store& store, State& state, raft::FileSystem& fil
       state_(state),
       files_(files),
       options_(std::move(options)),
-      incoming_file_(options_.directory / "in" / "state"),
+      opener_(post, options_.run),
       worker_(std::make_shared<Worker>(std::move(post), options_.run)) {
-  std::error_code error;  // a missing directory is reported by the first write
+  std::error_code ignored;
+  // Older versions wrote the snapshots that they sent to out/.
   for (const char* own : {"in", "out"})
-    std::filesystem::remove_all(options_.directory / own, error);
-  std::filesystem::create_directories(options_.directory / "out", error);
+    std::filesystem::remove_all(options_.directory / own, ignored);
 }
 
 StateSnapshots::~StateSnapshots() {
+  stopping_ = true;
+  opener_.stop();
   worker_->stop();
+  close_all(dropped());
 }
 
 // --- Sending -----------------------------------------------------------------------------------
 
 void StateSnapshots::open(Index at_least, Opened done) {
-  if (auto newest = newest_.lock();
-      newest && newest->last().index >= at_least && !newest->is_damaged()) {
-    return worker_->run([] { return 0; },
-                        [newest = std::shared_ptr<raft::Snapshot>(std::move(newest)),
-                         done = std::move(done)](int) { done(newest); });
-  }
+  std::erase_if(sent_, [](const auto& sent) { return sent.expired(); });
+  if (sent_.empty() && waiting_.empty()) available_max_ = options_.disk().available;
   waiting_.emplace_back(at_least, std::move(done));
-  if (!saving_) save();
+  if (waiting_.size() == 1) open_stream();
 }
 
-Status StateSnapshots::check_space(std::uint64_t bytes) const {
-  if (!options_.disk_bytes_max || bytes <= options_.disk_bytes_max()) return Status::success();
-  return make_error(ErrorCode::kStorageFull, "not enough disk space: it needs {} in {}",
-                    format_size(bytes), options_.directory.string());
+void StateSnapshots::open_stream() {
+  store_.pin([this, alive = std::weak_ptr(alive_)](Result<PinnedState> pinned) {
+    if (alive.expired()) return;
+    opener_.run(
+        [this, state = std::move(pinned),
+         file = store_.data_file()]() mutable -> Result<SnapshotStream> {
+          if (!state.ok()) return state.error();
+          const auto keep_going = [this] { return !stopping_; };
+          prefetch_file(file, keep_going);
+          return SnapshotStream::open(std::move(*state), keep_going);
+        },
+        [this](Result<SnapshotStream> stream) { opened(std::move(stream)); });
+  });
 }
 
-void StateSnapshots::save() {
-  saving_ = true;
-  const Database::Space space = store_.stats().disk;
-  if (Status room = check_space(space.file_bytes - space.free_bytes); !room.ok()) {
-    return worker_->run([room] { return Result<Store::Saved>(room.error()); },
-                        [this](const Result<Store::Saved>& result) { saved(result); });
-  }
-  store_.save(options_.directory / "out" / "state",
-              [this, alive = std::weak_ptr(alive_)](const Result<Store::Saved>& result) {
-                if (!alive.expired()) saved(result);
-              });
-}
-
-void StateSnapshots::saved(const Result<Store::Saved>& saved) {
-  saving_ = false;
-  const auto waiting = std::exchange(waiting_, {});
-  const auto fail = [&](const Error& error) {
-    for (const auto& [at_least, done] : waiting) done(error);
-  };
-  if (!saved.ok()) return fail(saved.error());
-  const std::filesystem::path path = options_.directory / "out" / "state";
-  auto file = files_.open(path, raft::FileSystem::Mode::kReadExisting);
-  if (!file.ok()) return fail(file.error());
-  if (Status removed = files_.remove(path); !removed.ok()) return fail(removed.error());
-  const auto snapshot =
-      std::make_shared<SentSnapshot>(*saved, options_.random(), std::move(*file), worker_);
-  newest_ = snapshot;
-  for (const auto& [at_least, done] : waiting) {
-    if (snapshot->last().index >= at_least) {
-      done(std::shared_ptr<raft::Snapshot>(snapshot));
+void StateSnapshots::opened(Result<SnapshotStream> stream) {
+  for (const auto& [at_least, done] : std::exchange(waiting_, {})) {
+    if (!stream.ok()) {
+      done(stream.error());
+    } else if (stream->position().index < at_least) {
+      open(at_least, done);  // this caller came after the state was pinned
     } else {
-      // The log was truncated past this snapshot, so that peer needs a newer one.
-      waiting_.emplace_back(at_least, done);
+      const auto snapshot = std::make_shared<SentSnapshot>(*stream, options_.random(), worker_);
+      sent_.push_back(snapshot);
+      done(std::shared_ptr<raft::Snapshot>(snapshot));
     }
   }
-  if (!waiting_.empty() && !saving_) save();
+  worker_->run([stream = std::move(stream)] {});  // it may be the last copy: see close()
+}
+
+// A transfer ends shortly before writes would be refused. One that began on a disk that was already
+// that full may use a quarter of the rest, or no member could be rebuilt from it.
+Status StateSnapshots::room_to_send() const {
+  const Disk disk = options_.disk();
+  if (disk.available >= std::min(disk.reserve + disk.reserve / 8, available_max_ / 4 * 3)) {
+    return Status::success();
+  }
+  return make_error(ErrorCode::kStorageFull,
+                    "the sender's disk has only {} left for what is written during the transfer: "
+                    "free space there, or write less meanwhile",
+                    format_size(disk.available));
+}
+
+void StateSnapshots::poll() {
+  available_max_ = std::max(available_max_, options_.disk().available);
+  if (const Status room = room_to_send(); !room.ok()) close_all(room.error());
+  // Another leader may have had the entries.
+  if (incoming_ && incoming_->last.index <= state_.position().applied.index) discard();
+}
+
+void StateSnapshots::close_all(const Error& error) {
+  for (const auto& sent : std::exchange(sent_, {})) {
+    if (const auto snapshot = sent.lock()) snapshot->close(error);
+  }
 }
 
 // --- Receiving ---------------------------------------------------------------------------------
 
-void StateSnapshots::begin_receiving(const raft::SnapshotChunk& chunk) {
-  discard();
-  incoming_ = std::make_shared<IncomingSnapshot>();
-  incoming_->last = chunk.last;
-  incoming_->size = chunk.size;
-  incoming_->id = chunk.id;
+// The disk space that `bytes` of the snapshot take. The overhead is a lower bound, learned from
+// earlier attempts, so that one which ran out of space is not repeated in vain.
+std::uint64_t StateSnapshots::disk_bytes_for(const IncomingSnapshot& incoming,
+                                             std::uint64_t bytes) const {
+  return bytes + (incoming.is_format1 ? bytes : std::min(bytes, overhead_bytes_));
+}
+
+Error StateSnapshots::refuse(const IncomingSnapshot& incoming) {
+  refused_ = {.last = incoming.last.index, .bytes = disk_bytes_for(incoming, incoming.size)};
+  return make_error(ErrorCode::kStorageFull, "this member {}", describe_refusal());
+}
+
+std::string StateSnapshots::why_no_room() const {
+  const bool is_current = refused_.last > state_.position().applied.index &&
+                          refused_.bytes > options_.disk().for_snapshot;
+  return is_current ? describe_refusal() : "";
+}
+
+std::string StateSnapshots::describe_refusal() const {
+  const std::uint64_t room = options_.disk().for_snapshot;
+  const std::uint64_t missing = refused_.bytes - std::min(refused_.bytes, room);
+  const bool fits_alone = store_.stats().disk.file_bytes >= missing;
+  return fmt::format(
+      "has not enough disk space for the leader's state (it needs {} in {}, and can spare {}: free "
+      "space there or enlarge the disk{})",
+      format_size(refused_.bytes), options_.directory.string(), format_size(room),
+      fits_alone ? ", or restart it with --rebuild, which discards its old state first" : "");
+}
+
+// Starts over with the snapshot of this chunk, if it is the first one.
+Status StateSnapshots::begin_receiving(const raft::SnapshotChunk& chunk) {
+  // The disk shows the space of the discarded snapshot only later.
+  const std::uint64_t freed = incoming_ ? incoming_->received : 0;
+  if (incoming_) discard();
+  if (chunk.offset != 0) return Status::success();
+  const auto incoming = std::make_shared<IncomingSnapshot>();
+  incoming->last = chunk.last;
+  incoming->size = chunk.size;
+  incoming->id = chunk.id;
+  incoming->is_format1 = !chunk.data.view().starts_with(RecordFormat::kMagic);
+  const std::uint64_t needed = disk_bytes_for(*incoming, chunk.size);
+  if (needed - std::min(needed, freed) > options_.disk().for_snapshot) return refuse(*incoming);
+  refused_ = {};
+  incoming_ = incoming;
+  return Status::success();
 }
 
 // On the worker.
 Status StateSnapshots::write(IncomingSnapshot& incoming, std::uint64_t offset, const Bytes& data) {
-  if (incoming.failure) return *incoming.failure;
-  const auto step = [&]() -> Status {
-    if (incoming.file == nullptr) {
-      std::error_code error;
-      std::filesystem::create_directories(incoming_file_.parent_path(), error);
-      auto file = files_.open(incoming_file_, raft::FileSystem::Mode::kCreateNew);
-      if (!file.ok()) return file.error();
-      incoming.file = std::move(*file);
-    }
-    return incoming.file->write_at(offset, data.span());
-  };
-  Status status = step();
-  if (!status.ok()) incoming.failure = status.error();
-  return status;
+  if (!incoming.is_format1) {
+    if (offset == 0)
+      incoming.loader = std::make_unique<SnapshotLoader>(options_.open, in_ / "database");
+    return incoming.loader->add(data.view());
+  }
+  if (offset == 0) {
+    if (Status made = files_.create_directories(in_); !made.ok()) return made;
+    auto file = files_.open(in_ / "state", raft::FileSystem::Mode::kCreateNew);
+    if (!file.ok()) return file.error();
+    incoming.file = std::move(*file);
+  }
+  return incoming.file->write_at(offset, data.span());
 }
 
 void StateSnapshots::store(raft::SnapshotChunk chunk,
                            std::function<void(Result<std::uint64_t>)> done) {
+  Status status;
   if (!incoming_ || incoming_->last != chunk.last || incoming_->size != chunk.size ||
       incoming_->id != chunk.id) {
-    // Room for the file and for the database built from it.
-    if (Status room = check_space(2 * chunk.size); !room.ok()) {
-      return worker_->run([room] { return Result<std::uint64_t>(room.error()); }, std::move(done));
-    }
-    begin_receiving(chunk);
+    status = begin_receiving(chunk);
+  } else if (incoming_->received < incoming_->size && options_.disk().for_snapshot == 0) {
+    status = refuse(*incoming_);
+    discard();
+  }
+  if (!incoming_) {
+    using Stored = Result<std::uint64_t>;
+    return worker_->run(
+        [status] { return status.ok() ? Stored(std::uint64_t{0}) : Stored(status.error()); },
+        std::move(done));
   }
   // A duplicate or out-of-order chunk is not stored. The reply gives the leader the offset to
   // resume from, once everything before it is written.
@@ -182,17 +235,30 @@ void StateSnapshots::store(raft::SnapshotChunk chunk,
   const std::uint64_t offset = incoming_->received;
   incoming_->received += bytes;
   incoming_->unwritten += bytes;
+  struct Written {
+    std::optional<Error> failure;
+    std::uint64_t overhead_bytes;
+  };
   worker_->run(
       [this, incoming = incoming_, offset, data = next ? std::move(chunk.data) : Bytes()] {
-        return write(*incoming, offset, data);
+        if (!incoming->failure && !data.empty()) {
+          const Status written = write(*incoming, offset, data);
+          if (!written.ok()) incoming->failure = written.error();
+        }
+        return Written{incoming->failure,
+                       incoming->loader ? incoming->loader->overhead_bytes() : 0};
       },
       [this, incoming = incoming_, end = offset + bytes, bytes,
-       done = std::move(done)](const Status& written) {
+       done = std::move(done)](const Written& written) {
         incoming->unwritten -= bytes;
         if (incoming != incoming_) return done(dropped());
-        if (written.ok()) return done(end);
+        overhead_bytes_ = std::max(overhead_bytes_, written.overhead_bytes);
+        // finish() reports corruption: an older leader replaces its damaged file only after the
+        // whole of it was rejected.
+        if (!written.failure || written.failure->code == ErrorCode::kCorrupt) return done(end);
         discard();
-        done(written.error());
+        done(written.failure->code == ErrorCode::kStorageFull ? refuse(*incoming)
+                                                              : *written.failure);
       });
 }
 
@@ -201,36 +267,32 @@ void StateSnapshots::finish(raft::LogId last, std::function<void(Result<Received
     std::shared_ptr<Database> database;
     Result<Received> received;
   };
-  const bool whole = incoming_ && incoming_->received == incoming_->size;
+  const bool whole = incoming_ && incoming_->received == incoming_->size && incoming_->size > 0;
   worker_->run(
       [this, incoming = incoming_, whole, last]() -> Built {
         if (!whole) {
           return {nullptr, make_error(ErrorCode::kInvalidArgument, "the snapshot is incomplete")};
         }
-        if (incoming->failure) return {nullptr, *incoming->failure};
         auto database = build(*incoming);
         if (!database.ok()) return {nullptr, database.error()};
-        return {*database, verify(**database, last)};
+        auto received = verify(**database, last);
+        return {std::move(*database), std::move(received)};
       },
       [this, incoming = incoming_, done = std::move(done)](Built built) {
         if (incoming != incoming_) return done(dropped());
-        if (built.received.ok()) {
-          staged_ = std::move(built.database);
-        } else {
-          discard();
-        }
+        staged_ = std::move(built.database);
+        if (!built.received.ok()) discard();
         done(std::move(built.received));
       });
 }
 
 // On the worker.
-Result<std::shared_ptr<Database>> StateSnapshots::build(const IncomingSnapshot& incoming) const {
-  auto database = options_.build(incoming_file_, options_.directory / "in" / "database");
-  if (!database.ok()) {
-    return make_error(database.error().code, "the snapshot with entry {}: {}", incoming.last,
-                      database.error().message);
-  }
-  return std::shared_ptr<Database>(std::move(*database));
+Result<std::unique_ptr<Database>> StateSnapshots::build(IncomingSnapshot& incoming) const {
+  if (incoming.failure) return *incoming.failure;
+  // A late probe may make the node call finish() again.
+  incoming.failure = make_error(ErrorCode::kInvalidArgument, "the snapshot was already finished");
+  if (incoming.is_format1) return load_format1_snapshot(in_ / "state", in_ / "database");
+  return std::exchange(incoming.loader, nullptr)->finish();
 }
 
 // On the worker.
@@ -261,18 +323,22 @@ void StateSnapshots::install(raft::LogId last, std::function<void()> done) {
   CHECK(staged_ && incoming_ && incoming_->last == last);
   store_.replace(std::exchange(staged_, nullptr), [this, done = std::move(done)] {
     discard();
+    overhead_bytes_ = 0;
     state_.reload();
     done();
   });
 }
 
 void StateSnapshots::discard() {
-  incoming_.reset();
-  worker_->run([this, staged = std::exchange(staged_, nullptr)]() mutable {
+  worker_->run([this, incoming = std::exchange(incoming_, nullptr),
+                staged = std::exchange(staged_, nullptr)]() mutable {
     staged.reset();
-    static_cast<void>(files_.remove(incoming_file_));  // it may not exist
+    if (incoming != nullptr) {
+      incoming->loader.reset();
+      incoming->file.reset();
+    }
     std::error_code ignored;
-    std::filesystem::remove_all(incoming_file_.parent_path(), ignored);
+    std::filesystem::remove_all(in_, ignored);
   });
 }
 

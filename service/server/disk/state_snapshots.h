@@ -1,21 +1,25 @@
-// The node's snapshot store (raft/node/snapshots.h): creates snapshot files for lagging members,
-// and receives and installs those from the leader.
+// The node's snapshot store (raft/node/snapshots.h): streams the state to lagging members and to
+// backups, and builds and installs the state that the leader sends.
 //
-//   snapshot/out/   the file being written; it is unlinked before it is sent
-//   snapshot/in/    the file being received, and the database built from it
+//   snapshot/in/database/   the database being built
+//   snapshot/in/state       the received file, only for a snapshot of format 1
 //
-// Loop thread; disk I/O runs on a worker.
+// Loop thread; disk I/O runs on workers.
 #pragma once
 
+#include <atomic>
+#include <cstdint>
 #include <filesystem>
 #include <functional>
 #include <memory>
 #include <optional>
+#include <string>
 #include <utility>
 #include <vector>
 
 #include "raft/node/snapshots.h"
 #include "service/state/state.h"
+#include "service/store/snapshot.h"
 #include "service/store/store.h"
 #include "service/store/worker.h"
 
@@ -25,18 +29,20 @@ class SentSnapshot;
 
 class StateSnapshots final : public raft::SnapshotStore {
  public:
+  // In bytes.
+  struct Disk {
+    std::uint64_t available = UINT64_MAX;  // in the file system
+    std::uint64_t reserve = 0;
+    std::uint64_t for_snapshot = UINT64_MAX;  // what a received snapshot may still take
+  };
   struct Options {
     std::filesystem::path directory;  // owned by this object, which empties it
     // The member's initial configuration, for a snapshot that contains no later one.
     raft::Configuration initial;
     // Whether a member can read this version's snapshots; null: all can.
     std::function<Status(MemberId)> may_be_sent_to = {};
-    // The disk space available for a snapshot; null: unlimited.
-    std::function<std::uint64_t()> disk_bytes_max = {};
-    // Builds a database in `directory` from the snapshot in `file`.
-    std::function<Result<std::unique_ptr<Database>>(const std::filesystem::path& file,
-                                                    const std::filesystem::path& directory)>
-        build;
+    std::function<Disk()> disk;
+    OpenDatabase open;
     std::function<std::uint64_t()> random;  // for ids that distinguish snapshots of one entry
     Worker::Run run = {};
   };
@@ -52,11 +58,18 @@ class StateSnapshots final : public raft::SnapshotStore {
     return options_.may_be_sent_to ? options_.may_be_sent_to(peer) : Status::success();
   }
   void open(Index at_least, Opened done) override;
+  Status room_to_send() const override;
   void store(raft::SnapshotChunk chunk, std::function<void(Result<std::uint64_t>)> done) override;
   void finish(raft::LogId last, std::function<void(Result<Received>)> done) override;
   // A failure exits the process.
   void install(raft::LogId last, std::function<void()> done) override;
   void discard() override;
+
+  // Gives up the open snapshots if room_to_send() fails, and a received one that is no longer
+  // needed. Call it a few times per second.
+  void poll();
+  // Empty unless the leader's snapshot does not fit on the disk. To follow the member's name.
+  std::string why_no_room() const;
 
  private:
   // A snapshot that is being received.
@@ -65,34 +78,54 @@ class StateSnapshots final : public raft::SnapshotStore {
     std::uint64_t size = 0;
     std::uint64_t id = 0;
     std::uint64_t received = 0;
-    std::uint64_t unwritten = 0;        // received, but not yet written by the worker
-    std::shared_ptr<raft::File> file;   // worker thread only
-    std::optional<Error> failure = {};  // worker thread only
+    std::uint64_t unwritten = 0;  // received, but not yet written by the worker
+    bool is_format1 = false;
+    // Worker thread only.
+    std::unique_ptr<SnapshotLoader> loader;
+    std::unique_ptr<raft::File> file;  // format 1 is read from a file
+    std::optional<Error> failure;
   };
   using IncomingPtr = std::shared_ptr<IncomingSnapshot>;
+  // A snapshot that did not fit, and the disk space that it needs.
+  struct Refused {
+    Index last;
+    std::uint64_t bytes = 0;
+  };
 
-  Status check_space(std::uint64_t bytes) const;
-  void save();
-  void saved(const Result<Store::Saved>& saved);
-  void begin_receiving(const raft::SnapshotChunk& chunk);
+  void open_stream();
+  void opened(Result<SnapshotStream> stream);
+  void close_all(const Error& error);
+  Status begin_receiving(const raft::SnapshotChunk& chunk);
+  std::uint64_t disk_bytes_for(const IncomingSnapshot& incoming, std::uint64_t bytes) const;
+  Error refuse(const IncomingSnapshot& incoming);
+  std::string describe_refusal() const;
   Status write(IncomingSnapshot& incoming, std::uint64_t offset, const Bytes& data);
-  Result<std::shared_ptr<Database>> build(const IncomingSnapshot& incoming) const;
+  Result<std::unique_ptr<Database>> build(IncomingSnapshot& incoming) const;
   Result<Received> verify(Database& database, raft::LogId last) const;
 
   Store& store_;
   State& state_;
   raft::FileSystem& files_;
   const Options options_;
-  const std::filesystem::path incoming_file_;
-  // Callers waiting for a snapshot to be written.
+  const std::filesystem::path in_ = options_.directory / "in";
+
+  // Callers waiting for a stream. One is opened at a time, for all of them.
   std::vector<std::pair<Index, Opened>> waiting_;
-  bool saving_ = false;
-  // Concurrent snapshot transfers share this file.
-  std::weak_ptr<SentSnapshot> newest_;
+  std::vector<std::weak_ptr<SentSnapshot>> sent_;
+  // The most space that was available since a snapshot was opened with no other one open.
+  std::uint64_t available_max_ = 0;
+
   IncomingPtr incoming_;
   std::shared_ptr<Database> staged_;
+  std::uint64_t overhead_bytes_ = 0;  // SnapshotLoader::overhead_bytes(), at most, since an install
+  Refused refused_;
+
+  std::atomic<bool> stopping_ = false;
   const std::shared_ptr<bool> alive_ = std::make_shared<bool>(true);
-  const std::shared_ptr<Worker> worker_;  // last, because its jobs use the fields above
+  // Last, because their jobs use the fields above. Opening a stream takes seconds, which must not
+  // delay the chunks of other transfers.
+  Worker opener_;
+  const std::shared_ptr<Worker> worker_;
 };
 
 }  // namespace coord::service

@@ -67,11 +67,10 @@ Result<std::unique_ptr<Database>> open_state(const std::filesystem::path& direct
   return open_lmdb(directory);
 }
 
-Result<std::unique_ptr<Database>> build_state(raft::FileSystem& files,
-                                              const std::filesystem::path& file,
-                                              const std::filesystem::path& directory) {
-  if (is_format1(file)) return build_from_format1(file, directory, read_format1_snapshot, true);
-  return load_snapshot(files, file, open_state, directory);
+Result<std::unique_ptr<Database>> load_format1_snapshot(const std::filesystem::path& file,
+                                                        const std::filesystem::path& directory) {
+  if (!is_format1(file)) return make_error(ErrorCode::kCorrupt, "the snapshot has no known format");
+  return build_from_format1(file, directory, read_format1_snapshot, true);
 }
 
 Status migrate_state(const std::filesystem::path& directory) {
@@ -95,9 +94,7 @@ Status open_storage(rpc::Loop& loop, ClusterId cluster, MemberId self, MemberPar
   parts.shares = disk_budget(disk.ok() ? disk->total : 0);
   parts.files = std::make_unique<LogFiles>(loop);
   parts.state_files = std::make_unique<raft::PosixFileSystem>();
-  parts.build_state = [&files = *parts.state_files](const auto& file, const auto& directory) {
-    return build_state(files, file, directory);
-  };
+  parts.open_state = open_state;
   // Open the log and the state in parallel, to shorten startup.
   auto opening = std::async([&] {
     return raft::Log::open(

@@ -48,10 +48,8 @@ class FakeSnapshot final : public Snapshot {
       done(cut_off ? Bytes() : Bytes::copy_of(std::string(size, 's')));
     });
   }
-  void invalidate() override { invalidated = true; }
   bool broken = false;
   bool cut_off = false;  // shorter than size()
-  bool invalidated = false;
 
  private:
   Later& later_;
@@ -73,6 +71,7 @@ class FakeStore final : public SnapshotStore {
       done(std::shared_ptr<Snapshot>(snapshot));
     });
   }
+  Status room_to_send() const override { return room; }
   void store(SnapshotChunk chunk, std::function<void(Result<std::uint64_t>)> done) override {
     if (chunk.offset == stored) stored += chunk.data.size();
     later_.add([this, done = std::move(done)] { done(stored); });
@@ -92,6 +91,7 @@ class FakeStore final : public SnapshotStore {
 
   bool understood = true;  // the peer supports the snapshot's format
   std::shared_ptr<FakeSnapshot> snapshot;
+  Status room;
   Index wanted;
   std::uint64_t stored = 0;
   int finished = 0;

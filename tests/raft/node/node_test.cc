@@ -545,49 +545,65 @@ TEST_F(LogOfALeader, IsRetained_WhenAnAddedMemberLacksIt) {
   EXPECT_EQ(log_.cuts.size(), 1u);
 }
 
-TEST_F(LogOfALeader, IsRetainedLonger_UntilASnapshotsReceiverCatchesUp) {
-  Later later;
-  FakeStore snapshots(later);
-  snapshots_ = &snapshots;
-  log_bytes_kept_ = 8 * limits::kMiB;
-  lead_with_a_cut_log();
-  write_mebibytes(10);  // entries that are still in memory need no snapshot
-  settle();
-  add_learner();
-  const auto appends = links_.take<AppendRequest>();
-  const auto probe = std::ranges::find(appends, MemberId(4), &Message::to);
-  ASSERT_NE(probe, appends.end());
-  const std::uint64_t term = node_->term().value();
-  receive(4, term,
-          AppendReply{.accepted = false,
-                      .match = {},
-                      .rejected = std::get<AppendRequest>(probe->body).previous.index,
-                      .hint = {},
-                      .round = {}});
-  pump();
-  const LogId last = at(term, node_->applied().value());
-  snapshots.snapshot = std::make_shared<FakeSnapshot>(later, last, 1);
-  later.run();
-  const auto learner_has = [&](Index match) {
-    receive(4, term,
-            AppendReply{.accepted = true, .match = match, .rejected = {}, .hint = {}, .round = {}});
+// A learner has installed a snapshot, and many times the retention limit was written meanwhile.
+class LogAfterASnapshot : public LogOfALeader {
+ protected:
+  void SetUp() override {
+    snapshots_ = &store_;
+    log_bytes_kept_ = 2 * limits::kMiB;
+    lead_with_a_cut_log();
+    write_mebibytes(10);  // entries that are still in memory need no snapshot
+    settle();
+    add_learner();
+    const auto appends = links_.take<AppendRequest>();
+    const auto probe = std::ranges::find(appends, MemberId(4), &Message::to);
+    ASSERT_NE(probe, appends.end());
+    receive(4, node_->term().value(),
+            AppendReply{.rejected = std::get<AppendRequest>(probe->body).previous.index});
     pump();
-  };
-  ASSERT_GT(snapshots.snapshot.use_count(), 1) << "a sender holds the snapshot";
-  learner_has(last.index);
-  later.run();
-  ASSERT_EQ(snapshots.snapshot.use_count(), 1) << "the transfer has finished";
+    last_ = node_->applied();
+    store_.snapshot = std::make_shared<FakeSnapshot>(later_, LogId{node_->term(), last_}, 1);
+    later_.run();
+    ASSERT_GT(store_.snapshot.use_count(), 1) << "a sender holds the snapshot";
+    write_mebibytes(20);
+    ASSERT_EQ(cut(), last_);
+    learner_has(last_);
+    later_.run();
+    ASSERT_EQ(store_.snapshot.use_count(), 1) << "the transfer has finished";
+    ASSERT_EQ(cut(), last_);
+  }
+  void learner_has(Index match) {
+    receive(4, node_->term().value(), AppendReply{.accepted = true, .match = match});
+    pump();
+  }
+  void write_for(Duration time) {
+    for (const Instant end = now_ + time; now_ < end;) write(1, 1);
+  }
+  // Checkpoints, and returns how far the log is cut.
+  Index cut() {
+    flush();
+    node_->log_cut(log_.cuts.back().next());
+    return log_.cuts.back();
+  }
 
-  write_mebibytes(24);
-  flush();
-  EXPECT_TRUE(log_.cuts.size() == 1 || log_.cuts.back() <= last.index);
-  learner_has(node_->applied());
-  write_mebibytes(1);
-  log_.cuts.clear();
-  node_->log_cut(last.index.next());
-  flush();
-  ASSERT_FALSE(log_.cuts.empty());
-  EXPECT_GT(log_.cuts.back(), last.index);
+  Later later_;
+  FakeStore store_{later_};
+  Index last_;
+};
+
+TEST_F(LogAfterASnapshot, IsRetained_OnlyWhileTheReceiverMakesProgress) {
+  for (const Index match : {last_.next(), last_.next().next()}) {
+    write_for(seconds(20));
+    learner_has(match);
+    EXPECT_LE(cut(), match);
+  }
+  write_for(seconds(31));
+  EXPECT_GT(cut() - last_, 15u);
+}
+
+TEST_F(LogAfterASnapshot, IsCut_WhenTheDiskHasNoRoom) {
+  store_.room = make_error(ErrorCode::kStorageFull, "no room");
+  EXPECT_GT(cut() - last_, 15u);
 }
 
 TEST_F(NodeTest, Log_IsNotCut_WhenRetentionIsUnlimited) {

@@ -211,7 +211,6 @@ TEST_F(SenderUnderWay, Transfer_Fails_WhenThereIsNoProgress) {
   }
   pass(seconds(1));
   EXPECT_EQ(sender_->run(now_).error().code, ErrorCode::kDeadlineExceeded);
-  EXPECT_FALSE(store_.snapshot->invalidated) << "it can still be sent to other peers";
 }
 
 // Verifying and installing a large snapshot may take long.
@@ -233,17 +232,16 @@ TEST_F(SnapshotSenderTest, Transfer_KeepsProbing_WhileThePeerHasTheWholeSnapshot
   EXPECT_EQ(offsets(), (Offsets{0, 100, 200}));
 }
 
-// Then the sender's copy is corrupt, not the data in transit.
-TEST_F(SnapshotSenderTest, Snapshot_IsInvalidated_WhenThePeerRejectsItTwice) {
+// Otherwise a peer that crashes halfway each time would have the log retained for ever.
+TEST_F(SnapshotSenderTest, Transfer_Fails_WhenThePeerStartsOverTwice) {
   start(250);
   for (const bool continues : {true, false}) {
     ASSERT_TRUE(run());
     EXPECT_EQ(offsets(), (Offsets{0, 100, 200}));
-    peer_has(250);
+    peer_has(continues ? 250 : 100);
     ASSERT_TRUE(run());
     peer_has_nothing();
     EXPECT_EQ(sender_->run(now_).ok(), continues);
-    EXPECT_EQ(store_.snapshot->invalidated, !continues);
   }
 }
 
@@ -273,15 +271,12 @@ TEST_F(SnapshotSenderTest, Transfer_FailsWithTheCause_WhenTheSnapshotCannotBeOpe
   EXPECT_EQ(sender_->run(now_).error().code, ErrorCode::kStorageFull);
 }
 
-// Neither a restarted transfer nor one to another peer may get this snapshot again.
-TEST_F(SnapshotSenderTest, Snapshot_IsInvalidated_WhenItCannotBeRead) {
+TEST_F(SnapshotSenderTest, Transfer_Fails_WhenTheSnapshotCannotBeRead) {
   const auto failure = [&](auto damage) {
     start(1000);
     damage(*store_.snapshot);
     EXPECT_TRUE(sender_->run(now_).ok());
-    EXPECT_FALSE(store_.snapshot->invalidated);
     later_.run();
-    EXPECT_TRUE(store_.snapshot->invalidated);
     return sender_->run(now_).error().code;
   };
   EXPECT_EQ(failure([](FakeSnapshot& snapshot) { snapshot.broken = true; }), ErrorCode::kIo);

@@ -192,7 +192,6 @@ class TextSnapshot final : public raft::Snapshot {
     done(Bytes::copy_of(
         std::string_view(text_).substr(offset, std::min<std::size_t>(bytes_max, 4))));
   }
-  void invalidate() override {}
 
  private:
   const std::string text_;

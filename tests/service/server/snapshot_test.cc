@@ -53,10 +53,8 @@ class Sender {
                    stored_state.f.queue.post(),
                    {.directory = stored_state.f.directory.path() / "snapshot",
                     .initial = {},
-                    .build =
-                        [&stored_state](const auto& file, const auto& directory) {
-                          return build_state(stored_state.f.files, file, directory);
-                        },
+                    .disk = [this] { return disk; },
+                    .open = open_state,
                     .random = random_seed}) {}
 
   std::shared_ptr<raft::Snapshot> open(std::uint64_t at_least = 1) {
@@ -65,13 +63,20 @@ class Sender {
     while (snapshot == nullptr) stored_state_.f.queue.run_one();
     return snapshot;
   }
-  Bytes read(raft::Snapshot& snapshot, std::uint64_t offset, std::size_t bytes) {
+  Result<Bytes> read(raft::Snapshot& snapshot, std::uint64_t offset, std::size_t bytes) {
     std::optional<Result<Bytes>> piece;
     snapshot.read(offset, bytes, [&](Result<Bytes> result) { piece = std::move(result); });
     while (!piece) stored_state_.f.queue.run_one();
-    return piece->value();
+    return *piece;
+  }
+  Bytes read_all(raft::Snapshot& snapshot) {
+    std::string all;
+    while (all.size() < snapshot.size()) all += read(snapshot, all.size(), 60'000).value().view();
+    return Bytes::copy_of(all);
   }
   StateSnapshots& snapshots() { return snapshots_; }
+
+  StateSnapshots::Disk disk;
 
  private:
   StoredState& stored_state_;
@@ -108,6 +113,8 @@ class Receiver {
     sender_.snapshots().install(last, [&] { done = true; });
     while (!done) stored_state_.f.queue.run_one();
   }
+  std::string why_no_room() { return sender_.snapshots().why_no_room(); }
+  void set_room(std::uint64_t bytes) { sender_.disk.for_snapshot = bytes; }
 
  private:
   StoredState& stored_state_;
@@ -137,7 +144,7 @@ TEST(SnapshotTransferTest, ReproducesTheState) {
   for (int i = 0; i < 20; ++i) behind.write(put("key" + std::to_string(i), "of before"));
   Receiver receiver(behind);
   for (std::uint64_t offset = 0; offset < snapshot->size();) {
-    const Bytes piece = sender.read(*snapshot, offset, 60'000);
+    const Bytes piece = *sender.read(*snapshot, offset, 60'000);
     const auto stored = receiver.store(*snapshot, offset, piece);
     ASSERT_TRUE(stored.ok()) << stored.error().message;
     EXPECT_EQ(*stored, offset + piece.size());
@@ -169,7 +176,7 @@ TEST(SnapshotTransferTest, IsRejected_WhenDamagedOrIncomplete) {
   fill(ahead);
   Sender sender(ahead);
   const auto snapshot = sender.open();
-  const Bytes all = sender.read(*snapshot, 0, snapshot->size());
+  const Bytes all = sender.read_all(*snapshot);
   StoredState behind;
   const std::string before = behind.everything();
   Receiver receiver(behind);
@@ -190,24 +197,45 @@ TEST(SnapshotTransferTest, IsRejected_WhenDamagedOrIncomplete) {
   EXPECT_EQ(behind.everything(), before) << "it was not installed";
 }
 
-TEST(StateSnapshots, ShareOneFile_UnlessItIsDamagedOrTooOld) {
+TEST(SnapshotTransferTest, IsRefusedWithTheReason_UntilThereIsRoom) {
+  StoredState ahead;
+  fill(ahead);
+  Sender sender(ahead);
+  const auto snapshot = sender.open();
+  const Bytes all = sender.read_all(*snapshot);
+  StoredState behind;
+  Receiver receiver(behind);
+  receiver.set_room(all.size() - 1);
+  EXPECT_EQ(receiver.store(*snapshot, 0, all).error().code, ErrorCode::kStorageFull);
+  EXPECT_NE(receiver.why_no_room().find("--rebuild"), std::string::npos);
+  receiver.set_room(all.size());
+  EXPECT_EQ(receiver.why_no_room(), "");
+  ASSERT_TRUE(receiver.store(*snapshot, 0, all.slice(0, 1000)).ok());
+  receiver.set_room(0);  // something else has filled the disk
+  EXPECT_FALSE(receiver.store(*snapshot, 1000, all.slice(1000, 1)).ok());
+  EXPECT_NE(receiver.why_no_room(), "");
+  receiver.set_room(all.size());
+  EXPECT_EQ(receiver.store(*snapshot, 1001, all.slice(1001, 1)).value(), 0u) << "it starts over";
+  ASSERT_TRUE(receiver.store(*snapshot, 0, all).ok());
+  EXPECT_TRUE(receiver.finish(snapshot->last()).ok());
+}
+
+TEST(StateSnapshots, AreGivenUp_WhenTheDiskFillsDuringTheTransfer) {
   StoredState stored_state;
   stored_state.write(put("k", "v"));
   stored_state.checkpoint();
   Sender sender(stored_state);
-  const auto first = sender.open();
-  EXPECT_EQ(sender.open(), first) << "concurrent transfers share it";
-  first->invalidate();
-  const auto second = sender.open();
-  EXPECT_NE(second, first);
-  EXPECT_NE(second->id(), first->id());
-  stored_state.write(put("k", "w"));
-  stored_state.checkpoint();
-  const Index newest = stored_state.state->position().applied.index;
-  const auto third = sender.open(newest.value());
-  EXPECT_EQ(third->last().index, newest) << "the older one ends too early";
-  EXPECT_GT(sender.read(*first, 0, first->size()).size(), 0u)
-      << "it is still there for its readers";
+  const auto survives = [&](std::uint64_t at_first, std::uint64_t later) {
+    sender.disk = {.available = at_first, .reserve = 800};
+    const auto snapshot = sender.open();
+    sender.disk.available = later;
+    sender.snapshots().poll();
+    return sender.read(*snapshot, 0, 10).ok();
+  };
+  EXPECT_TRUE(survives(10'000, 900));
+  EXPECT_FALSE(survives(10'000, 899));
+  EXPECT_TRUE(survives(400, 300)) << "a full disk can send too";
+  EXPECT_FALSE(survives(400, 299));
 }
 
 TEST(StateSnapshots, RunNoCallbacks_AfterDestruction) {

@@ -1,4 +1,4 @@
-// Writing a snapshot, and installing it in another store.
+// Streaming a snapshot, and installing it in another store.
 #include "service/store/snapshot.h"
 
 #include <gtest/gtest.h>
@@ -9,11 +9,28 @@
 namespace coord::service {
 namespace {
 
-Result<Store::Saved> save(Fixture& f, const std::filesystem::path& file) {
-  std::optional<Result<Store::Saved>> saved;
-  f.store->save(file, [&](Result<Store::Saved> result) { saved = std::move(result); });
-  while (!saved) f.queue.run_one();
-  return *std::move(saved);
+SnapshotStream open_stream(Fixture& f) {
+  std::optional<PinnedState> pinned;
+  f.store->pin([&](Result<PinnedState> state) { pinned = *state; });
+  while (!pinned) f.queue.run_one();
+  return *SnapshotStream::open(*pinned, [] { return true; });
+}
+
+std::string read_all(SnapshotStream& stream) {
+  std::string all;
+  while (all.size() < stream.size()) all += stream.read(all.size(), 300'000).value().view();
+  return all;
+}
+
+Result<std::unique_ptr<Database>> load(
+    std::string_view bytes, const std::filesystem::path& directory,
+    const OpenDatabase& open = [](const auto& path) { return open_lmdb(path); }) {
+  constexpr std::size_t kPiece = 70'001;
+  SnapshotLoader loader(open, directory);
+  for (std::size_t offset = 0; offset < bytes.size(); offset += kPiece) {
+    if (Status added = loader.add(bytes.substr(offset, kPiece)); !added.ok()) return added.error();
+  }
+  return loader.finish();
 }
 
 void fill(Store& store, std::string_view value) {
@@ -30,20 +47,15 @@ TEST(Snapshot, ReplacesAnotherStore) {
   ahead.checkpoint(7);
   const std::string keys = ahead.scan();
   const std::string changes = ahead.scan({}, Table::kChanges);
-  const auto file = ahead.directory.path() / "snapshot";
-  const auto saved = save(ahead, file);
-  ASSERT_TRUE(saved.ok()) << saved.error().message;
-  EXPECT_EQ(saved->position, (raft::LogId{Term(1), Index(7)}));
-  EXPECT_EQ(saved->bytes, std::filesystem::file_size(file));
+  SnapshotStream stream = open_stream(ahead);
+  EXPECT_EQ(stream.position(), (raft::LogId{Term(1), Index(7)}));
 
   Fixture behind;
   behind.open();
   behind.store->put(kTable, "of before", "x");
   behind.checkpoint(2);
   behind.store->put(kTable, "in memory", "x");
-  auto database = load_snapshot(
-      behind.files, file, [](const auto& path) { return open_lmdb(path); },
-      behind.directory.path() / "incoming");
+  auto database = load(read_all(stream), behind.directory.path() / "incoming");
   ASSERT_TRUE(database.ok()) << database.error().message;
   bool done = false;
   behind.store->replace(std::move(*database), [&] { done = true; });
@@ -51,7 +63,7 @@ TEST(Snapshot, ReplacesAnotherStore) {
   while (!done) behind.queue.run_one();
   EXPECT_EQ(behind.scan(), keys);
   EXPECT_EQ(behind.scan({}, Table::kChanges), changes);
-  EXPECT_EQ(behind.store->installed_at(), saved->position);
+  EXPECT_EQ(behind.store->installed_at(), stream.position());
 
   behind.store->put(kTable, "00000", "later");
   behind.checkpoint(8);
@@ -66,23 +78,40 @@ TEST(Snapshot, IsConsistent_DespiteConcurrentWrites) {
   f.open();
   fill(*f.store, "first");
   f.store->checkpoint({Term(1), Index(1)}, [] {});
-  std::optional<Result<Store::Saved>> saved;
-  const auto file = f.directory.path() / "snapshot";
-  f.store->save(file, [&](Result<Store::Saved> result) { saved = std::move(result); });
-  f.finish();
-  for (std::uint64_t index = 2; !saved; ++index) {
+  SnapshotStream stream = open_stream(f);
+  for (std::uint64_t index = 2; index < 5; ++index) {
     for (int i = 0; i < 10'000; ++i) f.store->put(kTable, fmt::format("{:05}", i), "later");
     f.checkpoint(index);
-    if (!f.queue.empty()) f.queue.run_one();
   }
-  ASSERT_TRUE(saved->ok());
-  EXPECT_EQ(saved->value().position.index, Index(1));
-  auto database = load_snapshot(
-      f.files, file, [](const auto& path) { return open_lmdb(path); }, f.directory.path() / "copy");
+  EXPECT_EQ(stream.position().index, Index(1));
+  auto database = load(read_all(stream), f.directory.path() / "copy");
   ASSERT_TRUE(database.ok());
   const auto read = (*database)->read();
   const StoredTables tables(*read);
   for (int i = 0; i < 10'000; ++i) ASSERT_EQ(tables.get(kTable, fmt::format("{:05}", i)), "first");
+}
+
+TEST(Snapshot, IsReadAtAnyOffset_AndLoaded_WithRecordsOfAnySize) {
+  Fixture f;
+  f.open();
+  for (const std::size_t size : {0, 400'000, 400'001, 400'002, 5'000'000, 7, 1'000'000}) {
+    f.store->put(kTable, std::to_string(size), std::string(size, static_cast<char>(size)));
+  }
+  f.checkpoint();
+  SnapshotStream stream = open_stream(f);
+  const std::string all = read_all(stream);
+  ASSERT_EQ(all.size(), stream.size());
+  for (std::size_t back = 1; back < all.size(); back += 333'333) {
+    const Bytes piece = *stream.read(all.size() - back, 100);
+    ASSERT_FALSE(piece.empty());
+    EXPECT_EQ(piece.view(), all.substr(all.size() - back, piece.size())) << back;
+  }
+  const auto database = load(all, f.directory.path() / "copy");
+  ASSERT_TRUE(database.ok()) << database.error().message;
+  const auto read = (*database)->read();
+  for (auto at = f.store->seek(kTable, {}); at->valid(); at->next()) {
+    EXPECT_TRUE(StoredTables(*read).get(kTable, at->key()) == at->value()) << at->key();
+  }
 }
 
 TEST(Snapshot, IsRefused_WhenCorruptOrTruncated) {
@@ -90,31 +119,20 @@ TEST(Snapshot, IsRefused_WhenCorruptOrTruncated) {
   f.open();
   for (int i = 0; i < 50; ++i) f.store->put(kTable, fmt::format("{:05}", i), "value");
   f.checkpoint();
-  const auto file = f.directory.path() / "snapshot";
-  const auto saved = save(f, file);
-  ASSERT_TRUE(saved.ok());
+  SnapshotStream stream = open_stream(f);
+  const std::string all = read_all(stream);
   raft::testing::FaultFileSystem memory;
-  const auto load = [&] {
+  const auto loads = [&](std::string_view bytes) {
     MemoryDisk disk(memory);
-    return load_snapshot(f.files, file, disk.opener(), "/copy");
+    return load(bytes, "/copy", disk.opener()).ok();
   };
-  const auto change = [&](std::uint64_t offset) {
-    auto opened = f.files.open(file, raft::FileSystem::Mode::kOpenExisting);
-    std::byte byte{};
-    ASSERT_TRUE((*opened)->read_at(offset, {&byte, 1}).ok());
-    byte ^= std::byte{0x10};
-    ASSERT_TRUE((*opened)->write_at(offset, {&byte, 1}).ok());
-  };
-  for (std::uint64_t offset = 0; offset < saved->bytes; ++offset) {
-    change(offset);
-    EXPECT_FALSE(load().ok()) << "byte " << offset;
-    change(offset);
+  for (std::size_t offset = 0; offset < all.size(); ++offset) {
+    std::string changed = all;
+    changed[offset] ^= 0x10;
+    EXPECT_FALSE(loads(changed)) << "byte " << offset;
+    EXPECT_FALSE(loads(all.substr(0, offset))) << "of " << offset;
   }
-  EXPECT_TRUE(load().ok());
-  for (const std::uint64_t bytes : {saved->bytes - 1, saved->bytes / 2, std::uint64_t{0}}) {
-    std::filesystem::resize_file(file, bytes);
-    EXPECT_FALSE(load().ok()) << "of " << bytes;
-  }
+  EXPECT_TRUE(loads(all));
 }
 
 }  // namespace

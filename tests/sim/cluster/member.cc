@@ -3,7 +3,6 @@
 #include <utility>
 
 #include "raft/base/check.h"
-#include "service/store/snapshot.h"
 #include "tests/raft/storage/borrowed_file_system.h"
 #include "tests/sim/cluster/metered_tables.h"
 
@@ -254,9 +253,9 @@ Result<service::MemberParts> Member::open_parts(Running& process,
   parts.shares = options_.shares;
   // Otherwise the whole log stays in memory, and no member ever needs a snapshot.
   parts.cached_log_bytes = options_.shares.log_tail_bytes;
-  parts.build_state = [this](const auto& file, const auto& directory) {
+  parts.open_state = [this](const std::filesystem::path& directory) {
     databases_.at(directory) = {};  // left over from a failed snapshot
-    return service::load_snapshot(state_disk_.files, file, databases_.opener(), directory);
+    return databases_.opener()(directory);
   };
   parts.run_log = [this](std::function<void()> job) { log_disk_.run(std::move(job)); };
 

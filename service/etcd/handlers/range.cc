@@ -40,8 +40,10 @@ Batcher::Freshness freshness_of(const pb::RangeRequest& request) {
 // sorting them all at the end would block the loop.
 class SelectedKeys {
  public:
-  explicit SelectedKeys(const pb::RangeRequest& request)
+  // Keeps no more than fit into `bytes_max`, but at least one.
+  SelectedKeys(const pb::RangeRequest& request, std::size_t bytes_max)
       : selection_(selection_of(request)),
+        bytes_max_(bytes_max),
         limit_(limit_of(request)),
         keys_only_(request.keys_only()),
         items_(Order{selection_}) {}
@@ -56,9 +58,12 @@ class SelectedKeys {
     if (!selection_.admits(item)) return;
     bytes_ += bytes_of(item);
     items_.insert(std::move(item));
-    if (items_.size() <= limit_) return;
-    more_ = true;
-    bytes_ -= bytes_of(items_.extract(std::prev(items_.end())).value());
+    while (items_.size() > limit_ || (bytes_ > bytes_max_ && items_.size() > 1)) {
+      more_ = true;
+      bytes_ -= bytes_of(items_.extract(std::prev(items_.end())).value());
+      // Or a smaller key that sorts after the dropped one could take its place, and leave a gap.
+      limit_ = items_.size();
+    }
   }
 
   // Returns whether any are left.
@@ -90,7 +95,8 @@ class SelectedKeys {
   }
 
   const Selection selection_;
-  const std::size_t limit_;
+  const std::size_t bytes_max_;
+  std::size_t limit_;
   const bool keys_only_;
   std::set<KeyValue, Order> items_;
   std::size_t bytes_ = 0;
@@ -179,14 +185,24 @@ rpc::Task<CallStatus> RangeReader::read(const pb::RangeRequest& request,
   co_return status.ok() ? make_room() : status;
 }
 
+std::size_t RangeReader::bytes_max() const {
+  return std::min(kRangeBytesMax, shared_.memory.bytes_max() / 2);
+}
+
+std::size_t RangeReader::page_bytes_max(const pb::RangeRequest& request) const {
+  if (request.limit() <= 0) return SIZE_MAX;
+  const std::size_t left = bytes_max() - std::min(bytes_, bytes_max());
+  // The later ranges of a transaction need room too.
+  return options_.serializes ? left : left - left / 4;
+}
+
 CallStatus RangeReader::check_size() const {
-  const std::size_t bytes_max = std::min(kRangeBytesMax, shared_.memory.bytes_max() / 2);
-  if (bytes_ <= bytes_max) return {};
+  if (bytes_ <= bytes_max()) return {};
   return {Code::kResourceExhausted,
           fmt::format("the response would take more than {} MiB{}: set a limit, and read the range "
                       "in pages",
-                      bytes_max / limits::kMiB,
-                      bytes_max < kRangeBytesMax ? ", half of the member's client-memory" : "")};
+                      bytes_max() / limits::kMiB,
+                      bytes_max() < kRangeBytesMax ? ", half of the member's client-memory" : "")};
 }
 
 CallStatus RangeReader::make_room(std::size_t bytes) {
@@ -224,37 +240,43 @@ std::vector<std::string> RangeReader::release() {
   return std::exchange(parts_, {});
 }
 
-void RangeReader::append(schema::KeyValue::Reader item, pb::RangeResponse& response) {
-  convert(item, *response.add_kvs());
-  bytes_ += item.getKey().size() + item.getValue().size() +
-            (options_.serializes ? kSerializedItemBytes : kItemObjectBytes);
-}
-
 rpc::Task<CallStatus> RangeReader::read_in_key_order(const pb::RangeRequest& request,
                                                      pb::RangeResponse& response) {
-  const std::size_t limit = limit_of(request);
+  std::size_t limit = limit_of(request);
+  std::size_t room = page_bytes_max(request);
   Pages pages(snapshot_, query_of(request));
-  std::size_t returned = 0;
+  Returned returned;
   for (;;) {
-    CallStatus status = co_await pages.next(limit - returned);
+    CallStatus status = co_await pages.next(limit - returned.keys);
     if (!status.ok()) co_return status;
-    for (const auto item : pages.page().getItems()) append(item, response);
-    returned += pages.page().getItems().size();
-    if (pages.done() || returned == limit) break;
+    for (const auto item : pages.page().getItems()) {
+      const std::size_t bytes = item.getKey().size() + item.getValue().size() +
+                                (options_.serializes ? kSerializedItemBytes : kItemObjectBytes);
+      if (bytes > room && returned.keys > 0) {
+        limit = returned.keys;
+        break;
+      }
+      convert(item, *response.add_kvs());
+      ++returned.keys;
+      bytes_ += bytes;
+      room -= std::min(room, bytes);
+    }
+    if (!response.kvs().empty()) returned.last_key = response.kvs().rbegin()->key();
+    if (pages.done() || returned.keys == limit) break;
     end_part(response);
     status = make_room();
     if (!status.ok()) co_return status;
   }
-  const CallStatus status = co_await count(Keys::of(request), pages, response);
-  response.set_more(!request.count_only() && static_cast<std::size_t>(response.count()) > returned);
+  const CallStatus status = co_await count(Keys::of(request), pages, returned, response);
+  response.set_more(!request.count_only() &&
+                    static_cast<std::size_t>(response.count()) > returned.keys);
   co_return status;
 }
 
-// Counts the whole range. Unless `pages` is done, `response` ends with the last key that was read.
-rpc::Task<CallStatus> RangeReader::count(const Keys& keys, Pages& pages,
+// Counts the whole range.
+rpc::Task<CallStatus> RangeReader::count(const Keys& keys, Pages& pages, const Returned& returned,
                                          pb::RangeResponse& response) {
-  const std::uint64_t returned = pages.page().getCount();
-  std::optional<std::uint64_t> total = returned;
+  std::optional<std::uint64_t> total = pages.page().getCount();
   if (!pages.done()) {
     RememberedCounts::Scope scope{pages.page().getRevision(), keys.skips_reserved(),
                                   std::string(keys.range_end)};
@@ -266,8 +288,7 @@ rpc::Task<CallStatus> RangeReader::count(const Keys& keys, Pages& pages,
       if (!status.ok()) co_return status;
       total = pages.page().getCount();
     }
-    shared_.range_counts.remember(std::move(scope), response.kvs().rbegin()->key(),
-                                  *total - returned);
+    shared_.range_counts.remember(std::move(scope), returned.last_key, *total - returned.keys);
   }
   response.set_count(static_cast<std::int64_t>(*total));
   co_return CallStatus();
@@ -275,7 +296,7 @@ rpc::Task<CallStatus> RangeReader::count(const Keys& keys, Pages& pages,
 
 rpc::Task<CallStatus> RangeReader::read_selected(const pb::RangeRequest& request,
                                                  pb::RangeResponse& response) {
-  SelectedKeys selected(request);
+  SelectedKeys selected(request, page_bytes_max(request));
   PageQuery query = query_of(request);
   query.keys_only = request.keys_only() && request.sort_target() != pb::RangeRequest::VALUE;
   Pages pages(snapshot_, query);

@@ -21,6 +21,9 @@ enum class Delivery { kReturn, kSend };
 //
 // Large responses grow side by side while the budget has room. Beyond that, only the one that has
 // the turn goes on. The others drop what they have read, wait for the turn, and start again.
+//
+// A response that would be too large fails, unless its request has a limit: such a client expects
+// `more`, and gets a shorter page.
 class RangeReader final {
  public:
   // With `serializes`, all pages but the last become parts: see Call::send_joined().
@@ -41,13 +44,21 @@ class RangeReader final {
   std::vector<std::string> release();
 
  private:
+  struct Returned {
+    std::size_t keys = 0;
+    std::string last_key = {};
+  };
+
+  std::size_t bytes_max() const;
+  // What a request with a limit may take before its page is cut short; without one, SIZE_MAX.
+  std::size_t page_bytes_max(const pb::RangeRequest& request) const;
   CallStatus check_size() const;
   rpc::Task<void> await_turn();
   rpc::Task<CallStatus> read_in_key_order(const pb::RangeRequest& request,
                                           pb::RangeResponse& response);
-  rpc::Task<CallStatus> count(const Keys& keys, Pages& pages, pb::RangeResponse& response);
+  rpc::Task<CallStatus> count(const Keys& keys, Pages& pages, const Returned& returned,
+                              pb::RangeResponse& response);
   rpc::Task<CallStatus> read_selected(const pb::RangeRequest& request, pb::RangeResponse& response);
-  void append(schema::KeyValue::Reader item, pb::RangeResponse& response);
   void end_part(pb::RangeResponse& response);
 
   Shared& shared_;

@@ -161,6 +161,25 @@ TEST_F(EtcdRange, Response_IsRefused_WhenItExceedsTheLimit) {
   EXPECT_EQ(keys_of(small.range(all + "sort_order: DESCEND limit: 1")), "k00009");
 }
 
+TEST_F(EtcdRange, Page_IsCutShort_WhenItWouldExceedTheLimit) {
+  kv.put_many(12, std::string(limits::kMiB, 'x'));
+  kv.put("k00012");  // would fit
+  KvClient small(cluster, cluster.leader(), 16 * limits::kMiB);
+  for (const char* filter : {"", "min_mod_revision: 1"}) {
+    const auto page = small.range(all + "limit: 100 " + filter);
+    EXPECT_EQ(keys_of(page), "k00000 k00001 k00002 k00003 k00004 k00005 k00006");
+    EXPECT_TRUE(page.more());
+    EXPECT_EQ(page.count(), 13);
+  }
+  const std::string get = "success { request_range {" + all + "limit: 100} }";
+  const auto txn =
+      small.response_of<pb::TxnResponse>(small.start("Txn", parse<pb::TxnRequest>(get + get)));
+  ASSERT_EQ(txn.responses_size(), 2);
+  for (const auto& result : txn.responses()) {
+    EXPECT_TRUE(result.response_range().more() && result.response_range().kvs_size() > 0);
+  }
+}
+
 TEST_F(EtcdRange, LargeRanges_TakeTurns_WhenTheyExceedTheBudgetTogether) {
   kv.put_many(7, std::string(limits::kMiB, 'x'));
   KvClient small(cluster, cluster.leader(), 16 * limits::kMiB);

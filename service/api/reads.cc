@@ -113,12 +113,13 @@ void join(RangeResult& whole, RangeResult next) {
 // turns of the loop.
 class ReadBatch {
  public:
-  ReadBatch(Context& api, const Caller& caller, capnp::List<schema::Read>::Reader reads,
-            std::size_t bytes_max)
+  ReadBatch(Context& api, const Caller& caller, capnp::List<schema::Read>::Reader reads, Lane lane)
       : api_(api),
         caller_(caller),
         reads_(reads),
-        bytes_max_(bytes_max),
+        small_(lane == Lane::kSmall),
+        bytes_max_(std::min(api.options.limits.response_bytes_max,
+                            small_ ? Scheduler::kSmallBytes : SIZE_MAX)),
         revision_(api.deps.state.revision()) {
     results_.reserve(reads.size());
   }
@@ -130,6 +131,7 @@ class ReadBatch {
     while (!done() && records < records_max) {
       if (!unfinished_) begin();
       if (unfinished_) records += read_more(records_max - records);
+      if (unfinished_ && small_) break;
     }
     return {.done = done(), .records = records, .bytes = bytes_ - bytes_before};
   }
@@ -183,6 +185,8 @@ class ReadBatch {
     query.skip_reserved = read.getSkipReserved();
     query.bytes_max = bytes_max_ - bytes_;
     query.scan_max = records_max;
+    // A large value would be read in vain, and delay the small reads behind it.
+    query.at_least_one = !small_;
     auto slice = api_.deps.state.range(query);
     if (!slice) {
       results_.back() = slice.error();
@@ -202,6 +206,7 @@ class ReadBatch {
   Context& api_;
   const Caller& caller_;
   capnp::List<schema::Read>::Reader reads_;
+  bool small_;
   std::size_t bytes_max_;
   std::size_t bytes_ = 0;
   Revision revision_;
@@ -234,12 +239,8 @@ void answer(Context& api, ReadCall& call, const Caller& caller, const ReadBatch&
 Scheduler::Slice read_slice(Context& api, const Caller& caller,
                             capnp::List<schema::Read>::Reader reads, Lane lane,
                             std::optional<ReadBatch>& reading) {
-  const RequestLimits& limits = api.options.limits;
-  if (lane == Lane::kLarge) {
-    if (!reading) reading.emplace(api, caller, reads, limits.response_bytes_max);
-    return reading->advance(limits.scan_keys_per_slice);
-  }
-  reading.emplace(api, caller, reads, std::min(Scheduler::kSmallBytes, limits.response_bytes_max));
+  if (!reading) reading.emplace(api, caller, reads, lane);
+  if (lane == Lane::kLarge) return reading->advance(api.options.limits.scan_keys_per_slice);
   Scheduler::Slice slice = reading->advance(Scheduler::kSmallRecords);
   if (reading->full()) slice.done = false;
   if (!slice.done) reading.reset();

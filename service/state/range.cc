@@ -146,6 +146,7 @@ Result<RangeResult> read_range(const Keyspace& keys, const RangeQuery& query) {
 
   PageOptions options{
       .limit = query.limit, .keys_only = query.keys_only, .count_only = query.count_only};
+  options.at_least_one = query.at_least_one;
   if (query.bytes_max != 0) options.bytes_max = query.bytes_max;
   Page page(options, start->counted);
   PastSearch search{

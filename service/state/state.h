@@ -103,7 +103,8 @@ struct RangeQuery {
   std::size_t bytes_max = 0;
   // The scan stops after this many records, and returns `more` and a cursor. Zero: no limit.
   std::size_t scan_max = 0;
-  ChangeId resume{};  // from the same result as `cursor`
+  ChangeId resume{};         // from the same result as `cursor`
+  bool at_least_one = true;  // even if the first key exceeds `bytes_max`
 };
 
 struct HistoryQuery {

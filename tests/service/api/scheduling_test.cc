@@ -91,7 +91,7 @@ INSTANTIATE_TEST_SUITE_P(Times, Scheduling, testing::Values(10u, 100u));
 
 TEST_P(Scheduling, FleetReadsALargeValue_OneAnswerATurn_AndASmallReadOvertakes) {
   put_large_value();
-  for (unsigned i = 0; i < scale_; ++i) start_read(connect(), commands::single("large"), 1);
+  for (unsigned i = 0; i < 4 * scale_; ++i) start_read(connect(), commands::single("large"), 1);
   start_read(member_.kv(), commands::single("large"), 1);
   auto listing = member_.lock().listRequest().send();
   EXPECT_FALSE(cluster_.wait(read(member_.kv(), commands::single("small"))).hasFailure());

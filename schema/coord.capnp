@@ -405,6 +405,7 @@ struct WatchRequest {
   progressMs @6 :UInt32;      # report progress at least this often; 0: the server's default
   number @7 :UInt32;          # with a shared sink: the client's number for this watch in batches
   awaitStart @8 :Bool;        # a future `fromRevision` is no error: the watch is silent until then
+  noProgress @9 :Bool;        # report progress only on request; may be ignored
 }
 
 struct WatchEvent {
@@ -435,15 +436,19 @@ interface WatchSink {
 
 interface Watch {
   watch @0 (request :WatchRequest, sink :WatchSink)
-        -> (header :Header, handle :WatchHandle, failure :Failure, startRevision :UInt64);
+        -> (header :Header, handle :WatchHandle, failure :Failure, startRevision :UInt64,
+            id :UInt64);
   # `startRevision`: the first revision that will be delivered. Dropping the handle cancels the
   # watch.
 
-  share @1 (sink :WatchSink) -> (header :Header, watch :Watch, failure :Failure);
+  share @1 (sink :WatchSink, oneHandle :Bool)
+        -> (header :Header, watch :Watch, failure :Failure, handle :WatchHandle);
   # For clients with many watches; requires Services.watchesAreShared. All watches opened through
   # the returned `watch` deliver to this one sink, and a batch common to several is sent once. Each
   # has a number instead of its own sink. A `failure` closes only the watches that its batch lists;
   # `done` is not called.
+  # With `oneHandle`, each watch gets an `id` instead of a handle, which halves its memory. Dropping
+  # `handle` cancels them all. A server that ignores `oneHandle` returns no `handle`.
 }
 interface WatchHandle {
   hold @0 (held :Bool);
@@ -451,6 +456,8 @@ interface WatchHandle {
   requestProgress @1 ();
   # Requests one `progress` batch for all watches of this watch's sink, which lists none of them.
   # It is sent as soon as all have caught up with this member, without a read barrier.
+  cancel @2 (id :UInt64);
+  # Cancels one watch of this handle's sink. See `oneHandle`.
 }
 
 # ---------------------------------------------------------------------------------------------

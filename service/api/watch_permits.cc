@@ -1,4 +1,5 @@
 // Connects watches to the gate.
+#include <cstdint>
 #include <memory>
 #include <optional>
 #include <utility>
@@ -16,7 +17,7 @@ constexpr CallRule kShareRule{
 
 class CallerPermit final : public WatchPermit {
  public:
-  CallerPermit(Gate& gate, CallerPtr caller, ClientQuotas::Slot slot)
+  CallerPermit(Gate& gate, CallerPtr caller, ClientQuotas::UniqueSlot slot)
       : gate_(gate), caller_(std::move(caller)), slot_(std::move(slot)) {}
 
   Status check(const KeyIntervals& keys) override {
@@ -29,8 +30,8 @@ class CallerPermit final : public WatchPermit {
     if (Status status = gate_.check_rules_age(); !status.ok()) return status;
     if (Status status = gate_.authenticate(*caller_); !status.ok()) return status;
     if (allowed_by_ == gate_.rules_version()) return Status::success();
-    for (const KeyInterval& interval : keys.list()) {
-      if (Status status = gate_.may_read(*caller_, interval.range()); !status.ok()) return status;
+    for (std::size_t i = 0; i < keys.size(); ++i) {
+      if (Status status = gate_.may_read(*caller_, keys[i]); !status.ok()) return status;
     }
     allowed_by_ = gate_.rules_version();
     return Status::success();
@@ -38,8 +39,8 @@ class CallerPermit final : public WatchPermit {
 
   Gate& gate_;
   const CallerPtr caller_;
-  const ClientQuotas::Slot slot_;
-  std::optional<std::uint64_t> allowed_by_;  // the version of the rules
+  const ClientQuotas::UniqueSlot slot_;
+  std::uint64_t allowed_by_ = UINT64_MAX;  // the version of the rules, if any
 };
 
 // `opens` is false for share(), which opens no watch.
@@ -54,7 +55,7 @@ rpc::Task<WatchHub::Admission> admit_watch(Context& api, CallerPtr caller, bool 
   if (!opens) co_return WatchHub::Admission(nullptr);
   auto slot = api.client_quotas.add_watch(caller->account);
   if (!slot) co_return slot.error();
-  co_return WatchHub::Admission(std::make_shared<CallerPermit>(api.gate, caller, std::move(*slot)));
+  co_return WatchHub::Admission(std::make_unique<CallerPermit>(api.gate, caller, std::move(*slot)));
 }
 
 }  // namespace

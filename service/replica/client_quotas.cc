@@ -19,12 +19,25 @@ Error quota_refusal(Error error, milliseconds retry_after) {
 
 }  // namespace
 
+// The slots of one client, which all point here. The last one erases it.
+struct ClientQuotas::Count {
+  std::shared_ptr<Slots> slots;
+  std::string client;
+  std::uint64_t used = 0;
+};
+
 struct ClientQuotas::Slots {
   std::string_view what;
   QuotaUsage total;
   QuotaUsage each;
-  std::map<std::string, std::uint64_t> by_client = {};  // no zeros
+  std::map<std::string, Count> by_client = {};
 };
+
+void ClientQuotas::Release::operator()(Count* count) const {
+  const std::shared_ptr<Slots> slots = count->slots;
+  --slots->total.used;
+  if (--count->used == 0) slots->by_client.erase(slots->by_client.find(count->client));
+}
 
 ClientQuotas::ClientQuotas(const ClientLimits& limits, std::function<Instant()> now)
     : connections_(std::make_shared<Slots>(
@@ -39,17 +52,20 @@ ClientQuotas::ClientQuotas(const ClientLimits& limits, std::function<Instant()> 
       now_(std::move(now)) {}
 
 Result<ClientQuotas::Slot> ClientQuotas::add_connection(const std::string& client) {
-  return add(connections_, client);
+  auto slot = add(connections_, client);
+  if (!slot) return slot.error();
+  return Slot(std::move(*slot));
 }
 
-Result<ClientQuotas::Slot> ClientQuotas::add_watch(const std::string& client) {
+Result<ClientQuotas::UniqueSlot> ClientQuotas::add_watch(const std::string& client) {
   return add(watches_, client);
 }
 
-Result<ClientQuotas::Slot> ClientQuotas::add(const std::shared_ptr<Slots>& slots,
-                                             const std::string& client) {
+Result<ClientQuotas::UniqueSlot> ClientQuotas::add(const std::shared_ptr<Slots>& slots,
+                                                   const std::string& client) {
   const auto own = slots->by_client.find(client);
-  if (slots->each.limit != 0 && own != slots->by_client.end() && own->second >= slots->each.limit) {
+  if (slots->each.limit != 0 && own != slots->by_client.end() &&
+      own->second.used >= slots->each.limit) {
     ++slots->each.refused;
     return quota_refusal(
         make_error(ErrorCode::kOverloaded, "{} has reached its limit of {} {} to this member ({})",
@@ -64,12 +80,9 @@ Result<ClientQuotas::Slot> ClientQuotas::add(const std::shared_ptr<Slots>& slots
         kSlotRetryDelay);
   }
   ++slots->total.used;
-  const auto counted = slots->by_client.try_emplace(client, 0).first;
-  ++counted->second;
-  return Slot(slots.get(), [slots, counted](void*) {
-    --slots->total.used;
-    if (--counted->second == 0) slots->by_client.erase(counted);
-  });
+  Count& count = slots->by_client.try_emplace(client, Count{slots, client}).first->second;
+  ++count.used;
+  return UniqueSlot(&count);
 }
 
 Status ClientQuotas::take_operations(const std::string& client, std::size_t operations) {
@@ -103,7 +116,8 @@ std::vector<QuotaUsage> ClientQuotas::usage() const {
     if (slots->total.limit != 0) all.push_back(slots->total);
     if (slots->each.limit == 0) continue;
     QuotaUsage& each = all.emplace_back(slots->each);
-    for (const auto& [client, count] : slots->by_client) each.used = std::max(each.used, count);
+    for (const auto& [client, count] : slots->by_client)
+      each.used = std::max(each.used, count.used);
   }
   if (rate_ == 0) return all;
   const Instant now = now_();

@@ -30,14 +30,20 @@ struct QuotaUsage {
 
 // All refusals are kOverloaded, with a time to retry.
 class ClientQuotas final {
+  struct Count;
+  struct Release {
+    void operator()(Count* count) const;
+  };
+
  public:
   // Counts as one connection or watch until it is destroyed. May outlive the quotas.
+  using UniqueSlot = std::unique_ptr<Count, Release>;
   using Slot = std::shared_ptr<void>;
 
   ClientQuotas(const ClientLimits& limits, std::function<Instant()> now);
 
   Result<Slot> add_connection(const std::string& client);
-  Result<Slot> add_watch(const std::string& client);
+  Result<UniqueSlot> add_watch(const std::string& client);
   // A client may burst one second's worth of operations. A call is admitted whole if at least one
   // operation is left, and the client then waits until the debt is paid, so that no batch is too
   // large.
@@ -47,7 +53,7 @@ class ClientQuotas final {
 
  private:
   struct Slots;
-  static Result<Slot> add(const std::shared_ptr<Slots>& slots, const std::string& client);
+  static Result<UniqueSlot> add(const std::shared_ptr<Slots>& slots, const std::string& client);
   void forget_idle_clients(Instant now);
 
   const std::shared_ptr<Slots> connections_;

@@ -11,7 +11,7 @@
 
 namespace coord::service {
 
-inline constexpr std::size_t kWatchesMax = 100'000;  // per member
+inline constexpr std::size_t kWatchesMax = 1'000'000;  // per member
 
 // Zero means no limit.
 struct ClientLimits {

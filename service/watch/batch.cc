@@ -76,7 +76,7 @@ struct Measure {
 // A key changes at most once per revision, so key and revision identify a change.
 bool same_event(const WatchEvents::Event& a, const WatchEvents::Event& b) {
   return a.change.mod_revision == b.change.mod_revision && a.change.key == b.change.key &&
-         a.previous.has_value() == b.previous.has_value();
+         (a.previous == nullptr) == (b.previous == nullptr);
 }
 
 struct Same {

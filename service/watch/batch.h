@@ -1,8 +1,8 @@
 // One message to a watching client, and its encoding.
 #pragma once
 
-#include <deque>
-#include <optional>
+#include <list>
+#include <memory>
 #include <string>
 #include <variant>
 #include <vector>
@@ -21,11 +21,11 @@ struct WatchListEnd {
 };
 struct WatchEvents {
   struct Event {
-    Change change;  // views into the ring, or into `kept`
-    std::optional<KeyValue> previous;
+    Change change;                             // views into the ring, or into `kept`
+    std::shared_ptr<const KeyValue> previous;  // or null
   };
   std::vector<Event> events;
-  std::deque<std::string> kept;
+  std::list<std::string> kept;
   std::size_t bytes = 0;
   // The rest of the last revision follows.
   bool partial = false;

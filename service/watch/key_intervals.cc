@@ -1,6 +1,7 @@
 #include "service/watch/key_intervals.h"
 
 #include <algorithm>
+#include <cstring>
 #include <utility>
 
 #include "raft/base/text.h"
@@ -8,6 +9,8 @@
 namespace coord::service {
 
 namespace {
+
+constexpr std::string_view kSingleEnd("\0", 1);
 
 std::string string_of(capnp::Data::Reader data) {
   return {reinterpret_cast<const char*>(data.begin()), data.size()};
@@ -50,12 +53,6 @@ bool KeyInterval::is_single() const {
   return end && end->size() == begin.size() + 1 && end->back() == '\0' && end->starts_with(begin);
 }
 
-KeyRange KeyInterval::range() const {
-  if (is_single() && !begin.empty()) return {KeyRange::Kind::kSingle, begin, {}};
-  if (!end) return {KeyRange::Kind::kToEnd, begin, {}};
-  return {KeyRange::Kind::kHalfOpen, begin, *end};
-}
-
 Result<KeyIntervals> KeyIntervals::parse(capnp::List<schema::KeyRange>::Reader ranges,
                                          std::size_t key_bytes_max) {
   if (ranges.size() == 0) return make_error(ErrorCode::kInvalidArgument, "nothing to watch");
@@ -83,23 +80,50 @@ KeyIntervals::KeyIntervals(std::vector<KeyInterval> intervals) {
   std::erase_if(intervals, [](const KeyInterval& i) { return i.end && *i.end <= i.begin; });
   std::sort(intervals.begin(), intervals.end(),
             [](const KeyInterval& a, const KeyInterval& b) { return a.begin < b.begin; });
+  std::vector<KeyInterval> merged;
   for (KeyInterval& interval : intervals) {
-    if (intervals_.empty() || (intervals_.back().end && *intervals_.back().end < interval.begin)) {
-      intervals_.push_back(std::move(interval));
+    if (merged.empty() || (merged.back().end && *merged.back().end < interval.begin)) {
+      merged.push_back(std::move(interval));
       continue;
     }
-    KeyInterval& last = intervals_.back();
+    KeyInterval& last = merged.back();
     if (!last.end) break;
     if (!interval.end || *last.end < *interval.end) last.end = std::move(interval.end);
   }
+
+  std::vector<std::uint32_t> head{static_cast<std::uint32_t>(merged.size())};
+  std::string bytes;
+  for (const KeyInterval& interval : merged) {
+    head.push_back(static_cast<std::uint32_t>((bytes += interval.begin).size()));
+    bytes += interval.is_single() ? kSingleEnd : interval.end.value_or("");
+    head.push_back(static_cast<std::uint32_t>(bytes.size()));
+  }
+  packed_ = std::make_unique<std::uint32_t[]>(head.size() + (bytes.size() + 3) / 4);
+  std::memcpy(std::ranges::copy(head, packed_.get()).out, bytes.data(), bytes.size());
+}
+
+KeyRange KeyIntervals::operator[](std::size_t index) const {
+  const char* bytes = reinterpret_cast<const char*>(packed_.get() + 1 + 2 * size());
+  const std::uint32_t* stops = packed_.get() + 1 + 2 * index;
+  const std::string_view begin(bytes + (index == 0 ? 0 : stops[-1]), bytes + stops[0]);
+  const std::string_view end(bytes + stops[0], bytes + stops[1]);
+  if (end.empty()) return {KeyRange::Kind::kToEnd, begin, {}};
+  if (end == kSingleEnd && !begin.empty()) return {KeyRange::Kind::kSingle, begin, {}};
+  return {KeyRange::Kind::kHalfOpen, begin, end};
 }
 
 bool KeyIntervals::contains(std::string_view key) const {
   // Only the last interval that begins at or before the key can contain it.
-  auto after = std::upper_bound(
-      intervals_.begin(), intervals_.end(), key,
-      [](std::string_view sought, const KeyInterval& i) { return sought < i.begin; });
-  return after != intervals_.begin() && std::prev(after)->contains(key);
+  std::size_t after = 0;
+  for (std::size_t end = size(); after < end;) {
+    const std::size_t middle = (after + end) / 2;
+    if (key < (*this)[middle].begin) {
+      end = middle;
+    } else {
+      after = middle + 1;
+    }
+  }
+  return after > 0 && (*this)[after - 1].contains(key);
 }
 
 }  // namespace coord::service

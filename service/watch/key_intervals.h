@@ -3,6 +3,8 @@
 
 #include <capnp/list.h>
 
+#include <cstdint>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -24,8 +26,6 @@ struct KeyInterval {
   bool contains(std::string_view key) const { return begin <= key && (!end || key < *end); }
   // Whether it contains exactly one key.
   bool is_single() const;
-  // The result holds views into this object.
-  KeyRange range() const;
 
   friend bool operator==(const KeyInterval&, const KeyInterval&) = default;
 };
@@ -39,10 +39,15 @@ class KeyIntervals {
   explicit KeyIntervals(std::vector<KeyInterval> intervals);
 
   bool contains(std::string_view key) const;
-  const std::vector<KeyInterval>& list() const { return intervals_; }
+  std::size_t size() const { return packed_[0]; }
+  // Never a prefix. The result holds views into this object.
+  KeyRange operator[](std::size_t index) const;
 
  private:
-  std::vector<KeyInterval> intervals_;
+  // One allocation, because a member may have a million of these: the number of intervals, the
+  // offsets at which each one's begin and end stop, and their bytes. An unbounded interval has an
+  // empty end, and a single key has a zero byte, which no other interval with that begin can have.
+  std::unique_ptr<std::uint32_t[]> packed_;
 };
 
 }  // namespace coord::service

@@ -9,80 +9,98 @@ namespace coord::service {
 namespace {
 
 // Orders by end. An unbounded interval sorts last.
-bool ends_before(const KeyInterval& a, const KeyInterval& b) {
-  return a.end && (!b.end || *a.end < *b.end);
+bool ends_before(const KeyRange& a, const KeyRange& b) {
+  return a.kind != KeyRange::Kind::kToEnd && (b.kind == KeyRange::Kind::kToEnd || a.end < b.end);
 }
 
-bool comes_before(const KeyInterval& a, const KeyInterval& b) {
-  const int order = a.begin.compare(b.begin);
-  return order < 0 || (order == 0 && ends_before(a, b));
+std::size_t hash_of(std::string_view key) {
+  return std::hash<std::string_view>()(key);
 }
 
 }  // namespace
 
 // A constant seed is enough: clients do not choose the priorities.
 RangeIndex::RangeIndex() : priorities_(0x7261'6e67'6573) {}
-RangeIndex::~RangeIndex() = default;
 
-void RangeIndex::add(const KeyInterval& interval, WatchId id, Watcher& watcher) {
-  Watchers& watchers = interval.is_single() ? singles_[interval.begin] : node_for(root_, interval);
-  const bool added = watchers.emplace(id, &watcher).second;
-  CHECK(added, "watch {} is in the index already", id);
+bool RangeIndex::Single::operator<(const Single& other) const {
+  if (hash != other.hash) return hash < other.hash;
+  return other.watcher != nullptr && (watcher == nullptr || watcher->id() < other.watcher->id());
 }
 
-void RangeIndex::remove(const KeyInterval& interval, WatchId id) {
-  if (!interval.is_single()) return remove_below(root_, interval, id);
-  const auto single = singles_.find(interval.begin);
-  CHECK(single != singles_.end() && single->second.erase(id) == 1, "watch {} is not there", id);
-  if (single->second.empty()) singles_.erase(single);
+void RangeIndex::add(Watcher& watcher) {
+  const KeyIntervals& keys = watcher.spec().keys;
+  for (std::uint32_t i = 0; i < keys.size(); ++i) {
+    if (keys[i].kind == KeyRange::Kind::kSingle) {
+      singles_.insert({hash_of(keys[i].begin), &watcher});
+    } else {
+      add_below(root_, {&watcher, i, static_cast<std::uint32_t>(priorities_.next())});
+    }
+  }
+}
+
+void RangeIndex::remove(Watcher& watcher) {
+  const KeyIntervals& keys = watcher.spec().keys;
+  for (std::uint32_t i = 0; i < keys.size(); ++i) {
+    if (keys[i].kind == KeyRange::Kind::kSingle) {
+      singles_.erase({hash_of(keys[i].begin), &watcher});
+    } else {
+      remove_below(root_, {&watcher, i});
+    }
+  }
 }
 
 bool RangeIndex::matches_any(std::string_view key) const {
-  return singles_.find(key) != singles_.end() || any_below(root_.get(), key);
+  return find(key, [](Watcher&) { return true; });
 }
 
-bool RangeIndex::any_below(const Node* node, std::string_view key) {
-  if (node == nullptr || !ends_after(node->farthest->interval, key)) return false;
-  if (any_below(node->left.get(), key)) return true;
-  if (key < node->interval.begin) return false;
-  return ends_after(node->interval, key) || any_below(node->right.get(), key);
+void RangeIndex::visit(std::string_view key, const std::function<void(Watcher&)>& visitor) const {
+  find(key, [&visitor](Watcher& watcher) {
+    visitor(watcher);
+    return false;
+  });
 }
 
-RangeIndex::Watchers& RangeIndex::node_for(std::unique_ptr<Node>& root,
-                                           const KeyInterval& interval) {
+template <class Found>
+bool RangeIndex::find(std::string_view key, const Found& found) const {
+  const std::size_t hash = hash_of(key);
+  for (auto single = singles_.lower_bound({hash, nullptr});
+       single != singles_.end() && single->hash == hash; ++single) {
+    if (single->watcher->spec().keys.contains(key) && found(*single->watcher)) return true;
+  }
+  return find_below(root_.get(), key, found);
+}
+
+template <class Found>
+bool RangeIndex::find_below(const Node* node, std::string_view key, const Found& found) {
+  if (node == nullptr || is_past(node->farthest->range(), key)) return false;
+  if (find_below(node->left.get(), key, found)) return true;
+  const KeyRange range = node->range();
+  if (key < range.begin) return false;
+  if (!is_past(range, key) && found(*node->watcher)) return true;
+  return find_below(node->right.get(), key, found);
+}
+
+void RangeIndex::add_below(std::unique_ptr<Node>& root, Node node) {
   if (root == nullptr) {
-    root = std::make_unique<Node>(Node{.interval = interval, .priority = priorities_.next()});
-    update(*root);
-    return root->watchers;
-  }
-  if (comes_before(interval, root->interval)) {
-    Watchers& found = node_for(root->left, interval);
+    root = std::make_unique<Node>(std::move(node));
+  } else if (node.order() < root->order()) {
+    add_below(root->left, std::move(node));
     if (root->left->priority > root->priority) rotate_right(root);
-    update(*root);
-    return found;
-  }
-  if (comes_before(root->interval, interval)) {
-    Watchers& found = node_for(root->right, interval);
+  } else {
+    add_below(root->right, std::move(node));
     if (root->right->priority > root->priority) rotate_left(root);
-    update(*root);
-    return found;
   }
-  return root->watchers;
+  update(*root);
 }
 
-void RangeIndex::remove_below(std::unique_ptr<Node>& root, const KeyInterval& interval,
-                              WatchId id) {
-  CHECK(root != nullptr, "watch {} is not there", id);
-  if (comes_before(interval, root->interval)) {
-    remove_below(root->left, interval, id);
-  } else if (comes_before(root->interval, interval)) {
-    remove_below(root->right, interval, id);
-  } else {
-    CHECK_EQ(root->watchers.erase(id), 1u);
-    if (!root->watchers.empty()) return;
+void RangeIndex::remove_below(std::unique_ptr<Node>& root, const Node& node) {
+  CHECK(root != nullptr, "watch {} is not there", node.watcher->id());
+  if (root->watcher == node.watcher && root->interval == node.interval) {
     root = merge(std::move(root->left), std::move(root->right));
+  } else {
+    remove_below(node.order() < root->order() ? root->left : root->right, node);
+    update(*root);
   }
-  if (root != nullptr) update(*root);
 }
 
 std::unique_ptr<RangeIndex::Node> RangeIndex::merge(std::unique_ptr<Node> left,
@@ -118,7 +136,7 @@ void RangeIndex::rotate_right(std::unique_ptr<Node>& root) {
 void RangeIndex::update(Node& node) {
   node.farthest = &node;
   for (const Node* child : {node.left.get(), node.right.get()}) {
-    if (child != nullptr && ends_before(node.farthest->interval, child->farthest->interval)) {
+    if (child != nullptr && ends_before(node.farthest->range(), child->farthest->range())) {
       node.farthest = child->farthest;
     }
   }

@@ -16,6 +16,8 @@ constexpr Duration kProgressIntervalMin = milliseconds(100);
 constexpr Duration kProgressIntervalMax = seconds(60);
 // Permits checked after each quorum check, so that idle watches also end when a right is revoked.
 constexpr std::size_t kPermitsPerCheck = 1024;
+// Ending a watch, or checking its progress, costs about as much as examining this many changes.
+constexpr std::size_t kUpkeepCost = 8;
 }  // namespace
 
 WatchHub::Impl::Impl(const WatchSource& source, kj::Timer& timer, FillHeader fill_header,
@@ -27,13 +29,17 @@ WatchHub::Impl::Impl(const WatchSource& source, kj::Timer& timer, FillHeader fil
       revision_(source.revision()),
       shared_{source, ChangeRing(revision_.next()), revision_, options.batch_bytes_max},
       quorum_(source, timer, std::move(read_index), options.quorum_timeout,
-              {.needed = [this] { return !watches_.empty(); },
+              {.needed = [this] { return !watches_.empty() && !lost_; },
                .confirmed =
                    [this] {
                      check_next_permits();
                      send_progress();
                    },
-               .lost = [this](const Error& error) { fail_all(error); }}),
+               .lost =
+                   [this](const Error& error) {
+                     lost_.emplace(error, last_id_);
+                     schedule();
+                   }}),
       tasks_(*this) {}
 
 // --- State changes ------------------------------------------------------------------------------
@@ -156,6 +162,8 @@ void WatchHub::Impl::run() {
     budget_ = WatchBudget();
   }
   wake_waiting();
+  remove_dropped();
+  fail_lost();
   offer_all(budget_);
   while (!ready_.empty() && budget_.left()) {
     const auto next = std::move(ready_.front());
@@ -163,7 +171,8 @@ void WatchHub::Impl::run() {
     std::visit([this](const auto& ready) { step(ready, budget_); }, next);
   }
   send_all();
-  if (!ready_.empty() || shared_.offered < revision_) schedule();
+  shared_.previous.clear();
+  if (!ready_.empty() || shared_.offered < revision_ || !dropped_.empty() || lost_) schedule();
 }
 
 void WatchHub::Impl::step(WatchId id, WatchBudget& budget) {
@@ -192,9 +201,16 @@ void WatchHub::Impl::fail(Entry& entry, const Error& error) {
   remove(entry.watcher.id());
 }
 
-void WatchHub::Impl::fail_all(const Error& error) {
-  while (!watches_.empty()) fail(watches_.begin()->second, error);
-  send_all();
+void WatchHub::Impl::fail_lost() {
+  while (lost_ && budget_.left()) {
+    if (watches_.empty() || watches_.begin()->first > lost_->second) {
+      lost_.reset();
+      return quorum_.start();  // for watches that were opened meanwhile
+    }
+    Entry& entry = watches_.begin()->second;
+    budget_.spend(entry.outlet->batch ? kUpkeepCost : kUpkeepCost + WatchBudget::kSendCost, 0);
+    fail(entry, lost_->first);
+  }
 }
 
 bool WatchHub::Impl::check_permit(Entry& entry) {
@@ -245,7 +261,9 @@ void WatchHub::Impl::arm_progress() {
 void WatchHub::Impl::send_progress() {
   sync_revision();
   const kj::TimePoint now = timer_.now();
-  while (!progress_.empty() && progress_.begin()->first <= now) {
+  WatchBudget budget;
+  while (!progress_.empty() && progress_.begin()->first <= now && budget.left()) {
+    budget.spend(kUpkeepCost, 0);
     Entry& entry = watches_.find(progress_.begin()->second)->second;
     progress_.erase(progress_.begin());
     const kj::Duration interval = entry.watcher.spec().progress_interval;
@@ -256,7 +274,8 @@ void WatchHub::Impl::send_progress() {
     const auto through = entry.watcher.progress();
     if (!entry.sending && through && check_permit(entry)) {
       const Revision newest = entry.outlet->serial ? revision_ : quorum_.confirmed();
-      add_to_message(entry, WatchProgress{std::min(*through, newest)});
+      const bool first = add_to_message(entry, WatchProgress{std::min(*through, newest)});
+      if (first) budget.spend(WatchBudget::kSendCost, 0);
     }
   }
   send_all();
@@ -275,15 +294,16 @@ Result<WatchSpec> WatchHub::Impl::parse(schema::WatchRequest::Reader request,
           ? options_.progress_interval
           : std::clamp<Duration>(milliseconds(request.getProgressMs()), kProgressIntervalMin,
                                  kProgressIntervalMax);
-  return WatchSpec{.keys = *std::move(keys),
-                   .from = Revision(request.getFromRevision()),
-                   .list = request.getList(),
-                   .want_previous = request.getWantPrevious(),
-                   .no_put = request.getNoPut(),
-                   .no_delete = request.getNoDelete(),
-                   .awaits_start = request.getAwaitStart() && !request.getList(),
-                   .ends_batch_after_split = service.serial,
-                   .progress_interval = to_kj(progress)};
+  return WatchSpec{
+      .keys = *std::move(keys),
+      .from = Revision(request.getFromRevision()),
+      .list = request.getList(),
+      .want_previous = request.getWantPrevious(),
+      .no_put = request.getNoPut(),
+      .no_delete = request.getNoDelete(),
+      .awaits_start = request.getAwaitStart() && !request.getList(),
+      .ends_batch_after_split = service.serial,
+      .progress_interval = request.getNoProgress() ? 0 * kj::SECONDS : to_kj(progress)};
 }
 
 bool WatchHub::Impl::is_future(const WatchSpec& spec) const {
@@ -309,6 +329,7 @@ void WatchHub::Impl::wake_waiting() {
 
 Result<WatchId> WatchHub::Impl::add(WatchSpec spec, WatchOutletPtr outlet, std::uint32_t number) {
   if (shut_down_) return make_error(ErrorCode::kShuttingDown, "this member is shutting down");
+  if (outlet->closed) return make_error(ErrorCode::kCancelled, "the sink's handle was dropped");
   if (spec.permit != nullptr) {
     if (Status status = spec.permit->check(spec.keys); !status.ok()) return status.error();
   }
@@ -331,12 +352,13 @@ Result<WatchId> WatchHub::Impl::add(WatchSpec spec, WatchOutletPtr outlet, std::
                      .try_emplace(last_id_, last_id_, std::move(spec), shared_, newest,
                                   std::move(outlet), number)
                      .first->second;
-  for (const KeyInterval& interval : entry.watcher.spec().keys.list()) {
-    index_.add(interval, last_id_, entry.watcher);
-  }
+  index_.add(entry.watcher);
   entry.sent_at = timer_.now();
-  await_progress(entry, entry.sent_at + entry.watcher.spec().progress_interval);
-  arm_progress();
+  if (const kj::Duration interval = entry.watcher.spec().progress_interval;
+      interval > 0 * kj::SECONDS) {
+    await_progress(entry, entry.sent_at + interval);
+    arm_progress();
+  }
   set_busy(entry, true);
   enqueue(entry);
   schedule();
@@ -347,12 +369,37 @@ Result<WatchId> WatchHub::Impl::add(WatchSpec spec, WatchOutletPtr outlet, std::
 void WatchHub::Impl::remove(WatchId id) {
   const auto found = watches_.find(id);
   if (found == watches_.end()) return;
-  for (const KeyInterval& interval : found->second.watcher.spec().keys.list()) {
-    index_.remove(interval, id);
-  }
+  index_.remove(found->second.watcher);
   progress_.erase({found->second.progress_due, id});
   leave_outlet(found->second);
   watches_.erase(found);
+}
+
+void WatchHub::Impl::drop(std::variant<WatchId, WatchOutletPtr> what) {
+  if (const auto* outlet = std::get_if<WatchOutletPtr>(&what)) (*outlet)->closed = true;
+  dropped_.push_back(std::move(what));
+  schedule();
+}
+
+// Leaves half of the turn's budget to the other watches.
+void WatchHub::Impl::remove_dropped() {
+  for (std::size_t cost = 0; cost < WatchBudget::kChanges / 2 && !dropped_.empty();
+       cost += kUpkeepCost) {
+    const auto next = dropped_.front();
+    const auto* outlet = std::get_if<WatchOutletPtr>(&next);
+    if (outlet != nullptr && !(*outlet)->entries.empty()) {
+      remove((*outlet)->entries.front().watcher.id());
+    } else {
+      dropped_.pop_front();
+      if (outlet == nullptr) remove(std::get<WatchId>(next));
+    }
+    budget_.spend(kUpkeepCost, 0);
+  }
+}
+
+void WatchHub::Impl::cancel(const WatchOutletPtr& outlet, WatchId id) {
+  const auto found = watches_.find(id);
+  if (found != watches_.end() && found->second.outlet == outlet) remove(id);
 }
 
 void WatchHub::Impl::hold(WatchId id, bool held) {
@@ -366,15 +413,17 @@ void WatchHub::Impl::hold(WatchId id, bool held) {
 
 void WatchHub::Impl::shut_down() {
   shut_down_ = true;
-  fail_all(make_error(ErrorCode::kShuttingDown, "this member is shutting down"));
+  const Error error = make_error(ErrorCode::kShuttingDown, "this member is shutting down");
+  while (!watches_.empty()) fail(watches_.begin()->second, error);
+  send_all();
   for (auto& [revision, fulfiller] : waiting_) fulfiller->fulfill();
   waiting_.clear();
 }
 
 WatchHub::Stats WatchHub::Impl::stats() const {
   Stats stats{.watches = watches_.size(), .ring_bytes = shared_.ring.bytes()};
-  for (const auto& [id, entry] : watches_) {
-    if (entry.watcher.idle()) continue;
+  for (const WatchId id : busy_) {
+    const Entry& entry = watches_.at(id);
     stats.behind += entry.watcher.live() ? 0 : 1;
     const Revision through = entry.watcher.progress().value_or(entry.watcher.spec().from.prev());
     stats.lag_max =

@@ -15,7 +15,7 @@
 //
 // Loop thread. During apply(), on_changes() only copies changes into the ring. Delivery runs in KJ
 // tasks, for at most about a millisecond per turn. Dropping the handle or losing the connection
-// cancels a watch.
+// cancels a watch. Whatever concerns all watches, or all of a client's, is spread over turns too.
 #pragma once
 
 #include <kj/timer.h>
@@ -90,7 +90,7 @@ class WatchHub {
 
   // The service to hand out to a client. `admit`, if set, may refuse each call; for share() it is
   // given a request without ranges. The permit is kept for as long as the watch exists.
-  using Admission = Result<std::shared_ptr<WatchPermit>>;
+  using Admission = Result<std::unique_ptr<WatchPermit>>;
   using AdmitWatch = std::function<kj::Promise<Admission>(schema::WatchRequest::Reader)>;
   schema::Watch::Client service(AdmitWatch admit = {}, WatchServiceOptions options = {});
 

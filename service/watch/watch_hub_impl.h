@@ -2,8 +2,10 @@
 #pragma once
 
 #include <kj/async.h>
+#include <kj/list.h>
 
 #include <deque>
+#include <list>
 #include <map>
 #include <memory>
 #include <optional>
@@ -17,12 +19,38 @@
 
 namespace coord::service {
 
+struct WatchOutlet;
+using WatchOutletPtr = std::shared_ptr<WatchOutlet>;
+
+// A watch, and the state of its delivery. Keep it small: a member may have a million.
+struct WatchEntry {
+  WatchEntry(WatchId id, WatchSpec spec, const WatchShared& shared, Revision registered,
+             WatchOutletPtr outlet_in, std::uint32_t number_in);
+  ~WatchEntry() noexcept;
+
+  Watcher watcher;
+  const WatchOutletPtr outlet;
+  kj::ListLink<WatchEntry> in_outlet;
+  const std::uint32_t number;
+  bool sending = false;                                      // a batch is in flight
+  bool held = false;                                         // see hold()
+  bool queued = false;                                       // in ready_, or its outlet's turns
+  bool busy = false;                                         // counted in its outlet's `busy`
+  kj::TimePoint sent_at = kj::origin<kj::TimePoint>();       // when it was last sent something
+  kj::TimePoint progress_due = kj::origin<kj::TimePoint>();  // its key in progress_
+};
+
 // The destination of batches: one watch's sink, or a sink shared by a client's watches. Identical
 // batches for several watches in one turn are sent as one message.
 struct WatchOutlet {
+  explicit WatchOutlet(schema::WatchSink::Client client) : sink(kj::mv(client)) {}
+
   schema::WatchSink::Client sink;
-  bool shared;
-  bool serial = false;  // see WatchServiceOptions
+  bool shared = false;
+  bool serial = false;      // see WatchServiceOptions
+  bool one_handle = false;  // see Watch.share
+  bool closed = false;      // that handle has been dropped
+  kj::List<WatchEntry, &WatchEntry::in_outlet> entries;
 
   // The unsent batch, and the watches that it is for.
   std::optional<WatchBatch> batch = {};
@@ -34,14 +62,13 @@ struct WatchOutlet {
   bool wants_progress = false;
   bool queued = false;  // in the hub's ready_
   // If serial: the watches that wait for their turn, and the one that is within a revision.
-  std::deque<WatchId> turns = {};
+  std::list<WatchId> turns = {};
   std::optional<WatchId> splitting = {};
 
   bool progress_is_due() const { return wants_progress && busy == 0; }
   // Whether the outlet has progress to report or a watch to serve, and room for it.
   bool is_ready() const;
 };
-using WatchOutletPtr = std::shared_ptr<WatchOutlet>;
 
 class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
  public:
@@ -63,8 +90,10 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   kj::Promise<void> wait_for(Revision revision);
   // `number`: the client's id for the watch on a shared outlet.
   Result<WatchId> add(WatchSpec spec, WatchOutletPtr outlet, std::uint32_t number);
-  // Called when the handle is dropped or the connection lost. Idempotent.
-  void remove(WatchId id);
+  // Ends a watch or all watches of an outlet, in slices, because the client is gone. Idempotent.
+  void drop(std::variant<WatchId, WatchOutletPtr> what);
+  // See WatchHandle.cancel.
+  void cancel(const WatchOutletPtr& outlet, WatchId id);
   // Pauses or resumes delivery, at the client's request.
   void hold(WatchId id, bool held);
   // See WatchHandle.requestProgress. The watch `id` may have ended.
@@ -72,22 +101,7 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   void fill_header(schema::Header::Builder header) const { fill_header_(header); }
 
  private:
-  struct Entry {
-    Entry(WatchId id, WatchSpec spec, const WatchShared& shared, Revision registered,
-          WatchOutletPtr outlet_in, std::uint32_t number_in)
-        : watcher(id, std::move(spec), shared, registered),
-          outlet(std::move(outlet_in)),
-          number(number_in) {}
-    Watcher watcher;
-    const WatchOutletPtr outlet;
-    const std::uint32_t number;
-    bool sending = false;                                      // a batch is in flight
-    bool held = false;                                         // see hold()
-    bool queued = false;                                       // in ready_, or its outlet's turns
-    bool busy = false;                                         // counted in its outlet's `busy`
-    kj::TimePoint sent_at = kj::origin<kj::TimePoint>();       // when it was last sent something
-    kj::TimePoint progress_due = kj::origin<kj::TimePoint>();  // its key in progress_
-  };
+  using Entry = WatchEntry;
 
   void sync_revision();
   void evict_oldest();
@@ -112,7 +126,10 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   void on_sent(WatchId id);
 
   void fail(Entry& entry, const Error& error);
-  void fail_all(const Error& error);
+  void remove(WatchId id);
+  void remove_dropped();
+  // Fails the watches that existed when the quorum was lost.
+  void fail_lost();
   // Returns false if the watch has lost its permit, and was removed.
   bool check_permit(Entry& entry);
   void check_next_permits();
@@ -132,14 +149,17 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
   WatchShared shared_;
   RangeIndex index_;
   std::map<WatchId, Entry> watches_;
+  std::set<WatchId> busy_;  // the watches that are not idle
   WatchId last_id_;
   WatchId last_checked_;  // by check_next_permits()
   // Watches with work to do and no batch in flight. Ids of removed watches are skipped.
   // A serial outlet stands here once for all of its watches.
   std::deque<std::variant<WatchId, WatchOutletPtr>> ready_;
+  std::deque<std::variant<WatchId, WatchOutletPtr>> dropped_;  // see drop()
+  std::optional<std::pair<Error, WatchId>> lost_;  // the error for all watches up to that id
   std::vector<WatchOutletPtr> unsent_;
   std::multimap<Revision, kj::Own<kj::PromiseFulfiller<void>>> waiting_;
-  // The time of each watch's next progress check. One element per watch.
+  // The time of each watch's next progress check. One element per watch that wants any.
   std::set<std::pair<kj::TimePoint, WatchId>> progress_;
   kj::Maybe<kj::TimePoint> progress_armed_;
 

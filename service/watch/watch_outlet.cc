@@ -14,6 +14,18 @@ namespace {
 constexpr std::size_t kOutletWindowBytes = 2 * kWatchBatchBytesMax;
 }  // namespace
 
+WatchEntry::WatchEntry(WatchId id, WatchSpec spec, const WatchShared& shared, Revision registered,
+                       WatchOutletPtr outlet_in, std::uint32_t number_in)
+    : watcher(id, std::move(spec), shared, registered),
+      outlet(std::move(outlet_in)),
+      number(number_in) {
+  outlet->entries.add(*this);
+}
+
+WatchEntry::~WatchEntry() noexcept {
+  outlet->entries.remove(*this);
+}
+
 bool WatchOutlet::is_ready() const {
   if (!wants_progress && turns.empty()) return false;
   if (bytes_in_flight >= kOutletWindowBytes) return false;
@@ -60,9 +72,11 @@ void WatchHub::Impl::request_progress(const WatchOutletPtr& outlet, WatchId id) 
 void WatchHub::Impl::set_busy(Entry& entry, bool busy) {
   if (std::exchange(entry.busy, busy) == busy) return;
   if (busy) {
+    busy_.insert(entry.watcher.id());
     ++entry.outlet->busy;
-  } else if (--entry.outlet->busy == 0) {
-    wake(entry.outlet);
+  } else {
+    busy_.erase(entry.watcher.id());
+    if (--entry.outlet->busy == 0) wake(entry.outlet);
   }
 }
 
@@ -126,7 +140,7 @@ void WatchHub::Impl::send(const WatchOutletPtr& destination) {
       },
       // The client has disconnected or cancelled.
       [this, watches](kj::Exception&&) {
-        for (const WatchId id : *watches) remove(id);
+        for (const WatchId id : *watches) drop(id);
       }));
   // done() does not wait until the earlier batches are acknowledged.
   if (std::holds_alternative<Error>(batch) && !outlet.shared) {

@@ -49,12 +49,15 @@ class WatchHub::Service final : public schema::Watch::Server {
   }
 
  private:
+  // Of one watch or, if the id is zero, of all watches of the outlet.
   class Handle final : public schema::WatchHandle::Server {
    public:
     Handle(std::weak_ptr<Impl> hub, WatchId id, std::weak_ptr<WatchOutlet> outlet)
         : hub_(std::move(hub)), id_(id), outlet_(std::move(outlet)) {}
     ~Handle() noexcept(false) {
-      if (const auto hub = hub_.lock()) hub->remove(id_);
+      const auto hub = hub_.lock();
+      const auto outlet = outlet_.lock();
+      if (hub && outlet) id_.is_zero() ? hub->drop(outlet) : hub->drop(id_);
     }
 
    protected:
@@ -65,6 +68,11 @@ class WatchHub::Service final : public schema::Watch::Server {
     kj::Promise<void> requestProgress(RequestProgressContext) override {
       const auto hub = hub_.lock();
       if (const auto outlet = outlet_.lock(); hub && outlet) hub->request_progress(outlet, id_);
+      return kj::READY_NOW;
+    }
+    kj::Promise<void> cancel(CancelContext context) override {
+      const WatchId id(context.getParams().getId());
+      if (const auto hub = hub_.lock()) hub->cancel(outlet_.lock(), id);
       return kj::READY_NOW;
     }
 
@@ -93,7 +101,7 @@ class WatchHub::Service final : public schema::Watch::Server {
     Opening opening{.outlet = outlet_, .number = params.getRequest().getNumber()};
     if (opening.outlet == nullptr) {
       if (!params.hasSink()) return fail(context, no_sink());
-      opening.outlet = std::make_shared<WatchOutlet>(WatchOutlet{params.getSink(), false});
+      opening.outlet = std::make_shared<WatchOutlet>(params.getSink());
     }
     auto spec = hub->parse(params.getRequest(), options_);
     if (!spec.ok()) return fail(context, spec.error());
@@ -109,9 +117,12 @@ class WatchHub::Service final : public schema::Watch::Server {
 
   kj::Promise<void> add_outlet(ShareContext& context) {
     if (!context.getParams().hasSink()) return fail(context, no_sink());
-    auto outlet = std::make_shared<WatchOutlet>(
-        WatchOutlet{context.getParams().getSink(), true, options_.serial});
+    auto outlet = std::make_shared<WatchOutlet>(context.getParams().getSink());
+    outlet->shared = true;
+    outlet->serial = options_.serial;
+    outlet->one_handle = context.getParams().getOneHandle();
     auto results = context.getResults();
+    if (outlet->one_handle) results.setHandle(kj::heap<Handle>(hub_, WatchId(), outlet));
     if (const auto hub = hub_.lock()) hub->fill_header(results.initHeader());
     results.setWatch(kj::heap<Service>(hub_, std::move(outlet), admit_, options_));
     return kj::READY_NOW;
@@ -140,7 +151,11 @@ class WatchHub::Service final : public schema::Watch::Server {
     if (!id.ok()) return fail(context, id.error());
     auto results = context.getResults();
     hub->fill_header(results.initHeader());
-    results.setHandle(kj::heap<Handle>(hub_, *id, opening.outlet));
+    if (opening.outlet->one_handle) {
+      results.setId(id->value());
+    } else {
+      results.setHandle(kj::heap<Handle>(hub_, *id, opening.outlet));
+    }
     results.setStartRevision(from.value());
     return kj::READY_NOW;
   }

@@ -32,34 +32,45 @@ Watcher::Watcher(WatchId id, WatchSpec spec, const WatchShared& shared, Revision
       spec_(std::move(spec)),
       shared_(shared),
       ring_from_(registered.next()),
+      next_(spec_.from),
       mode_(spec_.list ? Mode::kListing : Mode::kScanning),
-      next_(spec_.from) {}
+      work_(std::make_unique<Work>()) {}
+
+Watcher::Work& Watcher::work() {
+  if (work_ == nullptr) work_ = std::make_unique<Work>();
+  return *work_;
+}
 
 bool Watcher::offer(Revision revision) {
   // A watch that is not live finds the revision by scanning, and one that scanned may be past it.
   if (!live() || revision < next_) return false;
-  if (!hits_.empty() && hits_.back() == revision) return false;
-  const bool was_idle = hits_.empty();
-  if (hits_.size() == kHitsMax) {
-    next_ = hits_.front();
-    hits_.clear();
-    mode_ = Mode::kScanning;
+  std::vector<Revision>& hits = work().hits;
+  if (!hits.empty() && hits.back() == revision) return false;
+  if (hits.size() == kHitsMax) {
+    rescan();
     return false;
   }
-  hits_.push_back(revision);
-  return was_idle;
+  hits.push_back(revision);
+  return hits.size() == 1;
 }
 
 void Watcher::rescan() {
   if (!live()) return;
-  next_ = hits_.empty() ? std::max(next_, shared_.offered.next()) : hits_.front();
-  hits_.clear();
+  std::vector<Revision>& hits = work().hits;
+  next_ = hits.empty() ? std::max(next_, shared_.offered.next()) : hits.front();
+  hits.clear();
   mode_ = Mode::kScanning;
 }
 
 std::optional<WatchBatch> Watcher::next_batch(WatchBudget& budget) {
-  if (mode_ == Mode::kListing) return list(budget);
-  WatchEvents batch = std::exchange(partial_batch_, {});
+  if (work_ == nullptr) return std::nullopt;
+  auto batch = mode_ == Mode::kListing ? list(budget) : collect_events(budget);
+  if (idle() && offset_ == 0) work_.reset();
+  return batch;
+}
+
+std::optional<WatchBatch> Watcher::collect_events(WatchBudget& budget) {
+  WatchEvents batch = std::exchange(work_->partial_batch, {});
   std::optional<Error> failure;
   bool room = true;
   while (room && !idle() && !failure && budget.left()) {
@@ -78,13 +89,13 @@ std::optional<WatchBatch> Watcher::next_batch(WatchBudget& budget) {
     }
   }
   if (room && !failure && ends_mid_revision(batch)) {
-    partial_batch_ = std::move(batch);
+    work_->partial_batch = std::move(batch);
     return std::nullopt;
   }
   // Deliver the events found before a failure first. The next call hits the failure again.
   if (failure) batch.partial = ends_mid_revision(batch);
   if (!batch.events.empty()) {
-    split_ = spec_.ends_batch_after_split && batch.partial ? next_ : Revision();
+    work_->split = spec_.ends_batch_after_split && batch.partial ? next_ : Revision();
     return batch;
   }
   if (failure) return *std::move(failure);
@@ -93,31 +104,31 @@ std::optional<WatchBatch> Watcher::next_batch(WatchBudget& budget) {
 
 std::optional<Revision> Watcher::progress() const {
   if (mode_ == Mode::kListing) return std::nullopt;
-  if (!partial_batch_.events.empty())
-    return partial_batch_.events.front().change.mod_revision.prev();
+  if (work_ != nullptr && !work_->partial_batch.events.empty()) {
+    return work_->partial_batch.events.front().change.mod_revision.prev();
+  }
   if (idle()) return std::max(shared_.offered, next_.prev());
-  return (live() ? hits_.front() : next_).prev();
+  return (live() ? work_->hits.front() : next_).prev();
 }
 
 std::optional<WatchBatch> Watcher::list(WatchBudget& budget) {
   const Revision as_of = next_.prev();
-  const auto& intervals = spec_.keys.list();
   // Revision 0 is the empty state, but in a query it would mean the newest revision.
-  while (list_interval_ < intervals.size() && !as_of.is_zero()) {
+  while (work_->list_interval < spec_.keys.size() && !as_of.is_zero()) {
     if (!budget.left()) return std::nullopt;
-    auto found = shared_.source.range({.range = intervals[list_interval_].range(),
+    auto found = shared_.source.range({.range = spec_.keys[work_->list_interval],
                                        .revision = as_of,
-                                       .cursor = list_cursor_,
+                                       .cursor = work_->list_cursor,
                                        .bytes_max = shared_.batch_bytes_max,
                                        .scan_max = kListSliceKeys,
-                                       .resume = list_resume_});
+                                       .resume = work_->list_resume});
     if (!found.ok()) return found.error();
-    list_resume_ = found->resume;
+    work_->list_resume = found->resume;
     if (found->more) {
-      list_cursor_ = std::move(found->cursor);
+      work_->list_cursor = std::move(found->cursor);
     } else {
-      list_cursor_.clear();
-      ++list_interval_;
+      work_->list_cursor.clear();
+      ++work_->list_interval;
     }
     budget.spend(found->more ? kListSliceKeys : found->items.size() + kLookUpCost, 0);
     if (!found->items.empty()) return WatchListed{std::move(found->items)};
@@ -127,13 +138,11 @@ std::optional<WatchBatch> Watcher::list(WatchBudget& budget) {
 }
 
 bool Watcher::follow_hits(WatchEvents& batch, WatchBudget& budget) {
-  const Revision revision = hits_.front();
+  const Revision revision = work_->hits.front();
   const ChangeRing::Entry* entry = shared_.ring.find(revision);
   if (entry == nullptr || entry->revision != revision || !previous_is_known(revision)) {
     // The revision has been evicted from the ring, or compacted.
-    next_ = revision;
-    hits_.clear();
-    mode_ = Mode::kScanning;
+    rescan();
     return true;
   }
   if (next_ != revision) {
@@ -141,7 +150,7 @@ bool Watcher::follow_hits(WatchEvents& batch, WatchBudget& budget) {
     next_ = revision;
   }
   const bool room = take(revision, entry->changes, false, batch, budget);
-  if (next_ > revision) hits_.pop_front();
+  if (next_ > revision) work_->hits.erase(work_->hits.begin());
   return room;
 }
 
@@ -186,7 +195,7 @@ bool Watcher::ends_mid_revision(const WatchEvents& batch) const {
 // by itself. `changes` is the whole revision, or a part that includes the change at `offset_`.
 bool Watcher::take(Revision revision, std::span<const Change> changes, bool keep,
                    WatchEvents& batch, WatchBudget& budget) {
-  if (!split_.is_zero() && revision > split_ && !batch.events.empty()) return false;
+  if (!work_->split.is_zero() && revision > work_->split && !batch.events.empty()) return false;
   const std::size_t events_before = batch.events.size();
   const std::size_t bytes_before = batch.bytes;
   batch.partial = false;
@@ -194,9 +203,9 @@ bool Watcher::take(Revision revision, std::span<const Change> changes, bool keep
   const std::size_t first = offset_ - changes.front().number;
   for (std::size_t i = first; i < changes.size(); ++i) {
     if (!wants(changes[i])) continue;
-    WatchEvents::Event event{changes[i], std::nullopt};
+    WatchEvents::Event event{changes[i], nullptr};
     if (spec_.want_previous && !changes[i].previous_mod_revision.is_zero()) {
-      event.previous = shared_.source.previous_of(changes[i]);
+      event.previous = previous_of(changes[i]);
       budget.spend(keep ? kOldLookUpCost : kLookUpCost, 0);
     }
     const std::size_t size = size_of(event);
@@ -231,6 +240,14 @@ bool Watcher::take(Revision revision, std::span<const Change> changes, bool keep
 // The ring may still hold compacted revisions, whose previous values are no longer available.
 bool Watcher::previous_is_known(Revision revision) const {
   return !spec_.want_previous || revision >= shared_.source.compacted();
+}
+
+std::shared_ptr<const KeyValue> Watcher::previous_of(const Change& change) const {
+  std::shared_ptr<const KeyValue>& known = shared_.previous[{change.mod_revision, change.number}];
+  if (known != nullptr) return known;
+  auto found = shared_.source.previous_of(change);
+  if (found) known = std::make_shared<const KeyValue>(*std::move(found));
+  return known;
 }
 
 bool Watcher::wants(const Change& change) const {

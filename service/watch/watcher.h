@@ -10,18 +10,21 @@
 
 #include <kj/time.h>
 
-#include <deque>
+#include <map>
 #include <memory>
 #include <optional>
+#include <vector>
 
+#include "raft/base/strong.h"
 #include "service/watch/batch.h"
 #include "service/watch/change_ring.h"
 #include "service/watch/key_intervals.h"
-#include "service/watch/range_index.h"
 #include "service/watch/source.h"
 #include "service/watch/watch_hub.h"
 
 namespace coord::service {
+
+using WatchId = Strong<struct WatchIdTag>;
 
 struct WatchSpec {
   KeyIntervals keys;
@@ -34,8 +37,8 @@ struct WatchSpec {
   bool awaits_start = false;  // `from` may be in the future
   // The batch that completes a split revision holds no later revision.
   bool ends_batch_after_split = false;
-  kj::Duration progress_interval = 0 * kj::SECONDS;
-  std::shared_ptr<WatchPermit> permit = {};  // null: always permitted
+  kj::Duration progress_interval = 0 * kj::SECONDS;  // zero: only on request
+  std::unique_ptr<WatchPermit> permit = {};          // null: always permitted
 };
 
 // The work that is still allowed in this turn of the loop.
@@ -64,6 +67,9 @@ struct WatchShared {
   // Everything up to here has been offered to live watches.
   Revision offered;
   std::size_t batch_bytes_max;
+  // Previous values that were looked up for one watch, for the others. The hub clears it after each
+  // round of batches.
+  mutable std::map<ChangeId, std::shared_ptr<const KeyValue>> previous = {};
 };
 
 class Watcher {
@@ -83,7 +89,7 @@ class Watcher {
   // Switches to scanning, because there are revisions that will never be offered.
   void rescan();
   // There is nothing to do until an offer comes.
-  bool idle() const { return live() && hits_.empty(); }
+  bool idle() const { return live() && (work_ == nullptr || work_->hits.empty()); }
   // The next batch, if one is found within the budget. An Error is the last batch.
   std::optional<WatchBatch> next_batch(WatchBudget& budget);
 
@@ -95,7 +101,24 @@ class Watcher {
   // A watch that keeps up never has this many pending revisions.
   static constexpr std::size_t kHitsMax = 64;
 
+  // What only a watch with work to do needs. Most watches are idle.
+  struct Work {
+    // Events of a revision that was not finished within the turn. They wait, because a batch must
+    // state whether its last revision continues.
+    WatchEvents partial_batch;
+    // With WatchSpec::ends_batch_after_split: the revision that the last batch split, or 0.
+    Revision split;
+    // While live: matching revisions that are not yet delivered, in order.
+    std::vector<Revision> hits;
+    // While listing: the current interval, and the position in it.
+    std::size_t list_interval = 0;
+    std::string list_cursor;
+    ChangeId list_resume;
+  };
+
+  Work& work();
   std::optional<WatchBatch> list(WatchBudget& budget);
+  std::optional<WatchBatch> collect_events(WatchBudget& budget);
   // Each returns false when the batch is full.
   bool follow_hits(WatchEvents& batch, WatchBudget& budget);
   bool scan_ring(WatchEvents& batch, WatchBudget& budget);
@@ -106,28 +129,19 @@ class Watcher {
   bool ends_mid_revision(const WatchEvents& batch) const;
   bool wants(const Change& change) const;
   bool previous_is_known(Revision revision) const;
+  std::shared_ptr<const KeyValue> previous_of(const Change& change) const;
 
   const WatchId id_;
   const WatchSpec spec_;
   const WatchShared& shared_;
   const Revision ring_from_;  // the ring is not used for earlier revisions
 
-  Mode mode_;
   // The next revision to examine. All earlier ones, and the first `offset_` changes of this one,
-  // have been delivered or are in `partial_batch_`.
+  // have been delivered or are in the partial batch.
   Revision next_;
   std::uint32_t offset_ = 0;
-  // Events of a revision that was not finished within the turn. They wait, because a batch must
-  // state whether its last revision continues.
-  WatchEvents partial_batch_;
-  // With WatchSpec::ends_batch_after_split: the revision that the last batch left unfinished, or 0.
-  Revision split_;
-  // While live: matching revisions that are not yet delivered, in order.
-  std::deque<Revision> hits_;
-  // While listing: the current interval, and the position in it.
-  std::size_t list_interval_ = 0;
-  std::string list_cursor_;
-  ChangeId list_resume_;
+  Mode mode_;
+  std::unique_ptr<Work> work_;  // null only while idle
 };
 
 }  // namespace coord::service

@@ -1,6 +1,5 @@
 // The requests of a watch stream: reading them, and answering them in order.
 #include <algorithm>
-#include <limits>
 #include <string_view>
 #include <utility>
 
@@ -57,8 +56,8 @@ void fill_watch_request(const CreateWatch& create, schema::WatchRequest::Builder
     if (filter == CreateWatch::NOPUT) out.setNoPut(true);
     if (filter == CreateWatch::NODELETE) out.setNoDelete(true);
   }
-  out.setProgressMs(create.progress_notify() ? kProgressNotifyMs
-                                             : std::numeric_limits<std::uint32_t>::max());
+  out.setProgressMs(kProgressNotifyMs);
+  out.setNoProgress(!create.progress_notify());
 }
 
 // The cancel_reason for a request that can never succeed, or nothing.
@@ -107,11 +106,15 @@ rpc::Task<void> WatchStream::read_requests() {
 rpc::Task<std::optional<Error>> WatchStream::attach() {
   auto request = call_.services().getWatch().shareRequest(capnp::MessageSize{8, 1});
   request.setSink(sink_capability_);
+  request.setOneHandle(true);
   const auto reply = co_await request.send();
   output_.set_member(reply.getHeader());
   output_.advance(static_cast<std::int64_t>(reply.getHeader().getRevision()));
   if (reply.hasFailure()) co_return decode(reply.getFailure());
-  if (!service_) service_ = reply.getWatch();
+  if (!service_) {
+    service_ = reply.getWatch();
+    handle_ = reply.getHandle();
+  }
   co_return std::nullopt;
 }
 
@@ -201,6 +204,7 @@ rpc::Task<void> WatchStream::answer(Progress) {
 
 void WatchStream::announce(const Create& create, schema::Watch::WatchResults::Reader reply) {
   Watch& watch = watches_.at(create.number);
+  watch.service_id = reply.getId();
   const bool from_now = watch.start == 0 && !reply.hasFailure();
   // A client resumes a watch "from now" at the revision of `created`, so the two must agree.
   output_.set_member(reply.getHeader());
@@ -229,7 +233,6 @@ void WatchStream::announce(const Create& create, schema::Watch::WatchResults::Re
     return close(create.number);
   }
   watch.id = id;
-  watch.handle = reply.getHandle();
   announced_.emplace(id, create.number);
   latest_start_ = std::max(latest_start_, watch.start);
   progress_outdated_ = true;

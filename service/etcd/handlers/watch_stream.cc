@@ -5,6 +5,7 @@
 #include <kj/debug.h>
 
 #include <algorithm>
+#include <iterator>
 #include <span>
 #include <string_view>
 #include <utility>
@@ -13,6 +14,22 @@
 #include "service/etcd/handlers/handlers.h"
 
 namespace coord::service::etcd {
+
+namespace {
+
+// Freeing the nodes of a large map at once would block the loop.
+template <class Map>
+void free_in_slices(Shared& shared, Map& map) {
+  constexpr std::size_t kSliceNodes = 8192;
+  if (map.size() <= kSliceNodes) return;
+  auto next_turn = shared.timer().afterDelay(0 * kj::SECONDS);
+  shared.detach(next_turn.then([&shared, rest = std::move(map)]() mutable {
+    rest.erase(rest.begin(), std::next(rest.begin(), kSliceNodes));
+    free_in_slices(shared, rest);
+  }));
+}
+
+}  // namespace
 
 // The service may hold this longer than the stream exists. It makes one call at a time.
 class WatchStream::Sink final : public schema::WatchSink::Server {
@@ -35,6 +52,8 @@ WatchStream::WatchStream(Call& call) : call_(call), output_(call), sink_capabili
 
 WatchStream::~WatchStream() noexcept {
   sink_->stream = nullptr;
+  free_in_slices(call_.shared, watches_);
+  free_in_slices(call_.shared, announced_);
 }
 
 kj::Promise<CallStatus> WatchStream::run() {
@@ -74,7 +93,7 @@ rpc::Task<void> WatchStream::deliver_events(schema::WatchBatch::Reader batch) {
     pb::WatchResponse some;
     if (!wants_all) convert_events(batch, watch->start, some);
     const WatchOutput::EventOptions options{
-        .id = *watch->id, .may_fragment = watch->may_fragment, .partial = batch.getPartial()};
+        .id = watch->id, .may_fragment = watch->may_fragment, .partial = batch.getPartial()};
     const bool was_fragmenting = output_.fragmenting().has_value();
     if (!output_.send_events(wants_all ? all : some, options)) {
       // Clients recover from a compaction by reading the keys again. Some ignore other reasons.
@@ -100,9 +119,9 @@ rpc::Task<void> WatchStream::deliver_failure(schema::WatchBatch::Reader batch) {
     const Watch* watch = find(number);
     if (watch == nullptr) continue;
     if (error.code == ErrorCode::kCompacted) {
-      output_.send_compacted(*watch->id, static_cast<std::int64_t>(error.revision.value()));
+      output_.send_compacted(watch->id, static_cast<std::int64_t>(error.revision.value()));
     } else {
-      output_.send_canceled(*watch->id, cancel_reason(to_status(error)));
+      output_.send_canceled(watch->id, cancel_reason(to_status(error)));
     }
     close(number);
   }
@@ -117,7 +136,7 @@ rpc::Task<void> WatchStream::deliver_progress(schema::WatchBatch::Reader batch) 
   for (const Number number : batch.getWatches()) {
     co_await call_.drained();
     const Watch* watch = find(number);
-    if (watch != nullptr && watch->wants_progress) output_.send_progress(*watch->id, revision);
+    if (watch != nullptr && watch->wants_progress) output_.send_progress(watch->id, revision);
   }
 }
 
@@ -127,7 +146,7 @@ void WatchStream::on_all_caught_up(std::int64_t revision) {
   if (latest_start_ - 1 > revision) {
     latest_start_ = 0;
     for (const auto& [number, watch] : watches_) {
-      if (watch.id) latest_start_ = std::max(latest_start_, watch.start);
+      if (watch.is_announced()) latest_start_ = std::max(latest_start_, watch.start);
     }
   }
   // A client applies the response to all watches, and would resume one before its start.
@@ -139,31 +158,36 @@ void WatchStream::on_all_caught_up(std::int64_t revision) {
 void WatchStream::request_progress() {
   if (progress_owed_ == 0) return changed_.notify();
   if (announced_.empty()) {
-    // There is no handle to ask, so the responder takes over.
+    // No watch can be behind, so the responder takes over.
     for (; progress_owed_ > 0; --progress_owed_) requests_.emplace_back(Progress());
     return changed_.notify();
   }
   progress_outdated_ = false;
-  auto& handle = *watches_.at(announced_.begin()->second).handle;
-  auto request = handle.requestProgressRequest(capnp::MessageSize{4, 0});
+  auto request = handle_->requestProgressRequest(capnp::MessageSize{4, 0});
   asking_ = request.send().ignoreResult().eagerlyEvaluate([this](kj::Exception&& exception) {
     end({Code::kInternal, exception.getDescription().cStr()});
   });
 }
 
 rpc::Task<void> WatchStream::wait_for(Number number) {
-  while (watches_.contains(number) && !watches_.at(number).id) co_await changed_.wait();
+  while (watches_.contains(number) && !watches_.at(number).is_announced()) co_await changed_.wait();
   co_await call_.drained();
 }
 
 WatchStream::Watch* WatchStream::find(Number number) {
   const auto found = watches_.find(number);
-  return !ended_ && found != watches_.end() && found->second.id ? &found->second : nullptr;
+  return !ended_ && found != watches_.end() && found->second.is_announced() ? &found->second
+                                                                            : nullptr;
 }
 
 void WatchStream::close(Number number) {
   const auto found = watches_.find(number);
-  if (found->second.id) announced_.erase(*found->second.id);
+  if (found->second.service_id != 0) {
+    auto request = handle_->cancelRequest(capnp::MessageSize{4, 0});
+    request.setId(found->second.service_id);
+    call_.shared.detach(request.send().ignoreResult());
+  }
+  announced_.erase(found->second.id);
   watches_.erase(found);
   changed_.notify();
 }

@@ -45,11 +45,13 @@ class WatchStream final {
   using Opened = capnp::Response<schema::Watch::WatchResults>;
 
   struct Watch {
-    std::optional<std::int64_t> id = {};  // set when `created` is sent
-    std::int64_t start = 0;               // the first revision to send; 0 until it is known
+    std::int64_t id = kNoWatchId;  // set when `created` is sent
+    std::int64_t start = 0;        // the first revision to send; 0 until it is known
+    std::uint64_t service_id = 0;  // 0 unless the service has opened it
     bool wants_progress = false;
     bool may_fragment = false;
-    std::optional<schema::WatchHandle::Client> handle = {};
+
+    bool is_announced() const { return id != kNoWatchId; }
   };
 
   // Requests that wait for their response.
@@ -99,7 +101,8 @@ class WatchStream final {
   WatchOutput output_;
   Sink* sink_;  // owned by sink_capability_
   schema::WatchSink::Client sink_capability_;
-  std::optional<schema::Watch::Client> service_;  // delivers to the sink
+  std::optional<schema::Watch::Client> service_;       // delivers to the sink
+  std::optional<schema::WatchHandle::Client> handle_;  // of all watches; set with service_
 
   std::deque<Request> requests_;
   std::size_t request_bytes_ = 0;  // of the unanswered create requests

@@ -117,6 +117,7 @@ class Rights : public testing::TestWithParam<Allowed> {
                                                      sink(p);
                                                    })},
         {"Watch.share", row<s::Watch::ShareParams>(kGuest, sink)},
+        {"WatchHandle.cancel", {kWorker}},
         {"WatchHandle.hold", {kWorker}},
         {"WatchHandle.requestProgress", {kWorker}},
         {"Lease.renew",

@@ -1,6 +1,7 @@
 // The events and the progress of a watch stream.
 #include <gmock/gmock.h>
 #include <gtest/gtest.h>
+#include <malloc.h>
 
 #include <cstdint>
 #include <map>
@@ -154,6 +155,27 @@ TEST_F(EtcdWatchEvents, HugeRevision_EndsOnlyTheWatchThatCannotTakeIt) {
   EXPECT_EQ(responses[0].compact_revision(), kKeys + 3);
   EXPECT_THAT(responses[0].cancel_reason(), testing::HasSubstr("fragment"));
   EXPECT_EQ(responses[1].events_size(), kKeys);
+}
+
+// Sanitizers replace the allocator, which then reports no memory.
+TEST_F(EtcdWatchEvents, Watch_TakesAFewHundredBytes_AndEndsWithItsStream) {
+  constexpr std::size_t kWatches = 10'000;
+  const std::size_t before = mallinfo2().uordblks;
+  for (std::size_t i = 0; i < kWatches; i += 100) {
+    for (std::size_t j = i; j < i + 100; ++j) {
+      const std::string key = "'/registry/pods/default/pod-" + std::to_string(j);
+      stream_.create("key: " + key + (j % 2 == 0 ? "'" : "/' range_end: " + key + "0'"));
+    }
+    for (int j = 0; j < 100; ++j) ASSERT_TRUE(stream_.read().value().created());
+  }
+  EXPECT_LT(mallinfo2().uordblks, before + kWatches * 600);
+  stream_.cancel(7);
+  EXPECT_EQ(stream_.next(), "7@1 canceled");
+  cluster_.run(milliseconds(10));
+  EXPECT_EQ(hub().stats().watches, kWatches - 1);
+  stream_.call = nullptr;
+  cluster_.run(milliseconds(100));
+  EXPECT_EQ(hub().stats().watches, 0u);
 }
 
 TEST_F(EtcdWatchEvents, StalledClient_LeavesEventsInTheHistory_AndCatchesUp) {

@@ -105,7 +105,9 @@ class TwinSource final : public WatchSource {
     return std::max(from, ChangeId{revision().next(), 0});
   }
   mutable std::size_t changes_read = 0;
+  mutable std::size_t previous_read = 0;
   std::optional<KeyValue> previous_of(const Change& change) const override {
+    ++previous_read;
     if (change.mod_revision < compacted_) return std::nullopt;
     const State& before = states_.at(change.mod_revision.value() - 1);
     const auto found = before.find(std::string(change.key));

@@ -73,6 +73,16 @@ TEST_F(DefaultHub, PreviousValue_IsSent_WhenThereIsOne) {
   EXPECT_EQ(c.received.events[3].previous, std::nullopt);
 }
 
+TEST_F(DefaultHub, PreviousValue_IsReadOnce_ForAllLiveWatches) {
+  h.put("a", "1");
+  for (int i = 0; i < 3; ++i) h.watch({.intervals = {everything()}, .want_previous = true});
+  h.run();
+  h.put("a", "2");
+  h.run();
+  for (const auto& client : h.clients) EXPECT_EQ(client->received.events.at(0).previous, "1");
+  EXPECT_EQ(h.source.previous_read, 1u);
+}
+
 // These lookups are slow, and block other requests.
 TEST_F(DefaultHub, OldPreviousValues_AreLookedUpAFewAtATime) {
   for (int i = 0; i <= 200; ++i) h.put("a", std::to_string(i));
@@ -375,6 +385,29 @@ TEST(WatchHub, WorkOfATurn_IsBounded) {
   EXPECT_EQ(h.hub->stats().behind, 0u);
 }
 
+TEST_F(DefaultHub, UpkeepOfManyWatches_IsSpreadOverTurns) {
+  for (int i = 0; i < 2000; ++i) h.watch({.intervals = {single("a")}, .progress_ms = 100});
+  h.run();
+  const auto expect_slices = [&](const auto& done) {
+    h.scope.poll();
+    EXPECT_LT(done(), 1000);
+    h.run();
+    EXPECT_EQ(done(), 1000);
+  };
+  const auto count = [&](const auto& is_done) {
+    return std::count_if(h.clients.begin(), h.clients.begin() + 1000, is_done);
+  };
+  h.timer.advanceTo(h.timer.now() + 100 * kj::MILLISECONDS);
+  expect_slices([&] { return count([](auto& c) { return !c->received.progress.empty(); }); });
+
+  for (int i = 1000; i < 2000; ++i) h.clients[i]->handle = nullptr;
+  expect_slices([&] { return 2000 - static_cast<int>(h.hub->stats().watches); });
+
+  h.read_index = [](Duration) { return Result<Index>(make_error(ErrorCode::kNoQuorum, "lost")); };
+  h.timer.advanceTo(h.timer.now() + 1 * kj::SECONDS);
+  expect_slices([&] { return count([](auto& c) { return c->received.failure.has_value(); }); });
+}
+
 using WatchQuorum = DefaultHub;
 
 // --- Contact with the majority ------------------------------------------------------------------
@@ -588,6 +621,16 @@ TEST_F(WatchesThatShare, RequestedProgress_IsSentOnce_WhenAllHaveCaughtUp) {
   EXPECT_THAT(take(), IsEmpty());
   hold(false);
   EXPECT_THAT(take(), ElementsAre("2: b@1", "all: progress 2"));
+}
+
+TEST_F(WatchesThatShare, Cancel_EndsNoWatchOfAnotherSink) {
+  auto handle = watch(1, single("a"));
+  h.watch({.intervals = {single("a")}});
+  h.run();
+  auto request = handle.cancelRequest();
+  request.setId(2);
+  request.send().wait(h.scope);
+  EXPECT_EQ(h.hub->stats().watches, 2u);
 }
 
 TEST(WatchHub, SerialSinks_FinishTheirRevisions_BeforeManyOthersBegin) {

@@ -197,14 +197,14 @@ RC_GTEST_PROP(WatchProperty, RangeIndex_FindsWhatAScanFinds, (std::uint64_t seed
   for (std::uint64_t i = 1; i < 200; ++i) {
     if (!twin.empty() && random.chance(1, 3)) {
       auto victim = std::next(twin.begin(), static_cast<long>(random.below(twin.size())));
-      index.remove(victim->second.first, victim->first);
+      index.remove(*victim->second.second);
       twin.erase(victim);
     } else {
       KeyInterval interval = random_interval(random);
       auto watcher = std::make_unique<Watcher>(
           WatchId(i), WatchSpec{.keys = KeyIntervals({interval}), .from = Revision(1)}, shared,
           Revision());
-      index.add(interval, WatchId(i), *watcher);
+      index.add(*watcher);
       twin.emplace(WatchId(i), std::pair(std::move(interval), std::move(watcher)));
     }
     const std::string key = random_key(random);

@@ -72,8 +72,9 @@ std::optional<Instant> LeaseDeadlines::next() const {
   return heap_.front().at;
 }
 
-bool LeaseDeadlines::any_due(Instant now, Instant later) {
-  while (!heap_.empty() && heap_.front().at <= now) {
+bool LeaseDeadlines::any_due(Search& search) {
+  const Instant now = search.now;
+  for (; search.skips_left > 0 && !heap_.empty() && heap_.front().at <= now; --search.skips_left) {
     const Due due = heap_.front();
     const auto found = records_.find(due.lease);
     if (found == records_.end() || found->second.queued != due.at) {
@@ -84,13 +85,13 @@ bool LeaseDeadlines::any_due(Instant now, Instant later) {
     const Instant deadline = deadline_of(record);
     if (deadline <= now && record.held == 0) return true;
     pop();
-    queue(due.lease, record, deadline > now ? deadline : later);
+    queue(due.lease, record, deadline > now ? deadline : search.later);
   }
   return false;
 }
 
-std::optional<LeaseId> LeaseDeadlines::take_due(Instant now, Instant later) {
-  if (!any_due(now, later)) return std::nullopt;
+std::optional<LeaseId> LeaseDeadlines::take_due(Search& search) {
+  if (!any_due(search)) return std::nullopt;
   const LeaseId lease = heap_.front().lease;
   pop();
   records_.at(lease).queued.reset();

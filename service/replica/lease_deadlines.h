@@ -4,9 +4,10 @@
 // the heap alone: an entry whose deadline has moved is requeued when it reaches the top.
 #pragma once
 
+#include <absl/container/flat_hash_map.h>
+
 #include <cstdint>
 #include <optional>
-#include <unordered_map>
 #include <vector>
 
 #include "raft/base/types.h"
@@ -41,10 +42,16 @@ class LeaseDeadlines {
 
   // No lease is due before this time.
   std::optional<Instant> next() const;
-  // Held leases are not due, and are requeued for `later`.
-  bool any_due(Instant now, Instant later);
+  // One search for due leases. It may take several, in different turns of the loop, to find them:
+  // after a restore or an outage, all entries can reach the top at once.
+  struct Search {
+    Instant now;
+    Instant later;                  // held leases are not due, and are requeued for this time
+    std::size_t skips_left = 4096;  // entries that are not due; at zero, nothing more is found
+  };
+  bool any_due(Search& search);
   // Pops the most overdue lease, which stays out of the heap until put_back().
-  std::optional<LeaseId> take_due(Instant now, Instant later);
+  std::optional<LeaseId> take_due(Search& search);
   // Requeues the lease for its deadline, but not before `earliest`. No effect if it has ended.
   void put_back(LeaseId lease, Instant earliest);
 
@@ -72,7 +79,8 @@ class LeaseDeadlines {
   void pop();
   void drop_stale_entries();
 
-  std::unordered_map<LeaseId, Record> records_;
+  // Flat, because a new leader visits all records in one turn of the loop.
+  absl::flat_hash_map<LeaseId, Record> records_;
   std::vector<Due> heap_;
   LeaseTime time_;
   bool leading_ = false;  // between begin() and end()

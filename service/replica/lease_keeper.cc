@@ -1,6 +1,7 @@
 #include "service/replica/lease_keeper.h"
 
 #include <algorithm>
+#include <deque>
 #include <map>
 #include <set>
 #include <utility>
@@ -128,6 +129,10 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     std::optional<Instant> due = {};
     bool urgent = false;
   };
+  struct ExpiryBatch {
+    std::vector<LeaseExpiry> leases = {};
+    std::uint64_t cost = 0;  // leases plus attached keys
+  };
   struct Leadership {
     Instant since;           // on the timer
     Instant last_read;       // on the cluster clock
@@ -179,7 +184,8 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     while (true) {
       co_await timer_.afterDelay(to_kj(time_to_next_check()));
       const Instant now = observe();
-      if (!deadlines_.any_due(now, now + kTick) && !needs_clock_recorded(now)) continue;
+      LeaseDeadlines::Search search{.now = now, .later = now + kTick};
+      if (!deadlines_.any_due(search) && !needs_clock_recorded(now)) continue;
       const auto recorded = co_await committer_.commit(
           encode_compact(Revision(), committer_.stamp()), commit_deadline());
       if (recorded.ok()) {
@@ -191,14 +197,31 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
   }
 
   rpc::Task<void> expire_due_by(Instant recorded) {
+    std::deque<rpc::Task<std::uint64_t>> in_flight;
+    std::uint64_t cost = 0;
     while (true) {
-      const std::vector<LeaseExpiry> batch = take_expired(std::min(recorded, observe()));
-      if (batch.empty()) co_return;
-      const auto result =
-          co_await committer_.commit(encode_expire(batch, committer_.stamp()), commit_deadline());
-      settle(batch, result);
-      co_await timer_.afterDelay(to_kj(options_.expire_pause));
+      ExpiryBatch batch;
+      if (cost < kExpiringMax) batch = take_expired(std::min(recorded, observe()));
+      if (!batch.leases.empty()) {
+        cost += batch.cost;
+        in_flight.push_back(commit_expiry(std::move(batch)));
+        co_await timer_.afterDelay(to_kj(options_.expire_pause));
+      } else if (in_flight.empty()) {
+        co_return;
+      } else {
+        const std::uint64_t settled = co_await std::move(in_flight.front());
+        in_flight.pop_front();
+        cost -= settled;
+      }
     }
+  }
+
+  // Returns the batch's cost.
+  rpc::Task<std::uint64_t> commit_expiry(ExpiryBatch batch) {
+    const auto result = co_await committer_.commit(encode_expire(batch.leases, committer_.stamp()),
+                                                   commit_deadline());
+    settle(batch.leases, result);
+    co_return batch.cost;
   }
 
   Duration time_to_next_check() {
@@ -217,16 +240,16 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
                                 options_.record_interval_max)});
   }
 
-  std::vector<LeaseExpiry> take_expired(Instant now) {
-    std::vector<LeaseExpiry> batch;
-    std::uint64_t cost = 0;
-    while (cost < options_.expire_batch_max) {
-      const auto lease = deadlines_.take_due(now, now + kTick);
+  ExpiryBatch take_expired(Instant now) {
+    ExpiryBatch batch;
+    LeaseDeadlines::Search search{.now = now, .later = now + kTick};
+    while (batch.cost < options_.expire_batch_max) {
+      const auto lease = deadlines_.take_due(search);
       if (!lease) break;
       const auto terms = source_.terms(*lease);
       CHECK(terms, "lease {} has a deadline but is not in the state", *lease);
-      batch.push_back({*lease, terms->renewed_at});
-      cost += 1 + terms->attached_keys;
+      batch.leases.push_back({*lease, terms->renewed_at});
+      batch.cost += 1 + terms->attached_keys;
     }
     return batch;
   }
@@ -338,8 +361,10 @@ std::optional<LeaseSource::Terms> StateLeaseSource::terms(LeaseId lease) const {
 }
 
 void StateLeaseSource::each(const Visit& visit) const {
-  for (const LeaseRecord& record : state_.leases()) {
-    visit(record.id, record.ttl, record.renewed_clock_ms);
+  State::LeaseQuery query{.limit = 1000};  // the records of all leases can take 100 MB
+  for (auto page = state_.leases(query); !page.empty(); page = state_.leases(query)) {
+    for (const LeaseRecord& record : page) visit(record.id, record.ttl, record.renewed_clock_ms);
+    query.after = page.back().id;
   }
 }
 

@@ -36,6 +36,8 @@ namespace coord::service {
 // Leases that one command renews, or expires.
 inline constexpr std::size_t kRenewalsMax = 4096;
 inline constexpr std::size_t kExpireBatchMax = 256;
+// No expire command is proposed while those in flight have this many leases plus attached keys.
+inline constexpr std::size_t kExpiringMax = 16 * kExpireBatchMax;
 static_assert(kRenewalsMax * 8 < limits::kEntryBytesMax);
 
 struct LeaseKeeperOptions {
@@ -45,8 +47,10 @@ struct LeaseKeeperOptions {
   // time to the next deadline, within these bounds.
   Duration record_interval_min = milliseconds(500);
   Duration record_interval_max = seconds(10);
-  // Pause between expire commands, so that a mass expiry does not starve other requests.
-  Duration expire_pause = milliseconds(2);
+  // Pause between expire commands, so that a mass expiry does not starve other requests. They do
+  // not wait for each other's commit, so its rate does not depend on the latency of disk or
+  // network.
+  Duration expire_pause = milliseconds(1);
   // Limit on leases plus attached keys in one expire command.
   std::size_t expire_batch_max = kExpireBatchMax;
   // How long to wait for a command's outcome.

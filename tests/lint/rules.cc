@@ -59,7 +59,7 @@ const std::vector<Row>& table() {
        {"capnp", "kj", "fmt", "absl"}},
       {"service/replica",
        {"raft/base", "raft/core", "raft/node", "service/state", "schema", "schema/rpc"},
-       {"capnp", "kj", "fmt"}},
+       {"capnp", "kj", "fmt", "absl"}},
       {"service/auth",
        {"raft/base", "raft/core", "service/state", "service/replica", "service/store/worker.h",
         "schema", "schema/rpc"},

@@ -1,2 +1,2 @@
 coord_test(replica_test SOURCES commands_test.cc lease_keeper_test.cc lease_property_test.cc DEPS
-               service_replica LABELS unit property)
+               service_replica test_state LABELS unit property)

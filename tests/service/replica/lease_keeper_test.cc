@@ -7,6 +7,7 @@
 
 #include "service/replica/lease_deadlines.h"
 #include "tests/service/replica/harness.h"
+#include "tests/service/state/machine.h"
 
 namespace coord::service {
 namespace {
@@ -186,34 +187,65 @@ TEST(LeaseDeadlines, ShortLivedLeases_DoNotLeakMemory) {
     deadlines.remove(LeaseId(2));
   }
   EXPECT_LT(deadlines.queued(), 2000u);
-  EXPECT_EQ(deadlines.take_due(Instant(seconds(3601)), Instant()), LeaseId(1));
-  EXPECT_EQ(deadlines.take_due(Instant(seconds(9000)), Instant()), std::nullopt);
+  LeaseDeadlines::Search search{.now = Instant(seconds(9000)), .later = Instant()};
+  EXPECT_EQ(deadlines.take_due(search), LeaseId(1));
+  EXPECT_EQ(deadlines.take_due(search), std::nullopt);
 }
 
-TEST_F(LeadingKeeper, MassExpiry_ComesInBoundedBatches_OneAtATime) {
-  for (std::uint64_t i = 1; i <= 1000; ++i) grant(i, milliseconds(500));
-  grant(2000, milliseconds(500), 10'000);
+TEST(LeaseDeadlines, ManyMovedDeadlines_AreRequeuedOverSeveralSearches) {
+  LeaseDeadlines deadlines;
+  deadlines.begin(Instant());
+  for (std::uint64_t i = 1; i <= 10'000; ++i) {
+    deadlines.add(LeaseId(i), seconds(60), Instant());
+    if (i % 2000 != 0) deadlines.renew(LeaseId(i), Instant(seconds(20)));
+  }
+  for (const int expected : {2, 2, 1, 0}) {
+    LeaseDeadlines::Search search{.now = Instant(seconds(61)), .later = Instant::max()};
+    int found = 0;
+    while (deadlines.take_due(search)) ++found;
+    EXPECT_EQ(found, expected);
+  }
+}
+
+TEST_F(LeadingKeeper, AbandonedLease_ExpiresOnTime_BehindManyThatWereRenewed) {
+  std::vector<LeaseId> others;
+  for (std::uint64_t i = 2; i <= 20'000; ++i) grant(others.emplace_back(i).value(), seconds(1));
+  time.advance(milliseconds(1));
+  grant(1, seconds(1));
+  time.advance(milliseconds(500));
+  member.apply(encode_renew(others, member.stamp()));
+  expect_end_after(milliseconds(499));
+  EXPECT_EQ(member.leases.size(), others.size());
+}
+
+TEST_F(LeadingKeeper, MassExpiry_ComesInBoundedBatches_SeveralInFlight) {
+  for (std::uint64_t i = 1; i <= 3 * kExpiringMax; ++i) grant(i, milliseconds(500));
+  member.commit_at_once = false;
+  while (member.proposals.empty()) time.advance(milliseconds(1));
+  EXPECT_LE(member.proposals.size(), 2u) << "other requests run in between";
+  for (int round_trip = 0; round_trip < 3; ++round_trip) {
+    time.advance(milliseconds(50));
+    ASSERT_EQ(member.proposals.size(), kExpiringMax / kExpireBatchMax);
+    for (const auto& proposal : member.proposals) {
+      EXPECT_EQ(CommandReader(proposal.command).get().getExpire().size(), kExpireBatchMax);
+    }
+    for (std::size_t i = 0; i < kExpiringMax / kExpireBatchMax; ++i) member.commit_one();
+  }
+  EXPECT_EQ(member.leases.size(), 0u);
+}
+
+TEST_F(LeadingKeeper, LeasesWithVeryManyKeys_ExpireOneAtATime) {
+  for (std::uint64_t i = 1; i <= 3; ++i) grant(i, milliseconds(500), 10'000);
   member.commit_at_once = false;
   time.advance(milliseconds(600));
-  std::size_t ended = 0;
-  while (member.leases.size() > 0) {
-    ASSERT_EQ(member.proposals.size(), 1u);
-    CommandReader reader(member.proposals.front().command);
-    ASSERT_LE(reader.get().getExpire().size(), kExpireBatchMax);
-    ended += reader.get().getExpire().size();
-    member.commit_one();
-    time.scope.poll();
-    EXPECT_TRUE(member.proposals.empty()) << "other requests run first";
-    time.advance(milliseconds(3));
-  }
-  EXPECT_EQ(ended, 1001u);
+  EXPECT_EQ(member.proposals.size(), 1u);
 }
 
 TEST_F(LeadingKeeper, AttachedKeys_CountInABatch) {
   for (std::uint64_t i = 1; i <= 10; ++i) grant(i, milliseconds(500), 100);
   member.commit_at_once = false;
   time.advance(milliseconds(600));
-  ASSERT_EQ(member.proposals.size(), 1u);
+  ASSERT_EQ(member.proposals.size(), 4u);
   CommandReader reader(member.proposals.front().command);
   EXPECT_EQ(reader.get().getExpire().size(), 3u);
 }
@@ -463,6 +495,16 @@ TEST_F(LeadingKeeper, ShutDown_FailsPendingRenewals_AndProposesNothing) {
 }
 
 // --- After installing a snapshot -----------------------------------------------------------------
+
+TEST(StateLeaseSource, VisitsEveryLeaseOnce_AcrossItsPages) {
+  Machine machine;
+  for (std::uint64_t i = 1; i <= 2500; ++i) machine.write(commands::grant(i));
+  std::uint64_t visited = 0;
+  StateLeaseSource(machine.state()).each([&](LeaseId lease, milliseconds, std::uint64_t) {
+    EXPECT_EQ(lease.value(), ++visited);
+  });
+  EXPECT_EQ(visited, 2500u);
+}
 
 TEST_F(LeadingKeeper, Reloaded_CountsFromTheRenewalsInTheSnapshot) {
   grant(1, seconds(30));

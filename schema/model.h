@@ -20,11 +20,13 @@ namespace coord::service {
 //   2  changes have a time, a clock and an author; time stamps never go back
 //   3  access control: users, roles, tokens, and owners of leases; the extended fields: more kinds
 //      of comparisons, gets and puts, the members' URLs, and alarms
-//   4  leases record the cluster clock of their last renewal
+//   4  leases record the cluster clock of their last renewal; large values and tombstones have
+//      tables of their own, and the limits of an entry count bytes
 inline constexpr std::uint16_t kFeatureLevel = 4;
 inline constexpr std::uint16_t kAccessControlLevel = 3;
 inline constexpr std::uint16_t kExtendedLevel = 3;
 inline constexpr std::uint16_t kLeaseTimeLevel = 4;
+inline constexpr std::uint16_t kLargeStateLevel = 4;
 
 struct KeyValue {
   std::string key;

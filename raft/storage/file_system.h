@@ -23,7 +23,7 @@ struct alignas(kBlockBytes) Block {
   std::array<std::byte, kBlockBytes> bytes;
 };
 
-// An open file. One thread at a time.
+// An open file. One thread at a time, except that read_at() may run beside any call.
 class File {
  public:
   virtual ~File() = default;

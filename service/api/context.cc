@@ -26,7 +26,7 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
       locks(deps.state, deps.clock, options.limits.waiting_calls_max),
       levels({deps.node, deps.state, deps.applier, deps.clock, deps.peer_service,
               [this](MemberId member) { return name_of(member); }, deps.space_status}),
-      finisher(deps.state, deps.applier, scheduler, deps.clock),
+      finisher(deps.state, deps.applier, scheduler, levels, deps.clock),
       client_quotas(options.limits.clients, deps.clock.now),
       prefix_quotas(options.limits.prefixes, deps.state, deps.clock, deps.warn),
       requests({.slow = options.slow_request, .log = deps.warn}, deps.clock.now),

@@ -30,7 +30,8 @@ void add_get(schema::Get::Reader get, RangeQueries& queries) {
 }
 
 void add_put(schema::Put::Reader put, RangeQueries& queries) {
-  if (put.getKeepValue()) queries.push_back({.range = {.begin = view(put.getKey())}});
+  if (put.getKeepValue())
+    queries.push_back({.range = {.begin = view(put.getKey())}, .keys_only = true});
 }
 
 void add_ranges(schema::Txn::Reader txn, RangeQueries& queries) {
@@ -81,7 +82,7 @@ std::size_t estimate_records(const State& state, schema::Write::Reader write, st
     const auto found = state.range(query);
     if (!found) continue;
     records += 1 + found->scanned;
-    if (!found->items.empty()) records += found->items.front().value.size() / limits::kKiB;
+    records += found->value_bytes / limits::kKiB;
   }
   return records;
 }

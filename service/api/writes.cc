@@ -97,7 +97,8 @@ bool adds_data(schema::Write::Reader write) {
 
 bool deletes_too_much(const State& state, const SpaceStatus& space_status,
                       schema::Write::Reader write) {
-  if (space_status.delete_bytes_max == UINT64_MAX) return false;
+  if (space_status.delete_bytes_max == UINT64_MAX || state.level() >= kLargeStateLevel)
+    return false;
   if (!write.isDelete() || write.getDelete().getRange().isSingle()) return false;
   const auto range = state.range(
       {.range = decode(write.getDelete().getRange()), .bytes_max = space_status.delete_bytes_max});
@@ -117,13 +118,6 @@ Status check_space(const State& state, const SpaceStatus& space_status,
                       space_status.reason);
   }
   return Status::success();
-}
-
-Error compacting_first(const SpaceStatus& space_status) {
-  Error error = make_error(ErrorCode::kOverloaded,
-                           "{}; deletes wait until more history is compacted", space_status.reason);
-  error.retry_after = milliseconds(100);
-  return error;
 }
 
 // The retry of an applied write needs no room, and a refusal would misstate its outcome.
@@ -175,8 +169,6 @@ Result<Validated> validate_writes(Context& api, Request& request) {
         status = api.levels.require(kExtendedLevel, kExtendedProtocol);
       }
       if (status.ok() && api.gate.enabled()) status = check_rights(api, request, writes[i]);
-      if (status.ok() && space_status.deletes_wait && writes[i].isDelete())
-        return compacting_first(space_status);
       if (status.ok()) status = check_room(api, space_status, writes[i], validated);
       if (!status.ok()) {
         validated.refused.push_back({i, status.error()});
@@ -283,8 +275,7 @@ Error with_unknown_outcome(Error error) {
 rpc::Task<Status> finish(Context& api, const Request& request, schema::Write::Reader write,
                          WriteResult& result, Instant deadline) {
   while (const auto* removal = std::get_if<Unfinished>(&result.value)) {
-    auto committing = api.scheduler.commit_bulk(
-        encode_continue_delete(*removal, api.deps.applier.stamp()), deadline);
+    auto committing = api.finisher.commit_batch(*removal, deadline);
     auto next = co_await kj::mv(committing);
     if (!next) co_return with_unknown_outcome(next.error());
     result = std::move(next->writes.at(0));
@@ -326,6 +317,12 @@ rpc::Task<Status> propose(Context& api, Flow& flow, const Request& request,
   auto ordering = api.scheduler.order_writes(flow, deadline);
   const auto in_order = co_await std::move(ordering);
   if (!in_order) co_return in_order.error();
+  if (api.levels.space_status().deletes_wait &&
+      std::ranges::any_of(validated.valid, &schema::Write::Reader::isDelete)) {
+    auto waiting = api.finisher.wait_for_room(deadline);
+    const Status room = co_await std::move(waiting);
+    if (!room.ok()) co_return room;
+  }
   const std::vector<Writes> entries = to_entries(validated.valid);
   std::vector<Bytes> commands;
   for (const Writes writes : entries) {

@@ -35,7 +35,7 @@ class Summarizer {
       summary_.compacted = meta.compacted;
       summary_.epoch = meta.epoch;
       summary_.level = meta.level;
-    } else if (table == Table::kKeys) {
+    } else if (table == Table::kKeys || table == Table::kTombstones) {
       KeyRecord record;
       if (!decode(value, record)) {
         decodable_ = false;

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <optional>
+#include <queue>
 #include <system_error>
 #include <utility>
 
@@ -100,6 +101,14 @@ class NewState {
         // Tombstones belong to the history.
         if (read_record<KeyRecord>(table, key, value).deleted) return;
         break;
+      case Table::kReleased:
+        released_.push(change_id(value));
+        return;
+      case Table::kValues:
+        if (released_.empty() || released_.top() != change_id(key)) break;
+        released_.pop();
+        return;
+      case Table::kTombstones:
       case Table::kChanges:
       case Table::kDeletes:
       case Table::kMembers:
@@ -150,12 +159,13 @@ class NewState {
   const std::uint64_t attempt_;
   LeaseTime::Reading saved_at_;
   std::optional<std::uint16_t> backup_level_;
+  // The large values that only the history refers to. They follow in ascending order.
+  std::priority_queue<ChangeId, std::vector<ChangeId>, std::greater<>> released_;
 };
 
 Result<BackupSummary> build_state(const BackupSource& backup, std::uint64_t attempt,
                                   const fs::path& directory) {
-  auto builder =
-      StateBuilder::begin([](const fs::path& where) { return open_lmdb(where); }, directory);
+  auto builder = StateBuilder::begin(open_state, directory);
   if (!builder.ok()) return builder.error();
   try {
     NewState state(**builder, attempt);

@@ -36,7 +36,9 @@ struct Subdirectory {
 
 std::vector<Subdirectory> subdirectories() {
   return {{"log", {"#.log", "[0-9]*.spare", "segment.tmp", "spare.tmp"}},
-          {"state", {"data.mdb", "lock.mdb", "lock", "journal", "journal.new", "migrating"}},
+          {"state",
+           {"data.mdb", "lock.mdb", "lock", "journal", "journal.new", "migrating", "#.values",
+            "shrinking"}},
           {"snapshot", {"in", "out"}}};
 }
 

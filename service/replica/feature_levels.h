@@ -34,9 +34,9 @@ struct SpaceStatus {
 
   Amount amount = Amount::kEnough;
   std::string reason;  // for messages, unless kEnough: which disk, and how much is left
-  // Limit on one delete: deleted data is copied to the history before any space is freed.
+  // Limit on one delete below kLargeStateLevel, which copies all values to the history at once.
   std::uint64_t delete_bytes_max = UINT64_MAX;
-  // No deletes are accepted until more history is compacted.
+  // Deletes wait until more history is compacted.
   bool deletes_wait = false;
   // Lower bound of delete_bytes_max: more than one page of a client's read.
   static constexpr std::uint64_t kDeleteBytesMin = 2 * limits::kResponseBytesMax;

@@ -58,16 +58,16 @@ rpc::Task<void> PrefixQuotas::scan(Revision revision) {
           state_.range({.range = {.kind = KeyRange::Kind::kPrefix, .begin = quota.shown.prefix},
                         .revision = revision,
                         .cursor = slice.cursor,
-                        .keys_only = !quota.of_bytes,
+                        .keys_only = true,
+                        .skip_reserved = true,
                         .bytes_max = kQuotaScanBytes,
                         .scan_max = kQuotaScanKeys,
                         .resume = slice.resume});
       scan_failed_ = !next.ok();
       if (scan_failed_) co_return;
       slice = std::move(*next);
-      for (const KeyValue& item : slice.items) {
-        if (!is_reserved(item.key)) quota.used += quota.size_of(item.key, item.value.size());
-      }
+      for (const KeyValue& item : slice.items) quota.used += quota.size_of(item.key, 0);
+      if (quota.of_bytes) quota.used += static_cast<std::int64_t>(slice.value_bytes);
     } while (slice.more);
   }
   scanning_ = false;
@@ -93,8 +93,7 @@ void PrefixQuotas::count(const Change& change) {
     if (!change.key.starts_with(quota.shown.prefix)) continue;
     if (!change.deleted) quota.used += quota.size_of(change.key, change.value.size());
     if (change.previous_mod_revision.is_zero()) continue;
-    const auto previous = quota.of_bytes ? state_.previous_of(change) : std::nullopt;
-    quota.used -= quota.size_of(change.key, previous ? previous->value.size() : 0);
+    quota.used -= quota.size_of(change.key, change.previous_value_bytes);
   }
 }
 
@@ -183,10 +182,9 @@ std::int64_t PrefixQuotas::growth(const Quota& quota, schema::Put::Reader put) c
 std::int64_t PrefixQuotas::growth(const Quota& quota, std::string_view key,
                                   std::size_t value_bytes) const {
   if (!key.starts_with(quota.shown.prefix)) return 0;
-  const auto found = state_.range(
-      {.range = {.begin = key}, .keys_only = !quota.of_bytes, .bytes_max = kQuotaScanBytes});
+  const auto found = state_.range({.range = {.begin = key}, .keys_only = true});
   const bool exists = found.ok() && !found->items.empty();
-  const std::int64_t before = exists ? quota.size_of(key, found->items.front().value.size()) : 0;
+  const std::int64_t before = exists ? quota.size_of(key, found->value_bytes) : 0;
   return std::max<std::int64_t>(0, quota.size_of(key, value_bytes) - before);
 }
 

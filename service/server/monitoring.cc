@@ -269,7 +269,7 @@ void add_storage(Exposition& out, const raft::WriterLog& log, const Store& store
                 store.checkpoint_durations());
   out.gauge("coord_checkpoint_pending_bytes", "Changes in memory for the next checkpoint.",
             stats.overlay_bytes);
-  out.gauge("coord_state_bytes", "Size of the state file.", stats.disk.file_bytes);
+  out.gauge("coord_state_bytes", "Size of the state's files.", stats.disk.file_bytes);
   out.gauge("coord_state_free_bytes", "Reusable space in the state file.", stats.disk.free_bytes);
 }
 

@@ -38,9 +38,16 @@ Result<bool> existence_holds(bool exists, Operator op, bool wanted) {
   return (op == Operator::EQUAL) == (exists == wanted);
 }
 
-Result<bool> value_holds(const std::optional<KeyRecord>& record, Operator op,
+// False if the sizes decide the comparison.
+bool must_read(const ValueRef& value, Operator op, std::size_t wanted_bytes) {
+  return value.size() == wanted_bytes || (op != Operator::EQUAL && op != Operator::NOT_EQUAL);
+}
+
+Result<bool> value_holds(const Keyspace& keys, const std::optional<KeyRecord>& record, Operator op,
                          std::string_view wanted) {
-  if (record) return holds(record->value, op, wanted);
+  if (record && must_read(record->value, op, wanted.size())) {
+    return holds(keys.read(record->value), op, wanted);
+  }
   // Evaluated anyway, so that an unknown operator fails whether or not the key exists.
   auto known = holds(std::string_view(), op, wanted);
   if (!known.ok()) return known;
@@ -66,12 +73,13 @@ Result<Comparison> evaluate_count(const Draft& draft, Revision as_of,
   return result;
 }
 
-Result<bool> key_holds(const std::optional<KeyRecord>& met, schema::Compare::Reader compare) {
+Result<bool> key_holds(const Keyspace& keys, const std::optional<KeyRecord>& met,
+                       schema::Compare::Reader compare) {
   const KeyRecord record = met.value_or(KeyRecord());
   const Operator op = compare.getOperator();
   switch (compare.which()) {
     case schema::Compare::VALUE:
-      return value_holds(met, op, to_view(compare.getValue()));
+      return value_holds(keys, met, op, to_view(compare.getValue()));
     case schema::Compare::VERSION:
       return holds(record.version, op, compare.getVersion());
     case schema::Compare::CREATE_REVISION:
@@ -93,14 +101,19 @@ Result<Comparison> evaluate_each(const Draft& draft, Revision as_of,
   const auto range = to_range(compare.getEach());
   if (!range.ok()) return range.error();
   Comparison result;
-  Result<bool> outcome = key_holds(std::nullopt, compare);  // that of an empty range
+  Result<bool> outcome =
+      key_holds(draft.stored(), std::nullopt, compare);  // that of an empty range
   const std::size_t operand_bytes = compare.isValue() ? compare.getValue().size() : 0;
   const ScanView view{.revision = as_of, .skip_reserved = compare.getSkipReserved()};
   Status scanned = draft.scan(*range, view, [&](std::string_view key, const KeyRecord& record) {
-    if (!draft.charge(key.size() + std::min(record.value.size(), operand_bytes))) return false;
+    // A large value is read whole.
+    const bool whole = compare.isValue() && !record.value.is_inline() &&
+                       must_read(record.value, compare.getOperator(), operand_bytes);
+    const std::size_t bytes = std::min(record.value.size(), whole ? SIZE_MAX : operand_bytes);
+    if (!draft.charge(key.size() + bytes)) return false;
     result.key = key;
     result.met = record;
-    outcome = key_holds(result.met, compare);
+    outcome = key_holds(draft.stored(), result.met, compare);
     return outcome.ok() && *outcome;
   });
   if (!scanned.ok()) return scanned.error();
@@ -115,7 +128,7 @@ Result<Comparison> evaluate_key(const Draft& draft, CompareWith with,
   if (result.key.empty()) return make_error(ErrorCode::kEmptyKey, "a key must not be empty");
   result.met =
       with == CompareWith::kStored ? draft.stored().find(result.key) : draft.find(result.key);
-  const auto outcome = key_holds(result.met, compare);
+  const auto outcome = key_holds(draft.stored(), result.met, compare);
   if (!outcome.ok()) return outcome.error();
   result.holds = *outcome;
   return result;

@@ -17,6 +17,14 @@ constexpr std::size_t kChargedBytesPerKey = 256;
 
 }  // namespace
 
+Status check_transaction_bytes(const Keyspace& keys, std::size_t bytes) {
+  if (!keys.counts_bytes() || bytes <= limits::kTransactionBytesMax) return Status::success();
+  return make_error(ErrorCode::kTooManyOperations,
+                    "this transaction would add more than {} bytes to the history; a delete "
+                    "outside of a transaction may be of any size",
+                    limits::kTransactionBytesMax);
+}
+
 std::optional<KeyRecord> Draft::find(std::string_view key) const {
   const auto own = entries_.find(key);
   if (own == entries_.end()) return keys_.find(key);
@@ -29,8 +37,7 @@ Status Draft::scan(const KeyRange& range, const ScanView& view, const Visit& vis
       view.revision.is_zero() ? scan_newest(range, view, visit) : scan_past(range, view, visit);
   if (within_limit && scanned_ <= keys_.scan_max()) return Status::success();
   return make_error(ErrorCode::kTooManyOperations,
-                    "a transaction may scan at most {} keys to count, read or delete them, "
-                    "including deleted keys that are still in the history{}",
+                    "a transaction may scan at most {} keys to count, read or delete them{}",
                     limits::kWriteKeysScannedMax,
                     charged_
                         ? fmt::format("; each {} bytes that it sorts or compares count as a key",
@@ -76,53 +83,56 @@ bool Draft::scan_newest(const KeyRange& range, const ScanView& view, const Visit
 bool Draft::scan_past(const KeyRange& range, const ScanView& view, const Visit& visit) const {
   const std::size_t steps_max = keys_.scan_max() - scanned_;
   PastSearch search{.revision = view.revision, .may_suspend = true};
-  for (auto cursor = keys_.tables().seek(Table::kKeys, range.begin);; cursor->next()) {
-    if (view.skip_reserved) skip_reserved_keys(keys_.tables(), cursor);
-    if (!cursor->valid() || is_past(range, cursor->key())) break;
+  PastKeys past(keys_, range, {.from = range.begin, .skip_reserved = view.skip_reserved}, search);
+  for (; past.valid(); past.next()) {
     ++search.steps;
-    const auto newest = read_record<KeyRecord>(Table::kKeys, cursor->key(), cursor->value());
+    const KeyRecord newest = past.newest();
     std::optional<KeyRecord> record;
     do {
       record = record_as_of(keys_, newest, search);
       if (search.steps > steps_max) return false;
     } while (search.suspended());
-    if (record && !visit(cursor->key(), *record)) break;
+    if (record && !visit(past.key(), *record)) break;
   }
   scanned_ += search.steps;
   return true;
 }
 
-Draft::Entry& Draft::touch(std::string_view key) {
+Draft::Entry& Draft::touch(std::string_view key, const std::optional<KeyRecord>& old) {
   const auto own = entries_.find(key);
   if (own != entries_.end()) return own->second;
+  bytes_ += change_cost(key, old.value_or(KeyRecord()));
   const auto order = static_cast<std::uint32_t>(entries_.size());
   Entry& entry = entries_[std::string(key)];
   entry.order = order;
   return entry;
 }
 
-void Draft::put(std::string_view key, std::string_view value, LeaseId lease) {
+void Draft::put(std::string_view key, const ValueRef& value, LeaseId lease) {
   const auto old = find(key);
   const Revision created = old ? old->create_revision : keys_.next_revision();
   const std::uint64_t version = old ? old->version + 1 : 1;
-  Entry& entry = touch(key);
-  entry.value = value;
+  Entry& entry = touch(key, old);
+  entry.value = value.inline_bytes();
   entry.record = {.create_revision = created,
                   .modified = {keys_.next_revision(), entry.order},
                   .version = version,
                   .lease = lease,
-                  .value = entry.value};
+                  .value = value.is_inline() ? ValueRef(entry.value) : value};
 }
 
 void Draft::erase(std::string_view key) {
-  if (!find(key)) return;
-  Entry& entry = touch(key);
+  const auto old = find(key);
+  if (!old) return;
+  Entry& entry = touch(key, old);
   entry.value.clear();
   entry.record = {.deleted = true, .modified = {keys_.next_revision(), entry.order}};
 }
 
 Status Draft::check_size() const {
-  if (!keys_.bounded() || entries_.size() <= limits::kWriteKeysMax) return Status::success();
+  if (!keys_.bounded() || entries_.size() <= limits::kWriteKeysMax) {
+    return check_transaction_bytes(keys_, bytes_);
+  }
   return make_error(ErrorCode::kTooManyOperations,
                     "this transaction would change {} keys, the limit is {}; a delete outside of a "
                     "transaction may be of any size",

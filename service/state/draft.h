@@ -15,6 +15,9 @@
 
 namespace coord::service {
 
+// Fails with kTooManyOperations if that change_cost() is too much for one transaction.
+Status check_transaction_bytes(const Keyspace& keys, std::size_t bytes);
+
 // What a scan of a draft sees.
 struct ScanView {
   Revision revision{};  // the stored keys as of this readable revision; zero: the draft's keys
@@ -44,10 +47,10 @@ class Draft {
   // False beyond the limit: `visit` must then return false, and the scan fails.
   bool charge(std::size_t bytes) const;
 
-  void put(std::string_view key, std::string_view value, LeaseId lease);
+  void put(std::string_view key, const ValueRef& value, LeaseId lease);
   void erase(std::string_view key);
 
-  // Errors: kTooManyOperations, if the draft changes more keys than one write may.
+  // Errors: kTooManyOperations, if the draft changes more keys or bytes than one write may.
   Status check_size() const;
 
   // Applies the changes to `keys`, which must be the draft's keyspace, in the order in which the
@@ -61,16 +64,17 @@ class Draft {
 
   struct Entry {
     std::uint32_t order = 0;
-    KeyRecord record;  // its value is `value`
+    KeyRecord record;  // an inline value is `value`
     std::string value;
   };
 
-  Entry& touch(std::string_view key);
+  Entry& touch(std::string_view key, const std::optional<KeyRecord>& old);
 
   const Keyspace& keys_;
   const Options options_;
   mutable std::size_t scanned_ = 0;  // at most keys_.scan_max(), until a scan fails
   mutable bool charged_ = false;     // bytes are part of `scanned_`
+  std::size_t bytes_ = 0;            // the change_cost() of the entries
   std::map<std::string, Entry, std::less<>> entries_;
 };
 

@@ -1,6 +1,7 @@
 #include "service/state/history.h"
 
 #include <algorithm>
+#include <deque>
 #include <utility>
 #include <vector>
 
@@ -10,6 +11,8 @@ namespace {
 
 // Far more than the distance between two landmarks.
 constexpr std::size_t kChainStepsMax = 1024;
+// See PastKeys. Part of what a log entry means, because a transaction's scans are limited.
+constexpr std::size_t kRecentDeletesMax = 512;
 
 ChangeRecord change_at(const Keyspace& keys, ChangeId id) {
   const ChangeKey key(id);
@@ -29,22 +32,69 @@ std::optional<KeyRecord> replaced_by(const ChangeRecord& change) {
 }
 
 // The key's record before the change, possibly a tombstone; nothing if it is no longer known.
-std::optional<KeyRecord> before(const ChangeRecord& change) {
+std::optional<KeyRecord> before(const Keyspace& keys, ChangeId id, const ChangeRecord& change) {
+  if (change.replaced && !change.replaced->value.is_inline() && keys.has_released(id.revision)) {
+    return std::nullopt;
+  }
   if (change.replaced || change.previous.revision.is_zero()) return replaced_by(change);
   return KeyRecord{.deleted = true, .modified = change.previous};
 }
 
-Change to_change(ChangeId id, const ChangeRecord& record) {
-  return {.deleted = record.deleted,
-          .key = record.key,
-          .value = record.value,
-          .create_revision = record.create_revision,
-          .mod_revision = id.revision,
-          .number = id.number,
-          .version = record.version,
-          .lease = record.lease,
-          .previous_mod_revision = record.replaced ? record.previous.revision : Revision()};
-}
+// Collects the changes of one revision for a visitor.
+class RevisionChanges {
+ public:
+  using Visit = std::function<void(Revision, std::span<const Change>)>;
+  RevisionChanges(const Keyspace& keys, const Visit& visit) : keys_(keys), visit_(visit) {}
+
+  // Decodes the cursor's change, and delivers the previous revision if it ends there. Returns the
+  // bytes that were offered so far.
+  std::size_t offer(const Cursor& cursor) {
+    id_ = change_id(cursor.key());
+    if (!changes_.empty() && changes_.front().mod_revision != id_.revision) deliver();
+    record_ = read_record<ChangeRecord>(Table::kChanges, cursor.key(), cursor.value());
+    return bytes_ += cursor.key().size() + cursor.value().size() +
+                     (record_.value.is_inline() ? 0 : record_.value.size());
+  }
+  // Takes the change that was offered last.
+  void add() {
+    changes_.push_back(
+        {.deleted = record_.deleted,
+         .key = record_.key,
+         .value = record_.value.is_inline() ? record_.value.inline_bytes()
+                                            : values_.emplace_back(keys_.read(record_.value)),
+         .create_revision = record_.create_revision,
+         .mod_revision = id_.revision,
+         .number = id_.number,
+         .version = record_.version,
+         .lease = record_.lease,
+         .previous_mod_revision = record_.replaced ? record_.previous.revision : Revision(),
+         .previous_value_bytes = record_.replaced ? record_.replaced->value.size() : 0});
+  }
+  void deliver() {
+    if (changes_.empty()) return;
+    visit_(changes_.front().mod_revision, changes_);
+    changes_.clear();
+    values_.clear();
+    delivered_ = true;
+  }
+
+  bool empty() const { return changes_.empty(); }
+  bool delivered() const { return delivered_; }
+  ChangeId offered() const { return id_; }
+  ChangeId first_undelivered() const {
+    return empty() ? id_ : ChangeId{id_.revision, changes_.front().number};
+  }
+
+ private:
+  const Keyspace& keys_;
+  const Visit& visit_;
+  ChangeId id_;
+  ChangeRecord record_;
+  std::vector<Change> changes_;
+  std::deque<std::string> values_;  // the large ones of `changes_`
+  std::size_t bytes_ = 0;
+  bool delivered_ = false;
+};
 
 }  // namespace
 
@@ -75,6 +125,68 @@ std::optional<KeyRecord> record_as_of(const Keyspace& keys, const KeyRecord& new
   }
   search.resume = id;
   return std::nullopt;
+}
+
+PastKeys::PastKeys(const Keyspace& keys, const KeyRange& range, Options options, PastSearch& search)
+    : tables_(keys.tables()),
+      range_(range),
+      skip_reserved_(options.skip_reserved),
+      live_(tables_.seek(Table::kKeys, options.from)) {
+  if (search.revision < keys.revision() && keys.level() >= kLargeStateLevel) {
+    deleted_ = tables_.seek(Table::kTombstones, options.from);
+    if (!settle(Table::kTombstones, deleted_)) {
+      deleted_.reset();
+    } else if (list_recent_deletes(options.from, search)) {
+      current_ = deleted_.get();
+      next();
+      return;
+    }
+  }
+  choose();
+}
+
+// Returns false if there are too many.
+bool PastKeys::list_recent_deletes(std::string_view from, PastSearch& search) {
+  std::vector<std::string> keys;
+  const auto at = tables_.seek(Table::kDeletes, ChangeKey({search.revision.next(), 0}));
+  std::size_t deletes = 0;
+  for (; at->valid() && deletes < kRecentDeletesMax; at->next(), ++deletes) {
+    const std::string_view key = at->value();
+    if (key >= from && !is_past(range_, key)) keys.emplace_back(key);
+  }
+  search.steps += deletes / 4;  // nothing was decoded
+  if (at->valid()) return false;
+  std::ranges::sort(keys, std::greater());
+  keys.erase(std::unique(keys.begin(), keys.end()), keys.end());
+  recent_ = std::move(keys);
+  return true;
+}
+
+void PastKeys::next() {
+  if (current_ == live_.get() || !recent_) {
+    current_->next();
+    return choose();
+  }
+  deleted_.reset();
+  for (; deleted_ == nullptr && !recent_->empty(); recent_->pop_back()) {
+    const std::string& key = recent_->back();
+    // The key may have been recreated.
+    if ((skip_reserved_ && is_reserved(key)) || !tables_.get(Table::kTombstones, key)) continue;
+    deleted_ = tables_.seek(Table::kTombstones, key);
+  }
+  choose();
+}
+
+// Returns true if the cursor is then within the range.
+bool PastKeys::settle(Table table, std::unique_ptr<Cursor>& cursor) const {
+  if (skip_reserved_) skip_reserved_keys(tables_, table, cursor);
+  return cursor->valid() && !is_past(range_, cursor->key());
+}
+
+void PastKeys::choose() {
+  current_ = settle(Table::kKeys, live_) ? live_.get() : nullptr;
+  if (deleted_ == nullptr || !settle(Table::kTombstones, deleted_)) return;
+  if (current_ == nullptr || deleted_->key() < current_->key()) current_ = deleted_.get();
 }
 
 std::optional<ChangeRecord> change_from(const Keyspace& keys, Revision revision) {
@@ -111,38 +223,26 @@ std::optional<KeyValue> previous_of(const Keyspace& keys, const Change& change) 
   if (change.previous_mod_revision.is_zero() || change.mod_revision < keys.compacted()) {
     return std::nullopt;
   }
-  const ChangeRecord record = change_at(keys, {change.mod_revision, change.number});
-  const auto replaced = replaced_by(record);
-  CHECK(replaced, "the change {}.{} replaced nothing", change.mod_revision, change.number);
-  return to_key_value(change.key, *replaced);
+  const ChangeId id{change.mod_revision, change.number};
+  const ChangeRecord record = change_at(keys, id);
+  CHECK(record.replaced, "the change {}.{} replaced nothing", id.revision, id.number);
+  const auto replaced = before(keys, id, record);
+  return replaced ? std::optional(keys.key_value(change.key, *replaced)) : std::nullopt;
 }
 
 Result<Revision> changes_since(
     const Keyspace& keys, Revision from, std::size_t bytes_max,
     const std::function<void(Revision, std::span<const Change>)>& visit) {
   if (from < keys.compacted()) return compacted_error(from, keys.compacted());
-  std::vector<Change> changes;  // of one revision
-  std::size_t bytes = 0;
-  bool delivered = false;
-  const auto deliver = [&] {
-    if (changes.empty()) return;
-    visit(changes.front().mod_revision, changes);
-    changes.clear();
-    delivered = true;
-  };
+  RevisionChanges changes(keys, visit);
   const auto cursor = keys.tables().seek(Table::kChanges, ChangeKey({from, 0}));
   for (; cursor->valid(); cursor->next()) {
-    const ChangeId id = change_id(cursor->key());
-    if (!changes.empty() && changes.front().mod_revision != id.revision) deliver();
-    bytes += cursor->key().size() + cursor->value().size();
-    if (delivered && bytes > bytes_max) {
-      // No change of this revision has been delivered, and none will be in this call.
-      return changes.empty() ? id.revision : changes.front().mod_revision;
-    }
-    changes.push_back(
-        to_change(id, read_record<ChangeRecord>(Table::kChanges, cursor->key(), cursor->value())));
+    // No change of this revision has been delivered, and none will be in this call.
+    if (changes.offer(*cursor) > bytes_max && changes.delivered())
+      return changes.offered().revision;
+    changes.add();
   }
-  deliver();
+  changes.deliver();
   return std::max(from, keys.next_revision());
 }
 
@@ -150,30 +250,17 @@ Result<ChangeId> changes_since(
     const Keyspace& keys, ChangeId from, std::size_t bytes_max,
     const std::function<void(Revision, std::span<const Change>)>& visit) {
   if (from.revision < keys.compacted()) return compacted_error(from.revision, keys.compacted());
-  std::vector<Change> changes;  // of one revision
-  std::size_t bytes = 0;
-  bool delivered = false;
-  const auto deliver = [&] {
-    if (changes.empty()) return;
-    visit(changes.front().mod_revision, changes);
-    changes.clear();
-    delivered = true;
-  };
+  RevisionChanges changes(keys, visit);
   const auto cursor = keys.tables().seek(Table::kChanges, ChangeKey(from));
   for (; cursor->valid(); cursor->next()) {
-    const ChangeId id = change_id(cursor->key());
-    if (!changes.empty() && changes.front().mod_revision != id.revision) deliver();
-    bytes += cursor->key().size() + cursor->value().size();
-    if (bytes > bytes_max && (delivered || !changes.empty())) {
+    if (changes.offer(*cursor) > bytes_max && (changes.delivered() || !changes.empty())) {
       // A partly read revision is left for the next call, where it may fit whole.
-      if (delivered && !changes.empty()) return ChangeId{id.revision, changes.front().number};
-      deliver();
-      return id;
+      if (!changes.delivered()) changes.deliver();
+      return changes.first_undelivered();
     }
-    changes.push_back(
-        to_change(id, read_record<ChangeRecord>(Table::kChanges, cursor->key(), cursor->value())));
+    changes.add();
   }
-  deliver();
+  changes.deliver();
   return std::max(from, ChangeId{keys.next_revision(), 0});
 }
 
@@ -193,10 +280,10 @@ Result<ChangeId> decode_history_cursor(const Keyspace& keys, const HistoryQuery&
   return id;
 }
 
-KeyVersion to_version(const KeyRecord& record, std::string_view author) {
+KeyVersion to_version(const Keyspace& keys, const KeyRecord& record, std::string_view author) {
   return {.revision = record.modified.revision,
           .deleted = record.deleted,
-          .value = std::string(record.value),
+          .value = std::string(keys.read(record.value)),
           .time_ms = record.time_ms,
           .author = std::string(author),
           .create_revision = record.create_revision,
@@ -221,7 +308,7 @@ Result<HistoryResult> read_history(const Keyspace& keys, const HistoryQuery& que
     const auto last = decode_history_cursor(keys, query);
     if (!last.ok()) return last.error();
     if (last->revision < keys.compacted()) return result;
-    record = before(change_at(keys, *last));
+    record = before(keys, *last, change_at(keys, *last));
   }
   ChangeId shown;
   std::size_t bytes = 0;
@@ -236,13 +323,13 @@ Result<HistoryResult> read_history(const Keyspace& keys, const HistoryQuery& que
     }
     shown = record->modified;
     if (!kept) {
-      result.items.push_back(to_version(*record, {}));
+      result.items.push_back(to_version(keys, *record, {}));
       break;
     }
     const ChangeRecord change = change_at(keys, shown);
     record->time_ms = change.time_ms;
-    result.items.push_back(to_version(*record, change.author));
-    record = before(change);
+    result.items.push_back(to_version(keys, *record, change.author));
+    record = before(keys, shown, change);
   }
   return result;
 }

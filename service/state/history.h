@@ -2,9 +2,12 @@
 #pragma once
 
 #include <functional>
+#include <memory>
 #include <optional>
 #include <span>
+#include <string>
 #include <string_view>
+#include <vector>
 
 #include "raft/base/result.h"
 #include "service/state/keyspace.h"
@@ -25,6 +28,40 @@ struct PastSearch {
 // Returns nothing if the key did not exist then, or if the search was suspended.
 std::optional<KeyRecord> record_as_of(const Keyspace& keys, const KeyRecord& newest,
                                       PastSearch& search);
+
+// Iterates, in order, over the keys of a range that may have existed at `search.revision`: the live
+// ones, and those that were deleted since. After many deletes it visits all tombstones of the
+// range instead. A write to any table invalidates it.
+class PastKeys {
+ public:
+  struct Options {
+    std::string_view from;  // skip the keys before this one
+    bool skip_reserved = false;
+  };
+  // Adds its own cost to `search.steps`.
+  PastKeys(const Keyspace& keys, const KeyRange& range, Options options, PastSearch& search);
+
+  bool valid() const { return current_ != nullptr; }
+  std::string_view key() const { return current_->key(); }
+  KeyRecord newest() const {
+    return read_record<KeyRecord>(Table::kKeys, key(), current_->value());
+  }
+  void next();
+
+ private:
+  bool list_recent_deletes(std::string_view from, PastSearch& search);
+  bool settle(Table table, std::unique_ptr<Cursor>& cursor) const;
+  void choose();
+
+  const Tables& tables_;
+  const KeyRange range_;
+  const bool skip_reserved_;
+  std::unique_ptr<Cursor> live_;
+  std::unique_ptr<Cursor> deleted_;  // null: no tombstone matters
+  // If the deletes are few: the keys after `deleted_` that it must visit, in descending order.
+  std::optional<std::vector<std::string>> recent_;
+  Cursor* current_ = nullptr;
+};
 
 // The first change of that revision, or of the next one that has any.
 std::optional<ChangeRecord> change_from(const Keyspace& keys, Revision revision);

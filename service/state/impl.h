@@ -67,6 +67,7 @@ class State::Impl {
   // Checks the write's accesses, except that to its session, and its guard, and runs it.
   WriteResult execute(schema::Write::Reader write);
   Status check_accesses(schema::Write::Reader write);
+  void delete_ahead(schema::Write::Reader write);
   Result<LeaseGrantResult> grant(schema::LeaseGrant::Reader grant);
   Result<decltype(WriteResult::value)> dispatch(schema::Write::Reader write);
   Result<PutResult> put(schema::Put::Reader put);
@@ -104,7 +105,7 @@ class State::Impl {
   Members members_;
   Alarms alarms_;
   AccessControl access_;
-  std::vector<Access> accesses_;  // a buffer for check_accesses()
+  std::vector<Access> accesses_;  // a buffer
 };
 
 }  // namespace coord::service

@@ -18,18 +18,42 @@ bool is_live(const std::optional<KeyRecord>& record) {
 
 }  // namespace
 
-std::optional<KeyRecord> Keyspace::newest(std::string_view key) const {
-  const auto bytes = tables().get(Table::kKeys, key);
+std::optional<KeyRecord> Keyspace::record_in(Table table, std::string_view key) const {
+  const auto bytes = tables().get(table, key);
   if (!bytes) return std::nullopt;
-  return read_record<KeyRecord>(Table::kKeys, key, *bytes);
+  return read_record<KeyRecord>(table, key, *bytes);
+}
+
+std::optional<KeyRecord> Keyspace::newest(std::string_view key) const {
+  auto record = record_in(Table::kKeys, key);
+  if (!record && level() >= kLargeStateLevel) record = record_in(Table::kTombstones, key);
+  return record;
 }
 
 std::optional<KeyRecord> Keyspace::find(std::string_view key) const {
-  auto record = newest(key);
-  return is_live(record) ? record : std::nullopt;
+  auto record = record_in(Table::kKeys, key);
+  if (!is_live(record)) record.reset();
+  return record;
 }
 
-void Keyspace::put(std::string_view key, std::string_view value, LeaseId lease,
+std::string_view Keyspace::read(const ValueRef& value) const {
+  if (value.is_inline()) return value.inline_bytes();
+  const ChangeKey key(value.id());
+  const auto bytes = tables().get(Table::kValues, key);
+  if (!bytes || bytes->size() != value.size()) unreadable_record(Table::kValues, key);
+  return *bytes;
+}
+
+KeyValue Keyspace::key_value(std::string_view key, const KeyRecord& record) const {
+  return {.key = std::string(key),
+          .value = std::string(read(record.value)),
+          .create_revision = record.create_revision,
+          .mod_revision = record.modified.revision,
+          .version = record.version,
+          .lease = record.lease};
+}
+
+void Keyspace::put(std::string_view key, const ValueRef& value, LeaseId lease,
                    const std::optional<KeyRecord>& newest) {
   const bool live = is_live(newest);
   change(key,
@@ -46,8 +70,7 @@ void Keyspace::recreate(std::string_view key, std::string_view value, LeaseId le
 }
 
 void Keyspace::erase(std::string_view key) {
-  const auto old = newest(key);
-  if (is_live(old)) change(key, {.deleted = true}, old);
+  if (const auto old = find(key)) change(key, {.deleted = true}, old);
 }
 
 void Keyspace::set(std::string_view key, const KeyRecord& record) {
@@ -59,6 +82,13 @@ void Keyspace::change(std::string_view key, KeyRecord record,
                       const std::optional<KeyRecord>& newest) {
   record.modified = {next_revision(), static_cast<std::uint32_t>(changes_.size())};
   record.time_ms = origin_.time_ms;
+  const std::string_view value = record.value.is_inline()
+                                     ? record.value.inline_bytes()
+                                     : kept_values_.emplace_back(read(record.value));
+  if (level() >= kLargeStateLevel &&
+      record.value.inline_bytes().size() > limits::kInlineValueBytesMax) {
+    record.value = {record.modified, static_cast<std::uint32_t>(value.size())};
+  }
   ChangeRecord change{.deleted = record.deleted,
                       .offset = change_bytes_,
                       .clock_ms = origin_.clock_ms,
@@ -79,25 +109,45 @@ void Keyspace::change(std::string_view key, KeyRecord record,
   }
   if (origin_.level >= 2) count_change(record, change, newest);
   ++changes_in_command_;
+  if (counts_bytes()) {
+    bytes_left_ -=
+        std::min(bytes_left_, change_cost(key, newest.value_or(KeyRecord())) + value.size());
+  }
   change_bytes_ += change_size(change, origin_.level);
   encode(change, change_buffer_);
   encode(record, key_buffer_);
   // The writes below invalidate `newest->value`, which is a view. Its numbers stay valid.
   const ChangeKey id(record.modified);
   writer_.append(Table::kChanges, id, change_buffer_);
-  if (record.deleted) writer_.append(Table::kDeletes, id, key);
-  writer_.put(Table::kKeys, key, key_buffer_);
+  if (record.value.id() == record.modified) writer_.put(Table::kValues, id, value);
+  store(key, record, newest);
   move_attachment(key, change.replaced ? change.replaced->lease : LeaseId(), record.lease);
   changes_.push_back(
       {.deleted = record.deleted,
        .key = key,
-       .value = record.value,
+       .value = value,
        .create_revision = record.create_revision,
        .mod_revision = record.modified.revision,
        .number = record.modified.number,
        .version = record.version,
        .lease = record.lease,
-       .previous_mod_revision = change.replaced ? change.previous.revision : Revision()});
+       .previous_mod_revision = change.replaced ? change.previous.revision : Revision(),
+       .previous_value_bytes = change.replaced ? change.replaced->value.size() : 0});
+}
+
+// Writes the key's record, which is in `key_buffer_`, and notes what compaction must erase later.
+void Keyspace::store(std::string_view key, const KeyRecord& record,
+                     const std::optional<KeyRecord>& newest) {
+  const ChangeKey id(record.modified);
+  if (record.deleted) writer_.append(Table::kDeletes, id, key);
+  if (level() < kLargeStateLevel) return writer_.put(Table::kKeys, key, key_buffer_);
+  writer_.put(record.deleted ? Table::kTombstones : Table::kKeys, key, key_buffer_);
+  if (!newest) return;
+  if (record.deleted) writer_.erase(Table::kKeys, key);
+  if (newest->deleted) writer_.erase(Table::kTombstones, key);
+  if (!newest->value.is_inline() && newest->value.id() != record.value.id()) {
+    writer_.append(Table::kReleased, id, ChangeKey(newest->value.id()));
+  }
 }
 
 // Updates the key's change count and landmarks.
@@ -126,6 +176,7 @@ void Keyspace::finish() {
   CHECK_LE(revision_.value(), limits::kRevisionMax);
   observer_.on_changes(revision_, changes_);
   changes_.clear();
+  kept_values_.clear();
 }
 
 void Keyspace::skip_to(Revision revision) {
@@ -141,9 +192,8 @@ void Keyspace::skip_revision_zero() {
   observer_.on_changes(revision_, {});
 }
 
-void skip_reserved_keys(const Tables& tables, std::unique_ptr<Cursor>& cursor) {
-  if (cursor->valid() && is_reserved(cursor->key()))
-    cursor = tables.seek(Table::kKeys, kReservedEnd);
+void skip_reserved_keys(const Tables& tables, Table table, std::unique_ptr<Cursor>& cursor) {
+  if (cursor->valid() && is_reserved(cursor->key())) cursor = tables.seek(table, kReservedEnd);
 }
 
 LiveKeys::LiveKeys(const Tables& tables, const KeyRange& range, Options options)
@@ -163,7 +213,7 @@ void LiveKeys::next() {
 void LiveKeys::skip_tombstones() {
   valid_ = false;
   for (;; cursor_->next()) {
-    if (skip_reserved_) skip_reserved_keys(tables_, cursor_);
+    if (skip_reserved_) skip_reserved_keys(tables_, Table::kKeys, cursor_);
     if (!cursor_->valid() || is_past(range_, cursor_->key())) return;
     if (scanned_ == scan_max_) {
       hit_limit_ = true;
@@ -176,15 +226,6 @@ void LiveKeys::skip_tombstones() {
       return;
     }
   }
-}
-
-KeyValue to_key_value(std::string_view key, const KeyRecord& record) {
-  return {.key = std::string(key),
-          .value = std::string(record.value),
-          .create_revision = record.create_revision,
-          .mod_revision = record.modified.revision,
-          .version = record.version,
-          .lease = record.lease};
 }
 
 CompactionStep Keyspace::compaction_step(Revision from, Revision target, std::size_t deletes_max,
@@ -213,12 +254,41 @@ void Keyspace::compact(Revision target) {
   const ChangeKey front(erase_tombstones());
   writer_.erase_before(Table::kDeletes, front);
   writer_.erase_before(Table::kChanges, front);
+  if (level() >= kLargeStateLevel) erase_released_values();
   if (moves) observer_.on_compacted(target);
 }
 
 bool Keyspace::compacting() const {
   const auto deleted = tables().seek(Table::kDeletes, {});
-  return deleted->valid() && change_id(deleted->key()).revision < compacted_;
+  if (deleted->valid() && change_id(deleted->key()).revision < compacted_) return true;
+  if (level() < kLargeStateLevel) return false;
+  const auto released = tables().seek(Table::kReleased, {});
+  return released->valid() && has_released(change_id(released->key()).revision);
+}
+
+bool Keyspace::has_released(Revision revision) const {
+  if (revision != compacted_) return revision < compacted_;
+  const auto offset_of = [this](Revision at) {
+    const auto change = change_from(*this, at);
+    return change ? change->offset : change_bytes_;
+  };
+  return offset_of(revision.next()) - offset_of(revision) > limits::kOldestRevisionBytesMax;
+}
+
+void Keyspace::erase_released_values() {
+  const ChangeKey end({has_released(compacted_) ? compacted_.next() : compacted_, 0});
+  std::vector<ChangeId> values;
+  ChangeId last;
+  for (const auto at = tables().seek(Table::kReleased, {});
+       at->valid() && at->key() < std::string_view(end) &&
+       values.size() < limits::kCompactValuesMax;
+       at->next()) {
+    values.push_back(change_id(at->value()));
+    last = change_id(at->key());
+  }
+  if (values.empty()) return;
+  for (const ChangeId value : values) writer_.erase(Table::kValues, ChangeKey(value));
+  writer_.erase_before(Table::kReleased, ChangeKey({last.revision, last.number + 1}));
 }
 
 // Erases the tombstones from before the compaction revision, which no read can need any more.
@@ -244,9 +314,12 @@ ChangeId Keyspace::erase_tombstones() {
       batch.push_back({std::string(cursor->value()), id});
     }
     for (const Deleted& deleted : batch) {
-      const auto record = newest(deleted.key);
+      const bool apart =
+          level() >= kLargeStateLevel && tables().get(Table::kTombstones, deleted.key);
+      const Table table = apart ? Table::kTombstones : Table::kKeys;
+      const auto record = record_in(table, deleted.key);
       // The key may have been recreated since, or deleted again.
-      if (record && record->modified == deleted.by) writer_.erase(Table::kKeys, deleted.key);
+      if (record && record->modified == deleted.by) writer_.erase(table, deleted.key);
       from = {deleted.by.revision, deleted.by.number + 1};
     }
   } while (more && !bounded_);

@@ -1,21 +1,26 @@
-// The multi-version key space. Three tables together serve reads and watches at every revision from
+// The multi-version key space. These tables together serve reads and watches at every revision from
 // the compaction revision on:
 //
-// - keys: the newest record of each key. A deleted key has a tombstone until that is compacted.
+// - keys: the newest record of each live key.
+// - tombstones: that of each deleted key, until the delete is compacted. Below kLargeStateLevel a
+//   delete leaves it in `keys`.
 // - changes: every change from the compaction revision on, with the record that it replaced and a
 //   pointer to the previous change of the same key. So even the oldest change has its previous
 //   value, and a read of the past needs nothing older.
-// - deletes: the keys of the changes that are deletes, so that compaction finds the tombstones.
+// - values: from kLargeStateLevel on, the large values, to which the records above only refer.
+// - deletes, released: the keys that changes deleted and the large values that they replaced, so
+//   that compaction finds what to erase.
 //
-// `changes` and `deletes` are queues, which compaction trims at the front. A key changes at most
-// once per revision. Every revision that is kept has changes, except the one that raising the
-// feature level creates in an empty state.
+// `changes`, `deletes` and `released` are queues, which compaction trims at the front. A key
+// changes at most once per revision. Every revision that is kept has changes, except the one that
+// raising the feature level creates in an empty state.
 //
 // A write makes its changes (put, erase, ...) and then calls finish(). They share one revision.
 #pragma once
 
 #include <algorithm>
 #include <cstdint>
+#include <deque>
 #include <memory>
 #include <optional>
 #include <string>
@@ -64,14 +69,19 @@ class Keyspace {
   std::optional<KeyRecord> newest(std::string_view key) const;
   // As newest(), but nothing for a deleted key.
   std::optional<KeyRecord> find(std::string_view key) const;
+  // The bytes of a value. Those of a reference are valid only until the next read().
+  std::string_view read(const ValueRef& value) const;
+  KeyValue key_value(std::string_view key, const KeyRecord& record) const;
+  // True if the large values that this revision's changes replaced can no longer be read.
+  bool has_released(Revision revision) const;
 
   // These make changes at next_revision(). Keys and values must stay valid until finish(), and must
   // not be views into the tables. The lease, if any, must exist. `newest` is the key's newest
-  // record, for a caller that has already read it.
+  // record, for a caller that has already read it. A reference must be to the key's current value.
   void put(std::string_view key, std::string_view value, LeaseId lease) {
     put(key, value, lease, newest(key));
   }
-  void put(std::string_view key, std::string_view value, LeaseId lease,
+  void put(std::string_view key, const ValueRef& value, LeaseId lease,
            const std::optional<KeyRecord>& newest);
   // Like erase() and put() in one change: version 1 and a new create revision.
   void recreate(std::string_view key, std::string_view value, LeaseId lease);
@@ -84,13 +94,21 @@ class Keyspace {
   void begin_command(bool bounded) {
     bounded_ = bounded;
     changes_in_command_ = 0;
+    bytes_left_ = counts_bytes() ? limits::kWriteBytesMax : SIZE_MAX;
   }
+  // Lowers the current command's limit of bytes.
+  void limit_bytes(std::size_t bytes) {
+    if (counts_bytes()) bytes_left_ = std::min(bytes_left_, bytes);
+  }
+  bool counts_bytes() const { return bounded_ && level() >= kLargeStateLevel; }
   bool bounded() const { return bounded_; }
   // The limit for work that can continue in a later entry. A transaction has its own limits.
   std::size_t changes_left() const {
     if (!bounded_) return SIZE_MAX;
+    if (bytes_left_ == 0) return 0;
     return limits::kWriteKeysMax - std::min(limits::kWriteKeysMax, changes_in_command_);
   }
+  std::size_t bytes_left() const { return bytes_left_; }
   // How many records one write may scan.
   std::size_t scan_max() const { return bounded_ ? limits::kWriteKeysScannedMax : SIZE_MAX; }
 
@@ -101,9 +119,9 @@ class Keyspace {
   CompactionStep compaction_step(Revision from, Revision target, std::size_t deletes_max,
                                  std::uint64_t bytes_max) const;
   // Advances the compaction revision, unless `target` is not ahead of it or is in the future. Also
-  // erases one batch of the tombstones before the compaction revision.
+  // erases one batch of the tombstones and large values that no read can need any more.
   void compact(Revision target);
-  // True if such tombstones remain.
+  // True if some of those remain.
   bool compacting() const;
 
   // Revision 0 becomes revision 1, which has no changes.
@@ -115,8 +133,11 @@ class Keyspace {
   void change(std::string_view key, KeyRecord record, const std::optional<KeyRecord>& newest);
   static void count_change(KeyRecord& record, ChangeRecord& change,
                            const std::optional<KeyRecord>& newest);
+  void store(std::string_view key, const KeyRecord& record, const std::optional<KeyRecord>& newest);
+  std::optional<KeyRecord> record_in(Table table, std::string_view key) const;
   void move_attachment(std::string_view key, LeaseId from, LeaseId to);
   ChangeId erase_tombstones();
+  void erase_released_values();
 
   TableWriter& writer_;
   LeaseTable& leases_;
@@ -128,13 +149,15 @@ class Keyspace {
   std::vector<Change> changes_;  // of the write in progress
   bool bounded_ = false;
   std::size_t changes_in_command_ = 0;
+  std::size_t bytes_left_ = SIZE_MAX;    // to the current command
+  std::deque<std::string> kept_values_;  // the large values in `changes_` that puts have kept
   // Reused for every record.
   std::string change_buffer_;
   std::string key_buffer_;
 };
 
-// If the cursor of kKeys is at a reserved key, moves it past all of them, with one seek.
-void skip_reserved_keys(const Tables& tables, std::unique_ptr<Cursor>& cursor);
+// If the cursor of that table is at a reserved key, moves it past all of them, with one seek.
+void skip_reserved_keys(const Tables& tables, Table table, std::unique_ptr<Cursor>& cursor);
 
 // Iterates over the live keys of a range, in order. A write to any table invalidates it.
 class LiveKeys {
@@ -170,7 +193,5 @@ class LiveKeys {
   std::size_t scan_max_;
   bool skip_reserved_;
 };
-
-KeyValue to_key_value(std::string_view key, const KeyRecord& record);
 
 }  // namespace coord::service

@@ -16,6 +16,16 @@ inline constexpr std::size_t kLockHoldersMirrored = 32;
 // Keys changed by one write, or by anything else that one entry does. Larger work continues in
 // later entries, or is rejected if it must be atomic. Not enforced below feature level 2.
 inline constexpr std::size_t kWriteKeysMax = 10'000;
+// From level 4, such work also ends at this many bytes, as change_cost() counts them. A transaction
+// cannot continue later, and is rejected only beyond the second limit.
+inline constexpr std::size_t kWriteBytesMax = 16 * kMiB;
+inline constexpr std::size_t kTransactionBytesMax = 64 * kMiB;
+// A larger value is stored once, in Table::kValues. A smaller one is copied into each record.
+inline constexpr std::size_t kInlineValueBytesMax = 512;
+// The changes of the compaction revision keep the large values that they replaced, unless the
+// revision is larger than this. Otherwise one large delete would hold its space until the next
+// write.
+inline constexpr std::uint64_t kOldestRevisionBytesMax = 4 * kMiB;
 // Keys that one write scans to count, read or delete them.
 inline constexpr std::size_t kWriteKeysScannedMax = 10 * kWriteKeysMax;
 // Values that the puts of one transaction keep, and so copy to the history.
@@ -44,6 +54,8 @@ inline constexpr std::size_t kAccountPageBytes = 128 * kKiB;
 // Deletes that one compaction command covers. Applying it takes tens of microseconds plus a lookup
 // per delete. Compacting a revision that deleted very many keys takes as long as the deletion did.
 inline constexpr std::size_t kCompactDeletesMax = 256;
+// Large values that one compaction command erases. That takes no lookup.
+inline constexpr std::size_t kCompactValuesMax = 2048;
 // Versions returned by one read of a key's history.
 inline constexpr std::size_t kHistoryItemsMax = 1000;
 

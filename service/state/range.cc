@@ -71,7 +71,9 @@ bool Page::offer(std::string_view key, const KeyRecord& record) {
   }
   KeyRecord shown = record;
   if (options_.keys_only) shown.value = {};
-  result_.items.push_back(to_key_value(key, shown));
+  result_.items.push_back(keys_.key_value(key, shown));
+  result_.value_bytes += record.value.size();
+  if (!shown.value.is_inline()) ++large_values_;
   bytes_ += bytes;
   ++counted_;
   return true;
@@ -98,6 +100,9 @@ RangeResult Page::finish(Revision revision) && {
 }
 
 namespace {
+
+// A large value may have to come from the disk, so it counts as this many records of a scan.
+constexpr std::size_t kLargeValueSteps = 8;
 
 // Where a query starts: at its cursor or, without one, at the beginning of its range.
 Result<PagePosition> start_of(const Keyspace& keys, const RangeQuery& query) {
@@ -148,30 +153,32 @@ Result<RangeResult> read_range(const Keyspace& keys, const RangeQuery& query) {
       .limit = query.limit, .keys_only = query.keys_only, .count_only = query.count_only};
   options.at_least_one = query.at_least_one;
   if (query.bytes_max != 0) options.bytes_max = query.bytes_max;
-  Page page(options, start->counted);
+  Page page(keys, options, start->counted);
   PastSearch search{
       .revision = revision, .may_suspend = query.scan_max != 0, .resume = query.resume};
+  const auto cost = [&] { return search.steps + kLargeValueSteps * page.large_values(); };
   if (query.range.kind == KeyRange::Kind::kSingle) {
     // By far the most frequent read, and it needs no table cursor.
     ++search.steps;
-    const auto newest = keys.newest(query.range.begin);
+    const auto newest =
+        revision == keys.revision() ? keys.find(query.range.begin) : keys.newest(query.range.begin);
     const bool skipped = query.skip_reserved && is_reserved(query.range.begin);
     if (newest && !skipped) add_key(keys, query.range.begin, *newest, search, page);
   } else {
-    for (auto cursor = keys.tables().seek(Table::kKeys, start->key);; cursor->next()) {
-      if (query.skip_reserved) skip_reserved_keys(keys.tables(), cursor);
-      if (!cursor->valid() || is_past(query.range, cursor->key())) break;
-      if (query.scan_max != 0 && search.steps >= query.scan_max) {
-        page.stop_before(cursor->key());
+    PastKeys past(keys, query.range, {.from = start->key, .skip_reserved = query.skip_reserved},
+                  search);
+    for (bool is_first = true; past.valid(); past.next(), is_first = false) {
+      if (query.scan_max != 0 && cost() >= query.scan_max && !is_first) {
+        page.stop_before(past.key());
         break;
       }
       ++search.steps;
-      const auto newest = read_record<KeyRecord>(Table::kKeys, cursor->key(), cursor->value());
-      if (!add_key(keys, cursor->key(), newest, search, page)) break;
+      if (!add_key(keys, past.key(), past.newest(), search, page)) break;
     }
   }
+  const std::size_t scanned = cost();
   RangeResult result = std::move(page).finish(revision);
-  result.scanned = search.steps;
+  result.scanned = scanned;
   result.resume = search.resume;
   return result;
 }

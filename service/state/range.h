@@ -38,8 +38,8 @@ struct PageOptions {
 // Builds one page of a range: the caller offers keys in order until the page is full.
 class Page {
  public:
-  explicit Page(PageOptions options, std::uint64_t counted = 0)
-      : options_(options), counted_(counted) {}
+  Page(const Keyspace& keys, PageOptions options, std::uint64_t counted = 0)
+      : keys_(keys), options_(options), counted_(counted) {}
 
   // Returns false if the page is full. `key` then starts the next page.
   bool offer(std::string_view key, const KeyRecord& record);
@@ -47,14 +47,17 @@ class Page {
   void stop_before(std::string_view key);
 
   std::size_t bytes() const { return bytes_; }
+  std::size_t large_values() const { return large_values_; }  // that were read
   RangeResult finish(Revision revision) &&;
 
  private:
   bool fits(std::size_t bytes) const;
 
+  const Keyspace& keys_;
   PageOptions options_;
   std::uint64_t counted_;
   std::size_t bytes_ = 0;
+  std::size_t large_values_ = 0;
   std::string next_;
   RangeResult result_;
 };

@@ -20,6 +20,8 @@ constexpr std::uint8_t kDeleted = 1;
 constexpr std::uint8_t kExisted = 2;
 constexpr std::uint8_t kCounted = 2;
 constexpr std::uint8_t kLandmark = 4;
+constexpr std::uint8_t kReference = 8;
+constexpr std::uint8_t kReplacedReference = 16;
 constexpr std::uint8_t kSession = 1;
 constexpr std::uint8_t kTimed = 2;
 
@@ -47,6 +49,28 @@ bool decode_landmarks(Decoder& in, Landmarks& landmarks, std::uint8_t& levels) {
   return in.ok();
 }
 
+constexpr std::uint32_t kReferenceBytes = 16;
+
+int flag_if_reference(const ValueRef& value, std::uint8_t flag) {
+  return value.is_inline() ? 0 : flag;
+}
+
+void encode_value(const ValueRef& value, Encoder& out) {
+  if (value.is_inline()) {
+    out.rest(value.inline_bytes());
+  } else {
+    out.rest(ChangeKey(value.id())).u32(static_cast<std::uint32_t>(value.size()));
+  }
+}
+
+bool decode_value(std::string_view bytes, int is_reference, ValueRef& value) {
+  value = bytes;
+  if (is_reference == 0) return true;
+  if (bytes.size() != kReferenceBytes) return false;
+  value = {change_id(bytes.substr(0, 12)), Decoder(bytes.substr(12)).u32()};
+  return !value.is_inline();
+}
+
 bool decode_mode(std::uint8_t raw, LockMode& mode) {
   if (raw > static_cast<std::uint8_t>(LockMode::kShared)) return false;
   mode = static_cast<LockMode>(raw);
@@ -64,8 +88,10 @@ std::uint64_t change_size(const ChangeRecord& change, std::uint16_t level) {
 
 void encode(const KeyRecord& record, std::string& out) {
   const bool counted = record.changes != 0;
+  const int flags = (record.deleted ? kDeleted : 0) | (counted ? kCounted : 0) |
+                    flag_if_reference(record.value, kReference);
   Encoder encoder = begin(out, kHistoryVersion);
-  encoder.u8(static_cast<std::uint8_t>((record.deleted ? kDeleted : 0) | (counted ? kCounted : 0)))
+  encoder.u8(static_cast<std::uint8_t>(flags))
       .u64(record.create_revision.value())
       .u64(record.modified.revision.value())
       .u32(record.modified.number)
@@ -79,7 +105,7 @@ void encode(const KeyRecord& record, std::string& out) {
         record.landmarks,
         levels.size() - static_cast<std::size_t>(std::ranges::count(levels, ChangeId())), encoder);
   }
-  encoder.rest(record.value);
+  encode_value(record.value, encoder);
 }
 
 bool decode(std::string_view bytes, KeyRecord& record) {
@@ -100,13 +126,16 @@ bool decode(std::string_view bytes, KeyRecord& record) {
     std::uint8_t levels = 0;
     if (!decode_landmarks(in, record.landmarks, levels)) return false;
   }
-  record.value = in.rest();
-  return in.complete() && (flags & ~(kDeleted | kCounted)) == 0;
+  return decode_value(in.rest(), flags & kReference, record.value) && in.complete() &&
+         (flags & ~(kDeleted | kCounted | kReference)) == 0;
 }
 
 void encode(const ChangeRecord& record, std::string& out) {
-  const int flags = (record.deleted ? kDeleted : 0) | (record.replaced ? kExisted : 0) |
-                    (record.landmark_levels != 0 ? kLandmark : 0);
+  const int flags =
+      (record.deleted ? kDeleted : 0) | (record.landmark_levels != 0 ? kLandmark : 0) |
+      flag_if_reference(record.value, kReference) |
+      (record.replaced ? kExisted | flag_if_reference(record.replaced->value, kReplacedReference)
+                       : 0);
   Encoder encoder = begin(out, kHistoryVersion);
   encoder.u8(static_cast<std::uint8_t>(flags))
       .u64(record.offset)
@@ -119,7 +148,9 @@ void encode(const ChangeRecord& record, std::string& out) {
       .u64(record.lease.value())
       .bytes(record.author)
       .bytes(record.key)
-      .bytes(record.value);
+      .u32(record.value.is_inline() ? static_cast<std::uint32_t>(record.value.size())
+                                    : kReferenceBytes);
+  encode_value(record.value, encoder);
   if (record.landmark_levels != 0) {
     encode_landmarks(record.landmarks, record.landmark_levels, encoder);
   }
@@ -127,8 +158,8 @@ void encode(const ChangeRecord& record, std::string& out) {
   encoder.u64(record.replaced->create_revision.value())
       .u64(record.replaced->version)
       .u64(record.replaced->lease.value())
-      .u64(record.replaced->time_ms)
-      .rest(record.replaced->value);
+      .u64(record.replaced->time_ms);
+  encode_value(record.replaced->value, encoder);
 }
 
 bool decode(std::string_view bytes, ChangeRecord& record) {
@@ -146,7 +177,7 @@ bool decode(std::string_view bytes, ChangeRecord& record) {
   record.lease = LeaseId(in.u64());
   record.author = in.bytes();
   record.key = in.bytes();
-  record.value = in.bytes();
+  if (!decode_value(in.bytes(), flags & kReference, record.value)) return false;
   record.landmarks = {};
   record.landmark_levels = 0;
   if ((flags & kLandmark) != 0 && !decode_landmarks(in, record.landmarks, record.landmark_levels)) {
@@ -159,9 +190,10 @@ bool decode(std::string_view bytes, ChangeRecord& record) {
     replaced.version = in.u64();
     replaced.lease = LeaseId(in.u64());
     replaced.time_ms = in.u64();
-    replaced.value = in.rest();
+    if (!decode_value(in.rest(), flags & kReplacedReference, replaced.value)) return false;
   }
-  return in.complete() && (flags & ~(kDeleted | kExisted | kLandmark)) == 0;
+  return in.complete() &&
+         (flags & ~(kDeleted | kExisted | kLandmark | kReference | kReplacedReference)) == 0;
 }
 
 void encode(const LeaseRecord& record, std::string& out) {

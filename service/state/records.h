@@ -11,18 +11,21 @@
 //              "alarms"           version u8, alarms u32 times member u64, kind u8
 //              "removal ", u64    see removals.cc
 //              "ttl"              version u8, started u64 (ms), resumed u64 (ms), offset u64 (ms)
-//   kKeys      key                version u8 (2), flags u8 (1: deleted, 2: changes are counted),
-//                                 create revision u64, modified: revision u64, number u32; key
+//   kKeys      key                version u8 (2), flags u8 (1: deleted, 2: changes are counted, 8:
+//                                 the value is a reference), create revision u64,
+//                                 modified: revision u64, number u32; key
 //                                 version u64, lease u64, time u64 (ms); if counted: change count
 //                                 u32, landmarks; value rest
 //   kChanges   revision u64,      version u8 (2), flags u8 (1: deleted, 2: the key existed before,
-//              number u32         4: is a landmark), offset u64, clock u64 (ms), time u64 (ms),
+//              number u32         4: is a landmark, 8 and 16: the value and the replaced value are
+//                                 references), offset u64, clock u64 (ms), time u64 (ms),
 //                                 create revision u64, previous: revision u64, number u32; key
 //                                 version u64, lease u64, author bytes, key bytes, value bytes;
 //                                 if a landmark: the previous landmarks; if the key existed before,
 //                                 the replaced record: create revision u64, key version u64,
 //                                 lease u64, time u64 (ms), value rest
 //              landmarks are      levels u8 times revision u64, number u32
+//              a reference is     its key in kValues, size u32
 //   kLeases    lease u64          version u8, flags u8 (1: session, 2: timed), ttl u64 (ms),
 //                                 nonce u64, granted at u64 (ms), renewed at u64 (index), attached
 //                                 keys u64, pid u32, name bytes, host bytes; with an owner the
@@ -43,6 +46,9 @@
 //   kAuth                         see accounts.h and tokens.h
 //   kRemoved   member u64 -> nothing
 //   kDeletes   as kChanges     -> key rest
+//   kTombstones                   as kKeys
+//   kReleased  as kChanges     -> a key in kValues
+//   kValues    as kChanges     -> value rest
 //
 // The version is 1 unless stated otherwise.
 //
@@ -51,6 +57,7 @@
 #pragma once
 
 #include <array>
+#include <concepts>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -77,7 +84,29 @@ struct Landmarks {
   friend bool operator==(const Landmarks&, const Landmarks&) = default;
 };
 
-// The value and metadata of a key. `value` is a view into the decoded bytes.
+// A value as records hold it: a view of its bytes, or a reference into Table::kValues, which
+// Keyspace::read() follows.
+class ValueRef {
+ public:
+  ValueRef() = default;
+  template <std::convertible_to<std::string_view> Bytes>
+  ValueRef(const Bytes& bytes) : bytes_(bytes) {}
+  ValueRef(ChangeId id, std::uint32_t size) : id_(id), size_(size) {}
+
+  bool is_inline() const { return id_.revision.is_zero(); }
+  std::string_view inline_bytes() const { return bytes_; }  // empty for a reference
+  ChangeId id() const { return id_; }                       // of the change that wrote it
+  std::size_t size() const { return is_inline() ? bytes_.size() : size_; }
+
+  friend bool operator==(const ValueRef&, const ValueRef&) = default;
+
+ private:
+  std::string_view bytes_;
+  ChangeId id_;
+  std::uint32_t size_ = 0;
+};
+
+// The value and metadata of a key. An inline value is a view into the decoded bytes.
 struct KeyRecord {
   bool deleted = false;  // a tombstone, which has no version, lease, value or create revision
   Revision create_revision{};
@@ -85,7 +114,7 @@ struct KeyRecord {
   std::uint64_t version = 0;
   LeaseId lease{};
   std::uint64_t time_ms = 0;  // when it was modified: see ChangeRecord
-  std::string_view value{};
+  ValueRef value{};
   std::uint32_t changes = 0;  // how many it has had, including deletes, excluding those at level 1
   Landmarks landmarks{};      // among those changes
 
@@ -98,7 +127,7 @@ struct ReplacedRecord {
   std::uint64_t version = 0;
   LeaseId lease{};
   std::uint64_t time_ms = 0;
-  std::string_view value{};
+  ValueRef value{};
 
   friend bool operator==(const ReplacedRecord&, const ReplacedRecord&) = default;
 };
@@ -115,7 +144,7 @@ struct ChangeRecord {
   LeaseId lease{};
   std::string_view author{};  // who requested the change; empty: unknown
   std::string_view key{};
-  std::string_view value{};
+  ValueRef value{};
   std::optional<ReplacedRecord> replaced{};  // nothing: the key did not exist, or was deleted
   // If this change is a landmark: the previous landmarks of its level and of the levels below.
   Landmarks landmarks{};
@@ -127,6 +156,10 @@ struct ChangeRecord {
 // How much a change adds to Meta::change_bytes. It bounds the work of a compaction command, so it
 // must be the same on every member. Below level 2 the replaced value does not count.
 std::uint64_t change_size(const ChangeRecord& change, std::uint16_t level);
+// About the bytes that a change of this key writes to the tables, apart from its new value.
+inline std::size_t change_cost(std::string_view key, const KeyRecord& replaced) {
+  return 256 + 3 * key.size() + replaced.value.inline_bytes().size();
+}
 
 // A lock has one record for itself and its holders, and one for each waiter, so the cost of an
 // operation does not depend on the number of waiters.

@@ -16,8 +16,8 @@ constexpr std::uint8_t kRemovalVersion = 1;
 constexpr std::string_view kRemovalPrefix = "removal ";
 // A removal's number is the entry's index, followed by this many bits for a counter.
 constexpr int kNumberBits = 16;
-// From kExtendedLevel on, a batch of a range removal ends at this size of keys and values, which it
-// copies to the history. Part of what a log entry means.
+// A batch of a removal that is not atomic anyway ends at this many bytes: their change_cost() or,
+// at kExtendedLevel and only for a range, the keys and values. Part of what a log entry means.
 constexpr std::size_t kRemovalBatchBytes = 1 * limits::kMiB;
 
 std::string removal_key(std::uint64_t number) {
@@ -124,10 +124,13 @@ std::optional<Unfinished> Removals::erase(const LeaseRecord& ended, Index at,
   // Otherwise locks go first, so that waiters need not wait until all keys are deleted.
   const bool fits_one_entry = ended.attached_keys <= keys_.changes_left();
   Removal removal{.lease = ended.id};
-  if (fits_one_entry) erase_keys(removal, ended.attached_keys);
+  const std::size_t erased = fits_one_entry ? erase_keys(removal, ended.attached_keys) : 0;
   leave_locks(ended.id, now_ms);
-  if (fits_one_entry && leases_.claim_count(ended.id) == 0) return std::nullopt;
-  if (!fits_one_entry) erase_keys(removal, keys_.changes_left());
+  if (erased == ended.attached_keys && leases_.claim_count(ended.id) == 0) return std::nullopt;
+  if (!fits_one_entry) {
+    keys_.limit_bytes(kRemovalBatchBytes);
+    erase_keys(removal, keys_.changes_left());
+  }
   return add(std::move(removal), at);
 }
 
@@ -143,6 +146,7 @@ WriteResult Removals::run_next_batch(const Unfinished& removal, Index at, std::u
   if (found == removals_.end()) return {keys_.revision(), finished_already()};
   Removal& next = found->second;
   next.last_batch = at;
+  keys_.limit_bytes(kRemovalBatchBytes);
   WriteResult result;
   const Status guarded =
       next.token.is_zero() ? Status::success() : locks_.check_guard(next.guard, next.token);
@@ -163,27 +167,44 @@ WriteResult Removals::run_next_batch(const Unfinished& removal, Index at, std::u
   return result;
 }
 
+const Removal* Removals::take_early(std::string_view key) {
+  const auto record = key.empty() || is_reserved(key) ? std::nullopt : keys_.find(key);
+  if (!record) return nullptr;
+  for (auto& [number, removal] : removals_) {
+    if (!removal.lease.is_zero()) {
+      if (removal.lease == record->lease) return &removal;
+    } else if (removal.range().contains(key) && record->modified.revision <= removal.as_of &&
+               (removal.token.is_zero() || locks_.check_guard(removal.guard, removal.token).ok())) {
+      ++removal.deleted;
+      save(number, removal);
+      return &removal;
+    }
+  }
+  return nullptr;
+}
+
 bool Removals::has(LeaseId lease) const {
   return std::ranges::any_of(removals_, [&](const auto& one) { return one.second.lease == lease; });
 }
 
 // Returns true if this was the last batch.
 bool Removals::erase_range_batch(Removal& removal) {
-  const KeyRange range{.kind = removal.kind, .begin = removal.begin, .end = removal.end};
   const std::size_t bytes_max = keys_.level() >= kExtendedLevel ? kRemovalBatchBytes : SIZE_MAX;
-  // The first batch looks further: a range that it can finish is deleted atomically, at any size.
+  // The first batch looks further: a range that it can finish is deleted atomically.
   const bool is_first = removal.last_batch.is_zero();
   std::vector<std::string> keys;
   std::size_t fitting = 0;  // of `keys`, within bytes_max
   bool finished = true;
   {
-    LiveKeys live(keys_.tables(), range, {.from = removal.next, .scan_max = keys_.scan_max()});
+    LiveKeys live(keys_.tables(), removal.range(),
+                  {.from = removal.next, .scan_max = keys_.scan_max()});
     for (std::size_t bytes = 0; live.valid() && keys.size() < keys_.changes_left(); live.next()) {
-      if (bytes >= bytes_max && !is_first) break;
+      if (bytes >= (is_first ? keys_.bytes_left() : bytes_max)) break;
       if (is_reserved(live.key()) || live.record().modified.revision > removal.as_of) continue;
       keys.emplace_back(live.key());
       if (bytes < bytes_max) ++fitting;
-      bytes += live.key().size() + live.record().value.size();
+      bytes += keys_.counts_bytes() ? change_cost(live.key(), live.record())
+                                    : live.key().size() + live.record().value.size();
     }
     if (live.valid() || live.hit_limit()) {
       finished = false;
@@ -200,15 +221,17 @@ bool Removals::erase_range_batch(Removal& removal) {
 bool Removals::erase_lease_batch(Removal& removal, std::uint64_t now_ms) {
   leave_locks(removal.lease, now_ms);
   const std::size_t max = keys_.changes_left();
-  return erase_keys(removal, max) < max && leases_.claim_count(removal.lease) == 0;
+  return erase_keys(removal, max) < max && keys_.bytes_left() > 0 &&
+         leases_.claim_count(removal.lease) == 0;
 }
 
 std::size_t Removals::erase_keys(Removal& removal, std::size_t max) {
   const std::vector<std::string> keys = leases_.keys(removal.lease, max, removal.next);
-  if (!keys.empty()) removal.next = keys.back();
-  for (const std::string& key : keys) keys_.erase(key);
+  std::size_t erased = 0;
+  while (erased < keys.size() && keys_.bytes_left() > 0) keys_.erase(keys[erased++]);
+  if (erased > 0) removal.next = keys[erased - 1];
   keys_.finish();
-  return keys.size();
+  return erased;
 }
 
 void Removals::leave_locks(LeaseId lease, std::uint64_t now_ms) {

@@ -3,9 +3,10 @@
 // progress in the tables. The leader proposes each further batch, and after an election the new
 // leader takes over. So a removal that was started is always finished.
 //
-// A range removal deletes the keys that existed when it started. A key that is written meanwhile
-// stays: a write that follows the delete in the log is ordered after the whole delete. The same
-// holds for a change of access rights: they are checked once, for the whole range, at the start.
+// A range removal deletes the keys that existed when it started. A write that follows it in the log
+// is ordered after it: from kLargeStateLevel on, a key is deleted ahead of its batch before a write
+// can change it, so each key's history is linearizable. Access rights are checked once, for the
+// whole range, at the start.
 #pragma once
 
 #include <cstdint>
@@ -41,6 +42,8 @@ struct Removal {
   LeaseId session{};
   Sequence sequence{};
   Index last_batch{};  // the entry that ran the latest batch
+
+  KeyRange range() const { return {.kind = kind, .begin = begin, .end = end}; }
 };
 
 class Removals {
@@ -58,6 +61,10 @@ class Removals {
   // Runs the next batch. The last batch returns the result of the whole removal. Errors:
   // kReplyDiscarded with outcome kApplied, if the removal has already finished.
   WriteResult run_next_batch(const Unfinished& removal, Index at, std::uint64_t now_ms);
+
+  // The removal that has yet to delete this key, if any. It counts the key as deleted, and the
+  // caller must delete it.
+  const Removal* take_early(std::string_view key);
 
   // True if a removal of that lease's keys is in progress.
   bool has(LeaseId lease) const;

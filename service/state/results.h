@@ -50,7 +50,8 @@ struct RangeResult {
   bool more = false;
   std::string cursor;
   Revision revision;
-  std::size_t scanned = 0;  // the cost: records read, including tombstones and old versions
+  std::size_t scanned = 0;        // the cost: records read, including tombstones and old versions
+  std::uint64_t value_bytes = 0;  // of the items, also if their values were left out
   // Not zero if the scan stopped within the history of the key at the cursor. Pass it on as
   // RangeQuery::resume. Unlike the cursor it is not validated, so it must not reach clients.
   ChangeId resume{};

@@ -234,7 +234,7 @@ void State::Impl::raise_level(const raft::Entry& entry, std::uint16_t level,
     lease_time_ = LeaseTime::starting_at({.wall_ms = stamp_ms, .clock_ms = origin_.clock_ms});
     lease_time_.resumed_ms = origin_.clock_ms;
   }
-  // Levels 3 and 4 convert no records.
+  // Levels 3 and 4 convert no records: values and tombstones move when their keys change.
   if (std::exchange(origin_.level, level) >= 2) return;
   origin_.time_ms = stamp_ms;
   raised_ms_ = std::max<std::uint64_t>(stamp_ms, 1);

@@ -44,6 +44,7 @@ struct Change {
   std::uint64_t version = 0;
   LeaseId lease{};
   Revision previous_mod_revision{};  // zero: the key did not exist
+  std::size_t previous_value_bytes = 0;
 };
 
 // Receives the effects of apply(), synchronously and in order. The calls are the same on every
@@ -172,8 +173,8 @@ class State {
   CompactionStep compaction_step(Revision from, Revision target, std::size_t deletes_max,
                                  std::uint64_t bytes_max) const;
 
-  // True if tombstones before the compaction revision remain. Further compact commands remove them,
-  // whatever revision they name.
+  // True if tombstones or values before the compaction revision remain. Further compact commands
+  // remove them, whatever revision they name.
   bool compacting() const;
 
   // Errors: kEmptyKey, kReversedRange, kFutureRevision, kCompacted.
@@ -192,7 +193,7 @@ class State {
       ChangeId from, std::size_t bytes_max,
       const std::function<void(Revision, std::span<const Change>)>& visit) const;
   // The record that the change replaced. Nothing if the key did not exist, or if the change has
-  // been compacted since.
+  // been compacted since (Keyspace::has_released()).
   std::optional<KeyValue> previous_of(const Change& change) const;
 
   // One page of a key's versions, as far back as they are kept. Time and memory per page are

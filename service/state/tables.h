@@ -13,28 +13,33 @@ namespace coord::service {
 // The numbers are stored in LMDB and must never change; 3, 12 and 13 were used by an older format.
 // Keys are ordered bytewise.
 enum class Table : std::uint8_t {
-  kMeta = 0,       // small records by name: position, revision, compaction revision, epoch
-  kKeys = 1,       // key -> its newest record, a tombstone for a deleted one
-  kChanges = 2,    // revision, number within it -> the change
-  kLeases = 4,     // lease -> its record
-  kLeaseKeys = 5,  // lease, key -> nothing
-  kLocks = 6,      // space, name -> holders and queue
-  kSessions = 7,   // session -> the replies that its client has not acknowledged
-  kMembers = 8,    // member -> what it published
-  kAuth = 9,       // users, roles and tokens
-  kRemoved = 10,   // removed member -> nothing; its id is never reused
-  kDeletes = 11,   // revision, number within it -> the key that this change deleted
+  kMeta = 0,         // small records by name: position, revision, compaction revision, epoch
+  kKeys = 1,         // key -> its newest record; a tombstone if it was deleted below level 4
+  kChanges = 2,      // revision, number within it -> the change
+  kLeases = 4,       // lease -> its record
+  kLeaseKeys = 5,    // lease, key -> nothing
+  kLocks = 6,        // space, name -> holders and queue
+  kSessions = 7,     // session -> the replies that its client has not acknowledged
+  kMembers = 8,      // member -> what it published
+  kAuth = 9,         // users, roles and tokens
+  kRemoved = 10,     // removed member -> nothing; its id is never reused
+  kDeletes = 11,     // revision, number within it -> the key that this change deleted
+  kTombstones = 14,  // deleted key -> its tombstone
+  kReleased = 15,    // revision, number within it -> the large value that this change replaced
+  kValues = 16,      // revision, number within it -> the large value that this change wrote
 };
-inline constexpr std::size_t kTableCount = 12;  // greater than each number in use
+inline constexpr std::size_t kTableCount = 17;  // greater than each number in use
 
 // A queue only grows at its end and shrinks from its front: append() and erase_before() are its
-// only writes. The other tables are maps: put() and erase().
+// only writes. The other tables are maps: put() and erase(). kValues is a map whose new keys are
+// greater than all that it has ever had, and whose records are never overwritten.
 inline constexpr bool is_queue(Table table) {
-  return table == Table::kChanges || table == Table::kDeletes;
+  return table == Table::kChanges || table == Table::kDeletes || table == Table::kReleased;
 }
 
 // Views returned by get() or a cursor are valid until the next write to any table, or until the
 // tables are frozen for a checkpoint. A cursor's key also ends when the cursor moves or is dropped.
+// A value of kValues also ends with the next read of that table.
 class Cursor {
  public:
   virtual ~Cursor() = default;

@@ -16,10 +16,11 @@ namespace coord::service {
 
 namespace {
 
-// A key of a selection. The value is valid until the next change of the draft.
+// A key of a selection. `stored` is valid until the next change of the draft.
 struct SelectedKey {
   std::string key;
-  std::string_view value;
+  std::string value;  // only if the selection is sorted by it
+  ValueRef stored;
   Revision create_revision;
   Revision mod_revision;
   std::uint64_t version = 0;
@@ -118,7 +119,7 @@ Status Txn::compare(schema::Txn::Reader txn, TxnResult& result) {
     result.failed_compare = i;
     result.met_count = comparison->met_count;
     if (!comparison->met) return Status::success();
-    result.met = to_key_value(comparison->key, *comparison->met);
+    result.met = keys_.key_value(comparison->key, *comparison->met);
     return budget_.spend(comparison->key.size() + comparison->met->value.size());
   }
   result.succeeded = true;
@@ -165,11 +166,11 @@ Result<RangeResult> Txn::get(schema::Get::Reader get) {
   }
   // A single key is returned whole or fails. A longer range can be continued in another read.
   const bool single = range->kind == KeyRange::Kind::kSingle;
-  Page page({.limit = get.getLimit(),
-             .bytes_max = budget_.left(),
-             .at_least_one = single,
-             .keys_only = get.getKeysOnly(),
-             .count_only = get.getCountOnly()});
+  Page page(keys_, {.limit = get.getLimit(),
+                    .bytes_max = budget_.left(),
+                    .at_least_one = single,
+                    .keys_only = get.getKeysOnly(),
+                    .count_only = get.getCountOnly()});
   Status scanned = draft_.scan(*range, view, [&](std::string_view key, const KeyRecord& record) {
     return page.offer(key, record);
   });
@@ -190,13 +191,14 @@ Result<RangeResult> Txn::select(schema::Get::Reader get, const KeyRange& range,
     if (get.getCountOnly()) return true;
     const bool by_value = selection->sort_by == Selection::Attribute::kValue;
     if (!draft_.charge(key.size() + (by_value ? record.value.size() : 0))) return false;
-    selector.offer({std::string(key), record.value, record.create_revision,
-                    record.modified.revision, record.version, record.lease});
+    selector.offer({std::string(key), std::string(by_value ? keys_.read(record.value) : ""),
+                    record.value, record.create_revision, record.modified.revision, record.version,
+                    record.lease});
     return true;
   });
   if (!scanned.ok()) return scanned.error();
   const auto value_of = [&](const SelectedKey& item) {
-    return get.getKeysOnly() ? std::string_view() : item.value;
+    return get.getKeysOnly() ? ValueRef() : item.stored;
   };
   for (const SelectedKey& item : selector.kept()) {
     Status status = budget_.spend(item.key.size() + value_of(item).size());
@@ -204,7 +206,7 @@ Result<RangeResult> Txn::select(schema::Get::Reader get, const KeyRange& range,
   }
   result.more = selector.more();
   for (const SelectedKey& item : std::move(selector).take_sorted()) {
-    result.items.push_back({std::string(item.key), std::string(value_of(item)),
+    result.items.push_back({std::string(item.key), std::string(keys_.read(value_of(item))),
                             item.create_revision, item.mod_revision, item.version, item.lease});
   }
   return result;
@@ -219,7 +221,7 @@ Result<PutResult> Txn::put(schema::Put::Reader put) {
   if (previous) {
     Status status = budget_.spend(key.size() + previous->value.size());
     if (!status.ok()) return status.error();
-    result.previous = to_key_value(key, *previous);
+    result.previous = keys_.key_value(key, *previous);
   }
   draft_.put(key, contents->value, contents->lease);
   return result;
@@ -247,7 +249,7 @@ Result<DeleteResult> Txn::erase(schema::Delete::Reader erase) {
   const auto range = to_range(erase.getRange());
   if (!range.ok()) return range.error();
   if (Status status = Deletion::check(*range); !status.ok()) return status.error();
-  Deletion deletion(erase.getWantPrevious(), budget_);
+  Deletion deletion(keys_, erase.getWantPrevious(), budget_);
   // No delete removes reserved keys, but in existing logs they count towards the scan limit.
   const ScanView view{.skip_reserved = compares_first_};
   Status scanned = draft_.scan(*range, view, [&](std::string_view key, const KeyRecord& record) {
@@ -265,7 +267,7 @@ Result<std::int64_t> Txn::increment(schema::Increment::Reader increment) {
   if (Status status = check_put(leases_, key, lease); !status.ok()) return status.error();
   std::int64_t number = 0;
   if (const auto record = draft_.find(key)) {
-    const auto parsed = parse_number(key, record->value);
+    const auto parsed = parse_number(key, keys_.read(record->value));
     if (!parsed.ok()) return parsed;
     number = *parsed;
   }

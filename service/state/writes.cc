@@ -85,6 +85,7 @@ WriteResult State::Impl::execute(schema::Write::Reader write) {
   auto result = [&]() -> Result<Value> {
     try {
       if (Status status = check_accesses(write); !status.ok()) return status.error();
+      if (!removals_.all().empty() && level() >= kLargeStateLevel) delete_ahead(write);
       return dispatch(write);
     } catch (const kj::Exception&) {
       return make_error(ErrorCode::kInvalidArgument, "the write cannot be decoded");
@@ -99,6 +100,23 @@ Status State::Impl::check_accesses(schema::Write::Reader write) {
   accesses_.clear();
   list_accesses(write, accesses_);
   return access_.check(principal_, std::span(accesses_).subspan(write.getSession() == 0 ? 0 : 1));
+}
+
+// A write must not carry on a key that an unfinished delete has yet to reach, so that delete gets
+// there first.
+void State::Impl::delete_ahead(schema::Write::Reader write) {
+  accesses_.clear();
+  list_accesses(write, accesses_);
+  for (const Access& access : accesses_) {
+    if (access.action != Access::Action::kWriteKeys) continue;
+    if (access.range.kind != KeyRange::Kind::kSingle) continue;
+    const Removal* removal = removals_.take_early(access.range.begin);
+    if (removal == nullptr) continue;
+    const std::string_view writer = std::exchange(origin_.author, removal->author);
+    keys_.erase(access.range.begin);
+    keys_.finish();
+    origin_.author = writer;
+  }
 }
 
 Result<Value> State::Impl::dispatch(schema::Write::Reader write) {
@@ -148,7 +166,7 @@ Result<PutResult> State::Impl::put(schema::Put::Reader put) {
   PutResult result;
   const auto newest = keys_.newest(key);
   if (put.getWantPrevious() && newest && !newest->deleted) {
-    result.previous = to_key_value(key, *newest);
+    result.previous = keys_.key_value(key, *newest);
   }
   keys_.put(key, value, lease, newest);
   keys_.finish();
@@ -163,10 +181,11 @@ Result<PutResult> State::Impl::put_keeping(schema::Put::Reader put) {
   const auto contents = with_stored_fields(lease_table_, put, current);
   if (!contents.ok()) return contents.error();
   PutResult result;
-  if (put.getWantPrevious()) result.previous = to_key_value(key, *current);
-  // A kept value is a view into the tables, which the put invalidates.
-  const std::string value(contents->value);
-  keys_.put(key, value, contents->lease, current);
+  if (put.getWantPrevious()) result.previous = keys_.key_value(key, *current);
+  // A kept inline value is a view into the tables, which the put invalidates.
+  const std::string copy(contents->value.inline_bytes());
+  keys_.put(key, contents->value.is_inline() ? ValueRef(copy) : contents->value, contents->lease,
+            current);
   keys_.finish();
   return result;
 }
@@ -176,7 +195,7 @@ Result<DeleteResult> State::Impl::erase(schema::Delete::Reader erase) {
   if (!range.ok()) return range.error();
   if (Status status = Deletion::check(*range); !status.ok()) return status.error();
   ReplyBudget budget;
-  Deletion deletion(erase.getWantPrevious(), budget);
+  Deletion deletion(keys_, erase.getWantPrevious(), budget);
   if (range->kind == KeyRange::Kind::kSingle) {
     if (const auto record = keys_.find(range->begin)) deletion.offer(range->begin, *record);
   } else {
@@ -242,7 +261,8 @@ Result<CompareAndSwapResult> State::Impl::compare_and_swap(schema::CompareAndSwa
       known = true;
       break;
     case schema::CompareAndSwap::EXPECT_VALUE:
-      result.succeeded = current && current->value == to_view(swap.getExpectValue());
+      result.succeeded = current && current->value.size() == swap.getExpectValue().size() &&
+                         keys_.read(current->value) == to_view(swap.getExpectValue());
       known = true;
       break;
     case schema::CompareAndSwap::EXPECT_MOD_REVISION: {
@@ -255,7 +275,7 @@ Result<CompareAndSwapResult> State::Impl::compare_and_swap(schema::CompareAndSwa
   }
   if (!known) return unsupported("compare-and-swap condition");
   if (!result.succeeded) {
-    if (current) result.current = to_key_value(key, *current);
+    if (current) result.current = keys_.key_value(key, *current);
     return result;
   }
   keys_.put(key, value, lease, newest);
@@ -336,7 +356,8 @@ Result<PutContents> with_stored_fields(const LeaseTable& leases, schema::Put::Re
   // Even a kept lease may have ended, if a large removal has not reached this key yet.
   const LeaseId lease = put.getKeepLease() ? current->lease : LeaseId(put.getLease());
   if (!lease.is_zero() && !leases.exists(lease)) return lease_not_found(lease);
-  return PutContents{put.getKeepValue() ? current->value : to_view(put.getValue()), lease};
+  return PutContents{put.getKeepValue() ? current->value : ValueRef(to_view(put.getValue())),
+                     lease};
 }
 
 Status Deletion::check(const KeyRange& range) {
@@ -346,10 +367,13 @@ Status Deletion::check(const KeyRange& range) {
 
 bool Deletion::offer(std::string_view key, const KeyRecord& record) {
   if (is_reserved(key)) return true;
+  bytes_ += change_cost(key, record);
+  status_ = check_transaction_bytes(stored_, bytes_);
+  if (!status_.ok()) return false;
   if (want_previous_) {
     status_ = budget_.spend(key.size() + record.value.size());
     if (!status_.ok()) return false;
-    result_.previous.push_back(to_key_value(key, record));
+    result_.previous.push_back(stored_.key_value(key, record));
   }
   keys_.emplace_back(key);
   return true;

@@ -46,8 +46,8 @@ class ReplyBudget {
 // Collects the keys of a delete: the caller offers it the live keys of the range.
 class Deletion {
  public:
-  Deletion(bool want_previous, ReplyBudget& budget)
-      : want_previous_(want_previous), budget_(budget) {}
+  Deletion(const Keyspace& stored, bool want_previous, ReplyBudget& budget)
+      : stored_(stored), want_previous_(want_previous), budget_(budget) {}
 
   // Errors: kReservedKey, if the range contains only reserved keys.
   static Status check(const KeyRange& range);
@@ -61,7 +61,9 @@ class Deletion {
   DeleteResult take_result();
 
  private:
+  const Keyspace& stored_;
   bool want_previous_;
+  std::size_t bytes_ = 0;  // the change_cost() of `keys_`
   ReplyBudget& budget_;
   Status status_;
   std::vector<std::string> keys_;
@@ -78,7 +80,7 @@ inline bool keeps_stored_fields(const Keyspace& keys, schema::Put::Reader put) {
 
 // The value and lease that a put stores.
 struct PutContents {
-  std::string_view value;
+  ValueRef value;
   LeaseId lease;
 };
 // For a put that keeps a part of `current`. The value may be a view into that record. Errors:

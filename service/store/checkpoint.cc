@@ -10,10 +10,13 @@ namespace {
 constexpr const char* kJournal = "journal";
 constexpr const char* kNewJournal = "journal.new";
 
-bool is_map(Table table) {
-  return !is_queue(table);
+bool is_appended(Table table, const Overlay::Record& record) {
+  return is_queue(table) || (table == Table::kValues && !record.erased);
 }
-bool is_any(Table) {
+bool is_journaled(Table table, const Overlay::Record& record) {
+  return !is_appended(table, record);
+}
+bool is_any(Table, const Overlay::Record&) {
   return true;
 }
 
@@ -54,7 +57,7 @@ bool Checkpoint::fits_one_transaction() const {
 }
 
 double Checkpoint::progress() const {
-  // Records of maps are written twice, most others once.
+  // Journaled records are written twice.
   const auto done = static_cast<double>(journaled_bytes_ + copied_bytes_) / 2 +
                     static_cast<double>(appended_bytes_);
   return copied() ? 1 : std::min(1.0, done / static_cast<double>(overlay_.bytes() + 1));
@@ -75,17 +78,16 @@ Result<bool> Checkpoint::step() {
 
 // Visits the next records, up to the record or byte limit. Returns true if none remain.
 template <class Visit>
-bool Checkpoint::visit_some(Position& at, std::size_t records_max, bool (*wanted)(Table),
-                            Visit&& visit) {
+bool Checkpoint::visit_some(Position& at, std::size_t records_max, Wanted wanted, Visit&& visit) {
   std::size_t records = 0;
   std::size_t bytes = 0;
   for (; at.table < kTableCount; ++at.table, at.next.reset()) {
     const Table table = static_cast<Table>(at.table);
-    if (!wanted(table)) continue;
     if (!at.next) at.next = overlay_.records(table).begin();
     for (auto& next = *at.next; next != overlay_.records(table).end(); ++next) {
-      if (records == records_max || bytes >= kBytesMax) return false;
       const Overlay::Record& record = **next;
+      if (!wanted(table, record)) continue;
+      if (records == records_max || bytes >= kBytesMax) return false;
       visit(table, record);
       ++records;
       bytes += record.key_size + record.value_size;
@@ -99,7 +101,7 @@ Status Checkpoint::append_some() {
   StoredTablesWriter writer(*transaction);
   Position at = next_;
   std::size_t bytes = 0;
-  const bool all = visit_some(at, options_.records_max, is_queue,
+  const bool all = visit_some(at, options_.records_max, is_appended,
                               [&](Table table, const Overlay::Record& record) {
                                 writer.put(table, record.key(), record.value());
                                 bytes += record.key_size + record.value_size;
@@ -136,7 +138,7 @@ Status Checkpoint::journal_some() {
   }
   Status status;
   const bool all =
-      visit_some(next_, SIZE_MAX, is_map, [&](Table table, const Overlay::Record& record) {
+      visit_some(next_, SIZE_MAX, is_journaled, [&](Table table, const Overlay::Record& record) {
         if (!status.ok()) return;
         status = record.erased ? journal_->erase(table, record.key())
                                : journal_->put(table, record.key(), record.value());
@@ -163,7 +165,7 @@ Status Checkpoint::copy_some() {
   for (const Table queue : kQueues) {
     if (!overlay_.front(queue).empty()) writer.set_front(queue, overlay_.front(queue));
   }
-  const bool all = visit_some(at, options_.records_max, options_.journaled ? is_map : is_any,
+  const bool all = visit_some(at, options_.records_max, options_.journaled ? is_journaled : is_any,
                               [&](Table table, const Overlay::Record& record) {
                                 if (record.erased) {
                                   writer.erase(table, record.key());
@@ -232,12 +234,12 @@ Result<std::optional<UnfinishedCheckpoint>> recover_journal(raft::FileSystem& fi
 }
 
 // Removes what was appended for a checkpoint that never became durable.
-void shorten_queues(Database& database) {
-  for (const Table queue : kQueues) {
+void shorten_tables(Database& database) {
+  for (const Table table : kAppended) {
     for (std::size_t erased = Checkpoint::kRecordsMax; erased == Checkpoint::kRecordsMax;) {
       const auto transaction = database.write();
       StoredTablesWriter writer(*transaction);
-      erased = writer.erase_past_end(queue, Checkpoint::kRecordsMax);
+      erased = writer.erase_past_end(table, Checkpoint::kRecordsMax);
       if (erased > 0) writer.commit();
     }
   }
@@ -249,7 +251,7 @@ Result<std::optional<UnfinishedCheckpoint>> recover(Database& database, raft::Fi
                                                     const std::filesystem::path& directory) {
   try {
     auto unfinished = recover_journal(files, directory, position_in(*database.read()));
-    if (unfinished.ok() && !*unfinished) shorten_queues(database);
+    if (unfinished.ok() && !*unfinished) shorten_tables(database);
     return unfinished;
   } catch (const DatabaseFailure& failure) {
     return failure.error;

@@ -1,9 +1,9 @@
 // Writes a frozen overlay to disk, in steps that each occupy the disk for a few milliseconds.
 //
-//   1. Append the records of queues (mostly the history) to the database, a few thousand per
-//      transaction. Until the checkpoint is durable they lie past the queue's recorded end, and
+//   1. Append the history and the new large values to the database, a few thousand records per
+//      transaction. Until the checkpoint is durable they lie past their table's recorded end, and
 //      recovery removes them.
-//   2. Write the changes of maps sequentially to the journal. The checkpoint is now durable, and
+//   2. Write all other changes sequentially to the journal. The checkpoint is now durable, and
 //      its entries may be dropped from the log.
 //   3. Copy those changes into the database. The order does not matter: the overlay hides the
 //      half-copied state from readers, and after a crash the whole journal is copied again, which
@@ -67,6 +67,7 @@ class Checkpoint {
 
  private:
   enum class Phase : std::uint8_t { kAppend, kJournal, kCopy, kTrim, kDone };
+  using Wanted = bool (*)(Table, const Overlay::Record&);
   // The next record.
   struct Position {
     std::size_t table = 0;
@@ -76,7 +77,7 @@ class Checkpoint {
   bool copied() const { return phase_ == Phase::kTrim || phase_ == Phase::kDone; }
   bool fits_one_transaction() const;
   template <class Visit>
-  bool visit_some(Position& at, std::size_t records_max, bool (*wanted)(Table), Visit&& visit);
+  bool visit_some(Position& at, std::size_t records_max, Wanted wanted, Visit&& visit);
   Status append_some();
   Status journal_some();
   Status copy_some();

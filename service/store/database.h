@@ -14,6 +14,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "raft/base/result.h"
 #include "service/state/tables.h"
@@ -24,7 +25,8 @@ struct DatabaseFailure {
   Error error;
 };
 
-// Views and cursors are valid until the transaction is renewed, written to or destroyed.
+// Views and cursors are valid until the transaction is renewed, written to or destroyed. A value
+// of Table::kValues also ends with the next get() of that table, or when its cursor moves.
 class ReadTransaction {
  public:
   virtual ~ReadTransaction() = default;
@@ -39,12 +41,14 @@ class ReadTransaction {
   }
   // A small metadata record of the store, by name; empty if there is none.
   virtual std::string property(std::string_view name) const = 0;
+  virtual std::vector<std::string> property_names() const = 0;
   // Moves to the newest commit. Until then the database cannot reuse the space of records that
   // were replaced after the transaction began.
   virtual void renew() = 0;
 };
 
-// Aborts if it is destroyed without a commit.
+// Aborts if it is destroyed without a commit. Of a value that it returns from Table::kValues, only
+// the last 8 bytes are right: they are its checksum, and the rest need not be read.
 class WriteTransaction {
  public:
   virtual ~WriteTransaction() = default;
@@ -52,10 +56,10 @@ class WriteTransaction {
   // Fastest for keys in ascending order, especially past the last key.
   virtual void put(Table table, std::string_view key, std::string_view value) = 0;
   virtual void erase(Table table, std::string_view key) = 0;
-  // The first and the last record of a table; nothing if it is empty.
+  // The first and the last record of a queue, or the last of kValues; nothing if it is empty.
   using Record = std::pair<std::string, std::string_view>;
   virtual std::optional<Record> first(Table table) = 0;
-  virtual std::optional<Record> last(Table table) = 0;  // only for queues, whose keys are short
+  virtual std::optional<Record> last(Table table) = 0;
   virtual std::string property(std::string_view name) = 0;
   virtual void set_property(std::string_view name, std::string_view value) = 0;
   // Durable when it returns.
@@ -65,9 +69,15 @@ class WriteTransaction {
 class Database {
  public:
   struct Space {
-    std::uint64_t file_bytes = 0;
-    std::uint64_t free_bytes = 0;  // free space inside the file, reused before it grows
+    std::uint64_t file_bytes = 0;  // of all files
+    std::uint64_t free_bytes = 0;  // inside them, and reusable by records of any size
   };
+  // Free space in the file system.
+  struct Room {
+    std::uint64_t available = UINT64_MAX;
+    std::uint64_t spare = UINT64_MAX;  // the part that temporary files may take
+  };
+  enum class Reclaimed : std::uint8_t { kSome, kAll, kNeedsRoom };
 
   virtual ~Database() = default;
   virtual std::unique_ptr<ReadTransaction> read() = 0;
@@ -76,6 +86,12 @@ class Database {
   // Atomically replaces the database in that directory with this one, which stays open. A crash
   // leaves one of the two intact.
   [[nodiscard]] virtual Status move_to(const std::filesystem::path& directory) = 0;
+
+  // Any thread.
+  virtual void set_room(Room /*room*/) {}
+  // One short step of giving unused space back to the file system. It counts as a writer, and
+  // changes no record. A step that fails with kStorageFull can be retried.
+  virtual Reclaimed reclaim() { return Reclaimed::kAll; }
 };
 
 // A read transaction that keeps its database open.

@@ -1,8 +1,10 @@
 #include "service/store/lmdb_database.h"
 
 #include <lmdb.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <sys/statvfs.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <array>
@@ -12,9 +14,12 @@
 #include <utility>
 
 #include "raft/base/check.h"
+#include "raft/storage/posix_file_system.h"
 #include "service/store/files.h"
 #include "service/store/layers.h"
 #include "service/store/lmdb_length.h"
+#include "service/store/shrinking.h"
+#include "service/store/value_files.h"
 
 namespace coord::service {
 
@@ -54,6 +59,14 @@ bool is_on_full_disk(MDB_env* env) {
   return std::uint64_t{system.f_bavail} * system.f_frsize < kNearlyFullBytes;
 }
 
+// Records from below kLargeStateLevel may span many pages, which would be read one at a time.
+void read_ahead(std::string_view value) {
+  constexpr std::size_t kBytesMin = std::size_t{64} << 10;
+  if (value.size() < kBytesMin) return;
+  const std::size_t before = reinterpret_cast<std::uintptr_t>(value.data()) % ::getpagesize();
+  ::madvise(const_cast<char*>(value.data()) - before, before + value.size(), MADV_WILLNEED);
+}
+
 class LmdbRead final : public ReadTransaction {
  public:
   LmdbRead(MDB_env* env, const Databases& databases)
@@ -61,13 +74,23 @@ class LmdbRead final : public ReadTransaction {
   ~LmdbRead() override { mdb_txn_abort(txn_); }
 
   std::optional<std::string_view> get(Table table, std::string_view key) const override {
-    return layers_get(txn_, databases_.of(table), key);
+    const auto value = layers_get(txn_, databases_.of(table), key);
+    if (value) read_ahead(*value);
+    return value;
   }
   std::unique_ptr<Cursor> seek(Table table, std::string_view from) const override {
     return std::make_unique<LayerCursor>(txn_, databases_.of(table), from);
   }
   std::string property(std::string_view name) const override {
     return property_in(txn_, databases_.properties, name);
+  }
+  std::vector<std::string> property_names() const override {
+    std::vector<std::string> names;
+    for (LayerCursor at(txn_, {databases_.properties, databases_.layers}, {}); at.valid();
+         at.next()) {
+      if (at.key() != kVersionName && at.key() != kNextLayerName) names.emplace_back(at.key());
+    }
+    return names;
   }
   void renew() override {
     mdb_txn_reset(txn_);
@@ -318,6 +341,12 @@ Result<std::unique_ptr<Database>> open_lmdb(const std::filesystem::path& directo
     if (Status synced = sync_directory(path); !synced.ok()) return synced.error();
   }
   return std::unique_ptr<Database>(std::move(database));
+}
+
+Result<std::unique_ptr<Database>> open_state(const std::filesystem::path& directory) {
+  static raft::PosixFileSystem files;  // has no state
+  return with_value_files(shrinking([](const auto& path) { return open_lmdb(path); }),
+                          files)(directory);
 }
 
 }  // namespace coord::service

@@ -17,8 +17,12 @@ inline constexpr const char* kDataFile = "data.mdb";
 // The version of the file's layout. Increase it for any change that an older coordd would misread.
 inline constexpr std::string_view kStoreVersion = "coord store 9";
 
-// `map_bytes` is the maximum size of the file. It reserves address space, not disk space.
+// The maximum size of the file. It reserves address space, not disk space.
+inline constexpr std::size_t kMapBytes = std::size_t{1} << 38;
+
 Result<std::unique_ptr<Database>> open_lmdb(const std::filesystem::path& directory,
-                                            std::size_t map_bytes = std::size_t{1} << 38);
+                                            std::size_t map_bytes = kMapBytes);
+// A member's database: LMDB, with shrinking.h and value_files.h.
+Result<std::unique_ptr<Database>> open_state(const std::filesystem::path& directory);
 
 }  // namespace coord::service

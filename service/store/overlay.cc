@@ -38,6 +38,11 @@ void Overlay::erase(Table table, std::string_view key) {
   set(table, key, {}, true);
 }
 
+void Overlay::forget(Table table, std::string_view key) {
+  by_key_[static_cast<std::size_t>(table)].erase(key);
+  tables_[static_cast<std::size_t>(table)].erase(key);
+}
+
 void Overlay::set(Table table, std::string_view key, std::string_view value, bool erased) {
   auto& by_key = by_key_[static_cast<std::size_t>(table)];
   const auto found = by_key.find(key);
@@ -116,8 +121,11 @@ char* Overlay::allocate(std::size_t bytes) {
 
 MergeCursor::MergeCursor(const Overlay& active, const Overlay* frozen,
                          std::unique_ptr<Cursor> stored, Table table, std::string_view from,
-                         const std::uint64_t& generation)
-    : stored_(std::move(stored)), generation_(generation), generation_at_seek_(generation) {
+                         const std::uint64_t& generation, std::uint64_t& skipped)
+    : stored_(std::move(stored)),
+      generation_(generation),
+      generation_at_seek_(generation),
+      skipped_(skipped) {
   const auto source_in = [&](const Overlay& overlay) {
     const Overlay::Records& records = overlay.records(table);
     return Source{records.lower_bound(from), records.end()};
@@ -156,6 +164,7 @@ void MergeCursor::settle() {
     if (frozen_.valid() && frozen_.record().key() == current_.key) ++frozen_.at;
     if (stored_->valid() && stored_->key() == current_.key) stored_->next();
     if (!found->erased) return;
+    ++skipped_;
   }
 }
 

@@ -61,6 +61,8 @@ class Overlay {
 
   void put(Table table, std::string_view key, std::string_view value);
   void erase(Table table, std::string_view key);
+  // Drops the key's record, so that an older layer decides again.
+  void forget(Table table, std::string_view key);
   void append(Table queue, std::string_view key, std::string_view value);
   void erase_before(Table queue, std::string_view key);
 
@@ -103,9 +105,10 @@ class Overlay {
 class MergeCursor final : public Cursor {
  public:
   // `frozen` may be null. `generation` counts the writes to the store; the cursor checks that it is
-  // not used after one.
+  // not used after one. It adds the erased records that it passes to `skipped`.
   MergeCursor(const Overlay& active, const Overlay* frozen, std::unique_ptr<Cursor> stored,
-              Table table, std::string_view from, const std::uint64_t& generation);
+              Table table, std::string_view from, const std::uint64_t& generation,
+              std::uint64_t& skipped);
 
   bool valid() const override { return valid_; }
   std::string_view key() const override { return current().key; }
@@ -136,6 +139,7 @@ class MergeCursor final : public Cursor {
   bool is_stored_ = false;  // the current record is the database's
   const std::uint64_t& generation_;
   const std::uint64_t generation_at_seek_;
+  std::uint64_t& skipped_;
 };
 
 }  // namespace coord::service

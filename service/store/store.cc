@@ -26,6 +26,8 @@ constexpr std::uint64_t kScrubFirstBytes = std::uint64_t{64} << 20;
 constexpr double kInitialRoom = 0.25;
 // The overlay's limit while the disk is full, in multiples of `checkpoint_bytes`.
 constexpr std::size_t kRoomOnFullDisk = 2;
+// Scans step over the overlay's erased records. A checkpoint is due once that has cost about 0.1 s.
+constexpr std::uint64_t kSkippedMax = 2'000'000;
 
 }  // namespace
 
@@ -89,7 +91,7 @@ class Store::Impl {
     from = std::max(from, front(table));
     return std::make_unique<MergeCursor>(*active_, frozen_.get(),
                                          std::make_unique<StoredCursor>(*this, table, from), table,
-                                         from, generation_);
+                                         from, generation_, skipped_);
   }
 
   void put(Table table, std::string_view key, std::string_view value) {
@@ -102,6 +104,11 @@ class Store::Impl {
     CHECK(!is_queue(table), "erase() on a queue");
     if (key.empty()) return;
     ++generation_;
+    if (active_->find(table, key) != nullptr) {
+      // A key that no older layer has leaves nothing for scans to step over.
+      active_->forget(table, key);
+      if (!get(table, key)) return;
+    }
     active_->erase(table, key);
   }
   void append(Table queue, std::string_view key, std::string_view value) {
@@ -129,7 +136,9 @@ class Store::Impl {
     begin_checkpoint(position, false);
   }
   bool checkpointing() const { return frozen_ != nullptr || replacing_; }
-  bool checkpoint_due() const { return active_->bytes() >= checkpoint_bytes_; }
+  bool checkpoint_due() const {
+    return active_->bytes() >= checkpoint_bytes_ || skipped_ >= kSkippedMax;
+  }
   void set_checkpoint_bytes(std::size_t bytes) { checkpoint_bytes_ = bytes; }
   bool has_room() const {
     if (frozen_ == nullptr) return true;
@@ -141,6 +150,12 @@ class Store::Impl {
   void retry_checkpoint() {
     if (std::exchange(storage_full_, false)) step();
   }
+
+  void reclaim(Database::Room room) {
+    database_->set_room(room);
+    if (reclaim_due_ && !reclaiming_) reclaim_some();
+  }
+  bool reclaiming() const { return reclaiming_; }
 
   void pin(std::function<void(Result<PinnedState>)> done) {
     pinning_.push_back(std::move(done));
@@ -226,6 +241,43 @@ class Store::Impl {
     }
   }
 
+  // Moves the read transaction to the newest commit.
+  void renew() {
+    ++generation_;
+    try {
+      reader_->renew();
+      stored_->renewed();
+      position_ = position_in(*reader_);
+    } catch (const DatabaseFailure& failure) {
+      die(failure.error);
+    }
+  }
+
+  // Takes turns with the steps of a checkpoint. No step may follow the start of a replacement,
+  // whose files it could overwrite.
+  void reclaim_some() {
+    reclaiming_ = !replacing_;
+    if (!reclaiming_) return;
+    reclaim_due_ = false;
+    writer_.run(
+        [database = database_.get()]() -> Result<Database::Reclaimed> {
+          try {
+            return database->reclaim();
+          } catch (const DatabaseFailure& failure) {
+            if (failure.error.code != ErrorCode::kStorageFull) return failure.error;
+            return Database::Reclaimed::kNeedsRoom;
+          }
+        },
+        [this](const Result<Database::Reclaimed>& reclaimed) {
+          reclaiming_ = false;
+          if (!reclaimed.ok()) return failed_(explain(reclaimed.error()));
+          if (*reclaimed != Database::Reclaimed::kAll) reclaim_due_ = true;
+          if (*reclaimed != Database::Reclaimed::kSome) return;
+          renew();
+          reclaim_some();
+        });
+  }
+
   void begin_checkpoint(raft::LogId position, bool journaled) {
     progress_ = 0;
     checkpoint_began_ = std::chrono::steady_clock::now();
@@ -262,16 +314,11 @@ class Store::Impl {
     }
     stuck_ = false;
     progress_ = step.progress;
-    ++generation_;
-    try {
-      reader_->renew();
-      stored_->renewed();
-      position_ = position_in(*reader_);
-    } catch (const DatabaseFailure& failure) {
-      die(failure.error);
-    }
+    reclaim_due_ = true;
+    renew();
     if (step.durable && durable_) std::exchange(durable_, nullptr)();
     if (!*step.done) return this->step();
+    skipped_ = 0;
     checkpoint_durations_.record(std::chrono::steady_clock::now() - checkpoint_began_);
     // Freeing this much memory would block the event loop for too long.
     writer_.run([overlay = std::shared_ptr(std::move(frozen_)),
@@ -345,7 +392,8 @@ class Store::Impl {
   std::unique_ptr<Overlay> frozen_;  // while a checkpoint is under way
   // The queues' fronts, including those that are not on disk yet.
   std::array<std::string, kTableCount> fronts_;
-  std::uint64_t generation_ = 0;  // incremented by everything that invalidates cursors
+  std::uint64_t generation_ = 0;       // incremented by everything that invalidates cursors
+  mutable std::uint64_t skipped_ = 0;  // by cursors, since the last checkpoint
 
   std::shared_ptr<Checkpoint> checkpoint_;
   std::function<void()> durable_;
@@ -356,6 +404,8 @@ class Store::Impl {
   DurationHistogram checkpoint_durations_;
   std::vector<std::function<void(Result<PinnedState>)>> pinning_;  // wait for the checkpoint
   std::optional<Replacing> replacing_;
+  bool reclaim_due_ = true;
+  bool reclaiming_ = false;
 
   std::atomic<bool> stopping_ = false;
   Worker writer_;
@@ -364,9 +414,7 @@ class Store::Impl {
 
 Result<std::unique_ptr<Store>> Store::open(StoreOptions options, raft::FileSystem& files, Post post,
                                            std::function<void(const Error&)> failed) {
-  if (!options.open) {
-    options.open = [](const std::filesystem::path& directory) { return open_lmdb(directory); };
-  }
+  if (!options.open) options.open = open_state;
   auto impl = std::make_unique<Impl>(std::move(options), files, std::move(post), std::move(failed));
   if (Status opened = impl->open(); !opened.ok()) return opened.error();
   return std::unique_ptr<Store>(new Store(std::move(impl)));
@@ -420,6 +468,12 @@ void Store::pin(std::function<void(Result<PinnedState>)> done) {
 }
 std::filesystem::path Store::data_file() const {
   return impl_->data_file();
+}
+void Store::reclaim(Database::Room room) {
+  impl_->reclaim(room);
+}
+bool Store::reclaiming() const {
+  return impl_->reclaiming();
 }
 void Store::replace(std::shared_ptr<Database> later, std::function<void()> done) {
   impl_->replace(std::move(later), std::move(done));

@@ -29,7 +29,7 @@ inline constexpr std::size_t kCheckpointBytes = 64 * limits::kMiB;
 
 struct StoreOptions {
   std::filesystem::path directory;
-  OpenDatabase open;  // null: LMDB
+  OpenDatabase open;  // null: open_state()
   // The overlay size at which a checkpoint is due. During a checkpoint the new overlay may grow to
   // the same size.
   std::size_t checkpoint_bytes = kCheckpointBytes;
@@ -73,6 +73,11 @@ class Store final : public Tables {
   // True if a checkpoint is paused because the disk is full. retry_checkpoint() resumes it.
   bool storage_full() const;
   void retry_checkpoint();
+
+  // Gives unused space back to the file system, in the background and within that room. Cheap if
+  // there is nothing to do; call it a few times per second.
+  void reclaim(Database::Room room);
+  bool reclaiming() const;
 
   // Calls `done`, possibly at once, with the state as of the running checkpoint or else the last
   // one. While that is held, the space of the records that are replaced since is not freed.

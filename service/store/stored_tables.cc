@@ -33,8 +33,9 @@ std::string_view verified(Table table, std::string_view key, std::string_view st
     const std::string_view value = stored.substr(0, stored.size() - kChecksumBytes);
     if (checksum_of(table, key, value) == stored_checksum(stored)) return value;
   }
-  throw DatabaseFailure{make_error(ErrorCode::kCorrupt, "checksum mismatch in a record of table {}",
-                                   static_cast<int>(table))};
+  throw DatabaseFailure{make_error(
+      ErrorCode::kCorrupt, "checksum mismatch in a record of table {}{}", static_cast<int>(table),
+      table == Table::kValues ? ", whose values are in the *.values files" : "")};
 }
 
 std::string front_name(Table queue) {
@@ -47,26 +48,8 @@ std::string sum_name(Table table) {
   return fmt::format("sum of t{}", static_cast<int>(table));
 }
 
-// Properties have a checksum too, over name and value. An empty property was never written.
 std::uint64_t property_checksum(std::string_view name, std::string_view value) {
   return hash64(value, hash64(name));
-}
-
-std::string read_property(const std::string& stored, std::string_view name) {
-  if (stored.empty()) return {};
-  const std::size_t size = stored.size() - std::min(stored.size(), kChecksumBytes);
-  if (stored_checksum(stored) !=
-      property_checksum(name, std::string_view(stored).substr(0, size))) {
-    throw DatabaseFailure{
-        make_error(ErrorCode::kCorrupt, "checksum mismatch in the property \"{}\"", name)};
-  }
-  return stored.substr(0, size);
-}
-
-void write_property(WriteTransaction& write, std::string_view name, std::string value) {
-  const std::uint64_t checksum = property_checksum(name, value);
-  value.append(reinterpret_cast<const char*>(&checksum), sizeof checksum);
-  write.set_property(name, value);
 }
 
 // Native byte order, like LMDB's own numbers.
@@ -84,6 +67,23 @@ Numbers from_bytes(const std::string& bytes) {
 using PositionNumbers = std::array<std::uint64_t, 6>;
 
 }  // namespace
+
+std::string read_property(const std::string& stored, std::string_view name) {
+  if (stored.empty()) return {};
+  const std::size_t size = stored.size() - std::min(stored.size(), kChecksumBytes);
+  if (stored_checksum(stored) !=
+      property_checksum(name, std::string_view(stored).substr(0, size))) {
+    throw DatabaseFailure{
+        make_error(ErrorCode::kCorrupt, "checksum mismatch in the property \"{}\"", name)};
+  }
+  return stored.substr(0, size);
+}
+
+void write_property(WriteTransaction& write, std::string_view name, std::string value) {
+  const std::uint64_t checksum = property_checksum(name, value);
+  value.append(reinterpret_cast<const char*>(&checksum), sizeof checksum);
+  write.set_property(name, value);
+}
 
 void TableSum::add(std::string_view stored) {
   ++records;
@@ -197,20 +197,20 @@ void StoredTablesWriter::set_position(const StoredPosition& position) {
                                position.copying.term.value(), position.copying.index.value(),
                                position.installed.term.value(), position.installed.index.value()}));
   if (position.copying != raft::LogId()) return;
-  for (const Table queue : kQueues) {
-    const auto last = write_.last(queue);
-    if (last) write_property(write_, end_name(queue), last->first);
+  for (const Table table : kAppended) {
+    const auto last = write_.last(table);
+    if (last) write_property(write_, end_name(table), last->first);
   }
 }
 
-std::size_t StoredTablesWriter::erase_past_end(Table queue, std::size_t records_max) {
-  const std::string name = end_name(queue);
+std::size_t StoredTablesWriter::erase_past_end(Table table, std::size_t records_max) {
+  const std::string name = end_name(table);
   const std::string end = read_property(write_.property(name), name);
   for (std::size_t erased = 0; erased < records_max; ++erased) {
-    const auto last = write_.last(queue);
+    const auto last = write_.last(table);
     if (!last || last->first <= end) return erased;
-    sum(queue).remove(last->second);
-    write_.erase(queue, last->first);
+    sum(table).remove(last->second);
+    write_.erase(table, last->first);
   }
   return records_max;
 }
@@ -241,14 +241,15 @@ Result<bool> scrub_table(const ReadTransaction& read, Table table,
   for (VerifiedCursor cursor(read.seek(table, {}), table); cursor.valid(); cursor.next()) {
     const std::string_view key = cursor.key();
     if (found.records > 0 && key <= last) return damaged(table, "its keys are not in order");
-    // Branch pages may be corrupt even though iteration reaches the record.
-    const auto value = read.get(table, key);
+    // Branch pages may be corrupt even though iteration reaches the record. A large value
+    // is not worth reading twice for that.
+    const auto value = table == Table::kValues ? cursor.stored() : read.get(table, key);
     if (!value || value->data() != cursor.stored().data()) {
       return damaged(table, "a record is not found by its key");
     }
     found.add(cursor.stored());
     last = key;
-    if (found.records % kPollEvery == 0 && !keep_going()) return false;
+    if ((table == Table::kValues || found.records % kPollEvery == 0) && !keep_going()) return false;
   }
   if (found != expected) return damaged(table, "records are missing or duplicated");
   return true;

@@ -20,7 +20,14 @@
 
 namespace coord::service {
 
-inline constexpr std::array kQueues = {Table::kChanges, Table::kDeletes};
+inline constexpr std::array kQueues = {Table::kChanges, Table::kDeletes, Table::kReleased};
+// The tables whose new records all lie past their end.
+inline constexpr std::array kAppended = {Table::kChanges, Table::kDeletes, Table::kReleased,
+                                         Table::kValues};
+
+// Properties have a checksum too. An empty property was never written.
+std::string read_property(const std::string& stored, std::string_view name);
+void write_property(WriteTransaction& write, std::string_view name, std::string value);
 
 // Totals over all records of a table.
 struct TableSum {
@@ -106,10 +113,10 @@ class StoredTablesWriter {
   // below `records_max` means that none remain.
   std::size_t erase_before(Table queue, std::string_view front, std::size_t records_max);
   void set_front(Table queue, std::string_view front);
-  // If the state is complete, also records where each queue ends.
+  // If the state is complete, also records where each of kAppended ends.
   void set_position(const StoredPosition& position);
   // Removes up to `records_max` records past that recorded end, and returns how many.
-  std::size_t erase_past_end(Table queue, std::size_t records_max);
+  std::size_t erase_past_end(Table table, std::size_t records_max);
   // Also stores the sums of the tables that were written to.
   void commit();
 

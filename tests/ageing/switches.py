@@ -6,7 +6,3 @@ SWITCHES = {
     "blank-members": "members are started on emptied disks before they are rebuilt or restored",
     "second-restore": "a cluster is restored more than once",
 }
-
-# Known faults of the present version. With a large state, deletes can use up the disk, the state file
-# fragments, and snapshots do not fit.
-OFF_BY_DEFAULT = ["large-state"]

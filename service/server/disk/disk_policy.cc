@@ -27,11 +27,15 @@ std::optional<Error> DiskPolicy::refuse_writes() const {
 }
 
 void DiskPolicy::poll() {
-  const bool has_history = deps_.state.oldest_within(kHistoryBytesMin) > deps_.state.compacted();
+  const bool has_history = deps_.state.oldest_within(kHistoryBytesMin) > deps_.state.compacted() ||
+                           deps_.state.compacting();
   deps_.space.poll({.reusable = deps_.store.stats().disk.free_bytes,
                     .log_room = deps_.log.stats().room_bytes,
                     .checkpoint_blocked = deps_.store.storage_full()},
                    has_history);
+  const DiskUsage& usage = deps_.space.usage();
+  deps_.store.reclaim({.available = usage.total == 0 ? UINT64_MAX : usage.available,
+                       .spare = deps_.space.temporary_bytes_max()});
   deps_.checkpoints.set_low_space(deps_.space.level() >= DiskLevel::kShort);
   const SpaceStatus& space_status = deps_.api.space_status();
   const bool refuses =
@@ -56,7 +60,8 @@ void DiskPolicy::compact_for_space() {
   const std::uint64_t checkpoints = deps_.store.stats().checkpoints;
   if (deps_.compactor.backlog() > 0 || checkpoints == compacted_at_checkpoint_) return;
   compacted_at_checkpoint_ = checkpoints;
-  history_bytes_ = std::max(history_bytes_ / 2, kHistoryBytesMin);
+  history_bytes_ =
+      std::max(std::min(history_bytes_, deps_.state.history_bytes()) / 2, kHistoryBytesMin);
   const Revision revision = deps_.state.oldest_within(history_bytes_);
   if (revision <= deps_.state.compacted()) return;
   compacting_ =

@@ -20,7 +20,7 @@ class DiskPolicy final {
   struct Dependencies {
     DiskSpace& space;
     const State& state;
-    const Store& store;
+    Store& store;
     const raft::WriterLog& log;
     const raft::Node& node;
     const Applier& applier;

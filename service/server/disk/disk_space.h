@@ -1,8 +1,9 @@
 // Tracks the free space on the data directory's disk and classifies how full it is.
 //
 // Free space is what the file system offers this process plus the unused space inside the state
-// file, which never shrinks. A reserve is kept for work that must continue while writes are
-// refused: deletes (which at first add to the history), compactions, checkpoints and the log.
+// file, which records of any size can use. A reserve is kept for work that must continue while
+// writes are refused: deletes (which at first add to the history), compactions, checkpoints and the
+// log.
 //
 // Loop thread.
 #pragma once

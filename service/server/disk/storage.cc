@@ -63,10 +63,6 @@ Result<raft::Configuration> configuration_of(const State& state,
 
 }  // namespace
 
-Result<std::unique_ptr<Database>> open_state(const std::filesystem::path& directory) {
-  return open_lmdb(directory);
-}
-
 Result<std::unique_ptr<Database>> load_format1_snapshot(const std::filesystem::path& file,
                                                         const std::filesystem::path& directory) {
   if (!is_format1(file)) return make_error(ErrorCode::kCorrupt, "the snapshot has no known format");

@@ -14,9 +14,6 @@
 
 namespace coord::service {
 
-// Opens or creates the database in `directory`. Usable as an OpenDatabase.
-Result<std::unique_ptr<Database>> open_state(const std::filesystem::path& directory);
-
 // Builds a database in `directory` from a snapshot of format 1.
 Result<std::unique_ptr<Database>> load_format1_snapshot(const std::filesystem::path& file,
                                                         const std::filesystem::path& directory);

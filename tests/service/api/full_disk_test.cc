@@ -103,23 +103,29 @@ TEST_F(FullDisk, CallWithAPutAndADelete_RejectsOnlyThePut) {
   EXPECT_TRUE(response.getResults()[1].isDelete());
 }
 
-TEST_F(FullDisk, LargeDelete_IsAcceptedOnlyInParts) {
+TEST_F(FullDisk, LargeDelete_IsAccepted) {
   for (char c = 'a'; c < 'g'; ++c) ASSERT_EQ(put({'k', c}, std::string(1'000'000, 'v')), kDone);
   cluster_.leader().space_status = full();
-  EXPECT_EQ(del("k"), ErrorCode::kStorageFull);
-  EXPECT_THAT(message_, HasSubstr("in parts"));
-  EXPECT_EQ(del("ka"), kDone);
+  EXPECT_EQ(del("k"), kDone);
 }
 
-TEST_F(FullDisk, Deletes_MustRetry_WhileHistoryIsCompacted) {
+TEST_F(FullDisk, Deletes_Wait_WhileHistoryIsCompacted) {
   SpaceStatus& space_status = cluster_.leader().space_status;
   space_status = full();
   space_status.deletes_wait = true;
-  auto request = cluster_.leader().kv().writeRequest();
-  request.initWrites(1)[0].initDelete().initRange().setBegin(bytes("k"));
-  const auto response = cluster_.wait(request.send());
+  const auto send = [&] {
+    auto request = cluster_.leader().kv().writeRequest();
+    request.setDeadlineMs(1000);
+    request.initWrites(1)[0].initDelete().initRange().setBegin(bytes("k"));
+    return request.send();
+  };
+  const auto response = cluster_.wait(send());
   EXPECT_EQ(static_cast<ErrorCode>(response.getFailure().getCode()), ErrorCode::kOverloaded);
   EXPECT_GT(response.getFailure().getRetryAfterMs(), 0u);
+  auto waiting = send();
+  cluster_.run(milliseconds(500));
+  space_status.deletes_wait = false;
+  EXPECT_FALSE(cluster_.wait(kj::mv(waiting)).hasFailure());
 }
 
 TEST_F(FullDisk, Writes_AreRejected_ForTwoFullFollowersButNotOne) {

@@ -64,6 +64,11 @@ std::optional<std::string_view> MapTables::get(Table table, std::string_view key
   ++steps_.reads;
   const auto found = at(table).find(std::string(key));
   if (found == at(table).end()) return std::nullopt;
+  if (table == Table::kValues) {
+    steps_.value_bytes_read += found->second.size();
+    std::ranges::fill(large_value_, '?');
+    return large_value_ = found->second;
+  }
   return lend(found->second);
 }
 

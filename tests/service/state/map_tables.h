@@ -40,9 +40,10 @@ class MapTables final : public Tables {
 
   // Since the last call.
   struct Steps {
-    std::size_t reads = 0;   // get() and seek(), and next() of cursors
-    std::size_t writes = 0;  // records written
-    std::size_t bytes = 0;   // bytes written
+    std::size_t reads = 0;             // get() and seek(), and next() of cursors
+    std::size_t writes = 0;            // records written
+    std::size_t bytes = 0;             // bytes written
+    std::size_t value_bytes_read = 0;  // from kValues
   };
   Steps take_steps() { return std::exchange(steps_, {}); }
 
@@ -64,6 +65,7 @@ class MapTables final : public Tables {
   std::array<std::set<std::string>, kTableCount> erased_;
   std::uint64_t changes_ = 0;
   mutable Steps steps_;
+  mutable std::string large_value_;
   mutable std::vector<std::unique_ptr<std::string>> lent_;
 };
 

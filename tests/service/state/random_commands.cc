@@ -177,7 +177,12 @@ class Generator {
     if (prng_.chance(1, 30)) return "_coord/lock/l";
     return user_key();
   }
-  std::string value() { return prng_.chance(1, 8) ? "word" : std::to_string(prng_.below(4)); }
+  // Some numbers are too long to be stored inline.
+  std::string value() {
+    if (prng_.chance(1, 8)) return "word";
+    const std::uint64_t number = prng_.below(4);
+    return std::string(number < 2 ? 0 : 600, '0') + std::to_string(number);
+  }
   std::uint64_t lease() { return 1 + prng_.below(5); }
   std::uint64_t some_lease() { return flip() ? 0 : lease(); }
   LockName lock_name() {

@@ -7,6 +7,7 @@
 #include <set>
 #include <utility>
 
+#include "service/state/limits.h"
 #include "service/state/records.h"
 #include "tests/service/state/machine.h"
 #include "tests/service/state/model.h"
@@ -266,6 +267,16 @@ void check_tables(Machine& machine, const Model& model) {
   std::size_t changes = 0;
   std::size_t deletes = 0;
   std::set<std::string> keys;
+  std::set<std::pair<std::string, std::string>> large_values;
+  std::size_t large_versions = 0;
+  for (std::uint64_t r = std::max<std::uint64_t>(model.compacted(), 1) - 1; r <= model.revision();
+       ++r) {
+    for (const auto& [key, item] : model.history()[r]) {
+      if (item.value.size() <= limits::kInlineValueBytesMax) continue;
+      if (large_values.emplace(key, item.value).second || item.mod_revision.value() == r)
+        ++large_versions;
+    }
+  }
   for (std::uint64_t r = std::max<std::uint64_t>(model.compacted(), 1); r <= model.revision();
        ++r) {
     for (const auto& [key, item] : model.history()[r]) {
@@ -280,7 +291,10 @@ void check_tables(Machine& machine, const Model& model) {
   for (const auto& [key, item] : model.history().back()) keys.insert(key);
   RC_ASSERT(machine.tables().size(Table::kChanges) == changes + deletes);
   RC_ASSERT(machine.tables().size(Table::kDeletes) == deletes);
-  RC_ASSERT(machine.tables().size(Table::kKeys) == keys.size());
+  RC_ASSERT(machine.tables().size(Table::kKeys) + machine.tables().size(Table::kTombstones) ==
+            keys.size());
+  // Versions share a value if a put kept it.
+  RC_ASSERT(machine.tables().size(Table::kValues) <= large_versions);
 }
 
 // Leaders' clocks and the wall clocks of machines differ, and some go back.
@@ -335,8 +349,11 @@ RC_GTEST_PROP(StateProperty, AtTheNewestLevel_MatchesTheReferenceModel, (const S
                                                   {.limit = limit, .selection = order})}})}));
     step(commands::random_command(seed, model.revision(), model.applied()));
   }
+  check_reads(machine.state(), model);
   check_changes(machine.state(), model);
+  check_versions(machine.state(), model);
   check_leases(machine.state(), model);
+  check_tables(machine, model);
 }
 
 // A member that restarts midway, and one that collects no results, reach the same state as one that

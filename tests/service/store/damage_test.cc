@@ -72,6 +72,26 @@ TEST(Damage, OfAnyKind_IsDetectedAtStartup) {
   expect_corrupt("a lost table", [&](auto& contents) { contents.tables[2].clear(); });
 }
 
+TEST(Damage, OfAValueFile_IsDetectedAtStartup) {
+  using Path = const std::filesystem::path&;
+  const std::function<void(Path)> damages[] = {
+      [](Path file) { change_byte(file, 1500, 1); },
+      [](Path file) { std::filesystem::resize_file(file, 1500); },
+      [](Path file) { std::filesystem::remove(file); }};
+  for (const auto& damage : damages) {
+    Fixture f;
+    f.open();
+    for (const char* key : {"1", "2"}) f.store->put(Table::kValues, key, std::string(1000, 'v'));
+    f.checkpoint();
+    f.store.reset();
+    damage(f.directory.path() / "0000000000000001.values");
+    const auto opened = f.try_open();
+    ASSERT_FALSE(opened.ok());
+    EXPECT_EQ(opened.error().code, ErrorCode::kCorrupt);
+    EXPECT_THAT(opened.error().message, HasSubstr(".values"));
+  }
+}
+
 TEST(Damage, TruncatedDataFile_IsRefused) {
   Fixture f;
   f.open();

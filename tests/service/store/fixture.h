@@ -14,7 +14,9 @@
 
 #include "raft/storage/posix_file_system.h"
 #include "service/store/lmdb_database.h"
+#include "service/store/shrinking.h"
 #include "service/store/store.h"
+#include "service/store/value_files.h"
 #include "tests/posted_loop.h"
 #include "tests/temporary_directory.h"
 
@@ -24,15 +26,21 @@ using test::TemporaryDirectory;
 
 constexpr Table kTable = Table::kKeys;
 
+// As open_state(), but it starts new files and shrinks at small sizes.
+inline OpenDatabase opener(raft::FileSystem& files, std::size_t map_bytes = std::size_t{1} << 30) {
+  const auto lmdb = [map_bytes](const auto& path) { return open_lmdb(path, map_bytes); };
+  return with_value_files(shrinking(lmdb, 64 << 10), files, 64 << 10);
+}
+
 // A store on LMDB.
 class Fixture {
  public:
   Result<std::unique_ptr<Store>> try_open(std::size_t map_bytes = std::size_t{1} << 30) {
-    return Store::open(
-        {.directory = directory.path(),
-         .open = [map_bytes](const auto& path) { return open_lmdb(path, map_bytes); },
-         .checkpoint_bytes = checkpoint_bytes},
-        files, queue.post(), [this](const Error& error) { failures.push_back(error); });
+    return Store::open({.directory = directory.path(),
+                        .open = opener(files, map_bytes),
+                        .checkpoint_bytes = checkpoint_bytes},
+                       files, queue.post(),
+                       [this](const Error& error) { failures.push_back(error); });
   }
   void open(std::size_t map_bytes = std::size_t{1} << 30) {
     store.reset();
@@ -46,6 +54,9 @@ class Fixture {
   void checkpoint() { checkpoint(++index_); }
   void finish() {
     while (store->checkpointing() && failures.empty()) queue.run_one();
+  }
+  void reclaim(Database::Room room = {}) {
+    for (store->reclaim(room); store->reclaiming();) queue.run_one();
   }
   std::string get(std::string_view key, Table table = Table::kKeys) const {
     const auto value = store->get(table, key);

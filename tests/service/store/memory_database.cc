@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "service/store/value_files.h"
+
 namespace coord::service {
 
 namespace {
@@ -67,6 +69,11 @@ class MemoryDisk::Read final : public ReadTransaction {
     return std::make_unique<MapCursor>(seen_, table, from);
   }
   std::string property(std::string_view name) const override { return find_property(*seen_, name); }
+  std::vector<std::string> property_names() const override {
+    std::vector<std::string> names;
+    for (const auto& [name, value] : seen_->properties) names.push_back(name);
+    return names;
+  }
   void renew() override { seen_ = database_.newest_; }
 
  private:
@@ -122,9 +129,10 @@ std::unique_ptr<WriteTransaction> MemoryDisk::Open::write() {
 }
 
 OpenDatabase MemoryDisk::opener() {
-  return [this](const std::filesystem::path& directory) -> Result<std::unique_ptr<Database>> {
+  const auto open = [this](const auto& directory) -> Result<std::unique_ptr<Database>> {
     return std::unique_ptr<Database>(std::make_unique<Open>(*this, directory));
   };
+  return with_value_files(open, files_, 4096);
 }
 
 Status MemoryDisk::store(const std::filesystem::path& directory, const Contents& contents) {

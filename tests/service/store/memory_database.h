@@ -26,6 +26,7 @@ class MemoryDisk {
   explicit MemoryDisk(raft::testing::FaultFileSystem& files, std::uint64_t seed = 1)
       : files_(files), random_(seed) {}
 
+  // With small value files on the simulated disk.
   OpenDatabase opener();
   // For injecting corruption into stored data.
   Contents& at(const std::filesystem::path& directory) { return databases_[directory]; }

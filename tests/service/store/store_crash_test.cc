@@ -22,14 +22,18 @@ std::string queue_key(int generation, int number) {
   return fmt::format("{:04}/{:04}", generation, number);
 }
 
+constexpr int kLarge = 20;
+std::string large_value(int generation) {
+  return std::string(4000, 'v') + std::to_string(generation);
+}
+
 // Writes checkpoints in a loop. Each writes every key, appends to a queue and removes what was
 // appended a few generations ago. Reports when each one is durable.
 [[noreturn]] void write_until_killed(const std::filesystem::path& directory, int pipe) {
   test::PostedLoop queue;
   raft::PosixFileSystem files;
-  auto store = Store::open(
-      {.directory = directory, .open = [](const auto& path) { return open_lmdb(path); }}, files,
-      queue.post(), [](const Error&) { ::_exit(2); });
+  auto store = Store::open({.directory = directory, .open = opener(files)}, files, queue.post(),
+                           [](const Error&) { ::_exit(2); });
   if (!store.ok()) ::_exit(3);
   for (int generation = 1;; ++generation) {
     for (int i = 0; i < kKeys; ++i) {
@@ -41,10 +45,16 @@ std::string queue_key(int generation, int number) {
     if (const int first = generation - kGenerationsInQueue + 1; first > 1) {
       store.value()->erase_before(Table::kChanges, queue_key(first, 0));
     }
+    // One value of each generation stays, so the files get sparse and their rest moves.
+    for (int i = 0; i < kLarge; ++i) {
+      store.value()->put(Table::kValues, queue_key(generation, i), large_value(generation));
+      if (i > 0) store.value()->erase(Table::kValues, queue_key(generation - 1, i));
+    }
     store.value()->put(Table::kMeta, "generation", std::to_string(generation));
     store.value()->checkpoint({Term(1), Index(static_cast<std::uint64_t>(generation))}, [&] {
       if (::write(pipe, "x", 1) != 1) ::_exit(4);
     });
+    store.value()->reclaim({});
     while (store.value()->checkpointing()) queue.run_one();
   }
 }
@@ -82,6 +92,10 @@ TEST(StoreCrash, Checkpoints_AreAtomic_WhenTheProcessIsKilled) {
       }
     }
     ASSERT_EQ(f.scan({}, Table::kChanges), queued);
+    for (int g = 1; g <= last + 1; ++g) {
+      ASSERT_EQ(f.get(queue_key(g, 0), Table::kValues), g <= last ? large_value(g) : "(none)");
+      ASSERT_EQ(f.get(queue_key(g, 1), Table::kValues), g == last ? large_value(g) : "(none)");
+    }
   }
 }
 

@@ -13,7 +13,7 @@
 namespace coord::service {
 namespace {
 
-constexpr Table kTables[] = {Table::kKeys, Table::kChanges, Table::kLocks};
+constexpr Table kTables[] = {Table::kKeys, Table::kChanges, Table::kLocks, Table::kValues};
 constexpr std::string_view kPositionKey = "position";
 
 // Keys that collide often: short ones over a small alphabet, and long ones with shared prefixes
@@ -45,7 +45,14 @@ class Writer {
   void write(Store& store) {
     const Table table = kTables[random_.below(std::size(kTables))];
     auto& reference = reference_[static_cast<std::size_t>(table)];
-    if (!is_queue(table)) {
+    if (table == Table::kValues && !reference.empty() && random_.chance(2, 5)) {
+      const std::string key = known(reference);
+      store.erase(table, key);
+      reference.erase(key);
+    } else if (table == Table::kValues) {
+      const std::string key = fmt::format("{:08}", ++next_);
+      store.put(table, key, reference[key] = random_value());
+    } else if (!is_queue(table)) {
       const std::string key = known_or_random(reference);
       if (random_.chance(1, 3)) {
         store.erase(table, key);
@@ -127,12 +134,15 @@ class ModelledStore {
 
   void step() {
     const std::uint64_t what = random_.below(100);
-    if (what < 65) {
+    if (what < 10) {
+      store_->reclaim({});
+      if (store_->reclaiming()) queue_.run_one();
+    } else if (what < 65) {
       for (std::uint64_t n = random_.below(40); n > 0; --n) writer_.write(*store_);
     } else if (what < 80) {
       advance_checkpoint();
     } else if (what < 84) {
-      ASSERT_TRUE(contents_of(*store_) == reference_);
+      ASSERT_TRUE(files_.stopped() || contents_of(*store_) == reference_);
     } else if (what < 87) {
       replace();
     } else if (what < 89) {
@@ -160,7 +170,7 @@ class ModelledStore {
     later[1]["from another member"] = std::to_string(index_);
     disk_.at("/incoming") = {};
     auto builder = StateBuilder::begin(disk_.opener(), "/incoming");
-    ASSERT_TRUE(builder.ok());
+    if (!builder.ok()) return cut_power();
     try {
       for (std::size_t i = 0; i < kTableCount; ++i) {
         for (const auto& [key, value] : later[i]) {
@@ -243,6 +253,7 @@ TEST(StoreProperty, MatchesAMap_OnLmdb) {
     std::uint64_t index = 0;
     for (int step = 0; step < 400; ++step) {
       for (std::uint64_t n = random.below(30); n > 0; --n) writer.write(*f.store);
+      f.store->reclaim({});
       if (random.chance(1, 3)) {
         if (f.store->checkpointing()) {
           f.queue.run_one();

@@ -242,7 +242,9 @@ TEST(MergeCursor, Use_AfterAWrite_IsCaught) {
   Overlay overlay;
   overlay.put(kTable, "a", "1");
   std::uint64_t writes = 0;
-  const MergeCursor cursor(overlay, nullptr, std::make_unique<Nothing>(), kTable, "", writes);
+  std::uint64_t skipped = 0;
+  const MergeCursor cursor(overlay, nullptr, std::make_unique<Nothing>(), kTable, "", writes,
+                           skipped);
   EXPECT_EQ(cursor.key(), "a");
   ++writes;
   EXPECT_DEATH((void)cursor.key(), "used after a write");

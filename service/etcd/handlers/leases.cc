@@ -69,25 +69,35 @@ rpc::Task<CallStatus> revoke_lease(Call& call, const pb::LeaseRef& request, pb::
 
 // --- Keep-alive ----------------------------------------------------------------------------------
 
-// A renewal that has no answer after this long is sent once more, and both continue. It may have
-// gone to a leader that has become silent, and the lease could expire before that call times out.
-constexpr milliseconds kRenewalResend{500};
+constexpr milliseconds kTermCheckInterval{250};
 constexpr milliseconds kRenewalRetryPause{50};
 // After this long the stream ends, and the client continues on another member.
 constexpr seconds kRenewalTimeout{5};
 
 using RenewReply = capnp::Response<schema::Lease::RenewResults>;
 
-// `ids` must outlive the promise.
-kj::Promise<RenewReply> send_renewals(Call& call, std::span<const std::uint64_t> ids) {
+rpc::Task<std::uint64_t> await_other_term(Call& call, std::uint64_t term) {
+  pb::Header header;
+  do {
+    co_await call.shared.timer().afterDelay(to_kj(kTermCheckInterval));
+    co_await local_header(call, header);
+  } while (header.raft_term() == term);
+  co_return header.raft_term();
+}
+
+// A renewal without an answer is sent again in each new term, and all copies continue. It may have
+// gone to a leader that has become silent, and the lease could expire before that call times out.
+// Within a term, copies would only add to the load of a slow leader. `ids` must outlive the
+// promise.
+kj::Promise<RenewReply> send_renewals(Call& call, std::span<const std::uint64_t> ids,
+                                      std::uint64_t term) {
   auto request = call.services().getLease().renewRequest();
   request.setIds(kj::arrayPtr(ids.data(), ids.size()));
   request.setUrgent(true);
   kj::Promise<RenewReply> reply = request.send();
+  kj::Promise<std::uint64_t> elected = await_other_term(call, term);
   return reply.exclusiveJoin(
-      call.shared.timer().afterDelay(to_kj(kRenewalResend)).then([&call, ids] {
-        return send_renewals(call, ids);
-      }));
+      elected.then([&call, ids](std::uint64_t next) { return send_renewals(call, ids, next); }));
 }
 
 // Whether a change of leader explains the error. Repeating a renewal does no harm.
@@ -120,7 +130,7 @@ rpc::Task<CallStatus> renew_leases(Call& call, std::span<const std::uint64_t> id
   pb::LeaseResponse response;
   co_await local_header(call, *response.mutable_header());
   for (Retry retry(call.shared, kRenewalRetryPause, call.shared.now() + kRenewalTimeout);;) {
-    const auto reply = co_await send_renewals(call, ids);
+    const auto reply = co_await send_renewals(call, ids, response.header().raft_term());
     if (!reply.hasFailure()) co_return answer_renewals(call, ids, reply.getResults(), response);
     const Error error = decode(reply.getFailure());
     if (!is_failover(error) || retry.expired()) co_return to_status(error);

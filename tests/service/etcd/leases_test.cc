@@ -227,6 +227,24 @@ TEST_F(EtcdLeases, KeepAlive_ContinuesOnTheSameStream_WhenTheLeaderDies) {
   EXPECT_FALSE(stream->ended());
 }
 
+TEST_F(EtcdLeases, KeepAlive_IsNotRepeated_ToASlowLeader) {
+  grant(1, 600);
+  const auto hold_disks = [&](bool held) {
+    for (std::size_t i = 1; i <= 3; ++i) {
+      cluster.member(i).log().held = held && MemberId(i) != leader.id();
+    }
+  };
+  const Index before = leader.node().applied();
+  hold_disks(true);
+  const auto stream = client.open(kKeepAlive);
+  stream->write(lease(1));
+  EXPECT_EQ(next(*stream, seconds(3)), "none");
+  hold_disks(false);
+  EXPECT_EQ(next(*stream), "1:600");
+  cluster.run(milliseconds(20));
+  EXPECT_LE(leader.node().applied().value() - before.value(), 3u) << "one renewal, and the clock";
+}
+
 TEST_F(EtcdLeases, KeepAlive_ReachesTheNewLeader_WhenTheOldOneIsSilent) {
   grant(1, 5);
   leader.lags = true;

@@ -103,9 +103,9 @@ struct Put {
 }
 
 struct Delete {
-  # Up to 10,000 keys are deleted in one revision. A larger range is deleted in parts, one revision
-  # each, and keys written to it meanwhile survive. With wantPrevious, or in a transaction, a larger
-  # range is rejected.
+  # Up to 10,000 keys are deleted in one revision, or fewer if they are very long. A larger range is
+  # deleted in parts, one revision each; a later write finds its key deleted. With wantPrevious, or
+  # in a transaction, a larger range is rejected.
   range @0 :KeyRange;
   wantPrevious @1 :Bool;
 }

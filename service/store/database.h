@@ -76,6 +76,7 @@ class Database {
   struct Room {
     std::uint64_t available = UINT64_MAX;
     std::uint64_t spare = UINT64_MAX;  // the part that temporary files may take
+    bool pinned = false;  // a long reader holds the present files, so a copy would free nothing
   };
   enum class Reclaimed : std::uint8_t { kSome, kAll, kNeedsRoom };
 

@@ -36,7 +36,10 @@ class Shrinking final : public Database {
     discard_successor();  // of the database that was there
     return moved;
   }
-  void set_room(Room room) override { spare_ = room.spare; }
+  void set_room(Room room) override {
+    spare_ = room.spare;
+    pinned_ = room.pinned;
+  }
 
   Reclaimed reclaim() override {
     retired_.reset();  // the caller has renewed its reader since the last step
@@ -45,7 +48,7 @@ class Shrinking final : public Database {
       const std::uint64_t used = space.file_bytes - space.free_bytes;
       if (space.free_bytes < std::max(used, free_bytes_min_)) return Reclaimed::kAll;
       // With a margin, so that an attempt that runs out of room is not repeated at once.
-      if (spare_ < used + used / 4 + kCopyBytes) return Reclaimed::kNeedsRoom;
+      if (pinned_ || spare_ < used + used / 4 + kCopyBytes) return Reclaimed::kNeedsRoom;
     }
     try {
       if (spare_ == 0) throw DatabaseFailure{make_error(ErrorCode::kStorageFull, "no room")};
@@ -187,6 +190,7 @@ class Shrinking final : public Database {
   fs::path directory_;
   const std::uint64_t free_bytes_min_;
   std::atomic<std::uint64_t> spare_ = UINT64_MAX;
+  std::atomic<bool> pinned_ = false;
 
   mutable std::mutex mutex_;
   std::shared_ptr<Database> database_;  // guarded by mutex_

@@ -152,6 +152,8 @@ class Store::Impl {
   }
 
   void reclaim(Database::Room room) {
+    std::erase_if(pinned_, [](const auto& transaction) { return transaction.expired(); });
+    room.pinned = !pinned_.empty();
     database_->set_room(room);
     if (reclaim_due_ && !reclaiming_) reclaim_some();
   }
@@ -330,9 +332,11 @@ class Store::Impl {
   void finish_pinning() {
     for (const auto& done : std::exchange(pinning_, {})) done(pinned_state());
   }
-  Result<PinnedState> pinned_state() const {
+  Result<PinnedState> pinned_state() {
     try {
-      return PinnedState{database_, database_->read()};
+      PinnedState state{database_, database_->read()};
+      pinned_.push_back(state.transaction);
+      return state;
     } catch (const DatabaseFailure& failure) {
       return explain(failure.error);
     }
@@ -403,6 +407,7 @@ class Store::Impl {
   std::chrono::steady_clock::time_point checkpoint_began_;
   DurationHistogram checkpoint_durations_;
   std::vector<std::function<void(Result<PinnedState>)>> pinning_;  // wait for the checkpoint
+  std::vector<std::weak_ptr<ReadTransaction>> pinned_;
   std::optional<Replacing> replacing_;
   bool reclaim_due_ = true;
   bool reclaiming_ = false;

@@ -135,7 +135,7 @@ class ValueFiles final : public Database {
   }
   Status move_to(const fs::path& directory) override;
   void set_room(Room room) override {
-    available_ = room.available;
+    available_ = room.pinned ? 0 : room.available;
     is_short_ = room.spare == 0;
     inner_->set_room(room);
   }

@@ -1,6 +1,7 @@
 // Space returns to the file system, while the store is in use.
 #include <gtest/gtest.h>
 
+#include "service/store/stored_tables.h"
 #include "tests/service/state/map_tables.h"
 #include "tests/service/store/fixture.h"
 
@@ -55,6 +56,20 @@ TEST_F(Space, SparseValueFiles_AreEmptied_OnceThereIsRoomForTheirRest) {
   reclaim({.available = 200'000, .spare = 0});
   EXPECT_LT(bytes_on_disk(), 1'300'000u);
   expect_whole();
+}
+
+TEST_F(Space, PinnedState_KeepsItsValues_AndNothingIsCopiedInVain) {
+  fill_and_thin_out(Table::kValues, 200, 4000, 10);
+  const Reference before = reference;
+  const std::uint64_t bytes = bytes_on_disk();
+  PinnedState pinned;
+  store->pin([&](Result<PinnedState> state) { pinned = *state; });
+  reclaim();
+  EXPECT_EQ(bytes_on_disk(), bytes);
+  for (int i = 0; i < 200; i += 10) erase(Table::kValues, i);
+  checkpoint();
+  reclaim();
+  EXPECT_TRUE(contents_of(StoredTables(*pinned.transaction)) == before);
 }
 
 TEST_F(Space, Database_Shrinks_AndKeepsWhatIsWrittenMeanwhile) {

@@ -1,6 +1,7 @@
 #include "service/state/removals.h"
 
 #include <algorithm>
+#include <deque>
 #include <utility>
 #include <vector>
 
@@ -226,12 +227,19 @@ bool Removals::erase_lease_batch(Removal& removal, std::uint64_t now_ms) {
 }
 
 std::size_t Removals::erase_keys(Removal& removal, std::size_t max) {
-  const std::vector<std::string> keys = leases_.keys(removal.lease, max, removal.next);
-  std::size_t erased = 0;
-  while (erased < keys.size() && keys_.bytes_left() > 0) keys_.erase(keys[erased++]);
-  if (erased > 0) removal.next = keys[erased - 1];
+  constexpr std::size_t kListedMax = 512;  // at a time, because long keys end a batch early
+  std::deque<std::string> erased;
+  for (bool more = true; more && erased.size() < max && keys_.bytes_left() > 0;) {
+    const std::size_t wanted = std::min(kListedMax, max - erased.size());
+    std::vector<std::string> keys = leases_.keys(removal.lease, wanted, removal.next);
+    more = keys.size() == wanted;
+    for (std::size_t i = 0; i < keys.size() && keys_.bytes_left() > 0; ++i) {
+      keys_.erase(erased.emplace_back(std::move(keys[i])));
+    }
+    if (!erased.empty()) removal.next = erased.back();
+  }
   keys_.finish();
-  return erased;
+  return erased.size();
 }
 
 void Removals::leave_locks(LeaseId lease, std::uint64_t now_ms) {

@@ -241,18 +241,39 @@ Result<bool> scrub_table(const ReadTransaction& read, Table table,
   for (VerifiedCursor cursor(read.seek(table, {}), table); cursor.valid(); cursor.next()) {
     const std::string_view key = cursor.key();
     if (found.records > 0 && key <= last) return damaged(table, "its keys are not in order");
-    // Branch pages may be corrupt even though iteration reaches the record. A large value
-    // is not worth reading twice for that.
-    const auto value = table == Table::kValues ? cursor.stored() : read.get(table, key);
+    // Branch pages may be corrupt even though iteration reaches the record.
+    const auto value = read.get(table, key);
     if (!value || value->data() != cursor.stored().data()) {
       return damaged(table, "a record is not found by its key");
     }
     found.add(cursor.stored());
     last = key;
-    if ((table == Table::kValues || found.records % kPollEvery == 0) && !keep_going()) return false;
+    if (found.records % kPollEvery == 0 && !keep_going()) return false;
   }
   if (found != expected) return damaged(table, "records are missing or duplicated");
   return true;
+}
+
+// The large values may take minutes to read, which is too long for one transaction.
+Result<bool> scrub_values(Database& database, const std::function<bool()>& keep_going) {
+  constexpr std::size_t kTransactionBytes = std::size_t{16} << 20;
+  const auto read = database.read();
+  std::uint64_t records = 0;
+  read->visit_sizes(Table::kValues, {},
+                    [&](std::string_view, std::size_t) { return ++records > 0; });
+  if (records != StoredTables(*read).sum(Table::kValues).records) {
+    return damaged(Table::kValues, "records are missing or duplicated");
+  }
+  for (std::string from; keep_going(); read->renew()) {
+    VerifiedCursor at(read->seek(Table::kValues, from), Table::kValues);
+    for (std::size_t bytes = 0; at.valid() && bytes < kTransactionBytes; at.next()) {
+      bytes += at.stored().size();
+    }
+    if (!at.valid()) return true;
+    if (at.key() <= from) return damaged(Table::kValues, "its keys are not in order");
+    from = at.key();
+  }
+  return false;
 }
 
 }  // namespace
@@ -261,7 +282,10 @@ Status scrub(Database& database, const std::function<bool()>& keep_going) {
   try {
     for (std::size_t i = 0; i < kTableCount; ++i) {
       // One transaction per table, because an open one keeps freed space from being reused.
-      const auto completed = scrub_table(*database.read(), static_cast<Table>(i), keep_going);
+      const auto table = static_cast<Table>(i);
+      const auto completed = table == Table::kValues
+                                 ? scrub_values(database, keep_going)
+                                 : scrub_table(*database.read(), table, keep_going);
       if (!completed.ok()) return completed.error();
       if (!*completed) return Status::success();
     }

@@ -40,6 +40,7 @@ Status reopened_with(const std::function<void(MemoryDisk::Contents&)>& damage) {
     auto store = *open();
     for (const char* key : {"a", "b", "c"}) store->put(kTable, key, "value");
     store->append(Table::kChanges, "1", "change");
+    store->put(Table::kValues, "1", "large");
     store->checkpoint({Term(1), Index(1)}, [] {});
     while (store->checkpointing()) queue.run_one();
   }
@@ -69,6 +70,7 @@ TEST(Damage, OfAnyKind_IsDetectedAtStartup) {
   expect_corrupt("a record of another table",
                  [&](auto& contents) { contents.tables[2]["a"] = keys(contents)["a"]; });
   expect_corrupt("a property", [&](auto& contents) { contents.properties["position"][0] ^= 1; });
+  expect_corrupt("a lost value", [&](auto& contents) { contents.tables[16].clear(); });
   expect_corrupt("a lost table", [&](auto& contents) { contents.tables[2].clear(); });
 }
 

@@ -432,8 +432,8 @@ void ValueFiles::remove_strays(const FileSet& set) const {
   }
 }
 
-// The files first, under names that the other database does not use: whichever of the two
-// databases a crash leaves takes the other's files for strays.
+// The files move first, to names that the other database does not use. After a crash, the database
+// that is in place removes the other's files as strays.
 Status ValueFiles::move_to(const fs::path& directory) {
   try {
     if (const FileSetPtr before = current(); !before->files.empty()) {

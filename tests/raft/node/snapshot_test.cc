@@ -232,7 +232,7 @@ TEST_F(SnapshotSenderTest, Transfer_KeepsProbing_WhileThePeerHasTheWholeSnapshot
   EXPECT_EQ(offsets(), (Offsets{0, 100, 200}));
 }
 
-// Otherwise a peer that crashes halfway each time would have the log retained for ever.
+// Otherwise a peer that crashes halfway each time would have the log retained forever.
 TEST_F(SnapshotSenderTest, Transfer_Fails_WhenThePeerStartsOverTwice) {
   start(250);
   for (const bool continues : {true, false}) {

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "raft/base/check.h"
+#include "service/state/history.h"
 
 namespace coord::service {
 
@@ -88,6 +89,7 @@ std::optional<WatchBatch> Watcher::collect_events(WatchBudget& budget) {
       room = scan_history(batch, budget, failure);
     }
   }
+  if (std::exchange(work_->lacks_previous, false)) failure = compacted_error(next_, next_.next());
   if (room && !failure && ends_mid_revision(batch)) {
     work_->partial_batch = std::move(batch);
     return std::nullopt;
@@ -206,12 +208,14 @@ bool Watcher::take(Revision revision, std::span<const Change> changes, bool keep
     WatchEvents::Event event{changes[i], nullptr};
     if (spec_.want_previous && !changes[i].previous_mod_revision.is_zero()) {
       event.previous = previous_of(changes[i]);
+      work_->lacks_previous = event.previous == nullptr;
       budget.spend(keep ? kOldLookUpCost : kLookUpCost, 0);
     }
     const std::size_t size = size_of(event);
-    if (batch.bytes + size > shared_.batch_bytes_max && !batch.events.empty()) {
+    if (work_->lacks_previous ||
+        (batch.bytes + size > shared_.batch_bytes_max && !batch.events.empty())) {
       budget.spend(i - first, 0);
-      if (events_before > 0 && !begun) {
+      if ((events_before > 0 || work_->lacks_previous) && !begun) {
         // The whole revision goes into the next batch.
         batch.events.resize(events_before);
         batch.bytes = bytes_before;

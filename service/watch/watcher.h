@@ -108,6 +108,8 @@ class Watcher {
     WatchEvents partial_batch;
     // With WatchSpec::ends_batch_after_split: the revision that the last batch split, or 0.
     Revision split;
+    // The revision at `next_` has lost a previous value to compaction.
+    bool lacks_previous = false;
     // While live: matching revisions that are not yet delivered, in order.
     std::vector<Revision> hits;
     // While listing: the current interval, and the position in it.

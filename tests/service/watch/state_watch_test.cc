@@ -114,6 +114,25 @@ TEST(StateWatch, CompactionBeforeDelivery_FailsWatchesThatWantPreviousValues) {
   EXPECT_EQ(with_previous.received.failure, ErrorCode::kCompacted);
 }
 
+TEST(StateWatch, CompactionToALargeDelete_FailsWatchesThatWantItsPreviousValues) {
+  StateHarness h;
+  h.apply(commands::raise_level(kLargeStateLevel));
+  h.write(commands::put("a", "small"));
+  for (const char* key : {"b", "c", "d"}) h.write(commands::put(key, std::string(2 << 20, 'v')));
+  Client& live = h.watch({.intervals = {everything()}, .want_previous = true});
+  h.run();
+  h.write(commands::erase(commands::prefix("")));
+  h.apply(commands::compact(6));
+  Client& late = h.watch({.intervals = {everything()}, .from = 6, .want_previous = true});
+  Client& without = h.watch({.intervals = {everything()}, .from = 6});
+  h.run();
+  EXPECT_EQ(show(without.received).size(), 4u);
+  for (const Client* client : {&live, &late}) {
+    EXPECT_THAT(show(client->received), ElementsAre());
+    EXPECT_EQ(client->received.failure, ErrorCode::kCompacted);
+  }
+}
+
 TEST(StateWatch, ListOfAnOldRevision_IsFollowedByAllLaterChanges) {
   StateHarness h({.batch_bytes_max = 50});
   for (int i = 0; i < 10; ++i) h.write(commands::put("k" + std::to_string(i), "old"));

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import bisect
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -12,7 +12,6 @@ from patience import Violation, require
 
 PREFIX = b"k/"
 NO_LEASE = "0"
-ATOMIC_KEYS_MAX = 10_000  # a delete of more keys may take several revisions
 
 
 class Record(NamedTuple):
@@ -63,6 +62,11 @@ def require_equal(what: str, found: Mapping[bytes, object], wanted: Mapping[byte
                         f"{found.get(wrong[0])}, and should be {wanted.get(wrong[0])}")
 
 
+def is_atomic(keys: Collection[bytes]) -> bool:
+    """Whether a delete of these keys must take one revision, even if their values are inline."""
+    return len(keys) <= 10_000 and sum(3 * len(key) + 768 for key in keys) < 16 << 20
+
+
 def footprint(key: bytes, value: bytes) -> int:
     """Roughly the space that a record takes: a lease lists the key again, and a large record fills whole pages."""
     size = 2 * len(key) + len(value) + 100
@@ -88,7 +92,7 @@ class Model:
     def delete(self, revision: int, keys: list[bytes], exact: bool = True) -> None:
         """Unless `exact`, the keys were deleted at some time up to that revision."""
         if keys:
-            first = revision if exact and len(keys) <= ATOMIC_KEYS_MAX else self.revision + 1
+            first = revision if exact and is_atomic(keys) else self.revision + 1
             self._record(Write(first, revision, {key: Change(self.keys.pop(key), None) for key in keys}))
 
     def _record(self, write: Write) -> None:

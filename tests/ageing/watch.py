@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Sequence
 
 from api import TRANSIENT, Json, decode, target
-from model import ATOMIC_KEYS_MAX, PREFIX, Change, Model, Record, Write, require_equal
+from model import PREFIX, Change, Model, Record, Write, is_atomic, require_equal
 from patience import Violation, in_background, require, wait_for
 
 
@@ -92,4 +92,4 @@ def compare(write: Write, messages: list[Json]) -> None:
              for event in events}
     require_equal(what, found, write.changes)
     require(len(events) == len(found), f"{what} repeat a key")
-    require(len(messages) == 1 or len(events) > ATOMIC_KEYS_MAX, f"{what} came in {len(messages)} revisions")
+    require(len(messages) == 1 or not is_atomic(found), f"{what} came in {len(messages)} revisions")

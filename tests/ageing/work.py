@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from random import Random
 
 from api import Client, Json, decode, encode
-from model import ATOMIC_KEYS_MAX, NO_LEASE, PREFIX, Model, Put, footprint
+from model import NO_LEASE, PREFIX, Model, Put, footprint, is_atomic
 from patience import require
 from settings import KIB, Settings, any_size
 from uses import Use
@@ -125,7 +125,7 @@ class Work:
         keys = [key for key, record in self.model.keys.items() if record.lease == lease]
         attached = self.client.get(f"leases/{lease}")["attached_keys"]
         require(attached == len(keys), f"lease {lease} has {attached} keys, and should have {len(keys)}")
-        if len(keys) <= ATOMIC_KEYS_MAX:  # safe to repeat, so it can be sent as by a client without a session
+        if is_atomic(keys):  # safe to repeat, so it can be sent as by a client without a session
             self.client.call("DELETE", f"leases/{lease}", expected=["leaseNotFound"])
         else:
             self.client.write("DELETE", f"leases/{lease}")

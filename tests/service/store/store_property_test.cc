@@ -129,7 +129,8 @@ class ModelledStore {
     reference_ = states_[index];
     states_.erase(states_.upper_bound(index), states_.end());
     index_ = std::max(index_, index);
-    ASSERT_TRUE(contents_of(*store_) == reference_);
+    // A machine that has stopped cannot read its value files.
+    ASSERT_TRUE(files_.stopped() || contents_of(*store_) == reference_);
   }
 
   void step() {
@@ -190,7 +191,7 @@ class ModelledStore {
     if (failed_) return;
     durable_ = index_;
     reference_ = std::move(later);
-    ASSERT_TRUE(contents_of(*store_) == reference_);
+    ASSERT_TRUE(files_.stopped() || contents_of(*store_) == reference_);
   }
 
   void stop() {

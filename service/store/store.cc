@@ -148,7 +148,8 @@ class Store::Impl {
   }
   bool storage_full() const { return storage_full_; }
   void retry_checkpoint() {
-    if (std::exchange(storage_full_, false)) step();
+    // A step behind the move of a replacement would write into the new state's directory.
+    if (!replacing_ && std::exchange(storage_full_, false)) step();
   }
 
   void reclaim(Database::Room room) {

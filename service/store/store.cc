@@ -154,7 +154,7 @@ class Store::Impl {
 
   void reclaim(Database::Room room) {
     std::erase_if(pinned_, [](const auto& transaction) { return transaction.expired(); });
-    room.pinned = !pinned_.empty();
+    room.pinned = is_pinned();
     database_->set_room(room);
     if (reclaim_due_ && !reclaiming_) reclaim_some();
   }
@@ -164,6 +164,8 @@ class Store::Impl {
     pinning_.push_back(std::move(done));
     if (frozen_ == nullptr) finish_pinning();
   }
+  bool is_pinned() const { return !pinned_.empty(); }
+  void report_damage(const Error& error) const { failed_(explain(error)); }
   std::filesystem::path data_file() const { return options_.directory / kDataFile; }
 
   void replace(std::shared_ptr<Database> later, std::function<void()> done) {
@@ -471,6 +473,12 @@ void Store::retry_checkpoint() {
 }
 void Store::pin(std::function<void(Result<PinnedState>)> done) {
   impl_->pin(std::move(done));
+}
+bool Store::is_pinned() const {
+  return impl_->is_pinned();
+}
+void Store::report_damage(const Error& error) const {
+  impl_->report_damage(error);
 }
 std::filesystem::path Store::data_file() const {
   return impl_->data_file();

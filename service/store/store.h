@@ -82,6 +82,9 @@ class Store final : public Tables {
   // Calls `done`, possibly at once, with the state as of the running checkpoint or else the last
   // one. While that is held, the space of the records that are replaced since is not freed.
   void pin(std::function<void(Result<PinnedState>)> done);
+  bool is_pinned() const;  // as of the last reclaim()
+  // For corruption that the reader of a pinned state has found. Stops the process.
+  void report_damage(const Error& error) const;
   // The file to prefetch before a scan of the whole state.
   std::filesystem::path data_file() const;
 

@@ -31,7 +31,8 @@ void DiskPolicy::poll() {
                            deps_.state.compacting();
   deps_.space.poll({.reusable = deps_.store.stats().disk.free_bytes,
                     .log_room = deps_.log.stats().room_bytes,
-                    .checkpoint_blocked = deps_.store.storage_full()},
+                    .checkpoint_blocked = deps_.store.storage_full(),
+                    .pinned = deps_.store.is_pinned()},
                    has_history);
   const DiskUsage& usage = deps_.space.usage();
   deps_.store.reclaim({.available = usage.total == 0 ? UINT64_MAX : usage.available,

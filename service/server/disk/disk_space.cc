@@ -155,9 +155,10 @@ std::uint64_t DiskSpace::temporary_bytes_max() const {
 std::string DiskSpace::describe_space() const {
   const std::string resume = level_ >= DiskLevel::kFull ? room_to_resume(usage_, reserve_) : "";
   return fmt::format(
-      "{} are free in {} ({} of them inside the state file), and {} are kept in reserve{}{}",
+      "{} are free in {} ({} of them inside the state file), and {} are kept in reserve{}{}{}",
       format_size(usage_.free()), directory_.string(), format_size(usage_.reusable),
-      format_size(reserve_), resume.empty() ? "" : "; writes resume once ", resume);
+      format_size(reserve_), resume.empty() ? "" : "; writes resume once ", resume,
+      usage_.pinned ? "; a snapshot or backup is being sent, and space returns only after it" : "");
 }
 
 void DiskSpace::log_change(DiskLevel before) const {

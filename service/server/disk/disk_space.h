@@ -28,6 +28,7 @@ struct DiskUsage {
   std::uint64_t reusable = 0;       // free inside the state file
   std::uint64_t log_room = 0;       // free inside the log's files
   bool checkpoint_blocked = false;  // a checkpoint is blocked by lack of space
+  bool pinned = false;              // a snapshot or backup keeps freed space from returning
 
   std::uint64_t free() const { return available + reusable; }
 };

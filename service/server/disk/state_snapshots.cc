@@ -24,8 +24,10 @@ Error dropped() {
 // One reader's view of a stream.
 class SentSnapshot final : public raft::Snapshot {
  public:
-  SentSnapshot(const SnapshotStream& stream, std::uint64_t id, std::shared_ptr<Worker> worker)
-      : last_(stream.position()),
+  SentSnapshot(const Store& store, const SnapshotStream& stream, std::uint64_t id,
+               std::shared_ptr<Worker> worker)
+      : store_(store),
+        last_(stream.position()),
         size_(stream.size()),
         id_(id),
         stream_(std::make_shared<SnapshotStream>(stream)),
@@ -41,7 +43,11 @@ class SentSnapshot final : public raft::Snapshot {
         [stream = stream_, closed = closed_, offset, bytes_max] {
           return closed ? Result<Bytes>(*closed) : stream->read(offset, bytes_max);
         },
-        std::move(done));
+        [&store = store_, done = std::move(done)](Result<Bytes> read) {
+          if (!read.ok() && read.error().code == ErrorCode::kCorrupt)
+            store.report_damage(read.error());
+          done(std::move(read));
+        });
   }
   // Later reads fail with `error`. The worker ends the transaction, because that may free large
   // files.
@@ -51,6 +57,7 @@ class SentSnapshot final : public raft::Snapshot {
   }
 
  private:
+  const Store& store_;  // outlives the worker
   const raft::LogId last_;
   const std::uint64_t size_;
   const std::uint64_t id_;
@@ -105,13 +112,16 @@ void StateSnapshots::open_stream() {
 }
 
 void StateSnapshots::opened(Result<SnapshotStream> stream) {
+  if (!stream.ok() && stream.error().code == ErrorCode::kCorrupt)
+    store_.report_damage(stream.error());
   for (const auto& [at_least, done] : std::exchange(waiting_, {})) {
     if (!stream.ok()) {
       done(stream.error());
     } else if (stream->position().index < at_least) {
       open(at_least, done);  // this caller came after the state was pinned
     } else {
-      const auto snapshot = std::make_shared<SentSnapshot>(*stream, options_.random(), worker_);
+      const auto snapshot =
+          std::make_shared<SentSnapshot>(store_, *stream, options_.random(), worker_);
       sent_.push_back(snapshot);
       done(std::shared_ptr<raft::Snapshot>(snapshot));
     }

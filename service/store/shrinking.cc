@@ -1,5 +1,6 @@
 #include "service/store/shrinking.h"
 
+#include <algorithm>
 #include <atomic>
 #include <mutex>
 #include <system_error>
@@ -37,8 +38,9 @@ class Shrinking final : public Database {
     return moved;
   }
   void set_room(Room room) override {
-    spare_ = room.spare;
-    pinned_ = room.pinned;
+    available_ = room.available;
+    // A small copy may use the reserve, or a disk that was once full would stay so.
+    room_ = room.pinned ? 0 : std::max(room.spare, room.available / 2);
   }
 
   Reclaimed reclaim() override {
@@ -48,10 +50,13 @@ class Shrinking final : public Database {
       const std::uint64_t used = space.file_bytes - space.free_bytes;
       if (space.free_bytes < std::max(used, free_bytes_min_)) return Reclaimed::kAll;
       // With a margin, so that an attempt that runs out of room is not repeated at once.
-      if (pinned_ || spare_ < used + used / 4 + kCopyBytes) return Reclaimed::kNeedsRoom;
+      const std::uint64_t needed = used + used / 4 + free_bytes_min_ / 8;
+      if (room_ < needed) return Reclaimed::kNeedsRoom;
+      available_min_ = (available_ - std::min<std::uint64_t>(available_, room_)) / 2;
     }
     try {
-      if (spare_ == 0) throw DatabaseFailure{make_error(ErrorCode::kStorageFull, "no room")};
+      if (available_ < available_min_)
+        throw DatabaseFailure{make_error(ErrorCode::kStorageFull, "no room")};
       if (!copy_some()) return Reclaimed::kSome;
     } catch (const DatabaseFailure&) {
       discard_successor();
@@ -189,8 +194,8 @@ class Shrinking final : public Database {
   const OpenDatabase open_;
   fs::path directory_;
   const std::uint64_t free_bytes_min_;
-  std::atomic<std::uint64_t> spare_ = UINT64_MAX;
-  std::atomic<bool> pinned_ = false;
+  std::atomic<std::uint64_t> available_ = UINT64_MAX;
+  std::atomic<std::uint64_t> room_ = UINT64_MAX;  // for a successor
 
   mutable std::mutex mutex_;
   std::shared_ptr<Database> database_;  // guarded by mutex_
@@ -199,6 +204,7 @@ class Shrinking final : public Database {
   std::unique_ptr<Database> successor_;  // has all records before `key_` of `table_`
   std::size_t table_ = 0;
   std::string key_;
+  std::uint64_t available_min_ = 0;  // below this the successor is given up
   // The replaced database. The last close frees its space, which would block a reader for long.
   std::shared_ptr<Database> retired_;
 };

@@ -135,7 +135,8 @@ class ValueFiles final : public Database {
   }
   Status move_to(const fs::path& directory) override;
   void set_room(Room room) override {
-    available_ = room.pinned ? 0 : room.available;
+    is_low_ = room.spare < room.available / 4 * 3;
+    available_ = room.pinned && is_low_ ? 0 : room.available;
     is_short_ = room.spare == 0;
     inner_->set_room(room);
   }
@@ -173,7 +174,8 @@ class ValueFiles final : public Database {
   fs::path directory_;
   const std::uint64_t file_bytes_min_;
   std::atomic<std::uint64_t> available_ = UINT64_MAX;
-  std::atomic<bool> is_short_ = false;
+  std::atomic<bool> is_low_ = false;    // over a quarter of the available space is reserved
+  std::atomic<bool> is_short_ = false;  // all of it
 
   mutable std::mutex mutex_;
   // Guarded by mutex_. Has all files of the newest commit: it gains files before a commit, and
@@ -474,8 +476,7 @@ Database::Reclaimed ValueFiles::reclaim() {
 // no room for the first.
 bool ValueFiles::choose_sparse_files() {
   const FileSetPtr set = current();
-  const std::uint64_t dead = set->total(&FileSet::File::size) - set->total(&FileSet::File::live);
-  const double live_max = available_ < dead ? 0.875 : 0.5;
+  const double live_max = is_low_ ? 0.875 : 0.5;
   std::multimap<double, std::uint64_t> by_share;
   for (const auto& [number, file] : set->files) {
     const double share = static_cast<double>(file.live) / static_cast<double>(file.size);

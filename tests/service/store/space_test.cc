@@ -58,13 +58,24 @@ TEST_F(Space, SparseValueFiles_AreEmptied_OnceThereIsRoomForTheirRest) {
   expect_whole();
 }
 
+TEST_F(Space, FullerValueFiles_AreEmptied_OnlyOnALowDisk) {
+  for (int i = 0; i < 1000; ++i) put(Table::kValues, i, 4000);
+  checkpoint();
+  for (int i = 0; i < 1000; i += 4) erase(Table::kValues, i);
+  checkpoint();
+  reclaim();
+  EXPECT_GT(bytes_on_disk(), 4'000'000u);
+  reclaim({.available = 24 << 20, .spare = 8 << 20});
+  EXPECT_LT(bytes_on_disk(), 3'500'000u);
+}
+
 TEST_F(Space, PinnedState_KeepsItsValues_AndNothingIsCopiedInVain) {
   fill_and_thin_out(Table::kValues, 200, 4000, 10);
   const Reference before = reference;
   const std::uint64_t bytes = bytes_on_disk();
   PinnedState pinned;
   store->pin([&](Result<PinnedState> state) { pinned = *state; });
-  reclaim();
+  reclaim({.available = 8 << 20, .spare = 4 << 20});
   EXPECT_EQ(bytes_on_disk(), bytes);
   for (int i = 0; i < 200; i += 10) erase(Table::kValues, i);
   checkpoint();
@@ -76,7 +87,7 @@ TEST_F(Space, Database_Shrinks_AndKeepsWhatIsWrittenMeanwhile) {
   fill_and_thin_out(kTable, 140'000, 10, 8);
   const std::uint64_t before = bytes_on_disk();
   int steps = 0;
-  for (store->reclaim({}); store->reclaiming(); ++steps) {
+  for (store->reclaim({.available = 8 << 20, .spare = 0}); store->reclaiming(); ++steps) {
     // Before, within and after what is copied so far.
     for (const int i : {0, 80'000, 139'200}) {
       put(kTable, i + 8 * steps + 1, 5);

@@ -30,6 +30,9 @@ struct Command {
   # From level 3 on, for `writes` and `auth`: as in Api.Origin.
   user @11 :Text;
   tokenHash @12 :Data;
+  # From level 4 on: on a nearly full disk, a lower limit on the bytes that this command may copy to
+  # the history. 0: the state's own limits.
+  deleteBytesMax @15 :UInt32;
 }
 
 struct AuthCommand {

@@ -49,6 +49,10 @@ std::string Api::name_of(MemberId member) const {
   return context_->name_of(member);
 }
 
+bool Api::has_room_for_deletes() {
+  return context_->finisher.has_room();
+}
+
 const SpaceStatus& Api::space_status() const {
   return context_->levels.space_status();
 }

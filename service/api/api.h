@@ -44,6 +44,8 @@ class Api {
   std::string name_of(MemberId member) const;
   // As FeatureLevels::space_status().
   const SpaceStatus& space_status() const;
+  // As DeleteFinisher::has_room().
+  bool has_room_for_deletes();
   // Runs a read barrier. Resolves with the read index once this member has applied everything
   // committed before the call. Errors as for ReadBarrier::wait().
   kj::Promise<Result<Index>> read_index(Duration timeout);

@@ -95,10 +95,23 @@ bool adds_data(schema::Write::Reader write) {
   return true;
 }
 
+bool deletes_many(schema::Txn::Reader txn) {
+  for (const auto branch : {txn.getThen(), txn.getElse()}) {
+    for (const auto operation : branch) {
+      if (operation.isDelete() && !operation.getDelete().getRange().isSingle()) return true;
+      if (operation.isTxn() && deletes_many(operation.getTxn())) return true;
+    }
+  }
+  return false;
+}
+bool may_delete_many(schema::Write::Reader write) {
+  if (write.isDelete()) return !write.getDelete().getRange().isSingle();
+  return write.isLeaseRevoke() || (write.isTxn() && deletes_many(write.getTxn()));
+}
+
 bool deletes_too_much(const State& state, const SpaceStatus& space_status,
                       schema::Write::Reader write) {
-  if (space_status.delete_bytes_max == UINT64_MAX || state.level() >= kLargeStateLevel)
-    return false;
+  if (space_status.reason.empty() || state.level() >= kLargeStateLevel) return false;
   if (!write.isDelete() || write.getDelete().getRange().isSingle()) return false;
   const auto range = state.range(
       {.range = decode(write.getDelete().getRange()), .bytes_max = space_status.delete_bytes_max});
@@ -339,11 +352,15 @@ rpc::Task<Status> propose(Context& api, Flow& flow, const Request& request,
       const Status estimated = co_await std::move(estimating);
       if (!estimated.ok()) co_return estimated;
     }
-    if (records < kBulkRecords) {
+    const bool needs_room = records >= DeleteFinisher::kManyKeys &&
+                            api.deps.applier.stamp().delete_bytes_max != 0 &&
+                            std::ranges::any_of(entries[i], may_delete_many);
+    if (records < kBulkRecords && !needs_room) {
       committing.push_back(api.deps.applier.commit(std::move(commands[i]), deadline));
       continue;
     }
-    auto bulk = api.scheduler.commit_bulk(std::move(commands[i]), deadline);
+    auto bulk = needs_room ? api.finisher.commit(std::move(commands[i]), deadline)
+                           : api.scheduler.commit_bulk(std::move(commands[i]), deadline);
     auto applied = co_await std::move(bulk);
     if (!applied) co_return applied.error();
     committing.emplace_back(std::move(applied));

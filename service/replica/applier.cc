@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "service/state/command_reader.h"
+#include "service/state/limits.h"
 
 namespace coord::service {
 
@@ -85,7 +86,16 @@ void Applier::apply_to_state(const raft::Entry& entry, CommandResults* results) 
 }
 
 Stamp Applier::stamp() {
-  return {.wall_ms = clock_.wall_ms(), .clock_ms = read_cluster_clock(), .level = state_.level()};
+  return {.wall_ms = clock_.wall_ms(),
+          .clock_ms = read_cluster_clock(),
+          .level = state_.level(),
+          .delete_bytes_max = delete_bytes_max_};
+}
+
+void Applier::limit_deletes(std::uint64_t bytes_max) {
+  const bool matters =
+      bytes_max < limits::kTransactionBytesMax && state_.level() >= kLargeStateLevel;
+  delete_bytes_max_ = matters ? static_cast<std::uint32_t>(bytes_max) : 0;
 }
 
 // Not by now(), which is the start of this turn, and so may be before a request was even sent.

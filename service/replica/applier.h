@@ -44,6 +44,9 @@ class Applier final : public raft::StateMachine, public Committer {
   // Pauses applying while `busy` returns true.
   void wait_while(std::function<bool()> busy) { busy_ = std::move(busy); }
 
+  // Sets SpaceStatus::delete_bytes_max for the stamps.
+  void limit_deletes(std::uint64_t bytes_max);
+
   void apply(std::span<const raft::Entry> entries) override;
   bool busy() const override { return busy_ && busy_(); }
   Stamp stamp() override;
@@ -95,6 +98,7 @@ class Applier final : public raft::StateMachine, public Committer {
   raft::Node* node_ = nullptr;
   std::vector<std::function<void()>> hooks_;
   std::function<bool()> busy_;
+  std::uint32_t delete_bytes_max_ = 0;
   std::map<ProposalKey, Pending> pending_;
   std::multimap<Revision, Waiting> readers_;
   std::multimap<Index, Waiting> index_readers_;

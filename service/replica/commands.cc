@@ -38,6 +38,7 @@ schema::Command::Builder begin_command(capnp::MessageBuilder& message, const Sta
   command.setVersion(std::max(level, stamp.level));
   command.setStampMs(stamp.wall_ms);
   if (stamp.level >= 2) command.setClockMs(stamp.clock_ms);
+  command.setDeleteBytesMax(stamp.delete_bytes_max);
   if (stamp.origin.hasAuthor()) command.setAuthor(stamp.origin.getAuthor());
   if (stamp.level >= kAccessControlLevel && stamp.origin.hasUser()) {
     command.setUser(stamp.origin.getUser());

@@ -22,6 +22,7 @@ struct Stamp {
   std::uint64_t wall_ms = 0;
   std::uint64_t clock_ms = 0;  // at level 1 it is not recorded, and counts from 0 in each term
   std::uint16_t level = 1;     // the active feature level, which selects the rules for applying
+  std::uint32_t delete_bytes_max = 0;
   schema::Origin::Reader origin = {};  // of a client's request
 };
 

@@ -17,31 +17,46 @@ void DeleteFinisher::on_fact(const raft::Fact& fact) {
   }
 }
 
-// On a short disk, also waits until the history has at most that size.
-rpc::Task<Status> DeleteFinisher::wait(Instant deadline, std::uint64_t history_bytes_max) {
+bool DeleteFinisher::has_room() {
+  const SpaceStatus& space = levels_.space_status();
+  if (space.deletes_wait) return false;
+  if (space.amount != SpaceStatus::Amount::kEnough) {
+    return state_.oldest_within(SpaceStatus::kDeleteBytesMin) <= state_.compacted();
+  }
+  if (clock_.now() - sampled_at_ >= milliseconds(250)) {
+    sampled_at_ = clock_.now();
+    history_bytes_ = state_.history_bytes();
+  }
+  return state_.history_bytes() <= history_bytes_ + space.delete_bytes_max / 2;
+}
+
+rpc::Task<Status> DeleteFinisher::wait(Size size, Instant deadline) {
   constexpr milliseconds kPause{20};
-  while (true) {
-    const SpaceStatus& space = levels_.space_status();
-    const bool behind = space.amount != SpaceStatus::Amount::kEnough &&
-                        state_.oldest_within(history_bytes_max) > state_.compacted();
-    if (!space.deletes_wait && !behind) co_return Status::success();
+  while (size == Size::kSmall ? levels_.space_status().deletes_wait : committing_ || !has_room()) {
     if (clock_.now() + 2 * kPause >= deadline) {
-      Error error = make_error(ErrorCode::kOverloaded,
-                               "{}; deletes wait until more history is compacted", space.reason);
+      const std::string& reason = levels_.space_status().reason;
+      Error error =
+          make_error(ErrorCode::kOverloaded, "{}; deletes wait until more history is compacted",
+                     reason.empty() ? "the disk is nearly full" : reason);
       error.retry_after = milliseconds(100);
       co_return error;
     }
     co_await clock_.timer.afterDelay(to_kj(kPause));
   }
+  co_return Status::success();
 }
 
-rpc::Task<Result<CommandResults>> DeleteFinisher::commit_batch(Unfinished removal,
-                                                               Instant deadline) {
-  auto waiting = wait(deadline, SpaceStatus::kDeleteBytesMin);
-  const Status room = co_await std::move(waiting);
-  if (!room.ok()) co_return room.error();
-  auto committing =
-      scheduler_.commit_bulk(encode_continue_delete(removal, committer_.stamp()), deadline);
+rpc::Task<Result<CommandResults>> DeleteFinisher::commit(Bytes command, Instant deadline) {
+  do {
+    auto waiting = wait(Size::kLarge, deadline);
+    const Status room = co_await std::move(waiting);
+    if (!room.ok()) co_return room.error();
+  } while (committing_);
+  // With plenty of room, the scheduler's queue alone keeps the order.
+  const bool exclusive = committer_.stamp().delete_bytes_max != 0;
+  committing_ = exclusive;
+  KJ_DEFER(committing_ = committing_ && !exclusive);
+  auto committing = scheduler_.commit_bulk(std::move(command), deadline);
   co_return co_await kj::mv(committing);
 }
 

@@ -23,6 +23,9 @@ class DeleteFinisher {
   // A delete is taken over after this long without progress.
   static constexpr milliseconds kInterval{500};
 
+  // An entry with fewer deletes counts as small.
+  static constexpr std::size_t kManyKeys = 16;
+
   // References must outlive this object.
   DeleteFinisher(const State& state, Committer& committer, Scheduler& scheduler,
                  const FeatureLevels& levels, Clock clock)
@@ -34,15 +37,22 @@ class DeleteFinisher {
   DeleteFinisher(const DeleteFinisher&) = delete;
   DeleteFinisher& operator=(const DeleteFinisher&) = delete;
 
-  rpc::Task<Result<CommandResults>> commit_batch(Unfinished removal, Instant deadline);
-  // Waits while the disk is too full for a new delete. Errors: kOverloaded, at the deadline.
-  rpc::Task<Status> wait_for_room(Instant deadline) { return wait(deadline, UINT64_MAX); }
+  // Whether the disk can take another entry of many deletes now.
+  bool has_room();
+  // Proposes such entries one at a time, each when there is room. Errors: also kOverloaded.
+  rpc::Task<Result<CommandResults>> commit(Bytes command, Instant deadline);
+  rpc::Task<Result<CommandResults>> commit_batch(Unfinished removal, Instant deadline) {
+    return commit(encode_continue_delete(removal, committer_.stamp()), deadline);
+  }
+  // For a small delete, which waits only on a disk that is nearly exhausted.
+  rpc::Task<Status> wait_for_room(Instant deadline) { return wait(Size::kSmall, deadline); }
 
   void on_fact(const raft::Fact& fact);
   void shut_down() { running_.reset(); }
 
  private:
-  rpc::Task<Status> wait(Instant deadline, std::uint64_t history_bytes_max);
+  enum class Size : std::uint8_t { kSmall, kLarge };
+  rpc::Task<Status> wait(Size size, Instant deadline);
   rpc::Task<void> run();
   rpc::Task<void> finish(Unfinished removal);
 
@@ -51,6 +61,10 @@ class DeleteFinisher {
   Scheduler& scheduler_;
   const FeatureLevels& levels_;
   Clock clock_;
+  bool committing_ = false;
+  // The size of the history at a recent time, since when the free space may not have been polled.
+  Instant sampled_at_{};
+  std::uint64_t history_bytes_ = 0;
   std::optional<rpc::Task<void>> running_;  // while this member leads
 };
 

@@ -34,7 +34,7 @@ struct SpaceStatus {
 
   Amount amount = Amount::kEnough;
   std::string reason;  // for messages, unless kEnough: which disk, and how much is left
-  // Limit on one delete below kLargeStateLevel, which copies all values to the history at once.
+  // Limit on one entry's deletes: they add to the history before any space is freed.
   std::uint64_t delete_bytes_max = UINT64_MAX;
   // Deletes wait until more history is compacted.
   bool deletes_wait = false;

@@ -11,6 +11,7 @@
 #include "service/replica/clock.h"
 #include "service/replica/cluster_clock.h"
 #include "service/replica/commands.h"
+#include "service/replica/delete_finisher.h"
 #include "service/replica/lease_deadlines.h"
 
 namespace coord::service {
@@ -201,7 +202,14 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     std::uint64_t cost = 0;
     while (true) {
       ExpiryBatch batch;
-      if (cost < kExpiringMax) batch = take_expired(std::min(recorded, observe()));
+      const bool nearly_full = committer_.stamp().delete_bytes_max != 0;
+      if (cost < (nearly_full ? 1 : kExpiringMax))
+        batch = take_expired(std::min(recorded, observe()));
+      const Instant latest = commit_deadline();
+      while (nearly_full && batch.cost - batch.leases.size() >= DeleteFinisher::kManyKeys &&
+             !options_.has_room() && from_kj(timer_.now()) < latest) {
+        co_await timer_.afterDelay(20 * kj::MILLISECONDS);
+      }
       if (!batch.leases.empty()) {
         cost += batch.cost;
         in_flight.push_back(commit_expiry(std::move(batch)));

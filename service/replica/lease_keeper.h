@@ -55,6 +55,9 @@ struct LeaseKeeperOptions {
   std::size_t expire_batch_max = kExpireBatchMax;
   // How long to wait for a command's outcome.
   Duration commit_timeout = seconds(5);
+  // On a nearly full disk, expire commands go one at a time, and one with many keys waits for this,
+  // but no longer than `commit_timeout`.
+  std::function<bool()> has_room = [] { return true; };
 };
 
 // The keeper's view of the leases: the state, or a fake in tests.

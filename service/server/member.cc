@@ -132,7 +132,9 @@ void Member::build_consensus(MemberParts& parts) {
 
 void Member::build_service() {
   lease_source_ = std::make_unique<StateLeaseSource>(*state_);
-  leases_ = std::make_unique<LeaseKeeper>(*lease_source_, *applier_, environment_.timer);
+  leases_ = std::make_unique<LeaseKeeper>(
+      *lease_source_, *applier_, environment_.timer,
+      LeaseKeeperOptions{.has_room = [this] { return api_->has_room_for_deletes(); }});
   watch_source_ = std::make_unique<StateWatchSource>(*state_);
   watches_ = std::make_unique<WatchHub>(
       *watch_source_, environment_.timer,

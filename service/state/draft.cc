@@ -17,14 +17,6 @@ constexpr std::size_t kChargedBytesPerKey = 256;
 
 }  // namespace
 
-Status check_transaction_bytes(const Keyspace& keys, std::size_t bytes) {
-  if (!keys.counts_bytes() || bytes <= limits::kTransactionBytesMax) return Status::success();
-  return make_error(ErrorCode::kTooManyOperations,
-                    "this transaction would add more than {} bytes to the history; a delete "
-                    "outside of a transaction may be of any size",
-                    limits::kTransactionBytesMax);
-}
-
 std::optional<KeyRecord> Draft::find(std::string_view key) const {
   const auto own = entries_.find(key);
   if (own == entries_.end()) return keys_.find(key);
@@ -131,7 +123,7 @@ void Draft::erase(std::string_view key) {
 
 Status Draft::check_size() const {
   if (!keys_.bounded() || entries_.size() <= limits::kWriteKeysMax) {
-    return check_transaction_bytes(keys_, bytes_);
+    return entries_.size() > 1 ? keys_.check_atomic_bytes(bytes_) : Status::success();
   }
   return make_error(ErrorCode::kTooManyOperations,
                     "this transaction would change {} keys, the limit is {}; a delete outside of a "

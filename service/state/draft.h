@@ -15,9 +15,6 @@
 
 namespace coord::service {
 
-// Fails with kTooManyOperations if that change_cost() is too much for one transaction.
-Status check_transaction_bytes(const Keyspace& keys, std::size_t bytes);
-
 // What a scan of a draft sees.
 struct ScanView {
   Revision revision{};  // the stored keys as of this readable revision; zero: the draft's keys
@@ -50,7 +47,8 @@ class Draft {
   void put(std::string_view key, const ValueRef& value, LeaseId lease);
   void erase(std::string_view key);
 
-  // Errors: kTooManyOperations, if the draft changes more keys or bytes than one write may.
+  // Errors: kTooManyOperations, if the draft changes more keys than one write may, and those of
+  // Keyspace::check_atomic_bytes().
   Status check_size() const;
 
   // Applies the changes to `keys`, which must be the draft's keyspace, in the order in which the

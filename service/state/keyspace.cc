@@ -170,6 +170,15 @@ void Keyspace::move_attachment(std::string_view key, LeaseId from, LeaseId to) {
   leases_.attach(to, key);
 }
 
+Status Keyspace::check_atomic_bytes(std::size_t bytes) const {
+  if (!counts_bytes() || bytes <= transaction_bytes_max_) return Status::success();
+  const bool by_disk = transaction_bytes_max_ < limits::kTransactionBytesMax;
+  return make_error(by_disk ? ErrorCode::kStorageFull : ErrorCode::kTooManyOperations,
+                    "this write would add more than {} bytes to the history{}; a delete outside of "
+                    "a transaction and without previous values may be of any size",
+                    transaction_bytes_max_, by_disk ? ", too much for the free disk space" : "");
+}
+
 void Keyspace::finish() {
   if (changes_.empty()) return;
   revision_ = next_revision();

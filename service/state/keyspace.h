@@ -91,10 +91,13 @@ class Keyspace {
   void set(std::string_view key, const KeyRecord& record);
 
   // Resets the per-command limits. They apply only if `bounded`: from command version 2 on.
-  void begin_command(bool bounded) {
+  // `bytes_max` is Command.deleteBytesMax.
+  void begin_command(bool bounded, std::size_t bytes_max) {
     bounded_ = bounded;
     changes_in_command_ = 0;
-    bytes_left_ = counts_bytes() ? limits::kWriteBytesMax : SIZE_MAX;
+    transaction_bytes_max_ = bytes_max == 0 ? limits::kTransactionBytesMax : bytes_max;
+    bytes_left_ =
+        counts_bytes() ? std::min(limits::kWriteBytesMax, transaction_bytes_max_) : SIZE_MAX;
   }
   // Lowers the current command's limit of bytes.
   void limit_bytes(std::size_t bytes) {
@@ -109,6 +112,9 @@ class Keyspace {
     return limits::kWriteKeysMax - std::min(limits::kWriteKeysMax, changes_in_command_);
   }
   std::size_t bytes_left() const { return bytes_left_; }
+  // Errors: kTooManyOperations or kStorageFull, if several changes with that change_cost() are too
+  // much for one atomic write.
+  Status check_atomic_bytes(std::size_t bytes) const;
   // How many records one write may scan.
   std::size_t scan_max() const { return bounded_ ? limits::kWriteKeysScannedMax : SIZE_MAX; }
 
@@ -149,7 +155,8 @@ class Keyspace {
   std::vector<Change> changes_;  // of the write in progress
   bool bounded_ = false;
   std::size_t changes_in_command_ = 0;
-  std::size_t bytes_left_ = SIZE_MAX;    // to the current command
+  std::size_t bytes_left_ = SIZE_MAX;  // to the current command
+  std::size_t transaction_bytes_max_ = SIZE_MAX;
   std::deque<std::string> kept_values_;  // the large values in `changes_` that puts have kept
   // Reused for every record.
   std::string change_buffer_;

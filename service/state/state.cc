@@ -177,7 +177,7 @@ void State::Impl::apply_command(const raft::Entry& entry, schema::Command::Reade
 
 void State::Impl::begin(schema::Command::Reader command) {
   now_ms_ = command.getStampMs();
-  keys_.begin_command(command.getVersion() >= 2);
+  keys_.begin_command(command.getVersion() >= 2, command.getDeleteBytesMax());
   if (origin_.level < 2) return;
   // A command that is behind the clock was stamped earlier, and says nothing about the present.
   // Those stamped while the clock was stopped would split an outage into steps too small to count.

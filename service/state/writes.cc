@@ -368,7 +368,7 @@ Status Deletion::check(const KeyRange& range) {
 bool Deletion::offer(std::string_view key, const KeyRecord& record) {
   if (is_reserved(key)) return true;
   bytes_ += change_cost(key, record);
-  status_ = check_transaction_bytes(stored_, bytes_);
+  if (!keys_.empty()) status_ = stored_.check_atomic_bytes(bytes_);
   if (!status_.ok()) return false;
   if (want_previous_) {
     status_ = budget_.spend(key.size() + record.value.size());

@@ -63,8 +63,8 @@ def require_equal(what: str, found: Mapping[bytes, object], wanted: Mapping[byte
 
 
 def is_atomic(keys: Collection[bytes]) -> bool:
-    """Whether a delete of these keys must take one revision, even if their values are inline."""
-    return len(keys) <= 10_000 and sum(3 * len(key) + 768 for key in keys) < 16 << 20
+    """Whether a delete of these keys must take one revision, even with inline values on a full disk."""
+    return sum(3 * len(key) + 768 for key in keys) < 4 << 20
 
 
 def footprint(key: bytes, value: bytes) -> int:

@@ -39,6 +39,7 @@ void DiskPolicy::poll() {
                        .spare = deps_.space.temporary_bytes_max()});
   deps_.checkpoints.set_low_space(deps_.space.level() >= DiskLevel::kShort);
   const SpaceStatus& space_status = deps_.api.space_status();
+  deps_.applier.limit_deletes(space_status.delete_bytes_max);
   const bool refuses =
       deps_.node.confirmed_leader() && space_status.amount == SpaceStatus::Amount::kNone;
   if (refuses != std::exchange(refuses_data_, refuses)) {

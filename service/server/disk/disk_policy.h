@@ -23,7 +23,7 @@ class DiskPolicy final {
     Store& store;
     const raft::WriterLog& log;
     const raft::Node& node;
-    const Applier& applier;
+    Applier& applier;
     CheckpointScheduler& checkpoints;
     Compactor& compactor;
     const Api& api;

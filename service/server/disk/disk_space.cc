@@ -126,8 +126,9 @@ void DiskSpace::poll(const DiskUsage& inside, bool has_history_to_compact) {
         fmt::format("the disk of {} {} full: {}", member_,
                     level_ >= DiskLevel::kFull ? "is" : "is almost", describe_space());
     space_status_.deletes_wait = usage_.free() < reserve_ / 2 && has_history_to_compact;
-    space_status_.delete_bytes_max = std::max(SpaceStatus::kDeleteBytesMin, usage_.free() / 8);
   }
+  space_status_.delete_bytes_max =
+      std::max(SpaceStatus::kDeleteBytesMin, usage_.free() / (level_ >= DiskLevel::kLow ? 8 : 4));
   if (level_ != before) log_change(before);
 }
 

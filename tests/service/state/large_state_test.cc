@@ -92,6 +92,23 @@ TEST_F(LargeState, DeleteOfOlderInlineValues_IsBoundedInBytes) {
   EXPECT_EQ(m.tables().size(Table::kLeaseKeys), 0u);
 }
 
+TEST_F(LargeState, NearlyFullDisk_SplitsDeletes_AndRejectsLargeTransactions) {
+  raise();
+  fill(1000, 400);
+  const auto limited = [&](const WriteFill& write) {
+    return m
+        .apply([&](schema::Command::Builder command) {
+          writes({write})(command);
+          command.setDeleteBytesMax(100'000);
+        })
+        .writes.at(0);
+  };
+  EXPECT_EQ(error_of(limited(txn({.then = {op_erase(prefix("k/"))}}))), ErrorCode::kStorageFull);
+  const WriteResult first = limited(erase(prefix("k/")));
+  EXPECT_NEAR(static_cast<double>(m.tables().size(Table::kKeys)), 850, 10);
+  EXPECT_EQ(expect<DeleteResult>(finish(first)).deleted, 1000u);
+}
+
 TEST_F(LargeState, Scans_PassNoOldTombstones) {
   raise();
   fill(3000, 1);

@@ -44,7 +44,8 @@ std::optional<KeyRecord> before(const Keyspace& keys, ChangeId id, const ChangeR
 class RevisionChanges {
  public:
   using Visit = std::function<void(Revision, std::span<const Change>)>;
-  RevisionChanges(const Keyspace& keys, const Visit& visit) : keys_(keys), visit_(visit) {}
+  RevisionChanges(const Keyspace& keys, const Visit& visit, WantsValue wants_value = {})
+      : keys_(keys), visit_(visit), wants_value_(std::move(wants_value)) {}
 
   // Decodes the cursor's change, and delivers the previous revision if it ends there. Returns the
   // bytes that were offered so far.
@@ -52,16 +53,17 @@ class RevisionChanges {
     id_ = change_id(cursor.key());
     if (!changes_.empty() && changes_.front().mod_revision != id_.revision) deliver();
     record_ = read_record<ChangeRecord>(Table::kChanges, cursor.key(), cursor.value());
-    return bytes_ += cursor.key().size() + cursor.value().size() +
-                     (record_.value.is_inline() ? 0 : record_.value.size());
+    must_read_ = !record_.value.is_inline() && (!wants_value_ || wants_value_(record_.key));
+    return bytes_ +=
+           cursor.key().size() + cursor.value().size() + (must_read_ ? record_.value.size() : 0);
   }
   // Takes the change that was offered last.
   void add() {
     changes_.push_back(
         {.deleted = record_.deleted,
          .key = record_.key,
-         .value = record_.value.is_inline() ? record_.value.inline_bytes()
-                                            : values_.emplace_back(keys_.read(record_.value)),
+         .value = !must_read_ ? record_.value.inline_bytes()
+                              : values_.emplace_back(keys_.read(record_.value)),
          .create_revision = record_.create_revision,
          .mod_revision = id_.revision,
          .number = id_.number,
@@ -88,8 +90,10 @@ class RevisionChanges {
  private:
   const Keyspace& keys_;
   const Visit& visit_;
+  const WantsValue wants_value_;
   ChangeId id_;
   ChangeRecord record_;
+  bool must_read_ = false;  // its value
   std::vector<Change> changes_;
   std::deque<std::string> values_;  // the large ones of `changes_`
   std::size_t bytes_ = 0;
@@ -246,11 +250,11 @@ Result<Revision> changes_since(
   return std::max(from, keys.next_revision());
 }
 
-Result<ChangeId> changes_since(
-    const Keyspace& keys, ChangeId from, std::size_t bytes_max,
-    const std::function<void(Revision, std::span<const Change>)>& visit) {
+Result<ChangeId> changes_since(const Keyspace& keys, ChangeId from, std::size_t bytes_max,
+                               const std::function<void(Revision, std::span<const Change>)>& visit,
+                               const WantsValue& wants_value) {
   if (from.revision < keys.compacted()) return compacted_error(from.revision, keys.compacted());
-  RevisionChanges changes(keys, visit);
+  RevisionChanges changes(keys, visit, wants_value);
   const auto cursor = keys.tables().seek(Table::kChanges, ChangeKey(from));
   for (; cursor->valid(); cursor->next()) {
     if (changes.offer(*cursor) > bytes_max && (changes.delivered() || !changes.empty())) {

@@ -76,7 +76,8 @@ std::optional<KeyValue> previous_of(const Keyspace& keys, const Change& change);
 Result<Revision> changes_since(const Keyspace& keys, Revision from, std::size_t bytes_max,
                                const std::function<void(Revision, std::span<const Change>)>& visit);
 Result<ChangeId> changes_since(const Keyspace& keys, ChangeId from, std::size_t bytes_max,
-                               const std::function<void(Revision, std::span<const Change>)>& visit);
+                               const std::function<void(Revision, std::span<const Change>)>& visit,
+                               const WantsValue& wants_value);
 Result<HistoryResult> read_history(const Keyspace& keys, const HistoryQuery& query);
 
 Error compacted_error(Revision wanted, Revision oldest);

@@ -367,8 +367,9 @@ Result<Revision> State::changes_since(
 
 Result<ChangeId> State::changes_since(
     ChangeId from, std::size_t bytes_max,
-    const std::function<void(Revision, std::span<const Change>)>& visit) const {
-  return service::changes_since(impl_->keys(), from, bytes_max, visit);
+    const std::function<void(Revision, std::span<const Change>)>& visit,
+    const WantsValue& wants_value) const {
+  return service::changes_since(impl_->keys(), from, bytes_max, visit, wants_value);
 }
 
 std::optional<KeyValue> State::previous_of(const Change& change) const {

@@ -47,6 +47,8 @@ struct Change {
   std::size_t previous_value_bytes = 0;
 };
 
+using WantsValue = std::function<bool(std::string_view key)>;  // null: all
+
 // Receives the effects of apply(), synchronously and in order. The calls are the same on every
 // member; what a member does with them (replies, watches, timers) is local.
 class StateObserver {
@@ -188,10 +190,12 @@ class State {
       const std::function<void(Revision, std::span<const Change>)>& visit) const;
   // As above, but splits a revision that alone exceeds `bytes_max`, so one call always costs about
   // `bytes_max`. Starts at the change `from`, and returns the first change that was not visited.
-  // Its number is zero if it starts a revision.
+  // Its number is zero if it starts a revision. The large values of other keys than those of
+  // `wants_value` are left empty, and not read.
   Result<ChangeId> changes_since(
       ChangeId from, std::size_t bytes_max,
-      const std::function<void(Revision, std::span<const Change>)>& visit) const;
+      const std::function<void(Revision, std::span<const Change>)>& visit,
+      const WantsValue& wants_value = {}) const;
   // The record that the change replaced. Nothing if the key did not exist, or if the change has
   // been compacted since (Keyspace::has_released()).
   std::optional<KeyValue> previous_of(const Change& change) const;

@@ -20,7 +20,8 @@ class WatchSource {
   // As the State::changes_since overload that splits large revisions.
   virtual Result<ChangeId> changes_since(
       ChangeId from, std::size_t bytes_max,
-      const std::function<void(Revision, std::span<const Change>)>& visit) const = 0;
+      const std::function<void(Revision, std::span<const Change>)>& visit,
+      const WantsValue& wants_value) const = 0;
   // As State::previous_of.
   virtual std::optional<KeyValue> previous_of(const Change& change) const = 0;
   // As State::range.
@@ -36,8 +37,9 @@ class StateWatchSource final : public WatchSource {
   Revision compacted() const override { return state_.compacted(); }
   Result<ChangeId> changes_since(
       ChangeId from, std::size_t bytes_max,
-      const std::function<void(Revision, std::span<const Change>)>& visit) const override {
-    return state_.changes_since(from, bytes_max, visit);
+      const std::function<void(Revision, std::span<const Change>)>& visit,
+      const WantsValue& wants_value) const override {
+    return state_.changes_since(from, bytes_max, visit, wants_value);
   }
   std::optional<KeyValue> previous_of(const Change& change) const override {
     return state_.previous_of(change);

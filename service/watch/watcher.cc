@@ -176,8 +176,9 @@ bool Watcher::scan_history(WatchEvents& batch, WatchBudget& budget, std::optiona
     next_ = revision;
     room = take(revision, changes, true, batch, budget);
   };
-  const auto next =
-      shared_.source.changes_since(ChangeId{next_, offset_}, kHistorySliceBytes, look);
+  const auto next = shared_.source.changes_since(
+      ChangeId{next_, offset_}, kHistorySliceBytes, look,
+      [this](std::string_view key) { return spec_.keys.contains(key); });
   budget.spend(kLookUpCost, kHistorySliceBytes / 8);
   if (!next.ok()) {
     failure = next.error();

@@ -50,6 +50,11 @@ TEST_F(LargeState, UpdatesDeletesCountsAndListings_TouchNoLargeValue) {
   EXPECT_EQ(m.state().range({.range = with_prefix("k/"), .keys_only = true})->value_bytes,
             350'000u);
   m.write(erase(prefix("k/")));
+  const auto other_keys = [](std::string_view key) { return key == "other"; };
+  EXPECT_TRUE(m.state()
+                  .changes_since(
+                      ChangeId(), SIZE_MAX, [](auto, auto) {}, other_keys)
+                  .ok());
   const auto steps = m.tables().take_steps();
   EXPECT_EQ(steps.value_bytes_read, 0u);
   EXPECT_LT(steps.bytes, 52'000u);

@@ -82,7 +82,8 @@ class TwinSource final : public WatchSource {
   Index applied() const override { return Index(revision().value()); }
   Result<ChangeId> changes_since(
       ChangeId from, std::size_t bytes_max,
-      const std::function<void(Revision, std::span<const Change>)>& visit) const override {
+      const std::function<void(Revision, std::span<const Change>)>& visit,
+      const WantsValue& /*wants_value*/) const override {
     if (from.revision < compacted_) return compacted_error();
     std::size_t bytes = 0;
     for (ChangeId at = from; at.revision <= revision(); at = {at.revision.next(), 0}) {

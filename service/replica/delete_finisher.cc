@@ -60,6 +60,14 @@ rpc::Task<Result<CommandResults>> DeleteFinisher::commit(Bytes command, Instant 
   co_return co_await kj::mv(committing);
 }
 
+rpc::Task<Result<CommandResults>> DeleteFinisher::commit_batch(Unfinished removal,
+                                                               Instant deadline) {
+  const auto driving = driven_.insert(removal.number);
+  KJ_DEFER(driven_.erase(driving));
+  auto committing = commit(encode_continue_delete(removal, committer_.stamp()), deadline);
+  co_return co_await kj::mv(committing);
+}
+
 rpc::Task<void> DeleteFinisher::run() {
   std::map<std::uint64_t, Index> seen;
   while (true) {
@@ -67,6 +75,8 @@ rpc::Task<void> DeleteFinisher::run() {
     std::map<std::uint64_t, Index> now;
     for (const State::Removing& removing : state_.removals()) {
       const std::uint64_t number = removing.removal.number;
+      // The request would lose its result if another batch were the last.
+      if (driven_.contains(number)) continue;
       const auto before = seen.find(number);
       if (before != seen.end() && before->second == removing.last_batch) {
         auto finishing = finish(removing.removal);

@@ -7,6 +7,7 @@
 #pragma once
 
 #include <optional>
+#include <set>
 
 #include "raft/core/output.h"
 #include "schema/rpc/task.h"
@@ -41,9 +42,7 @@ class DeleteFinisher {
   bool has_room();
   // Proposes such entries one at a time, each when there is room. Errors: also kOverloaded.
   rpc::Task<Result<CommandResults>> commit(Bytes command, Instant deadline);
-  rpc::Task<Result<CommandResults>> commit_batch(Unfinished removal, Instant deadline) {
-    return commit(encode_continue_delete(removal, committer_.stamp()), deadline);
-  }
+  rpc::Task<Result<CommandResults>> commit_batch(Unfinished removal, Instant deadline);
   // For a small delete, which waits only on a disk that is nearly exhausted.
   rpc::Task<Status> wait_for_room(Instant deadline) { return wait(Size::kSmall, deadline); }
 
@@ -62,6 +61,7 @@ class DeleteFinisher {
   const FeatureLevels& levels_;
   Clock clock_;
   bool committing_ = false;
+  std::multiset<std::uint64_t> driven_;  // the removals whose next batch is on its way
   // The size of the history at a recent time, since when the free space may not have been polled.
   Instant sampled_at_{};
   std::uint64_t history_bytes_ = 0;

@@ -82,7 +82,9 @@ class Work:
         """Compare-and-swap on one key, again and again. Some attempts name an outdated revision."""
         key, count = dice.choice(self._folder(dice)), any_size(dice, 1, 60)
         for _ in range(count):
-            old, current = self.model.keys[key], dice.random() < 0.8
+            old = self.model.keys[key]
+            # A failed comparison returns the value twice, and a reply has at most 2 MiB.
+            current = dice.random() < 0.8 or len(old.value) > 1000 * KIB
             put = Put(key, any_bytes(dice, any_size(dice, 0, 4 * KIB)), old.lease)
             answer = self.client.write("POST", "txn", body={
                 "compares": [{"key": encode(key), "mod_revision": old.modified - (0 if current else 1)}],

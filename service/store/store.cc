@@ -156,7 +156,11 @@ class Store::Impl {
     std::erase_if(pinned_, [](const auto& transaction) { return transaction.expired(); });
     room.pinned = is_pinned();
     database_->set_room(room);
-    if (reclaim_due_ && !reclaiming_) reclaim_some();
+    // More is worth doing as the disk fills, also if it is not this store that fills it.
+    reclaim_due_ = reclaim_due_ || room.available < available_ / 8 * 7;
+    if (!reclaim_due_ || reclaiming_) return;
+    available_ = room.available;
+    reclaim_some();
   }
   bool reclaiming() const { return reclaiming_; }
 
@@ -413,6 +417,7 @@ class Store::Impl {
   std::vector<std::weak_ptr<ReadTransaction>> pinned_;
   std::optional<Replacing> replacing_;
   bool reclaim_due_ = true;
+  std::uint64_t available_ = 0;  // when reclaiming last began
   bool reclaiming_ = false;
 
   std::atomic<bool> stopping_ = false;

@@ -96,7 +96,8 @@ class Writer {
   std::uint64_t next_ = 0;
 };
 
-// A store on a machine that can lose power at any moment.
+// A store on a machine that can lose power at any moment. It has no threads, because the simulated
+// disk allows only one.
 class ModelledStore {
  public:
   explicit ModelledStore(std::uint64_t seed) : random_(seed), disk_(files_, seed) { start(); }
@@ -112,7 +113,8 @@ class ModelledStore {
     while (store_ == nullptr) {
       auto opened = Store::open({.directory = kDirectory,
                                  .open = disk_.opener(),
-                                 .transaction_records = 1 + random_.below(200)},
+                                 .transaction_records = 1 + random_.below(200),
+                                 .run = queue_.post()},
                                 files_, queue_.post(), [this](const Error&) { failed_ = true; });
       if (opened.ok()) {
         store_ = std::move(*opened);
@@ -155,7 +157,10 @@ class ModelledStore {
   }
 
   void advance_checkpoint() {
-    if (store_->checkpointing()) return queue_.run_one();
+    if (store_->checkpointing()) {
+      for (int i = 0; i < 3 && !queue_.empty(); ++i) queue_.run_one();
+      return;
+    }
     store_->put(Table::kMeta, kPositionKey, std::to_string(++index_));
     reference_[0][std::string(kPositionKey)] = std::to_string(index_);
     states_[index_] = reference_;

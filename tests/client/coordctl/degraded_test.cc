@@ -40,8 +40,9 @@ class DegradedCluster : public ::testing::Test {
 };
 
 TEST_F(DegradedCluster, Health_NamesTheDownMember_AndSucceeds) {
+  // A majority may serve before the third member has connected.
+  ASSERT_TRUE(eventually([&] { return cluster_.ctl({"health", "--strict"}).exit_code == 0; }));
   EXPECT_EQ(cluster_.ctl({"health"}).err, "");
-  EXPECT_EQ(cluster_.ctl({"health", "--strict"}).exit_code, 0);
   cluster_.kill(2);
   ASSERT_TRUE(eventually_missing("n3"));
   const RunResult health = cluster_.ctl({"health"});

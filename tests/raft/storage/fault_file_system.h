@@ -65,6 +65,10 @@ class FaultFileSystem final : public FileSystem {
   // A failed group may have written nothing, so the previous one may still be the newest.
   enum class Outcome { kDone, kFailed };
   void finish(Outcome outcome = Outcome::kDone);
+  // The operations so far have happened, even if a crash interrupts the rest.
+  void finish_so_far() {
+    for (const Step& step : std::exchange(steps_, {})) settle(step);
+  }
 
   // --- Inspection and corruption ----------------------------------------------------------------
 

@@ -137,6 +137,7 @@ OpenDatabase MemoryDisk::opener() {
 
 Status MemoryDisk::store(const std::filesystem::path& directory, const Contents& contents) {
   Status status = files_.sync_directory(directory);
+  files_.finish_so_far();  // a commit is durable at once, so what preceded it must be too
   if (status.ok() || random_.chance(1, 2)) databases_[directory] = contents;
   return status;
 }

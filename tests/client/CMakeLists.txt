@@ -9,6 +9,17 @@ coord_test(client_test SOURCES calls_test.cc discovery_test.cc membership_test.c
 coord_test(client_threads_test SOURCES released_test.cc threads_test.cc
            DEPS client_test_support coord LABELS threads)
 
+# The Go client's tests lie next to its code, where Go expects them.
+coord_tests_run(coordd coordctl)
+function(go_test name label commands)
+  add_test(NAME GoClient.${name} COMMAND sh -c "command -v go || exit 77; ${commands}"
+           WORKING_DIRECTORY ${PROJECT_SOURCE_DIR}/client/go)
+  set_tests_properties(GoClient.${name} PROPERTIES LABELS ${label} TIMEOUT 300 SKIP_RETURN_CODE 77
+                       ENVIRONMENT "COORD_BIN=${CMAKE_RUNTIME_OUTPUT_DIRECTORY};GOPROXY=off")
+endfunction()
+go_test(PassesItsTests integration "go test -race -count=1 -parallel=8 -timeout=4m .")
+go_test(HasNoFindings lint "! gofmt -l . | grep . && go vet . && go vet clock_other.go")
+
 add_subdirectory(coordctl)
 # g++ 12 wrongly reports a mismatched operator new for Asio's coroutine frames.
 set_source_files_properties(threads_test.cc PROPERTIES COMPILE_OPTIONS -Wno-mismatched-new-delete)

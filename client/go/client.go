@@ -1,0 +1,176 @@
+// Package coord is the client of Coord, a coordination service: keys, transactions, watches,
+// leases, locks and elections.
+//
+// A call is retried at other members until it succeeds, its context ends or Config.Timeout has
+// passed. Writes are numbered, so a retried write applies once. A failed call returns an *Error.
+// Keys and names are arbitrary bytes.
+package coord
+
+import (
+	"context"
+	"net/http"
+	"sync"
+	"time"
+)
+
+const (
+	// Further reads and writes wait, because each needs a connection, and a write also a session.
+	// Renewals, watches and lock waits are not counted.
+	concurrentCallsMax = 64
+	// How long Close tries to close the sessions and to log out.
+	closeTimeout = 2 * time.Second
+)
+
+// A Client is safe for concurrent use. Share one in a process.
+type Client struct {
+	config    Config
+	transport *http.Transport
+	directory directory
+	login     login
+	pool      sessionPool
+	slots     chan struct{} // one element for each read or write in progress
+
+	// The context of the client's own goroutines. It outlasts the callers' contexts in Close.
+	background     context.Context
+	stopBackground context.CancelFunc
+	closeOnce      sync.Once
+
+	mu         sync.Mutex
+	closed     bool
+	calls      map[*context.CancelFunc]struct{} // of the calls and watches in progress
+	goroutines sync.WaitGroup
+}
+
+// New returns a client, which connects on first use. It must be closed.
+func New(config Config) (*Client, error) {
+	endpoints, err := config.complete()
+	if err != nil {
+		return nil, err
+	}
+	c := &Client{
+		config: config,
+		slots:  make(chan struct{}, concurrentCallsMax),
+		calls:  map[*context.CancelFunc]struct{}{},
+	}
+	c.background, c.stopBackground = context.WithCancel(context.Background())
+	c.directory = directory{client: c, configured: endpoints, failedAt: map[string]time.Time{}}
+	c.login.init(c)
+	c.pool = sessionPool{client: c, open: map[*session]struct{}{}}
+	// Without a Proxy: the variables HTTP_PROXY and the like are meant for the web, and coordctl
+	// ignores them too.
+	c.transport = &http.Transport{
+		DialContext:         c.directory.dial,
+		DisableCompression:  true,
+		MaxIdleConnsPerHost: 2 * concurrentCallsMax,
+		IdleConnTimeout:     time.Minute, // a member closes them after two
+	}
+	c.spawn(c.directory.refresh)
+	c.spawn(c.login.keepAlive)
+	return c, nil
+}
+
+// Close ends all calls and watches, and the client's goroutines. A lock that has not been released
+// is lost, and left to expire, because the work under it may not have stopped yet.
+func (c *Client) Close() {
+	c.closeOnce.Do(func() {
+		c.mu.Lock()
+		c.closed = true
+		for cancel := range c.calls {
+			(*cancel)()
+		}
+		c.mu.Unlock()
+
+		ctx, cancel := context.WithTimeout(c.background, closeTimeout)
+		defer cancel()
+		c.pool.close(ctx)
+		c.login.logOut(ctx)
+
+		c.mu.Lock()
+		c.stopBackground()
+		c.mu.Unlock()
+		c.goroutines.Wait()
+		c.transport.CloseIdleConnections()
+	})
+}
+
+// bind derives a context that also ends when the client is closed.
+func (c *Client) bind(ctx context.Context) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.closed {
+		cancel()
+	}
+	c.calls[&cancel] = struct{}{}
+	return ctx, func() {
+		cancel()
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		delete(c.calls, &cancel)
+	}
+}
+
+// spawn starts a goroutine that Close waits for, unless Close is already waiting.
+func (c *Client) spawn(task func()) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.background.Err() != nil {
+		return
+	}
+	c.goroutines.Add(1)
+	go func() {
+		defer c.goroutines.Done()
+		task()
+	}()
+}
+
+// call runs a read or, if the request is not a GET, a numbered write.
+func (c *Client) call(ctx context.Context, r *request, result any) *Error {
+	ctx, unbind := c.bind(ctx)
+	defer unbind()
+	ctx, cancel := context.WithTimeout(ctx, c.config.Timeout)
+	defer cancel()
+	select {
+	case c.slots <- struct{}{}:
+		defer func() { <-c.slots }()
+	case <-ctx.Done():
+		return contextError(ctx, nil)
+	}
+	if r.method == http.MethodGet {
+		return c.send(ctx, r, result)
+	}
+	for {
+		s, err := c.pool.take(ctx, c.config.TTL)
+		if err != nil {
+			return err
+		}
+		err = s.write(ctx, r, result)
+		c.pool.put(s)
+		// Another session would not recognize a write that this one has applied.
+		if err == nil || err.Code != ErrSessionExpired || err.Outcome != NotApplied {
+			return err
+		}
+	}
+}
+
+// sleep reports whether the time has passed before the context ended.
+func sleep(ctx context.Context, d time.Duration) bool {
+	timer := time.NewTimer(d)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+		return ctx.Err() == nil
+	case <-ctx.Done():
+		return false
+	}
+}
+
+func clamp(d, least, most time.Duration) time.Duration {
+	if d < least {
+		return least
+	}
+	if d > most {
+		return most
+	}
+	return d
+}

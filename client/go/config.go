@@ -1,0 +1,244 @@
+package coord
+
+import (
+	"bytes"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/binary"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+	"unicode/utf16"
+)
+
+// A Config has the settings of a Client. What it leaves unset comes from coordctl's variables.
+type Config struct {
+	// "HOST:PORT,..." of the members. The port defaults to 4701. COORDCTL_ENDPOINTS, or else
+	// 127.0.0.1:4701.
+	Endpoints string
+	// The limit for one call, including its retries. COORDCTL_TIMEOUT, or else 5 s.
+	Timeout time.Duration
+	// How long locks and sessions outlive a dead client. The default is 10 s.
+	TTL time.Duration
+	// Shown with the client's sessions and locks. The default is the program's name.
+	Name string
+
+	// Each of these turns TLS on. If TLS is nil: COORDCTL_TLS, _TLS_CA, _TLS_CERT and _TLS_KEY. The
+	// files are read for each new connection, and take precedence over the certificates in TLS.
+	TLS                       *tls.Config
+	CAFile, CertFile, KeyFile string
+
+	// COORDCTL_USER with _PASSWORD_FILE or _PASSWORD, or else COORDCTL_TOKEN.
+	User, Password, Token string
+
+	// Makes New read no variable.
+	IgnoreEnvironment bool
+}
+
+const byteOrderMark = "\ufeff"
+
+var hostName = regexp.MustCompile(`^[\w.-]+$`)
+
+// complete fills in what is unset, checks the result, and returns the endpoints.
+func (c *Config) complete() ([]string, error) {
+	if !c.IgnoreEnvironment {
+		if err := c.readEnvironment(); err != nil {
+			return nil, err
+		}
+	}
+	if c.Endpoints == "" {
+		c.Endpoints = "127.0.0.1"
+	}
+	if c.Timeout == 0 {
+		c.Timeout = 5 * time.Second
+	}
+	if c.TTL == 0 {
+		c.TTL = 10 * time.Second
+	}
+	if c.Name == "" && len(os.Args) > 0 {
+		c.Name = strings.ToValidUTF8(filepath.Base(os.Args[0]), "?")
+	}
+	c.User, c.Token = trimLine(c.User), trimLine(c.Token)
+	switch {
+	case c.Timeout < time.Millisecond || c.TTL < time.Millisecond:
+		return nil, newError(ErrInvalidArgument, "Timeout and TTL need a unit, as in 10 * time.Second")
+	case (c.CertFile == "") != (c.KeyFile == ""):
+		return nil, newError(ErrInvalidArgument, "a client certificate and its key go together")
+	case c.User == "" && c.Password != "":
+		return nil, newError(ErrInvalidArgument, "there is a password but no user")
+	case c.User != "" && c.Password == "" && c.Token == "":
+		return nil, newError(ErrInvalidArgument, "the user %q needs a password or a token", c.User)
+	case strings.IndexFunc(c.Token, func(r rune) bool { return r < ' ' || r > '~' }) >= 0:
+		return nil, newError(ErrInvalidArgument, "the token is not one line of ASCII: see coordctl login")
+	}
+	for _, file := range []*string{&c.CAFile, &c.CertFile, &c.KeyFile} {
+		if absolute, err := filepath.Abs(*file); err == nil && *file != "" {
+			*file = absolute // the program may change its directory
+		}
+	}
+	if _, err := c.loadTLS(); err != nil {
+		return nil, err
+	}
+	return parseEndpoints(c.Endpoints)
+}
+
+func (c *Config) readEnvironment() error {
+	if c.Endpoints == "" {
+		c.Endpoints = os.Getenv("COORDCTL_ENDPOINTS")
+		if _, err := parseEndpoints(c.Endpoints); err != nil && c.Endpoints != "" {
+			return newError(ErrInvalidArgument, "COORDCTL_ENDPOINTS: %s", err.(*Error).Message)
+		}
+	}
+	if text := os.Getenv("COORDCTL_TIMEOUT"); c.Timeout == 0 && text != "" {
+		var err error
+		if c.Timeout, err = time.ParseDuration(text); err != nil || c.Timeout < 0 {
+			return newError(ErrInvalidArgument, "COORDCTL_TIMEOUT must be like 500ms, 10s or 2m, not %q", text)
+		}
+	}
+	if c.TLS == nil {
+		switch text := os.Getenv("COORDCTL_TLS"); strings.ToLower(text) {
+		case "true", "1", "yes", "on":
+			c.TLS = &tls.Config{}
+		case "false", "0", "no", "off", "":
+		default:
+			return newError(ErrInvalidArgument, "COORDCTL_TLS must be true or false, not %q", text)
+		}
+		if c.CAFile == "" {
+			c.CAFile = os.Getenv("COORDCTL_TLS_CA")
+		}
+		if c.CertFile == "" && c.KeyFile == "" {
+			c.CertFile, c.KeyFile = os.Getenv("COORDCTL_TLS_CERT"), os.Getenv("COORDCTL_TLS_KEY")
+		}
+	}
+	if c.Password != "" || c.Token != "" {
+		return nil
+	}
+	return c.readCredentials()
+}
+
+func (c *Config) readCredentials() (err error) {
+	password, file := os.Getenv("COORDCTL_PASSWORD"), os.Getenv("COORDCTL_PASSWORD_FILE")
+	// A token may be another user's, left over in the shell, so a user with a password comes first.
+	if c.User == "" {
+		c.User = os.Getenv("COORDCTL_USER")
+		if token := os.Getenv("COORDCTL_TOKEN"); token != "" && (c.User == "" || password+file == "") {
+			c.User, c.Token = "", token
+			return nil
+		}
+	}
+	c.Password = trimLine(password)
+	if file != "" {
+		c.Password, err = readPasswordFile(file)
+	}
+	return err
+}
+
+// trimLine removes what a secret keeps from the file that it was in.
+func trimLine(text string) string {
+	return strings.TrimRight(strings.TrimPrefix(text, byteOrderMark), "\r\n")
+}
+
+func readPasswordFile(path string) (string, error) {
+	content, err := os.ReadFile(path)
+	if err != nil {
+		return "", newError(ErrInvalidArgument, "COORDCTL_PASSWORD_FILE: %v", err)
+	}
+	var lines []string
+	for _, line := range strings.FieldsFunc(decodeText(content), func(r rune) bool { return r == '\r' || r == '\n' }) {
+		if strings.Trim(line, " \t") != "" {
+			lines = append(lines, line)
+		}
+	}
+	if len(lines) != 1 {
+		return "", newError(ErrInvalidArgument, "%s must have one line, the password, but has %d", path, len(lines))
+	}
+	return lines[0], nil
+}
+
+// decodeText drops a byte order mark, and converts UTF-16, which PowerShell writes.
+func decodeText(content []byte) string {
+	var order binary.ByteOrder = binary.LittleEndian
+	if bytes.HasPrefix(content, []byte{0xfe, 0xff}) {
+		order = binary.BigEndian
+	} else if !bytes.HasPrefix(content, []byte{0xff, 0xfe}) {
+		return strings.TrimPrefix(string(content), byteOrderMark)
+	}
+	var units []uint16
+	for rest := content[2:]; len(rest) >= 2; rest = rest[2:] {
+		units = append(units, order.Uint16(rest))
+	}
+	return string(utf16.Decode(units))
+}
+
+func parseEndpoints(list string) ([]string, error) {
+	var endpoints []string
+	for _, text := range strings.Split(list, ",") {
+		if text = strings.TrimSpace(text); text == "" {
+			continue
+		}
+		if strings.Contains(text, "://") {
+			return nil, newError(ErrInvalidArgument, "%q is a URL: write HOST:PORT, and set TLS apart", text)
+		}
+		host, port, err := net.SplitHostPort(text)
+		if err != nil {
+			host, port = strings.Trim(text, "[]"), "4701"
+		}
+		_, notAddress := netip.ParseAddr(host)
+		number, err := strconv.ParseUint(port, 10, 16)
+		if err != nil || number == 0 || (notAddress != nil && !hostName.MatchString(host)) {
+			return nil, newError(ErrInvalidArgument, "%q is not HOST:PORT", text)
+		}
+		if endpoint := net.JoinHostPort(host, port); !contains(endpoints, endpoint) {
+			endpoints = append(endpoints, endpoint)
+		}
+	}
+	if len(endpoints) == 0 {
+		return nil, newError(ErrInvalidArgument, "no endpoint is given")
+	}
+	return endpoints, nil
+}
+
+// loadTLS returns the settings for one new connection, or nil without TLS.
+func (c *Config) loadTLS() (*tls.Config, *Error) {
+	if c.TLS == nil && c.CAFile == "" && c.CertFile == "" {
+		return nil, nil
+	}
+	settings := &tls.Config{}
+	if c.TLS != nil {
+		settings = c.TLS.Clone()
+	}
+	settings.NextProtos = []string{"http/1.1"}
+	if c.CAFile != "" {
+		content, err := os.ReadFile(c.CAFile)
+		if err != nil {
+			return nil, newError(ErrTLS, "the CA certificate: %v", err)
+		}
+		settings.RootCAs = x509.NewCertPool()
+		if !settings.RootCAs.AppendCertsFromPEM([]byte(decodeText(content))) {
+			return nil, newError(ErrTLS, "%s has no certificate in PEM format", c.CAFile)
+		}
+	}
+	if c.CertFile != "" {
+		pair, err := tls.LoadX509KeyPair(c.CertFile, c.KeyFile)
+		if err != nil {
+			return nil, newError(ErrTLS, "the certificate %s with the key %s: %v", c.CertFile, c.KeyFile, err)
+		}
+		// Go would omit a certificate of a CA that the member does not name, and hide the mistake.
+		settings.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
+	}
+	return settings, nil
+}
+
+func contains(list []string, wanted string) bool {
+	for _, each := range list {
+		if each == wanted {
+			return true
+		}
+	}
+	return false
+}

@@ -1,0 +1,62 @@
+package coord
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestVariables_AreReadAsByCoordctl(t *testing.T) {
+	file := func(content string) string {
+		path := filepath.Join(t.TempDir(), "password")
+		if err := os.WriteFile(path, []byte(content), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return "USER=u|PASSWORD=other|PASSWORD_FILE=" + path
+	}
+	for _, test := range []struct {
+		given     Config
+		variables string
+		want      string // part of the settings or of the error
+	}{
+		{Config{}, "", "[127.0.0.1:4701] 5s tls=false //"},
+		{Config{}, "ENDPOINTS= a, b:1,,[::1],::2,a:4701\r\n|TIMEOUT=1m2s|TLS=Yes", "[a:4701 b:1 [::1]:4701 [::2]:4701] 1m2s tls=true"},
+		{Config{}, "ENDPOINTS=http://a:1", `COORDCTL_ENDPOINTS: "http://a:1" is a URL`},
+		{Config{}, "ENDPOINTS=a:1 b:1", "is not HOST:PORT"},
+		{Config{}, "ENDPOINTS=a:65536", "is not HOST:PORT"},
+		{Config{}, "TIMEOUT=5", "COORDCTL_TIMEOUT must be"},
+		{Config{}, "TLS=ture", "COORDCTL_TLS must be"},
+		{Config{}, "TLS_CERT=a.crt", "go together"},
+		{Config{}, "TLS_CA=missing.crt", "missing.crt: no such file"},
+		{Config{}, "USER=u\n|PASSWORD=p\r\n|TOKEN=t", " u/p/."},
+		{Config{}, "USER=u|TOKEN=t\n", " //t."},
+		{Config{}, "PASSWORD=p|TOKEN=t", " //t."},
+		{Config{}, "PASSWORD=p", "no user"},
+		{Config{}, "TOKEN=a\nb", "not one line"},
+		{Config{}, file("\ufeff p \r\n\r\n"), " u/ p /."},
+		{Config{}, file("\xff\xfep\x00\xf6\x00\r\x00\n\x00"), " u/pö/."},
+		{Config{}, file("a\nb\n"), "must have one line"},
+		{Config{User: "u"}, "TOKEN=t", "needs a password"},
+		{Config{Endpoints: "a", Token: "t"}, "ENDPOINTS=b|USER=u|PASSWORD=p", "[a:4701] 5s tls=false //t."},
+		{Config{IgnoreEnvironment: true}, "ENDPOINTS=b|TOKEN=t", "[127.0.0.1:4701] 5s tls=false //."},
+		{Config{TTL: 10}, "", "need a unit"},
+	} {
+		t.Run("", func(t *testing.T) {
+			for _, variable := range strings.Split("ENDPOINTS|TIMEOUT|"+test.variables, "|") {
+				name, value, _ := strings.Cut(variable, "=")
+				t.Setenv("COORDCTL_"+name, value)
+			}
+			c := test.given
+			endpoints, err := c.complete()
+			got := fmt.Sprintf("%v %v tls=%v %s/%s/%s.", endpoints, c.Timeout, c.TLS != nil, c.User, c.Password, c.Token)
+			if err != nil {
+				got = err.Error()
+			}
+			if !strings.Contains(got, test.want) {
+				t.Errorf("%q: got %q, want %q", test.variables, got, test.want)
+			}
+		})
+	}
+}

@@ -1,0 +1,136 @@
+package coord
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+// An Error is the failure of a call. errors.Is matches its Code and its Outcome, and also the
+// context's error if that ended the call.
+type Error struct {
+	Code    Code
+	Outcome Outcome // covers all attempts of the call
+	Message string
+	// With ErrCompacted the oldest revision, with ErrFutureRevision the newest, and with
+	// ErrNotFound that of the read.
+	Revision uint64
+
+	cause      error
+	transient  bool          // a later attempt may succeed
+	retryAfter time.Duration // as the member asks
+}
+
+func (e *Error) Error() string {
+	if e.Outcome == NotApplied {
+		return fmt.Sprintf("coord: %s (%s)", e.Message, string(e.Code))
+	}
+	return fmt.Sprintf("coord: %s (%s, outcome %s)", e.Message, string(e.Code), string(e.Outcome))
+}
+
+// Is reports whether target is the error's Code or Outcome.
+func (e *Error) Is(target error) bool { return target == e.Code || target == e.Outcome }
+
+// Unwrap returns ErrLockLost, the context's error, the network's error or nil.
+func (e *Error) Unwrap() error { return e.cause }
+
+// ErrLockLost matches every error that reports the loss of a lock, a leadership or a Lease.
+// The error's Code gives the cause.
+var ErrLockLost = errors.New("coord: the lock was lost")
+
+// An Outcome says whether a failed write has taken effect.
+type Outcome string
+
+const (
+	NotApplied Outcome = "notApplied" // and it never will be
+	Applied    Outcome = "applied"    // but its result is unavailable: do not repeat it
+	Unknown    Outcome = "unknown"    // it may have been applied, or may still be
+)
+
+func (o Outcome) Error() string { return "coord: outcome " + string(o) }
+
+// A Code is the cause of an Error. The table of errors in client/MANUAL.md explains these and the
+// rarer ones, which can be written as Code("notANumber").
+type Code string
+
+const (
+	ErrCancelled        Code = "cancelled"
+	ErrCompacted        Code = "compacted"
+	ErrConnectionLost   Code = "connectionLost"
+	ErrDeadlineExceeded Code = "deadlineExceeded"
+	ErrFutureRevision   Code = "futureRevision"
+	ErrInternal         Code = "internal"
+	ErrInvalidArgument  Code = "invalidArgument"
+	ErrLeaseNotFound    Code = "leaseNotFound"
+	ErrLockBusy         Code = "lockBusy"
+	ErrLockModeMismatch Code = "lockModeMismatch"
+	ErrLockNotFound     Code = "lockNotFound"
+	ErrLockNotHeld      Code = "lockNotHeld"
+	ErrNoLeaderElected  Code = "noLeaderElected"
+	ErrNoQuorum         Code = "noQuorum"
+	ErrNotFound         Code = "notFound" // Get found no such key
+	ErrOverloaded       Code = "overloaded"
+	ErrPermissionDenied Code = "permissionDenied"
+	ErrQuotaExceeded    Code = "quotaExceeded"
+	ErrSessionExpired   Code = "sessionExpired"
+	ErrStaleToken       Code = "staleToken"
+	ErrStorageFull      Code = "storageFull"
+	ErrTLS              Code = "tls"
+	ErrUnauthenticated  Code = "unauthenticated"
+	ErrUnreachable      Code = "unreachable"
+	ErrUnsupported      Code = "unsupported"
+	ErrValueTooLarge    Code = "valueTooLarge"
+	ErrWrongCluster     Code = "wrongCluster"
+
+	errLockCancelled Code = "lockCancelled"
+)
+
+func (c Code) Error() string { return "coord: " + string(c) }
+
+// isVerdict reports whether the code is the result of applying a write. The session stores such a
+// result, so no earlier attempt can have had another.
+func (c Code) isVerdict() bool {
+	switch c {
+	case ErrLeaseNotFound, ErrLockBusy, ErrLockModeMismatch, ErrLockNotFound, ErrLockNotHeld,
+		ErrStaleToken, "notANumber", "numberOverflow":
+		return true
+	}
+	return false
+}
+
+func newError(code Code, format string, arguments ...any) *Error {
+	return &Error{Code: code, Outcome: NotApplied, Message: fmt.Sprintf(format, arguments...)}
+}
+
+func networkError(code Code, address string, cause error) *Error {
+	err := newError(code, "%s: %v", address, cause)
+	err.transient = true
+	// The end of one attempt must not pass for the end of the caller's context.
+	if !errors.Is(cause, context.Canceled) && !errors.Is(cause, context.DeadlineExceeded) {
+		err.cause = cause
+	}
+	return err
+}
+
+// contextError describes a call whose context has ended. The error of its last attempt, if there
+// is one, explains a timeout best.
+func contextError(ctx context.Context, last *Error) *Error {
+	err := newError(ErrCancelled, "the context was cancelled, or the client closed")
+	if ctx.Err() == context.DeadlineExceeded {
+		err.Code, err.Message, err.transient = ErrDeadlineExceeded, "the call timed out", true
+		if last != nil {
+			err.Code, err.Message = last.Code, last.Message
+		}
+	}
+	err.cause = ctx.Err()
+	return err
+}
+
+// asError keeps a nil *Error from becoming an error that is not nil.
+func asError(err *Error) error {
+	if err == nil {
+		return nil
+	}
+	return err
+}

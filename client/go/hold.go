@@ -1,0 +1,152 @@
+package coord
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"sync"
+	"time"
+)
+
+// Timers do not count suspend, so this bounds how late a context ends after a resume.
+const expiryCheckInterval = 100 * time.Millisecond
+
+// A hold is what a Lock, a Leadership and a Lease share: a session, and a context that ends
+// with it.
+type hold struct {
+	session *session
+	claim   claim  // empty for a Lease
+	token   uint64 // 0 for a Lease
+	// The revision at which the lock was last seen held; only for the session's goroutine.
+	confirmed uint64
+
+	ctx    context.Context
+	cancel context.CancelFunc
+
+	ending sync.Mutex // serializes the holder's numbered writes
+	// Under the session's mutex. Once released is set, the session may serve somebody else.
+	released   bool
+	lost       *Error // what the release found
+	releaseErr error  // under ending
+}
+
+// newHold fails if the session has ended.
+func newHold(parent context.Context, s *session, wanted claim, token uint64) (*hold, *Error) {
+	h := &hold{session: s, claim: wanted, token: token, confirmed: token}
+	h.ctx, h.cancel = context.WithCancel(parent)
+	s.mu.Lock()
+	if s.err == nil {
+		s.hold = h
+	}
+	s.mu.Unlock()
+	if err := s.check(); err != nil {
+		h.cancel()
+		return nil, err
+	}
+	s.client.spawn(func() {
+		left, _ := s.remaining()
+		for sleep(h.ctx, clamp(left, 0, expiryCheckInterval)) {
+			left, _ = s.remaining()
+		}
+	})
+	return h, nil
+}
+
+// Context returns the context for the work. It ends at a loss, at the release, and with the
+// context that was used to acquire it. After a loss, Err has the cause.
+func (h *hold) Context() context.Context { return holdContext{h.ctx, h} }
+
+// Held reports whether Err is nil.
+func (h *hold) Held() bool { return h.Err() == nil }
+
+// Err is nil until the loss or the release. After a loss, it matches ErrLockLost. It reads the clock,
+// so it is right even in the first moment after the process or the machine was suspended.
+func (h *hold) Err() error {
+	s := h.session
+	s.check()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case !h.released:
+		return asError(s.err)
+	case h.lost != nil:
+		return h.lost
+	case h.token == 0:
+		return newError(ErrLeaseNotFound, "lease %d was revoked", s.id)
+	}
+	return newError(ErrLockNotHeld, "%s was released", h.claim)
+}
+
+// A holdContext checks the deadline whenever it is asked.
+type holdContext struct {
+	context.Context
+	hold *hold
+}
+
+func (c holdContext) Done() <-chan struct{} {
+	c.hold.session.check()
+	return c.Context.Done()
+}
+
+func (c holdContext) Err() error {
+	c.hold.session.check()
+	return c.Context.Err()
+}
+
+// end ends the context, then calls giveUp unless it is too late. It does so once.
+func (h *hold) end(giveUp func() *Error) error {
+	s := h.session
+	s.check()
+	h.cancel()
+	h.ending.Lock()
+	defer h.ending.Unlock()
+	s.mu.Lock()
+	first := !h.released
+	if first {
+		h.released, h.lost = true, s.err
+		if s.err == nil {
+			s.hold = nil
+		}
+	}
+	s.mu.Unlock()
+	if first && h.lost != nil {
+		h.releaseErr = h.lost
+		s.discard()
+	} else if first {
+		h.releaseErr = asError(giveUp())
+	}
+	return h.releaseErr
+}
+
+// broken reports that the cluster no longer lists this hold.
+func (h *hold) broken() {
+	s := h.session
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.hold == h {
+		s.endLocked(newError(ErrLockNotHeld, "%s was broken, or its session has ended", h.claim))
+	}
+}
+
+// verify asks whether the lock is still held. If that fails, the next renewal calls it again.
+func (h *hold) verify(ctx context.Context, limit time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	var shown lockResponse
+	r := h.claim.request(http.MethodGet, arguments{})
+	err := h.session.client.send(ctx, r, &shown)
+	if err != nil && err.Code != ErrLockNotFound && err.Code != ErrNoLeaderElected {
+		return
+	}
+	for _, holder := range shown.Holders {
+		if holder.Token == h.token {
+			h.confirmed = r.revision
+			return
+		}
+	}
+	h.broken()
+}
+
+func (h *hold) guard() string {
+	return fmt.Sprintf("%s:%s:%d", h.claim.kind, h.claim.names[0], h.token)
+}

@@ -1,0 +1,21 @@
+package coord
+
+import (
+	"context"
+	"testing"
+)
+
+// As after SIGCONT: the deadline has passed, and no goroutine has noticed it yet.
+func TestHold_PastItsDeadline_IsLostWithoutATimer(t *testing.T) {
+	for name, lost := range map[string]func(*hold) bool{
+		"Held":         func(h *hold) bool { return !h.Held() },
+		"Context.Err":  func(h *hold) bool { return h.Context().Err() != nil },
+		"Context.Done": func(h *hold) bool { h.Context().Done(); return h.ctx.Err() != nil },
+	} {
+		h := &hold{session: &session{validUntil: uptime(), stop: func() {}}}
+		h.ctx, h.cancel = context.WithCancel(context.Background())
+		if h.session.hold = h; !lost(h) {
+			t.Error(name, "has missed the deadline")
+		}
+	}
+}

@@ -1,0 +1,226 @@
+package coord_test
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"coord"
+)
+
+func keysOf(list coord.ListResult) (keys []string) {
+	for _, each := range list.Items {
+		keys = append(keys, each.Key)
+	}
+	return keys
+}
+
+func TestKeys_OfAnyBytes_ComeBackUnchanged(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{})
+	for _, key := range []string{"..", "odd/../a", "odd//b/.", "odd/%41 +?&=#;", "odd/\xff\x00\r\n", "odd/ü<>\"\\"} {
+		lock := must(client.Lock(ctx, key+":1"))
+		watcher := must(client.Watch(ctx, coord.Key(key)))
+		must(client.Put(ctx, key, []byte(key), coord.Guard(lock)))
+		equal(t, string(must(client.Get(ctx, key)).Value), key)
+		equal(t, keysOf(must(client.List(ctx, coord.Key(key)))), []string{key})
+		equal(t, must(watcher.Next()).Events[0].Key, key)
+		done := must(client.Txn(ctx, coord.Txn{If: []coord.Condition{coord.Value(key, "=", []byte(key))},
+			Then: []coord.Op{coord.OpPut(key, nil)}}))
+		equal(t, done.Succeeded, true)
+		equal(t, must(client.Delete(ctx, key, coord.WithPrevious())).Previous[0].Value, []byte{})
+		matches(t, failure(client.Get(ctx, key)), coord.ErrNotFound)
+		matches(t, lock.Release(), nil)
+	}
+}
+
+func TestValues_UpToTheLimit_AreStored(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{})
+	largest := bytes.Repeat([]byte{1}, 1<<20)
+	must(client.Txn(ctx, coord.Txn{Then: []coord.Op{coord.OpPut("large", largest)}}))
+	equal(t, bytes.Equal(must(client.Get(ctx, "large")).Value, largest), true)
+	matches(t, failure(client.Put(ctx, "large", append(largest, 1))), coord.ErrValueTooLarge)
+}
+
+func TestLists_HaveAllPages_OfOneRevision(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{})
+	keys := []string{"list/a", "list/b", "list/c", "list/d", "list/e"}
+	for _, key := range keys {
+		must(client.Put(ctx, key, bytes.Repeat([]byte("x"), 700_000))) // more than one response holds
+	}
+	all := must(client.List(ctx, coord.Prefix("list/")))
+	equal(t, keysOf(all), keys)
+	some := must(client.List(ctx, coord.Prefix("list/"), coord.Limit(4)))
+	equal(t, []any{keysOf(some), some.More}, []any{keys[:4], true})
+	equal(t, must(client.Count(ctx, coord.Between("list/b", "list/e"))), 3)
+
+	var pages [][]string
+	matches(t, client.Pages(ctx, coord.Prefix("list/"), func(page coord.ListResult) error {
+		pages = append(pages, keysOf(page))
+		return failure(client.DeleteRange(ctx, coord.Prefix("list/")))
+	}, coord.Limit(2), coord.KeysOnly()), nil)
+	equal(t, pages, [][]string{keys[:2], keys[2:4], keys[4:]})
+	equal(t, must(client.Get(ctx, "list/a", coord.AtRevision(all.Revision), coord.Stale())).Version, 1)
+	matches(t, failure(client.DeleteRange(ctx, coord.Prefix(""))), coord.ErrInvalidArgument)
+	matches(t, failure(client.Get(ctx, "list/a", coord.WithLease(1))), coord.ErrInvalidArgument)
+}
+
+func TestTxn_ReturnsTheResultOfEachOperation(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{})
+	revision := must(client.Put(ctx, "txn/a", []byte("1"))).Revision
+	done := must(client.Txn(ctx, coord.Txn{
+		If: []coord.Condition{coord.Exists("txn/a"), coord.Absent("txn/b"), coord.Version("txn/a", "<", 2),
+			coord.CreateRevision("txn/a", "=", revision), coord.LeaseOf("txn/a", "=", 0),
+			coord.CountOf(coord.Prefix("txn/"), "=", 1), coord.ModRevision("txn/a", "!=", revision)},
+		Else: []coord.Op{coord.OpPut("txn/a", []byte("2"), coord.WithPrevious()), coord.OpIncrement("txn/n", -1<<60),
+			coord.OpSequential("txn/s", nil), coord.OpTxn(coord.Txn{Then: []coord.Op{coord.OpGet(coord.Key("txn/a"))}})},
+	}))
+	equal(t, []any{done.Succeeded, done.Failed, done.Found.ModRevision}, []any{false, 6, revision})
+	equal(t, string(done.Results[0].Previous[0].Value), "1")
+	equal(t, done.Results[1].Number, -1<<60)
+	equal(t, strings.HasPrefix(done.Results[2].Key, "txn/s"), true)
+	equal(t, string(done.Results[3].Txn.Results[0].Items[0].Value), "2")
+	deleted := must(client.Txn(ctx, coord.Txn{Then: []coord.Op{coord.OpDelete(coord.Prefix("txn/"), coord.WithPrevious())}}))
+	equal(t, []int{int(deleted.Results[0].Deleted), len(deleted.Results[0].Previous)}, []int{3, 3})
+}
+
+func TestWrites_OfManyGoroutines_ApplyOnce_WhenResponsesAreLost(t *testing.T) {
+	t.Parallel()
+	proxy := startProxy(t, shared)
+	var requests atomic.Int32
+	proxy.inject("/v1/txn", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		if requests.Add(1)%5 == 0 {
+			loseResponse(w, r, forward)
+		}
+		forward.ServeHTTP(w, r)
+	})
+	client := connect(t, coord.Config{Endpoints: proxy.address})
+	var numbers sync.Map
+	var writers sync.WaitGroup
+	for i := 0; i < 200; i++ {
+		writers.Add(1)
+		go func() {
+			defer writers.Done()
+			number, err := client.Increment(ctx, "once", 1)
+			if _, seen := numbers.LoadOrStore(number, true); seen || err != nil {
+				t.Error(number, err)
+			}
+		}()
+	}
+	writers.Wait()
+	equal(t, string(must(client.Get(ctx, "once")).Value), "200")
+}
+
+func TestOutcome_CoversAllAttempts(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		name  string
+		fault fault
+		want  []error
+	}{
+		{"refused", refuse(403, "permissionDenied"), []error{coord.ErrPermissionDenied, coord.NotApplied}},
+		// Also fails if net/http repeats the request by itself.
+		{"lost, refused", inTurn(loseResponse, refuse(403, "permissionDenied")), []error{coord.Unknown}},
+		{"lost, expired", inTurn(loseResponse, refuse(410, "sessionExpired")), []error{coord.ErrSessionExpired, coord.Unknown}},
+		{"lost, judged", inTurn(loseResponse, refuse(409, "staleToken")), []error{coord.NotApplied}},
+		{"expired", inTurn(refuse(410, "sessionExpired")), []error{nil}},
+		{"overloaded", inTurn(refuse(429, "overloaded"), refuse(503, "noQuorum")), []error{nil}},
+		{"silent once", inTurn(silence), []error{nil}},
+		{"silent", silence, []error{context.DeadlineExceeded, coord.Unknown}},
+	} {
+		test := test
+		t.Run(test.name, func(t *testing.T) {
+			t.Parallel()
+			proxy := startProxy(t, shared)
+			client := connect(t, coord.Config{Endpoints: proxy.address, Timeout: 4 * time.Second})
+			must(client.Put(ctx, "outcome", nil))
+			proxy.inject("PUT", test.fault)
+			matches(t, failure(client.Put(ctx, "outcome", nil)), test.want...)
+		})
+	}
+}
+
+func TestError_HasTheRevision_ForErrorsAs(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{})
+	revision := must(client.Put(ctx, "as", nil)).Revision
+	var missing *coord.Error
+	equal(t, errors.As(fmt.Errorf("wrapped: %w", failure(client.Get(ctx, "as/missing"))), &missing), true)
+	equal(t, missing.Revision >= revision, true)
+	equal(t, errors.Is(missing, coord.Unknown) || errors.Is(missing, coord.ErrCompacted), false)
+}
+
+func TestWatch_ResumesWithoutAGap(t *testing.T) {
+	t.Parallel()
+	proxy := startProxy(t, shared)
+	writer := connect(t, coord.Config{})
+	must(writer.Put(ctx, "watch/old", nil))
+	// The first stream ends within its list, and the second goes silent.
+	partOfAList := func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+		fmt.Fprint(w, `data: {"type":"list","events":[{"key":"watch/gone"}]}`+"\n\ndata: {\"ty")
+	}
+	proxy.inject("progress=1000ms", inTurn(partOfAList, func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		w.(http.Flusher).Flush()
+		silence(w, r, forward)
+	}))
+	watcher := must(connect(t, coord.Config{Endpoints: proxy.address}).Watch(ctx, coord.Prefix("watch/"),
+		coord.ListFirst(), coord.WithPrevious()))
+	list := must(watcher.Next())
+	equal(t, []any{list.Listed, len(list.Events), list.Events[0].Key}, []any{true, 1, "watch/old"})
+
+	for round := byte(0); round < 6; round += 2 {
+		proxy.CloseClientConnections()
+		must(writer.Put(ctx, "watch/a", []byte{round}))
+		revision := must(writer.Delete(ctx, "watch/a")).Revision
+		equal(t, must(watcher.Next()).Events[0].Value, []byte{round})
+		update := must(watcher.Next())
+		equal(t, []any{update.Revision, update.Events[0].Deleted, update.Events[0].Previous.Value},
+			[]any{revision, true, []byte{round}})
+	}
+	time.AfterFunc(10*time.Millisecond, watcher.Close)
+	matches(t, failure(watcher.Next()), context.Canceled)
+}
+
+func TestCompaction_EndsAWatch_ButNotAnObserver(t *testing.T) {
+	t.Parallel()
+	member := startMember(t)
+	proxy := startProxy(t, member)
+	client, writer := connect(t, coord.Config{Endpoints: proxy.address}), connect(t, coord.Config{Endpoints: member})
+	watcher, observer := must(client.Watch(ctx, coord.All())), must(client.Observe(ctx, "e"))
+	equal(t, must(observer.Next()), coord.Leader{})
+	proxy.CloseClientConnections()
+	leadership := must(writer.Campaign(ctx, "e", "new"))
+	must(writer.Put(ctx, "a", nil))
+	coordctl(t, "", "--endpoints", member, "compact", fmt.Sprint(must(writer.Put(ctx, "a", nil)).Revision))
+	matches(t, failure(watcher.Next()), coord.ErrCompacted)
+	equal(t, must(observer.Next()), coord.Leader{Value: "new", Token: leadership.Token()})
+}
+
+func TestLeases_KeepTheirKeys_UntilTheyEnd(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{})
+	renewed := must(client.Lease(ctx, 2*time.Second))
+	must(client.Put(ctx, "lease/renewed", nil, coord.WithLease(renewed.ID())))
+	plain := must(client.GrantLease(ctx, 2500*time.Millisecond))
+	must(client.Put(ctx, "lease/plain", nil, coord.WithLease(plain)))
+	equal(t, must(client.RenewLease(ctx, plain)), 2500*time.Millisecond)
+	eventually(t, "a lease expires", func() bool { return must(client.Count(ctx, coord.Prefix("lease/"))) < 2 })
+	equal(t, must(client.Get(ctx, "lease/renewed")).Lease, renewed.ID())
+	matches(t, renewed.Revoke(), nil)
+	matches(t, failure(client.Get(ctx, "lease/renewed")), coord.ErrNotFound)
+
+	revoked := must(client.Lease(ctx, 2*time.Second))
+	matches(t, client.RevokeLease(ctx, revoked.ID()), nil)
+	<-revoked.Context().Done()
+	matches(t, revoked.Revoke(), coord.ErrLockLost, coord.ErrSessionExpired)
+}

@@ -1,0 +1,181 @@
+package coord_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"coord"
+)
+
+func awaitWaiter(t *testing.T, name string, queued bool) {
+	t.Helper()
+	eventually(t, "the queue has changed", func() bool {
+		return strings.Contains(ask("GET", "locks/"+name), `"waiters":[{`) == queued
+	})
+}
+
+func TestLock_ExcludesGoroutinesOfOneClient(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{})
+	var inside, last atomic.Int64
+	var holders sync.WaitGroup
+	for i := 0; i < 8; i++ {
+		holders.Add(1)
+		go func() {
+			defer holders.Done()
+			for round := 0; round < 4; round++ {
+				lock := must(client.Lock(ctx, "exclusive"))
+				if token := int64(lock.Token()); inside.Add(1) != 1 || last.Swap(token) >= token {
+					t.Error("two holders, or a token that does not grow")
+				}
+				must(client.Put(lock.Context(), "exclusive", nil, coord.Guard(lock)))
+				inside.Add(-1)
+				must(0, lock.Release())
+			}
+		}()
+	}
+	holders.Wait()
+}
+
+func TestLock_AfterRelease_IsOver(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{})
+	lock := must(client.Lock(ctx, "released"))
+	matches(t, lock.Release(), nil)
+	next := must(client.Lock(ctx, "released")) // in the same session
+	matches(t, lock.Release(), nil)
+	matches(t, lock.Err(), coord.ErrLockNotHeld)
+	matches(t, lock.Context().Err(), context.Canceled)
+	matches(t, failure(client.Put(ctx, "released", nil, coord.Guard(lock))), coord.ErrStaleToken, coord.NotApplied)
+	matches(t, next.Err(), nil)
+	matches(t, failure(client.Put(ctx, "released", nil, coord.Guard(lock), coord.Guard(next))), coord.ErrInvalidArgument)
+}
+
+func TestLock_WhoseWaitEnds_LeavesTheQueue(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{TTL: time.Hour})
+	working, stopWorking := context.WithCancel(ctx)
+	lock := must(client.Lock(working, "busy"))
+	stopWorking()
+	equal(t, []any{lock.Context().Err(), lock.Held()}, []any{context.Canceled, true})
+	for _, wait := range []time.Duration{0, 50 * time.Millisecond, 2100 * time.Millisecond} {
+		began := time.Now()
+		matches(t, failure(client.Lock(ctx, "busy", coord.Wait(wait))), coord.ErrLockBusy)
+		equal(t, time.Since(began) > wait-5*time.Millisecond, true)
+		awaitWaiter(t, "busy", false)
+	}
+	waiting, cancel := context.WithCancel(ctx)
+	result := make(chan error)
+	go func() { result <- failure(client.Lock(waiting, "busy")) }()
+	awaitWaiter(t, "busy", true)
+	cancel()
+	matches(t, <-result, context.Canceled)
+	awaitWaiter(t, "busy", false)
+}
+
+func TestLock_WhoseResponsesAreLost_IsGrantedAndReleasedOnce(t *testing.T) {
+	t.Parallel()
+	proxy := startProxy(t, shared)
+	client := connect(t, coord.Config{Endpoints: proxy.address})
+	proxy.inject("/v1/locks", inTurn(loseResponse))
+	lock := must(client.Lock(ctx, "retried", coord.Wait(0)))
+	proxy.inject("/v1/locks", inTurn(loseResponse))
+	matches(t, lock.Release(), nil)
+}
+
+func TestWaiter_OutlastsTheLossOfItsSession(t *testing.T) {
+	t.Parallel()
+	proxy := startProxy(t, shared)
+	first := must(connect(t, coord.Config{}).Lock(ctx, "standby"))
+	client := connect(t, coord.Config{Endpoints: proxy.address, TTL: 2 * time.Second, Timeout: time.Second})
+	polling := make(chan bool, 100)
+	proxy.inject("/v1/locks", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		polling <- true
+		forward.ServeHTTP(w, r)
+	})
+	result := make(chan error)
+	go func() { result <- failure(client.Lock(ctx, "standby")) }()
+	<-polling
+	<-polling
+	proxy.inject("", refuse(503, "noQuorum"))
+	awaitWaiter(t, "standby", false)
+	proxy.inject("", nil)
+	matches(t, first.Release(), nil)
+	matches(t, <-result, nil)
+}
+
+func TestDeadline_CountsFromTheSending_OfASlowRenewal(t *testing.T) {
+	t.Parallel()
+	const ttl = 6 * time.Second
+	proxy := startProxy(t, shared)
+	lock := must(connect(t, coord.Config{Endpoints: proxy.address}).Lock(ctx, "slow", coord.TTL(ttl)))
+	arrived := make(chan time.Time, 100)
+	proxy.inject("renew", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		arrived <- time.Now()
+		proxy.inject("", silence)
+		time.Sleep(ttl / 12) // the latency, within the attempt's timeout
+		forward.ServeHTTP(w, r)
+	})
+	time.Sleep(time.Until((<-arrived).Add(ttl * 5 / 6)))
+	matches(t, lock.Context().Err(), context.Canceled)
+	matches(t, lock.Err(), coord.ErrLockLost, coord.ErrSessionExpired)
+	proxy.inject("", nil)
+	matches(t, lock.Release(), coord.ErrLockLost)
+}
+
+func TestBreak_IsReported_AlsoByMembersThatDoNotKnowSince(t *testing.T) {
+	t.Parallel()
+	for i, fault := range []fault{nil, refuse(400, "invalidArgument")} {
+		name := fmt.Sprint("broken", i)
+		proxy := startProxy(t, shared)
+		proxy.inject("since=", fault)
+		client := connect(t, coord.Config{Endpoints: proxy.address, TTL: 3 * time.Second})
+		lock, other := must(client.Lock(ctx, name, coord.Shared())), must(client.Lock(ctx, name, coord.Shared()))
+		ask("DELETE", fmt.Sprintf("locks/%s?break&token=%d", name, lock.Token()))
+		eventually(t, "the break is reported", func() bool { return !lock.Held() })
+		matches(t, lock.Err(), coord.ErrLockLost, coord.ErrLockNotHeld)
+		matches(t, other.Release(), nil)
+	}
+}
+
+func TestRefusedGuard_EndsTheContextAtOnce(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{TTL: time.Hour})
+	lock := must(client.Lock(ctx, "fenced"))
+	ask("DELETE", fmt.Sprint("locks/fenced?break&token=", lock.Token()))
+	matches(t, failure(client.Delete(ctx, "fenced", coord.Guard(lock))), coord.ErrStaleToken, coord.ErrLockLost)
+	matches(t, lock.Context().Err(), context.Canceled)
+}
+
+func TestClose_EndsTheContext_AndLeavesTheLockToExpire(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{TTL: time.Hour})
+	lock := must(client.Lock(ctx, "closed"))
+	client.Close()
+	matches(t, lock.Context().Err(), context.Canceled)
+	matches(t, lock.Release(), coord.ErrLockLost)
+	matches(t, failure(client.Get(ctx, "closed")), coord.ErrCancelled)
+	matches(t, failure(connect(t, coord.Config{}).Lock(ctx, "closed", coord.Wait(0))), coord.ErrLockBusy)
+}
+
+func TestElection_IsFollowedByAnObserver(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{})
+	leadership := must(client.Campaign(ctx, "observed", "first"))
+	observer := must(client.Observe(ctx, "observed"))
+	equal(t, must(observer.Next()), coord.Leader{Value: "first", Token: leadership.Token()})
+	matches(t, leadership.Proclaim(ctx, "\xff"), nil)
+	equal(t, must(observer.Next()), coord.Leader{Value: "\xff", Token: leadership.Token()})
+	equal(t, must(client.Leader(ctx, "observed")), coord.Leader{Value: "\xff", Token: leadership.Token()})
+	must(client.Put(ctx, "observed", nil, coord.Guard(leadership)))
+	matches(t, leadership.Release(), nil)
+	equal(t, must(observer.Next()), coord.Leader{})
+	matches(t, failure(client.Leader(ctx, "observed")), coord.ErrNoLeaderElected)
+	matches(t, leadership.Proclaim(ctx, "late"), coord.ErrLockNotHeld)
+}

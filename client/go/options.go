@@ -1,0 +1,133 @@
+package coord
+
+import "time"
+
+// A Range is a set of keys.
+type Range struct {
+	key, end string
+	kind     rangeKind
+}
+
+type rangeKind int
+
+const (
+	singleKey rangeKind = iota
+	keysWithPrefix
+	keysBetween
+	allKeys
+)
+
+// Key is the range of one key.
+func Key(key string) Range { return Range{key: key} }
+
+// Prefix is the range of the keys that begin with prefix.
+func Prefix(prefix string) Range { return Range{key: prefix, kind: keysWithPrefix} }
+
+// Between is the range of the keys from first up to, but without, end. An empty end sets no bound.
+func Between(first, end string) Range { return Range{first, end, keysBetween} }
+
+// All is the range of all keys. A delete refuses Prefix(""), which an unset variable can cause.
+func All() Range { return Range{kind: allKeys} }
+
+func (r Range) arguments() arguments {
+	switch {
+	case r.kind == singleKey:
+		return arguments{"key": blob(r.key)}
+	case r.kind != keysBetween:
+		return arguments{"key": blob(r.key), "prefix": true}
+	case r.end == "":
+		return arguments{"from": blob(r.key)}
+	}
+	return arguments{"from": blob(r.key), "end": blob(r.end)}
+}
+
+func (r Range) deleteArguments() arguments {
+	all := r.arguments()
+	if r.kind == allKeys {
+		all["all"] = true
+	}
+	return all
+}
+
+// An Option modifies a read, a write or a watch. A call fails with ErrInvalidArgument if it does
+// not take one of its options.
+type Option struct {
+	name  string
+	value any
+	guard *hold
+}
+
+// A Guardian is a *Lock or a *Leadership.
+type Guardian interface{ guardian() *hold }
+
+func (l *Lock) guardian() *hold { return l.hold }
+
+// Guard makes a write fail with ErrStaleToken unless the lock is held in the step that applies it.
+func Guard(lock Guardian) Option { return Option{"guard", lock.guardian().guard(), lock.guardian()} }
+
+// WithLease attaches a key to a lease.
+func WithLease(id LeaseID) Option { return Option{name: "lease", value: id} }
+
+// WithPrevious makes a put, a delete or a watch return what each key was before.
+func WithPrevious() Option { return Option{name: "previous", value: true} }
+
+// AtRevision reads the keys as they were at a revision.
+func AtRevision(revision uint64) Option { return Option{name: "revision", value: revision} }
+
+// Stale reads one member's state, which needs no quorum and may be arbitrarily old. Other reads
+// see every acknowledged write.
+func Stale() Option { return Option{name: "consistency", value: "local"} }
+
+// MaxStaleness reads a state with every write that was acknowledged more than that long ago.
+func MaxStaleness(age time.Duration) Option {
+	return Option{name: "consistency", value: "max-staleness:" + formatDuration(age)}
+}
+
+// KeysOnly reads no values.
+func KeysOnly() Option { return Option{name: "keys_only", value: true} }
+
+// Limit bounds the number of keys that List or OpGet returns, or that Pages has in one page.
+func Limit(keys int) Option { return Option{name: "limit", value: keys} }
+
+// A Field is an attribute of a key.
+type Field string
+
+const (
+	FieldKey            Field = "key"
+	FieldValue          Field = "value"
+	FieldVersion        Field = "version"
+	FieldCreateRevision Field = "create_revision"
+	FieldModRevision    Field = "mod_revision"
+)
+
+// SortBy orders a list. Ties are in the order of the keys.
+func SortBy(field Field) Option { return Option{name: "sort", value: field} }
+
+// Descending reverses the order of a list.
+func Descending() Option { return Option{name: "descending", value: true} }
+
+// Min lists only the keys whose FieldCreateRevision or FieldModRevision is at least revision.
+func Min(field Field, revision uint64) Option {
+	return Option{name: "min_" + string(field), value: revision}
+}
+
+// Max lists only the keys whose FieldCreateRevision or FieldModRevision is at most revision.
+func Max(field Field, revision uint64) Option {
+	return Option{name: "max_" + string(field), value: revision}
+}
+
+// After starts a watch after a revision, such as that of a read or of an earlier Update.
+func After(revision uint64) Option { return Option{name: "after", value: revision} }
+
+// ListFirst makes a watch begin with the keys that exist.
+func ListFirst() Option { return Option{name: "list", value: true} }
+
+// WithProgress makes an idle watch report its revision about once a second.
+func WithProgress() Option { return Option{name: "progress", value: true} }
+
+func (a arguments) with(options []Option) arguments {
+	for _, option := range options {
+		a[option.name] = option.value
+	}
+	return a
+}

@@ -1,0 +1,141 @@
+package coord
+
+// The encoding of requests and responses, as client/HTTP.md describes it.
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strings"
+	"time"
+	"unicode/utf8"
+)
+
+// Arguments by name. Keys and names never go into a path, where a proxy would resolve "..".
+type arguments map[string]any
+
+// A blob is arbitrary bytes. In JSON it is a string, or {"base64": ...} if it is not UTF-8.
+type blob string
+
+type base64Blob struct {
+	Base64 []byte `json:"base64"`
+}
+
+func (b blob) MarshalJSON() ([]byte, error) {
+	// Escapes would make control characters six times as large.
+	if utf8.ValidString(string(b)) && strings.IndexFunc(string(b), isEscaped) < 0 {
+		return json.Marshal(string(b))
+	}
+	return json.Marshal(base64Blob{[]byte(b)})
+}
+
+func isEscaped(r rune) bool { return r < ' ' || r == '<' || r == '>' || r == '&' }
+
+func (b *blob) UnmarshalJSON(data []byte) error {
+	if data[0] != '{' {
+		return json.Unmarshal(data, (*string)(b))
+	}
+	var encoded base64Blob
+	err := json.Unmarshal(data, &encoded)
+	*b = blob(encoded.Base64)
+	return err
+}
+
+func formatDuration(d time.Duration) string {
+	return fmt.Sprintf("%dms", (d+time.Millisecond/2)/time.Millisecond)
+}
+
+func jsonBody(fields arguments) string {
+	body, err := json.Marshal(fields)
+	if err != nil {
+		panic(err) // arguments are strings, numbers and lists of them
+	}
+	return string(body)
+}
+
+func (r *request) encode(ctx context.Context, address, token string) *http.Request {
+	query := url.Values{}
+	for name, value := range r.query {
+		query.Set(name, fmt.Sprint(value))
+	}
+	encoded := &http.Request{
+		Method: r.method,
+		// The scheme is the same with TLS, which the dialer adds.
+		URL:    &url.URL{Scheme: "http", Host: address, Path: "/v1/" + r.path, RawQuery: query.Encode()},
+		Header: http.Header{"Accept": {"application/json"}, "User-Agent": {"coord-go"}},
+	}
+	if r.stream {
+		encoded.Header.Set("Accept", "text/event-stream")
+	}
+	if token != "" {
+		encoded.Header.Set("Authorization", "Bearer "+token)
+	}
+	if r.number != "" {
+		// In the canonical spelling, this header lets net/http repeat the request unseen, and the
+		// outcome would then miss an attempt.
+		encoded.Header["idempotency-key"] = []string{r.number}
+	}
+	if r.body != "" {
+		encoded.Body, encoded.ContentLength = io.NopCloser(strings.NewReader(r.body)), int64(len(r.body))
+	}
+	return encoded.WithContext(ctx)
+}
+
+// A problem is the body of an error response.
+type problem struct {
+	Status       int
+	Code         Code
+	Message      string
+	Outcome      Outcome
+	Revision     uint64
+	RetryAfterMs int64 `json:"retry_after_ms"`
+}
+
+func (p *problem) toError() *Error {
+	return &Error{
+		Code: p.Code, Outcome: p.Outcome, Message: p.Message, Revision: p.Revision,
+		retryAfter: time.Duration(p.RetryAfterMs) * time.Millisecond,
+		transient:  isTransient(p.Status),
+	}
+}
+
+func isTransient(status int) bool {
+	switch status {
+	case http.StatusRequestTimeout, http.StatusTooManyRequests, http.StatusBadGateway,
+		http.StatusServiceUnavailable, http.StatusGatewayTimeout:
+		return true
+	}
+	return false
+}
+
+// decode reads a whole response into result, which may be nil.
+func decode(address string, response *http.Response, result any) *Error {
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	if err != nil {
+		return networkError(ErrConnectionLost, address, err).inDoubt()
+	}
+	var refusal problem
+	switch {
+	case response.StatusCode < 300:
+		if result == nil || json.Unmarshal(body, result) == nil {
+			return nil
+		}
+	case json.Unmarshal(body, &refusal) == nil && refusal.Code != "" && refusal.Outcome != "":
+		return refusal.toError()
+	case strings.Contains(string(body), "accepts only TLS"):
+		return newError(ErrTLS, "%s accepts only TLS: set Config.CAFile or COORDCTL_TLS_CA", address)
+	case isTransient(response.StatusCode):
+		return networkError(ErrUnreachable, address, fmt.Errorf("a proxy answers %s", response.Status)).inDoubt()
+	}
+	return newError(ErrUnsupported, "%s answers %s with %.100q: is it a member's client port?",
+		address, response.Status, body).inDoubt()
+}
+
+func (e *Error) inDoubt() *Error {
+	e.Outcome = Unknown
+	return e
+}

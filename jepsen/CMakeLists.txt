@@ -12,10 +12,11 @@ add_test(NAME Jepsen_PythonFiles_HaveNoFindings
 set_tests_properties(Jepsen_PythonFiles_HaveNoFindings PROPERTIES LABELS lint)
 
 add_test(NAME Jepsen_GoFiles_HaveNoFindings
-         COMMAND sh -c "[ -d $GOPATH/src/go.etcd.io ] && command -v go || exit 77; ! gofmt -l . | grep . && go vet ."
-         WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR}/etcd_client)
+         COMMAND sh -c "command -v go || exit 77; ! gofmt -l . | grep . && go vet . || exit 1; \
+                        [ -d $GOPATH/src/go.etcd.io ] || exit 77; GO111MODULE=off go vet -tags=etcd ."
+         WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR}/go_client)
 set_tests_properties(Jepsen_GoFiles_HaveNoFindings PROPERTIES LABELS lint SKIP_RETURN_CODE 77
-                     ENVIRONMENT "GO111MODULE=off;GOPATH=/usr/share/gocode")
+                     ENVIRONMENT "GOPROXY=off;GOPATH=/usr/share/gocode")
 
 # One short run, to keep the whole harness working.
 add_test(NAME Jepsen_KilledAndPartitionedCluster_KeepsItsPromises

@@ -9,6 +9,7 @@ import sys
 import time
 from pathlib import Path
 
+from protocols import PROTOCOLS
 from world.sandbox import interrupt
 
 Runs = list[tuple[str, list[str]]]
@@ -35,7 +36,12 @@ SHORT: dict[str, Runs] = {
         ("lease", ["outage", "clock-drift"]),
     ],
 }
-SHORT_SECONDS = {"coord": 50, "etcd": 30}
+
+
+def short(protocol: str) -> tuple[Runs, int]:
+    """The runs, and the seconds of each."""
+    runs = SHORT.get(protocol) or [(workload, ["kill", "partition", "pause"]) for workload in PROTOCOLS[protocol]]
+    return runs, 50 if protocol == "coord" else 30
 
 
 def night(workloads: list[str], nemeses: list[str]) -> Runs:

@@ -12,44 +12,56 @@ from workloads import WORKLOADS
 from world.members import Cluster
 from world.sandbox import CannotTest
 
-PROTOCOLS = ["coord", "etcd"]
+HERE = Path(__file__).parent
 GOPATH = Path("/usr/share/gocode")  # where Debian installs Go libraries
-
-
-def workloads_of(protocol: str) -> list[str]:
-    """A write of an etcd client has no session, so it is not applied exactly once."""
-    return [name for name in WORKLOADS if protocol == "coord" or name != "exactly-once"]
+# What the clients in client/go and client/python must pass.
+CONTRACT = ["lock", "election", "watch", "exactly-once"]
+PROTOCOLS = {
+    "coord": list(WORKLOADS),
+    "etcd": [name for name in WORKLOADS if name != "exactly-once"],  # its writes have no session
+    "go": CONTRACT,
+    "python": CONTRACT,
+    "python-asyncio": CONTRACT,
+}
 
 
 @dataclass
 class Client:
     protocol: str
-    program: Path
+    program: list[str]  # the start of its command line
 
     def command(self, workload: str, node: str, cluster: Cluster, seed: int) -> list[str]:
         endpoints = cluster.endpoints
         if self.protocol == "etcd":
             # etcd's client rotates over its endpoints, and would spend a partition waiting for unreachable ones.
             endpoints = next((member.address for member in cluster.members if member.name == node), endpoints)
-        return [str(self.program), "--endpoints", endpoints, "--client", node, "--seed", str(seed), workload]
+        return [*self.program, "--endpoints", endpoints, "--client", node, "--seed", str(seed), workload]
 
 
 def prepare_client(protocol: str, binaries: Path, build: Path) -> Client:
-    """Finds the program in `binaries`, or compiles it into `build`."""
+    """Finds the program in `binaries` or in the checkout, or compiles it into `build`."""
     if protocol == "etcd":
-        return Client(protocol, compile_etcd_client(build / "etcd-client"))
+        if shutil.which("go") is None or not (GOPATH / "src/go.etcd.io/etcd/clientv3").is_dir():
+            raise CannotTest("--protocol etcd needs Go and etcd's client library: "
+                             "install them with .ci/setup --with etcd-users --packages")
+        program = compile_go(build / "etcd-client", ["-tags=etcd"], GO111MODULE="off", GOPATH=str(GOPATH))
+        return Client(protocol, program)
+    if protocol == "go":
+        if shutil.which("go") is None:
+            raise CannotTest("--protocol go needs Go: install it with .ci/setup --with go --packages")
+        return Client(protocol, compile_go(build / "go-client", [], GO111MODULE="on", GOPROXY="off", GOWORK="off"))
+    if protocol.startswith("python"):
+        flags = ["--asyncio"] if protocol == "python-asyncio" else []
+        return Client(protocol, ["/usr/bin/python3", "-B", str(HERE / "python_client/main.py"), *flags])
     if not os.access(binaries / "jepsen-client", os.X_OK):
         raise CannotTest(f"there is no jepsen-client in {binaries}: build it with .ci/setup release")
-    return Client(protocol, binaries / "jepsen-client")
+    return Client(protocol, [str(binaries / "jepsen-client")])
 
 
-def compile_etcd_client(program: Path) -> Path:
-    if shutil.which("go") is None or not (GOPATH / "src/go.etcd.io/etcd/clientv3").is_dir():
-        raise CannotTest("--protocol etcd needs Go and etcd's client library: "
-                         "install them with .ci/setup --with etcd-users --packages")
-    done = subprocess.run(["go", "build", "-o", str(program), "."], cwd=Path(__file__).parent / "etcd_client",
-                          env={**os.environ, "GO111MODULE": "off", "GOPATH": str(GOPATH)},
-                          capture_output=True, text=True)
+def compile_go(program: Path, flags: list[str], **environment: str) -> list[str]:
+    # Without the version stamp, for which Go fails in a checkout that belongs to another user.
+    done = subprocess.run(["go", "build", "-buildvcs=false", *flags, "-o", str(program.resolve()), "."],
+                          cwd=HERE / "go_client", env={**os.environ, **environment}, capture_output=True, text=True)
     if done.returncode != 0:
-        raise CannotTest(f"jepsen/etcd_client does not compile:\n{done.stderr.strip()}")
-    return program
+        raise CannotTest(f"jepsen/go_client does not compile:\n{done.stderr.strip()}")
+    return [str(program)]

@@ -51,7 +51,7 @@ def verdict(result: Result) -> str:
 
 def report(result: Result, output: Path) -> None:
     plan = result.plan
-    clients = " by etcd clients" if plan.client.protocol == "etcd" else ""
+    clients = "" if plan.client.protocol == "coord" else f" by {plan.client.protocol} clients"
     title = f"{plan.workload}{clients} with {', '.join(plan.nemeses)}: {verdict(result)}"
     numbers = counts(result)
     print(title)

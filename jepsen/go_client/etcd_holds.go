@@ -1,3 +1,5 @@
+//go:build etcd
+
 // The workloads on locks, elections and leases. Locks and elections are the library's recipes.
 
 package main
@@ -13,11 +15,7 @@ import (
 	"go.etcd.io/etcd/etcdserver/api/v3rpc/rpctypes"
 )
 
-const (
-	ttlSeconds   = 2
-	lockWait     = 4 * time.Second
-	electionName = "e/0"
-)
+const ttlSeconds = 2
 
 // The prefix of the keys of a lock's holder and waiters. The key `name` is what the lock guards.
 func queueOf(name string) string {

@@ -1,46 +1,16 @@
-// A worker, and the operations on keys that it runs and records.
+//go:build etcd
+
+// The operations on keys that a worker runs and records.
 
 package main
 
 import (
 	"context"
-	"fmt"
-	"math/rand"
-	"sync/atomic"
 	"time"
 
 	"go.etcd.io/etcd/clientv3"
 	"go.etcd.io/etcd/mvcc/mvccpb"
 )
-
-const (
-	timeout  = 3 * time.Second
-	pageKeys = 5 // few, so that most lists have several pages
-)
-
-type worker struct {
-	client  *clientv3.Client
-	history *history
-	over    *atomic.Bool // the load has ended
-	name    string
-	random  *rand.Rand
-	made    int
-}
-
-func (w *worker) timeLeft() bool {
-	return !w.over.Load()
-}
-
-// Pauses for a random time, so that workers interleave in many ways and histories stay small.
-func (w *worker) rest() {
-	time.Sleep(time.Duration(w.random.Intn(41)) * time.Millisecond)
-}
-
-// A string that is unique across all processes of the run.
-func (w *worker) unique() string {
-	w.made++
-	return fmt.Sprintf("%s-%d", w.name, w.made)
-}
 
 // The context of one call. Half of the calls ask to be refused by a member without a leader.
 func (w *worker) within(limit time.Duration) (context.Context, context.CancelFunc) {
@@ -99,13 +69,6 @@ func (w *worker) list(prefix string) *clientv3.GetResponse {
 	}
 	call.succeed(object{"revision": all.Header.Revision, "count": all.Count, "records": records})
 	return all
-}
-
-// Reads all keys with that prefix once the load has ended: what was acknowledged must be there.
-func (w *worker) readAtTheEnd(prefix string) {
-	for tries := 0; tries < 10 && w.list(prefix) == nil; tries++ {
-		w.rest()
-	}
 }
 
 func written(revision int64, key string, before *mvccpb.KeyValue) object {

@@ -1,3 +1,5 @@
+//go:build etcd
+
 // A workaround for clientv3 3.4: after progress to a revision, it resumes a watch at that revision
 // instead of the next, and so requests an event again. This corrects the request. No response is
 // filtered, so every duplicate in a history is the server's.

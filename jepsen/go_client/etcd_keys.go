@@ -1,3 +1,5 @@
+//go:build etcd
+
 // The workloads on keys and watches. Each is one worker's main loop, and runs until the load stops.
 
 package main
@@ -103,17 +105,6 @@ func bank(w *worker) {
 		from, to := all.Kvs[order[0]], all.Kvs[order[1]]
 		if amount := w.random.Intn(5) + 1; balance(from) >= amount {
 			w.swap(add(from, -amount), add(to, amount))
-		}
-	}
-}
-
-func watchedWrites(w *worker) {
-	for ; w.timeLeft(); w.rest() {
-		key := fmt.Sprintf("w/%d", w.random.Intn(10))
-		if w.random.Intn(5) == 0 {
-			w.del(key)
-		} else {
-			w.put(key, w.unique(), clientv3.NoLease)
 		}
 	}
 }

@@ -379,7 +379,8 @@ ApiDependencies Member::api_dependencies() {
         return transport_->service_of(peer);
       },
       .refuse_writes = [this] { return disk_policy_->refuse_writes(); },
-      .stats = [this] { return monitoring_->stats(); },
+      // A call may outlive its connection, and run during the final checkpoint.
+      .stats = [this] { return monitoring_ != nullptr ? monitoring_->stats() : ServerStats{}; },
       .identify =
           [this](std::string address, Duration timeout) {
             return raft::identify(tls_->peer_network(), environment_.timer, std::move(address),

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include <chrono>
+#include <deque>
 #include <filesystem>
 #include <fstream>
 #include <iterator>
@@ -178,6 +179,21 @@ TEST_F(Coordd, SigtermAndSigint_StopItWithinASecond) {
     process.signal(signal);
     EXPECT_EQ(process.exit_code(), 0) << process.to_end();
     EXPECT_LT(SteadyClock::now() - signalled, std::chrono::seconds(1));
+  }
+}
+
+TEST_F(Coordd, Sigterm_StopsItCleanly_WhileStatusIsRequested) {
+  std::string requests;
+  for (int i = 0; i < 2000; ++i) requests += "GET /v1/status HTTP/1.1\r\nHost: localhost\r\n\r\n";
+  for (int round = 0; round < 10; ++round) {
+    Process process(arguments());
+    const std::string address = address_after(process.until("leads"), "serving clients on ");
+    std::deque<test::RawConnection> clients;
+    for (int i = 0; i < 32; ++i) {
+      clients.emplace_back(std::stoi(address.substr(address.find(':') + 1))).send(requests);
+    }
+    process.signal(SIGTERM);
+    ASSERT_EQ(process.exit_code(), 0) << process.to_end();
   }
 }
 

@@ -104,8 +104,9 @@ class Store::Impl {
     CHECK(!is_queue(table), "erase() on a queue");
     if (key.empty()) return;
     ++generation_;
-    if (active_->find(table, key) != nullptr) {
-      // A key that no older layer has leaves nothing for scans to step over.
+    // Once scans step over erased records, a key that no older layer has leaves none. Until then
+    // the record stays, because a key that returns, such as a lock's, reuses it.
+    if (skipped_ != 0 && active_->find(table, key) != nullptr) {
       active_->forget(table, key);
       if (!get(table, key)) return;
     }

@@ -122,8 +122,10 @@ TEST_F(Space, FreePages_TakeLargeValues_WhenTheDiskHasNoOtherRoom) {
 TEST_F(Space, ErasedRecords_DoNotSlowScansForLong) {
   for (int i = 0; i < 5000; ++i) put(kTable, i, 1);
   checkpoint();
+  for (int i = 0; i < 5000; ++i) erase(kTable, i);
+  EXPECT_EQ(scan(), "");
   for (int i = 5000; i < 10'000; ++i) put(kTable, i, 1);
-  for (int i = 0; i < 10'000; ++i) erase(kTable, i);
+  for (int i = 5000; i < 10'000; ++i) erase(kTable, i);
   for (int i = 0; i < 500; ++i) EXPECT_EQ(scan(nth(5000)), "");
   EXPECT_FALSE(store->checkpoint_due()) << "those were never on disk";
   for (int i = 0; i < 500; ++i) EXPECT_EQ(scan(), "");

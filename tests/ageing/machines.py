@@ -101,6 +101,9 @@ class Machines:
         def attempt(member: Member) -> None:
             status, text = send(member.address, "GET", "/readyz", seconds=10)
             if status != 200:
+                if b"restart it with --rebuild" in send(member.address, "GET", "/v1/status")[1]:
+                    self.stop([member], "SIGTERM")  # it has no room for the leader's state beside its own
+                    self.rebuild(member, Random(member.name))
                 raise NotYet(text.decode(errors="replace"))
         for member in members:
             patiently(f"{member.name} to be ready", lambda: attempt(member))

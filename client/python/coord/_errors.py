@@ -1,0 +1,46 @@
+"""The exceptions, and the classes of error codes."""
+
+from typing import Literal
+
+Outcome = Literal["notApplied", "applied", "unknown"]
+
+# Another attempt, perhaps at another member, may succeed.
+TRANSIENT = frozenset({"notLeader", "noQuorum", "deadlineExceeded", "overloaded", "shuttingDown", "unreachable",
+                       "connectionLost", "cancelled", "memberRemoved", "requestTimeout"})
+# Only the replicated state returns these, so they are the result of every attempt of a numbered write.
+VERDICTS = frozenset({"leaseNotFound", "lockNotFound", "lockNotHeld", "lockBusy", "staleToken", "lockModeMismatch",
+                      "notANumber", "numberOverflow"})
+
+
+class Error(Exception):
+    """A failed operation.
+
+    `code` names the cause, such as "noQuorum". `outcome` says whether a write took effect, over all its attempts.
+    """
+
+    retry_after = 0.0  # seconds, if a member asked for a pause
+
+    def __init__(self, code: str, message: str, outcome: Outcome = "notApplied") -> None:
+        super().__init__(code, message, outcome)
+        self.code, self.message, self.outcome = code, message, outcome
+
+    def __str__(self) -> str:
+        outcome = "" if self.outcome == "notApplied" else f", outcome {self.outcome}"
+        return f"{self.message} ({self.code}{outcome})"
+
+
+class LockBusy(Error):
+    """The lock or leadership was not free within the wait. The message names the holders."""
+
+
+class LockLost(Error):
+    """The lock, leadership or lease was lost, or a guard refused a write."""
+
+
+def make_error(code: str, message: str, outcome: Outcome) -> Error:
+    kind = {"lockBusy": LockBusy, "lockNotHeld": LockLost, "staleToken": LockLost}.get(code, Error)
+    return kind(code, message, outcome)
+
+
+def invalid(message: str) -> Error:
+    return Error("invalidArgument", message)

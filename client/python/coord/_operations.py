@@ -1,0 +1,159 @@
+"""The operations that return one result. Each becomes a method of Client and of AsyncClient."""
+
+from collections.abc import Sequence
+from typing import Literal
+
+from . import txn
+from ._core import Core
+from ._errors import Error, LockLost, invalid
+from ._holds import LeaseHandle, LockHandle
+from ._http import Request, Response
+from ._values import (Data, Item, Json, Leader, Page, Result, read_bytes, read_item, read_result, to_bytes, to_duration,
+                      to_json)
+
+Guard = LockHandle | Data | None  # a lock or leadership, or "lock:NAME:TOKEN" from another process
+Lease = LeaseHandle | int | None
+
+
+async def get(core: Core, key: Data, *, revision: int | None = None, consistency: str | None = None) -> Item | None:
+    """The key, or None if it does not exist. `revision` reads the past.
+
+    `consistency` is "linearizable" (the default), "at-least:REVISION", "max-staleness:2s" or "local".
+    """
+    query = {"key": to_bytes(key), "revision": revision, "consistency": consistency}
+    response = await core.read(Request("GET", "kv", query))
+    return read_item(response.json) if response.found else None
+
+
+async def list_keys(core: Core, prefix: Data = "", *, start: Data | None = None, end: Data | None = None,
+                    limit: int | None = None, cursor: str | None = None, keys_only: bool = False,
+                    revision: int | None = None, consistency: str | None = None,
+                    sort: Literal["key", "version", "create_revision", "mod_revision", "value"] | None = None,
+                    descending: bool = False, min_create_revision: int | None = None,
+                    max_create_revision: int | None = None, min_mod_revision: int | None = None,
+                    max_mod_revision: int | None = None) -> Page:
+    """The keys with the prefix, from `start` and before `end`, at one revision.
+
+    With `limit`, at most that many: pass the page's `cursor`, and the same arguments, for the next ones.
+    """
+    if limit is not None and limit < 1:
+        raise invalid("limit must be positive, or None for all keys")
+    query: Json = {"key": to_bytes(prefix), "prefix": True, "from": start, "end": end, "keys_only": keys_only,
+                   "revision": revision, "consistency": consistency, "sort": sort, "descending": descending,
+                   "min_create_revision": min_create_revision, "max_create_revision": max_create_revision,
+                   "min_mod_revision": min_mod_revision, "max_mod_revision": max_mod_revision}
+    items: list[Item] = []
+    while True:
+        rest = {"cursor": cursor, "limit": limit and limit - len(items)}
+        page = (await core.read(Request("GET", "kv", query | rest))).json
+        items += map(read_item, page["items"])
+        cursor = page["cursor"] if page["more"] else None
+        if cursor is None or len(items) == limit:
+            return Page(items, int(page["revision"]), cursor)
+
+
+async def count(core: Core, prefix: Data = "", *, consistency: str | None = None) -> int:
+    """The number of keys with the prefix."""
+    query: Json = {"key": to_bytes(prefix), "prefix": True, "count_only": True, "consistency": consistency}
+    return int((await core.read(Request("GET", "kv", query))).json["count"])
+
+
+async def put(core: Core, key: Data, value: Data, *, lease: Lease = None, guard: Guard = None,
+              previous: bool = False) -> Result:
+    """Writes the key. It is deleted when `lease` ends. With `guard`, it is written only while that lock is held."""
+    query: Json = {"key": to_bytes(key), "lease": _id_of(lease), "previous": previous}
+    return await _write(core, Request("PUT", "kv", query, to_bytes(value)), guard)
+
+
+async def delete(core: Core, key: Data, *, prefix: bool = False, all: bool = False, guard: Guard = None,
+                 previous: bool = False) -> Result:
+    """Deletes the key, or all keys with that prefix. The empty prefix also needs `all`."""
+    query: Json = {"key": to_bytes(key), "prefix": prefix, "all": all, "previous": previous}
+    return await _write(core, Request("DELETE", "kv", query), guard)
+
+
+async def transact(core: Core, when: Sequence[txn.Condition] = (), then: Sequence[txn.Operation] = (),
+                   otherwise: Sequence[txn.Operation] = (), *, guard: Guard = None) -> Result:
+    """Atomically runs `then` if all conditions are true, else `otherwise`. The module coord.txn builds both."""
+    body = txn.nested(when, then, otherwise).json
+    del body["op"]
+    return await _write(core, Request("POST", "txn", {}, body), guard)
+
+
+async def cas(core: Core, key: Data, expected: Item | Data | None, value: Data, *, lease: Lease = None,
+              guard: Guard = None) -> Result:
+    """Compare-and-swap. The result is true if the key was written.
+
+    `expected` is a value, an item that must not have changed since it was read, or None if the key must not exist.
+    """
+    if isinstance(expected, Item):
+        condition = txn.mod_revision(key) == expected.mod_revision
+    else:
+        condition = txn.absent(key) if expected is None else txn.value(key) == expected
+    return await transact(core, [condition], [txn.put(key, value, lease=lease)], guard=guard)
+
+
+async def increment(core: Core, key: Data, by: int = 1, *, guard: Guard = None) -> int:
+    """Adds to a decimal number, and returns the sum. A missing key counts as 0."""
+    return (await transact(core, then=[txn.increment(key, by)], guard=guard)).results[0].number
+
+
+async def lease_grant(core: Core, ttl: float) -> int:
+    """The id of a new lease that the client does not renew by itself."""
+    return int((await core.write(Request("POST", "leases", {"ttl": to_duration(ttl)}))).json["id"])
+
+
+async def lease_renew(core: Core, lease: int) -> None:
+    """Restarts the lease's TTL."""
+    await core.read(Request("POST", f"leases/{lease:d}/renew", {}))
+
+
+async def lease_revoke(core: Core, lease: int) -> None:
+    """Ends the lease, and deletes its keys."""
+    await core.write(Request("DELETE", f"leases/{lease:d}", {}))
+
+
+async def leader(core: Core, election: Data) -> Leader | None:
+    """The leader of the election, or None."""
+    return read_leader(await core.read(Request("GET", "elections/", {"name": to_bytes(election)})))
+
+
+async def proclaim(core: Core, leadership: LockHandle, value: Data) -> None:
+    """Replaces the value that a leadership from campaign() publishes."""
+    hold = leadership._hold
+    if hold.kind != "election" or hold.session is None:
+        raise invalid(f"only a leadership publishes a value, not the {hold}")
+    if not hold.held():
+        raise hold.loss or LockLost("lockNotHeld", f"the leadership of the {hold} has ended")
+    query: Json = {"name": hold.names[0], "session": hold.session.id, "token": hold.token}
+    try:
+        await core.write(Request("PUT", "elections/", query, {"value": to_json(value)}))
+    except LockLost as error:
+        hold.lose(error)
+        raise
+
+
+def read_leader(response: Response) -> Leader | None:
+    holders = response.json.get("holders")
+    return Leader(read_bytes(response.json["value"]), int(holders[0]["token"])) if holders else None
+
+
+def _id_of(lease: Lease) -> int | None:
+    return lease.id if isinstance(lease, LeaseHandle) else lease
+
+
+async def _write(core: Core, request: Request, guard: Guard) -> Result:
+    hold = None
+    if isinstance(guard, LockHandle):
+        hold = guard._hold
+        guard = b"%s:%s:%d" % (hold.kind.encode(), hold.names[0], hold.token)
+    elif guard is not None and not isinstance(guard, (str, bytes)):
+        raise TypeError(f"a guard must be what `with client.lock(...) as` gives, not {type(guard).__name__}")
+    request.query = {**request.query, "guard": guard}
+    try:
+        json = (await core.write(request)).json
+    except Error as error:
+        if hold is not None and error.code == "staleToken":
+            hold.lose(error)
+        raise
+    return read_result(json, int(json["revision"]))

@@ -1,0 +1,129 @@
+"""A client's settings: its arguments, and for those left out the COORDCTL_ variables, as coordctl reads them."""
+
+import codecs
+import math
+import os
+import re
+import sys
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from ._errors import Error, invalid
+
+File = str | os.PathLike[str]
+
+_UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
+_DURATION_PART = r"(\d+\.?\d*|\.\d+)(ms|[smhd])"
+
+
+@dataclass(frozen=True)
+class Tls:
+    ca: File | None  # None: the system's
+    cert: File | None
+    key: File | None
+
+
+@dataclass(frozen=True)
+class Credentials:
+    """A user with a password, a token, or nothing."""
+
+    user: str = ""
+    password: str = field(default="", repr=False)
+    token: str = field(default="", repr=False)
+
+
+@dataclass(frozen=True)
+class Settings:
+    endpoints: Sequence[str]
+    timeout: float
+    name: str
+    tls: Tls | None
+    credentials: Credentials
+
+
+def _variable(name: str) -> str:
+    return os.environ.get(f"COORDCTL_{name}", "").rstrip("\r\n")
+
+
+def read_endpoints(given: str | Sequence[str] | None) -> list[str]:
+    if given is None:
+        given = _variable("ENDPOINTS") or "127.0.0.1"
+    endpoints = []
+    for word in re.findall(r"[^,\s]+", given if isinstance(given, str) else ",".join(given)):
+        if "://" in word:
+            raise invalid(f"the endpoint {word} is a URL: write HOST:PORT, and pass tls_ca or tls for https")
+        match = re.fullmatch(r"([\w.-]+|\[[0-9a-fA-F:.]+\])(?::(\d{1,5}))?", word, re.ASCII)
+        if not match or not 0 < int(match[2] or 1) < 65536:
+            raise invalid(f"the endpoint {word!r} is not HOST:PORT")
+        endpoints.append(f"{match[1]}:{match[2] or 4701}")
+    if not endpoints:
+        raise invalid("no endpoint is given")
+    return list(dict.fromkeys(endpoints))
+
+
+def read_timeout(given: float | None) -> float:
+    if given is None:
+        text = _variable("TIMEOUT") or "5s"
+        if not re.fullmatch(f"({_DURATION_PART})+", text):
+            raise invalid(f"COORDCTL_TIMEOUT must be a duration such as 500ms or 10s, not {text!r}")
+        given = sum(float(number) * _UNITS[unit] for number, unit in re.findall(_DURATION_PART, text))
+    if not 0 < given < math.inf:
+        raise invalid(f"the timeout must be a positive number of seconds, not {given}")
+    return given
+
+
+def read_name(given: str | None) -> str:
+    name = given or Path(sys.argv[0] if sys.argv else "").name
+    return name.encode(errors="replace").decode() if name not in ("", "-", "-c") else "python"
+
+
+def read_tls(enable: bool | None, ca: File | None, cert: File | None, key: File | None) -> Tls | None:
+    if enable is not False:
+        ca = ca or _variable("TLS_CA")
+        if not cert and not key:
+            cert, key = _variable("TLS_CERT"), _variable("TLS_KEY")
+    if enable is None:
+        word = _variable("TLS").lower()
+        enable = word in ("1", "true", "yes", "on")
+        if not enable and word not in ("", "0", "false", "no", "off"):
+            raise invalid(f"COORDCTL_TLS must be true or false, not {word!r}")
+    if bool(cert) != bool(key):
+        raise invalid("tls_cert and tls_key (COORDCTL_TLS_CERT and COORDCTL_TLS_KEY) go together")
+    # Absolute, because the files are read again after the program may have changed its directory.
+    return Tls(*(os.path.abspath(file) if file else None for file in (ca, cert, key))) if enable or ca or cert else None
+
+
+def read_credentials(user: str | None, password: str | None, token: str | None) -> Credentials:
+    if token and (user or password):
+        raise invalid("pass either a token, or a user and a password")
+    if not token:
+        # The variable's token may be another user's, left over in the shell.
+        token = "" if user or password else _variable("TOKEN")
+        user = user or _variable("USER")
+        password_file = "" if password else _variable("PASSWORD_FILE")
+        password = password or _variable("PASSWORD")
+        if user and (password or password_file):
+            return Credentials(user, _read_password(password_file) if password_file else password)
+        if not token and user:
+            raise invalid(f"there is no password for the user {user!r}: pass password, or set COORDCTL_PASSWORD "
+                          "or COORDCTL_PASSWORD_FILE")
+        if not token and (password or password_file):
+            raise invalid("there is a password but no user: pass user, or set COORDCTL_USER")
+    token = token.rstrip("\r\n")
+    if not re.fullmatch("[!-~]*", token):
+        raise invalid("the token has spaces or other characters that no token has: get one from coordctl login")
+    return Credentials(token=token)
+
+
+def _read_password(file: str) -> str:
+    try:
+        raw = Path(file).read_bytes()
+    except OSError as error:
+        raise Error("io", f"cannot read the password file {file}: {error.strerror}") from None
+    utf16 = raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    text = raw.decode("utf-16", "replace") if utf16 else raw.decode("utf-8-sig", "surrogateescape")
+    lines: list[str] = [line for line in re.split(r"\r?\n", text) if line.strip(" \t")]
+    if len(lines) != 1:
+        raise invalid(f"the password file {file} must have one line, not {len(lines)}")
+    return lines[0]

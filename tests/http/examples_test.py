@@ -1,10 +1,9 @@
-"""The example programs lead, hold a lock and lose no event while members die."""
+"""The example program leads, holds a lock and loses no event while members die."""
 
 import json
 import os
 import signal
 import subprocess
-import sys
 import unittest
 
 from harness import ROOT, Cluster, eventually
@@ -60,9 +59,6 @@ class Examples(unittest.TestCase):
 
             cluster.leader().request("DELETE", f"/v1/sessions/{held[0]['session']}")
             eventually("the second takes over", lambda: "holding the lock" in second.read_text())
-
-    def test_python(self):
-        self.follows_across_the_death_of_leaders([sys.executable, "-I", "-S", EXAMPLES / "service.py"])
 
     def test_shell(self):
         self.follows_across_the_death_of_leaders([EXAMPLES / "service.sh"])

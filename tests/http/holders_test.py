@@ -1,4 +1,4 @@
-"""The snippets of client/HTTP.md and the example programs stop their work before anybody else can lead.
+"""The snippets of client/HTTP.md and the example program stop their work before anybody else can lead.
 
 Each runs as printed, with its TTL of 10 s, so all run at the same time, each against a member of its own. Only the
 members' addresses are replaced, and a snippet's one line of work is followed by work that never ends.
@@ -9,10 +9,7 @@ import os
 import re
 import shutil
 import signal
-import socket
 import subprocess
-import sys
-import threading
 import time
 import traceback
 import unittest
@@ -20,55 +17,16 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from harness import ENVIRONMENT, ROOT, Cluster, eventually, skip
+from proxy import Proxy
 
 CHAPTER = (ROOT / "client/HTTP.md").read_text().partition("## Elect a leader and hold a lock")[2]
 SNIPPETS = dict(re.findall(r"^```(\w+)\n(.*?)^```$", CHAPTER, re.MULTILINE | re.DOTALL))
 ENDLESS_WORK = {
-    "python": '    print("holding", flush=True); time.sleep(1000)',
     "js": 'console.log("holding"); await sleep(1e6);',
-    "go": 'println("holding"); time.Sleep(time.Hour)',
     "sh": "sh -c 'trap \"\" TERM; echo holding; sleep 1000'",
 }
-EXAMPLES = {"service.py": [sys.executable, "-I", "-S"], "service.sh": []}
+EXAMPLES = ["service.sh"]
 TOKEN_TTL_SECONDS = 7
-
-
-class Proxy:
-    """Forwards connections to a member. While it is `silent`, it discards their bytes."""
-
-    def __init__(self, member):
-        self.silent, self.connections, self.last_renewal = False, [], 0
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.address = f"127.0.0.1:{self.listener.getsockname()[1]}"
-        threading.Thread(target=self.accept, args=[member.port], daemon=True).start()
-
-    def accept(self, port):
-        with contextlib.suppress(OSError):
-            while True:
-                ends = self.listener.accept()[0], socket.create_connection(("127.0.0.1", port))
-                self.connections += ends
-                for pair in ends, ends[::-1]:
-                    threading.Thread(target=self.forward, args=pair, daemon=True).start()
-
-    def forward(self, source, target):
-        with contextlib.suppress(OSError):
-            while data := source.recv(65536):
-                if re.match(rb"POST /v1/sessions/\d+/renew", data):
-                    self.last_renewal = time.monotonic()
-                if not self.silent:
-                    target.sendall(data)
-            if not self.silent:
-                target.shutdown(socket.SHUT_WR)
-
-    def drop_connections(self):
-        while self.connections:
-            with self.connections.pop() as connection, contextlib.suppress(OSError):
-                connection.shutdown(socket.SHUT_RDWR)
-
-    def close(self):
-        self.listener.shutdown(socket.SHUT_RDWR)
-        self.listener.close()
-        self.drop_connections()
 
 
 class Instance:
@@ -121,7 +79,7 @@ class Scenario(contextlib.ExitStack):
 
     def prepare(self):
         if self.program in EXAMPLES:
-            return [*EXAMPLES[self.program], ROOT / "client/examples/http" / self.program, "host-17", "jobs/",
+            return [ROOT / "client/examples/http" / self.program, "host-17", "jobs/",
                     *(f"http://{proxy.address}" for proxy in self.proxies)]
         text, count = re.subn(r"(#|//) the work$", lambda line: f"{line[0]}\n{ENDLESS_WORK[self.program]}",
                               SNIPPETS[self.program], flags=re.MULTILINE)
@@ -129,17 +87,12 @@ class Scenario(contextlib.ExitStack):
         text = re.sub(r"10\.0\.0\.(\d):4701", lambda address: self.proxies[int(address[1]) - 1].address, text)
         file = self.cluster.directory / f"snippet.{self.program.replace('js', 'mjs')}"
         file.write_text(text)
-        if self.program == "go":
-            subprocess.run(["go", "build", file], cwd=file.parent, check=True,
-                           env={**ENVIRONMENT, "GOCACHE": str(file.parent / "cache"), "GOTOOLCHAIN": "local"})
-            return [file.with_suffix("")]
-        return [{"python": sys.executable, "js": "node", "sh": "sh"}[self.program], file]
+        return [{"js": "node", "sh": "sh"}[self.program], file]
 
     def start(self):
-        environment = {"COORDCTL_USER": "app", "COORDCTL_PASSWORD": "secret"}
-        if self.program != "service.py":
-            environment = {"COORDCTL_TOKEN": self.cluster.coordctl("login", environment=environment).stdout.strip()}
-        self.instance = Instance(self.command, self.cluster.directory / "output", environment)
+        login = self.cluster.coordctl("login", environment={"COORDCTL_USER": "app", "COORDCTL_PASSWORD": "secret"})
+        self.instance = Instance(self.command, self.cluster.directory / "output",
+                                 {"COORDCTL_TOKEN": login.stdout.strip()})
         self.callback(self.instance.kill)
 
     def request(self, method, path):
@@ -235,7 +188,6 @@ class Holders(unittest.TestCase):
 
 
 if __name__ == "__main__":
-    for tool in "node", "go":
-        if shutil.which(tool) is None:
-            skip(f"{tool} is missing (.ci/setup --with web --packages)")
+    if shutil.which("node") is None:
+        skip("node is missing (.ci/setup --with web --packages)")
     unittest.main()

@@ -37,6 +37,8 @@ const std::map<std::string, Workload>& workloads() {
       {"lock", {lock, read_all("l/")}},
       {"election", {election, read_all("e/"), observe}},
       {"lease", {lease}},
+      {"hold", {[](Worker&) {}, {}, hold}},
+      {"lead", {[](Worker&) {}, {}, lead}},
   };
   return all;
 }
@@ -48,6 +50,7 @@ int main(int argc, char** argv) {
   std::string endpoints;
   int workers = 3;
   int pause_ms = 20;
+  int ttl_ms = 3'000;
   Plan plan;
   CLI::App app("One client process of a run of jepsen/run");
   std::vector<std::string> names;
@@ -59,6 +62,8 @@ int main(int argc, char** argv) {
   app.add_option("--client", plan.client, "Name of this process in the history");
   app.add_option("--workers", workers, "Number of threads")->check(CLI::Range(1, 100));
   app.add_option("--pause-ms", pause_ms, "Mean time between two operations of a worker");
+  app.add_option("--ttl-ms", ttl_ms, "TTL of the sessions");
+  app.add_option("--name", plan.name, "The lock of hold, or the election of lead");
   app.add_option("--seed", plan.seed, "Random seed of the workers");
   CLI11_PARSE(app, argc, argv);
 
@@ -72,7 +77,7 @@ int main(int argc, char** argv) {
   coord::Client client({.endpoints = std::move(parsed).value(),
                         .timeout = coord::milliseconds(3'000),
                         .name = plan.client,
-                        .session_ttl = coord::milliseconds(3'000)});
+                        .session_ttl = coord::milliseconds(ttl_ms)});
   const Workload& chosen = workloads().at(workload);
   std::vector<std::jthread> threads;
   for (int number = 0; number < workers; ++number) {

@@ -2,7 +2,9 @@
 
 #include <fmt/format.h>
 
+#include <latch>
 #include <map>
+#include <stop_token>
 
 namespace coord::jepsen {
 
@@ -193,21 +195,65 @@ void write_too_late(Worker& worker, const Guard& over, const std::string& resour
   if (worker.random(4) == 0) worker.put(resource, worker.unique(), {.guard = over});
 }
 
+Status give_up(Lock& held) {
+  return held.release();
+}
+Status give_up(Leadership& held) {
+  return held.resign();
+}
+
+template <class Held>
+void end_hold(History& history, const std::string& name, Held& held, std::uint64_t held_until) {
+  const auto release = history.begin("release", Json()
+                                                    .text("name", name)
+                                                    .number("token", held.token().value())
+                                                    .number("held_until", held_until));
+  const Status ended = give_up(held);
+  ended ? history.succeed(release, {}) : history.fail(release, ended.error());
+}
+
 // Records the outcome of the request `id`. If it was granted, works under the hold and ends it.
-template <class Id, class Held, class End>
-void use_hold(Worker& worker, Id id, const std::string& name, Result<Held>& held, End end) {
+template <class Held>
+void use_hold(Worker& worker, std::uint64_t id, const std::string& name, Result<Held>& held) {
   History& history = worker.history();
   if (!held) return history.fail(id, held.error());
   history.succeed(id, Json().number("token", held->token().value()));
   const Guard guard = held->guard();
-  const std::uint64_t held_until = work_while_held(worker, *held, name);
-  const auto release = history.begin("release", Json()
-                                                    .text("name", name)
-                                                    .number("token", guard.token.value())
-                                                    .number("held_until", held_until));
-  const Status ended = end(*held);
-  ended ? history.succeed(release, {}) : history.fail(release, ended.error());
+  end_hold(history, name, *held, work_while_held(worker, *held, name));
   write_too_late(worker, guard, name);
+}
+
+// The same, but keeps the hold, and records when its loss is signalled. Its one guarded write comes
+// when the load stops.
+template <class Held>
+void keep_hold(Worker& worker, std::uint64_t id, const std::string& name, Result<Held>& held) {
+  constexpr milliseconds kLookInterval{10};
+  History& history = worker.history();
+  if (!held) return history.fail(id, held.error());
+  const Guard guard = held->guard();
+  history.succeed(id, Json().number("token", guard.token.value()));
+  const auto holding =
+      history.begin("hold", Json().text("name", name).number("token", guard.token.value()));
+  std::uint64_t held_until = 0;
+  bool kept = true;
+  {
+    std::latch signalled(1);
+    const std::stop_callback on_loss(held->stop_token(), [&] {
+      history.observe(holding, "lost", {});
+      signalled.count_down();
+    });
+    for (; kept && worker.time_left(); worker.sleep(kLookInterval)) {
+      const std::uint64_t asked_at = now_ns();
+      kept = held->held();
+      if (kept) held_until = asked_at;
+    }
+    if (!kept) signalled.wait();
+  }
+  history.succeed(holding, Json().flag("held", kept));
+  if (!kept) end_hold(history, name, *held, held_until);
+  while (worker.time_left()) worker.sleep(kLookInterval);
+  worker.put(name, worker.unique(), {.guard = guard});
+  if (kept) end_hold(history, name, *held, held_until);
 }
 
 }  // namespace
@@ -218,7 +264,7 @@ void lock(Worker& worker) {
     const std::string name = fmt::format("l/{}", worker.random(2));
     const auto id = history.begin("lock", Json().text("name", name));
     auto held = worker.client().lock(name, {.wait = milliseconds(4'000)});
-    use_hold(worker, id, name, held, [](Lock& each) { return each.release(); });
+    use_hold(worker, id, name, held);
     worker.rest();
   }
 }
@@ -244,9 +290,24 @@ void election(Worker& worker) {
     const std::string value = worker.unique();
     const auto id = history.begin("lock", Json().text("name", name).text("value", value));
     auto held = worker.client().campaign(name, value, {.wait = milliseconds(4'000)});
-    use_hold(worker, id, name, held, [](Leadership& each) { return each.resign(); });
+    use_hold(worker, id, name, held);
     worker.rest();
   }
+}
+
+void hold(Worker& worker) {
+  const std::string& name = worker.plan().name;
+  const auto id = worker.history().begin("lock", Json().text("name", name));
+  auto held = worker.client().lock(name);
+  keep_hold(worker, id, name, held);
+}
+
+void lead(Worker& worker) {
+  const Plan& plan = worker.plan();
+  const auto id =
+      worker.history().begin("lock", Json().text("name", plan.name).text("value", plan.client));
+  auto held = worker.client().campaign(plan.name, plan.client);
+  keep_hold(worker, id, plan.name, held);
 }
 
 namespace {

@@ -234,6 +234,12 @@ class Cluster(Group):
             return next((m for m in self.members if m.name == name and m.process is not None), None)
         return eventually("there is a leader", find)
 
+    def await_discoverable(self) -> None:
+        """Waits until every member lists all client addresses. A new cluster is healthy before that."""
+        for member in self.members:
+            eventually("the endpoints are published",
+                       lambda: all(each["endpoint"] for each in member.request("GET", "/v1/members").json()["members"]))
+
     def follower(self) -> Member:
         leader = self.leader()
         return next(member for member in self.members if member is not leader and member.process is not None)

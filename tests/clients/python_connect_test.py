@@ -1,0 +1,154 @@
+"""How the Python package connects: settings, failover, one cluster, TLS and logins."""
+
+import contextlib
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import time
+import unittest
+from unittest import mock
+
+from harness import BIN, ENVIRONMENT, ROOT, Cluster, eventually, free_port
+from proxy import Proxy
+
+sys.path.insert(0, str(ROOT / "client/python"))
+
+import coord  # noqa: E402
+
+
+class Test(unittest.TestCase):
+    def connect(self, *arguments, variables=None, **options):
+        variables = {f"COORDCTL_{name}": str(value) for name, value in (variables or {}).items()}
+        with mock.patch.dict(os.environ, ENVIRONMENT | variables, clear=True):
+            return self.enterContext(coord.Client(*arguments, **options))
+
+    def assert_refused(self, code, text, *arguments, **options):
+        with self.assertRaises(coord.Error) as caught:
+            self.connect(*arguments, **options).put("k", "v")
+        self.assertEqual((caught.exception.code, caught.exception.outcome), (code, "notApplied"), caught.exception)
+        self.assertIn(text, caught.exception.message)
+
+
+class Settings(Test):
+    def test_mistakes_are_named(self):
+        for text, variables in [("is a URL", {"ENDPOINTS": "http://127.0.0.1:1"}),
+                                ("not HOST:PORT", {"ENDPOINTS": "127.0.0.1:70000"}),
+                                ("no endpoint", {"ENDPOINTS": ","}),
+                                ("COORDCTL_TIMEOUT", {"TIMEOUT": "5"}),
+                                ("COORDCTL_TLS must", {"TLS": "ture"}),
+                                ("go together", {"TLS_CERT": "a.crt"}),
+                                ("no password", {"USER": "ada"}),
+                                ("no user", {"PASSWORD": "secret"})]:
+            with self.subTest(text), self.assertRaisesRegex(coord.Error, text):
+                self.connect(variables=variables)
+
+    def test_unreachable_endpoint_is_named_within_the_timeout(self):
+        address, started = f"127.0.0.1:{free_port()}", time.monotonic()
+        self.assert_refused("unreachable", f"{address}: Connection refused",
+                            variables={"ENDPOINTS": f" {address}, \r\n", "TIMEOUT": "0.1s200ms"})
+        self.assertLess(time.monotonic() - started, 4)
+
+    def test_proxy_variables_are_ignored(self):
+        cluster = self.enterContext(Cluster(1))
+        nobody = f"http://127.0.0.1:{free_port()}"
+        with mock.patch.dict(os.environ, {"http_proxy": nobody, "ALL_PROXY": nobody, "no_proxy": "", "NO_PROXY": ""}):
+            self.assertTrue(self.enterContext(coord.Client(cluster.endpoints)).put("k", "v"))
+
+
+class Members(Test):
+    def test_lock_and_watch_move_away_from_a_silent_leader(self):
+        cluster = self.enterContext(Cluster(3))
+        cluster.await_discoverable()
+        leader = cluster.leader()
+        client = self.connect(leader.address, timeout=20)
+        with client.lock("l", ttl=8) as lock, client.watch("k") as watch:
+            self.assertRaises(TimeoutError, watch.next, 0.05)
+            leader.signal(signal.SIGSTOP)
+            client.put("k", "v", guard=lock)
+            self.assertEqual(watch.next(30).text, "v")
+        cluster.follower().kill()
+        client = self.connect(cluster.endpoints, timeout=2)
+        self.assertEqual(client.get("k", consistency="local").text, "v")
+        self.assertRaises(coord.Error, client.get, "k")
+
+    def test_client_keeps_to_one_cluster(self):
+        first, second = (self.enterContext(Cluster(1)) for _ in range(2))
+        self.assert_refused("wrongCluster", second.endpoints, [first.endpoints, second.endpoints])
+
+        client, member = self.connect(first.endpoints), first.members[0]
+        client.put("k", "v")
+        member.kill()
+        shutil.rmtree(member.data)
+        first.start()
+        with self.assertRaisesRegex(coord.Error, "wrongCluster"):
+            client.get("k")
+
+
+class Security(Test):
+    def secure(self, cluster):
+        cluster.coordctl("role", "add", "app")
+        cluster.coordctl("role", "allow", "app", "read,write,lock", "--all")
+        for user, role in ("root", "admin"), ("app", "app"):
+            cluster.coordctl("user", "add", user, "--role", role, "--password-stdin", stdin="sécret")
+        cluster.coordctl("auth", "enable")
+
+    def as_user(self, cluster, user, *arguments, **options):
+        return cluster.coordctl(*arguments, environment={"COORDCTL_USER": user, "COORDCTL_PASSWORD": "sécret"},
+                                **options).stdout
+
+    def test_tls(self):
+        cluster = Cluster(1)
+        self.addCleanup(cluster.close)
+        ours, other = cluster.directory / "ours", cluster.directory / "other"
+        for folder in ours, other:
+            for arguments in ["init", folder], ["issue", folder, "--user", "app", "--member", "n1=127.0.0.1"]:
+                subprocess.run([BIN / "coordctl", "cert", *arguments], check=True, capture_output=True)
+        cluster.ctl_flags = ["--tls-ca", f"{ours}/ca.crt"]
+        cluster.members[0].flags += [*cluster.ctl_flags, "--tls-cert", f"{ours}/n1.crt", "--tls-key", f"{ours}/n1.key"]
+        cluster.start()
+        self.secure(cluster)
+        address, ca = cluster.endpoints, ours / "ca.crt"
+
+        files = {"TLS_CA": ca, "TLS_CERT": ours / "app.crt", "TLS_KEY": ours / "app.key"}
+        with self.connect(address, variables=files).lock("l") as lock:
+            self.assertTrue(lock.held)
+        self.assert_refused("unauthenticated", "", address, tls_ca=ca)
+        self.assert_refused("tls", "certificate verify failed", address, tls=True)
+        self.assert_refused("tls", "mismatch", address.replace("127.0.0.1", "localhost"), tls_ca=ca)
+        self.assert_refused("tls", "missing.crt", address, tls_ca=ours / "missing.crt")
+        self.assert_refused("tls", "TLS", address, timeout=1)
+
+        client = self.connect(address, tls_ca=other / "ca.crt", user="app", password="sécret")
+        self.assertRaisesRegex(coord.Error, "certificate verify failed", client.get, "k")
+        shutil.copy(ca, other / "ca.crt")
+        self.assertTrue(client.put("k", "v"))
+
+    def test_logins(self):
+        cluster = self.enterContext(Cluster(1, ["--token-ttl-ms", "3000"]))
+        self.secure(cluster)
+        address, file = cluster.endpoints, cluster.directory / "password"
+        file.write_bytes("\ufeffsécret\r\n\r\n".encode())
+        proxy = self.enterContext(contextlib.closing(Proxy(cluster.members[0])))
+        self.assert_refused("unauthenticated", "wrong", address, user="app", password="other")
+
+        by_password = self.connect(proxy.address, variables={"USER": "app", "PASSWORD_FILE": file, "TOKEN": "stale"})
+        by_password.put("k", "v")
+        proxy.silent = True
+        by_token = self.connect(address, variables={"USER": "root", "TOKEN": self.as_user(cluster, "app", "login")})
+        with self.assertRaisesRegex(coord.LockLost, "permissionDenied"), by_token.lock("l", ttl=8) as lock:
+            unused = {"COORDCTL_TOKEN": self.as_user(cluster, "app", "login")}
+            eventually("a later token expires", lambda: cluster.coordctl("get", "k", environment=unused,
+                                                                         check=False).returncode == 8)
+            proxy.silent = False
+            proxy.drop_connections()
+            self.assertTrue(by_token.put("k", "renewed", guard=lock))
+            self.assertTrue(by_password.put("k", "logged in again"))
+
+            self.as_user(cluster, "root", "role", "deny", "app", "lock", "--all")
+            self.assertTrue(lock.lost.wait(30))
+
+
+if __name__ == "__main__":
+    unittest.main()

@@ -89,6 +89,7 @@ struct Write {
     lockCancel @12 :LockCancel;
     proclaim @13 :Proclaim;
     lockBreak @14 :LockBreak;
+    lockAcquireWith @15 :LockAcquireWith;  # from level 4 on; its result is `lockAcquire`
   }
 }
 
@@ -221,8 +222,27 @@ struct LockAcquire {
   wait @3 :Bool;              # false: fail with lockBusy instead of queueing
   value @4 :Data;             # elections: the value that the leader publishes
 }
-# A lease holds or waits for a given lock at most once. Acquiring it again in the same mode returns
-# the current state.
+# A lease holds or waits for a given lock at most once. The same request again returns the current
+# state; another one (mode, names, permits, take, delay) fails with lockModeMismatch.
+
+struct LockAcquireWith {
+  # An acquire with further terms. It is a write of its own, so that an older member refuses it
+  # (unsupported) instead of ignoring them. Without any of these terms, send LockAcquire.
+  acquire @0 :LockAcquire;
+  others @1 :List(Data);
+  # More names of locks, on the same terms; at most 64 names in all, in any order, and a repeated
+  # one counts once. They are granted in one step or not at all, with one token that guards each.
+  # The request waits in all their queues, so such requests cannot deadlock. It stays one hold: a
+  # release, cancel or break that names any of the locks applies to all. Not for elections.
+  permits @2 :UInt32;
+  # The lock admits holders while they take at most this many permits together; 0 means 1, as for
+  # LockAcquire. The number is fixed while the lock has a holder, a waiter or a delay: a request with
+  # another one fails with lockModeMismatch. Above 1: not in shared mode, and not for elections.
+  take @3 :UInt32;            # how many of the permits; 0 means 1
+  delayMs @4 :UInt32;
+  # If the lease expires or the hold is broken, the token ends at once, but what was held is granted
+  # to nobody for this long, on the cluster clock. Not after a release or a revoke. At most an hour.
+}
 
 struct LockRelease {
   lock @0 :LockName;
@@ -237,9 +257,12 @@ struct LockCancel {
 }
 
 struct LockBreak {
-  # For operators: takes the lock away from the holder with that token.
+  # For operators: takes the lock away from the holder with that token. That starts the holder's
+  # delay, because it may still be running.
   lock @0 :LockName;
   token @1 :UInt64;
+  skipDelay @2 :Bool;         # starts no delay, or ends that of a former holder with that token;
+                              # may be ignored below level 4, where there are no delays
 }
 
 struct Proclaim {
@@ -266,6 +289,11 @@ struct WriteResult {
     proclaim @11 :Void;
     lockBreak @12 :Void;
   }
+  blockedBy @13 :List(LockInfo);
+  # For an acquire that is queued or failed with lockBusy: up to 4 of its locks that are in the way,
+  # as of the response. Each list in them has its first 5 entries, `waiters` and `waiterCount` cover
+  # only those ahead, and `value` is left out. Informational: it is empty from an older member,
+  # after the first 16 such results of a call, and if the locks have become free.
 }
 
 struct PutResult { previous @0 :KeyValue; }       # absent: not requested, or there was none
@@ -301,7 +329,7 @@ struct LeaseGrantResult {
 struct LockAcquireResult {
   union {
     granted @0 :UInt64;       # the fencing token
-    queued @1 :UInt64;        # number of waiters ahead
+    queued @1 :UInt64;        # number of waiters ahead; with several names, the greatest
     absent @2 :Void;          # lockCancel: neither held nor queued any more
   }
 }
@@ -475,6 +503,7 @@ struct LeaseInfo {
   locks @8 :List(LockName);   # held
   grantedAtMs @9 :UInt64;     # wall clock of the leader that granted it, since 1970
   owner @10 :Text;            # the user who granted it; empty: none
+  waitsFor @11 :List(LockName);  # an older leader leaves it empty
 }
 
 interface Lease {
@@ -496,6 +525,11 @@ struct RenewResult {
     ttlMs @0 :UInt64;
     failure @1 :Failure;
   }
+  lostAt @2 :UInt64 = 0xffffffffffffffff;
+  # No hold of the lease was broken after this revision; 0: none ever. So if it is greater than a
+  # hold's token, or than the revision at which the client last checked, the client must check its
+  # holds. It errs on the high side: once after an upgrade or a restore, and always below level 4,
+  # where it has the default. A release is no loss.
 }
 
 # ---------------------------------------------------------------------------------------------
@@ -508,31 +542,43 @@ struct LockHolder {
   name @3 :Text;              # of the lease
   host @4 :Text;
   pid @5 :UInt32;
+  take @6 :UInt32;            # permits. 0: from an older member, which sets none of the next three
+  mode @7 :LockAcquire.Mode;
+  names @8 :UInt32;           # how many locks the request is for, including this one
+  delayMs @9 :UInt32;         # as requested; in `delayed`, what is left of it
 }
 struct LockInfo {
+  # From level 4 on, `holders` can be empty: during a delay, or while the first waiter needs another
+  # lock too. An election without a leader is never shown or listed.
   lock @0 :LockName;
-  mode @1 :LockAcquire.Mode;
+  mode @1 :LockAcquire.Mode;  # of the holders
   holders @2 :List(LockHolder);
   waiters @3 :List(LockHolder);  # in order; token 0
   value @4 :Data;             # elections: what the leader published
   revision @5 :UInt64;        # of the last change
+  permits @6 :UInt32 = 1;
+  delayed @7 :List(LockHolder);  # former holders whose delay is running
+  holderCount @8 :UInt32;     # these two also count what the lists omit; 0 from an older member
+  waiterCount @9 :UInt32;
 }
 
 interface Lock {
   await @0 (lock :LockName, lease :UInt64, deadlineMs :UInt32, heldToken :UInt64)
-        -> (header :Header, result :LockAcquireResult, failure :Failure);
+        -> (header :Header, result :LockAcquireResult, failure :Failure,
+            blockedBy :List(LockInfo));
   # Waits until the lease holds the lock, or is no longer queued (absent), or the deadline has
   # passed (queued). With `heldToken` it also waits while the lease holds the lock with that token,
-  # so that a holder notices a break at once. A member may ignore `heldToken`.
+  # so that a holder notices a break at once. A member may ignore `heldToken`. For a request with
+  # several names, `lock` is any of them. `blockedBy`: with `queued`, as in WriteResult.
   show @1 (lock :LockName, holdersOnly :Bool) -> (header :Header, info :LockInfo, failure :Failure);
   # `holdersOnly` omits the waiters. A member may ignore it.
   list @2 (elections :Bool, prefix :Data, cursor :Data)
        -> (header :Header, locks :List(LockInfo), more :Bool, cursor :Data, failure :Failure);
 }
 # Lock holders and election leaders can also be watched. They are mirrored at the keys
-# `_coord/lock/NAME` (one "TOKEN LEASE" line per holder; for a shared lock, the 32 oldest holders)
-# and `_coord/election/NAME` (the published value), which exist only while there is a holder. Keys
-# under `_coord/` are read-only.
+# `_coord/lock/NAME` (one "TOKEN LEASE" line per holder; the 32 oldest, if there are more) and
+# `_coord/election/NAME` (the published value), which exist only while there is a holder. Keys under
+# `_coord/` are read-only.
 
 # ---------------------------------------------------------------------------------------------
 # The cluster

@@ -37,6 +37,10 @@ inline constexpr std::size_t kConfigurableTransactionOperationsMax = 4096;
 // The longest TTL that applying a command accepts.
 inline constexpr std::uint64_t kLeaseTtlMsMax = 10ull * 365 * 24 * 3600 * 1000;  // API: 366 days
 
+// For one request for locks. Also enforced on apply.
+inline constexpr std::size_t kLockNamesMax = 64;
+inline constexpr std::uint32_t kLockDelayMsMax = 3600 * 1000;
+
 // The revision and the epoch (which grows when a cluster is restored from a backup) fit together
 // into one positive 64-bit number, which clients of other protocols use as the revision.
 inline constexpr int kRevisionBits = 48;

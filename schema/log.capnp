@@ -21,6 +21,8 @@ struct Command {
     goOn @10 :UInt64;         # the next part of a delete that is too large for one entry
     auth @13 :AuthCommand;    # from level 3 on
     alarms @14 :AlarmChange;  # from level 3 on
+    advanceLocks @16 :Void;   # from level 4 on: ends the delays that are over by `clockMs`, and
+                              # makes the grants that did not fit in an earlier entry
   }
   # From level 2 on:
   clockMs @8 :UInt64;         # total time for which the cluster has had a leader: the newest

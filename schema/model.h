@@ -21,12 +21,14 @@ namespace coord::service {
 //   3  access control: users, roles, tokens, and owners of leases; the extended fields: more kinds
 //      of comparisons, gets and puts, the members' URLs, and alarms
 //   4  leases record the cluster clock of their last renewal; large values and tombstones have
-//      tables of their own, and the limits of an entry count bytes
+//      tables of their own, and the limits of an entry count bytes; locks have permits, several
+//      names and delays, and leases record their losses
 inline constexpr std::uint16_t kFeatureLevel = 4;
 inline constexpr std::uint16_t kAccessControlLevel = 3;
 inline constexpr std::uint16_t kExtendedLevel = 3;
 inline constexpr std::uint16_t kLeaseTimeLevel = 4;
 inline constexpr std::uint16_t kLargeStateLevel = 4;
+inline constexpr std::uint16_t kLockTermsLevel = 4;
 
 struct KeyValue {
   std::string key;

@@ -346,6 +346,8 @@ struct Read {
   countOnly @5 :Bool;
   skipReserved @6 :Bool;      # passes over the keys under `_coord/`; a member from before feature
                               # level 3 ignores it
+  selection @7 :Selection;    # `count` is then of the keys that pass its filter. A member from
+                              # before feature level 4 ignores it: check RangeResult.selected
 }
 
 struct ReadResult {
@@ -362,6 +364,7 @@ struct RangeResult {
   more @2 :Bool;
   cursor @3 :Data;            # with `more`: where to continue, at `revision`
   revision @4 :UInt64;        # the revision that was read
+  selected @5 :Bool;          # Read.selection was applied
 }
 
 struct Consistency {

@@ -63,12 +63,32 @@ void encode(const TxnResult& txn, schema::TxnResult::Builder out) {
   for (unsigned i = 0; i < txn.results.size(); ++i) encode(txn.results[i], results[i]);
 }
 
+schema::LockAcquire::Mode encode_mode(LockMode mode) {
+  return mode == LockMode::kShared ? schema::LockAcquire::Mode::SHARED
+                                   : schema::LockAcquire::Mode::EXCLUSIVE;
+}
+
+void encode_names(const std::vector<LockName>& names, capnp::List<schema::LockName>::Builder out) {
+  for (unsigned i = 0; i < names.size(); ++i) coord::service::encode(names[i], out[i]);
+}
+
+// What is left of a former holder's delay; otherwise the whole.
+std::uint32_t delay_left_ms(const LockHolder& holder, const State& state) {
+  if (holder.until_ms == 0) return holder.terms.delay_ms;
+  const std::uint64_t left = holder.until_ms - std::min(holder.until_ms, state.clock_ms());
+  return static_cast<std::uint32_t>(std::min<std::uint64_t>(left, holder.terms.delay_ms));
+}
+
 void encode_holders(const std::vector<LockHolder>& holders, const State& state,
                     capnp::List<schema::LockHolder>::Builder out) {
   for (unsigned i = 0; i < holders.size(); ++i) {
     out[i].setLease(holders[i].lease.value());
     out[i].setToken(holders[i].token.value());
     out[i].setSinceMs(holders[i].since_ms);
+    out[i].setMode(encode_mode(holders[i].terms.mode));
+    out[i].setTake(holders[i].terms.take);
+    out[i].setNames(list_size(state.lock_names(holders[i].terms)));
+    out[i].setDelayMs(delay_left_ms(holders[i], state));
     const auto lease = state.lease_without_locks(holders[i].lease);
     if (!lease) continue;
     out[i].setName(to_text(lease->name));
@@ -159,26 +179,28 @@ void encode(const LeaseRecord& lease, milliseconds remaining, schema::LeaseInfo:
   out.setHost(to_text(lease.host));
   out.setPid(lease.pid);
   out.setKeys(lease.attached_keys);
-  auto locks = out.initLocks(list_size(lease.held.size()));
-  for (unsigned i = 0; i < lease.held.size(); ++i) encode(lease.held[i], locks[i]);
+  encode_names(lease.held, out.initLocks(list_size(lease.held.size())));
+  encode_names(lease.awaited, out.initWaitsFor(list_size(lease.awaited.size())));
   out.setGrantedAtMs(lease.granted_at_ms);
   if (!lease.owner.empty()) out.setOwner(to_text(lease.owner));
 }
 
 void encode(const LockRecord& lock, const State& state, schema::LockInfo::Builder out) {
   encode(lock.name, out.initLock());
-  switch (lock.mode) {
-    case LockMode::kExclusive:
-      out.setMode(schema::LockAcquire::Mode::EXCLUSIVE);
-      break;
-    case LockMode::kShared:
-      out.setMode(schema::LockAcquire::Mode::SHARED);
-      break;
-  }
+  out.setMode(encode_mode(lock.mode));
+  out.setPermits(lock.permits);
+  out.setHolderCount(list_size(lock.holder_count));
+  out.setWaiterCount(list_size(lock.waiter_count));
+  encode_holders(lock.delayed, state, out.initDelayed(list_size(lock.delayed.size())));
   encode_holders(lock.holders, state, out.initHolders(list_size(lock.holders.size())));
   encode_holders(lock.waiters, state, out.initWaiters(list_size(lock.waiters.size())));
   out.setValue(to_data(lock.value));
   out.setRevision(lock.revision.value());
+}
+
+void encode(const std::vector<LockRecord>& locks, const State& state,
+            capnp::List<schema::LockInfo>::Builder out) {
+  for (unsigned i = 0; i < locks.size(); ++i) encode(locks[i], state, out[i]);
 }
 
 schema::Alarm::Kind encode(Alarm::Kind kind) {

@@ -28,6 +28,8 @@ void encode(const std::vector<std::string>& texts, capnp::List<capnp::Text>::Bui
 void encode(const LeaseRecord& lease, milliseconds remaining, schema::LeaseInfo::Builder out);
 // Reads the details of each holder's lease from `state`.
 void encode(const LockRecord& lock, const State& state, schema::LockInfo::Builder out);
+void encode(const std::vector<LockRecord>& locks, const State& state,
+            capnp::List<schema::LockInfo>::Builder out);
 
 // The name must have passed validation.
 LockName decode(schema::LockName::Reader lock);

@@ -20,7 +20,7 @@ namespace coord::service {
 namespace {
 
 constexpr std::size_t kLeasesPerPage = 1000;
-constexpr std::size_t kHeldLocksPerPage = 10'000;
+constexpr std::size_t kClaimsPerPage = 10'000;
 constexpr std::size_t kRecordsPerLease = 2;  // seeking the next lease also reads the previous one
 // Limit on the keys listed for one lease. The key count is always exact.
 constexpr std::size_t kLeaseKeysMax = 10'000;
@@ -32,7 +32,7 @@ Error no_lease(LeaseId id) {
 rpc::Task<Status> renew_locally(Context& api, RenewCall call, std::vector<LeaseId> leases) {
   using Pace = LeaseKeeper::Pace;
   const Pace pace = call.getParams().getUrgent() ? Pace::kUrgent : Pace::kBatched;
-  auto renewing = api.deps.leases.renew(std::move(leases), pace);
+  auto renewing = api.deps.leases.renew(leases, pace);
   const auto renewed = co_await kj::mv(renewing);
   if (!renewed) co_return renewed.error();
   auto out = call.getResults();
@@ -42,11 +42,18 @@ rpc::Task<Status> renew_locally(Context& api, RenewCall call, std::vector<LeaseI
     const LeaseKeeper::Renewal& renewal = (*renewed)[i];
     if (renewal.ok()) {
       results[i].setTtlMs(static_cast<std::uint64_t>(renewal->count()));
+      // Read in the same turn as the header's revision, from which the client may continue.
+      const auto lease = api.deps.state.lease_without_locks(leases[i]);
+      if (lease && lease->lost_at) results[i].setLostAt(lease->lost_at->value());
     } else {
       api.fail(renewal.error(), results[i].initFailure());
     }
   }
   co_return Status::success();
+}
+
+std::size_t claims_of(const LeaseRecord& lease) {
+  return lease.held.size() + lease.awaited.size();
 }
 
 // The lease's remaining time. Fails if this member is no longer the leader.
@@ -94,7 +101,7 @@ Result<std::size_t> answer_get(const Context& api, LeaseGetCall& call, const std
   encode(*lease, *left, out.initInfo());
   auto list = out.initKeys(static_cast<unsigned>(keys.size()));
   for (unsigned i = 0; i < keys.size(); ++i) list.set(i, to_data(keys[i]));
-  return 1 + keys.size() + lease->held.size();
+  return 1 + keys.size() + claims_of(*lease);
 }
 
 rpc::Task<Status> get_locally(Context& api, Flow& flow, LeaseGetCall call, std::string after,
@@ -126,13 +133,13 @@ struct LeasePage {
       auto next = api.deps.state.leases({.after = after, .limit = 1});
       if (next.empty()) return {.records = records};
       after = next.front().id;
-      records += kRecordsPerLease + next.front().held.size();
+      records += kRecordsPerLease + claims_of(next.front());
       if (sessions_only && !next.front().session) continue;
-      more = leases.size() == kLeasesPerPage || locks >= kHeldLocksPerPage;
+      more = leases.size() == kLeasesPerPage || locks >= kClaimsPerPage;
       const auto left = remaining(api, next.front());
       if (!left) status = left.error();
       if (more || !left) return {.records = records};
-      locks += next.front().held.size();
+      locks += claims_of(next.front());
       leases.emplace_back(std::move(next.front()), *left);
     }
     return {.done = false, .records = records};
@@ -184,12 +191,11 @@ bool is_own(const Context& api, const Caller& caller, schema::LeaseInfo::Reader 
 
 // An administrator can attach any key or lock to a user's lease, and rights can be revoked.
 void hide_locks(const Context& api, const Caller& caller, schema::LeaseInfo::Builder info) {
-  keep_allowed(
-      info.disownLocks(),
-      [&](schema::LockName::Reader lock) {
-        return api.gate.may_lock(caller, {.begin = view(lock.getName())}, lock.getElection());
-      },
-      [&](unsigned size) { return info.initLocks(size); });
+  const auto may = [&](schema::LockName::Reader lock) {
+    return api.gate.may_lock(caller, {.begin = view(lock.getName())}, lock.getElection());
+  };
+  keep_allowed(info.disownLocks(), may, [&](unsigned size) { return info.initLocks(size); });
+  keep_allowed(info.disownWaitsFor(), may, [&](unsigned size) { return info.initWaitsFor(size); });
 }
 
 void hide_names(const Context& api, const Caller& caller, schema::Lease::GetResults::Builder out) {

@@ -23,6 +23,15 @@ Error lock_not_found(const LockName& name) {
                     name.name);
 }
 
+// Only during the delay of its last leader. Clients rely on a shown election having a leader.
+bool is_leaderless(const LockRecord& lock) {
+  return lock.name.election && lock.holders.empty();
+}
+
+std::size_t entries_of(const LockRecord& lock) {
+  return lock.holders.size() + lock.waiters.size() + lock.delayed.size();
+}
+
 // These return how many records were read: two per holder or waiter (its entry and its lease).
 std::size_t answer_show(const Context& api, LockShowCall& call) {
   const State& state = api.deps.state;
@@ -33,10 +42,17 @@ std::size_t answer_show(const Context& api, LockShowCall& call) {
     refuse(api, call, lock_not_found(name));
     return 1;
   }
-  auto out = call.getResults();
-  api.fill(out.initHeader());
-  encode(*lock, state, out.initInfo());
-  return 2 * (lock->holders.size() + lock->waiters.size());
+  if (is_leaderless(*lock)) {
+    refuse(api, call,
+           make_error(ErrorCode::kNoLeaderElected,
+                      "the election {} has no leader until the delay of the last one is over",
+                      name.name));
+  } else {
+    auto out = call.getResults();
+    api.fill(out.initHeader());
+    encode(*lock, state, out.initInfo());
+  }
+  return 2 * entries_of(*lock);
 }
 
 std::size_t answer_list(const Context& api, LockListCall& call) {
@@ -51,7 +67,7 @@ std::size_t answer_list(const Context& api, LockListCall& call) {
     more = locks.size() == kLocksPerPage || queue_entries >= kQueueEntriesPerPage ||
            value_bytes >= limits::kResponseBytesMax;
     if (more) break;
-    queue_entries += next.front().holders.size() + next.front().waiters.size();
+    queue_entries += entries_of(next.front());
     value_bytes += next.front().value.size();
     locks.push_back(std::move(next.front()));
   }
@@ -59,8 +75,8 @@ std::size_t answer_list(const Context& api, LockListCall& call) {
   api.fill(out.initHeader());
   out.setMore(more);
   if (more) out.setCursor(to_data(locks.back().name.name));
-  auto list = out.initLocks(static_cast<unsigned>(locks.size()));
-  for (unsigned i = 0; i < locks.size(); ++i) encode(locks[i], api.deps.state, list[i]);
+  std::erase_if(locks, is_leaderless);
+  encode(locks, api.deps.state, out.initLocks(list_size(locks.size())));
   return 2 * queue_entries;
 }
 
@@ -100,6 +116,12 @@ rpc::Task<void> serve_lock_await(Context& api, LockAwaitCall call, CallerPtr cal
   auto out = call.getResults();
   api.fill(out.initHeader());
   encode(*standing, out.initResult());
+  if (!std::holds_alternative<Queued>(*standing)) co_return;
+  auto blockers = api.deps.state.lock_blockers({.names = {name}, .lease = lease});
+  std::erase_if(blockers, [&](const LockRecord& lock) {
+    return !api.gate.may_lock(*caller, {.begin = lock.name.name}, lock.name.election).ok();
+  });
+  encode(blockers, api.deps.state, out.initBlockedBy(list_size(blockers.size())));
 }
 
 rpc::Task<void> serve_lock_show(Context& api, Flow& flow, LockShowCall call, CallerPtr caller) {

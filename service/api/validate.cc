@@ -5,6 +5,8 @@
 #include <algorithm>
 
 #include "service/api/codec.h"
+#include "service/api/profile.h"
+#include "service/state/command_reader.h"
 
 namespace coord::service {
 
@@ -42,9 +44,13 @@ bool txn_has_extended_fields(schema::Txn::Reader txn) {
 
 }  // namespace
 
-bool has_extended_fields(schema::Write::Reader write) {
-  if (write.isPut()) return keeps_value_or_lease(write.getPut());
-  return write.isTxn() && txn_has_extended_fields(write.getTxn());
+NeededLevel needed_level(schema::Write::Reader write) {
+  if (write.isLockAcquireWith()) {
+    return {kLockTermsLevel, "a lock with permits, several names or a delay"};
+  }
+  const bool extended = write.isPut() ? keeps_value_or_lease(write.getPut())
+                                      : write.isTxn() && txn_has_extended_fields(write.getTxn());
+  return extended ? NeededLevel{kExtendedLevel, kExtendedProtocol} : NeededLevel();
 }
 
 RequestValidator::RequestValidator(const RequestLimits& limits)
@@ -195,6 +201,8 @@ Status RequestValidator::check_body(schema::Write::Reader write) const {
       return ok();
     case schema::Write::LOCK_ACQUIRE:
       return check_acquire(write.getLockAcquire());
+    case schema::Write::LOCK_ACQUIRE_WITH:
+      return check_acquire_with(write);
     case schema::Write::LOCK_RELEASE:
       return check_lock(write.getLockRelease().getLock());
     case schema::Write::LOCK_CANCEL:
@@ -366,6 +374,15 @@ Status RequestValidator::check_acquire(schema::LockAcquire::Reader acquire) cons
       return unknown_operation();
   }
   return check_value(view(acquire.getValue()));
+}
+
+Status RequestValidator::check_acquire_with(schema::Write::Reader write) const {
+  RETURN_IF_FAILED(check_acquire(write.getLockAcquireWith().getAcquire()));
+  const auto request = to_lock_request(write);
+  if (!request.ok()) return request.error();
+  for (const LockName& name : request->names)
+    RETURN_IF_FAILED(check_name(name.name, "lock's name"));
+  return ok();
 }
 
 #undef RETURN_IF_FAILED

@@ -17,9 +17,13 @@
 
 namespace coord::service {
 
-// True if the write has a field that a member below kExtendedLevel would ignore, and so would apply
-// a different write.
-bool has_extended_fields(schema::Write::Reader write);
+// The feature level that a write needs. An older member would refuse it, or ignore a field and so
+// apply a different write.
+struct NeededLevel {
+  std::uint16_t level = 1;
+  std::string_view what = {};  // the feature, for messages
+};
+NeededLevel needed_level(schema::Write::Reader write);
 
 class RequestValidator {
  public:
@@ -55,6 +59,7 @@ class RequestValidator {
                       std::size_t& operations) const;
   Status check_grant(schema::LeaseGrant::Reader grant) const;
   Status check_acquire(schema::LockAcquire::Reader acquire) const;
+  Status check_acquire_with(schema::Write::Reader write) const;
   Status check_name(std::string_view name, std::string_view what) const;
   Status check_numbers(schema::Write::Reader write) const;
 

@@ -15,6 +15,9 @@
 #include "service/api/forward.h"
 #include "service/api/write_costs.h"
 #include "service/replica/commands.h"
+#include "service/state/access_control.h"
+#include "service/state/command_reader.h"
+#include "service/state/limits.h"
 #include "service/state/sessions.h"
 
 namespace coord::service {
@@ -79,6 +82,7 @@ bool adds_data(schema::Write::Reader write) {
     case schema::Write::PUT:
     case schema::Write::COMPARE_AND_SWAP:
     case schema::Write::LOCK_ACQUIRE:
+    case schema::Write::LOCK_ACQUIRE_WITH:
     case schema::Write::PROCLAIM:
       return true;
     case schema::Write::TXN:
@@ -166,7 +170,6 @@ Result<Validated> validate_writes(Context& api, Request& request) {
   const SpaceStatus& space_status = api.levels.space_status();
   const RequestValidator& validator =
       request.origin().getEtcd() ? api.extended_validator : api.validator;
-  const bool below_extended_level = api.deps.state.level() < kExtendedLevel;
   try {
     const auto params = request.params();
     const auto writes = params.getWrites();
@@ -178,8 +181,9 @@ Result<Validated> validate_writes(Context& api, Request& request) {
     validated.valid.reserve(writes.size());
     for (unsigned i = 0; i < writes.size(); ++i) {
       Status status = validator.check(writes[i]);
-      if (status.ok() && below_extended_level && has_extended_fields(writes[i])) {
-        status = api.levels.require(kExtendedLevel, kExtendedProtocol);
+      if (status.ok() && api.deps.state.level() < kFeatureLevel) {
+        const NeededLevel needed = needed_level(writes[i]);
+        status = api.levels.require(needed.level, needed.what);
       }
       if (status.ok() && api.gate.enabled()) status = check_rights(api, request, writes[i]);
       if (status.ok()) status = check_room(api, space_status, writes[i], validated);
@@ -199,13 +203,22 @@ using Writes = std::span<const schema::Write::Reader>;
 
 // --- Proposing -----------------------------------------------------------------------------------
 
+// Each of these changes as many keys as its request has names.
+bool may_change_many_locks(schema::Write::Reader write) {
+  return write.isLockAcquireWith() || write.isLockRelease() || write.isLockCancel() ||
+         write.isLockBreak();
+}
+
 // Gives each write that reads stored data an entry of its own, so that other requests can run in
-// between.
+// between. Also starts another entry before the locks of one could change too many keys.
 std::vector<Writes> to_entries(Writes writes) {
+  constexpr std::size_t kLockWritesMax = limits::kWriteKeysMax / limits::kLockNamesMax;
   std::vector<Writes> entries;
   std::size_t begun = 0;
+  std::size_t lock_writes = 0;
   for (std::size_t i = 0; i < writes.size(); ++i) {
-    if (!reads_stored_data(writes[i])) continue;
+    const bool is_full = may_change_many_locks(writes[i]) && ++lock_writes % kLockWritesMax == 0;
+    if (!is_full && !reads_stored_data(writes[i])) continue;
     if (begun < i) entries.push_back(writes.subspan(begun, i - begun));
     entries.push_back(writes.subspan(i, 1));
     begun = i + 1;
@@ -245,16 +258,46 @@ Error too_large_to_answer() {
   return error;
 }
 
-void answer(const Context& api, WriteCall& call, const Validated& validated,
+// Limit on the results of one call that say what blocks them.
+constexpr std::size_t kBlockedResultsMax = 16;
+
+bool is_blocked(const WriteResult& result) {
+  if (const auto* error = std::get_if<Error>(&result.value)) {
+    return error->code == ErrorCode::kLockBusy;
+  }
+  const auto* acquired = std::get_if<LockAcquireResult>(&result.value);
+  return acquired != nullptr && std::holds_alternative<Queued>(acquired->standing);
+}
+
+// From the current state, so that sessions need not keep it with their replies.
+void add_blockers(const Context& api, schema::Origin::Reader origin, schema::Write::Reader write,
+                  schema::WriteResult::Builder out) {
+  // A retry gets the first reply, whatever it asks for now, and whatever rights its user has left.
+  if (!write.isLockAcquire() && !write.isLockAcquireWith()) return;
+  auto request = to_lock_request(write);
+  if (!request.ok()) return;
+  const Principal who{.user = view(origin.getUser()),
+                      .token_hash = view(origin.getTokenHash()),
+                      .now_ms = api.deps.clock.wall_ms()};
+  auto blockers = api.deps.state.lock_blockers(std::move(*request));
+  std::erase_if(blockers, [&](const LockRecord& lock) {
+    const Access access{.action = Access::Action::kReadLocks, .range = {.begin = lock.name.name}};
+    return !api.deps.state.access().check(who, access).ok();
+  });
+  encode(blockers, api.deps.state, out.initBlockedBy(list_size(blockers.size())));
+}
+
+void answer(const Context& api, Request& request, const Validated& validated,
             std::span<const WriteResult> applied) {
   CHECK_EQ(applied.size(), validated.valid.size());
   const std::size_t total = validated.valid.size() + validated.refused.size();
-  auto out = call.getResults(answer_size(total));
+  auto out = request.call().getResults(answer_size(total));
   api.fill(out.initHeader());
   auto results = out.initResults(static_cast<unsigned>(total));
   std::size_t next_applied = 0;
   std::size_t next_refused = 0;
   std::size_t bytes = 0;
+  std::size_t blocked = 0;
   for (unsigned i = 0; i < total; ++i) {
     const bool refused =
         next_refused < validated.refused.size() && validated.refused[next_refused].position == i;
@@ -271,6 +314,9 @@ void answer(const Context& api, WriteCall& call, const Validated& validated,
     } else {
       bytes += size;
       encode(result, results[i]);
+      if (is_blocked(result) && ++blocked <= kBlockedResultsMax) {
+        add_blockers(api, request.origin(), validated.valid[next_applied - 1], results[i]);
+      }
       if (const auto* error = std::get_if<Error>(&result.value)) {
         api.requests.count_error(error->code);
       }
@@ -433,13 +479,26 @@ rpc::Task<Status> refuse_all(Context& api, Request& request, const Validated& va
     if (!current.ok()) co_return current;
   }
   audit_writes(api, request, validated, {});
-  answer(api, request.call(), validated, {});
+  answer(api, request, validated, {});
   co_return Status::success();
 }
 
+// A malformed or oversized call is left to validation.
+bool has_lock_terms(WriteCall& call) {
+  bool found = false;
+  kj::runCatchingExceptions([&] {
+    const auto writes = call.getParams().getWrites();
+    if (writes.size() > limits::kCallOperationsMax) return;
+    for (const auto write : writes) found = found || write.isLockAcquireWith();
+  });
+  return found;
+}
+
 rpc::Task<Status> write_locally(Context& api, Flow& flow, Request& request, Instant deadline) {
-  if (api.deps.state.level() < kExtendedLevel && request.origin().getEtcd()) {
-    // The forwarding member has applied that level. A new leader may not have yet.
+  const std::uint16_t level = api.deps.state.level();
+  if ((level < kExtendedLevel && request.origin().getEtcd()) ||
+      (level < kLockTermsLevel && has_lock_terms(request.call()))) {
+    // The cluster may be at that level, which a new leader has not applied yet.
     auto barrier = api.barrier.wait(deadline);
     const Status current = co_await std::move(barrier);
     if (!current.ok()) co_return current;
@@ -462,7 +521,7 @@ rpc::Task<Status> write_locally(Context& api, Flow& flow, Request& request, Inst
   request.timer().enter(Stage::kFindingLeader);
   if (!status.ok()) co_return status;
   audit_writes(api, request, *validated, results);
-  answer(api, request.call(), *validated, results);
+  answer(api, request, *validated, results);
   co_return Status::success();
 }
 
@@ -483,29 +542,31 @@ Result<ForwardedWrite> make_forwarded_write(Request& request, schema::Forward::C
   }
 }
 
-// An older leader would ignore the new fields of a write. A newer one checks the level itself.
+// An older leader would ignore the new fields of a write, or not name the cause. A newer one checks
+// the level itself.
 rpc::Task<Status> check_leader_level(Context& api, ForwardedWrite& forwarded,
                                      schema::Forward::Client leader, Instant deadline) {
-  bool needed = false;
+  NeededLevel needed;
   try {
-    for (const auto write : forwarded.getWrites().asReader())
-      needed = needed || has_extended_fields(write);
+    for (const auto write : forwarded.getWrites().asReader()) {
+      if (const NeededLevel one = needed_level(write); one.level > needed.level) needed = one;
+    }
   } catch (const kj::Exception& exception) {
     co_return malformed(exception);
   }
-  if (!needed) co_return Status::success();
+  if (needed.level <= api.deps.state.level()) co_return Status::success();
   try {
     auto sent = until<capnp::Response<schema::Forward::ConditionResults>>(
         api, deadline, leader.conditionRequest().send());
     const auto response = co_await kj::mv(sent);
-    if (response.getCondition().getLevel() >= kExtendedLevel) co_return Status::success();
+    if (response.getCondition().getLevel() >= needed.level) co_return Status::success();
   } catch (const kj::Exception& exception) {
     // The write has not been sent, so the forwarder may try again.
     if (exception.getType() != kj::Exception::Type::UNIMPLEMENTED) co_return api.not_leader();
   }
   co_return make_error(ErrorCode::kUnsupported,
                        "{} needs feature level {} on all members, and {} runs an older version",
-                       kExtendedProtocol, kExtendedLevel, api.name_of(api.deps.node.leader()));
+                       needed.what, needed.level, api.name_of(api.deps.node.leader()));
 }
 
 rpc::Task<Status> forward_write(Context& api, Flow& flow, Request& request,
@@ -518,7 +579,7 @@ rpc::Task<Status> forward_write(Context& api, Flow& flow, Request& request,
   bool may_queue = false;
   Result<ForwardedWrite> forwarded = make_forwarded_write(request, leader, may_queue);
   if (!forwarded) co_return forwarded.error();
-  if (api.deps.state.level() < kExtendedLevel) {
+  if (api.deps.state.level() < kFeatureLevel) {
     auto checking = check_leader_level(api, *forwarded, leader, deadline);
     const Status supported = co_await std::move(checking);
     if (!supported.ok()) co_return supported;
@@ -554,6 +615,7 @@ std::optional<Operation> operation_of(schema::Write::Which kind) {
     case schema::Write::LEASE_REVOKE:
       return Operation::kLeaseRevoke;
     case schema::Write::LOCK_ACQUIRE:
+    case schema::Write::LOCK_ACQUIRE_WITH:
       return Operation::kLockAcquire;
     case schema::Write::LOCK_RELEASE:
     case schema::Write::LOCK_CANCEL:

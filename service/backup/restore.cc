@@ -118,6 +118,7 @@ class NewState {
         if (key.starts_with(kTokenRecordPrefix)) return;
         break;
       case Table::kLeases:
+        return take_lease(key, value);
       case Table::kLeaseKeys:
       case Table::kLocks:
       case Table::kSessions:
@@ -127,6 +128,15 @@ class NewState {
   }
 
  private:
+  // The locks that the lease was granted after the backup are lost.
+  void take_lease(std::string_view key, std::string_view value) {
+    auto lease = read_record<LeaseRecord>(Table::kLeases, key, value);
+    lease.lost_at.reset();
+    std::string record;
+    encode(lease, record);
+    builder_.put(Table::kLeases, key, record);
+  }
+
   void take_meta(std::string_view key, std::string_view value) {
     std::string record;
     if (key == kRestoredKey) {

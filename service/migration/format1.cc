@@ -135,7 +135,7 @@ Format1Lock read_lock(std::string_view bytes) {
       claim.lease = LeaseId(in.u64());
       const LockToken token(in.u64());
       claim.since_ms = in.u64();
-      claim.mode = read_mode(in);
+      claim.terms.mode = read_mode(in);
       claim.value = in.bytes();
       if (holds) {
         lock.record.holders.push_back({claim.lease, token, claim.since_ms});

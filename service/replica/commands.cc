@@ -78,6 +78,12 @@ Bytes encode_expire(std::span<const LeaseExpiry> leases, const Stamp& stamp) {
   return to_flat_bytes(message);
 }
 
+Bytes encode_advance_locks(const Stamp& stamp) {
+  capnp::MallocMessageBuilder message;
+  begin_command(message, stamp, kLockTermsLevel).setAdvanceLocks();
+  return to_flat_bytes(message);
+}
+
 Bytes encode_continue_delete(const Unfinished& removal, const Stamp& stamp) {
   capnp::MallocMessageBuilder message;
   begin_command(message, stamp).setGoOn(removal.number);

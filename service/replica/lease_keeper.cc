@@ -67,6 +67,7 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
   void stop_leading() {
     ticking_.reset();
     expiring_.reset();
+    advancing_locks_.reset();
     leadership_.reset();
     deadlines_.end();
   }
@@ -171,6 +172,7 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     observe();
     ticking_ = tick();
     expiring_ = expire();
+    advancing_locks_ = advance_locks();
   }
 
   // Reads the clock even while expire() awaits a commit, so that the wait is not seen as a stall.
@@ -232,15 +234,31 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
     co_return batch.cost;
   }
 
+  // The state decides by the command's clock, so an early or repeated command does no harm.
+  rpc::Task<void> advance_locks() {
+    while (true) {
+      const auto due_ms = source_.locks_due_ms();
+      Duration pause = due_ms ? std::min(on_cluster_clock(*due_ms) - observe(), kTick) : kTick;
+      if (pause <= Duration(0)) {
+        const auto result =
+            co_await committer_.commit(encode_advance_locks(committer_.stamp()), commit_deadline());
+        pause = result.ok() ? options_.expire_pause : kTick;
+      }
+      co_await timer_.afterDelay(to_kj(pause));
+    }
+  }
+
   Duration time_to_next_check() {
     const Instant now = observe();
     return std::clamp(deadlines_.next().value_or(now + kTick) - now, Duration(0), kTick);
   }
 
   bool needs_clock_recorded(Instant now) const {
-    if (deadlines_.size() == 0 || !leadership_->has_clock) return false;
+    const auto locks_due_ms = source_.locks_due_ms();
+    if ((deadlines_.size() == 0 && !locks_due_ms) || !leadership_->has_clock) return false;
     constexpr int kShareOfTimeLeft = 20;
-    const Duration left = deadlines_.next().value_or(now) - now;
+    Duration left = deadlines_.next().value_or(now) - now;
+    if (locks_due_ms) left = std::min(left, on_cluster_clock(*locks_due_ms) - now);
     return should_record_clock(
         {.unrecorded = now - on_cluster_clock(source_.clock_ms()),
          .leading_for = from_kj(timer_.now()) - leadership_->since,
@@ -327,6 +345,7 @@ class LeaseKeeper::Impl final : private kj::TaskSet::ErrorHandler {
   std::optional<Leadership> leadership_;
   std::optional<rpc::Task<void>> ticking_;
   std::optional<rpc::Task<void>> expiring_;
+  std::optional<rpc::Task<void>> advancing_locks_;
   kj::TaskSet tasks_;
 };
 

@@ -1,4 +1,5 @@
-// Lease timing: batches renewals into the log, and proposes expiry on the leader.
+// Lease timing: batches renewals into the log, and proposes expiry on the leader. The leader also
+// proposes the end of the delays that expired holders leave on their locks.
 //
 // Promise P6: a lease never expires earlier than its TTL after the last acknowledged renewal.
 //   - A renewal is acknowledged only after it commits, so every later leader has it.
@@ -76,6 +77,7 @@ class LeaseSource {
   // As in State.
   virtual std::uint64_t clock_ms() const = 0;
   virtual const LeaseTime& lease_time() const = 0;
+  virtual std::optional<std::uint64_t> locks_due_ms() const = 0;
 };
 
 class StateLeaseSource final : public LeaseSource {
@@ -85,6 +87,7 @@ class StateLeaseSource final : public LeaseSource {
   void each(const Visit& visit) const override;
   std::uint64_t clock_ms() const override { return state_.clock_ms(); }
   const LeaseTime& lease_time() const override { return state_.lease_time(); }
+  std::optional<std::uint64_t> locks_due_ms() const override { return state_.locks_due_ms(); }
 
  private:
   const State& state_;

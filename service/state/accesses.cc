@@ -33,6 +33,11 @@ class WriteAccesses {
         return add_lease(write.getLeaseRevoke());
       case schema::Write::LOCK_ACQUIRE:
         return use_lock(write.getLockAcquire());
+      case schema::Write::LOCK_ACQUIRE_WITH:
+        for (const auto name : write.getLockAcquireWith().getOthers()) {
+          accesses_.push_back({.action = Action::kUseLocks, .range = single(name)});
+        }
+        return use_lock(write.getLockAcquireWith().getAcquire());
       case schema::Write::LOCK_RELEASE:
         return use_lock(write.getLockRelease());
       case schema::Write::LOCK_CANCEL:

@@ -43,7 +43,9 @@ inline std::string_view to_view(capnp::Text::Reader text) {
 Result<KeyRange> to_range(schema::KeyRange::Reader range);
 // Errors: kEmptyKey.
 Result<LockName> to_lock_name(schema::LockName::Reader name);
-Result<LockMode> to_lock_mode(schema::LockAcquire::Mode mode);
+// For a lockAcquire or lockAcquireWith. Errors: kEmptyKey, kTooManyOperations (too many names),
+// kInvalidArgument (terms that are out of range or do not go together).
+Result<LockRequest> to_lock_request(schema::Write::Reader write);
 
 Error unsupported(std::string_view what);
 

@@ -46,7 +46,7 @@ class State::Impl {
   const Alarms& alarms() const { return alarms_; }
   const Removals& removals() const { return removals_; }
   const AccessControl& access() const { return access_; }
-  // Includes the locks that the lease holds.
+  // Includes the locks that the lease holds or awaits.
   std::optional<LeaseRecord> lease(LeaseId id) const;
   LeaseRecord with_held(LeaseRecord record) const;
 
@@ -77,7 +77,7 @@ class State::Impl {
   Result<decltype(WriteResult::value)> revoke(LeaseId lease);
   Result<CompareAndSwapResult> compare_and_swap(schema::CompareAndSwap::Reader swap);
   Result<TxnResult> txn(schema::Txn::Reader txn);
-  Result<LockAcquireResult> lock_acquire(schema::LockAcquire::Reader acquire);
+  Result<LockAcquireResult> lock_acquire(schema::Write::Reader write);
   Result<LockReleaseResult> lock_release(schema::LockRelease::Reader release);
   Result<LockCancelResult> lock_cancel(schema::LockCancel::Reader cancel);
   Result<LockBreakResult> lock_break(schema::LockBreak::Reader request);

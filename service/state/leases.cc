@@ -66,6 +66,13 @@ void LeaseTable::erase(LeaseId id) {
   writer_.erase(Table::kLeases, number_key(id.value()));
 }
 
+void LeaseTable::note_loss(LeaseId id, Revision at) {
+  auto record = find(id);
+  if (!record) return;
+  record->lost_at = at;
+  update(*record);
+}
+
 void LeaseTable::attach(LeaseId id, std::string_view key) {
   if (id.is_zero()) return;
   writer_.put(Table::kLeaseKeys, holding_key(id, HoldingKind::kKey, key), {});
@@ -189,6 +196,7 @@ Result<LeaseGrantResult> Leases::grant(schema::LeaseGrant::Reader grant, const U
   record.pid = grant.getPid();
   record.nonce = grant.getNonce();
   record.granted_at_ms = now_ms;
+  if (origin_.level >= kLockTermsLevel) record.lost_at = Revision();
   mark_renewed(record, at);
   if (owner != nullptr) {
     record.owner = owner->name;
@@ -210,12 +218,14 @@ LeaseId Leases::choose_id() {
 void Leases::mark_renewed(LeaseRecord& lease, Index at) const {
   lease.renewed_at = at;
   if (origin_.level >= kLeaseTimeLevel) lease.renewed_clock_ms = origin_.clock_ms;
+  // So far its losses were not recorded, so the last one may have been just now.
+  if (origin_.level >= kLockTermsLevel && !lease.lost_at) lease.lost_at = keys_.revision();
 }
 
 Result<std::optional<Unfinished>> Leases::revoke(LeaseId id, Index at, std::uint64_t now_ms) {
   const auto record = table_.find(id);
   if (!record) return lease_not_found(id);
-  return end(*record, at, now_ms);
+  return end(*record, LeaseEnd::kRevoked, at, now_ms);
 }
 
 std::optional<milliseconds> Leases::renew(LeaseId id, Index at) {
@@ -229,13 +239,14 @@ std::optional<milliseconds> Leases::renew(LeaseId id, Index at) {
 
 void Leases::expire(LeaseId id, Index renewed_at, Index at, std::uint64_t now_ms) {
   const auto record = table_.find(id);
-  if (record && record->renewed_at == renewed_at) end(*record, at, now_ms);
+  if (record && record->renewed_at == renewed_at) end(*record, LeaseEnd::kExpired, at, now_ms);
 }
 
-std::optional<Unfinished> Leases::end(const LeaseRecord& lease, Index at, std::uint64_t now_ms) {
+std::optional<Unfinished> Leases::end(const LeaseRecord& lease, LeaseEnd how, Index at,
+                                      std::uint64_t now_ms) {
   // Erase the record first, so that `attached_keys` need not be decremented for each key.
   table_.erase(lease.id);
-  const auto left = removals_.erase(lease, at, now_ms);
+  const auto left = removals_.erase(lease, how, at, now_ms);
   sessions_.forget(lease.id);
   observer_.on_lease_ended(lease.id);
   return left;

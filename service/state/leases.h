@@ -16,6 +16,7 @@
 
 namespace coord::service {
 
+class Keyspace;
 class Removals;
 class Sessions;
 struct Origin;
@@ -28,7 +29,7 @@ class LeaseTable {
   LeaseTable(TableWriter& writer, const Meta& meta) : writer_(writer), count_(meta.leases) {}
 
   bool exists(LeaseId id) const;
-  // `held` is left empty.
+  // `held` and `awaited` are left empty.
   std::optional<LeaseRecord> find(LeaseId id) const;
   std::vector<LeaseRecord> list(const State::LeaseQuery& query) const;
 
@@ -37,6 +38,8 @@ class LeaseTable {
   void add(const LeaseRecord& record);
   void update(const LeaseRecord& record);
   void erase(LeaseId id);
+  // Sets LeaseRecord::lost_at, if the lease exists.
+  void note_loss(LeaseId id, Revision at);
 
   // These maintain LeaseRecord::attached_keys while the lease exists. No effect for id zero.
   void attach(LeaseId id, std::string_view key);
@@ -82,15 +85,18 @@ class LeaseTable {
 
 Error lease_not_found(LeaseId lease);
 
+enum class LeaseEnd : std::uint8_t { kRevoked, kExpired };
+
 // Grants, renews, revokes and expires leases. The entry that ends a lease also deletes its keys,
 // drops its claims on locks (which grants them to the next waiters) and discards its session's
 // replies. If there are too many keys or locks for one entry, later ones continue: removals.h.
 class Leases {
  public:
   // `origin` is kept up to date by its owner.
-  Leases(LeaseTable& table, Sessions& sessions, Removals& removals, StateObserver& observer,
-         const Origin& origin, const Meta& meta)
+  Leases(LeaseTable& table, const Keyspace& keys, Sessions& sessions, Removals& removals,
+         StateObserver& observer, const Origin& origin, const Meta& meta)
       : table_(table),
+        keys_(keys),
         sessions_(sessions),
         removals_(removals),
         observer_(observer),
@@ -112,11 +118,13 @@ class Leases {
   LeaseId last_chosen() const { return last_chosen_; }
 
  private:
-  std::optional<Unfinished> end(const LeaseRecord& lease, Index at, std::uint64_t now_ms);
+  std::optional<Unfinished> end(const LeaseRecord& lease, LeaseEnd how, Index at,
+                                std::uint64_t now_ms);
   LeaseId choose_id();
   void mark_renewed(LeaseRecord& lease, Index at) const;
 
   LeaseTable& table_;
+  const Keyspace& keys_;
   Sessions& sessions_;
   Removals& removals_;
   StateObserver& observer_;

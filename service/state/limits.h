@@ -9,9 +9,11 @@ namespace coord::limits {
 // changes the meaning of the log and needs a new command version.
 inline constexpr std::size_t kSessionRepliesMax = 4096;  // kept until the client acknowledges them
 inline constexpr std::size_t kSessionReplyBytesMax = 16 * kMiB;
-inline constexpr std::size_t kLockHoldersMax = 1024;  // of a shared lock; further ones wait
+inline constexpr std::size_t kLockHoldersMax = 1024;  // including delays; further ones wait
 inline constexpr std::size_t kLockWaitersMax = 16 * 1024;
-// Holders listed in a shared lock's mirror key. Each grant adds the whole list to the history.
+// Names that one operation checks in order to grant them. Only sets and delays can reach it.
+inline constexpr std::size_t kLockStepsMax = 2 * kLockHoldersMax;
+// Holders listed in a lock's mirror key. Each grant adds the whole list to the history.
 inline constexpr std::size_t kLockHoldersMirrored = 32;
 // Keys changed by one write, or by anything else that one entry does. Larger work continues in
 // later entries, or is rejected if it must be atomic. Not enforced below feature level 2.
@@ -58,8 +60,12 @@ inline constexpr std::size_t kCompactDeletesMax = 256;
 inline constexpr std::size_t kCompactValuesMax = 2048;
 // Versions returned by one read of a key's history.
 inline constexpr std::size_t kHistoryItemsMax = 1000;
+// State::lock_blockers(): locks, and entries in each of their lists.
+inline constexpr std::size_t kBlockersListed = 4;
+inline constexpr std::size_t kBlockerClaimsListed = 5;
 
-static_assert(kUsersMax <= kWriteKeysMax);  // removing a role rewrites its users in one entry
+static_assert(kUsersMax <= kWriteKeysMax);       // removing a role rewrites its users in one entry
+static_assert(kLockHoldersMax < kLockStepsMax);  // below level 4, no command continues a grant
 static_assert(kUserTokensMax < kTokensMax);
 static_assert(kExtendedReplyBytesMax + 80 * kWriteKeysScannedMax < 2 * kEntryBytesMax);
 static_assert(kConfigurableRequestBytesMax <= kKeptValueBytesMax);

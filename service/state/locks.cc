@@ -15,12 +15,6 @@ std::string mirror_key(const LockName& name) {
   return std::string(name.election ? kElectionMirrorPrefix : kLockMirrorPrefix).append(name.name);
 }
 
-bool can_grant(const StoredLock& lock, LockMode mode) {
-  if (lock.holders.empty()) return true;
-  return lock.mode == LockMode::kShared && mode == LockMode::kShared &&
-         lock.holders.size() < limits::kLockHoldersMax;
-}
-
 const char* noun(const LockName& name) {
   return name.election ? "election" : "lock";
 }
@@ -40,15 +34,26 @@ ClaimId held_with(LockToken token) {
   return {.holds = true, .number = token.value()};
 }
 
+bool is_exclusive(const StoredLock& lock) {
+  return lock.mode == LockMode::kExclusive && lock.permits == 1;
+}
+
 }  // namespace
+
+// --- Records -------------------------------------------------------------------------------------
 
 void Locks::load() {
   const auto at = writer_.tables().seek(Table::kLocks, {});
   for (; at->valid(); at->next()) {
     if (at->key().front() < kFirstClaimSpace) {
       const auto lock = read_record<StoredLock>(Table::kLocks, at->key(), at->value());
+      const LockName name = lock_of_key(at->key());
       for (const LockHolder& holder : lock.holders) leases_.count_claim(holder.lease);
-      ++held_count(lock_of_key(at->key()));
+      if (!lock.holders.empty()) ++held_count(name);
+      if (const auto due = lock.due_ms()) due_.emplace(*due, name);
+    } else if (at->key().front() == kLockSetSpace) {
+      sets_[number_of_key(at->key().substr(1))] =
+          read_record<LockSet>(Table::kLocks, at->key(), at->value()).names;
     } else {
       const ClaimId id = claim_id(at->key().substr(at->key().size() - kClaimSuffixBytes));
       const auto waiter = read_record<LockWaiter>(Table::kLocks, at->key(), at->value());
@@ -58,48 +63,6 @@ void Locks::load() {
       leases_.count_claim(waiter.lease);
     }
   }
-}
-
-std::size_t Locks::waiters(const LockName& name) const {
-  const auto queue = queues_.find(name);
-  return queue == queues_.end() ? 0 : queue->second.size();
-}
-
-void Locks::for_each_waiter(const LockName& name,
-                            const std::function<void(const LockWaiter&)>& visit) const {
-  const auto queue = queues_.find(name);
-  if (queue == queues_.end()) return;
-  for (const std::uint64_t number : queue->second) visit(read_waiter(name, number));
-}
-
-LockStanding Locks::standing(const LockName& name, ClaimId claim) const {
-  if (claim.holds) return Granted{LockToken(claim.number)};
-  return Queued{queues_.find(name)->second.order_of_key(claim.number)};
-}
-
-LockStanding Locks::standing(const LockName& name, LeaseId lease) const {
-  const auto claim = leases_.claim(lease, name);
-  return claim ? standing(name, *claim) : NotQueued{};
-}
-
-std::optional<StoredLock> Locks::find(const LockName& name) const {
-  const std::string key = lock_key(name);
-  const auto bytes = writer_.tables().get(Table::kLocks, key);
-  if (!bytes) return std::nullopt;
-  return read_record<StoredLock>(Table::kLocks, key, *bytes);
-}
-
-StoredLock Locks::existing(const LockName& name) const {
-  auto lock = find(name);
-  CHECK(lock, "the {} {} has holders or waiters but no record", noun(name), printable(name.name));
-  return *std::move(lock);
-}
-
-LockWaiter Locks::read_waiter(const LockName& name, std::uint64_t number) const {
-  const std::string key = claim_key(name, {.holds = false, .number = number});
-  const auto bytes = writer_.tables().get(Table::kLocks, key);
-  CHECK(bytes, "waiter {} of the {} {} is missing", number, noun(name), printable(name.name));
-  return read_record<LockWaiter>(Table::kLocks, key, *bytes);
 }
 
 void Locks::enqueue(const LockName& name, const LockWaiter& waiter) {
@@ -121,180 +84,52 @@ void Locks::dequeue(const LockName& name, std::uint64_t number, LeaseId lease) {
   if (queue->second.empty()) queues_.erase(queue);
 }
 
-Result<LockStanding> Locks::acquire(const LockRequest& request, std::uint64_t now_ms) {
-  const LockName& name = request.name;
-  if (!leases_.exists(request.lease)) return lease_not_found(request.lease);
-  if (name.election && request.mode != LockMode::kExclusive) {
-    return make_error(ErrorCode::kInvalidArgument, "an election does not support shared mode");
+std::uint64_t Locks::add_set(const Names& names) {
+  if (names.size() == 1) return 0;
+  const std::uint64_t set = sets_.empty() ? 1 : sets_.rbegin()->first + 1;
+  sets_.emplace(set, names);
+  encode(LockSet{names}, buffer_);
+  writer_.put(Table::kLocks, lock_set_key(set), buffer_);
+  return set;
+}
+
+void Locks::erase_set(std::uint64_t set) {
+  if (sets_.erase(set) != 0) writer_.erase(Table::kLocks, lock_set_key(set));
+}
+
+Locks::OpenLock& Locks::open(const LockName& name) {
+  const auto [at, is_new] = open_.try_emplace(name);
+  OpenLock& opened = at->second;
+  if (auto lock = is_new ? find(name) : std::nullopt) {
+    opened.stored = true;
+    opened.was_held = !lock->holders.empty();
+    opened.was_due_ms = lock->due_ms();
+    opened.lock = *std::move(lock);
   }
-  if (const auto claim = leases_.claim(request.lease, name)) {
-    const LockMode mode =
-        claim->holds ? existing(name).mode : read_waiter(name, claim->number).mode;
-    if (mode == request.mode) return standing(name, *claim);
-    return make_error(ErrorCode::kLockModeMismatch,
-                      "lease {} holds or awaits the lock {} in the other mode", request.lease,
-                      printable(name.name));
-  }
-  StoredLock lock = find(name).value_or(StoredLock());
-  const std::size_t waiting = waiters(name);
-  const bool grantable = waiting == 0 && can_grant(lock, request.mode);
-  if (!grantable && !request.wait) {
-    return make_error(ErrorCode::kLockBusy, "the {} {} is taken", noun(name), printable(name.name));
-  }
-  if (!grantable && waiting >= limits::kLockWaitersMax) {
-    return make_error(ErrorCode::kOverloaded, "{} waiters are already queued for the {} {}",
-                      waiting, noun(name), printable(name.name));
-  }
-  const LockWaiter waiter{.lease = request.lease,
-                          .since_ms = now_ms,
-                          .mode = request.mode,
-                          .value = std::string(name.election ? request.value : std::string_view())};
-  if (grantable) {
-    grant(name, lock, waiter, now_ms);
-    save(name, lock);
-  } else {
-    enqueue(name, waiter);
-  }
-  return standing(name, request.lease);
+  return opened;
 }
 
-Status Locks::release(const LockName& name, LeaseId lease, LockToken token, std::uint64_t now_ms) {
-  const auto claim = leases_.claim(lease, name);
-  if (!claim || !claim->holds) return not_held(name, lease);
-  if (!token.is_zero() && *claim != held_with(token)) return stale_token(name, token);
-  remove(name, lease, *claim, now_ms);
-  return Status::success();
+StoredLock& Locks::change(const LockName& name) {
+  OpenLock& opened = open(name);
+  opened.changed = true;
+  return opened.lock;
 }
 
-LockStanding Locks::cancel(const LockName& name, LeaseId lease, std::uint64_t now_ms) {
-  const auto claim = leases_.claim(lease, name);
-  if (claim && !claim->holds) remove(name, lease, *claim, now_ms);
-  return standing(name, lease);
-}
-
-Status Locks::break_hold(const LockName& name, LockToken token, std::uint64_t now_ms) {
-  const auto lock = find(name);
-  if (!lock) {
-    return make_error(ErrorCode::kLockNotFound, "nobody holds the {} {}", noun(name),
-                      printable(name.name));
-  }
-  const auto holder = std::ranges::find(lock->holders, token, &LockHolder::token);
-  if (holder == lock->holders.end()) return stale_token(name, token);
-  remove(name, holder->lease, held_with(token), now_ms);
-  return Status::success();
-}
-
-Status Locks::proclaim(const std::string& election, LeaseId lease, LockToken token,
-                       std::string_view value) {
-  const LockName name{true, election};
-  const auto claim = leases_.claim(lease, name);
-  if (!claim || !claim->holds) return not_held(name, lease);
-  if (*claim != held_with(token)) return stale_token(name, token);
-  StoredLock lock = existing(name);
-  lock.value = value;
-  lock.revision = keys_.next_revision();
-  const std::string key = mirror_key(name);
-  keys_.put(key, lock.value, lease);
-  keys_.finish();
-  save(name, lock);
-  return Status::success();
-}
-
-void Locks::leave(const LockName& name, LeaseId lease, std::uint64_t now_ms) {
-  if (const auto claim = leases_.claim(lease, name)) remove(name, lease, *claim, now_ms);
-}
-
-Status Locks::check_guard(const LockName& name, LockToken token) const {
-  const auto lock = find(name);
-  const bool held = lock && std::ranges::count(lock->holders, token, &LockHolder::token) != 0;
-  return held ? Status::success() : Status(stale_token(name, token));
-}
-
-// Makes `next` a holder. If it was waiting, the caller has already dequeued it.
-void Locks::grant(const LockName& name, StoredLock& lock, const LockWaiter& next,
-                  std::uint64_t now_ms) {
-  const LockToken token(keys_.next_revision().value());
-  lock.mode = next.mode;
-  lock.revision = keys_.next_revision();
-  lock.value = next.value;
-  if (lock.holders.empty()) ++held_count(name);
-  lock.holders.push_back({next.lease, token, now_ms});
-  leases_.add_claim(next.lease, name, held_with(token));
-  const std::string key = mirror_key(name);
-  const std::string value = mirror_value(name, lock);
-  if (lock.holders.size() > 1) {
-    keys_.put(key, value, LeaseId());
-  } else {
-    keys_.recreate(key, value, lock.mode == LockMode::kShared ? LeaseId() : next.lease);
-  }
-  keys_.finish();
-  observer_.on_lock_changed(name, next.lease);
-}
-
-void Locks::grant_next(const LockName& name, StoredLock& lock, std::uint64_t now_ms) {
-  for (auto queue = queues_.find(name); queue != queues_.end(); queue = queues_.find(name)) {
-    const std::uint64_t first = *queue->second.begin();
-    const LockWaiter next = read_waiter(name, first);
-    if (!can_grant(lock, next.mode)) return;
-    dequeue(name, first, next.lease);
-    grant(name, lock, next, now_ms);
-  }
-}
-
-// Removes the lease's claim, and grants the lock to the waiters that it blocked.
-void Locks::remove(const LockName& name, LeaseId lease, ClaimId claim, std::uint64_t now_ms) {
-  observer_.on_lock_changed(name, lease);
-  StoredLock lock = existing(name);
-  if (claim.holds) {
-    remove_holder(name, lock, lease);
-  } else {
-    dequeue(name, claim.number, lease);
-  }
-  const Revision before = keys_.revision();
-  grant_next(name, lock, now_ms);
-  if (claim.holds || keys_.revision() != before) save(name, lock);
-}
-
-void Locks::remove_holder(const LockName& name, StoredLock& lock, LeaseId lease) {
-  leases_.remove_claim(lease, name);
-  std::erase_if(lock.holders, [&](const LockHolder& holder) { return holder.lease == lease; });
-  if (lock.holders.empty()) --held_count(name);
-  lock.value.clear();
-  // If the lock passes to a waiter, only that grant changes the mirror key.
-  if (lock.holders.empty() && waiters(name) > 0) return;
-  const std::string key = mirror_key(name);
-  const std::string value = mirror_value(name, lock);
-  lock.revision = keys_.next_revision();
-  if (lock.holders.empty()) {
-    keys_.erase(key);
-  } else {
-    keys_.put(key, value, LeaseId());
-  }
-  keys_.finish();
-}
-
-void Locks::save(const LockName& name, const StoredLock& lock) {
-  const std::string key = lock_key(name);
-  if (lock.holders.empty()) {
-    writer_.erase(Table::kLocks, key);
-  } else {
+void Locks::save() {
+  for (const auto& [name, opened] : std::exchange(open_, {})) {
+    const StoredLock& lock = opened.lock;
+    if (opened.was_held) --held_count(name);
+    if (!lock.holders.empty()) ++held_count(name);
+    if (opened.was_due_ms) due_.erase({*opened.was_due_ms, name});
+    if (lock.holders.empty() && lock.delayed.empty() && waiters(name) == 0) {
+      if (opened.stored) writer_.erase(Table::kLocks, lock_key(name));
+      continue;
+    }
+    if (const auto due = lock.due_ms()) due_.emplace(*due, name);
+    if (!opened.changed) continue;
     encode(lock, buffer_);
-    writer_.put(Table::kLocks, key, buffer_);
+    writer_.put(Table::kLocks, lock_key(name), buffer_);
   }
-}
-
-// The value of the mirror key.
-std::string Locks::mirror_value(const LockName& name, const StoredLock& lock) const {
-  if (name.election) return lock.value;
-  // Bounded, because every grant and release rewrites it. Level 1 lists all holders.
-  const std::size_t shown = keys_.level() < 2
-                                ? lock.holders.size()
-                                : std::min(lock.holders.size(), limits::kLockHoldersMirrored);
-  std::string lines;
-  for (std::size_t i = 0; i < shown; ++i) {
-    lines += fmt::format("{} {}\n", lock.holders[i].token, lock.holders[i].lease);
-  }
-  return lines;
 }
 
 void Locks::renumber() {
@@ -309,40 +144,302 @@ void Locks::renumber() {
   }
 }
 
-std::optional<LockRecord> Locks::show(const LockName& name) const {
-  auto record = show_holders(name);
-  if (!record) return std::nullopt;
-  for_each_waiter(name, [&](const LockWaiter& waiter) {
-    record->waiters.push_back({waiter.lease, LockToken(), waiter.since_ms});
-  });
-  return record;
-}
+// --- Operations ----------------------------------------------------------------------------------
 
-std::optional<LockRecord> Locks::show_holders(const LockName& name) const {
-  auto lock = find(name);
-  if (!lock) return std::nullopt;
-  LockRecord record;
-  record.name = name;
-  record.mode = lock->mode;
-  record.value = std::move(lock->value);
-  record.revision = lock->revision;
-  record.holders = std::move(lock->holders);
-  return record;
-}
-
-std::vector<LockRecord> Locks::list(bool elections, std::string_view prefix,
-                                    std::string_view cursor, std::size_t limit) const {
-  std::vector<LockRecord> records;
-  const std::string first = lock_key({elections, std::string(prefix)});
-  const std::string after = lock_key({elections, std::string(cursor)});
-  const auto position = writer_.tables().seek(Table::kLocks, std::max(first, after));
-  for (; position->valid() && records.size() < limit; position->next()) {
-    if (!position->key().starts_with(first)) break;
-    const LockName name = lock_of_key(position->key());
-    if (!cursor.empty() && name.name == cursor) continue;
-    records.push_back(*show(name));
+Result<LockStanding> Locks::acquire(const LockRequest& request, std::uint64_t now_ms) {
+  if (!leases_.exists(request.lease)) return lease_not_found(request.lease);
+  if (request.names.front().election && request.terms.mode != LockMode::kExclusive) {
+    return make_error(ErrorCode::kInvalidArgument, "an election does not support shared mode");
   }
-  return records;
+  auto result = try_acquire(request, now_ms);
+  save();
+  return result;
+}
+
+Result<LockStanding> Locks::try_acquire(const LockRequest& request, std::uint64_t now_ms) {
+  const LockName* taken = nullptr;
+  for (const LockName& name : request.names) {
+    const OpenLock& opened = open(name);
+    if (opened.stored && opened.lock.permits != request.permits) {
+      return make_error(ErrorCode::kLockModeMismatch,
+                        "the lock {} is in use with permits = {}, and this request has {}: all "
+                        "requests must name the same number",
+                        printable(name.name), opened.lock.permits, request.permits);
+    }
+    if (const auto claim = leases_.claim(request.lease, name)) {
+      return acquire_again(request, name, *claim);
+    }
+    const bool is_free = waiters(name) == 0 && has_room(opened.lock, request.terms);
+    if (!is_free && taken == nullptr) taken = &name;
+  }
+  if (taken != nullptr && !request.wait) {
+    return make_error(ErrorCode::kLockBusy, "the {} {} is taken", noun(*taken),
+                      printable(taken->name));
+  }
+  for (const LockName& name : request.names) {
+    if (waiters(name) < limits::kLockWaitersMax) continue;
+    return make_error(ErrorCode::kOverloaded, "{} waiters are already queued for the {} {}",
+                      waiters(name), noun(name), printable(name.name));
+  }
+  const LockName& first = request.names.front();
+  LockWaiter waiter{.lease = request.lease,
+                    .since_ms = now_ms,
+                    .terms = request.terms,
+                    .value = std::string(first.election ? request.value : std::string_view())};
+  waiter.terms.set = add_set(request.names);
+  for (const LockName& name : request.names) {
+    if (!open(name).stored) change(name).permits = request.permits;
+    if (taken != nullptr) enqueue(name, waiter);
+  }
+  if (taken == nullptr) grant(request.names, waiter, now_ms);
+  return standing(first, request.lease);
+}
+
+// The lease already has that claim on `name`.
+Result<LockStanding> Locks::acquire_again(const LockRequest& request, const LockName& name,
+                                          ClaimId claim) {
+  const LockTerms terms = terms_of(name, claim);
+  const auto mismatch = [&](std::string_view difference) {
+    return make_error(ErrorCode::kLockModeMismatch, "lease {} holds or awaits the {} {} {}",
+                      request.lease, noun(name), printable(name.name), difference);
+  };
+  if (terms.mode != request.terms.mode) return mismatch("in the other mode");
+  if (names_of(name, terms) != request.names) return mismatch("in another set of names");
+  if (terms.take != request.terms.take) return mismatch("with another share of its permits");
+  if (terms.delay_ms != request.terms.delay_ms) return mismatch("with another delay");
+  return standing(name, request.lease);
+}
+
+LockTerms Locks::terms_of(const LockName& name, ClaimId claim) {
+  if (!claim.holds) return read_waiter(name, claim.number).terms;
+  const auto& holders = open(name).lock.holders;
+  const auto holder = std::ranges::find(holders, LockToken(claim.number), &LockHolder::token);
+  CHECK(holder != holders.end(), "holder {} of {} is missing", claim.number, printable(name.name));
+  return holder->terms;
+}
+
+Status Locks::release(const LockName& name, LeaseId lease, LockToken token, std::uint64_t now_ms) {
+  const auto claim = leases_.claim(lease, name);
+  if (!claim || !claim->holds) return not_held(name, lease);
+  if (!token.is_zero() && *claim != held_with(token)) return stale_token(name, token);
+  remove(name, lease, *claim, Delay::kSkip, now_ms);
+  return Status::success();
+}
+
+LockStanding Locks::cancel(const LockName& name, LeaseId lease, std::uint64_t now_ms) {
+  const auto claim = leases_.claim(lease, name);
+  if (claim && !claim->holds) remove(name, lease, *claim, Delay::kSkip, now_ms);
+  return standing(name, lease);
+}
+
+Status Locks::break_hold(const LockName& name, LockToken token, Delay delay, std::uint64_t now_ms) {
+  const auto lock = find(name);
+  if (!lock) {
+    return make_error(ErrorCode::kLockNotFound, "nobody holds the {} {}", noun(name),
+                      printable(name.name));
+  }
+  const auto holder = std::ranges::find(lock->holders, token, &LockHolder::token);
+  if (holder != lock->holders.end()) {
+    if (origin_.level >= kLockTermsLevel) leases_.note_loss(holder->lease, keys_.next_revision());
+    remove(name, holder->lease, held_with(token), delay, now_ms);
+    return Status::success();
+  }
+  const auto former = std::ranges::find(lock->delayed, token, &LockHolder::token);
+  if (delay == Delay::kStart || former == lock->delayed.end()) return stale_token(name, token);
+  std::size_t steps = 0;
+  grant_waiters(end_delay(name, *former), steps, now_ms);
+  save();
+  return Status::success();
+}
+
+Status Locks::proclaim(const std::string& election, LeaseId lease, LockToken token,
+                       std::string_view value) {
+  const LockName name{true, election};
+  const auto claim = leases_.claim(lease, name);
+  if (!claim || !claim->holds) return not_held(name, lease);
+  if (*claim != held_with(token)) return stale_token(name, token);
+  StoredLock& lock = change(name);
+  lock.value = value;
+  lock.revision = keys_.next_revision();
+  const std::string key = mirror_key(name);
+  keys_.put(key, lock.value, lease);
+  keys_.finish();
+  save();
+  return Status::success();
+}
+
+void Locks::leave(const LockName& name, LeaseId lease, Delay delay, std::uint64_t now_ms) {
+  if (const auto claim = leases_.claim(lease, name)) remove(name, lease, *claim, delay, now_ms);
+}
+
+void Locks::advance(std::uint64_t now_ms) {
+  std::size_t steps = 0;
+  while (steps < limits::kLockStepsMax && due_ms() && *due_ms() <= origin_.clock_ms) {
+    const LockName name = due_.begin()->second;
+    StoredLock& lock = change(name);
+    lock.stalled = false;
+    Names pending{name};
+    for (const LockHolder& former : std::vector(lock.delayed)) {
+      if (former.until_ms > origin_.clock_ms) continue;
+      if (steps + pending.size() > limits::kLockStepsMax) break;
+      for (LockName& freed : end_delay(name, former)) pending.push_back(std::move(freed));
+    }
+    steps += pending.size();
+    grant_waiters(std::move(pending), steps, now_ms);
+    save();
+  }
+}
+
+Status Locks::check_guard(const LockName& name, LockToken token) const {
+  const auto lock = find(name);
+  const bool held = lock && std::ranges::count(lock->holders, token, &LockHolder::token) != 0;
+  return held ? Status::success() : Status(stale_token(name, token));
+}
+
+// --- Granting and removing -----------------------------------------------------------------------
+
+bool Locks::has_room(const StoredLock& lock, const LockTerms& terms) {
+  const std::size_t holds = lock.holders.size() + lock.delayed.size();
+  if (holds == 0) return true;
+  if (terms.mode != lock.mode || holds >= limits::kLockHoldersMax) return false;
+  if (lock.mode == LockMode::kShared) return true;
+  std::uint64_t taken = terms.take;
+  for (const LockHolder& holder : lock.holders) taken += holder.terms.take;
+  for (const LockHolder& former : lock.delayed) taken += former.terms.take;
+  return taken <= lock.permits;
+}
+
+// The lock's first waiter, if it can be granted now. Adds the names that it checks to `steps`.
+std::optional<LockWaiter> Locks::next_to_grant(const LockName& name, std::size_t& steps) {
+  const auto queue = queues_.find(name);
+  if (queue == queues_.end()) return std::nullopt;
+  LockWaiter next = read_waiter(name, *queue->second.begin());
+  const Names names = names_of(name, next.terms);
+  steps += names.size();
+  for (const LockName& one : names) {
+    if (ahead_of(one, next.lease) > 0 || !has_room(open(one).lock, next.terms)) return std::nullopt;
+  }
+  return next;
+}
+
+// Makes `next` a holder. If it was waiting, the caller has already dequeued it.
+void Locks::grant(const Names& names, const LockWaiter& next, std::uint64_t now_ms) {
+  const LockToken token(keys_.next_revision().value());
+  for (const LockName& name : names) {
+    StoredLock& lock = change(name);
+    lock.mode = next.terms.mode;
+    lock.value = next.value;
+    lock.holders.push_back({next.lease, token, now_ms, next.terms});
+    leases_.add_claim(next.lease, name, held_with(token));
+  }
+  update_mirrors(names, Cause::kGrant);
+  for (const LockName& name : names) observer_.on_lock_changed(name, next.lease);
+}
+
+// Grants what can be granted in these locks, and in those whose queues move up as a result.
+void Locks::grant_waiters(Names pending, std::size_t& steps, std::uint64_t now_ms) {
+  for (std::size_t i = 0; i < pending.size(); ++i) {
+    const LockName name = pending[i];  // a copy, because `pending` grows
+    while (waiters(name) > 0) {
+      if (steps >= limits::kLockStepsMax) {
+        change(name).stalled = true;
+        break;
+      }
+      const auto next = next_to_grant(name, steps);
+      if (!next) break;
+      const Names names = names_of(name, next->terms);
+      for (const LockName& one : names) {
+        dequeue(one, *queues_.at(one).begin(), next->lease);
+        if (one != name) pending.push_back(one);
+      }
+      grant(names, *next, now_ms);
+    }
+  }
+}
+
+// Removes the lease's request, and grants its locks to the waiters that it blocked.
+void Locks::remove(const LockName& name, LeaseId lease, ClaimId claim, Delay delay,
+                   std::uint64_t now_ms) {
+  const LockTerms terms = terms_of(name, claim);
+  if (!claim.holds || terms.delay_ms == 0) delay = Delay::kSkip;
+  Names names = names_of(name, terms);
+  for (const LockName& one : names) observer_.on_lock_changed(one, lease);
+  if (claim.holds) {
+    remove_holder(names, lease, delay);
+  } else {
+    for (const LockName& one : names) {
+      open(one);  // so that save() erases it if this was its last claim
+      dequeue(one, leases_.claim(lease, one)->number, lease);
+    }
+  }
+  if (delay == Delay::kSkip) erase_set(terms.set);
+  std::size_t steps = 0;
+  grant_waiters(std::move(names), steps, now_ms);
+  save();
+}
+
+void Locks::remove_holder(const Names& names, LeaseId lease, Delay delay) {
+  for (const LockName& name : names) {
+    leases_.remove_claim(lease, name);
+    StoredLock& lock = change(name);
+    const auto holder = std::ranges::find(lock.holders, lease, &LockHolder::lease);
+    if (delay == Delay::kStart) {
+      // One more, because the clock is rounded down.
+      lock.delayed.emplace_back(*holder).until_ms = origin_.clock_ms + holder->terms.delay_ms + 1;
+    }
+    lock.holders.erase(holder);
+    lock.value.clear();
+  }
+  // If the lock passes to a waiter, only that grant changes the mirror key.
+  std::size_t steps = 0;
+  const bool hands_over = names.size() == 1 && open(names.front()).lock.holders.empty() &&
+                          next_to_grant(names.front(), steps);
+  if (!hands_over) update_mirrors(names, Cause::kRemoval);
+}
+
+// Returns the locks that the delay blocked. `former` must not be part of an open lock.
+Locks::Names Locks::end_delay(const LockName& name, const LockHolder& former) {
+  Names names = names_of(name, former.terms);
+  for (const LockName& one : names) {
+    std::erase_if(change(one).delayed,
+                  [&](const LockHolder& other) { return other.token == former.token; });
+  }
+  erase_set(former.terms.set);
+  return names;
+}
+
+// Changes the mirror keys of these locks in one revision.
+void Locks::update_mirrors(const Names& names, Cause cause) {
+  std::vector<std::string> texts;  // the keyspace has views of them until finish()
+  texts.reserve(2 * names.size());
+  for (const LockName& name : names) {
+    StoredLock& lock = change(name);
+    lock.revision = keys_.next_revision();
+    const std::string& key = texts.emplace_back(mirror_key(name));
+    const std::string& value = texts.emplace_back(mirror_value(name, lock));
+    if (lock.holders.empty()) {
+      keys_.erase(key);
+    } else if (cause == Cause::kGrant && lock.holders.size() == 1) {
+      keys_.recreate(key, value, is_exclusive(lock) ? lock.holders.front().lease : LeaseId());
+    } else {
+      keys_.put(key, value, LeaseId());
+    }
+  }
+  keys_.finish();
+}
+
+// The value of the mirror key.
+std::string Locks::mirror_value(const LockName& name, const StoredLock& lock) const {
+  if (name.election) return lock.value;
+  // Bounded, because every grant and release rewrites it. Level 1 lists all holders.
+  const std::size_t shown = keys_.level() < 2
+                                ? lock.holders.size()
+                                : std::min(lock.holders.size(), limits::kLockHoldersMirrored);
+  std::string lines;
+  for (std::size_t i = 0; i < shown; ++i) {
+    lines += fmt::format("{} {}\n", lock.holders[i].token, lock.holders[i].lease);
+  }
+  return lines;
 }
 
 }  // namespace coord::service

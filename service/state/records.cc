@@ -14,6 +14,8 @@ namespace {
 constexpr std::uint8_t kRecordVersion = 1;
 constexpr std::uint8_t kHistoryVersion = 2;  // of keys, changes and Meta
 constexpr std::uint8_t kLockVersion = 2;
+constexpr std::uint8_t kLockWithTermsVersion = 3;
+constexpr std::uint8_t kWaiterWithTermsVersion = 2;
 constexpr std::uint8_t kOwnedLeaseVersion = 2;
 constexpr std::uint8_t kMemberWithUrlVersion = 2;
 constexpr std::uint8_t kDeleted = 1;
@@ -24,6 +26,7 @@ constexpr std::uint8_t kReference = 8;
 constexpr std::uint8_t kReplacedReference = 16;
 constexpr std::uint8_t kSession = 1;
 constexpr std::uint8_t kTimed = 2;
+constexpr std::uint8_t kLostAt = 4;
 
 Encoder begin(std::string& out, std::uint8_t version = kRecordVersion) {
   out.clear();
@@ -75,6 +78,47 @@ bool decode_mode(std::uint8_t raw, LockMode& mode) {
   if (raw > static_cast<std::uint8_t>(LockMode::kShared)) return false;
   mode = static_cast<LockMode>(raw);
   return true;
+}
+
+bool has_terms(const LockTerms& terms) {
+  return terms.take != 1 || terms.delay_ms != 0 || terms.set != 0;
+}
+
+void encode_terms(const LockTerms& terms, Encoder& out) {
+  out.u32(terms.take).u32(terms.delay_ms).u64(terms.set);
+}
+
+void decode_terms(Decoder& in, LockTerms& terms) {
+  terms.take = in.u32();
+  terms.delay_ms = in.u32();
+  terms.set = in.u64();
+}
+
+// Which fields a list of holders has.
+enum class HolderFields : std::uint8_t { kPlain, kWithTerms, kDelayed };
+
+void encode_lock_holders(const std::vector<LockHolder>& holders, HolderFields fields,
+                         Encoder& out) {
+  out.u32(static_cast<std::uint32_t>(holders.size()));
+  for (const LockHolder& holder : holders) {
+    out.u64(holder.lease.value()).u64(holder.token.value()).u64(holder.since_ms);
+    if (fields != HolderFields::kPlain) encode_terms(holder.terms, out);
+    if (fields == HolderFields::kDelayed) out.u64(holder.until_ms);
+  }
+}
+
+std::vector<LockHolder> decode_lock_holders(Decoder& in, HolderFields fields, LockMode mode) {
+  std::vector<LockHolder> holders;
+  for (std::uint32_t left = in.u32(); left > 0 && in.ok(); --left) {
+    LockHolder& holder = holders.emplace_back();
+    holder.lease = LeaseId(in.u64());
+    holder.token = LockToken(in.u64());
+    holder.since_ms = in.u64();
+    holder.terms.mode = mode;
+    if (fields != HolderFields::kPlain) decode_terms(in, holder.terms);
+    if (fields == HolderFields::kDelayed) holder.until_ms = in.u64();
+  }
+  return holders;
 }
 
 }  // namespace
@@ -200,7 +244,9 @@ void encode(const LeaseRecord& record, std::string& out) {
   const bool owned = !record.owner.empty();
   const bool timed = record.renewed_clock_ms != 0;
   Encoder encoder = begin(out, owned ? kOwnedLeaseVersion : kRecordVersion);
-  encoder.u8(static_cast<std::uint8_t>((record.session ? kSession : 0) | (timed ? kTimed : 0)))
+  const int flags =
+      (record.session ? kSession : 0) | (timed ? kTimed : 0) | (record.lost_at ? kLostAt : 0);
+  encoder.u8(static_cast<std::uint8_t>(flags))
       .u64(static_cast<std::uint64_t>(record.ttl.count()))
       .u64(record.nonce)
       .u64(record.granted_at_ms)
@@ -211,6 +257,7 @@ void encode(const LeaseRecord& record, std::string& out) {
       .bytes(record.host);
   if (owned) encoder.bytes(record.owner).u64(record.owner_added_at.value());
   if (timed) encoder.u64(record.renewed_clock_ms);
+  if (record.lost_at) encoder.u64(record.lost_at->value());
 }
 
 bool decode(std::string_view bytes, LeaseRecord& record) {
@@ -231,49 +278,83 @@ bool decode(std::string_view bytes, LeaseRecord& record) {
   record.owner = owned ? in.bytes() : std::string_view();
   record.owner_added_at = Index(owned ? in.u64() : 0);
   record.renewed_clock_ms = (flags & kTimed) != 0 ? in.u64() : 0;
-  return in.complete() && (flags & ~(kSession | kTimed)) == 0;
+  record.lost_at.reset();
+  if ((flags & kLostAt) != 0) record.lost_at = Revision(in.u64());
+  return in.complete() && (flags & ~(kSession | kTimed | kLostAt)) == 0;
+}
+
+std::optional<std::uint64_t> StoredLock::due_ms() const {
+  if (stalled) return 0;
+  if (delayed.empty()) return std::nullopt;
+  return std::ranges::min(delayed, {}, &LockHolder::until_ms).until_ms;
 }
 
 void encode(const StoredLock& record, std::string& out) {
-  Encoder encoder = begin(out, kLockVersion);
+  const bool plain = record.permits == 1 && !record.due_ms() &&
+                     std::ranges::none_of(record.holders, has_terms, &LockHolder::terms);
+  Encoder encoder = begin(out, plain ? kLockVersion : kLockWithTermsVersion);
   encoder.u8(static_cast<std::uint8_t>(record.mode));
   encoder.u64(record.revision.value()).bytes(record.value);
-  encoder.u32(static_cast<std::uint32_t>(record.holders.size()));
-  for (const LockHolder& holder : record.holders) {
-    encoder.u64(holder.lease.value()).u64(holder.token.value()).u64(holder.since_ms);
-  }
+  if (plain) return encode_lock_holders(record.holders, HolderFields::kPlain, encoder);
+  encode_lock_holders(record.holders, HolderFields::kWithTerms, encoder);
+  encoder.u32(record.permits).u8(record.stalled ? 1 : 0);
+  encode_lock_holders(record.delayed, HolderFields::kDelayed, encoder);
 }
 
 bool decode(std::string_view bytes, StoredLock& record) {
   Decoder in(bytes);
-  if (in.u8() != kLockVersion || !decode_mode(in.u8(), record.mode)) return false;
+  record = {};
+  const std::uint8_t version = in.u8();
+  if (version != kLockVersion && version != kLockWithTermsVersion) return false;
+  if (!decode_mode(in.u8(), record.mode)) return false;
   record.revision = Revision(in.u64());
   record.value = in.bytes();
-  record.holders.clear();
-  for (std::uint32_t left = in.u32(); left > 0 && in.ok(); --left) {
-    LockHolder& holder = record.holders.emplace_back();
-    holder.lease = LeaseId(in.u64());
-    holder.token = LockToken(in.u64());
-    holder.since_ms = in.u64();
+  if (version == kLockVersion) {
+    record.holders = decode_lock_holders(in, HolderFields::kPlain, record.mode);
+    return in.complete();
   }
+  record.holders = decode_lock_holders(in, HolderFields::kWithTerms, record.mode);
+  record.permits = in.u32();
+  record.stalled = in.u8() == 1;
+  record.delayed = decode_lock_holders(in, HolderFields::kDelayed, record.mode);
   return in.complete();
 }
 
 void encode(const LockWaiter& record, std::string& out) {
-  begin(out)
-      .u64(record.lease.value())
-      .u64(record.since_ms)
-      .u8(static_cast<std::uint8_t>(record.mode))
-      .rest(record.value);
+  const bool with_terms = has_terms(record.terms);
+  Encoder encoder = begin(out, with_terms ? kWaiterWithTermsVersion : kRecordVersion);
+  encoder.u64(record.lease.value()).u64(record.since_ms);
+  encoder.u8(static_cast<std::uint8_t>(record.terms.mode));
+  if (with_terms) encode_terms(record.terms, encoder);
+  encoder.rest(record.value);
 }
 
 bool decode(std::string_view bytes, LockWaiter& record) {
   Decoder in(bytes);
-  if (in.u8() != kRecordVersion) return false;
+  const std::uint8_t version = in.u8();
+  if (version != kRecordVersion && version != kWaiterWithTermsVersion) return false;
   record.lease = LeaseId(in.u64());
   record.since_ms = in.u64();
-  if (!decode_mode(in.u8(), record.mode)) return false;
+  record.terms = {};
+  if (!decode_mode(in.u8(), record.terms.mode)) return false;
+  if (version == kWaiterWithTermsVersion) decode_terms(in, record.terms);
   record.value = in.rest();
+  return in.complete();
+}
+
+void encode(const LockSet& record, std::string& out) {
+  Encoder encoder = begin(out);
+  encoder.u32(static_cast<std::uint32_t>(record.names.size()));
+  for (const LockName& name : record.names) encoder.bytes(name.name);
+}
+
+bool decode(std::string_view bytes, LockSet& record) {
+  Decoder in(bytes);
+  if (in.u8() != kRecordVersion) return false;
+  record.names.clear();
+  for (std::uint32_t left = in.u32(); left > 0 && in.ok(); --left) {
+    record.names.push_back({.election = false, .name = std::string(in.bytes())});
+  }
   return in.complete();
 }
 

@@ -26,20 +26,27 @@
 //                                 lease u64, time u64 (ms), value rest
 //              landmarks are      levels u8 times revision u64, number u32
 //              a reference is     its key in kValues, size u32
-//   kLeases    lease u64          version u8, flags u8 (1: session, 2: timed), ttl u64 (ms),
-//                                 nonce u64, granted at u64 (ms), renewed at u64 (index), attached
-//                                 keys u64, pid u32, name bytes, host bytes; with an owner the
-//                                 version is 2, and owner bytes, owner added at u64 follow; if
-//                                 timed: clock of the renewal u64 (ms)
+//   kLeases    lease u64          version u8, flags u8 (1: session, 2: timed, 4: lost at), ttl u64
+//                                 (ms), nonce u64, granted at u64 (ms), renewed at u64 (index),
+//                                 attached keys u64, pid u32, name bytes, host bytes; with an owner
+//                                 the version is 2, and owner bytes, owner added at u64 follow; if
+//                                 timed: clock of the renewal u64 (ms); if flagged: lost at u64
 //   kLeaseKeys lease u64, kind u8 (0: key, 1: lock, 2: election), name rest ->
 //                                 nothing for a key; otherwise the lease's claim, encoded like the
 //                                 end of a waiter's key in kLocks
 //   kLocks     space u8 (0: lock, 1: election), name rest ->
 //                                 version u8 (2), mode u8, revision u64, value bytes, holders u32
-//                                 times lease u64, token u64, since u64 (ms)
+//                                 times lease u64, token u64, since u64 (ms); with anything of
+//                                 level 4 the version is 3, each holder ends with terms, and
+//                                 permits u32, stalled u8, delays u32 times a holder, until u64
+//                                 (ms) follow
 //              space u8 (2: lock, 3: election), name with each byte 00 as 00 ff, 00 00,
 //              standing u8 (1: waits), number u64 ->
-//                                 version u8, lease u64, since u64 (ms), mode u8, value rest
+//                                 version u8, lease u64, since u64 (ms), mode u8, value rest; with
+//                                 anything of level 4 the version is 2, and terms precede the value
+//              space u8 (4), set u64 ->
+//                                 version u8, names u32 times name bytes
+//              terms are          take u32, delay u32 (ms), set u64
 //   kSessions  session u64        see sessions.h
 //   kMembers   member u64         version u8, name bytes, peer address bytes, client address
 //                                 bytes; with a URL the version is 2, and client URL bytes follow
@@ -168,12 +175,22 @@ struct StoredLock {
   Revision revision{};
   std::string value{};
   std::vector<LockHolder> holders{};  // in the order of their tokens
+  std::uint32_t permits = 1;
+  std::vector<LockHolder> delayed{};  // former holders, which have the same mode as the holders
+  bool stalled = false;               // its first waiter may be grantable: see locks.h
+
+  // The cluster clock from which Locks::advance() has work here.
+  std::optional<std::uint64_t> due_ms() const;
 };
 struct LockWaiter {
   LeaseId lease{};
   std::uint64_t since_ms = 0;
-  LockMode mode = LockMode::kExclusive;
+  LockTerms terms{};
   std::string value{};  // elections: the value to publish once elected
+};
+// The names of a request for several, from its acquire until its hold or delay ends.
+struct LockSet {
+  std::vector<LockName> names{};  // in order; no elections
 };
 // A lease's claim on a lock: a hold or a position in the queue. `number` is the holder's token, or
 // a queue number greater than that of every waiter that was queued at the time.
@@ -231,9 +248,10 @@ inline constexpr std::string_view kAlarmsKey = "alarms";
 // These overwrite `out`.
 void encode(const KeyRecord& record, std::string& out);
 void encode(const ChangeRecord& record, std::string& out);
-void encode(const LeaseRecord& record, std::string& out);  // without `id` and `held`
+void encode(const LeaseRecord& record, std::string& out);  // without `id` and its locks
 void encode(const StoredLock& record, std::string& out);
 void encode(const LockWaiter& record, std::string& out);
+void encode(const LockSet& record, std::string& out);
 void encode(const MemberRecord& record, std::string& out);  // without `id`
 void encode(const Meta& record, std::string& out);
 void encode(const ConfigurationRecord& record, std::string& out);
@@ -247,6 +265,7 @@ void encode(const LeaseTime& record, std::string& out);
 [[nodiscard]] bool decode(std::string_view bytes, LeaseRecord& record);
 [[nodiscard]] bool decode(std::string_view bytes, StoredLock& record);
 [[nodiscard]] bool decode(std::string_view bytes, LockWaiter& record);
+[[nodiscard]] bool decode(std::string_view bytes, LockSet& record);
 [[nodiscard]] bool decode(std::string_view bytes, MemberRecord& record);
 [[nodiscard]] bool decode(std::string_view bytes, Meta& record);
 [[nodiscard]] bool decode(std::string_view bytes, ConfigurationRecord& record);
@@ -297,5 +316,9 @@ inline constexpr std::size_t kClaimSuffixBytes = 1 + sizeof(std::uint64_t);
 ClaimId claim_id(std::string_view suffix);
 // The first byte of claims_prefix() is at least this; that of lock_key() is less.
 inline constexpr char kFirstClaimSpace = 2;
+inline constexpr char kLockSetSpace = 4;
+inline std::string lock_set_key(std::uint64_t set) {
+  return kLockSetSpace + number_key(set);
+}
 
 }  // namespace coord::service

@@ -14,6 +14,7 @@ namespace coord::service {
 namespace {
 
 constexpr std::uint8_t kRemovalVersion = 1;
+constexpr std::uint8_t kExpiredRemovalVersion = 2;  // the same fields
 constexpr std::string_view kRemovalPrefix = "removal ";
 // A removal's number is the entry's index, followed by this many bits for a counter.
 constexpr int kNumberBits = 16;
@@ -28,7 +29,7 @@ std::string removal_key(std::uint64_t number) {
 std::string encode(const Removal& removal) {
   std::string record;
   Encoder(record)
-      .u8(kRemovalVersion)
+      .u8(removal.expired ? kExpiredRemovalVersion : kRemovalVersion)
       .u64(removal.lease.value())
       .u8(static_cast<std::uint8_t>(removal.kind))
       .bytes(removal.begin)
@@ -48,7 +49,9 @@ std::string encode(const Removal& removal) {
 
 bool decode(std::string_view bytes, Removal& removal) {
   Decoder in(bytes);
-  if (in.u8() != kRemovalVersion) return false;
+  const std::uint8_t version = in.u8();
+  removal.expired = version == kExpiredRemovalVersion;
+  if (version != kRemovalVersion && !removal.expired) return false;
   removal.lease = LeaseId(in.u64());
   removal.kind = static_cast<KeyRange::Kind>(in.u8());
   removal.begin = in.bytes();
@@ -119,14 +122,15 @@ std::variant<DeleteResult, Unfinished> Removals::erase(Removal range, Index at) 
   return add(std::move(range), at);
 }
 
-std::optional<Unfinished> Removals::erase(const LeaseRecord& ended, Index at,
+std::optional<Unfinished> Removals::erase(const LeaseRecord& ended, LeaseEnd how, Index at,
                                           std::uint64_t now_ms) {
   // If everything fits in one entry, keys go before locks: existing logs depend on that order.
   // Otherwise locks go first, so that waiters need not wait until all keys are deleted.
   const bool fits_one_entry = ended.attached_keys <= keys_.changes_left();
-  Removal removal{.lease = ended.id};
+  Removal removal{.lease = ended.id,
+                  .expired = how == LeaseEnd::kExpired && keys_.level() >= kLockTermsLevel};
   const std::size_t erased = fits_one_entry ? erase_keys(removal, ended.attached_keys) : 0;
-  leave_locks(ended.id, now_ms);
+  leave_locks(removal, now_ms);
   if (erased == ended.attached_keys && leases_.claim_count(ended.id) == 0) return std::nullopt;
   if (!fits_one_entry) {
     keys_.limit_bytes(kRemovalBatchBytes);
@@ -220,7 +224,7 @@ bool Removals::erase_range_batch(Removal& removal) {
 }
 
 bool Removals::erase_lease_batch(Removal& removal, std::uint64_t now_ms) {
-  leave_locks(removal.lease, now_ms);
+  leave_locks(removal, now_ms);
   const std::size_t max = keys_.changes_left();
   return erase_keys(removal, max) < max && keys_.bytes_left() > 0 &&
          leases_.claim_count(removal.lease) == 0;
@@ -242,10 +246,11 @@ std::size_t Removals::erase_keys(Removal& removal, std::size_t max) {
   return erased.size();
 }
 
-void Removals::leave_locks(LeaseId lease, std::uint64_t now_ms) {
-  for (const LockName& name : leases_.claims(lease, keys_.changes_left())) {
+void Removals::leave_locks(const Removal& removal, std::uint64_t now_ms) {
+  const auto delay = removal.expired ? Locks::Delay::kStart : Locks::Delay::kSkip;
+  for (const LockName& name : leases_.claims(removal.lease, keys_.changes_left())) {
     if (keys_.changes_left() == 0) return;
-    locks_.leave(name, lease, now_ms);
+    locks_.leave(name, removal.lease, delay, now_ms);
   }
 }
 

@@ -27,7 +27,8 @@ namespace coord::service {
 
 // The progress of a removal.
 struct Removal {
-  LeaseId lease{};  // the lease that ended; zero: a range removal
+  LeaseId lease{};       // the lease that ended; zero: a range removal
+  bool expired = false;  // that lease's holds start their delays; never below kLockTermsLevel
   KeyRange::Kind kind = KeyRange::Kind::kToEnd;
   std::string begin{};
   std::string end{};
@@ -54,7 +55,8 @@ class Removals {
   // Deletes the range, or its first batch. The caller fills in the range, the guard and the author.
   std::variant<DeleteResult, Unfinished> erase(Removal range, Index at);
   // Deletes the keys and claims of a lease that has just ended. Returns nothing if none remain.
-  std::optional<Unfinished> erase(const LeaseRecord& ended, Index at, std::uint64_t now_ms);
+  std::optional<Unfinished> erase(const LeaseRecord& ended, LeaseEnd how, Index at,
+                                  std::uint64_t now_ms);
   // Makes the final result the session's reply to this request.
   void reply_to(const Unfinished& removal, const RequestNumber& request);
 
@@ -75,7 +77,7 @@ class Removals {
   bool erase_range_batch(Removal& removal);
   bool erase_lease_batch(Removal& removal, std::uint64_t now_ms);
   std::size_t erase_keys(Removal& removal, std::size_t max);
-  void leave_locks(LeaseId lease, std::uint64_t now_ms);
+  void leave_locks(const Removal& removal, std::uint64_t now_ms);
   Unfinished add(Removal removal, Index at);
   void save(std::uint64_t number, const Removal& removal);
   void load();

@@ -144,14 +144,27 @@ struct LeaseRecord {
   std::uint64_t renewed_clock_ms = 0;  // that entry's State::clock_ms(); 0 below kLeaseTimeLevel
   std::uint64_t attached_keys = 0;
   std::vector<LockName> held;
+  std::vector<LockName> awaited = {};
+  // None of its holds was broken after this revision. Nothing: unknown until its next renewal,
+  // because it is from below kLockTermsLevel or from a backup.
+  std::optional<Revision> lost_at = {};
   std::string owner = {};     // the user who granted it; empty: none
   Index owner_added_at = {};  // that user's UserRecord::added_at
 };
 
+// What a holder or waiter has requested. See LockAcquireWith in schema/coord.capnp.
+struct LockTerms {
+  LockMode mode = LockMode::kExclusive;
+  std::uint32_t take = 1;
+  std::uint32_t delay_ms = 0;
+  std::uint64_t set = 0;  // identifies the names of a request for several; zero: it has one
+};
 struct LockHolder {
   LeaseId lease;
   LockToken token;  // zero for a waiter
   std::uint64_t since_ms = 0;
+  LockTerms terms = {};
+  std::uint64_t until_ms = 0;  // of a former holder: the State::clock_ms() at which its delay ends
 };
 struct LockRecord {
   LockName name;
@@ -160,6 +173,11 @@ struct LockRecord {
   std::vector<LockHolder> waiters;  // in queue order
   std::string value;
   Revision revision;
+  std::uint32_t permits = 1;
+  std::vector<LockHolder> delayed = {};  // former holders
+  // These include what the lists leave out.
+  std::size_t holder_count = 0;
+  std::size_t waiter_count = 0;
 };
 
 // A member as the cluster has it on record. Stored, and part of the digest. For what a running

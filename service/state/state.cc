@@ -61,10 +61,10 @@ State::Impl::Impl(Tables& tables, StateObserver& observer, const Meta& meta)
       writer_(tables, digest_),
       lease_table_(writer_, meta),
       keys_(writer_, lease_table_, observer, origin_, meta),
-      locks_(writer_, keys_, lease_table_, observer),
+      locks_(writer_, keys_, lease_table_, observer, origin_),
       sessions_(tables, writer_, digest_, lease_table_),
       removals_(writer_, keys_, lease_table_, locks_, sessions_),
-      leases_(lease_table_, sessions_, removals_, observer, origin_, meta),
+      leases_(lease_table_, keys_, sessions_, removals_, observer, origin_, meta),
       members_(writer_, observer),
       alarms_(writer_),
       access_(writer_, lease_table_, meta.applied.index) {
@@ -170,6 +170,8 @@ void State::Impl::apply_command(const raft::Entry& entry, schema::Command::Reade
     }
     case schema::Command::ALARMS:
       return change_alarms(command.getAlarms(), results);
+    case schema::Command::ADVANCE_LOCKS:
+      return locks_.advance(now_ms_);
   }
   // A newer version added this kind of command without raising the command's version.
   unknown_command(entry.id.index, command.getVersion());
@@ -282,7 +284,8 @@ std::optional<LeaseRecord> State::Impl::lease(LeaseId id) const {
 
 LeaseRecord State::Impl::with_held(LeaseRecord record) const {
   for (LockName& name : lease_table_.claims(record.id)) {
-    if (lease_table_.claim(record.id, name)->holds) record.held.push_back(std::move(name));
+    auto& list = lease_table_.claim(record.id, name)->holds ? record.held : record.awaited;
+    list.push_back(std::move(name));
   }
   return record;
 }
@@ -429,6 +432,18 @@ std::optional<LockRecord> State::lock_without_waiters(const LockName& name) cons
 
 LockStanding State::lock_standing(const LockName& name, LeaseId lease) const {
   return impl_->locks().standing(name, lease);
+}
+
+std::vector<LockRecord> State::lock_blockers(LockRequest request) const {
+  return impl_->locks().blockers(std::move(request));
+}
+
+std::size_t State::lock_names(const LockTerms& terms) const {
+  return impl_->locks().count_names(terms);
+}
+
+std::optional<std::uint64_t> State::locks_due_ms() const {
+  return impl_->locks().due_ms();
 }
 
 std::vector<LockRecord> State::locks(bool elections, std::string_view prefix,

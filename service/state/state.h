@@ -116,6 +116,15 @@ struct HistoryQuery {
   std::string_view cursor{};  // from an earlier result
 };
 
+struct LockRequest {
+  std::vector<LockName> names{};  // in order, without repeats; never empty
+  LeaseId lease{};
+  std::uint32_t permits = 1;
+  LockTerms terms{};  // without `set`
+  bool wait = false;
+  std::string_view value{};  // elections
+};
+
 struct LockCounts {
   std::size_t locks = 0;      // that have a holder
   std::size_t elections = 0;  // that have a leader
@@ -208,7 +217,7 @@ class State {
   Result<Revision> revision_at(std::uint64_t time_ms) const;
 
   std::optional<LeaseRecord> lease(LeaseId id) const;
-  // Leaves `held` empty, and so reads one record however many locks the lease has.
+  // Leaves `held` and `awaited` empty, and so reads one record however many locks the lease has.
   std::optional<LeaseRecord> lease_without_locks(LeaseId id) const;
   std::vector<std::string> lease_keys(LeaseId id, std::size_t max = SIZE_MAX,
                                       std::string_view from = {}) const;
@@ -234,6 +243,13 @@ class State {
   std::optional<LockRecord> lock(const LockName& name) const;
   std::optional<LockRecord> lock_without_waiters(const LockName& name) const;
   LockStanding lock_standing(const LockName& name, LeaseId lease) const;
+  // The locks that keep the request from being granted, as `blockedBy` in schema/coord.capnp. If
+  // the lease waits for the first name, the names and terms are those of its waiting request.
+  std::vector<LockRecord> lock_blockers(LockRequest request) const;
+  // How many names the request with these terms has.
+  std::size_t lock_names(const LockTerms& terms) const;
+  // The clock_ms() from which Command.advanceLocks has work to do, if there is any.
+  std::optional<std::uint64_t> locks_due_ms() const;
   // Locks (or elections) whose name starts with `prefix`, after `cursor`, at most `limit`.
   std::vector<LockRecord> locks(bool elections, std::string_view prefix, std::string_view cursor,
                                 std::size_t limit) const;

@@ -145,7 +145,10 @@ Result<Value> State::Impl::dispatch(schema::Write::Reader write) {
     case schema::Write::LEASE_REVOKE:
       return revoke(LeaseId(write.getLeaseRevoke()));
     case schema::Write::LOCK_ACQUIRE:
-      return as_value(lock_acquire(write.getLockAcquire()));
+      return as_value(lock_acquire(write));
+    case schema::Write::LOCK_ACQUIRE_WITH:
+      if (level() < kLockTermsLevel) break;
+      return as_value(lock_acquire(write));
     case schema::Write::LOCK_RELEASE:
       return as_value(lock_release(write.getLockRelease()));
     case schema::Write::LOCK_CANCEL:
@@ -294,17 +297,10 @@ Result<TxnResult> State::Impl::txn(schema::Txn::Reader request) {
   return result;
 }
 
-Result<LockAcquireResult> State::Impl::lock_acquire(schema::LockAcquire::Reader acquire) {
-  const auto name = to_lock_name(acquire.getLock());
-  if (!name.ok()) return name.error();
-  const auto mode = to_lock_mode(acquire.getMode());
-  if (!mode.ok()) return mode.error();
-  const auto standing = locks_.acquire({.name = *name,
-                                        .lease = LeaseId(acquire.getLease()),
-                                        .mode = *mode,
-                                        .wait = acquire.getWait(),
-                                        .value = to_view(acquire.getValue())},
-                                       now_ms_);
+Result<LockAcquireResult> State::Impl::lock_acquire(schema::Write::Reader write) {
+  const auto request = to_lock_request(write);
+  if (!request.ok()) return request.error();
+  const auto standing = locks_.acquire(*request, now_ms_);
   if (!standing.ok()) return standing.error();
   return LockAcquireResult{*standing};
 }
@@ -325,7 +321,9 @@ Result<LockCancelResult> State::Impl::lock_cancel(schema::LockCancel::Reader can
 Result<LockBreakResult> State::Impl::lock_break(schema::LockBreak::Reader request) {
   const auto name = to_lock_name(request.getLock());
   if (!name.ok()) return name.error();
-  return if_ok<LockBreakResult>(locks_.break_hold(*name, LockToken(request.getToken()), now_ms_));
+  const auto delay = request.getSkipDelay() ? Locks::Delay::kSkip : Locks::Delay::kStart;
+  return if_ok<LockBreakResult>(
+      locks_.break_hold(*name, LockToken(request.getToken()), delay, now_ms_));
 }
 
 Result<ProclaimResult> State::Impl::proclaim(schema::Proclaim::Reader proclaim) {

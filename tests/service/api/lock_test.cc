@@ -1,9 +1,10 @@
 // Waiting for locks, leader-only lease calls, and the member list and health.
+#include <gmock/gmock.h>
 #include <gtest/gtest.h>
 
 #include <string_view>
 
-#include "tests/service/api/cluster.h"
+#include "tests/service/api/secured.h"
 
 namespace coord::service {
 namespace {
@@ -33,6 +34,17 @@ class Locks : public testing::Test {
     request.setLease(lease);
     request.setDeadlineMs(deadline_ms);
     return request.send();
+  }
+
+  auto write(const commands::WriteFill& fill) {
+    auto request = cluster_.follower().kv().writeRequest();
+    fill(request.initWrites(1)[0]);
+    return cluster_.wait(request.send());
+  }
+  std::uint64_t lost_at(std::uint64_t lease) {
+    auto request = cluster_.follower().lease().renewRequest();
+    request.setIds({lease});
+    return cluster_.wait(request.send()).getResults()[0].getLostAt();
   }
 
   TestCluster cluster_{3};
@@ -134,6 +146,105 @@ TEST_F(Locks, Lease_IsKept_WhenRenewedThroughAFollower) {
   EXPECT_LE(info.getInfo().getRemainingMs(), 1300u);
   const auto listed = cluster_.wait(cluster_.follower().lease().listRequest().send());
   EXPECT_EQ(listed.getLeases().size(), 1u);
+}
+
+// Each lock as "NAME: 1 shared | 2 exclusive of 7", where 7 counts the waiters.
+std::string describe_blockers(capnp::List<schema::LockInfo>::Reader locks) {
+  std::string text;
+  for (const auto lock : locks) {
+    const auto add = [&](auto claims) {
+      for (const auto claim : claims) {
+        text += fmt::format(" {} {}", claim.getLease(), kj::str(claim.getMode()).cStr());
+      }
+    };
+    text += fmt::format("{}:", view(lock.getLock().getName()));
+    add(lock.getHolders());
+    text += " |";
+    add(lock.getWaiters());
+    text += fmt::format(" of {}", lock.getWaiterCount());
+  }
+  return text;
+}
+
+TEST_F(Locks, RefusedOrWaitingRequest_NamesTheHoldersAndThoseAhead) {
+  namespace c = commands;
+  for (std::uint64_t lease = 1; lease <= 9; ++lease) grant(lease);
+  write(c::acquire(c::lock("l"), 1, {.shared = true}));
+  acquire(2);
+  const auto queued =
+      write(c::with_terms({.others = {"l"}}, c::acquire(c::lock("a"), 3, {.shared = true})));
+  const std::string expected = "l: 1 shared | 2 exclusive of 1";
+  EXPECT_EQ(describe_blockers(queued.getResults()[0].getBlockedBy()), expected);
+  for (std::uint64_t lease = 4; lease <= 8; ++lease) acquire(lease);
+  const auto waited = cluster_.wait(await(cluster_.follower(), 3, 100));
+  EXPECT_EQ(describe_blockers(waited.getBlockedBy()), expected);
+  const auto refused = write(c::acquire(c::lock("l"), 9, {.wait = false}));
+  EXPECT_EQ(describe_blockers(refused.getResults()[0].getBlockedBy()),
+            "l: 1 shared | 2 exclusive 3 shared 4 exclusive 5 exclusive 6 exclusive of 7");
+  auto get = cluster_.follower().lease().getRequest();
+  get.setId(3);
+  EXPECT_EQ(cluster_.wait(get.send()).getInfo().getWaitsFor().size(), 2u);
+}
+
+TEST_F(Locks, Delay_IsNeitherCutShortNorRestarted_ByAFailover) {
+  grant(1, 500);
+  grant(2);
+  write(commands::with_terms({.delay_ms = 4000}, commands::acquire(commands::lock("l"), 1)));
+  acquire(2);
+  cluster_.run(milliseconds(3500));
+  cluster_.isolate(cluster_.leader().id());
+  TestMember& leader = cluster_.leader();
+  const Instant elected = cluster_.now();
+  ASSERT_TRUE(cluster_.wait(await(leader, 2)).getResult().isGranted());
+  EXPECT_NEAR(static_cast<double>((cluster_.now() - elected) / milliseconds(1)), 1250, 300);
+}
+
+TEST_F(Locks, Renewal_ReportsABreak_UnderTheNextLeaderToo) {
+  grant(1);
+  acquire(1);
+  const auto token = cluster_.wait(await(cluster_.leader(), 1)).getResult().getGranted();
+  EXPECT_EQ(lost_at(1), 0u);
+  write(commands::break_hold(commands::lock("l"), token));
+  ASSERT_TRUE(cluster_.leader().node().transfer_leadership({}).ok());
+  cluster_.run(milliseconds(50));
+  EXPECT_EQ(lost_at(1), token + 1);
+}
+
+TEST_F(Locks, BelowTheirLevel_TermsAreRefused_AndEveryRenewalSaysLost) {
+  cluster_.isolate(MemberId(3));
+  grant(1);
+  const auto refused =
+      write(commands::with_terms({.permits = 2}, commands::acquire(commands::lock("l"), 1)));
+  EXPECT_THAT(refused.getResults()[0].getFailure().getMessage().cStr(),
+              testing::HasSubstr("a lock with permits, several names or a delay needs feature"));
+  EXPECT_EQ(lost_at(1), UINT64_MAX);
+}
+
+TEST(LockRights, WaitingSet_RevealsNothingOfANameThatItsUserMayNotSee) {
+  namespace c = commands;
+  SecuredCluster secured(1);
+  TestClient worker = secured.connect(secured.leader, "worker");
+  secured.root.write_all({c::grant(1, {.ttl_ms = 60'000}), c::acquire(c::lock("secret"), 1)});
+  worker.write(c::grant(2, {.ttl_ms = 60'000, .session = true}));
+  const auto set =
+      c::in_session(2, 1, c::with_terms({.others = {"secret"}}, c::acquire(c::lock("app/l"), 2)));
+  ASSERT_EQ(worker.write(set), "ok");
+  secured.enable();
+  auto retry = worker.services().getKv().writeRequest();
+  set(retry.initWrites(1)[0]);
+  const auto retried = secured.cluster.wait(retry.send());
+  ASSERT_TRUE(retried.getResults()[0].isLockAcquire());
+  EXPECT_EQ(retried.getResults()[0].getBlockedBy().size(), 0u);
+  auto await = worker.services().getLock().awaitRequest();
+  await.initLock().setName(bytes("app/l"));
+  await.setLease(2);
+  await.setDeadlineMs(50);
+  const auto awaited = secured.cluster.wait(await.send());
+  ASSERT_TRUE(awaited.getResult().isQueued());
+  EXPECT_EQ(awaited.getBlockedBy().size(), 0u);
+  auto get = worker.services().getLease().getRequest();
+  get.setId(2);
+  EXPECT_EQ(secured.cluster.wait(get.send()).getInfo().getWaitsFor().size(), 1u);
 }
 
 TEST(Members, List_NamesAllMembers_OnAnyMember) {

@@ -239,6 +239,8 @@ TEST_P(Rights, EveryWrite_IsRefused_UnlessTheCallerHasTheRight) {
        {"leaseGrant", {kGuest, c::grant(8, {.ttl_ms = 60'000})}},
        {"leaseRevoke", {kWorker, c::revoke(kWorkersLease)}},
        {"lockAcquire", {kWorker, c::acquire(c::lock("app/l"), 8)}},
+       {"lockAcquireWith",
+        {kRoot, c::with_terms({.others = {"app/m", "other"}}, c::acquire(c::lock("app/n"), 8))}},
        {"lockRelease", {kWorker, c::release(c::lock("app/lock"), kWorkersLease), "lockNotHeld"}},
        {"lockCancel", {kWorker, c::cancel(c::lock("app/lock"), kWorkersLease)}},
        {"proclaim", {kWorker, c::proclaim("app/e", 8, 1, "v"), "lockNotHeld"}},

@@ -148,6 +148,19 @@ TEST_F(Backups, Restore_StartsEveryTtlAgain) {
   EXPECT_EQ(machine.state().lease_time().started_ms, 59'000u);
 }
 
+TEST_F(Backups, Restore_KeepsDelays_AndCountsAsALossForEveryLease) {
+  m_.apply(raise_level(kLockTermsLevel));
+  m_.write_all({grant(7), grant(8), with_terms({.delay_ms = 500}, acquire(lock("l"), 8))});
+  m_.apply(expire({m_.expiry(8)}));
+  write_file();
+  const LockToken later = token_of(m_.write(acquire(lock("later"), 7)));
+  Machine machine;
+  ASSERT_NO_FATAL_FAILURE(restore(file_, machine));
+  machine.apply(renew({7}));
+  EXPECT_GT(machine.state().lease(LeaseId(7))->lost_at, Revision(later.value()));
+  EXPECT_EQ(machine.state().locks_due_ms(), 501u);
+}
+
 TEST_F(Backups, Restore_CreatesMembersOfOneNewCluster) {
   save();
   std::optional<ClusterId> cluster;

@@ -38,6 +38,7 @@ class LeaseTwin final : public LeaseSource {
   }
   std::uint64_t clock_ms() const override { return clock_ms_; }
   const LeaseTime& lease_time() const override { return time_; }
+  std::optional<std::uint64_t> locks_due_ms() const override { return std::nullopt; }
   bool has(std::uint64_t lease) const { return leases_.contains(LeaseId(lease)); }
   std::size_t size() const { return leases_.size(); }
 

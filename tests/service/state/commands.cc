@@ -148,6 +148,19 @@ WriteFill acquire(LockName name, std::uint64_t lease, AcquireOptions options) {
     acquire.setValue(data(options.value));
   };
 }
+WriteFill with_terms(TermsOptions terms, WriteFill acquire) {
+  return [terms = std::move(terms), acquire = std::move(acquire)](schema::Write::Builder builder) {
+    acquire(builder);
+    auto plain = builder.disownLockAcquire();
+    auto with = builder.initLockAcquireWith();
+    with.adoptAcquire(kj::mv(plain));
+    auto others = with.initOthers(static_cast<unsigned>(terms.others.size()));
+    for (unsigned i = 0; i < others.size(); ++i) others.set(i, data(terms.others[i]));
+    with.setPermits(terms.permits);
+    with.setTake(terms.take);
+    with.setDelayMs(terms.delay_ms);
+  };
+}
 WriteFill release(LockName name, std::uint64_t lease, std::uint64_t token) {
   return [name = std::move(name), lease, token](schema::Write::Builder builder) {
     auto release = builder.initLockRelease();
@@ -168,6 +181,12 @@ WriteFill break_hold(LockName name, std::uint64_t token) {
     auto request = builder.initLockBreak();
     fill_name(request.initLock(), name);
     request.setToken(token);
+  };
+}
+WriteFill skipping_delay(WriteFill break_hold) {
+  return [break_hold = std::move(break_hold)](schema::Write::Builder builder) {
+    break_hold(builder);
+    builder.getLockBreak().setSkipDelay(true);
   };
 }
 WriteFill proclaim(std::string election, std::uint64_t lease, std::uint64_t token,
@@ -329,6 +348,9 @@ CommandFill expire(std::vector<std::pair<std::uint64_t, std::uint64_t>> leases) 
       list[i].setRenewedAt(leases[i].second);
     }
   };
+}
+CommandFill advance_locks() {
+  return [](schema::Command::Builder builder) { builder.setAdvanceLocks(); };
 }
 CommandFill compact(std::uint64_t revision) {
   return [revision](schema::Command::Builder builder) { builder.setCompact(revision); };

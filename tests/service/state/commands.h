@@ -63,9 +63,17 @@ struct AcquireOptions {
   std::string value = {};
 };
 WriteFill acquire(LockName name, std::uint64_t lease, AcquireOptions options = {});
+struct TermsOptions {
+  std::vector<std::string> others = {};
+  std::uint32_t permits = 0;
+  std::uint32_t take = 0;
+  std::uint32_t delay_ms = 0;
+};
+WriteFill with_terms(TermsOptions terms, WriteFill acquire);
 WriteFill release(LockName name, std::uint64_t lease, std::uint64_t token = 0);
 WriteFill cancel(LockName name, std::uint64_t lease);
 WriteFill break_hold(LockName name, std::uint64_t token);
+WriteFill skipping_delay(WriteFill break_hold);
 WriteFill proclaim(std::string election, std::uint64_t lease, std::uint64_t token,
                    std::string value);
 
@@ -112,6 +120,7 @@ CommandFill writes(std::vector<WriteFill> writes);
 CommandFill renew(std::vector<std::uint64_t> leases);
 // Each pair is a lease and the entry that last granted or renewed it: see Machine::expiry().
 CommandFill expire(std::vector<std::pair<std::uint64_t, std::uint64_t>> leases);
+CommandFill advance_locks();
 CommandFill compact(std::uint64_t revision);
 CommandFill next_batch(std::uint64_t removal);
 CommandFill publish_member(MemberRecord member);
@@ -130,5 +139,7 @@ Bytes encode(const CommandFill& command, std::uint64_t stamp_ms);
 // commands conflict. `revision` and `applied` are roughly the state's current revision and index,
 // so that the revisions, tokens and expiries in the command have a chance of being valid.
 CommandFill random_command(std::uint64_t seed, std::uint64_t revision, std::uint64_t applied);
+// The same, but only about locks and their leases, with the terms of kLockTermsLevel.
+CommandFill random_lock_command(std::uint64_t seed, std::uint64_t revision, std::uint64_t applied);
 
 }  // namespace coord::service::commands

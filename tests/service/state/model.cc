@@ -1,6 +1,7 @@
 #include "tests/service/state/model.h"
 
 #include <algorithm>
+#include <set>
 #include <tuple>
 
 #include "raft/base/check.h"
@@ -109,9 +110,11 @@ CommandResults Model::apply(schema::Command::Reader command) {
     for (const auto expiry : command.getExpire()) {
       const auto lease = leases_.find(expiry.getLease());
       if (lease != leases_.end() && lease->second.renewed_at == expiry.getRenewedAt()) {
-        end_lease(lease->first);
+        end_lease(lease->first, true);
       }
     }
+  } else if (command.isAdvanceLocks()) {
+    advance_locks();
   } else if (command.isCompact()) {
     if (command.getCompact() <= revision()) compacted_ = std::max(compacted_, command.getCompact());
   } else if (command.isRaiseLevel() && level_ == 1) {
@@ -165,7 +168,7 @@ Model::Value Model::execute(schema::Write::Reader write) {
     const std::uint64_t token = write.getGuard().getToken();
     bool held = false;
     for (const Place& holder : locks_[name].holders) held |= holder.token == token;
-    settle(name);
+    settle({});
     if (!held) return failure(ErrorCode::kStaleToken);
   }
   begin();
@@ -231,10 +234,13 @@ Model::Value Model::execute(schema::Write::Reader write) {
       return grant(write.getLeaseGrant());
     case schema::Write::LEASE_REVOKE:
       if (leases_.count(write.getLeaseRevoke()) == 0) return failure(ErrorCode::kLeaseNotFound);
-      end_lease(write.getLeaseRevoke());
+      end_lease(write.getLeaseRevoke(), false);
       return LeaseRevokeResult{};
     case schema::Write::LOCK_ACQUIRE:
-      return acquire(write.getLockAcquire());
+      return acquire(write.getLockAcquire(), {});
+    case schema::Write::LOCK_ACQUIRE_WITH:
+      if (level_ < 4) break;
+      return acquire(write.getLockAcquireWith().getAcquire(), write.getLockAcquireWith());
     case schema::Write::LOCK_RELEASE: {
       const auto request = write.getLockRelease();
       const LockName name = lock_name(request.getLock());
@@ -263,17 +269,24 @@ Model::Value Model::execute(schema::Write::Reader write) {
         return failure(ErrorCode::kStaleToken);
       }
       locks_[name].value = text(request.getValue());
-      mirror(name, false);
+      mirror({name}, false);
       return ProclaimResult{};
     }
     case schema::Write::LOCK_BREAK: {
       const LockName name = lock_name(write.getLockBreak().getLock());
+      const bool skip_delay = write.getLockBreak().getSkipDelay();
       if (locks_.count(name) == 0) return failure(ErrorCode::kLockNotFound);
       for (const Place& holder : std::vector<Place>(locks_[name].holders)) {
         if (holder.token == write.getLockBreak().getToken()) {
-          leave(name, holder.lease);
+          leave(name, holder.lease, !skip_delay);
           return LockBreakResult{};
         }
+      }
+      for (const Place& former : std::vector<Place>(locks_[name].delayed)) {
+        if (!skip_delay || former.token != write.getLockBreak().getToken()) continue;
+        end_delay(former);
+        settle(former.names);
+        return LockBreakResult{};
       }
       return failure(ErrorCode::kStaleToken);
     }
@@ -502,7 +515,7 @@ Model::Value Model::grant(schema::LeaseGrant::Reader grant) {
   return LeaseGrantResult{LeaseId(id), milliseconds(grant.getTtlMs())};
 }
 
-void Model::end_lease(std::uint64_t id) {
+void Model::end_lease(std::uint64_t id, bool expired) {
   leases_.erase(id);
   begin();
   for (const auto& [key, item] : history_.back()) {
@@ -512,7 +525,7 @@ void Model::end_lease(std::uint64_t id) {
   std::vector<LockName> names;
   for (const auto& [name, lock] : locks_) names.push_back(name);
   for (const LockName& name : names) {
-    if (!std::holds_alternative<NotQueued>(standing(name, id))) leave(name, id);
+    if (!std::holds_alternative<NotQueued>(standing(name, id))) leave(name, id, expired);
   }
 }
 
@@ -522,69 +535,150 @@ LockStanding Model::standing(const LockName& name, std::uint64_t lease) {
   for (const Place& place : lock->second.holders) {
     if (place.lease == lease) return Granted{LockToken(place.token)};
   }
-  for (std::size_t i = 0; i < lock->second.waiters.size(); ++i) {
-    if (lock->second.waiters[i].lease == lease) return Queued{i};
+  const auto waiter = std::ranges::find(lock->second.waiters, lease, &Place::lease);
+  if (waiter == lock->second.waiters.end()) return NotQueued{};
+  std::ptrdiff_t ahead = 0;
+  for (const LockName& one : waiter->names) {
+    const auto& queue = locks_.at(one).waiters;
+    ahead = std::max(ahead, std::ranges::find(queue, lease, &Place::lease) - queue.begin());
   }
-  return NotQueued{};
+  return Queued{static_cast<std::uint64_t>(ahead)};
 }
 
-Model::Value Model::acquire(schema::LockAcquire::Reader acquire) {
+Model::Value Model::acquire(schema::LockAcquire::Reader acquire,
+                            schema::LockAcquireWith::Reader terms) {
   const LockName name = lock_name(acquire.getLock());
-  const std::uint64_t lease = acquire.getLease();
-  const bool shared = acquire.getMode() == schema::LockAcquire::Mode::SHARED;
-  if (leases_.count(lease) == 0) return failure(ErrorCode::kLeaseNotFound);
-  if (name.election && shared) return failure(ErrorCode::kInvalidArgument);
-  Lock& lock = locks_[name];
-  for (const auto* places : {&lock.holders, &lock.waiters}) {
-    for (const Place& place : *places) {
-      if (place.lease != lease) continue;
-      if (place.shared != shared) return failure(ErrorCode::kLockModeMismatch);
-      return LockAcquireResult{standing(name, lease)};
+  std::set<LockName> names{name};
+  for (const auto other : terms.getOthers()) names.insert({false, text(other)});
+  const std::uint32_t permits = std::max(terms.getPermits(), 1u);
+  const Place request{.lease = acquire.getLease(),
+                      .shared = acquire.getMode() == schema::LockAcquire::Mode::SHARED,
+                      .value = name.election ? text(acquire.getValue()) : "",
+                      .names = std::vector<LockName>(names.begin(), names.end()),
+                      .take = std::max(terms.getTake(), 1u),
+                      .delay_ms = terms.getDelayMs()};
+  if (leases_.count(request.lease) == 0) return failure(ErrorCode::kLeaseNotFound);
+  if (name.election && request.shared) return failure(ErrorCode::kInvalidArgument);
+  const auto terms_of = [](const Place& p) {
+    return std::tie(p.shared, p.names, p.take, p.delay_ms);
+  };
+  for (const auto& [one, lock] : locks_) {
+    if (!names.contains(one)) continue;
+    if (lock.permits != permits) return failure(ErrorCode::kLockModeMismatch);
+    for (const auto* places : {&lock.holders, &lock.waiters}) {
+      for (const Place& place : *places) {
+        if (place.lease != request.lease) continue;
+        if (terms_of(place) != terms_of(request)) return failure(ErrorCode::kLockModeMismatch);
+        return LockAcquireResult{standing(name, request.lease)};
+      }
     }
   }
-  lock.waiters.push_back({lease, 0, shared, name.election ? text(acquire.getValue()) : ""});
-  settle(name);
-  const auto now = standing(name, lease);
+  for (const LockName& one : names) {
+    locks_[one].permits = permits;
+    locks_[one].waiters.push_back(request);
+  }
+  settle({name});
+  const auto now = standing(name, request.lease);
   if (std::holds_alternative<Queued>(now) && !acquire.getWait()) {
-    locks_[name].waiters.pop_back();
+    leave(name, request.lease);
     return failure(ErrorCode::kLockBusy);
   }
   return LockAcquireResult{now};
 }
 
-void Model::leave(const LockName& name, std::uint64_t who) {
-  Lock& lock = locks_[name];
-  const auto is_who = [&](const Place& place) { return place.lease == who; };
-  const bool held = std::erase_if(lock.holders, is_who) != 0;
-  std::erase_if(lock.waiters, is_who);
-  if (held) lock.value.clear();
-  if (held && (!lock.holders.empty() || lock.waiters.empty())) mirror(name, false);
-  settle(name);
-}
-
-// Grants the lock to the waiters at the head of the queue. Removes a lock that has no holder.
-void Model::settle(const LockName& name) {
-  Lock& lock = locks_[name];
-  while (!lock.waiters.empty()) {
-    const bool free = lock.holders.empty();
-    if (!free && !(lock.holders.front().shared && lock.waiters.front().shared)) break;
-    Place place = lock.waiters.front();
-    lock.waiters.erase(lock.waiters.begin());
-    place.token = next();
-    lock.value = place.value;
-    lock.holders.push_back(place);
-    mirror(name, free);
+void Model::leave(const LockName& name, std::uint64_t who, bool lost) {
+  const bool held = std::holds_alternative<Granted>(standing(name, who));
+  Lock& named = locks_[name];
+  Place place = *std::ranges::find(held ? named.holders : named.waiters, who, &Place::lease);
+  place.until_ms = newest_.clock_ms + place.delay_ms + 1;
+  for (const LockName& one : place.names) {
+    Lock& lock = locks_[one];
+    std::erase_if(held ? lock.holders : lock.waiters,
+                  [&](const Place& p) { return p.lease == who; });
+    if (held) lock.value.clear();
+    if (held && lost && place.delay_ms != 0) lock.delayed.push_back(place);
   }
-  if (lock.holders.empty() && lock.waiters.empty()) locks_.erase(name);
+  const bool hands_over = place.names.size() == 1 && named.holders.empty() &&
+                          !named.waiters.empty() && grantable(named.waiters.front());
+  if (held && !hands_over) mirror(place.names, false);
+  settle(place.names);
 }
 
-void Model::mirror(const LockName& name, bool recreate) {
-  const Lock& lock = locks_[name];
-  const std::string key =
-      std::string(name.election ? "_coord/election/" : "_coord/lock/") + name.name;
+// One lock at a time, starting with that of the oldest delay.
+void Model::advance_locks() {
+  while (true) {
+    std::set<std::pair<std::uint64_t, LockName>> due;
+    for (const auto& [name, lock] : locks_) {
+      for (const Place& former : lock.delayed) due.emplace(former.until_ms, name);
+    }
+    if (due.empty() || due.begin()->first > newest_.clock_ms) return;
+    std::vector<LockName> freed{due.begin()->second};
+    for (const Place& former : std::vector<Place>(locks_[freed.front()].delayed)) {
+      if (former.until_ms > newest_.clock_ms) continue;
+      end_delay(former);
+      freed.insert(freed.end(), former.names.begin(), former.names.end());
+    }
+    settle(freed);
+  }
+}
+
+void Model::end_delay(const Place& former) {
+  for (auto& [name, lock] : locks_) {
+    std::erase_if(lock.delayed, [&](const Place& other) { return other.token == former.token; });
+  }
+}
+
+bool Model::grantable(const Place& waiter) {
+  for (const LockName& name : waiter.names) {
+    const Lock& lock = locks_[name];
+    if (lock.waiters.front().lease != waiter.lease) return false;
+    std::uint32_t taken = waiter.take;
+    for (const auto* places : {&lock.holders, &lock.delayed}) {
+      for (const Place& place : *places) {
+        if (place.shared != waiter.shared) return false;
+        taken += place.take;
+      }
+    }
+    if (!waiter.shared && taken > lock.permits) return false;
+  }
+  return true;
+}
+
+// Grants to the waiters at the head of these queues, in the order that decides their tokens. Then
+// removes the unused locks.
+void Model::settle(std::vector<LockName> names) {
+  for (std::size_t i = 0; i < names.size(); ++i) {
+    const auto& queue = locks_[names[i]].waiters;
+    while (!queue.empty() && grantable(queue.front())) {
+      Place place = queue.front();
+      place.token = next();
+      for (const LockName& name : place.names) {
+        Lock& lock = locks_[name];
+        lock.waiters.erase(lock.waiters.begin());
+        lock.value = place.value;
+        lock.holders.push_back(place);
+        names.push_back(name);
+      }
+      mirror(place.names, true);
+    }
+  }
+  std::erase_if(locks_, [](const auto& entry) {
+    const Lock& lock = entry.second;
+    return lock.holders.empty() && lock.waiters.empty() && lock.delayed.empty();
+  });
+  for (const auto& [name, lock] : locks_) {
+    CHECK(lock.waiters.empty() || !grantable(lock.waiters.front()), "{} was left out", name.name);
+  }
+}
+
+void Model::mirror(const std::vector<LockName>& names, bool granted) {
   begin();
-  if (recreate || lock.holders.empty()) draft_.erase(key);
-  if (!lock.holders.empty()) {
+  for (const LockName& name : names) {
+    const Lock& lock = locks_[name];
+    const std::string key =
+        std::string(name.election ? "_coord/election/" : "_coord/lock/") + name.name;
+    if (lock.holders.size() == (granted ? 1u : 0u)) draft_.erase(key);
+    if (lock.holders.empty()) continue;
     KeyValue& item = draft_[key];
     item.key = key;
     item.value = lock.value;
@@ -597,7 +691,8 @@ void Model::mirror(const LockName& name, bool recreate) {
     if (item.version == 0) item.create_revision = Revision(next());
     item.mod_revision = Revision(next());
     ++item.version;
-    item.lease = LeaseId(lock.holders.front().shared ? 0 : lock.holders.front().lease);
+    const bool exclusive = !lock.holders.front().shared && lock.permits == 1;
+    item.lease = LeaseId(exclusive ? lock.holders.front().lease : 0);
   }
   commit();
 }

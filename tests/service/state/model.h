@@ -51,8 +51,14 @@ class Model {
     std::uint64_t token = 0;
     bool shared = false;
     std::string value;
+    std::vector<LockName> names;
+    std::uint32_t take = 1;
+    std::uint32_t delay_ms = 0;
+    std::uint64_t until_ms = 0;
   };
   struct Lock {
+    std::uint32_t permits = 1;
+    std::vector<Place> delayed;
     std::vector<Place> holders;
     std::vector<Place> waiters;
     std::string value;
@@ -65,14 +71,17 @@ class Model {
 
   WriteResult write(schema::Write::Reader write);
   Value execute(schema::Write::Reader write);
-  Value acquire(schema::LockAcquire::Reader acquire);
+  Value acquire(schema::LockAcquire::Reader acquire, schema::LockAcquireWith::Reader terms);
   LockStanding standing(const LockName& name, std::uint64_t lease);
   Value grant(schema::LeaseGrant::Reader grant);
-  void end_lease(std::uint64_t id);
+  void end_lease(std::uint64_t id, bool expired);
   // Drops the claim of `who`, and grants the lock to the waiters that it blocked.
-  void leave(const LockName& name, std::uint64_t who);
-  void settle(const LockName& name);
-  void mirror(const LockName& name, bool recreate);
+  void leave(const LockName& name, std::uint64_t who, bool lost = false);
+  void advance_locks();
+  void end_delay(const Place& former);
+  bool grantable(const Place& waiter);
+  void settle(std::vector<LockName> names);
+  void mirror(const std::vector<LockName>& names, bool granted);
 
   // A write that changes keys works on `draft_` and is committed or dropped as a whole.
   void begin() { draft_ = history_.back(); }

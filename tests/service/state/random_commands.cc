@@ -1,4 +1,4 @@
-// Implements random_command() of commands.h.
+// Implements random_command() and random_lock_command() of commands.h.
 #include <algorithm>
 #include <array>
 
@@ -31,7 +31,42 @@ class Generator {
     }
   }
 
+  CommandFill lock_command() {
+    const std::uint64_t id = lease();
+    const LockName name = prng_.chance(1, 8) ? election("e") : lock(set_member());
+    switch (prng_.below(12)) {
+      case 0:
+        return advance_locks();
+      case 1:
+        return expire({{id, 2}, {id, near_entry()}});
+      case 2:
+        return writes({revoke(id), grant(id), grant(lease())});
+      case 3:
+        return writes({release(name, id), cancel(name, lease())});
+      case 4:
+        return writes({break_hold(name, near_revision()), break_hold(name, near_revision())});
+      case 5:
+        return writes({skipping_delay(break_hold(name, near_revision())),
+                       guarded(name, near_revision(), put("a", "1"))});
+      default:
+        return writes({grant(id), acquire_with_terms(name, id)});
+    }
+  }
+
  private:
+  std::string set_member() { return std::string(1, static_cast<char>('l' + prng_.below(3))); }
+
+  WriteFill acquire_with_terms(const LockName& name, std::uint64_t id) {
+    TermsOptions terms{.delay_ms = flip() ? 0u : 3u};
+    const bool shared = !name.election && prng_.chance(1, 4);
+    if (!name.election) {
+      while (terms.others.size() < 2 && flip()) terms.others.push_back(set_member());
+      if (!shared && prng_.chance(1, 3)) terms.permits = 3;
+      terms.take = static_cast<std::uint32_t>(prng_.below(terms.permits + 1));
+    }
+    return with_terms(terms, acquire(name, id, {.shared = shared, .wait = !prng_.chance(1, 6)}));
+  }
+
   WriteFill framed_write() {
     WriteFill write = this->write();
     if (prng_.chance(1, 6)) write = guarded(lock_name(), near_revision(), std::move(write));
@@ -213,6 +248,10 @@ class Generator {
 
 CommandFill random_command(std::uint64_t seed, std::uint64_t revision, std::uint64_t applied) {
   return Generator(seed, revision, applied).command();
+}
+
+CommandFill random_lock_command(std::uint64_t seed, std::uint64_t revision, std::uint64_t applied) {
+  return Generator(seed, revision, applied).lock_command();
 }
 
 }  // namespace coord::service::commands

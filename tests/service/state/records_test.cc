@@ -118,9 +118,10 @@ TEST(Records, LockAndItsWaiters) {
                                   .holders = {{LeaseId(2), LockToken(3), 4}}}),
             "0201010000000000000001000000760100000002000000000000000300000000000000040000000000"
             "0000");
-  EXPECT_EQ(round_trip(LockWaiter{
-                .lease = LeaseId(1), .since_ms = 2, .mode = LockMode::kShared, .value = "w"}),
-            "01010000000000000002000000000000000177");
+  EXPECT_EQ(
+      round_trip(LockWaiter{
+          .lease = LeaseId(1), .since_ms = 2, .terms = {.mode = LockMode::kShared}, .value = "w"}),
+      "01010000000000000002000000000000000177");
 }
 
 TEST(Records, WaiterKeysOfALock_AreContiguousAndOrdered) {

@@ -166,7 +166,7 @@ void check_counts(const State& state) {
   LockCounts listed;
   for (const bool elections : {false, true}) {
     for (const LockRecord& lock : state.locks(elections, "", "", SIZE_MAX)) {
-      ++(elections ? listed.elections : listed.locks);
+      if (!lock.holders.empty()) ++(elections ? listed.elections : listed.locks);
       (elections ? listed.election_waiters : listed.lock_waiters) += lock.waiters.size();
     }
   }
@@ -190,6 +190,7 @@ void check_locks(State& state, const Model& model) {
     RC_ASSERT(lock.has_value());
     same(lock->holders, twin.holders);
     same(lock->waiters, twin.waiters);
+    same(lock->delayed, twin.delayed);
     RC_ASSERT(lock->value == twin.value);
   }
 }
@@ -354,6 +355,32 @@ RC_GTEST_PROP(StateProperty, AtTheNewestLevel_MatchesTheReferenceModel, (const S
   check_versions(machine.state(), model);
   check_leases(machine.state(), model);
   check_tables(machine, model);
+}
+
+RC_GTEST_PROP(StateProperty, LocksWithTerms_MatchTheReferenceModel, (const Seeds& seeds)) {
+  Machine machine;
+  Model model;
+  const auto step = [&](const commands::CommandFill& command) {
+    const std::string expected = stripped(apply(model, machine.encode(command)));
+    RC_ASSERT(stripped(machine.apply(command)) == expected);
+  };
+  step(commands::raise_level(kLockTermsLevel));
+  step(prelude());
+  for (const std::uint64_t seed : seeds) {
+    machine.set_clock(model.applied());
+    step(commands::random_lock_command(seed + model.applied(), model.revision(), model.applied()));
+    if (seed % 3 == 0) machine.restart();
+    check_locks(machine.state(), model);
+    check_counts(machine.state());
+  }
+  check_changes(machine.state(), model);
+  check_leases(machine.state(), model);
+  for (const LeaseRecord& lease : machine.state().leases()) {
+    machine.write(commands::revoke(lease.id.value()));
+  }
+  machine.set_clock(model.applied() + 10);
+  machine.apply(commands::advance_locks());
+  RC_ASSERT(machine.tables().size(Table::kLocks) == 0u);
 }
 
 // A member that restarts midway, and one that collects no results, reach the same state as one that

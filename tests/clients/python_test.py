@@ -12,6 +12,7 @@ import threading
 import time
 import unittest
 from concurrent.futures import ThreadPoolExecutor
+from unittest import mock
 
 from harness import ENVIRONMENT, ROOT, Cluster, eventually, free_port
 from proxy import Proxy
@@ -250,6 +251,16 @@ class Locks(Test):
         client.close()
         eventually("the delay runs", lambda: show("locks/slow")["delayed"])
         member.request("DELETE", f"/v1/locks/slow?break&token={lock.token}&skip_delay")
+
+    def test_suspend_is_noticed_without_a_request(self):
+        read = time.clock_gettime
+        suspend = mock.patch("time.clock_gettime", lambda clock: read(clock) + 501 * (clock == time.CLOCK_BOOTTIME))
+        for noticed in lambda: not lock.held, lambda: lock.lost.wait(30):
+            with self.fails("sessionExpired", kind=coord.LockLost), self.client.lock("l", ttl=600) as lock:
+                with suspend:
+                    self.assertTrue(noticed())
+                self.assertFalse(lock.held)
+        eventually("the lock is given up", lambda: show("locks/l").get("code") == "lockNotFound")
 
     def test_leaving_the_block_reports_a_loss_that_nothing_else_has(self):
         with self.fails("lockNotHeld", kind=coord.LockLost), self.client.lock("l", ttl=600):

@@ -71,7 +71,7 @@ class Cluster:
                 break
             await asyncio.sleep(min(failure.retry_after + pause * random.uniform(0.5, 1), call.deadline - now()))
             pause = min(2 * pause, _PAUSE_MAX)
-        raise make_error(failure.code, failure.message, _outcome(call, failure))
+        raise make_error(failure.code, failure.message, _outcome(call, failure), failure.retry_after)
 
     async def log_out(self, deadline: float) -> None:
         if self._login.has_password and self._login.token:

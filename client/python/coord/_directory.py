@@ -10,7 +10,7 @@ import math
 from collections import Counter, defaultdict
 from collections.abc import Mapping
 
-from ._errors import TRANSIENT, Error
+from ._errors import TRANSIENT, Error, make_error
 from ._http import Connection, Request, Response, TlsContexts
 from ._settings import Settings
 from ._tasks import SingleFlight, now, spawn
@@ -181,6 +181,4 @@ class Directory:
         self._silence = min(2 * self._silence, max(1.0, self._settings.timeout))
         first = max(errors, key=lambda error: (error.code == "unauthenticated", error.code in TRANSIENT))
         code = "unreachable" if first.code in ("connectionLost", "deadlineExceeded") else first.code
-        summary = Error(code, "; ".join(sorted({error.message for error in errors})))
-        summary.retry_after = first.retry_after
-        return summary
+        return make_error(code, "; ".join(sorted({error.message for error in errors})), "notApplied", first.retry_after)

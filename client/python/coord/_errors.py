@@ -37,9 +37,11 @@ class LockLost(Error):
     """The lock, leadership or lease was lost, or a guard refused a write."""
 
 
-def make_error(code: str, message: str, outcome: Outcome) -> Error:
+def make_error(code: str, message: str, outcome: Outcome, retry_after: float) -> Error:
     kind = {"lockBusy": LockBusy, "lockNotHeld": LockLost, "staleToken": LockLost}.get(code, Error)
-    return kind(code, message, outcome)
+    error = kind(code, message, outcome)
+    error.retry_after = retry_after
+    return error
 
 
 def invalid(message: str) -> Error:

@@ -170,7 +170,7 @@ async def _queue(core: Core, hold: Hold) -> None:
                 continue
             if not queued or error.code not in TRANSIENT or now() >= until:
                 raise
-            await asyncio.sleep(0.1)
+            await asyncio.sleep(min(0.1 + error.retry_after, until - now()))
             continue
         if token and session.alive():
             hold.token = hold.since = token

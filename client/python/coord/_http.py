@@ -147,9 +147,7 @@ class Connection:
                               f"{content[:200]!r}", "unknown")
         if status < 300 or (status == 404 and revision is not None):
             return Response(body, status < 300, int(revision or 0))
-        error = make_error(body["code"], body["message"], body["outcome"])
-        error.retry_after = body.get("retry_after_ms", 0) / 1000
-        raise error
+        raise make_error(body["code"], body["message"], body["outcome"], body.get("retry_after_ms", 0) / 1000)
 
     def _describe(self, error: Exception, silence: float) -> Error:
         connecting = isinstance(error, (httpx.ConnectError, httpx.ConnectTimeout))

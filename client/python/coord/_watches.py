@@ -4,6 +4,7 @@ Each poll starts after the revision that the one before has reached, at whatever
 or repeated. The next poll starts only when the reader has taken everything, so a slow reader needs no memory.
 """
 
+import asyncio
 import os
 from collections import deque
 from collections.abc import Callable, Coroutine
@@ -46,7 +47,11 @@ def leaders_of(election: Data) -> Source[Leader | None]:
 
 async def _poll_keys(query: Json, core: Core, after: int | None, wait: float) -> Batch[Event]:
     request = Request("GET", "kv", query | {"after": after, "wait": to_duration(wait)})
-    json = (await core.cluster.call(Call(request, core.cluster.deadline() + wait, wait, _PATIENCE))).json
+    try:
+        json = (await core.cluster.call(Call(request, core.cluster.deadline() + wait, wait, _PATIENCE))).json
+    except Error as error:
+        await asyncio.sleep(error.retry_after if wait else 0)  # a watch that has started polls again at once
+        raise
     return Batch([(event.mod_revision, event) for event in map(read_event, json["events"])], int(json["revision"]))
 
 

@@ -1,16 +1,17 @@
-// Filters and sorts the keys of a range, for transactions and for reads that are put together from
-// pages. Pure.
+// Filters and sorts the keys of a range, for the reads and transactions of every protocol. Pure.
 #pragma once
 
-#include <algorithm>
 #include <compare>
 #include <cstddef>
 #include <cstdint>
+#include <iterator>
+#include <optional>
+#include <set>
 #include <string_view>
 #include <utility>
-#include <vector>
 
 #include "raft/base/types.h"
+#include "schema/coord.capnp.h"
 
 namespace coord::service {
 
@@ -32,6 +33,8 @@ struct Selection {
   bool descending = false;
   Bounds modified{};
   Bounds created{};
+
+  bool in_key_order() const { return sort_by == Attribute::kKey && !descending; }
 
   template <class Item>
   bool admits(const Item& item) const {
@@ -64,7 +67,29 @@ struct Selection {
   }
 };
 
-// Keeps the first `limit` items in the selection's order, in a heap, and never more than that.
+// Nothing for an unknown attribute.
+inline std::optional<Selection> to_selection(schema::Selection::Reader given) {
+  constexpr auto kLast = schema::Selection::Attribute::VALUE;
+  static_assert(static_cast<int>(kLast) == static_cast<int>(Selection::Attribute::kValue));
+  if (given.getSortBy() > kLast) return std::nullopt;
+  return Selection{
+      .sort_by = static_cast<Selection::Attribute>(given.getSortBy()),
+      .descending = given.getDescending(),
+      .modified = {Revision(given.getMinModRevision()), Revision(given.getMaxModRevision())},
+      .created = {Revision(given.getMinCreateRevision()), Revision(given.getMaxCreateRevision())}};
+}
+
+inline void encode(const Selection& selection, schema::Selection::Builder out) {
+  out.setSortBy(static_cast<schema::Selection::Attribute>(selection.sort_by));
+  out.setDescending(selection.descending);
+  out.setMinModRevision(selection.modified.min.value());
+  out.setMaxModRevision(selection.modified.max.value());
+  out.setMinCreateRevision(selection.created.min.value());
+  out.setMaxCreateRevision(selection.created.max.value());
+}
+
+// Keeps the first items in the selection's order. They are sorted as they arrive, because sorting
+// them all at the end would block the loop.
 template <class Item>
 class Selector {
  public:
@@ -74,40 +99,45 @@ class Selector {
     bool operator()(const Item& a, const Item& b) const { return selection.precedes(a, b); }
   };
 
-  // A limit of zero keeps every item that passes the filter.
-  Selector(const Selection& selection, std::size_t limit)
-      : order_{selection}, limit_(limit == 0 ? SIZE_MAX : limit) {}
+  // Keeps up to `limit` items (zero: any number) and `bytes_max`, but at least one item.
+  Selector(const Selection& selection, std::size_t limit, std::size_t bytes_max = SIZE_MAX)
+      : limit_(limit == 0 ? SIZE_MAX : limit), bytes_max_(bytes_max), items_(Order{selection}) {}
 
   // In any order, each key once.
   void offer(Item item) {
-    if (!order_.selection.admits(item)) return;
-    if (items_.size() < limit_) {
-      items_.push_back(std::move(item));
-      return;
+    const Order order = items_.key_comp();
+    if (!order.selection.admits(item)) return;
+    // A smaller item must not take the place of one that was dropped: that would leave a gap.
+    if (more_ && order(*items_.rbegin(), item)) return;
+    bytes_ += bytes_of(item);
+    items_.insert(std::move(item));
+    while (items_.size() > limit_ || (bytes_ > bytes_max_ && items_.size() > 1)) {
+      more_ = true;
+      bytes_ -= bytes_of(items_.extract(std::prev(items_.end())).value());
     }
-    if (!std::exchange(more_, true)) std::make_heap(items_.begin(), items_.end(), order_);
-    if (!order_(item, items_.front())) return;
-    std::pop_heap(items_.begin(), items_.end(), order_);
-    items_.back() = std::move(item);
-    std::push_heap(items_.begin(), items_.end(), order_);
   }
 
-  // True if the limit has excluded an item that passed the filter.
-  bool more() const { return more_; }
-  // In no particular order.
-  const std::vector<Item>& kept() const { return items_; }
+  // Call only after the last offer().
+  Item take_first() {
+    bytes_ -= bytes_of(*items_.begin());
+    return std::move(items_.extract(items_.begin()).value());
+  }
 
-  std::vector<Item> take_sorted() && {
-    if (!std::is_sorted(items_.begin(), items_.end(), order_)) {
-      std::sort(items_.begin(), items_.end(), order_);
-    }
-    return std::move(items_);
+  // True if a bound has excluded an item that passed the filter.
+  bool more() const { return more_; }
+  const std::set<Item, Order>& kept() const { return items_; }
+  // The memory of the items that are kept.
+  std::size_t bytes() const { return bytes_; }
+  static std::size_t bytes_of(const Item& item) {
+    constexpr std::size_t kNodeBytes = 192;
+    return item.key.size() + item.value.size() + kNodeBytes;
   }
 
  private:
-  Order order_;
   std::size_t limit_;
-  std::vector<Item> items_;  // once `more_` is set, a heap with the last item in order on top
+  std::size_t bytes_max_;
+  std::set<Item, Order> items_;
+  std::size_t bytes_ = 0;
   bool more_ = false;
 };
 

@@ -16,6 +16,7 @@ coord_library(
     peer_calls.cc
     reads.cc
     reconfigure.cc
+    selected_read.cc
     services.cc
     status_calls.cc
     target_configuration.cc

@@ -8,6 +8,7 @@
 
 #include "service/api/calls.h"
 #include "service/api/codec.h"
+#include "service/api/selected_read.h"
 
 namespace coord::service {
 
@@ -130,10 +131,16 @@ class ReadBatch {
     std::size_t records = 0;
     while (!done() && records < records_max) {
       if (!unfinished_) begin();
-      if (unfinished_) records += read_more(records_max - records);
+      if (unfinished_) {
+        records +=
+            selected_ ? select_more(records_max - records) : read_more(records_max - records);
+      }
       if (unfinished_ && small_) break;
     }
-    return {.done = done(), .records = records, .bytes = bytes_ - bytes_before};
+    return {.done = done(),
+            .records = records,
+            .bytes = bytes_ - bytes_before,
+            .bytes_held = selected_ ? selected_->bytes_held() : 0};
   }
 
   const std::vector<Result<RangeResult>>& results() const { return results_; }
@@ -161,32 +168,63 @@ class ReadBatch {
                                        "in a call of its own"));
       return;
     }
+    cursor_ = view(read.getCursor());
+    if (read.hasSelection()) {
+      RangeQuery query = query_of(read);
+      // The same page in both lanes: advance() bounds a small read.
+      query.bytes_max = api_.options.limits.response_bytes_max - bytes_;
+      auto selected = SelectedRead::begin(query, *to_selection(read.getSelection()));
+      if (!selected) {
+        results_.emplace_back(selected.error());
+        return;
+      }
+      selected_.emplace(std::move(*selected));
+    }
     RangeResult empty;
     empty.revision = revision_;
     results_.emplace_back(std::move(empty));
-    cursor_ = view(read.getCursor());
     unfinished_ = true;
   }
 
-  // Returns how many records were read.
-  std::size_t read_more(std::size_t records_max) {
-    const auto read = reads_[static_cast<unsigned>(results_.size() - 1)];
-    RangeResult& whole = *results_.back();
+  RangeQuery query_of(schema::Read::Reader read) const {
     RangeQuery query;
     query.range = decode(read.getRange());
     query.revision = Revision(read.getRevision());
     // A cursor carries its own revision.
     if (query.revision.is_zero() && cursor_.empty()) query.revision = revision_;
-    query.limit = read.getLimit() == 0 ? 0 : read.getLimit() - whole.items.size();
+    query.limit = read.getLimit();
     query.cursor = cursor_;
-    query.resume = whole.resume;
     query.keys_only = read.getKeysOnly();
     query.count_only = read.getCountOnly();
     query.skip_reserved = read.getSkipReserved();
-    query.bytes_max = bytes_max_ - bytes_;
-    query.scan_max = records_max;
     // A large value would be read in vain, and delay the small reads behind it.
     query.at_least_one = !small_;
+    return query;
+  }
+
+  // These two return how many records were read.
+  std::size_t select_more(std::size_t records_max) {
+    const auto records = selected_->advance(api_.deps.state, records_max);
+    if (records && !selected_->done()) return *records;
+    if (records) {
+      results_.back() = std::move(*selected_).finish();
+      bytes_ += bytes_of(*results_.back()) + results_.back()->cursor.size();
+    } else {
+      results_.back() = records.error();
+    }
+    selected_.reset();
+    unfinished_ = false;
+    return records ? *records : 1;
+  }
+
+  std::size_t read_more(std::size_t records_max) {
+    const auto read = reads_[static_cast<unsigned>(results_.size() - 1)];
+    RangeResult& whole = *results_.back();
+    RangeQuery query = query_of(read);
+    if (query.limit != 0) query.limit -= whole.items.size();
+    query.resume = whole.resume;
+    query.bytes_max = bytes_max_ - bytes_;
+    query.scan_max = records_max;
     auto slice = api_.deps.state.range(query);
     if (!slice) {
       results_.back() = slice.error();
@@ -214,11 +252,13 @@ class ReadBatch {
   // The last element of results_ needs another slice, starting at cursor_.
   bool unfinished_ = false;
   std::string cursor_;
+  std::optional<SelectedRead> selected_;  // if that read has a selection
 };
 
 void answer(Context& api, ReadCall& call, const Caller& caller, const ReadBatch& reading,
             const Got& got) {
   const auto& results = reading.results();
+  const auto reads = call.getParams().getReads();
   auto out = call.getResults(
       capnp::MessageSize{reading.bytes() / sizeof(capnp::word) + results.size() * 12 + 64, 0});
   api.fill(out.initHeader());
@@ -227,6 +267,7 @@ void answer(Context& api, ReadCall& call, const Caller& caller, const ReadBatch&
   for (unsigned i = 0; i < results.size(); ++i) {
     if (results[i].ok()) {
       encode(*results[i], list[i].initRange());
+      list[i].getRange().setSelected(reads[i].hasSelection());
     } else {
       api.fail(api.gate.record(caller, kReadMethod, results[i].error()).error(),
                list[i].initFailure());

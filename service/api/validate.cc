@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "schema/selection.h"
 #include "service/api/codec.h"
 #include "service/api/profile.h"
 #include "service/state/command_reader.h"
@@ -146,6 +147,7 @@ Status RequestValidator::check_lock(schema::LockName::Reader lock) const {
 
 Status RequestValidator::check(schema::Read::Reader read) const {
   RETURN_IF_FAILED(check_range(read.getRange()));
+  if (!to_selection(read.getSelection())) return unknown_operation();
   // A cursor is a key plus the state machine's own fields.
   if (read.getCursor().size() > stored_key_bytes_max_ + 64) {
     return make_error(ErrorCode::kInvalidArgument, "the cursor was not issued by this server");
@@ -298,9 +300,7 @@ Status RequestValidator::check_operation(schema::Operation::Reader operation, Ne
 }
 
 Status RequestValidator::check_get(schema::Get::Reader get) const {
-  // A number from the wire may be outside of the enum.
-  if (get.getSelection().getSortBy() > schema::Selection::Attribute::VALUE)
-    return unknown_operation();
+  if (!to_selection(get.getSelection())) return unknown_operation();
   return check_range(get.getRange());
 }
 

@@ -7,10 +7,8 @@ namespace coord::service {
 
 namespace {
 
-// Encoding and sending this many bytes costs about as much as reading one record.
-constexpr std::size_t kBytesPerRecord = 512;
-// The same for bytes that were only copied, by a read that turned out not to be small.
-constexpr std::size_t kDiscardedBytesPerRecord = 32 * kBytesPerRecord;
+// For bytes that were only copied, by a read that turned out not to be small.
+constexpr std::size_t kDiscardedBytesPerRecord = 32 * Scheduler::kBytesPerRecord;
 // Limit per queue: one connection's, or a whole lane's.
 constexpr std::size_t kQueuedCallsMax = 16 * 1024;
 // An entry lost in a leader change may stay pending until its deadline; do not wait that long.
@@ -74,7 +72,7 @@ rpc::Task<Status> Scheduler::read(Flow& flow, Lane lane, Instant deadline,
     deadline = clock_.now() + kStartedReadMax;
     // A read that is filling its response keeps its place: it ends within a few slices, and taking
     // turns would keep a partial response in memory for every connection in the queue.
-    if (slice.bytes <= kSmallBytes) place.in_lane.reset();
+    if (std::max(slice.bytes, slice.bytes_held) <= kSmallBytes) place.in_lane.reset();
   }
 }
 

@@ -50,12 +50,15 @@ class Scheduler final {
   // A read is small if it takes no more than this.
   static constexpr std::size_t kSmallRecords = 256;
   static constexpr std::size_t kSmallBytes = 64 * limits::kKiB;
+  // Encoding and sending this many bytes costs about as much as reading one record.
+  static constexpr std::size_t kBytesPerRecord = 512;
 
   // The result and cost of one slice of a read.
   struct Slice {
     bool done = true;
     std::size_t records = 0;
     std::size_t bytes = 0;
+    std::size_t bytes_held = 0;  // for a response that is not yet put together
   };
 
   Scheduler(Committer& committer, Clock clock, std::size_t records_per_turn);

@@ -27,32 +27,6 @@ struct SelectedKey {
   LeaseId lease;
 };
 
-Result<Selection::Attribute> to_attribute(schema::Selection::Attribute attribute) {
-  switch (attribute) {
-    case schema::Selection::Attribute::KEY:
-      return Selection::Attribute::kKey;
-    case schema::Selection::Attribute::VERSION:
-      return Selection::Attribute::kVersion;
-    case schema::Selection::Attribute::CREATE_REVISION:
-      return Selection::Attribute::kCreateRevision;
-    case schema::Selection::Attribute::MOD_REVISION:
-      return Selection::Attribute::kModRevision;
-    case schema::Selection::Attribute::VALUE:
-      return Selection::Attribute::kValue;
-  }
-  return unsupported("sort order");
-}
-
-Result<Selection> to_selection(schema::Selection::Reader given) {
-  const auto sort_by = to_attribute(given.getSortBy());
-  if (!sort_by.ok()) return sort_by.error();
-  return Selection{
-      .sort_by = *sort_by,
-      .descending = given.getDescending(),
-      .modified = {Revision(given.getMinModRevision()), Revision(given.getMaxModRevision())},
-      .created = {Revision(given.getMinCreateRevision()), Revision(given.getMaxCreateRevision())}};
-}
-
 template <class T>
 Result<OperationResult> as_operation(Result<T> result) {
   if (!result.ok()) return std::move(result).error();
@@ -182,7 +156,7 @@ Result<RangeResult> Txn::get(schema::Get::Reader get) {
 Result<RangeResult> Txn::select(schema::Get::Reader get, const KeyRange& range,
                                 const ScanView& view) {
   const auto selection = to_selection(get.getSelection());
-  if (!selection.ok()) return selection.error();
+  if (!selection) return unsupported("sort order");
   RangeResult result;
   result.revision = view.revision.is_zero() ? keys_.revision() : view.revision;
   Selector<SelectedKey> selector(*selection, get.getLimit());
@@ -205,7 +179,7 @@ Result<RangeResult> Txn::select(schema::Get::Reader get, const KeyRange& range,
     if (!status.ok()) return status.error();
   }
   result.more = selector.more();
-  for (const SelectedKey& item : std::move(selector).take_sorted()) {
+  for (const SelectedKey& item : selector.kept()) {
     result.items.push_back({std::string(item.key), std::string(keys_.read(value_of(item))),
                             item.create_revision, item.mod_revision, item.version, item.lease});
   }

@@ -111,14 +111,7 @@ void convert(const pb::RangeRequest& request, schema::Get::Builder out) {
   out.setKeysOnly(request.keys_only());
   out.setCountOnly(request.count_only());
   // Set even if it selects everything, so that the count and the result are complete.
-  const Selection selection = selection_of(request);
-  auto selected = out.initSelection();
-  selected.setSortBy(static_cast<schema::Selection::Attribute>(selection.sort_by));
-  selected.setDescending(selection.descending);
-  selected.setMinModRevision(selection.modified.min.value());
-  selected.setMaxModRevision(selection.modified.max.value());
-  selected.setMinCreateRevision(selection.created.min.value());
-  selected.setMaxCreateRevision(selection.created.max.value());
+  encode(selection_of(request), out.initSelection());
 }
 
 void convert(const pb::PutRequest& request, schema::Put::Builder out) {

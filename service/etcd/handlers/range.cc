@@ -4,9 +4,7 @@
 
 #include <algorithm>
 #include <cstdint>
-#include <iterator>
 #include <optional>
-#include <set>
 #include <utility>
 
 #include "schema/codec.h"
@@ -36,72 +34,32 @@ Batcher::Freshness freshness_of(const pb::RangeRequest& request) {
                                 : Batcher::Freshness::kLinearizable;
 }
 
-// The first keys in the order that a request asks for. They are sorted as they arrive, because
-// sorting them all at the end would block the loop.
-class SelectedKeys {
- public:
-  // Keeps no more than fit into `bytes_max`, but at least one.
-  SelectedKeys(const pb::RangeRequest& request, std::size_t bytes_max)
-      : selection_(selection_of(request)),
-        bytes_max_(bytes_max),
-        limit_(limit_of(request)),
-        keys_only_(request.keys_only()),
-        items_(Order{selection_}) {}
+KeyValue to_key_value(schema::KeyValue::Reader record) {
+  return {.key = std::string(view(record.getKey())),
+          .value = std::string(view(record.getValue())),
+          .create_revision = Revision(record.getCreateRevision()),
+          .mod_revision = Revision(record.getModRevision()),
+          .version = record.getVersion(),
+          .lease = LeaseId(record.getLease())};
+}
 
-  void offer(schema::KeyValue::Reader record) {
-    KeyValue item{.key = std::string(view(record.getKey())),
-                  .value = std::string(view(record.getValue())),
-                  .create_revision = Revision(record.getCreateRevision()),
-                  .mod_revision = Revision(record.getModRevision()),
-                  .version = record.getVersion(),
-                  .lease = LeaseId(record.getLease())};
-    if (!selection_.admits(item)) return;
-    bytes_ += bytes_of(item);
-    items_.insert(std::move(item));
-    while (items_.size() > limit_ || (bytes_ > bytes_max_ && items_.size() > 1)) {
-      more_ = true;
-      bytes_ -= bytes_of(items_.extract(std::prev(items_.end())).value());
-      // Or a smaller key that sorts after the dropped one could take its place, and leave a gap.
-      limit_ = items_.size();
-    }
+// Moves the first keys to the response. Returns whether any are left.
+bool move_page(Selector<KeyValue>& selected, const pb::RangeRequest& request,
+               pb::RangeResponse& response) {
+  const std::size_t bytes_before = selected.bytes();
+  for (std::size_t i = 0; i < Pages::kKeysMax && !selected.kept().empty(); ++i) {
+    if (bytes_before - selected.bytes() >= limits::kResponseBytesMax) break;
+    KeyValue item = selected.take_first();
+    pb::KeyValue& out = *response.add_kvs();
+    out.set_key(std::move(item.key));
+    if (!request.keys_only()) out.set_value(std::move(item.value));
+    out.set_create_revision(static_cast<std::int64_t>(item.create_revision.value()));
+    out.set_mod_revision(static_cast<std::int64_t>(item.mod_revision.value()));
+    out.set_version(static_cast<std::int64_t>(item.version));
+    out.set_lease(static_cast<std::int64_t>(item.lease.value()));
   }
-
-  // Returns whether any are left.
-  bool move_page_to(pb::RangeResponse& response) {
-    const std::size_t bytes_before = bytes_;
-    for (std::size_t i = 0; i < Pages::kKeysMax && !items_.empty(); ++i) {
-      if (bytes_before - bytes_ >= limits::kResponseBytesMax) break;
-      KeyValue item = std::move(items_.extract(items_.begin()).value());
-      bytes_ -= bytes_of(item);
-      pb::KeyValue& out = *response.add_kvs();
-      out.set_key(std::move(item.key));
-      if (!keys_only_) out.set_value(std::move(item.value));
-      out.set_create_revision(static_cast<std::int64_t>(item.create_revision.value()));
-      out.set_mod_revision(static_cast<std::int64_t>(item.mod_revision.value()));
-      out.set_version(static_cast<std::int64_t>(item.version));
-      out.set_lease(static_cast<std::int64_t>(item.lease.value()));
-    }
-    return !items_.empty();
-  }
-
-  std::size_t bytes() const { return bytes_; }
-  bool more() const { return more_; }
-
- private:
-  using Order = Selector<KeyValue>::Order;
-
-  static std::size_t bytes_of(const KeyValue& item) {
-    return item.key.size() + item.value.size() + kItemObjectBytes;
-  }
-
-  const Selection selection_;
-  const std::size_t bytes_max_;
-  std::size_t limit_;
-  const bool keys_only_;
-  std::set<KeyValue, Order> items_;
-  std::size_t bytes_ = 0;
-  bool more_ = false;
-};
+  return !selected.kept().empty();
+}
 
 // The most frequent read, which shares a call with others. Nullopt if it needs a call of its own.
 rpc::Task<std::optional<CallStatus>> read_one_key(Call& call, const pb::RangeRequest& request,
@@ -296,7 +254,7 @@ rpc::Task<CallStatus> RangeReader::count(const Keys& keys, Pages& pages, const R
 
 rpc::Task<CallStatus> RangeReader::read_selected(const pb::RangeRequest& request,
                                                  pb::RangeResponse& response) {
-  SelectedKeys selected(request, page_bytes_max(request));
+  Selector<KeyValue> selected(selection_of(request), limit_of(request), page_bytes_max(request));
   PageQuery query = query_of(request);
   query.keys_only = request.keys_only() && request.sort_target() != pb::RangeRequest::VALUE;
   Pages pages(snapshot_, query);
@@ -305,10 +263,10 @@ rpc::Task<CallStatus> RangeReader::read_selected(const pb::RangeRequest& request
     CallStatus status = make_room();
     if (status.ok()) status = co_await pages.next();
     if (!status.ok()) co_return status;
-    for (const auto item : pages.page().getItems()) selected.offer(item);
+    for (const auto item : pages.page().getItems()) selected.offer(to_key_value(item));
     bytes_ = bytes_before + selected.bytes();
   }
-  while (selected.move_page_to(response)) {
+  while (move_page(selected, request, response)) {
     end_part(response);
     co_await shared_.timer().afterDelay(0 * kj::NANOSECONDS);  // the next turn
   }

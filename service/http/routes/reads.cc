@@ -12,6 +12,7 @@
 #include "raft/base/text.h"
 #include "schema/codec.h"
 #include "schema/limits.h"
+#include "schema/selection.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
 #include "service/http/wire/syntax.h"
@@ -35,6 +36,7 @@ struct ReadQuery {
   std::string cursor = {};
   bool keys_only = false;
   bool count_only = false;
+  std::optional<Selection> selection = {};
   schema::Consistency::Which consistency = schema::Consistency::LINEARIZABLE;
   std::uint64_t bound = 0;  // of the consistency: a revision, or milliseconds
 
@@ -63,6 +65,23 @@ void read_consistency(Arguments& arguments, ReadQuery& query) {
   }
 }
 
+// Nothing without any of these arguments.
+std::optional<Selection> read_selection(Arguments& arguments) {
+  bool given = false;
+  const auto bound = [&](std::string_view name) {
+    given = given || arguments.has(name);
+    return Revision(arguments.positive(name).value_or(0));
+  };
+  const auto sort_by =
+      arguments.choice("sort", {"key", "version", "create_revision", "mod_revision", "value"});
+  const Selection selection{
+      .sort_by = static_cast<Selection::Attribute>(sort_by.value_or(0)),
+      .descending = arguments.flag("descending"),
+      .modified = {bound("min_mod_revision"), bound("max_mod_revision")},
+      .created = {bound("min_create_revision"), bound("max_create_revision")}};
+  return given || !selection.in_key_order() ? std::optional(selection) : std::nullopt;
+}
+
 auto send_read(const Exchange& exchange, const ReadQuery& query) {
   auto call = exchange.services().getKv().readRequest(
       message_size(query.range.begin.size() + query.range.end.size() + query.cursor.size()));
@@ -82,6 +101,7 @@ auto send_read(const Exchange& exchange, const ReadQuery& query) {
   if (!query.cursor.empty()) read.setCursor(to_data(query.cursor));
   read.setKeysOnly(query.keys_only);
   read.setCountOnly(query.count_only);
+  if (query.selection) encode(*query.selection, read.initSelection());
   return call.send();
 }
 
@@ -289,11 +309,13 @@ rpc::Task<Response> read_keys(Exchange& exchange) {
   query.count_only = arguments.flag("count_only");
   const bool single = query.range.kind == Range::Kind::kSingle;
   std::optional<std::string> separator;
+  if (!single) query.selection = read_selection(arguments);
   if (!single && !query.count_only) {
     query.limit = read_limit(arguments);
     query.cursor = read_cursor(arguments);
     if (arguments.flag("prefix")) separator = arguments.bytes("separator");
     if (separator == "") arguments.reject("separator", "must not be empty");
+    if (separator && query.selection) arguments.reject("separator", "excludes sorting and filters");
   }
   const Preconditions conditions = single ? read_preconditions(exchange) : Preconditions();
   if (Status status = arguments.finish(); !status.ok()) co_return status.error();

@@ -89,6 +89,23 @@ class Scheduling : public testing::TestWithParam<unsigned> {
 
 INSTANTIATE_TEST_SUITE_P(Times, Scheduling, testing::Values(10u, 100u));
 
+TEST_P(Scheduling, SortedRead_ScansInSlices) {
+  put_keys(100 * scale_);
+  auto request = member_.kv().readRequest();
+  auto sorted = request.initReads(1)[0];
+  commands::prefix("key/")(sorted.initRange());
+  sorted.setLimit(2);
+  sorted.initSelection().setSortBy(schema::Selection::Attribute::MOD_REVISION);
+  sorted.getSelection().setDescending(true);
+  start(request.send().then([last = 100 * scale_](auto&& answer) {
+    const auto items = answer.getResults()[0].getRange().getItems();
+    ASSERT_EQ(items.size(), 2u);
+    EXPECT_EQ(view(items[1].getKey()), fmt::format("key/{}", last - 1));
+    EXPECT_EQ(view(items[1].getValue()), "v");
+  }));
+  EXPECT_LE(finish().records, 3 * RequestLimits().scan_keys_per_slice);
+}
+
 TEST_P(Scheduling, FleetReadsALargeValue_OneAnswerATurn_AndASmallReadOvertakes) {
   put_large_value();
   for (unsigned i = 0; i < 4 * scale_; ++i) start_read(connect(), commands::single("large"), 1);

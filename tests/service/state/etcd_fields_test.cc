@@ -194,8 +194,20 @@ TEST(Selector, Limit_BoundsWhatIsKept_AndTiesAreInKeyOrder) {
   }
   EXPECT_TRUE(selector.more());
   std::string keys;
-  for (const KeyValue& item : std::move(selector).take_sorted()) keys += item.key + " ";
+  for (const KeyValue& item : selector.kept()) keys += item.key + " ";
   EXPECT_EQ(keys, "10 20 30 ");
+}
+
+TEST(Selector, ItemDroppedForItsSize_IsNotSkippedByASmallerOne) {
+  Selector<KeyValue> selector({}, 0, 1000);
+  for (const std::string key : {"a", "b", "c", "d"}) {
+    KeyValue item;
+    item.key = key;
+    item.value.resize(key == "c" ? 900 : 1);
+    selector.offer(item);
+  }
+  EXPECT_TRUE(selector.more());
+  EXPECT_EQ(selector.kept().rbegin()->key, "b");
 }
 
 using EtcdFieldsAccess = AccessFixture;

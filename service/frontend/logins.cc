@@ -33,23 +33,27 @@ Login::Login(Context& context, const LoginPolicy& policy, schema::Coord::LoginRe
              std::string_view own_token)
     : context_(context),
       own_token_(own_token),
+      renews_by_use_(has_own_token() || policy.renews_client_tokens),
       services_(capnp::clone(reply.getServices())),
       batcher_(context, reply) {
-  if (has_own_token() || policy.renews_client_tokens) schedule_renewal(reply.getLogin());
+  schedule_renewal(reply.getLogin());
 }
 
 Login::~Login() noexcept {}
 
 rpc::Task<void> Login::keep_alive() {
-  while (renew_at_) {
-    const Instant now = context_.now();
-    if (now >= *renew_at_) {
-      renew_at_ = now + renewal_retry_;
-      // Detached, because a client may make every request on a connection of its own.
-      context_.detach(renew(shared_from_this()));
-    }
-    co_await context_.timer().afterDelay(to_kj(*renew_at_ - now));
+  while (expires()) {
+    renew_if_due();
+    co_await context_.timer().afterDelay(to_kj(*renew_at_ - context_.now()));
   }
+}
+
+void Login::renew_if_due() {
+  const Instant now = context_.now();
+  if (!renew_at_ || now < *renew_at_) return;
+  renew_at_ = now + renewal_retry_;
+  // Detached, because a client may make every request on a connection of its own.
+  context_.detach(renew(shared_from_this()));
 }
 
 rpc::Task<void> Login::renew(std::shared_ptr<Login> login) {

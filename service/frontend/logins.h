@@ -56,7 +56,9 @@ class Login final : public std::enable_shared_from_this<Login> {
   // Renews the token whenever half of its TTL has passed. A request holds this task if it may wait
   // for long, or if using the token must extend it. Only needed if expires().
   rpc::Task<void> keep_alive();
-  bool expires() const { return renew_at_.has_value(); }
+  bool expires() const { return renews_by_use_ && renew_at_.has_value(); }
+  // Starts one renewal if half of the TTL has passed, also of a token that use does not extend.
+  void renew_if_due();
   // Makes the next request log in again, because the credentials may no longer be valid.
   void invalidate() { stale_at_ = Instant::min(); }
 
@@ -70,6 +72,7 @@ class Login final : public std::enable_shared_from_this<Login> {
 
   Context& context_;
   const service::Secret own_token_;
+  const bool renews_by_use_;
   std::optional<Instant> renew_at_;  // none: there is no token to renew, or it has ended
   std::optional<Instant> stale_at_;  // from then on, new requests log in again
   milliseconds renewal_retry_{0};

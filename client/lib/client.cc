@@ -167,6 +167,10 @@ Result<Lock> Client::lock(std::string name, LockOptions options) {
   return internal::call(engine_, op::AcquireLock{std::move(name), std::move(options)});
 }
 
+Result<Lock> Client::lock_all(std::vector<std::string> names, LockOptions options) {
+  return internal::call(engine_, op::acquire_all(std::move(names), std::move(options)));
+}
+
 Result<LockInfo> Client::lock_show(std::string name, milliseconds timeout) {
   return internal::call(engine_, op::ShowLock{{std::move(name), false}, timeout});
 }
@@ -177,6 +181,13 @@ Result<std::vector<LockInfo>> Client::lock_list(std::string prefix, milliseconds
 
 Status Client::lock_break(LockName lock, LockToken token, milliseconds timeout) {
   return internal::call(engine_, op::BreakLock{std::move(lock), token, timeout});
+}
+
+Status Client::lock_break_now(LockName lock, LockToken token, milliseconds timeout) {
+  return internal::call(
+      engine_,
+      op::BreakLock{
+          .lock = std::move(lock), .token = token, .timeout = timeout, .skip_delay = true});
 }
 
 Result<Leadership> Client::campaign(std::string election, std::string value,

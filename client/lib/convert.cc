@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <cstdint>
 
+#include "schema/blockers.h"
+
 namespace coord::internal {
 
 Error to_error(schema::Failure::Reader failure) {
@@ -24,6 +26,13 @@ Error to_error(schema::Failure::Reader failure) {
   error.leader_hint = to_string(failure.getLeader());
   error.retry_after = milliseconds(failure.getRetryAfterMs());
   error.revision = Revision(failure.getRevision());
+  return error;
+}
+
+Error to_error(schema::WriteResult::Reader result) {
+  Error error = to_error(result.getFailure());
+  if (result.getBlockedBy().size() != 0)
+    error.message = schema::describe_blockers(result.getBlockedBy());
   return error;
 }
 
@@ -50,13 +59,21 @@ LockName to_lock_name(schema::LockName::Reader name) {
   return {.name = to_string(name.getName()), .election = name.getElection()};
 }
 
+LockMode to_mode(schema::LockAcquire::Mode mode) {
+  return mode == schema::LockAcquire::Mode::SHARED ? LockMode::kShared : LockMode::kExclusive;
+}
+
 LockHolder to_holder(schema::LockHolder::Reader holder) {
   return {.session = LeaseId(holder.getLease()),
           .token = LockToken(holder.getToken()),
           .since_ms = holder.getSinceMs(),
           .name = to_string(holder.getName()),
           .host = to_string(holder.getHost()),
-          .pid = holder.getPid()};
+          .pid = holder.getPid(),
+          .take = holder.getTake(),
+          .mode = to_mode(holder.getMode()),
+          .name_count = holder.getNames(),
+          .delay = milliseconds(holder.getDelayMs())};
 }
 
 MemberRole to_role(schema::Role role) {
@@ -80,8 +97,9 @@ MemberRole to_role(schema::Role role) {
 LockInfo to_lock_info(schema::LockInfo::Reader info) {
   LockInfo result;
   result.lock = to_lock_name(info.getLock());
-  result.mode = info.getMode() == schema::LockAcquire::Mode::SHARED ? LockMode::kShared
-                                                                    : LockMode::kExclusive;
+  result.mode = to_mode(info.getMode());
+  result.permits = info.getPermits();
+  for (const auto former : info.getDelayed()) result.delayed.push_back(to_holder(former));
   for (const auto holder : info.getHolders()) result.holders.push_back(to_holder(holder));
   for (const auto waiter : info.getWaiters()) result.waiters.push_back(to_holder(waiter));
   result.value = to_string(info.getValue());
@@ -89,12 +107,13 @@ LockInfo to_lock_info(schema::LockInfo::Reader info) {
   return result;
 }
 
-LockStatus to_lock_status(schema::LockAcquireResult::Reader result) {
+LockStatus to_lock_status(schema::LockAcquireResult::Reader result,
+                          capnp::List<schema::LockInfo>::Reader blocked_by) {
   switch (result.which()) {
     case schema::LockAcquireResult::GRANTED:
       return Granted{LockToken(result.getGranted())};
     case schema::LockAcquireResult::QUEUED:
-      return Queued{result.getQueued()};
+      return Queued{result.getQueued(), schema::describe_blockers(blocked_by)};
     case schema::LockAcquireResult::ABSENT:
       return NotQueued{};
   }
@@ -112,6 +131,7 @@ LeaseInfo to_lease_info(schema::LeaseInfo::Reader info) {
   result.pid = info.getPid();
   result.attached_keys = info.getKeys();
   for (const auto lock : info.getLocks()) result.held.push_back(to_lock_name(lock));
+  for (const auto lock : info.getWaitsFor()) result.waiting.push_back(to_lock_name(lock));
   result.granted_at_ms = info.getGrantedAtMs();
   result.owner = to_string(info.getOwner());
   return result;

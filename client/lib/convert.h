@@ -19,6 +19,7 @@ struct Granted {
 };
 struct Queued {
   std::uint64_t ahead = 0;
+  std::string blockers = {};  // as text; empty: unknown
 };
 struct NotQueued {};
 using LockStatus = std::variant<Granted, Queued, NotQueued>;
@@ -31,10 +32,13 @@ inline std::string to_string(capnp::Text::Reader text) {
 }
 
 Error to_error(schema::Failure::Reader failure);
+// `result` is a failure.
+Error to_error(schema::WriteResult::Reader result);
 KeyValue to_key_value(schema::KeyValue::Reader record);
 ResponseHeader to_header(schema::Header::Reader header);
 LockInfo to_lock_info(schema::LockInfo::Reader info);
-LockStatus to_lock_status(schema::LockAcquireResult::Reader result);
+LockStatus to_lock_status(schema::LockAcquireResult::Reader result,
+                          capnp::List<schema::LockInfo>::Reader blocked_by);
 LeaseInfo to_lease_info(schema::LeaseInfo::Reader info);
 MemberInfo to_member_info(schema::MemberInfo::Reader info);
 MemberStatus to_member_status(schema::MemberStatus::Reader status);

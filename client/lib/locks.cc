@@ -5,6 +5,7 @@
 
 #include "client/lib/convert.h"
 #include "client/lib/typed_request.h"
+#include "raft/base/printable.h"
 
 namespace coord::internal {
 namespace {
@@ -34,7 +35,7 @@ kj::Promise<Result<PollResult>> poll_lock(Connection& connection, const LockName
   request.setDeadlineMs(static_cast<std::uint32_t>(std::max<std::int64_t>(1, wait.count())));
   return request.send().then([](auto&& answer) -> Result<PollResult> {
     if (answer.hasFailure()) return to_error(answer.getFailure());
-    return PollResult{to_lock_status(answer.getResult()),
+    return PollResult{to_lock_status(answer.getResult(), answer.getBlockedBy()),
                       Revision(answer.getHeader().getRevision())};
   });
 }
@@ -51,7 +52,30 @@ Error expired(const LiveSession& session) {
   return make_error(ErrorCode::kSessionExpired, "the session has expired or was closed");
 }
 
+LockNames names_of(const LockName& lock, const LockTerms& terms) {
+  LockNames names;
+  names.emplace(lock.election, lock.name);
+  for (const std::string& name : terms.others) names.emplace(lock.election, name);
+  return names;
+}
+
 }  // namespace
+
+LiveLock::LiveLock(std::shared_ptr<LiveSession> in_session, LockName first, const LockTerms& terms,
+                   LockToken granted)
+    : session(std::move(in_session)),
+      lock(std::move(first)),
+      names(names_of(lock, terms)),
+      has_delay(terms.delay.count() > 0),
+      token(granted) {}
+
+void Locks::Waiting::update(const Acquire& wanted, const Queued& place) noexcept {
+  queued = true;
+  if (!place.blockers.empty()) blockers = place.blockers;
+  // An older member names nobody.
+  if (blockers.empty()) blockers = printable(wanted.lock.name) + " is held by somebody else";
+  if (wanted.on_wait) wanted.on_wait(blockers);
+}
 
 Locks::Locks(Environment& environment, Calls& calls, Sessions& sessions, Writes& writes)
     : environment_(environment),
@@ -61,60 +85,67 @@ Locks::Locks(Environment& environment, Calls& calls, Sessions& sessions, Writes&
       tasks_(*this) {}
 
 rpc::Task<Result<std::shared_ptr<LiveLock>>> Locks::acquire(Acquire wanted) {
-  const Name name(wanted.lock.election, wanted.lock.name);
+  // The servers would read 0 as 1.
+  if (wanted.terms.permits == 0 || wanted.terms.take == 0 || wanted.terms.delay.count() < 0) {
+    co_return make_error(ErrorCode::kInvalidArgument,
+                         "permits and take must be at least 1, and the delay must not be negative");
+  }
+  const LockNames names = names_of(wanted.lock, wanted.terms);
   std::shared_ptr<LiveSession> session = wanted.session;
   if (session == nullptr) {
-    session = sessions_.try_reserve(name);
+    session = sessions_.try_reserve(names);
     if (session == nullptr) {
-      auto found = co_await sessions_.reserve(name, environment_.clock() + wanted.timeout);
+      auto found = co_await sessions_.reserve(names, environment_.clock() + wanted.timeout);
       if (!found.ok()) co_return found.error();
       session = std::move(found).value();
     }
   } else if (!session->alive(environment_.clock())) {
     co_return expired(*session);
-  } else if (!session->names.insert(name).second) {
-    co_return make_error(ErrorCode::kLockBusy, "this session already holds or is waiting for {}",
-                         wanted.lock.name);
+  } else if (!session->reserve(names)) {
+    co_return make_error(ErrorCode::kLockBusy, "this session already holds or is waiting for {}{}",
+                         wanted.lock.name, names.size() > 1 ? ", or for another of the names" : "");
   }
 
-  bool queued = false;
-  auto status = co_await enter(wanted, session, queued);
+  Waiting waiting;
+  auto status = co_await enter(wanted, session, waiting);
   if (status.ok()) {
     if (const auto* granted = std::get_if<Granted>(&*status)) {
-      auto hold = std::make_shared<LiveLock>(session, wanted.lock, granted->token);
+      auto hold = std::make_shared<LiveLock>(session, wanted.lock, wanted.terms, granted->token);
       if (!session->alive(environment_.clock())) co_return expired(*session);
       session->locks.emplace(hold->token, hold);
       new_locks_.push_back(hold);
       if (new_locks_.size() == 1) tasks_.add(monitor_new_locks());
       co_return hold;
     }
-    session->names.erase(name);
+    session->unreserve(names);
     if (wanted.stop->requested()) {
       co_return make_error(ErrorCode::kCancelled, "the wait for {} was cancelled",
                            wanted.lock.name);
     }
-    co_return make_error(ErrorCode::kLockBusy, "{} is held by somebody else", wanted.lock.name);
+    co_return make_error(ErrorCode::kLockBusy, "{}", waiting.blockers);
   }
-  const Error& error = status.error();
+  Error error = status.error();
+  if (error.code == ErrorCode::kUnsupported && wanted.terms != LockTerms()) {
+    error.message += "; upgrade all members to use permits, several names or a delay";
+  }
   const bool never_queued =
-      !queued && is_refusal(error.code) && error.outcome == Outcome::kNotApplied;
+      !waiting.queued && is_refusal(error.code) && error.outcome == Outcome::kNotApplied;
   if (is_definitive(error.code) || never_queued) {
-    session->names.erase(name);
+    session->unreserve(names);
   } else if (session->alive(environment_.clock())) {
-    tasks_.add(release_until_confirmed(wanted.lock, session));
+    tasks_.add(release_until_confirmed(wanted.lock, names, session));
   }
   // A holder detects a revoked session before the renewal does, and may re-acquire immediately.
   const bool revoked =
-      error.code == ErrorCode::kSessionExpired && wanted.session == nullptr && !queued;
+      error.code == ErrorCode::kSessionExpired && wanted.session == nullptr && !waiting.queued;
   if (!revoked || std::exchange(wanted.retried, true)) co_return error;
   auto again = acquire(std::move(wanted));
   co_return co_await std::move(again);
 }
 
-// Returns Granted, NotQueued, or an error after which the session may or may not be queued. Sets
-// `queued` when it starts to wait.
-rpc::Task<Result<LockStatus>> Locks::enter(Acquire wanted, std::shared_ptr<LiveSession> session,
-                                           bool& queued) {
+// Returns Granted, NotQueued, or an error after which the session may or may not be queued.
+rpc::Task<Result<LockStatus>> Locks::enter(const Acquire& wanted,
+                                           std::shared_ptr<LiveSession> session, Waiting& waiting) {
   const bool waits = !wanted.wait.has_value() || wanted.wait->count() > 0;
   const Instant until =
       wanted.wait.has_value() ? environment_.clock() + *wanted.wait : Instant::max();
@@ -123,11 +154,12 @@ rpc::Task<Result<LockStatus>> Locks::enter(Acquire wanted, std::shared_ptr<LiveS
                        .lease = session->id,
                        .mode = wanted.mode,
                        .wait = waits,
-                       .value = wanted.value};
+                       .value = wanted.value,
+                       .terms = wanted.terms};
     auto status = co_await writes_.write(std::move(write), session, wanted.timeout);
     if (!status.ok() || !std::holds_alternative<Queued>(*status)) co_return status;
-    queued = true;
-    status = co_await await(wanted.lock, session, until, wanted.stop);
+    waiting.update(wanted, std::get<Queued>(*status));
+    status = co_await await(wanted, session, until, waiting);
     if (!status.ok() && !is_definitive(status.error().code)) {
       // The poll failed, but the session is still in the queue.
       Error error = status.error();
@@ -142,20 +174,21 @@ rpc::Task<Result<LockStatus>> Locks::enter(Acquire wanted, std::shared_ptr<LiveS
   }
 }
 
-rpc::Task<Result<LockStatus>> Locks::await(LockName lock, std::shared_ptr<LiveSession> session,
-                                           Instant until, std::shared_ptr<StopSignal> stop) {
+rpc::Task<Result<LockStatus>> Locks::await(const Acquire& wanted,
+                                           std::shared_ptr<LiveSession> session, Instant until,
+                                           Waiting& waiting) {
   while (true) {
     const Instant now = environment_.clock();
     if (!session->alive(now)) co_return expired(*session);
-    if (now >= until || stop->requested()) co_return LockStatus(Queued());
+    if (now >= until || wanted.stop->requested()) co_return LockStatus(Queued());
     const milliseconds poll =
         until - now < kPoll ? std::chrono::ceil<milliseconds>(until - now) : kPoll;
-    const auto attempt = [lock, lease = session->id, poll](Connection& connection) {
+    const auto attempt = [lock = wanted.lock, lease = session->id, poll](Connection& connection) {
       return poll_lock(connection, lock, lease, poll);
     };
     auto poll_once = calls_.retry<PollResult>(
         {.deadline = now + kPollTimeout * 2, .attempt_timeout = kPollTimeout}, attempt);
-    auto cancelled_wait = stop->when_requested().then(
+    auto cancelled_wait = wanted.stop->when_requested().then(
         [] { return Result<PollResult>(PollResult{.status = Queued(), .revision = {}}); });
     auto answer = co_await std::move(poll_once).promise().exclusiveJoin(kj::mv(cancelled_wait));
     if (!answer.ok()) {
@@ -163,6 +196,7 @@ rpc::Task<Result<LockStatus>> Locks::await(LockName lock, std::shared_ptr<LiveSe
       co_return answer.error();
     }
     if (!std::holds_alternative<Queued>(answer->status)) co_return answer->status;
+    if (!wanted.stop->requested()) waiting.update(wanted, std::get<Queued>(answer->status));
   }
 }
 
@@ -172,7 +206,7 @@ rpc::Task<Result<LockStatus>> Locks::leave(LockName lock, std::shared_ptr<LiveSe
   co_return co_await writes_.write(std::move(write), session, milliseconds(0));
 }
 
-rpc::Task<void> Locks::release_until_confirmed(LockName lock,
+rpc::Task<void> Locks::release_until_confirmed(LockName lock, LockNames names,
                                                std::shared_ptr<LiveSession> session) {
   for (bool again = false; session->alive(environment_.clock()); again = true) {
     if (again) co_await environment_.timer.afterDelay(to_kj(kReleaseRetryDelay));
@@ -185,7 +219,7 @@ rpc::Task<void> Locks::release_until_confirmed(LockName lock,
     if (left.ok() && std::holds_alternative<Granted>(*left)) continue;
     break;
   }
-  session->names.erase(Name(lock.election, lock.name));
+  session->unreserve(names);
 }
 
 rpc::Task<Status> Locks::release(std::shared_ptr<LiveLock> hold, milliseconds timeout) {
@@ -201,7 +235,7 @@ rpc::Task<Status> Locks::release(std::shared_ptr<LiveLock> hold, milliseconds ti
   if (status.ok() || is_definitive(status.error().code)) {
     forget(*hold);
   } else if (session->alive(environment_.clock())) {
-    tasks_.add(release_until_confirmed(hold->lock, session));
+    tasks_.add(release_until_confirmed(hold->lock, hold->names, session));
   }
   co_return status;
 }
@@ -259,7 +293,7 @@ void Locks::lose_broken(LiveLock& hold) {
 }
 
 void Locks::forget(const LiveLock& hold) {
-  hold.session->names.erase(Name(hold.lock.election, hold.lock.name));
+  hold.session->unreserve(hold.names);
   hold.session->locks.erase(hold.token);
 }
 

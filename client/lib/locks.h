@@ -23,11 +23,13 @@ namespace coord::internal {
 
 class LiveLock final {
  public:
-  LiveLock(std::shared_ptr<LiveSession> session, LockName lock, LockToken token)
-      : session(std::move(session)), lock(std::move(lock)), token(token) {}
+  LiveLock(std::shared_ptr<LiveSession> session, LockName lock, const LockTerms& terms,
+           LockToken token);
 
   const std::shared_ptr<LiveSession> session;
-  const LockName lock;
+  const LockName lock;    // stands for the whole hold in requests
+  const LockNames names;  // reserved in the session
+  const bool has_delay;
   const LockToken token;
 
   // Any thread.
@@ -74,6 +76,8 @@ class Locks final : private kj::TaskSet::ErrorHandler {
     LockName lock;
     LockMode mode = LockMode::kExclusive;
     std::string value;
+    LockTerms terms;
+    WaitCallback on_wait;  // may be empty
     std::optional<milliseconds> wait;
     std::shared_ptr<LiveSession> session;  // null: the client chooses one
     milliseconds timeout{0};               // not zero
@@ -85,14 +89,21 @@ class Locks final : private kj::TaskSet::ErrorHandler {
   rpc::Task<Status> proclaim(std::shared_ptr<LiveLock> hold, std::string value);
 
  private:
-  using Name = std::pair<bool, std::string>;
+  // The progress of one acquire.
+  struct Waiting {
+    bool queued = false;        // it has started to wait
+    std::string blockers = {};  // who was last seen in the way
 
-  rpc::Task<Result<LockStatus>> enter(Acquire wanted, std::shared_ptr<LiveSession> session,
-                                      bool& queued);
-  rpc::Task<Result<LockStatus>> await(LockName lock, std::shared_ptr<LiveSession> session,
-                                      Instant until, std::shared_ptr<StopSignal> stop);
+    void update(const Acquire& wanted, const Queued& place) noexcept;
+  };
+
+  rpc::Task<Result<LockStatus>> enter(const Acquire& wanted, std::shared_ptr<LiveSession> session,
+                                      Waiting& waiting);
+  rpc::Task<Result<LockStatus>> await(const Acquire& wanted, std::shared_ptr<LiveSession> session,
+                                      Instant until, Waiting& waiting);
   rpc::Task<Result<LockStatus>> leave(LockName lock, std::shared_ptr<LiveSession> session);
-  rpc::Task<void> release_until_confirmed(LockName lock, std::shared_ptr<LiveSession> session);
+  rpc::Task<void> release_until_confirmed(LockName lock, LockNames names,
+                                          std::shared_ptr<LiveSession> session);
   rpc::Task<void> monitor_new_locks();
   // Long-polls while the lock is held, because an operator can break it or revoke its session.
   rpc::Task<void> monitor(std::shared_ptr<LiveLock> hold);

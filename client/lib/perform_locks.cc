@@ -119,6 +119,11 @@ rpc::Task<Result<Lock>> perform(Core& core, op::AcquireLock op) {
   Locks::Acquire wanted;
   wanted.lock = {.name = std::move(op.name), .election = false};
   wanted.mode = op.options.mode;
+  wanted.terms = {.others = std::move(op.others),
+                  .permits = op.options.permits,
+                  .take = op.options.take,
+                  .delay = op.options.delay};
+  wanted.on_wait = op.options.on_wait.get();
   wanted.wait = op.options.wait;
   wanted.timeout = core.timeout_or_default(op.options.timeout);
   auto hold =
@@ -131,6 +136,8 @@ rpc::Task<Result<Leadership>> perform(Core& core, op::Campaign op) {
   Locks::Acquire wanted;
   wanted.lock = {.name = std::move(op.election), .election = true};
   wanted.value = std::move(op.value);
+  wanted.terms.delay = op.options.delay;
+  wanted.on_wait = op.options.on_wait.get();
   wanted.wait = op.options.wait;
   wanted.timeout = core.timeout_or_default(op.options.timeout);
   auto hold =

@@ -10,10 +10,15 @@ namespace {
 constexpr std::size_t kCallReadsMax = 64;
 constexpr std::size_t kReadCallBytesMax = 256 * 1024;
 
-constexpr std::size_t kReadOverhead = 100;
+constexpr std::size_t kReadOverhead = 150;
 
 ReadRequest& as_read(Request& request) {
   return static_cast<ReadRequest&>(request);
+}
+
+bool selects(const RangeOptions& options) {
+  return options.sort_by != SortBy::kKey || options.descending ||
+         options.created != RevisionBounds() || options.modified != RevisionBounds();
 }
 
 }  // namespace
@@ -89,6 +94,16 @@ void encode(schema::Read::Builder target, const op::Range& op) {
   if (!options.cursor->empty()) target.setCursor(to_data(options.cursor.get()));
   target.setKeysOnly(options.keys_only);
   target.setCountOnly(options.count_only);
+  if (!selects(options)) return;
+  static_assert(static_cast<int>(SortBy::kValue) ==
+                static_cast<int>(schema::Selection::Attribute::VALUE));
+  auto selection = target.initSelection();
+  selection.setSortBy(static_cast<schema::Selection::Attribute>(options.sort_by));
+  selection.setDescending(options.descending);
+  selection.setMinCreateRevision(options.created.min.value());
+  selection.setMaxCreateRevision(options.created.max.value());
+  selection.setMinModRevision(options.modified.min.value());
+  selection.setMaxModRevision(options.modified.max.value());
 }
 
 std::size_t bytes_of(const op::Get& op) {
@@ -109,7 +124,12 @@ GetResult decode(const Answer& answer, const op::Get&) {
   return value;
 }
 
-RangeResult decode(const Answer& answer, const op::Range&) {
+Result<RangeResult> decode(const Answer& answer, const op::Range& op) {
+  if (selects(op.options) && !answer.result.getSelected()) {
+    return make_error(ErrorCode::kUnsupported,
+                      "member {} is too old to sort or filter a range: upgrade it",
+                      answer.header.getMemberId());
+  }
   RangeResult value;
   const auto items = answer.result.getItems();
   value.items.reserve(items.size());

@@ -47,6 +47,6 @@ struct Answer {
   const Consistency& got;
 };
 GetResult decode(const Answer& answer, const op::Get&);
-RangeResult decode(const Answer& answer, const op::Range&);
+Result<RangeResult> decode(const Answer& answer, const op::Range& op);
 
 }  // namespace coord::internal

@@ -67,6 +67,18 @@ Status LiveSession::status(Instant now) const {
   return make_error(ErrorCode::kSessionExpired, "the session has expired or was closed");
 }
 
+bool LiveSession::reserve(const LockNames& wanted) {
+  if (std::ranges::any_of(wanted, [this](const auto& each) { return names.contains(each); })) {
+    return false;
+  }
+  names.insert(wanted.begin(), wanted.end());
+  return true;
+}
+
+void LiveSession::unreserve(const LockNames& reserved) {
+  for (const auto& each : reserved) names.erase(each);
+}
+
 Sequence LiveSession::take_sequence() {
   answered_.push_back(false);
   return first_outstanding_ + (answered_.size() - 1);
@@ -154,31 +166,31 @@ rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::wait_for_default(Insta
   }
 }
 
-std::shared_ptr<LiveSession> Sessions::try_reserve(const std::pair<bool, std::string>& name) {
+std::shared_ptr<LiveSession> Sessions::try_reserve(const LockNames& names) {
   auto session = default_session();
-  if (session == nullptr || session->names.insert(name).second) return session;
+  if (session == nullptr || session->reserve(names)) return session;
   const Instant now = environment_.clock();
   for (auto& extra : extra_) {
-    if (!extra->alive(now) || !extra->names.insert(name).second) continue;
+    if (!extra->alive(now) || !extra->reserve(names)) continue;
     extra->last_used = now;
     return extra;
   }
   return nullptr;
 }
 
-rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::reserve(std::pair<bool, std::string> name,
+rpc::Task<Result<std::shared_ptr<LiveSession>>> Sessions::reserve(LockNames names,
                                                                   Instant deadline) {
   auto own = co_await wait_for_default(deadline);
   if (!own.ok()) co_return own;
-  if (auto session = try_reserve(name)) co_return session;
+  if (auto session = try_reserve(names)) co_return session;
   if (extra_.size() >= kExtraSessionsMax) {
     co_return make_error(ErrorCode::kOverloaded,
-                         "this client already holds or waits for the lock {} {} times", name.second,
-                         kExtraSessionsMax);
+                         "this client already holds or waits for the lock {} {} times",
+                         names.begin()->second, kExtraSessionsMax);
   }
   auto session = co_await open(default_options(), deadline);
   if (!session.ok()) co_return session;
-  session.value()->names.insert(name);
+  session.value()->names = std::move(names);
   extra_.push_back(session.value());
   co_return session;
 }
@@ -368,6 +380,8 @@ void Sessions::lose(LiveSession& session, Loss loss) {
   }
   end(session);
   if (loss == Loss::kByServer || lost == nullptr) return;
+  // A revocation would skip the delay, which is for exactly this case.
+  if (std::ranges::any_of(locks, [](const auto& hold) { return hold->has_delay; })) return;
   tasks_.add(revoke_when_unused(lost, std::move(locks)));
 }
 

@@ -32,6 +32,9 @@ namespace coord::internal {
 
 class LiveLock;
 
+// The names of one request, which is not empty. The flag is set for an election.
+using LockNames = std::set<std::pair<bool, std::string>>;
+
 // A session's I/O-thread state.
 class LiveSession final {
  public:
@@ -68,7 +71,10 @@ class LiveSession final {
   std::size_t unacknowledged_bytes = 0;
 
   // Locks and elections that this session holds or waits for, each at most once.
-  std::set<std::pair<bool, std::string>> names;
+  LockNames names;
+  // Adds all of `wanted` to `names`, or returns false if one of them is there.
+  bool reserve(const LockNames& wanted);
+  void unreserve(const LockNames& reserved);
   // Unreleased locks, to notify when the session is lost or closed.
   std::map<LockToken, std::weak_ptr<LiveLock>> locks;
   Instant last_used{};
@@ -95,11 +101,10 @@ class Sessions final : private kj::TaskSet::ErrorHandler {
   unsigned failures() const { return failures_; }
   const Error& failure() const { return failure_; }
   rpc::Task<Result<std::shared_ptr<LiveSession>>> wait_for_default(Instant deadline);
-  // Reserves `name` in a session that neither holds nor waits for it: the default or an extra one.
-  rpc::Task<Result<std::shared_ptr<LiveSession>>> reserve(std::pair<bool, std::string> name,
-                                                          Instant deadline);
+  // Reserves `names` in a session that holds and awaits none of them: the default or an extra one.
+  rpc::Task<Result<std::shared_ptr<LiveSession>>> reserve(LockNames names, Instant deadline);
   // The same, but returns null instead of opening a session.
-  std::shared_ptr<LiveSession> try_reserve(const std::pair<bool, std::string>& name);
+  std::shared_ptr<LiveSession> try_reserve(const LockNames& names);
 
   rpc::Task<Result<std::shared_ptr<LiveSession>>> open(SessionOptions options, Instant deadline);
   rpc::Task<Status> close(std::shared_ptr<LiveSession> session, Instant deadline);

@@ -213,6 +213,19 @@ TxnResult to_txn_result(schema::TxnResult::Reader result) {
   return value;
 }
 
+// A request without terms stays one that older members support.
+schema::LockAcquire::Builder init_acquire(schema::Write::Builder target, const LockTerms& terms) {
+  if (terms == LockTerms()) return target.initLockAcquire();
+  auto with = target.initLockAcquireWith();
+  auto others = with.initOthers(static_cast<unsigned>(terms.others.size()));
+  for (unsigned i = 0; i < others.size(); ++i) others.set(i, to_data(terms.others[i]));
+  with.setPermits(terms.permits);
+  with.setTake(terms.take);
+  with.setDelayMs(
+      static_cast<std::uint32_t>(std::min<std::int64_t>(terms.delay.count(), UINT32_MAX)));
+  return with.initAcquire();
+}
+
 }  // namespace
 
 void encode(schema::Write::Builder target, const op::Put& op) {
@@ -261,10 +274,11 @@ void encode(schema::Write::Builder target, const op::BreakLock& op) {
   auto broken = target.initLockBreak();
   encode(broken.initLock(), op.lock);
   broken.setToken(op.token.value());
+  broken.setSkipDelay(op.skip_delay);
 }
 
 void encode(schema::Write::Builder target, const AcquireWrite& op) {
-  auto acquire = target.initLockAcquire();
+  auto acquire = init_acquire(target, op.terms);
   encode(acquire.initLock(), op.lock);
   acquire.setLease(op.lease.value());
   acquire.setMode(op.mode == LockMode::kShared ? schema::LockAcquire::Mode::SHARED
@@ -319,7 +333,9 @@ std::size_t bytes_of(const op::BreakLock& op) {
   return kWriteOverhead + op.lock.name.size();
 }
 std::size_t bytes_of(const AcquireWrite& op) {
-  return kWriteOverhead + op.lock.name.size() + op.value.size();
+  std::size_t bytes = kWriteOverhead + op.lock.name.size() + op.value.size();
+  for (const std::string& name : op.terms.others) bytes += 2 * sizeof(capnp::word) + name.size();
+  return bytes;
 }
 std::size_t bytes_of(const CancelWrite& op) {
   return kWriteOverhead + op.lock.name.size();
@@ -380,11 +396,11 @@ Status decode(schema::WriteResult::Reader result, const ProclaimWrite&) {
 
 Result<LockStatus> decode(schema::WriteResult::Reader result, const AcquireWrite&) {
   if (!result.isLockAcquire()) return mismatch();
-  return to_lock_status(result.getLockAcquire());
+  return to_lock_status(result.getLockAcquire(), result.getBlockedBy());
 }
 Result<LockStatus> decode(schema::WriteResult::Reader result, const CancelWrite&) {
   if (!result.isLockCancel()) return mismatch();
-  return to_lock_status(result.getLockCancel());
+  return to_lock_status(result.getLockCancel(), result.getBlockedBy());
 }
 
 }  // namespace coord::internal

@@ -5,13 +5,25 @@
 #pragma once
 
 #include <cstddef>
+#include <cstdint>
 #include <string>
+#include <vector>
 
 #include "client/lib/convert.h"
 #include "coord/operations.h"
 #include "schema/coord.capnp.h"
 
 namespace coord::internal {
+
+// As LockAcquireWith in schema/coord.capnp.
+struct LockTerms {
+  std::vector<std::string> others = {};
+  std::uint32_t permits = 1;
+  std::uint32_t take = 1;
+  milliseconds delay{0};
+
+  friend bool operator==(const LockTerms&, const LockTerms&) = default;
+};
 
 struct AcquireWrite {
   using Response = Result<LockStatus>;
@@ -20,6 +32,7 @@ struct AcquireWrite {
   LockMode mode = LockMode::kExclusive;
   bool wait = false;
   std::string value;
+  LockTerms terms;
 };
 struct CancelWrite {
   using Response = Result<LockStatus>;

@@ -99,7 +99,7 @@ void Writes::on_answer(Batch& batch, schema::Kv::WriteResults::Reader answer) {
     if (whole.has_value()) {
       attempt_failed(std::move(request), batch, *whole);
     } else if (results[i].isFailure()) {
-      attempt_failed(std::move(request), batch, to_error(results[i].getFailure()));
+      attempt_failed(std::move(request), batch, to_error(results[i]));
     } else {
       answered(*request);
       as_write(*request).answer(results[i]);

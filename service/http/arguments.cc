@@ -162,7 +162,26 @@ std::optional<std::string> Arguments::bytes(std::string_view name) {
   const Argument* argument = take(name);
   if (argument == nullptr) return std::nullopt;
   if (argument->field == nullptr) return argument->text;
-  const Json& field = *argument->field;
+  return bytes_of(name, *argument->field);
+}
+
+std::vector<std::string> Arguments::bytes_array(std::string_view name) {
+  const Argument* argument = take(name);
+  if (argument == nullptr) return {};
+  if (argument->field == nullptr || !argument->field->is_array() || argument->field->empty()) {
+    reject(name, R"(must be an array in the JSON body, such as ["a", "b"])");
+    return {};
+  }
+  std::vector<std::string> items;
+  for (const Json& field : *argument->field) {
+    auto item = bytes_of(fmt::format("{}[{}]", name, items.size()), field);
+    if (!item) return {};
+    items.push_back(*std::move(item));
+  }
+  return items;
+}
+
+std::optional<std::string> Arguments::bytes_of(std::string_view name, const Json& field) {
   if (field.is_string()) return field.get<std::string>();
   if (field.size() != 1 || !field.contains("base64") || !field.front().is_string()) {
     reject(name, R"(must be a string or {"base64": "..."})");

@@ -37,6 +37,8 @@ class Arguments final {
 
   bool has(std::string_view name) const;
   std::optional<std::string> bytes(std::string_view name);
+  // A non-empty array in the body. Empty if it is absent or malformed.
+  std::vector<std::string> bytes_array(std::string_view name);
   // As bytes(), but refused in the query, which proxies log.
   std::optional<std::string> secret(std::string_view name);
   std::optional<std::string> text(std::string_view name);
@@ -72,6 +74,7 @@ class Arguments final {
   void add(Argument argument);
   void add_fields(const nlohmann::json& object);
   const Argument* take(std::string_view name);
+  std::optional<std::string> bytes_of(std::string_view name, const nlohmann::json& field);
   // The argument as a query would spell it. Null for an array or an object.
   std::optional<std::string> scalar(std::string_view name, std::string_view complaint);
   void fail(Error error);

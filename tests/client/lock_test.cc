@@ -68,6 +68,56 @@ TEST_F(LockTest, SecondAcquireInOneClient_WaitsForTheFirst) {
   EXPECT_TRUE((*second)->held());
 }
 
+TEST_F(LockTest, Permits_AdmitSeveralHoldersOfOneClient_AndARefusalNamesThem) {
+  const auto two = lock("l", {.permits = 3, .take = 2});
+  const auto one = lock("l", {.permits = 3});
+  ASSERT_TRUE(two.ok() && one.ok());
+  for (const milliseconds limit : {milliseconds(0), milliseconds(50)}) {
+    const auto refused = lock("l", {.wait = limit, .permits = 3});
+    ASSERT_FALSE(refused.ok());
+    EXPECT_EQ(refused.error().code, ErrorCode::kLockBusy);
+    const std::string holder = fmt::format("2 of 3 permits, session {}", two->session().id());
+    EXPECT_NE(refused.error().message.find(holder), std::string::npos) << refused.error().message;
+  }
+  EXPECT_EQ(lock("l").error().code, ErrorCode::kLockModeMismatch);
+  EXPECT_EQ(lock("m", {.permits = 0}).error().code, ErrorCode::kInvalidArgument);
+}
+
+TEST_F(LockTest, SetOfNames_WaitsForAnOverlappingLock_AndIsLostAsAWhole) {
+  std::optional<Result<Lock>> single = lock("l");
+  const LeaseId first_session = (*single)->session().id();
+  std::optional<Result<Lock>> set;
+  std::string blockers;
+  client().async_lock_all(
+      {"k", "l", "k"}, {.on_wait = [&](const std::string& text) { blockers = text; }}, into(set));
+  pass(seconds(1));
+  EXPECT_FALSE(set.has_value());
+  EXPECT_TRUE(blockers.starts_with("the lock \"l\" is taken: held by")) << blockers;
+  single.reset();
+  const auto held = wait(set);
+  ASSERT_TRUE(held.ok()) << held.error().message;
+  EXPECT_TRUE(put("a", "1", {.guard = Guard{{"l"}, held->token()}}).ok());
+  break_lock(kL);
+  EXPECT_TRUE(pass_until([&] { return !held->held(); }, milliseconds(200)));
+  // Neither session keeps a name reserved.
+  const auto again = lock("l");
+  EXPECT_EQ(again->session().id(), first_session);
+  EXPECT_TRUE(lock("k", {.session = held->session()}).ok());
+}
+
+TEST_F(LockTest, LostSessionWithADelay_IsLeftToExpire) {
+  std::optional<Result<Lock>> held = lock("l", {.delay = seconds(30)});
+  const Session session = (*held)->session();
+  refuse_renewals();
+  ASSERT_TRUE(pass_until([&] { return !session.alive(); }));
+  held.reset();
+  renewals.always.reset();
+  pass(seconds(5));
+  EXPECT_FALSE(is_revoked(session));
+  EXPECT_EQ(lock("l", {.wait = seconds(20)}).error().code, ErrorCode::kLockBusy);
+  EXPECT_TRUE(lock("l", {.wait = seconds(20)}).ok());
+}
+
 class HeldLockTest : public LockTest {
  protected:
   void SetUp() override { ASSERT_TRUE(held.ok()); }

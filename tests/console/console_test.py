@@ -269,6 +269,21 @@ class ViewsTest(ConsoleTest):
         self.assertIn("app-2", browser.find(".lock tr", "Holder").text)
         self.assertEqual(browser.texts(".lock h3"), ["billing/invoices"])
 
+    def test_Locks_ShowPermitsSetsAndDelays_AndASessionWhatItWaitsFor(self):
+        first, second, third = (session("uploader", f"app-{n}", 4700 + n) for n in (1, 2, 3))
+        terms = {"permits": 3, "keep_place": True}
+        token = call("POST", "/v1/locks/pool/a", {"session": first, "delay": "10m", **terms}).json()["token"]
+        call("POST", "/v1/locks/pool/a", {"session": second, "take": 2, **terms})
+        call("POST", "/v1/locks", {"session": third, "names": ["pool/a", "pool/b"], **terms})
+        call("DELETE", f"/v1/locks/pool/a?break&token={token}")
+        browser.go("#/locks?prefix=pool/")
+        browser.find(".lock", "2 of 3 permits")
+        self.assertIn("app-1", browser.find(".lock tr", "delay ends in").text)
+        self.assertIn("1 permit, in a set of 2 locks", browser.find(".lock tr", "Queued 1").text)
+        browser.inspect("permits")
+        browser.go(f"#/sessions?id={third}")
+        self.assertIn("pool/b", browser.find("main .card", "Waits for").text)
+
     def test_Events_LoseNothing_AcrossAPauseAndARestart(self):
         browser.go("#/events?prefix=deploy/")
         browser.find(".badge", "Live")

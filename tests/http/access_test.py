@@ -18,7 +18,7 @@ RULES = {
     "get /v1/kv/{key}": [(RIGHT, "/v1/kv/own/k"), (RIGHT, "/v1/kv/own/?prefix&count_only"),
                          (RIGHT, "/v1/kv/own/?prefix&separator=/"), (RIGHT, "/v1/kv/own/k?consistency=local"),
                          (RIGHT, "/v1/kv/own/k?wait=10ms"), (RIGHT, "/v1/kv/own/k?at=0s"),
-                         (RIGHT, "/v1/kv/_coord/election/own/led")],
+                         (RIGHT, "/v1/kv/_coord/election/own/led"), (RIGHT, "/v1/kv/own/?prefix&sort=value")],
     "put /v1/kv/{key}": [(RIGHT, "/v1/kv/own/k", "v"), (RIGHT, "/v1/kv/shared/k?lease={own}", "v")],
     "delete /v1/kv/{key}": [(RIGHT, "/v1/kv/own/other")],
     "get /v1/history/{key}": [(RIGHT, "/v1/history/own/k")],
@@ -35,6 +35,7 @@ RULES = {
         ("get", "/{name}", (RIGHT, f"/v1/{kind}/own/led")),
         ("post", "/{name}", (RIGHT, f"/v1/{kind}/own/new?session={{own}}")),
         ("delete", "/{name}", (RIGHT, f"/v1/{kind}/own/led?session={{own}}"))]},
+    "post /v1/locks": [(RIGHT, "/v1/locks?session={own}", {"names": ["own/a", "own/b"]})],
     "put /v1/elections/{name}": [(RIGHT, "/v1/elections/own/led?session={own}&token={token}&value=x")],
     "get /v1/members": [(LOGIN, "/v1/members")],
     "get /v1/members/{member}": [(LOGIN, "/v1/members/n1")],
@@ -235,11 +236,24 @@ class Revocations(SecuredCluster):
 
 
 class ShortLogins(unittest.TestCase):
-    def test_wait_for_a_lock_outlasts_the_token_of_a_basic_login(self):
-        member = self.enterContext(Cluster(1, ["--token-ttl-ms", "2000"])).members[0]
+    def setUp(self):
+        member = self.member = self.enterContext(Cluster(1, ["--token-ttl-ms", "2000"])).members[0]
         member.request("POST", "/v1/users", {"name": "root", "password": "secret"})
         member.request("PUT", "/v1/users/root/roles/admin")
         self.assertEqual(member.request("PUT", "/v1/auth", {"enabled": True}).status, 200)
+
+    def test_renewing_a_session_extends_its_token_but_other_use_does_not(self):
+        reader, holder = ({"Authorization": "Bearer " + self.member.request(
+            "POST", "/v1/login", {"user": "root", "password": "secret"}).json()["token"]} for _ in range(2))
+        session = self.member.request("POST", "/v1/sessions", None, holder).json()["id"]
+        until = time.monotonic() + 3
+        while time.monotonic() < until:
+            self.assertEqual(self.member.request("POST", f"/v1/sessions/{session}/renew", None, holder).status, 200)
+            self.member.request("GET", "/v1/kv/a", None, reader)
+        self.assertEqual(self.member.request("GET", "/v1/kv/a", None, reader).status, 401)
+
+    def test_wait_for_a_lock_outlasts_the_token_of_a_basic_login(self):
+        member = self.member
         root = {"Authorization": "Basic " + base64.b64encode(b"root:secret").decode()}
         first, second = (member.request("POST", "/v1/sessions", {"ttl": "1m"}, root).json()["id"] for _ in range(2))
         self.assertEqual(member.request("POST", f"/v1/locks/a?session={first}", None, root).status, 200)

@@ -104,6 +104,48 @@ class Keys(Case):
         self.assertEqual(call("DELETE", path)["deleted"], 1)
         self.assertEqual(call("GET", path, status=404)["code"], "notFound")
 
+    def pages(self, target):
+        """The items of all pages. After the first, a key is added that the others must not show."""
+        page = call("GET", target)
+        items, path = page["items"], target.partition("?")[0]
+        call("PUT", path + "late", "")
+        while page["more"]:
+            page = call("GET", f"{target}&cursor={page['cursor']}")
+            items += page["items"]
+        call("DELETE", path + "late")
+        self.assertEqual(page["count"], len(items))
+        return items
+
+    def test_sorted_and_filtered_pages_match_a_naive_sort(self):
+        for step in range(40):
+            call("PUT", f"/v1/kv/sorted/{step * step % 23:02}", str(step * 7 % 5))
+        every = self.pages("/v1/kv/sorted/?prefix")
+        created, modified = (sorted(item[field] for item in every) for field in ("create_revision", "mod_revision"))
+        bounds = (f"&min_create_revision={created[1]}&max_create_revision={created[-2]}"
+                  f"&min_mod_revision={modified[2]}&max_mod_revision={modified[-3]}")
+        within = [item for item in every
+                  if item["create_revision"] in created[1:-1] and item["mod_revision"] in modified[2:-2]]
+        self.assertEqual(call("GET", f"/v1/kv/sorted/?prefix&count_only{bounds}")["count"], len(within))
+        for field in ("key", "version", "create_revision", "mod_revision", "value"):
+            for descending in (False, True):
+                for query, items in (("", every), (bounds, within)):
+                    target = f"/v1/kv/sorted/?prefix&limit=3&sort={field}&descending={descending}{query}"
+                    expected = sorted(items, key=lambda item: item[field], reverse=descending)
+                    self.assertEqual(self.pages(target), expected, target)
+        plain, backwards = (call("GET", f"/v1/kv/sorted/?prefix&limit=1{more}") for more in ("", "&descending"))
+        for query in (f"descending&cursor={plain['cursor']}", f"cursor={backwards['cursor']}", "sort=size",
+                      "descending&separator=/", "min_mod_revision=0"):
+            call("GET", f"/v1/kv/sorted/?prefix&{query}", status=400)
+
+    def test_sorted_pages_of_large_values_are_cut_without_a_gap(self):
+        for key in range(7):
+            call("PUT", f"/v1/kv/heavy/{key}", str(key) * (1 if key % 3 == 0 else 900_000))
+        for field in ("mod_revision", "value"):
+            target = f"/v1/kv/heavy/?prefix&sort={field}&descending"
+            self.assertTrue(call("GET", target)["more"])
+            self.assertEqual("".join(item["value"][0] for item in self.pages(target)), "6543210")
+            self.assertEqual("".join(item["key"][-1] for item in self.pages(target + "&keys_only")), "6543210")
+
     def test_rpc_clients_see_the_same_keys(self):
         call("PUT", "/v1/kv/shared", "from http")
         self.assertEqual(cluster.coordctl("get", "shared", "--value-only").stdout, "from http")
@@ -272,6 +314,53 @@ class Locks(Case):
         self.assertIn(second, [each["id"] for each in call("GET", "/v1/sessions")["sessions"]])
         call("DELETE", f"/v1/sessions/{second}")
         call("GET", "/v1/locks/a/b", status=404)
+
+    def test_permits_admit_holders_and_a_refusal_names_them(self):
+        first, second, third = session(), session(), session()
+        call("POST", f"/v1/locks/pool?session={first}&permits=3&take=2")
+        queued = call("POST", f"/v1/locks/pool?session={second}&permits=3&take=2&keep_place", status=202)
+        self.assertEqual([each["session"] for each in queued["blocked_by"][0]["holders"]], [first])
+        self.assertEqual(call("GET", f"/v1/sessions/{second}")["waiting"], [{"name": "pool", "election": False}])
+        for wait in ("", "&wait=50ms"):
+            busy = call("POST", f"/v1/locks/pool?session={third}&permits=3{wait}", status=409)
+            self.assertEqual([(each["session"], each["take"]) for each in busy["blocked_by"][0]["waiters"]],
+                             [(second, 2)])
+            self.assertRegex(busy["message"], f"held by .*2 of 3 permits, session {first}; queued ahead: .*{second}")
+        call("DELETE", f"/v1/locks/pool?session={second}&cancel")
+        call("POST", f"/v1/locks/pool?session={third}&permits=3")
+        self.assertEqual(call("POST", f"/v1/locks/pool?session={second}", status=409)["code"], "lockModeMismatch")
+        self.assertEqual(call("GET", "/v1/locks/pool")["permits"], 3)
+
+    def test_set_of_names_is_one_hold(self):
+        holder = session()
+        names = ["set/b", "set/a", {"base64": "/w=="}]
+        held = call("POST", "/v1/locks", {"session": holder, "names": names})
+        self.assertEqual(held["names"], names)
+        call("PUT", f"/v1/kv/fenced?guard=lock:set/a:{held['token']}", "")
+        self.assertEqual(call("GET", "/v1/locks/%FF")["holders"][0]["name_count"], 3)
+        call("DELETE", f"/v1/locks/set/a?session={holder}")
+        self.assertEqual(call("GET", f"/v1/sessions/{holder}")["held"], [])
+
+    def test_bad_terms_are_refused(self):
+        holder = session()
+        for terms in ({"names": []}, {"names": "a"}, {"names": [1]}, {"names": ["a"], "name": "b"},
+                      {"names": ["a", ""]}, {"names": [str(n) for n in range(65)]}, {"name": "a", "permits": 0},
+                      {"name": "a", "take": 2}, {"name": "a", "permits": 2, "mode": "shared"},
+                      {"name": "a", "permits": 2**32}, {"name": "a", "delay": "2h"}):
+            call("POST", "/v1/locks", {"session": holder, **terms}, status=400)
+        call("POST", f"/v1/elections/a?session={holder}&permits=2", status=400)
+
+    def test_break_is_reported_by_a_renewal_and_starts_the_delay(self):
+        holder, other = session(), session()
+        token = call("POST", f"/v1/locks/slow?session={holder}&delay=10m")["token"]
+        self.assertFalse(call("POST", f"/v1/sessions/{holder}/renew?since={token}")["lost"])
+        revision = call("DELETE", f"/v1/locks/slow?break&token={token}")["revision"]
+        self.assertTrue(call("POST", f"/v1/sessions/{holder}/renew?since={token}")["lost"])
+        self.assertFalse(call("POST", f"/v1/sessions/{holder}/renew?since={revision}")["lost"])
+        self.assertIn("delayed for another", call("POST", f"/v1/locks/slow?session={other}", status=409)["message"])
+        self.assertEqual([each["token"] for each in call("GET", "/v1/locks/slow")["delayed"]], [token])
+        call("DELETE", f"/v1/locks/slow?break&skip_delay&token={token}")
+        call("POST", f"/v1/locks/slow?session={other}")
 
     def test_leader_publishes_a_value(self):
         leader = session()

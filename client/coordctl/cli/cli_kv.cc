@@ -1,6 +1,8 @@
 // Flags and help of the commands on keys.
 #include <fmt/format.h>
 
+#include <algorithm>
+#include <array>
 #include <chrono>
 #include <cstdlib>
 #include <memory>
@@ -86,6 +88,37 @@ void add_put(CLI::App& app, Action& action) {
       "  coordctl lock report -- sh -c './report.sh | coordctl put report - --guard lock'");
 }
 
+SortBy read_sort_by(const std::string& text) {
+  // In the order of SortBy.
+  constexpr std::array kNames = {"key", "version", "create-rev", "mod-rev", "value"};
+  const auto found = std::find(kNames.begin(), kNames.end(), text);
+  if (found != kNames.end()) return static_cast<SortBy>(found - kNames.begin());
+  throw CLI::ValidationError(
+      "--sort", fmt::format("must be one of {}, not {}", fmt::join(kNames, ", "), brief(text)));
+}
+
+void add_selection(CLI::App& command, GetArguments& arguments, CLI::Option* prefix) {
+  command
+      .add_option_function<std::string>(
+          "--sort",
+          [&arguments](const std::string& text) { arguments.sort_by = read_sort_by(text); },
+          "With --prefix: sort by key (default), version, create-rev, mod-rev or value")
+      ->type_name("FIELD")
+      ->needs(prefix);
+  command.add_flag("--descending", arguments.descending, "With --prefix: the greatest first")
+      ->needs(prefix);
+  const auto add_bound = [&](const char* name, Revision& bound, const std::string& keys) {
+    add_number(
+        command, name, 1, [&bound](std::uint64_t number) { bound = Revision(number); },
+        "With --prefix: only keys " + keys)
+        ->needs(prefix);
+  };
+  add_bound("--min-create-rev", arguments.created.min, "created at revision N or later");
+  add_bound("--max-create-rev", arguments.created.max, "created at revision N or earlier");
+  add_bound("--min-mod-rev", arguments.modified.min, "last changed at revision N or later");
+  add_bound("--max-mod-rev", arguments.modified.max, "last changed at revision N or earlier");
+}
+
 void add_get(CLI::App& app, Action& action) {
   CLI::App& command = *app.add_subcommand("get", "Read a key, or all keys with a prefix");
   auto arguments = bind_arguments<GetArguments>(command, action, get);
@@ -100,6 +133,7 @@ void add_get(CLI::App& app, Action& action) {
   command.add_option("--to", arguments->to, "With --prefix: stop before this key")
       ->type_name("KEY")
       ->needs(prefix);
+  add_selection(command, *arguments, prefix);
   auto* count = command.add_flag("--count", arguments->count, "Print only the number of keys");
   auto* revision = add_number(command, "--rev", arguments->revision, "Read as of this revision");
   auto* at = command
@@ -129,6 +163,7 @@ void add_get(CLI::App& app, Action& action) {
       "If --limit cuts the list short, standard error shows the --from to continue with.\n\n"
       "  coordctl get greeting\n"
       "  coordctl get worker/ --prefix --keys-only\n"
+      "  coordctl get worker/ --prefix --sort mod-rev --descending --limit 10\n"
       "  coordctl get certificate --value-only > certificate.der");
 }
 

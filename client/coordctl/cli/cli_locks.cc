@@ -53,7 +53,8 @@ void add_session(CLI::App& app, Action& action) {
       *session.add_subcommand("list", "List all sessions with their clients and locks");
   list.fallthrough();
   list.callback([&action] { action = session_list; });
-  CLI::App& show = *session.add_subcommand("show", "Show a session's client, locks and keys");
+  CLI::App& show =
+      *session.add_subcommand("show", "Show a session's client, keys, and held and awaited locks");
   CLI::App& kill =
       *session.add_subcommand("kill", "End a session: release its locks and delete its keys");
   const std::string help = "The session ID, as printed by `session list`";
@@ -68,6 +69,7 @@ struct HoldFlags {
   bool list = false;
   std::string show;
   std::string to_break;
+  bool skip_delay = false;
   CLI::Option* wait_option = nullptr;
 
   bool inspects() const { return list || !show.empty() || !to_break.empty(); }
@@ -79,7 +81,8 @@ struct HoldFlags {
     const bool elections = given.election;
     if (list) return lock_list(context, given);
     if (!show.empty()) return lock_show(context, {.name = show, .election = elections});
-    return lock_break(context, {.name = to_break, .election = elections});
+    return lock_break(
+        context, {.lock = {.name = to_break, .election = elections}, .skip_delay = skip_delay});
   }
 };
 
@@ -101,6 +104,8 @@ void add_hold_flags(CLI::App& command, HoldFlags& flags, CLI::Option* name,
   others.push_back(command.add_option("--break", flags.to_break,
                                       "Force-release the " + what + "; the next waiter gets it"));
   others.back()->type_name("NAME");
+  command.add_flag("--skip-delay", flags.skip_delay, "With --break: also end the holder's --delay")
+      ->needs(others.back());
   for (std::size_t i = 0; i < others.size(); ++i) {
     others[i]->excludes(name)->excludes(list);
     for (std::size_t j = 0; j < i; ++j) others[i]->excludes(others[j]);
@@ -109,6 +114,20 @@ void add_hold_flags(CLI::App& command, HoldFlags& flags, CLI::Option* name,
 
 [[noreturn]] void refuse_list_arguments() {
   throw CLI::ValidationError("--list", "takes one prefix at most, and runs no command");
+}
+
+void add_delay(CLI::App& command, milliseconds& delay) {
+  add_duration(command, "--delay", delay,
+               "After an expiry or --break, admit no next holder for this long; at most 1h");
+}
+
+CLI::Option* add_permits(CLI::App& command, const std::string& name, std::uint32_t& target,
+                         const std::string& help) {
+  const auto set = [name, &target](std::uint64_t number) {
+    if (number > UINT32_MAX) throw CLI::ValidationError(name, "must be less than 2^32");
+    target = static_cast<std::uint32_t>(number);
+  };
+  return add_number(command, name, 1, set, help);
 }
 
 struct LockLine {
@@ -122,11 +141,22 @@ void add_lock(CLI::App& app, Action& action, const Globals& globals) {
   auto line = std::make_shared<LockLine>();
   auto* name = command.add_option("NAME", line->arguments.name, "The lock to acquire");
   add_program(command, "The command to run; default: hold the lock until interrupted");
-  command.add_flag("--shared", line->arguments.shared,
-                   "Share the lock with other --shared holders");
+  auto* others = add_repeatable(
+      command, "--and", "NAME",
+      [line](const std::string& other) { line->arguments.others.push_back(other); },
+      "Also acquire this lock, in the same step; may be repeated");
+  auto* shared = command.add_flag("--shared", line->arguments.shared,
+                                  "Share the lock with other --shared holders");
+  auto* permits = add_permits(command, "--permits", line->arguments.permits,
+                              "Admit N holders at once; all must give the same N; default: 1");
+  permits->excludes(shared);
+  add_permits(command, "--take", line->arguments.take, "Take N of the permits; default: 1")
+      ->needs(permits);
+  add_delay(command, line->arguments.delay);
   add_duration(command, "--ttl", line->arguments.ttl,
                "How long the lock stays held after its holder dies; default: 10s");
   add_hold_flags(command, line->flags, name, {}, false);
+  others->needs(name)->excludes("--list");
   command.footer(
       "Everything from the first word of COMMAND on is passed to the command, even flags that\n"
       "coordctl knows, such as --help, so put coordctl's own flags first. No shell is involved;\n"
@@ -150,6 +180,8 @@ void add_lock(CLI::App& app, Action& action, const Globals& globals) {
       "Without a command, coordctl prints NAME<tab>token N once it holds the lock. It releases\n"
       "the lock on SIGINT or SIGTERM, or when the reader of its standard output goes away.\n\n"
       "  coordctl lock backups --wait 30s -- ./backup.sh\n"
+      "  coordctl lock uploads --permits 3 -- ./upload.sh\n"
+      "  coordctl lock account/7 --and account/9 -- ./transfer.sh\n"
       "  coordctl lock --show backups\n"
       "  coordctl lock --list billing/");
   command.callback([&action, &globals, line, name] {
@@ -199,6 +231,7 @@ void add_elect(CLI::App& app, Action& action, const Globals& globals) {
   add_program(command, "The command to run as leader; default: lead until interrupted");
   add_duration(command, "--ttl", line->arguments.ttl,
                "How long the leadership stays held after the leader dies; default: 10s");
+  add_delay(command, line->arguments.delay);
   auto* leader = command.add_option("--leader", line->leader, "Print the current leader's value");
   auto* observe = command.add_option("--observe", line->observe.name,
                                      "Print the current leader and every change of leader");

@@ -37,6 +37,11 @@ struct GetArguments {
   bool stale = false;
   bool keys_only = false;
   bool value_only = false;
+  // With prefix: as in RangeOptions.
+  SortBy sort_by = SortBy::kKey;
+  bool descending = false;
+  RevisionBounds created = {};
+  RevisionBounds modified = {};
 };
 ExitCode get(Context& context, const GetArguments& arguments);
 
@@ -144,7 +149,11 @@ ExitCode session_kill(Context& context, LeaseId id);
 
 struct LockArguments {
   std::string name;
+  std::vector<std::string> others;  // more locks, acquired in the same step
   bool shared = false;
+  std::uint32_t permits = 1;
+  std::uint32_t take = 1;
+  milliseconds delay{0};
   milliseconds ttl{10'000};
   std::optional<milliseconds> wait;  // unset: wait indefinitely; 0: do not wait
   std::vector<std::string> command;  // empty: hold until a signal arrives or the lock is lost
@@ -154,6 +163,7 @@ ExitCode lock(Context& context, const LockArguments& arguments);
 struct ElectArguments {
   std::string name;
   std::string value;
+  milliseconds delay{0};
   milliseconds ttl{10'000};
   std::optional<milliseconds> wait;
   std::vector<std::string> command;
@@ -170,7 +180,11 @@ ExitCode elect_leader(Context& context, const std::string& name);
 ExitCode lock_list(Context& context, const LockName& prefix);
 ExitCode lock_show(Context& context, const LockName& lock);
 // Force-releases the lock or election.
-ExitCode lock_break(Context& context, const LockName& lock);
+struct BreakArguments {
+  LockName lock;
+  bool skip_delay = false;  // start no delay, and end those that are running
+};
+ExitCode lock_break(Context& context, const BreakArguments& arguments);
 
 ExitCode compact(Context& context, Revision revision);
 

@@ -71,6 +71,16 @@ Consistency consistency_of(const GetArguments& arguments) {
   return arguments.stale ? Consistency::local() : Consistency();
 }
 
+RangeOptions options_of(const GetArguments& arguments) {
+  return {.revision = arguments.revision,
+          .keys_only = arguments.keys_only,
+          .consistency = consistency_of(arguments),
+          .sort_by = arguments.sort_by,
+          .descending = arguments.descending,
+          .created = arguments.created,
+          .modified = arguments.modified};
+}
+
 // Notes the revision of a stale read, which may be behind the cluster's.
 void note_staleness(const Printer& out, const GetArguments& arguments, Revision revision) {
   if (!arguments.stale) return;
@@ -102,6 +112,9 @@ ExitCode get_one(Context& context, const GetArguments& arguments) {
 
 // Prints the --from to continue with; nothing else shows that the list was cut short.
 void note_more(Context& context, const KeyRange& range, RangeOptions options, RangeResult page) {
+  if (options.sort_by != SortBy::kKey || options.descending) {
+    return context.out().note("more: raise --limit");
+  }
   options.limit = 1;
   options.keys_only = true;
   options.revision = page.revision;
@@ -112,10 +125,8 @@ void note_more(Context& context, const KeyRange& range, RangeOptions options, Ra
 }
 
 ExitCode get_prefix(Context& context, const GetArguments& arguments) {
-  RangeOptions options = {.revision = arguments.revision,
-                          .limit = arguments.limit,
-                          .keys_only = arguments.keys_only,
-                          .consistency = consistency_of(arguments)};
+  RangeOptions options = options_of(arguments);
+  options.limit = arguments.limit;
   const KeyRange range = prefix_from(arguments.key, arguments.from, arguments.to);
   while (true) {
     Result<RangeResult> page = context.client().range(range, options);
@@ -138,9 +149,7 @@ ExitCode get_prefix(Context& context, const GetArguments& arguments) {
 ExitCode get_count(Context& context, const GetArguments& arguments) {
   const KeyRange range = arguments.prefix ? prefix_from(arguments.key, arguments.from, arguments.to)
                                           : KeyRange::key(arguments.key);
-  const Result<std::uint64_t> count =
-      count_keys(context.client(), range,
-                 {.revision = arguments.revision, .consistency = consistency_of(arguments)});
+  const Result<std::uint64_t> count = count_keys(context.client(), range, options_of(arguments));
   if (!count) return context.out().fail(count.error());
   if (context.out().json()) {
     context.out().object(Json::object({{"count", Json::number(*count)}}));

@@ -20,18 +20,23 @@ Json::Object json_of_lease(LeaseId id, milliseconds ttl, milliseconds remaining)
           {"remaining_ms", Json::number(std::int64_t{remaining.count()})}};
 }
 
-Json::Object json_of_lease(const LeaseInfo& lease) {
-  Json::Object fields = json_of_lease(lease.id, lease.ttl, lease.remaining);
+Json::Array json_of_names(const std::vector<LockName>& names) {
   Json::Array locks;
-  for (const LockName& lock : lease.held) {
+  for (const LockName& lock : names) {
     locks.push_back(Json::object({{"name", Json::bytes(lock.name)}, {"election", lock.election}}));
   }
+  return locks;
+}
+
+Json::Object json_of_lease(const LeaseInfo& lease) {
+  Json::Object fields = json_of_lease(lease.id, lease.ttl, lease.remaining);
   fields.emplace_back("session", lease.session);
   fields.emplace_back("name", Json::bytes(lease.name));
   fields.emplace_back("host", Json::bytes(lease.host));
   fields.emplace_back("pid", Json::number(std::uint64_t{lease.pid}));
   fields.emplace_back("attached_keys", Json::number(lease.attached_keys));
-  fields.emplace_back("held", std::move(locks));
+  fields.emplace_back("held", json_of_names(lease.held));
+  fields.emplace_back("waiting", json_of_names(lease.waiting));
   fields.emplace_back("owner", lease.owner.empty() ? Json() : Json::bytes(lease.owner));
   return fields;
 }
@@ -45,6 +50,10 @@ std::string text_of(const LeaseInfo& lease) {
   }
   for (const LockName& held : lease.held) {
     text += fmt::format("\t{} {}", held.election ? "leads" : "holds", escape(held.name));
+  }
+  for (const LockName& awaited : lease.waiting) {
+    text += fmt::format("\t{} {}", awaited.election ? "campaigns for" : "waits for",
+                        escape(awaited.name));
   }
   if (!lease.owner.empty()) text += "\towner " + escape(lease.owner);
   return text;

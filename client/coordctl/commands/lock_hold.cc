@@ -1,5 +1,4 @@
 // lock and elect: hold a lock or leadership while a command runs, or until a signal arrives.
-#include <fmt/chrono.h>
 #include <fmt/format.h>
 #include <unistd.h>
 
@@ -7,7 +6,6 @@
 #include <chrono>
 #include <csignal>
 #include <cstdio>
-#include <ctime>
 #include <memory>
 #include <mutex>
 #include <optional>
@@ -33,62 +31,21 @@ bool wait_for_event(SignalWaiter& signals, std::optional<milliseconds> timeout =
   return !is_termination_signal(signal) && !signals.reader_is_gone();
 }
 
-// Shows the current holder on a terminal while waiting for the lock.
-class QueueReport {
- public:
-  QueueReport(Context& context, LockName lock) : context_(context), lock_(std::move(lock)) {}
-
-  void print_when_due() {
-    constexpr seconds kInterval{5};
-    // Short, because signals are not handled during the request.
-    constexpr milliseconds kTimeout{500};
-    if (!enabled_ || Clock::now() < due_) return;
-    Client& client = context_.client();
-    const Result<LockInfo> info = lock_.election ? client.election_show(lock_.name, kTimeout)
-                                                 : client.lock_show(lock_.name, kTimeout);
-    due_ = Clock::now() + kInterval;
-    if (!info || info->holders.empty()) return;
-    std::string text = "waiting for " + text_of(info->holders.front());
-    if (const std::size_t others = info->holders.size() - 1; others != 0) {
-      text += fmt::format(", and {} more", others);
-    }
-    if (text != printed_) context_.out().note(text);
-    printed_ = std::move(text);
-  }
-  // Time until the next report is due.
-  std::optional<milliseconds> time_until_due() const {
-    if (!enabled_) return std::nullopt;
-    return std::max(std::chrono::ceil<milliseconds>(due_ - Clock::now()), milliseconds(0));
-  }
-
- private:
-  // "vm:6866 (coordctl), since 10:05:39"
-  static std::string text_of(const LockHolder& holder) {
-    const auto since = static_cast<std::time_t>(holder.since_ms / 1000);
-    std::tm parts{};
-    std::string time = "?";
-    if (::localtime_r(&since, &parts) != nullptr) {
-      const bool today = std::time(nullptr) - since < 24 * 60 * 60;
-      time = today ? fmt::format("{:%H:%M:%S}", parts) : fmt::format("{:%Y-%m-%d %H:%M:%S}", parts);
-    }
-    return fmt::format("{}:{} ({}), since {}", escape(holder.host), holder.pid, escape(holder.name),
-                       time);
-  }
-
-  Context& context_;
-  const LockName lock_;
-  const bool enabled_ = ::isatty(STDERR_FILENO) == 1 && !context_.out().json();
-  // Delay the first report: most locks are free, or soon will be.
-  Clock::time_point due_ = Clock::now() + milliseconds(300);
-  std::string printed_;
-};
-
-// Passes a result from the client's thread to the main thread, which also waits for signals.
+// Passes a result from the client's thread to the main thread, which also waits for signals. On a
+// terminal, it shows meanwhile who is in the way.
 template <class T>
 class PendingResult {
  public:
-  explicit PendingResult(SignalWaiter& signals) : signals_(signals) {}
+  PendingResult(const Printer& out, SignalWaiter& signals) : out_(out), signals_(signals) {}
 
+  WaitCallback on_wait() {
+    if (::isatty(STDERR_FILENO) != 1 || out_.json()) return {};
+    return [this](const std::string& blockers) {
+      const std::lock_guard lock(mutex_);
+      blockers_ = blockers;
+      signals_.wake();
+    };
+  }
   void set(Result<T> result) {
     {
       const std::lock_guard lock(mutex_);
@@ -97,20 +54,33 @@ class PendingResult {
     signals_.wake();
   }
   // Returns nullopt if coordctl should exit before the result arrives.
-  std::optional<Result<T>> wait(QueueReport report) {
-    while (true) {
+  std::optional<Result<T>> wait() {
+    constexpr seconds kReportInterval{5};
+    // Delay the first report: most locks are free, or soon will be.
+    Clock::time_point due = Clock::now() + milliseconds(300);
+    for (std::string printed;;) {
+      std::string blockers;
       {
         const std::lock_guard lock(mutex_);
         if (result_) return std::move(result_);
+        blockers = blockers_;
       }
-      report.print_when_due();
-      if (!wait_for_event(signals_, report.time_until_due())) return std::nullopt;
+      const auto until_due = std::chrono::ceil<milliseconds>(due - Clock::now());
+      if (blockers != printed && until_due.count() <= 0) {
+        out_.note("waiting for its turn; " + blockers);
+        printed = blockers;
+        due = Clock::now() + kReportInterval;
+      }
+      const auto timeout = blockers != printed ? std::optional(until_due) : std::nullopt;
+      if (!wait_for_event(signals_, timeout)) return std::nullopt;
     }
   }
 
  private:
+  const Printer& out_;
   SignalWaiter& signals_;
   std::mutex mutex_;
+  std::string blockers_;
   std::optional<Result<T>> result_;
 };
 
@@ -174,12 +144,13 @@ ExitCode hold_while_running(Context& context, SignalWaiter& signals, const Holdi
   if (!child) return context.out().fail(child.error());
   if (!child->failure.empty()) {
     constexpr int kNoSuchCommand = 127;
-    context.out().fail(
-        ExitCode::kOther, "cannotRun",
-        fmt::format("cannot run {}: {}{}", command.front(), child->failure,
-                    child->exit_code == kNoSuchCommand
-                        ? " (no shell is involved; for pipes, variables and built-ins: sh -c '...')"
-                        : ""));
+    const char* const hint =
+        std::ranges::count(command, "--") != 0
+            ? " (the command starts there; for several locks: lock A --and B -- COMMAND)"
+            : " (no shell is involved; for pipes, variables and built-ins: sh -c '...')";
+    context.out().fail(ExitCode::kOther, "cannotRun",
+                       fmt::format("cannot run {}: {}{}", command.front(), child->failure,
+                                   child->exit_code == kNoSuchCommand ? hint : ""));
   } else if (child->lost) {
     // If this process was stopped, the deadline may have passed before the token is triggered.
     const bool is_over = token.stop_requested() || holding.session.remaining() == milliseconds(0);
@@ -259,14 +230,19 @@ Holding holding_of(const ElectArguments& arguments, const std::string& value,
 ExitCode lock(Context& context, const LockArguments& arguments) {
   SignalWaiter signals(SignalWaiter::Signals::kAll);
   if (arguments.command.empty()) exit_when_reader_is_gone(signals);
-  PendingResult<Lock> pending(signals);
+  PendingResult<Lock> pending(context.out(), signals);
   Client& client = context.client(arguments.ttl);
-  client.async_lock(
-      arguments.name,
-      {.mode = arguments.shared ? LockMode::kShared : LockMode::kExclusive, .wait = arguments.wait},
-      [&pending](Result<Lock> result) { pending.set(std::move(result)); });
-  std::optional<Result<Lock>> acquired =
-      pending.wait(QueueReport(context, {.name = arguments.name, .election = false}));
+  std::vector<std::string> names = arguments.others;
+  names.insert(names.begin(), arguments.name);
+  client.async_lock_all(std::move(names),
+                        {.mode = arguments.shared ? LockMode::kShared : LockMode::kExclusive,
+                         .wait = arguments.wait,
+                         .permits = arguments.permits,
+                         .take = arguments.take,
+                         .delay = arguments.delay,
+                         .on_wait = pending.on_wait()},
+                        [&pending](Result<Lock> result) { pending.set(std::move(result)); });
+  std::optional<Result<Lock>> acquired = pending.wait();
   if (!acquired) return interrupted(context, "the lock " + brief(arguments.name));
   if (!*acquired) return context.out().fail(acquired->error());
   Lock& lock = **acquired;
@@ -280,12 +256,13 @@ ExitCode elect(Context& context, const ElectArguments& arguments) {
   if (!value) return context.out().fail(value.error());
   SignalWaiter signals(SignalWaiter::Signals::kAll);
   if (arguments.command.empty()) exit_when_reader_is_gone(signals);
-  PendingResult<Leadership> pending(signals);
+  PendingResult<Leadership> pending(context.out(), signals);
   Client& client = context.client(arguments.ttl);
-  client.async_campaign(arguments.name, *value, {.wait = arguments.wait},
-                        [&pending](Result<Leadership> result) { pending.set(std::move(result)); });
-  std::optional<Result<Leadership>> elected =
-      pending.wait(QueueReport(context, {.name = arguments.name, .election = true}));
+  client.async_campaign(
+      arguments.name, *value,
+      {.wait = arguments.wait, .delay = arguments.delay, .on_wait = pending.on_wait()},
+      [&pending](Result<Leadership> result) { pending.set(std::move(result)); });
+  std::optional<Result<Leadership>> elected = pending.wait();
   if (!elected) return interrupted(context, "the leadership of " + brief(arguments.name));
   if (!*elected) return context.out().fail(elected->error());
   Leadership& leadership = **elected;

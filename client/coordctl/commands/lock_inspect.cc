@@ -1,9 +1,12 @@
 // Inspecting and breaking locks and elections: --list, --show, --break, --leader and --observe.
 #include <fmt/format.h>
 
+#include <algorithm>
+
 #include "client/coordctl/commands/commands.h"
 #include "client/coordctl/io/text.h"
 #include "raft/base/date_time.h"
+#include "raft/base/text.h"
 
 namespace coord::ctl {
 
@@ -14,27 +17,36 @@ std::string_view to_string(LockMode mode) {
 }
 
 Json json_of_holder(const LockHolder& holder) {
-  return Json::object({{"session", Json::number(holder.session)},
-                       {"token", Json::number(holder.token)},
-                       {"since", format_time(holder.since_ms)},
-                       {"host", Json::bytes(holder.host)},
-                       {"pid", Json::number(std::uint64_t{holder.pid})},
-                       {"name", Json::bytes(holder.name)}});
+  Json::Object fields = {
+      {"session", Json::number(holder.session)},        {"token", Json::number(holder.token)},
+      {"since", format_time(holder.since_ms)},          {"host", Json::bytes(holder.host)},
+      {"pid", Json::number(std::uint64_t{holder.pid})}, {"name", Json::bytes(holder.name)}};
+  if (holder.take != 0) {
+    fields.emplace_back("mode", to_string(holder.mode));
+    fields.emplace_back("take", Json::number(std::uint64_t{holder.take}));
+    fields.emplace_back("name_count", Json::number(std::uint64_t{holder.name_count}));
+    fields.emplace_back("delay_ms", Json::number(std::int64_t{holder.delay.count()}));
+  }
+  return Json(std::move(fields));
+}
+
+Json::Array json_of_holders(const std::vector<LockHolder>& holders) {
+  Json::Array items;
+  for (const LockHolder& holder : holders) items.push_back(json_of_holder(holder));
+  return items;
 }
 
 Json json_of_lock(const LockInfo& lock) {
-  Json::Array holders;
-  for (const LockHolder& holder : lock.holders) holders.push_back(json_of_holder(holder));
-  Json::Array waiters;
-  for (const LockHolder& waiter : lock.waiters) waiters.push_back(json_of_holder(waiter));
   Json::Object fields = {{"name", Json::bytes(lock.lock.name)}};
   if (lock.lock.election) {
     fields.emplace_back("value", Json::bytes(lock.value));
   } else {
     fields.emplace_back("mode", to_string(lock.mode));
+    fields.emplace_back("permits", Json::number(std::uint64_t{lock.permits}));
   }
-  fields.emplace_back("holders", std::move(holders));
-  fields.emplace_back("waiters", std::move(waiters));
+  fields.emplace_back("holders", json_of_holders(lock.holders));
+  fields.emplace_back("waiters", json_of_holders(lock.waiters));
+  fields.emplace_back("delayed", json_of_holders(lock.delayed));
   return Json(std::move(fields));
 }
 
@@ -43,17 +55,35 @@ std::string text_of(const LockHolder& holder) {
                      holder.pid, escape(holder.name), format_time(holder.since_ms));
 }
 
-// One line for the lock, then one line per holder and waiter.
+// The same, followed by what the holder or waiter has requested.
+std::string text_of(const LockHolder& holder, const LockInfo& lock) {
+  std::string text = text_of(holder);
+  if (lock.permits > 1) {
+    text += fmt::format("  takes {}", holder.take);
+  } else if (holder.take != 0 && !lock.lock.election) {
+    text += fmt::format("  {}", to_string(holder.mode));
+  }
+  if (holder.name_count > 1) text += fmt::format("  in a set of {} locks", holder.name_count);
+  if (holder.delay.count() != 0) text += "  delay " + format_duration(holder.delay);
+  return text;
+}
+
+// One line for the lock, then one line per holder, running delay and waiter.
 std::string text_of(const LockInfo& lock) {
   std::string text = lock.lock.election
                          ? fmt::format("{}\t{}", escape(lock.lock.name), escape(lock.value))
                          : fmt::format("{}\t{}\t{} holding", escape(lock.lock.name),
                                        to_string(lock.mode), lock.holders.size());
   text += fmt::format("\t{} waiting", lock.waiters.size());
+  if (lock.permits > 1) text += fmt::format("\t{} permits", lock.permits);
   for (const LockHolder& holder : lock.holders) {
-    text += fmt::format("\n  token {}  {}", holder.token, text_of(holder));
+    text += fmt::format("\n  token {}  {}", holder.token, text_of(holder, lock));
   }
-  for (const LockHolder& waiter : lock.waiters) text += "\n  waits  " + text_of(waiter);
+  for (const LockHolder& former : lock.delayed) {
+    text += fmt::format("\n  lost by  session {}  delay ends in {}", former.session,
+                        format_duration(former.delay));
+  }
+  for (const LockHolder& waiter : lock.waiters) text += "\n  waits  " + text_of(waiter, lock);
   return text;
 }
 
@@ -121,12 +151,25 @@ ExitCode lock_show(Context& context, const LockName& lock) {
   return ExitCode::kOk;
 }
 
-ExitCode lock_break(Context& context, const LockName& lock) {
+ExitCode lock_break(Context& context, const BreakArguments& arguments) {
+  const LockName& lock = arguments.lock;
   const Result<LockInfo> info = show(context, lock);
   if (!info) return context.out().fail(info.error());
-  for (const LockHolder& holder : info->holders) {
+  std::vector<LockHolder> holders = info->holders;
+  if (arguments.skip_delay) {
+    holders.insert(holders.end(), info->delayed.begin(), info->delayed.end());
+  } else if (!info->delayed.empty() || std::ranges::any_of(holders, [](const LockHolder& holder) {
+               return holder.delay.count() != 0;
+             })) {
+    // An election without a leader is not shown, so its delay could no longer be found.
+    context.out().note(lock.election
+                           ? "the next leader must wait for a delay"
+                           : "the next holder must wait for a delay; --skip-delay ends it");
+  }
+  for (const LockHolder& holder : holders) {
     // Break by token, so that a client that has only just acquired the lock keeps it.
-    const Status broken = context.client().lock_break(lock, holder.token);
+    const Status broken = arguments.skip_delay ? context.client().lock_break_now(lock, holder.token)
+                                               : context.client().lock_break(lock, holder.token);
     if (!broken && (broken.error().code == ErrorCode::kStaleToken ||
                     broken.error().code == ErrorCode::kLockNotFound)) {
       continue;  // released in the meantime

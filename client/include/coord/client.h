@@ -231,6 +231,14 @@ class Client {
     return async(op::AcquireLock{std::move(name), std::move(options)}, std::forward<Token>(token));
   }
 
+  // Acquires up to 64 locks in one step, or none. Such requests cannot deadlock, whatever the order
+  // of their names. The result is one hold with one token: all are released or lost together.
+  Result<Lock> lock_all(std::vector<std::string> names, LockOptions options = {});
+  template <class Token>
+  auto async_lock_all(std::vector<std::string> names, LockOptions options, Token&& token) {
+    return async(op::acquire_all(std::move(names), std::move(options)), std::forward<Token>(token));
+  }
+
   // Returns holders and waiters; kLockNotFound if the lock is free.
   Result<LockInfo> lock_show(std::string name, milliseconds timeout = {});
   template <class Token>
@@ -245,6 +253,7 @@ class Client {
   }
 
   // Forcibly releases the lock (or, with LockName::election, the leadership) held with that token.
+  // That starts the holder's LockOptions::delay.
   Status lock_break(LockName lock, LockToken token, milliseconds timeout = {});
   template <class Token>
   auto async_lock_break(LockName lock, LockToken fencing_token, milliseconds timeout,
@@ -252,6 +261,8 @@ class Client {
     return async(op::BreakLock{std::move(lock), fencing_token, timeout},
                  std::forward<Token>(token));
   }
+  // The same without a delay. With a token from LockInfo::delayed, ends that delay.
+  Status lock_break_now(LockName lock, LockToken token, milliseconds timeout = {});
 
   // ---- Elections
 
@@ -469,6 +480,10 @@ class Client {
   template <class Token>
   auto async_lock(std::string name, Token&& token) {
     return async_lock(std::move(name), {}, std::forward<Token>(token));
+  }
+  template <class Token>
+  auto async_lock_all(std::vector<std::string> names, Token&& token) {
+    return async_lock_all(std::move(names), {}, std::forward<Token>(token));
   }
   template <class Token>
   auto async_lock_show(std::string name, Token&& token) {

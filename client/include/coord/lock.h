@@ -12,6 +12,8 @@
 // late write that carries guard().
 #pragma once
 
+#include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <stop_token>
@@ -25,6 +27,10 @@ namespace internal {
 class HoldState;
 }
 
+// Gets a sentence that names the holders and the waiters ahead, when a request is queued and about
+// every 2 s while it waits. Runs on the client's I/O thread, and must not block or throw.
+using WaitCallback = std::function<void(const std::string&)>;
+
 struct LockOptions {
   LockMode mode = LockMode::kExclusive;
   // Maximum time to wait for the lock, after which the call fails with kLockBusy. Unset: no limit.
@@ -37,6 +43,15 @@ struct LockOptions {
   milliseconds timeout{0};
   // Cancels the wait. The result is kCancelled, unless the lock was granted at the same moment.
   OptionValue<std::stop_token> stop = {};
+  // The next three fail with kUnsupported until all members support them (feature level 4).
+  // The lock admits holders while they take at most `permits` together. All requests for it must
+  // give the same number (kLockModeMismatch). Not with kShared.
+  std::uint32_t permits = 1;
+  std::uint32_t take = 1;
+  // If the session expires or the lock is broken, nobody else gets it for this long, up to an hour.
+  // It protects resources that cannot check a fencing token.
+  milliseconds delay{0};
+  OptionValue<WaitCallback> on_wait = {};
 };
 
 // The fields mean the same as in LockOptions.
@@ -45,6 +60,8 @@ struct CampaignOptions {
   OptionValue<Session> session = {};
   milliseconds timeout{0};
   OptionValue<std::stop_token> stop = {};
+  milliseconds delay{0};
+  OptionValue<WaitCallback> on_wait = {};
 };
 
 class [[nodiscard]] Lock {
@@ -56,6 +73,7 @@ class [[nodiscard]] Lock {
   // Releases the lock without waiting for the response.
   ~Lock();
 
+  // After Client::lock_all(), the first name.
   const std::string& name() const;
   // The fencing token: greater than that of every earlier holder.
   LockToken token() const;

@@ -106,7 +106,12 @@ struct AcquireLock {
   using Response = Result<Lock>;
   std::string name;
   LockOptions options;
+  std::vector<std::string> others = {};  // more names
 };
+inline AcquireLock acquire_all(std::vector<std::string> names, LockOptions options) {
+  if (names.empty()) names.emplace_back();  // fails with kEmptyKey
+  return {std::move(names.front()), std::move(options), {names.begin() + 1, names.end()}};
+}
 struct Campaign {
   using Response = Result<Leadership>;
   std::string election;
@@ -127,6 +132,7 @@ struct BreakLock {
   LockName lock;
   LockToken token;
   milliseconds timeout;
+  bool skip_delay = false;
 };
 struct ShowLock {
   using Response = Result<LockInfo>;

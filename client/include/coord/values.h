@@ -259,6 +259,15 @@ struct HistoryResult {
   ResponseHeader header;
 };
 
+enum class SortBy : std::uint8_t { kKey, kVersion, kCreateRevision, kModRevision, kValue };
+// Inclusive. Zero: no bound.
+struct RevisionBounds {
+  Revision min = {};
+  Revision max = {};
+
+  friend bool operator==(const RevisionBounds&, const RevisionBounds&) = default;
+};
+
 struct RangeOptions {
   Revision revision = {};  // zero: the newest
   std::size_t limit = 0;   // zero: as many as fit in a response
@@ -268,6 +277,13 @@ struct RangeOptions {
   bool count_only = false;
   Consistency consistency = {};
   milliseconds timeout{0};
+  // The order, and filters on create and modify revision, which apply before `limit` and to
+  // `count`. Ties are in ascending key order. In any order but the default, each page scans the
+  // whole range. kUnsupported: the responding member is too old.
+  SortBy sort_by = SortBy::kKey;
+  bool descending = false;
+  RevisionBounds created = {};
+  RevisionBounds modified = {};
 };
 struct RangeResult {
   std::vector<KeyValue> items = {};
@@ -308,6 +324,7 @@ struct LeaseInfo {
   std::uint64_t granted_at_ms = 0;     // Unix time, by the granting leader's clock
   std::vector<std::string> keys = {};  // lease_info() only
   std::string owner = {};              // the user who granted it; empty: none
+  std::vector<LockName> waiting = {};  // the queues that it is in
 };
 
 // ------------------------------------------------------------------------------------------------
@@ -322,7 +339,12 @@ struct LockHolder {
   std::string name = {};
   std::string host = {};
   std::uint32_t pid = 0;
+  std::uint32_t take = 0;  // permits; 0: an older member, which reports none of the next three
+  LockMode mode = LockMode::kExclusive;
+  std::uint32_t name_count = 0;  // the locks that it requested together, including this one
+  milliseconds delay{0};         // as requested; in LockInfo::delayed, what is left
 };
+// A lock has no holders during a delay, or while its first waiter needs another lock too.
 struct LockInfo {
   LockName lock;
   LockMode mode = LockMode::kExclusive;
@@ -330,6 +352,8 @@ struct LockInfo {
   std::vector<LockHolder> waiters = {};  // in order
   std::string value = {};                // elections: what the leader published
   Revision revision = {};                // of the last change
+  std::uint32_t permits = 1;
+  std::vector<LockHolder> delayed = {};  // former holders whose delay is running
 };
 // The leader of an election.
 struct LeaderInfo {

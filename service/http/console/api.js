@@ -29,10 +29,13 @@ import { ApiError, readEvents, requestJson, requestText } from "./request.js";
 
 /**
  * @typedef {{name: JsonBytes, host: JsonBytes, pid: number}} Process
- * @typedef {Process & {session: string, token: number, since: string | null}} Holder
- * @typedef {{name: JsonBytes, mode?: string, value?: JsonBytes, holders: Holder[], waiters: Holder[]}} Lock
+ * @typedef {Process & {session: string, token: number, since: string | null, mode: string, take: number,
+ *   name_count: number, delay_ms: number}} Holder
+ * @typedef {{name: JsonBytes, mode?: string, permits?: number, value?: JsonBytes, holders: Holder[],
+ *   waiters: Holder[], delayed: Holder[]}} Lock
+ * @typedef {{name: JsonBytes, election: boolean}} LockName
  * @typedef {Process & {id: string, ttl_ms: number, remaining_ms: number, session: boolean, attached_keys: number,
- *   held: {name: JsonBytes, election: boolean}[], granted: string | null, owner: string | null,
+ *   held: LockName[], waiting: LockName[], granted: string | null, owner: string | null,
  *   keys?: JsonBytes[]}} Lease
  */
 

@@ -3,7 +3,7 @@
 import { list } from "./api.js";
 import { fromJson } from "./bytes.js";
 import { badge, button, card, empty, h, muted, name, pageHeader, table, update } from "./dom.js";
-import { count, timestamp } from "./format.js";
+import { count, duration, plural, timestamp } from "./format.js";
 import { processLink } from "./sessions.js";
 import { preview } from "./value.js";
 import { Pages, prefixForm, refreshing } from "./view.js";
@@ -33,7 +33,8 @@ function section(kind, prefix, signal) {
   const block = (lock) => {
     const id = fromJson(lock.name);
     const limit = limits.get(id) ?? kClaimsShown;
-    const hidden = Math.max(0, lock.holders.length - limit) + Math.max(0, lock.waiters.length - limit);
+    const lists = [lock.holders, lock.delayed, lock.waiters];
+    const hidden = lists.reduce((sum, { length }) => sum + Math.max(0, length - limit), 0);
     const grow = () => {
       limits.set(id, limit + 10 * kClaimsShown);
       now();
@@ -54,11 +55,24 @@ function section(kind, prefix, signal) {
 
 /** @param {Lock} lock */
 function heading(lock) {
+  const { permits = 1 } = lock;
+  const taken = lock.holders.reduce((sum, { take }) => sum + take, 0);
+  const held = permits > 1 ? `${count(taken)} of ${plural(permits, "permit")}` : taken > 0 ? lock.mode : "";
   const kind = lock.mode
-    ? badge("plain", lock.mode)
+    ? badge("plain", held || "no holder")
     : h("span", "", muted("publishes "), preview(fromJson(lock.value)));
   const queue = lock.waiters.length > 0 && badge("warn", `${count(lock.waiters.length)} waiting`);
   return h("header", "row", h("h3", "", name(fromJson(lock.name))), kind, queue);
+}
+
+/**
+ * What a holder or waiter has requested.
+ * @param {Lock} lock @param {import("./api.js").Holder} claim
+ */
+function terms({ mode, permits = 1 }, claim) {
+  const share = permits > 1 ? plural(claim.take, "permit") : mode && claim.mode;
+  const set = claim.name_count > 1 && `in a set of ${count(claim.name_count)} locks`;
+  return [share, set, claim.delay_ms > 0 && `delay ${duration(claim.delay_ms)}`].filter(Boolean).join(", ");
 }
 
 /** @param {Lock} lock @param {number} limit */
@@ -66,11 +80,15 @@ function claims(lock, limit) {
   const title = lock.mode ? "Holder" : "Leader";
   const rows = [
     ...lock.holders.slice(0, limit).map((holder) => ({ ...holder, place: badge("good", title) })),
+    ...lock.delayed.slice(0, limit).map((former) => {
+      return { ...former, delay_ms: 0, place: badge("warn", `Lost; delay ends in ${duration(former.delay_ms)}`) };
+    }),
     ...lock.waiters.slice(0, limit).map((waiter, index) => ({ ...waiter, place: muted(`Queued ${index + 1}`) })),
   ];
-  return table(rows, (row) => row.session, [
+  return table(rows, (row) => `${row.session}/${row.token}`, [
     { label: "Place", cell: (row) => row.place },
     { label: "Session", cell: (row) => processLink(row, row.session) },
+    { label: "Request", cell: (row) => terms(lock, row) },
     { label: "Fencing token", cell: (row) => row.token > 0 && h("span", "mono", String(row.token)) },
     { label: "Since", cell: (row) => timestamp(row.since) },
   ]);

@@ -68,6 +68,15 @@ function linkCard(title, total, links) {
   return total > 0 && card(title, h("ul", "field pad", ...links.map((link) => h("li", "", link))), rest);
 }
 
+/** @param {string} title @param {import("./api.js").LockName[]} locks */
+function lockCard(title, locks) {
+  const links = locks.slice(0, kLinksMax).map((lock) => {
+    const link = h("a", { href: href("locks", { prefix: fromJson(lock.name) }) }, name(fromJson(lock.name)));
+    return h("span", "", link, lock.election && muted(" (election)"));
+  });
+  return linkCard(title, locks.length, links);
+}
+
 /** @param {string} id @param {AbortSignal} signal */
 function detail(id, signal) {
   const body = h("div", "stack");
@@ -86,15 +95,12 @@ function detail(id, signal) {
       ["Granted", timestamp(lease.granted)],
       ["Time left", remaining(lease)],
     ]);
-    const locks = lease.held.slice(0, kLinksMax).map((lock) => {
-      const link = h("a", { href: href("locks", { prefix: fromJson(lock.name) }) }, name(fromJson(lock.name)));
-      return h("span", "", link, lock.election && muted(" (election)"));
-    });
     const keys = (lease.keys ?? []).slice(0, kLinksMax).map(fromJson);
     update(
       body,
       h("section", "card pad", summary),
-      linkCard("Locks held", lease.held.length, locks),
+      lockCard("Locks held", lease.held),
+      lockCard("Waits for", lease.waiting),
       linkCard("Keys", lease.attached_keys, keys.map((key) => h("a", { href: href("keys", { key }) }, name(key)))),
     );
   };

@@ -8,6 +8,7 @@
 #include "schema/codec.h"
 #include "schema/limits.h"
 #include "schema/rpc/net/socket_address.h"
+#include "service/http/credentials.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
 
@@ -34,22 +35,28 @@ std::uint64_t read_ttl_ms(Arguments& arguments, LeaseKind kind) {
   return static_cast<std::uint64_t>(ttl.value_or(kSessionTtlDefault).count());
 }
 
-Response ttl_response(std::uint64_t id, std::uint64_t ttl_ms, unsigned status) {
-  JsonWriter json;
-  json.object().id("id", id).number("ttl_ms", ttl_ms).number("remaining_ms", ttl_ms);
-  return {json, status};
+void write_ttl(JsonWriter& json, std::uint64_t id, std::uint64_t ttl_ms) {
+  json.id("id", id).number("ttl_ms", ttl_ms).number("remaining_ms", ttl_ms);
+}
+
+void write_locks(JsonWriter& json, std::string_view name,
+                 capnp::List<schema::LockName>::Reader locks) {
+  json.array(name);
+  for (const auto lock : locks) {
+    json.object().bytes("name", view(lock.getName()));
+    json.boolean("election", lock.getElection()).end_object();
+  }
+  json.end_array();
 }
 
 void write_lease(JsonWriter& json, schema::LeaseInfo::Reader lease) {
   json.id("id", lease.getId()).number("ttl_ms", lease.getTtlMs());
   json.number("remaining_ms", lease.getRemainingMs()).boolean("session", lease.getSession());
   json.bytes("name", view(lease.getName())).bytes("host", view(lease.getHost()));
-  json.number("pid", lease.getPid()).number("attached_keys", lease.getKeys()).array("held");
-  for (const auto lock : lease.getLocks()) {
-    json.object().bytes("name", view(lock.getName()));
-    json.boolean("election", lock.getElection()).end_object();
-  }
-  json.end_array().optional_time("granted", lease.getGrantedAtMs());
+  json.number("pid", lease.getPid()).number("attached_keys", lease.getKeys());
+  write_locks(json, "held", lease.getLocks());
+  write_locks(json, "waiting", lease.getWaitsFor());
+  json.optional_time("granted", lease.getGrantedAtMs());
   json.optional_text("owner", view(lease.getOwner()));
 }
 
@@ -93,7 +100,9 @@ rpc::Task<Response> grant_lease(Exchange& exchange, LeaseKind kind) {
   if (failure) co_return *std::move(failure);
 
   const auto granted = call.result().getLeaseGrant();
-  Response response = ttl_response(granted.getId(), granted.getTtlMs(), 201);
+  JsonWriter json;
+  write_ttl(json.object(), granted.getId(), granted.getTtlMs());
+  Response response(json, 201);
   response.add_header("Location", fmt::format("{}/{}", exchange.request.path(), granted.getId()));
   co_return response;
 }
@@ -132,6 +141,7 @@ rpc::Task<Response> get_lease(Exchange& exchange) {
 
 rpc::Task<Response> renew_lease(Exchange& exchange) {
   const std::uint64_t id = read_lease_id(exchange);
+  const auto since = exchange.arguments->number("since", limits::kRevisionMax);
   if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
   auto call = exchange.services().getLease().renewRequest(message_size(0));
   call.initIds(1).set(0, id);
@@ -139,7 +149,12 @@ rpc::Task<Response> renew_lease(Exchange& exchange) {
   if (reply.hasFailure()) co_return Response(reply.getFailure(), Repetition::kSafe);
   const auto result = reply.getResults()[0];
   if (result.isFailure()) co_return Response(result.getFailure(), Repetition::kSafe);
-  co_return ttl_response(id, result.getTtlMs(), 200);
+  // Otherwise a holder that renews faithfully would lose its locks when its token expires.
+  exchange.login->renew_if_due();
+  JsonWriter json;
+  write_ttl(json.object(), id, result.getTtlMs());
+  if (since) json.boolean("lost", result.getLostAt() > *since);
+  co_return json;
 }
 
 rpc::Task<Response> revoke_lease(Exchange& exchange) {

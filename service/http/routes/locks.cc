@@ -1,10 +1,14 @@
 // Locks and elections.
 #include <algorithm>
+#include <limits>
 #include <utility>
+#include <vector>
 
 #include "raft/base/printable.h"
 #include "raft/base/text.h"
+#include "schema/blockers.h"
 #include "schema/codec.h"
+#include "schema/limits.h"
 #include "service/frontend/retry.h"
 #include "service/http/routes/routes.h"
 #include "service/http/routes/translate.h"
@@ -17,14 +21,65 @@ namespace {
 constexpr seconds kAwaitMax{10};
 constexpr milliseconds kAwaitRetryDelay{100};
 
+const char* name_of(schema::LockAcquire::Mode mode) {
+  return mode == schema::LockAcquire::Mode::SHARED ? "shared" : "exclusive";
+}
+
+void write_holders(JsonWriter& json, std::string_view name,
+                   capnp::List<schema::LockHolder>::Reader holders) {
+  json.array(name);
+  for (const auto holder : holders) {
+    json.object().id("session", holder.getLease()).number("token", holder.getToken());
+    json.optional_time("since", holder.getSinceMs()).bytes("host", view(holder.getHost()));
+    json.number("pid", holder.getPid()).bytes("name", view(holder.getName()));
+    json.text("mode", name_of(holder.getMode())).number("take", holder.getTake());
+    json.number("name_count", holder.getNames()).number("delay_ms", holder.getDelayMs());
+    json.end_object();
+  }
+  json.end_array();
+}
+
+void write_claims(JsonWriter& json, schema::LockInfo::Reader lock) {
+  write_holders(json, "holders", lock.getHolders());
+  write_holders(json, "waiters", lock.getWaiters());
+  write_holders(json, "delayed", lock.getDelayed());
+}
+
+void write_lock(JsonWriter& json, schema::LockInfo::Reader lock) {
+  json.bytes("name", view(lock.getLock().getName()));
+  if (lock.getLock().getElection()) {
+    json.bytes("value", view(lock.getValue()));
+  } else {
+    json.text("mode", name_of(lock.getMode())).number("permits", lock.getPermits());
+  }
+  write_claims(json, lock);
+  json.number("revision", lock.getRevision());
+}
+
+std::string json_of_blockers(capnp::List<schema::LockInfo>::Reader locks) {
+  JsonWriter json;
+  json.array(JsonWriter::kItem);
+  for (const auto lock : locks) {
+    json.object().bytes("name", view(lock.getLock().getName()));
+    write_claims(json.number("permits", lock.getPermits()), lock);
+    json.number("holder_count", lock.getHolderCount());
+    json.number("waiter_count", lock.getWaiterCount()).end_object();
+  }
+  return json.end_array().take();
+}
+
 // A session's state in a lock or an election: holding, queued, or neither.
 struct Claim {
   bool election = false;
   std::string name = {};
+  std::vector<std::string> names = {};  // if the request listed them
   std::uint64_t session = 0;
   std::uint64_t token = 0;                  // if held
   std::optional<std::uint64_t> ahead = {};  // if queued
   std::uint64_t revision = 0;               // of this state
+  // Who was last seen in the way, as JSON and as text.
+  std::string blocked_by = "[]";
+  std::string blockers = {};
 
   const char* noun() const { return election ? "election" : "lock"; }
 
@@ -39,11 +94,34 @@ struct Claim {
     revision = as_of;
   }
 
+  void note_blockers(capnp::List<schema::LockInfo>::Reader locks) {
+    if (locks.size() == 0) return;
+    blocked_by = json_of_blockers(locks);
+    blockers = schema::describe_blockers(locks);
+  }
+
+  std::string why_blocked() const {
+    return blockers.empty() ? fmt::format("the {} {} is taken", noun(), printable(name)) : blockers;
+  }
+
   Response response() const {
     JsonWriter json;
     json.object().bytes("name", name).id("session", session).optional_number("token", token);
-    if (ahead) json.number("ahead", *ahead);
+    if (!names.empty()) {
+      json.array("names");
+      for (const std::string& each : names) json.bytes(JsonWriter::kItem, each);
+      json.end_array();
+    }
+    if (ahead) {
+      json.number("ahead", *ahead).text("message", why_blocked()).literal("blocked_by", blocked_by);
+    }
     return at_revision(json, revision, ahead ? 202 : 200);
+  }
+
+  Response busy(const std::string& message) const {
+    JsonWriter json;
+    write_problem(json.object(), Error{.code = ErrorCode::kLockBusy, .message = message});
+    return {json.literal("blocked_by", blocked_by), status_of(ErrorCode::kLockBusy)};
   }
 };
 
@@ -62,27 +140,39 @@ Claim read_claim(Exchange& exchange) {
   return claim;
 }
 
-void write_holders(JsonWriter& json, std::string_view name,
-                   capnp::List<schema::LockHolder>::Reader holders) {
-  json.array(name);
-  for (const auto holder : holders) {
-    json.object().id("session", holder.getLease()).number("token", holder.getToken());
-    json.optional_time("since", holder.getSinceMs()).bytes("host", view(holder.getHost()));
-    json.number("pid", holder.getPid()).bytes("name", view(holder.getName())).end_object();
-  }
-  json.end_array();
+// With `names`, the claim is for a set of locks, and the first stands for it in later calls.
+void read_names(Exchange& exchange, Claim& claim) {
+  claim.names = exchange.arguments->bytes_array("names");
+  if (claim.names.empty()) return;
+  if (!claim.name.empty()) exchange.arguments->reject("names", "excludes a single name");
+  claim.name = claim.names.front();
 }
 
-void write_lock(JsonWriter& json, schema::LockInfo::Reader lock) {
-  json.bytes("name", view(lock.getLock().getName()));
-  if (lock.getLock().getElection()) {
-    json.bytes("value", view(lock.getValue()));
-  } else {
-    json.text("mode", lock.getMode() == schema::LockAcquire::Mode::SHARED ? "shared" : "exclusive");
+std::uint32_t read_permits(Arguments& arguments, std::string_view name) {
+  const auto permits = arguments.number(name, std::numeric_limits<std::uint32_t>::max());
+  if (permits == 0u) arguments.reject(name, "must not be 0");
+  return static_cast<std::uint32_t>(permits.value_or(1));
+}
+
+// Reads the terms of a request. Only one that has any needs feature level 4.
+schema::LockAcquire::Builder init_acquire(Arguments& arguments, const Claim& claim,
+                                          schema::Write::Builder write) {
+  const std::uint32_t permits = claim.election ? 1 : read_permits(arguments, "permits");
+  const std::uint32_t take = claim.election ? 1 : read_permits(arguments, "take");
+  const milliseconds delay =
+      arguments.duration("delay", milliseconds(limits::kLockDelayMsMax)).value_or(milliseconds(0));
+  if (permits == 1 && take == 1 && delay.count() == 0 && claim.names.size() <= 1) {
+    return write.initLockAcquire();
   }
-  write_holders(json, "holders", lock.getHolders());
-  write_holders(json, "waiters", lock.getWaiters());
-  json.number("revision", lock.getRevision());
+  auto terms = write.initLockAcquireWith();
+  terms.setPermits(permits);
+  terms.setTake(take);
+  terms.setDelayMs(static_cast<std::uint32_t>(delay.count()));
+  if (claim.names.size() > 1) {
+    auto others = terms.initOthers(list_size(claim.names.size() - 1));
+    for (unsigned i = 0; i < others.size(); ++i) others.set(i, to_data(claim.names[i + 1]));
+  }
+  return terms.initAcquire();
 }
 
 // Sends a write whose only result is its revision.
@@ -119,6 +209,7 @@ rpc::Task<Status> await_grant(Exchange& exchange, Claim& claim, Instant deadline
     const auto reply = co_await call.send();
     if (!reply.hasFailure()) {
       claim.update(reply.getResult(), reply.getHeader().getRevision());
+      claim.note_blockers(reply.getBlockedBy());
       continue;
     }
     const Error error = decode(reply.getFailure());
@@ -157,8 +248,7 @@ rpc::Task<Response> wait_in_queue(Exchange& exchange, Claim& claim, milliseconds
                                      "the wait has ended, but leaving the queue failed"));
   }
   if (claim.token != 0) co_return claim.response();
-  co_return make_error(ErrorCode::kLockBusy, "the {} {} is still taken after {}", claim.noun(),
-                       printable(claim.name), format_duration(wait));
+  co_return claim.busy(fmt::format("after {}, {}", format_duration(wait), claim.why_blocked()));
 }
 
 rpc::Task<Response> cancel_claim(Exchange& exchange) {
@@ -178,6 +268,7 @@ rpc::Task<Response> break_hold(Exchange& exchange) {
   read_lock_name(exchange).write_name(hold.initLock());
   exchange.arguments->require("token");
   hold.setToken(exchange.arguments->positive("token").value_or(0));
+  hold.setSkipDelay(exchange.arguments->flag("skip_delay"));
   Response response = co_await send_for_revision(exchange, call, schema::WriteResult::LOCK_BREAK);
   co_return response;
 }
@@ -233,11 +324,12 @@ rpc::Task<Response> get_lock(Exchange& exchange) {
 rpc::Task<Response> acquire_lock(Exchange& exchange) {
   Arguments& arguments = *exchange.arguments;
   Claim claim = read_claim(exchange);
+  if (!claim.election) read_names(exchange, claim);
   const milliseconds wait = arguments.duration("wait", kWaitMax).value_or(milliseconds(0));
   const bool keep_place = arguments.flag("keep_place");
   SingleWrite call(exchange, exchange.body.size());
   call.read_options();
-  auto acquire = call.write().initLockAcquire();
+  auto acquire = init_acquire(arguments, claim, call.write());
   claim.write_name(acquire.initLock());
   acquire.setLease(claim.session);
   acquire.setWait(wait.count() > 0 || keep_place);
@@ -248,6 +340,11 @@ rpc::Task<Response> acquire_lock(Exchange& exchange) {
   }
   if (Status status = arguments.finish(); !status.ok()) co_return status.error();
   auto failure = co_await call.send(schema::WriteResult::LOCK_ACQUIRE);
+  claim.note_blockers(call.result().getBlockedBy());
+  if (failure && call.result().isFailure() &&
+      decode(call.result().getFailure()).code == ErrorCode::kLockBusy) {
+    co_return claim.busy(claim.why_blocked());
+  }
   if (failure) co_return *std::move(failure);
 
   claim.update(call.result().getLockAcquire(), call.result().getRevision());

@@ -62,6 +62,7 @@ constexpr auto kRoutes = std::to_array<Route>({
 
     {Method::GET, "/v1/locks", with_timeout<list_locks>},
     {Method::GET, "/v1/locks/{name}", with_timeout<get_lock>},
+    {Method::POST, "/v1/locks", acquire_lock},
     {Method::POST, "/v1/locks/{name}", acquire_lock},
     {Method::DELETE, "/v1/locks/{name}", release_lock},
     {Method::GET, "/v1/elections", with_timeout<list_locks>},
@@ -222,7 +223,9 @@ void read_arguments(Exchange& exchange, const Route& route) {
   Arguments& arguments = exchange.arguments.emplace(exchange.request.query(), repeatable);
   if (route.kind != RouteKind::kValue) {
     const std::size_t operations = exchange.limits().transaction_operations_max;
-    arguments.add_body(exchange.body, (operations + 1) * kValuesPerOperation);
+    // A name in base64 takes two values.
+    const std::size_t for_locks = 2 * limits::kLockNamesMax + kValuesPerOperation;
+    arguments.add_body(exchange.body, std::max((operations + 1) * kValuesPerOperation, for_locks));
   }
   if (const auto timeout = arguments.duration("timeout", kWaitMax)) {
     exchange.deadline_ms = static_cast<std::uint32_t>(std::max(*timeout, milliseconds(1)).count());

@@ -45,9 +45,9 @@ Error error_of_write(schema::Failure::Reader failure, bool numbered) {
 }  // namespace
 
 std::string read_subject(Exchange& exchange, std::string_view name) {
-  std::string& in_path = exchange.captures.front();
+  std::string in_path = exchange.captures.empty() ? "" : std::move(exchange.captures.front());
   auto argument = exchange.arguments->bytes(name);
-  if (!argument) return std::move(in_path);
+  if (!argument) return in_path;
   if (!in_path.empty()) exchange.arguments->reject(name, "is also given in the path");
   return *std::move(argument);
 }

@@ -88,7 +88,10 @@ class SingleWrite final {
 
   // Returns the response if the write failed. Otherwise, result() is of the expected kind.
   rpc::Task<std::optional<Response>> send(schema::WriteResult::Which expected);
-  schema::WriteResult::Reader result() const { return reply_->getResults()[0]; }
+  // Empty if the call failed as a whole.
+  schema::WriteResult::Reader result() const {
+    return reply_ ? reply_->getResults()[0] : schema::WriteResult::Reader();
+  }
 
  private:
   Exchange& exchange_;

@@ -56,6 +56,20 @@ TEST_F(Coordctl, Put_IsSeenByGet) {
   EXPECT_EQ(out({"get", "a", "--stale"}), "1\n");
 }
 
+TEST_F(Coordctl, Get_OfAPrefix_SortsAndFilters) {
+  // Revisions 2 to 5.
+  for (const char* key : {"b", "c", "a", "b"}) out({"put", key, "v"});
+  const auto keys = [&](std::vector<std::string> flags) {
+    flags.insert(flags.begin(), {"get", "", "--prefix", "--keys-only"});
+    return out(std::move(flags));
+  };
+  EXPECT_EQ(keys({"--sort", "mod-rev", "--descending", "--limit", "2"}), "b\na\n");
+  EXPECT_EQ(keys({"--sort", "create-rev", "--min-create-rev", "3"}), "c\na\n");
+  EXPECT_EQ(keys({"--max-create-rev", "3", "--max-mod-rev", "4"}), "c\n");
+  EXPECT_EQ(out({"get", "", "--prefix", "--count", "--min-mod-rev", "4"}), "2\n");
+  EXPECT_EQ(ctl({"get", "", "--prefix", "--sort", "size"}).exit_code, 2);
+}
+
 TEST_F(Coordctl, Get_OfAPrefix_PrintsEscapedLines) {
   out({"put", "p/1", "x\ty"});
   out({"put", "p/2", "z"});

@@ -199,6 +199,34 @@ TEST_F(CoordctlLocks, RestOfThePipeline_CanReadTheTerminalToo) {
   EXPECT_TRUE(terminal.shows("rows, word secret")) << terminal.screen();
 }
 
+TEST_F(CoordctlLocks, PermitsAndSets_AreShownAndNamedInARefusal) {
+  Process holder = start({"lock", "a", "--and", "b", "--permits", "3", "--take", "2"}, "holder");
+  ASSERT_TRUE(eventually_printed("holder", "token"));
+  out({"lock", "b", "--permits", "3", "--try", "--", "true"});
+  Process waiter = start({"lock", "b", "--permits", "3", "--take", "3"}, "waiter");
+  ASSERT_TRUE(eventually([&] {
+    return out({"session", "list"}).find("\twaits for b") != std::string::npos;
+  }));
+  const std::string shown = out({"lock", "--show", "b"});
+  EXPECT_THAT(shown, HasSubstr("1 waiting\t3 permits\n"));
+  EXPECT_THAT(shown, HasSubstr("takes 2  in a set of 2 locks\n  waits"));
+  const RunResult refused = ctl({"lock", "b", "--permits", "3", "--try", "--", "true"});
+  EXPECT_EQ(refused.exit_code, 5);
+  EXPECT_THAT(refused.err,
+              ::testing::ContainsRegex("2 of 3 permits.*queued ahead.*3 of 3 permits"));
+  EXPECT_THAT(ctl({"lock", "x", "y", "--", "true"}).err, HasSubstr("--and"));
+}
+
+TEST_F(CoordctlLocks, Break_StartsTheDelay_UnlessItIsSkipped) {
+  Process holder = start({"lock", "l", "--delay", "10m"}, "holder");
+  ASSERT_TRUE(eventually_printed("holder", "token"));
+  EXPECT_THAT(ctl({"lock", "--break", "l"}).err, HasSubstr("--skip-delay"));
+  EXPECT_THAT(out({"lock", "--show", "l"}), HasSubstr("\n  lost by  session"));
+  EXPECT_THAT(ctl({"lock", "l", "--try", "--", "true"}).err, HasSubstr("delayed for another"));
+  out({"lock", "--break", "l", "--skip-delay"});
+  out({"lock", "l", "--try", "--", "true"});
+}
+
 TEST_F(CoordctlLocks, Waiter_ShowsTheHolder_OnlyOnATerminal) {
   Process holder = start({"lock", "l"}, "holder");
   ASSERT_TRUE(eventually_printed("holder", "token"));

@@ -54,14 +54,14 @@ func TestShortDeadlines_StillFailOver(t *testing.T) {
 	proxies := []*proxy{startProxy(t, shared), startProxy(t, shared)}
 	proxies[1].inject("", silence)
 	client := connect(t, coord.Config{Endpoints: proxies[1].address + "," + proxies[0].address})
-	must(client.Put(ctx, "failover", nil))
+	must(client.Count(ctx, coord.All())) // without a session, whose renewals would fail over
 	proxies[0].inject("", silence)
 	proxies[1].inject("", nil)
 	began := time.Now()
 	eventually(t, "a read succeeds", func() bool {
 		short, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
 		defer cancel()
-		return failure(client.Get(short, "failover")) == nil
+		return failure(client.Count(short, coord.All())) == nil
 	})
 	equal(t, time.Since(began) < 8*time.Second, true) // before the periodic refresh
 }
@@ -190,9 +190,10 @@ func TestReadme_Works(t *testing.T) {
 	script := regexp.MustCompile("(?s)```sh\n(.*?)```").FindStringSubmatch(readme)[1]
 	run := exec.Command("sh", "-ec", "go mod init example\n"+script+"go run .")
 	// Go uses no proxy for loopback addresses, but it would for this spelling of localhost.
-	trap := httptest.NewServer(http.NotFoundHandler())
+	trap := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { t.Error("HTTP_PROXY was used") }))
 	defer trap.Close()
 	run.Dir, run.Env = folder, append(os.Environ(), "GOPROXY=off", "GOFLAGS=-buildvcs=false", "HTTP_PROXY="+trap.URL,
+		"NO_PROXY=", "no_proxy=",
 		"CHECKOUT="+must(filepath.Abs("../..")), "COORDCTL_ENDPOINTS="+strings.Replace(shared, "127.0.0.1", "LOCALHOST", 1))
 	if output, err := run.CombinedOutput(); err != nil || !strings.Contains(string(output), "leading with token") {
 		t.Fatalf("%v: %s", err, output)

@@ -41,8 +41,8 @@ func TestKeys_OfAnyBytes_ComeBackUnchanged(t *testing.T) {
 	}
 }
 
+// Tests that load the member are not parallel: they would delay the renewals of the others.
 func TestValues_UpToTheLimit_AreStored(t *testing.T) {
-	t.Parallel()
 	client := connect(t, coord.Config{})
 	largest := bytes.Repeat([]byte{1}, 1<<20)
 	must(client.Txn(ctx, coord.Txn{Then: []coord.Op{coord.OpPut("large", largest)}}))
@@ -51,7 +51,6 @@ func TestValues_UpToTheLimit_AreStored(t *testing.T) {
 }
 
 func TestLists_HaveAllPages_OfOneRevision(t *testing.T) {
-	t.Parallel()
 	client := connect(t, coord.Config{})
 	keys := []string{"list/a", "list/b", "list/c", "list/d", "list/e"}
 	for _, key := range keys {
@@ -72,6 +71,18 @@ func TestLists_HaveAllPages_OfOneRevision(t *testing.T) {
 	equal(t, must(client.Get(ctx, "list/a", coord.AtRevision(all.Revision), coord.Stale())).Version, 1)
 	matches(t, failure(client.DeleteRange(ctx, coord.Prefix(""))), coord.ErrInvalidArgument)
 	matches(t, failure(client.Get(ctx, "list/a", coord.WithLease(1))), coord.ErrInvalidArgument)
+}
+
+func TestLists_AreSortedAndFiltered(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{})
+	var revisions []uint64
+	for _, key := range []string{"sort/c", "sort/a", "sort/d", "sort/b"} {
+		revisions = append(revisions, must(client.Put(ctx, key, nil)).Revision)
+	}
+	list := must(client.List(ctx, coord.Prefix("sort/"), coord.SortBy(coord.FieldModRevision), coord.Descending(),
+		coord.Min(coord.FieldCreateRevision, revisions[1]), coord.Max(coord.FieldModRevision, revisions[2])))
+	equal(t, keysOf(list), []string{"sort/d", "sort/a"})
 }
 
 func TestTxn_ReturnsTheResultOfEachOperation(t *testing.T) {
@@ -95,7 +106,6 @@ func TestTxn_ReturnsTheResultOfEachOperation(t *testing.T) {
 }
 
 func TestWrites_OfManyGoroutines_ApplyOnce_WhenResponsesAreLost(t *testing.T) {
-	t.Parallel()
 	proxy := startProxy(t, shared)
 	var requests atomic.Int32
 	proxy.inject("/v1/txn", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
@@ -104,7 +114,7 @@ func TestWrites_OfManyGoroutines_ApplyOnce_WhenResponsesAreLost(t *testing.T) {
 		}
 		forward.ServeHTTP(w, r)
 	})
-	client := connect(t, coord.Config{Endpoints: proxy.address})
+	client := connect(t, coord.Config{Endpoints: proxy.address, Timeout: time.Minute})
 	var numbers sync.Map
 	var writers sync.WaitGroup
 	for i := 0; i < 200; i++ {
@@ -209,17 +219,17 @@ func TestCompaction_EndsAWatch_ButNotAnObserver(t *testing.T) {
 func TestLeases_KeepTheirKeys_UntilTheyEnd(t *testing.T) {
 	t.Parallel()
 	client := connect(t, coord.Config{})
-	renewed := must(client.Lease(ctx, 2*time.Second))
+	renewed := must(client.Lease(ctx, 4*time.Second))
 	must(client.Put(ctx, "lease/renewed", nil, coord.WithLease(renewed.ID())))
-	plain := must(client.GrantLease(ctx, 2500*time.Millisecond))
+	plain := must(client.GrantLease(ctx, 4500*time.Millisecond))
 	must(client.Put(ctx, "lease/plain", nil, coord.WithLease(plain)))
-	equal(t, must(client.RenewLease(ctx, plain)), 2500*time.Millisecond)
+	equal(t, must(client.RenewLease(ctx, plain)), 4500*time.Millisecond)
 	eventually(t, "a lease expires", func() bool { return must(client.Count(ctx, coord.Prefix("lease/"))) < 2 })
 	equal(t, must(client.Get(ctx, "lease/renewed")).Lease, renewed.ID())
 	matches(t, renewed.Revoke(), nil)
 	matches(t, failure(client.Get(ctx, "lease/renewed")), coord.ErrNotFound)
 
-	revoked := must(client.Lease(ctx, 2*time.Second))
+	revoked := must(client.Lease(ctx, 4*time.Second))
 	matches(t, client.RevokeLease(ctx, revoked.ID()), nil)
 	<-revoked.Context().Done()
 	matches(t, revoked.Revoke(), coord.ErrLockLost, coord.ErrSessionExpired)

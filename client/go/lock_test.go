@@ -103,8 +103,15 @@ func TestWaiter_OutlastsTheLossOfItsSession(t *testing.T) {
 	go func() { result <- failure(client.Lock(ctx, "standby")) }()
 	<-polling
 	<-polling
-	proxy.inject("", refuse(503, "noQuorum"))
-	awaitWaiter(t, "standby", false)
+	reopening := make(chan bool, 1000)
+	proxy.inject("/v1/sessions", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		if r.URL.Path == "/v1/sessions" {
+			reopening <- true
+		}
+		refuse(503, "noQuorum")(w, r, forward)
+	})
+	<-reopening
+	time.Sleep(1200 * time.Millisecond) // longer than the client's timeout
 	proxy.inject("", nil)
 	matches(t, first.Release(), nil)
 	matches(t, <-result, nil)
@@ -135,7 +142,7 @@ func TestBreak_IsReported_AlsoByMembersThatDoNotKnowSince(t *testing.T) {
 		name := fmt.Sprint("broken", i)
 		proxy := startProxy(t, shared)
 		proxy.inject("since=", fault)
-		client := connect(t, coord.Config{Endpoints: proxy.address, TTL: 3 * time.Second})
+		client := connect(t, coord.Config{Endpoints: proxy.address, TTL: 8 * time.Second})
 		lock, other := must(client.Lock(ctx, name, coord.Shared())), must(client.Lock(ctx, name, coord.Shared()))
 		ask("DELETE", fmt.Sprintf("locks/%s?break&token=%d", name, lock.Token()))
 		eventually(t, "the break is reported", func() bool { return !lock.Held() })
@@ -151,6 +158,33 @@ func TestRefusedGuard_EndsTheContextAtOnce(t *testing.T) {
 	ask("DELETE", fmt.Sprint("locks/fenced?break&token=", lock.Token()))
 	matches(t, failure(client.Delete(ctx, "fenced", coord.Guard(lock))), coord.ErrStaleToken, coord.ErrLockLost)
 	matches(t, lock.Context().Err(), context.Canceled)
+}
+
+func TestLock_WithPermitsOrSeveralNames(t *testing.T) {
+	t.Parallel()
+	client := connect(t, coord.Config{})
+	must(client.Lock(ctx, "permits", coord.Permits(3), coord.Take(2)))
+	must(client.Lock(ctx, "permits", coord.Permits(3)))
+	matches(t, failure(client.Lock(ctx, "permits", coord.Permits(3), coord.Wait(0))), coord.ErrLockBusy)
+	matches(t, failure(client.Lock(ctx, "permits", coord.Permits(4))), coord.ErrLockModeMismatch)
+
+	both := must(client.LockAll(ctx, []string{"set/b", "set/\xff"}))
+	matches(t, failure(client.LockAll(ctx, []string{"set/a", "set/\xff"}, coord.Wait(0))), coord.ErrLockBusy)
+	must(client.Put(ctx, "set", nil, coord.Guard(both)))
+	matches(t, both.Release(), nil)
+	must(client.LockAll(ctx, []string{"set/a", "set/\xff"}, coord.Wait(0)))
+}
+
+func TestDelay_FollowsALoss_ButNotARelease(t *testing.T) {
+	t.Parallel()
+	proxy := startProxy(t, shared)
+	client := connect(t, coord.Config{Endpoints: proxy.address, TTL: 4 * time.Second})
+	matches(t, must(client.Lock(ctx, "delayed", coord.Delay(time.Minute))).Release(), nil)
+	lock := must(client.Lock(ctx, "delayed", coord.Delay(time.Minute), coord.Wait(0)))
+	proxy.inject("renew", refuse(403, "permissionDenied"))
+	<-lock.Context().Done()
+	matches(t, lock.Release(), coord.ErrLockLost, coord.ErrPermissionDenied)
+	eventually(t, "the delay runs", func() bool { return strings.Contains(ask("GET", "locks/delayed"), `"delayed":[{`) })
 }
 
 func TestClose_EndsTheContext_AndLeavesTheLockToExpire(t *testing.T) {

@@ -11,7 +11,7 @@ coord_library(sim_cluster
           cluster/large_requests.cc cluster/leases.cc cluster/member.cc cluster/nemesis.cc cluster/network.cc
           cluster/operator.cc cluster/registers.cc cluster/run.cc cluster/simulation.cc
           cluster/swarm.cc cluster/transactions.cc cluster/truth.cc cluster/watchers.cc
-          cluster/lost_disks.cc
+          cluster/lost_disks.cc cluster/lock_terms.cc
   DEPS sim_core service_server coord memory_database test_grpc_client)
 
 add_executable(coord-sim coord_sim.cc)

@@ -234,6 +234,10 @@ std::string_view to_string(Situation situation) {
       return "a read of bounded staleness was served locally";
     case Situation::kClusterBreakNoticed:
       return "a holder noticed that its lock was broken";
+    case Situation::kClusterPermitsShared:
+      return "several holders shared the permits of a lock";
+    case Situation::kClusterLockSet:
+      return "several locks were granted at once";
     case Situation::kClusterLargeDelete:
       return "a delete took several revisions";
     case Situation::kClusterPartialEvents:

@@ -118,6 +118,8 @@ enum class Situation : std::uint8_t {
   kClusterSnapshot,
   kClusterStaleRead,
   kClusterBreakNoticed,
+  kClusterPermitsShared,
+  kClusterLockSet,
   kClusterLargeDelete,
   kClusterPartialEvents,
   kClusterDeepRead,

@@ -140,13 +140,8 @@ bool keeps_probing(ClientHost& host, const Tenant& tenant) {
 // One connection. Throws when it breaks or stalls. Logs in with `token`, or else sets it.
 rpc::Task<void> probe_connection(ClientHost& host, std::shared_ptr<const Tenant> tenant,
                                  Host member, std::string& token) {
-  auto connecting = host.network()
-                        .parseAddress(Member::client_address(member).c_str())
-                        .then([](kj::Own<kj::NetworkAddress> address) {
-                          return address->connect().attach(kj::mv(address));
-                        });
-  auto stream = co_await host.timer().timeoutAfter(kProbeTimeout, kj::mv(connecting));
-  auto connection = rpc::Connection::client(kj::mv(stream), host.timer());
+  auto connecting = host.connect(member);
+  auto connection = co_await kj::mv(connecting);
   auto request = connection->bootstrap().castAs<schema::Coord>().loginRequest();
   if (token.empty()) {
     auto account = request.initCredentials().initPassword();

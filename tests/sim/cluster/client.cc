@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "client/lib/handles.h"
+#include "tests/sim/cluster/member.h"
 
 namespace coord::sim::cluster {
 
@@ -35,6 +36,16 @@ rpc::Task<bool> ClientHost::think(Duration mean) {
   const Duration pause = exponential(rng_, mean);
   co_await timer().afterDelay(pause.count() * kj::NANOSECONDS);
   co_return !stopped_;
+}
+
+rpc::Task<kj::Own<rpc::Connection>> ClientHost::connect(Host member) {
+  auto connecting = network()
+                        .parseAddress(Member::client_address(member).c_str())
+                        .then([](kj::Own<kj::NetworkAddress> address) {
+                          return address->connect().attach(kj::mv(address));
+                        });
+  auto stream = co_await timer().timeoutAfter(2 * kj::SECONDS, kj::mv(connecting));
+  co_return rpc::Connection::client(kj::mv(stream), timer());
 }
 
 bool ClientHost::may_begin() {

@@ -11,6 +11,7 @@
 
 #include "client/lib/environment.h"
 #include "coord/client.h"
+#include "schema/rpc/connection.h"
 #include "schema/rpc/task.h"
 #include "tests/sim/cluster/checker.h"
 #include "tests/sim/cluster/holder_checker.h"
@@ -62,6 +63,8 @@ class ClientHost final : public Process {
   Prng& rng() { return rng_; }
   // Sleeps for a random time with that mean. Returns false if the client has been stopped.
   rpc::Task<bool> think(Duration mean);
+  // For workloads that speak RPC themselves. Throws if the member does not accept within 2 s.
+  rpc::Task<kj::Own<rpc::Connection>> connect(Host member);
   // Numbers the next operation, and returns whether the plan includes it.
   bool may_begin();
 

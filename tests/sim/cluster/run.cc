@@ -10,6 +10,7 @@
 #include "tests/sim/cluster/client.h"
 #include "tests/sim/cluster/etcd_client.h"
 #include "tests/sim/cluster/leases.h"
+#include "tests/sim/cluster/lock_terms.h"
 #include "tests/sim/cluster/lost_disks.h"
 #include "tests/sim/cluster/nemesis.h"
 
@@ -80,6 +81,10 @@ class World {
       client.begin(
           administer_access(client, [this] { return static_cast<Host>(members_.size()); }));
     }
+    if (swarm_.lock_terms) {
+      begin_lock_terms(make_client(next_client_++, /*mostly_idle=*/true),
+                       [this] { return static_cast<Host>(members_.size()); });
+    }
     add_lease_holder();
     crash_clients();
     check_watches();
@@ -100,6 +105,7 @@ class World {
     check_guarded();
     check_compaction(when_healed);
     expect_leases_to_end();
+    expect_delays_to_end();
     clients_.clear();
     crashed_.clear();
     if (swarm_.lost_disks) lost_disks_.run();
@@ -327,6 +333,17 @@ class World {
     if (!simulation_.run_until(simulation_.now() + seconds(5),
                                [&] { return lease_checker_.all_ended(); })) {
       violated("an abandoned lease does not end in the healed cluster");
+    }
+  }
+
+  void expect_delays_to_end() {
+    const auto all_free = [&] {
+      const Member* const leader = nemesis_.leader();
+      return leader != nullptr &&
+             leader->server().state().locks(false, kLockTermsPrefix, "", 1).empty();
+    };
+    if (!simulation_.run_until(simulation_.now() + seconds(10), all_free)) {
+      violated("an abandoned lock does not become free in the healed cluster");
     }
   }
 

@@ -42,6 +42,7 @@ Swarm draw_cluster_swarm(const Plan& plan) {
   swarm.outage_every = sometimes(25, seconds(10), seconds(20));
   swarm.large = plan.seed % 16 == 3;
   swarm.access = plan.seed % 3 == 2;
+  swarm.lock_terms = plan.seed % 3 == 0;
   swarm.etcd = plan.seed % 5 == 1;
   swarm.lost_disks = plan.seed % 2 == 0;
   // The in-memory database copies itself for each checkpoint.
@@ -58,14 +59,14 @@ std::string describe(const Swarm& swarm) {
   return fmt::format(
       "{} members, {} clients; network {} ms, disk {} ms, clock drift {} ppm; every s: partition "
       "{}, reset {}, crash {}, slow disk {}, transfer {}, membership change {}, suspend {}, client "
-      "cut {}, outage {}{}{}{}",
+      "cut {}, outage {}{}{}{}{}",
       swarm.members, swarm.clients, ms(swarm.delay_mean), ms(swarm.disk_mean), swarm.drift_max,
       ms(swarm.partition_every) / 1000, ms(swarm.reset_every) / 1000, ms(swarm.crash_every) / 1000,
       ms(swarm.slow_disk_every) / 1000, ms(swarm.transfer_every) / 1000,
       ms(swarm.change_every) / 1000, ms(swarm.suspend_every) / 1000,
       ms(swarm.client_cut_every) / 1000, ms(swarm.outage_every) / 1000,
       swarm.large ? "; large requests" : "", swarm.access ? "; access control" : "",
-      swarm.etcd ? "; etcd clients" : "");
+      swarm.lock_terms ? "; locks with terms" : "", swarm.etcd ? "; etcd clients" : "");
 }
 
 }  // namespace coord::sim::cluster

@@ -44,6 +44,8 @@ struct Swarm {
   bool large = false;
   // Access control is turned on during the run, with tokens that must be renewed often.
   bool access = false;
+  // One more client takes locks with permits, several names and delays. It does not log in.
+  bool lock_terms = false;
   // Every second client speaks etcd's protocol.
   bool etcd = false;
   // At the end, disks are emptied.

@@ -320,6 +320,7 @@ class Locks(Case):
         call("POST", f"/v1/locks/pool?session={first}&permits=3&take=2")
         queued = call("POST", f"/v1/locks/pool?session={second}&permits=3&take=2&keep_place", status=202)
         self.assertEqual([each["session"] for each in queued["blocked_by"][0]["holders"]], [first])
+        self.assertNotIn("'token'", str(queued["blocked_by"]))  # a script would take it for its own
         self.assertEqual(call("GET", f"/v1/sessions/{second}")["waiting"], [{"name": "pool", "election": False}])
         for wait in ("", "&wait=50ms"):
             busy = call("POST", f"/v1/locks/pool?session={third}&permits=3{wait}", status=409)

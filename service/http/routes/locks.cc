@@ -25,11 +25,16 @@ const char* name_of(schema::LockAcquire::Mode mode) {
   return mode == schema::LockAcquire::Mode::SHARED ? "shared" : "exclusive";
 }
 
+// The response to a waiter must contain no token but its own. Scripts, such as the example's,
+// search it for "token", and would take a holder's for a grant.
+enum class Tokens { kIncluded, kOmitted };
+
 void write_holders(JsonWriter& json, std::string_view name,
-                   capnp::List<schema::LockHolder>::Reader holders) {
+                   capnp::List<schema::LockHolder>::Reader holders, Tokens tokens) {
   json.array(name);
   for (const auto holder : holders) {
-    json.object().id("session", holder.getLease()).number("token", holder.getToken());
+    json.object().id("session", holder.getLease());
+    if (tokens == Tokens::kIncluded) json.number("token", holder.getToken());
     json.optional_time("since", holder.getSinceMs()).bytes("host", view(holder.getHost()));
     json.number("pid", holder.getPid()).bytes("name", view(holder.getName()));
     json.text("mode", name_of(holder.getMode())).number("take", holder.getTake());
@@ -39,10 +44,10 @@ void write_holders(JsonWriter& json, std::string_view name,
   json.end_array();
 }
 
-void write_claims(JsonWriter& json, schema::LockInfo::Reader lock) {
-  write_holders(json, "holders", lock.getHolders());
-  write_holders(json, "waiters", lock.getWaiters());
-  write_holders(json, "delayed", lock.getDelayed());
+void write_claims(JsonWriter& json, schema::LockInfo::Reader lock, Tokens tokens) {
+  write_holders(json, "holders", lock.getHolders(), tokens);
+  write_holders(json, "waiters", lock.getWaiters(), tokens);
+  write_holders(json, "delayed", lock.getDelayed(), tokens);
 }
 
 void write_lock(JsonWriter& json, schema::LockInfo::Reader lock) {
@@ -52,7 +57,7 @@ void write_lock(JsonWriter& json, schema::LockInfo::Reader lock) {
   } else {
     json.text("mode", name_of(lock.getMode())).number("permits", lock.getPermits());
   }
-  write_claims(json, lock);
+  write_claims(json, lock, Tokens::kIncluded);
   json.number("revision", lock.getRevision());
 }
 
@@ -61,7 +66,7 @@ std::string json_of_blockers(capnp::List<schema::LockInfo>::Reader locks) {
   json.array(JsonWriter::kItem);
   for (const auto lock : locks) {
     json.object().bytes("name", view(lock.getLock().getName()));
-    write_claims(json.number("permits", lock.getPermits()), lock);
+    write_claims(json.number("permits", lock.getPermits()), lock, Tokens::kOmitted);
     json.number("holder_count", lock.getHolderCount());
     json.number("waiter_count", lock.getWaiterCount()).end_object();
   }

@@ -68,7 +68,7 @@ class Members(Test):
             leader.signal(signal.SIGSTOP)
             client.put("k", "v", guard=lock)
             self.assertEqual(watch.next(30).text, "v")
-        cluster.follower().kill()
+        next(member for member in cluster.members if member is not leader).kill()
         client = self.connect(cluster.endpoints, timeout=2)
         self.assertEqual(client.get("k", consistency="local").text, "v")
         self.assertRaises(coord.Error, client.get, "k")

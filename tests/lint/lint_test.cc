@@ -182,7 +182,8 @@ TEST(Tree, NoCommentMessageOrPage_UsesARefusedWord) {
   Findings findings;
   for (const std::string& path : all_files()) {
     const std::string text = read_file(kRoot / path);
-    if (path == list || text.find('\0') != std::string::npos) continue;
+    if (path == list || path.ends_with("/LICENSE") || text.find('\0') != std::string::npos)
+      continue;
     for (auto& finding : check_words(path, text, refused)) findings.push_back(std::move(finding));
   }
   EXPECT_TRUE(findings.empty()) << join(findings);

@@ -110,7 +110,9 @@ class Connection:
         self._stream = None
         try:
             response = await self._transport.handle_async_request(self._encode(request, headers, silence))
-            content = await response.aread()
+            assert isinstance(response.stream, httpx.AsyncByteStream)
+            content = b"".join([part async for part in response.stream])  # faster than aread(), which decodes
+            await response.stream.aclose()
         except (httpx.InvalidURL, UnicodeError) as error:
             raise Error("invalidArgument", f"cannot send the request to {self.address}: {error}") from None
         except Exception as error:  # httpx passes on some exceptions of ssl and anyio
@@ -130,7 +132,8 @@ class Connection:
                          for name, value in request.query.items() if value is not None and value is not False)
         body = json.dumps(request.body, ensure_ascii=False).encode() if isinstance(request.body, dict) else request.body
         url = _parse_url(f"{self._base}{request.path}?{query}")
-        return httpx.Request(request.method, url, headers=headers, content=body,
+        framing = {"Host": self.address, "Content-Length": str(len(body or b""))}
+        return httpx.Request(request.method, url, headers={**framing, **headers}, stream=httpx.ByteStream(body or b""),
                              extensions={"timeout": {"connect": silence, "write": silence, "read": silence}})
 
     def _decode(self, response: httpx.Response, content: bytes) -> Response:

@@ -8,13 +8,14 @@ package coord
 
 import (
 	"context"
+	"math"
 	"net/http"
 	"sync"
 	"time"
 )
 
 const (
-	// Further reads and writes wait, because each needs a connection, and a write also a session.
+	// Further calls wait, because each needs a connection, and a write also a session.
 	// Renewals, watches and lock waits are not counted.
 	concurrentCallsMax = 64
 	// How long Close tries to close the sessions and to log out.
@@ -23,10 +24,10 @@ const (
 
 // A Client is safe for concurrent use. Share one in a process.
 type Client struct {
-	config    Config
+	config    *Config // a pointer, so that printing a Client shows no secret
 	transport *http.Transport
 	directory directory
-	login     login
+	login     *login
 	pool      sessionPool
 	slots     chan struct{} // one element for each read or write in progress
 
@@ -48,20 +49,20 @@ func New(config Config) (*Client, error) {
 		return nil, err
 	}
 	c := &Client{
-		config: config,
+		config: &config,
 		slots:  make(chan struct{}, concurrentCallsMax),
 		calls:  map[*context.CancelFunc]struct{}{},
 	}
 	c.background, c.stopBackground = context.WithCancel(context.Background())
 	c.directory = directory{client: c, configured: endpoints, failedAt: map[string]time.Time{}}
-	c.login.init(c)
+	c.login = newLogin(c)
 	c.pool = sessionPool{client: c, open: map[*session]struct{}{}}
 	// Without a Proxy: the variables HTTP_PROXY and the like are meant for the web, and coordctl
 	// ignores them too.
 	c.transport = &http.Transport{
 		DialContext:         c.directory.dial,
 		DisableCompression:  true,
-		MaxIdleConnsPerHost: 2 * concurrentCallsMax,
+		MaxIdleConnsPerHost: math.MaxInt, // the renewals of many locks come in bursts
 		IdleConnTimeout:     time.Minute, // a member closes them after two
 	}
 	c.spawn(c.directory.refresh)
@@ -124,18 +125,27 @@ func (c *Client) spawn(task func()) {
 	}()
 }
 
-// call runs a read or, if the request is not a GET, a numbered write.
-func (c *Client) call(ctx context.Context, r *request, result any) *Error {
+// admit waits for a slot, and returns the context for one call and the function that ends the call.
+func (c *Client) admit(ctx context.Context) (context.Context, func(), *Error) {
 	ctx, unbind := c.bind(ctx)
-	defer unbind()
 	ctx, cancel := context.WithTimeout(ctx, c.config.Timeout)
-	defer cancel()
 	select {
 	case c.slots <- struct{}{}:
-		defer func() { <-c.slots }()
+		return ctx, func() { <-c.slots; cancel(); unbind() }, nil
 	case <-ctx.Done():
-		return contextError(ctx, nil)
+		cancel()
+		unbind()
+		return nil, nil, contextError(ctx, nil)
 	}
+}
+
+// call runs a read or, if the request is not a GET, a numbered write.
+func (c *Client) call(ctx context.Context, r *request, result any) *Error {
+	ctx, done, err := c.admit(ctx)
+	if err != nil {
+		return err
+	}
+	defer done()
 	if r.method == http.MethodGet {
 		return c.send(ctx, r, result)
 	}

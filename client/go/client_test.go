@@ -108,14 +108,19 @@ func TestEndpoint_ThatIsNoMember_IsNamed(t *testing.T) {
 	equal(t, strings.Contains(err.Error(), hung.address), true)
 }
 
-func TestRateLimit_DelaysCalls_ButNoRenewal(t *testing.T) {
+func TestMember_BeforeTheFirstStart_IsNoCluster(t *testing.T) {
 	t.Parallel()
 	proxy := startProxy(t, shared)
-	lock := must(connect(t, coord.Config{Endpoints: proxy.address}).Lock(ctx, "limited", coord.TTL(3*time.Second)))
-	proxy.inject("/v1/members", refuse(429, "overloaded"))
-	proxy.CloseClientConnections()
-	time.Sleep(3 * time.Second) // longer than the lock lasts without a renewal
-	matches(t, lock.Release(), nil)
+	proxy.inject("/v1/members", inTurn(func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
+		fmt.Fprint(w, `{"cluster":"0","member":"1","leader":null,"members":[]}`)
+	}))
+	matches(t, failure(connect(t, coord.Config{Endpoints: proxy.address}).Put(ctx, "founded", nil)), nil)
+}
+
+func TestPrintedClient_ShowsNoSecret(t *testing.T) {
+	config := coord.Config{User: "ada", Password: "secret", Token: "secret"}
+	text := fmt.Sprintf("%v %+[1]v %#[1]v %v", connect(t, config), failure(coord.New(coord.Config{User: "ada:secret"})))
+	equal(t, strings.Contains(text, "secret"), false)
 }
 
 func TestTLSAndLogins(t *testing.T) {

@@ -5,8 +5,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"encoding/binary"
-	"net"
-	"net/netip"
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -42,7 +41,11 @@ type Config struct {
 
 const byteOrderMark = "\ufeff"
 
-var hostName = regexp.MustCompile(`^[\w.-]+$`)
+var (
+	listItem = regexp.MustCompile(`[^,;\s]+`)
+	endpoint = regexp.MustCompile(`^([\w.-]+|\[[\w:.%-]+\])(?::(\d+))?$`)
+	days     = regexp.MustCompile(`[\d.]+d`) // a unit that package time lacks
+)
 
 // complete fills in what is unset, checks the result, and returns the endpoints.
 func (c *Config) complete() ([]string, error) {
@@ -72,7 +75,7 @@ func (c *Config) complete() ([]string, error) {
 	case c.User == "" && c.Password != "":
 		return nil, newError(ErrInvalidArgument, "there is a password but no user")
 	case c.User != "" && c.Password == "" && c.Token == "":
-		return nil, newError(ErrInvalidArgument, "the user %q needs a password or a token", c.User)
+		return nil, newError(ErrInvalidArgument, "the user needs a password or a token") // it may be NAME:PASSWORD
 	case strings.IndexFunc(c.Token, func(r rune) bool { return r < ' ' || r > '~' }) >= 0:
 		return nil, newError(ErrInvalidArgument, "the token is not one line of ASCII: see coordctl login")
 	}
@@ -96,7 +99,7 @@ func (c *Config) readEnvironment() error {
 	}
 	if text := os.Getenv("COORDCTL_TIMEOUT"); c.Timeout == 0 && text != "" {
 		var err error
-		if c.Timeout, err = time.ParseDuration(text); err != nil || c.Timeout < 0 {
+		if c.Timeout, err = time.ParseDuration(days.ReplaceAllStringFunc(text, inHours)); err != nil || c.Timeout < 0 {
 			return newError(ErrInvalidArgument, "COORDCTL_TIMEOUT must be like 500ms, 10s or 2m, not %q", text)
 		}
 	}
@@ -119,6 +122,13 @@ func (c *Config) readEnvironment() error {
 		return nil
 	}
 	return c.readCredentials()
+}
+
+func inHours(days string) string {
+	if number, err := strconv.ParseFloat(strings.TrimSuffix(days, "d"), 64); err == nil {
+		return fmt.Sprintf("%fh", 24*number)
+	}
+	return days
 }
 
 func (c *Config) readCredentials() (err error) {
@@ -177,24 +187,20 @@ func decodeText(content []byte) string {
 
 func parseEndpoints(list string) ([]string, error) {
 	var endpoints []string
-	for _, text := range strings.Split(list, ",") {
-		if text = strings.TrimSpace(text); text == "" {
-			continue
-		}
+	for _, text := range listItem.FindAllString(list, -1) {
 		if strings.Contains(text, "://") {
 			return nil, newError(ErrInvalidArgument, "%q is a URL: write HOST:PORT, and set TLS apart", text)
 		}
-		host, port, err := net.SplitHostPort(text)
-		if err != nil {
-			host, port = strings.Trim(text, "[]"), "4701"
-		}
-		_, notAddress := netip.ParseAddr(host)
-		number, err := strconv.ParseUint(port, 10, 16)
-		if err != nil || number == 0 || (notAddress != nil && !hostName.MatchString(host)) {
+		parts := endpoint.FindStringSubmatch(text)
+		if parts == nil {
+			return nil, newError(ErrInvalidArgument, "%q is not HOST:PORT", text)
+		} else if parts[2] == "" {
+			text += ":4701"
+		} else if port, err := strconv.ParseUint(parts[2], 10, 16); err != nil || port == 0 {
 			return nil, newError(ErrInvalidArgument, "%q is not HOST:PORT", text)
 		}
-		if endpoint := net.JoinHostPort(host, port); !contains(endpoints, endpoint) {
-			endpoints = append(endpoints, endpoint)
+		if !contains(endpoints, text) {
+			endpoints = append(endpoints, text)
 		}
 	}
 	if len(endpoints) == 0 {

@@ -22,9 +22,9 @@ func TestVariables_AreReadAsByCoordctl(t *testing.T) {
 		want      string // part of the settings or of the error
 	}{
 		{Config{}, "", "[127.0.0.1:4701] 5s tls=false //"},
-		{Config{}, "ENDPOINTS= a, b:1,,[::1],::2,a:4701\r\n|TIMEOUT=1m2s|TLS=Yes", "[a:4701 b:1 [::1]:4701 [::2]:4701] 1m2s tls=true"},
+		{Config{}, "ENDPOINTS= a, b:1,,[::1] c;a:4701\r\n|TIMEOUT=1d.5m2s|TLS=Yes", "[a:4701 b:1 [::1]:4701 c:4701] 24h0m32s tls=true"},
 		{Config{}, "ENDPOINTS=http://a:1", `COORDCTL_ENDPOINTS: "http://a:1" is a URL`},
-		{Config{}, "ENDPOINTS=a:1 b:1", "is not HOST:PORT"},
+		{Config{}, "ENDPOINTS=::1:4701", "is not HOST:PORT"},
 		{Config{}, "ENDPOINTS=a:65536", "is not HOST:PORT"},
 		{Config{}, "TIMEOUT=5", "COORDCTL_TIMEOUT must be"},
 		{Config{}, "TLS=ture", "COORDCTL_TLS must be"},

@@ -33,11 +33,9 @@ type connection struct {
 	net.Conn
 	address string
 	reader  *bufio.Reader
-	closing bool // the member has announced that it closes the connection
 }
 
-// connect opens a connection, and logs in if the client must. Renewals are exempt from the rate
-// limit, so that must not keep them from a connection: the view is then taken to be the known one.
+// connect opens a connection to a member of the known cluster, and logs in if the client must.
 func (c *Client) connect(ctx context.Context, address string, known *view) (net.Conn, *view, *Error) {
 	settings, err := c.config.loadTLS()
 	if err != nil {
@@ -63,9 +61,6 @@ func (c *Client) connect(ctx context.Context, address string, known *view) (net.
 	seen := &view{address: address}
 	if err = link.secure(settings); err == nil {
 		err = c.greet(ctx, link, seen)
-	}
-	if _, ready := c.login.current(); err != nil && err.Code == ErrOverloaded && known != nil && ready && !link.closing {
-		seen.Cluster, seen.Members, err = known.Cluster, known.Members, nil
 	}
 	if err == nil && known != nil && seen.Cluster != known.Cluster {
 		err = foreignError(seen, known)
@@ -114,6 +109,9 @@ func (c *Client) greet(ctx context.Context, link *connection, seen *view) *Error
 	if err == nil && seen.Cluster == "" {
 		return newError(ErrUnsupported, "%s is not a member's client port", link.address)
 	}
+	if err == nil && seen.Cluster == "0" {
+		return networkError(ErrNoQuorum, link.address, errors.New("it has not joined a cluster yet"))
+	}
 	return err
 }
 
@@ -126,7 +124,6 @@ func (link *connection) exchange(r *request, token string, result any) *Error {
 	if err != nil {
 		return link.failure(err)
 	}
-	link.closing = response.Close
 	return decode(link.address, response, result)
 }
 

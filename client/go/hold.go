@@ -128,23 +128,23 @@ func (h *hold) broken() {
 	}
 }
 
-// verify asks whether the lock is still held. If that fails, the next renewal calls it again.
-func (h *hold) verify(ctx context.Context, limit time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
+// verify asks whether the lock is still held. Until that is known, a renewal must not count.
+func (h *hold) verify(ctx context.Context, limit time.Duration) *Error {
 	var shown lockResponse
 	r := h.claim.request(http.MethodGet, arguments{})
+	r.limit = limit
 	err := h.session.client.send(ctx, r, &shown)
 	if err != nil && err.Code != ErrLockNotFound && err.Code != ErrNoLeaderElected {
-		return
+		return err
 	}
 	for _, holder := range shown.Holders {
 		if holder.Token == h.token {
 			h.confirmed = r.revision
-			return
+			return nil
 		}
 	}
 	h.broken()
+	return nil
 }
 
 func (h *hold) guard() string {

@@ -56,9 +56,12 @@ type Lease struct{ *hold }
 
 // Lease creates a Lease. The end of ctx ends the lease's Context, but only Revoke revokes it.
 func (c *Client) Lease(ctx context.Context, ttl time.Duration) (*Lease, error) {
-	bound, unbind := c.bind(ctx)
-	defer unbind()
-	s, err := c.pool.create(bound, ttl)
+	admitted, done, err := c.admit(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	s, err := c.pool.create(admitted, ttl)
 	if err != nil {
 		return nil, err
 	}

@@ -100,7 +100,7 @@ func (c *Client) acquire(parent context.Context, wanted claim, options []LockOpt
 	defer unbind()
 	w := waiter{claim: wanted, began: time.Now()}
 	for {
-		s, err := c.pool.take(ctx, wanted.ttl)
+		s, err := c.pool.borrow(ctx, wanted.ttl)
 		if err == nil {
 			var token uint64
 			var held *hold
@@ -159,9 +159,7 @@ func (w *waiter) await(ctx context.Context, s *session) (uint64, *Error) {
 		err := s.write(attempts, r, &state)
 		cancel()
 		switch {
-		// A member that lags may still see the session's previous hold.
-		case err == nil && state.Token > s.lastToken:
-			s.lastToken = state.Token
+		case err == nil && state.Token != 0:
 			return state.Token, nil
 		case err == nil || err.Code == errLockCancelled:
 			w.queued = true

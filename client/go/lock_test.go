@@ -43,6 +43,23 @@ func TestLock_ExcludesGoroutinesOfOneClient(t *testing.T) {
 	holders.Wait()
 }
 
+func TestBurstOfLocks_OpensFewSessionsAtATime(t *testing.T) {
+	proxy := startProxy(t, shared)
+	client := connect(t, coord.Config{Endpoints: proxy.address})
+	var opening atomic.Int32
+	proxy.inject("/v1/sessions?", func(w http.ResponseWriter, r *http.Request, forward http.Handler) {
+		opening.Add(1)
+		defer opening.Add(-1)
+		silence(w, r, forward)
+	})
+	for i := 0; i < 200; i++ {
+		go client.Lock(ctx, "burst")
+	}
+	eventually(t, "sessions are requested", func() bool { return opening.Load() >= 32 })
+	time.Sleep(200 * time.Millisecond)
+	equal(t, opening.Load() <= 128, true) // 64, and attempts whose timeout the proxy has not seen yet
+}
+
 func TestLock_AfterRelease_IsOver(t *testing.T) {
 	t.Parallel()
 	client := connect(t, coord.Config{})
@@ -149,6 +166,16 @@ func TestBreak_IsReported_AlsoByMembersThatDoNotKnowSince(t *testing.T) {
 		matches(t, lock.Err(), coord.ErrLockLost, coord.ErrLockNotHeld)
 		matches(t, other.Release(), nil)
 	}
+}
+
+// The rate limit applies to the look at the lock, but not to renewals.
+func TestBreak_ThatCannotBeVerified_StillEndsTheLock(t *testing.T) {
+	t.Parallel()
+	proxy := startProxy(t, shared)
+	lock := must(connect(t, coord.Config{Endpoints: proxy.address}).Lock(ctx, "unverified", coord.TTL(3*time.Second)))
+	proxy.inject("GET /v1/locks", refuse(429, "overloaded"))
+	ask("DELETE", fmt.Sprint("locks/unverified?break&token=", lock.Token()))
+	eventually(t, "the loss is reported", func() bool { return !lock.Held() })
 }
 
 func TestRefusedGuard_EndsTheContextAtOnce(t *testing.T) {

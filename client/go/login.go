@@ -30,9 +30,9 @@ type loginResponse struct {
 	TTLMs int64 `json:"ttl_ms"`
 }
 
-func (l *login) init(c *Client) {
-	l.client, l.turn, l.token = c, make(chan struct{}, 1), c.config.Token
-	l.ready = c.config.Token != "" || c.config.Password == ""
+func newLogin(c *Client) *login {
+	return &login{client: c, turn: make(chan struct{}, 1), token: c.config.Token,
+		ready: c.config.Token != "" || c.config.Password == ""}
 }
 
 func (l *login) current() (token string, ready bool) {
@@ -56,7 +56,7 @@ func (l *login) forget(token string) bool {
 
 // logIn returns a token, from this connection unless another one gets it first.
 func (l *login) logIn(ctx context.Context, link *connection) (string, *Error) {
-	config := &l.client.config
+	config := l.client.config
 	patience, cancel := context.WithTimeout(ctx, greetTimeout)
 	defer cancel()
 	select {

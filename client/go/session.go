@@ -31,7 +31,6 @@ type session struct {
 	ttl       time.Duration
 
 	number    uint64        // of the last write; only for the current user
-	lastToken uint64        // of the last lock; only for the current user
 	idleSince time.Duration // under the pool's mutex
 
 	renewing    context.Context // ends with the session
@@ -46,6 +45,16 @@ type session struct {
 	validUntil time.Duration // by uptime
 	err        *Error        // why it has ended; never reset
 	hold       *hold         // what ends with it; cleared by a release in time
+}
+
+// borrow is take for a lock. A burst of locks must not open a connection each at once.
+func (p *sessionPool) borrow(ctx context.Context, ttl time.Duration) (*session, *Error) {
+	ctx, done, err := p.client.admit(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	return p.take(ctx, ttl)
 }
 
 // take returns an idle or a new session, which must be given to put or discarded.
@@ -64,8 +73,6 @@ func (p *sessionPool) take(ctx context.Context, ttl time.Duration) (*session, *E
 
 func (p *sessionPool) create(ctx context.Context, ttl time.Duration) (*session, *Error) {
 	c := p.client
-	ctx, cancel := context.WithTimeout(ctx, c.config.Timeout)
-	defer cancel()
 	query := arguments{"ttl": formatDuration(ttl), "name": c.config.Name, "pid": os.Getpid()}
 	if host, err := os.Hostname(); err == nil {
 		query["host"] = host
@@ -254,15 +261,15 @@ func (s *session) renew() time.Duration {
 		r.query, renewed.Lost = nil, true
 		err = s.client.send(ctx, r, nil)
 	}
+	if isLock && err == nil && renewed.Lost {
+		err = held.verify(ctx, r.limit)
+	}
 	switch {
 	case s.check() != nil: // a late response must not revive the session
 	case err == nil:
 		s.mu.Lock()
 		s.validUntil = r.sent + s.validFor()
 		s.mu.Unlock()
-		if isLock && renewed.Lost {
-			held.verify(ctx, r.limit)
-		}
 	case err.Code == ErrLeaseNotFound || err.Code == ErrSessionExpired:
 		s.end(newError(ErrSessionExpired, "session %d has expired or was closed", s.id))
 	case err.Code == ErrPermissionDenied || err.Code == ErrUnauthenticated:

@@ -9,6 +9,8 @@ namespace {
 
 // For bytes that were only copied, by a read that turned out not to be small.
 constexpr std::size_t kDiscardedBytesPerRecord = 32 * Scheduler::kBytesPerRecord;
+// Reads that may take turns with more than kSmallBytes held. Each holds up to two responses' worth.
+constexpr long kHoldersMax = 8;
 // Limit per queue: one connection's, or a whole lane's.
 constexpr std::size_t kQueuedCallsMax = 16 * 1024;
 // An entry lost in a leader change may stay pending until its deadline; do not wait that long.
@@ -72,7 +74,10 @@ rpc::Task<Status> Scheduler::read(Flow& flow, Lane lane, Instant deadline,
     deadline = clock_.now() + kStartedReadMax;
     // A read that is filling its response keeps its place: it ends within a few slices, and taking
     // turns would keep a partial response in memory for every connection in the queue.
-    if (std::max(slice.bytes, slice.bytes_held) <= kSmallBytes) place.in_lane.reset();
+    // A sorted read holds memory for its whole scan, which is long, so some of those do take turns.
+    const bool holds = slice.bytes_held > kSmallBytes;
+    if (holds && holders_.use_count() <= kHoldersMax) place.holding = holders_;
+    if (slice.bytes <= kSmallBytes && (!holds || place.holding)) place.in_lane.reset();
   }
 }
 

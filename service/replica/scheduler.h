@@ -87,6 +87,7 @@ class Scheduler final {
   struct Place {
     rpc::FifoMutex::Guard in_flow;
     rpc::FifoMutex::Guard in_lane;
+    std::shared_ptr<char> holding;  // a copy of holders_
   };
 
   bool is_idle(const Flow& flow, Lane lane);
@@ -102,6 +103,8 @@ class Scheduler final {
   const Clock clock_;
   const std::size_t records_per_turn_;
   std::array<Budget, kLanes> budgets_;
+  // Its copies count the reads that take turns although they hold much memory.
+  const std::shared_ptr<char> holders_ = std::make_shared<char>();
   rpc::FifoMutex bulk_;
   Duration bulk_pause_{0};  // before the next bulk entry
   kj::Canceler waits_;

@@ -106,6 +106,24 @@ TEST_P(Scheduling, SortedRead_ScansInSlices) {
   EXPECT_LE(finish().records, 3 * RequestLimits().scan_keys_per_slice);
 }
 
+TEST_P(Scheduling, SortedRead_WithALargePage_LetsOtherLargeReadsOvertake) {
+  put_keys(30'000);
+  put_large_value();
+  auto other = connect();
+  auto request = member_.kv().readRequest();
+  auto sorted = request.initReads(1)[0];
+  commands::prefix("key/")(sorted.initRange());
+  sorted.setLimit(1000);
+  sorted.initSelection().setDescending(true);
+  request.initConsistency().setLocal();
+  start(request.send().ignoreResult());
+  cluster_.step();
+  cluster_.wait(read(other, commands::single("large")));
+  cluster_.step();
+  EXPECT_EQ(answers_, 0u);
+  finish();
+}
+
 TEST_P(Scheduling, FleetReadsALargeValue_OneAnswerATurn_AndASmallReadOvertakes) {
   put_large_value();
   for (unsigned i = 0; i < 4 * scale_; ++i) start_read(connect(), commands::single("large"), 1);

@@ -261,8 +261,8 @@ struct LockBreak {
   # delay, because it may still be running.
   lock @0 :LockName;
   token @1 :UInt64;
-  skipDelay @2 :Bool;         # starts no delay, or ends that of a former holder with that token;
-                              # may be ignored below level 4, where there are no delays
+  skipDelay @2 :Bool;         # starts no delay, or ends that of a former holder with that token
+                              # (0: the oldest); may be ignored below level 4, which has no delays
 }
 
 struct Proclaim {

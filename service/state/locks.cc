@@ -244,7 +244,8 @@ Status Locks::break_hold(const LockName& name, LockToken token, Delay delay, std
     remove(name, holder->lease, held_with(token), delay, now_ms);
     return Status::success();
   }
-  const auto former = std::ranges::find(lock->delayed, token, &LockHolder::token);
+  const auto former = token.is_zero() ? lock->delayed.begin()
+                                      : std::ranges::find(lock->delayed, token, &LockHolder::token);
   if (delay == Delay::kStart || former == lock->delayed.end()) return stale_token(name, token);
   std::size_t steps = 0;
   grant_waiters(end_delay(name, *former), steps, now_ms);

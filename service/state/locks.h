@@ -65,7 +65,8 @@ class Locks {
   Status release(const LockName& name, LeaseId lease, LockToken token, std::uint64_t now_ms);
   // Leaves the queue. A grant that came first stays, and is returned.
   LockStanding cancel(const LockName& name, LeaseId lease, std::uint64_t now_ms);
-  // With kSkip, the token may also be that of a running delay. Errors: kLockNotFound, kStaleToken.
+  // With kSkip, the token may also be that of a running delay, or zero for the oldest one. Errors:
+  // kLockNotFound, kStaleToken.
   Status break_hold(const LockName& name, LockToken token, Delay delay, std::uint64_t now_ms);
   // Errors: kLockNotHeld, kStaleToken.
   Status proclaim(const std::string& election, LeaseId lease, LockToken token,

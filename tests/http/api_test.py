@@ -361,6 +361,10 @@ class Locks(Case):
         self.assertIn("delayed for another", call("POST", f"/v1/locks/slow?session={other}", status=409)["message"])
         self.assertEqual([each["token"] for each in call("GET", "/v1/locks/slow")["delayed"]], [token])
         call("DELETE", f"/v1/locks/slow?break&skip_delay&token={token}")
+        token = call("POST", f"/v1/locks/slow?session={other}&delay=10m")["token"]
+        call("DELETE", "/v1/locks/slow?break&skip_delay", status=409)
+        call("DELETE", f"/v1/locks/slow?break&token={token}")
+        call("DELETE", "/v1/locks/slow?break&skip_delay")
         call("POST", f"/v1/locks/slow?session={other}")
 
     def test_leader_publishes_a_value(self):

@@ -124,6 +124,22 @@ Result<LockInfo> show(Context& context, const LockName& lock) {
                        : context.client().lock_show(lock.name);
 }
 
+// An election is not shown during its delay, so the former leader's token is unknown.
+ExitCode end_election_delay(Context& context, const LockName& election, const Error& not_shown) {
+  if (const Status ended = context.client().lock_break_now(election, LockToken()); !ended) {
+    const ErrorCode code = ended.error().code;
+    const bool no_delay = code == ErrorCode::kLockNotFound || code == ErrorCode::kStaleToken;
+    return context.out().fail(no_delay ? not_shown : ended.error());
+  }
+  if (context.out().json()) {
+    context.out().object(
+        Json::object({{"name", Json::bytes(election.name)}, {"broken", true}, {"holder", Json()}}));
+  } else {
+    context.out().line(escape(election.name) + "\tdelay ended");
+  }
+  return ExitCode::kOk;
+}
+
 }  // namespace
 
 ExitCode lock_list(Context& context, const LockName& prefix) {
@@ -154,6 +170,9 @@ ExitCode lock_show(Context& context, const LockName& lock) {
 ExitCode lock_break(Context& context, const BreakArguments& arguments) {
   const LockName& lock = arguments.lock;
   const Result<LockInfo> info = show(context, lock);
+  if (!info && arguments.skip_delay && info.error().code == ErrorCode::kNoLeaderElected) {
+    return end_election_delay(context, lock, info.error());
+  }
   if (!info) return context.out().fail(info.error());
   std::vector<LockHolder> holders = info->holders;
   if (arguments.skip_delay) {
@@ -161,10 +180,7 @@ ExitCode lock_break(Context& context, const BreakArguments& arguments) {
   } else if (!info->delayed.empty() || std::ranges::any_of(holders, [](const LockHolder& holder) {
                return holder.delay.count() != 0;
              })) {
-    // An election without a leader is not shown, so its delay could no longer be found.
-    context.out().note(lock.election
-                           ? "the next leader must wait for a delay"
-                           : "the next holder must wait for a delay; --skip-delay ends it");
+    context.out().note("the next holder must wait for a delay; --skip-delay ends it");
   }
   for (const LockHolder& holder : holders) {
     // Break by token, so that a client that has only just acquired the lock keeps it.

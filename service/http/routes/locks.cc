@@ -271,9 +271,9 @@ rpc::Task<Response> break_hold(Exchange& exchange) {
   call.read_options();
   auto hold = call.write().initLockBreak();
   read_lock_name(exchange).write_name(hold.initLock());
-  exchange.arguments->require("token");
-  hold.setToken(exchange.arguments->positive("token").value_or(0));
   hold.setSkipDelay(exchange.arguments->flag("skip_delay"));
+  if (!hold.getSkipDelay()) exchange.arguments->require("token");
+  hold.setToken(exchange.arguments->positive("token").value_or(0));
   Response response = co_await send_for_revision(exchange, call, schema::WriteResult::LOCK_BREAK);
   co_return response;
 }

@@ -227,6 +227,15 @@ TEST_F(CoordctlLocks, Break_StartsTheDelay_UnlessItIsSkipped) {
   out({"lock", "l", "--try", "--", "true"});
 }
 
+TEST_F(CoordctlLocks, SkipDelay_EndsTheRunningDelayOfAnElection) {
+  Process leader = start({"elect", "e", "v", "--delay", "10m"}, "leader");
+  ASSERT_TRUE(eventually_printed("leader", "token"));
+  out({"elect", "--break", "e"});
+  EXPECT_EQ(out({"elect", "--break", "e", "--skip-delay"}), "e\tdelay ended\n");
+  out({"elect", "e", "w", "--try", "--", "true"});
+  EXPECT_EQ(ctl({"elect", "--break", "e", "--skip-delay"}).exit_code, 3);
+}
+
 TEST_F(CoordctlLocks, Waiter_ShowsTheHolder_OnlyOnATerminal) {
   Process holder = start({"lock", "l"}, "holder");
   ASSERT_TRUE(eventually_printed("holder", "token"));

@@ -283,7 +283,8 @@ Model::Value Model::execute(schema::Write::Reader write) {
         }
       }
       for (const Place& former : std::vector<Place>(locks_[name].delayed)) {
-        if (!skip_delay || former.token != write.getLockBreak().getToken()) continue;
+        const std::uint64_t token = write.getLockBreak().getToken();
+        if (!skip_delay || (token != 0 && former.token != token)) continue;
         end_delay(former);
         settle(former.names);
         return LockBreakResult{};

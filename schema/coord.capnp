@@ -532,7 +532,7 @@ struct RenewResult {
   # No hold of the lease was broken after this revision; 0: none ever. So if it is greater than a
   # hold's token, or than the revision at which the client last checked, the client must check its
   # holds. It errs on the high side: once after an upgrade or a restore, and always below level 4,
-  # where it has the default. A release is no loss.
+  # where it has the default. A release counts as a break unless it has the hold's token.
 }
 
 # ---------------------------------------------------------------------------------------------

@@ -222,6 +222,10 @@ Status Locks::release(const LockName& name, LeaseId lease, LockToken token, std:
   const auto claim = leases_.claim(lease, name);
   if (!claim || !claim->holds) return not_held(name, lease);
   if (!token.is_zero() && *claim != held_with(token)) return stale_token(name, token);
+  // Without the token it may come from somebody else, and the holder may still be running.
+  if (token.is_zero() && origin_.level >= kLockTermsLevel) {
+    leases_.note_loss(lease, keys_.next_revision());
+  }
   remove(name, lease, *claim, Delay::kSkip, now_ms);
   return Status::success();
 }

@@ -209,10 +209,12 @@ TEST_F(LockTermsTest, Break_StartsTheDelay_WhichOnlyABreakThatSaysSoEnds) {
   EXPECT_EQ(who("a") + ", " + who("b"), "free, 2 |");
 }
 
-TEST_F(LockTermsTest, Lease_RecordsABreak_ButNoRelease) {
-  take("a", 1);
-  m.write(release(lock("a"), 1));
+TEST_F(LockTermsTest, Lease_RecordsABreak_AndAReleaseWithoutTheToken) {
+  m.write(release(lock("a"), 1, token_of(take("a", 1)).value()));
   EXPECT_EQ(lost_at(1), Revision());
+  take("a", 1);
+  const Revision released = m.write(release(lock("a"), 1)).revision;
+  EXPECT_EQ(lost_at(1), released);
   const LockToken token = token_of(take("a", 1));
   const Revision broken = m.write(break_hold(lock("a"), token.value())).revision;
   m.apply(renew({1}));

@@ -14,10 +14,11 @@ namespace coord::schema {
 
 // "vm:6866 (billing), since 2026-01-31T12:00:00Z, shared, session 7"
 inline std::string describe_claim(LockHolder::Reader claim, LockInfo::Reader lock) {
-  std::string text = printable(view(claim.getHost())) + ":" + std::to_string(claim.getPid()) +
-                     " (" + printable(view(claim.getName())) + ")";
+  std::string text = printable(view(claim.getHost()));
+  if (claim.getPid() != 0) text += ":" + std::to_string(claim.getPid());
+  if (claim.getName().size() != 0) text += " (" + printable(view(claim.getName())) + ")";
   std::erase(text, '"');
-  if (text == ":0 ()") text = "an unnamed client";  // also once its session has ended
+  if (text.empty()) text = "an unnamed client";  // also once its session has ended
   text += ", since " + format_time(claim.getSinceMs());
   if (lock.getPermits() > 1) {
     text += ", " + std::to_string(claim.getTake()) + " of " + std::to_string(lock.getPermits()) +

@@ -358,7 +358,8 @@ class Locks(Case):
         revision = call("DELETE", f"/v1/locks/slow?break&token={token}")["revision"]
         self.assertTrue(call("POST", f"/v1/sessions/{holder}/renew?since={token}")["lost"])
         self.assertFalse(call("POST", f"/v1/sessions/{holder}/renew?since={revision}")["lost"])
-        self.assertIn("delayed for another", call("POST", f"/v1/locks/slow?session={other}", status=409)["message"])
+        refusal = call("POST", f"/v1/locks/slow?session={other}", status=409)["message"]
+        self.assertRegex(refusal, r"delayed for another .* after 127.0.0.1 \(test\), since")
         self.assertEqual([each["token"] for each in call("GET", "/v1/locks/slow")["delayed"]], [token])
         call("DELETE", f"/v1/locks/slow?break&skip_delay&token={token}")
         token = call("POST", f"/v1/locks/slow?session={other}&delay=10m")["token"]

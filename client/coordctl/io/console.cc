@@ -154,6 +154,7 @@ constexpr auto kNextSteps = std::to_array<NextStep>({
     {ErrorCode::kKeyTooLarge, "coordd --max-key-bytes sets the limit"},
     {ErrorCode::kValueTooLarge, "coordd --max-value-bytes sets the limit"},
     {ErrorCode::kRequestTooLarge, "coordd --max-request-bytes sets the limit"},
+    {ErrorCode::kTooManyOperations, "use fewer --and", " names, "},
     {ErrorCode::kTooManyOperations, "coordd --max-txn-operations sets the limit"},
     {ErrorCode::kUnreachable, "check --endpoints or COORDCTL_ENDPOINTS"},
     {ErrorCode::kUnauthenticated,

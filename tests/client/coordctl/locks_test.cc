@@ -215,6 +215,10 @@ TEST_F(CoordctlLocks, PermitsAndSets_AreShownAndNamedInARefusal) {
   EXPECT_THAT(refused.err,
               ::testing::ContainsRegex("2 of 3 permits.*queued ahead.*3 of 3 permits"));
   EXPECT_THAT(ctl({"lock", "x", "y", "--", "true"}).err, HasSubstr("--and"));
+  std::vector<std::string> too_many(67, "--and=b");
+  too_many[0] = "lock";
+  too_many[1] = "a";
+  EXPECT_THAT(ctl(too_many).err, HasSubstr("fewer --and"));
 }
 
 TEST_F(CoordctlLocks, Break_StartsTheDelay_UnlessItIsSkipped) {

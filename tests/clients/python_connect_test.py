@@ -39,7 +39,7 @@ class Settings(Test):
                                 ("COORDCTL_TIMEOUT", {"TIMEOUT": "5"}),
                                 ("COORDCTL_TLS must", {"TLS": "ture"}),
                                 ("go together", {"TLS_CERT": "a.crt"}),
-                                ("no password", {"USER": "ada"}),
+                                ("^there is no password(?!.*secret)", {"USER": "ada:secret"}),
                                 ("no user", {"PASSWORD": "secret"})]:
             with self.subTest(text), self.assertRaisesRegex(coord.Error, text):
                 self.connect(variables=variables)
@@ -47,7 +47,8 @@ class Settings(Test):
     def test_unreachable_endpoint_is_named_within_the_timeout(self):
         address, started = f"127.0.0.1:{free_port()}", time.monotonic()
         self.assert_refused("unreachable", f"{address}: Connection refused",
-                            variables={"ENDPOINTS": f" {address}, \r\n", "TIMEOUT": "0.1s200ms"})
+                            variables={"ENDPOINTS": f" {address};{address}, \r\n", "TIMEOUT": "0.1s200ms",
+                                       "TOKEN": "\ufefftoken\r\n"})
         self.assertLess(time.monotonic() - started, 4)
 
     def test_proxy_variables_are_ignored(self):

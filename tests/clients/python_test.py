@@ -305,6 +305,14 @@ class Locks(Test):
         self.assertEqual(show("locks/l")["holders"][0]["token"], lock.token)
         member.request("DELETE", f"/v1/sessions/{show('locks/l')['holders'][0]['session']}")
 
+    def test_lock_that_was_entered_by_hand_lasts_as_long_as_its_handle(self):
+        lock = self.client.lock("by hand").__enter__()
+        gc.collect()
+        self.assertTrue(lock.held)
+        del lock
+        gc.collect()
+        eventually("it is released", lambda: not self.client.get("_coord/lock/by hand"))
+
     def test_lease_is_renewed_within_its_block(self):
         with self.client.lease(ttl=2) as lease:
             self.client.put("kept", "v", lease=lease)
@@ -348,6 +356,16 @@ def work():
 running = work()
 next(running)""")
         self.assertEqual((program.communicate(timeout=30), program.returncode), (("", ""), 0))
+
+    def test_thread_connects_after_the_main_thread_has_ended(self):
+        program = self.program(f"""
+import threading
+def work():
+    threading.main_thread().join()
+    with coord.Client('localhost:{member.port}') as client, client.lock('l') as lock:
+        print(lock.held)
+threading.Thread(target=work).start()""")
+        self.assertEqual(program.communicate(timeout=30), ("True\n", ""))
 
     def test_dropped_client_ends_its_thread(self):
         before = set(threading.enumerate())

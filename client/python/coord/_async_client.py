@@ -131,8 +131,12 @@ class AsyncClient(BaseClient):
     async def __aexit__(self, *_: object) -> None:
         await self.close()
 
+    def _holding(self, handle: H) -> AbstractAsyncContextManager[H]:
+        handle._manager = manager = self._manage(handle)
+        return manager
+
     @contextlib.asynccontextmanager
-    async def _holding(self, handle: H) -> AsyncIterator[H]:
+    async def _manage(self, handle: H) -> AsyncIterator[H]:
         hold = handle._hold
         handle.lost = asyncio.Event()
         block = _Block(handle.lost)

@@ -138,8 +138,12 @@ class Client(BaseClient):
     def __exit__(self, *_: object) -> None:
         self.close()
 
+    def _holding(self, handle: H) -> AbstractContextManager[H]:
+        handle._manager = manager = self._manage(handle)
+        return manager
+
     @contextlib.contextmanager
-    def _holding(self, handle: H) -> Iterator[H]:
+    def _manage(self, handle: H) -> Iterator[H]:
         hold = handle._hold
         handle.lost = threading.Event()
         hold.on_loss = handle.lost.set

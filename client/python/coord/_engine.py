@@ -11,7 +11,7 @@ import sys
 import threading
 import weakref
 from collections.abc import Callable, Coroutine, Sequence
-from concurrent.futures import Future
+from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from . import _settings
@@ -24,6 +24,21 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 _CLOSE_TIMEOUT = 2.0  # for closing the sessions and logging out; what is left then expires
+
+
+class _Lookups(ThreadPoolExecutor):
+    """Resolves host names. A real pool refuses work once the main thread has ended, though others may hold locks."""
+
+    def submit(self, function: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+        def run() -> None:
+            try:
+                future.set_result(function(*args, **kwargs))
+            except Exception as error:
+                future.set_exception(error)
+        future: Future[T] = Future()
+        future.set_running_or_notify_cancel()
+        threading.Thread(target=run, name="coord-lookup", daemon=True).start()
+        return future
 
 
 class Engine:
@@ -47,6 +62,7 @@ class Engine:
             if self._loop is None:
                 # Not epoll, whose state a forked child shares and can damage by closing its copies of the sockets.
                 loop = asyncio.SelectorEventLoop(selectors.PollSelector())
+                loop.set_default_executor(_Lookups())
                 self._thread = threading.Thread(target=self._serve, args=[loop], name="coord", daemon=True)
                 self._thread.start()
                 self._loop = loop

@@ -65,6 +65,8 @@ class Hold:
 
 
 class Handle:
+    _manager: object  # collecting it would release the lock under a caller of __enter__() who keeps only the handle
+
     def __init__(self, hold: Hold) -> None:
         self._hold = hold
 

@@ -50,7 +50,7 @@ def read_endpoints(given: str | Sequence[str] | None) -> list[str]:
     if given is None:
         given = _variable("ENDPOINTS") or "127.0.0.1"
     endpoints = []
-    for word in re.findall(r"[^,\s]+", given if isinstance(given, str) else ",".join(given)):
+    for word in re.findall(r"[^,;\s]+", given if isinstance(given, str) else ",".join(given)):
         if "://" in word:
             raise invalid(f"the endpoint {word} is a URL: write HOST:PORT, and pass tls_ca or tls for https")
         match = re.fullmatch(r"([\w.-]+|\[[0-9a-fA-F:.]+\])(?::(\d{1,5}))?", word, re.ASCII)
@@ -106,11 +106,11 @@ def read_credentials(user: str | None, password: str | None, token: str | None) 
         if user and (password or password_file):
             return Credentials(user, _read_password(password_file) if password_file else password)
         if not token and user:
-            raise invalid(f"there is no password for the user {user!r}: pass password, or set COORDCTL_PASSWORD "
-                          "or COORDCTL_PASSWORD_FILE")
+            # Without the user, which may be NAME:PASSWORD.
+            raise invalid("there is no password: pass password, or set COORDCTL_PASSWORD or COORDCTL_PASSWORD_FILE")
         if not token and (password or password_file):
             raise invalid("there is a password but no user: pass user, or set COORDCTL_USER")
-    token = token.rstrip("\r\n")
+    token = token.removeprefix("\ufeff").rstrip("\r\n")
     if not re.fullmatch("[!-~]*", token):
         raise invalid("the token has spaces or other characters that no token has: get one from coordctl login")
     return Credentials(token=token)

@@ -190,7 +190,7 @@ async def _ask(core: Core, hold: Hold, session: Session, left: float) -> int:
 
 async def _release_held(core: Core, hold: Hold, session: Session) -> None:
     if hold.names:
-        request = Request("DELETE", hold.path, {"name": hold.names[0], "session": session.id})
+        request = Request("DELETE", hold.path, {"name": hold.names[0], "session": session.id, "token": hold.token})
     else:
         request = Request("DELETE", f"sessions/{session.id}", {})
     call = Call(request, core.cluster.deadline())

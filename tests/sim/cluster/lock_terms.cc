@@ -68,6 +68,7 @@ class TermsRound {
       write.getLockBreak().initLock().setName(to_data(hold.names.back()));
     } else {
       write.initLockRelease().setLease(hold.lease);
+      write.getLockRelease().setToken(hold.token);
       write.getLockRelease().initLock().setName(to_data(hold.names.back()));
     }
     const Instant ends = now() + (breaks ? at_least(hold.delay) : Duration(0));

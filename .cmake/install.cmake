@@ -39,6 +39,10 @@ install(FILES ${packaging}/monitoring/alerts.yml ${packaging}/monitoring/dashboa
 install(FILES service/MANUAL.md service/SECURITY.md service/ETCD.md
         DESTINATION ${CMAKE_INSTALL_DOCDIR}/service COMPONENT server)
 install(FILES client/MANUAL.md client/HTTP.md DESTINATION ${CMAKE_INSTALL_DOCDIR}/client COMPONENT client)
+foreach(language go python)
+  install(FILES client/${language}/README.md DESTINATION ${CMAKE_INSTALL_DOCDIR}/client/${language}
+          COMPONENT client)
+endforeach()
 install(TARGETS coordctl RUNTIME COMPONENT client)
 install(FILES ${installable}/coordctl.1.gz DESTINATION ${CMAKE_INSTALL_MANDIR}/man1 COMPONENT client)
 install(FILES ${installable}/completion.bash RENAME coordctl

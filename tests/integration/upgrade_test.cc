@@ -76,11 +76,13 @@ class Upgrade : public testing::TestWithParam<const char*> {
     const std::string revision = std::to_string(written_.revision());
     EXPECT_TRUE(ask({"get", "", "--prefix", "--rev", revision}) ==
                 written_.answer("keys-at-" + revision));
-    const std::regex since(R"re("since":"[^"]*",)re");
-    EXPECT_EQ(std::regex_replace(ask({"lock", "--list"}), since, ""), written_.answer("locks"));
-    // Old leases have no owner, and the old version had no field for it.
-    const std::regex remaining(R"re("remaining_ms":[0-9]*,|,"owner":null)re");
-    EXPECT_EQ(std::regex_replace(ask({"lease", "list"}), remaining, ""), written_.answer("leases"));
+    // Without the times, and the fields that the old version lacked, which must have their
+    // defaults.
+    const std::regex of_locks(R"re("since":"[^"]*",|"permits":1,|,"delayed":\[\]|)re"
+                              R"re(,"mode":"\w+","take":1,"name_count":1,"delay_ms":0)re");
+    EXPECT_EQ(std::regex_replace(ask({"lock", "--list"}), of_locks, ""), written_.answer("locks"));
+    const std::regex of_leases(R"re("remaining_ms":[0-9]*,|,"owner":null|,"waiting":\[.*?\])re");
+    EXPECT_EQ(std::regex_replace(ask({"lease", "list"}), of_leases, ""), written_.answer("leases"));
   }
 
   const Written written_{GetParam()};

@@ -224,9 +224,10 @@ Revision last_revision_where(const Keyspace& keys, Revision first,
 }
 
 std::optional<KeyValue> previous_of(const Keyspace& keys, const Change& change) {
-  if (change.previous_mod_revision.is_zero() || change.mod_revision < keys.compacted()) {
-    return std::nullopt;
-  }
+  // All of a revision's previous values or none, so that a watch fails before it sends a part.
+  const bool is_gone = keys.level() >= kLargeStateLevel ? keys.has_released(change.mod_revision)
+                                                        : change.mod_revision < keys.compacted();
+  if (change.previous_mod_revision.is_zero() || is_gone) return std::nullopt;
   const ChangeId id{change.mod_revision, change.number};
   const ChangeRecord record = change_at(keys, id);
   CHECK(record.replaced, "the change {}.{} replaced nothing", id.revision, id.number);

@@ -115,10 +115,10 @@ TEST(StateWatch, CompactionBeforeDelivery_FailsWatchesThatWantPreviousValues) {
 }
 
 TEST(StateWatch, CompactionToALargeDelete_FailsWatchesThatWantItsPreviousValues) {
-  StateHarness h;
+  StateHarness h({.batch_bytes_max = 50});  // the small values alone take several batches
   h.apply(commands::raise_level(kLargeStateLevel));
-  h.write(commands::put("a", "small"));
-  for (const char* key : {"b", "c", "d"}) h.write(commands::put(key, std::string(2 << 20, 'v')));
+  for (const char* key : {"a", "b"}) h.write(commands::put(key, std::string(100, 'v')));
+  for (const char* key : {"c", "d"}) h.write(commands::put(key, std::string(3 << 20, 'v')));
   Client& live = h.watch({.intervals = {everything()}, .want_previous = true});
   h.run();
   h.write(commands::erase(commands::prefix("")));

@@ -8,6 +8,7 @@ package coord
 
 import (
 	"context"
+	"fmt"
 	"math"
 	"net/http"
 	"sync"
@@ -183,4 +184,9 @@ func clamp(d, least, most time.Duration) time.Duration {
 		return most
 	}
 	return d
+}
+
+// Format prints the endpoints. Without it, fmt would read fields that other goroutines write.
+func (c *Client) Format(out fmt.State, _ rune) {
+	fmt.Fprintf(out, "coord.Client(%s)", c.config.Endpoints)
 }

@@ -667,6 +667,10 @@ interface Maintenance {
          -> (header :Header, before :List(Alarm), after :List(Alarm), failure :Failure);
   # Lists the alarms, and changes them; needs feature level 3. While any is raised, writes that add
   # data fail with storageFull. A member whose disk is full is listed with noSpace until it has room.
+
+  recordBackup @4 (deadlineMs :UInt32) -> (header :Header, failure :Failure);
+  # Reports that the caller has stored a snapshot. The state keeps the time, for monitoring. Needs
+  # feature level 4.
 }
 
 struct Alarm {
@@ -758,6 +762,7 @@ enum Right {
   write @1;                   # keys: put, delete
   lock @2;                    # names of locks and elections: acquire, campaign, inspect
   admin @3;                   # everything, whatever other rules say; has no range
+  backup @4;                  # Maintenance.snapshot and recordBackup; has no range. From level 4 on
 }
 
 struct Rule {
@@ -821,9 +826,12 @@ interface Auth {
   # Restarts the TTL of this connection's token, for all connections that use it.
   logout @2 (deadlineMs :UInt32) -> (header :Header, failure :Failure);
   # Invalidates this connection's token.
-  change @3 (change :AuthChange, deadlineMs :UInt32)
-         -> (header :Header, unconfirmed :List(Text), failure :Failure);
+  change @3 (change :AuthChange, deadlineMs :UInt32, ensure :Bool)
+         -> (header :Header, unconfirmed :List(Text), failure :Failure, existed :Bool,
+             passwordChanged :Bool);
   # Returns when every member that responds has applied the change. `unconfirmed` names the others.
+  # With `ensure`, addUser accepts a user who `existed`, and sets the password if it differs. An
+  # older member ignores `ensure`.
   users @4 (after :Text, deadlineMs :UInt32, only :Text)
         -> (header :Header, users :List(UserInfo), more :Bool, failure :Failure);
   roles @5 (after :Text, deadlineMs :UInt32, only :Text)

@@ -23,6 +23,7 @@ struct Command {
     alarms @14 :AlarmChange;  # from level 3 on
     advanceLocks @16 :Void;   # from level 4 on: ends the delays that are over by `clockMs`, and
                               # makes the grants that did not fit in an earlier entry
+    recordBackup @17 :Void;   # from level 4 on: a backup was completed at `stampMs`
   }
   # From level 2 on:
   clockMs @8 :UInt64;         # total time for which the cluster has had a leader: the newest
@@ -43,6 +44,9 @@ struct AuthCommand {
     addToken @1 :NewToken;
     renewToken @2 :UInt64;    # the command's token expires this many ms after its stamp
     removeToken @3 :Void;     # the command's token
+    firstAdmin @4 :Api.AuthChange.Account;
+    # From level 4 on: makes this user an administrator with this password, and enables access
+    # control. Fails with userExists if access control is or was on.
   }
   struct NewToken {
     # Creates the command's token for the command's user.

@@ -30,6 +30,7 @@ rpc::Task<Result<std::optional<LeaderInfo>>> perform(Core& core, op::ObserverNex
 rpc::Task<Result<MembersResult>> perform(Core& core, op::Members op);
 rpc::Task<Result<MemberStatus>> perform(Core& core, op::EndpointStatus op);
 rpc::Task<Result<Revision>> perform(Core& core, op::Compact op);
+rpc::Task<Status> perform(Core& core, op::RecordBackup op);
 rpc::Task<Result<SnapshotResult>> perform(Core& core, op::ReadSnapshot op);
 rpc::Task<Result<HealthResult>> perform(Core& core, op::Health op);
 rpc::Task<Result<std::string>> perform(Core& core, op::LogLevel op);

@@ -24,14 +24,16 @@ schema::Right to_wire(AccessRight right) {
       return schema::Right::LOCK;
     case AccessRight::kAdmin:
       return schema::Right::ADMIN;
+    case AccessRight::kBackup:
+      return schema::Right::BACKUP;
   }
   return schema::Right::READ;
 }
 
 // Unset for a right that only a newer member knows.
 std::optional<AccessRight> to_right(schema::Right right) {
-  for (const AccessRight known :
-       {AccessRight::kRead, AccessRight::kWrite, AccessRight::kLock, AccessRight::kAdmin}) {
+  for (const AccessRight known : {AccessRight::kRead, AccessRight::kWrite, AccessRight::kLock,
+                                  AccessRight::kAdmin, AccessRight::kBackup}) {
     if (to_wire(known) == right) return known;
   }
   return std::nullopt;
@@ -72,6 +74,7 @@ void encode_auth_change(schema::AuthChange::Builder target, const op::ChangeAuth
     case AuthKind::kDisable:
       return target.setDisable();
     case AuthKind::kAddUser:
+    case AuthKind::kEnsureUser:
       return encode_account(target.initAddUser(), op);
     case AuthKind::kSetPassword:
       return encode_account(target.initSetPassword(), op);
@@ -115,11 +118,12 @@ struct RoleListing {
       for (const auto rule : role.getRules()) {
         const std::optional<AccessRight> right = to_right(rule.getRight());
         if (!right.has_value()) continue;
-        roles.back().rules.push_back({.right = *right,
-                                      .range = right == AccessRight::kAdmin
-                                                   ? KeyRange::all()
-                                                   : to_key_range(rule.getRange()),
-                                      .deny = rule.getDeny()});
+        roles.back().rules.push_back(
+            {.right = *right,
+             .range = right == AccessRight::kAdmin || right == AccessRight::kBackup
+                          ? KeyRange::all()
+                          : to_key_range(rule.getRange()),
+             .deny = rule.getDeny()});
       }
     }
     return roles;
@@ -220,6 +224,7 @@ rpc::Task<Result<AuthChanged>> perform(Core& core, op::ChangeAuth op) {
   const auto attempt = [&core, &op, repeated, deadline](Connection& connection, bool again) {
     auto request = connection.auth().changeRequest();
     encode_auth_change(request.initChange(), op);
+    request.setEnsure(op.kind == AuthKind::kEnsureUser);
     request.setDeadlineMs(server_deadline_ms(deadline, core.environment().clock()));
     return core.calls().send(connection, kj::mv(request),
                              [repeated, again](auto&& answer) -> Result<AuthChanged> {
@@ -227,7 +232,8 @@ rpc::Task<Result<AuthChanged>> perform(Core& core, op::ChangeAuth op) {
                                  Error error = to_error(answer.getFailure());
                                  if (!again || error.code != repeated) return error;
                                }
-                               AuthChanged changed;
+                               AuthChanged changed{.existed = answer.getExisted(),
+                                                   .password_changed = answer.getPasswordChanged()};
                                for (const auto name : answer.getUnconfirmed()) {
                                  changed.unconfirmed.push_back(to_string(name));
                                }
@@ -237,7 +243,7 @@ rpc::Task<Result<AuthChanged>> perform(Core& core, op::ChangeAuth op) {
   const Call call{.deadline = deadline,
                   .attempt_timeout = core.timeout_or_default(op.timeout),
                   .changes = true};
-  const bool sets_password = op.kind == AuthKind::kSetPassword;
+  const bool sets_password = op.kind == AuthKind::kSetPassword || op.kind == AuthKind::kEnsureUser;
   if (sets_password) core.logins().begin_password_change(op.user, op.password);
   auto changed = co_await core.calls().retry<AuthChanged>(call, attempt);
   if (sets_password) {

@@ -80,6 +80,8 @@ std::string_view to_string(AccessRight right) {
       return "lock";
     case AccessRight::kAdmin:
       return "admin";
+    case AccessRight::kBackup:
+      return "backup";
   }
   return "read";
 }

@@ -65,6 +65,11 @@ class Api {
   // Resolves after one attempt.
   kj::Promise<Status> publish_self(MemberRecord record);
 
+  // Refuses clients from now until access control has been on, and turns it on with this
+  // administrator unless another member does (AuthCommand.firstAdmin). `password` is called only if
+  // that is needed. Resolves with whether this member did it; must be dropped before the Api.
+  kj::Promise<bool> create_first_admin(std::string user, std::function<Result<Secret>()> password);
+
   // Fails all pending and future requests with kShuttingDown.
   void shut_down();
 

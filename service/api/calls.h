@@ -85,6 +85,9 @@ using CompactCall =
 using SnapshotCall =
     capnp::CallContext<schema::Maintenance::SnapshotParams, schema::Maintenance::SnapshotResults>;
 
+using RecordBackupCall = capnp::CallContext<schema::Maintenance::RecordBackupParams,
+                                            schema::Maintenance::RecordBackupResults>;
+
 using LogLevelCall =
     capnp::CallContext<schema::Maintenance::LogLevelParams, schema::Maintenance::LogLevelResults>;
 
@@ -98,6 +101,7 @@ std::string describe_alarms(const Context& api);
 void serve_log_level(Context& api, LogLevelCall call);
 rpc::Task<void> serve_compact(Context& api, CompactCall call, Forwarding forwarding);
 rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call, CallerPtr caller);
+rpc::Task<void> serve_record_backup(Context& api, RecordBackupCall call, Forwarding forwarding);
 
 // --- membership_calls.cc, leadership_transfer.cc -------------------------------------------------
 
@@ -154,6 +158,9 @@ struct AuthCommitted {
 rpc::Task<AuthCommitted> commit_auth(Context& api, schema::AuthCommand::Reader command,
                                      schema::Origin::Reader origin, Instant deadline,
                                      Forwarding forwarding = Forwarding::kAllowed);
+// See Api::create_first_admin().
+rpc::Task<bool> create_first_admin(Context& api, std::string user,
+                                   std::function<Result<Secret>()> password);
 rpc::Task<void> serve_commit_auth(Context& api, CommitAuthCall call);
 rpc::Task<void> serve_await_applied(Context& api, AwaitAppliedCall call);
 

@@ -43,10 +43,16 @@ bool Gate::enabled() const {
   return deps_.state.access().enabled();
 }
 
+Status Gate::check_open() const {
+  if (why_closed_.empty() || deps_.state.access().was_ever_enabled()) return Status::success();
+  return with_retry_delay(make_error(ErrorCode::kNoQuorum, "{}", why_closed_));
+}
+
 // --- Where a call enters -------------------------------------------------------------------------
 
 std::optional<Status> Gate::admit(const Caller& caller, const CallRule& rule) {
   if (caller.kind == Caller::Kind::kMember) return Status::success();
+  if (Status open = check_open(); !open.ok() && !rule.is_health_check) return open;
   if (rule.operations > 0) {
     Status status = deps_.quotas.take_operations(caller.account, rule.operations);
     if (!status.ok()) return status;
@@ -82,6 +88,8 @@ Status Gate::decide(const Caller& caller, const CallRule& rule) const {
       return Status::success();
     case CallRule::Needs::kLogin:
       return authenticate(caller);
+    case CallRule::Needs::kBackup:
+      return may_back_up(caller);
     case CallRule::Needs::kAdmin:
       break;
   }
@@ -109,6 +117,11 @@ Status Gate::authenticate(const Caller& caller) const {
 Status Gate::may_administer(const Caller& caller) const {
   if (Status status = authenticate(caller); !status.ok()) return status;
   return check(caller, {.action = Access::Action::kAdminister});
+}
+
+Status Gate::may_back_up(const Caller& caller) const {
+  if (Status status = authenticate(caller); !status.ok()) return status;
+  return check(caller, {.action = Access::Action::kBackUp});
 }
 
 // Omits the token, so that a batch of a thousand reads looks it up once, in authenticate().

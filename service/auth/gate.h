@@ -20,6 +20,7 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "raft/base/result.h"
@@ -55,7 +56,7 @@ using CallerPtr = std::shared_ptr<const Caller>;
 
 // A method's preconditions for the gate. The handler checks the keys, locks and leases.
 struct CallRule {
-  enum class Needs : std::uint8_t { kNothing, kLogin, kAdmin };
+  enum class Needs : std::uint8_t { kNothing, kLogin, kBackup, kAdmin };
   enum class Barrier : std::uint8_t {
     kNone,        // the handler runs one, or the call only reports this member's view
     kIfPossible,  // an operator needs the call when there is no quorum
@@ -66,6 +67,7 @@ struct CallRule {
   Barrier barrier = Barrier::kNone;
   std::size_t operations = 1;  // towards the rate limit
   bool for_members = false;    // a member's certificate is enough
+  bool is_health_check = false;
 };
 
 class Gate final {
@@ -84,6 +86,11 @@ class Gate final {
 
   bool enabled() const;
 
+  // Admits only health checks until this member's state has had access control on. Other calls
+  // fail with kNoQuorum and this message, so that clients try again, or try another member.
+  void close_until_secured(std::string why) { why_closed_ = std::move(why); }
+  Status check_open() const;
+
   // --- Where a call enters. These record their refusals. ---
 
   // Nullopt if the decision needs a barrier: continue with admit_after_barrier().
@@ -94,6 +101,7 @@ class Gate final {
 
   Status authenticate(const Caller& caller) const;
   Status may_administer(const Caller& caller) const;
+  Status may_back_up(const Caller& caller) const;
   // These assume that authenticate() has succeeded.
   Status may_read(const Caller& caller, const KeyRange& keys) const;
   Status may_lock(const Caller& caller, const KeyRange& names, bool elections) const;
@@ -153,6 +161,7 @@ class Gate final {
 
   const Dependencies deps_;
   Stats stats_;
+  std::string why_closed_;                // empty: open from the start
   mutable std::vector<Access> accesses_;  // of the last write; kept to save an allocation
   std::vector<kj::Own<kj::PromiseFulfiller<Status>>> catching_up_;  // wait for the next barrier
   bool running_barriers_ = false;

@@ -66,6 +66,7 @@ Bytes encode_member(schema::MemberInfo::Reader member, const Stamp& stamp);
 Bytes encode_auth(schema::AuthCommand::Reader command, const Stamp& stamp);
 Bytes encode_alarms(capnp::List<schema::Alarm>::Reader raise,
                     capnp::List<schema::Alarm>::Reader clear, const Stamp& stamp);
+Bytes encode_record_backup(const Stamp& stamp);
 Bytes encode_raise_level(std::uint16_t level, const Stamp& stamp);
 
 }  // namespace coord::service

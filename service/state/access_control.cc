@@ -96,6 +96,18 @@ AccountPage<Record> account_page(const Map& accounts, std::string_view after) {
 
 }  // namespace
 
+std::uint16_t level_needed(schema::AuthCommand::Reader command) {
+  if (command.isFirstAdmin()) return kFirstAdminLevel;
+  if (!command.isChange()) return kAccessControlLevel;
+  const auto change = command.getChange();
+  if (!change.isSetRules() && !change.isUnsetRules()) return kAccessControlLevel;
+  const auto role = change.isSetRules() ? change.getSetRules() : change.getUnsetRules();
+  for (const auto rule : role.getRules()) {
+    if (rule.getRight() == schema::Right::BACKUP) return kBackupLevel;
+  }
+  return kAccessControlLevel;
+}
+
 AccessControl::AccessControl(TableWriter& writer, const LeaseTable& leases, Index applied)
     : leases_(leases),
       accounts_(writer),
@@ -160,6 +172,10 @@ Status AccessControl::check_access(const User& user, const Access& access) const
     }
     case Access::Action::kInspect:
       return Status::success();
+    case Access::Action::kBackUp:
+      if (allows(user.roles, Right::kBackup, access.range)) return Status::success();
+      return make_error(ErrorCode::kPermissionDenied, "user {} lacks the backup right",
+                        printable(user.record.name));
     case Access::Action::kAdminister:
       break;
   }
@@ -251,9 +267,12 @@ void AccessControl::purge_tokens(std::uint64_t now_ms, Index at) {
   if (tokens_.erased() != erased) version_ = at;
 }
 
-Status AccessControl::apply(const Principal& who, schema::AuthCommand::Reader command, Index at) {
+Status AccessControl::apply(const Principal& who, schema::AuthCommand::Reader command, Index at,
+                            std::uint16_t level) {
   const std::uint64_t erased = tokens_.erased();
+  const bool was_enabled = enabled();
   Status status = dispatch(who, command, at);
+  if (was_enabled && !enabled() && level >= kFirstAdminLevel) accounts_.remember_disabling();
   if (tokens_.erased() != erased) version_ = at;
   return status;
 }
@@ -263,6 +282,8 @@ Status AccessControl::dispatch(const Principal& who, schema::AuthCommand::Reader
   switch (command.which()) {
     case schema::AuthCommand::CHANGE:
       return apply_change(who, command.getChange(), at);
+    case schema::AuthCommand::FIRST_ADMIN:
+      return add_first_admin(command.getFirstAdmin(), at);
     case schema::AuthCommand::ADD_TOKEN:
       return add_token(who, command.getAddToken());
     case schema::AuthCommand::RENEW_TOKEN:
@@ -295,6 +316,16 @@ Status AccessControl::apply_change(const Principal& who, schema::AuthChange::Rea
   if (Status status = check_change(who, change); !status.ok()) return status;
   const Index old_password = affected == nullptr ? Index() : affected->password_set_at;
   if (Status status = accounts_.apply(change, at); !status.ok()) return status;
+  tokens_.end_all(old_password);
+  version_ = at;
+  rules_version_ = at;
+  return Status::success();
+}
+
+Status AccessControl::add_first_admin(schema::AuthChange::Account::Reader account, Index at) {
+  const UserRecord* existing = user(to_view(account.getUser()));
+  const Index old_password = existing == nullptr ? Index() : existing->password_set_at;
+  if (Status status = accounts_.add_first_admin(account, at); !status.ok()) return status;
   tokens_.end_all(old_password);
   version_ = at;
   rules_version_ = at;

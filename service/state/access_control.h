@@ -35,12 +35,17 @@ struct AccountPage {
   bool more = false;
 };
 
+// The feature level that the command needs. Throws kj::Exception if it is malformed.
+std::uint16_t level_needed(schema::AuthCommand::Reader command);
+
 class AccessControl final {
  public:
   // `applied`: the last entry that the tables include.
   AccessControl(TableWriter& writer, const LeaseTable& leases, Index applied);
 
   bool enabled() const { return accounts_.enabled(); }
+  // Forgets a time that ended below level 4, or before a restore.
+  bool was_ever_enabled() const { return accounts_.was_ever_enabled(); }
   // Increases whenever a decision may have changed other than by time or by the end of a lease: a
   // user, a role or enabled() has changed, a token was erased, or the state was reloaded. Members
   // may have different values.
@@ -87,7 +92,8 @@ class AccessControl final {
 
   // An error means that nothing changed. Errors: those of check_change() and Accounts::apply(),
   // kZeroTtl.
-  Status apply(const Principal& who, schema::AuthCommand::Reader command, Index at);
+  Status apply(const Principal& who, schema::AuthCommand::Reader command, Index at,
+               std::uint16_t level);
   void purge_tokens(std::uint64_t now_ms, Index at);
 
  private:
@@ -99,6 +105,7 @@ class AccessControl final {
 
   Status dispatch(const Principal& who, schema::AuthCommand::Reader command, Index at);
   Status apply_change(const Principal& who, schema::AuthChange::Reader change, Index at);
+  Status add_first_admin(schema::AuthChange::Account::Reader account, Index at);
   Status add_token(const Principal& who, schema::AuthCommand::NewToken::Reader token);
   Status start_token(const Principal& who, std::uint64_t ttl_ms);
 

@@ -19,6 +19,7 @@ struct Access {
     kReadLeases,
     kUseLease,  // grant, renew, revoke, attach a key or a lock, or write in its session
     kInspect,   // open to every user: members, status
+    kBackUp,
     kAdminister,
   };
   Action action = Action::kInspect;

@@ -38,7 +38,7 @@ bool decode_role(std::string_view bytes, RoleRecord& role) {
     rule.kind = static_cast<KeyRange::Kind>(in.u8());
     rule.begin = in.bytes();
     rule.end = in.bytes();
-    if (rule.right > Right::kAdmin || rule.kind > KeyRange::Kind::kToEnd) return false;
+    if (rule.right > Right::kBackup || rule.kind > KeyRange::Kind::kToEnd) return false;
   }
   return in.complete();
 }
@@ -65,8 +65,7 @@ Error role_not_found(std::string_view name) {
 }
 
 // Names appear in authors, logs, URLs and command lines, where they must need no quoting.
-Status validate_name(std::string_view what, capnp::Text::Reader text) {
-  const std::string_view name = to_view(text);
+Status validate_spelling(std::string_view what, std::string_view name) {
   const auto is_word = [](char c) {
     return (c >= 'a' && c <= 'z') || (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') || c == '_';
   };
@@ -83,6 +82,10 @@ Status validate_name(std::string_view what, capnp::Text::Reader text) {
                     printable(name), what, limits::kAccountNameBytesMax);
 }
 
+Status validate_name(std::string_view what, capnp::Text::Reader name) {
+  return validate_spelling(what, to_view(name));
+}
+
 Status validate_changed_role(capnp::Text::Reader name) {
   if (to_view(name) != kAdminRole) return validate_name("role", name);
   return make_error(ErrorCode::kInvalidArgument, "the role {} is built in and cannot be changed",
@@ -95,17 +98,18 @@ Status validate_grant(schema::AuthChange::Grant::Reader grant) {
 }
 
 Result<Rule> to_rule(schema::Rule::Reader rule) {
-  if (rule.getRight() > schema::Right::ADMIN) return unsupported("right");
+  if (rule.getRight() > schema::Right::BACKUP) return unsupported("right");
   const auto right = static_cast<Right>(rule.getRight());
-  if (right == Right::kAdmin) {
+  if (right == Right::kAdmin || right == Right::kBackup) {
     if (rule.getDeny()) {
-      return make_error(ErrorCode::kInvalidArgument, "the admin right cannot be denied");
+      return make_error(ErrorCode::kInvalidArgument, "the {} right cannot be denied",
+                        to_string(right));
     }
     // Ignoring a range would grant far more than was meant.
     const auto range = rule.getRange();
     if (range.getBegin().size() != 0 || range.isEnd()) {
       return make_error(ErrorCode::kInvalidArgument,
-                        "the admin right applies to everything and takes no range");
+                        "the {} right applies to everything and takes no range", to_string(right));
     }
     return Rule{.right = right};
   }
@@ -183,6 +187,10 @@ Status validate(schema::AuthChange::Reader change) {
   return unsupported("change of access control");
 }
 
+Status validate_user_name(std::string_view name) {
+  return validate_spelling("user", name);
+}
+
 Accounts::Accounts(TableWriter& writer) : writer_(writer) {
   Role& admin = roles_[std::string(kAdminRole)];
   admin.record.name = kAdminRole;
@@ -196,6 +204,7 @@ void Accounts::load() {
   const auto enabled = tables.get(Table::kAuth, kEnabledKey);
   if (enabled && *enabled != enabled_record()) unreadable_record(Table::kAuth, kEnabledKey);
   enabled_ = enabled.has_value();
+  was_disabled_ = tables.get(Table::kAuth, kDisabledKey).has_value();
   for (const auto at = tables.seek(Table::kAuth, kRolePrefix);
        at->valid() && at->key().starts_with(kRolePrefix); at->next()) {
     const std::string name(at->key().substr(kRolePrefix.size()));
@@ -258,7 +267,8 @@ Status Accounts::apply(schema::AuthChange::Reader change, Index at) {
     case schema::AuthChange::REMOVE_USER:
       return remove_user(to_view(change.getRemoveUser()));
     case schema::AuthChange::GRANT_ROLE:
-      return grant_role(change.getGrantRole());
+      return grant_role(to_view(change.getGrantRole().getUser()),
+                        to_view(change.getGrantRole().getRole()));
     case schema::AuthChange::REVOKE_ROLE:
       return revoke_role(change.getRevokeRole());
     case schema::AuthChange::ADD_ROLE:
@@ -271,6 +281,25 @@ Status Accounts::apply(schema::AuthChange::Reader change, Index at) {
       return edit_rules(change.getUnsetRules(), RuleEdit::kUnset);
   }
   return unsupported("change of access control");
+}
+
+Status Accounts::add_first_admin(schema::AuthChange::Account::Reader account, Index at) {
+  const std::string_view name = to_view(account.getUser());
+  const std::string_view hash = to_view(account.getPassword());
+  if (was_ever_enabled()) {
+    return make_error(ErrorCode::kUserExists, "this cluster has had an administrator before");
+  }
+  Status status = validate_user_name(name);
+  if (status.ok() && !users_.contains(name)) status = add_user(name, hash, at);
+  if (status.ok()) status = grant_role(name, kAdminRole);
+  // Anybody may have added that user while the cluster was open.
+  if (status.ok()) status = set_password(name, hash, at);
+  return status.ok() ? set_enabled(true) : status;
+}
+
+void Accounts::remember_disabling() {
+  was_disabled_ = true;
+  writer_.put(Table::kAuth, kDisabledKey, enabled_record());
 }
 
 Status Accounts::set_enabled(bool enabled) {
@@ -336,11 +365,11 @@ Status Accounts::remove_user(std::string_view name) {
   return Status::success();
 }
 
-Status Accounts::grant_role(schema::AuthChange::Grant::Reader grant) {
-  const auto user = users_.find(to_view(grant.getUser()));
-  if (user == users_.end()) return user_not_found(to_view(grant.getUser()));
-  const auto role = roles_.find(to_view(grant.getRole()));
-  if (role == roles_.end()) return role_not_found(to_view(grant.getRole()));
+Status Accounts::grant_role(std::string_view user_name, std::string_view role_name) {
+  const auto user = users_.find(user_name);
+  if (user == users_.end()) return user_not_found(user_name);
+  const auto role = roles_.find(role_name);
+  if (role == roles_.end()) return role_not_found(role_name);
   std::vector<std::string>& names = user->second.record.roles;
   const auto position = std::ranges::lower_bound(names, role->first);
   if (position != names.end() && *position == role->first) return Status::success();

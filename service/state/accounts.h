@@ -2,6 +2,7 @@
 // to Table::kAuth:
 //
 //   "enabled"      version u8; present while access control is on
+//   "disabled"     version u8; present once it has been turned off, from level 4 on
 //   "role ", name  version u8, rules u32 times (right u8, deny u8, kind u8, begin bytes, end bytes)
 //   "user ", name  version u8, added at u64, password set at u64, password hash bytes, roles u32
 //                  times name bytes
@@ -19,6 +20,8 @@
 #include "service/state/rules.h"
 
 namespace coord::service {
+
+inline constexpr std::string_view kDisabledKey = "disabled";
 
 struct RoleRecord {
   std::string name{};
@@ -44,6 +47,9 @@ struct UserRecord {
 // kj::Exception if the change is malformed.
 Status validate(schema::AuthChange::Reader change);
 
+// Errors: kInvalidArgument.
+Status validate_user_name(std::string_view name);
+
 class Accounts final {
  public:
   struct Role {
@@ -62,6 +68,7 @@ class Accounts final {
   Accounts& operator=(const Accounts&) = delete;
 
   bool enabled() const { return enabled_; }
+  bool was_ever_enabled() const { return enabled_ || was_disabled_; }
   const Roles& roles() const { return roles_; }
   const Users& users() const { return users_; }
   const User* find_user(std::string_view name) const;
@@ -70,6 +77,10 @@ class Accounts final {
   // validate(), kUserNotFound, kUserExists, kRoleNotFound, kRoleExists, kQuotaExceeded (a limit on
   // their numbers), kInvalidArgument (no administrator would be left).
   Status apply(schema::AuthChange::Reader change, Index at);
+  // See AuthCommand.firstAdmin. Errors: kInvalidArgument, kUserExists, kQuotaExceeded.
+  Status add_first_admin(schema::AuthChange::Account::Reader account, Index at);
+  // Keeps was_ever_enabled() true after access control was turned off.
+  void remember_disabling();
 
  private:
   void load();
@@ -77,7 +88,7 @@ class Accounts final {
   Status add_user(std::string_view name, std::string_view password_hash, Index at);
   Status set_password(std::string_view name, std::string_view password_hash, Index at);
   Status remove_user(std::string_view name);
-  Status grant_role(schema::AuthChange::Grant::Reader grant);
+  Status grant_role(std::string_view user_name, std::string_view role_name);
   Status revoke_role(schema::AuthChange::Grant::Reader grant);
   Status add_role(std::string_view name);
   Status remove_role(std::string_view name);
@@ -96,6 +107,7 @@ class Accounts final {
 
   TableWriter& writer_;
   bool enabled_ = false;  // implies that some user has Right::kAdmin
+  bool was_disabled_ = false;
   Roles roles_;
   Users users_;
 };

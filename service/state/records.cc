@@ -450,6 +450,17 @@ bool decode(std::string_view bytes, MembersRecord& record) {
   return in.complete();
 }
 
+void encode(const BackupRecord& record, std::string& out) {
+  begin(out).u64(record.completed_ms);
+}
+
+bool decode(std::string_view bytes, BackupRecord& record) {
+  Decoder in(bytes);
+  if (in.u8() != kRecordVersion) return false;
+  record.completed_ms = in.u64();
+  return in.complete();
+}
+
 void encode(const AlarmsRecord& record, std::string& out) {
   Encoder encoder = begin(out);
   encoder.u32(static_cast<std::uint32_t>(record.raised.size()));

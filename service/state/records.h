@@ -9,6 +9,7 @@
 //              "configuration"    version u8, its entry's term u64, index u64, payload rest
 //              "members"          version u8, index u64 of the entry that last changed them
 //              "alarms"           version u8, alarms u32 times member u64, kind u8
+//              "backup"           version u8, completed at u64 (ms)
 //              "removal ", u64    see removals.cc
 //              "ttl"              version u8, started u64 (ms), resumed u64 (ms), offset u64 (ms)
 //   kKeys      key                version u8 (2), flags u8 (1: deleted, 2: changes are counted, 8:
@@ -245,6 +246,12 @@ struct AlarmsRecord {
 };
 inline constexpr std::string_view kAlarmsKey = "alarms";
 
+// Absent until the first backup.
+struct BackupRecord {
+  std::uint64_t completed_ms = 0;
+};
+inline constexpr std::string_view kBackupKey = "backup";
+
 // These overwrite `out`.
 void encode(const KeyRecord& record, std::string& out);
 void encode(const ChangeRecord& record, std::string& out);
@@ -257,6 +264,7 @@ void encode(const Meta& record, std::string& out);
 void encode(const ConfigurationRecord& record, std::string& out);
 void encode(const MembersRecord& record, std::string& out);
 void encode(const AlarmsRecord& record, std::string& out);
+void encode(const BackupRecord& record, std::string& out);
 void encode(const LeaseTime& record, std::string& out);
 
 // These return false if the bytes are not a valid record of that type.
@@ -271,6 +279,7 @@ void encode(const LeaseTime& record, std::string& out);
 [[nodiscard]] bool decode(std::string_view bytes, ConfigurationRecord& record);
 [[nodiscard]] bool decode(std::string_view bytes, MembersRecord& record);
 [[nodiscard]] bool decode(std::string_view bytes, AlarmsRecord& record);
+[[nodiscard]] bool decode(std::string_view bytes, BackupRecord& record);
 [[nodiscard]] bool decode(std::string_view bytes, LeaseTime& record);
 
 // Aborts the process: a table returned something other than what was written.

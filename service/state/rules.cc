@@ -60,6 +60,8 @@ std::string_view to_string(Right right) {
       return "lock";
     case Right::kAdmin:
       return "admin";
+    case Right::kBackup:
+      return "backup";
   }
   return "unknown";
 }
@@ -68,6 +70,8 @@ RuleIndex::RuleIndex(std::span<const Rule> rules) {
   for (const Rule& rule : rules) {
     if (rule.right == Right::kAdmin) {
       admin_ = true;
+    } else if (rule.right == Right::kBackup) {
+      backup_ = true;
     } else if (auto interval = to_interval(rule.range())) {
       (rule.deny ? denied_ : allowed_).at(slot(rule.right)).push_back(std::move(*interval));
     }
@@ -108,6 +112,7 @@ std::optional<std::string_view> first_denied(const RuleIndex& role, Right right,
 bool allows(RoleIndexes roles, Right right, const KeyRange& range) {
   if (has_admin(roles)) return true;
   if (right == Right::kAdmin) return false;
+  if (right == Right::kBackup) return std::ranges::any_of(roles, &RuleIndex::backup);
   // The common case, without allocations.
   if (range.kind == KeyRange::Kind::kSingle && allowed_until(roles, right, range.begin)) {
     return true;

@@ -15,13 +15,13 @@
 namespace coord::service {
 
 // The numbers are stored, and are those of schema::Right.
-enum class Right : std::uint8_t { kRead = 0, kWrite = 1, kLock = 2, kAdmin = 3 };
+enum class Right : std::uint8_t { kRead = 0, kWrite = 1, kLock = 2, kAdmin = 3, kBackup = 4 };
 
 std::string_view to_string(Right right);
 
 struct Rule {
   Right right = Right::kRead;
-  KeyRange::Kind kind = KeyRange::Kind::kPrefix;  // kAdmin: always the empty prefix
+  KeyRange::Kind kind = KeyRange::Kind::kPrefix;  // kAdmin, kBackup: always the empty prefix
   std::string begin{};
   std::string end{};  // kHalfOpen only
   bool deny = false;
@@ -37,7 +37,8 @@ class RuleIndex {
   explicit RuleIndex(std::span<const Rule> rules);
 
   bool admin() const { return admin_; }
-  // Not for kAdmin.
+  bool backup() const { return backup_; }
+  // Not for kAdmin and kBackup.
   std::span<const RuleInterval> allowed(Right right) const { return allowed_.at(slot(right)); }
   std::span<const RuleInterval> denied(Right right) const { return denied_.at(slot(right)); }
 
@@ -45,6 +46,7 @@ class RuleIndex {
   static std::size_t slot(Right right) { return static_cast<std::size_t>(right); }
 
   bool admin_ = false;
+  bool backup_ = false;
   std::array<std::vector<RuleInterval>, 3> allowed_;
   std::array<std::vector<RuleInterval>, 3> denied_;
 };

@@ -172,6 +172,13 @@ void State::Impl::apply_command(const raft::Entry& entry, schema::Command::Reade
       return change_alarms(command.getAlarms(), results);
     case schema::Command::ADVANCE_LOCKS:
       return locks_.advance(now_ms_);
+    case schema::Command::RECORD_BACKUP: {
+      // The stamp and not `now_ms_`, which stays in the future after a leader with a wrong clock.
+      std::string record;
+      encode(BackupRecord{command.getStampMs()}, record);
+      writer_.put(Table::kMeta, kBackupKey, record);
+      return;
+    }
   }
   // A newer version added this kind of command without raising the command's version.
   unknown_command(entry.id.index, command.getVersion());
@@ -199,12 +206,14 @@ void State::Impl::begin(schema::Command::Reader command) {
 }
 
 Status State::Impl::apply_auth(schema::AuthCommand::Reader command) {
-  if (origin_.level >= kAccessControlLevel) {
-    return access_.apply(principal_, command, applied_.index);
+  const std::uint16_t needed = level_needed(command);
+  if (origin_.level >= needed) {
+    return access_.apply(principal_, command, applied_.index, origin_.level);
   }
-  return make_error(ErrorCode::kUnsupported,
-                    "access control needs feature level {}, and the cluster is at level {}",
-                    kAccessControlLevel, origin_.level);
+  return make_error(
+      ErrorCode::kUnsupported,
+      "this part of access control needs feature level {}, and the cluster is at level {}", needed,
+      origin_.level);
 }
 
 void State::Impl::change_alarms(schema::AlarmChange::Reader change, CommandResults* results) {
@@ -461,6 +470,11 @@ const AccessControl& State::access() const {
 
 const std::vector<Alarm>& State::alarms() const {
   return impl_->alarms().raised();
+}
+
+std::uint64_t State::last_backup_ms() const {
+  const auto bytes = impl_->tables().get(Table::kMeta, kBackupKey);
+  return bytes ? read_record<BackupRecord>(Table::kMeta, kBackupKey, *bytes).completed_ms : 0;
 }
 
 std::vector<MemberRecord> State::members() const {

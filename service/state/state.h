@@ -261,6 +261,9 @@ class State {
   // The raised alarms, in order. The reference is valid until the next apply() or reload().
   const std::vector<Alarm>& alarms() const;
 
+  // When the last backup was completed, in ms since 1970; zero: never.
+  std::uint64_t last_backup_ms() const;
+
   // The records that members have published, ordered by id.
   std::vector<MemberRecord> members() const;
   // The index of the entry that last changed the configuration or a published record. It is the

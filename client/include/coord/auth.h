@@ -53,12 +53,13 @@ struct TlsOptions {
 };
 
 enum class AccessRight : std::uint8_t {
-  kRead,   // keys: get, compare, watch, history
-  kWrite,  // keys: put, delete
-  kLock,   // names of locks and elections: acquire, campaign, inspect
-  kAdmin,  // everything, whatever other rules say; the range is ignored
+  kRead,    // keys: get, compare, watch, history
+  kWrite,   // keys: put, delete
+  kLock,    // names of locks and elections: acquire, campaign, inspect
+  kAdmin,   // everything, whatever other rules say; the range is ignored
+  kBackup,  // read_snapshot() and record_backup(); the range is ignored
 };
-// "read", "write", "lock", "admin"
+// "read", "write", "lock", "admin", "backup"
 std::string_view to_string(AccessRight right);
 
 // A user may access a range if the user's roles together allow all of it, and none of them denies
@@ -87,6 +88,9 @@ struct AuthChanged {
   // Names of the members that did not confirm the change in time. They may serve local reads and
   // watches by the old rules for up to 5 s more.
   std::vector<std::string> unconfirmed = {};
+  // Set only by ensure_user().
+  bool existed = false;
+  bool password_changed = false;
 };
 
 // The client's identity, as one member sees it.

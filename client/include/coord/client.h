@@ -332,6 +332,10 @@ class Client {
     return async(op::ReadSnapshot{std::move(sink), options}, std::forward<Token>(token));
   }
 
+  // Reports that a snapshot is safely stored, which sets the time of the last backup in the
+  // members' metrics. kUnsupported until all members are upgraded.
+  Status record_backup(milliseconds timeout = {});
+
   // Healthy: the member is in contact with a leader and, if `linearizable`, serves a read in time.
   Result<HealthResult> health(std::string endpoint = {}, bool linearizable = true,
                               milliseconds timeout = {});
@@ -364,6 +368,8 @@ class Client {
   Result<AuthChanged> disable_auth(milliseconds timeout = {});
   // With an empty password, only a client certificate can stand for the user.
   Result<AuthChanged> add_user(std::string user, Secret password, milliseconds timeout = {});
+  // As add_user(), but a user who exists gets this password, unless it is the current one.
+  Result<AuthChanged> ensure_user(std::string user, Secret password, milliseconds timeout = {});
   // Invalidates the user's tokens. Users may change their own password; the client that does so
   // continues with the new one.
   Result<AuthChanged> set_password(std::string user, Secret password, milliseconds timeout = {});

@@ -176,6 +176,10 @@ struct Compact {
   Revision revision;
   milliseconds timeout;
 };
+struct RecordBackup {
+  using Response = Status;
+  milliseconds timeout{0};
+};
 struct ReadSnapshot {
   using Response = Result<SnapshotResult>;
   SnapshotSink sink;
@@ -220,6 +224,7 @@ struct ChangeAuth {
     kRemoveRole,
     kSetRules,
     kUnsetRules,
+    kEnsureUser,
   };
   Kind kind;
   // Each kind uses the arguments of its function in Client.

@@ -59,7 +59,9 @@ struct ServerConfig {
   std::string log_level = "info";
   LogFormat log_format = LogFormat::kText;
   milliseconds slow_request{500};
-  std::filesystem::path audit_log;  // empty: none
+  std::filesystem::path audit_log;                  // empty: none
+  std::string first_admin;                          // empty: none
+  std::filesystem::path first_admin_password_file;  // empty: that user has only a certificate
   milliseconds token_ttl{std::chrono::hours(1)};
   PasswordCost password_cost = {};  // no setting: the simulation makes it cheap
   // History retention: at least this long, and at least this many revisions. The leader's values
@@ -88,6 +90,9 @@ struct ServerConfig {
   // The busy-poll time for rpc::Loop in a process that may use this many processors.
   Duration busy_poll_with(double processors) const;
 };
+
+// Fails with kInvalidArgument unless the first administrator, if there is one, can log in.
+Status check_first_admin(const ServerConfig& config);
 
 // The default of client-memory for a process that may use this many bytes.
 std::uint64_t default_client_memory(std::uint64_t allowed_bytes);

@@ -733,6 +733,7 @@ struct MemberProgress {
   # The next two are human-readable, and known only of a member that is active.
   obstacle @5 :Text;          # why it cannot catch up or make up for a voter: "has a full disk"
   restartRisk @6 :Text;       # why it might not come back from a restart
+  clusterFileProblem @7 :Text;  # why its cluster file is not in effect; empty if it is
 }
 
 interface Membership {

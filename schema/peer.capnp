@@ -42,6 +42,18 @@ struct PeerIdentity {
   origin @9 :UInt64;          # the id that follows from its member list and backup
   vote @10 :UInt64;           # the cluster id that it has voted for; 0: none
   waitsFor @11 :Text;         # human-readable: why its first start is not complete
+
+  enrolment @12 :Enrolment;
+}
+
+struct Enrolment {
+  # For members with a cluster file: see raft::Enrolment in raft/core/configuration.h.
+  applies @0 :Bool;
+  holds @1 :UInt64;
+  founds @2 :UInt64;
+  leaderAddress @3 :Text;
+  vacancies @4 :Text;
+  problem @5 :Text;
 }
 
 interface PeerSession {
@@ -86,6 +98,8 @@ struct MemberCondition {
   unreached @3 :List(UInt64); # the voters that it has no connection to
   restartRisk @4 :Text;       # human-readable: why it might not come back from a restart
   noSnapshot @5 :Text;        # human-readable: why it cannot take the leader's snapshot
+  memberList @6 :Text;        # the members in its cluster file; empty: it has no such file
+  clusterFileProblem @7 :Text;  # as in Api.MemberProgress
 
   enum Room { enough @0; short @1; none @2; }
 }

@@ -45,6 +45,16 @@ Bytes encode(const Configuration& configuration);
 // Returns nullopt unless the bytes encode a sound configuration.
 std::optional<Configuration> decode_configuration(std::span<const std::byte> bytes);
 
+// What servers that take their places by a shared member list report to each other.
+struct Enrolment {
+  bool applies = false;   // it has no usable data, and waits for a place in a cluster
+  ClusterId holds = {};   // of one that applies: the cluster whose data it has; zero: none
+  ClusterId founds = {};  // the origin of the cluster that it is ready to found; zero: none
+  std::string leader_address = {};  // the peer address of its leader; empty: it knows none
+  std::string vacancies = {};       // of a leader: listed non-members, as NAME=HOST:PORT,...
+  std::string problem = {};         // human-readable: why it waits
+};
+
 // What a server reports about itself (Peer.identify), possibly before it is a member. The core does
 // not use it: it is here so that code that changes the membership need not depend on the transport.
 struct Identification {
@@ -59,6 +69,7 @@ struct Identification {
   // reported.
   std::string initial_cluster = {};
   std::uint16_t feature_level = 1;  // the highest that it supports
+  Enrolment enrolment = {};
 };
 
 }  // namespace coord::raft

@@ -70,6 +70,10 @@ class Api {
   // that is needed. Resolves with whether this member did it; must be dropped before the Api.
   kj::Promise<bool> create_first_admin(std::string user, std::function<Result<Secret>()> password);
 
+  // Makes a change that the cluster file calls for. Leader only; errors as in reconfigure.h.
+  // `change` must outlive the task.
+  rpc::Task<Status> change_members(schema::MemberChange::Reader change);
+
   // Fails all pending and future requests with kShuttingDown.
   void shut_down();
 

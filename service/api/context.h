@@ -75,6 +75,8 @@ struct ServerStats {
   microseconds loop_stall_max{0};
   std::vector<std::string> warnings = {};
   std::string restart_risk = {};  // why this member might not come back from a restart
+  std::string member_list = {};   // in its cluster file; empty: it has none
+  std::string cluster_file_problem = {};
 };
 
 struct ApiDependencies {
@@ -115,6 +117,8 @@ struct ApiDependencies {
   std::function<std::uint64_t()> random = {};
   // False from when access control is enabled until a checkpoint has recorded that.
   std::function<bool()> access_control_is_durable = [] { return true; };
+  // The names and peer addresses that a cluster file prescribes. Empty if none does.
+  std::function<std::map<std::string, std::string>()> listed_members = {};
 };
 
 // Loop thread. Must outlive every capability that refers to it.

@@ -325,7 +325,8 @@ Status DataDirectory::check_reset() const {
   return written;
 }
 
-Status DataDirectory::reset_for_rebuild(const Identity& identity, const RebuildPlan& plan) {
+Status DataDirectory::reset_for_rebuild(const Identity& identity, const RebuildPlan& plan,
+                                        const std::function<Status()>& fill) {
   std::string text =
       fmt::format("{:016x} {}\n", plan.member.value(), plan.learner ? "learner" : "voter");
   for (const std::string& address : plan.others) text += address + "\n";
@@ -337,6 +338,7 @@ Status DataDirectory::reset_for_rebuild(const Identity& identity, const RebuildP
   // Durably, or a power failure could bring back an old file next to the new identity.
   if (Status gone = remove_durably(files->data); !gone.ok()) return gone;
   if (Status gone = remove_durably(files->records); !gone.ok()) return gone;
+  if (Status filled = fill ? fill() : Status(); !filled.ok()) return filled;
   return replace_file(path_ / "identity", to_text(identity));
 }
 

@@ -9,6 +9,7 @@
 //   removed    marker: the member was removed from its cluster; holds the error message
 //   damaged    marker: the data must not be used; holds the error message
 //   rebuild    the plan of a rebuild in progress (rebuild.h)
+//   cluster-file  the last valid cluster file that lists this member (cluster_file.h)
 //   log/       raft/storage
 //   state/     service/store
 //   snapshot/  the snapshot being received; emptied at startup
@@ -20,6 +21,7 @@
 #pragma once
 
 #include <filesystem>
+#include <functional>
 #include <map>
 #include <memory>
 #include <optional>
@@ -130,8 +132,9 @@ class DataDirectory {
   // Fails, naming the obstacle, if reset_for_rebuild() would. Changes nothing.
   [[nodiscard]] Status check_reset() const;
   // Deletes the member's files (member_files.h) and writes the new identity. If it is interrupted,
-  // open() rejects the directory.
-  [[nodiscard]] Status reset_for_rebuild(const Identity& identity, const RebuildPlan& plan);
+  // open() rejects the directory. `fill`, if given, runs between the two steps.
+  [[nodiscard]] Status reset_for_rebuild(const Identity& identity, const RebuildPlan& plan,
+                                         const std::function<Status()>& fill = {});
   [[nodiscard]] Status end_rebuild();
 
  private:

@@ -23,7 +23,8 @@ using Patterns = std::vector<std::string>;
 
 Patterns record_names() {
   Patterns names = {"met-#"};
-  for (const std::string name : {"identity", "founding", "met", "begun", "removed", "damaged"}) {
+  for (const std::string name :
+       {"identity", "founding", "met", "begun", "removed", "damaged", "cluster-file"}) {
     names.insert(names.end(), {name, name + ".new"});
   }
   return names;

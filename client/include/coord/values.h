@@ -478,6 +478,8 @@ struct MemberProgress {
   // The next two are known only of a member that is active, and usually empty.
   std::string obstacle = {};  // why it cannot catch up or make up for a voter: "has a full disk"
   std::string restart_risk = {};  // why it might not come back from a restart
+  // Why its cluster file is not in effect: it is invalid, or differs from the membership.
+  std::string cluster_file_problem = {};
 };
 struct MembersProgress {
   Index last_index = {};  // of the leader's log

@@ -51,6 +51,9 @@ struct ServerConfig {
   // Client addresses of members of the cluster to join.
   std::vector<std::string> join;
   bool rebuild = false;  // see rebuild.h
+  // See cluster_file.h. Empty: none. With one, `initial_cluster` and `join` are empty.
+  std::filesystem::path cluster_file;
+  std::string cluster_text;  // its content at startup, which is valid
   milliseconds heartbeat{50};
   // Timeouts are drawn from [election, 2 * election).
   milliseconds election{500};

@@ -19,6 +19,7 @@ struct Header {
                          # epochs cannot be compared
   term @4 :UInt64;
   members @5 :UInt64;    # increases when the membership changes: fetch the member list again
+  draining @6 :Bool;     # that member asks its clients to use others. It still serves them
 }
 
 enum Outcome {
@@ -623,6 +624,7 @@ struct MemberStatus {
   diskReserveBytes @22 :UInt64;  # below this, new data is rejected; 0: no reserve, or unknown
   quotas @23 :List(QuotaStatus);  # those that are on
   warnings @24 :List(Text);   # human-readable, e.g. that plain text is served beyond loopback
+  draining @25 :Bool;
 }
 
 struct QuotaStatus {
@@ -671,6 +673,11 @@ interface Maintenance {
   recordBackup @4 (deadlineMs :UInt32) -> (header :Header, failure :Failure);
   # Reports that the caller has stored a snapshot. The state keeps the time, for monitoring. Needs
   # feature level 4.
+
+  drain @5 (member :UInt64, undo :Bool, deadlineMs :UInt32)
+        -> (header :Header, leads :Bool, failure :Failure);
+  # Makes any member hand over leadership and send its clients elsewhere, until `undo` or its
+  # restart. Returns when it has, or after 2 s. `leads`: no other voter has taken over.
 }
 
 struct Alarm {
@@ -734,6 +741,7 @@ struct MemberProgress {
   obstacle @5 :Text;          # why it cannot catch up or make up for a voter: "has a full disk"
   restartRisk @6 :Text;       # why it might not come back from a restart
   clusterFileProblem @7 :Text;  # why its cluster file is not in effect; empty if it is
+  draining @8 :Bool;
 }
 
 interface Membership {

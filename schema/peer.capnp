@@ -100,6 +100,12 @@ struct MemberCondition {
   noSnapshot @5 :Text;        # human-readable: why it cannot take the leader's snapshot
   memberList @6 :Text;        # the members in its cluster file; empty: it has no such file
   clusterFileProblem @7 :Text;  # as in Api.MemberProgress
+  # For the choice of a leader: see service/replica/succession.h. Version 0.2 sends none of these.
+  priority @8 :UInt32;
+  draining @9 :Bool;
+  stopping @10 :Bool;
+  leader @11 :UInt64;         # the one that it knows
+  uptimeMs @12 :UInt64;
 
   enum Room { enough @0; short @1; none @2; }
 }

@@ -60,6 +60,7 @@ struct ApiOptions {
   Duration token_ttl = std::chrono::hours(1);
   std::filesystem::path audit_log = {};  // empty: none
   PasswordCost password_cost = {};
+  std::uint32_t leader_priority = 0;
 };
 
 // The server's own statistics, for status().

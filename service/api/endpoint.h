@@ -37,6 +37,10 @@ struct ClientPeer {
   std::shared_ptr<WeakSlot> shared_slot = {};
 };
 
+// A member that drains waits for the next request of a connection that was used this recently.
+// Closing the connection instead could hit that request on the wire.
+inline constexpr kj::Duration kRecentUse = 500 * kj::MILLISECONDS;
+
 // One member's service, which must outlive the capabilities that `connect` returns.
 struct Endpoint {
   Clock clock;
@@ -48,6 +52,12 @@ struct Endpoint {
   std::function<kj::Promise<void>()> leader_changed;
   // Fails with kUnsupported while this member's state is below the profile's feature level.
   std::function<Status(const ProtocolProfile&)> check_level;
+  // Whether this member asks its clients to use other members: see Drain.
+  std::function<bool()> sends_clients_away = [] { return false; };
+  // Resolves when streams must end for that reason.
+  std::function<kj::Promise<void>()> streams_must_end = [] {
+    return kj::Promise<void>(kj::NEVER_DONE);
+  };
 };
 
 }  // namespace coord::service

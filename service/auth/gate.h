@@ -68,6 +68,7 @@ struct CallRule {
   std::size_t operations = 1;  // towards the rate limit
   bool for_members = false;    // a member's certificate is enough
   bool is_health_check = false;
+  bool delays_drain = true;  // a drain waits until the call has ended
 };
 
 class Gate final {

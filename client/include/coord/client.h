@@ -410,6 +410,10 @@ class Client {
   // --listen-peer). kWrongMember: a different server responds at that address.
   Result<MemberChanged> update_member(MemberId id, std::string peer_address,
                                       milliseconds timeout = {});
+  // Makes a member hand over leadership and send its clients elsewhere, until undo_drain() or its
+  // restart. Returns when it has. It keeps its vote, and serves the clients that stay.
+  Result<MemberDrained> drain_member(MemberId id, milliseconds timeout = {});
+  Status undo_drain(MemberId id, milliseconds timeout = {});
   // Returns each member's replication progress as seen by the leader. The header is the leader's.
   Result<MembersProgress> members_progress(milliseconds timeout = {});
   // Transfers leadership to `target` or, if that is zero, to the best-placed other voter. Writes

@@ -275,6 +275,12 @@ struct Progress {
   using Response = Result<MembersProgress>;
   milliseconds timeout;
 };
+struct DrainMember {
+  using Response = Result<MemberDrained>;
+  MemberId id;
+  bool undo;
+  milliseconds timeout;
+};
 struct TransferLeadership {
   using Response = Result<MemberId>;
   MemberId target;

@@ -420,6 +420,7 @@ struct MemberStatus {
   ResponseHeader header;
   std::vector<QuotaStatus> quotas = {};
   std::vector<std::string> warnings = {};  // e.g. that plain text is served beyond loopback
+  bool draining = false;                   // see Client::drain_member()
 };
 struct HealthResult {
   bool healthy = false;
@@ -465,6 +466,9 @@ struct MemberChanged {
   // A clearer name for `made`.
   bool changed() const { return made; }
 };
+struct MemberDrained {
+  bool leads = false;  // it is still the leader, because no other voter has taken over
+};
 enum class Replication : std::uint8_t { kProbe, kReplicate, kSnapshot };
 // "probe", "replicate", "snapshot"
 std::string_view to_string(Replication replication);
@@ -480,6 +484,7 @@ struct MemberProgress {
   std::string restart_risk = {};  // why it might not come back from a restart
   // Why its cluster file is not in effect: it is invalid, or differs from the membership.
   std::string cluster_file_problem = {};
+  bool draining = false;  // see Client::drain_member()
 };
 struct MembersProgress {
   Index last_index = {};  // of the leader's log

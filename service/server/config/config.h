@@ -57,6 +57,7 @@ struct ServerConfig {
   milliseconds heartbeat{50};
   // Timeouts are drawn from [election, 2 * election).
   milliseconds election{500};
+  std::uint32_t leader_priority = 0;  // see Succession
   // Unset: the default applies, see busy_poll_with().
   std::optional<microseconds> busy_poll;
   std::string log_level = "info";

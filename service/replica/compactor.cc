@@ -155,27 +155,35 @@ void Compactor::advance() {
   proposed_ = std::max(proposed_, state_.compacted());
   const Revision compact_to = target();
   if (compact_to <= proposed_ || !may_propose_()) {
-    allowance_ = 0;
+    allowance_ = {};
     // The target is reached, but deletes of an already compacted revision remain to be purged.
     if (may_propose_() && in_flight_.empty() && state_.compacting()) {
       tasks_.add(propose(state_.compacted()));
     }
     return;
   }
-  const auto seconds_of = [](Duration time) { return std::chrono::duration<double>(time).count(); };
-  const double wanted_rate =
-      static_cast<double>(compact_to - proposed_) / seconds_of(options_.catch_up);
-  const double rate = std::clamp(wanted_rate, static_cast<double>(options_.rate_min),
-                                 static_cast<double>(options_.rate_max));
-  allowance_ += rate * seconds_of(since);
+  allowance_ += since;
   // The allowance may go negative, so the last part of a backlog is not delayed.
-  while (proposed_ < compact_to && in_flight_.size() < kCompactCommandsMax && allowance_ > 0) {
+  while (proposed_ < compact_to && in_flight_.size() < kCompactCommandsMax &&
+         allowance_ > Duration::zero()) {
     const CompactionStep step =
         state_.compaction_step(proposed_, compact_to, limits::kCompactDeletesMax, kCompactBytesMax);
-    allowance_ -= static_cast<double>(step.compact_to - proposed_ + step.deletes);
+    allowance_ -= time_for(step);
     proposed_ = step.compact_to;
     tasks_.add(propose(step.compact_to));
   }
+}
+
+// The next step's share of the time to drain the backlog, within the bounds of the rate.
+Duration Compactor::time_for(const CompactionStep& step) const {
+  using Seconds = std::chrono::duration<double>;
+  const auto revisions = static_cast<double>(step.compact_to - proposed_);
+  const Seconds share = options_.catch_up * (revisions / static_cast<double>(target() - proposed_));
+  const auto time_at = [&](std::uint64_t rate) {
+    return Seconds((revisions + static_cast<double>(step.deletes)) / static_cast<double>(rate));
+  };
+  return std::chrono::duration_cast<Duration>(
+      std::clamp(share, time_at(options_.rate_max), time_at(options_.rate_min)));
 }
 
 rpc::Task<void> Compactor::propose(Revision compact_to) {
@@ -190,7 +198,7 @@ rpc::Task<void> Compactor::propose(Revision compact_to) {
   const bool refused = !result.ok() && result.error().outcome == Outcome::kNotApplied;
   if (!refused) newest_settled_ = std::max(newest_settled_, number);
   // A failed command is proposed again once nothing is in flight.
-  if (!result.ok()) allowance_ = 0;
+  if (!result.ok()) allowance_ = {};
   if (in_flight_.empty()) proposed_ = state_.compacted();
 }
 

@@ -97,6 +97,7 @@ class Compactor final : private kj::TaskSet::ErrorHandler {
   void advance_idle_clock();
   Revision target() const { return std::max(due_, wanted_); }
   void advance();
+  Duration time_for(const CompactionStep& step) const;
   rpc::Task<void> propose(Revision compact_to);
   bool may_be_applied_since(std::uint64_t proposal) const;
   void stop_leading(const Error& reason);
@@ -130,8 +131,8 @@ class Compactor final : private kj::TaskSet::ErrorHandler {
   std::uint64_t newest_ = 0;
   std::uint64_t newest_settled_ = 0;  // the last proposal that was applied, or may have been
   std::uint64_t round_ = 0;  // incremented per leadership, to ignore results from earlier ones
-  // Revisions and deletes that may be proposed now.
-  double allowance_ = 0;
+  // Time that has passed and that no proposal has used yet.
+  Duration allowance_{};
   Instant allowed_at_{};
 
   std::optional<rpc::Task<void>> running_;

@@ -286,6 +286,20 @@ TEST_F(CompactorTest, Deletes_CountTowardsTheRate) {
   EXPECT_EQ(compactor->backlog(), 0u);
 }
 
+TEST_F(CompactorTest, ManyDeletes_InFewRevisions_RaiseTheRate) {
+  make({.keep = seconds(1), .revisions_kept = 0, .catch_up = milliseconds(200), .rate_min = 1000});
+  std::vector<commands::OperationFill> puts;
+  for (int i = 0; i < 100; ++i) puts.push_back(commands::op_put(fmt::format("k{}", i), "v"));
+  for (int i = 0; i < 200; ++i) {
+    machine.write(commands::txn({.then = puts}));
+    machine.write(commands::erase(commands::prefix("k")));
+  }
+  run(seconds(2));
+  lead();
+  run(seconds(2));
+  EXPECT_EQ(compacted(), newest()) << "20,000 deletes take 20 s at the minimum rate";
+}
+
 TEST_F(CompactorTest, LargeBacklog_DrainsFasterThanWritesArrive) {
   make({.keep = seconds(1), .revisions_kept = 0, .catch_up = seconds(1)});
   lead();

@@ -80,8 +80,8 @@ rpc::Task<CallStatus> compact_history(Call& call, const pb::CompactRequest& requ
   if (request.revision() == 0) co_return co_await compact_to_zero(call, response);
   auto compact = call.services().getMaintenance().compactRequest();
   compact.setRevision(static_cast<std::uint64_t>(request.revision()));
-  compact.setDeadlineMs(call.deadline ? call.deadline_ms()
-                                      : static_cast<std::uint32_t>(kBulkWorkTimeout.count()));
+  // Millions of deletes take minutes, and etcd too waits for as long as its client does.
+  compact.setDeadlineMs(call.deadline ? call.deadline_ms() : UINT32_MAX);
   const auto reply = co_await compact.send();
   if (reply.hasFailure()) co_return to_status(reply.getFailure());
   convert(reply.getHeader(), *response.mutable_header());

@@ -113,13 +113,15 @@ rpc::Task<Result<MembersProgress>> perform(Core& core, op::Progress op) {
           MembersProgress result;
           result.last_index = Index(answer.getLastIndex());
           for (const auto member : answer.getMembers()) {
-            result.members.push_back({.id = MemberId(member.getId()),
-                                      .match_index = Index(member.getMatchIndex()),
-                                      .replication = to_replication(member.getReplication()),
-                                      .caught_up = member.getCaughtUp(),
-                                      .recently_active = member.getRecentlyActive(),
-                                      .obstacle = to_string(member.getObstacle()),
-                                      .restart_risk = to_string(member.getRestartRisk())});
+            result.members.push_back(
+                {.id = MemberId(member.getId()),
+                 .match_index = Index(member.getMatchIndex()),
+                 .replication = to_replication(member.getReplication()),
+                 .caught_up = member.getCaughtUp(),
+                 .recently_active = member.getRecentlyActive(),
+                 .obstacle = to_string(member.getObstacle()),
+                 .restart_risk = to_string(member.getRestartRisk()),
+                 .cluster_file_problem = to_string(member.getClusterFileProblem())});
           }
           result.header = to_header(answer.getHeader());
           return result;

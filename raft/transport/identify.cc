@@ -27,6 +27,7 @@ Result<Identification> decode_identity(schema::PeerIdentity::Reader identity) {
       identity.getMember() == 0) {
     return make_error(ErrorCode::kInvalidArgument, "it sent an invalid member identity");
   }
+  const auto enrolment = identity.getEnrolment();
   return Identification{.cluster = ClusterId(identity.getCluster()),
                         .member = MemberId(identity.getMember()),
                         .name = identity.getName().cStr(),
@@ -35,7 +36,13 @@ Result<Identification> decode_identity(schema::PeerIdentity::Reader identity) {
                         .version = identity.getVersion().cStr(),
                         .client_address = identity.getClientAddress().cStr(),
                         .initial_cluster = identity.getInitialCluster().cStr(),
-                        .feature_level = std::max<std::uint16_t>(1, identity.getLevel())};
+                        .feature_level = std::max<std::uint16_t>(1, identity.getLevel()),
+                        .enrolment = {.applies = enrolment.getApplies(),
+                                      .holds = ClusterId(enrolment.getHolds()),
+                                      .founds = ClusterId(enrolment.getFounds()),
+                                      .leader_address = enrolment.getLeaderAddress().cStr(),
+                                      .vacancies = enrolment.getVacancies().cStr(),
+                                      .problem = enrolment.getProblem().cStr()}};
 }
 
 rpc::Task<Result<Identification>> ask(kj::Network& network, kj::Timer& timer, std::string address) {

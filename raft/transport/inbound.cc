@@ -152,6 +152,13 @@ kj::Promise<void> PeerBootstrap::identify(IdentifyContext context) {
   out.setClientAddress(self.client_address.c_str());
   out.setInitialCluster(self.initial_cluster.c_str());
   out.setLevel(self.feature_level);
+  auto enrolment = out.initEnrolment();
+  enrolment.setApplies(self.enrolment.applies);
+  enrolment.setHolds(self.enrolment.holds.value());
+  enrolment.setFounds(self.enrolment.founds.value());
+  enrolment.setLeaderAddress(self.enrolment.leader_address.c_str());
+  enrolment.setVacancies(self.enrolment.vacancies.c_str());
+  enrolment.setProblem(self.enrolment.problem.c_str());
   if (state_->handlers.founding) {
     const FoundingStatus founding = state_->handlers.founding();
     out.setOrigin(founding.origin.value());

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "service/api/calls.h"
+#include "service/api/reconfigure.h"
 
 namespace coord::service {
 
@@ -91,6 +92,13 @@ kj::Promise<Status> Api::publish_self(MemberRecord record) {
     if (published == record) return Status::success();
   }
   return coord::service::publish_self(*context_, std::move(record), context_->deadline(0));
+}
+
+rpc::Task<Status> Api::change_members(schema::MemberChange::Reader change) {
+  auto changing =
+      service::change_members(*context_, change, context_->deadline(0), ChangeSource::kClusterFile);
+  const auto changed = co_await std::move(changing);
+  co_return changed.ok() ? Status() : Status(changed.error());
 }
 
 void Api::shut_down() {

@@ -77,6 +77,9 @@ rpc::Task<void> add_condition(Context& api, const raft::CoreStatus& core,
                               schema::MemberProgress::Builder out, Instant deadline) {
   const MemberId id(out.getId());
   const auto add = [&](schema::MemberCondition::Reader condition) {
+    std::string problem = condition.getClusterFileProblem();
+    if (!problem.empty() && !api.deps.listed_members) problem += "; the leader has no cluster-file";
+    out.setClusterFileProblem(to_text(problem));
     if (!out.getCaughtUp()) return out.setObstacle(condition.getNoSnapshot());
     out.setObstacle(to_text(obstacle_of(api, core, id, condition)));
     out.setRestartRisk(condition.getRestartRisk());
@@ -148,7 +151,10 @@ rpc::Task<Status> progress_locally(Context& api, ProgressCall call, Instant dead
 void encode_condition(const Context& api, schema::MemberCondition::Builder condition) {
   using Wire = schema::MemberCondition::Room;
   condition.setLevel(kFeatureLevel);
-  condition.setRestartRisk(to_text(api.deps.stats().restart_risk));
+  const ServerStats stats = api.deps.stats();
+  condition.setRestartRisk(to_text(stats.restart_risk));
+  condition.setMemberList(to_text(stats.member_list));
+  condition.setClusterFileProblem(to_text(stats.cluster_file_problem));
   condition.setNoSnapshot(to_text(api.deps.why_no_snapshot()));
   const raft::Configuration configuration = api.deps.node.status().configuration;
   std::vector<std::uint64_t> unreached;

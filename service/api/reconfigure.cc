@@ -112,6 +112,34 @@ Result<MemberPlan> plan_new_member(const Context& api, const raft::Configuration
 
 // --- Making a change -----------------------------------------------------------------------------
 
+Status check_against_file(const Context& api, schema::MemberChange::Reader change) {
+  if (!api.deps.listed_members) return {};
+  const auto listed = api.deps.listed_members();
+  const auto lists = [&listed](const std::string& name, const std::string& address) {
+    return listed.contains(name) && listed.at(name) == address;
+  };
+  const auto is_listed = [&](std::uint64_t id) {
+    return api.deps.node.status().configuration.contains(MemberId(id)) &&
+           listed.contains(api.name_of(MemberId(id)));
+  };
+  bool agrees = true;
+  if (change.isAddLearner()) {
+    agrees = lists(change.getAddLearner().getName(), change.getAddLearner().getPeerAddress());
+  } else if (change.isUpdateAddress()) {
+    const auto wanted = change.getUpdateAddress();
+    agrees = lists(api.name_of(MemberId(wanted.getId())), wanted.getPeerAddress());
+  } else if (change.isPromote()) {
+    agrees = is_listed(change.getPromote());
+  } else if (change.isRemove() || change.isReplace()) {
+    agrees = !is_listed(change.isRemove() ? change.getRemove() : change.getReplace().getOld());
+  }
+  if (agrees || listed.empty()) return {};
+  return make_error(ErrorCode::kInvalidArgument,
+                    "this change contradicts the cluster file, which the members follow: edit that "
+                    "file on all of them instead. To replace a member's data, empty its data "
+                    "directory");
+}
+
 // Probes the address in the change, if it has one. Planning needs the result.
 rpc::Task<Result<std::optional<raft::Identification>>> probe_address(
     Context& api, schema::MemberChange::Reader change) {
@@ -256,10 +284,15 @@ Error too_many_probes() {
 }  // namespace
 
 rpc::Task<Result<ChangedMembers>> change_members(Context& api, schema::MemberChange::Reader change,
-                                                 Instant deadline) {
+                                                 Instant deadline, ChangeSource source) {
+  if (source == ChangeSource::kCaller) {
+    if (Status status = check_against_file(api, change); !status.ok()) co_return status.error();
+  }
   auto probing = probe_address(api, change);
-  const auto found = co_await std::move(probing);
+  auto found = co_await std::move(probing);
   if (!found) co_return found.error();
+  // A server has entries if an earlier leader added it in an entry that was never committed.
+  if (source == ChangeSource::kClusterFile && *found) (*found)->empty = true;
   bool published = !change.isAddLearner();
   std::optional<Index> committed;
   // Plan again after every wait, because the configuration may have changed.

@@ -16,13 +16,17 @@ struct ChangedMembers {
   bool made = false;  // false: the change was already in effect
 };
 
+// A caller's change must not contradict the cluster file, or the leader would undo it.
+enum class ChangeSource { kCaller, kClusterFile };
+
 // `change` must outlive the task. Every result describes a committed configuration, so a leader
 // that is deposed without knowing it returns none. Errors, with nothing changed: kNotLeader,
 // kNoQuorum (no usable leader yet), kInvalidArgument, kMemberNotFound, kMemberExists,
 // kMemberRemoved, kUnreachable, kWrongCluster, kWrongMember, kChangeInFlight, kNotCaughtUp,
 // kWouldLoseQuorum, kDeadlineExceeded. The last can also have outcome unknown.
 rpc::Task<Result<ChangedMembers>> change_members(Context& api, schema::MemberChange::Reader change,
-                                                 Instant deadline);
+                                                 Instant deadline,
+                                                 ChangeSource source = ChangeSource::kCaller);
 
 // Fetches the identity of the server at a peer address. Each probe takes a connection, so their
 // number is limited. Errors: kUnreachable, kOverloaded.

@@ -174,8 +174,8 @@ class NewState {
 };
 
 Result<BackupSummary> build_state(const BackupSource& backup, std::uint64_t attempt,
-                                  const fs::path& directory) {
-  auto builder = StateBuilder::begin(open_state, directory);
+                                  const fs::path& directory, const OpenDatabase& open) {
+  auto builder = StateBuilder::begin(open, directory);
   if (!builder.ok()) return builder.error();
   try {
     NewState state(**builder, attempt);
@@ -198,6 +198,16 @@ Result<BackupSummary> build_state(const BackupSource& backup, std::uint64_t atte
 }
 
 }  // namespace
+
+Result<BackupSummary> restore_state(const BackupSource& backup, std::uint64_t attempt,
+                                    const fs::path& data_directory, const OpenDatabase& open) {
+  auto summary = build_state(backup, attempt, data_directory / "state", open);
+  if (!summary.ok()) return summary;
+  for (const fs::path& directory : {data_directory / "state", data_directory}) {
+    if (Status synced = sync_directory(directory); !synced.ok()) return synced.error();
+  }
+  return summary;
+}
 
 Result<RestoreResult> restore_member(const BackupSource& backup, const RestoreOptions& given) {
   std::error_code error;
@@ -222,16 +232,14 @@ Result<RestoreResult> restore_member(const BackupSource& backup, const RestoreOp
     return make_error(ErrorCode::kInUse, "another restore is writing {}",
                       options.data_directory.string());
   }
-  const auto summary = build_state(backup, options.attempt, options.data_directory / "state");
+  const auto summary = restore_state(backup, options.attempt, options.data_directory, open_state);
   if (!summary.ok()) {
     fs::remove_all(options.data_directory / "state", error);
     if (created) fs::remove(options.data_directory, error);
     return summary.error();
   }
-  for (const fs::path& directory : {options.data_directory / "state", options.data_directory,
-                                    options.data_directory.parent_path()}) {
-    if (Status synced = sync_directory(directory); !synced.ok()) return synced.error();
-  }
+  if (Status synced = sync_directory(options.data_directory.parent_path()); !synced.ok())
+    return synced.error();
   // Written last, because coordd refuses a directory that has no identity.
   const Identity identity = identity_of(summary->label, options);
   Status written = replace_file(options.data_directory / "identity", to_text(identity));

@@ -24,6 +24,7 @@
 #include "raft/base/types.h"
 #include "schema/limits.h"
 #include "service/backup/backup_file.h"
+#include "service/store/database.h"
 
 namespace coord::service {
 
@@ -54,5 +55,10 @@ struct RestoreResult {
 // kStorageFull. A failure removes the state again. A crash leaves a directory that both coordd and
 // another restore refuse.
 Result<RestoreResult> restore_member(const BackupSource& backup, const RestoreOptions& options);
+
+// Only builds the state, in a data directory that has none. The caller writes the identity.
+Result<BackupSummary> restore_state(const BackupSource& backup, std::uint64_t attempt,
+                                    const std::filesystem::path& data_directory,
+                                    const OpenDatabase& open);
 
 }  // namespace coord::service

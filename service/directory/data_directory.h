@@ -9,7 +9,7 @@
 //   removed    marker: the member was removed from its cluster; holds the error message
 //   damaged    marker: the data must not be used; holds the error message
 //   rebuild    the plan of a rebuild in progress (rebuild.h)
-//   cluster-file  the last valid cluster file that lists this member (cluster_file.h)
+//   cluster-file.last  the last valid cluster file that lists this member (cluster_file.h)
 //   log/       raft/storage
 //   state/     service/store
 //   snapshot/  the snapshot being received; emptied at startup

@@ -24,7 +24,7 @@ using Patterns = std::vector<std::string>;
 Patterns record_names() {
   Patterns names = {"met-#"};
   for (const std::string name :
-       {"identity", "founding", "met", "begun", "removed", "damaged", "cluster-file"}) {
+       {"identity", "founding", "met", "begun", "removed", "damaged", "cluster-file.last"}) {
     names.insert(names.end(), {name, name + ".new"});
   }
   return names;

@@ -5,12 +5,13 @@ coord_library(service_server
           disk/storage.cc
           client_port.cc logging.cc member.cc member_tls.cc monitoring.cc resource_limits.cc
           server.cc tls_trial.cc
-          config/addresses.cc config/config.cc config/initial_cluster.cc config/settings.cc
-          config/settings_file.cc
+          config/addresses.cc config/cluster_file.cc config/config.cc config/initial_cluster.cc
+          config/settings.cc config/settings_file.cc
+          membership/applicant.cc membership/applicant_step.cc
           membership/first_start.cc membership/incarnations.cc membership/join.cc
           membership/local_membership.cc membership/peer_contact.cc membership/peer_health.cc
-          membership/rebuild.cc
-  DEPS service_api service_directory service_etcd service_http service_metrics
+          membership/rebuild.cc membership/roster.cc membership/roster_step.cc
+  DEPS service_api service_backup service_directory service_etcd service_http service_metrics
        service_replica service_migration service_state service_store service_watch raft_node
        raft_storage raft_transport raft_base schema schema_rpc spdlog::spdlog CLI11::CLI11)
 target_compile_definitions(service_server PRIVATE COORD_VERSION="${PROJECT_VERSION}")

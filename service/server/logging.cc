@@ -1,19 +1,27 @@
 #include "service/server/logging.h"
 
+#include <fcntl.h>
+#include <linux/close_range.h>
 #include <spdlog/pattern_formatter.h>
 #include <spdlog/sinks/stdout_color_sinks.h>
 #include <spdlog/sinks/stdout_sinks.h>
 #include <spdlog/spdlog.h>
+#include <sys/auxv.h>
 #include <unistd.h>
 
+#include <algorithm>
+#include <cerrno>
 #include <csignal>
 #include <filesystem>
 #include <memory>
+#include <mutex>
 #include <string>
+#include <system_error>
 
 #include "raft/base/json_writer.h"
 #include "service/directory/data_directory.h"
 #include "service/server/config/settings.h"
+#include "service/server/resource_limits.h"
 
 namespace coord::service {
 
@@ -45,6 +53,8 @@ constexpr const char* kRebuildAdvice =
 
 // Set once, before other threads start.
 std::filesystem::path data_directory;
+char** restart_arguments = nullptr;
+bool (*restart_applies)(const Error&) = nullptr;
 std::string sigbus_line;  // preformatted, because a signal handler cannot allocate
 
 // Uses only async-signal-safe calls. The raised signal is delivered on return and kills the process
@@ -123,9 +133,34 @@ std::string explain(const Error& error) {
   return fmt::format("{}. {}", error.message, kRebuildAdvice);
 }
 
+void enable_restart(char** arguments, bool (*applies)(const Error&)) {
+  restart_arguments = arguments;
+  restart_applies = applies;
+}
+
+bool restarts_after(const Error& error) {
+  return restart_applies != nullptr && restart_applies(error);
+}
+
+void restart() {
+  spdlog::info("restarting");
+  ::alarm(0);
+  // Asio and LMDB leave descriptors open across an exec. Linux before 5.11 lacks this call.
+  if (::close_range(STDERR_FILENO + 1, ~0U, CLOSE_RANGE_CLOEXEC) != 0) {
+    const auto end = static_cast<int>(std::min<std::uint64_t>(descriptor_limit(), 1 << 20));
+    for (int file = STDERR_FILENO + 1; file < end; ++file) ::fcntl(file, F_SETFD, FD_CLOEXEC);
+  }
+  // NOLINTNEXTLINE(performance-no-int-to-ptr): the kernel passes the path's address as a number
+  ::execv(reinterpret_cast<const char*>(::getauxval(AT_EXECFN)), restart_arguments);
+  spdlog::critical("cannot restart: {}", std::generic_category().message(errno));
+  ::_exit(1);
+}
+
 void die(const Error& error) {
   if (error.code == ErrorCode::kCorrupt) {
-    spdlog::critical("{}", explain(error));
+    static std::mutex marking;  // never released: the first thread ends the process
+    marking.lock();
+    spdlog::critical("{}", restarts_after(error) ? error.message : explain(error));
     spdlog::default_logger()->flush();
     // Writing the marker to a broken disk may hang, so bound the time.
     constexpr unsigned kSecondsMax = 5;
@@ -134,6 +169,8 @@ void die(const Error& error) {
     if (const Status marked = DataDirectory::mark_damaged(data_directory, error.message);
         !marked.ok()) {
       spdlog::error("cannot mark the data directory as damaged: {}", marked.error().message);
+    } else if (restarts_after(error)) {
+      restart();
     }
   } else {
     spdlog::critical("{}; exiting (this member can be restarted)", error.message);

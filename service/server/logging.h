@@ -24,6 +24,12 @@ int exit_code_of(const Error& error);
 // Returns the error's message. For kCorrupt, appends the advice to rebuild.
 std::string explain(const Error& error);
 
+// Makes restart() possible, and makes die() call it after the errors that `applies` accepts.
+void enable_restart(char** arguments, bool (*applies)(const Error&));
+bool restarts_after(const Error& error);
+// Executes coordd again in this process, so that no supervisor is needed. Any thread.
+[[noreturn]] void restart();
+
 // Logs one line and exits, after a disk failure or when the data is unusable (kCorrupt; the message
 // names the file and the defect). For kCorrupt it also marks the data directory, so that the next
 // start fails at once. Runs no destructors, because other threads may be inside the write that

@@ -21,6 +21,7 @@
 #include "schema/rpc/loop.h"
 #include "service/server/config/config.h"
 #include "service/server/logging.h"
+#include "service/server/membership/applicant.h"
 #include "service/server/resource_limits.h"
 #include "service/server/server.h"
 
@@ -91,6 +92,7 @@ int run(const ServerConfig& config, bool ignores_hangup) {
   rpc::Loop loop;
   loop.set_busy_poll(config.busy_poll_with(processors_allowed()));
   std::unique_ptr<Server> server;
+  bool restarts = false;
   kj::Promise<void> signalled = kj::READY_NOW;
   kj::Promise<void> draining = kj::READY_NOW;
   const auto shut_down = [&] {
@@ -113,6 +115,7 @@ int run(const ServerConfig& config, bool ignores_hangup) {
       }
       // Still looking for the cluster to join; nothing has been opened yet.
       if (!server) std::_Exit(0);
+      restarts = false;
       spdlog::info("received signal {}: shutting down", signal);
       // The loop's time is still that of its last turn, which would shorten the delays of a
       // shutdown.
@@ -121,17 +124,25 @@ int run(const ServerConfig& config, bool ignores_hangup) {
   };
   wait_for_signal();
   const auto ended = [&](const Error& error) {
-    spdlog::critical("{}", explain(error));
-    exit_code = exit_code_of(error);
+    restarts = restarts_after(error);
+    if (restarts) {
+      spdlog::warn("{}", error.message);
+    } else {
+      spdlog::critical("{}", explain(error));
+    }
+    // If the shutdown times out, a supervisor must do the restart.
+    exit_code = restarts ? 1 : exit_code_of(error);
     shut_down();
   };
   auto started = Server::start(loop, config, ended);
   if (!started) {
+    if (!config.cluster_file.empty() && started.error().code == ErrorCode::kCancelled) restart();
     std::fprintf(stderr, "coordd: %s\n", explain(started.error()).c_str());
     return exit_code_of(started.error());
   }
   server = std::move(*started);
   loop.run();
+  if (restarts) restart();
   return exit_code;
 }
 
@@ -151,6 +162,7 @@ int main(int argc, char** argv) {
   if (const auto* exit = std::get_if<PrintAndExit>(&parsed)) return print(*exit);
   const auto& config = std::get<ServerConfig>(parsed);
   set_up_logging(config);
+  if (!config.cluster_file.empty()) enable_restart(argv, Applicant::can_replace);
   for (const std::string& warning : config.warnings) spdlog::warn("{}", warning);
   return run(config, ignores_hangup);
 }

@@ -35,7 +35,8 @@ LocalMembership::Options membership_options(const ServerConfig& config, const Da
           .is_first_start = needs_first_start(identity, parts.restored, data.has_participated()),
           .listening_time = parts.has_new_peer_address
                                 ? Duration(0)
-                                : listening_time(config.advertise_peer, config.election)};
+                                : listening_time(config.advertise_peer, config.election),
+          .has_cluster_file = !config.cluster_file.empty()};
 }
 
 }  // namespace
@@ -159,8 +160,14 @@ void Member::connect_peers(kj::Own<kj::ConnectionReceiver> receiver) {
   transport_ = std::make_unique<raft::Transport>(tls_->peer_network(), environment_.timer,
                                                  transport_options(), transport_handlers());
   links_.attach(transport_.get());
-  contact_ = std::make_unique<PeerContact>(PeerContact::Dependencies{
-      config_, *state_, *node_, *transport_, membership_, peers_, *tls_, *api_, clock()});
+  if (!config_.cluster_file.empty()) {
+    roster_ = std::make_unique<Roster>(Roster::Dependencies{
+        config_, *node_, *transport_, tls_->peer_network(), membership_, *api_, disk_, clock(),
+        [this] { dial(node_->status().configuration.addresses); }});
+  }
+  contact_ = std::make_unique<PeerContact>(
+      PeerContact::Dependencies{config_, *state_, *node_, *transport_, membership_, peers_, *tls_,
+                                *api_, clock(), roster_.get()});
   tasks_.push_back(keep_listening(transport_->listen(kj::mv(receiver)), "members"));
   digests_ = std::make_unique<DigestChecker>(
       applier_->digests(), environment_.timer,
@@ -174,7 +181,8 @@ void Member::connect_peers(kj::Own<kj::ConnectionReceiver> receiver) {
 
 void Member::build_front_ends() {
   etcd_ = std::make_unique<etcd::Server>(etcd_options(), api_->endpoint(), client_memory_);
-  http_ = std::make_unique<http::Server>(http_options(), http_dependencies(), client_memory_);
+  http_ =
+      std::make_unique<http::Server>(http_options(config_), http_dependencies(), client_memory_);
   clients_ = std::make_unique<ClientPort>(
       environment_.timer, connection_limits_, *tls_, *http_, *etcd_, client_memory_,
       [this](ClientPeer peer) {
@@ -183,7 +191,7 @@ void Member::build_front_ends() {
         return refuse_logins(make_error(ErrorCode::kNoQuorum, "{}", why_no_leader()));
       });
   monitoring_ = std::make_unique<Monitoring>(Monitoring::Dependencies{
-      *state_, *store_, *log_, space_, *node_, *transport_, membership_, *tls_,
+      *state_, *store_, *log_, space_, *node_, *transport_, membership_, roster_.get(), *tls_,
       contact_->tls_trial(), *watches_, *keys_, *api_, *clients_, *http_, *etcd_, client_memory_,
       clock(), environment_.turn_durations});
 }
@@ -223,6 +231,7 @@ void Member::disconnect() {
   monitoring_.reset();
   digests_.reset();
   contact_.reset();
+  roster_.reset();
   transport_.reset();
 }
 
@@ -311,18 +320,14 @@ raft::Transport::Handlers Member::transport_handlers() {
 
 LocalMembership::Handlers Member::membership_handlers(std::function<void(const Error&)> ended) {
   return {
-      .peers =
-          [this](const auto& addresses) {
-            peers_.set_members(addresses);
-            if (!cluster().is_zero()) transport_->set_peers(addresses);
-          },
+      .peers = [this](const auto& addresses) { dial(addresses); },
       .survey = [this](MemberId peer,
                        std::string address) { return contact_->survey(peer, std::move(address)); },
       .settled =
           [this] {
             api_->set_cluster(cluster());
             transport_->set_cluster(cluster());
-            transport_->set_peers(node_->status().configuration.addresses);
+            dial(node_->status().configuration.addresses);
           },
       .other_voters = [this](const auto& voters) { digests_->set_others(voters); },
       .ended = std::move(ended),
@@ -330,7 +335,15 @@ LocalMembership::Handlers Member::membership_handlers(std::function<void(const E
       .describe = [this](MemberId member) { return peers_.describe(member); }};
 }
 
+void Member::dial(const Roster::Addresses& configured) {
+  const auto addresses = roster_ != nullptr ? roster_->addresses(configured) : configured;
+  peers_.set_members(addresses);
+  if (!cluster().is_zero()) transport_->set_peers(addresses);
+}
+
 raft::Identification Member::identify() const {
+  raft::Enrolment enrolment = roster_ != nullptr ? roster_->enrolment() : raft::Enrolment();
+  if (cluster().is_zero()) enrolment.founds = membership_.identity().cluster;
   return {.cluster = cluster(),
           .member = membership_.identity().member,
           .name = config_.name,
@@ -339,7 +352,8 @@ raft::Identification Member::identify() const {
           .version = version_text(),
           .client_address = contact_->own_record().client_address,
           .initial_cluster = to_text(initial_members(membership_.identity())),
-          .feature_level = kFeatureLevel};
+          .feature_level = kFeatureLevel,
+          .enrolment = std::move(enrolment)};
 }
 
 // A successful election takes at most a few timeouts. With no leader by then, there is no quorum.
@@ -366,40 +380,46 @@ ApiOptions Member::api_options() const {
 }
 
 ApiDependencies Member::api_dependencies() {
-  return {
-      .node = *node_,
-      .state = *state_,
-      .applier = *applier_,
-      .leases = *leases_,
-      .watches = *watches_,
-      .compactor = *compactor_,
-      .clock = clock(),
-      .peer_service = [this](MemberId peer) -> kj::Maybe<capnp::Capability::Client> {
-        if (transport_ == nullptr) return nullptr;  // shutting down
-        return transport_->service_of(peer);
-      },
-      .refuse_writes = [this] { return disk_policy_->refuse_writes(); },
-      // A call may outlive its connection, and run during the final checkpoint.
-      .stats = [this] { return monitoring_ != nullptr ? monitoring_->stats() : ServerStats{}; },
-      .identify =
-          [this](std::string address, Duration timeout) {
-            return raft::identify(tls_->peer_network(), environment_.timer, std::move(address),
-                                  timeout);
+  std::function<MemberList()> listed_members;
+  if (!config_.cluster_file.empty()) {
+    listed_members = [this] {
+      return roster_ != nullptr ? roster_->governing_list() : MemberList();
+    };
+  }
+  return {.node = *node_,
+          .state = *state_,
+          .applier = *applier_,
+          .leases = *leases_,
+          .watches = *watches_,
+          .compactor = *compactor_,
+          .clock = clock(),
+          .peer_service = [this](MemberId peer) -> kj::Maybe<capnp::Capability::Client> {
+            if (transport_ == nullptr) return nullptr;  // shutting down
+            return transport_->service_of(peer);
           },
-      .why_not_serving = [this] { return membership_.why_not_serving(); },
-      .why_no_leader = [this] { return why_no_leader(); },
-      .describe = [this](MemberId member) { return peers_.describe(member); },
-      .space_status = [this]() -> const SpaceStatus& { return space_.space_status(); },
-      .take_snapshot = [this]() -> kj::Promise<Result<std::shared_ptr<raft::Snapshot>>> {
-        return checkpoints_->take_snapshot(*snapshots_, environment_.timer);
-      },
-      .why_no_snapshot = [this] { return snapshots_->why_no_room(); },
-      .warn = [](const std::string& line) { spdlog::warn("{}", line); },
-      .log_level = change_log_level,
-      .post = environment_.post,
-      .run = environment_.run,
-      .random = environment_.random,
-      .access_control_is_durable = [this] { return checkpoints_->access_control_is_durable(); }};
+          .refuse_writes = [this] { return disk_policy_->refuse_writes(); },
+          // A call may outlive its connection, and run during the final checkpoint.
+          .stats = [this] { return monitoring_ != nullptr ? monitoring_->stats() : ServerStats{}; },
+          .identify =
+              [this](std::string address, Duration timeout) {
+                return raft::identify(tls_->peer_network(), environment_.timer, std::move(address),
+                                      timeout);
+              },
+          .why_not_serving = [this] { return membership_.why_not_serving(); },
+          .why_no_leader = [this] { return why_no_leader(); },
+          .describe = [this](MemberId member) { return peers_.describe(member); },
+          .space_status = [this]() -> const SpaceStatus& { return space_.space_status(); },
+          .take_snapshot = [this]() -> kj::Promise<Result<std::shared_ptr<raft::Snapshot>>> {
+            return checkpoints_->take_snapshot(*snapshots_, environment_.timer);
+          },
+          .why_no_snapshot = [this] { return snapshots_->why_no_room(); },
+          .warn = [](const std::string& line) { spdlog::warn("{}", line); },
+          .log_level = change_log_level,
+          .post = environment_.post,
+          .run = environment_.run,
+          .random = environment_.random,
+          .access_control_is_durable = [this] { return checkpoints_->access_control_is_durable(); },
+          .listed_members = std::move(listed_members)};
 }
 
 etcd::Options Member::etcd_options() const {
@@ -410,12 +430,11 @@ etcd::Options Member::etcd_options() const {
   return options;
 }
 
-http::Options Member::http_options() const {
-  http::Options options{.hosts = config_.http_hosts, .limits = config_.limits};
+http::Options http_options(const ServerConfig& config) {
+  http::Options options{.hosts = config.http_hosts, .limits = config.limits};
   for (const std::string& address :
-       {config_.listen_client, config_.advertise_client, config_.listen_peer,
-        config_.advertise_peer, config_.listen_metrics, config_.listen_etcd,
-        address_in_url(config_.advertise_etcd)}) {
+       {config.listen_client, config.advertise_client, config.listen_peer, config.advertise_peer,
+        config.listen_metrics, config.listen_etcd, address_in_url(config.advertise_etcd)}) {
     if (const auto hosts = parse_hosts(rpc::host_of(address))) {
       options.hosts.insert(options.hosts.end(), hosts->begin(), hosts->end());
     }
@@ -449,7 +468,8 @@ http::Dependencies Member::http_dependencies() {
 std::string Member::why_no_leader() const {
   // The member that the others cannot reach learns that only from them.
   if (const auto idle = membership_.why_not_serving()) return *idle + peers_.wait_reasons();
-  return peers_.why_no_leader(node_->status().configuration);
+  const std::string why = peers_.why_no_leader(node_->status().configuration);
+  return roster_ == nullptr || roster_->advice().empty() ? why : why + "; " + roster_->advice();
 }
 
 void Member::receive(raft::Message message) {

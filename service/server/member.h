@@ -39,6 +39,7 @@
 #include "service/server/membership/local_membership.h"
 #include "service/server/membership/peer_contact.h"
 #include "service/server/membership/peer_health.h"
+#include "service/server/membership/roster.h"
 #include "service/server/monitoring.h"
 #include "service/store/worker.h"
 
@@ -107,6 +108,8 @@ struct MemberParts {
 [[nodiscard]] Status open_storage(rpc::Loop& loop, ClusterId cluster, MemberId self,
                                   MemberParts& parts);
 
+http::Options http_options(const ServerConfig& config);
+
 class Member {
  public:
   // For `ended`, see LocalMembership::Handlers.
@@ -146,12 +149,12 @@ class Member {
   ApiOptions api_options() const;
   ApiDependencies api_dependencies();
   etcd::Options etcd_options() const;
-  http::Options http_options() const;
   http::Dependencies http_dependencies();
   LocalMembership::Handlers membership_handlers(std::function<void(const Error&)> ended);
   raft::Identification identify() const;
 
   void disconnect();
+  void dial(const Roster::Addresses& configured);
   void receive(raft::Message message);
   rpc::Task<void> run_periodic_tasks();
   std::string why_no_leader() const;
@@ -188,6 +191,7 @@ class Member {
   std::unique_ptr<Api> api_;
   std::unique_ptr<DiskPolicy> disk_policy_;
   std::unique_ptr<raft::Transport> transport_;
+  std::unique_ptr<Roster> roster_;  // null without a cluster file
   std::unique_ptr<PeerContact> contact_;
   std::unique_ptr<DigestChecker> digests_;
   std::unique_ptr<etcd::Server> etcd_;

@@ -1,5 +1,7 @@
 #include "service/server/monitoring.h"
 
+#include "service/server/config/initial_cluster.h"
+
 #include <spdlog/spdlog.h>
 
 #include <array>
@@ -327,6 +329,15 @@ rpc::Task<std::vector<http::Check>> Monitoring::readiness() {
     if (problem) checks.back().status = make_error(ErrorCode::kNoQuorum, "{}", *problem);
   };
   add("member", deps_.membership.why_not_serving());
+  // A rollout must not stop the next voter yet. A learner that is to stay one may serve clients.
+  if (deps_.membership.is_meant_to_vote()) {
+    const raft::CoreStatus core = deps_.node.status();
+    const auto& voters =
+        core.configuration.is_joint() ? core.configuration.outgoing : core.configuration.voters;
+    add("voter", std::ranges::count(voters, core.self) > 0
+                     ? std::nullopt
+                     : std::optional<std::string>("this member does not vote yet"));
+  }
   add("leader", deps_.node.leader().is_zero()
                     ? std::optional(deps_.api.context().deps.why_no_leader())
                     : std::nullopt);
@@ -355,6 +366,11 @@ ServerStats Monitoring::stats() const {
   if (!deps_.tls_trial.failure().empty()) stats.warnings.push_back(deps_.tls_trial.failure());
   if (const std::string why = deps_.api.context().deps.why_no_snapshot(); !why.empty()) {
     stats.warnings.push_back("this member " + why);
+  }
+  if (deps_.roster != nullptr) {
+    stats.member_list = to_text(deps_.roster->listed());
+    stats.cluster_file_problem = deps_.roster->problem();
+    if (!stats.cluster_file_problem.empty()) stats.warnings.push_back(stats.cluster_file_problem);
   }
   return stats;
 }

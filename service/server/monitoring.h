@@ -16,6 +16,7 @@
 #include "service/server/key_counter.h"
 #include "service/server/loop_timing.h"
 #include "service/server/membership/local_membership.h"
+#include "service/server/membership/roster.h"
 #include "service/server/tls_trial.h"
 #include "service/store/store.h"
 #include "service/watch/watch_hub.h"
@@ -32,6 +33,7 @@ class Monitoring final {
     const raft::Node& node;
     const raft::Transport& transport;
     const LocalMembership& membership;
+    const Roster* roster;  // null without a cluster file
     const MemberTls& tls;
     const TlsTrial& tls_trial;
     const WatchHub& watches;

@@ -13,11 +13,13 @@
 #include "service/server/config/initial_cluster.h"
 #include "service/server/member.h"
 #include "service/server/member_tls.h"
+#include "service/server/membership/applicant.h"
 #include "service/server/membership/first_start.h"
 #include "service/server/membership/join.h"
 #include "service/server/membership/peer_health.h"
 #include "service/server/membership/rebuild.h"
 #include "service/server/resource_limits.h"
+#include "service/store/lmdb_database.h"
 
 namespace coord::service {
 
@@ -213,6 +215,49 @@ Status check_initial_cluster(rpc::Loop& loop, const ServerConfig& config, DataDi
   return {};
 }
 
+struct OpenedDirectory {
+  Identity identity;
+  DataDirectory data;
+  std::optional<MemberParts> parts;
+};
+
+Result<OpenedDirectory> open_directory(Dialer dialer, const ServerConfig& config) {
+  auto identity = identity_of(dialer, config);
+  if (!identity) return identity.error();
+  auto data = DataDirectory::open(config.data_dir, *identity);
+  if (!data) return data.error();
+  auto parts = open_parts(dialer.loop, config, *data, *identity);
+  if (!parts) return parts.error();
+  if (Status checked = check_initial_cluster(dialer.loop, config, *data, *identity, *parts);
+      !checked.ok()) {
+    return checked.error();
+  }
+  auto incarnations = Incarnations::read(data->incarnations());
+  if (!incarnations) return incarnations.error();
+  (*parts)->incarnations = std::move(*incarnations);
+  return OpenedDirectory{std::move(*identity), std::move(*data), std::move(*parts)};
+}
+
+// With a cluster file: runs an applicant first, unless the directory has usable data.
+Result<OpenedDirectory> open_or_apply(Dialer dialer, const ServerConfig& config,
+                                      Applicant::Parts parts) {
+  const auto identity = DataDirectory::read_identity(config.data_dir);
+  if (config.rebuild) {
+    parts.unusable = make_error(ErrorCode::kCorrupt, "--rebuild was given");
+  } else if (!identity.ok() || *identity) {
+    auto opened = open_directory(dialer, config);
+    if (opened.ok() || !Applicant::can_replace(opened.error())) return opened;
+    parts.unusable = opened.error();
+  }
+  parts.storage = Applicant::real_storage(config.data_dir, open_state);
+  {
+    Applicant applicant(real_environment(dialer.loop), config, std::move(parts));
+    const Status placed = applicant.run().promise().wait(dialer.loop.wait_scope());
+    if (!placed.ok()) return placed.error();
+  }
+  return open_directory(dialer, config);
+}
+
 }  // namespace
 
 Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfig& given,
@@ -240,39 +285,35 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
     config.listen_metrics = with_port(config.listen_metrics, listener->port);
     monitoring = kj::mv(listener->receiver);
   }
-  auto tls = MemberTls::load(config, loop.network(), [&loop] { return loop.now(); });
-  if (!tls) return tls.error();
-  const Dialer dialer{loop, (*tls)->client_network(), (*tls)->peer_network()};
-  if (config.rebuild) {
-    if (Status begun = begin_rebuild(dialer, config, *peers->receiver, **tls); !begun.ok()) {
+  auto loaded = MemberTls::load(config, loop.network(), [&loop] { return loop.now(); });
+  if (!loaded) return loaded.error();
+  const std::shared_ptr<MemberTls> tls = std::move(*loaded);
+  const Dialer dialer{loop, tls->client_network(), tls->peer_network()};
+  if (config.rebuild && config.cluster_file.empty()) {
+    if (Status begun = begin_rebuild(dialer, config, *peers->receiver, *tls); !begun.ok()) {
       return begun.error();
     }
   }
-  auto identity = identity_of(dialer, config);
-  if (!identity) return identity.error();
   // Only after binding the ports, so that a failure to bind leaves no trace in the directory.
-  auto data = DataDirectory::open(config.data_dir, *identity);
-  if (!data) return data.error();
-
-  auto parts = open_parts(loop, config, *data, *identity);
-  if (!parts) return parts.error();
-  if (Status checked = check_initial_cluster(loop, config, *data, *identity, *parts);
-      !checked.ok()) {
-    return checked.error();
-  }
-  auto incarnations = Incarnations::read(data->incarnations());
-  if (!incarnations) return incarnations.error();
-  (*parts)->incarnations = std::move(*incarnations);
-  (*parts)->has_new_peer_address = config.advertise_peer != given.advertise_peer;
-  const bool awaits_id = identity->initial.size() > 1 && data->founding().cluster.is_zero() &&
-                         needs_first_start(*identity, (*parts)->restored, data->has_participated());
-  spdlog::info(
-      "coordd {}: serving clients on {}, members on {}, member {} of {}, data in {}",
-      version_text(), with_bound_address(config.listen_client, *clients->receiver),
-      with_bound_address(config.listen_peer, *peers->receiver), identity->member,
-      awaits_id ? "a new cluster"
-                : fmt::format("cluster {:016x}", cluster_of(*identity, data->founding()).value()),
-      config.data_dir.string());
+  auto opened = config.cluster_file.empty() ? open_directory(dialer, config)
+                                            : open_or_apply(dialer, config,
+                                                            {.clients = clients->receiver.get(),
+                                                             .peers = peers->receiver.get(),
+                                                             .monitoring = monitoring.get(),
+                                                             .etcd_clients = etcd_clients.get(),
+                                                             .tls = tls});
+  if (!opened) return opened.error();
+  auto& [identity, data, parts] = *opened;
+  parts->has_new_peer_address = config.advertise_peer != given.advertise_peer;
+  const bool awaits_id = identity.initial.size() > 1 && data.founding().cluster.is_zero() &&
+                         needs_first_start(identity, parts->restored, data.has_participated());
+  spdlog::info("coordd {}: serving clients on {}, members on {}, member {} of {}, data in {}",
+               version_text(), with_bound_address(config.listen_client, *clients->receiver),
+               with_bound_address(config.listen_peer, *peers->receiver), identity.member,
+               awaits_id
+                   ? "a new cluster"
+                   : fmt::format("cluster {:016x}", cluster_of(identity, data.founding()).value()),
+               config.data_dir.string());
   if (etcd_clients.get() != nullptr) {
     spdlog::info("serving etcd clients on {}",
                  with_bound_address(config.listen_etcd, *etcd_clients));
@@ -280,23 +321,22 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
   if (monitoring.get() != nullptr) {
     spdlog::info("serving metrics on {}", with_bound_address(config.listen_metrics, *monitoring));
   }
-  (*tls)->log_setup();
+  tls->log_setup();
   warn_of_too_few_descriptors(config);
-  if (data->is_new() && !config.initial_cluster_given && config.join.empty()) {
+  if (data.is_new() && !config.initial_cluster_given && config.join.empty()) {
     spdlog::warn(
         "starting a new cluster of one, because neither --initial-cluster nor --join was given. If "
         "this member should be part of a larger cluster, stop it, empty {}, and start it with "
         "--initial-cluster (all members of a new cluster) or --join (a running cluster)",
         config.data_dir.string());
   }
-  (*parts)->clients = kj::mv(clients->receiver);
-  (*parts)->peers = kj::mv(peers->receiver);
-  (*parts)->monitoring = kj::mv(monitoring);
-  (*parts)->etcd_clients = kj::mv(etcd_clients);
-  (*parts)->tls = std::move(*tls);
-  return std::unique_ptr<Server>(
-      new Server(std::make_unique<Impl>(dialer, config, std::move(*data), std::move(*identity),
-                                        std::move(**parts), std::move(ended))));
+  parts->clients = kj::mv(clients->receiver);
+  parts->peers = kj::mv(peers->receiver);
+  parts->monitoring = kj::mv(monitoring);
+  parts->etcd_clients = kj::mv(etcd_clients);
+  parts->tls = tls;
+  return std::unique_ptr<Server>(new Server(std::make_unique<Impl>(
+      dialer, config, std::move(data), std::move(identity), std::move(*parts), std::move(ended))));
 }
 
 Server::Server(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}

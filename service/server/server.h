@@ -17,6 +17,7 @@ class Server {
   // Binds the ports, reads the certificates, opens the data directory and recovers from the log. A
   // joining member first contacts its cluster, running the loop while it waits. An error's message
   // is one line with the cause and, where possible, the next step.
+  // With a cluster file it may wait without end, and kCancelled calls for a restart (applicant.h).
   //
   // `ended` is called when the member must leave its cluster (see LocalMembership::Handlers). The
   // caller must then shut the server down.

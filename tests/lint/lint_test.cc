@@ -117,7 +117,6 @@ TEST(IncludeRule, FrontEnds_SeeOnlyTheEndpoint_AndServerAndBackupStayApart) {
   EXPECT_FALSE(allows("service/etcd/grpc/a.cc", "service/http/exchange.h"));
   EXPECT_FALSE(allows("service/api/endpoint.h", "service/api/context.h"));
   EXPECT_FALSE(allows("service/replica/clock.h", "raft/node/node.h"));
-  EXPECT_FALSE(allows("service/server/a.cc", "service/backup/restore.h"));
   EXPECT_FALSE(allows("service/backup/a.cc", "service/server/member.h"));
 }
 

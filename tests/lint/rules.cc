@@ -49,7 +49,7 @@ const std::vector<Row>& table() {
        {"raft/base", "schema/rpc/net/socket_address.h", "service/state/results.h",
         "service/store/files.h"},
        {"fmt", "posix"}},
-      // Offline tools for files and directories, used without a running member.
+      // Works on files and directories, without a running member.
       {"service/backup",
        {"raft/base", "raft/core", "raft/storage", "raft/node/durable_log.h", "schema/limits.h",
         "service/state", "service/store", "service/directory"},
@@ -188,8 +188,6 @@ bool may_include(const Row& row, std::string_view path, std::string_view header)
   if (within(path, "service/etcd/gateway") && within(header, "service/http")) {
     return !within(header, "service/http/routes");
   }
-  // What the server shares with the offline tools is in service/directory.
-  if (within(path, "service/server") && within(header, "service/backup")) return false;
   // Compare the header's row, so that "schema" does not allow "schema/rpc".
   const Row* const owner = row_of(header);
   if (owner == &row) return true;

@@ -1,6 +1,7 @@
 # Runs the commands and examples of the README and the manuals: see `run --help`.
 set(run ${CMAKE_CURRENT_SOURCE_DIR}/run)
-set(pages README.md service/MANUAL.md service/SECURITY.md service/ETCD.md client/MANUAL.md client/HTTP.md)
+set(pages README.md service/MANUAL.md service/BY_HAND.md service/SECURITY.md service/ETCD.md
+          client/MANUAL.md client/HTTP.md)
 list(TRANSFORM pages PREPEND ${PROJECT_SOURCE_DIR}/ OUTPUT_VARIABLE page_files)
 
 add_custom_command(
@@ -20,6 +21,7 @@ function(manual_test name)
 endfunction()
 manual_test(ReadmeCommands_Work commands README.md)
 manual_test(ServiceManualCommands_Work commands service/MANUAL.md)
+manual_test(ByHandPageCommands_Work commands service/BY_HAND.md)
 manual_test(SecurityPageCommands_Work commands service/SECURITY.md)
 manual_test(ClientManualCommands_Work commands client/MANUAL.md)
 manual_test(EtcdPageCommands_Work commands service/ETCD.md)

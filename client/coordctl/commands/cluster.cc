@@ -232,7 +232,8 @@ Json json_of_health(const HealthResult& health, const FaultTolerance& tolerance,
        {"failures_borne", Json::number(std::uint64_t{tolerance.failures_tolerated})},
        {"short_of_disk_space", std::move(names)},
        {"unfit", names_in(tolerance.unfit)},
-       {"restart_at_risk", names_in(tolerance.restart_risks)}});
+       {"restart_at_risk", names_in(tolerance.restart_risks)},
+       {"cluster_file_differs", names_in(tolerance.file_problems)}});
 }
 
 }  // namespace
@@ -339,12 +340,21 @@ ExitCode health(Context& context, const HealthArguments& arguments) {
   for (const auto& [member, risk] : tolerance.restart_risks) {
     add(fmt::format("{} might not come back from a restart: {}", member, risk));
   }
+  // The leader's text repeats that of the members with the same file, and adds the reason.
+  for (const FaultTolerance::Reason& problem : tolerance.file_problems) {
+    const auto& all = tolerance.file_problems;
+    const auto fullest = std::ranges::max_element(all, {}, [&problem](const auto& other) {
+      return other.text.starts_with(problem.text) ? other.text.size() : 0;
+    });
+    if (&*fullest == &problem) add(fmt::format("{} reports: {}", problem.member, problem.text));
+  }
   if (text.empty()) return ExitCode::kOk;
   text = "degraded: " + text;
-  const char* const name = !tolerance.missing.empty() ? "memberMissing"
-                           : !full.empty()            ? "diskSpaceShort"
-                           : !tolerance.unfit.empty() ? "memberUnfit"
-                                                      : "restartRisk";
+  const char* const name = !tolerance.missing.empty()         ? "memberMissing"
+                           : !full.empty()                    ? "diskSpaceShort"
+                           : !tolerance.unfit.empty()         ? "memberUnfit"
+                           : !tolerance.restart_risks.empty() ? "restartRisk"
+                                                              : "clusterFileDiffers";
   if (arguments.strict) return out.fail(ExitCode::kUnavailable, name, text);
   out.note(text);
   return ExitCode::kOk;

@@ -96,6 +96,9 @@ FaultTolerance fault_tolerance_of(const std::vector<MemberInfo>& members,
     if (!member.restart_risk.empty()) {
       tolerance.restart_risks.push_back({name, escape(member.restart_risk)});
     }
+    if (!member.cluster_file_problem.empty()) {
+      tolerance.file_problems.push_back({name, escape(member.cluster_file_problem)});
+    }
     const MemberInfo* const listed = find(members, member.id);
     if (listed != nullptr && listed->learner) {
       const bool stuck = !member.caught_up && !member.obstacle.empty();

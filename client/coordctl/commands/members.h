@@ -38,6 +38,7 @@ struct FaultTolerance {
   std::vector<std::string> missing;   // names of the voters that the leader cannot reach
   std::vector<Reason> unfit;          // other members that could not make up for one that stops
   std::vector<Reason> restart_risks;  // members that might not come back from a restart
+  std::vector<Reason> file_problems;  // members whose cluster file is not in effect
   std::size_t failures_tolerated = 0;
 };
 // Under load, or just after an election, every follower is briefly behind. So this asks the leader

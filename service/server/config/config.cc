@@ -14,6 +14,7 @@
 #include "schema/rpc/busy_poll.h"
 #include "service/directory/data_directory.h"
 #include "service/server/config/addresses.h"
+#include "service/server/config/cluster_file.h"
 #include "service/server/config/settings.h"
 #include "service/server/config/settings_file.h"
 #include "service/server/resource_limits.h"
@@ -189,6 +190,30 @@ Result<Values> read_all(const CLI::App& flags, Environment environment,
 
 // ---- Deriving the configuration
 
+// A bad edit must not keep members from restarting, so the copy in the data directory stands in.
+Status derive_from_cluster_file(const Values& values, ServerConfig& config) {
+  if (values.has("initial-cluster") || values.has("join")) {
+    return invalid("{}: cluster-file replaces initial-cluster and join: remove them",
+                   location_of(values, {values.has("join") ? "join" : "initial-cluster"}));
+  }
+  config.cluster_file = values.text("cluster-file");
+  const auto current = read_cluster_file(config.cluster_file);
+  const auto last = read_cluster_file(cluster_file_copy(config.data_dir));
+  if (!current && !last) return current.error();
+  const ClusterFile& file = current ? *current : *last;
+  config.cluster_text = file.text;
+  config.first_admin = file.first_admin;
+  config.first_admin_password_file = file.first_admin_password_file;
+  // An unlisted member may still be a voter. Without an address it needs no particular port.
+  config.listen_peer = "127.0.0.1:0";
+  if (file.members.contains(config.name)) {
+    config.listen_peer = config.advertise_peer = file.members.at(config.name);
+  } else if (last && last->members.contains(config.name) && !values.has("advertise-peer")) {
+    config.listen_peer = config.advertise_peer = last->members.at(config.name);
+  }
+  return {};
+}
+
 // Determines this member's cluster and its peer port.
 Status derive_cluster(const Values& values, ServerConfig& config) {
   // A rebuild keeps the member's usual settings, and may need to be told where the others are.
@@ -199,7 +224,9 @@ Status derive_cluster(const Values& values, ServerConfig& config) {
         location_of(values, {"join", "initial-cluster"}));
   }
   config.listen_peer = kDefaultPeerAddress;
-  if (values.has("initial-cluster")) {
+  if (values.has("cluster-file")) {
+    if (Status status = derive_from_cluster_file(values, config); !status.ok()) return status;
+  } else if (values.has("initial-cluster")) {
     config.initial_cluster = *parse_cluster(values.text("initial-cluster"));
     config.initial_cluster_given = true;
     const auto self = config.initial_cluster.find(config.name);
@@ -226,9 +253,11 @@ Status derive_addresses(const Values& values, ServerConfig& config) {
   config.listen_etcd = values.text("listen-etcd");
   config.advertise_etcd = values.text("advertise-etcd");
   const std::string& given_peer = values.text("advertise-peer");
-  if (config.initial_cluster_given && !given_peer.empty() && given_peer != config.advertise_peer) {
-    return invalid("{}: {} differs from the address of '{}' in initial-cluster, {}",
+  const bool is_listed = !config.advertise_peer.empty();
+  if (is_listed && !given_peer.empty() && given_peer != config.advertise_peer) {
+    return invalid("{}: {} differs from the address of '{}' in {}, {}",
                    location_of(values, {"advertise-peer"}), given_peer, config.name,
+                   config.initial_cluster_given ? "initial-cluster" : "the cluster file",
                    config.advertise_peer);
   }
   config.listen_client = values.text("listen-client");
@@ -238,10 +267,10 @@ Status derive_addresses(const Values& values, ServerConfig& config) {
   }
   config.advertise_client =
       values.has("advertise-client") ? values.text("advertise-client") : config.listen_client;
-  if (!config.initial_cluster_given) {
+  if (!is_listed) {
     config.advertise_peer = given_peer.empty() ? config.listen_peer : given_peer;
   }
-  const bool peer_address_chosen = config.initial_cluster_given || !given_peer.empty();
+  const bool peer_address_chosen = is_listed || !given_peer.empty();
 
   if (rpc::reach_of(config.advertise_peer) == rpc::Reach::kNowhere) {
     const bool known = rpc::reach_of(config.advertise_client) != rpc::Reach::kNowhere;
@@ -398,7 +427,7 @@ Result<ServerConfig> derive_config(const Values& values, bool rebuild) {
                           derive_limits, derive_quotas, derive_memory}) {
     if (Status status = part(values, config); !status.ok()) return status.error();
   }
-  if (!config.initial_cluster_given && config.join.empty()) {
+  if (!config.initial_cluster_given && config.join.empty() && config.cluster_file.empty()) {
     config.initial_cluster = {{config.name, config.advertise_peer}};
   }
   config.log_level = values.text("log-level");
@@ -580,8 +609,13 @@ ParsedConfig parse_config(std::vector<std::string> arguments, Environment enviro
   auto config = derive_config(*values, flags->count("--rebuild") > 0);
   if (!config) return usage_error(config.error());
   config->warnings.insert(config->warnings.begin(), warnings.begin(), warnings.end());
-  if (flags->count("--check-config") > 0)
+  if (flags->count("--check-config") > 0) {
+    if (!config->cluster_file.empty()) {
+      const auto file = read_cluster_file(config->cluster_file);
+      if (!file) return usage_error(file.error());
+    }
     return PrintAndExit{format_effective_settings(*values, *config), 0};
+  }
   if (flags->count("--sample-config") > 0) return PrintAndExit{sample(*values), 0};
   return std::move(*config);
 }

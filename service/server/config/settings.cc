@@ -105,6 +105,13 @@ std::vector<Setting> table() {
                "addresses and the names in its own addresses",
        .default_help = "none"},
 
+      {.name = "cluster-file",
+       .kind = Kind::kFile,
+       .group = kCluster,
+       .help = "File with the line `members = NAME=HOST:PORT,...`, the same on each member. By it, "
+               "members found, join and leave the cluster, and replace lost data. Read again when "
+               "it changes",
+       .default_help = "none"},
       {.name = "initial-cluster",
        .kind = Kind::kMembers,
        .group = kCluster,

@@ -25,6 +25,7 @@ LocalMembership::LocalMembership(DataDirectory& data, Identity identity, const O
       identity_(std::move(identity)),
       peer_address_(options.peer_address),
       listening_time_(options.listening_time),
+      has_cluster_file_(options.has_cluster_file),
       handlers_(std::move(handlers)),
       incarnations_(data.incarnations(), options.incarnations, disk, handlers_.failed),
       state_(state),
@@ -32,6 +33,11 @@ LocalMembership::LocalMembership(DataDirectory& data, Identity identity, const O
       disk_(disk),
       progress_at_(timer.now()),
       stop_task_(kj::READY_NOW) {
+  // The leader takes the remaining steps of a rebuild.
+  if (has_cluster_file_ && data.is_being_rebuilt()) {
+    if (const Status ended = data.end_rebuild(); !ended.ok())
+      spdlog::error("{}", ended.error().message);
+  }
   if (options.is_first_start) first_start_.emplace(identity_, data.founding());
 }
 
@@ -132,10 +138,11 @@ void LocalMembership::on_fact(const raft::Fact& fact) {
   }
   if (const auto* contradicted = std::get_if<raft::StateContradicted>(&fact)) {
     stop_as_outdated(
-        fmt::format("has entries that the cluster has lost: other members' disks were put back to "
+        fmt::format("{}: other members' disks were put back to "
                     "older copies, and the cluster has continued without the entries that this "
                     "member, {}, has from {} (or earlier) to {}",
-                    identity_.name, contradicted->theirs.index, contradicted->committed.index));
+                    kHasLostEntries, identity_.name, contradicted->theirs.index,
+                    contradicted->committed.index));
   }
 }
 
@@ -168,6 +175,7 @@ void LocalMembership::refused(MemberId other, const Error& error) {
   // an earlier cluster with the same id, which version 0.2 gives to all with the same list.
   refused_by_.insert(other);
   if (!first_start_ && 2 * refused_by_.size() <= members_) return;
+  if (first_start_ && has_cluster_file_) return stop_as_claimed(error);
   if (std::exchange(stopping_, true)) return;
   stop(lost_disk(identity_.name, handlers_.describe(other)));
 }
@@ -195,6 +203,11 @@ bool LocalMembership::is_a_new_cluster_of_one() const {
 // The marker keeps a restart from founding the cluster while the claimant is out of reach.
 void LocalMembership::stop_as_claimed(Error error) {
   if (std::exchange(stopping_, true)) return;
+  if (has_cluster_file_) {
+    error = make_error(ErrorCode::kMemberRemoved,
+                       "this member, {}, was known to a cluster before its first start",
+                       identity_.name);
+  }
   // Block the loop on purpose, so that no write is accepted in the meantime.
   if (Status status = data_.mark_removed(error.message); !status.ok()) {
     return handlers_.failed(status.error());
@@ -228,10 +241,11 @@ void LocalMembership::start_participating() {
 void LocalMembership::removed() {
   if (std::exchange(stopping_, true)) return;
   Error error = make_error(
-      ErrorCode::kMemberRemoved,
-      "this member, {}, was removed from the cluster and cannot start with this data directory "
-      "again. To add it back, start it once with --rebuild and its usual settings",
-      identity_.name);
+      ErrorCode::kMemberRemoved, "this member, {}, was removed from the cluster{}", identity_.name,
+      has_cluster_file_
+          ? ""
+          : " and cannot start with this data directory "
+            "again. To add it back, start it once with --rebuild and its usual settings");
   stop_task_ = mark_and_stop(std::move(error));
 }
 
@@ -270,6 +284,7 @@ std::optional<std::string> LocalMembership::why_not_serving() const {
   if (first_start_) return first_start_->text(handlers_.describe);
   if (is_member_) return std::nullopt;
   if (!identity_.joined()) return "this member is not in the cluster's configuration";
+  if (has_cluster_file_) return "this member waits for the leader to add it";
   if (data_.is_being_rebuilt()) return "this member is being rebuilt and has not rejoined yet";
   return fmt::format(
       "this member waits to be added to the cluster: coordctl member add {} --peer {}",

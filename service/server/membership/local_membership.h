@@ -29,6 +29,8 @@ class LocalMembership {
   // The delay between detecting removal and shutting down, so that pending responses and the last
   // messages are sent.
   static constexpr milliseconds kShutdownDelay{200};
+  // In the error and the marker of a member whose data must never be erased unasked.
+  static constexpr const char* kHasLostEntries = "has entries that the cluster has lost";
 
   struct Options {
     std::string peer_address;  // the advertised one
@@ -36,6 +38,7 @@ class LocalMembership {
     // See first_start.h.
     bool is_first_start = false;
     Duration listening_time{0};
+    bool has_cluster_file = false;
   };
 
   struct Handlers {
@@ -86,6 +89,8 @@ class LocalMembership {
   }
   // Returns nullopt if this member can serve requests.
   std::optional<std::string> why_not_serving() const;
+  // Whether this member becomes a voter by itself, if it is not one.
+  bool is_meant_to_vote() const { return has_cluster_file_ || data_.is_being_rebuilt(); }
 
  private:
   rpc::Task<void> listen();
@@ -107,6 +112,7 @@ class LocalMembership {
   const Identity identity_;
   const std::string peer_address_;
   const Duration listening_time_;
+  const bool has_cluster_file_;
   const Handlers handlers_;
   Incarnations incarnations_;
   std::optional<FirstStart> first_start_;  // until it is complete

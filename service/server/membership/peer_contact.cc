@@ -54,7 +54,9 @@ ClaimedMember PeerContact::claimed_member(const raft::PeerClaim& claim) const {
   for (const auto& [member, address] : addresses) {
     if (member == claim.member) {
       claimed.name = deps_.api.name_of(member);
-      claimed.peer_address = address;
+      const bool has_moved =
+          deps_.roster != nullptr && deps_.roster->addresses(addresses).at(member) == claim.address;
+      claimed.peer_address = has_moved ? claim.address : address;
     } else {
       claimed.other_names.insert(deps_.api.name_of(member));
     }

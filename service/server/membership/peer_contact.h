@@ -12,6 +12,7 @@
 #include "service/server/member_tls.h"
 #include "service/server/membership/local_membership.h"
 #include "service/server/membership/peer_health.h"
+#include "service/server/membership/roster.h"
 #include "service/server/tls_trial.h"
 
 namespace coord::service {
@@ -28,6 +29,7 @@ class PeerContact final {
     MemberTls& tls;
     Api& api;
     Clock clock;
+    const Roster* roster;  // null without a cluster file
   };
 
   explicit PeerContact(Dependencies dependencies) : deps_(std::move(dependencies)) {}

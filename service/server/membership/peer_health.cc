@@ -16,7 +16,8 @@ namespace {
 
 constexpr std::size_t kTextBytesMax = 1024;
 
-// Makes text from a peer safe to log: one line, bounded length, no control characters.
+}  // namespace
+
 std::string sanitize(std::string_view text) {
   std::string result;
   for (const char c : text.substr(0, kTextBytesMax)) {
@@ -30,12 +31,11 @@ std::string sanitize(std::string_view text) {
   return result;
 }
 
-}  // namespace
-
 std::string explain(const raft::DialFailure& failure, const Identity& self, ClusterId cluster,
                     const std::string& peer) {
   if (!failure.found) return failure.error.message;
   const raft::Identification& found = *failure.found;
+  if (found.enrolment.applies) return found.name + " runs there without usable data";
   if (!cluster.is_zero() && found.cluster == cluster) {
     return fmt::format("{} answers there, not {}", found.name, peer);
   }

@@ -16,6 +16,7 @@
 #include <optional>
 #include <set>
 #include <string>
+#include <string_view>
 #include <vector>
 #include "raft/base/error.h"
 #include "raft/core/configuration.h"
@@ -24,6 +25,9 @@
 #include "service/directory/data_directory.h"
 
 namespace coord::service {
+
+// Makes text from a peer safe to log: one line, bounded length, no control characters.
+std::string sanitize(std::string_view text);
 
 // Describes a failed connection attempt and its likely cause. `self` is the dialing member, and
 // `cluster` its cluster id, if settled; `peer` is the name of the member that it expected.

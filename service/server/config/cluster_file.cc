@@ -1,0 +1,171 @@
+#include "service/server/config/cluster_file.h"
+
+#include <fmt/ranges.h>
+#include <spdlog/spdlog.h>
+
+#include <algorithm>
+#include <map>
+#include <string_view>
+#include <utility>
+
+#include "raft/base/ascii.h"
+#include "raft/base/date_time.h"
+#include "raft/base/limits.h"
+#include "raft/base/printable.h"
+#include "service/backup/restore.h"
+#include "service/directory/data_directory.h"
+#include "service/server/config/initial_cluster.h"
+#include "service/server/config/settings.h"
+#include "service/server/config/settings_file.h"
+
+namespace coord::service {
+
+namespace {
+
+constexpr std::uintmax_t kFileBytesMax = 64 * limits::kKiB;
+
+Error bad_file(const std::string& why) {
+  return make_error(ErrorCode::kInvalidArgument, "{}", why);
+}
+
+Status set_members(ClusterFile& file, const std::string& value) {
+  auto members = parse_cluster(value);
+  if (!members) return members.error();
+  if (members->size() > limits::kVotersMax) {
+    return bad_file(fmt::format("a cluster has at most {} members", limits::kVotersMax));
+  }
+  for (const auto& [name, address] : *members) {
+    if (address.ends_with(":0")) return bad_file(fmt::format("{} needs a port other than 0", name));
+  }
+  file.members = std::move(*members);
+  return {};
+}
+
+// An empty value selects the default, as in the settings file.
+Status set_key(ClusterFile& file, const std::string& name, const std::string& value) {
+  if (name == "members") return set_members(file, value);
+  if (name == "found-before") {
+    file.found_before_ms = parse_rfc3339(value);
+    if (file.found_before_ms || value.empty()) return {};
+    return bad_file(printable(value) +
+                    " is not a time with its zone, such as 2027-01-05T10:00:00Z");
+  }
+  if (name == "restore-attempt") {
+    const Setting count{.name = name, .kind = Setting::Kind::kCount, .min = 1, .max = kAttemptsMax};
+    const auto number = read_value(count, value);
+    if (!number) return number.error();
+    if (!number->empty()) file.restore_attempt = std::stoull(*number);
+    return {};
+  }
+  if (name == "restore-from" || name == "first-admin-password-file") {
+    const auto path = read_value({.name = name, .kind = Setting::Kind::kFile}, value);
+    if (!path) return path.error();
+    (name == "restore-from" ? file.restore_from : file.first_admin_password_file) = *path;
+    return {};
+  }
+  if (name == "first-admin") {
+    file.first_admin = value;
+    return {};
+  }
+  return bad_file(
+      "a cluster file has only members, found-before, restore-from, restore-attempt, first-admin "
+      "and first-admin-password-file. To continue the list of members, end the line before with a "
+      "comma");
+}
+
+// In "a=HOST:1 ; b=HOST:2" the syntax sees a comment, which would drop b. Zero: no such line.
+int line_with_semicolon_list(std::string_view text) {
+  for (int number = 1; !text.empty(); ++number) {
+    const std::string_view line = text.substr(0, text.find('\n'));
+    text.remove_prefix(std::min(line.size() + 1, text.size()));
+    const std::size_t comment = line.find_first_of(";#");
+    if (comment == std::string_view::npos || line[comment] == '#') continue;
+    if (line.find('=') < comment && line.find('=', comment) != std::string_view::npos)
+      return number;
+  }
+  return 0;
+}
+
+// A list that is cut at a comma or in brackets is a syntax error. These two cuts are not.
+bool may_be_cut_off(std::string_view text) {
+  const std::size_t end = text.find_last_not_of(" \t\r\n");
+  const std::string_view last = trim(text.substr(text.find_last_of("\r\n", end) + 1));
+  if (last.starts_with('#')) return false;
+  return last.starts_with("- ") || text.find_first_of("\r\n", end) == std::string_view::npos;
+}
+
+}  // namespace
+
+Result<ClusterFile> parse_cluster_file(std::string text, const std::filesystem::path& path) {
+  if (const int line = line_with_semicolon_list(text); line != 0) {
+    return bad_file(fmt::format("{}:{}: separate members with commas, and begin a comment with #",
+                                path.string(), line));
+  }
+  const auto lines = parse_settings(text);
+  if (!lines) return bad_file(fmt::format("{}:{}", path.string(), lines.error().message));
+  ClusterFile file;
+  std::map<std::string, int> set_at;
+  for (const FileSetting& line : *lines) {
+    std::string name = lower_case(line.name);
+    std::ranges::replace(name, '_', '-');
+    Status status = set_key(file, name, fmt::format("{}", fmt::join(line.values, ",")));
+    if (line.values.size() > 1 && name != "members") {
+      status = bad_file("it takes one value (a comma at the end of a line continues it)");
+    }
+    if (const auto [earlier, added] = set_at.emplace(name, line.line); !added) {
+      status = bad_file(fmt::format("it was already set in line {}", earlier->second));
+    }
+    if (status.ok()) continue;
+    return bad_file(fmt::format("{}:{}: {}: {}", path.string(), line.line, printable(line.name),
+                                status.error().message));
+  }
+  if (file.members.empty()) {
+    return bad_file(path.string() + " has no line members = NAME=HOST:PORT, ...");
+  }
+  file.may_be_cut_off = set_at.at("members") == lines->back().line && may_be_cut_off(text);
+  file.text = std::move(text);
+  return file;
+}
+
+Result<ClusterFile> read_cluster_file(const std::filesystem::path& path) {
+  // This also refuses a pipe, which could not be read again.
+  std::error_code error;
+  const std::uintmax_t size = std::filesystem::file_size(path, error);
+  if (error || size > kFileBytesMax) {
+    return bad_file(fmt::format("cannot read {} as a cluster file: {}", path.string(),
+                                error ? error.message() : "it is larger than 64 KiB"));
+  }
+  auto text = read_file(path);
+  if (!text) return bad_file(text.error().message);
+  return parse_cluster_file(text->value_or(""), path);
+}
+
+std::filesystem::path cluster_file_copy(const std::filesystem::path& data_directory) {
+  return data_directory / "cluster-file.last";
+}
+
+ClusterFileWatch::ClusterFileWatch(std::filesystem::path path, std::string text)
+    : path_(std::move(path)),
+      file_(parse_cluster_file(std::move(text), path_).value()),
+      seen_(file_.text) {}
+
+bool ClusterFileWatch::poll(Instant now) {
+  Result<ClusterFile> found = read_cluster_file(path_);
+  const std::string& seen = found.ok() ? found->text : found.error().message;
+  if (std::exchange(seen_, seen) != seen) seen_since_ = now;
+  if (now - seen_since_ < kSettleTime) return false;
+  if (!found.ok()) {
+    const std::string problem =
+        "the cluster file is invalid, so the last one stays in force: " + seen;
+    if (std::exchange(problem_, problem) != problem) spdlog::error("{}", problem);
+    return false;
+  }
+  problem_.clear();
+  if (found->text == file_.text) return false;
+  const std::string changes = difference(file_.members, found->members);
+  spdlog::info("the cluster file has changed: {}", changes.empty() ? "the same members" : changes);
+  file_ = std::move(*found);
+  return true;
+}
+
+}  // namespace coord::service

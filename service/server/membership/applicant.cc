@@ -1,0 +1,353 @@
+#include "service/server/membership/applicant.h"
+
+#include <fcntl.h>
+#include <spdlog/spdlog.h>
+
+#include <algorithm>
+#include <utility>
+#include <vector>
+
+#include "raft/base/hash.h"
+#include "service/backup/restore.h"
+#include "service/directory/member_files.h"
+#include "service/etcd/gateway/gateway.h"
+#include "service/etcd/grpc/server.h"
+#include "service/server/config/initial_cluster.h"
+#include "service/server/membership/applicant_step.h"
+#include "service/server/membership/problem_log.h"
+#include "service/server/membership/roster.h"
+#include "service/store/files.h"
+
+namespace coord::service {
+
+namespace {
+
+constexpr milliseconds kApplyInterval{250};
+// Longer than the pause between two attempts of a cluster to dial a member.
+constexpr seconds kClaimLifetime{5};
+constexpr seconds kBackupRetryDelay{5};
+
+Result<BackupSource> open_backup_file(const std::filesystem::path& path) {
+  const auto file = std::make_shared<FileDescriptor>(::open(path.c_str(), O_RDONLY | O_CLOEXEC));
+  if (!file->valid()) return file_error("open", path);
+  return BackupSource{
+      .read = [file,
+               path](std::span<char> buffer) { return read_fully(file->get(), buffer, path); },
+      .name = path.string()};
+}
+
+Result<std::uint64_t> id_of(const Result<BackupSummary>& backup) {
+  if (!backup) return backup.error();
+  return backup->label.id;
+}
+
+kj::Own<kj::ConnectionReceiver> borrow(kj::ConnectionReceiver* receiver) {
+  return {receiver, kj::NullDisposer::instance};
+}
+
+}  // namespace
+
+class Applicant::Impl {
+ public:
+  Impl(MemberEnvironment environment, const ServerConfig& config, Parts parts)
+      : environment_(std::move(environment)),
+        config_(config),
+        parts_(std::move(parts)),
+        tls_(parts_.tls != nullptr ? parts_.tls
+                                   : std::shared_ptr<MemberTls>(*MemberTls::load(
+                                         config, environment_.network, environment_.now))),
+        watch_(config.cluster_file, config.cluster_text),
+        facts_{.name = config.name, .file = watch_.file()} {}
+
+  rpc::Task<Status> run() {
+    if (Status status = inspect_directory(); !status.ok()) co_return status;
+    listen();
+    for (;;) {
+      if (Status status = reread(); !status.ok()) co_return status;
+      auto asking = ask_members();
+      co_await std::move(asking);
+      facts_.wall_ms = environment_.wall_ms();
+      if (environment_.now() >= dialled_at_ + kClaimLifetime) facts_.dialled_by.clear();
+      const ApplicantStep step = next_step(facts_);
+      offers_ = step.kind == Kind::kOffer || step.kind == Kind::kFound;
+      if (step.kind == Kind::kFound || step.kind == Kind::kJoin) {
+        auto taking = take_place(step);
+        co_return co_await std::move(taking);
+      }
+      if (step.kind == Kind::kPrepare) {
+        auto preparing = prepare();
+        co_await std::move(preparing);
+        continue;
+      }
+      problem_.set(environment_.now(), step.text);
+      co_await environment_.timer.afterDelay(to_kj(kApplyInterval));
+    }
+  }
+
+ private:
+  using Kind = ApplicantStep::Kind;
+
+  // Fails before the cluster gives up a member for one that could not take its place.
+  Status inspect_directory() {
+    auto locked = DataDirectory::lock(config_.data_dir);
+    if (!locked) return locked.error();
+    data_.emplace(std::move(*locked));
+    const auto files = find_member_files(data_->path());
+    if (!files) return files.error();
+    const auto identity = DataDirectory::read_identity(data_->path());
+    const auto founding = DataDirectory::read_founding(data_->path());
+    const auto plan = data_->rebuild_plan();
+    // An interrupted erasure has given up the data already.
+    const bool is_given_up = plan.ok() && plan->has_value();
+    const bool has_files = std::ranges::any_of(files->data, [](const auto& path) {
+      std::error_code error;
+      return !std::filesystem::is_directory(path, error);
+    });
+    facts_.is_blank = identity.ok() && !*identity && (is_given_up || !has_files);
+    if (identity.ok() && *identity && founding.ok()) {
+      if (data_->has_participated() && !is_given_up)
+        facts_.holds = cluster_of(**identity, *founding);
+    } else if (!facts_.is_blank && !is_given_up && !config_.rebuild) {
+      return make_error(ErrorCode::kCorrupt,
+                        "the data in {} is not erased, because its cluster is unknown: {}",
+                        data_->path().string(),
+                        parts_.unusable ? parts_.unusable->message : "there is no identity file");
+    }
+    spdlog::info("coordd {}: waiting on {} for a place in the cluster of {}, because {}",
+                 version_text(), config_.listen_peer, config_.cluster_file.string(),
+                 parts_.unusable ? parts_.unusable->message : "the data directory is empty");
+    return data_->check_reset();
+  }
+
+  Status reread() {
+    if (!watch_.poll(environment_.now())) return {};
+    const ClusterFile before = std::exchange(facts_.file, watch_.file());
+    const ClusterFile& file = facts_.file;
+    facts_.founds = {};
+    const auto own = file.members.find(config_.name);
+    const bool has_moved = own != file.members.end() && own->second != config_.advertise_peer;
+    if (!has_moved && file.first_admin == before.first_admin &&
+        file.first_admin_password_file == before.first_admin_password_file) {
+      return {};
+    }
+    return make_error(ErrorCode::kCancelled, "the cluster file has new settings for this member");
+  }
+
+  rpc::Task<void> ask_members() {
+    std::set<std::string> addresses;
+    if (facts_.file.members.contains(config_.name)) {
+      for (const auto& [name, address] : facts_.file.members) addresses.insert(address);
+      // The leader need not be listed.
+      for (const auto& [address, found] : facts_.found) {
+        if (!found.ok() || !rpc::check_address(found->enrolment.leader_address).ok()) continue;
+        addresses.insert(found->enrolment.leader_address);
+      }
+      addresses.erase(facts_.file.members.at(config_.name));
+    }
+    auto asking = identify_all(tls_->peer_network(), environment_.timer, std::move(addresses));
+    facts_.found = co_await std::move(asking);
+  }
+
+  // Computes the origin (first_start.h), which covers all that founders must have in common.
+  rpc::Task<void> prepare() {
+    const ClusterFile& file = facts_.file;
+    config_.initial_cluster = file.members;
+    std::uint64_t origin = config_.cluster_id().value();
+    if (!file.restore_from.empty()) {
+      auto verifying = in_background([this] {
+        const auto id = parts_.storage.verify_backup(facts_.file.restore_from);
+        if (id.ok()) backup_ = *id;
+        return id.ok() ? Status() : Status(id.error());
+      });
+      const Status verified = co_await kj::mv(verifying);
+      if (!verified.ok()) {
+        problem_.set(environment_.now(), "restore-from is unusable: " + verified.error().message);
+        co_await environment_.timer.afterDelay(to_kj(kBackupRetryDelay));
+        co_return;
+      }
+      origin =
+          hash64(fmt::format("{} {} {} {}", origin, backup_, file.restore_attempt, kFeatureLevel));
+    }
+    facts_.founds = file.members.size() == 1 ? random_id<ClusterId>()
+                                             : ClusterId(std::max<std::uint64_t>(origin, 1));
+  }
+
+  rpc::Task<Status> take_place(ApplicantStep step) {
+    Identity identity{.cluster = step.cluster,
+                      .member = random_id<MemberId>(),
+                      .name = config_.name,
+                      .incarnation = random_id<Incarnation>()};
+    const bool restores = step.kind == Kind::kFound && !facts_.file.restore_from.empty();
+    if (step.kind == Kind::kFound) {
+      identity.cluster = facts_.founds;
+      identity.member = config_.member_id(config_.name);
+      for (const auto& [name, address] : facts_.file.members) {
+        identity.add_initial(config_.member_id(name), name, address);
+      }
+      spdlog::info("founding a cluster {}, because all listed members are blank",
+                   restores ? "from " + facts_.file.restore_from.string() : "without data");
+    } else {
+      spdlog::info("joining the cluster {:016x} as a new member{}", step.cluster.value(),
+                   facts_.is_blank ? "" : ", and erasing the old data");
+    }
+    problem_.set(environment_.now(), "this member prepares its data directory");
+    auto writing = in_background([this, identity, restores] {
+      const RebuildPlan plan{.member = identity.member, .learner = false, .others = {}};
+      const Status status = data_->reset_for_rebuild(identity, plan, [this, restores] {
+        parts_.storage.erase();
+        return restores ? restore() : Status();
+      });
+      return status.ok() ? data_->end_rebuild() : status;
+    });
+    co_return co_await kj::mv(writing);
+  }
+
+  // On the worker thread.
+  Status restore() const {
+    const auto id = parts_.storage.restore(facts_.file.restore_from, facts_.file.restore_attempt);
+    if (id.ok() && *id == backup_) return {};
+    return make_error(ErrorCode::kIo, "cannot restore {}: {}", facts_.file.restore_from.string(),
+                      id.ok() ? "it was replaced meanwhile" : id.error().message);
+  }
+
+  kj::Promise<Status> in_background(std::function<Status()> job) {
+    auto done = kj::newPromiseAndFulfiller<Status>();
+    job_done_ = kj::mv(done.fulfiller);
+    worker_.run(std::move(job), [this](Status status) { job_done_->fulfill(std::move(status)); });
+    return kj::mv(done.promise);
+  }
+
+  template <class Id>
+  Id random_id() const {
+    return Id(std::max<std::uint64_t>(environment_.random() >> 1, 1));
+  }
+
+  // --- The ports ---------------------------------------------------------------------------------
+
+  void listen() {
+    const auto keep = [this](kj::Promise<void> listening) {
+      listeners_.push_back(listening.eagerlyEvaluate(nullptr));
+    };
+    keep(transport_.listen(borrow(parts_.peers)));
+    keep(clients_.listen(borrow(parts_.clients)));
+    if (parts_.etcd_clients != nullptr) keep(clients_.listen(borrow(parts_.etcd_clients)));
+    if (parts_.monitoring != nullptr)
+      keep(clients_.listen_for_monitoring(borrow(parts_.monitoring)));
+  }
+
+  Error refusal() const {
+    return make_error(ErrorCode::kNoQuorum, "{} is not in a cluster yet{}{}", config_.name,
+                      problem_.text().empty() ? "" : ": ", problem_.text());
+  }
+
+  Endpoint endpoint() {
+    return {.clock = {environment_.timer, environment_.now, environment_.wall_ms},
+            .connect = [this](const ClientPeer&) { return refuse_logins(refusal()); },
+            .has_leader = [] { return false; },
+            .leader_changed = []() -> kj::Promise<void> { return kj::NEVER_DONE; },
+            .check_level = [this](const ProtocolProfile&) { return Status(refusal()); }};
+  }
+
+  http::Dependencies http_dependencies() {
+    return {.endpoint = endpoint(),
+            .metrics = [](const http::PrefixFilter&) { return std::string(); },
+            .readiness = [this]() -> kj::Promise<std::vector<http::Check>> {
+              return std::vector<http::Check>{{.name = "member", .status = refusal()}};
+            },
+            .extension =
+                [this](const ClientPeer& peer) {
+                  return etcd::make_gateway(etcd_.shared(), peer,
+                                            [] { return std::vector<schema::Alarm::Kind>(); });
+                },
+            .certificate_hosts = [this] { return tls_->client_hosts(); }};
+  }
+
+  // Without a cluster id, so that every handshake is refused.
+  raft::TransportOptions transport_options() {
+    raft::TransportOptions options;
+    options.connections_max = limits_.members;
+    options.tls = tls_->for_peer_port();
+    return options;
+  }
+
+  raft::Transport::Handlers transport_handlers() {
+    raft::Transport::Handlers handlers;
+    handlers.identify = [this, id = random_id<MemberId>()] {
+      raft::Identification self;
+      self.member = id;
+      self.name = config_.name;
+      self.empty = facts_.is_blank;
+      self.version = version_text();
+      self.initial_cluster = to_text(facts_.file.members);
+      self.feature_level = kFeatureLevel;
+      self.enrolment = {
+          .applies = true, .holds = facts_.holds, .founds = offers_ ? facts_.founds : ClusterId()};
+      return self;
+    };
+    handlers.dialled_by_other_cluster = [this](ClusterId, const std::string& address) {
+      facts_.dialled_by = address;
+      dialled_at_ = environment_.now();
+    };
+    handlers.authenticate = [this](const rpc::Remote& remote,
+                                   const std::optional<raft::PeerClaim>&) {
+      return tls_->admit_peer(remote, std::nullopt);
+    };
+    return handlers;
+  }
+
+  const MemberEnvironment environment_;
+  ServerConfig config_;
+  const Parts parts_;
+  const std::shared_ptr<MemberTls> tls_;
+  std::optional<DataDirectory> data_;
+  ClusterFileWatch watch_;
+  ApplicantFacts facts_;
+  Instant dialled_at_{};
+  std::uint64_t backup_ = 0;  // the id that `facts_.founds` covers
+  bool offers_ = false;       // the other members may rely on `facts_.founds`
+  ProblemLog problem_;
+
+  const ConnectionLimits limits_ =
+      connection_limits(descriptor_limit(), config_.limits.clients.connections);
+  frontend::MemoryBudget memory_{environment_.timer, config_.client_memory};
+  etcd::Server etcd_{{.limits = extended_limits(config_.limits)}, endpoint(), memory_};
+  http::Server http_{http_options(config_), http_dependencies(), memory_};
+  ClientPort clients_{environment_.timer, limits_, *tls_, http_, etcd_, memory_,
+                      endpoint().connect};
+  raft::Transport transport_{tls_->peer_network(), environment_.timer, transport_options(),
+                             transport_handlers()};
+  std::vector<kj::Promise<void>> listeners_;
+  kj::Own<kj::PromiseFulfiller<Status>> job_done_;
+  Worker worker_{environment_.post, environment_.run};  // last: its jobs use the members above
+};
+
+bool Applicant::can_replace(const Error& error) {
+  return error.code == ErrorCode::kMemberRemoved ||
+         (error.code == ErrorCode::kCorrupt &&
+          error.message.find(LocalMembership::kHasLostEntries) == std::string::npos);
+}
+
+Applicant::Storage Applicant::real_storage(const std::filesystem::path& path, OpenDatabase open) {
+  return {
+      .verify_backup = [](const std::filesystem::path& file) -> Result<std::uint64_t> {
+        const auto backup = open_backup_file(file);
+        if (!backup) return backup.error();
+        return id_of(read_backup(*backup));
+      },
+      .restore = [path, open = std::move(open)](const std::filesystem::path& file,
+                                                std::uint64_t attempt) -> Result<std::uint64_t> {
+        const auto backup = open_backup_file(file);
+        if (!backup) return backup.error();
+        return id_of(restore_state(*backup, attempt, path, open));
+      }};
+}
+
+Applicant::Applicant(MemberEnvironment environment, const ServerConfig& config, Parts parts)
+    : impl_(std::make_unique<Impl>(std::move(environment), config, std::move(parts))) {}
+Applicant::~Applicant() = default;
+
+rpc::Task<Status> Applicant::run() {
+  return impl_->run();
+}
+
+}  // namespace coord::service

@@ -1,0 +1,63 @@
+// Runs in place of a Member that has a cluster file and no usable data, until applicant_step.h lets
+// it found or join a cluster. Meanwhile it identifies itself on the peer port, is live but not
+// ready, and refuses clients. It stores nothing before that step, and never votes.
+//
+// Loop thread.
+#pragma once
+
+#include <kj/async-io.h>
+
+#include <cstdint>
+#include <filesystem>
+#include <functional>
+#include <memory>
+#include <optional>
+
+#include "raft/base/result.h"
+#include "schema/rpc/task.h"
+#include "service/server/member.h"
+
+namespace coord::service {
+
+class Applicant final {
+ public:
+  // What the simulation does on disks of its own. All of it runs on a worker thread.
+  struct Storage {
+    // Both return the backup's id.
+    std::function<Result<std::uint64_t>(const std::filesystem::path&)> verify_backup = {};
+    std::function<Result<std::uint64_t>(const std::filesystem::path&, std::uint64_t attempt)>
+        restore = {};
+    // Called when the files in the data directory have been deleted.
+    std::function<void()> erase = [] {};
+  };
+
+  struct Parts {
+    // Borrowed, so that the Member can take them over. The last two may be null.
+    kj::ConnectionReceiver* clients = nullptr;
+    kj::ConnectionReceiver* peers = nullptr;
+    kj::ConnectionReceiver* monitoring = nullptr;
+    kj::ConnectionReceiver* etcd_clients = nullptr;
+    std::shared_ptr<MemberTls> tls = {};  // null if the configuration has no TLS
+    std::optional<Error> unusable = {};   // why the data directory cannot be opened
+    Storage storage = {};
+  };
+
+  // Whether a member that has ended or failed to start with this error may become an applicant.
+  static bool can_replace(const Error& error);
+  // Restores real backups into the data directory at `path`.
+  static Storage real_storage(const std::filesystem::path& path, OpenDatabase open);
+
+  Applicant(MemberEnvironment environment, const ServerConfig& config, Parts parts);
+  ~Applicant();
+
+  // Completes when the data directory has a new identity. The task must be dropped first. Errors:
+  // kCancelled (settings that come from the file have changed: start again), kCorrupt (the data's
+  // cluster is unknown), and those of the directory.
+  rpc::Task<Status> run();
+
+ private:
+  class Impl;
+  std::unique_ptr<Impl> impl_;
+};
+
+}  // namespace coord::service

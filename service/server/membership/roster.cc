@@ -1,0 +1,290 @@
+#include "service/server/membership/roster.h"
+
+#include <capnp/message.h>
+#include <fmt/ranges.h>
+#include <spdlog/spdlog.h>
+
+#include <algorithm>
+#include <utility>
+#include <vector>
+
+#include "service/server/config/initial_cluster.h"
+
+namespace coord::service {
+
+namespace {
+
+constexpr milliseconds kRosterInterval{500};
+constexpr seconds kRosterTimeout{2};
+constexpr seconds kVacancyLifetime{5};
+// In election timeouts: the silence after which a member counts as gone, and the time without a
+// leader after which the configuration may be outdated.
+constexpr int kGoneTimeouts = 20;
+constexpr int kLeaderlessTimeouts = 4;
+
+kj::Promise<void> keep_running(rpc::Task<void> task) {
+  return std::move(task).promise().eagerlyEvaluate([](kj::Exception&& error) {
+    spdlog::error("stopped following the cluster file: {}", error.getDescription().cStr());
+  });
+}
+
+}  // namespace
+
+rpc::Task<Identifications> identify_all(kj::Network& network, kj::Timer& timer,
+                                        std::set<std::string> addresses) {
+  std::map<std::string, rpc::Task<Result<raft::Identification>>> asked;
+  for (const std::string& address : addresses) {
+    asked.emplace(address, raft::identify(network, timer, address, kRosterTimeout));
+  }
+  Identifications found;
+  for (auto& each : asked) {
+    auto answer = co_await std::move(each.second);
+    found.emplace(each.first, std::move(answer));
+  }
+  co_return found;
+}
+
+Roster::Roster(Dependencies dependencies)
+    : deps_(std::move(dependencies)), watch_(deps_.config.cluster_file, deps_.config.cluster_text) {
+  save_copy();
+  following_ = keep_running(follow_file());
+  running_ = keep_running(run());
+}
+
+rpc::Task<void> Roster::follow_file() {
+  for (;;) {
+    co_await deps_.clock.timer.afterDelay(to_kj(kRosterInterval));
+    if (watch_.poll(deps_.clock.now())) save_copy();
+    deps_.redial();  // also because a member's name may have become known
+  }
+}
+
+void Roster::save_copy() {
+  if (!listed().contains(deps_.config.name)) return;
+  deps_.disk.run([path = cluster_file_copy(deps_.config.data_dir), text = watch_.file().text] {
+    if (const Status saved = replace_file(path, text); !saved.ok()) {
+      spdlog::warn("cannot keep a copy of the cluster file: {}", saved.error().message);
+    }
+  });
+}
+
+rpc::Task<void> Roster::run() {
+  for (;;) {
+    co_await deps_.clock.timer.afterDelay(to_kj(kRosterInterval));
+    const Instant now = deps_.clock.now();
+    if (!deps_.node.leader().is_zero() || !deps_.membership.participates()) {
+      had_leader_at_ = now;
+      found_.clear();
+    }
+    if (deps_.node.confirmed_leader()) {
+      auto leading = lead();
+      co_await std::move(leading);
+    } else if (now - had_leader_at_ >= kLeaderlessTimeouts * deps_.config.election) {
+      auto looking = look_for_members();
+      co_await std::move(looking);
+    } else {
+      waiting_.set(now, {});
+    }
+  }
+}
+
+// --- The leader ----------------------------------------------------------------------------------
+
+rpc::Task<void> Roster::lead() {
+  const Term term = deps_.node.term();
+  if (std::exchange(term_, term) != term) reports_.clear();
+  const raft::CoreStatus before = deps_.node.status();
+  std::erase_if(reports_,
+                [&](const auto& each) { return !before.configuration.contains(each.first); });
+  std::vector<rpc::Task<void>> asked;
+  for (const MemberId member : before.configuration.members()) {
+    if (member == before.self) continue;
+    Report& report = reports_.try_emplace(member, Report{deps_.clock.now()}).first->second;
+    if (before.peers.at(member).recently_active) report.active_at = deps_.clock.now();
+    asked.push_back(ask_for_list(member));
+  }
+  auto asking = identify_all(deps_.peer_ports, deps_.clock.timer, addresses_to_ask(facts()));
+  Identifications found = co_await std::move(asking);
+  for (auto& each : asked) co_await std::move(each);
+  if (!found.empty()) {
+    // An applicant erases its data for a vacancy, so a deposed leader must not report one.
+    auto barrier = deps_.api.read_index(kRosterTimeout);
+    const Result<Index> confirmed = co_await kj::mv(barrier);
+    if (!confirmed.ok()) co_return;
+  }
+  const raft::CoreStatus core = deps_.node.status();
+  if (!core.confirmed || core.term != term || core.configuration.is_joint() ||
+      core.configuration_index != before.configuration_index ||
+      deps_.node.applied() < core.configuration_index) {
+    co_return;
+  }
+  RosterFacts now = facts();
+  now.found = std::move(found);
+  vacancies_ = now.found.empty() ? MemberList() : vacancies(now);
+  vacancies_until_ = deps_.clock.boot_clock() + kVacancyLifetime;
+  const RosterStep step = next_step(now);
+  if (step.kind == RosterStep::Kind::kNone) {
+    last_step_.clear();
+    waiting_.set(deps_.clock.now(), step.text);
+    co_return;
+  }
+  if (std::exchange(last_step_, step.text) != step.text)
+    spdlog::info("cluster file: {}", step.text);
+  auto taking = take(step);
+  const Status taken = co_await std::move(taking);
+  waiting_.set(deps_.clock.now(),
+               taken.ok() ? "" : step.text + " failed: " + taken.error().message);
+}
+
+// Older versions report no list, and the first release does not implement the call.
+rpc::Task<void> Roster::ask_for_list(MemberId member) {
+  auto service = deps_.transport.service_of(member);
+  KJ_IF_MAYBE (capability, service) {
+    try {
+      auto asked = deps_.clock.timer.timeoutAfter(
+          to_kj(kRosterTimeout), capability->castAs<schema::Forward>().conditionRequest().send());
+      const auto answer = co_await kj::mv(asked);
+      reports_.at(member).list = answer.getCondition().getMemberList().cStr();
+    } catch (const kj::Exception& exception) {
+      if (exception.getType() == kj::Exception::Type::UNIMPLEMENTED) reports_.at(member).list = "";
+    }
+  }
+}
+
+rpc::Task<Status> Roster::take(RosterStep step) {
+  using Kind = RosterStep::Kind;
+  if (step.kind == Kind::kHandOver) co_return deps_.node.transfer_leadership(step.member);
+  if (step.kind == Kind::kMove) {
+    raft::Configuration target = deps_.node.status().configuration;
+    target.addresses = step.addresses;
+    const auto appended = deps_.node.change_configuration(std::move(target));
+    co_return appended.ok() ? Status() : Status(appended.error());
+  }
+  capnp::MallocMessageBuilder message;
+  auto change = message.initRoot<schema::MemberChange>();
+  if (step.kind == Kind::kPromote) change.setPromote(step.member.value());
+  if (step.kind == Kind::kRemove) change.setRemove(step.member.value());
+  if (step.kind == Kind::kAdd) {
+    auto wanted = change.initAddLearner();
+    wanted.setName(step.name.c_str());
+    wanted.setPeerAddress(listed().at(step.name).c_str());
+  }
+  auto changing = deps_.api.change_members(change.asReader());
+  co_return co_await std::move(changing);
+}
+
+// --- Every member --------------------------------------------------------------------------------
+
+// The configuration may be outdated: this member may not know the others' names, or their ids. If
+// it was removed meanwhile, it finds that out by dialling them.
+rpc::Task<void> Roster::look_for_members() {
+  std::set<std::string> addresses;
+  for (const auto& [name, address] : listed()) {
+    if (name != deps_.config.name) addresses.insert(address);
+  }
+  auto asking = identify_all(deps_.peer_ports, deps_.clock.timer, std::move(addresses));
+  Identifications found = co_await std::move(asking);
+  RosterFacts now = facts();
+  now.found = std::move(found);
+  found_.clear();
+  for (const auto& [address, server] : now.found) {
+    if (server.ok() && server->cluster == now.cluster && !server->empty) {
+      found_.emplace(server->member, address);
+    }
+  }
+  deps_.redial();
+  const std::vector<std::string> lost = lost_majority(now);
+  waiting_.set(deps_.clock.now(),
+               lost.empty()
+                   ? ""
+                   : fmt::format("the cluster has no majority without the lost data of {}. {}",
+                                 fmt::join(lost, ", "), kRecoveryAdvice));
+}
+
+// A founder that never started has published no name.
+std::string Roster::name_of(MemberId member, const std::string& address) const {
+  if (member == deps_.membership.identity().member) return deps_.config.name;
+  if (std::string name = deps_.api.context().member(member).name; !name.empty()) return name;
+  const auto entry = std::ranges::find(listed(), address, &MemberList::value_type::second);
+  return entry == listed().end() ? deps_.api.name_of(member) : entry->first;
+}
+
+RosterFacts Roster::facts() const {
+  const raft::CoreStatus core = deps_.node.status();
+  RosterFacts facts{
+      .cluster = deps_.membership.cluster(), .self = core.self, .file = watch_.file()};
+  for (const auto& [id, address] : core.configuration.addresses) {
+    RosterFacts::Member member{.id = id,
+                               .name = name_of(id, address),
+                               .address = address,
+                               .is_voter = core.configuration.is_voter(id)};
+    if (id == core.self) member.list = to_text(listed());
+    if (const auto peer = core.peers.find(id); peer != core.peers.end()) {
+      member.is_active = peer->second.recently_active;
+      member.is_caught_up = peer->second.caught_up;
+    }
+    if (const auto report = reports_.find(id); report != reports_.end()) {
+      const Duration silence = deps_.clock.now() - report->second.active_at;
+      member.is_gone = !member.is_active && silence >= kGoneTimeouts * deps_.config.election;
+      member.list = report->second.list;
+    }
+    facts.members.push_back(std::move(member));
+  }
+  return facts;
+}
+
+Roster::Addresses Roster::addresses(Addresses configured) const {
+  for (auto& [id, address] : configured) {
+    if (const auto entry = listed().find(name_of(id, address)); entry != listed().end()) {
+      address = entry->second;
+    }
+  }
+  for (const auto& [id, address] : found_) configured[id] = address;
+  return configured;
+}
+
+MemberList Roster::governing_list() const {
+  const auto lacks_file = [](const RosterFacts::Member& member) {
+    return member.is_voter && !member.is_gone && member.list == "";
+  };
+  return std::ranges::any_of(facts().members, lacks_file) ? MemberList() : listed();
+}
+
+raft::Enrolment Roster::enrolment() const {
+  raft::Enrolment enrolment{.problem = waiting_.text()};
+  if (!deps_.membership.participates()) {
+    enrolment.problem = *deps_.membership.why_not_serving() +
+                        ". If the cluster has never had a leader, it has nothing to lose: stop all "
+                        "members and empty their data directories";
+  }
+  const raft::CoreStatus core = deps_.node.status();
+  const Addresses all = addresses(core.configuration.addresses);
+  if (all.contains(core.leader)) enrolment.leader_address = all.at(core.leader);
+  if (core.confirmed && core.term == term_ && deps_.clock.boot_clock() < vacancies_until_) {
+    MemberList vacant = vacancies_;
+    for (const RosterFacts::Member& member : facts().members) vacant.erase(member.name);
+    enrolment.vacancies = to_text(vacant);
+  }
+  return enrolment;
+}
+
+std::string Roster::problem() const {
+  MemberList members;
+  for (const RosterFacts::Member& member : facts().members) members[member.name] = member.address;
+  std::vector<std::string> parts = {watch_.problem()};
+  if (!members.empty() && members != listed()) {
+    parts.push_back("the cluster file differs from the membership: " +
+                    difference(members, listed()));
+  }
+  parts.push_back(waiting_.text());
+  std::erase(parts, "");
+  return fmt::format("{}", fmt::join(parts, "; "));
+}
+
+std::string Roster::advice() const {
+  return deps_.node.leader().is_zero() && waiting_.text().ends_with(kRecoveryAdvice)
+             ? waiting_.text()
+             : "";
+}
+
+}  // namespace coord::service

@@ -1,0 +1,107 @@
+#include "service/server/config/cluster_file.h"
+
+#include <gtest/gtest.h>
+
+#include <fstream>
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "service/server/config/config.h"
+#include "tests/temporary_directory.h"
+
+namespace coord::service {
+namespace {
+
+const MemberList kTwoListed = {{"a", "h:1"}, {"b", "h:2"}};
+
+TEST(ClusterFile, AsPeopleWriteIt_GivesTheSameMembers) {
+  for (const char* text :
+       {"members = a=h:1, b=h:2\n", "\xEF\xBB\xBFMembers=\"b=h:2,a=h:1\"\r\n",
+        "members = a=h:1,  # first\r\n  b = h:2\r\n", "members = ['a=h:1',\n 'b=h:2']\n",
+        "members:\n  - a=h:1\n  - b=h:2\n# end", "members = a=h:1, b=h:2\nfound_before ="}) {
+    const auto file = parse_cluster_file(text, "f");
+    ASSERT_TRUE(file.ok()) << file.error().message;
+    EXPECT_EQ(file->members, kTwoListed) << text;
+    EXPECT_FALSE(file->may_be_cut_off) << text;
+  }
+}
+
+TEST(ClusterFile, Mistake_IsRefusedWithItsLine) {
+  for (const auto& [text, cause] : std::vector<std::pair<std::string, std::string>>{
+           {"# nothing\n", "f has no line members"},
+           {"members = a=h:1\n  b=h:2\n", "f:2: \"b\": a cluster file has only"},
+           {"members = a=h:1 b=h:2\n", "f:1: "},
+           {"members = a=h:1 ; b=h:2\n", "f:1: "},
+           {"members = a=h:0\n", "f:1: "},
+           {"members = a=h:1\nmembers = b=h:2\n", "f:2: \"members\": it was already set"},
+           {"members = a=h:1\nfound-before = 2027-01-05\n", "f:2: "},
+           {"members = a=h:1\nrestore-attempt = 0\n", "f:2: "}}) {
+    const auto file = parse_cluster_file(text, "f");
+    ASSERT_FALSE(file.ok()) << text;
+    EXPECT_TRUE(file.error().message.starts_with(cause)) << file.error().message;
+  }
+}
+
+TEST(ClusterFile, CutAnywhere_NeverPassesForAShorterList) {
+  for (const std::string text : {"members = a=h:11, b=h:22\n", "members = a=h:11,\r\n b=h:22\r\n",
+                                 "members:\n- a=h:11\n- b=h:22\n# end\n"}) {
+    const MemberList whole = parse_cluster_file(text, "f")->members;
+    for (std::size_t size = 0; size < text.size(); ++size) {
+      const auto cut = parse_cluster_file(text.substr(0, size), "f");
+      EXPECT_TRUE(!cut.ok() || cut->may_be_cut_off || cut->members == whole)
+          << text.substr(0, size);
+    }
+  }
+}
+
+class ClusterFileOnDisk : public testing::Test {
+ protected:
+  void write(const std::string& text) { std::ofstream(path_) << text; }
+  ParsedConfig start(std::vector<std::string> flags = {}) {
+    flags.insert(flags.end(), {"--name=b", "--cluster-file=" + path_.string(),
+                               "--data-dir=" + directory_.path().string()});
+    return parse_config(flags, [](const char*) -> const char* { return nullptr; });
+  }
+  int exit_code(std::vector<std::string> flags) {
+    return std::get<PrintAndExit>(start(std::move(flags))).exit_code;
+  }
+
+  const test::TemporaryDirectory directory_;
+  const std::filesystem::path path_ = directory_.path() / "cluster.conf";
+};
+
+TEST_F(ClusterFileOnDisk, NewText_CountsOnceItIsSettledAndValid) {
+  ClusterFileWatch watch(path_, "members = a=h:1, b=h:2\n");
+  Instant now{};
+  const auto poll = [&] { return watch.poll(now += ClusterFileWatch::kSettleTime); };
+  EXPECT_FALSE(poll() || poll());
+  EXPECT_NE(watch.problem(), "");
+  write("members = a=h:1\n");
+  EXPECT_FALSE(poll());
+  write("members = a=h:1, b=h:2, c=h:3\n");
+  EXPECT_FALSE(poll());
+  EXPECT_EQ(watch.file().members, kTwoListed);
+  EXPECT_TRUE(poll());
+  EXPECT_EQ(watch.file().members.size(), 3u);
+  EXPECT_EQ(watch.problem(), "");
+}
+
+TEST_F(ClusterFileOnDisk, Settings_ComeFromIt_OrFromTheLastCopy) {
+  write("members = a=h:1, b=h:2\nfirst-admin = root\nfirst-admin-password-file = /p\n");
+  const auto config = std::get<ServerConfig>(start({"--listen-peer=0.0.0.0:2"}));
+  EXPECT_EQ(config.advertise_peer, "h:2");
+  EXPECT_EQ(config.first_admin, "root");
+  EXPECT_EQ(config.first_admin_password_file, "/p");
+  EXPECT_EQ(exit_code({"--join=h:9"}), 2);
+  EXPECT_EQ(exit_code({"--advertise-peer=h:9"}), 2);
+
+  std::filesystem::rename(path_, cluster_file_copy(directory_.path()));
+  EXPECT_EQ(std::get<ServerConfig>(start()).cluster_text, config.cluster_text);
+  EXPECT_EQ(exit_code({"--check-config"}), 2);
+  write("members = a=h:1\n");
+  EXPECT_EQ(std::get<ServerConfig>(start()).listen_peer, "h:2");
+}
+
+}  // namespace
+}  // namespace coord::service

@@ -45,7 +45,7 @@ class Roster final {
 
   explicit Roster(Dependencies dependencies);
 
-  // Whom to dial where, given the addresses in the configuration.
+  // The members to dial and their addresses, given those in the configuration.
   Addresses addresses(Addresses configured) const;
   const MemberList& listed() const { return watch_.file().members; }
   // The list, unless a voter is known to have no cluster file. For changes by hand.

@@ -91,9 +91,12 @@ RosterStep admit(const RosterFacts& facts, const std::string& name, const std::s
   }
   const auto server = server_of(facts, name);
   if (!server) {
-    if (holder == nullptr) return {.text = server.error().message};
-    if (holder->address == address) return {.text = holder->is_voter ? "" : server.error().message};
-    return {.text = server.error().message + "; restart it to move it there"};
+    const std::string& why = server.error().message;
+    if (holder == nullptr) return {.text = why};
+    if (holder->address != address) return {.text = why + "; restart it to move it there"};
+    // A voter that is merely down does not differ from the file.
+    const bool answers = facts.found.contains(address) && facts.found.at(address).ok();
+    return {.text = holder->is_voter && !answers ? "" : why};
   }
   if (holder != nullptr && holder->id == server->member) return {};  // see move_members()
   if (holder == nullptr) {

@@ -178,7 +178,7 @@ TEST_F(Leading, LostDisk_IsReplacedAfterSilence_UnlessAnotherClustersIsThere) {
   answers(facts_, server_named('c', {})).enrolment.holds = kEarlier;
   EXPECT_EQ(step(), "");
   answers(facts_, server_named('c', kEarlier));
-  EXPECT_EQ(step(), "");
+  EXPECT_TRUE(waits(facts_, "another cluster"));
   answers(facts_, server_named('c', {}, "ab"));
   EXPECT_EQ(step(), "");
 }

@@ -6,6 +6,7 @@
 
 #include <CLI/CLI.hpp>
 #include <algorithm>
+#include <csignal>
 #include <cstdlib>
 #include <cstring>
 #include <functional>
@@ -234,8 +235,18 @@ void reserve_closed_streams() {
   }
 }
 
+// The first process of a container gets only the signals that it handles or blocks.
+void handle_signals_as_init() {
+  if (::getpid() != 1) return;
+  for (const int number : {SIGHUP, SIGINT, SIGQUIT, SIGTERM}) {
+    const auto before = std::signal(number, [](int received) { ::_exit(128 + received); });
+    if (before == SIG_IGN) std::signal(number, SIG_IGN);
+  }
+}
+
 int run_command_line(int argc, const char* const* argv) {
   reserve_closed_streams();
+  handle_signals_as_init();
   CLI::App app("coordctl: command-line client for a Coord cluster", "coordctl");
   app.require_subcommand(1);
   app.footer(

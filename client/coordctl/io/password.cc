@@ -60,6 +60,7 @@ class EchoOff final {
     plain.sa_handler = SIG_DFL;
     ::sigaction(number, &plain, &ours);
     ::raise(number);
+    if (number != SIGTSTP) ::_exit(128 + number);  // as PID 1, which ignores the default action
     // Reached only when the process continues after Ctrl-Z.
     ::sigaction(number, &ours, nullptr);
     ::tcsetattr(terminal_, TCSANOW, &quiet_);

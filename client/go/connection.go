@@ -21,6 +21,7 @@ const greetTimeout = 2 * time.Second
 type view struct {
 	Cluster, Member, Leader string
 	Members                 []struct{ ID, Role, Endpoint string }
+	Draining                bool
 
 	address string // where the member was reached
 }

@@ -78,6 +78,16 @@ func (d *directory) fail(address string) {
 	}
 }
 
+// moveOn looks for another member than one that is draining. That one still serves, so no request
+// waits for the survey.
+func (d *directory) moveOn() {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.running == nil {
+		d.startSurvey()
+	}
+}
+
 // dial opens a connection for the transport, to a member that a survey has chosen.
 func (d *directory) dial(ctx context.Context, _, address string) (net.Conn, error) {
 	link, _, err := d.client.connect(ctx, address, d.known())
@@ -213,11 +223,14 @@ func (v *view) lists(address string) bool {
 }
 
 // rank prefers the leader, which forwards nothing, to a voter that knows a leader, and that to the
-// rest. A learner may have no data yet.
+// rest. A learner may have no data yet. A draining member comes after all that know a leader.
 func (v *view) rank() int {
 	for _, member := range v.Members {
 		if member.ID == v.Member && v.Leader != "" {
-			return map[string]int{"leader": 2, "voter": 1}[member.Role]
+			if v.Draining {
+				return 1
+			}
+			return 2 + map[string]int{"leader": 2, "voter": 1}[member.Role]
 		}
 	}
 	return 0

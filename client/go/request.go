@@ -137,6 +137,9 @@ func (c *Client) roundTrip(ctx context.Context, token string, r *request, limit 
 		}
 		return err
 	}
+	if response.Header.Get("Coord-Draining") != "" {
+		c.directory.moveOn()
+	}
 	r.revision, _ = strconv.ParseUint(response.Header.Get("Coord-Revision"), 10, 64)
 	if r.stream && response.StatusCode == http.StatusOK {
 		*result.(*io.ReadCloser) = &watchedBody{response.Body, silenceMax, timer, cancel}

@@ -359,6 +359,16 @@ Result<MembersProgress> Client::members_progress(milliseconds timeout) {
   return internal::call(engine_, op::Progress{timeout});
 }
 
+Result<MemberDrained> Client::drain_member(MemberId id, milliseconds timeout) {
+  return internal::call(engine_, op::DrainMember{.id = id, .undo = false, .timeout = timeout});
+}
+
+Status Client::undo_drain(MemberId id, milliseconds timeout) {
+  const auto done =
+      internal::call(engine_, op::DrainMember{.id = id, .undo = true, .timeout = timeout});
+  return done.ok() ? Status() : Status(done.error());
+}
+
 Result<MemberId> Client::transfer_leadership(MemberId target, milliseconds timeout) {
   return internal::call(engine_, op::TransferLeadership{target, timeout});
 }

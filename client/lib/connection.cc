@@ -114,6 +114,7 @@ rpc::Task<Connection::LoginReply> Connection::log_in(Environment& environment,
     info.members_version = Index(known.getHeader().getMembers());
     info.leader = MemberId(known.getLeader());
   }
+  draining = answer.getHeader().getDraining();
   adopt(answer.getServices());
   login_info_ = std::move(info);
   ++logins_;

@@ -76,6 +76,8 @@ class Connection final {
   // Rate limits: the earliest times for the next liveness probe and the next membership query.
   Instant next_probe{};
   Instant next_query{};
+  // The member's last response asked its clients to use other members.
+  bool draining = false;
   // Identifies the token of the last successful login, for Logins. Zero: none that it keeps.
   std::uint64_t token_number = 0;
   // The number of successful logins.

@@ -162,6 +162,7 @@ MemberStatus to_member_status(schema::MemberStatus::Reader status) {
   result.uptime = milliseconds(status.getUptimeMs());
   result.log_bytes = status.getLogBytes();
   result.state_bytes = status.getStateBytes();
+  result.draining = status.getDraining();
   result.leases = status.getLeases();
   result.watches = status.getWatches();
   result.connections = status.getConnections();

@@ -96,10 +96,10 @@ std::shared_ptr<Connection> Directory::pick_leader() {
 }
 
 std::shared_ptr<Connection> Directory::pick_any() {
-  for (const bool learner : {false, true}) {
+  for (const bool last_resort : {false, true}) {
     for (std::size_t i = 0; i < endpoints_.size(); ++i) {
       Endpoint& endpoint = *endpoints_[(next_pick_ + i) % endpoints_.size()];
-      if (endpoint.connection == nullptr || is_learner(endpoint) != learner) continue;
+      if (endpoint.connection == nullptr || is_last_resort(endpoint) != last_resort) continue;
       next_pick_ = (next_pick_ + i + 1) % endpoints_.size();
       return endpoint.connection;
     }
@@ -107,10 +107,10 @@ std::shared_ptr<Connection> Directory::pick_any() {
   return nullptr;
 }
 
-// Falls back to a learner if no voter will be available soon.
+// Falls back to a learner or a draining member if no other will be available soon.
 std::shared_ptr<Connection> Directory::pick_voter() {
   auto connection = pick_any();
-  if (connection == nullptr || !is_learner(*endpoint_of(*connection))) return connection;
+  if (connection == nullptr || !is_last_resort(*endpoint_of(*connection))) return connection;
   connect_to_others();
   if (!is_voter_pending()) return connection;
   wait_for_voter();
@@ -139,11 +139,11 @@ void Directory::connect_next() {
 Directory::Endpoint* Directory::next_candidate() {
   const Instant now = environment_.clock();
   bool voters = false;  // connected, or about to be
-  for (const bool learner : {false, true}) {
-    if (learner && voters) break;
+  for (const bool last_resort : {false, true}) {
+    if (last_resort && voters) break;
     for (std::size_t i = 0; i < endpoints_.size(); ++i) {
       Endpoint& endpoint = *endpoints_[(next_connect_ + i) % endpoints_.size()];
-      if (is_learner(endpoint) != learner) continue;
+      if (is_last_resort(endpoint) != last_resort) continue;
       if (endpoint.connection != nullptr || endpoint.connecting) {
         voters = true;
       } else if (endpoint.not_before <= now) {

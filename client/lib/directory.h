@@ -6,7 +6,8 @@
 // timeout. New connections and rejections identify the leader. While it is unknown, requests go to
 // any member, which forwards them, and the connected members are polled.
 //
-// A learner may have no data yet, so Route::kAny uses one only if no voter is reachable.
+// A learner may have no data yet, so Route::kAny uses one only if no voter is reachable. The same
+// goes for a member that is draining.
 //
 // All members must belong to one cluster: see directory_cluster_check.cc.
 //
@@ -63,7 +64,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   void lost(const std::shared_ptr<Connection>& connection);
   // Inspects a response header. Followers forward silently, so a different member id or a newer
   // term triggers a leader lookup. A newer membership version triggers a refresh.
-  void answered(const Connection& connection, schema::Header::Reader header);
+  void answered(Connection& connection, schema::Header::Reader header);
   // Handles a "not the leader" response. `hint` is the leader's address, or empty. Returns true if
   // there is another member to try immediately.
   bool not_leader(const std::shared_ptr<Connection>& connection, const std::string& hint);
@@ -151,7 +152,7 @@ class Directory final : private kj::TaskSet::ErrorHandler {
   };
   void update_view(const ClusterView& view);
   void update_members(const ClusterView& view);
-  bool is_learner(const Endpoint& endpoint) const;
+  bool is_last_resort(const Endpoint& endpoint) const;
   // True if some unconnected voter has neither failed nor been slow to connect.
   bool is_voter_pending() const;
   void wait_for_voter();

@@ -71,7 +71,8 @@ void Directory::update_members(const ClusterView& view) {
   }
 }
 
-bool Directory::is_learner(const Endpoint& endpoint) const {
+bool Directory::is_last_resort(const Endpoint& endpoint) const {
+  if (endpoint.connection != nullptr && endpoint.connection->draining) return true;
   return std::any_of(members_.begin(), members_.end(), [&](const MemberInfo& member) {
     if (!member.learner) return false;
     return endpoint.connection != nullptr ? endpoint.connection->member() == member.id
@@ -82,7 +83,7 @@ bool Directory::is_learner(const Endpoint& endpoint) const {
 bool Directory::is_voter_pending() const {
   const Instant now = environment_.clock();
   return std::any_of(endpoints_.begin(), endpoints_.end(), [&](const auto& endpoint) {
-    if (endpoint->connection != nullptr || is_learner(*endpoint)) return false;
+    if (endpoint->connection != nullptr || is_last_resort(*endpoint)) return false;
     return endpoint->connecting ? now < endpoint->connecting_since + kVoterConnectWait
                                 : endpoint->failures == 0;
   });
@@ -112,6 +113,12 @@ void Directory::refresh_periodically() {
   after(kMembersInterval, [this] {
     if (closed_) return;
     if (const auto connection = pick_any()) tasks_.add(query_members(connection, nullptr));
+    // Nothing else would show that a drain was undone.
+    for (const auto& endpoint : endpoints_) {
+      const auto& connection = endpoint->connection;
+      if (connection != nullptr && connection->draining)
+        tasks_.add(query_members(connection, nullptr));
+    }
     refresh_periodically();
   });
 }
@@ -142,7 +149,7 @@ void Directory::mark_leader_unreachable() {
   leader_unreachable_ = true;
 }
 
-void Directory::answered(const Connection& connection, schema::Header::Reader header) {
+void Directory::answered(Connection& connection, schema::Header::Reader header) {
   if (const Index members(header.getMembers()); members > members_version_seen_) {
     members_version_seen_ = members;
     refresh_backoff_.reset();
@@ -150,6 +157,7 @@ void Directory::answered(const Connection& connection, schema::Header::Reader he
   }
   // A rejection may have no header.
   const MemberId member(header.getMemberId());
+  if (member == connection.member()) connection.draining = header.getDraining();
   const bool changed =
       !member.is_zero() && (Term(header.getTerm()) > term_ || member != connection.member());
   if (!changed || endpoint_of(connection) == nullptr) return;
@@ -243,6 +251,7 @@ rpc::Task<void> Directory::query_members(std::shared_ptr<Connection> connection,
       }
       co_return;
     }
+    connection->draining = answer.getHeader().getDraining();
     ClusterView view{.members = {},
                      .members_version = Index(answer.getHeader().getMembers()),
                      .leader = MemberId(answer.getLeader()),

@@ -45,6 +45,7 @@ rpc::Task<Result<std::vector<RoleInfo>>> perform(Core& core, op::ListRoles op);
 rpc::Task<Result<MemberIdentity>> perform(Core& core, op::ProbeMember op);
 rpc::Task<Result<MemberChanged>> perform(Core& core, op::ChangeMembers op);
 rpc::Task<Result<MembersProgress>> perform(Core& core, op::Progress op);
+rpc::Task<Result<MemberDrained>> perform(Core& core, op::DrainMember op);
 rpc::Task<Result<MemberId>> perform(Core& core, op::TransferLeadership op);
 
 }  // namespace coord::internal

@@ -1,5 +1,5 @@
-// Cluster status and maintenance operations: members, status, health, log level, compaction,
-// snapshot.
+// Cluster status and maintenance operations: members, status, health, log level, drain,
+// compaction, snapshot.
 #include <algorithm>
 #include <memory>
 #include <utility>
@@ -211,6 +211,35 @@ rpc::Task<Result<std::string>> perform(Core& core, op::LogLevel op) {
   const Call call{.route = Route::kAny, .deadline = core.deadline(op.timeout)};
   if (op.endpoint.empty()) co_return co_await core.calls().retry<std::string>(call, attempt);
   co_return co_await at_endpoint<std::string>(core, std::move(op.endpoint), call.deadline, attempt);
+}
+
+rpc::Task<Result<MemberDrained>> perform(Core& core, op::DrainMember op) {
+  const Instant deadline = core.deadline(op.timeout);
+  const auto attempt = [&core, op, deadline](Connection& connection) {
+    auto request = connection.maintenance().drainRequest();
+    request.setMember(op.id.value());
+    request.setUndo(op.undo);
+    request.setDeadlineMs(server_deadline_ms(deadline, core.environment().clock()));
+    return core.calls().send(connection, kj::mv(request),
+                             [](auto&& answer) -> Result<MemberDrained> {
+                               if (answer.hasFailure()) return to_error(answer.getFailure());
+                               return MemberDrained{.leads = answer.getLeads()};
+                             });
+  };
+  const Call call{.route = Route::kAny,
+                  .deadline = deadline,
+                  .attempt_timeout = core.timeout_or_default(op.timeout),
+                  .changes = true,
+                  .leader_waits = true};
+  const auto relayed = co_await core.calls().retry<MemberDrained>(call, attempt);
+  if (relayed.ok() || relayed.error().code != ErrorCode::kUnsupported) co_return relayed;
+  // An older member cannot relay the call.
+  const op::Members question{.timeout = op.timeout};
+  const auto list = co_await perform(core, question);
+  if (!list.ok()) co_return list.error();
+  const auto member = std::ranges::find(list->members, op.id, &MemberInfo::id);
+  if (member == list->members.end() || member->client_address.empty()) co_return relayed;
+  co_return co_await at_endpoint<MemberDrained>(core, member->client_address, deadline, attempt);
 }
 
 rpc::Task<Result<SnapshotResult>> perform(Core& core, op::ReadSnapshot op) {

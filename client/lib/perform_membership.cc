@@ -121,7 +121,8 @@ rpc::Task<Result<MembersProgress>> perform(Core& core, op::Progress op) {
                  .recently_active = member.getRecentlyActive(),
                  .obstacle = to_string(member.getObstacle()),
                  .restart_risk = to_string(member.getRestartRisk()),
-                 .cluster_file_problem = to_string(member.getClusterFileProblem())});
+                 .cluster_file_problem = to_string(member.getClusterFileProblem()),
+                 .draining = member.getDraining()});
           }
           result.header = to_header(answer.getHeader());
           return result;

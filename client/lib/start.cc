@@ -127,6 +127,7 @@ template void start(const EnginePtr&, op::ProbeMember, CompletionPtr<op::ProbeMe
 template void start(const EnginePtr&, op::ChangeMembers,
                     CompletionPtr<op::ChangeMembers::Response>);
 template void start(const EnginePtr&, op::Progress, CompletionPtr<op::Progress::Response>);
+template void start(const EnginePtr&, op::DrainMember, CompletionPtr<op::DrainMember::Response>);
 template void start(const EnginePtr&, op::TransferLeadership,
                     CompletionPtr<op::TransferLeadership::Response>);
 

@@ -6,6 +6,7 @@ coord_library(
     auth_commit.cc
     codec.cc
     context.cc
+    drain.cc
     forward.cc
     leadership_transfer.cc
     lease_calls.cc

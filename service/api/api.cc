@@ -35,7 +35,9 @@ Endpoint Api::endpoint() {
           .check_level =
               [this](const ProtocolProfile& profile) {
                 return context_->levels.require(profile.feature_level, profile.name);
-              }};
+              },
+          .sends_clients_away = [this] { return drain().sends_clients_away(); },
+          .streams_must_end = [this] { return drain().streams_must_end(); }};
 }
 
 schema::Coord::Client Api::client_capability(ClientPeer peer) {
@@ -102,7 +104,7 @@ rpc::Task<Status> Api::change_members(schema::MemberChange::Reader change) {
 }
 
 void Api::shut_down() {
-  context_->shutting_down = true;
+  context_->drain.shut_down();
   context_->leader.shut_down();
   context_->levels.shut_down();
   context_->finisher.shut_down();

@@ -74,6 +74,7 @@ class Api {
   // `change` must outlive the task.
   rpc::Task<Status> change_members(schema::MemberChange::Reader change);
 
+  Drain& drain() { return context_->drain; }
   // Fails all pending and future requests with kShuttingDown.
   void shut_down();
 

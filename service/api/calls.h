@@ -103,6 +103,13 @@ rpc::Task<void> serve_compact(Context& api, CompactCall call, Forwarding forward
 rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call, CallerPtr caller);
 rpc::Task<void> serve_record_backup(Context& api, RecordBackupCall call, Forwarding forwarding);
 
+// --- drain.cc ------------------------------------------------------------------------------------
+
+using DrainCall =
+    capnp::CallContext<schema::Maintenance::DrainParams, schema::Maintenance::DrainResults>;
+
+rpc::Task<void> serve_drain(Context& api, DrainCall call);
+
 // --- membership_calls.cc, leadership_transfer.cc -------------------------------------------------
 
 using ProbeCall =

@@ -24,8 +24,14 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
               [this] { return deps.state.epoch() == 0 || !deps.state.members().empty(); }),
       scheduler(deps.applier, deps.clock, options.limits.scan_keys_per_slice),
       locks(deps.state, deps.clock, options.limits.waiting_calls_max),
+      succession({deps.node, deps.clock, deps.peer_service,
+                  [this](MemberId member) {
+                    deps.inform(fmt::format(
+                        "handing over to {}, which has a higher leader-priority", name_of(member)));
+                  }},
+                 options.leader_priority, options.leader_timeout),
       levels({deps.node, deps.state, deps.applier, deps.clock, deps.peer_service,
-              [this](MemberId member) { return name_of(member); }, deps.space_status}),
+              [this](MemberId member) { return name_of(member); }, deps.space_status, &succession}),
       finisher(deps.state, deps.applier, scheduler, levels, deps.clock),
       client_quotas(options.limits.clients, deps.clock.now),
       prefix_quotas(options.limits.prefixes, deps.state, deps.clock, deps.warn),
@@ -54,6 +60,7 @@ void Context::fill(schema::Header::Builder header) const {
   header.setEpoch(deps.state.epoch());
   header.setTerm(deps.node.term().value());
   header.setMembers(deps.state.members_version().value());
+  header.setDraining(drain.is_draining());
 }
 
 void Context::fail(Error error, schema::Failure::Builder failure) const {
@@ -96,6 +103,8 @@ void Context::on_fact(const raft::Fact& fact) {
   leader.on_fact(fact);
   levels.on_fact(fact);
   finisher.on_fact(fact);
+  succession.on_fact(fact);
+  drain.on_fact(fact);
 }
 
 rpc::Task<Status> await_level(Context& api, std::uint16_t level, std::string_view what,

@@ -17,6 +17,7 @@
 #include "raft/node/snapshots.h"
 #include "schema/coord.capnp.h"
 #include "service/api/codec.h"
+#include "service/api/drain.h"
 #include "service/api/profile.h"
 #include "service/api/validate.h"
 #include "service/auth/audit_log.h"
@@ -35,6 +36,7 @@
 #include "service/replica/read_barrier.h"
 #include "service/replica/request_stats.h"
 #include "service/replica/scheduler.h"
+#include "service/replica/succession.h"
 #include "service/state/state.h"
 
 namespace coord::service {
@@ -120,6 +122,11 @@ struct ApiDependencies {
   std::function<bool()> access_control_is_durable = [] { return true; };
   // The names and peer addresses that a cluster file prescribes. Empty if none does.
   std::function<std::map<std::string, std::string>()> listed_members = {};
+  // Writes an ordinary line to the member's log.
+  std::function<void(const std::string&)> inform = [](const std::string&) {};
+  // Asks the clients of all connections to use other members. Returns whether a request is in
+  // progress or expected on one of them. Drain calls it repeatedly, from `since` on.
+  std::function<bool(Instant since)> send_connections_away = [](Instant) { return false; };
 };
 
 // Loop thread. Must outlive every capability that refers to it.
@@ -157,6 +164,7 @@ struct Context {
   ReadBarrier barrier;
   Scheduler scheduler;
   LockWaiters locks;
+  Succession succession;
   FeatureLevels levels;
   DeleteFinisher finisher;
   ClientQuotas client_quotas;
@@ -167,9 +175,9 @@ struct Context {
   LoginThrottle throttle;
   Passwords passwords;
   Prng random;
+  Drain drain{*this};
   std::size_t probes = 0;     // in flight
   std::size_t snapshots = 0;  // open for reading by clients
-  bool shutting_down = false;
   // Cap'n Proto drops a closed connection's calls only in later turns. Last, so that those are
   // cancelled before what they use is destroyed.
   kj::Canceler calls;

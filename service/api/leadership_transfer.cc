@@ -60,11 +60,18 @@ std::optional<Result<MemberId>> transfer_outcome(const Context& api, MemberId ta
 rpc::Task<Result<MemberId>> transfer_leadership(Context& api, LeadershipTransferRequest wanted,
                                                 Instant deadline) {
   MemberId target = wanted.target;
+  if (target != api.options.self) co_await api.succession.refresh();
   const raft::CoreStatus core = api.deps.node.status();
   if (core.role != raft::RoleName::kLeader) co_return api.not_leader();
   const bool done_before = !wanted.from.is_zero() && wanted.from != core.self;
   if (target.is_zero() ? done_before : target == core.self) co_return core.self;
   if (Status status = check_target(api, core, target); !status.ok()) co_return status.error();
+  if (target.is_zero()) target = api.succession.choose();
+  if (api.succession.is_draining(target)) {
+    co_return make_error(ErrorCode::kInvalidArgument,
+                         "{0} is draining: first run coordctl member drain {0} --undo",
+                         api.name_of(target));
+  }
   const Status begun = api.deps.node.transfer_leadership(target);
   if (!begun.ok()) {
     if (begun.error().code != ErrorCode::kInvalidArgument) co_return begun.error();

@@ -80,6 +80,7 @@ rpc::Task<void> add_condition(Context& api, const raft::CoreStatus& core,
     std::string problem = condition.getClusterFileProblem();
     if (!problem.empty() && !api.deps.listed_members) problem += "; the leader has no cluster-file";
     out.setClusterFileProblem(to_text(problem));
+    out.setDraining(condition.getDraining());
     if (!out.getCaughtUp()) return out.setObstacle(condition.getNoSnapshot());
     out.setObstacle(to_text(obstacle_of(api, core, id, condition)));
     out.setRestartRisk(condition.getRestartRisk());
@@ -155,6 +156,11 @@ void encode_condition(const Context& api, schema::MemberCondition::Builder condi
   condition.setRestartRisk(to_text(stats.restart_risk));
   condition.setMemberList(to_text(stats.member_list));
   condition.setClusterFileProblem(to_text(stats.cluster_file_problem));
+  condition.setUptimeMs(static_cast<std::uint64_t>(stats.uptime.count()));
+  condition.setPriority(api.options.leader_priority);
+  condition.setDraining(api.drain.is_draining());
+  condition.setStopping(api.drain.is_stopping());
+  condition.setLeader(api.deps.node.leader().value());
   condition.setNoSnapshot(to_text(api.deps.why_no_snapshot()));
   const raft::Configuration configuration = api.deps.node.status().configuration;
   std::vector<std::uint64_t> unreached;

@@ -80,13 +80,12 @@ class Service : public rpc::CancellableServer<Interface> {
     const CallerPtr& caller = connection_->caller;
     const std::optional<Status> admitted = api().gate.admit(*caller, rule);
     if (admitted && !admitted->ok()) return refuse_at_gate(api(), call, admitted->error());
-    if (admitted) return api().calls.wrap(start(serve, caller));
+    if (admitted) return track(rule, start(serve, caller));
     kj::Promise<Status> admitting =
         api().gate.admit_after_barrier(caller, rule, deadline_of(api(), call));
-    return api().calls.wrap(
-        admitting.then([this, call, serve, caller](const Status& status) mutable {
-          return status.ok() ? start(serve, caller) : refuse_at_gate(api(), call, status.error());
-        }));
+    return track(rule, admitting.then([this, call, serve, caller](const Status& status) mutable {
+      return status.ok() ? start(serve, caller) : refuse_at_gate(api(), call, status.error());
+    }));
   }
 
   // As pass(), and writes the call with its parameters to the audit log.
@@ -106,6 +105,12 @@ class Service : public rpc::CancellableServer<Interface> {
                                                          : Status());
                   });
                 });
+  }
+
+  // Lets a drain wait for the call, and the context cancel it.
+  kj::Promise<void> track(const CallRule& rule, kj::Promise<void> serving) {
+    if (rule.delays_drain) serving = serving.attach(api().drain.track_call());
+    return api().calls.wrap(kj::mv(serving));
   }
 
   Context& api() const { return connection_->api; }
@@ -147,7 +152,7 @@ class KvService final : public Service<schema::Kv> {
     auto writing = admitted && !connection_->admission.locked()
                        ? serve_write(api(), flow(), call, caller)
                        : write_in_order(call, caller, rule);
-    return api().calls.wrap(std::move(writing).promise());
+    return track(rule, std::move(writing).promise());
   }
   kj::Promise<void> read(ReadContext call) override {
     const auto rule = user_rule("Kv.read", count_of([&] { return call.getParams().getReads(); }));
@@ -271,6 +276,12 @@ class MaintenanceService final : public Service<schema::Maintenance> {
     }
     return administer(call, admin_rule("Maintenance.alarms"), serve);
   }
+  kj::Promise<void> drain(DrainContext call) override {
+    CallRule rule = admin_rule("Maintenance.drain", local_barrier());
+    rule.delays_drain = false;
+    return administer(call, rule,
+                      [this, call](const CallerPtr&) { return serve_drain(api(), call); });
+  }
 
  private:
   // These calls work without a quorum, unless that could admit a revoked administrator.
@@ -353,6 +364,7 @@ class ForwardService final : public Service<schema::Forward> {
   kj::Promise<void> list(ListContext call) override { return lease_.list(call); }
   kj::Promise<void> compact(CompactContext call) override { return maintenance_.compact(call); }
   kj::Promise<void> alarms(AlarmsContext call) override { return maintenance_.alarms(call); }
+  kj::Promise<void> drain(DrainContext call) override { return maintenance_.drain(call); }
   kj::Promise<void> probe(ProbeContext call) override { return membership_.probe(call); }
   kj::Promise<void> change(ChangeContext call) override { return membership_.change(call); }
   kj::Promise<void> progress(ProgressContext call) override { return membership_.progress(call); }

@@ -140,6 +140,7 @@ void encode_status(const Context& api, schema::MemberStatus::Builder status) {
   status.setDigest(state.position().digest);
   status.setLevel(state.level());
   status.setLevelKnown(kFeatureLevel);
+  status.setDraining(api.drain.is_draining());
   status.setLevelWaitsFor(to_text(api.levels.behind()));
   ServerStats server = api.deps.stats();
   if (!state.alarms().empty()) server.warnings.push_back(describe_alarms(api));

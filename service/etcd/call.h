@@ -97,6 +97,9 @@ struct Method {
   Handler* handler;
   Kind kind = Kind::kData;
   Shape shape = Shape::kUnary;
+
+  // Every stream but a snapshot goes on until its client ends it.
+  bool is_endless() const { return shape != Shape::kUnary && kind != Kind::kCluster; }
 };
 
 // Null if there is no such method.

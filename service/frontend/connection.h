@@ -84,6 +84,9 @@ class Connection final {
   kj::Promise<void> when_aborted() { return aborted_.wait(); }
   void check_deadlines();
 
+  // Until when a request is in progress or expected, for a drain to wait.
+  kj::TimePoint in_use_until = kj::origin<kj::TimePoint>();
+
  private:
   rpc::Task<void> receive();
   kj::Promise<void> drained(std::size_t bytes_max);

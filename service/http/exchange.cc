@@ -167,6 +167,14 @@ std::string Exchange::start_response(const Response& response,
   if (response.status == 401 && login) login->invalidate();
   std::string head = format_head(response);
   head += date_header(shared);
+  if (routes == Routes::kAll && shared.endpoint.sends_clients_away()) {
+    // Only a response can close a connection without a race against the next request. Coord's own
+    // clients begin each connection with these two routes, and may have no other member to go to.
+    const bool greets = came_while_draining && keep_alive_ &&
+                        (request.path() == "/v1/members" || request.path() == "/v1/login");
+    keep_alive_ = greets;
+    head += "Coord-Draining: true\r\n";
+  }
   const bool upgrades = response.status == 101;
   // The next request could not be told from an unread body.
   if (!body_read_ || upgrades || (!length && request.is_http_1_0())) keep_alive_ = false;

@@ -82,6 +82,7 @@ class Exchange final {
   const Routes routes;
 
   Request request;
+  bool came_while_draining = false;  // its connection
   // The router sets these before it calls the handler.
   frontend::LoginPtr login;           // if the route needs one
   std::vector<std::string> captures;  // the decoded variable parts of the path

@@ -55,12 +55,19 @@ class Server::Impl {
     auto aborted = connection.when_aborted().fork();
     auto serving = serve_requests(connection, *logins, peer, routes).promise();
     co_await ignore_failure(serving.exclusiveJoin(aborted.addBranch()));
+    connection.in_use_until = timer().now();
     // The client must not wait for the logout, nor keep its slot while the connection lingers.
     auto released = ignore_failure(logins->release())
                         .then([&logins] { logins.reset(); })
                         .eagerlyEvaluate(nullptr);
     co_await ignore_failure(aborted.addBranch().exclusiveJoin(connection.close()));
     co_await kj::mv(released);
+  }
+
+  bool is_in_use() const {
+    return std::ranges::any_of(connections_.all(), [this](const frontend::Connection* connection) {
+      return connection->in_use_until > timer().now();
+    });
   }
 
   Stats stats() const {
@@ -80,6 +87,7 @@ class Server::Impl {
     const auto& make_extension = shared_.dependencies.extension;
     const std::unique_ptr<Extension> extension = make_extension ? make_extension(peer) : nullptr;
     std::size_t pipelined = 0;
+    const bool came_while_draining = shared_.endpoint.sends_clients_away();
     for (bool first = true;; first = false) {
       const kj::TimePoint deadline = timer().now() + (first ? kFirstRequestTimeout : kIdleTimeout);
       while (!request_begun(connection)) {
@@ -89,7 +97,10 @@ class Server::Impl {
       }
       if (++pipelined % kRequestsPerTurn == 0) co_await timer().afterDelay(0 * kj::SECONDS);
       Exchange exchange(shared_, connection, logins, peer, routes);
+      exchange.came_while_draining = came_while_draining;
+      if (routes == Routes::kAll) connection.in_use_until = timer().now() + to_kj(kWaitMax);
       const bool reusable = co_await serve_request(exchange, extension.get());
+      connection.in_use_until = std::min(connection.in_use_until, timer().now() + kRecentUse);
       if (!reusable) co_return;
     }
   }
@@ -125,6 +136,10 @@ Server::~Server() = default;
 
 kj::Promise<void> Server::serve(kj::Own<kj::AsyncIoStream> stream, ClientPeer peer, Routes routes) {
   return impl_->serve(kj::mv(stream), std::move(peer), routes);
+}
+
+bool Server::is_in_use() const {
+  return impl_->is_in_use();
 }
 
 Server::Stats Server::stats() const {

@@ -16,4 +16,5 @@ coord_library(
     read_barrier.cc
     request_stats.cc
     scheduler.cc
+    succession.cc
   DEPS service_state raft_node schema schema_rpc absl::flat_hash_map)

@@ -104,10 +104,13 @@ bool LockWaiters::sweep() {
   return !waiting_.empty();
 }
 
+void LockWaiters::interrupt(const Error& error) {
+  while (!waiting_.empty()) answer(*waiting_.begin()->second, Result<LockStanding>(error));
+}
+
 void LockWaiters::shut_down() {
   shut_down_ = true;
-  while (!waiting_.empty())
-    answer(*waiting_.begin()->second, Result<LockStanding>(shutting_down()));
+  interrupt(shutting_down());
 }
 
 }  // namespace coord::service

@@ -36,6 +36,8 @@ class LockWaiters {
   void on_reloaded();
   // Called when the state may be read again.
   void after_apply();
+  // Fails the current waiters. Their leases stay queued.
+  void interrupt(const Error& error);
   void shut_down();
 
  private:

@@ -76,10 +76,15 @@ class TransportLinks final : public raft::PeerLinks {
  public:
   explicit TransportLinks(const LocalMembership& membership) : membership_(membership) {}
 
-  void attach(raft::Transport* transport) { transport_ = transport; }
+  void attach(raft::Transport& transport, Drain& drain) {
+    transport_ = &transport;
+    drain_ = &drain;
+  }
+  void detach() { transport_ = nullptr; }
   // Drops messages, which Raft tolerates, while there is no transport (during shutdown).
   void send(std::vector<raft::Message> messages) override {
     if (transport_ == nullptr) return;
+    drain_->withhold_campaign(messages);
     // The core is built before a first start settles the id, so it knows only the origin.
     for (raft::Message& message : messages) message.cluster = membership_.cluster();
     transport_->send(std::move(messages));
@@ -88,6 +93,7 @@ class TransportLinks final : public raft::PeerLinks {
  private:
   const LocalMembership& membership_;
   raft::Transport* transport_ = nullptr;
+  Drain* drain_ = nullptr;
 };
 
 }  // namespace coord::service

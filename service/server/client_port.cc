@@ -1,8 +1,10 @@
 #include "service/server/client_port.h"
 
 #include <kj/debug.h>
+#include <sys/socket.h>
 
 #include <algorithm>
+#include <limits>
 #include <utility>
 
 #include "schema/codec.h"
@@ -93,7 +95,27 @@ ClientPort::ClientPort(kj::Timer& timer, const ConnectionLimits& limits, MemberT
                   [this](rpc::Arrival arrival) { return serve_monitoring(std::move(arrival)); }) {}
 
 kj::Promise<void> ClientPort::listen(kj::Own<kj::ConnectionReceiver> receiver) {
-  return clients_.listen(kj::mv(receiver));
+  auto listed = kj::defer(
+      [this, place = receivers_.insert(receiver.get()).first] { receivers_.erase(place); });
+  return clients_.listen(kj::mv(receiver)).attach(kj::mv(listed));
+}
+
+// Closing the socket would reset the connections in its queue, whose clients may have sent a write.
+// Bound to an interface that does not exist, it matches no further SYN. Before Linux 5.7 that needs
+// a privilege; the member then accepts connections until it shuts down.
+void ClientPort::refuse_connections() {
+  const int nowhere = std::numeric_limits<int>::max();
+  for (kj::ConnectionReceiver* receiver : receivers_) {
+    kj::runCatchingExceptions(
+        [&] { receiver->setsockopt(SOL_SOCKET, SO_BINDTOIFINDEX, &nowhere, sizeof(nowhere)); });
+  }
+}
+
+// Native clients get the request with each response's header, and can repeat their calls.
+bool ClientPort::send_away(Instant since) {
+  const bool arriving =
+      stats().by_protocol["unknown"] > 0 && timer_.now() < to_kj(since) + kRecentUse;
+  return grpc_.send_away() || http_.is_in_use() || arriving;
 }
 
 kj::Promise<void> ClientPort::listen_for_monitoring(kj::Own<kj::ConnectionReceiver> receiver) {

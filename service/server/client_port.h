@@ -9,6 +9,7 @@
 #include <cstdint>
 #include <functional>
 #include <map>
+#include <set>
 #include <string_view>
 
 #include "schema/rpc/net/acceptor.h"
@@ -51,6 +52,12 @@ class ClientPort final {
   kj::Promise<void> listen(kj::Own<kj::ConnectionReceiver> receiver);
   kj::Promise<void> listen_for_monitoring(kj::Own<kj::ConnectionReceiver> receiver);
 
+  // Makes the kernel refuse new connections to the receivers of listen(). Those that it has already
+  // acknowledged are still accepted.
+  void refuse_connections();
+  // As ApiDependencies::send_connections_away.
+  bool send_away(Instant since);
+
   Stats stats() const;
 
  private:
@@ -80,6 +87,7 @@ class ClientPort final {
   frontend::MemoryBudget& memory_;
   const Connect connect_;
   Stats stats_;
+  std::set<kj::ConnectionReceiver*> receivers_;  // of listen()
   rpc::Server rpc_;
   // Last, because their connections use everything above.
   rpc::Acceptor clients_;

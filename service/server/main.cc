@@ -30,14 +30,14 @@ namespace {
 using namespace coord;
 using namespace coord::service;
 
-// The delay between the signal and stopping the loop, so that the last responses are sent.
-constexpr auto kDrainTime = 50 * kj::MILLISECONDS;
+// The delay between the shutdown and stopping the loop, so that the last responses are sent.
+constexpr auto kFlushTime = 50 * kj::MILLISECONDS;
 
 // In two steps, so that what a timer sends during the first is flushed even if this process is
 // stalled for the whole time.
-kj::Promise<void> drain(kj::Timer& timer) {
-  return timer.afterDelay(kDrainTime / 2).then([&timer] {
-    return timer.afterDelay(kDrainTime / 2);
+kj::Promise<void> flush(kj::Timer& timer) {
+  return timer.afterDelay(kFlushTime / 2).then([&timer] {
+    return timer.afterDelay(kFlushTime / 2);
   });
 }
 
@@ -94,11 +94,11 @@ int run(const ServerConfig& config, bool ignores_hangup) {
   std::unique_ptr<Server> server;
   bool restarts = false;
   kj::Promise<void> signalled = kj::READY_NOW;
-  kj::Promise<void> draining = kj::READY_NOW;
+  kj::Promise<void> flushing = kj::READY_NOW;
+  bool stopping = false;
   const auto shut_down = [&] {
-    arm_shutdown_timeout();
     server->shut_down();
-    draining = drain(loop.timer()).then([&loop] { loop.stop(); }).eagerlyEvaluate(nullptr);
+    flushing = flush(loop.timer()).then([&loop] { loop.stop(); }).eagerlyEvaluate(nullptr);
   };
   // Handle signals before anything is opened.
   asio::signal_set signals(loop.io(), SIGTERM, SIGINT);
@@ -113,13 +113,19 @@ int run(const ServerConfig& config, bool ignores_hangup) {
             "error");
         return wait_for_signal();
       }
-      // Still looking for the cluster to join; nothing has been opened yet.
-      if (!server) std::_Exit(0);
+      // A second signal, or the member is still looking for its cluster and has opened nothing.
+      if (std::exchange(stopping, true) || !server) std::_Exit(exit_code);
       restarts = false;
       spdlog::info("received signal {}: shutting down", signal);
       // The loop's time is still that of its last turn, which would shorten the delays of a
       // shutdown.
-      signalled = loop.timer().afterDelay(0 * kj::SECONDS).then(shut_down).eagerlyEvaluate(nullptr);
+      signalled = loop.timer()
+                      .afterDelay(0 * kj::SECONDS)
+                      .then([&] { return server->drain(); })
+                      .then([&] { shut_down(); })
+                      .eagerlyEvaluate(nullptr);
+      arm_shutdown_timeout();
+      wait_for_signal();
     });
   };
   wait_for_signal();
@@ -131,7 +137,10 @@ int run(const ServerConfig& config, bool ignores_hangup) {
       spdlog::critical("{}", explain(error));
     }
     // If the shutdown times out, a supervisor must do the restart.
-    exit_code = restarts ? 1 : exit_code_of(error);
+    exit_code = !restarts ? exit_code_of(error) : stopping ? 0 : 1;
+    restarts = restarts && !stopping;
+    signalled = kj::READY_NOW;
+    if (!stopping) arm_shutdown_timeout();
     shut_down();
   };
   auto started = Server::start(loop, config, ended);
@@ -143,6 +152,8 @@ int run(const ServerConfig& config, bool ignores_hangup) {
   server = std::move(*started);
   loop.run();
   if (restarts) restart();
+  signalled = kj::READY_NOW;
+  server.reset();  // while a second signal is still handled
   return exit_code;
 }
 

@@ -159,7 +159,7 @@ void Member::build_service() {
 void Member::connect_peers(kj::Own<kj::ConnectionReceiver> receiver) {
   transport_ = std::make_unique<raft::Transport>(tls_->peer_network(), environment_.timer,
                                                  transport_options(), transport_handlers());
-  links_.attach(transport_.get());
+  links_.attach(*transport_, api_->drain());
   if (!config_.cluster_file.empty()) {
     roster_ = std::make_unique<Roster>(Roster::Dependencies{
         config_, *node_, *transport_, tls_->peer_network(), membership_, *api_, disk_, clock(),
@@ -222,7 +222,7 @@ void Member::finish(kj::WaitScope& scope) {
 
 void Member::disconnect() {
   membership_.disconnect();
-  links_.attach(nullptr);
+  links_.detach();
   client_listeners_.clear();
   tasks_.clear();
   clients_.reset();
@@ -233,6 +233,11 @@ void Member::disconnect() {
   contact_.reset();
   roster_.reset();
   transport_.reset();
+}
+
+kj::Promise<void> Member::drain() {
+  clients_->refuse_connections();
+  return api_->drain().begin(Drain::Until::kStop);
 }
 
 void Member::shut_down() {
@@ -373,6 +378,7 @@ ApiOptions Member::api_options() const {
   options.token_ttl = config_.token_ttl;
   options.password_cost = config_.password_cost;
   options.audit_log = config_.audit_log;
+  options.leader_priority = config_.leader_priority;
   for (const auto& [id, member] : membership_.identity().initial) {
     options.names.emplace(id, member.name);
   }
@@ -419,7 +425,9 @@ ApiDependencies Member::api_dependencies() {
           .run = environment_.run,
           .random = environment_.random,
           .access_control_is_durable = [this] { return checkpoints_->access_control_is_durable(); },
-          .listed_members = std::move(listed_members)};
+          .listed_members = std::move(listed_members),
+          .inform = [](const std::string& line) { spdlog::info("{}", line); },
+          .send_connections_away = [this](Instant since) { return clients_->send_away(since); }};
 }
 
 etcd::Options Member::etcd_options() const {

@@ -123,6 +123,8 @@ class Member {
   // Must be called at the end of every loop turn.
   void end_turn();
 
+  // As in Server.
+  kj::Promise<void> drain();
   void shut_down();
   // Disconnects from the peers and waits until the applied state is on disk. Afterwards only the
   // destructor may be called, not even end_turn().

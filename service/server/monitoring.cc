@@ -295,6 +295,8 @@ std::string Monitoring::metrics(const http::PrefixFilter& may_see) const {
   Exposition out;
   add_identity(out, deps_.membership.identity(), deps_.state);
   add_consensus(out, core, deps_.node.counts());
+  out.gauge("coord_draining", "1 if this member is draining or stopping.",
+            deps_.api.context().drain.is_draining());
   add_peers(out, core, deps_.transport, deps_.api);
   add_requests(out, api.requests);
   add_queues(out, api);
@@ -343,7 +345,11 @@ rpc::Task<std::vector<http::Check>> Monitoring::readiness() {
                     : std::nullopt);
   checks.push_back(
       {.name = "read", .status = read.ok() ? Status::success() : Status(read.error())});
-  const bool stopping = deps_.api.context().shutting_down;
+  const Drain& drain = deps_.api.context().drain;
+  const bool stopping = drain.is_stopping();
+  add("drain", drain.is_draining() && !stopping
+                   ? std::optional<std::string>("this member is draining")
+                   : std::nullopt);
   checks.push_back(
       {.name = "shutdown", .status = stopping ? Status(shutting_down()) : Status::success()});
   co_return checks;

@@ -342,6 +342,10 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
 Server::Server(std::unique_ptr<Impl> impl) : impl_(std::move(impl)) {}
 Server::~Server() = default;
 
+kj::Promise<void> Server::drain() {
+  return impl_->member().drain();
+}
+
 void Server::shut_down() {
   impl_->member().shut_down();
 }

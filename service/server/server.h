@@ -29,6 +29,9 @@ class Server {
   Server(const Server&) = delete;
   Server& operator=(const Server&) = delete;
 
+  // Hands over leadership, sends the clients elsewhere and finishes their calls, within 2 s.
+  // shut_down() must follow.
+  kj::Promise<void> drain();
   // Stops accepting requests and answers the pending ones.
   void shut_down();
 

@@ -35,11 +35,7 @@ WatchHub::Impl::Impl(const WatchSource& source, kj::Timer& timer, FillHeader fil
                      check_next_permits();
                      send_progress();
                    },
-               .lost =
-                   [this](const Error& error) {
-                     lost_.emplace(error, last_id_);
-                     schedule();
-                   }}),
+               .lost = [this](const Error& error) { interrupt(error); }}),
       tasks_(*this) {}
 
 // --- State changes ------------------------------------------------------------------------------
@@ -199,6 +195,11 @@ void WatchHub::Impl::step(WatchId id, WatchBudget& budget) {
 void WatchHub::Impl::fail(Entry& entry, const Error& error) {
   add_to_message(entry, error);
   remove(entry.watcher.id());
+}
+
+void WatchHub::Impl::interrupt(const Error& error) {
+  lost_.emplace(error, last_id_);
+  schedule();
 }
 
 void WatchHub::Impl::fail_lost() {
@@ -447,6 +448,9 @@ void WatchHub::on_changes(Revision revision, std::span<const Change> changes) {
 }
 void WatchHub::on_reloaded() {
   impl_->on_reloaded();
+}
+void WatchHub::interrupt(const Error& error) {
+  impl_->interrupt(error);
 }
 void WatchHub::shut_down() {
   impl_->shut_down();

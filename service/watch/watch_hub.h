@@ -94,6 +94,8 @@ class WatchHub {
   using AdmitWatch = std::function<kj::Promise<Admission>(schema::WatchRequest::Reader)>;
   schema::Watch::Client service(AdmitWatch admit = {}, WatchServiceOptions options = {});
 
+  // Fails the current watches, over several turns.
+  void interrupt(const Error& error);
   // Fails all watches with kShuttingDown and rejects new ones, so that clients resume elsewhere.
   void shut_down();
 

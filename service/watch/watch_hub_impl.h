@@ -77,6 +77,7 @@ class WatchHub::Impl final : private kj::TaskSet::ErrorHandler {
 
   void on_changes(Revision revision, std::span<const Change> changes);
   void on_reloaded();
+  void interrupt(const Error& error);
   void shut_down();
   Stats stats() const;
 

@@ -419,6 +419,9 @@ class Operations(Case):
         self.assertEqual([member["name"] for member in call("GET", "/v1/members")["members"]], ["n1", "n2", "n3"])
         self.assertEqual(call("POST", f"/v1/leader?to={call.member.name}")["name"], call.member.name)
         self.assertEqual(call("GET", "/v1/leader")["name"], call.member.name)
+        self.assertFalse(call("POST", f"/v1/members/{call.member.name}/drain")["leads"])
+        self.assertTrue(call("GET", "/v1/members")["draining"])
+        call("DELETE", f"/v1/members/{call.member.name}/drain")
 
     def test_users_and_roles(self):
         call("POST", "/v1/users", {"name": "ada", "password": "first"}, status=201)

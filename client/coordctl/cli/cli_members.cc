@@ -69,10 +69,21 @@ void add_update(CLI::App& member, Action& action) {
   add_peer(command, arguments->peer, "Its new peer address");
 }
 
+void add_drain(CLI::App& member, Action& action) {
+  CLI::App& command =
+      *member.add_subcommand("drain", "Move leadership and clients away from a member");
+  auto arguments = bind_arguments<MemberDrainArguments>(command, action, member_drain);
+  add_name(command, arguments->name, "The member");
+  command.add_flag("--undo", arguments->undo, "Let it lead and take clients again");
+  command.footer(
+      "Returns when that is done. The member keeps its vote and fails /readyz, until --undo or\n"
+      "its restart. A member drains by itself on SIGTERM.");
+}
+
 }  // namespace
 
 void add_member(CLI::App& app, Action& action) {
-  CLI::App& member = *app.add_subcommand("member", "List, add, remove or replace members");
+  CLI::App& member = *app.add_subcommand("member", "List, add, remove, replace or drain members");
   member.require_subcommand(1);
   member.fallthrough();
   member.add_subcommand("list", "List the members and their replication lag")->callback([&action] {
@@ -83,6 +94,7 @@ void add_member(CLI::App& app, Action& action) {
   add_promote(member, action);
   add_replace(member, action);
   add_update(member, action);
+  add_drain(member, action);
   for (CLI::App* command : member.get_subcommands({})) command->fallthrough();
 }
 
@@ -96,7 +108,7 @@ void add_leader(CLI::App& app, Action& action) {
   CLI::App& transfer = *leader.add_subcommand("transfer", "Transfer leadership to another member");
   transfer
       .add_option("NAME", *bind_argument<std::string>(transfer, action, leader_transfer),
-                  "The new leader; default: the most up-to-date voter")
+                  "The new leader; default: by leader-priority, then the most up-to-date voter")
       // An unset variable in a script must not cause a transfer to an arbitrary member.
       ->check([](const std::string& name) {
         return name.empty() ? std::string("NAME is empty") : std::string();

@@ -54,6 +54,7 @@ Json json_of_member(const MemberStatus& status) {
       {"loop_stall_max_us", Json::number(std::int64_t{status.loop_stall_max.count()})},
       {"disk_free_bytes", Json::number(status.disk_free_bytes)},
       {"disk_reserve_bytes", Json::number(status.disk_reserve_bytes)},
+      {"draining", status.draining},
       {"quotas", std::move(quotas)},
       {"warnings", std::move(warnings)},
   });
@@ -89,7 +90,7 @@ std::string name_of(const std::vector<MemberInfo>& members, MemberId id) {
 TableRow row_of(const std::vector<MemberInfo>& members, const MemberStatus& status) {
   return {escape(status.info.name),
           escape(status.info.client_address),
-          std::string(to_string(status.role)),
+          std::string(to_string(status.role)) + (status.draining ? ",draining" : ""),
           fmt::to_string(status.term),
           name_of(members, status.leader),
           fmt::to_string(status.commit_index),
@@ -231,6 +232,7 @@ Json json_of_health(const HealthResult& health, const FaultTolerance& tolerance,
        {"unreachable", Json::Array(tolerance.missing.begin(), tolerance.missing.end())},
        {"failures_borne", Json::number(std::uint64_t{tolerance.failures_tolerated})},
        {"short_of_disk_space", std::move(names)},
+       {"draining", Json::Array(tolerance.draining.begin(), tolerance.draining.end())},
        {"unfit", names_in(tolerance.unfit)},
        {"restart_at_risk", names_in(tolerance.restart_risks)},
        {"cluster_file_differs", names_in(tolerance.file_problems)}});
@@ -334,6 +336,7 @@ ExitCode health(Context& context, const HealthArguments& arguments) {
   if (!health.healthy) {
     return out.fail(ExitCode::kUnavailable, "unhealthy", "unhealthy: " + health.reason);
   }
+  for (const std::string& member : tolerance.draining) out.note(member + " is draining");
   std::string text = tolerance_text(tolerance);
   const auto add = [&text](const std::string& more) { text += (text.empty() ? "" : "; ") + more; };
   for (const MemberStatus& member : full) add(space_text(member));

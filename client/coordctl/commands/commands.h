@@ -290,6 +290,11 @@ struct MemberRemoveArguments {
   bool yes = false;  // skip the confirmation
 };
 ExitCode member_remove(Context& context, const MemberRemoveArguments& arguments);
+struct MemberDrainArguments {
+  std::string name;
+  bool undo = false;
+};
+ExitCode member_drain(Context& context, const MemberDrainArguments& arguments);
 ExitCode member_promote(Context& context, std::string name);
 struct MemberReplaceArguments {
   std::string old_name;

@@ -93,6 +93,7 @@ FaultTolerance fault_tolerance_of(const std::vector<MemberInfo>& members,
   // The list of members may come from one that is behind, so it only adds names and roles.
   for (const MemberProgress& member : progress.members) {
     const std::string name = display_name(members, member.id);
+    if (member.draining) tolerance.draining.push_back(name);
     if (!member.restart_risk.empty()) {
       tolerance.restart_risks.push_back({name, escape(member.restart_risk)});
     }
@@ -196,6 +197,7 @@ Json json_of_listed(MemberId leader, const MemberInfo& member, const Result<Memb
     object.emplace_back("match_index", Json::number(progress->match_index));
     object.emplace_back("behind", Json::number(behind(all->last_index, *progress)));
     object.emplace_back("caught_up", progress->caught_up);
+    object.emplace_back("draining", progress->draining);
   }
   return object;
 }
@@ -205,7 +207,8 @@ TableRow row_of(MemberId leader, const MemberInfo& member, const Result<MembersP
   const auto field = [](const std::string& text) { return text.empty() ? "-" : escape(text); };
   return {display_name(member),
           fmt::to_string(member.id),
-          std::string(role_of(leader, member)),
+          std::string(role_of(leader, member)) +
+              (progress != nullptr && progress->draining ? ",draining" : ""),
           field(member.peer_address),
           field(member.client_address),
           progress == nullptr         ? "-"
@@ -291,6 +294,24 @@ ExitCode member_update(Context& context, const MemberUpdateArguments& arguments)
   report_done(
       context.out(), "updated", member->name, member->id,
       fmt::format("the members reach {} at {}", display_name(*member), escape(arguments.peer)));
+  return ExitCode::kOk;
+}
+
+ExitCode member_drain(Context& context, const MemberDrainArguments& arguments) {
+  const Result<MemberInfo> member = find_member(context.client(), arguments.name);
+  if (!member) return context.out().fail(member.error());
+  const std::string name = display_name(*member);
+  if (arguments.undo) {
+    const Status undone = context.client().undo_drain(member->id);
+    if (!undone) return context.out().fail(undone.error());
+    report_done(context.out(), "undrained", member->name, member->id,
+                name + " takes clients again");
+    return ExitCode::kOk;
+  }
+  const Result<MemberDrained> drained = context.client().drain_member(member->id);
+  if (!drained) return context.out().fail(drained.error());
+  report_done(context.out(), "drained", member->name, member->id, name + " is drained");
+  if (drained->leads) context.out().note(name + " still leads, until another voter can take over");
   return ExitCode::kOk;
 }
 

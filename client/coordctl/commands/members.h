@@ -39,6 +39,7 @@ struct FaultTolerance {
   std::vector<Reason> unfit;          // other members that could not make up for one that stops
   std::vector<Reason> restart_risks;  // members that might not come back from a restart
   std::vector<Reason> file_problems;  // members whose cluster file is not in effect
+  std::vector<std::string> draining;  // they still count: such a member votes, and can lead
   std::size_t failures_tolerated = 0;
 };
 // Under load, or just after an election, every follower is briefly behind. So this asks the leader

@@ -94,8 +94,11 @@ class Cluster:
         # The member gives up first, so that its error arrives, with a cause and an outcome.
         timeout = to_duration(0.75 * max(0.0, min(call.patience, call.deadline - call.sent_at)))
         request = replace(call.request, query={**call.request.query, "timeout": timeout})
-        return await self._directory.send(connection, request, call.wait + call.patience,
-                                          {"Idempotency-Key": call.number} if call.number else {})
+        response = await self._directory.send(connection, request, call.wait + call.patience,
+                                              {"Idempotency-Key": call.number} if call.number else {})
+        if response.draining:  # the member still serves, so no request waits for the survey
+            spawn(self._directory.survey())
+        return response
 
     def _prepare_retry(self, call: Call, failure: Error) -> bool:
         # If only the chosen member is unusable, for example for its certificate, a survey finds another.

@@ -132,7 +132,8 @@ class Directory:
         def rank(address: str) -> tuple[bool, ...]:
             view = views[address]
             votes = any(member["id"] == view["member"] and member["role"] != "learner" for member in view["members"])
-            return address != self._suspect, view["leader"] is not None, view["leader"] == view["member"], votes
+            return (address != self._suspect, view["leader"] is not None, not view.get("draining"),
+                    view["leader"] == view["member"], votes)
         best = max(views, key=rank)
         # A member that has responded at a configured address needs no second one, which the client may not reach.
         reached = {view["member"] for address, view in views.items() if address in self._settings.endpoints}

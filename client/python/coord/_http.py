@@ -39,6 +39,7 @@ class Response:
     json: Json
     found: bool  # false for a read of something that does not exist
     revision: int  # of the state that was read or written; 0 if the route has none
+    draining: bool  # the member asks its clients to use another one
 
 
 class TlsContexts:
@@ -149,7 +150,7 @@ class Connection:
             raise Error(code, f"{self.address} responded with status {status}, and not as a member of Coord does: "
                               f"{content[:200]!r}", "unknown")
         if status < 300 or (status == 404 and revision is not None):
-            return Response(body, status < 300, int(revision or 0))
+            return Response(body, status < 300, int(revision or 0), "coord-draining" in response.headers)
         raise make_error(body["code"], body["message"], body["outcome"], body.get("retry_after_ms", 0) / 1000)
 
     def _describe(self, error: Exception, silence: float) -> Error:

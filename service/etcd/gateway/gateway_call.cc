@@ -155,6 +155,10 @@ kj::Promise<CallStatus> GatewayCall::serve_method() {
   auto aborted = kj::newPromiseAndFulfiller<CallStatus>();
   aborted_ = kj::mv(aborted.fulfiller);
   kj::Promise<CallStatus> ended = aborted.promise.exclusiveJoin(watch_for_interruption());
+  if (method_.is_endless()) {
+    ended = ended.exclusiveJoin(
+        shared.endpoint.streams_must_end().then([] { return CallStatus(kStopped); }));
+  }
   if (deadline) {
     const auto expiry = [] { return CallStatus(kDeadlinePassed); };
     const kj::Duration left = to_kj(*deadline - shared.endpoint.clock.now());

@@ -291,6 +291,10 @@ void GrpcCall::shut_down() {
   if (handler_ && (!is_unary() || !has_received_)) cancel(kStopped);
 }
 
+void GrpcCall::end_if_endless() {
+  if (handler_ && head_.method->is_endless()) cancel(kStopped);
+}
+
 void GrpcCall::on_no_leader() {
   if (requires_leader && !is_unary()) cancel(kNoLeader);
 }

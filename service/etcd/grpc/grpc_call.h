@@ -42,6 +42,8 @@ class GrpcCall final : public Call, public Http2Session::Request {
   void cancel(CallStatus status);
   // Ends the call unless it is a unary one that may be having its effect.
   void shut_down();
+  // Ends a stream that would not end by itself.
+  void end_if_endless();
   void on_no_leader();
   // Ends the call if it has the turn for a large request, but does not send it.
   void drop_if_request_stalled();

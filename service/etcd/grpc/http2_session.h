@@ -115,6 +115,7 @@ class Http2Session final {
   void commit_close();
   // If so, the client will take any further stream as refused, so that must have no effect.
   bool close_committed() const { return closing_ == Closing::kCommitted; }
+  kj::TimePoint last_input() const { return last_input_; }
   void abort();
 
   // Call about once a second. Closes the connection if it has taken no output for too long, or

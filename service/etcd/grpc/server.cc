@@ -43,6 +43,13 @@ class GrpcConnection final : private Http2Session::Owner {
   // Calls that begin from now on end with this status.
   void refuse_calls(CallStatus status) { refusal_ = std::move(status); }
 
+  bool send_away() {
+    session_.announce_close();
+    for (auto& [stream, call] : calls_) call.end_if_endless();
+    return !calls_.empty() || (!session_.close_committed() &&
+                               shared_.timer().now() < session_.last_input() + kRecentUse);
+  }
+
   void shut_down() {
     refuse_calls(kStopped);
     for (auto& [stream, call] : calls_) call.shut_down();
@@ -120,11 +127,20 @@ class Server::Impl {
   Shared& shared() { return shared_; }
 
   rpc::Task<void> serve(kj::Own<kj::AsyncIoStream> stream, ClientPeer peer, CallStatus refusal) {
+    // gRPC's clients reconnect at once after GOAWAY. They use a connection only once it has brought
+    // the server's settings, so closing it now keeps them away without failing a call.
+    if (shared_.endpoint.sends_clients_away()) co_return;
     GrpcConnection connection(kj::mv(stream), std::move(peer), shared_, load_);
     const auto listed = connections_.add(connection);
     connection.refuse_calls(std::move(refusal));
     if (stopping_) connection.shut_down();
     co_await connection.session().run();
+  }
+
+  bool send_away() {
+    bool busy = false;
+    for (GrpcConnection* connection : connections_.all()) busy = connection->send_away() || busy;
+    return busy;
   }
 
   void shut_down() {
@@ -194,6 +210,10 @@ kj::Promise<void> Server::serve(kj::Own<kj::AsyncIoStream> stream, ClientPeer pe
 
 kj::Promise<void> Server::refuse(kj::Own<kj::AsyncIoStream> stream, CallStatus status) {
   return impl_->serve(kj::mv(stream), ClientPeer(), std::move(status));
+}
+
+bool Server::send_away() {
+  return impl_->send_away();
 }
 
 void Server::shut_down() {

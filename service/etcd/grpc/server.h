@@ -33,6 +33,9 @@ class Server final {
   // The same, but every call ends with `status`, and the connection is closed after some seconds.
   kj::Promise<void> refuse(kj::Own<kj::AsyncIoStream> stream, CallStatus status);
 
+  // Sends GOAWAY and ends the streams, but serves every unary call. Returns whether a call is in
+  // progress, or may be on the wire.
+  bool send_away();
   // Sends the clients elsewhere: streams end, unary calls may finish, and new ones are refused.
   void shut_down();
 

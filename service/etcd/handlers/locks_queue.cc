@@ -17,6 +17,8 @@ namespace {
 
 constexpr std::int64_t kImplicitLeaseSeconds = 60;
 constexpr int kEnterAttemptsMax = 3;
+// For a client that was sent to another member to repeat its call there, and so keep its place.
+constexpr kj::Duration kMoveTime = 2 * kj::SECONDS;
 
 bool is_temporary(const CallStatus& status) {
   return status == CallStatus(kNoLeader) || status == CallStatus(kTimedOut) ||
@@ -53,6 +55,7 @@ class QueueEntry final {
 
   static rpc::Task<void> withdraw(std::shared_ptr<QueueEntry> entry) {
     entry->abandoned_ = true;
+    if (entry->moves) co_await entry->call_.shared.timer().afterDelay(kMoveTime);
     const CallStatus entered = co_await entry->entered();
     if (!entered.ok()) co_return;
     const LoginPtr login = entry->call_.login;
@@ -91,6 +94,8 @@ class QueueEntry final {
   std::int64_t created = 0;
   // An older key was seen.
   bool waited = false;
+  // The client is expected at another member, with the same key.
+  bool moves = false;
 
  private:
   // Unlike etcd, this also puts a key that exists. A client that lost its connection calls again,
@@ -209,6 +214,7 @@ rpc::Task<CallStatus> contend(Call& call, const Contender& contender, pb::Campai
       status = co_await check_lease_alive(call, lease, contender.lost);
     }
     if (status.ok()) break;
+    entry->moves = status == CallStatus(kStopped) && contender.lease != 0;
     if (!wait_continues(call, status)) co_return status;
     co_await retry.pause();
   }

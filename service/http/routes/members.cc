@@ -83,6 +83,7 @@ void write_member(JsonWriter& json, schema::MemberInfo::Reader member, std::uint
     json.number("match_index", each.getMatchIndex());
     json.number("behind", last - std::min(last, each.getMatchIndex()));
     json.boolean("caught_up", each.getCaughtUp());
+    json.boolean("draining", each.getDraining());
     if (each.getObstacle().size() > 0) json.text("obstacle", view(each.getObstacle()));
   }
 }
@@ -169,6 +170,7 @@ Response status_response(schema::Header::Reader header, schema::MemberStatus::Re
   json.number("loop_stall_max_us", status.getLoopStallMaxUs());
   json.number("disk_free_bytes", status.getDiskFreeBytes());
   json.number("disk_reserve_bytes", status.getDiskReserveBytes());
+  json.boolean("draining", status.getDraining());
   write_quotas(json, status.getQuotas());
   json.array("warnings");
   for (const auto warning : status.getWarnings()) json.text(JsonWriter::kItem, view(warning));
@@ -188,6 +190,7 @@ rpc::Task<Response> list_members(Exchange& exchange) {
   const std::uint64_t leader = leader_of(*list, *progress);
   JsonWriter json;
   json.object().id("cluster", header.getClusterId()).id("member", header.getMemberId());
+  json.boolean("draining", header.getDraining());
   json.optional_id("leader", leader).number("term", header.getTerm()).array("members");
   for (const auto member : list->getMembers()) {
     write_member(json.object(), member, leader, *progress);
@@ -256,6 +259,23 @@ rpc::Task<Response> replace_member(Exchange& exchange) {
   replacement.setNew(learner->getId());
   Response response = co_await send_change(call, "replaced", view(learner->getName()));
   co_return response;
+}
+
+rpc::Task<Response> drain_member(Exchange& exchange) {
+  exchange.connection.in_use_until = exchange.timer().now();  // or the drain would wait for it
+  const auto list = co_await fetch_members(exchange);
+  const auto member = find_member(list, exchange.captures.front());
+  if (!member) co_return member.error();
+  const bool undo = exchange.request.method() == Method::DELETE;
+  auto call = exchange.services().getMaintenance().drainRequest();
+  call.setMember(member->getId());
+  call.setUndo(undo);
+  call.setDeadlineMs(exchange.deadline_ms);
+  const auto reply = co_await call.send();
+  if (reply.hasFailure()) co_return reply.getFailure();
+  JsonWriter json;
+  json.object().text("done", undo ? "undrained" : "drained").text("name", view(member->getName()));
+  co_return json.id("id", member->getId()).boolean("leads", reply.getLeads());
 }
 
 rpc::Task<Response> get_leader(Exchange& exchange) {

@@ -78,6 +78,8 @@ constexpr auto kRoutes = std::to_array<Route>({
     {Method::DELETE, "/v1/members/{member}", remove_member},
     {Method::POST, "/v1/members/{member}/promote", promote_member},
     {Method::POST, "/v1/members/{member}/replace", replace_member},
+    {Method::POST, "/v1/members/{member}/drain", drain_member},
+    {Method::DELETE, "/v1/members/{member}/drain", drain_member},
     {Method::GET, "/v1/members/{member}/status", get_member_status},
     {Method::GET, "/v1/leader", get_leader},
     {Method::POST, "/v1/leader", transfer_leadership},

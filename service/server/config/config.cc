@@ -399,6 +399,7 @@ Status derive_quotas(const Values& values, ServerConfig& config) {
 Status derive_timing(const Values& values, ServerConfig& config) {
   config.heartbeat = milliseconds(values.number("heartbeat-ms"));
   config.election = milliseconds(values.number("election-ms"));
+  config.leader_priority = static_cast<std::uint32_t>(values.number("leader-priority"));
   if (values.has("busy-poll-us")) config.busy_poll = microseconds(values.number("busy-poll-us"));
   if (config.election >= 5 * config.heartbeat) return {};
   return invalid("{}: election-ms ({}) must be at least 5 times heartbeat-ms ({})",

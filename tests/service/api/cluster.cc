@@ -250,7 +250,12 @@ TestMember::TestMember(TestCluster& cluster, MemberId self,
           .clock = clock,
           .peer_service = [this](MemberId to) { return cluster_.peer_service(self_, to); },
           .refuse_writes = [this] { return refuse_writes; },
-          .stats = [] { return ServerStats{.version = "this-one"}; },
+          .stats =
+              [this] {
+                return ServerStats{
+                    .version = "this-one",
+                    .uptime = std::chrono::floor<milliseconds>(cluster_.now().time_since_epoch())};
+              },
           .identify = [this](std::string address,
                              Duration) -> kj::Promise<Result<raft::Identification>> {
             if (cluster_.probes_hang) return kj::NEVER_DONE;
@@ -288,6 +293,7 @@ void TestMember::receive(raft::Message message) {
 }
 
 void TestMember::send(std::vector<raft::Message> messages) {
+  api_->drain().withhold_campaign(messages);
   for (raft::Message& message : messages) cluster_.messages_.push_back(std::move(message));
 }
 

@@ -144,6 +144,11 @@ class Rights : public testing::TestWithParam<Allowed> {
                                      kRoot, [](auto) {}, "unsupported")},
         {"Maintenance.alarms",
          row<s::Maintenance::AlarmsParams>(kRoot, [](auto p) { p.initClear(1); })},
+        {"Maintenance.drain", row<s::Maintenance::DrainParams>(kRoot,
+                                                               [leader](auto p) {
+                                                                 p.setMember(leader);
+                                                                 p.setUndo(true);
+                                                               })},
         {"SnapshotReader.read", {kRoot}},
         {"Membership.probe",
          row<s::Membership::ProbeParams>(

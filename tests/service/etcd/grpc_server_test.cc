@@ -343,6 +343,17 @@ TEST_F(GrpcServer, Shutdown_EndsStreams_RefusesNewCalls_AndLetsOthersFinish) {
   EXPECT_EQ(member_.state().revision(), Revision(3));
 }
 
+TEST_F(GrpcServer, SendingAway_EndsStreams_ButServesACallOnTheWire) {
+  const Calls stream = start(client_, kKeepAlive, pb::LeaseRef());
+  ASSERT_TRUE(put(client_, 1).ok());
+  const Calls racing = start(client_, kPut, put_of(2));
+  EXPECT_TRUE(server_.send_away());
+  EXPECT_EQ(finish(*stream[0]).status, CallStatus(kStopped));
+  EXPECT_TRUE(finish(*racing[0]).ok());
+  run_until([&] { return server_.stats().connections == 0; });
+  EXPECT_FALSE(server_.send_away());
+}
+
 TEST(GrpcKeepalive, IdleConnection_IsClosed_OnlyWhenItIgnoresThePing) {
   kj::TimerImpl timer(kj::origin<kj::TimePoint>());
   kj::EventLoop loop;

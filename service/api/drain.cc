@@ -1,0 +1,188 @@
+#include "service/api/drain.h"
+
+#include <utility>
+
+#include "raft/core/quorum.h"
+#include "service/api/calls.h"
+#include "service/api/forward.h"
+#include "service/watch/watch_hub.h"
+
+namespace coord::service {
+
+namespace {
+
+// Leaves time for the last responses within 2 s.
+constexpr milliseconds kDrainTimeMax{1900};
+constexpr milliseconds kHandOverTimeMax{1000};
+constexpr kj::Duration kDrainStep = 2 * kj::MILLISECONDS;
+constexpr kj::Duration kDrainedPoll = 1 * kj::SECONDS;
+
+}  // namespace
+
+kj::Promise<void> Drain::begin(Until until) {
+  if (stopping_) return kj::READY_NOW;
+  stopping_ = until == Until::kStop;
+  if (!std::exchange(draining_, true) && !stopping_) api_.deps.inform("draining");
+  kj::Promise<void> drained = drained_.wait();
+  running_.reset();
+  running_ = run();
+  return drained;
+}
+
+void Drain::undo() {
+  if (stopping_ || !draining_) return;
+  api_.deps.inform("no longer draining");
+  running_.reset();
+  draining_ = sends_clients_away_ = false;
+  drained_.notify();
+}
+
+void Drain::shut_down() {
+  running_.reset();
+  draining_ = stopping_ = sends_clients_away_ = true;
+  drained_.notify();
+}
+
+rpc::Task<void> Drain::run() {
+  const Clock& clock = api_.deps.clock;
+  for (bool first = true;; first = false) {
+    const Instant deadline = clock.now() + kDrainTimeMax;
+    co_await hand_over();
+    if (!stopping_) co_await api_.succession.refresh();
+    const bool sent_before =
+        std::exchange(sends_clients_away_, stopping_ || api_.succession.others_serve());
+    if (sends_clients_away_ && (first || !sent_before)) co_await send_clients_away(deadline);
+    drained_.notify();
+    const bool just_elected = api_.leader.is_local() && api_.deps.node.term() != handed_over_;
+    if (just_elected) continue;
+    co_await clock.timer.afterDelay(kDrainedPoll).exclusiveJoin(api_.leader.changed());
+  }
+}
+
+rpc::Task<void> Drain::hand_over() {
+  if (!api_.leader.is_local()) co_return;
+  raft::Node& node = api_.deps.node;
+  Succession& succession = api_.succession;
+  handed_over_ = node.term();
+  const Instant deadline = api_.deps.clock.now() + kHandOverTimeMax;
+  // A new leader has not yet received a message from every voter.
+  const bool may_give_up = node.confirmed_leader();
+  while (api_.deps.clock.now() < deadline && reaches_quorum()) {
+    if (node.confirmed_leader() && node.status().transferring_to.is_zero()) {
+      const bool complete = co_await succession.refresh();
+      const MemberId target = succession.choose();
+      if (!target.is_zero() && (stopping_ || !succession.is_draining(target))) {
+        static_cast<void>(node.transfer_leadership(target));  // repeated if it is refused
+      } else if (complete && (may_give_up || !succession.others_serve())) {
+        co_return;
+      }
+    } else if (!api_.leader.is_local() && !node.leader().is_zero()) {
+      // A write that is forwarded to a member that has stopped would be in doubt.
+      co_await succession.refresh();
+      if (!succession.is_followed(api_.options.self)) co_return;
+    }
+    co_await api_.deps.clock.timer.afterDelay(kDrainStep);
+  }
+}
+
+rpc::Task<void> Drain::send_clients_away(Instant deadline) {
+  const Clock& clock = api_.deps.clock;
+  const Instant began = clock.now();
+  earlier_calls_.emplace_back(std::exchange(calls_, std::make_shared<char>()));
+  const Error moved = make_error(ErrorCode::kShuttingDown, "this member is {}: use another one",
+                                 stopping_ ? "shutting down" : "draining");
+  // Repeats, because a stream may begin on a connection that has not been notified yet.
+  for (bool first = true; clock.now() < deadline; first = false) {
+    api_.deps.watches.interrupt(moved);
+    api_.locks.interrupt(moved);
+    streams_must_end_.notify();
+    const bool connections_are_busy = api_.deps.send_connections_away(began);
+    std::erase_if(earlier_calls_, [](const auto& calls) { return calls.expired(); });
+    // Without a quorum, as when all members stop, no call could finish. The first step only gives
+    // the connections in the accept queue time to arrive.
+    if (!first && (!reaches_quorum() || (!connections_are_busy && earlier_calls_.empty()))) break;
+    co_await clock.timer.afterDelay(kDrainStep);
+    if (api_.deps.node.term() != handed_over_ && clock.now() + kHandOverTimeMax < deadline) {
+      co_await hand_over();
+    }
+  }
+}
+
+bool Drain::reaches_quorum() const {
+  return raft::reached_by_quorum(api_.deps.node.status().configuration, false, [this](MemberId id) {
+    return id == api_.options.self || api_.deps.peer_service(id) != nullptr;
+  });
+}
+
+// Raft tolerates delayed and lost messages, and the next round passes.
+void Drain::withhold_campaign(std::vector<raft::Message>& messages) {
+  if (!draining_ || !api_.deps.node.leader().is_zero() || !api_.succession.others_serve()) return;
+  std::erase_if(messages, [this](const raft::Message& message) {
+    const auto* reply = std::get_if<raft::VoteReply>(&message.body);
+    refused_pre_vote_ = refused_pre_vote_ || (reply != nullptr && !reply->granted);
+    const auto* request = std::get_if<raft::VoteRequest>(&message.body);
+    return request != nullptr && request->pre_vote && !refused_pre_vote_ &&
+           withheld_.emplace(message.to, message).second;
+  });
+  if (!refused_pre_vote_) return;
+  for (auto& [to, message] : std::exchange(withheld_, {})) messages.push_back(std::move(message));
+}
+
+void Drain::on_fact(const raft::Fact& fact) {
+  if (!std::holds_alternative<raft::LeaderLearned>(fact) &&
+      !std::holds_alternative<raft::BecameLeader>(fact)) {
+    return;
+  }
+  withheld_.clear();
+  refused_pre_vote_ = false;
+}
+
+// --- Maintenance.drain ---------------------------------------------------------------------------
+
+namespace {
+
+rpc::Task<Status> relay_drain(Context& api, MemberId member, DrainCall call) {
+  if (!api.deps.node.status().configuration.contains(member)) {
+    co_return make_error(ErrorCode::kMemberNotFound, "the cluster has no member {}", member);
+  }
+  const std::string name = api.name_of(member);
+  Error error = make_error(ErrorCode::kUnreachable, "{} cannot reach {}",
+                           api.name_of(api.options.self), name);
+  auto service = api.deps.peer_service(member);
+  KJ_IF_MAYBE (capability, service) {
+    auto request = capability->castAs<schema::Forward>().drainRequest();
+    request.setMember(member.value());
+    request.setUndo(call.getParams().getUndo());
+    const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
+    auto forwarding = forward_call(api, call, deadline, kj::mv(request));
+    const Status status = co_await std::move(forwarding);
+    if (status.ok()) co_return status;
+    // Its messages are about the leader.
+    error.outcome = status.error().outcome;
+    if (status.error().code == ErrorCode::kUnsupported) {
+      error = make_error(ErrorCode::kUnsupported, "{} is too old to drain: upgrade it", name);
+    }
+  }
+  co_return error;
+}
+
+}  // namespace
+
+rpc::Task<void> serve_drain(Context& api, DrainCall call) {
+  const MemberId member(call.getParams().getMember());
+  if (member != api.options.self) {
+    auto relaying = relay_drain(api, member, call);
+    const Status status = co_await std::move(relaying);
+    if (!status.ok()) refuse(api, call, status.error());
+    co_return;
+  }
+  if (call.getParams().getUndo()) {
+    api.drain.undo();
+  } else {
+    co_await api.drain.begin(Drain::Until::kUndone);
+  }
+  api.fill(call.getResults().initHeader());
+  call.getResults().setLeads(api.leader.is_local());
+}
+
+}  // namespace coord::service

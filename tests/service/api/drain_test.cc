@@ -1,0 +1,95 @@
+// Draining and leader priorities, in virtual time.
+#include <gtest/gtest.h>
+
+#include "tests/service/api/cluster.h"
+
+namespace coord::service {
+namespace {
+
+TEST(Drain, WaitsForAForwardedWrite_AndHandsOver) {
+  TestCluster cluster(3);
+  TestMember& leader = cluster.leader();
+  for (std::size_t i = 1; i <= 3; ++i) cluster.member(i).log().held = true;
+  auto request = cluster.follower().kv().writeRequest();
+  fill_put(request.initWrites(1)[0], "k", "v");
+  auto writing = request.send();
+  cluster.run(milliseconds(5));
+  auto draining = leader.api().drain().begin(Drain::Until::kStop);
+  cluster.run(milliseconds(100));
+  EXPECT_FALSE(draining.poll(cluster.scope()));
+  for (std::size_t i = 1; i <= 3; ++i) cluster.member(i).log().held = false;
+  cluster.wait(kj::mv(draining));
+  leader.api().shut_down();
+  EXPECT_EQ(cluster.wait(kj::mv(writing)).getResults()[0].getRevision(), 2u);
+  EXPECT_NE(leader.node().leader(), leader.id());
+}
+
+TEST(Drain, DrainedMember_IsNotElected_WhileAnotherCanBe) {
+  TestCluster cluster(3);
+  TestMember& drained = cluster.follower();
+  cluster.wait(drained.api().drain().begin(Drain::Until::kUndone));
+  const std::uint64_t campaigns = drained.node().counts().campaigns;
+  for (int i = 0; i < 10; ++i) {
+    cluster.isolate(cluster.leader().id());
+    cluster.run(seconds(2));
+    cluster.heal();
+    cluster.run(seconds(2));
+  }
+  EXPECT_EQ(drained.node().counts().campaigns, campaigns);
+}
+
+TEST(Drain, DrainedMember_WithTheLongestLog_IsElectedAndHandsOver) {
+  TestCluster cluster(3);
+  TestMember& leader = cluster.leader();
+  TestMember& drained = cluster.follower();
+  TestMember& other = cluster.member(6 - leader.id().value() - drained.id().value());
+  cluster.wait(drained.api().drain().begin(Drain::Until::kUndone));
+  cluster.isolate(other.id());
+  auto request = leader.kv().writeRequest();
+  fill_put(request.initWrites(1)[0], "k", "v");
+  cluster.wait(request.send());
+  cluster.heal();
+  cluster.isolate(leader.id());
+  cluster.run(milliseconds(1500));
+  EXPECT_TRUE(other.node().confirmed_leader());
+}
+
+class Priority : public testing::Test {
+ protected:
+  // Member 3 has the highest.
+  TestCluster cluster_{3, {}, {}, [](ApiOptions& options) {
+                         options.leader_priority = static_cast<std::uint32_t>(options.self.value());
+                       }};
+  TestMember& best_ = cluster_.member(3);
+};
+
+TEST_F(Priority, LeadershipReturns_AfterATransfer_UnlessTheMemberIsDraining) {
+  cluster_.run(seconds(6));
+  ASSERT_EQ(&cluster_.leader(), &best_);
+  auto request = best_.membership().transferRequest();
+  EXPECT_EQ(cluster_.wait(request.send()).getLeader(), 2u);
+  cluster_.run(seconds(2));
+  EXPECT_NE(&cluster_.leader(), &best_);
+  cluster_.run(seconds(6));
+  EXPECT_EQ(&cluster_.leader(), &best_);
+  cluster_.wait(best_.api().drain().begin(Drain::Until::kUndone));
+  const Term term = best_.node().term();
+  cluster_.run(seconds(30));
+  EXPECT_EQ(cluster_.leader().id(), MemberId(2));
+  EXPECT_EQ(best_.node().term(), term);
+}
+
+TEST_F(Priority, UnstableMember_StopsGettingLeadership) {
+  int led = 0;
+  for (int i = 0; i < 12; ++i) {
+    cluster_.run(seconds(6));
+    if (i >= 8 && &cluster_.leader() == &best_) ++led;
+    cluster_.isolate(best_.id());
+    cluster_.run(seconds(2));
+    cluster_.heal();
+  }
+  EXPECT_EQ(led, 0);
+}
+
+}  // namespace
+}  // namespace coord::service

@@ -25,6 +25,9 @@ coord_python_test(Tls.WorksWithRealMembers tls_test.py)
 coord_python_test(Grpc.WithstandsBadClients grpc_test.py)
 coord_python_test(Memory.IsBoundedWithSlowClients memory_test.py)
 coord_python_test(LeaseTime.IsClusterTime lease_time_test.py)
+coord_python_test(Drain.MovesLeadershipAndClients drain_test.py)
+coord_tests_run(jepsen-client)
+coord_python_test(RollingRestart.FailsNoCall rolling_restart --rounds 1 --clients coord,etcd,http,go,python)
 set(config ${PROJECT_SOURCE_DIR}/jepsen/setup.cfg)
 add_test(NAME Grpc.PythonFile_HasNoFindings
          COMMAND sh -c "mypy --config-file=${config} --cache-dir=/dev/null grpc_test.py && \

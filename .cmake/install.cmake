@@ -71,11 +71,17 @@ coord_install_code(server [[
     set(sysconfdir /etc)
   endif()
   configure_file("@packaging@/coordd.service.in" "@installable@/coordd.service" @ONLY)
-  file(INSTALL "@installable@/coordd.service"
+  configure_file("@packaging@/coord-backup.service.in" "@installable@/coord-backup.service" @ONLY)
+  file(INSTALL "@installable@/coordd.service" "@installable@/coord-backup.service"
+       "@packaging@/coord-backup.timer" FILE_PERMISSIONS OWNER_READ OWNER_WRITE GROUP_READ WORLD_READ
        DESTINATION "${CMAKE_INSTALL_PREFIX}/lib/systemd/system")
   # Keep an existing configuration file.
   if(NOT EXISTS "$ENV{DESTDIR}${sysconfdir}/coord/coordd.conf")
     file(INSTALL "@installable@/coordd.conf" DESTINATION "${sysconfdir}/coord")
+  endif()
+  if(NOT EXISTS "$ENV{DESTDIR}${sysconfdir}/coord/backup.env")
+    file(INSTALL "@packaging@/backup.env" DESTINATION "${sysconfdir}/coord"
+         FILE_PERMISSIONS OWNER_READ OWNER_WRITE GROUP_READ WORLD_READ)
   endif()
   if(NOT EXISTS "$ENV{DESTDIR}${sysconfdir}/logrotate.d/coord")
     file(INSTALL "@packaging@/logrotate" RENAME coord DESTINATION "${sysconfdir}/logrotate.d"

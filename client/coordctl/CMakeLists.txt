@@ -1,8 +1,8 @@
 # The two libraries hold what can be tested without a cluster.
 coord_library(coordctl_text
   SOURCES cli/arguments.cc cli/suggestions.cc commands/txn_parser.cc
-          io/console.cc io/json.cc io/line_reader.cc io/password.cc io/record.cc io/text.cc
-  DEPS coord raft_base nlohmann_json::nlohmann_json)
+          io/console.cc io/json.cc io/password.cc io/record.cc io/text.cc
+  DEPS coord raft_base service_store nlohmann_json::nlohmann_json)
 coord_library(coordctl_child
   SOURCES process/child.cc process/process_tree.cc process/signal_waiter.cc
           process/terminal_loan.cc process/watchdog.cc
@@ -13,7 +13,8 @@ add_executable(coordctl
   main.cc cli/cli.cc cli/cli_kv.cc cli/cli_locks.cc cli/cli_members.cc cli/cli_security.cc
   cli/cli_snapshot.cc cli/completion.cc
   commands/cert.cc commands/certificate.cc
-  io/folder.cc io/backup_io.cc io/input_file.cc io/output_file.cc io/partial_file.cc context.cc
+  io/folder.cc io/backup_folder.cc io/backup_io.cc io/input_file.cc io/output_file.cc
+  io/partial_file.cc context.cc
   commands/cluster.cc commands/kv.cc commands/lease.cc commands/lock_hold.cc
   commands/lock_inspect.cc commands/member_add.cc commands/members.cc commands/roles.cc
   commands/snapshot.cc commands/transfer.cc commands/tree.cc commands/txn.cc commands/users.cc

@@ -224,6 +224,10 @@ Result<SnapshotResult> Client::read_snapshot(SnapshotSink sink, SnapshotOptions 
   return internal::call(engine_, op::ReadSnapshot{std::move(sink), options});
 }
 
+Status Client::record_backup(milliseconds timeout) {
+  return internal::call(engine_, op::RecordBackup{timeout});
+}
+
 Result<HealthResult> Client::health(std::string endpoint, bool linearizable, milliseconds timeout) {
   return internal::call(engine_, op::Health{std::move(endpoint), linearizable, timeout});
 }
@@ -257,6 +261,13 @@ Result<AuthChanged> Client::disable_auth(milliseconds timeout) {
 
 Result<AuthChanged> Client::add_user(std::string user, Secret password, milliseconds timeout) {
   return internal::call(engine_, op::ChangeAuth{.kind = op::ChangeAuth::Kind::kAddUser,
+                                                .user = std::move(user),
+                                                .password = std::move(password),
+                                                .timeout = timeout});
+}
+
+Result<AuthChanged> Client::ensure_user(std::string user, Secret password, milliseconds timeout) {
+  return internal::call(engine_, op::ChangeAuth{.kind = op::ChangeAuth::Kind::kEnsureUser,
                                                 .user = std::move(user),
                                                 .password = std::move(password),
                                                 .timeout = timeout});

@@ -242,6 +242,20 @@ rpc::Task<Result<MemberDrained>> perform(Core& core, op::DrainMember op) {
   co_return co_await at_endpoint<MemberDrained>(core, member->client_address, deadline, attempt);
 }
 
+rpc::Task<Status> perform(Core& core, op::RecordBackup op) {
+  const Call call{.deadline = core.deadline(op.timeout)};
+  const auto attempt = [&core, deadline = call.deadline](Connection& connection) {
+    auto request = connection.maintenance().recordBackupRequest();
+    request.setDeadlineMs(server_deadline_ms(deadline, core.environment().clock()));
+    return core.calls().send(connection, kj::mv(request), [](auto&& answer) -> Result<bool> {
+      if (answer.hasFailure()) return to_error(answer.getFailure());
+      return true;
+    });
+  };
+  const Result<bool> recorded = co_await core.calls().retry<bool>(call, attempt);
+  co_return recorded.ok() ? Status() : Status(recorded.error());
+}
+
 rpc::Task<Result<SnapshotResult>> perform(Core& core, op::ReadSnapshot op) {
   using Opened = std::shared_ptr<OpenSnapshot>;
   const Instant deadline = core.deadline(op.options.timeout);

@@ -113,6 +113,7 @@ template void start(const EnginePtr&, op::Members, CompletionPtr<op::Members::Re
 template void start(const EnginePtr&, op::EndpointStatus,
                     CompletionPtr<op::EndpointStatus::Response>);
 template void start(const EnginePtr&, op::Compact, CompletionPtr<op::Compact::Response>);
+template void start(const EnginePtr&, op::RecordBackup, CompletionPtr<op::RecordBackup::Response>);
 template void start(const EnginePtr&, op::ReadSnapshot, CompletionPtr<op::ReadSnapshot::Response>);
 template void start(const EnginePtr&, op::Health, CompletionPtr<op::Health::Response>);
 template void start(const EnginePtr&, op::LogLevel, CompletionPtr<op::LogLevel::Response>);

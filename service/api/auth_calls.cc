@@ -51,6 +51,37 @@ Status copy_change(schema::AuthChange::Reader change, const Secret& password,
   }
 }
 
+// For `ensure`, after the command's addUser has found the user. Sets the password only if it
+// differs, because that ends the user's logins.
+rpc::Task<AuthCommitted> ensure_password(Context& api, AuthChangeCall call, CallerPtr caller,
+                                         schema::AuthCommand::Builder command, Secret password,
+                                         Instant deadline) {
+  AuthCommitted committed;
+  auto barrier = api.barrier.wait(deadline);
+  committed.status = co_await std::move(barrier);
+  if (!committed.status.ok()) co_return committed;
+  call.getResults().setExisted(true);
+  const auto wanted = capnp::clone(command.getChange().getAddUser().asReader());
+  const UserRecord* user = api.deps.state.access().user(view(wanted->getUser()));
+  const std::string hash = user == nullptr ? "" : user->password_hash;
+  Result<bool> is_same = user != nullptr && hash.empty() && password.view().empty();
+  if (!hash.empty() && !password.view().empty()) {
+    auto verification = api.passwords.verify(user->name, hash, std::move(password));
+    is_same = co_await kj::mv(verification.matches);
+  }
+  if (!is_same) committed.status = is_same.error();
+  if (!is_same || *is_same) co_return committed;
+  command.getChange().setSetPassword(*wanted);
+  AuditedCall audited(
+      api.audit, caller,
+      fmt::format("Auth.change (setPassword = (user = \"{}\"))", view(wanted->getUser())));
+  auto committing = commit_auth(api, command.asReader(), *caller->origin, deadline);
+  committed = co_await std::move(committing);
+  audited.finish(committed.status);
+  call.getResults().setPasswordChanged(committed.status.ok());
+  co_return committed;
+}
+
 void encode_rule(const Rule& rule, schema::Rule::Builder out) {
   out.setRight(static_cast<schema::Right>(rule.right));
   out.setDeny(rule.deny);
@@ -203,9 +234,15 @@ rpc::Task<void> serve_auth_change(Context& api, AuthChangeCall call, CallerPtr c
   if (status.ok()) status = copy_change(change, password, command);
   if (!status.ok()) co_return refuse(api, call, status.error());
 
+  if (const auto level = level_needed(command.asReader()); level > kAccessControlLevel) {
+    auto awaiting = await_level(api, level, "the backup right", deadline);
+    status = co_await std::move(awaiting);
+    if (!status.ok()) co_return refuse(api, call, status.error());
+  }
+
   AuditedCall audited(api.audit, caller, "Auth.change " + describe(command.getChange().asReader()));
   if (!password.view().empty()) {
-    auto hashing = api.passwords.hash(std::move(password));
+    auto hashing = api.passwords.hash(Secret(password.view()));
     const Result<std::string> hash = co_await kj::mv(hashing);
     if (!hash) {
       audited.finish(hash.error());
@@ -214,8 +251,15 @@ rpc::Task<void> serve_auth_change(Context& api, AuthChangeCall call, CallerPtr c
     account_of(command.getChange()).setPassword(to_data(*hash));
   }
   auto committing = commit_auth(api, command.asReader(), *caller->origin, deadline);
-  const AuthCommitted committed = co_await std::move(committing);
+  AuthCommitted committed = co_await std::move(committing);
   audited.finish(committed.status);
+  if (call.getParams().getEnsure() && !committed.status.ok() &&
+      committed.status.error().code == ErrorCode::kUserExists) {
+    auto ensuring = ensure_password(api, call, caller, command, std::move(password), deadline);
+    const AuthCommitted ensured = co_await std::move(ensuring);
+    committed.status = ensured.status;
+    if (!ensured.index.is_zero()) committed.unconfirmed = ensured.unconfirmed;
+  }
   auto out = call.getResults();
   api.fill(out.initHeader());
   encode(committed.unconfirmed, out.initUnconfirmed(list_size(committed.unconfirmed.size())));

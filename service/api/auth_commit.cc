@@ -95,7 +95,9 @@ rpc::Task<Status> commit_auth_locally(Context& api, schema::AuthCommand::Reader 
                               status.error());
     }
   }
-  if (status.ok() && command.isChange() && command.getChange().isEnable() && !api.gate.enabled()) {
+  const bool enables =
+      command.isFirstAdmin() || (command.isChange() && command.getChange().isEnable());
+  if (status.ok() && enables && !api.gate.enabled()) {
     auto requiring = require_all_members(api, deadline);
     status = co_await std::move(requiring);
   }

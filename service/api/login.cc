@@ -249,6 +249,10 @@ rpc::Task<Status> log_in(ApiConnection& connection, LoginCall call) {
   const std::string host = host_of(connection.peer);
   connection.anonymous_author = author_of(call.getParams().getClient().getName(), host);
   LoginCredentials credentials = take_credentials(call.getParams().getCredentials());
+  // With access control still off, the credentials would be ignored. Health checks need none.
+  if (credentials.kind != schema::Credentials::NONE || !connection.peer.certificate_name.empty()) {
+    if (Status open = api.gate.check_open(); !open.ok()) co_return open;
+  }
   // Held here too, because a concurrent login that fails releases the connection's slot.
   ClientQuotas::Slot slot = connection.slot;
   const auto& shared_slot = connection.peer.shared_slot;

@@ -74,6 +74,13 @@ rpc::Task<Status> alarms_locally(Context& api, AlarmsCall call, Instant deadline
   co_return Status::success();
 }
 
+rpc::Task<Status> record_backup_locally(Context& api, Instant deadline) {
+  auto committing =
+      api.deps.applier.commit(encode_record_backup(api.deps.applier.stamp()), deadline);
+  const auto applied = co_await kj::mv(committing);
+  co_return applied ? Status::success() : Status(applied.error());
+}
+
 // Each snapshot holds a read transaction, and reads the whole state from the disk.
 constexpr std::size_t kReadersMax = 2;
 constexpr kj::Duration kIdleMax = 60 * kj::SECONDS;
@@ -105,7 +112,7 @@ class SnapshotDownload final : public schema::SnapshotReader::Server {
 
   rpc::Task<void> serve(ReadContext call) {
     const Status allowed =
-        api_.gate.record(*caller_, "SnapshotReader.read", api_.gate.may_administer(*caller_));
+        api_.gate.record(*caller_, "SnapshotReader.read", api_.gate.may_back_up(*caller_));
     if (!allowed.ok()) co_return fail(call, allowed.error());
     reset_idle_timer();
     if (!snapshot_) {
@@ -234,6 +241,23 @@ rpc::Task<void> serve_snapshot(Context& api, SnapshotCall call, CallerPtr caller
   auto out = call.getResults();
   api.fill(out.initHeader());
   out.setSnapshot(kj::heap<SnapshotDownload>(api, caller));
+}
+
+rpc::Task<void> serve_record_backup(Context& api, RecordBackupCall call, Forwarding forwarding) {
+  const Instant deadline = api.deadline(call.getParams().getDeadlineMs());
+  // Does not wait for the level, which would slow down every backup during an upgrade.
+  Status status = api.levels.require(kBackupLevel, "recording a backup");
+  if (!status.ok()) co_return refuse(api, call, status.error());
+  auto local = [&] { return record_backup_locally(api, deadline); };
+  auto remote = [&](schema::Forward::Client leader) {
+    auto request = leader.recordBackupRequest();
+    request.setDeadlineMs(api.remaining_ms(deadline));
+    return forward_call(api, call, deadline, kj::mv(request));
+  };
+  auto done = api.forwarder.run_on_leader(deadline, forwarding, local, remote);
+  status = co_await std::move(done);
+  if (!status.ok()) co_return refuse(api, call, status.error());
+  api.fill(call.getResults().initHeader());
 }
 
 }  // namespace coord::service

@@ -35,6 +35,9 @@ constexpr CallRule user_rule(std::string_view method, std::size_t operations = 1
 constexpr CallRule admin_rule(std::string_view method, RuleBarrier barrier = RuleBarrier::kAlways) {
   return {.method = method, .needs = Needs::kAdmin, .barrier = barrier};
 }
+constexpr CallRule backup_rule(std::string_view method, RuleBarrier barrier) {
+  return {.method = method, .needs = Needs::kBackup, .barrier = barrier};
+}
 constexpr CallRule also_for_members(CallRule rule) {
   rule.for_members = true;
   return rule;
@@ -244,8 +247,9 @@ class ClusterService final : public Service<schema::Cluster> {
                 [this, call](const CallerPtr& who) { return serve_status_of(api(), call, who); });
   }
   kj::Promise<void> health(HealthContext call) override {
-    return pass(call, open_rule("Cluster.health"),
-                [this, call](const CallerPtr&) { return serve_health(api(), call); });
+    CallRule rule = open_rule("Cluster.health");
+    rule.is_health_check = true;
+    return pass(call, rule, [this, call](const CallerPtr&) { return serve_health(api(), call); });
   }
 };
 
@@ -260,8 +264,13 @@ class MaintenanceService final : public Service<schema::Maintenance> {
   kj::Promise<void> snapshot(SnapshotContext call) override {
     const auto barrier = call.getParams().getLocal() ? local_barrier() : RuleBarrier::kAlways;
     return administer(
-        call, admin_rule("Maintenance.snapshot", barrier),
+        call, backup_rule("Maintenance.snapshot", barrier),
         [this, call](const CallerPtr& who) { return serve_snapshot(api(), call, who); });
+  }
+  kj::Promise<void> recordBackup(RecordBackupContext call) override {
+    return pass(
+        call, backup_rule("Maintenance.recordBackup", RuleBarrier::kAlways),
+        [this, call](const CallerPtr&) { return serve_record_backup(api(), call, forwarding()); });
   }
   kj::Promise<void> logLevel(LogLevelContext call) override {
     return administer(call, admin_rule("Maintenance.logLevel", local_barrier()),
@@ -365,6 +374,9 @@ class ForwardService final : public Service<schema::Forward> {
   kj::Promise<void> compact(CompactContext call) override { return maintenance_.compact(call); }
   kj::Promise<void> alarms(AlarmsContext call) override { return maintenance_.alarms(call); }
   kj::Promise<void> drain(DrainContext call) override { return maintenance_.drain(call); }
+  kj::Promise<void> recordBackup(RecordBackupContext call) override {
+    return maintenance_.recordBackup(call);
+  }
   kj::Promise<void> probe(ProbeContext call) override { return membership_.probe(call); }
   kj::Promise<void> change(ChangeContext call) override { return membership_.change(call); }
   kj::Promise<void> progress(ProgressContext call) override { return membership_.progress(call); }

@@ -176,6 +176,8 @@ rpc::Task<void> serve_health(Context& api, HealthCall call) {
   const auto idle = api.deps.why_not_serving();
   if (idle) {
     status = make_error(ErrorCode::kNoQuorum, "{}", *idle);
+  } else if (const Status open = api.gate.check_open(); !open.ok()) {
+    status = open;
   } else if (call.getParams().getLinearizable()) {
     auto barrier = api.barrier.wait(deadline);
     status = co_await std::move(barrier);

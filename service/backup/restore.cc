@@ -11,6 +11,7 @@
 #include "raft/base/hash.h"
 #include "service/directory/data_directory.h"
 #include "service/directory/random.h"
+#include "service/state/accounts.h"
 #include "service/state/lease_time.h"
 #include "service/state/records.h"
 #include "service/state/restored.h"
@@ -115,7 +116,8 @@ class NewState {
       case Table::kRemoved:
         return;
       case Table::kAuth:
-        if (key.starts_with(kTokenRecordPrefix)) return;
+        // In a new cluster without access control, first-admin applies again.
+        if (key.starts_with(kTokenRecordPrefix) || key == kDisabledKey) return;
         break;
       case Table::kLeases:
         return take_lease(key, value);
@@ -157,8 +159,8 @@ class NewState {
       encode(LeaseTime::starting_at(saved_at_), record);
     } else if (MembersRecord members; key == kMembersKey && decode(value, members)) {
       encode(MembersRecord{members.at.next()}, record);  // the members have changed
-    } else if (key == kConfigurationKey || key == kAlarmsKey) {
-      return;  // both are about the old members
+    } else if (key == kConfigurationKey || key == kAlarmsKey || key == kBackupKey) {
+      return;  // all are about the old cluster
     } else {
       record = value;
     }

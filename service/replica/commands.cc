@@ -124,6 +124,12 @@ Bytes encode_alarms(capnp::List<schema::Alarm>::Reader raise,
   return to_flat_bytes(message);
 }
 
+Bytes encode_record_backup(const Stamp& stamp) {
+  capnp::MallocMessageBuilder message;
+  begin_command(message, stamp, kBackupLevel).setRecordBackup();
+  return to_flat_bytes(message);
+}
+
 Bytes encode_raise_level(std::uint16_t level, const Stamp& stamp) {
   capnp::MallocMessageBuilder message;
   begin_command(message, stamp, level).setRaiseLevel(level);

@@ -13,6 +13,7 @@
 #include "service/etcd/grpc/server.h"
 #include "service/server/config/addresses.h"
 #include "service/server/config/initial_cluster.h"
+#include "service/server/first_admin.h"
 #include "service/server/logging.h"
 #include "service/server/resource_limits.h"
 
@@ -86,6 +87,7 @@ Member::Member(MemberEnvironment environment, const ServerConfig& config, DataDi
   build_service();
   connect_peers(kj::mv(parts.peers));
   build_front_ends();
+  tasks_.push_back(start_first_admin(*api_, config_));
   listen(parts);
   membership_.begin(node_->status().configuration);
   disk_policy_->poll();

@@ -252,6 +252,10 @@ void add_state(Exposition& out, const State& state, KeyCounter& keys) {
             locks.election_waiters);
   out.gauge("coord_history_bytes", "Size of the changes that are not compacted.",
             state.history_bytes());
+  if (state.level() < kBackupLevel) return;
+  out.gauge("coord_backup_last_success_timestamp_seconds",
+            "When the cluster's last backup was completed; 0: never. Absent below feature level 4.",
+            state.last_backup_ms() / 1000);
 }
 
 void add_watches(Exposition& out, const WatchHub::Stats& watches) {
@@ -345,6 +349,9 @@ rpc::Task<std::vector<http::Check>> Monitoring::readiness() {
                     : std::nullopt);
   checks.push_back(
       {.name = "read", .status = read.ok() ? Status::success() : Status(read.error())});
+  if (const Status open = deps_.api.context().gate.check_open(); !open.ok()) {
+    checks.push_back({.name = "first-admin", .status = open});
+  }
   const Drain& drain = deps_.api.context().drain;
   const bool stopping = drain.is_stopping();
   add("drain", drain.is_draining() && !stopping

@@ -28,6 +28,8 @@ coord_python_test(LeaseTime.IsClusterTime lease_time_test.py)
 coord_python_test(Drain.MovesLeadershipAndClients drain_test.py)
 coord_tests_run(jepsen-client)
 coord_python_test(RollingRestart.FailsNoCall rolling_restart --rounds 1 --clients coord,etcd,http,go,python)
+coord_python_test(Accounts.NeedNoOperator accounts_test.py)
+coord_python_test(Backups.NeedNoOperator backups_test.py)
 set(config ${PROJECT_SOURCE_DIR}/jepsen/setup.cfg)
 add_test(NAME Grpc.PythonFile_HasNoFindings
          COMMAND sh -c "mypy --config-file=${config} --cache-dir=/dev/null grpc_test.py && \

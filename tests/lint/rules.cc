@@ -90,7 +90,8 @@ const std::vector<Row>& table() {
       // The one part of the client that also works on files of the server.
       {"client/coordctl",
        {"client", "raft/base", "coord", "schema/limits.h", "schema/rpc/net/socket_address.h",
-        "service/backup", "service/directory/member_list.h", "service/store/files.h"},
+        "service/backup", "service/directory/member_list.h", "service/store/files.h",
+        "service/store/line_reader.h"},
        {"capnp", "kj", "asio", "cli11", "fmt", "json", "openssl", "posix"}},
   };
   return rows;

@@ -102,10 +102,27 @@ void add_cert(CLI::App& app, Action& action) {
 void add_password_flags(CLI::App& command, AccountArguments& arguments) {
   auto* input = command.add_flag("--password-stdin", arguments.password_stdin,
                                  "Read the new password from standard input instead of a prompt");
+  auto* file = command
+                   .add_option("--new-password-file", arguments.password_file,
+                               "Read the new password from this file")
+                   ->type_name("FILE")
+                   ->check(not_empty)
+                   ->excludes(input);
   command
       .add_flag("--no-password", arguments.no_password,
                 "No password: only a client certificate logs in as this user")
-      ->excludes(input);
+      ->excludes(input, file);
+}
+
+void add_ensure(CLI::App& command, bool& ensure) {
+  command.add_flag("--ensure", ensure, "Succeed also if there is nothing to do, for scripts");
+}
+
+void add_name(CLI::App& command, Action& action, ExitCode (*run)(Context&, const NameArguments&),
+              const std::string& placeholder, const std::string& help) {
+  auto arguments = bind_arguments<NameArguments>(command, action, run);
+  command.add_option(placeholder, arguments->name, help)->required();
+  add_ensure(command, arguments->ensure);
 }
 
 void add_grant(CLI::App& command, GrantArguments& arguments) {
@@ -130,6 +147,8 @@ void add_user(CLI::App& app, Action& action) {
       },
       "Grant these roles; admin is built in");
   add_password_flags(add, *account);
+  add.add_flag("--ensure", account->ensure,
+               "If the user exists, give it this password and, with --role, exactly these roles");
   add.footer(
       "  coordctl user add root --role admin --no-password\n"
       "  coordctl user add billing --role billing --password-stdin < billing.password");
@@ -142,15 +161,16 @@ void add_user(CLI::App& app, Action& action) {
   add_password_flags(passwd, *changed);
 
   CLI::App& remove = *user.add_subcommand("remove", "Remove a user, and end the user's logins");
-  remove.add_option("NAME", *bind_argument<std::string>(remove, action, user_remove), "The user")
-      ->required();
+  add_name(remove, action, user_remove, "NAME", "The user");
   user.add_subcommand("list", "List the users and their roles")->callback([&action] {
     action = user_list;
   });
   CLI::App& grant = *user.add_subcommand("grant", "Give a user a role");
   add_grant(grant, *bind_arguments<GrantArguments>(grant, action, user_grant));
   CLI::App& revoke = *user.add_subcommand("revoke", "Take a role away from a user");
-  add_grant(revoke, *bind_arguments<GrantArguments>(revoke, action, user_revoke));
+  auto revoked = bind_arguments<GrantArguments>(revoke, action, user_revoke);
+  add_grant(revoke, *revoked);
+  add_ensure(revoke, revoked->ensure);
 }
 
 void add_rule(CLI::App& command, Action& action, RuleArguments::Change change,
@@ -160,7 +180,7 @@ void add_rule(CLI::App& command, Action& action, RuleArguments::Change change,
   command.add_option("ROLE", arguments->role, "The role")->required();
   command
       .add_option("RIGHTS", arguments->rights,
-                  "read, write or lock, or several with commas; or admin")
+                  "read, write or lock, or several with commas; or admin, or backup")
       ->required();
   auto* key = command.add_option("PREFIX", arguments->key,
                                  "The start of the keys, or of the names of locks and elections");
@@ -177,6 +197,7 @@ void add_rule(CLI::App& command, Action& action, RuleArguments::Change change,
   for (std::size_t i = 0; i < extents.size(); ++i) {
     for (std::size_t j = 0; j < i; ++j) extents[i]->excludes(extents[j]);
   }
+  if (change == RuleArguments::Change::kUnset) add_ensure(command, arguments->ensure);
   command.footer(footer);
 }
 
@@ -184,11 +205,9 @@ void add_role(CLI::App& app, Action& action) {
   CLI::App& role = *app.add_subcommand("role", "Manage roles, which hold rights on keys and locks");
   role.require_subcommand(1);
   CLI::App& add = *role.add_subcommand("add", "Create a role without rights");
-  add.add_option("ROLE", *bind_argument<std::string>(add, action, role_add), "The new role")
-      ->required();
+  add_name(add, action, role_add, "ROLE", "The new role");
   CLI::App& remove = *role.add_subcommand("remove", "Remove a role, also from its users");
-  remove.add_option("ROLE", *bind_argument<std::string>(remove, action, role_remove), "The role")
-      ->required();
+  add_name(remove, action, role_remove, "ROLE", "The role");
   role.add_subcommand("list", "List the roles, one line per rule")->callback([&action] {
     action = role_list;
   });
@@ -196,6 +215,7 @@ void add_role(CLI::App& app, Action& action) {
       *role.add_subcommand("allow", "Give a role rights"), action, RuleArguments::Change::kAllow,
       "read covers get, watch, history and comparisons; write covers put and del; lock covers\n"
       "locks and elections. None includes another. admin is everything, and takes no PREFIX.\n"
+      "backup allows only snapshot save, which reads everything; it takes no PREFIX either.\n"
       "A PREFIX such as app also covers apple, so it needs --prefix or --key.\n\n"
       "  coordctl role allow billing read,write,lock billing/\n"
       "  coordctl role allow billing read config/currency --key\n"

@@ -30,10 +30,15 @@ void add_save(CLI::App& snapshot, Action& action) {
   add_destination(command, arguments->file, arguments->overwrite);
   command.add_flag("--stale", arguments->stale,
                    "Save the contacted member's local state; works without a quorum");
+  add_number(
+      command, "--keep", 1, [arguments](std::uint64_t count) { arguments->keep = count; },
+      "FILE is a directory: add a dated backup to it, then delete all but this many of this "
+      "cluster")
+      ->excludes("--overwrite");
   command.footer(
       "The backup contains every write acknowledged before the command started. Any member can\n"
       "serve it; --endpoints selects one. The cluster stays available.\n\n"
-      "  coordctl snapshot save /backup/coord-$(date +%F)\n"
+      "  coordctl snapshot save /backup --keep 7\n"
       "  coordctl snapshot save - | gzip > coord.backup.gz");
 }
 

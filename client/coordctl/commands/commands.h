@@ -192,6 +192,7 @@ struct SnapshotSaveArguments {
   std::string file;
   bool overwrite = false;  // even a file that is no backup
   bool stale = false;
+  std::uint64_t keep = 0;  // unless zero, `file` is a directory
 };
 ExitCode snapshot_save(Context& context, const SnapshotSaveArguments& arguments);
 ExitCode snapshot_status(Context& context, std::string file);
@@ -237,20 +238,27 @@ struct AccountArguments {
   std::vector<std::string> roles;
   bool no_password = false;
   bool password_stdin = false;
+  std::string password_file;
+  bool ensure = false;
+};
+struct NameArguments {
+  std::string name;
+  bool ensure = false;  // succeed if there is nothing to do
 };
 ExitCode user_add(Context& context, const AccountArguments& arguments);
 ExitCode user_passwd(Context& context, const AccountArguments& arguments);
-ExitCode user_remove(Context& context, std::string name);
+ExitCode user_remove(Context& context, const NameArguments& arguments);
 ExitCode user_list(Context& context);
 struct GrantArguments {
   std::string user;
   std::string role;
+  bool ensure = false;
 };
 ExitCode user_grant(Context& context, const GrantArguments& arguments);
 ExitCode user_revoke(Context& context, const GrantArguments& arguments);
 
-ExitCode role_add(Context& context, std::string name);
-ExitCode role_remove(Context& context, std::string name);
+ExitCode role_add(Context& context, const NameArguments& arguments);
+ExitCode role_remove(Context& context, const NameArguments& arguments);
 ExitCode role_list(Context& context);
 struct RuleArguments {
   enum class Change : std::uint8_t { kAllow, kDeny, kUnset };
@@ -264,6 +272,7 @@ struct RuleArguments {
   std::string to;
   bool to_end = false;
   bool all = false;
+  bool ensure = false;
 };
 ExitCode role_change(Context& context, const RuleArguments& arguments);
 

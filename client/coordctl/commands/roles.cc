@@ -20,7 +20,11 @@ namespace {
 using RuleChange = RuleArguments::Change;
 
 constexpr std::array kAccessRights = {AccessRight::kRead, AccessRight::kWrite, AccessRight::kLock,
-                                      AccessRight::kAdmin};
+                                      AccessRight::kAdmin, AccessRight::kBackup};
+
+bool has_range(AccessRight right) {
+  return right != AccessRight::kAdmin && right != AccessRight::kBackup;
+}
 
 std::string range_text(const KeyRange& range) {
   switch (range.kind()) {
@@ -38,8 +42,7 @@ std::string range_text(const KeyRange& range) {
 
 std::string rule_line(const std::string& role, const AccessRule& rule) {
   return fmt::format("{}\t{}\t{}\t{}", escape(role), rule.deny ? "deny" : "allow",
-                     to_string(rule.right),
-                     rule.right == AccessRight::kAdmin ? "all" : range_text(rule.range));
+                     to_string(rule.right), has_range(rule.right) ? range_text(rule.range) : "all");
 }
 
 Json json_of_rules(const std::vector<AccessRule>& rules) {
@@ -48,7 +51,7 @@ Json json_of_rules(const std::vector<AccessRule>& rules) {
     Json::Object fields = {{"right", to_string(right)}, {"deny", deny}};
     const KeyRange::Kind kind = range.kind();
     const bool bounds = kind == KeyRange::Kind::kBetween || kind == KeyRange::Kind::kFrom;
-    if (right != AccessRight::kAdmin) {
+    if (has_range(right)) {
       fields.emplace_back(bounds ? "from" : "key", Json::bytes(range.begin()));
       if (kind == KeyRange::Kind::kPrefix) fields.emplace_back("prefix", true);
       if (kind == KeyRange::Kind::kBetween) fields.emplace_back("end", Json::bytes(range.end()));
@@ -66,7 +69,7 @@ Result<std::vector<AccessRight>> parse_rights(const std::string& list) {
     if (found == kAccessRights.end()) {
       return make_error(ErrorCode::kInvalidArgument,
                         "there is no right {}: RIGHTS is read, write, lock, a list such as "
-                        "read,write, or admin",
+                        "read,write, admin, or backup",
                         brief(name));
     }
     if (std::count(rights.begin(), rights.end(), *found) == 0) rights.push_back(*found);
@@ -110,13 +113,14 @@ Result<std::vector<AccessRule>> rules_of(const RuleArguments& arguments) {
   const Result<std::vector<AccessRight>> rights = parse_rights(arguments.rights);
   if (!rights) return rights.error();
   const bool deny = arguments.change == RuleChange::kDeny;
-  if (std::count(rights->begin(), rights->end(), AccessRight::kAdmin) != 0) {
+  if (const auto whole = std::ranges::find_if_not(*rights, has_range); whole != rights->end()) {
     if (deny || rights->size() > 1 || !arguments.key.empty()) {
       return make_error(ErrorCode::kInvalidArgument,
-                        "admin includes every right on every key, so it cannot be limited, denied "
-                        "or combined: coordctl role allow|unset ROLE admin");
+                        "{0} covers every key, so it cannot be limited, denied or combined: "
+                        "coordctl role allow|unset ROLE {0}",
+                        to_string(*whole));
     }
-    return std::vector<AccessRule>{{.right = AccessRight::kAdmin}};
+    return std::vector<AccessRule>{{.right = *whole}};
   }
   const Result<KeyRange> range = range_of_rule(arguments);
   if (!range) return range.error();
@@ -130,8 +134,7 @@ Result<std::vector<AccessRule>> rules_of(const RuleArguments& arguments) {
 const AccessRule* find_rule(const RoleInfo& role, const AccessRule& wanted) {
   const auto found =
       std::find_if(role.rules.begin(), role.rules.end(), [&](const AccessRule& rule) {
-        return rule.right == wanted.right &&
-               (rule.right == AccessRight::kAdmin || rule.range == wanted.range);
+        return rule.right == wanted.right && (!has_range(rule.right) || rule.range == wanted.range);
       });
   return found == role.rules.end() ? nullptr : &*found;
 }
@@ -161,19 +164,34 @@ void note_lifted_denials(const Printer& out, const RoleInfo& role, const std::st
                        others == 0 ? "" : fmt::format(", and {} more", others)));
 }
 
-ExitCode role_add(Context& context, std::string name) {
-  return report_auth_change(context.out(), context.client().add_role(name),
+ExitCode role_add(Context& context, const NameArguments& arguments) {
+  const auto& [name, ensure] = arguments;
+  const Result<AuthChanged> changed = context.client().add_role(name);
+  if (ensure && !changed && changed.error().code == ErrorCode::kRoleExists) {
+    const Result<RoleInfo> role = find_role(context.client(), name);
+    if (!role) return context.out().fail(role.error());
+    std::string text =
+        fmt::format("the role exists, with {}", role->rules.empty() ? "no rules" : "the rules");
+    for (const AccessRule& rule : role->rules) text += '\n' + rule_line(name, rule);
+    return report_unchanged(
+        context.out(), {{"role", Json::bytes(name)}, {"rules", json_of_rules(role->rules)}}, text);
+  }
+  return report_auth_change(context.out(), changed,
                             {{"done", "added"}, {"role", Json::bytes(name)}},
                             "added role " + escape(name));
 }
 
-ExitCode role_remove(Context& context, std::string name) {
+ExitCode role_remove(Context& context, const NameArguments& arguments) {
+  const auto& [name, ensure] = arguments;
   const Result<RoleInfo> role = find_role(context.client(), name);
   if (!role && role.error().code != ErrorCode::kRoleNotFound)
     return context.out().fail(role.error());
-  const ExitCode code = report_auth_change(context.out(), context.client().remove_role(name),
-                                           {{"done", "removed"}, {"role", Json::bytes(name)}},
-                                           "removed role " + escape(name));
+  const Result<AuthChanged> changed = context.client().remove_role(name);
+  if (!changed)
+    return fail_unless_gone(context.out(), changed.error(), ensure, {{"role", Json::bytes(name)}});
+  const ExitCode code =
+      report_auth_change(context.out(), changed, {{"done", "removed"}, {"role", Json::bytes(name)}},
+                         "removed role " + escape(name));
   if (code == ExitCode::kOk && role) note_lifted_denials(context.out(), *role, "its users");
   return code;
 }
@@ -199,7 +217,14 @@ ExitCode role_change(Context& context, const RuleArguments& arguments) {
   Result<std::vector<AccessRule>> rules = rules_of(arguments);
   if (!rules) return out.usage(rules.error().message);
   const Result<RoleInfo> role = find_role(context.client(), arguments.role);
-  if (!role) return out.fail(role.error());
+  const Json::Object subject = {{"role", Json::bytes(arguments.role)}};
+  if (!role) return fail_unless_gone(out, role.error(), arguments.ensure, subject);
+  if (arguments.ensure) {
+    std::erase_if(*rules,
+                  [&](const AccessRule& rule) { return find_rule(*role, rule) == nullptr; });
+    if (rules->empty())
+      return report_unchanged(out, subject, "the role has no rule for exactly these keys");
+  }
   const bool unset = arguments.change == RuleChange::kUnset;
   std::vector<std::string> lines;
   bool flips = false;

@@ -5,6 +5,7 @@
 #include <cstdio>
 
 #include "client/coordctl/commands/commands.h"
+#include "client/coordctl/io/backup_folder.h"
 #include "client/coordctl/io/backup_io.h"
 #include "client/coordctl/io/console.h"
 #include "client/coordctl/io/text.h"
@@ -76,11 +77,30 @@ ExitCode save_backup(const Printer& out, const std::string& file, bool overwrite
     const Error& error = output.error();
     return error.code == ErrorCode::kInvalidArgument ? out.usage(error.message) : out.fail(error);
   }
-  const Result<service::BackupSummary> backup = write_backup(*output, produce);
+  const Result<service::BackupSummary> backup =
+      write_backup([&output](std::string_view bytes) { return output->append(bytes); }, produce);
   if (!backup) return out.fail(backup.error());
+  if (const Status finished = output->finish(); !finished) return out.fail(finished.error());
   if (!output->is_standard_output()) return print_backup(out, file, *backup);
   out.note(fmt::format("saved revision {} of cluster {:016x}, {}", backup->revision,
                        backup->label.cluster.value(), format_size(backup->bytes)));
+  return ExitCode::kOk;
+}
+
+ExitCode save_and_prune(const Printer& out, const SnapshotSaveArguments& arguments,
+                        const ProduceBackup& produce) {
+  if (arguments.file == "-") return out.usage("--keep needs a directory, not standard output");
+  const Result<FolderBackup> added = add_backup(arguments.file, produce);
+  if (!added) return out.fail(added.error());
+  if (!out.json()) out.line("file         " + escape(added->file.string()));
+  print_backup(out, added->file.string(), added->summary);
+  const Result<Pruned> pruned = prune_backups(*added, arguments.keep);
+  if (!pruned) return out.fail(pruned.error());
+  for (const auto& file : pruned->deleted) out.note("deleted " + escape(file.string()));
+  if (pruned->of_other_clusters != 0) {
+    out.note(fmt::format("backups of other clusters are never deleted; here are {}",
+                         pruned->of_other_clusters));
+  }
   return ExitCode::kOk;
 }
 
@@ -107,7 +127,7 @@ void print_recovery_warnings(const Printer& out, const service::SurvivingState& 
 
 ExitCode snapshot_save(Context& context, const SnapshotSaveArguments& arguments) {
   const Printer& out = context.out();
-  return save_backup(out, arguments.file, arguments.overwrite, [&](const service::ByteSink& sink) {
+  const ProduceBackup download = [&](const service::ByteSink& sink) {
     DownloadProgress line(out);
     const Result<SnapshotResult> read = context.client().read_snapshot(
         [&](const SnapshotPiece& piece) {
@@ -117,7 +137,18 @@ ExitCode snapshot_save(Context& context, const SnapshotSaveArguments& arguments)
         {.local = arguments.stale});
     if (!read) return Status(read.error());
     return sink(service::label_text(service::new_label(read->header.cluster)));
-  });
+  };
+  const ExitCode code = arguments.keep == 0
+                            ? save_backup(out, arguments.file, arguments.overwrite, download)
+                            : save_and_prune(out, arguments, download);
+  // A stale backup may be of any age.
+  if (code != ExitCode::kOk || arguments.stale) return code;
+  const Status recorded = context.client().record_backup();
+  if (!recorded && recorded.error().code != ErrorCode::kUnsupported) {
+    out.note("the backup is saved, but the cluster's metrics may not show it: " +
+             recorded.error().message);
+  }
+  return code;
 }
 
 ExitCode snapshot_status(Context& context, std::string file) {

@@ -20,11 +20,11 @@
 #include "client/coordctl/commands/tree.h"
 #include "client/coordctl/io/folder.h"
 #include "client/coordctl/io/input_file.h"
-#include "client/coordctl/io/line_reader.h"
 #include "client/coordctl/io/record.h"
 #include "client/coordctl/io/text.h"
 #include "schema/limits.h"
 #include "service/store/files.h"
+#include "service/store/line_reader.h"
 
 namespace coord::ctl {
 
@@ -164,7 +164,7 @@ class Importer final {
       return make_error(ErrorCode::kInvalidArgument, "{}", file->wrong_kind("an export").message);
     }
     if (!named && is_interactive()) context_.out().note("type JSON lines and finish with Ctrl-D");
-    LineReader reader(file->descriptor(), kLineBytesMax, file->first_bytes());
+    service::LineReader reader(file->descriptor(), kLineBytesMax, file->first_bytes());
     while (true) {
       const auto line = reader.next();
       std::string origin = named ? fmt::format("{}:{}", arguments_.file, reader.line_number())

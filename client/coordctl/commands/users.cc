@@ -4,6 +4,7 @@
 #include <fmt/format.h>
 #include <unistd.h>
 
+#include <algorithm>
 #include <chrono>
 #include <cstdint>
 #include <utility>
@@ -22,6 +23,7 @@ namespace {
 Result<Secret> read_new_password(const Printer& out, const AccountArguments& arguments,
                                  const std::string& user) {
   if (arguments.no_password) return Secret();
+  if (!arguments.password_file.empty()) return read_password_file(out, arguments.password_file);
   // On a terminal, reading standard input would echo the password.
   if (arguments.password_stdin && ::isatty(STDIN_FILENO) == 0) {
     return read_password(out, STDIN_FILENO, "standard input");
@@ -61,7 +63,58 @@ ExitCode print_auth_status(const Printer& out, const AuthStatus& status, const s
   return ExitCode::kOk;
 }
 
+// For user add --ensure. Grants before it revokes, so that a right that both roles have never
+// lapses.
+ExitCode update_user(Context& context, const AccountArguments& arguments,
+                     Result<AuthChanged> changed) {
+  const Printer& out = context.out();
+  const std::string& name = arguments.name;
+  const Result<std::vector<UserInfo>> users = context.client().user_list();
+  if (!users) return out.fail(users.error());
+  const auto user = std::ranges::find(*users, name, &UserInfo::name);
+  if (user == users->end()) {
+    return out.fail(make_error(ErrorCode::kUserNotFound, "the user was removed meanwhile"));
+  }
+  const std::vector<std::string>& roles = arguments.roles.empty() ? user->roles : arguments.roles;
+  std::vector<std::string> changes;
+  if (changed->password_changed)
+    changes.emplace_back(arguments.no_password ? "removed the password" : "changed the password");
+  for (const std::string& role : roles) {
+    if (!changed || std::ranges::count(user->roles, role) != 0) continue;
+    changed = context.client().grant_role(name, role);
+    changes.push_back("granted " + escape(role));
+  }
+  for (const std::string& role : user->roles) {
+    if (!changed || std::ranges::count(roles, role) != 0) continue;
+    const Result<RoleInfo> found = find_role(context.client(), role);
+    changed = context.client().revoke_role(name, role);
+    changes.push_back("revoked " + escape(role));
+    if (changed && found) note_lifted_denials(out, *found, escape(name));
+  }
+  const bool is_unchanged = changes.empty();
+  if (is_unchanged) changes.emplace_back("unchanged");
+  return report_auth_change(out, changed,
+                            {{"done", is_unchanged ? "unchanged" : "changed"},
+                             {"user", Json::bytes(name)},
+                             {"roles", Json::Array(roles.begin(), roles.end())}},
+                            fmt::format("user {} exists, with the roles [{}]: {}", escape(name),
+                                        fmt::join(roles, ","), fmt::join(changes, ", ")));
+}
+
 }  // namespace
+
+ExitCode report_unchanged(const Printer& out, Json::Object fields, const std::string& why) {
+  fields.emplace(fields.begin(), "done", "unchanged");
+  return report_auth_change(out, AuthChanged(), std::move(fields), "unchanged: " + why);
+}
+
+ExitCode fail_unless_gone(const Printer& out, const Error& error, bool ensure,
+                          Json::Object fields) {
+  const bool no_user = error.code == ErrorCode::kUserNotFound;
+  if (!ensure || (!no_user && error.code != ErrorCode::kRoleNotFound)) return out.fail(error);
+  return report_unchanged(out, std::move(fields),
+                          no_user ? "there is no such user" : "there is no such role");
+}
 
 ExitCode report_auth_change(const Printer& out, const Result<AuthChanged>& changed,
                             Json::Object fields, const std::string& text) {
@@ -92,8 +145,11 @@ ExitCode user_add(Context& context, const AccountArguments& arguments) {
   }
   Result<Secret> password = new_password(out, arguments, user);
   if (!password) return out.usage(password.error().message);
-  Result<AuthChanged> changed = context.client().add_user(user, *std::move(password));
+  Result<AuthChanged> changed = arguments.ensure
+                                    ? context.client().ensure_user(user, *std::move(password))
+                                    : context.client().add_user(user, *std::move(password));
   if (!changed) return out.fail(changed.error());
+  if (changed->existed) return update_user(context, arguments, std::move(changed));
   for (const std::string& role : arguments.roles) {
     changed = context.client().grant_role(user, role);
     if (changed) continue;
@@ -133,8 +189,12 @@ ExitCode user_passwd(Context& context, const AccountArguments& arguments) {
                   arguments.no_password ? "removed" : "changed", escape(user)));
 }
 
-ExitCode user_remove(Context& context, std::string name) {
-  return report_auth_change(context.out(), context.client().remove_user(name),
+ExitCode user_remove(Context& context, const NameArguments& arguments) {
+  const auto& [name, ensure] = arguments;
+  const Result<AuthChanged> changed = context.client().remove_user(name);
+  if (!changed)
+    return fail_unless_gone(context.out(), changed.error(), ensure, {{"user", Json::bytes(name)}});
+  return report_auth_change(context.out(), changed,
                             {{"done", "removed"}, {"user", Json::bytes(name)}},
                             "removed user " + escape(name));
 }
@@ -158,7 +218,8 @@ ExitCode user_list(Context& context) {
 }
 
 ExitCode user_grant(Context& context, const GrantArguments& arguments) {
-  const auto& [user, role] = arguments;
+  const std::string& user = arguments.user;
+  const std::string& role = arguments.role;
   const Result<AuthChanged> changed = context.client().grant_role(user, role);
   if (!changed && changed.error().code == ErrorCode::kRoleNotFound) {
     // Its error suggests a role.
@@ -172,12 +233,17 @@ ExitCode user_grant(Context& context, const GrantArguments& arguments) {
 }
 
 ExitCode user_revoke(Context& context, const GrantArguments& arguments) {
-  const auto& [user, role] = arguments;
+  const auto& [user, role, ensure] = arguments;
   // Revoking a mistyped role would otherwise look like success.
   const Result<RoleInfo> found = find_role(context.client(), role);
-  if (!found) return context.out().fail(found.error());
+  const Result<AuthChanged> changed =
+      found ? context.client().revoke_role(user, role) : found.error();
+  if (!changed) {
+    return fail_unless_gone(context.out(), changed.error(), ensure,
+                            {{"user", Json::bytes(user)}, {"role", Json::bytes(role)}});
+  }
   const ExitCode code = report_auth_change(
-      context.out(), context.client().revoke_role(user, role),
+      context.out(), changed,
       {{"done", "revoked"}, {"user", Json::bytes(user)}, {"role", Json::bytes(role)}},
       fmt::format("{} no longer has the role {}", escape(user), escape(role)));
   if (code == ExitCode::kOk) note_lifted_denials(context.out(), *found, escape(user));

@@ -12,6 +12,10 @@ namespace coord::ctl {
 ExitCode report_auth_change(const Printer& out, const Result<AuthChanged>& changed,
                             Json::Object fields, const std::string& text);
 
+// Fails with the error. With `ensure`, a missing user or role is success, and is printed as such.
+ExitCode fail_unless_gone(const Printer& out, const Error& error, bool ensure, Json::Object fields);
+ExitCode report_unchanged(const Printer& out, Json::Object fields, const std::string& why);
+
 // Fails with kRoleNotFound, and suggests a similar name.
 Result<RoleInfo> find_role(Client& client, const std::string& name);
 

@@ -62,7 +62,8 @@ Result<service::BackupSource> open_backup(const std::string& path) {
 Result<OutputFile> create_backup(const std::string& path, bool overwrite) {
   if (struct stat old{}; path != "-" && ::stat(path.c_str(), &old) == 0) {
     if (S_ISDIR(old.st_mode)) {
-      return make_error(ErrorCode::kInvalidArgument, "{} is a directory: name a file in it",
+      return make_error(ErrorCode::kInvalidArgument,
+                        "{} is a directory: name a file in it, or use snapshot save with --keep N",
                         brief(path));
     }
     const bool holds_data = S_ISBLK(old.st_mode) || (S_ISREG(old.st_mode) && old.st_size > 0);
@@ -85,7 +86,8 @@ Result<OutputFile> create_backup(const std::string& path, bool overwrite) {
 }
 
 // The producer pushes bytes and the verifier pulls them, so a pipe and a thread connect the two.
-Result<service::BackupSummary> write_backup(OutputFile& output, const ProduceBackup& produce) {
+Result<service::BackupSummary> write_backup(const service::ByteSink& output,
+                                            const ProduceBackup& produce) {
   const std::string name = "the new backup";
   std::array<int, 2> ends{};
   if (::pipe2(ends.data(), O_CLOEXEC) != 0) return service::file_error("create a pipe for", name);
@@ -108,14 +110,12 @@ Result<service::BackupSummary> write_backup(OutputFile& output, const ProduceBac
       }
     });
     produced = produce([&](std::string_view bytes) {
-      const Status written = output.append(bytes);
+      const Status written = output(bytes);
       return written ? service::write_fully(to_verifier.get(), bytes, name) : written;
     });
   }
   Result<service::BackupSummary> summary = verified.get();
   if (!produced) return produced.error();
-  if (!summary) return summary;
-  if (Status finished = output.finish(); !finished) return finished.error();
   return summary;
 }
 

@@ -19,7 +19,8 @@ Result<OutputFile> create_backup(const std::string& path, bool overwrite);
 
 // Passes a whole backup to the sink, and stops at the sink's first error.
 using ProduceBackup = std::function<Status(const service::ByteSink& sink)>;
-// Verifies the bytes on their way, and finishes the output only if they are a valid backup.
-Result<service::BackupSummary> write_backup(OutputFile& output, const ProduceBackup& produce);
+// Verifies the bytes on their way to `output`. After an error, the caller must not publish them.
+Result<service::BackupSummary> write_backup(const service::ByteSink& output,
+                                            const ProduceBackup& produce);
 
 }  // namespace coord::ctl

@@ -43,13 +43,15 @@ class PartialFile final {
   // service can still read a file that root has replaced.
   void copy_owner();
   Status sync();
+  // For a final name that depends on the content. The directory stays.
+  void set_name(const std::filesystem::path& name) { path_.replace_filename(name); }
   // Atomic. Replaces only a regular file. Durable only after the caller has synced the directory.
   Status publish(IfExists if_exists = IfExists::kReplace);
 
  private:
   bool rename(IfExists if_exists);
 
-  const std::filesystem::path path_;
+  std::filesystem::path path_;
   const int directory_;
   const std::filesystem::path temporary_path_;
   bool has_temporary_path_ = false;

@@ -14,14 +14,12 @@
 #include <cstdlib>
 #include <cstring>
 
-#include "client/coordctl/io/line_reader.h"
 #include "client/coordctl/io/text.h"
+#include "service/store/line_reader.h"
 
 namespace coord::ctl {
 
 namespace {
-
-constexpr std::size_t kPasswordLineBytesMax = 4096;
 
 // Turns off the terminal's echo while it exists. One at a time: signal handlers need static data.
 class EchoOff final {
@@ -76,7 +74,7 @@ class EchoOff final {
 Result<Secret> read_without_echo(int terminal, std::string_view prompt) {
   const EchoOff quiet(terminal);
   [[maybe_unused]] const auto written = ::write(terminal, prompt.data(), prompt.size());
-  std::array<char, kPasswordLineBytesMax> buffer{};
+  std::array<char, service::kPasswordLineBytesMax> buffer{};
   const ssize_t size = ::read(terminal, buffer.data(), buffer.size());
   std::string_view line(buffer.data(), size < 0 ? 0 : static_cast<std::size_t>(size));
   if (line.ends_with('\n')) line.remove_suffix(1);
@@ -99,25 +97,9 @@ Secret take_secret_variable(const char* name) {
 }
 
 Result<Secret> read_password(const Printer& out, int file, std::string_view name) {
-  LineReader reader(file, kPasswordLineBytesMax);
-  Secret password;
-  while (true) {
-    const auto line = reader.next();
-    if (!line) {
-      return make_error(line.error().code, "{}:{}: {}", name, reader.line_number(),
-                        line.error().message);
-    }
-    if (!*line) break;
-    if ((*line)->find_first_not_of(" \t") == std::string_view::npos) continue;
-    if (!password.empty()) {
-      return make_error(ErrorCode::kInvalidArgument,
-                        "{}:{}: there is a second line; the password must be the only one", name,
-                        reader.line_number());
-    }
-    password = **line;
-  }
-  if (password.empty()) return make_error(ErrorCode::kInvalidArgument, "{} is empty", name);
-  const std::string_view text = password.reveal();
+  Result<Secret> password = service::read_password_line<Secret>(file, name);
+  if (!password) return password;
+  const std::string_view text = password->reveal();
   if (text.front() == ' ' || text.front() == '\t' || text.back() == ' ' || text.back() == '\t') {
     out.note(fmt::format("the password in {} includes the whitespace around it", name));
   }

@@ -52,6 +52,7 @@ function scopeOf({ right, key, prefix, from, end }) {
   const nouns = right === "lock" ? "names" : "keys";
   const start = fromJson(from ?? key);
   if (right === "admin") return [muted("everything")];
+  if (right === "backup") return [muted("the whole state")];
   if (end !== undefined) {
     return [muted(start ? `${nouns} from ` : nouns), name(start), muted(" before "), name(fromJson(end))];
   }

@@ -16,11 +16,12 @@ namespace {
 
 constexpr std::string_view kMetricsType = "text/plain; version=0.0.4; charset=utf-8";
 constexpr milliseconds kSnapshotPollInterval{50};
+constexpr std::uint32_t kRecordBackupDeadlineMs = 2000;
 
 // Sends the file and its label once its size is known. A failure after that cuts the
 // response short.
 rpc::Task<Response> send_snapshot(Exchange& exchange, schema::SnapshotReader::Client reader,
-                                  std::string label) {
+                                  std::string label, bool counts_as_backup) {
   const auto renewing = exchange.login->keep_alive();
   std::uint64_t offset = 0;
   for (frontend::Retry retry(exchange.shared, kSnapshotPollInterval);;) {
@@ -44,6 +45,13 @@ rpc::Task<Response> send_snapshot(Exchange& exchange, schema::SnapshotReader::Cl
     offset += reply.getData().size();
     if (offset >= reply.getSize() || exchange.request.method() == Method::HEAD) break;
     co_await exchange.yield();
+  }
+  // Before the last bytes, because the client then disconnects. The backup is good even if this
+  // fails.
+  if (counts_as_backup) {
+    auto record = exchange.services().getMaintenance().recordBackupRequest();
+    record.setDeadlineMs(kRecordBackupDeadlineMs);
+    co_await record.send();
   }
   co_await exchange.send(std::move(label));
   co_await exchange.end();
@@ -94,14 +102,16 @@ rpc::Task<Response> compact_history(Exchange& exchange) {
 
 rpc::Task<Response> get_snapshot(Exchange& exchange) {
   auto call = exchange.services().getMaintenance().snapshotRequest();
-  call.setLocal(exchange.arguments->flag("local"));
+  const bool local = exchange.arguments->flag("local");
+  call.setLocal(local);
   call.setDeadlineMs(exchange.deadline_ms);
   if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
   const auto reply = co_await call.send();
   if (reply.hasFailure()) co_return reply.getFailure();
   const ClusterId cluster(reply.getHeader().getClusterId());
   std::string label = exchange.shared.dependencies.backup_label(cluster);
-  Response response = co_await send_snapshot(exchange, reply.getSnapshot(), std::move(label));
+  Response response = co_await send_snapshot(exchange, reply.getSnapshot(), std::move(label),
+                                             !local && exchange.request.method() != Method::HEAD);
   co_return response;
 }
 

@@ -12,7 +12,11 @@ namespace {
 
 // In the order of schema::Right.
 std::vector<std::string_view> right_names() {
-  return {"read", "write", "lock", "admin"};
+  return {"read", "write", "lock", "admin", "backup"};
+}
+
+bool has_range(schema::Right right) {
+  return right != schema::Right::ADMIN && right != schema::Right::BACKUP;
 }
 
 Response login_response(schema::Login::Reader login) {
@@ -35,13 +39,27 @@ rpc::Task<Response> change_auth(Exchange& exchange,
   call.setDeadlineMs(exchange.deadline_ms);
   describe(call.initChange());
   const bool adds = call.getChange().isAddUser() || call.getChange().isAddRole();
+  const auto change = call.getChange().asReader();
+  const bool removes = change.isRemoveUser() || change.isRemoveRole() || change.isRevokeRole() ||
+                       change.isUnsetRules();
+  const bool ensure = (adds || removes) && exchange.arguments->flag("ensure");
+  call.setEnsure(ensure);
   if (Status status = exchange.arguments->finish(); !status.ok()) co_return status.error();
   const auto reply = co_await call.send();
-  if (reply.hasFailure()) co_return reply.getFailure();
+  bool existed = reply.getExisted();
+  if (reply.hasFailure()) {
+    const ErrorCode code = decode(reply.getFailure()).code;
+    const bool is_gone = code == ErrorCode::kUserNotFound || code == ErrorCode::kRoleNotFound;
+    existed = code == ErrorCode::kRoleExists;
+    if (!ensure || !(removes ? is_gone : existed)) co_return reply.getFailure();
+  }
   JsonWriter json;
-  json.object().array("unconfirmed");
+  json.object();
+  if (existed) json.boolean("existed", true);
+  if (reply.getPasswordChanged()) json.boolean("password_changed", true);
+  json.array("unconfirmed");
   for (const auto member : reply.getUnconfirmed()) json.text(JsonWriter::kItem, view(member));
-  co_return Response(json.end_array(), adds ? 201 : 200);
+  co_return Response(json.end_array(), adds && !existed ? 201 : 200);
 }
 
 void write_rule(JsonWriter& json, schema::Rule::Reader rule) {
@@ -49,7 +67,7 @@ void write_rule(JsonWriter& json, schema::Rule::Reader rule) {
   const auto right = static_cast<std::size_t>(rule.getRight());
   json.object().text("right", right < names.size() ? names[right] : "unknown");
   json.boolean("deny", rule.getDeny());
-  if (rule.getRight() != schema::Right::ADMIN) {
+  if (has_range(rule.getRight())) {
     const auto range = rule.getRange();
     json.bytes(range.isSingle() || range.isPrefix() ? "key" : "from", view(range.getBegin()));
     if (range.isPrefix()) json.boolean("prefix", true);
@@ -211,7 +229,7 @@ rpc::Task<Response> change_rule(Exchange& exchange) {
     arguments.require("right");
     rule.setRight(static_cast<schema::Right>(arguments.choice("right", right_names()).value_or(0)));
     if (sets) rule.setDeny(arguments.flag("deny"));
-    if (rule.getRight() == schema::Right::ADMIN) return;
+    if (!has_range(rule.getRight())) return;
     // A forgotten key must not turn a rule for a prefix into one for everything.
     if (!arguments.has("from") && !arguments.has("end")) arguments.require("key");
     read_range(arguments, arguments.bytes("key").value_or("")).write_to(rule.initRange());

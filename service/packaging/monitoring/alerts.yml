@@ -160,3 +160,21 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has dropped audit records"
           description: Check the disk of its audit log.
+
+  - name: coord-backups
+    rules:
+      # For daily backups. The newest value counts, because a member may be behind.
+      - alert: CoordBackupOld
+        expr: time() - (max by (job) (coord_backup_last_success_timestamp_seconds) > 0) > 26 * 3600
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }}: the last backup is {{ $value | humanizeDuration }} old"
+          description: See the log of coord-backup.service, or of the job that runs `coordctl snapshot save`.
+      - alert: CoordNeverBackedUp
+        expr: max by (job) (coord_backup_last_success_timestamp_seconds) == 0
+        for: 26h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has never been backed up"
+          description: Enable coord-backup.timer, or schedule `coordctl snapshot save DIR --keep N`.

@@ -146,3 +146,21 @@ tests:
           - {value: 1, labels: '{alertname="CoordCertificateExpires",instance="short-bad"}'}
           - {value: 1, labels: '{alertname="CoordLoginsFail",job="bad"}'}
           - {value: 1, labels: '{alertname="CoordAuditRecordsDropped",instance="bad"}'}
+
+  - name: backups
+    interval: 5m
+    input_series:
+      # The clock starts at 0. "good" has a backup after 20 hours, which one member has missed.
+      - {series: 'coord_backup_last_success_timestamp_seconds{job="good",instance="a"}', values: 0x239 72000x90}
+      - {series: 'coord_backup_last_success_timestamp_seconds{job="good",instance="b"}', values: 0x330}
+      - {series: 'coord_backup_last_success_timestamp_seconds{job="bad",instance="a"}', values: 60x330}
+      - {series: 'coord_backup_last_success_timestamp_seconds{job="never",instance="a"}', values: 0x330}
+    promql_expr_test:
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 25h
+        exp_samples: []
+      - expr: count by (alertname, job) (ALERTS{alertstate="firing"})
+        eval_time: 27h
+        exp_samples:
+          - {value: 1, labels: '{alertname="CoordBackupOld",job="bad"}'}
+          - {value: 1, labels: '{alertname="CoordNeverBackedUp",job="never"}'}

@@ -18,6 +18,7 @@
 #include "service/server/config/settings.h"
 #include "service/server/config/settings_file.h"
 #include "service/server/resource_limits.h"
+#include "service/state/accounts.h"
 
 #ifndef COORD_VERSION
 #define COORD_VERSION "development"
@@ -419,13 +420,26 @@ Status derive_memory(const Values& values, ServerConfig& config) {
   return {};
 }
 
+Status derive_first_admin(const Values& values, ServerConfig& config) {
+  // The settings override the cluster file.
+  if (values.has("first-admin")) config.first_admin = values.text("first-admin");
+  if (values.has("first-admin-password-file")) {
+    config.first_admin_password_file = values.text("first-admin-password-file");
+  }
+  const Status status = check_first_admin(config);
+  if (status.ok()) return status;
+  return invalid("{}: {}",
+                 location_of(values, {"first-admin", "first-admin-password-file", "cluster-file"}),
+                 status.error().message);
+}
+
 Result<ServerConfig> derive_config(const Values& values, bool rebuild) {
   ServerConfig config;
   config.rebuild = rebuild;
   config.name = values.text("name");
   config.data_dir = values.has("data-dir") ? values.text("data-dir") : "coord-data/" + config.name;
   for (const auto part : {derive_cluster, derive_addresses, derive_tls, derive_timing,
-                          derive_limits, derive_quotas, derive_memory}) {
+                          derive_limits, derive_quotas, derive_memory, derive_first_admin}) {
     if (Status status = part(values, config); !status.ok()) return status.error();
   }
   if (!config.initial_cluster_given && config.join.empty() && config.cluster_file.empty()) {
@@ -538,6 +552,20 @@ Error explain(const CLI::ParseError& error, const CLI::App& flags, const std::st
 
 std::string version_text() {
   return COORD_VERSION;
+}
+
+Status check_first_admin(const ServerConfig& config) {
+  const bool has_password = !config.first_admin_password_file.empty();
+  if (config.first_admin.empty()) {
+    if (!has_password) return {};
+    return invalid("a password alone does not turn access control on: add first-admin");
+  }
+  const bool takes_certificates =
+      config.client_tls.mode != TlsMode::kOff && !config.client_tls.files.ca.empty();
+  if (has_password || takes_certificates) return validate_user_name(config.first_admin);
+  return invalid(
+      "the first administrator could not log in: add first-admin-password-file, or TLS with tls-ca "
+      "for a client certificate");
 }
 
 std::uint64_t default_client_memory(std::uint64_t allowed_bytes) {

@@ -14,6 +14,7 @@
 #include "service/replica/request_limits.h"
 #include "service/server/config/addresses.h"
 #include "service/server/config/settings_file.h"
+#include "service/state/accounts.h"
 
 namespace coord::service {
 
@@ -340,6 +341,17 @@ std::vector<Setting> table() {
        .default_help = "required with a certificate, otherwise off",
        .choices = {"required", "optional", "off"}},
 
+      {.name = "first-admin",
+       .kind = Kind::kUser,
+       .group = kAccess,
+       .help = "Create this administrator and turn access control on before serving any client, "
+               "unless it has been on before",
+       .default_help = "none"},
+      {.name = "first-admin-password-file",
+       .kind = Kind::kFile,
+       .group = kAccess,
+       .help = "File with the password of --first-admin, read only to create that user",
+       .default_help = "none"},
       {.name = "audit-log",
        .kind = Kind::kFile,
        .group = kAccess,
@@ -470,6 +482,7 @@ Result<std::string> read_path(std::string_view text) {
 std::string placeholder_of(const Setting& setting) {
   switch (setting.kind) {
     case Kind::kName:
+    case Kind::kUser:
       return "NAME";
     case Kind::kPath:
       return "DIRECTORY";
@@ -618,6 +631,8 @@ Result<std::string> read_value(const Setting& setting, std::string_view written)
   switch (setting.kind) {
     case Kind::kName:
       return checked(check_member_name(written));
+    case Kind::kUser:
+      return checked(validate_user_name(written));
     case Kind::kPath:
     case Kind::kFile:
       return read_path(written);

@@ -28,6 +28,7 @@ struct Setting {
   // The value's type.
   enum class Kind {
     kName,
+    kUser,
     kPath,  // of a directory
     kFile,
     kHosts,      // HOST,...

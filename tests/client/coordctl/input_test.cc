@@ -12,12 +12,14 @@
 #include <vector>
 
 #include "client/coordctl/io/json.h"
-#include "client/coordctl/io/line_reader.h"
 #include "client/coordctl/io/password.h"
 #include "client/coordctl/io/record.h"
+#include "service/store/line_reader.h"
 
 namespace coord::ctl {
 namespace {
+
+using service::LineReader;
 
 using namespace std::string_literals;
 using ::testing::ElementsAre;

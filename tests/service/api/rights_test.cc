@@ -1,4 +1,4 @@
-// Every method that a client can reach, and every kind of write, is tried by four callers. They are
+// Every method that a client can reach, and every kind of write, is tried by five callers. They are
 // found by reflection, so one that is added to the schema fails here until it has a row below.
 #include <capnp/dynamic.h>
 #include <gtest/gtest.h>
@@ -14,8 +14,8 @@
 namespace coord::service {
 namespace {
 
-// Who may make a call. Each includes those after it.
-enum class Allowed { kAnyone, kGuest, kWorker, kRoot };
+// Who may make a call. Each includes those after it, but a worker may take no backup.
+enum class Allowed { kAnyone, kGuest, kBackup, kWorker, kRoot };
 constexpr std::uint64_t kWorkersLease = 7;
 
 std::string short_name(capnp::Schema type) {
@@ -81,11 +81,12 @@ class Rights : public testing::TestWithParam<Allowed> {
   ~Rights() noexcept override {}
 
   static std::string user() {
-    return std::vector<std::string>{"", "guest", "worker", "root"}.at(
+    return std::vector<std::string>{"", "guest", "saver", "worker", "root"}.at(
         static_cast<std::size_t>(GetParam()));
   }
   static Verdict expected(Allowed allowed, const Verdict& if_allowed) {
-    if (GetParam() >= allowed) return if_allowed;
+    const bool is_excepted = allowed == Allowed::kBackup && GetParam() == Allowed::kWorker;
+    if (GetParam() >= allowed && !is_excepted) return if_allowed;
     return user().empty() ? "unauthenticated" : "permissionDenied";
   }
 
@@ -139,7 +140,8 @@ class Rights : public testing::TestWithParam<Allowed> {
         {"Cluster.health", {kAnyone}},
         {"Maintenance.compact",
          row<s::Maintenance::CompactParams>(kRoot, [](auto p) { p.setRevision(2); })},
-        {"Maintenance.snapshot", {kRoot}},
+        {"Maintenance.snapshot", {kBackup}},
+        {"Maintenance.recordBackup", {kBackup}},
         {"Maintenance.logLevel", row<s::Maintenance::LogLevelParams>(
                                      kRoot, [](auto) {}, "unsupported")},
         {"Maintenance.alarms",
@@ -149,7 +151,7 @@ class Rights : public testing::TestWithParam<Allowed> {
                                                                  p.setMember(leader);
                                                                  p.setUndo(true);
                                                                })},
-        {"SnapshotReader.read", {kRoot}},
+        {"SnapshotReader.read", {kBackup}},
         {"Membership.probe",
          row<s::Membership::ProbeParams>(
              kRoot, [](auto p) { p.setPeerAddress(TestCluster::address_of(MemberId(1))); })},
@@ -181,8 +183,20 @@ class Rights : public testing::TestWithParam<Allowed> {
     }
   }
 
+  TestClient add_saver_and_connect() {
+    EXPECT_EQ(secured_.root.add_user("saver"), "ok");
+    EXPECT_EQ(secured_.root.change([](auto out) { out.setAddRole("saver"); }), "ok");
+    const auto allow_backups = [](schema::AuthChange::Builder out) {
+      out.initSetRules().setName("saver");
+      out.getSetRules().initRules(1)[0].setRight(schema::Right::BACKUP);
+    };
+    EXPECT_EQ(secured_.root.change(allow_backups), "ok");
+    EXPECT_EQ(secured_.root.grant("saver", "saver"), "ok");
+    return secured_.connect(secured_.cluster.follower(), user());
+  }
+
   SecuredCluster secured_{3};
-  TestClient client_ = secured_.connect(secured_.cluster.follower(), user());
+  TestClient client_ = add_saver_and_connect();
 };
 
 TEST_P(Rights, EveryMethod_IsRefused_UnlessTheCallerHasTheRight) {
@@ -268,12 +282,12 @@ TEST_P(Rights, EveryOperation_IsRefused_UnlessTheCallerHasTheRight) {
 }
 
 std::string caller_name(const testing::TestParamInfo<Allowed>& caller) {
-  return std::vector<std::string>{"Anonymous", "Guest", "Worker", "Root"}.at(caller.index);
+  return std::vector<std::string>{"Anonymous", "Guest", "Saver", "Worker", "Root"}.at(caller.index);
 }
 
 INSTANTIATE_TEST_SUITE_P(Callers, Rights,
-                         testing::Values(Allowed::kAnyone, Allowed::kGuest, Allowed::kWorker,
-                                         Allowed::kRoot),
+                         testing::Values(Allowed::kAnyone, Allowed::kGuest, Allowed::kBackup,
+                                         Allowed::kWorker, Allowed::kRoot),
                          caller_name);
 
 }  // namespace

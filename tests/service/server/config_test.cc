@@ -52,6 +52,14 @@ TEST(Config, DefaultsToAClusterOfOneOnLoopback) {
   EXPECT_EQ(config.data_dir, "coord-data/n1");
 }
 
+TEST(Config, FirstAdmin_MustBeAbleToLogIn) {
+  const std::string file = "--first-admin-password-file=missing";
+  EXPECT_EQ(good({"--first-admin=ann@example.org", file}).first_admin, "ann@example.org");
+  EXPECT_EQ(refused({"--first-admin=root"}).exit_code, 2);
+  EXPECT_EQ(refused({file}).exit_code, 2);
+  EXPECT_EQ(refused({"--first-admin=a b", file}).exit_code, 2);
+}
+
 TEST(Config, MemberIds_DoNotDependOnListOrder) {
   const ServerConfig one = good({"--name", "a", "--initial-cluster", kCluster});
   const ServerConfig other =

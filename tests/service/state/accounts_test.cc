@@ -38,6 +38,29 @@ TEST(AccessLevel, AuthCommands_AreRefused_UntilLevel3) {
   EXPECT_FALSE(m.apply(add_user("ann")).failure);
 }
 
+// An older member refuses both, so a newer one must too. It also stores nothing for a disable.
+TEST_F(UsersAndRoles, BackupRightAndFirstAdmin_WaitForLevel4) {
+  const CommandFill first_admin = [](schema::Command::Builder command) {
+    command.initAuth().initFirstAdmin().setUser("ann");
+  };
+  EXPECT_EQ(by_root(allow("ann", Right::kBackup)), "unsupported");
+  administer({disable_auth()});
+  EXPECT_FALSE(access().was_ever_enabled());
+  EXPECT_EQ(run(first_admin), "unsupported");
+
+  m_.apply(raise_level(4));
+  EXPECT_EQ(run(allow("ann", Right::kBackup, prefix("a/"))), "invalidArgument");
+  EXPECT_EQ(run(allow("ann", Right::kBackup)), "ok");
+  EXPECT_EQ(run(first_admin), "ok");
+  EXPECT_TRUE(access().enabled() && access().is_admin("ann"));
+  EXPECT_EQ(access().user("ann")->password_hash, "");
+  EXPECT_EQ(run(first_admin), "userExists");
+  administer({disable_auth()});
+  m_.restart();
+  EXPECT_EQ(run(first_admin), "userExists");
+  EXPECT_FALSE(access().enabled());
+}
+
 TEST(AccessLevel, RaisingFromLevel1_IncludesLevel2) {
   Machine m;
   m.set_now(5000);

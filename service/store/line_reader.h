@@ -10,10 +10,11 @@
 #include <optional>
 #include <string>
 #include <string_view>
+#include <utility>
 
 #include "raft/base/result.h"
 
-namespace coord::ctl {
+namespace coord::service {
 
 class LineReader final {
  public:
@@ -47,4 +48,30 @@ class LineReader final {
   bool after_cr_ = false;  // the last line ended with CR, so a following LF belongs to it
 };
 
-}  // namespace coord::ctl
+inline constexpr std::size_t kPasswordLineBytesMax = 4096;
+
+// Reads a password file: its only line that is not blank. `name` is for errors.
+template <class Secret>
+Result<Secret> read_password_line(int file, std::string_view name) {
+  LineReader reader(file, kPasswordLineBytesMax);
+  std::optional<Secret> password;
+  while (true) {
+    const auto line = reader.next();
+    if (!line) {
+      return make_error(line.error().code, "{}:{}: {}", name, reader.line_number(),
+                        line.error().message);
+    }
+    if (!*line) break;
+    if ((*line)->find_first_not_of(" \t") == std::string_view::npos) continue;
+    if (password) {
+      return make_error(ErrorCode::kInvalidArgument,
+                        "{}:{}: there is a second line; the password must be the only one", name,
+                        reader.line_number());
+    }
+    password.emplace(**line);
+  }
+  if (!password) return make_error(ErrorCode::kInvalidArgument, "{} is empty", name);
+  return *std::move(password);
+}
+
+}  // namespace coord::service

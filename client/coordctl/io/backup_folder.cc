@@ -1,0 +1,115 @@
+#include "client/coordctl/io/backup_folder.h"
+
+#include <fmt/format.h>
+#include <fnmatch.h>
+#include <sys/stat.h>
+#include <unistd.h>
+
+#include <algorithm>
+#include <cerrno>
+#include <charconv>
+#include <cstdint>
+#include <functional>
+#include <optional>
+#include <string>
+#include <system_error>
+#include <utility>
+
+#include "client/coordctl/io/input_file.h"
+#include "client/coordctl/io/partial_file.h"
+#include "raft/base/date_time.h"
+
+namespace coord::ctl {
+
+namespace fs = std::filesystem;
+
+namespace {
+
+struct NameParts {
+  std::uint64_t cluster = 0;
+  std::uint64_t index = 0;
+};
+
+std::string name_ending(NameParts parts) {
+  return fmt::format("{:016x}-{:012}.backup", parts.cluster, parts.index);
+}
+
+std::string backup_name(const service::BackupSummary& backup) {
+  // Without the colons, which some file systems and tools refuse.
+  std::string time = format_time_rounded_up(backup.label.saved_ms / 1000 * 1000);
+  std::erase_if(time, [](char c) { return c == '-' || c == ':'; });
+  return fmt::format("coord-{}-{}", time,
+                     name_ending({backup.label.cluster.value(), backup.position.index.value()}));
+}
+
+// Nothing unless backup_name() could have made the name.
+std::optional<NameParts> parse_backup_name(const std::string& name) {
+  if (::fnmatch("coord-????????T??????Z-*.backup", name.c_str(), 0) != 0) return std::nullopt;
+  const std::size_t start = name.find("Z-") + 2;
+  const char* const end = name.data() + name.size();
+  NameParts parts;
+  const char* const dash = std::from_chars(name.data() + start, end, parts.cluster, 16).ptr;
+  if (dash != end) std::from_chars(dash + 1, end, parts.index);
+  if (name.substr(start) != name_ending(parts)) return std::nullopt;
+  return parts;
+}
+
+// A link, or a file that was emptied or overwritten, must not take the place of a backup.
+bool starts_like_a_backup(const fs::path& path) {
+  std::error_code error;
+  if (!fs::is_regular_file(fs::symlink_status(path, error))) return false;
+  const Result<InputFile> file = InputFile::open(path.string());
+  return file && file->kind().type == FileKind::Type::kBackup;
+}
+
+}  // namespace
+
+Result<FolderBackup> add_backup(const fs::path& directory, const ProduceBackup& produce) {
+  if (::mkdir(directory.c_str(), 0700) == 0) {
+    if (Status synced = service::sync_directory(directory / ".."); !synced) return synced.error();
+  } else if (errno != EEXIST) {
+    return service::file_error("create", directory);
+  }
+  PartialFile file(directory / "coord-*.backup");
+  if (Status created = file.status(); !created) return created.error();
+  const Result<service::BackupSummary> summary =
+      write_backup([&file](std::string_view bytes) { return file.append(bytes); }, produce);
+  if (!summary) return summary.error();
+  const std::string name = backup_name(*summary);
+  file.set_name(name);
+  Status done = file.sync();
+  if (done) done = file.publish();
+  if (done) done = service::sync_directory(directory);
+  if (!done) return done.error();
+  return FolderBackup{directory / name, *summary};
+}
+
+Result<Pruned> prune_backups(const FolderBackup& added, std::size_t keep) {
+  const fs::path directory = added.file.parent_path();
+  Pruned pruned;
+  std::vector<std::pair<std::uint64_t, fs::path>> backups;
+  std::error_code error;
+  for (fs::directory_iterator entry(directory, error), end; !error && entry != end;
+       entry.increment(error)) {
+    const auto parts = parse_backup_name(entry->path().filename().string());
+    if (!parts || !starts_like_a_backup(entry->path())) continue;
+    if (parts->cluster == added.summary.label.cluster.value()) {
+      backups.emplace_back(parts->index, entry->path());
+    } else {
+      ++pruned.of_other_clusters;
+    }
+  }
+  if (error)
+    return make_error(ErrorCode::kIo, "cannot list {}: {}", directory.string(), error.message());
+  std::ranges::sort(backups, std::greater<>());
+  const std::pair own(added.summary.position.index.value(), added.file);
+  for (std::size_t i = 0; i < backups.size(); ++i) {
+    if (i < keep || backups[i] >= own) continue;
+    const fs::path& old = backups[i].second;
+    if (::unlink(old.c_str()) != 0 && errno != ENOENT) return service::file_error("delete", old);
+    pruned.deleted.push_back(old);
+  }
+  return pruned;
+}
+
+}  // namespace coord::ctl

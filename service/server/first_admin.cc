@@ -1,0 +1,42 @@
+#include "service/server/first_admin.h"
+
+#include <fcntl.h>
+#include <spdlog/spdlog.h>
+
+#include <filesystem>
+
+#include "service/store/files.h"
+#include "service/store/line_reader.h"
+
+namespace coord::service {
+
+namespace {
+
+Result<Secret> read_admin_password(const std::filesystem::path& path) {
+  if (path.empty()) return Secret();
+  // A pipe must not block the event loop.
+  const FileDescriptor file(::open(path.c_str(), O_RDONLY | O_NONBLOCK | O_CLOEXEC));
+  if (!file.valid()) return file_error("open the first-admin-password-file", path);
+  Result<Secret> password = read_password_line<Secret>(file.get(), path.string());
+  if (!password || password->view().size() <= Passwords::kPasswordBytesMax) return password;
+  return make_error(ErrorCode::kInvalidArgument, "{}: a password may have at most {} bytes",
+                    path.string(), Passwords::kPasswordBytesMax);
+}
+
+}  // namespace
+
+kj::Promise<void> start_first_admin(Api& api, const ServerConfig& config) {
+  if (config.first_admin.empty()) return kj::READY_NOW;
+  return api
+      .create_first_admin(
+          config.first_admin,
+          [path = config.first_admin_password_file] { return read_admin_password(path); })
+      .then([user = config.first_admin](bool created) {
+        if (created) spdlog::info("created the administrator {}; access control is on", user);
+      })
+      .eagerlyEvaluate([](kj::Exception&& error) {
+        spdlog::error("cannot create the first administrator: {}", error.getDescription().cStr());
+      });
+}
+
+}  // namespace coord::service

@@ -153,7 +153,9 @@ rpc::Task<void> Roster::ask_for_list(MemberId member) {
 
 rpc::Task<Status> Roster::take(RosterStep step) {
   using Kind = RosterStep::Kind;
-  if (step.kind == Kind::kHandOver) co_return deps_.node.transfer_leadership(step.member);
+  if (step.kind == Kind::kHandOver) {
+    co_return deps_.node.transfer_leadership(deps_.api.context().succession.choose());
+  }
   if (step.kind == Kind::kMove) {
     raft::Configuration target = deps_.node.status().configuration;
     target.addresses = step.addresses;

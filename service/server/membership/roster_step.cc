@@ -172,10 +172,9 @@ RosterStep remove_unlisted(const RosterFacts& facts) {
             .text = "removing " + leaving.name + ", which is not listed",
             .member = leaving.id};
   }
-  const Seat& successor = *named(facts, facts.file.members.begin()->first);
+  // By now all other voters are listed.
   return {.kind = StepKind::kHandOver,
-          .text = "handing leadership to " + successor.name + ", because this member is not listed",
-          .member = successor.id};
+          .text = "handing over leadership, because this member is not listed"};
 }
 
 }  // namespace

@@ -222,7 +222,7 @@ TEST_F(Leading, Unlisted_SilentOnesGoFirst_AndTheLeaderHandsOver) {
   gone('e');
   EXPECT_EQ(step(), "removing e");
   given("abcd", "bcd");
-  EXPECT_EQ(step(), "handing leadership to b");
+  EXPECT_EQ(step(), "handing over leadership");
 }
 
 TEST_F(Leading, DoubtfulList_RemovesNoVoter) {

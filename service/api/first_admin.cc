@@ -60,7 +60,7 @@ rpc::Task<bool> create_first_admin(Context& api, std::string user, ReadPassword 
   // Below that level, the state would forget that access control was on.
   while (!state.access().was_ever_enabled() || state.level() < kFirstAdminLevel) {
     co_await api.deps.clock.timer.afterDelay(to_kj(kFirstAdminRetryDelay));
-    if (state.access().was_ever_enabled() || api.shutting_down) continue;
+    if (state.access().was_ever_enabled() || api.drain.is_stopping()) continue;
     if (api.deps.node.leader().is_zero()) {
       api.gate.close_until_secured(closed + ": " + api.deps.why_no_leader());
       continue;

@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <atomic>
 #include <cerrno>
 #include <csignal>
 #include <filesystem>
@@ -26,6 +27,17 @@
 namespace coord::service {
 
 namespace {
+
+std::atomic<bool> is_asked_to_stop = false;
+std::atomic<bool> is_restarting = false;
+void (*queue_signal)(int) = nullptr;
+
+void mask_stop_signals(int how) {
+  sigset_t signals;
+  ::sigemptyset(&signals);
+  for (const int signal : {SIGTERM, SIGINT}) ::sigaddset(&signals, signal);
+  ::pthread_sigmask(how, &signals, nullptr);
+}
 
 std::string json_string(std::string_view text) {
   JsonWriter json({.letters = ""});
@@ -142,7 +154,26 @@ bool restarts_after(const Error& error) {
   return restart_applies != nullptr && restart_applies(error);
 }
 
+void note_stop_signals() {
+  for (const int signal : {SIGTERM, SIGINT}) {
+    struct sigaction action {};
+    ::sigaction(signal, nullptr, &action);
+    queue_signal = action.sa_handler;
+    action.sa_handler = [](int number) {
+      is_asked_to_stop = true;
+      if (is_restarting) ::_exit(0);
+      queue_signal(number);
+    };
+    ::sigaction(signal, &action, nullptr);
+  }
+  mask_stop_signals(SIG_UNBLOCK);
+}
+
 void restart() {
+  // A blocked signal stays pending across the exec, also for PID 1, until there is a handler again.
+  mask_stop_signals(SIG_BLOCK);
+  is_restarting = true;
+  if (is_asked_to_stop) ::_exit(0);
   spdlog::info("restarting");
   ::alarm(0);
   // Asio and LMDB leave descriptors open across an exec. Linux before 5.11 lacks this call.

@@ -27,7 +27,11 @@ std::string explain(const Error& error);
 // Makes restart() possible, and makes die() call it after the errors that `applies` accepts.
 void enable_restart(char** arguments, bool (*applies)(const Error&));
 bool restarts_after(const Error& error);
-// Executes coordd again in this process, so that no supervisor is needed. Any thread.
+// Call it after installing the handler of SIGTERM and SIGINT. That only queues a signal for the
+// loop, which may have ended, and restart() must not lose it.
+void note_stop_signals();
+// Executes coordd again in this process, so that no supervisor is needed, or exits if it was asked
+// to stop. Any thread.
 [[noreturn]] void restart();
 
 // Logs one line and exits, after a disk failure or when the data is unusable (kCorrupt; the message

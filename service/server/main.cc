@@ -103,6 +103,7 @@ int run(const ServerConfig& config, bool ignores_hangup) {
   // Handle signals before anything is opened.
   asio::signal_set signals(loop.io(), SIGTERM, SIGINT);
   if (!ignores_hangup) signals.add(SIGHUP);
+  note_stop_signals();
   const std::function<void()> wait_for_signal = [&] {
     signals.async_wait([&](const asio::error_code& error, int signal) {
       if (error) return;

@@ -105,6 +105,10 @@ RosterStep admit(const RosterFacts& facts, const std::string& name, const std::s
     });
   }
   if (holder != nullptr) {
+    // With an earlier list it may not find this cluster, and only being dialled as a member keeps
+    // it from founding another.
+    if (server->enrolment.applies && server->initial_cluster != to_text(facts.file.members))
+      return {.text = name + " is not replaced until it has the same cluster file as the leader"};
     if (!holder->is_gone)
       return {.text = "the old " + holder->name + " has not been silent for long"};
     return {

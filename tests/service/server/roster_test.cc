@@ -181,6 +181,8 @@ TEST_F(Leading, LostDisk_IsReplacedAfterSilence_UnlessAnotherClustersIsThere) {
   EXPECT_TRUE(waits(facts_, "another cluster"));
   answers(facts_, server_named('c', {}, "ab"));
   EXPECT_EQ(step(), "");
+  answers(facts_, server_named('c', {}, "cde"));
+  EXPECT_TRUE(waits(facts_, "same cluster file"));
 }
 
 TEST_F(Leading, OldProcessElsewhere_DoesNotEvictItsSuccessor) {

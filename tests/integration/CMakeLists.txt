@@ -30,6 +30,9 @@ coord_tests_run(jepsen-client)
 coord_python_test(RollingRestart.FailsNoCall rolling_restart --rounds 1 --clients coord,etcd,http,go,python)
 coord_python_test(Accounts.NeedNoOperator accounts_test.py)
 coord_python_test(Backups.NeedNoOperator backups_test.py)
+foreach(case Size EmptiedVolumes StoppedMember Addresses LostCluster ClusterOfInitialCluster)
+  coord_python_test(ClusterFile.${case}_UnderLoad cluster_file_test.py -k test_${case}_)
+endforeach()
 set(config ${PROJECT_SOURCE_DIR}/jepsen/setup.cfg)
 add_test(NAME Grpc.PythonFile_HasNoFindings
          COMMAND sh -c "mypy --config-file=${config} --cache-dir=/dev/null grpc_test.py && \

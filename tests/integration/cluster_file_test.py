@@ -1,0 +1,182 @@
+"""Real members under a write load, operated only by editing the cluster file and by starting and stopping them."""
+
+import os
+import random
+import shutil
+import threading
+import time
+import unittest
+from http.client import HTTPException
+
+from harness import Cluster, eventually, free_port
+
+ELECTION_SECONDS = 0.2
+SILENCE_SECONDS = 20 * ELECTION_SECONDS  # before a member is replaced
+
+
+class ClusterFile(unittest.TestCase):
+    def setUp(self):
+        self.cluster = Cluster(5)
+        self.all = list(self.cluster.members)
+        self.file = self.cluster.directory / "cluster.conf"
+        self.timing = ["--election-ms", str(int(1000 * ELECTION_SECONDS)), "--heartbeat-ms", "40"]
+        for member in self.all:
+            member.flags = ["--cluster-file", str(self.file), *self.timing]
+        self.cluster.members = self.all[:3]
+        self.acknowledged = []
+        self.ended = threading.Event()
+
+    def run(self, result=None):
+        before = len(result.failures + result.errors)
+        super().run(result)
+        self.ended.set()
+        self.cluster.members = self.all
+        self.cluster.close(show_logs=len(result.failures + result.errors) > before)
+
+    def start_load(self):
+        for writer in range(2):
+            threading.Thread(target=self.write, args=[writer], daemon=True).start()
+
+    def write(self, writer):
+        number = 0
+        while not self.ended.wait(0.01):
+            key = f"load/{writer}/{(number := number + 1)}"
+            try:
+                response = random.choice(self.cluster.members).request("PUT", f"/v1/kv/{key}?timeout=2s", key)
+                if response.status < 300:
+                    self.acknowledged.append(key)
+            except (OSError, HTTPException):
+                pass
+
+    def edit(self, *lines):
+        """Lists the cluster's members."""
+        draft = self.file.with_suffix(".new")
+        draft.write_text("".join(f"{line}\n" for line in (f"members = {self.cluster.member_list}", *lines)))
+        os.replace(draft, self.file)
+
+    def found(self):
+        self.edit()
+        self.start_load()
+        return self.settle()
+
+    def voters(self):
+        members = self.cluster.members[0].request("GET", "/v1/members").json().get("members", [])
+        return {each["name"]: each for each in members if each["role"] != "learner"}
+
+    def settle(self, keys=None):
+        """Starts the listed members, and waits until they are the voters and accept writes. Each must have all
+        acknowledged writes, or `keys`. Returns their ids."""
+        for member in self.cluster.members:
+            if member.process is None:
+                member.start()
+        listed = {member.name: member.peer_address for member in self.cluster.members}
+        eventually("the voters are the listed members", lambda: self.cluster.healthy() and listed == {
+            name: voter["peer"] for name, voter in self.voters().items()}, 90)
+        count = len(self.acknowledged)
+        eventually("the load makes progress", lambda: len(self.acknowledged) > count + 10)
+        expected = set(self.acknowledged if keys is None else keys)
+        for member in self.cluster.members:
+            self.assertEqual(expected - eventually("a read succeeds", lambda: self.stored(member)), set(), member.name)
+        self.assertEqual([m.name for m in self.all if m.process and not m.running()], [], "members have exited")
+        return {name: voter["id"] for name, voter in self.voters().items()}
+
+    def stored(self, member):
+        keys, cursor = set(), ""
+        while (response := member.request("GET", f"/v1/kv/load/?prefix{cursor}")).status == 200:
+            page = response.json()
+            keys |= {item["key"] for item in page["items"] if item["value"] == item["key"]}
+            if not page["more"]:
+                return keys
+            cursor = f"&cursor={page['cursor']}"
+        return None
+
+    def resize(self, size):
+        self.cluster.members = self.all[:size]
+        self.edit()
+        return self.settle()
+
+    def empty(self, member):
+        member.kill()
+        shutil.rmtree(member.data)
+
+    def expect_replaced(self, member, before):
+        after = self.settle()
+        self.assertEqual([name for name in after if after[name] != before[name]], [member.name])
+        return after
+
+    def move(self, members):
+        for member in members:
+            member.stop()
+            member.peer_address = f"127.0.0.1:{free_port()}"
+        self.edit()
+        return self.settle()
+
+    def test_Size_FollowsTheFile(self):
+        founders = self.found()
+        first = self.resize(5)
+        self.all[4].stop()  # as Kubernetes does, before the file changes
+        self.assertEqual(self.resize(3), founders)
+        self.assertTrue(self.all[3].running())
+        self.all[3].stop()
+        second = self.resize(5)  # with the old volumes
+        self.assertEqual([name for name in second if second[name] != first[name]], ["n4", "n5"])
+
+    def test_EmptiedVolumes_AreReplacedInTurn(self):
+        ids = self.found()
+        for member in self.cluster.members:
+            self.empty(member)
+            ids = self.expect_replaced(member, ids)
+
+    def test_StoppedMember_StaysAMember_AndIsReplacedIfItsVolumeIsDamaged(self):
+        ids = self.found()
+        member = self.cluster.leader()
+        member.kill()
+        time.sleep(1.5 * SILENCE_SECONDS)  # nothing must happen
+        self.assertEqual(self.cluster.coordctl("health", "--strict", check=False).returncode, 7)
+        self.assertEqual(self.settle(), ids)
+        member.stop()
+        for segment in member.data.glob("log/*.log"):
+            with segment.open("r+b") as file:
+                file.write(b"damaged")
+        self.expect_replaced(member, ids)
+
+    def test_Addresses_ChangeOneByOne_AndAllAtOnce(self):
+        ids = self.found()
+        for member in self.cluster.members:
+            self.assertEqual(self.move([member]), ids)
+        self.assertEqual(self.move(self.cluster.members), ids)
+
+    def test_LostCluster_IsFoundedFromABackup_OnlyAfterANewDeadline(self):
+        self.found()
+        saved, backup = list(self.acknowledged), self.cluster.directory / "backup"
+        self.cluster.coordctl("snapshot", "save", str(backup))
+        for member in self.cluster.members:
+            self.empty(member)
+            member.log_file.unlink()
+        self.edit("found-before = 2020-01-01T00:00:00Z", f"restore-from = {backup}")
+        for member in self.cluster.members:
+            member.start()
+        for member in self.cluster.members:
+            eventually("the member says why it waits", lambda: "found-before" in member.log())
+            self.assertEqual([member.request("GET", path).status for path in ("/livez", "/readyz")], [200, 503])
+        self.acknowledged.clear()
+        self.edit("found-before = 2060-01-01T00:00:00Z", f"restore-from = {backup}")
+        ids = self.settle(saved)
+        self.acknowledged += saved
+        self.empty(self.all[0])  # it must not go back to the backup
+        self.expect_replaced(self.all[0], ids)
+
+    def test_ClusterOfInitialCluster_SwitchesToTheFile(self):
+        for member in self.cluster.members:
+            member.start("--initial-cluster", self.cluster.member_list, *self.timing)
+        ids = self.found()
+        for member in self.cluster.members:
+            member.stop()
+            self.assertEqual(self.settle(), ids)
+        self.empty(self.all[1])
+        self.expect_replaced(self.all[1], ids)
+        self.resize(4)
+
+
+if __name__ == "__main__":
+    unittest.main()

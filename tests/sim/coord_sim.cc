@@ -72,6 +72,7 @@ bool parse(int argc, char** argv, Arguments& arguments) {
       if (!parse_argument(arguments.plan, "--seed", value)) return false;
     } else {
       if (!parse_argument(arguments.plan, name, value)) return false;
+      if (name == "--scenario") arguments.level = Level::kMembers;
       if (name == "--seed") {
         arguments.single = true;
         arguments.seeds = 1;
@@ -169,14 +170,14 @@ int run_seeds(const Arguments& arguments) {
            arguments.runner());
   const double took =
       std::chrono::duration<double>(std::chrono::steady_clock::now() - begin).count();
-  print_line(coverage.report(arguments.level));
+  if (arguments.plan.scenario.empty()) print_line(coverage.report(arguments.level));
   print_line(
       fmt::format("{} seeds from {}, {} failed; {} events, {:.0f} per CPU second; {:.1f} s "
                   "with {} jobs",
                   seeds, arguments.plan.seed, failures, events,
                   static_cast<double>(events) / processor_seconds(), took, arguments.jobs));
   if (failures > 0) return 1;
-  if (seeds < seeds_that_reach_all(arguments.level)) return 0;
+  if (seeds < seeds_that_reach_all(arguments.level) || !arguments.plan.scenario.empty()) return 0;
   const auto missing = coverage.never_reached(arguments.level);
   for (const Situation situation : missing) {
     print_line(fmt::format("never reached: {}", to_string(situation)));
@@ -195,7 +196,7 @@ int main(int argc, char** argv) {
         "                 [--failures F]\n"
         "       coord-sim [--cluster] --seed S [--seconds T] [--trace | --shrink]\n"
         "with [--without KINDS] [--troubles NUMBERS] [--operations NUMBERS]\n"
-        "     [--members N] [--clients N]\n");
+        "     [--members N] [--clients N] [--scenario NAME]\n");
     return 2;
   }
   if (arguments.shrink) return run_shrink(arguments);

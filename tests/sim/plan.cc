@@ -90,6 +90,7 @@ bool parse_argument(Plan& plan, const std::string& name, const std::string& valu
     plan.with_faults = Duration(static_cast<Duration::rep>(parsed * 1e9 + 0.5));
     return !value.empty() && *end == '\0' && parsed >= 0;
   }
+  if (name == "--scenario") return !(plan.scenario = value).empty();
   if (name == "--members") return (plan.members = number()).has_value();
   if (name == "--clients") return (plan.clients = number()).has_value();
   if (name == "--troubles") return (plan.troubles.only = parse_numbers(value)).has_value();
@@ -122,6 +123,7 @@ std::optional<Plan> parse_plan(const std::string& line) {
 std::string to_arguments(const Plan& plan) {
   std::string text = fmt::format("--seed {} --seconds {:.10g}", plan.seed,
                                  std::chrono::duration<double>(plan.with_faults).count());
+  if (!plan.scenario.empty()) text += " --scenario " + plan.scenario;
   if (plan.members) text += fmt::format(" --members {}", *plan.members);
   if (plan.clients) text += fmt::format(" --clients {}", *plan.clients);
   if (!plan.without.empty()) {

@@ -30,6 +30,7 @@ struct Plan {
   Selection operations = {};  // of clients
   std::optional<std::uint64_t> members = {};
   std::optional<std::uint64_t> clients = {};
+  std::string scenario = {};  // of members with a cluster file (cluster/scenarios.cc)
 
   friend bool operator==(const Plan&, const Plan&) = default;
 };

@@ -3,6 +3,10 @@
 #include <utility>
 
 #include "raft/base/check.h"
+#include "service/directory/backup_label.h"
+#include "service/server/config/cluster_file.h"
+#include "service/server/membership/applicant.h"
+#include "service/store/snapshot.h"
 #include "tests/raft/storage/borrowed_file_system.h"
 #include "tests/sim/cluster/metered_tables.h"
 
@@ -24,17 +28,15 @@ raft::Configuration configuration_of(const service::State& state,
   return applied ? raft::decode_configuration(applied->payload.span()).value() : initial;
 }
 
-constexpr std::uint64_t kWallEpochMs = 1'700'000'000'000;
-
 // Records applied changes in the Truth, then forwards them.
 class TruthRecorder final : public service::StateObserver {
  public:
-  TruthRecorder(Simulation& simulation, Truth& truth, std::uint64_t member,
+  TruthRecorder(Simulation& simulation, std::function<Truth&()> truth, std::uint64_t member,
                 service::StateObserver& next)
-      : simulation_(simulation), truth_(truth), member_(member), next_(next) {}
+      : simulation_(simulation), truth_(std::move(truth)), member_(member), next_(next) {}
 
   void on_changes(Revision revision, std::span<const service::Change> changes) override {
-    truth_.applied(member_, revision, changes);
+    truth_().applied(member_, revision, changes);
     next_.on_changes(revision, changes);
   }
   void on_lease_granted(LeaseId lease, milliseconds ttl) override {
@@ -42,7 +44,7 @@ class TruthRecorder final : public service::StateObserver {
   }
   void on_lease_renewed(LeaseId lease) override { next_.on_lease_renewed(lease); }
   void on_lease_ended(LeaseId lease) override {
-    truth_.lease_ended(lease);
+    truth_().lease_ended(lease);
     next_.on_lease_ended(lease);
   }
   void on_lock_changed(const service::LockName& name, LeaseId lease) override {
@@ -52,7 +54,7 @@ class TruthRecorder final : public service::StateObserver {
     next_.on_member_published(member);
   }
   void on_compacted(Revision oldest_kept) override {
-    truth_.compacted = std::max(truth_.compacted, oldest_kept);
+    truth_().compacted = std::max(truth_().compacted, oldest_kept);
     next_.on_compacted(oldest_kept);
   }
   void on_reloaded() override {
@@ -62,7 +64,7 @@ class TruthRecorder final : public service::StateObserver {
 
  private:
   Simulation& simulation_;
-  Truth& truth_;
+  const std::function<Truth&()> truth_;
   const std::uint64_t member_;
   service::StateObserver& next_;
 };
@@ -78,6 +80,9 @@ std::string Member::client_address(Host host) {
 std::string Member::peer_address(Host host) {
   return fmt::format("n{}:4702", host);
 }
+std::uint64_t Member::wall_ms(Instant time) {
+  return 1'700'000'000'000 + static_cast<std::uint64_t>(time.time_since_epoch() / milliseconds(1));
+}
 
 // One run of the server process: everything that a crash destroys.
 class Member::Running final : public Process {
@@ -85,12 +90,14 @@ class Member::Running final : public Process {
   explicit Running(Member& host)
       : Process(host.simulation_),
         host_(host),
-        network_(host.network_.at(host.options_.host)),
+        network_(host.network_.at(host.machine_)),
         random_(host.simulation_.seeds.split()) {
     set_drift(host.options_.clock_drift);
   }
   ~Running() override {
     *alive_ = false;
+    applying = nullptr;
+    applicant.reset();
     member.reset();
   }
 
@@ -100,13 +107,7 @@ class Member::Running final : public Process {
             .now = [this] { return now(); },
             .clock = [this] { return now(); },
             .boot_clock = [this] { return boot_clock(); },
-            .wall_ms =
-                [this] {
-                  // Synchronized, unless it has jumped.
-                  const Duration time =
-                      host_.simulation_.now().time_since_epoch() + host_.wall_offset_;
-                  return kWallEpochMs + static_cast<std::uint64_t>(time / milliseconds(1));
-                },
+            .wall_ms = [this] { return wall_ms(host_.simulation_.now() + host_.wall_offset_); },
             .random = [this] { return random_.next(); },
             .longest_turn = [] { return Duration(0); },
             .post = [this](std::function<void()> work) { post(std::move(work)); },
@@ -137,6 +138,7 @@ class Member::Running final : public Process {
   void end_turn() override {
     if (!member || ending_) return;
     member->end_turn();
+    if (data->has_participated()) host_.cluster_ = member->cluster();
     if (host_.truth_.cluster.is_zero()) host_.truth_.cluster = member->cluster();
     if (host_.runs() && !member->node().applied().is_zero()) host_.turn_ended(host_);
     host_.truth_.level = std::max(host_.truth_.level, member->state().level());
@@ -153,6 +155,13 @@ class Member::Running final : public Process {
   std::unique_ptr<TruthRecorder> recorder;
   std::optional<MeteredTables> tables;
   std::optional<service::Member> member;
+  service::State* state = nullptr;
+  raft::Configuration initial;
+  // Instead of those.
+  kj::Own<kj::ConnectionReceiver> clients;
+  kj::Own<kj::ConnectionReceiver> peers;
+  std::optional<service::Applicant> applicant;
+  kj::Promise<void> applying = nullptr;
 
  private:
   Member& host_;
@@ -179,8 +188,28 @@ std::unique_ptr<Member> Member::with_new_disk(std::uint64_t disk, Truth& truth) 
   return std::make_unique<Member>(simulation_, network_, truth, std::move(options));
 }
 
+bool Member::runs() const {
+  return has_process() && process_->member;
+}
+
 const service::Member& Member::server() const {
   return *process_->member;
+}
+
+raft::Configuration Member::applied_configuration() const {
+  return configuration_of(server().state(), process_->initial);
+}
+
+std::string Member::backup() const {
+  process_->state->save();
+  std::string file;
+  const auto written = service::write_snapshot(
+      *process_->tables, server().state().position().applied, [&file](std::string_view bytes) {
+        file += bytes;
+        return Status();
+      });
+  CHECK(written.ok(), "{}", written.error().message);
+  return file + service::label_text({.cluster = cluster_, .id = simulation_.seeds.next()});
 }
 
 void Member::set_suspended(bool suspended) {
@@ -191,9 +220,19 @@ void Member::set_suspended(bool suspended) {
   process_->set_clock(suspended ? kAlmostStopped : options_.clock_drift);
 }
 
+service::ServerConfig Member::config() const {
+  service::ServerConfig config = options_.config;
+  config.name = name(host());
+  config.data_dir = options_.directory / fmt::format("{}-{}", name(host()), options_.disk);
+  config.advertise_client = client_address(host());
+  config.advertise_peer = config.listen_peer = peer_address(host());
+  config.storage_reserve = 0;
+  return config;
+}
+
 void Member::start() {
-  if (runs() || removed_ || damage_found_) return;
-  auto process = std::make_unique<Running>(*this);
+  if (has_process() || removed_ || damage_found_ || !attached) return;
+  if (!options_.config.cluster_file.empty()) return start_with_file();
   const Host host = options_.host;
   // As in coordd, only a cluster of one has a new origin with each disk.
   const ClusterId origin(kOrigin.value() + (options_.initial_members == 1 ? options_.disk : 0));
@@ -206,38 +245,92 @@ void Member::start() {
       identity.add_initial(MemberId(other), name(other), peer_address(other));
     }
   }
-  service::ServerConfig config = options_.config;
-  config.name = name(host);
-  config.data_dir = options_.directory / fmt::format("{}-{}", name(host), options_.disk);
-  config.advertise_client = client_address(host);
-  config.advertise_peer = peer_address(host);
-  config.storage_reserve = 0;
-  auto data = service::DataDirectory::open(config.data_dir, identity);
+  const Status opened = open(config(), identity);
+  if (opened.ok()) return;
   // It crashed between recording its removal and exiting.
-  removed_ = !data.ok() && data.error().code == ErrorCode::kMemberRemoved;
-  if (removed_) return;
-  CHECK(data.ok(), "{}", data.error().message);
+  removed_ = opened.error().code == ErrorCode::kMemberRemoved;
+  damage_found_ = undo_damage_ && opened.error().code == ErrorCode::kCorrupt;
+  if (damage_found_) {
+    simulation_.log_event("{} detects corruption", name(host));
+    simulation_.reached(Situation::kClusterDamageFound);
+  } else if (!removed_) {
+    simulation_.fail("{} fails to start: {}", name(host), opened.error().message);
+  }
+}
+
+// As in service/server/server.cc.
+void Member::start_with_file() {
+  service::ServerConfig settings = config();
+  const service::ClusterFile file = service::read_cluster_file(settings.cluster_file).value();
+  settings.cluster_text = file.text;
+  if (file.members.contains(settings.name))
+    settings.advertise_peer = file.members.at(settings.name);
+  settings.listen_peer = name(machine_) + settings.advertise_peer.substr(settings.name.size());
+  const auto identity = service::DataDirectory::read_identity(settings.data_dir).value();
+  if (!identity) return apply(settings, std::nullopt);
+  id_ = identity->member;
+  const Status opened = open(settings, *identity);
+  if (opened.ok()) return;
+  if (is_replaceable(opened.error())) return apply(settings, opened.error());
+  simulation_.fail("{} fails to start: {}", settings.name, opened.error().message);
+}
+
+void Member::apply(const service::ServerConfig& config, std::optional<Error> unusable) {
+  auto storage = service::Applicant::real_storage(config.data_dir,
+                                                  [this](const std::filesystem::path& directory) {
+                                                    std::filesystem::create_directories(directory);
+                                                    return databases_.opener()("/state");
+                                                  });
+  storage.erase = [this] {
+    erasing(*this);
+    cluster_ = {};
+    damaged_ = false;
+    log_disk_.files.wipe();
+    state_disk_.files.wipe();
+    databases_.at("/state") = {};
+  };
+  simulation_.log_event("{} starts as an applicant", config.name);
+  network_.set_power(machine_, true);
+  process_ = std::make_unique<Running>(*this);
+  Running& process = *process_;
+  process.clients = network_.listen(machine_, client_address(machine_));
+  process.peers = network_.listen(machine_, config.listen_peer);
+  process.applicant.emplace(process.environment(), config,
+                            service::Applicant::Parts{.clients = process.clients.get(),
+                                                      .peers = process.peers.get(),
+                                                      .unusable = std::move(unusable),
+                                                      .storage = std::move(storage)});
+  process.applying =
+      process.applicant->run()
+          .promise()
+          .then([&process](Status status) {
+            process.end(status.ok() ? make_error(ErrorCode::kCancelled, "it has a place")
+                                    : status.error());
+          })
+          .eagerlyEvaluate([&process](kj::Exception&& exception) {
+            process.end(make_error(ErrorCode::kIo, "{}", exception.getDescription().cStr()));
+          });
+}
+
+Status Member::open(const service::ServerConfig& config, const service::Identity& identity) {
+  auto process = std::make_unique<Running>(*this);
+  auto data = service::DataDirectory::open(config.data_dir, identity);
+  if (!data.ok()) return data.error();
   // The log is on a simulated disk; without a stand-in the directory would look damaged.
   std::filesystem::create_directories(config.data_dir / "log" / "simulated");
   process->data.emplace(std::move(*data));
   auto parts = open_parts(*process, identity);
-  if (!parts.ok() && undo_damage_ && parts.error().code == ErrorCode::kCorrupt) {
-    simulation_.log_event("{} detects corruption", name(host));
-    simulation_.reached(Situation::kClusterDamageFound);
-    damage_found_ = true;
-    return;
-  }
-  if (!parts.ok())
-    return simulation_.fail("{} fails to start: {}", name(host), parts.error().message);
-  network_.set_power(host, true);
-  parts->clients = network_.listen(host, config.advertise_client);
-  parts->peers = network_.listen(host, config.advertise_peer);
+  if (!parts.ok()) return parts.error();
+  network_.set_power(machine_, true);
+  parts->clients = network_.listen(machine_, client_address(machine_));
+  parts->peers = network_.listen(machine_, config.listen_peer);
   parts->incarnations = service::Incarnations::read(process->data->incarnations()).value();
-  simulation_.log_event("{} starts", name(host));
+  simulation_.log_event("{} starts", config.name);
   process->member.emplace(process->environment(), config, *process->data, identity,
                           std::move(*parts),
                           [&process = *process](const Error& error) { process.end(error); });
   process_ = std::move(process);
+  return {};
 }
 
 Result<service::MemberParts> Member::open_parts(Running& process,
@@ -247,6 +340,7 @@ Result<service::MemberParts> Member::open_parts(Running& process,
     parts.configuration.voters.push_back(id);
     parts.configuration.addresses.emplace(id, member.peer_address);
   }
+  process.initial = parts.configuration;
   parts.snapshot_directory = process.data->snapshot();
   // A member owns its FileSystem, but the files must outlive the process.
   parts.state_files = std::make_unique<raft::testing::BorrowedFileSystem>(state_disk_.files);
@@ -277,10 +371,14 @@ Result<service::MemberParts> Member::open_parts(Running& process,
   if (!store.ok()) return store.error();
   parts.store = std::move(*store);
   parts.observers = std::make_unique<service::Observers>();
+  const auto truth = [this, &process]() -> Truth& {
+    return options_.truth_of ? options_.truth_of(process.member->cluster()) : truth_;
+  };
   process.recorder =
-      std::make_unique<TruthRecorder>(simulation_, truth_, options_.host, *parts.observers);
+      std::make_unique<TruthRecorder>(simulation_, truth, options_.host, *parts.observers);
   process.tables.emplace(*parts.store);
   parts.state = std::make_unique<service::State>(*process.tables, *process.recorder);
+  process.state = parts.state.get();
   auto restored = raft::restore(*parts.log, parts.state->position().applied,
                                 configuration_of(*parts.state, parts.configuration),
                                 parts.store->installed_at());
@@ -290,11 +388,11 @@ Result<service::MemberParts> Member::open_parts(Running& process,
 }
 
 void Member::end(Disk::End end) {
-  if (!runs()) return;
+  if (!has_process()) return;
   simulation_.log_event("{} {}", name(options_.host),
                         end == Disk::End::kPowerCut ? "loses power" : "is killed");
   // After a power cut, the other ends of its connections are not notified.
-  if (end == Disk::End::kPowerCut) network_.set_power(options_.host, false);
+  if (end == Disk::End::kPowerCut) network_.set_power(machine_, false);
   process_.reset();
   suspended_ = false;
   log_disk_.end(end);
@@ -322,12 +420,31 @@ void Member::repair() {
   start();
 }
 
+void Member::mark_damaged() {
+  end(Disk::End::kKilled);
+  if (cluster_.is_zero()) return;
+  simulation_.log_event("the disk of {} is damaged", name(host()));
+  damaged_ = service::DataDirectory::mark_damaged(config().data_dir, "simulated damage").ok();
+}
+
+// Only the simulation may damage a disk.
+bool Member::is_replaceable(const Error& error) const {
+  return service::Applicant::can_replace(error) && (error.code != ErrorCode::kCorrupt || damaged_);
+}
+
 bool Member::awaits_first_start() const {
   return runs() && is_initial() && !process_->data->has_participated();
 }
 
 void Member::stopped(const Error& error) {
   simulation_.log_event("{} exits: {}", name(options_.host), error.message);
+  if (!options_.config.cluster_file.empty()) {
+    if (error.code != ErrorCode::kCancelled && !is_replaceable(error)) {
+      return simulation_.fail("{} exits: {}", name(host()), error.message);
+    }
+    end(Disk::End::kKilled);
+    return start();
+  }
   removed_ = error.code == ErrorCode::kMemberRemoved;
   // Only a cluster of one gives way after its first start.
   const bool gives_way = error.code == ErrorCode::kWrongIncarnation && options_.disk > 0 &&

@@ -27,6 +27,8 @@ class Member {
     service::DiskBudget shares;
     std::int64_t clock_drift = 0;  // in ppm
     std::uint64_t disk = 0;        // how many disks this host has had before
+    // With `config.cluster_file`, a disk may come to belong to any cluster.
+    std::function<Truth&(ClusterId)> truth_of;
   };
 
   Member(Simulation& simulation, Network& network, Truth& truth, Options options);
@@ -37,10 +39,14 @@ class Member {
   static std::string client_address(Host host);
   static std::string peer_address(Host host);
   static std::string name(Host host);
+  // The wall clock at that time, unless it has jumped.
+  static std::uint64_t wall_ms(Instant time);
 
   void start();
   void end(Disk::End end);
-  bool runs() const { return process_ != nullptr; }
+  bool has_process() const { return process_ != nullptr; }
+  // It has a process, and that is no applicant.
+  bool runs() const;
   // It was removed from the cluster, and has exited permanently.
   bool removed() const { return removed_; }
 
@@ -59,9 +65,24 @@ class Member {
   // Called at the end of each turn in which it has a state.
   std::function<void(const Member&)> turn_ended = [](const Member&) {};
 
-  // Requires runs().
+  // With a cluster file.
+  void mark_damaged();
+  bool is_damaged() const { return damaged_; }
+  // Runs on another machine from now on, although its listed address leads to its host.
+  void move_to(Host machine) { machine_ = machine; }
+  // The cluster in which this disk has taken part; zero if none.
+  ClusterId cluster() const { return cluster_; }
+  // Called before an applicant's disk is erased.
+  std::function<void(const Member&)> erasing = [](const Member&) {};
+  // It does not start while this is false.
+  bool attached = true;
+
+  // These require runs().
   const service::Member& server() const;
-  MemberId id() const { return MemberId(options_.host); }
+  raft::Configuration applied_configuration() const;
+  std::string backup() const;
+
+  MemberId id() const { return id_; }
   Host host() const { return options_.host; }
   void set_disk_mean(Duration mean) { log_disk_.mean = state_disk_.mean = mean; }
   void set_wall_offset(Duration offset) { wall_offset_ = offset; }
@@ -72,6 +93,11 @@ class Member {
  private:
   class Running;
 
+  service::ServerConfig config() const;
+  void start_with_file();
+  void apply(const service::ServerConfig& config, std::optional<Error> unusable);
+  Status open(const service::ServerConfig& config, const service::Identity& identity);
+  bool is_replaceable(const Error& error) const;
   Result<service::MemberParts> open_parts(Running& process, const service::Identity& identity);
   void stopped(const Error& error);
 
@@ -79,6 +105,10 @@ class Member {
   Network& network_;
   Truth& truth_;
   Options options_;
+  Host machine_ = options_.host;
+  MemberId id_{options_.host};
+  ClusterId cluster_;
+  bool damaged_ = false;
   Disk log_disk_;
   Disk state_disk_;
   service::MemoryDisk databases_;

@@ -146,7 +146,7 @@ void Nemesis::end(Member& member, Prng& rng) {
   const bool power = rng.chance(1, 2);
   // A supervisor may restart it immediately.
   const Duration down = rng.chance(1, 3) ? milliseconds(20) : up_to(rng, swarm_.down_max);
-  if (!member.runs()) return;
+  if (!member.has_process()) return;
   simulation_.reached(power ? Situation::kClusterPowerCut : Situation::kClusterKill);
   member.end(power ? Disk::End::kPowerCut : Disk::End::kKilled);
   simulation_.after(down, [&member] { member.start(); });

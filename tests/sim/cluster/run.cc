@@ -8,6 +8,7 @@
 #include <span>
 
 #include "tests/sim/cluster/client.h"
+#include "tests/sim/cluster/deployment.h"
 #include "tests/sim/cluster/etcd_client.h"
 #include "tests/sim/cluster/leases.h"
 #include "tests/sim/cluster/lock_terms.h"
@@ -382,16 +383,12 @@ class World {
   const std::shared_ptr<std::uint64_t> register_uses_ = std::make_shared<std::uint64_t>(0);
 };
 
-}  // namespace
-
-RunResult run(const Plan& plan, std::size_t trace_lines) {
-  spdlog::set_level(spdlog::level::off);
+template <class Run>
+RunResult result_of(Simulation& simulation, const Run& run_it) {
   RunResult result;
-  World world(plan, trace_lines);
-  Simulation& simulation = world.simulation();
   set_current_trace(&simulation.trace);
   try {
-    world.run();
+    run_it();
   } catch (const Violation& violation) {
     result.violation = violation.what();
   }
@@ -404,6 +401,20 @@ RunResult run(const Plan& plan, std::size_t trace_lines) {
   result.ended_at = simulation.now().time_since_epoch();
   result.trace.assign(simulation.trace.lines().begin(), simulation.trace.lines().end());
   return result;
+}
+
+}  // namespace
+
+RunResult run(const Plan& plan, std::size_t trace_lines) {
+  if (!plan.scenario.empty()) {
+    const Directory directory;
+    Simulation simulation(plan, trace_lines);
+    Deployment deployment(simulation, directory.path());
+    return result_of(simulation, [&deployment] { play_scenario(deployment); });
+  }
+  spdlog::set_level(spdlog::level::off);
+  World world(plan, trace_lines);
+  return result_of(world.simulation(), [&world] { world.run(); });
 }
 
 }  // namespace coord::sim::cluster

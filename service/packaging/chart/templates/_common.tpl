@@ -1,0 +1,67 @@
+{{/* The name of all objects. 40 characters leave room for the suffixes of Jobs and pods. */}}
+{{- define "coord.name" -}}
+{{- $name := ternary .Release.Name (print .Release.Name "-coord") (contains "coord" .Release.Name) -}}
+{{- if not (regexMatch "^[a-z][a-z0-9-]{0,39}$" $name) -}}
+{{- fail (printf "%q must start with a letter, and have at most 40 letters, digits and dashes: choose another release name" $name) -}}
+{{- end -}}
+{{- $name -}}
+{{- end -}}
+
+{{/* The host for clients, and the domain of the members' own names. */}}
+{{- define "coord.host" }}{{ include "coord.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}{{ end -}}
+{{- define "coord.domain" }}{{ include "coord.name" . }}-members.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}{{ end -}}
+
+{{/* The labels of all objects, and those of the members' pods, as the entries of a flow mapping. */}}
+{{- define "coord.labels" }}app.kubernetes.io/name: coord, app.kubernetes.io/instance: {{ quote .Release.Name }}{{ end -}}
+{{- define "coord.memberLabels" }}{{ include "coord.labels" . }}, app.kubernetes.io/component: member{{ end -}}
+
+{{/* Takes the context and a suffix for the name. */}}
+{{- define "coord.metadata" -}}
+name: {{ include "coord.name" (first .) }}{{ last . }}
+namespace: {{ quote (first .).Release.Namespace }}
+labels: { {{- include "coord.labels" (first .) -}} }
+{{- end -}}
+
+{{/* Takes the context and a component. */}}
+{{- define "coord.podMetadata" -}}
+{{- $own := printf "{%s, app.kubernetes.io/component: %s}" (include "coord.labels" (first .)) (last .) | printf "labels: %s" | fromYaml -}}
+labels: {{ merge $own.labels ((first .).Values.podLabels | default dict) | toJson }}
+annotations: {{ toJson (first .).Values.podAnnotations }}
+{{- end -}}
+
+{{/* What all pods share. */}}
+{{- define "coord.pod" -}}
+automountServiceAccountToken: false
+enableServiceLinks: false {{- /* a Service named coord would set variables that look like settings */}}
+securityContext: {{ toJson .Values.podSecurityContext }}
+nodeSelector: {{ toJson .Values.nodeSelector }}
+tolerations: {{ toJson .Values.tolerations }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets: [{{ range . }}{name: {{ quote . }}}, {{ end }}]
+{{- end }}
+{{- end -}}
+
+{{- define "coord.restricted" -}}
+securityContext: {allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {drop: [ALL]}}
+terminationMessagePolicy: FallbackToLogsOnError
+{{- end -}}
+
+{{/* What all containers of Coord's image share. */}}
+{{- define "coord.container" -}}
+image: {{ printf "%s:%s" .Values.image.repository (.Values.image.tag | default .Chart.AppVersion) | quote }}
+imagePullPolicy: {{ .Values.image.pullPolicy }}
+{{ include "coord.restricted" . }}
+{{- end -}}
+
+{{/* The user's container for uploads or downloads, with the volume of backups. Takes its name and its fields. */}}
+{{- define "coord.transfer" -}}
+{{- $defaults := set (include "coord.restricted" . | fromYaml) "name" (first .) -}}
+{{- $mounts := append ((last .).volumeMounts | default list) (dict "name" "backups" "mountPath" "/backups") -}}
+{{- set (mergeOverwrite $defaults (last .)) "volumeMounts" $mounts | toJson -}}
+{{- end -}}
+
+{{/* Takes the volume source in the values. */}}
+{{- define "coord.backupsVolume" }}{{ merge (dict "name" "backups") (default (dict "emptyDir" dict) .) | toJson }}{{ end -}}

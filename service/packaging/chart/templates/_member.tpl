@@ -1,0 +1,89 @@
+{{/* The settings of a member, by name. */}}
+{{- define "coord.settings" -}}
+{{- $name := include "coord.name" . -}}
+{{- $own := dict "name" "$(COORD_NAME)" "data-dir" "/var/lib/coord" "cluster-file" "/etc/coord/cluster/cluster.conf" -}}
+{{- if .Values.tls.secret -}}
+  {{- $own = merge $own (dict "tls-cert" "/etc/coord/tls/tls.crt" "tls-key" "/etc/coord/tls/tls.key" "tls-ca" "/etc/coord/tls/ca.crt") -}}
+{{- end -}}
+{{- if .Values.auth.secret -}}
+  {{- $own = merge $own (dict "first-admin" .Values.auth.admin "first-admin-password-file" "/etc/coord/admin/password") -}}
+{{- end -}}
+{{- $service := printf "%s.%s" $name .Release.Namespace -}}
+{{- $hosts := list $name $service (print $service ".svc") (include "coord.host" .) -}}
+{{- $all := dict "listen-metrics" "0.0.0.0:4703" "advertise-client" (printf "$(COORD_NAME).%s:4701" (include "coord.domain" .)) -}}
+{{- range $key, $value := .Values.settings -}}
+  {{- if or (hasKey $own $key) (has $key (list "initial-cluster" "join" "advertise-peer")) -}}
+    {{- fail (printf "remove settings.%s: the chart determines it" $key) -}}
+  {{- end -}}
+  {{- /* Helm reads numbers as floats, and would print 1e+06. */ -}}
+  {{- $all = set $all $key (ternary $value (toJson $value) (kindIs "string" $value)) -}}
+{{- end -}}
+{{- $all = set $all "http-hosts" (append $hosts (get $all "http-hosts") | compact | join ",") -}}
+{{- omit (merge $all $own) "name" | toJson -}}
+{{- end -}}
+
+{{/* The pod template of the members. It must not depend on their number. */}}
+{{- define "coord.member" -}}
+{{- $restore := .Values.restore -}}
+{{- if ne (empty $restore.file) (empty (or $restore.volume $restore.download)) -}}
+  {{- fail "a restore needs restore.file, and restore.volume or restore.download; otherwise the cluster would start empty" -}}
+{{- end -}}
+{{- $selector := printf "labelSelector: {matchLabels: {%s}}" (include "coord.memberLabels" .) -}}
+metadata:
+  {{- include "coord.podMetadata" (list . "member") | nindent 2 }}
+spec:
+  {{- include "coord.pod" . | nindent 2 }}
+  affinity:
+    podAntiAffinity:
+      {{- if eq .Values.spread "required" }}
+      requiredDuringSchedulingIgnoredDuringExecution:
+        - {topologyKey: kubernetes.io/hostname, {{ $selector }}}
+      {{- end }}
+      preferredDuringSchedulingIgnoredDuringExecution:
+        - {weight: 100, podAffinityTerm: {topologyKey: kubernetes.io/hostname, {{ $selector }}}}
+        - {weight: 50, podAffinityTerm: {topologyKey: topology.kubernetes.io/zone, {{ $selector }}}}
+  {{- with and $restore.file $restore.download }}
+  initContainers: [{{ include "coord.transfer" (list "download" .) }}]
+  {{- end }}
+  containers:
+    - name: coordd
+      {{- include "coord.container" . | nindent 6 }}
+      resources: {{ toJson .Values.resources }}
+      env:
+        - {name: COORD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
+        {{- range $key, $value := include "coord.settings" . | fromJson }}
+        - {name: COORD_{{ upper $key | replace "-" "_" }}, value: {{ toJson $value }}}
+        {{- end }}
+      ports:
+        - {name: client, containerPort: 4701}
+        - {name: peer, containerPort: 4702}
+        - {name: metrics, containerPort: 4703}
+      {{- /* A start may read a large backup, or convert the data of an older version. */}}
+      startupProbe: {httpGet: {path: /livez, port: metrics}, periodSeconds: 2, failureThreshold: 1800}
+      livenessProbe: {httpGet: {path: /livez, port: metrics}, periodSeconds: 10, timeoutSeconds: 5, failureThreshold: 6}
+      readinessProbe: {httpGet: {path: /readyz, port: metrics}, periodSeconds: 2, timeoutSeconds: 2}
+      volumeMounts:
+        - {name: data, mountPath: /var/lib/coord}
+        {{- /* Whole folders: the kubelet does not update a file that is mounted by subPath. */}}
+        - {name: cluster, mountPath: /etc/coord/cluster}
+        {{- if .Values.tls.secret }}
+        - {name: tls, mountPath: /etc/coord/tls}
+        {{- end }}
+        {{- if .Values.auth.secret }}
+        - {name: admin, mountPath: /etc/coord/admin}
+        {{- end }}
+        {{- if $restore.file }}
+        - {name: backups, mountPath: /backups, readOnly: true}
+        {{- end }}
+  volumes:
+    - {name: cluster, configMap: {name: {{ include "coord.name" . }}}}
+    {{- with .Values.tls.secret }}
+    - {name: tls, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+    {{- end }}
+    {{- with .Values.auth.secret }}
+    - {name: admin, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
+    {{- end }}
+    {{- if $restore.file }}
+    - {{ include "coord.backupsVolume" $restore.volume }}
+    {{- end }}
+{{- end -}}

@@ -1,0 +1,101 @@
+{{- /* A container that runs coordctl. Takes the context, its name, a user, its arguments and its volumes. */ -}}
+{{- define "coord.coordctl" -}}
+{{- $values := .top.Values -}}
+- name: {{ .name }}
+  {{- include "coord.container" .top | nindent 2 }}
+  resources: {requests: {cpu: 50m, memory: 64Mi}, limits: {memory: 256Mi}}
+  command: [coordctl, --endpoints, "{{ include "coord.host" .top }}:4701", --timeout, 1m]
+  args: {{ toJson .args }}
+  env:
+    {{- if $values.tls.secret }}
+    - {name: COORDCTL_TLS_CA, value: /etc/coord/tls/ca.crt}
+    {{- end }}
+    {{- if $values.auth.secret }}
+    - {name: COORDCTL_USER, value: {{ ternary $values.auth.admin "backup" .admin | quote }}}
+    - {name: COORDCTL_PASSWORD_FILE, value: /etc/coord/{{ ternary "admin" "backup" .admin }}/password}
+    {{- end }}
+  volumeMounts:
+    {{- if $values.tls.secret }}
+    - {name: tls, mountPath: /etc/coord/tls}
+    {{- end }}
+    {{- if $values.auth.secret }}
+    - {name: backup, mountPath: /etc/coord/backup}
+    {{- end }}
+    - {{ ternary "{name: admin, mountPath: /etc/coord/admin}" "{name: backups, mountPath: /backups}" .admin }}
+{{- end -}}
+
+{{- /* Of the TLS Secret only the CA: the members' key is as powerful as an administrator's password. */ -}}
+{{- define "coord.clientVolumes" -}}
+{{- with .Values.tls.secret }}
+- {name: tls, secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}}
+{{- end }}
+{{- if .Values.auth.secret }}
+- {name: backup, secret: {secretName: {{ quote .Values.backup.secret }}, defaultMode: 0440}}
+{{- end }}
+{{- end -}}
+
+{{- define "coord.backupUser" -}}
+metadata:
+  {{- include "coord.podMetadata" (list . "backup-user") | nindent 2 }}
+spec:
+  {{- include "coord.pod" . | nindent 2 }}
+  restartPolicy: OnFailure
+  {{- $step := dict "top" . "admin" true }}
+  initContainers:
+    {{- include "coord.coordctl" (merge (dict "name" "role" "args" (list "role" "add" "backup" "--ensure")) $step) | nindent 4 }}
+    {{- include "coord.coordctl" (merge (dict "name" "right" "args" (list "role" "allow" "backup" "backup")) $step) | nindent 4 }}
+  containers:
+    {{- $add := list "user" "add" "backup" "--role" "backup" "--ensure" "--new-password-file" "/etc/coord/backup/password" }}
+    {{- include "coord.coordctl" (merge (dict "name" "user" "args" $add) $step) | nindent 4 }}
+  volumes:
+    - {name: admin, secret: {secretName: {{ quote .Values.auth.secret }}, defaultMode: 0440}}
+    {{- include "coord.clientVolumes" . | indent 4 }}
+{{- end -}}
+
+{{- $backup := .Values.backup -}}
+{{- if ne (empty $backup.schedule) (empty (or $backup.volume $backup.upload)) -}}
+  {{- fail "backups need backup.schedule, and backup.volume or backup.upload; otherwise none would be kept" -}}
+{{- end -}}
+{{- if $backup.schedule -}}
+apiVersion: batch/v1
+kind: CronJob
+metadata:
+  {{- include "coord.metadata" (list . "-backup") | nindent 2 }}
+spec:
+  schedule: {{ quote $backup.schedule }}
+  concurrencyPolicy: Forbid
+  jobTemplate:
+    spec:
+      activeDeadlineSeconds: 21600 {{- /* a Job that cannot start must not block all later ones */}}
+      template:
+        metadata:
+          {{- include "coord.podMetadata" (list . "backup") | nindent 10 }}
+        spec:
+          {{- include "coord.pod" . | nindent 10 }}
+          restartPolicy: OnFailure
+          {{ ternary "containers" "initContainers" (empty $backup.upload) }}:
+            {{- $save := list "snapshot" "save" "/backups" "--keep" (int $backup.keep | toString) }}
+            {{- include "coord.coordctl" (dict "top" . "name" "save" "admin" false "args" $save) | nindent 12 }}
+          {{- with $backup.upload }}
+          containers: [{{ include "coord.transfer" (list "upload" .) }}]
+          {{- end }}
+          volumes:
+            - {{ include "coord.backupsVolume" $backup.volume }}
+            {{- include "coord.clientVolumes" . | indent 12 }}
+{{- if .Values.auth.secret }}
+{{- if or (not $backup.secret) (eq $backup.secret .Values.auth.secret) }}
+  {{- fail "with access control, backups need backup.secret: a Secret of its own with a `password` for the user `backup`" }}
+{{- end }}
+---
+{{- /* Not a hook, which would hold up the install until the cluster runs. A Job cannot change, so its name does. */}}
+{{- $pod := include "coord.backupUser" . }}
+apiVersion: batch/v1
+kind: Job
+metadata:
+  {{- include "coord.metadata" (list . (print $pod .Release.Revision | sha256sum | trunc 8 | print "-backup-user-")) | nindent 2 }}
+spec:
+  backoffLimit: 30
+  template:
+    {{- $pod | nindent 4 }}
+{{- end }}
+{{- end }}

@@ -1,0 +1,48 @@
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  {{- include "coord.metadata" (list . "") | nindent 2 }}
+spec:
+  replicas: {{ int .Values.members }}
+  serviceName: {{ include "coord.name" . }}-members
+  podManagementPolicy: Parallel {{- /* no member is ready alone */}}
+  minReadySeconds: 5 {{- /* clients reconnect to one member before the next one stops */}}
+  selector:
+    matchLabels: { {{- include "coord.memberLabels" . -}} }
+  template:
+    {{- include "coord.member" . | nindent 4 }}
+  volumeClaimTemplates:
+    - metadata: {name: data}
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources: {requests: {storage: {{ .Values.storage.size }}}}
+        {{- with .Values.storage.class }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  {{- include "coord.metadata" (list . "") | nindent 2 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: { {{- include "coord.memberLabels" . -}} }
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "coord.metadata" (list . "") | nindent 2 }}
+spec:
+  selector: { {{- include "coord.memberLabels" . -}} }
+  ports: [{name: client, port: 4701}]
+---
+apiVersion: v1
+kind: Service
+metadata:
+  {{- include "coord.metadata" (list . "-members") | nindent 2 }}
+spec:
+  clusterIP: None
+  publishNotReadyAddresses: true {{- /* members must find each other to become ready */}}
+  selector: { {{- include "coord.memberLabels" . -}} }
+  ports: [{name: client, port: 4701}, {name: peer, port: 4702}, {name: metrics, port: 4703}]

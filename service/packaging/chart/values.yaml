@@ -1,0 +1,58 @@
+# service/CONTAINERS.md explains these by task.
+image:
+  repository: coord
+  tag: ""  # default: the chart's appVersion
+  pullPolicy: IfNotPresent
+  pullSecrets: []  # names of Secrets
+
+members: 3
+# Until this time, members that are all empty found a cluster: 2027-01-05T10:00:00Z.
+# Default: one hour after `helm install`, and never renewed. Tools that only render the chart must set it.
+foundBefore: ""
+# Settings of coordd, such as `history-keep: 2h`. $(COORD_NAME) stands for the member's name.
+settings: {}
+clusterDomain: cluster.local
+
+storage:  # of each member; Kubernetes cannot change these later
+  size: 8Gi
+  class: ""  # default: the cluster's
+resources:
+  requests: {cpu: 250m, memory: 1Gi}
+  limits: {memory: 1Gi}
+
+tls:
+  secret: ""  # has tls.crt, tls.key and ca.crt; turns TLS on
+auth:
+  secret: ""  # has the first administrator's `password`; turns access control on
+  admin: root
+
+backup:
+  schedule: ""  # such as "0 * * * *"; turns backups on. The alert expects one a day
+  keep: 24
+  secret: ""  # has a `password` for the user `backup`; needed with access control
+  volume: {}  # a pod's volume source, mounted at /backups; default with `upload`: an emptyDir
+  upload: {}  # a container that runs after each backup
+restore:
+  file: ""  # the backup to found the cluster from, relative to /backups
+  attempt: 1  # raise it to restore the same file again
+  volume: {}  # as above, for every member; default with `download`: an emptyDir
+  download: {}  # a container that runs before each member
+
+monitoring:  # for the Prometheus Operator
+  serviceMonitor: false
+  alerts: false  # the rules cover all releases, so one release is enough
+  labels: {}  # by which Prometheus selects both
+
+spread: preferred  # or `required`: never two members on one node
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations: {}
+podLabels: {}
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}

@@ -1,0 +1,131 @@
+"""What the chart renders and refuses, and the Compose file's configuration. Nothing here needs a cluster."""
+
+import datetime
+import json
+import os
+import shutil
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+import yaml
+from harness import BIN, ROOT, skip
+
+os.environ.update(PATH=f"{ROOT}/build/tools/bin:{os.environ['PATH']}", KUBECONFIG=os.devnull)
+PACKAGING = ROOT / "service/packaging"
+DEADLINE = {"foundBefore": "2027-01-05T10:00:00Z"}
+EVERYTHING = DEADLINE | {
+    "tls": {"secret": "tls"}, "auth": {"secret": "admin"}, "spread": "required",
+    "backup": {"schedule": "@daily", "secret": "backup", "upload": {"image": "uploader"}},
+    "restore": {"file": "a.backup", "volume": {"nfs": {"server": "files", "path": "/"}}},
+    "monitoring": {"serviceMonitor": True, "alerts": True, "labels": {"release": "prometheus"}}}
+
+
+class Refused(Exception):
+    pass
+
+
+def render(values, found=None, flags=()):
+    """The objects by kind. `found` stands for the ConfigMaps that an API server would list."""
+    with tempfile.TemporaryDirectory() as folder:
+        chart = shutil.copytree(PACKAGING / "chart", Path(folder) / "chart")
+        if found is not None:
+            (chart / "found.json").write_text(json.dumps({"items": found}))
+            file = chart / "templates/cluster-file.yaml"
+            file.write_text(file.read_text().replace('lookup "v1" "ConfigMap" .Release.Namespace ""',
+                                                     '.Files.Get "found.json" | fromJson'))
+        done = subprocess.run(["helm", "template", "prod", chart, "--namespace=apps", "--values=-", *flags],
+                              input=json.dumps(values), capture_output=True, text=True)
+    if done.returncode != 0:
+        raise Refused(done.stderr)
+    return {each["kind"]: each for each in yaml.safe_load_all(done.stdout) if each}
+
+
+def upgrade(before, values):
+    return render(values, [before["ConfigMap"]], ["--is-upgrade"])
+
+
+def cluster_file(objects):
+    return dict(line.split(" = ") for line in objects["ConfigMap"]["data"]["cluster.conf"].splitlines())
+
+
+class Chart(unittest.TestCase):
+    def test_lint_passes(self):
+        for values in (DEADLINE, EVERYTHING):
+            subprocess.run(["helm", "lint", "--strict", "--quiet", PACKAGING / "chart", "--values=-"],
+                           input=json.dumps(values), text=True, check=True)
+
+    def test_deadline_is_set_at_install_and_never_renewed(self):
+        installed = render({}, found=[{"metadata": {"name": "another"}}])
+        ahead = (datetime.datetime.fromisoformat(cluster_file(installed)["found-before"])
+                 - datetime.datetime.now(datetime.UTC))
+        self.assertAlmostEqual(ahead.total_seconds(), 3600, delta=300)
+        self.assertEqual(cluster_file(upgrade(installed, DEADLINE))["found-before"], DEADLINE["foundBefore"])
+        self.assertEqual(cluster_file(upgrade(render(DEADLINE), {}))["found-before"], DEADLINE["foundBefore"])
+        self.assertRaisesRegex(Refused, "set foundBefore", render, {})
+        self.assertRaisesRegex(Refused, "set foundBefore", render, {}, [], ["--is-upgrade"])
+
+    def test_scaling_changes_no_pod_and_keeps_a_quorum(self):
+        six = render(DEADLINE | {"members": 6})
+        four = upgrade(six, {"members": 4})
+        self.assertEqual(four["StatefulSet"]["spec"]["template"], six["StatefulSet"]["spec"]["template"])
+        self.assertEqual(cluster_file(four)["members"].split(", ")[3:],
+                         ["prod-coord-3=prod-coord-3.prod-coord-members.apps.svc.cluster.local:4702"])
+        self.assertRaisesRegex(Refused, "shrink to 4 first", upgrade, six, {"members": 3})
+        self.assertRaisesRegex(Refused, "of its own", upgrade, six, {"members": 5, "image": {"tag": "next"}})
+
+    def test_mistakes_are_refused_by_name(self):
+        for values, message in (
+                ({"members": 2}, "members"), ({"replicas": 5}, "replicas"), ({"foundBefore": "soon"}, "foundBefore"),
+                ({"settings": {"data-dir": "/data"}}, "settings.data-dir"),
+                ({"backup": {"schedule": "@daily"}}, "backup.volume"),
+                ({"backup": {"volume": {"emptyDir": {}}}}, "backup.schedule"),
+                ({"auth": {"secret": "a"}, "backup": EVERYTHING["backup"] | {"secret": ""}}, "backup.secret"),
+                ({"restore": {"file": "a"}}, "restore.volume"),
+                ({"restore": {"download": {"image": "a"}}}, "restore.file")):
+            with self.subTest(values):
+                self.assertRaisesRegex(Refused, message, render, DEADLINE | values)
+
+    def test_coordd_accepts_the_settings(self):
+        objects = render(DEADLINE | {"settings": {"max-watches": 2000000, "max-prefix-keys": 'a: "b"#=5'}})
+        variables = objects["StatefulSet"]["spec"]["template"]["spec"]["containers"][0]["env"]
+        environment = {each["name"]: each.get("value", "$(COORD_NAME)").replace("$(COORD_NAME)", "prod-coord-0")
+                       for each in variables}
+        with tempfile.NamedTemporaryFile("w", buffering=1) as file:
+            file.write(objects["ConfigMap"]["data"]["cluster.conf"])
+            shown = subprocess.check_output([BIN / "coordd", "--check-config", "--cluster-file", file.name],
+                                            env=environment, text=True)
+        self.assertIn("max-watches = 2000000", shown)
+        self.assertEqual(environment["COORD_MAX_PREFIX_KEYS"], 'a: "b"#=5')
+
+    def test_backups_get_neither_the_administrators_password_nor_the_members_key(self):
+        pod = render(EVERYTHING)["CronJob"]["spec"]["jobTemplate"]["spec"]["template"]["spec"]
+        self.assertEqual({each["secret"]["secretName"]: each["secret"].get("items") for each in pod["volumes"][1:]},
+                         {"tls": [{"key": "ca.crt", "path": "ca.crt"}], "backup": None})
+        self.assertEqual([each["name"] for each in pod["containers"][0]["volumeMounts"]], ["backups"])
+
+    def test_alerts_are_the_packages_and_match_the_job(self):
+        objects = render(EVERYTHING)
+        self.assertEqual(objects["PrometheusRule"]["spec"],
+                         yaml.safe_load((PACKAGING / "monitoring/alerts.yml").read_text()))
+        self.assertEqual(objects["ServiceMonitor"]["spec"]["endpoints"][0]["relabelings"][0]["replacement"],
+                         "coord-apps-prod")
+
+
+class Compose(unittest.TestCase):
+    def test_each_listed_member_is_a_service_with_its_own_volume_and_port(self):
+        services = json.loads(subprocess.check_output(
+            ["docker-compose", "-f", PACKAGING / "compose/compose.yaml", "config", "--format=json"]))["services"]
+        self.assertEqual((PACKAGING / "compose/cluster.conf").read_text(),
+                         f"members = {', '.join(f'{name}={name}:4702' for name in services)}\n")
+        for name, service in services.items():
+            self.assertEqual((service["command"], service["volumes"][0]["source"]), (["--name", name], name))
+            self.assertEqual(service["ports"][0]["host_ip"], "127.0.0.1")
+        self.assertEqual(len({service["ports"][0]["published"] for service in services.values()}), 3)
+
+
+if __name__ == "__main__":
+    if not (shutil.which("helm") and shutil.which("docker-compose")):
+        skip("helm or docker-compose is missing (tests/containers/tools)")
+    unittest.main()

@@ -1,0 +1,74 @@
+"""The image's archive: its content and size, and a member that runs from its files alone."""
+
+import hashlib
+import json
+import re
+import subprocess
+import tarfile
+import tempfile
+import unittest
+from pathlib import Path
+
+from harness import BIN, ROOT, Cluster
+
+BUILD = ROOT / "service/packaging/image/build"
+
+
+class Image(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        folder = Path(cls.enterClassContext(tempfile.TemporaryDirectory(prefix="coord image ")))
+        subprocess.run([BUILD, "--programs", BIN, "--output", folder / "image.tar"], check=True, umask=0o077)
+        subprocess.run(["tar", "-xf", "image.tar"], cwd=folder, check=True)
+        cls.layer, cls.files = folder / "layer.tar", folder / "files"
+        subprocess.run(["tar", "-xf", cls.layer, "--one-top-level=files", "--no-same-owner"], cwd=folder, check=True)
+        cls.tag, = json.loads((folder / "manifest.json").read_text())[0]["RepoTags"]
+        cls.config = json.loads((folder / "config.json").read_text())
+
+    def test_layer_is_small_and_has_its_digest(self):
+        self.assertLess(self.layer.stat().st_size, 40_000_000)
+        self.assertEqual(self.config["rootfs"]["diff_ids"],
+                         ["sha256:" + hashlib.sha256(self.layer.read_bytes()).hexdigest()])
+
+    def test_user_can_read_everything_and_write_only_its_data(self):
+        self.assertEqual(self.config["config"]["User"], "10001:10001")
+        with tarfile.open(self.layer) as layer:
+            self.assertEqual([each.name for each in layer if each.uid], ["./var/lib/coord"])
+            self.assertEqual([each.name for each in layer if not each.issym() and each.mode not in (0o644, 0o755)], [])
+
+    def test_there_is_no_other_program(self):
+        self.assertEqual(sorted(file.name for file in self.files.glob("**/*bin/*")), ["coordctl", "coordd"])
+
+    def test_libraries_have_their_licences(self):
+        for name in ("coord", "libc6", "liblmdb0", "libcapnp-dev", "libasio-dev"):
+            self.assertTrue((self.files / "usr/share/doc" / name / "copyright").stat().st_size, name)
+        self.assertTrue((self.files / "usr/share/common-licenses/LGPL-2.1").is_file())
+
+    def test_member_runs_and_resolves_names_without_the_machines_files(self):
+        (self.files / "etc/hosts").write_text("127.0.0.1 member.test\n")
+        inside = ["unshare", "--map-root-user", f"--root={self.files}"]
+        if subprocess.run(["unshare", "--map-root-user", "true"]).returncode != 0:
+            self.skipTest("there are no user namespaces")
+        cluster = Cluster(1)
+        member, = cluster.members
+        member.wrapper, member.binaries, member.data = inside, Path("/usr/bin"), Path("/var/lib/coord")
+        with cluster:
+            subprocess.run([*inside, "/usr/bin/coordctl", f"--endpoints=member.test:{member.port}", "put", "a", "b"],
+                           check=True)
+
+    def test_containerfile_has_the_same_configuration(self):
+        last = (BUILD.parent / "Containerfile").read_text().split("FROM scratch\n")[1]
+        lines = dict(line.split(" ", 1) for line in last.splitlines())
+        self.assertEqual(self.config["config"], {
+            "User": lines["USER"], "Entrypoint": json.loads(lines["ENTRYPOINT"]), "Env": lines["ENV"].split(),
+            "ExposedPorts": {f"{port}/tcp": {} for port in lines["EXPOSE"].split()}})
+
+    def test_every_file_names_this_version(self):
+        for name in ("README.md", "service/CONTAINERS.md", "service/packaging/image/Containerfile",
+                     "service/packaging/compose/compose.yaml", "service/packaging/chart/Chart.yaml"):
+            versions = re.findall(r"(?:coord:|^version: |^appVersion: )(\d[\d.]+)", (ROOT / name).read_text(), re.M)
+            self.assertEqual({f"coord:{version}" for version in versions}, {self.tag}, name)
+
+
+if __name__ == "__main__":
+    unittest.main()

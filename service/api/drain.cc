@@ -71,7 +71,8 @@ rpc::Task<void> Drain::hand_over() {
     if (node.confirmed_leader() && node.status().transferring_to.is_zero()) {
       const bool complete = co_await succession.refresh();
       const MemberId target = succession.choose();
-      if (!target.is_zero() && (stopping_ || !succession.is_draining(target))) {
+      const bool is_better = !succession.is_draining(target) && !succession.is_full(target);
+      if (!target.is_zero() && (stopping_ || is_better)) {
         static_cast<void>(node.transfer_leadership(target));  // repeated if it is refused
       } else if (complete && (may_give_up || !succession.others_serve())) {
         co_return;

@@ -43,6 +43,7 @@ void Succession::note(MemberId member, std::optional<schema::MemberCondition::Re
   report = {.priority = condition->getPriority(),
             .draining = condition->getDraining(),
             .stopping = condition->getStopping(),
+            .full = condition->getRoom() == schema::MemberCondition::Room::NONE,
             .leader = MemberId(condition->getLeader())};
   if (is_fit(core, member, *condition)) report.fit_since = since;
 }
@@ -87,7 +88,7 @@ MemberId Succession::choose() const {
   const raft::CoreStatus core = deps_.node.status();
   const auto rank = [&](MemberId member) {
     const Report& report = reports_.at(member);
-    return std::tuple(!report.draining, report.fit_since.has_value(), report.priority,
+    return std::tuple(!report.full, !report.draining, report.fit_since.has_value(), report.priority,
                       core.peers.at(member).match);
   };
   MemberId best;
@@ -119,6 +120,10 @@ void Succession::follow_priority() {
 
 bool Succession::is_draining(MemberId member) const {
   return reports_.contains(member) && reports_.at(member).draining;
+}
+
+bool Succession::is_full(MemberId member) const {
+  return reports_.contains(member) && reports_.at(member).full;
 }
 
 bool Succession::others_serve() const {

@@ -40,14 +40,15 @@ class Succession final {
   // Polls the voters now. Returns false if one that seemed active did not answer in time.
   rpc::Task<bool> refresh();
 
-  // The best successor of this leader, which is a draining voter only if there is no other. Zero if
-  // no voter can take over.
+  // The best successor of this leader. Draining voters come after the others, and last those with a
+  // full disk, which as leaders would refuse all new data. Zero if no voter can take over.
   MemberId choose() const;
   // Must be called after each of the leader's polls.
   void follow_priority();
 
   // As of the last poll.
   bool is_draining(MemberId member) const;
+  bool is_full(MemberId member) const;
   // Whether another voter is connected and not draining.
   bool others_serve() const;
   // Whether a voter still takes `leader` for the leader, and so may forward requests to it.
@@ -60,6 +61,7 @@ class Succession final {
     std::uint32_t priority = 0;
     bool draining = false;
     bool stopping = false;
+    bool full = false;
     MemberId leader = {};
     // Since when it has been running, caught up, connected and not draining, with room on its disk.
     std::optional<Instant> fit_since = {};

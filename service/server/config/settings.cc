@@ -586,6 +586,7 @@ const Setting* find_setting(std::string_view written) {
 std::string suggest_name(std::string_view written) {
   const std::string name = canonical_name(written);
   if (name == "conf" || name == "config-file") return "config";
+  if (std::ranges::count(settings(), name, &Setting::name) != 0) return name;
   std::vector<std::string> names = {"config"};
   for (const Setting& setting : settings()) {
     if (setting.name.starts_with(name + "-")) return setting.name;

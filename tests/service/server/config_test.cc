@@ -427,6 +427,9 @@ TEST(Config, MistypedVariable_GetsAWarning) {
     ASSERT_EQ(found.size(), 1u) << variable;
     EXPECT_TRUE(found.front().ends_with(std::string("did you mean ") + meant)) << found.front();
   }
+  for (const Setting& setting : settings()) {
+    EXPECT_TRUE(warnings({setting.variable()}).empty()) << setting.name;
+  }
   // Valid names; variables that Kubernetes sets for services named coord, coord-name and
   // coord-data; variables that coordctl reads or sets.
   EXPECT_TRUE(warnings({"COORD_DATA_DIR",

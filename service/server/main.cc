@@ -114,7 +114,9 @@ int run(const ServerConfig& config, bool ignores_hangup) {
             "error");
         return wait_for_signal();
       }
-      // A second signal, or the member is still looking for its cluster and has opened nothing.
+      // A wrapper may pass on a signal that its whole group has received.
+      if (stopping && signal != SIGINT) return wait_for_signal();
+      // A second Ctrl-C, or the member is still looking for its cluster and has opened nothing.
       if (std::exchange(stopping, true) || !server) std::_Exit(exit_code);
       restarts = false;
       spdlog::info("received signal {}: shutting down", signal);

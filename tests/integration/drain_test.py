@@ -60,17 +60,17 @@ class Case(unittest.TestCase):
         self.await_exit(leader)
         self.assertEqual(follower.request("GET", "/v1/kv/k").body, b"12")
 
-    def test_stalled_request_delays_the_stop_for_two_seconds_or_until_a_second_signal(self):
-        for signals, least, most in (1, 1.5, 5), (2, 0, 1.5):
+    def test_stalled_request_delays_the_stop_for_two_seconds_or_until_sigint(self):
+        for second, least, most in (signal.SIGTERM, 1.5, 5), (signal.SIGINT, 0, 1.5):
             self.cluster.start()
             member = self.cluster.follower()
             self.send(member, PUT)
             began = time.monotonic()
-            for _ in range(signals):
-                member.signal(signal.SIGTERM)
+            for number in signal.SIGTERM, second:
+                member.signal(number)
                 eventually("it stops", lambda: refuses_connections(member))
             self.await_exit(member)
-            self.assertTrue(least < time.monotonic() - began < most, signals)
+            self.assertTrue(least < time.monotonic() - began < most, second)
 
     def test_members_that_stop_together_do_not_wait(self):
         self.send(self.cluster.leader(), PUT)
@@ -135,6 +135,21 @@ class Case(unittest.TestCase):
             eventually("it takes gRPC", lambda: self.send(member, HTTP2_PREFACE).recv(1))
         for member in self.cluster.members:
             ctl("member", "drain", member.name, "--undo")
+
+    def test_member_with_a_full_disk_does_not_take_over(self):
+        ctl, full = self.cluster.coordctl, self.cluster.follower()
+        full.stop()
+        self.addCleanup(full.stop)
+        full.start(*full.flags, "--storage-reserve", "1000000GiB", "--leader-priority", "1")
+        eventually("it is ready", lambda: full.request("GET", "/readyz").status == 200)
+        leader = self.cluster.leader()
+        (other,) = set(self.cluster.members) - {leader, full}
+        self.addCleanup(other.stop)
+        for member in other, leader:
+            ctl("member", "drain", member.name)
+        ctl("put", "k", "v")
+        leader.stop()
+        self.assertIs(self.cluster.leader(), other)
 
     def test_stop_prefers_the_higher_priority(self):
         preferred = self.cluster.follower()

@@ -41,6 +41,7 @@ else()
   simulation_test(300_seeds_violate_nothing sim --first 2001 --seeds 300 --seconds 30)
   simulation_test(30_cluster_seeds_violate_nothing sim --cluster --first 201 --seeds 30)
   simulation_test(22_scenarios_violate_nothing sim --scenario each --seeds 22)
+  simulation_test(blank_founders_listen_first sim --scenario founders-lost --seed 35)
   # Only these run enough seeds to require that every situation is reached.
   simulation_test(2000_seeds_violate_nothing "sim;slow;slow-seeds" --seeds 2000 --seconds 30)
   simulation_test(200_cluster_seeds_violate_nothing "sim;slow;slow-seeds" --cluster --seeds 200)

@@ -14,6 +14,7 @@
 #include "service/etcd/grpc/server.h"
 #include "service/server/config/initial_cluster.h"
 #include "service/server/membership/applicant_step.h"
+#include "service/server/membership/first_start.h"
 #include "service/server/membership/problem_log.h"
 #include "service/server/membership/roster.h"
 #include "service/store/files.h"
@@ -62,6 +63,9 @@ class Applicant::Impl {
   rpc::Task<Status> run() {
     if (Status status = inspect_directory(); !status.ok()) co_return status;
     listen();
+    // A cluster that knows this address dials it by then. A founder could no longer join it.
+    const Instant listened_at =
+        environment_.now() + listening_time(config_.advertise_peer, config_.election);
     for (;;) {
       if (Status status = reread(); !status.ok()) co_return status;
       auto asking = ask_members();
@@ -74,7 +78,7 @@ class Applicant::Impl {
         auto taking = take_place(step);
         co_return co_await std::move(taking);
       }
-      if (step.kind == Kind::kPrepare) {
+      if (step.kind == Kind::kPrepare && environment_.now() >= listened_at) {
         auto preparing = prepare();
         co_await std::move(preparing);
         continue;

@@ -206,7 +206,7 @@ Status derive_from_cluster_file(const Values& values, ServerConfig& config) {
   config.first_admin = file.first_admin;
   config.first_admin_password_file = file.first_admin_password_file;
   // An unlisted member may still be a voter. Without an address it needs no particular port.
-  config.listen_peer = "127.0.0.1:0";
+  config.listen_peer = values.has("advertise-peer") ? values.text("advertise-peer") : "127.0.0.1:0";
   if (file.members.contains(config.name)) {
     config.listen_peer = config.advertise_peer = file.members.at(config.name);
   } else if (last && last->members.contains(config.name) && !values.has("advertise-peer")) {

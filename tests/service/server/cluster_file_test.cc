@@ -101,6 +101,7 @@ TEST_F(ClusterFileOnDisk, Settings_ComeFromIt_OrFromTheLastCopy) {
   EXPECT_EQ(exit_code({"--check-config"}), 2);
   write("members = a=h:1\n");
   EXPECT_EQ(std::get<ServerConfig>(start()).listen_peer, "h:2");
+  EXPECT_EQ(std::get<ServerConfig>(start({"--advertise-peer=h:3"})).listen_peer, "h:3");
 }
 
 }  // namespace

@@ -6,7 +6,8 @@ import shutil
 import threading
 import time
 import unittest
-from http.client import HTTPException
+from contextlib import closing
+from http.client import HTTPConnection, HTTPException
 
 from harness import Cluster, eventually, free_port
 
@@ -139,6 +140,31 @@ class ClusterFile(unittest.TestCase):
             with segment.open("r+b") as file:
                 file.write(b"damaged")
         self.expect_replaced(member, ids)
+
+    def test_ListOfOnlyNewNames_FoundsNoSecondCluster(self):
+        self.found()
+        self.cluster.members = self.all[3:]
+        self.edit()
+        eventually("the edit is in force", lambda: all("n4=" in member.log() for member in self.all[:3]))
+        monitoring = f"127.0.0.1:{free_port()}"
+        self.all[3].flags += ["--listen-metrics", monitoring]
+        for member in self.cluster.members:
+            member.start()
+        eventually("the new member says why it waits", lambda: "no other is founded" in self.all[3].log())
+        with closing(HTTPConnection(monitoring, timeout=30)) as connection:
+            connection.request("GET", "/metrics")
+            self.assertIn(b"\ncoord_is_leader 0", connection.getresponse().read())  # for the alerts
+        self.resize(5)
+
+    def test_Rebuild_KeepsAnotherMembersDirectory(self):
+        self.found()
+        owner, other = self.all[:2]
+        for member in (owner, other):
+            member.stop()
+        other.data = owner.data
+        other.start(*other.flags, "--rebuild")
+        eventually("it exits", lambda: not other.running())
+        self.assertIn("belongs to the member 'n1'", other.log())
 
     def test_Addresses_ChangeOneByOne_AndAllAtOnce(self):
         ids = self.found()

@@ -12,6 +12,7 @@
 #include "service/directory/member_files.h"
 #include "service/etcd/gateway/gateway.h"
 #include "service/etcd/grpc/server.h"
+#include "service/metrics/exposition.h"
 #include "service/server/config/initial_cluster.h"
 #include "service/server/membership/applicant_step.h"
 #include "service/server/membership/first_start.h"
@@ -40,6 +41,14 @@ Result<BackupSource> open_backup_file(const std::filesystem::path& path) {
 Result<std::uint64_t> id_of(const Result<BackupSummary>& backup) {
   if (!backup) return backup.error();
   return backup->label.id;
+}
+
+// Without these, no alert would fire while all members wait.
+std::string leaderless_metrics() {
+  metrics::Exposition out;
+  out.gauge("coord_is_leader", "1 if this member leads.", false);
+  out.gauge("coord_has_leader", "1 if this member knows a leader.", false);
+  return out.text();
 }
 
 kj::Own<kj::ConnectionReceiver> borrow(kj::ConnectionReceiver* receiver) {
@@ -107,6 +116,12 @@ class Applicant::Impl {
       std::error_code error;
       return !std::filesystem::is_directory(path, error);
     });
+    if (identity.ok() && *identity && (*identity)->name != config_.name && !is_given_up) {
+      return make_error(ErrorCode::kWrongMember,
+                        "the data directory {} is not erased, because it belongs to the member "
+                        "'{}', and this is '{}': check --name and --data-dir",
+                        data_->path().string(), (*identity)->name, config_.name);
+    }
     facts_.is_blank = identity.ok() && !*identity && (is_given_up || !has_files);
     if (identity.ok() && *identity && founding.ok()) {
       if (data_->has_participated() && !is_given_up)
@@ -254,7 +269,7 @@ class Applicant::Impl {
 
   http::Dependencies http_dependencies() {
     return {.endpoint = endpoint(),
-            .metrics = [](const http::PrefixFilter&) { return std::string(); },
+            .metrics = [](const http::PrefixFilter&) { return leaderless_metrics(); },
             .readiness = [this]() -> kj::Promise<std::vector<http::Check>> {
               return std::vector<http::Check>{{.name = "member", .status = refusal()}};
             },

@@ -21,6 +21,7 @@ constexpr seconds kVacancyLifetime{5};
 // leader after which the configuration may be outdated.
 constexpr int kGoneTimeouts = 20;
 constexpr int kLeaderlessTimeouts = 4;
+constexpr MemberId kNobody{~std::uint64_t{0}};  // ids have 63 bits
 
 kj::Promise<void> keep_running(rpc::Task<void> task) {
   return std::move(task).promise().eagerlyEvaluate([](kj::Exception&& error) {
@@ -236,11 +237,16 @@ RosterFacts Roster::facts() const {
 }
 
 Roster::Addresses Roster::addresses(Addresses configured) const {
+  bool lists_a_member = false;
   for (auto& [id, address] : configured) {
     if (const auto entry = listed().find(name_of(id, address)); entry != listed().end()) {
       address = entry->second;
+      lists_a_member = true;
     }
   }
+  // The listed servers cannot find this cluster. Being dialled keeps them from founding another.
+  if (!lists_a_member && deps_.node.confirmed_leader())
+    configured[kNobody] = listed().begin()->second;
   for (const auto& [id, address] : found_) configured[id] = address;
   return configured;
 }

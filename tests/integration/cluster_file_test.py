@@ -120,7 +120,7 @@ class ClusterFile(unittest.TestCase):
         self.assertTrue(self.all[3].running())
         self.all[3].stop()
         second = self.resize(5)  # with the old volumes
-        self.assertEqual([name for name in second if second[name] != first[name]], ["n4", "n5"])
+        self.assertEqual({name for name in second if second[name] != first[name]}, {"n4", "n5"})
 
     def test_EmptiedVolumes_AreReplacedInTurn(self):
         ids = self.found()

@@ -55,6 +55,8 @@ ADMINISTRATION = {
     "delete /v1/members/{member}": ("/v1/members/n3",),
     "post /v1/members/{member}/promote": ("/v1/members/n1/promote",),
     "post /v1/members/{member}/replace": ("/v1/members/n1/replace?with=n1",),
+    "post /v1/members/{member}/drain": ("/v1/members/n2/drain",),
+    "delete /v1/members/{member}/drain": ("/v1/members/n2/drain",),
     "post /v1/leader": ("/v1/leader?to=n1",),
     "post /v1/compact": ("/v1/compact?revision=2",),
     "get /v1/snapshot": ("/v1/snapshot",),

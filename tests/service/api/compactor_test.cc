@@ -30,6 +30,14 @@ class CompactorTest : public testing::Test, private Committer {
   void write(int writes) {
     for (int i = 0; i < writes; ++i) machine.write(commands::put("k", "v"));
   }
+  void create_and_delete_100_keys(int times) {
+    std::vector<commands::OperationFill> puts;
+    for (int i = 0; i < 100; ++i) puts.push_back(commands::op_put(fmt::format("k{}", i), "v"));
+    for (int i = 0; i < times; ++i) {
+      machine.write(commands::txn({.then = puts}));
+      machine.write(commands::erase(commands::prefix("k")));
+    }
+  }
   void step() {
     now += milliseconds(1);
     machine.set_clock(stamp().clock_ms);
@@ -271,12 +279,7 @@ TEST_F(CompactorTest, LargeValues_AreBatchedByBytes_AtTheSameRate) {
 // Each delete costs a random lookup.
 TEST_F(CompactorTest, Deletes_CountTowardsTheRate) {
   make({.keep = seconds(1), .revisions_kept = 0, .rate_min = 10'000});
-  std::vector<commands::OperationFill> puts;
-  for (int i = 0; i < 100; ++i) puts.push_back(commands::op_put(fmt::format("k{}", i), "v"));
-  for (int i = 0; i < 200; ++i) {
-    machine.write(commands::txn({.then = puts}));
-    machine.write(commands::erase(commands::prefix("k")));
-  }
+  create_and_delete_100_keys(200);
   run(seconds(2));
   lead();
   run(milliseconds(500));
@@ -288,12 +291,7 @@ TEST_F(CompactorTest, Deletes_CountTowardsTheRate) {
 
 TEST_F(CompactorTest, ManyDeletes_InFewRevisions_RaiseTheRate) {
   make({.keep = seconds(1), .revisions_kept = 0, .catch_up = milliseconds(200), .rate_min = 1000});
-  std::vector<commands::OperationFill> puts;
-  for (int i = 0; i < 100; ++i) puts.push_back(commands::op_put(fmt::format("k{}", i), "v"));
-  for (int i = 0; i < 200; ++i) {
-    machine.write(commands::txn({.then = puts}));
-    machine.write(commands::erase(commands::prefix("k")));
-  }
+  create_and_delete_100_keys(200);
   run(seconds(2));
   lead();
   run(seconds(2));

@@ -128,7 +128,7 @@ inline std::optional<RuleInterval> to_interval(const KeyRange& range) {
 }
 
 // The prefix of the keys that the state machine writes itself: the mirror keys of locks and
-// elections (service/state/locks.h). Clients can read and watch them, but not write them.
+// elections (service/state/locks/locks.h). Clients can read and watch them, but not write them.
 inline constexpr std::string_view kReservedPrefix = "_coord/";
 inline constexpr std::string_view kReservedEnd = "_coord0";  // the first key after them
 inline constexpr std::string_view kLockMirrorPrefix = "_coord/lock/";

@@ -14,7 +14,7 @@
 #include "service/state/keyspace.h"
 #include "service/state/lease_time.h"
 #include "service/state/leases.h"
-#include "service/state/locks.h"
+#include "service/state/locks/locks.h"
 #include "service/state/members.h"
 #include "service/state/records.h"
 #include "service/state/removals.h"

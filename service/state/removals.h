@@ -19,7 +19,7 @@
 #include "service/state/digest.h"
 #include "service/state/keyspace.h"
 #include "service/state/leases.h"
-#include "service/state/locks.h"
+#include "service/state/locks/locks.h"
 #include "service/state/results.h"
 #include "service/state/sessions.h"
 

@@ -4,7 +4,7 @@
 
 #include "raft/base/printable.h"
 #include "service/state/limits.h"
-#include "service/state/locks.h"
+#include "service/state/locks/locks.h"
 
 namespace coord::service {
 

@@ -1,4 +1,4 @@
-#include "service/state/locks.h"
+#include "service/state/locks/locks.h"
 
 #include <algorithm>
 #include <utility>

@@ -44,6 +44,8 @@ Session::Session(const std::string& endpoint) {
   handle_ =
       zookeeper_init(endpoint.c_str(), &Session::on_event, kSessionTimeoutMs, nullptr, this, 0);
   if (handle_ == nullptr) fail("cannot create a session");
+  // By default the client calls getaddrinfo() for every reply, which costs more than a server does.
+  check(zoo_set_servers_resolution_delay(handle_, -1), "cannot turn name resolution off");
   if (connected.wait_for(kConnectTimeout) != std::future_status::ready) {
     fail("timed out connecting to " + endpoint);
   }

@@ -44,8 +44,20 @@ class TreeState : public ::testing::Test {
     m.set_now(ms);
     m.apply([](schema::Command::Builder out) { out.setSweepNodes(); });
   }
+  // Changes a node's record, as years of writes would.
+  void age(std::string_view path, const std::function<void(NodeRecord&)>& edit) {
+    NodeRecord node = nodes().find(path).value();
+    edit(node);
+    std::string bytes;
+    encode(node, bytes);
+    m.tables().put(Table::kNodes, node_record_key(path), bytes);
+  }
   const Nodes& nodes() { return m.state().nodes(); }
 
+  // Of over 16 KiB.
+  const std::string long_id = "u:" + std::string(16 * limits::kKiB, 'h');
+  const std::vector<AclEntry> long_acl = {{NodePermission::kAll, "world", "anyone"},
+                                          {NodePermission::kAll, "digest", long_id}};
   Machine m;
   std::uint64_t last_sequence = 0;
 };
@@ -141,6 +153,107 @@ TEST_F(TreeState, Containers_AreSweptInBatches_IfTheyHadAChild) {
   sweep_at(1);
   EXPECT_FALSE(nodes().due_ms());
   EXPECT_EQ(m.read(with_prefix("")), "_coord/zk/unused=");
+}
+
+TEST_F(TreeState, Totals_AreZeroAfterARestart_OnceTheLastNodeIsDeleted) {
+  change({make_node("/a")});
+  m.restart();
+  change({drop_node("/a")});
+  m.restart();
+  EXPECT_EQ(nodes().count(), kBuiltInPaths.size());
+}
+
+TEST_F(TreeState, Counters_WrapAround) {
+  change({make_node("/p")});
+  age("/p", [](NodeRecord& node) {
+    node.creates = node.aversion = INT32_MAX;
+    node.version = -2;
+  });
+  const NodeOp next = make_node("/p/", {.flags = 2});
+  const TreeResult result = change({next, next, set_node("/p"), node_op(OpKind::SET_ACL, "/p")});
+  EXPECT_EQ(result.results.at(1).suffix, "-2147483648");
+  EXPECT_EQ(nodes().find("/p")->version, 0);
+  EXPECT_EQ(nodes().find("/p")->aversion, INT32_MIN);
+}
+
+TEST_F(TreeState, Zxids_StartAtTheImportedBase) {
+  std::string bytes;
+  encode(TreeRecord{.zxid_base = 1000}, bytes);
+  m.state().save();
+  m.tables().put(Table::kMeta, kTreeKey, bytes);
+  m.state().reload();
+  change({make_node("/a")});
+  EXPECT_EQ(nodes().find("/a")->czxid, 1000 + static_cast<int>(m.state().revision().value()));
+}
+
+TEST_F(TreeState, Key_KeepsItsHistoryAndLease_ThroughTheChangesOfItsNode) {
+  change({make_node("/a", {.data = "first"})});
+  const Revision first = m.state().revision();
+  change({drop_node("/a")});
+  change({make_node("/a")});
+  EXPECT_EQ(m.get("_coord/zk/a", first), "_coord/zk/a=first");
+  change({drop_node("/a"), make_node("/a", {.flags = 1})});
+  EXPECT_EQ(m.state().range({.range = key("_coord/zk/a")})->items.at(0).version, 1u);
+  change({set_node("/a")});
+  m.write(revoke(kOwner));
+  EXPECT_FALSE(nodes().find("/a"));
+}
+
+TEST_F(TreeState, Write_BeyondALimit_IsRefused) {
+  const std::string longest = "/" + std::string(limits::kNodePathBytesMax - 1, 'p');
+  change({make_node(longest, {.acl = long_acl})});
+  EXPECT_TRUE(nodes().find(longest));
+  EXPECT_EQ(change({make_node(longest, {.flags = 2})}).error, NodeError::BAD_ARGUMENTS);
+  EXPECT_EQ(change({make_node("/a", {.acl = {long_acl[1], {1, "digest", long_id}}})}).error,
+            NodeError::INVALID_ACL);
+  const auto checks = [this](std::size_t count) {
+    return numbered(++last_sequence, std::vector(count, node_op(OpKind::CHECK, "/")));
+  };
+  EXPECT_FALSE(checks(limits::kTreeOperationsMax).failed());
+  EXPECT_EQ(error_of(checks(limits::kTreeOperationsMax + 1)), ErrorCode::kTooManyOperations);
+  change({node_op(OpKind::SET_ACL, "/", {.acl = long_acl})});
+  EXPECT_EQ(error_of(checks(limits::kTransactionBytesMax / long_id.size())),
+            ErrorCode::kTooManyOperations);
+}
+
+TEST_F(TreeState, SingleDelete_Succeeds_WithoutRoomOnTheDisk) {
+  change({make_node("/a")});
+  m.apply([](schema::Command::Builder out) {
+    out.setVersion(kTreeLevel);
+    out.setDeleteBytesMax(1);
+    in_session(kOwner, 2, 1, [](schema::Write::Builder write) {
+      drop_node("/a")(write.initTree(1)[0]);
+    })(out.initWrites(1)[0]);
+  });
+  EXPECT_FALSE(nodes().find("/a"));
+}
+
+TEST_F(TreeState, LongAcls_EndABatchOfDeletesEarly) {
+  change(std::vector(2 * limits::kSweptBytesMax / long_id.size(),
+                     make_node("/", {.flags = 6, .ttl_ms = 1, .acl = long_acl})));
+  sweep_at(10);
+  EXPECT_TRUE(nodes().due_ms());
+  for (std::size_t i = 0; i < limits::kWriteBytesMax / long_id.size() + 2; ++i) {
+    change({make_node("/", {.flags = 3, .acl = long_acl})});
+  }
+  EXPECT_TRUE(std::holds_alternative<Unfinished>(m.write(revoke(kOwner)).value));
+}
+
+TEST_F(TreeState, ReadsInSlices_SeeEachNodeOnce) {
+  change({make_node("/a"), make_node("/a/b"), make_node("/a/b/c"), make_node("/a/b/d"),
+          make_node("/zookeeper/x"), make_node("/zz")});
+  std::vector<std::string> names = {""};
+  for (int slice = 0; slice < 5; ++slice) {
+    nodes().visit_children("/", std::string(names.back()), [&](std::string_view name) {
+      names.emplace_back(name);
+      return false;
+    });
+  }
+  EXPECT_EQ(names, (std::vector<std::string>{"", "a", "zookeeper", "zz"}));
+  Nodes::Descendants counted;
+  EXPECT_FALSE(nodes().count_descendants("/a", 1, counted));
+  EXPECT_TRUE(nodes().count_descendants("/a", 1, counted));
+  EXPECT_EQ(counted.count, 3u);
 }
 
 }  // namespace

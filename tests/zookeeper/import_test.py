@@ -7,6 +7,7 @@ ZooKeeper is written to while it takes the snapshot. The test also damages copie
 import argparse
 import gzip
 import json
+import os
 import random
 import shutil
 import subprocess
@@ -142,6 +143,7 @@ def check_damage(original, backup):
         log.rename(elsewhere / log.name)
     refused(data, "--log-dir")
     refused(elsewhere, "has no snapshot")
+    assert imported(elsewhere, "--force")[0]["digest_verified"]
     assert imported(data, "--log-dir", elsewhere)[1] == backup
     shutil.copytree(elsewhere, data / "version-2", dirs_exist_ok=True)
 
@@ -160,6 +162,18 @@ def check_damage(original, backup):
     refused(data, "gap in the log", "--force")
     snapshots[0].write_bytes(gzip.compress(snapshots[0].read_bytes()))
     refused(data, "gunzip", "--force")
+
+
+def check_pipe(original, zxid):
+    """With a log that is larger than the memory."""
+    data = shutil.copytree(original, original.parent / "large")
+    memory = 512 << 20
+    os.truncate(files(data, "log")[-1], memory)
+    limit = ["prlimit", f"--data={memory}"] if BIN.parent.name not in ("asan", "tsan") else []
+    done = subprocess.run([*limit, BIN / "coordctl", "snapshot", "import-zookeeper", data, "-"], capture_output=True,
+                          timeout=200, env=ENVIRONMENT)
+    assert done.returncode == 0 and done.stdout.startswith(b"coordrec"), done.stderr
+    assert f"zxid {zxid:#x}\n" in done.stderr.decode(), done.stderr
 
 
 def check_moved(coord, expected, sessions):
@@ -229,6 +243,7 @@ def main():
         assert report["digest_verified"] and report["snapshot"] == str(snapshot) and not report["notes"]
         assert (report["nodes"], report["sessions"]) == (len(expected), len(sessions) + 1)
         assert f"zxid         {client.zxid:#x}\n" in run_import(server.data).stdout
+        check_pipe(server.data, client.zxid)
         check_damage(server.data, backup)
         restore(source.directory, coord)
         check_moved(coord, expected, [client, *sessions])

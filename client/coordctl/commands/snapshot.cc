@@ -313,6 +313,9 @@ ExitCode snapshot_import_zookeeper(Context& context, const SnapshotImportArgumen
     if (options.force) {
       for (const std::string& doubt : report.doubts) out.note("writes may be missing: " + doubt);
     }
+    if (status && arguments.file == "-") {
+      out.note(fmt::format("imported {} nodes, up to zxid {:#x}", report.nodes, report.zxid));
+    }
     return status;
   };
   return save_backup(out, arguments.file, arguments.overwrite, convert,

@@ -1,5 +1,6 @@
 // Finds the snapshots and logs in ZooKeeper's directories, which are only read.
 #include <fcntl.h>
+#include <sys/mman.h>
 #include <sys/stat.h>
 
 #include <cerrno>
@@ -22,15 +23,17 @@ FileDescriptor open_data_file(const fs::path& path) {
   return FileDescriptor(::open(path.c_str(), O_RDONLY | O_CLOEXEC | O_NONBLOCK));
 }
 
-Result<std::string> read_data_file(const fs::path& path) {
+// Maps the file, because even a small tree may have a log that exceeds the memory.
+Result<FileContents> read_data_file(const fs::path& path) {
   const FileDescriptor file = open_data_file(path);
   struct stat status {};
   if (!file.valid() || ::fstat(file.get(), &status) != 0) return file_error("open", path);
-  std::string bytes(static_cast<std::size_t>(status.st_size), '\0');
-  const Result<std::size_t> size = read_fully(file.get(), bytes, path);
-  if (!size) return size.error();
-  bytes.resize(*size);
-  return bytes;
+  const auto size = static_cast<std::size_t>(status.st_size);
+  if (size == 0) return FileContents();
+  void* const start = ::mmap(nullptr, size, PROT_READ, MAP_PRIVATE, file.get(), 0);
+  if (start == MAP_FAILED) return file_error("map", path);
+  return FileContents{.bytes = {static_cast<const char*>(start), size},
+                      .mapping = {start, [size](void* mapped) { ::munmap(mapped, size); }}};
 }
 
 // ZooKeeper takes no lock, but the kernel refuses a read lease on a file that is open for writing.
@@ -78,11 +81,13 @@ Result<DataFiles> find_data_files(const ImportOptions& options) {
   if (Status listed = list_data_files(data, "snapshot.", files.snapshots); !listed) {
     return listed.error();
   }
-  if (files.snapshots.empty()) {
+  if (Status listed = list_data_files(logs, "log.", files.logs); !listed) return listed.error();
+  // The first zxid of a single server, and that of an ensemble.
+  const bool has_first_log = files.logs.contains(1) || files.logs.contains(0x100000001);
+  if (files.snapshots.empty() && !has_first_log) {
     return make_error(ErrorCode::kCorrupt, "{} has no snapshot: name the dataDir of zoo.cfg",
                       data.string());
   }
-  if (Status listed = list_data_files(logs, "log.", files.logs); !listed) return listed.error();
   return files;
 }
 

@@ -51,9 +51,9 @@ struct LoggedTransaction {
 };
 
 enum class LogEnd : std::uint8_t {
-  kPadded,    // zeros follow the last record
+  kWhole,     // zeros follow the last record, unless it has outgrown them
   kTorn,      // the zeros begin within the last record, as after a crash
-  kUnpadded,  // the file ends with a record: it was cut, possibly by ZooKeeper
+  kUnpadded,  // the file ends with a small record: it was cut, possibly by ZooKeeper
   kCut,       // the file ends within a record
 };
 Result<LogEnd> read_log_file(std::string_view bytes,

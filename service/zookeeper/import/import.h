@@ -6,7 +6,9 @@
 #include <filesystem>
 #include <functional>
 #include <map>
+#include <memory>
 #include <string>
+#include <string_view>
 #include <vector>
 
 #include "raft/base/result.h"
@@ -16,9 +18,14 @@ namespace coord::service::zookeeper {
 
 struct SourceTree;
 
+struct FileContents {
+  std::string_view bytes = {};
+  std::shared_ptr<void> mapping = {};  // keeps them valid
+};
+
 struct DataFile {
   std::string name;  // for messages
-  std::function<Result<std::string>()> read;
+  std::function<Result<FileContents>()> read;
   bool is_being_written = false;
 };
 

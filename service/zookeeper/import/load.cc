@@ -3,8 +3,10 @@
 #include <fmt/ranges.h>
 
 #include <algorithm>
+#include <memory>
 #include <utility>
 
+#include "schema/tree.h"
 #include "service/zookeeper/import/formats.h"
 #include "service/zookeeper/import/import.h"
 
@@ -22,7 +24,11 @@ class TreeLoader final {
   TreeLoader(const DataFiles& files, ImportReport& report) : files_(files), report_(report) {}
 
   Result<SourceTree> load() {
-    if (Status read = read_snapshot(); !read) return read.error();
+    if (files_.snapshots.empty()) {
+      start_empty();
+    } else if (Status read = read_snapshot(); !read) {
+      return read.error();
+    }
     auto log = files_.logs.upper_bound(applied_);
     if (log != files_.logs.begin()) --log;
     for (; log != files_.logs.end(); ++log) {
@@ -34,15 +40,26 @@ class TreeLoader final {
   }
 
  private:
+  void start_empty() {
+    for (const std::string_view path : kBuiltInPaths) {
+      if (path == kConfigPath) continue;
+      tree_.put(path, {.data = "", .acl = std::make_shared<const std::string>()});
+    }
+    report_.snapshot = "none";
+    report_.doubts.emplace_back(
+        "the directory has no snapshot, which is normal only for the dataDir of a ZooKeeper 3.4 "
+        "with few writes");
+  }
+
   Status read_snapshot() {
-    std::string newest_problem = "there is none";
+    std::string newest_problem;
     for (auto at = files_.snapshots.rbegin(); at != files_.snapshots.rend(); ++at) {
       const auto& [zxid, file] = *at;
       // Even the name of a damaged snapshot shows how far the log must reach.
       need(zxid);
-      const Result<std::string> bytes = file.read();
-      if (!bytes) return bytes.error();
-      Result<SnapshotFile> snapshot = read_snapshot_file(*bytes);
+      const Result<FileContents> contents = file.read();
+      if (!contents) return contents.error();
+      Result<SnapshotFile> snapshot = read_snapshot_file(contents->bytes);
       if (snapshot) {
         need(snapshot->end_zxid);
         tree_ = std::move(snapshot->tree);
@@ -65,9 +82,10 @@ class TreeLoader final {
     if (file.is_being_written) {
       report_.doubts.push_back(file.name + " is open for writing, so ZooKeeper still runs");
     }
-    const Result<std::string> bytes = file.read();
-    if (!bytes) return bytes.error();
-    const auto end = read_log_file(*bytes, [this](const auto& next) { return take(next); });
+    const Result<FileContents> contents = file.read();
+    if (!contents) return contents.error();
+    const auto end =
+        read_log_file(contents->bytes, [this](const auto& next) { return take(next); });
     if (!end) {
       return make_error(end.error().code, "{} {}; use the files of another server", file.name,
                         end.error().message);
@@ -75,7 +93,7 @@ class TreeLoader final {
     const bool is_last = &file == &files_.logs.rbegin()->second;
     if (*end == LogEnd::kCut || (*end == LogEnd::kUnpadded && is_last)) {
       report_.doubts.push_back(
-          fmt::format("{} is cut short after {} bytes", file.name, bytes->size()));
+          fmt::format("{} is cut short after {} bytes", file.name, contents->bytes.size()));
     } else if (*end == LogEnd::kTorn) {
       report_.notes.push_back(file.name + " ends with a torn record, which is ignored");
     }
@@ -85,10 +103,15 @@ class TreeLoader final {
   Status take(const LoggedTransaction& next) {
     logged_ = std::max(logged_, next.zxid);
     if (next.zxid <= applied_) return {};
-    // Only the digest can show that the end of an epoch is missing.
     if (next.zxid - 1 != applied_ && zxid_counter(next.zxid) != 1) {
       return make_error(ErrorCode::kCorrupt, "leaves a gap in the log, from zxid {:#x} to {:#x}",
                         applied_, next.zxid);
+    }
+    // A server that got a snapshot from its leader never logs the writes in it. Only the digest can
+    // show whether the end of an epoch is missing.
+    if (next.zxid - 1 != applied_ &&
+        files_.snapshots.upper_bound(applied_) != files_.snapshots.end()) {
+      jumps_before_snapshot_ = true;
     }
     applied_ = next.zxid;
     ++report_.transactions;
@@ -102,6 +125,10 @@ class TreeLoader final {
       report_.doubts.push_back(fmt::format(
           "the log ends at zxid {:#x}, before the snapshot at {:#x}", logged_, needed_));
     }
+    if (jumps_before_snapshot_ && !tree_.digest) {
+      report_.doubts.emplace_back(
+          "the log jumps to a new epoch, and a skipped snapshot may have writes from between");
+    }
     if (!tree_.digest) return;
     report_.digest_matches = tree_.has_digest(*tree_.digest);
     if (!report_.digest_matches) {
@@ -112,9 +139,10 @@ class TreeLoader final {
   const DataFiles& files_;
   ImportReport& report_;
   SourceTree tree_;
-  std::int64_t applied_ = 0;  // the tree has every transaction up to this zxid
-  std::int64_t needed_ = 0;   // the last transaction of which a snapshot has a trace
-  std::int64_t logged_ = 0;   // the last transaction in the logs so far
+  std::int64_t applied_ = 0;            // the tree has every transaction up to this zxid
+  std::int64_t needed_ = 0;             // the last transaction of which a snapshot has a trace
+  std::int64_t logged_ = 0;             // the last transaction in the logs so far
+  bool jumps_before_snapshot_ = false;  // to a new epoch, from below a skipped snapshot's zxid
 };
 
 }  // namespace

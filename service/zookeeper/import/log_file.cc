@@ -9,6 +9,9 @@ namespace coord::service::zookeeper {
 
 namespace {
 
+// ZooKeeper extends a log before a write, and only once this little padding is left.
+constexpr std::size_t kLogPaddingBytesMin = 4096;
+
 enum class LoggedType : std::int32_t {
   kCloseSession = -11,
   kCreateSession = -10,
@@ -184,10 +187,11 @@ Result<LogEnd> read_log_file(std::string_view bytes,
       return make_error(ErrorCode::kCorrupt, "is damaged in the record at byte {}", offset);
     }
     if (Status visited = visit(*transaction); !visited) return visited.error();
+    if (end == bytes.size() && end - offset > kLogPaddingBytesMin) return LogEnd::kWhole;
     offset = end;
   }
   // A record starts with zeros too.
-  return bytes.size() - offset < sizeof(std::int64_t) ? LogEnd::kUnpadded : LogEnd::kPadded;
+  return bytes.size() - offset < sizeof(std::int64_t) ? LogEnd::kUnpadded : LogEnd::kWhole;
 }
 
 Status replay(const LoggedTransaction& transaction, SourceTree& tree) {

@@ -195,11 +195,19 @@ class TreeConverter final {
 
   void note_differences(std::string_view path, const NodeRecord& record) {
     const auto is_served = [](const AclEntry& entry) {
-      return entry.scheme == "world" || entry.scheme == "digest" || entry.scheme == "x509" ||
+      // ZooKeeper's other digestAlg give longer hashes.
+      constexpr std::size_t kSha1Base64Bytes = 28;
+      if (entry.scheme == "digest") {
+        return entry.id.substr(entry.id.find(':') + 1).size() <= kSha1Base64Bytes;
+      }
+      return entry.scheme == "world" || entry.scheme == "x509" ||
              (entry.scheme == "ip" && entry.id.find(':') == std::string_view::npos);
     };
     if (!std::ranges::all_of(decode_acl(record.acl), is_served)) {
-      remark("whose ACL has sasl, IPv6 or a custom scheme, which matches nobody here", path);
+      remark(
+          "whose ACL has sasl, IPv6, a custom scheme or a digest other than SHA-1, which matches "
+          "nobody here",
+          path);
     }
     if (path.starts_with("/zookeeper/quota/") && path.ends_with("/zookeeper_limits")) {
       remark("that set a quota, which Coord ignores", path);

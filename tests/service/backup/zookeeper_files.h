@@ -67,8 +67,9 @@ inline std::string log_with(const std::vector<std::string>& transactions) {
 inline DataFiles files_of(const std::string& snapshot, const std::string& log,
                           std::int64_t snapshot_zxid = 0) {
   DataFiles files;
-  files.snapshots.emplace(snapshot_zxid, DataFile{"snapshot", [snapshot] { return snapshot; }});
-  files.logs.emplace(1, DataFile{"log", [log] { return log; }});
+  files.snapshots.emplace(snapshot_zxid,
+                          DataFile{"snapshot", [snapshot] { return FileContents{snapshot}; }});
+  files.logs.emplace(1, DataFile{"log", [log] { return FileContents{log}; }});
   return files;
 }
 

@@ -65,9 +65,9 @@ std::string created(std::int64_t zxid, const std::string& path, const std::strin
 }
 
 // The error, or the doubts, or the number of nodes beyond the built-in ones with the notes.
-std::string outcome(const std::string& snapshot, const std::string& log) {
+std::string outcome(const DataFiles& files) {
   ImportReport report;
-  auto tree = load_tree(files_of(snapshot, log), report);
+  auto tree = load_tree(files, report);
   if (!tree) return "refused: " + tree.error().message;
   if (!report.doubts.empty()) return "refused without force: " + report.doubts.front();
   const auto discard = [](std::string_view) { return Status(); };
@@ -76,6 +76,10 @@ std::string outcome(const std::string& snapshot, const std::string& log) {
   std::string text = std::to_string(report.nodes - kBuiltInPaths.size());
   for (const std::string& note : report.notes) text += "; " + note;
   return text;
+}
+
+std::string outcome(const std::string& snapshot, const std::string& log) {
+  return outcome(files_of(snapshot, log));
 }
 
 std::string outcome_of_log(const std::vector<std::string>& transactions) {
@@ -122,6 +126,34 @@ TEST(TreeImport, IgnoresATornLastRecord) {
   std::string log = log_with({created(1, "/a"), created(2, "/b")});
   log.replace(log.size() - kLogPaddingBytes - 20, 20, 20, '\0');
   EXPECT_THAT(outcome(snapshot_of_root(), log), HasSubstr("1; log ends with a torn record"));
+}
+
+TEST(TreeImport, AcceptsALogWithoutPadding_AfterALargeRecord) {
+  std::string log = log_with({created(1, "/a", std::string(5000, 'x'))});
+  log.resize(log.size() - kLogPaddingBytes);
+  EXPECT_EQ(outcome(snapshot_of_root(), log), "1");
+  EXPECT_THAT(outcome(snapshot_of_root(), log + '\0'), HasSubstr("cut short"));
+}
+
+TEST(TreeImport, DoubtsTheEndOfAnEpoch_ThatOnlyASkippedSnapshotMayHave) {
+  const auto with_damaged_snapshot = [](std::int64_t zxid) {
+    DataFiles files =
+        files_of(snapshot_of_root(), log_with({created(1, "/a"), created(0x200000001, "/b")}));
+    files.snapshots.merge(files_of("", "", zxid).snapshots);
+    return outcome(files);
+  };
+  EXPECT_THAT(with_damaged_snapshot(1), HasSubstr("2; skipped a snapshot"));
+  EXPECT_THAT(with_damaged_snapshot(9), HasSubstr("without force: the log jumps"));
+  EXPECT_THAT(with_damaged_snapshot(0x200000000), HasSubstr("without force: the log jumps"));
+}
+
+TEST(TreeImport, NotesDigestIds_OfAnotherHashThanSha1) {
+  const auto with_hash = [](std::size_t size) {
+    return outcome_of_log(
+        {logged(1, 7, jute_of("/", 1, 31, "digest", "u:" + std::string(size, 'h'), 1))});
+  };
+  EXPECT_EQ(with_hash(28), "0");
+  EXPECT_THAT(with_hash(44), HasSubstr("matches nobody"));
 }
 
 TEST(TreeImport, NoticesMissingWrites) {

@@ -79,6 +79,15 @@ class Access(unittest.TestCase):
     def connect(self, user, **resumed):
         return self.enterContext(zk.Client(self.member.address, tls=self.tls(user), **resumed))
 
+    def log_in_with_rules(self, name, *rules):
+        self.cluster.coordctl("role", "add", name)
+        for verb, *rule in map(str.split, rules):
+            self.cluster.coordctl("role", verb, name, "read,write", *rule)
+        self.cluster.coordctl("user", "add", name, "--role", name, "--password-stdin", stdin=f"{name}-password")
+        client = self.connect(None)
+        client.ok(zk.auth(f"{name}:{name}-password"))
+        return client
+
     def test_EveryOperation_HasARow(self):
         source = (ROOT / "service/zookeeper/requests.h").read_text().split("enum class Op")[1].split("};")[0]
         tried = {request.opcode for request in [*reads("/"), *writes("/"), *silent("/"), zk.CLOSE_SESSION]}
@@ -116,6 +125,37 @@ class Access(unittest.TestCase):
         for user in None, "stranger", "blind":
             self.assertEqual(seen(user, True), seen(user, False))
         self.assertNotEqual(seen("reader", True), seen("reader", False))
+
+    def test_RightsOnSingleNodes_DoNotCoverTheirChildrenOrSiblings(self):
+        root = self.connect("root")
+        client = self.log_in_with_rules("narrow", "allow _coord/zk/one --key", "allow _coord/zk/one/a --key")
+        client.ok(zk.create("/one"))
+        for request in [zk.get_children("/one"), zk.multi_read(zk.get_children("/one")), zk.count_descendants("/one"),
+                        zk.add_watch("/one", recursive=True), zk.create("/one/a", flags=zk.SEQUENTIAL),
+                        zk.multi(zk.check("/one"), zk.create("/one/b"))]:
+            self.assertEqual(error_of(request, client.call(request)), zk.NO_AUTH, request)
+        client.ok(zk.set_watches(client.zxid, child=["/one"], persistent=["/one"], recursive=["/one"]))
+        root.pipeline([zk.create("/one/b"), zk.set_data("/one", "")])
+        self.assertEqual(client.take_events(), [zk.Event(zk.CHANGED, "/one")])
+
+    def test_NodeThatIsDeniedLater_IsHidden_UnderEverySpelling(self):
+        client = self.log_in_with_rules("wide", "allow _coord/")
+        client.ok(zk.create("/denied", flags=zk.EPHEMERAL))
+        client.ok(zk.add_watch("/", recursive=True))
+        self.cluster.coordctl("role", "deny", "wide", "read,write", "_coord/zk/denied", "--key")
+        for path in "/denied", "denied", "//denied", "/denied/", "/./denied", "/zookeeper/../denied", "/denied\0":
+            for request in zk.exists(path), zk.check(path), zk.set_data(path, ""), zk.delete(path):
+                self.assertNotEqual(client.call(request).error, 0, request)
+        self.assertEqual(client.call(zk.get_children("")).error, zk.NO_AUTH)
+        self.connect("root").ok(zk.set_data("/denied", ""))
+        self.assertEqual((client.ok(zk.get_ephemerals()), client.take_events()), ([], []))
+
+    def test_ChangeOfThePassword_ClosesTheConnection_BeforeAnyEvent(self):
+        client = self.log_in_with_rules("former", "allow _coord/zk/")
+        client.ok(zk.add_watch("/"))
+        self.cluster.coordctl("user", "passwd", "former", "--password-stdin", stdin="another-password")
+        self.connect("root").ok(zk.set_data("/", ""))
+        self.assertRaises(ConnectionError, client.receive)
 
     def test_Password_LogsIn_OnlyIfItIsRight(self):
         client = self.connect(None)

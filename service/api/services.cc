@@ -53,6 +53,15 @@ std::size_t count_of(const List& list) {
   return std::clamp<std::size_t>(size, 1, limits::kCallOperationsMax);
 }
 
+// Resuming a session is a renewal. Only a front end can ask for it, so the call is well-formed.
+template <class Call>
+std::size_t counted_writes(const ApiConnection& connection, Call& call) {
+  const auto writes = [&call] { return call.getParams().getWrites(); };
+  const bool resumes =
+      connection.peer.tree != nullptr && writes().size() == 1 && writes()[0].isSessionAttach();
+  return resumes ? kFree : count_of(writes);
+}
+
 template <class Call>
 kj::Promise<void> refuse_at_gate(const Context& api, Call call, const Error& error) {
   if constexpr (requires { call.getResults().initFailure(); }) {
@@ -168,7 +177,7 @@ class KvService final : public Service<schema::Kv> {
     const CallerPtr& caller = connection_->caller;
     // The log cannot check a login that has no token against a change of its password.
     const CallRule rule =
-        user_rule("Kv.write", count_of([&] { return call.getParams().getWrites(); }),
+        user_rule("Kv.write", counted_writes(*connection_, call),
                   caller->password_hash.empty() ? RuleBarrier::kNone : RuleBarrier::kAlways);
     const std::optional<Status> admitted = api().gate.admit(*caller, rule);
     if (admitted && !admitted->ok()) return turn_away(call, caller, rule, admitted->error());

@@ -48,7 +48,13 @@ Conversation::~Conversation() noexcept {
 rpc::Task<void> Conversation::run(Handshake asked) {
   ++info_.traffic.packets_received;
   ++shared_.traffic.packets_received;
-  const Status opened = co_await session_.open(asked);
+  // A client that has given up may have resumed its session elsewhere, and must keep it there.
+  auto abandoned = connection_.when_input_ends().then([this]() -> kj::Promise<Status> {
+    if (!connection_.input().empty()) return kj::NEVER_DONE;
+    return Status(make_error(ErrorCode::kConnectionLost, "it left during its handshake"));
+  });
+  auto opening = abandoned.exclusiveJoin(session_.open(asked).promise());
+  const Status opened = co_await kj::mv(opening);
   if (!opened.ok() && opened.error().code != ErrorCode::kSessionExpired) {
     co_return shared_.warn_of_closing(info_.address, opened.error().message);
   }

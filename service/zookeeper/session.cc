@@ -114,7 +114,7 @@ rpc::Task<void> Session::call(Needs needs, Attempt& attempt, Called<Results>& ou
     const bool waited = co_await frontend::await_quota(shared_, error, Instant::max());
     if (waited) {
       deadline = shared_.now() + time_max;
-      touch();
+      touch();  // a client that awaits a reply may send no pings, or they lie behind its requests
       continue;
     }
     if (!is_transient(error.code) || shared_.now() >= deadline) co_return;
@@ -213,11 +213,12 @@ rpc::Task<Status> Session::open(const Handshake& asked) {
   if (is_new_) {
     granted_.session = random_id(shared_.dependencies.random);
     granted_.password = random_secret(shared_.dependencies.random, kSessionPasswordBytes).view();
+  } else {
+    const Status known = co_await check_password();
+    if (!known.ok()) co_return known;
   }
-  const bool needs_password = login_ == nullptr || login_->needs_user();
-  if (needs_password && is_new_) co_return Status::success();
-  auto opening = needs_password ? check_password() : establish();
-  co_return co_await std::move(opening);
+  if (login_ == nullptr || login_->needs_user()) co_return Status::success();
+  co_return co_await establish();
 }
 
 rpc::Task<Status> Session::check_member(std::int64_t last_zxid) {
@@ -246,7 +247,7 @@ rpc::Task<Status> Session::check_password() {
   granted_.timeout_ms = static_cast<std::int32_t>(found->ttl.count());
   attachments_ = found->attaches;
   // Nothing renews the session until the login, and the client must notice if it expires.
-  feed_->follow_session(id, Sequence(*attachments_ << kAttachmentShift));
+  feed_->follow_session(id, Sequence(attachments_ << kAttachmentShift));
   co_return Status::success();
 }
 
@@ -273,7 +274,7 @@ rpc::Task<Status> Session::establish() {
       auto attach = write.initSessionAttach();
       attach.setSession(granted_.session);
       attach.setPasswordHash(to_data(hash));
-      if (attachments_) attach.setAttachments(*attachments_);
+      attach.setAttachments(attachments_);
     }
     return request.send();
   };
@@ -282,10 +283,7 @@ rpc::Task<Status> Session::establish() {
   if (Status status = only_result(called); !status.ok()) co_return status;
 
   const auto result = called.response->getResults()[0];
-  if (!is_new_) {
-    sequence_ = result.getSessionAttach().getFirstSequence();
-    granted_.timeout_ms = static_cast<std::int32_t>(result.getSessionAttach().getTtlMs());
-  }
+  if (!is_new_) sequence_ = result.getSessionAttach().getFirstSequence();
   sequence_end_ = ((sequence_ >> kAttachmentShift) + 1) << kAttachmentShift;
   feed_->follow_session(LeaseId(granted_.session), Sequence(sequence_));
   established_ = true;

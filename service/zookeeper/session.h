@@ -107,9 +107,9 @@ class Session final {
 
   Handshake granted_;
   bool is_new_ = false;  // this connection creates the session
-  // For an attach that follows the handshake's answer: the attachments that the handshake saw. An
-  // abandoned connection must not take the session from a later one.
-  std::optional<std::uint64_t> attachments_;
+  // The attachments that the handshake saw. The attach fails after any other, so that a delayed one
+  // cannot take the session from a later connection.
+  std::uint64_t attachments_ = 0;
   bool established_ = false;
   bool closing_ = false;  // the lease is being revoked, so its renewal may fail
 

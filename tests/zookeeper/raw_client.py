@@ -248,6 +248,11 @@ def count_descendants(path: Text) -> Request:
 PING, CLOSE_SESSION, WHO_AM_I = Request(11, xid=-2), Request(-11), Request(107)
 
 
+def handshake(timeout_ms: int, session: int, password: bytes, zxid: int = 0, read_only: bool | None = False) -> bytes:
+    return buffer(struct.pack(">iqiq", 0, zxid, timeout_ms, session) + buffer(password) +
+                  (b"" if read_only is None else bytes([read_only])))
+
+
 def connect(address: str, tls: ssl.SSLContext | None = None, timeout: float = 30) -> socket.socket:
     host, _, port = address.rpartition(":")
     connection = socket.create_connection((host, int(port)), timeout)
@@ -277,8 +282,7 @@ class Client:
         self.socket = connect(address, tls)
         self.stream = self.socket.makefile("rb")
         try:
-            self.socket.sendall(buffer(struct.pack(">iqiq", 0, zxid, timeout_ms, session) + buffer(password) +
-                                       (b"" if read_only is None else bytes([read_only]))))
+            self.socket.sendall(handshake(timeout_ms, session, password, zxid, read_only))
             self.handshake = self.read_packet()
         except OSError:
             self.disconnect()

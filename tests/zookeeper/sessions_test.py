@@ -2,6 +2,8 @@
 
 import contextlib
 import re
+import signal
+import socket
 import time
 import unittest
 
@@ -69,6 +71,18 @@ class Sessions(unittest.TestCase):
         self.cluster.start()
         self.assertEqual(self.resume(second, other).ok(zk.get_ephemerals()), ["/e"])
 
+    def test_HandshakeAbandonedAtAFrozenMember_DoesNotTakeTheSessionBack(self):
+        first = self.start(3)
+        leader = self.cluster.leader()
+        self.member.signal(signal.SIGSTOP)
+        with zk.connect(self.member.address) as abandoned:
+            abandoned.sendall(zk.handshake(first.timeout_ms, first.session, first.password))
+            abandoned.shutdown(socket.SHUT_WR)
+            second = self.resume(first, leader)
+            self.member.signal(signal.SIGCONT)
+            abandoned.recv(1)
+        second.ok(zk.set_data("/", ""))
+
     def test_Restore_KeepsTheTree_AndEndsItsSessions(self):
         client = self.start(1)
         client.pipeline([zk.create("/p", bytes(5000)), zk.create("/p/", flags=zk.EPHEMERAL_SEQUENTIAL)])
@@ -102,6 +116,16 @@ class Sessions(unittest.TestCase):
         replies = client.pipeline([zk.set_data("/", "", version) for version in range(400)])
         self.assertEqual({reply.error for reply in replies}, {0})
         self.assertGreater(time.monotonic() - began, 1.5)
+
+    def test_Session_Resumes_WhileItsHostIsBeyondItsRate(self):
+        client = self.start(1)
+        others = [self.connect() for _ in range(100)]
+        self.cluster.coordctl("config", "set", "max-client-rate", "1")
+        for other in others:
+            other.send(*[zk.exists("/")] * 100)
+        for _ in range(5):
+            client = self.enterContext(client.resume())
+            client.ok(zk.PING)
 
     def test_ClientsThatDoNotRead_AreEvicted_AndOthersAreServed(self):
         client = self.start(1, "--client-memory", "64MiB")

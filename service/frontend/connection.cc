@@ -15,6 +15,8 @@ constexpr std::size_t kSmallReadBytes = 1 * limits::kKiB;
 constexpr std::size_t kLargeReadBytes = 16 * limits::kKiB;
 // Input that is buffered without being asked for.
 constexpr std::size_t kReadAheadBytes = 2 * limits::kKiB;
+// A larger buffer shrinks with its contents, because only those are charged to the budget.
+constexpr std::size_t kKeptInputBytes = 128 * limits::kKiB;
 // Each piece of output must be taken within the write timeout.
 constexpr std::size_t kWritePieceBytes = 128 * limits::kKiB;
 constexpr kj::Duration kLinger = 5 * kj::SECONDS;
@@ -39,6 +41,9 @@ void Connection::consume(std::size_t bytes) {
     input_.clear();
     consumed_ = 0;
     if (input_.capacity() > kReadAheadBytes) input_.shrink_to_fit();
+  } else if (input_.capacity() > kKeptInputBytes && input().size() < input_.capacity() / 4) {
+    input_.erase(0, std::exchange(consumed_, 0));
+    input_.shrink_to_fit();
   }
   if (input().size() < kReadAheadBytes) room_.notify();
 }

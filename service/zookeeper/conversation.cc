@@ -96,11 +96,10 @@ rpc::Task<void> Conversation::receive() {
   while (receiving_) {
     queue_requests();
     release_input();
-    const std::size_t bytes = connection_.input().size();
     if (!receiving_ || (connection_.input_ended() && wants_input())) break;
     if (!wants_input()) {
       co_await input_room_.wait();
-    } else if (bytes > frontend::MemoryBudget::kSmallBytes && !shared_.memory.has_room(bytes)) {
+    } else if (needs_reservation() && !reserve_packet()) {
       co_await shared_.timer().afterDelay(kMemoryPoll);
     } else {
       co_await connection_.await_input();
@@ -152,11 +151,32 @@ bool Conversation::wants_input() const {
          (queue_.empty() || connection_.input().size() < kQueuedBytesMax);
 }
 
+bool Conversation::needs_reservation() const {
+  const std::size_t bytes = connection_.input().size();
+  return bytes > frontend::MemoryBudget::kSmallBytes && consumed_ + bytes >= reserved_;
+}
+
+// Charges the unfinished packet whole, or half-read ones would fill the budget and none could end.
+bool Conversation::reserve_packet() {
+  if (!shared_.memory.has_room(connection_.request_memory().bytes())) return false;
+  JuteReader in(connection_.input().substr(parsed_ - consumed_));
+  const std::size_t length = static_cast<std::uint32_t>(in.int32());
+  reserved_ =
+      parsed_ + kLengthBytes + std::min(length, shared_.request_limits.tree.packet_bytes_max);
+  release_input();
+  return true;
+}
+
 void Conversation::release_input() {
   const std::uint64_t needed = queue_.empty() ? parsed_ : queue_.front().position;
   connection_.consume(needed - std::exchange(consumed_, needed));
   using WaitsFor = frontend::MemoryBudget::WaitsFor;
-  connection_.request_memory().hold(connection_.input().size() + queue_.size() * sizeof(Queued),
+  // The start of a packet that waits for room is small. If it counted, it would look stalled.
+  if (queue_.empty() && wants_input() && needs_reservation()) {
+    return connection_.request_memory().hold(0);
+  }
+  const std::uint64_t end = std::max(reserved_, consumed_ + connection_.input().size());
+  connection_.request_memory().hold(end - consumed_ + queue_.size() * sizeof(Queued),
                                     queue_.empty() ? WaitsFor::kClient : WaitsFor::kMember);
 }
 

@@ -54,6 +54,8 @@ class Conversation final {
   rpc::Task<void> receive();
   void queue_requests();
   bool wants_input() const;
+  bool needs_reservation() const;
+  bool reserve_packet();
   void release_input();
   Request queued(std::size_t index) const;
 
@@ -88,6 +90,7 @@ class Conversation final {
   // Positions in the stream, after the handshake.
   std::uint64_t consumed_ = 0;  // where the connection's input begins
   std::uint64_t parsed_ = 0;    // where the next packet begins
+  std::uint64_t reserved_ = 0;  // input up to here is charged before it arrives
   bool receiving_ = true;
   std::vector<Queued> queue_;  // received but not answered, without pings
   std::size_t pings_ = 0;      // likewise

@@ -6,6 +6,7 @@ import signal
 import socket
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 import raw_client as zk
 from harness import eventually
@@ -126,6 +127,24 @@ class Sessions(unittest.TestCase):
         for _ in range(5):
             client = self.enterContext(client.resume())
             client.ok(zk.PING)
+
+    def test_LargeRequests_BeyondTheBudget_TakeTurns(self):
+        self.start(1, "--client-memory", "64MiB")
+        clients, large = [self.connect() for _ in range(150)], zk.exists("/" + "x" * 1_000_000)
+        with ThreadPoolExecutor(len(clients)) as pool:
+            self.member.signal(signal.SIGSTOP)
+            errors = pool.map(lambda client: client.call(large).error, clients)
+            self.member.signal(signal.SIGCONT)
+            self.assertEqual(set(errors), {zk.NO_NODE})
+
+    def test_LargeRequest_IsFreed_WhileTheNextIsIncomplete(self):
+        self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")
+        packet = zk.buffer(zk.int32(1, zk.WHO_AM_I.opcode) + bytes(7_000_000))
+        for _ in range(80):
+            client = self.connect()
+            client.socket.sendall(packet + packet[:1])
+            client.read_packet()
+        self.assertLess(metric(self.member, "process_resident_memory_bytes"), (300 + 2 * 64) << 20)
 
     def test_ClientsThatDoNotRead_AreEvicted_AndOthersAreServed(self):
         client = self.start(1, "--client-memory", "64MiB")

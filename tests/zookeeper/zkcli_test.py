@@ -1,7 +1,8 @@
 #!/usr/bin/python3
 """Runs zkcli_commands.txt in zkCli.sh against ZooKeeper and against Coord, and compares what each command prints.
 
-Only times, zxids and session ids are normalized, the last two to their rank.
+Only times, zxids and session ids are normalized: zxids to their rank, and session ids, which are random in Coord, to
+the order of their appearance.
 """
 
 import difflib
@@ -20,10 +21,10 @@ ZKCLI = "/usr/share/zookeeper/bin/zkCli.sh"
 EVENT = re.compile(r"\n(WATCHER::|WatchedEvent .*)\n")
 
 
-def rank(text, label):
-    """Replaces the numbers after `label` by their rank. Zero stays zero."""
+def rank(text, label, order):
+    """Replaces the numbers after `label` by their place in `order(numbers)`. Zero stays zero."""
     pattern = re.compile(rf"({label} = )(0x[0-9a-f]+)")
-    numbers = sorted({0} | {int(match[2], 16) for match in pattern.finditer(text)})
+    numbers = order(dict.fromkeys([0, *(int(match[2], 16) for match in pattern.finditer(text))]))
     return pattern.sub(lambda match: f"{match[1]}#{numbers.index(int(match[2], 16))}", text)
 
 
@@ -33,7 +34,7 @@ def transcript(address, commands):
     flags = [*QUICK_JVM, "-Dzookeeper.sasl.client=false", "-Dfile.encoding=UTF-8", "-Duser.timezone=UTC"]
     output = subprocess.run([ZKCLI, "-server", address], input=script, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
                             encoding="utf-8", timeout=240, env={**os.environ, "JVMFLAGS": " ".join(flags)}).stdout
-    output = rank(rank(output, "[cmp]Zxid"), "ephemeralOwner")
+    output = rank(rank(output, "[cmp]Zxid", sorted), "ephemeralOwner", list)
     output = re.sub(r"(?m)([cm]time = )(?!.* 1970$).*", r"\1TIME", output)
     sections = output.split("Sync is OK\n")[1:-1]
     assert len(sections) == len(commands), f"{len(sections)} of {len(commands)} commands ran:\n{output[-2000:]}"

@@ -174,7 +174,7 @@ class ActionsTest(ConsoleTest):
             row.find_element("css selector", "button").click()
             self.assertEqual("does not resume" in browser.find("dialog", agent).text, part == "Watches")
             browser.inspect(f"close-{part.lower()}")
-            confirm("Close")
+            confirm("Close watch" if part == "Watches" else "Close connection")
             browser.gone("tr", agent)
             while stream.fp.read1(65536) and part == "Connections":
                 pass  # until the member has closed the socket

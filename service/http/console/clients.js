@@ -76,8 +76,9 @@ function askToClose(kind, row) {
     : "Its client may come back at once. To slow it down, set max-user-rate or max-host-rate in Settings.";
   const advice = h("p", "muted", effect);
   const close = () => end(kind, row.id).then(() => "Closed");
-  const title = `Close this ${isWatch ? "watch" : "connection"}?`;
-  return act(title, "Close", close, clientOf(row), isWatch && subjectOf(row), advice);
+  const noun = isWatch ? "watch" : "connection";
+  const title = `Close this ${noun}?`;
+  return act(title, `Close ${noun}`, close, clientOf(row), isWatch && subjectOf(row), advice);
 }
 
 /** @type {import("./view.js").View} */

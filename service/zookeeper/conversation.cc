@@ -49,8 +49,9 @@ rpc::Task<void> Conversation::run(Handshake asked) {
   ++info_.traffic.packets_received;
   ++shared_.traffic.packets_received;
   // A client that has given up may have resumed its session elsewhere, and must keep it there.
-  auto abandoned = connection_.when_input_ends().then([this]() -> kj::Promise<Status> {
-    if (!connection_.input().empty()) return kj::NEVER_DONE;
+  const bool is_new = asked.session == 0;
+  auto abandoned = connection_.when_input_ends().then([this, is_new]() -> kj::Promise<Status> {
+    if (is_new && !connection_.input().empty()) return kj::NEVER_DONE;
     return Status(make_error(ErrorCode::kConnectionLost, "it left during its handshake"));
   });
   auto opening = abandoned.exclusiveJoin(session_.open(asked).promise());

@@ -74,10 +74,10 @@ class Sessions(unittest.TestCase):
 
     def test_HandshakeAbandonedAtAFrozenMember_DoesNotTakeTheSessionBack(self):
         first = self.start(3)
-        leader = self.cluster.leader()
+        leader, ping = self.cluster.leader(), zk.buffer(zk.int32(zk.PING.xid, zk.PING.opcode))
         self.member.signal(signal.SIGSTOP)
         with zk.connect(self.member.address) as abandoned:
-            abandoned.sendall(zk.handshake(first.timeout_ms, first.session, first.password))
+            abandoned.sendall(zk.handshake(first.timeout_ms, first.session, first.password) + ping)
             abandoned.shutdown(socket.SHUT_WR)
             second = self.resume(first, leader)
             self.member.signal(signal.SIGCONT)

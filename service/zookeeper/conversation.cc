@@ -43,6 +43,7 @@ Conversation::Conversation(Shared& shared, frontend::Connection& connection, con
 
 Conversation::~Conversation() noexcept {
   feed_->on_change(nullptr);
+  shared_.large_input_bytes -= large_input_bytes_;
 }
 
 rpc::Task<void> Conversation::run(Handshake asked) {
@@ -94,6 +95,7 @@ ConnectionInfo Conversation::info() const {
 // --- Input ---------------------------------------------------------------------------------------
 
 rpc::Task<void> Conversation::receive() {
+  Instant progressed = shared_.now();
   while (receiving_) {
     queue_requests();
     release_input();
@@ -101,10 +103,17 @@ rpc::Task<void> Conversation::receive() {
     if (!wants_input()) {
       co_await input_room_.wait();
     } else if (needs_reservation() && !reserve_packet()) {
+      // Its pings lie behind the packet, so a client has given up by then, which goes unnoticed.
+      if (queue_.empty() && shared_.now() - progressed > 2 * session_.patience()) {
+        shared_.warn_of_closing(info_.address, "client-memory has no room for its request");
+        break;
+      }
       co_await shared_.timer().afterDelay(kMemoryPoll);
+      if (queue_.empty()) continue;
     } else {
       co_await connection_.await_input();
     }
+    progressed = shared_.now();
   }
   stop_receiving();
 }
@@ -159,7 +168,9 @@ bool Conversation::needs_reservation() const {
 
 // Charges the unfinished packet whole, or half-read ones would fill the budget and none could end.
 bool Conversation::reserve_packet() {
-  if (!shared_.memory.has_room(connection_.request_memory().bytes())) return false;
+  // Some go on without room, because the sockets of those that wait may hold all of it.
+  const bool is_among_few = shared_.large_input_bytes <= shared_.memory.bytes_max() / 16;
+  if (!is_among_few && !shared_.memory.has_room(connection_.request_memory().bytes())) return false;
   JuteReader in(connection_.input().substr(parsed_ - consumed_));
   const std::size_t length = static_cast<std::uint32_t>(in.int32());
   reserved_ =
@@ -173,12 +184,12 @@ void Conversation::release_input() {
   connection_.consume(needed - std::exchange(consumed_, needed));
   using WaitsFor = frontend::MemoryBudget::WaitsFor;
   // The start of a packet that waits for room is small. If it counted, it would look stalled.
-  if (queue_.empty() && wants_input() && needs_reservation()) {
-    return connection_.request_memory().hold(0);
-  }
+  const bool waits = queue_.empty() && wants_input() && needs_reservation();
   const std::uint64_t end = std::max(reserved_, consumed_ + connection_.input().size());
-  connection_.request_memory().hold(end - consumed_ + queue_.size() * sizeof(Queued),
-                                    queue_.empty() ? WaitsFor::kClient : WaitsFor::kMember);
+  const std::size_t bytes = waits ? 0 : end - consumed_ + queue_.size() * sizeof(Queued);
+  connection_.request_memory().hold(bytes, queue_.empty() ? WaitsFor::kClient : WaitsFor::kMember);
+  const std::size_t large = bytes > frontend::MemoryBudget::kSmallBytes ? bytes : 0;
+  shared_.large_input_bytes += large - std::exchange(large_input_bytes_, large);
 }
 
 // The result is valid until the next co_await or finish().

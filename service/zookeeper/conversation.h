@@ -92,6 +92,8 @@ class Conversation final {
   std::uint64_t parsed_ = 0;    // where the next packet begins
   std::uint64_t reserved_ = 0;  // input up to here is charged before it arrives
   bool receiving_ = true;
+  // This connection's part of the sum in `shared_`.
+  std::size_t large_input_bytes_ = 0;
   std::vector<Queued> queue_;  // received but not answered, without pings
   std::size_t pings_ = 0;      // likewise
   std::size_t reads_max_;      // for a batch; lowered while the service answers only a part

@@ -31,6 +31,8 @@ class Shared final : public frontend::Context {
   const Dependencies dependencies;
   frontend::MemoryBudget& memory;
   Traffic traffic;  // without `outstanding`
+  // The input that is charged to connections with more than MemoryBudget::kSmallBytes of it.
+  std::size_t large_input_bytes = 0;
 
  private:
   Instant quiet_until_ = Instant::min();

@@ -137,6 +137,29 @@ class Sessions(unittest.TestCase):
             self.member.signal(signal.SIGCONT)
             self.assertEqual(set(errors), {zk.NO_NODE})
 
+    def stall_in_large_requests(self, count, **options):
+        for _ in range(count):
+            self.connect(**options).socket.sendall(zk.int32(7_000_000) + bytes(70_000))
+
+    def test_LargeRequests_GoOn_WhenTheirSocketsFillTheBudget(self):
+        pacer = self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")
+        clients = [self.connect() for _ in range(420)]
+        self.stall_in_large_requests(5)
+        for client in clients:
+            client.send(zk.exists("/" + "x" * 180_000))
+            pacer.ok(zk.exists("/"))
+        errors = []
+        for client in clients:
+            client.socket.settimeout(20)
+            with contextlib.suppress(ConnectionError):  # with larger socket buffers, some are evicted
+                errors.append(client.reply().error)
+        self.assertGreater(errors.count(zk.NO_NODE), len(clients) // 2)
+
+    def test_StalledRequests_WaitForRoom_NoLongerThanTheirTimeout(self):
+        self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")
+        self.stall_in_large_requests(200, timeout_ms=4000)
+        eventually("most are closed", lambda: zk.word(self.member.address, "cons").count("sid=") < 10)
+
     def test_LargeRequest_IsFreed_WhileTheNextIsIncomplete(self):
         self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")
         packet = zk.buffer(zk.int32(1, zk.WHO_AM_I.opcode) + bytes(7_000_000))

@@ -24,7 +24,7 @@ constexpr std::size_t kQueueKept = 16;
 constexpr std::size_t kSmallInputBytes = 512;
 // No call begins, and no event is encoded ahead of a reply, while more is unsent.
 constexpr std::size_t kOutputBytesMax = frontend::MemoryBudget::kSmallBytes;
-constexpr kj::Duration kMemoryPoll = 10 * kj::MILLISECONDS;
+constexpr kj::Duration kMemoryPoll = 250 * kj::MILLISECONDS;
 
 }  // namespace
 
@@ -43,7 +43,6 @@ Conversation::Conversation(Shared& shared, frontend::Connection& connection, con
 
 Conversation::~Conversation() noexcept {
   feed_->on_change(nullptr);
-  shared_.large_input_bytes -= large_input_bytes_;
 }
 
 rpc::Task<void> Conversation::run(Handshake asked) {
@@ -108,7 +107,8 @@ rpc::Task<void> Conversation::receive() {
         shared_.warn_of_closing(info_.address, "client-memory has no room for its request");
         break;
       }
-      co_await shared_.timer().afterDelay(kMemoryPoll);
+      auto waiting = input_room_.wait().exclusiveJoin(shared_.timer().afterDelay(kMemoryPoll));
+      co_await kj::mv(waiting);
       if (queue_.empty()) continue;
     } else {
       co_await connection_.await_input();
@@ -168,28 +168,30 @@ bool Conversation::needs_reservation() const {
 
 // Charges the unfinished packet whole, or half-read ones would fill the budget and none could end.
 bool Conversation::reserve_packet() {
-  // Some go on without room, because the sockets of those that wait may hold all of it.
-  const bool is_among_few = shared_.large_input_bytes <= shared_.memory.bytes_max() / 16;
-  if (!is_among_few && !shared_.memory.has_room(connection_.request_memory().bytes())) return false;
   JuteReader in(connection_.input().substr(parsed_ - consumed_));
-  const std::size_t length = static_cast<std::uint32_t>(in.int32());
-  reserved_ =
-      parsed_ + kLengthBytes + std::min(length, shared_.request_limits.tree.packet_bytes_max);
+  const std::size_t length = std::min<std::size_t>(static_cast<std::uint32_t>(in.int32()),
+                                                   shared_.request_limits.tree.packet_bytes_max);
+  if (shared_.memory.has_room(connection_.request_memory().bytes())) {
+    turn_.reset();
+  } else {
+    if (!queue_.empty()) return false;
+    if (!turn_) turn_.emplace(shared_.turns, length, input_room_);
+    if (!turn_->granted()) return false;
+  }
+  reserved_ = parsed_ + kLengthBytes + length;
   release_input();
   return true;
 }
 
 void Conversation::release_input() {
   const std::uint64_t needed = queue_.empty() ? parsed_ : queue_.front().position;
+  if (needed > consumed_ && needed >= reserved_) turn_.reset();
   connection_.consume(needed - std::exchange(consumed_, needed));
   using WaitsFor = frontend::MemoryBudget::WaitsFor;
-  // The start of a packet that waits for room is small. If it counted, it would look stalled.
-  const bool waits = queue_.empty() && wants_input() && needs_reservation();
+  const bool waits_for_client = queue_.empty() && !(wants_input() && needs_reservation());
   const std::uint64_t end = std::max(reserved_, consumed_ + connection_.input().size());
-  const std::size_t bytes = waits ? 0 : end - consumed_ + queue_.size() * sizeof(Queued);
-  connection_.request_memory().hold(bytes, queue_.empty() ? WaitsFor::kClient : WaitsFor::kMember);
-  const std::size_t large = bytes > frontend::MemoryBudget::kSmallBytes ? bytes : 0;
-  shared_.large_input_bytes += large - std::exchange(large_input_bytes_, large);
+  connection_.request_memory().hold(end - consumed_ + queue_.size() * sizeof(Queued),
+                                    waits_for_client ? WaitsFor::kClient : WaitsFor::kMember);
 }
 
 // The result is valid until the next co_await or finish().
@@ -440,7 +442,7 @@ void Conversation::finish(std::size_t count) {
   info_.last_xid = queue_[count - 1].request.xid;
   info_.last_reply_ms = shared_.endpoint.clock.wall_ms();
   count_sent(count);
-  const bool was_full = !wants_input();
+  const bool was_full = !wants_input() || needs_reservation();
   queue_.erase(queue_.begin(), queue_.begin() + static_cast<std::ptrdiff_t>(count));
   if (queue_.empty() && queue_.capacity() > kQueueKept) queue_.shrink_to_fit();
   release_input();

@@ -9,6 +9,7 @@
 #include <cstddef>
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <vector>
 
@@ -92,8 +93,6 @@ class Conversation final {
   std::uint64_t parsed_ = 0;    // where the next packet begins
   std::uint64_t reserved_ = 0;  // input up to here is charged before it arrives
   bool receiving_ = true;
-  // This connection's part of the sum in `shared_`.
-  std::size_t large_input_bytes_ = 0;
   std::vector<Queued> queue_;  // received but not answered, without pings
   std::size_t pings_ = 0;      // likewise
   std::size_t reads_max_;      // for a batch; lowered while the service answers only a part
@@ -105,6 +104,9 @@ class Conversation final {
   rpc::Signal input_room_;  // wakes receive()
   rpc::Signal changed_;     // wakes serve()
   rpc::Signal has_output_;  // wakes send()
+
+  // Once it is used, held until the reserved packet is answered.
+  std::optional<rpc::ByteSemaphore::Permit> turn_;
 };
 
 }  // namespace coord::service::zookeeper

@@ -130,28 +130,28 @@ class Sessions(unittest.TestCase):
 
     def test_LargeRequests_BeyondTheBudget_TakeTurns(self):
         self.start(1, "--client-memory", "64MiB")
-        clients, large = [self.connect() for _ in range(150)], zk.exists("/" + "x" * 1_000_000)
+        clients, large = [self.connect() for _ in range(110)], zk.exists("/" + "x" * 1_000_000)
         with ThreadPoolExecutor(len(clients)) as pool:
             self.member.signal(signal.SIGSTOP)
             errors = pool.map(lambda client: client.call(large).error, clients)
             self.member.signal(signal.SIGCONT)
             self.assertEqual(set(errors), {zk.NO_NODE})
 
-    def stall_in_large_requests(self, count, **options):
+    def stall_in_large_requests(self, count, length=7_000_000, **options):
         for _ in range(count):
-            self.connect(**options).socket.sendall(zk.int32(7_000_000) + bytes(70_000))
+            self.connect(**options).socket.sendall(zk.int32(length) + bytes(70_000))
 
     def test_LargeRequests_GoOn_WhenTheirSocketsFillTheBudget(self):
         pacer = self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")
         clients = [self.connect() for _ in range(420)]
-        self.stall_in_large_requests(5)
+        self.stall_in_large_requests(7)  # five take the room, and two the turns
         for client in clients:
             client.send(zk.exists("/" + "x" * 180_000))
             pacer.ok(zk.exists("/"))
         errors = []
         for client in clients:
             client.socket.settimeout(20)
-            with contextlib.suppress(ConnectionError):  # with larger socket buffers, some are evicted
+            with contextlib.suppress(ConnectionError):  # together they exceed the budget, so some are evicted
                 errors.append(client.reply().error)
         self.assertGreater(errors.count(zk.NO_NODE), len(clients) // 2)
 
@@ -159,6 +159,12 @@ class Sessions(unittest.TestCase):
         self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")
         self.stall_in_large_requests(200, timeout_ms=4000)
         eventually("most are closed", lambda: zk.word(self.member.address, "cons").count("sid=") < 10)
+
+    def test_WaitingRequests_CountForTheBudget(self):
+        self.start(1, "--client-memory", "64MiB")
+        self.stall_in_large_requests(700, 1_000_000, timeout_ms=40_000)
+        eventually("more is held than the room and the turns",
+                   lambda: metric(self.member, "coord_client_memory_bytes") > 50 << 20)
 
     def test_LargeRequest_IsFreed_WhileTheNextIsIncomplete(self):
         self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")

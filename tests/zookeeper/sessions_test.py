@@ -130,12 +130,23 @@ class Sessions(unittest.TestCase):
 
     def test_LargeRequests_BeyondTheBudget_TakeTurns(self):
         self.start(1, "--client-memory", "64MiB")
-        clients, large = [self.connect() for _ in range(110)], zk.exists("/" + "x" * 1_000_000)
+        clients, large = [self.connect() for _ in range(150)], zk.exists("/" + "x" * 1_000_000)
         with ThreadPoolExecutor(len(clients)) as pool:
             self.member.signal(signal.SIGSTOP)
             errors = pool.map(lambda client: client.call(large).error, clients)
             self.member.signal(signal.SIGCONT)
             self.assertEqual(set(errors), {zk.NO_NODE})
+
+    def test_Turn_IsGivenBack_WithTheReply(self):
+        self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")
+        senders, clients = [self.connect() for _ in range(5)], [self.connect() for _ in range(30)]
+        for sender in senders:
+            sender.socket.sendall(zk.int32(7_000_000))
+        for client in clients:
+            for sender in senders:  # they hold the room, and stall only if the client must wait
+                sender.socket.sendall(bytes(200_000))
+            self.assertEqual(client.call(zk.exists("/" + "x" * 1_000_000)).error, zk.NO_NODE)
+        self.assertEqual(metric(self.member, "coord_client_evictions_total"), 0)
 
     def stall_in_large_requests(self, count, length=7_000_000, **options):
         for _ in range(count):
@@ -144,14 +155,14 @@ class Sessions(unittest.TestCase):
     def test_LargeRequests_GoOn_WhenTheirSocketsFillTheBudget(self):
         pacer = self.start(1, "--client-memory", "64MiB", "--zookeeper-max-packet-bytes", "7MiB")
         clients = [self.connect() for _ in range(420)]
-        self.stall_in_large_requests(7)  # five take the room, and two the turns
+        self.stall_in_large_requests(7)  # five take the room, and two most of the turns
         for client in clients:
             client.send(zk.exists("/" + "x" * 180_000))
             pacer.ok(zk.exists("/"))
         errors = []
         for client in clients:
             client.socket.settimeout(20)
-            with contextlib.suppress(ConnectionError):  # together they exceed the budget, so some are evicted
+            with contextlib.suppress(ConnectionError):  # together they exceed the budget, so some may be evicted
                 errors.append(client.reply().error)
         self.assertGreater(errors.count(zk.NO_NODE), len(clients) // 2)
 

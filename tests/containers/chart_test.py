@@ -79,6 +79,12 @@ class Chart(unittest.TestCase):
     def test_mistakes_are_refused_by_name(self):
         for values, message in (
                 ({"members": 2}, "members"), ({"replicas": 5}, "replicas"), ({"foundBefore": "soon"}, "foundBefore"),
+                ({"foundBefore": "2027-13-05T10:00:00Z"}, "foundBefore"),
+                ({"foundBefore": "2027-02-30T10:00:00+01:00"}, "foundBefore"),
+                ({"settings": {"listen-peer": "0.0.0.0:2380"}}, "settings.listen-peer"),
+                ({"settings": {"listen-client": 2379}}, "settings.listen-client"),
+                (EVERYTHING | {"settings": {"tls-client-certs": "required"}}, "backup.certificate"),
+                (EVERYTHING | {"backup": EVERYTHING["backup"] | {"certificate": "tls"}}, "another Secret"),
                 ({"settings": {"data-dir": "/data"}}, "settings.data-dir"),
                 ({"zookeeper": True, "settings": {"listen-zookeeper": "0.0.0.0:1"}}, "settings.listen-zookeeper"),
                 ({"backup": {"schedule": "@daily"}}, "backup.volume"),
@@ -91,7 +97,8 @@ class Chart(unittest.TestCase):
 
     def test_coordd_accepts_the_settings(self):
         objects = render(DEADLINE | {"zookeeper": True,
-                                     "settings": {"max-watches": 2000000, "max-prefix-keys": 'a: "b"#=5'}})
+                                     "settings": {"max-watches": 2000000, "etcd-metrics": False,
+                                                  "max-prefix-keys": 'a: "b"#=5'}})
         variables = objects["StatefulSet"]["spec"]["template"]["spec"]["containers"][0]["env"]
         environment = {each["name"]: each.get("value", "$(COORD_NAME)").replace("$(COORD_NAME)", "prod-coord-0")
                        for each in variables}
@@ -100,8 +107,27 @@ class Chart(unittest.TestCase):
             shown = subprocess.check_output([BIN / "coordd", "--check-config", "--cluster-file", file.name],
                                             env=environment, text=True)
         self.assertIn("max-watches = 2000000", shown)
+        self.assertIn("etcd-metrics = false", shown)
         self.assertIn("listen-zookeeper = 0.0.0.0:2181", shown)
         self.assertEqual(environment["COORD_MAX_PREFIX_KEYS"], 'a: "b"#=5')
+
+    def test_services_and_probes_follow_moved_ports(self):
+        objects = render(DEADLINE | {"settings": {"listen-client": "[::]:2379", "listen-metrics": "0.0.0.0:9100"}})
+        (member,) = objects["StatefulSet"]["spec"]["template"]["spec"]["containers"]
+        self.assertEqual([port["containerPort"] for port in member["ports"]], [2379, 4702, 9100])
+        self.assertNotIn("4701", json.dumps(member))
+        clients, members = (each["spec"]["ports"] for each in objects["all"] if each["kind"] == "Service")
+        self.assertEqual(clients, [{"name": "client", "port": 4701, "targetPort": "client"}])
+        self.assertEqual([port["port"] for port in members], [2379, 4702, 9100])
+
+    def test_both_jobs_of_backups_present_their_certificate(self):
+        objects = render(EVERYTHING | {"settings": {"tls-client-certs": "required"},
+                                       "backup": EVERYTHING["backup"] | {"certificate": "own"}})
+        for job in objects["Job"], objects["CronJob"]["spec"]["jobTemplate"]:
+            pod = job["spec"]["template"]["spec"]
+            self.assertIn("own", [each["secret"]["secretName"] for each in pod["volumes"] if "secret" in each])
+            self.assertIn("COORDCTL_TLS_KEY", [each["name"] for each in pod["initContainers"][0]["env"]])
+            self.assertIn("certificate", [each["name"] for each in pod["initContainers"][0]["volumeMounts"]])
 
     def test_port_2181_is_on_the_pods_and_both_services_only_by_request(self):
         self.assertNotIn("2181", json.dumps(render(DEADLINE)["StatefulSet"]))
@@ -139,5 +165,5 @@ class Compose(unittest.TestCase):
 
 if __name__ == "__main__":
     if not (shutil.which("helm") and shutil.which("docker-compose")):
-        skip("helm or docker-compose is missing (tests/containers/tools)")
+        skip("needs helm and docker-compose, from conda-forge through micromamba")
     unittest.main()

@@ -31,6 +31,7 @@ backup:
   schedule: ""  # such as "0 * * * *"; turns backups on. The alert expects one a day
   keep: 24
   secret: ""  # has a `password` for the user `backup`; needed with access control
+  certificate: ""  # a Secret with tls.crt and tls.key of the user `backup`; needed with `tls-client-certs: required`
   volume: {}  # a pod's volume source, mounted at /backups; default with `upload`: an emptyDir
   upload: {}  # a container that runs after each backup
 restore:

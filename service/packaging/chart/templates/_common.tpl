@@ -11,6 +11,18 @@
 {{- define "coord.host" }}{{ include "coord.name" . }}.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}{{ end -}}
 {{- define "coord.domain" }}{{ include "coord.name" . }}-members.{{ .Release.Namespace }}.svc.{{ .Values.clusterDomain }}{{ end -}}
 
+{{/* The ports of a member, which `settings` may move. Takes the context, a setting and its default port. */}}
+{{- define "coord.port" -}}
+{{- $key := index . 1 -}}
+{{- $address := get ((first .).Values.settings | default dict) $key | default (print "0.0.0.0:" (last .)) | toString | trim -}}
+{{- if not (regexMatch ":[1-9][0-9]*$" $address) -}}
+{{- fail (printf "settings.%s must be HOST:PORT, such as 0.0.0.0:%d" $key (last .)) -}}
+{{- end -}}
+{{- splitList ":" $address | last -}}
+{{- end -}}
+{{- define "coord.clientPort" }}{{ include "coord.port" (list . "listen-client" 4701) }}{{ end -}}
+{{- define "coord.metricsPort" }}{{ include "coord.port" (list . "listen-metrics" 4703) }}{{ end -}}
+
 {{/* The labels of all objects, and those of the members' pods, as the entries of a flow mapping. */}}
 {{- define "coord.labels" }}app.kubernetes.io/name: coord, app.kubernetes.io/instance: {{ quote .Release.Name }}{{ end -}}
 {{- define "coord.memberLabels" }}{{ include "coord.labels" . }}, app.kubernetes.io/component: member{{ end -}}

@@ -11,9 +11,12 @@
 {{- if .Values.zookeeper -}}
   {{- $own = set $own "listen-zookeeper" "0.0.0.0:2181" -}}
 {{- end -}}
+{{- if ne (include "coord.port" (list . "listen-peer" 4702)) "4702" -}}
+  {{- fail "settings.listen-peer must keep the port 4702, which the list of members names" -}}
+{{- end -}}
 {{- $service := printf "%s.%s" $name .Release.Namespace -}}
 {{- $hosts := list $name $service (print $service ".svc") (include "coord.host" .) -}}
-{{- $all := dict "listen-metrics" "0.0.0.0:4703" "advertise-client" (printf "$(COORD_NAME).%s:4701" (include "coord.domain" .)) -}}
+{{- $all := dict "listen-metrics" "0.0.0.0:4703" "advertise-client" (printf "$(COORD_NAME).%s:%s" (include "coord.domain" .) (include "coord.clientPort" .)) -}}
 {{- range $key, $value := .Values.settings -}}
   {{- if or (hasKey $own $key) (has $key (list "initial-cluster" "join" "advertise-peer")) -}}
     {{- fail (printf "remove settings.%s: the chart determines it" $key) -}}
@@ -58,9 +61,9 @@ spec:
         - {name: COORD_{{ upper $key | replace "-" "_" }}, value: {{ toJson $value }}}
         {{- end }}
       ports:
-        - {name: client, containerPort: 4701}
+        - {name: client, containerPort: {{ include "coord.clientPort" . }}}
         - {name: peer, containerPort: 4702}
-        - {name: metrics, containerPort: 4703}
+        - {name: metrics, containerPort: {{ include "coord.metricsPort" . }}}
         {{- if .Values.zookeeper }}
         - {name: zookeeper, containerPort: 2181}
         {{- end }}

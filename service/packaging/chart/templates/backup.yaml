@@ -10,6 +10,10 @@
     {{- if $values.tls.secret }}
     - {name: COORDCTL_TLS_CA, value: /etc/coord/tls/ca.crt}
     {{- end }}
+    {{- if $values.backup.certificate }}
+    - {name: COORDCTL_TLS_CERT, value: /etc/coord/certificate/tls.crt}
+    - {name: COORDCTL_TLS_KEY, value: /etc/coord/certificate/tls.key}
+    {{- end }}
     {{- if $values.auth.secret }}
     - {name: COORDCTL_USER, value: {{ ternary $values.auth.admin "backup" .admin | quote }}}
     - {name: COORDCTL_PASSWORD_FILE, value: /etc/coord/{{ ternary "admin" "backup" .admin }}/password}
@@ -17,6 +21,9 @@
   volumeMounts:
     {{- if $values.tls.secret }}
     - {name: tls, mountPath: /etc/coord/tls}
+    {{- end }}
+    {{- if $values.backup.certificate }}
+    - {name: certificate, mountPath: /etc/coord/certificate}
     {{- end }}
     {{- if $values.auth.secret }}
     - {name: backup, mountPath: /etc/coord/backup}
@@ -28,6 +35,9 @@
 {{- define "coord.clientVolumes" -}}
 {{- with .Values.tls.secret }}
 - {name: tls, secret: {secretName: {{ quote . }}, items: [{key: ca.crt, path: ca.crt}]}}
+{{- end }}
+{{- with .Values.backup.certificate }}
+- {name: certificate, secret: {secretName: {{ quote . }}, defaultMode: 0440}}
 {{- end }}
 {{- if .Values.auth.secret }}
 - {name: backup, secret: {secretName: {{ quote .Values.backup.secret }}, defaultMode: 0440}}
@@ -57,6 +67,12 @@ spec:
   {{- fail "backups need backup.schedule, and backup.volume or backup.upload; otherwise none would be kept" -}}
 {{- end -}}
 {{- if $backup.schedule -}}
+{{- if and (not $backup.certificate) (get (include "coord.settings" . | fromJson) "tls-client-certs" | lower | eq "required") -}}
+  {{- fail "with settings.tls-client-certs: required, backups need backup.certificate: a Secret with tls.crt and tls.key of the user `backup`" -}}
+{{- end -}}
+{{- if and $backup.certificate (has (.Values.tls.secret | default "") (list "" $backup.certificate)) -}}
+  {{- fail "backup.certificate needs tls.secret, and must be another Secret than that" -}}
+{{- end -}}
 apiVersion: batch/v1
 kind: CronJob
 metadata:

@@ -17,6 +17,9 @@
 {{- if not $deadline -}}
   {{- fail "set foundBefore, because the chart cannot tell whether this is a first install. For a new cluster, give a fixed time about an hour ahead, such as 2027-01-05T10:00:00Z; for an existing one, a time in the past" -}}
 {{- end -}}
+{{- if (toDate "2006-01-02T15:04:05Z07:00" $deadline).IsZero -}}
+  {{- fail (printf "foundBefore: there is no such time as %s" $deadline) -}}
+{{- end -}}
 
 {{- /* Kubernetes stops the pods before the file reaches the others, which then need a quorum of the old members. */ -}}
 {{- $before := get $installed "coord/members" | int -}}

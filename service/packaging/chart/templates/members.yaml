@@ -27,6 +27,7 @@ metadata:
   {{- include "coord.metadata" (list . "") | nindent 2 }}
 spec:
   maxUnavailable: 1
+  unhealthyPodEvictionPolicy: AlwaysAllow {{- /* a release that never becomes ready must not block a node's drain */}}
   selector:
     matchLabels: { {{- include "coord.memberLabels" . -}} }
 ---
@@ -36,7 +37,7 @@ metadata:
   {{- include "coord.metadata" (list . "") | nindent 2 }}
 spec:
   selector: { {{- include "coord.memberLabels" . -}} }
-  ports: [{name: client, port: 4701}{{ $zookeeper }}]
+  ports: [{name: client, port: 4701, targetPort: client}{{ $zookeeper }}]
 ---
 apiVersion: v1
 kind: Service
@@ -46,4 +47,5 @@ spec:
   clusterIP: None
   publishNotReadyAddresses: true {{- /* members must find each other to become ready */}}
   selector: { {{- include "coord.memberLabels" . -}} }
-  ports: [{name: client, port: 4701}, {name: peer, port: 4702}, {name: metrics, port: 4703}{{ $zookeeper }}]
+  ports: [{name: client, port: {{ include "coord.clientPort" . }}}, {name: peer, port: 4702},
+          {name: metrics, port: {{ include "coord.metricsPort" . }}}{{ $zookeeper }}]

@@ -129,10 +129,11 @@ function(coord_tests_run)
 endfunction()
 
 # coord_python_test(NAME SCRIPT [ARGUMENT...]): an integration test on tests/support/harness.py, run by Debian's
-# Python because it may need Debian's modules. Exit code 77 means skipped.
+# Python because it may need Debian's modules. It counts as skipped if any part of it was (`skip` in the harness).
 function(coord_python_test name script)
   coord_tests_run(coordd coordctl)
   add_test(NAME ${name} COMMAND /usr/bin/python3 -B ${CMAKE_CURRENT_SOURCE_DIR}/${script} ${ARGN})
   set_tests_properties(${name} PROPERTIES LABELS integration TIMEOUT 300 SKIP_RETURN_CODE 77
+    SKIP_REGULAR_EXPRESSION "\nOK [(]skipped=[0-9]+[)]"
     ENVIRONMENT "COORD_BIN=${CMAKE_RUNTIME_OUTPUT_DIRECTORY};PYTHONPATH=${PROJECT_SOURCE_DIR}/tests/support")
 endfunction()

@@ -6,14 +6,11 @@ add_test(NAME Judges_AcceptValidHistories_AndRejectViolations
          COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/tests/judges_test.py)
 set_tests_properties(Judges_AcceptValidHistories_AndRejectViolations PROPERTIES LABELS unit)
 
-add_test(NAME Jepsen_PythonFiles_HaveNoFindings
-         COMMAND sh -c "mypy --cache-dir=/dev/null --scripts-are-modules run && flake8 . run"
-         WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
-set_tests_properties(Jepsen_PythonFiles_HaveNoFindings PROPERTIES LABELS lint)
-
 add_test(NAME Jepsen_GoFiles_HaveNoFindings
-         COMMAND sh -c "command -v go || exit 77; ! gofmt -l . | grep . && go vet . || exit 1; \
-                        [ -d $GOPATH/src/go.etcd.io ] || exit 77; GO111MODULE=off go vet -tags=etcd ."
+         COMMAND sh -c "command -v go || { echo skipped: needs Go; exit 77; }; \
+                        ! gofmt -l . | grep . && go vet . || exit 1; \
+                        [ -d $GOPATH/src/go.etcd.io ] || { echo skipped: needs golang-etcd-server-dev; exit 77; }; \
+                        GO111MODULE=off go vet -tags=etcd ."
          WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR}/go_client)
 set_tests_properties(Jepsen_GoFiles_HaveNoFindings PROPERTIES LABELS lint SKIP_RETURN_CODE 77
                      ENVIRONMENT "GOPROXY=off;GOPATH=/usr/share/gocode")

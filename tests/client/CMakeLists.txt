@@ -12,7 +12,7 @@ coord_test(client_threads_test SOURCES released_test.cc threads_test.cc
 # The Go client's tests lie next to its code, where Go expects them.
 coord_tests_run(coordd coordctl)
 function(go_test name label commands)
-  add_test(NAME GoClient.${name} COMMAND sh -c "command -v go || exit 77; ${commands}"
+  add_test(NAME GoClient.${name} COMMAND sh -c "command -v go || { echo skipped: needs Go; exit 77; }; ${commands}"
            WORKING_DIRECTORY ${PROJECT_SOURCE_DIR}/client/go)
   set_tests_properties(GoClient.${name} PROPERTIES LABELS ${label} TIMEOUT 300 SKIP_RETURN_CODE 77
                        ENVIRONMENT "COORD_BIN=${CMAKE_RUNTIME_OUTPUT_DIRECTORY};GOPROXY=off")

@@ -18,7 +18,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
 
-from harness import BIN, ENVIRONMENT, ROOT, Cluster, eventually, free_port, wait_until
+from harness import BIN, ENVIRONMENT, ROOT, Cluster, eventually, free_port, skip, wait_until
 from proxy import Proxy
 
 sys.path.append(str(ROOT / "jepsen"))
@@ -99,7 +99,7 @@ class Contract(unittest.TestCase):
         self.enterContext(cluster)
         if "go" in CLIENTS and shutil.which("go") is None:
             with self.subTest("go"):
-                self.skipTest("go is missing")
+                skip("needs Go")
             CLIENTS.remove("go")
         return [prepare_client(protocol, BIN, cluster.directory) for protocol in CLIENTS]
 

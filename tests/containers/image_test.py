@@ -9,7 +9,7 @@ import tempfile
 import unittest
 from pathlib import Path
 
-from harness import BIN, ROOT, Cluster
+from harness import BIN, ROOT, Cluster, skip
 
 BUILD = ROOT / "service/packaging/image/build"
 
@@ -50,7 +50,7 @@ class Image(unittest.TestCase):
         (self.files / "etc/hosts").write_text("127.0.0.1 member.test\n")
         inside = ["unshare", "--map-root-user", f"--root={self.files}"]
         if subprocess.run(["unshare", "--map-root-user", "true"]).returncode != 0:
-            self.skipTest("there are no user namespaces")
+            skip("there are no user namespaces")
         cluster = Cluster(1)
         member, = cluster.members
         member.wrapper, member.binaries, member.data = inside, Path("/usr/bin"), Path("/var/lib/coord")

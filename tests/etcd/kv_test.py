@@ -18,7 +18,7 @@ try:
     import grpc
     from etcd3 import etcdrpc as pb
 except ImportError:
-    skip("python3-etcd3 is not installed: run .ci/setup --with etcd --packages")
+    skip("needs the package python3-etcd3")
 
 KEYS = [b"\0", b"\0\0", b"a", b"a\0", b"a/1", b"a/2", b"a/3", b"b", b"b\xff", b"c", b"\xc3\x28", b"\xff", b"\xff\xff"]
 VALUES = [b"", b"1", b"2", b"10", b"\0", b"\xff\xfe", b"x" * 300]

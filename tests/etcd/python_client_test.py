@@ -17,7 +17,7 @@ try:
     from etcd3.events import DeleteEvent, PutEvent
     from etcd3.exceptions import PreconditionFailedError, RevisionCompactedError, WatchTimedOut
 except ImportError:
-    harness.skip("python3-etcd3 is not installed: run .ci/setup --with etcd --packages")
+    harness.skip("needs the package python3-etcd3")
 
 PATIENCE = 30  # seconds
 CLASSES = [etcd3.Etcd3Client, etcd3.Lease, etcd3.Lock, etcd3.Member, etcd3.Transactions]

@@ -14,7 +14,7 @@ try:
     import grpc
     from etcd3 import etcdrpc
 except ImportError:
-    skip("python3-etcd3 is not installed: run .ci/setup --with etcd --packages")
+    skip("needs the package python3-etcd3")
 
 PATIENCE_S = 30
 # Fields that are newer than python3-etcd3's messages, in protobuf's encoding.

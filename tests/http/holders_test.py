@@ -189,5 +189,5 @@ class Holders(unittest.TestCase):
 
 if __name__ == "__main__":
     if shutil.which("node") is None:
-        skip("node is missing (.ci/setup --with web --packages)")
+        skip("needs node")
     unittest.main()

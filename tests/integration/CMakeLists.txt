@@ -31,16 +31,12 @@ coord_python_test(Settings.ChangeLive settings_test.py)
 coord_python_test(Listings.MatchAModel listing_test.py)
 coord_python_test(Activity.ShowsWhoCausesTheLoad activity_test.py)
 coord_tests_run(jepsen-client)
-coord_python_test(RollingRestart.FailsNoCall rolling_restart --rounds 1 --clients coord,etcd,http,go,python)
+coord_python_test(RollingRestart.FailsNoCall rolling_restart --rounds 1 --clients coord,http,python)
+coord_python_test(RollingRestart.FailsNoCallInGo rolling_restart --rounds 1 --clients go)
+coord_python_test(RollingRestart.FailsNoCallOfEtcdsClients rolling_restart --rounds 1 --clients etcd)
 coord_python_test(Accounts.NeedNoOperator accounts_test.py)
 coord_python_test(Backups.NeedNoOperator backups_test.py)
 foreach(case Size EmptiedVolumes StoppedMember ListOfOnlyNewNames Rebuild Addresses LostCluster
              ClusterOfInitialCluster)
   coord_python_test(ClusterFile.${case}_UnderLoad cluster_file_test.py -k test_${case}_)
 endforeach()
-set(config ${PROJECT_SOURCE_DIR}/jepsen/setup.cfg)
-add_test(NAME Grpc.PythonFile_HasNoFindings
-         COMMAND sh -c "mypy --config-file=${config} --cache-dir=/dev/null grpc_test.py && \
-                        flake8 --config=${config} grpc_test.py"
-         WORKING_DIRECTORY ${CMAKE_CURRENT_SOURCE_DIR})
-set_tests_properties(Grpc.PythonFile_HasNoFindings PROPERTIES LABELS lint)

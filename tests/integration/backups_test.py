@@ -11,7 +11,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from harness import BIN, ENVIRONMENT, ROOT, Cluster, eventually, free_port
+from harness import BIN, ENVIRONMENT, ROOT, Cluster, eventually, free_port, skip
 
 PATH = f"{BIN}:{ROOT / 'build/tools/bin'}:{os.environ['PATH']}"
 
@@ -113,7 +113,7 @@ class Backups(unittest.TestCase):
     def test_the_recipe_for_s3_works_as_printed(self):
         (member,) = self.start()
         if "--auth-key" not in self.shell("rclone serve s3 --help").stdout:
-            self.skipTest("it needs rclone 1.65 or later, which tests/containers/tools installs")
+            skip("needs rclone 1.65 or later, from conda-forge through micromamba")
         section = (ROOT / "service/MANUAL.md").read_text().partition("### Backups in S3")[2].partition("\n#")[0]
         upload, fetch = re.findall(r"```sh\n(.*?)```", section, re.DOTALL)
         store, config, port = self.cluster.directory / "s3", self.cluster.directory / "rclone.conf", free_port()

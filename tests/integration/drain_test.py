@@ -9,7 +9,7 @@ import unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-from harness import BIN, ENVIRONMENT, Cluster, eventually
+from harness import BIN, ENVIRONMENT, Cluster, eventually, skip
 
 PUT = b"PUT /v1/kv/k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 2\r\n\r\n"
 HTTP2_PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\4\0\0\0\0\0"
@@ -166,7 +166,7 @@ class Case(unittest.TestCase):
     def test_watch_as_pid_1_ends_on_sigterm(self):
         unshare = ["unshare", "--map-root-user", "--pid", "--kill-child"]
         if subprocess.run([*unshare, "true"]).returncode != 0:
-            self.skipTest("cannot create a PID namespace")
+            skip("cannot create a PID namespace")
         self.cluster.coordctl("put", "k", "v")
         watch = self.spawn(*unshare, BIN / "coordctl", "--endpoints", self.cluster.endpoints, "watch", "--list", "k")
         watch.stdout.readline()

@@ -20,7 +20,7 @@ from harness import BIN, Cluster, Member, eventually, free_port, skip
 try:
     import hpack
 except ImportError:
-    skip("python3-h2 is not installed: run .ci/setup --with etcd --packages")
+    skip("needs the package python3-h2")
 
 PREFACE = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"
 DATA, HEADERS, RST_STREAM, SETTINGS, PING, GOAWAY, CONTINUATION = 0, 1, 3, 4, 6, 7, 9

@@ -8,7 +8,7 @@ import socket
 import unittest
 
 from grpc_test import KEY, OK, PREFACE, PUT, SETTINGS, Client, frame
-from harness import Cluster, Member, eventually
+from harness import Cluster, Member, eventually, skip
 
 
 def in_force(member, name):
@@ -135,7 +135,7 @@ class Settings(unittest.TestCase):
         try:
             socket.create_server(("::ffff:127.0.0.1", 0), family=socket.AF_INET6, dualstack_ipv6=True).close()
         except (OSError, ValueError):
-            self.skipTest("no IPv6")
+            skip("no IPv6")
         command = [f"[::ffff:127.0.0.1]:{member.port}" if word == member.address else word for word in member.command()]
         member.command = lambda: command + ["--advertise-client", member.address]
         with cluster:

@@ -29,11 +29,3 @@ manual_test(HttpPageCommands_Work commands client/HTTP.md)
 manual_test(CppExamples_Work examples)
 manual_test(HttpExamples_Work http-examples)
 manual_test(SettingsErrorCodesAndFlags_MatchTheProduct reference)
-
-set(config ${PROJECT_SOURCE_DIR}/jepsen/setup.cfg)
-add_test(NAME Manual.PythonFiles_HaveNoFindings
-         COMMAND sh -c "mypy --config-file=${config} --cache-dir=/dev/null --scripts-are-modules \
-                          tests/manual/run .ci/lint && flake8 --config=${config} tests/manual/run tests/manual .ci/lint"
-         WORKING_DIRECTORY ${PROJECT_SOURCE_DIR})
-set_tests_properties(Manual.PythonFiles_HaveNoFindings PROPERTIES
-                     LABELS lint ENVIRONMENT MYPYPATH=jepsen:tests/manual)

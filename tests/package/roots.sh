@@ -7,7 +7,7 @@ fail() {
   exit 1
 }
 cannot_run() {
-  printf 'tests/package/%s: cannot run here: %s\n' "${0##*/}" "$*" >&2
+  printf 'tests/package/%s: skipped: %s\n' "${0##*/}" "$*" >&2
   exit 77
 }
 

@@ -17,10 +17,11 @@ import subprocess
 import sys
 import tempfile
 import time
+import unittest
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, NoReturn, TypeVar
 
 ROOT = Path(__file__).resolve().parents[2]
 BIN = Path(os.environ.get("COORD_BIN", ROOT / "build/release/bin")).resolve()
@@ -31,10 +32,16 @@ C = TypeVar("C", bound="Cluster")
 _port_claims: list[socket.socket] = []
 
 
-def skip(reason: str) -> None:
-    """Exits with the code that ctest counts as a skipped test."""
+class Skipped(unittest.SkipTest, SystemExit):
+    """Within unittest it skips the current test. Elsewhere it ends the script."""
+
+
+def skip(reason: str) -> NoReturn:
+    """Either way, ctest counts the script as skipped unless it fails, and skips.py reports the reason."""
     print(f"skipped: {reason}", file=sys.stderr)
-    sys.exit(77)
+    skipped = Skipped(reason)
+    skipped.code = 77
+    raise skipped
 
 
 def free_port() -> int:

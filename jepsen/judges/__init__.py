@@ -1,0 +1,1 @@
+"""The judges, which read histories and report violations."""

@@ -1,0 +1,1 @@
+"""The machines of a run: their sandbox, network, disks and members."""

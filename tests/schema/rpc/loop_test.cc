@@ -61,8 +61,13 @@ TEST_P(LoopTest, StopBeforeRun_MakesRunReturnAtOnce_Once) {
   TestLoop loop;
   loop.stop();
   loop.run();
-  loop.post([&] { loop.stop(); });
+  bool ran = false;
+  loop.post([&] {
+    ran = true;
+    loop.stop();
+  });
   loop.run();
+  EXPECT_TRUE(ran);
 }
 
 TEST_P(LoopTest, QueuedWork_IsDropped_WhenTheLoopIsDestroyed) {
@@ -76,10 +81,15 @@ TEST_P(LoopTest, QueuedWork_IsDropped_WhenTheLoopIsDestroyed) {
 }
 
 TEST_P(LoopTest, QueuedWorkThatOwnsAPromise_IsDroppedBeforeKjsLoop) {
-  TestLoop loop;
-  auto promise = std::make_shared<kj::Promise<void>>(
-      kj::Promise<void>(kj::NEVER_DONE).eagerlyEvaluate(nullptr));
-  loop.post([promise = std::move(promise)] {});
+  std::weak_ptr<kj::Promise<void>> queued;
+  {
+    TestLoop loop;
+    auto promise = std::make_shared<kj::Promise<void>>(
+        kj::Promise<void>(kj::NEVER_DONE).eagerlyEvaluate(nullptr));
+    queued = promise;
+    loop.post([promise = std::move(promise)] {});
+  }
+  EXPECT_TRUE(queued.expired());
 }
 
 TEST_P(LoopTest, Timers_FireInOrder_AndNotTooEarly) {
@@ -105,9 +115,13 @@ TEST_P(LoopTest, TimerSetEarlierThanTheOneThatIsArmed_FiresFirst) {
 
 TEST_P(LoopTest, RepostingWork_DoesNotStarveTimers) {
   TestLoop loop;
-  std::function<void()> again = [&] { loop.post(again); };
+  int reposts_left = 10'000'000;
+  std::function<void()> again = [&] {
+    if (--reposts_left > 0) loop.post(again);
+  };
   loop.post(again);
   loop.timer().afterDelay(1 * kj::MILLISECONDS).wait(loop.wait_scope());
+  EXPECT_GT(reposts_left, 0);
 }
 
 TEST_P(LoopTest, DroppedTimer_NeverFires) {

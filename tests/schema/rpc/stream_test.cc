@@ -3,6 +3,7 @@
 #include <fcntl.h>
 #include <gtest/gtest.h>
 #include <kj/debug.h>
+#include <kj/io.h>
 #include <netinet/in.h>
 #include <netinet/tcp.h>
 #include <sys/resource.h>
@@ -10,7 +11,9 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include <filesystem>
 #include <functional>
+#include <iterator>
 #include <optional>
 #include <string>
 #include <vector>
@@ -304,6 +307,7 @@ TEST_F(StreamTest, PendingInput_IsStillReadable_AfterALargeWriteFails) {
 TEST_F(StreamTest, WhenWriteDisconnected_IsFulfilled_ByAResetAlone) {
   auto pair = connect_pair();
   auto disconnected = pair.ends[1]->whenWriteDisconnected();
+  EXPECT_FALSE(disconnected.poll(scope()));
   reset(*pair.ends[0]);
   pair.ends[0] = nullptr;
   disconnected.wait(scope());
@@ -485,10 +489,34 @@ TEST_F(StreamTest, ConnectingWhereNobodyListens_IsDisconnected) {
   }
 }
 
-TEST_F(StreamTest, DroppedConnect_IsCancelled) {
-  auto address = loop_.network().parseAddress("192.0.2.1:9").wait(scope());
-  { auto connecting = address->connect(); }
+// A dead host at 127.0.0.2, simulated by a listener with a full queue.
+struct SilentHost {
+  explicit SilentHost(std::uint16_t port) : address(*numeric_address({"127.0.0.2", port})) {
+    EXPECT_EQ(::bind(listener, address.get(), address.length), 0);
+    EXPECT_EQ(::listen(listener, 0), 0);
+    EXPECT_EQ(::connect(filler, address.get(), address.length), 0);
+  }
+
+  SocketAddress address;
+  kj::AutoCloseFd listener{::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0)};
+  kj::AutoCloseFd filler{::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0)};
+};
+
+TEST_F(StreamTest, DroppedConnect_ClosesItsSocket) {
+  auto listener = listen(loop_, "127.0.0.1:0");
+  const SilentHost silent(listener->port);
+  auto address = loop_.network().parseAddress("127.0.0.2", listener->port).wait(scope());
+  const auto descriptors = [] {
+    return std::distance(std::filesystem::directory_iterator("/proc/self/fd"), {});
+  };
+  const auto before = descriptors();
+  {
+    auto connecting = address->connect();
+    ASSERT_FALSE(connecting.poll(scope()));
+    ASSERT_EQ(descriptors(), before + 1);
+  }
   one_turn();
+  EXPECT_EQ(descriptors(), before);
 }
 
 TEST_F(StreamTest, Names_AreResolved) {
@@ -499,26 +527,17 @@ TEST_F(StreamTest, Names_AreResolved) {
   listener->receiver->accept().wait(scope());
 }
 
-// A name with two addresses: a dead host, simulated by a listener with a full queue, and a live
-// one.
 TEST_F(StreamTest, NameWhoseFirstAddressIsSilent_Connects) {
   auto listener = listen(loop_, "127.0.0.1:0");
-  const SocketAddress silent = *numeric_address({"127.0.0.2", listener->port});
-  const int off = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  ASSERT_EQ(::bind(off, silent.get(), silent.length), 0);
-  ASSERT_EQ(::listen(off, 0), 0);
-  const int filler = ::socket(AF_INET, SOCK_STREAM | SOCK_CLOEXEC, 0);
-  ASSERT_EQ(::connect(filler, silent.get(), silent.length), 0);
-  Resolver resolver([silent](const std::string&) -> Resolver::Answer {
-    return {{silent, *numeric_address({"127.0.0.1", 0})}, {}};
+  const SilentHost silent(listener->port);
+  Resolver resolver([dead = silent.address](const std::string&) -> Resolver::Answer {
+    return {{dead, *numeric_address({"127.0.0.1", 0})}, {}};
   });
   auto network = make_network(loop_.impl(), resolver);
   auto address = network->parseAddress("db1", listener->port).wait(scope());
   auto client = loop_.timer().timeoutAfter(1 * kj::SECONDS, address->connect()).wait(scope());
   write(*client, "x");
   EXPECT_EQ(read(*listener->receiver->accept().wait(scope()), 1, 1), "x");
-  ::close(filler);
-  ::close(off);
 }
 
 TEST_F(StreamTest, FailedConnect_NamesTheAddress_UnlessItWasGiven) {

@@ -34,7 +34,8 @@ Context::Context(ApiOptions options_in, ApiDependencies deps_in)
                     leader_changes.hands_over(LeaderCause::kPriority);
                     deps.inform(fmt::format(
                         "handing over to {}, which has a higher leader-priority", name_of(member)));
-                  }},
+                  },
+                  options.election_timeout},
                  options.leader_priority, options.leader_timeout),
       levels({deps.node, deps.state, deps.applier, deps.clock, deps.peer_service,
               [this](MemberId member) { return name_of(member); }, deps.space_status, &succession}),

@@ -8,7 +8,9 @@ namespace coord::service {
 
 namespace {
 
-constexpr milliseconds kRefreshTimeout{300};
+// The maximum lets a hand-over end within the time of a drain, even if a voter hangs.
+constexpr Duration kRefreshTimeoutMin = milliseconds(300);
+constexpr Duration kRefreshTimeoutMax = milliseconds(900);
 constexpr int kSettleDoublingsMax = 7;
 // The settle time returns to its base this long after the last transfer.
 constexpr std::chrono::minutes kTransferMemory{30};
@@ -50,6 +52,8 @@ void Succession::note(MemberId member, std::optional<schema::MemberCondition::Re
 
 rpc::Task<bool> Succession::refresh() {
   const raft::CoreStatus core = deps_.node.status();
+  const Duration timeout =
+      std::clamp(deps_.election_timeout, kRefreshTimeoutMin, kRefreshTimeoutMax);
   bool complete = true;
   std::erase_if(reports_,
                 [&](const auto& entry) { return !core.configuration.is_voter(entry.first); });
@@ -59,7 +63,7 @@ rpc::Task<bool> Succession::refresh() {
     auto service = deps_.peer_service(member);
     KJ_IF_MAYBE (capability, service) {
       auto asked = capability->castAs<schema::Forward>().conditionRequest().send();
-      answers.add(deps_.clock.timer.timeoutAfter(to_kj(kRefreshTimeout), kj::mv(asked))
+      answers.add(deps_.clock.timer.timeoutAfter(to_kj(timeout), kj::mv(asked))
                       .then([this, member](auto&& answer) { note(member, answer.getCondition()); },
                             [this, member, &core, &complete](kj::Exception&& broken) {
                               // The first release does not implement this call.

@@ -30,6 +30,8 @@ class Succession final {
     std::function<kj::Maybe<capnp::Capability::Client>(MemberId)> peer_service;
     // Called when a transfer begins because of priorities.
     std::function<void(MemberId)> yielding;
+    // A transfer to a voter that takes longer to answer would time out.
+    Duration election_timeout;
   };
 
   Succession(Dependencies dependencies, std::uint32_t priority, Duration settle_time)

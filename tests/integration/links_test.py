@@ -5,6 +5,7 @@ import socket
 import threading
 import time
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 
 from harness import Cluster, eventually, free_port
 
@@ -15,6 +16,7 @@ class Relay:
     def __init__(self, target):
         self.target = "127.0.0.1", int(target.split(":")[1])
         self.rate = None
+        self.delay = 0  # of the responses, in seconds
         self.accepts = True
         self.carried = 0
         self.listener = socket.create_server(("127.0.0.1", 0))
@@ -32,12 +34,19 @@ class Relay:
                 self.copy(near, far, True)
 
     def copy(self, source, sink, forward):
+        def send_at(due, data):
+            time.sleep(max(0, due - time.monotonic()))
+            sink.sendall(data)
+
         try:
-            while data := source.recv(16384):
-                sink.sendall(data)
-                if forward:
-                    self.carried += len(data)
-                    time.sleep(len(data) / self.rate if self.rate else 0)
+            with ThreadPoolExecutor(1) as later:
+                while data := source.recv(16384):
+                    if forward:
+                        sink.sendall(data)
+                        self.carried += len(data)
+                        time.sleep(len(data) / self.rate if self.rate else 0)
+                    else:
+                        later.submit(send_at, time.monotonic() + self.delay, data)
             sink.shutdown(socket.SHUT_RDWR)
         except OSError:
             pass
@@ -73,6 +82,12 @@ class LinksTest(unittest.TestCase):
         self.to_n3.rate = 5_000_000
         self.cluster.start()
         self.assertLess(self.to_n3.carried, 9_000_000)
+
+    def test_DrainedLeader_HandsOverToADistantVoter(self):
+        self.cluster.coordctl("member", "drain", "n2")
+        self.to_n3.delay = 0.4
+        self.cluster.coordctl("member", "drain", "n1")
+        eventually("n3 leads", lambda: self.cluster.leader() is self.n3)
 
     def test_FollowersThatCannotReachEachOther_FailStrictHealth(self):
         self.to_n3.accepts = False

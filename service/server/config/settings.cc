@@ -488,7 +488,9 @@ std::optional<std::uint64_t> parse_number(std::string_view text, const std::vect
   if (text.empty()) return number;
   text.remove_prefix(std::min(text.find_first_not_of(' '), text.size()));
   for (const Unit& unit : units) {
-    if (lower_case(text) != lower_case(unit.name)) continue;
+    // Kubernetes writes MiB as Mi.
+    const std::string name = lower_case(unit.name);
+    if (lower_case(text) != name && lower_case(text) + "b" != name) continue;
     if (number > kUnbounded / unit.factor) return std::nullopt;
     return number * unit.factor;
   }

@@ -574,6 +574,7 @@ TEST(Config, ClientMemory_FollowsTheMemoryAllowed_UnlessItIsSet) {
   EXPECT_EQ(default_client_memory(1536 * kMiB), 512 * kMiB);
   EXPECT_EQ(default_client_memory(65'536 * kMiB), 1024 * kMiB);
   EXPECT_EQ(good({"--client-memory=100MiB"}).client_memory, 100 * kMiB);
+  EXPECT_EQ(good({"--client-memory=512Mi"}).client_memory, 512 * kMiB);
   EXPECT_NE(refused({"--client-memory=63MiB"}).text.find("client-memory"), std::string::npos);
   EXPECT_EQ(good({"--client-memory=1000000GiB"}).warnings.size(), 1u);
 }

@@ -130,6 +130,8 @@ class Case(unittest.TestCase):
         ctl = self.cluster.coordctl
         notes = [ctl("member", "drain", member.name).stderr for member in self.cluster.members]
         self.assertIn("still leads", notes[-1])
+        eventually("strict health fails", lambda: ctl("health", "--strict", check=False).returncode == 7)
+        self.assertIn("all members are draining", ctl("health").stderr)
         ctl("put", "k", "v")
         for member in self.cluster.members:
             eventually("it takes gRPC", lambda: self.send(member, HTTP2_PREFACE).recv(1))

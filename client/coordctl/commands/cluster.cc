@@ -390,12 +390,15 @@ ExitCode health(Context& context, const HealthArguments& arguments) {
     });
     if (&*fullest == &problem) add(fmt::format("{} reports: {}", problem.member, problem.text));
   }
+  const bool all_drain = progress && tolerance.draining.size() == progress->members.size();
+  if (all_drain) add("all members are draining, so none is ready: use member drain NAME --undo");
   if (text.empty()) return ExitCode::kOk;
   text = "degraded: " + text;
   const char* const name = !tolerance.missing.empty()         ? "memberMissing"
                            : !full.empty()                    ? "diskSpaceShort"
                            : !tolerance.unfit.empty()         ? "memberUnfit"
                            : !tolerance.restart_risks.empty() ? "restartRisk"
+                           : all_drain                        ? "allDraining"
                                                               : "clusterFileDiffers";
   if (arguments.strict) return out.fail(ExitCode::kUnavailable, name, text);
   out.note(text);

@@ -57,6 +57,31 @@ class Backups(unittest.TestCase):
         third = self.save()
         self.assertEqual(set(self.folder.iterdir()), others | {notes, link, second, third})
 
+    def test_damaged_backups_do_not_displace_an_intact_one(self):
+        self.start()
+        surplus, intact, cut, flipped, misnamed = (self.save(5) for _ in range(5))
+        os.truncate(cut, 3000)
+        flipped.write_bytes(flipped.read_bytes().replace(b"vvvv", b"vvvw", 1))
+        shutil.copy(surplus, misnamed)
+        notes = self.cluster.coordctl("snapshot", "save", str(self.folder), "--keep", "2").stderr
+        self.assertEqual((surplus.exists(), intact.exists()), (False, True))
+        for file in cut, flipped, misnamed:
+            self.assertRegex(notes, f"not counted.*{file.name}")
+
+    def test_restore_says_whether_the_cluster_keeps_the_printed_id(self):
+        self.start()
+        file = str(self.save())
+        for size in 1, 2:
+            new = Cluster(size)
+            self.addCleanup(new.close)
+            for member in new.members:
+                done = new.coordctl("-o", "json", "snapshot", "restore", file, "--data-dir", str(member.data),
+                                    "--name", member.name, *member.flags)
+            new.start()
+            printed = json.loads(done.stdout)
+            final = json.loads(new.coordctl("-o", "json", "snapshot", "save", os.devnull).stdout)["cluster"]
+            self.assertEqual(printed["cluster_is_provisional"], printed["cluster"] != final)
+
     def test_a_failed_write_deletes_and_records_nothing(self):
         (member,) = self.start()
         self.cluster.coordctl("snapshot", "save", str(self.folder), "--keep", "1", "--stale")

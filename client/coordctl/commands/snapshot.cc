@@ -169,6 +169,7 @@ ExitCode save_and_prune(const Printer& out, const SnapshotSaveArguments& argumen
   print_backup(out, added->file.string(), added->summary);
   const Result<Pruned> pruned = prune_backups(*added, arguments.keep);
   if (!pruned) return out.fail(pruned.error());
+  for (const Error& why : pruned->unusable) out.note("not counted as a backup: " + why.message);
   for (const auto& file : pruned->deleted) out.note("deleted " + escape(file.string()));
   if (pruned->of_other_clusters != 0) {
     out.note(fmt::format("backups of other clusters are never deleted; here are {}",
@@ -262,6 +263,7 @@ ExitCode snapshot_restore(Context& context, const SnapshotRestoreArguments& argu
   const std::string cluster = fmt::format("{:016x}", restored->cluster.value());
   if (out.json()) {
     Json::Object fields = {{"cluster", cluster},
+                           {"cluster_is_provisional", members->size() > 1},
                            {"member", Json::number(restored->member)},
                            {"epoch", Json::number(restored->epoch)},
                            {"revision", Json::number(restored->revision)},
@@ -278,6 +280,10 @@ ExitCode snapshot_restore(Context& context, const SnapshotRestoreArguments& argu
                          restored->revision));
   }
   if (members->size() > 1) {
+    out.note(fmt::format(
+        "the id {} is provisional, and must be the same for all members. They agree on the final "
+        "one at their first start",
+        cluster));
     out.note("restore the other members with the same file and --initial-cluster, then start all");
   }
   return ExitCode::kOk;

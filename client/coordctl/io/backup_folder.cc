@@ -62,6 +62,20 @@ bool starts_like_a_backup(const fs::path& path) {
   return file && file->kind().type == FileKind::Type::kBackup;
 }
 
+// Reads the whole file.
+Status verify_backup(const fs::path& path, NameParts named) {
+  const Result<service::BackupSource> source = open_backup(path.string());
+  if (!source) return source.error();
+  const Result<service::BackupSummary> backup = service::read_backup(*source);
+  if (!backup) return backup.error();
+  if (backup->label.cluster.value() != named.cluster ||
+      backup->position.index.value() != named.index) {
+    return make_error(ErrorCode::kCorrupt, "{} holds another backup than its name says",
+                      path.string());
+  }
+  return Status::success();
+}
+
 }  // namespace
 
 Result<FolderBackup> add_backup(const fs::path& directory, const ProduceBackup& produce) {
@@ -103,11 +117,23 @@ Result<Pruned> prune_backups(const FolderBackup& added, std::size_t keep) {
     return make_error(ErrorCode::kIo, "cannot list {}: {}", directory.string(), error.message());
   std::ranges::sort(backups, std::greater<>());
   const std::pair own(added.summary.position.index.value(), added.file);
-  for (std::size_t i = 0; i < backups.size(); ++i) {
-    if (i < keep || backups[i] >= own) continue;
-    const fs::path& old = backups[i].second;
-    if (::unlink(old.c_str()) != 0 && errno != ENOENT) return service::file_error("delete", old);
-    pruned.deleted.push_back(old);
+  if (backups.size() <= keep) return pruned;
+  std::size_t intact = 0;
+  for (const auto& backup : backups) {
+    const auto& [index, file] = backup;
+    if (intact < keep) {
+      const Status verified = verify_backup(file, {added.summary.label.cluster.value(), index});
+      if (verified) {
+        ++intact;
+      } else if (fs::exists(file, error)) {  // a concurrent run may have deleted it
+        pruned.unusable.push_back(verified.error());
+      }
+    } else if (backup < own) {
+      if (::unlink(file.c_str()) != 0 && errno != ENOENT) {
+        return service::file_error("delete", file);
+      }
+      pruned.deleted.push_back(file);
+    }
   }
   return pruned;
 }

@@ -24,11 +24,12 @@ Result<FolderBackup> add_backup(const std::filesystem::path& directory,
 
 struct Pruned {
   std::vector<std::filesystem::path> deleted = {};
+  std::vector<Error> unusable = {};  // why files among the newest did not count
   // Never deleted: the cluster may have been founded again, empty.
   std::size_t of_other_clusters = 0;
 };
-// Deletes the backups of the same cluster that are older than `added`, and not among the newest
-// `keep`.
+// Deletes the backups of the same cluster that are older than `added`, and than `keep` others that
+// it has just read and found intact.
 Result<Pruned> prune_backups(const FolderBackup& added, std::size_t keep);
 
 }  // namespace coord::ctl

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -55,6 +56,53 @@ std::string revision_bytes(Revision revision, std::uint64_t position) {
   return bytes;
 }
 
+// A record from before the compaction that is still visible, and where the state has it.
+struct Survivor {
+  ChangeId modified;
+  Table table;  // kKeys, or kChanges if a later change has replaced it
+  std::string key;
+
+  friend auto operator<=>(const Survivor&, const Survivor&) = default;
+};
+
+// Sorts survivors in bounded memory. Each round is offered all of them, and keeps the oldest that
+// no earlier round has kept.
+class SurvivorSorter {
+ public:
+  void offer(ChangeId modified, Table table, std::string_view key) {
+    // Spares most of them the copy.
+    if ((from_ && modified < from_->modified) || (until_ && modified > until_->modified)) return;
+    Survivor survivor{modified, table, std::string(key)};
+    if ((from_ && survivor < *from_) || (until_ && survivor >= *until_)) return;
+    bytes_ += bytes_of(survivor);
+    kept_.insert(std::move(survivor));
+    while (bytes_ > kBytesMax) until_ = remove(std::prev(kept_.end()));
+  }
+  bool empty() const { return kept_.empty(); }
+  Survivor take() { return remove(kept_.begin()); }
+  // False if the last round has left none out.
+  bool begin_round() {
+    from_ = std::exchange(until_, std::nullopt);
+    return from_.has_value();
+  }
+
+ private:
+  static constexpr std::size_t kBytesMax = std::size_t{32} << 20;
+
+  static std::size_t bytes_of(const Survivor& survivor) {
+    return sizeof(Survivor) + 4 * sizeof(void*) + survivor.key.size();
+  }
+  Survivor remove(std::set<Survivor>::const_iterator at) {
+    bytes_ -= bytes_of(*at);
+    return std::move(kept_.extract(at).value());
+  }
+
+  std::set<Survivor> kept_;  // those in [from_, until_)
+  std::size_t bytes_ = 0;
+  std::optional<Survivor> from_;
+  std::optional<Survivor> until_;
+};
+
 // One pass over the state, which turns its records into pages.
 class StatePass {
  public:
@@ -95,7 +143,7 @@ class StatePass {
   void add_account() {
     if (!cursor_->valid()) {
       pages_.end_bucket(format::kCoordBucket);
-      return go_to(&StatePass::add_unchanged_key, Table::kKeys);
+      return go_to(&StatePass::find_unchanged_key, Table::kKeys);
     }
     if (!cursor_->key().starts_with(kTokenRecordPrefix) && cursor_->key() != kDisabledKey) {
       add_own(Table::kAuth, cursor_->key(), cursor_->value());
@@ -103,31 +151,45 @@ class StatePass {
     cursor_->next();
   }
 
-  // This step and the next add the records that have survived the compaction. etcd stores those
-  // under their own revisions, which would take a sort. But it serves the revision in the value,
-  // and uses the one in the key only for reads of the past. So any older one does as well.
-  void add_unchanged_key() {
-    if (!cursor_->valid()) return go_to_history(&StatePass::add_replaced_key);
+  // These three steps add the records that have survived the compaction. Each must be filed under
+  // its own revision, from which etcd builds its index; 3.7 answers `keys_only` from that alone.
+  void find_unchanged_key() {
+    if (!cursor_->valid()) return go_to_history(&StatePass::find_replaced_key);
     const auto record = current<KeyRecord>(Table::kKeys);
     if (!record.deleted && record.modified.revision < meta_.compacted) {
-      add_put(before_compaction(), cursor_->key(), record);
+      survivors_.offer(record.modified, Table::kKeys, cursor_->key());
     }
     cursor_->next();
   }
 
-  void add_replaced_key() {
-    if (!cursor_->valid()) return go_to_history(&StatePass::add_change);
+  void find_replaced_key() {
+    if (!cursor_->valid()) return go_to_history(&StatePass::add_survivor);
     const auto change = current<ChangeRecord>(Table::kChanges);
     if (change.replaced && change.previous.revision < meta_.compacted &&
         change_id(cursor_->key()).revision > meta_.compacted) {
-      add_put(before_compaction(), change.key,
-              {.create_revision = change.replaced->create_revision,
-               .modified = change.previous,
-               .version = change.replaced->version,
-               .lease = change.replaced->lease,
-               .value = change.replaced->value});
+      survivors_.offer(change.previous, Table::kChanges, cursor_->key());
     }
     cursor_->next();
+  }
+
+  void add_survivor() {
+    if (survivors_.empty()) {
+      if (survivors_.begin_round()) return go_to(&StatePass::find_unchanged_key, Table::kKeys);
+      return go_to_history(&StatePass::add_change);
+    }
+    const auto [modified, table, key] = survivors_.take();
+    if (table == Table::kKeys) {
+      return add_put(modified.revision, key,
+                     read_record<KeyRecord>(table, key, stored(table, key)));
+    }
+    const auto change = read_record<ChangeRecord>(table, key, stored(table, key));
+    CHECK(change.replaced.has_value());
+    add_put(modified.revision, change.key,
+            {.create_revision = change.replaced->create_revision,
+             .modified = modified,
+             .version = change.replaced->version,
+             .lease = change.replaced->lease,
+             .value = change.replaced->value});
   }
 
   // etcd derives a key's next version and create revision from the number of its records. So where
@@ -206,7 +268,6 @@ class StatePass {
     cursor_ = tables_.seek(table, from);
   }
   void go_to_history(Step step) { go_to(step, Table::kChanges, ChangeKey({meta_.compacted, 0})); }
-  Revision before_compaction() const { return Revision(meta_.compacted.value() - 1); }
 
   template <class Record>
   Record current(Table table) const {
@@ -252,6 +313,7 @@ class StatePass {
   const Meta meta_;
   Step step_ = &StatePass::add_lease_owner;
   std::unique_ptr<Cursor> cursor_;
+  SurvivorSorter survivors_;
   Revision revision_;           // of the last record in the bucket of keys
   std::uint64_t position_ = 0;  // of the next record within that revision
   std::uint64_t version_ = 0;   // the next one of the cursor's change; zero: it is not begun

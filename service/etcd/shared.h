@@ -1,6 +1,8 @@
 // What the calls of all connections share. Loop thread.
 #pragma once
 
+#include <cstddef>
+#include <cstdint>
 #include <functional>
 #include <optional>
 #include <string>
@@ -37,6 +39,7 @@ struct Options {
   std::string name = {};
   std::string client_url = {};
   std::function<bool()> is_learner = [] { return false; };
+  std::uint32_t streams_max = UINT32_MAX;  // on one connection, if below the transport's own limit
 };
 
 class Shared final : public frontend::Context {
@@ -53,7 +56,8 @@ class Shared final : public frontend::Context {
   std::optional<Instant> urls_due;
   rpc::FifoMutex range_turn;  // see RangeReader
   RememberedCounts range_counts;
-  bool was_called = false;  // by any client
+  std::size_t withdrawals = 0;  // keys of failed lock waits that are yet to be removed
+  bool was_called = false;      // by any client
 };
 
 }  // namespace coord::service::etcd

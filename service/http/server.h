@@ -27,6 +27,11 @@ struct Options {
   // at the start stands for one label.
   std::vector<std::string> hosts;
   RequestLimits limits;
+  // Whether a request that no browser can have sent may have any other name too.
+  bool programs_use_any_host = false;
+  // Unless empty, the only names and addresses for requests without TLS, on every path.
+  std::vector<std::string> plain_hosts = {};
+  bool serves_api = true;  // otherwise only health and metrics
 };
 
 // One line of /readyz.

@@ -5,7 +5,7 @@ coord_library(service_server
           disk/storage.cc
           client_port.cc logging.cc member.cc member_tls.cc monitoring.cc resource_limits.cc
           etcd_metrics.cc event_recorder.cc first_admin.cc server.cc tls_trial.cc
-          zookeeper_monitoring.cc
+          tls_on_demand.cc zookeeper_monitoring.cc
           config/addresses.cc config/cluster_file.cc config/config.cc config/initial_cluster.cc
           config/cluster_settings.cc config/settings.cc config/settings_file.cc
           membership/applicant.cc membership/applicant_step.cc

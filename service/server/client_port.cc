@@ -42,6 +42,11 @@ rpc::ServerOptions rpc_options(const frontend::MemoryBudget& memory) {
   return options;
 }
 
+kj::Promise<void> refuse_plain_http(kj::Timer& timer, kj::Own<kj::AsyncIoStream> stream) {
+  auto refusing = rpc::refuse_in_text(*stream, "This port accepts only TLS: use https://.");
+  return timer.timeoutAfter(kRefusalTimeout, std::move(refusing).promise()).attach(kj::mv(stream));
+}
+
 // All that a client without TLS reaches at a port that requires it.
 class LoginRefusal final : public schema::Coord::Server {
  public:
@@ -164,17 +169,14 @@ kj::Promise<void> ClientPort::serve_rpc(rpc::Arrival arrival, ClientPeer peer) {
 }
 
 kj::Promise<void> ClientPort::serve_http(rpc::Arrival arrival, ClientPeer peer) {
-  if (!tls_.admits_client(arrival.remote)) {
-    auto refusing =
-        rpc::refuse_in_text(*arrival.stream, "This port accepts only TLS: use https://.");
-    return timer_.timeoutAfter(kRefusalTimeout, std::move(refusing).promise())
-        .attach(kj::mv(arrival.stream));
-  }
+  if (!tls_.admits_client(arrival.remote)) return refuse_plain_http(timer_, kj::mv(arrival.stream));
   return http_.serve(kj::mv(arrival.stream), std::move(peer), http::Routes::kAll);
 }
 
 // This port has no logins, so its oldest connection always makes room.
 kj::Promise<void> ClientPort::serve_monitoring(rpc::Arrival arrival) {
+  if (!tls_.admits_monitor(arrival.remote))
+    return refuse_plain_http(timer_, kj::mv(arrival.stream));
   return http_.serve(kj::mv(arrival.stream), describe(arrival.remote), http::Routes::kMonitoring);
 }
 
@@ -216,7 +218,7 @@ ClientPeer ClientPort::describe(const rpc::Remote& remote) const {
     peer.address.erase(peer.address.find(']'), 1).erase(0, kMapped.size());
   }
   if (remote.certificate) {
-    peer.certificate_name = remote.certificate->common_name;
+    if (tls_.certificates_log_in()) peer.certificate_name = remote.certificate->common_name;
     peer.certificate_subject = remote.certificate->subject;
     peer.member_certificate = tls_.is_of_a_member(*remote.certificate);
   }

@@ -93,6 +93,7 @@ ParsedConfig parse_command(const std::filesystem::path& program,
   if (!translated->answer.empty()) return PrintAndExit{translated->answer};
   ParsedConfig parsed = parse_config(translated->arguments, environment, names);
   if (auto* config = std::get_if<ServerConfig>(&parsed)) {
+    config->as_etcd = true;
     config->warnings.insert(config->warnings.end(), translated->notes.begin(),
                             translated->notes.end());
   } else if (auto& exit = std::get<PrintAndExit>(parsed); exit.exit_code != 0) {
@@ -197,6 +198,8 @@ int run(const ServerConfig& config, bool ignores_hangup) {
     }
     // If the shutdown times out, a supervisor must do the restart.
     exit_code = !restarts ? exit_code_of(error) : stopping ? 0 : 1;
+    // Units for etcd restart it after any other code.
+    if (config.as_etcd && !restarts && error.code == ErrorCode::kMemberRemoved) exit_code = 0;
     restarts = restarts && !stopping;
     signalled = kj::READY_NOW;
     if (!stopping) arm_shutdown_timeout();

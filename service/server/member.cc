@@ -13,6 +13,7 @@
 #include "service/directory/random.h"
 #include "service/etcd/gateway/gateway.h"
 #include "service/etcd/grpc/server.h"
+#include "service/etcd/handlers/locks_queue.h"
 #include "service/server/config/addresses.h"
 #include "service/server/config/cluster_settings.h"
 #include "service/server/config/initial_cluster.h"
@@ -316,7 +317,9 @@ void Member::disconnect() {
 
 kj::Promise<void> Member::drain() {
   clients_->refuse_connections();
-  return api_->drain().begin(Drain::Until::kStop);
+  return api_->drain().begin(Drain::Until::kStop).then([this] {
+    return etcd::finish_withdrawals(etcd_->shared()).promise();
+  });
 }
 
 void Member::shut_down() {
@@ -532,7 +535,8 @@ etcd::Options Member::etcd_options() const {
   etcd::Options options{.limits = extended_limits(config_.limits),
                         .name = config_.name,
                         .client_url = contact_->own_record().client_url};
-  if (config_.peer_tls.mode != TlsMode::kOff) options.peer_scheme = "https";
+  if (config_.peer_tls.mode >= TlsMode::kOptional) options.peer_scheme = "https";
+  options.streams_max = config_.etcd_streams_max;
   options.is_learner = [this] {
     const raft::CoreStatus core = node_->status();
     return is_learner(core.configuration, core.self);
@@ -541,7 +545,13 @@ etcd::Options Member::etcd_options() const {
 }
 
 http::Options http_options(const ServerConfig& config) {
-  http::Options options{.hosts = config.http_hosts, .limits = config.limits};
+  http::Options options{
+      .hosts = config.http_hosts,
+      .limits = config.limits,
+      .programs_use_any_host = config.http_hosts.empty() && config.plain_http_hosts.empty(),
+      .plain_hosts = config.plain_http_hosts,
+      .serves_api = config.http_api};
+  options.hosts.insert(options.hosts.end(), options.plain_hosts.begin(), options.plain_hosts.end());
   std::vector<std::string> addresses = {config.listen_client, config.advertise_client,
                                         config.listen_peer, config.advertise_peer,
                                         address_in_url(config.advertise_etcd)};

@@ -7,7 +7,9 @@
 #include <chrono>
 #include <utility>
 
+#include "raft/base/check.h"
 #include "service/server/config/addresses.h"
+#include "service/server/tls_on_demand.h"
 
 namespace coord::service {
 
@@ -109,18 +111,18 @@ MemberTls::MemberTls(const ServerConfig& config, kj::Network& network, std::func
     : config_(config), network_(network), now_(std::move(now)) {}
 
 Result<std::unique_ptr<MemberTls>> MemberTls::load(const ServerConfig& config, kj::Network& network,
-                                                   std::function<Instant()> now) {
+                                                   std::function<Instant()> now, kj::Timer* timer) {
   std::unique_ptr<MemberTls> tls(new MemberTls(config, network, std::move(now)));
-  if (Status status = tls->load_contexts(); !status.ok()) return status.error();
+  if (Status status = tls->load_contexts(timer); !status.ok()) return status.error();
   if (Status status = tls->load_client_network(); !status.ok()) return status.error();
   if (tls->peers_ != nullptr) tls->guard_peer_files();
   if (tls->clients_ != nullptr) tls->guard_client_files();
   return tls;
 }
 
-Status MemberTls::load_contexts() {
+Status MemberTls::load_contexts(kj::Timer* timer) {
   if (config_.client_tls.mode != TlsMode::kOff) {
-    auto loaded = rpc::TlsContext::load(config_.client_tls.files, tls_log());
+    auto loaded = rpc::TlsContext::load(config_.client_tls.files, tls_log(), config_.tls_ciphers);
     if (!loaded) return loaded.error();
     clients_ = std::move(*loaded);
   }
@@ -128,13 +130,21 @@ Status MemberTls::load_contexts() {
   if (clients_ != nullptr && clients_->files() == config_.peer_tls.files) {
     peers_ = clients_;
   } else {
-    auto loaded = rpc::TlsContext::load(config_.peer_tls.files, tls_log());
+    auto loaded = rpc::TlsContext::load(config_.peer_tls.files, tls_log(), config_.tls_ciphers);
+    if (!loaded && config_.peer_tls.mode == TlsMode::kOnDemand) {
+      spdlog::warn("members that require TLS are out of reach: {}", loaded.error().message);
+      return {};
+    }
     if (!loaded) return loaded.error();
     peers_ = std::move(*loaded);
   }
   const bool optional = config_.peer_tls.mode == TlsMode::kOptional;
   peer_network_ = rpc::tls_network(
       network_, peers_, optional ? rpc::WithoutTls::kUsePlainText : rpc::WithoutTls::kFail);
+  if (config_.peer_tls.mode == TlsMode::kOnDemand) {
+    CHECK(timer != nullptr);
+    peer_network_ = tls_on_demand(network_, kj::mv(peer_network_), *timer);
+  }
   return {};
 }
 
@@ -154,7 +164,7 @@ Status MemberTls::load_client_network() {
   }
   std::shared_ptr<rpc::TlsContext> context = clients_;
   if (files != clients_->files()) {
-    auto loaded = rpc::TlsContext::load(std::move(files));
+    auto loaded = rpc::TlsContext::load(std::move(files), {}, config_.tls_ciphers);
     if (!loaded) return loaded.error();
     context = std::move(*loaded);
   }
@@ -262,9 +272,9 @@ Status MemberTls::admit_peer(const rpc::Remote& remote,
                      : check_fits_a_member(*remote.certificate);
   } else if (config_.peer_tls.mode == TlsMode::kRequired) {
     status = make_error(ErrorCode::kTls,
-                        "the peer port of {} accepts only TLS, and the other side has no "
+                        "the peer port of {} {}, and the other side has no "
                         "certificate (--tls-cert or --peer-tls-cert)",
-                        config_.name);
+                        config_.name, kAcceptsOnlyTls);
   }
   if (!status.ok()) log_refusal("peer", remote.address, status.error().message);
   return status;

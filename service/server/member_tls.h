@@ -45,9 +45,11 @@ class MemberTls final {
     rpc::Certificate certificate;
   };
 
-  // Reads the files. `network` must outlive the result. Error: kTls.
+  // Reads the files. `network` must outlive the result, and so must `timer`, which only
+  // TlsMode::kOnDemand needs. Error: kTls.
   static Result<std::unique_ptr<MemberTls>> load(const ServerConfig& config, kj::Network& network,
-                                                 std::function<Instant()> now);
+                                                 std::function<Instant()> now,
+                                                 kj::Timer* timer = nullptr);
   MemberTls(const MemberTls&) = delete;
 
   // Notices changed files even while nobody connects, and logs certificates that are due. `self` is
@@ -58,7 +60,7 @@ class MemberTls final {
 
   rpc::AcceptorTls for_client_port();
   rpc::AcceptorTls for_peer_port();
-  // Asks for no certificate. That port also always accepts plain text, because probes cannot be
+  // Asks for no certificate. That port also accepts plain text by default, because probes cannot be
   // given a CA everywhere.
   rpc::AcceptorTls for_monitoring_port();
 
@@ -68,6 +70,10 @@ class MemberTls final {
 
   // False, and logged, for plain text at a client port that requires TLS.
   bool admits_client(const rpc::Remote& remote);
+  bool admits_monitor(const rpc::Remote& remote) const {
+    return remote.encrypted || !config_.metrics_require_tls;
+  }
+  bool certificates_log_in() const { return config_.certificates_log_in; }
   // Whether a certificate that the client port has verified is a member's.
   bool is_of_a_member(const rpc::Certificate& certificate) const;
   // For a peer connection in either direction. Without a claim, any member passes. Logs a refusal.
@@ -89,7 +95,7 @@ class MemberTls final {
  private:
   MemberTls(const ServerConfig& config, kj::Network& network, std::function<Instant()> now);
 
-  Status load_contexts();
+  Status load_contexts(kj::Timer* timer);
   Status load_client_network();
   void guard_client_files();
   void guard_peer_files();

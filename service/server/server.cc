@@ -211,12 +211,42 @@ Result<std::optional<MemberParts>> open_parts(rpc::Loop& loop, const ServerConfi
   return parts;
 }
 
+// Whether the directory holds only the identity of a founder whose first start got nowhere.
+bool is_of_failed_founder(rpc::Loop& loop, const ServerConfig& config, const DataDirectory& data) {
+  if (data.has_participated()) return false;
+  const auto found = DataDirectory::read_identity(data.path());
+  if (!found || !*found || (*found)->joined() || (*found)->name != config.name) return false;
+  const auto founding = DataDirectory::read_founding(data.path());
+  if (!founding || !founding->cluster.is_zero()) return false;
+  const auto parts = open_parts(loop, config, data, **found);  // a restored one has a state
+  return parts.ok() && has_no_raft_state((*parts)->restored);
+}
+
+// A supervisor restarts a member that has lost its disk, and that refused start leaves an identity.
+// It gives way to a reservation. Without one the member goes on as it is, for it may just be late.
+Status rejoin_as_reserved(rpc::Loop& loop, const ServerConfig& config, PeerPort port) {
+  auto data = DataDirectory::lock(config.data_dir);
+  if (!data || !is_of_failed_founder(loop, config, *data)) return {};
+  if (Status status = data->check_reset(); !status.ok()) return status;
+  const auto identity =
+      take_reserved_place(port, config, random_id<Incarnation>()).promise().wait(loop.wait_scope());
+  if (!identity && identity.error().code == ErrorCode::kMemberNotFound) return identity.error();
+  if (!identity || !is_of_failed_founder(loop, config, *data)) return {};
+  const Status reset = data->reset_for_rebuild(
+      *identity, {.member = identity->member, .learner = true, .others = {}});
+  return reset.ok() ? data->end_rebuild() : reset;
+}
+
 // Checks --initial-cluster against an existing data directory: see initial_cluster.h.
 Status check_initial_cluster(rpc::Loop& loop, const ServerConfig& config, DataDirectory& data,
                              Identity& identity, std::optional<MemberParts>& parts) {
   const MemberList& list = config.initial_cluster;
   const MemberList initial = initial_members(identity);
-  if (!config.initial_cluster_given || data.is_new() || same_or_moved(list, initial)) return {};
+  if (!config.initial_cluster_given || data.is_new()) return {};
+  const bool has_new_token = list.size() > 1 && identity.cluster != config.cluster_id() &&
+                             !data.has_participated() && data.founding() == FoundingRecord() &&
+                             has_no_raft_state(parts->restored);
+  if (same_or_moved(list, initial) && !has_new_token) return {};
   // A member that is being rebuilt may not have received the configuration yet.
   const auto plan = data.rebuild_plan();
   if (!plan) return plan.error();
@@ -229,7 +259,7 @@ Status check_initial_cluster(rpc::Loop& loop, const ServerConfig& config, DataDi
     spdlog::info(
         "--initial-cluster was changed before the cluster had started ({}): starting over with the "
         "new list",
-        difference(initial, list));
+        list == initial ? "another token" : difference(initial, list));
     identity = std::move(corrected);
     auto opened = open_parts(loop, config, data, identity);
     if (!opened) return opened.error();
@@ -311,7 +341,8 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
   config.advertise_peer = with_port(config.advertise_peer, peers->port);
   auto extra_ports = listen_on_extra_ports(loop, config);
   if (!extra_ports) return extra_ports.error();
-  auto loaded = MemberTls::load(config, loop.network(), [&loop] { return loop.now(); });
+  auto loaded = MemberTls::load(
+      config, loop.network(), [&loop] { return loop.now(); }, &loop.timer());
   if (!loaded) return loaded.error();
   const std::shared_ptr<MemberTls> tls = std::move(*loaded);
   const Dialer dialer{loop, tls->client_network(), tls->peer_network()};
@@ -323,6 +354,8 @@ Result<std::unique_ptr<Server>> Server::start(rpc::Loop& loop, const ServerConfi
   if (!config.join_peers.empty()) {
     const Status joined = join_as_reserved(loop, config, {*peers->receiver, *tls, loop.timer()});
     if (!joined.ok()) return joined.error();
+    const Status back = rejoin_as_reserved(loop, config, {*peers->receiver, *tls, loop.timer()});
+    if (!back.ok()) return back.error();
   }
   // Only after binding the ports, so that a failure to bind leaves no trace in the directory.
   auto opened = config.cluster_file.empty() ? open_directory(dialer, config)

@@ -30,7 +30,7 @@ class Server {
   Server& operator=(const Server&) = delete;
 
   // Hands over leadership, sends the clients elsewhere and finishes their calls, within 2 s.
-  // shut_down() must follow.
+  // Waiters in etcd's locks may add 3 s. shut_down() must follow.
   kj::Promise<void> drain();
   // Stops accepting requests and answers the pending ones.
   void shut_down();

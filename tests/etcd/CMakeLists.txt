@@ -7,6 +7,8 @@ coord_python_test(EtcdPythonClient.UsesEveryCall python_client_test.py)
 coord_python_test(EtcdMove.KeepsRandomHistoriesBothWays moving_test.py)
 coord_python_test(EtcdSnapshot.IsGuardedAndRestoresIntoEtcd snapshot_test.py)
 coord_python_test(EtcdInPlace.StartsWithEtcdsSettings in_place_test.py)
+coord_python_test(EtcdSettings.ProtectOrAreRefused protection_test.py)
+coord_python_test(EtcdProcedures.WorkInEtcdsPlace procedures_test.py)
 
 # The scripts that are run by hand. PythonTests.HaveNoFindings covers the tests.
 set(config ${PROJECT_SOURCE_DIR}/jepsen/setup.cfg)

@@ -34,6 +34,7 @@ def main() -> None:
             flags += [f"{prefix}{flag}={os.environ['E2E_PKI']}/{name}" for flag, name in files.items()]
             flags += ["--coord-tls-client-certs=optional"] if prefix == "--" else []
     if "--listen-metrics-urls" in flags:
+        flags.append("--coord-metrics-tls-mode=optional")  # for is_ready()
         monitoring = flags[flags.index("--listen-metrics-urls") + 1].partition("://")[2]
     else:
         monitoring = f"127.0.0.1:{3000 + os.getpid() % 10_000}"  # below the tests' ports

@@ -1,6 +1,7 @@
 coord_python_test(HttpApi.MatchesItsOpenApiDocument api_test.py)
 coord_python_test(HttpApi.EnforcesAccessRules access_test.py)
 coord_python_test(HttpApi.RefusesWhatExceedsItsLimits limits_test.py)
+coord_python_test(HttpApi.ServesProgramsUnderAnyName hosts_test.py)
 coord_python_test(HttpExamples.LoseNoEvent examples_test.py)
 coord_python_test(HttpExamples.StopBeforeAnybodyElseLeads holders_test.py)
 

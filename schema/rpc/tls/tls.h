@@ -95,8 +95,10 @@ using TlsCheck = std::function<std::string(const TlsContents&)>;
 // time.
 class TlsContext {
  public:
-  // Fails with kTls, and a message that names the file and what is wrong with it.
-  static Result<std::shared_ptr<TlsContext>> load(TlsFiles files, TlsLog log = {});
+  // Fails with kTls, and a message that names the file and what is wrong with it. `suites`, unless
+  // empty, selects among those of cipher_suites.h; a version of TLS without one is off.
+  static Result<std::shared_ptr<TlsContext>> load(TlsFiles files, TlsLog log = {},
+                                                  std::vector<std::string> suites = {});
   ~TlsContext();
   TlsContext(const TlsContext&) = delete;
 

@@ -11,9 +11,11 @@
 #include <algorithm>
 #include <cerrno>
 #include <cstring>
+#include <span>
 #include <system_error>
 #include <utility>
 
+#include "schema/rpc/tls/cipher_suites.h"
 #include "schema/rpc/tls/tls.h"
 #include "schema/rpc/tls/tls_impl.h"
 
@@ -201,8 +203,19 @@ Status use_authorities(const std::filesystem::path& path, TlsMaterial& material)
   return {};
 }
 
+// The selected ones of `offered`, as OpenSSL takes them.
+std::string cipher_list(std::span<const std::string_view> offered,
+                        const std::vector<std::string>& selected) {
+  std::string list;
+  for (const std::string_view suite : offered) {
+    if (!selected.empty() && std::ranges::count(selected, suite) == 0) continue;
+    list.append(list.empty() ? "" : ":").append(OPENSSL_cipher_name(std::string(suite).c_str()));
+  }
+  return list;
+}
+
 // Explicit, so that a lenient openssl.cnf cannot weaken it.
-bool set_policy(SSL_CTX* context) {
+bool set_policy(SSL_CTX* context, const std::vector<std::string>& suites) {
   constexpr int kSecurityLevelMin = 2;  // RSA of 2048 bits, no SHA-1
   SSL_CTX_set_security_level(context,
                              std::max(kSecurityLevelMin, SSL_CTX_get_security_level(context)));
@@ -215,19 +228,21 @@ bool set_policy(SSL_CTX* context) {
   // These versions also offer finite-field groups, where one handshake can cost 100 ms.
   if (SSL_CTX_set1_groups_list(context, "X25519:P-256:P-384:P-521") != 1) return false;
 #endif
-  return SSL_CTX_set_min_proto_version(context, TLS1_2_VERSION) == 1 &&
+  const std::string tls12 = cipher_list(kTls12Suites, suites);
+  const std::string tls13 = cipher_list(kTls13Suites, suites);
+  return SSL_CTX_set_min_proto_version(context, tls12.empty() ? TLS1_3_VERSION : TLS1_2_VERSION) ==
+             1 &&
+         (!tls13.empty() || SSL_CTX_set_max_proto_version(context, TLS1_2_VERSION) == 1) &&
          SSL_CTX_set_num_tickets(context, 0) == 1 &&
-         SSL_CTX_set_cipher_list(context, "ECDHE+AESGCM:ECDHE+CHACHA20") == 1 &&
-         SSL_CTX_set_ciphersuites(
-             context,
-             "TLS_AES_128_GCM_SHA256:TLS_AES_256_GCM_SHA384:TLS_CHACHA20_POLY1305_SHA256") == 1;
+         (tls12.empty() || SSL_CTX_set_cipher_list(context, tls12.c_str()) == 1) &&
+         SSL_CTX_set_ciphersuites(context, tls13.c_str()) == 1;
 }
 
-Result<TlsMaterial> read_material(const TlsFiles& files) {
+Result<TlsMaterial> read_material(const TlsFiles& files, const std::vector<std::string>& suites) {
   ERR_clear_error();
   TlsMaterial material;
   material.context.reset(SSL_CTX_new(TLS_method()));
-  if (material.context == nullptr || !set_policy(material.context.get())) {
+  if (material.context == nullptr || !set_policy(material.context.get(), suites)) {
     return tls_file_error("cannot set up OpenSSL: {}", take_openssl_reason());
   }
   if (!files.ca.empty()) {
@@ -297,7 +312,8 @@ std::string take_openssl_reason() {
   return reason == nullptr ? "unknown error" : reason;
 }
 
-Result<std::shared_ptr<TlsContext>> TlsContext::load(TlsFiles files, TlsLog log) {
+Result<std::shared_ptr<TlsContext>> TlsContext::load(TlsFiles files, TlsLog log,
+                                                     std::vector<std::string> suites) {
   if (files.key.empty() && !files.certificate.empty()) {
     return tls_file_error("the certificate {} was given without its key",
                           files.certificate.string());
@@ -308,11 +324,12 @@ Result<std::shared_ptr<TlsContext>> TlsContext::load(TlsFiles files, TlsLog log)
   auto impl = std::make_unique<Impl>();
   // Before reading, so that a change in between is noticed later.
   impl->stamps = stamps_of(files);
-  auto material = read_material(files);
+  auto material = read_material(files, suites);
   if (!material) return material.error();
   if (material->key_is_world_readable) warn_of_readable_key(files, log);
   impl->files = std::move(files);
   impl->log = std::move(log);
+  impl->suites = std::move(suites);
   impl->material = std::move(*material);
   return std::shared_ptr<TlsContext>(new TlsContext(std::move(impl)));
 }
@@ -326,7 +343,7 @@ void TlsContext::refresh() {
   if (const Impl::Stamps stamps = stamps_of(self.files); stamps != self.stamps) {
     self.stamps = stamps;
     self.candidate.reset();
-    auto read = read_material(self.files);
+    auto read = read_material(self.files, self.suites);
     if (read) {
       self.candidate = std::move(*read);
     } else {

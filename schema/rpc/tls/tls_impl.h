@@ -42,6 +42,7 @@ struct TlsContext::Impl {
 
   TlsFiles files;
   TlsLog log;
+  std::vector<std::string> suites;
   TlsMaterial material;
   Stamps stamps{};                       // as of the last attempt to read
   std::optional<TlsMaterial> candidate;  // what the files hold, until it passes the checks

@@ -8,9 +8,11 @@
 #include <utility>
 
 #include "raft/base/ascii.h"
+#include "raft/base/hash.h"
 #include "raft/base/printable.h"
 #include "schema/limits.h"
 #include "schema/rpc/net/socket_address.h"
+#include "schema/rpc/tls/cipher_suites.h"
 #include "service/etcd/command/flags.h"
 #include "service/etcd/shared.h"
 
@@ -36,6 +38,10 @@ struct Url {
   }
 };
 
+bool are_mixed(const std::vector<Url>& urls) {
+  return std::ranges::any_of(urls, &Url::https) && !std::ranges::all_of(urls, &Url::https);
+}
+
 // Each step records its first error and goes on with a stand-in, so the steps read straight down.
 class Translator {
  public:
@@ -48,9 +54,14 @@ class Translator {
     set("data-dir", text("data-dir", name + ".etcd"), has("data-dir"));
     set("etcd-metrics", "true", false);
     client_ports();
-    cluster(name, peer_port());
+    metrics_ports();
+    http();
+    cipher_suites();
+    cluster(name, peer_port(name));
     history();
     limits();
+    quota();
+    request_size();
     log_and_tokens();
     if (error_) return *error_;
     for (auto& [setting, value] : given_.own) settings_[setting] = value;
@@ -78,7 +89,8 @@ class Translator {
     if (demands) set("tls-client-certs", "required");
     if (demands && !is_on("client-cert-auth")) {
       note("trusted-ca-file",
-           "makes a certificate's name a user of access control, even without --client-cert-auth");
+           "requires a certificate even without --client-cert-auth, but its name is then no user");
+      set("tls-cert-login", "false", has("client-cert-auth"));
     }
     if (serves_tls && std::ranges::is_permutation(secure, plain)) {
       set("tls-mode", "optional");
@@ -95,15 +107,20 @@ class Translator {
       set("advertise-client", advertised.address);
       set("advertise-etcd", (advertised.https ? "https://" : "http://") + advertised.address);
     }
+  }
 
+  void metrics_ports() {
+    const std::vector<Url> listened = urls("listen-metrics-urls");
+    if (are_mixed(listened)) fail("listen-metrics-urls", "give only http:// or only https:// URLs");
     std::vector<std::string> monitoring;
-    for (const Url& url : urls("listen-metrics-urls")) {
-      if (url.https && demands) {
+    for (const Url& url : listened) {
+      if (url.https) set("metrics-tls-mode", "required");
+      if (url.https && settings_.contains("tls-client-certs")) {
         fail("listen-metrics-urls",
              "that port would not demand a certificate: use http://, or get /metrics from a client "
              "URL");
       }
-      if (url.https && !serves_tls) {
+      if (url.https && !settings_.contains("tls-cert")) {
         fail("listen-metrics-urls",
              "https needs a client URL with https, whose certificate it uses");
       }
@@ -112,17 +129,81 @@ class Translator {
     set_list("listen-metrics", monitoring);
   }
 
-  // Returns the address to advertise, unless --initial-cluster says another.
-  std::string peer_port() {
-    const Url listened = only_url("listen-peer-urls", {false, "localhost:2380"});
-    set("listen-peer", listened.to_listen_on());
-    tls("peer-", listened.https);
-    return only_url("initial-advertise-peer-urls", listened).to_dial();
+  void http() {
+    const std::vector<std::string> hosts = split(text("host-whitelist"), ',');
+    if (std::ranges::count(hosts, "*") == 0) set_list("plain-http-hosts", hosts);
+    if (text("enable-grpc-gateway") != "false") return;
+    // Coord's own routes would lead to the same data.
+    set("http-api", "false");
+    if (has("listen-client-http-urls")) {
+      fail("listen-client-http-urls",
+           "without the gateway etcd serves no keys there, but Coord would serve gRPC: use "
+           "--listen-metrics-urls");
+    }
   }
 
-  // The scheme of the URLs decides, whatever files are given.
+  // As in Go, the list selects only among the suites of TLS 1.2.
+  void cipher_suites() {
+    for (const char* flag : {"tls-min-version", "tls-max-version"}) {
+      if (has(flag) && text(flag) != "TLS1.2" && text(flag) != "TLS1.3") {
+        fail(flag, printable(text(flag)) + " is not TLS1.2 or TLS1.3");
+      }
+    }
+    std::vector<std::string> wanted = split(text("cipher-suites"), ',');
+    for (std::string& suite : wanted) {
+      if (suite.ends_with("_POLY1305")) suite += "_SHA256";  // Go's older name
+    }
+    std::vector<std::string> suites;
+    if (text("tls-min-version") != "TLS1.3") {
+      for (const std::string_view suite : rpc::kTls12Suites) {
+        if (wanted.empty() || std::ranges::count(wanted, suite) > 0) suites.emplace_back(suite);
+      }
+      if (suites.empty())
+        note("cipher-suites", "turns TLS 1.2 off: Coord has only ECDHE with AES-GCM or ChaCha20");
+    }
+    if (text("tls-max-version") != "TLS1.2") {
+      for (const std::string_view suite : rpc::kTls13Suites) suites.emplace_back(suite);
+    }
+    if (suites.empty()) {
+      fail("tls-max-version",
+           "no cipher suite is left: allow TLS 1.3, or TLS 1.2 with ECDHE and AES-GCM or ChaCha20");
+    }
+    if (suites.size() < rpc::kTls12Suites.size() + rpc::kTls13Suites.size())
+      set_list("tls-ciphers", suites);
+  }
+
+  // Returns the address to advertise, unless --initial-cluster says another.
+  std::string peer_port(const std::string& name) {
+    std::vector<Url> listened = urls("listen-peer-urls", "http://localhost:2380");
+    std::vector<Url> advertised = urls("initial-advertise-peer-urls");
+    if (advertised.empty()) advertised = listed_members()[name];
+    if (advertised.empty()) advertised = listened;
+    const bool https = advertised.front().https;
+    std::stable_partition(listened.begin(), listened.end(),
+                          [https](const Url& url) { return url.https == https; });
+    const Url used = listened.front();
+    if (are_mixed(advertised)) {
+      fail("initial-advertise-peer-urls",
+           "a member has one peer URL: give either the http:// or the https:// one");
+    } else if (https && !used.https) {
+      fail("listen-peer-urls", "the advertised peer URL is https, so this must be https too");
+    }
+    if (listened.size() > 1)
+      note("listen-peer-urls", "has several URLs, and Coord uses only " + used.address);
+    set("listen-peer", used.to_listen_on());
+    tls("peer-", used.https);
+    return only_url("initial-advertise-peer-urls", used).to_dial();
+  }
+
+  // The scheme of the URLs decides what a port requires. A member with an http URL still needs its
+  // files for the peers that have https.
   void tls(const std::string& prefix, bool https) {
-    set(prefix + "tls-mode", https ? "required" : "off");
+    const bool on_demand = prefix == "peer-" && has("peer-cert-file") && has("peer-key-file") &&
+                           has("peer-trusted-ca-file");
+    set(prefix + "tls-mode", https ? "required" : on_demand ? "on-demand" : "off", https);
+    if (!https && is_on(prefix + "client-cert-auth")) {
+      note(prefix + "client-cert-auth", "has no effect on an http URL, as in etcd");
+    }
     if (https && !has(prefix + "cert-file")) {
       fail(is_on(prefix + "auto-tls") ? prefix + "auto-tls" : prefix + "cert-file",
            "https needs a certificate, a key and a CA in files: coordctl cert --help shows how to "
@@ -132,28 +213,40 @@ class Translator {
          {std::pair("cert-file", "tls-cert"), std::pair("key-file", "tls-key"),
           std::pair("trusted-ca-file", "tls-ca")}) {
       if (!has(prefix + flag)) continue;
-      if (https) set(prefix + setting, text(prefix + flag));
-      if (!https) note(prefix + flag, "has no effect, because no such URL is https");
+      if (https || on_demand) {
+        set(prefix + setting, text(prefix + flag));
+      } else {
+        note(prefix + flag, "has no effect, because no URL in use is https");
+      }
     }
   }
 
-  void cluster(const std::string& name, std::string own_address) {
+  std::map<std::string, std::vector<Url>> listed_members() {
     std::map<std::string, std::vector<Url>> listed;
     for (const std::string& item : split(text("initial-cluster"), ',')) {
       const std::size_t equals = item.find('=');
       if (equals == std::string::npos)
-        return fail("initial-cluster", printable(item) + " is not NAME=URL");
+        fail("initial-cluster", printable(item) + " is not NAME=URL");
       listed[item.substr(0, equals)].push_back(url("initial-cluster", item.substr(equals + 1)));
     }
+    return listed;
+  }
+
+  void cluster(const std::string& name, std::string own_address) {
+    std::map<std::string, std::vector<Url>> listed = listed_members();
     const std::string state = text("initial-cluster-state", "new");
     if (state != "new" && state != "existing") {
       fail("initial-cluster-state", printable(state) + " is not new or existing");
     }
     // etcd ignores the list once it has data, so lists are left as they were at the first start.
-    const bool has_data = has_started_before();
+    const bool has_data = directory_has("identity");
     if (listed.empty() || has_data) listed.try_emplace(name, std::vector{Url{false, own_address}});
     std::map<std::string, std::string> addresses;
     for (const auto& [member, its_urls] : listed) {
+      if (are_mixed(its_urls) && (!has_data || member == name)) {
+        fail("initial-cluster",
+             "a member has one peer URL: list either the http:// or the https:// one");
+      }
       // All members must choose the same one, whatever the order.
       const auto rank = [](const Url& each) { return std::pair(each.is_local(), each.address); };
       addresses[member] = std::ranges::min(its_urls, {}, rank).to_dial();
@@ -179,18 +272,24 @@ class Translator {
     if (has_own("cluster-file")) return;
     set("advertise-peer", own_address);
     if (has_own("join")) return;
-    if (state == "existing") return set_list("join-peers", peers);
+    // coordd would compare the list with its data. It ignores join-peers then, and founds nothing.
+    const bool is_founded = has_data && directory_has("begun") && !has_own("initial-cluster");
+    if (state == "existing" || is_founded) return set_list("join-peers", peers);
+    if (const std::string token = text("initial-cluster-token", "etcd-cluster");
+        token != "etcd-cluster") {
+      set("initial-cluster-token", fmt::format("{:016x}", hash64(token)));  // it may be any text
+    }
     if (!has_data || members.size() > 1) set_list("initial-cluster", members);
   }
 
   // A new directory need not be empty: it may be the root of a file system, or hold certificates.
-  bool has_started_before() const {
+  bool directory_has(const char* file) const {
     const auto& settings = given_.own.contains("data-dir") ? given_.own : settings_;
     const std::filesystem::path directory = settings.contains("data-dir")
                                                 ? settings.at("data-dir").value_or("")
                                                 : variables_.at("COORD_DATA_DIR");
     std::error_code error;
-    return std::filesystem::exists(directory / "identity", error);
+    return std::filesystem::exists(directory / file, error);
   }
 
   void history() {
@@ -222,7 +321,33 @@ class Translator {
       set("max-txn-operations",
           fmt::to_string(bounded("max-txn-ops", 1, limits::kConfigurableTransactionOperationsMax)));
     }
+    if (number("max-concurrent-streams", "0") > 0) {
+      set("etcd-max-streams", fmt::to_string(bounded("max-concurrent-streams", 1, 32'768)));
+    }
+  }
+
+  // etcd counts the keys and their history together. A negative quota is none.
+  void quota() {
+    if (text("quota-backend-bytes").starts_with('-')) return;
+    const std::uint64_t bytes = number("quota-backend-bytes", "0");
+    if (bytes == 0) return;
+    set("max-prefix-bytes", fmt::format("={}", bytes), false);
+    if (has_own("max-prefix-bytes")) note("quota-backend-bytes", "gives way to max-prefix-bytes");
+    set("history-bytes", fmt::to_string(bytes), false);
+  }
+
+  void request_size() {
     if (!has("max-request-bytes")) return;
+    const std::uint64_t wanted = number("max-request-bytes");
+    if (wanted < limits::kConfigurableRequestBytesMin) {
+      return fail("max-request-bytes",
+                  "requests of 1 MiB would be accepted. Raise it to 1048576, and limit values with "
+                  "--coord-max-value-bytes");
+    }
+    if (wanted < limits::kExtendedValueBytesMax) {
+      set("max-value-bytes", fmt::to_string(wanted - limits::kExtendedKeyBytesMax - 1));
+      return set("max-request-bytes", fmt::to_string(wanted));
+    }
     // Coord limits keys, values and requests separately, and its requests have more overhead.
     constexpr std::size_t kSlack =
         limits::kExtendedRequestBytesMax - limits::kExtendedValueBytesMax;
@@ -237,10 +362,15 @@ class Translator {
     if (!level.empty())
       set("log-level", level.ends_with("panic") || level == "fatal" ? "error" : level);
     if (text("log-format") == "json") set("log-format", "json");
+    if (number("bcrypt-cost", "0") > 10) {  // etcd's default
+      fail("bcrypt-cost",
+           "Coord hashes passwords with argon2id at a fixed cost. Remove it if that is acceptable");
+    }
     if (number("auth-token-ttl", "0") > 0) set("token-ttl-ms", text("auth-token-ttl") + "s");
     for (const std::string& option : split(text("auth-token"), ',')) {
       if (option == "jwt")
-        note("auth-token", "sets only the lifetime of tokens, which are not JWTs");
+        note("auth-token",
+             "sets only how long an unused token lasts: tokens are not JWTs, and can be revoked");
       if (option.starts_with("ttl=")) set("token-ttl-ms", duration("auth-token", option.substr(4)));
     }
   }

@@ -7,6 +7,7 @@
 #include <charconv>
 #include <cstdio>
 #include <memory>
+#include <set>
 #include <system_error>
 #include <utility>
 
@@ -35,11 +36,12 @@ constexpr FlagGroup kFlagGroups[] = {
      "auto-compaction-mode auto-compaction-retention max-request-bytes max-txn-ops cert-file "
      "key-file trusted-ca-file client-cert-auth? auto-tls? peer-cert-file peer-key-file "
      "peer-trusted-ca-file peer-client-cert-auth? peer-auto-tls? auth-token "
-     "auth-token-ttl log-level log-format debug?",
+     "auth-token-ttl log-level log-format debug? initial-cluster-token quota-backend-bytes "
+     "enable-grpc-gateway? host-whitelist cipher-suites tls-min-version tls-max-version "
+     "max-concurrent-streams bcrypt-cost",
      "see --coord-check-config for the result"},
 
     {Treatment::kIgnored, "wal-dir", "the log is in the data directory"},
-    {Treatment::kIgnored, "quota-backend-bytes", "the limit is the disk, less storage-reserve"},
     {Treatment::kIgnored, "unsafe-no-fsync?", "Coord always syncs"},
     {Treatment::kIgnored,
      "snapshot-count snapshot-catchup-entries max-snapshots max-wals backend-batch-interval "
@@ -50,21 +52,18 @@ constexpr FlagGroup kFlagGroups[] = {
     {Treatment::kIgnored,
      "initial-corrupt-check? corrupt-check-time compact-hash-check-enabled? "
      "compact-hash-check-time enable-lease-checkpoint? enable-lease-checkpoint-persist? pre-vote? "
-     "strict-reconfig-check? enable-grpc-gateway?",
+     "strict-reconfig-check?",
      "this is always on in Coord"},
-    {Treatment::kIgnored, "initial-cluster-token", "each new cluster gets an id of its own"},
     {Treatment::kIgnored, "watch-progress-notify-interval", "the interval is 5 s"},
     {Treatment::kIgnored,
-     "max-concurrent-streams grpc-keepalive-min-time grpc-keepalive-interval "
+     "grpc-keepalive-min-time grpc-keepalive-interval "
      "grpc-keepalive-timeout raft-read-timeout raft-write-timeout socket-reuse-port? "
      "socket-reuse-address? set-member-localaddr? initial-election-tick-advance? max-learners "
-     "wait-cluster-ready-timeout downgrade-check-time feature-gates bcrypt-cost metrics "
+     "wait-cluster-ready-timeout downgrade-check-time feature-gates metrics "
      "client-cert-file client-key-file self-signed-cert-validity warning-apply-duration "
      "peer-skip-client-san-verification? warning-unary-request-duration",
      "Coord has no such setting"},
-    {Treatment::kIgnored, "cipher-suites tls-max-version",
-     "Coord offers TLS 1.3, and TLS 1.2 with ECDHE and AES-GCM or ChaCha20"},
-    {Treatment::kIgnored, "cors host-whitelist", "pages of other origins and hosts are refused"},
+    {Treatment::kIgnored, "cors", "pages of all other origins are refused"},
     {Treatment::kIgnored, "enable-v2? enable-v2v3 v2-deprecation", "the v2 API is not served"},
     {Treatment::kIgnored,
      "logger log-outputs log-output log-package-levels enable-log-rotation? "
@@ -98,11 +97,6 @@ constexpr FlagGroup kFlagGroups[] = {
      "Coord does not check these names. Use a CA for the members alone"},
     {Treatment::kRefused, "peer-client-cert-file peer-client-key-file",
      "give --peer-cert-file a certificate with both serverAuth and clientAuth instead"},
-    // Of Bitnami's image, whose own scripts enable access control.
-    {Treatment::kRefused, "root-password",
-     "use COORD_FIRST_ADMIN=root and COORD_FIRST_ADMIN_PASSWORD_FILE instead"},
-    {Treatment::kRefused, "tls-min-version",
-     "TLS 1.2 would be accepted. Remove it if that is acceptable", "TLS1.2"},
 };
 
 struct KnownFlag {
@@ -180,10 +174,39 @@ Status read_arguments(const std::vector<std::string>& arguments, FlagValues& val
   return {};
 }
 
+// The scripts of Bitnami's image act on variables that etcd does not have. Returns what to do
+// instead if this one would protect there, and does not here.
+std::string replace_bitnami_variable(std::string_view name, const std::string& value,
+                                     const Variables& variables) {
+  constexpr std::string_view kFile = "_FILE";
+  // The scripts export this one, and unset each *_FILE that they have read.
+  const bool in_file = name.ends_with(kFile) && !name.starts_with("ETCD_CFG_");
+  if (flag_of_variable(name) || (variables.contains("BITNAMI_ROOT_DIR") && !in_file)) return {};
+  if (in_file) name.remove_suffix(kFile.size());
+  const std::optional<bool> on = parse_switch(value);
+  if (name == "ETCD_ROOT_PASSWORD" || (name == "ALLOW_NONE_AUTHENTICATION" && on != true)) {
+    return "use COORD_FIRST_ADMIN=root and COORD_FIRST_ADMIN_PASSWORD_FILE";
+  }
+  if ((name == "ETCD_START_FROM_SNAPSHOT" || name == "ETCD_DISASTER_RECOVERY") && on != false) {
+    return "an empty cluster would start. Use coordctl snapshot restore";
+  }
+  if (name.starts_with("ETCD_CFG_")) return "use etcd's own variable or --config-file";
+  return flag_of_variable(name) ? fmt::format("give the value in {}", name) : "";
+}
+
+Status check_bitnami_variables(const Variables& variables) {
+  for (const auto& [name, value] : variables) {
+    const std::string advice =
+        value.empty() ? "" : replace_bitnami_variable(name, value, variables);
+    if (!advice.empty())
+      return bad_flag("{} is not supported by Coord: {} instead", printable(name), advice);
+  }
+  return {};
+}
+
 void read_variables(const Variables& variables, FlagValues& values, GivenFlags& given) {
   for (const auto& [name, value] : variables) {
     if (!name.starts_with("ETCD_") || value.empty()) continue;
-    if (name == "ETCD_ROOT_PASSWORD" && variables.contains("BITNAMI_APP_NAME")) continue;
     if (const auto flag = flag_of_variable(name)) {
       const auto [earlier, added] = values.try_emplace(flag->name, GivenFlag{value, name});
       if (!added) given.notes.push_back(earlier->second.source + " overrides " + name);
@@ -242,7 +265,8 @@ class YamlFile {
         fmt::format("{} in {}", printable(section.empty() ? key : section + "." + key), path_);
     const bool is_security = section.ends_with("-transport-security");
     if (is_security && key.starts_with("allowed-")) key = "cert-" + key;
-    if (section == "peer-transport-security") key = "peer-" + key;
+    // etcd ignores that misspelling, and Coord always demands a certificate of peers.
+    if (section == "peer-transport-security" && key != "peer-client-cert-auth") key = "peer-" + key;
     if (key == "cert-allowed-cn" || key == "cert-allowed-hostname") {
       key = "client-cert-allowed-hostname";
     }
@@ -250,12 +274,17 @@ class YamlFile {
     if (value.type == YAML_SEQUENCE_NODE) {
       const auto& items = value.data.sequence.items;
       for (const yaml_node_item_t* item = items.start; item != items.top; ++item) {
+        if (node(*item).type != YAML_SCALAR_NODE && (key == "<<" || find_flag(key))) {
+          return bad_flag("{} must list only plain values", source);
+        }
         text += (text.empty() ? "" : ",") + text_of(node(*item));
       }
     }
     if (value.type == YAML_MAPPING_NODE) return bad_flag("{} must not be a mapping", source);
     if (const auto flag = find_flag(key)) {
-      values_[flag->name] = {text, source};
+      // etcd reads these only in their section, so a stray copy must not replace them.
+      if (is_security && !text.empty()) secured_.insert(flag->name);
+      if (is_security || !secured_.contains(flag->name)) values_[flag->name] = {text, source};
     } else if (!text.empty()) {
       if (is_security)
         return bad_flag("{} is unknown, and may be meant to protect: remove it", source);
@@ -278,6 +307,7 @@ class YamlFile {
   const std::string path_;
   FlagValues& values_;
   GivenFlags& given_;
+  std::set<std::string> secured_;  // the flags that a section for TLS has set
   yaml_document_t document_{};
 };
 
@@ -310,6 +340,7 @@ Result<GivenFlags> read_flags(const std::vector<std::string>& arguments,
     if (asked.empty() || parse_switch(asked.mapped().value) == false) continue;
     return GivenFlags{.translated = {{question, {"true", asked.mapped().source}}}};
   }
+  if (Status status = check_bitnami_variables(variables); !status.ok()) return status.error();
   read_variables(variables, values, given);
   if (const std::string path = values["config-file"].value; !path.empty()) {
     values.erase("config-file");
@@ -326,7 +357,7 @@ Result<GivenFlags> read_flags(const std::vector<std::string>& arguments,
 }
 
 bool is_setting_variable(std::string_view name) {
-  return flag_of_variable(name).has_value();
+  return flag_of_variable(name) || name.starts_with("ETCD_ROOT_PASSWORD");
 }
 
 std::string help_text() {

@@ -75,7 +75,8 @@ class Gateway final : public http::Extension {
   bool claims(const http::Exchange& exchange) const override {
     const std::string_view path = exchange.request.path();
     return path == "/version" || path == "/health" || is_single_check(path) ||
-           (exchange.routes == http::Routes::kAll && without_api_version(path));
+           (exchange.routes == http::Routes::kAll && exchange.shared.options.serves_api &&
+            without_api_version(path));
   }
 
   rpc::Task<http::Response> serve(http::Exchange& exchange) override {

@@ -206,7 +206,8 @@ void Http2Session::Deleter::operator()(nghttp2_session* session) const {
   nghttp2_session_del(session);
 }
 
-Http2Session::Http2Session(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, Owner& owner)
+Http2Session::Http2Session(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, Owner& owner,
+                           std::uint32_t streams_max)
     : stream_(kj::mv(stream)),
       socket_(dynamic_cast<rpc::Stream*>(stream_.get())),
       timer_(timer),
@@ -216,7 +217,7 @@ Http2Session::Http2Session(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, 
       resets_forgiven_at_(timer.now()),
       last_input_(timer.now()) {
   const nghttp2_settings_entry settings[] = {
-      {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, kStreamsMax},
+      {NGHTTP2_SETTINGS_MAX_CONCURRENT_STREAMS, std::min(streams_max, kStreamsMax)},
       {NGHTTP2_SETTINGS_MAX_HEADER_LIST_SIZE, kHeaderBytesMax}};
   nghttp2_submit_settings(session_.get(), NGHTTP2_FLAG_NONE, settings, std::size(settings));
   nghttp2_session_set_local_window_size(session_.get(), NGHTTP2_FLAG_NONE, 0,

@@ -81,7 +81,8 @@ class Http2Session final {
     ~Owner() noexcept {}
   };
 
-  Http2Session(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, Owner& owner);
+  Http2Session(kj::Own<kj::AsyncIoStream> stream, kj::Timer& timer, Owner& owner,
+               std::uint32_t streams_max = kStreamsMax);
   ~Http2Session() noexcept;
   Http2Session(const Http2Session&) = delete;
 

@@ -34,7 +34,7 @@ class GrpcConnection final : private Http2Session::Owner {
         opened_(shared.timer().now()),
         load_(std::make_shared<ConnectionLoad>(load)),
         logins_(shared, observed(std::move(peer))),
-        session_(kj::mv(stream), shared.timer(), *this) {}
+        session_(kj::mv(stream), shared.timer(), *this, shared.options.streams_max) {}
   ~GrpcConnection() noexcept {}
 
   Http2Session& session() { return session_; }

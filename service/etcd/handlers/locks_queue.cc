@@ -18,7 +18,7 @@ namespace {
 constexpr std::int64_t kImplicitLeaseSeconds = 60;
 constexpr int kEnterAttemptsMax = 3;
 // For a client that was sent to another member to repeat its call there, and so keep its place.
-constexpr kj::Duration kMoveTime = 2 * kj::SECONDS;
+constexpr seconds kMoveTime{2};
 
 bool is_temporary(const CallStatus& status) {
   return status == CallStatus(kNoLeader) || status == CallStatus(kTimedOut) ||
@@ -55,7 +55,10 @@ class QueueEntry final {
 
   static rpc::Task<void> withdraw(std::shared_ptr<QueueEntry> entry) {
     entry->abandoned_ = true;
-    if (entry->moves) co_await entry->call_.shared.timer().afterDelay(kMoveTime);
+    std::size_t& pending = entry->call_.shared.withdrawals;
+    ++pending;
+    const auto counted = kj::defer([&pending] { --pending; });
+    if (entry->moves) co_await entry->await_move();
     const CallStatus entered = co_await entry->entered();
     if (!entered.ok()) co_return;
     const LoginPtr login = entry->call_.login;
@@ -98,6 +101,22 @@ class QueueEntry final {
   bool moves = false;
 
  private:
+  // Ends early once the key has changed, so that a member that stops waits no longer than needed.
+  rpc::Task<void> await_move() {
+    pb::RangeRequest own;
+    own.set_key(key);
+    own.set_keys_only(true);
+    own.set_serializable(true);
+    const Backoff backoff(milliseconds(50), milliseconds(800));
+    for (Retry retry(call_.shared, backoff, call_.shared.now() + kMoveTime); !retry.expired();) {
+      co_await retry.pause();
+      pb::RangeResponse found;
+      const CallStatus status = co_await read_range(call_, own, found);
+      if (!status.ok() || found.header().revision() < header.revision()) continue;
+      if (found.kvs().empty() || found.kvs(0).mod_revision() != header.revision()) co_return;
+    }
+  }
+
   // Unlike etcd, this also puts a key that exists. A client that lost its connection calls again,
   // and the new mod revision keeps the old call's withdraw() from deleting a lock that it now
   // holds.
@@ -226,6 +245,13 @@ rpc::Task<CallStatus> contend(Call& call, const Contender& contender, pb::Campai
   candidacy.set_rev(entry->created);
   candidacy.set_lease(lease);
   co_return CallStatus();
+}
+
+rpc::Task<void> finish_withdrawals(Shared& shared) {
+  Retry retry(shared, milliseconds(10), shared.now() + kMoveTime + seconds(1));
+  while (shared.withdrawals > 0 && shared.endpoint.has_leader() && !retry.expired()) {
+    co_await retry.pause();
+  }
 }
 
 pb::RangeRequest first_in_queue(const std::string& name) {

@@ -40,4 +40,8 @@ bool wait_continues(const Call& call, const CallStatus& status);
 // Between the attempts of a wait.
 inline constexpr Backoff kQueueBackoff{milliseconds(50), milliseconds(800)};
 
+// For a member that has drained and is about to stop. Waits until the keys of its waiters are
+// removed or taken over by repeated calls, but at most 3 s, and only while there is a leader.
+rpc::Task<void> finish_withdrawals(Shared& shared);
+
 }  // namespace coord::service::etcd

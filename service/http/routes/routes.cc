@@ -199,15 +199,21 @@ enum class Hosts { kKnown, kAny };
 
 // Probes and scrapers use any name, such as the machine's or a service's. The check of the Host
 // keeps out pages whose name was rebound to this member, so for the metrics it applies to browsers.
-Hosts hosts_of(const Route* route, const Request& request) {
+Hosts hosts_of(const Route* route, const Exchange& exchange) {
+  const Request& request = exchange.request;
+  if (exchange.shared.options.programs_use_any_host && !may_be_browser(request)) return Hosts::kAny;
   if (route == nullptr) return Hosts::kKnown;
   if (route->kind == RouteKind::kHealth) return Hosts::kAny;
-  const bool is_browser = request.header(Header::kOrigin) ||
-                          request.header(Header::kUserAgent).value_or("").starts_with("Mozilla/");
-  return route->kind == RouteKind::kMetrics && !is_browser ? Hosts::kAny : Hosts::kKnown;
+  return route->kind == RouteKind::kMetrics && !looks_like_browser(request) ? Hosts::kAny
+                                                                            : Hosts::kKnown;
 }
 
 Status check_sender(const Exchange& exchange, Hosts hosts) {
+  const std::vector<std::string>& only = exchange.shared.options.plain_hosts;
+  if (!only.empty() && !exchange.peer.encrypted && exchange.routes != Routes::kMonitoring) {
+    if (Status status = check_listed_host(exchange.request.host(), only); !status.ok())
+      return status;
+  }
   if (hosts == Hosts::kKnown && exchange.routes != Routes::kMonitoring) {
     Status status = check_host(exchange.request.host(), exchange.shared.options.hosts);
     if (const auto& more = exchange.shared.dependencies.certificate_hosts; !status.ok() && more) {
@@ -255,8 +261,14 @@ std::span<const Route> all_routes() {
 rpc::Task<Response> dispatch(Exchange& exchange) {
   std::vector<std::string_view> captures;
   const Route* route = find_route(exchange, captures);
-  const Hosts hosts = hosts_of(route, exchange.request);
+  const Hosts hosts = hosts_of(route, exchange);
   if (Status status = check_sender(exchange, hosts); !status.ok()) co_return status.error();
+  if (!exchange.shared.options.serves_api &&
+      (route == nullptr || !is_served(*route, Routes::kMonitoring))) {
+    co_return problem(404, "unknownRoute",
+                      "this member serves only health checks and metrics over HTTP: see "
+                      "--http-api, or etcd's --enable-grpc-gateway");
+  }
   if (route == nullptr) co_return no_route(exchange);
   if (has_unusable_condition(exchange.request, *route)) {
     co_return bad_request("If-Match and If-None-Match apply only to /v1/kv");

@@ -101,6 +101,31 @@ Status check_host(std::string_view host, const std::vector<std::string>& names) 
                     printable(name));
 }
 
+Status check_listed_host(std::string_view host, const std::vector<std::string>& names) {
+  const std::string_view name = without_port(host);
+  const bool is_ipv6 = name.starts_with('[') && is_address(name);
+  if (is_listed(name, names) || (is_ipv6 && is_listed(name.substr(1, name.size() - 2), names))) {
+    return Status::success();
+  }
+  return make_error(
+      ErrorCode::kPermissionDenied,
+      "the Host {} is not allowed: add it to --plain-http-hosts, or to etcd's --host-whitelist",
+      printable(name));
+}
+
+// A GET to the page's own origin has no Origin, and a script can withhold the Referer and replace
+// the User-Agent. It can replace Accept-Language too, but not remove it.
+bool looks_like_browser(const Request& request) {
+  return request.header(Header::kOrigin) || request.header(Header::kAcceptLanguage) ||
+         request.header(Header::kUserAgent).value_or("").starts_with("Mozilla/");
+}
+
+// A proxy may drop a header that a script has emptied. Accept-Encoding is beyond a script's reach.
+bool may_be_browser(const Request& request) {
+  return looks_like_browser(request) || request.header(Header::kAcceptEncoding) ||
+         request.header(Header::kReferer) || request.header(Header::kSecFetchSite);
+}
+
 Status check_origin(const Request& request, bool encrypted, const std::vector<std::string>& names) {
   const auto origin = request.header(Header::kOrigin);
   if (origin && !is_own_origin(*origin, request, encrypted, names)) {

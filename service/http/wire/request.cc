@@ -18,6 +18,8 @@ constexpr std::size_t kChunkLineBytesMax = 1024;
 
 // In the order of Header.
 constexpr std::array kHeaderNames = {"Accept",
+                                     "Accept-Encoding",
+                                     "Accept-Language",
                                      "Authorization",
                                      "Connection",
                                      "Content-Encoding",

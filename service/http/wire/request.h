@@ -22,6 +22,8 @@ using Method = kj::HttpMethod;
 // The headers that this server reads.
 enum class Header {
   kAccept,
+  kAcceptEncoding,
+  kAcceptLanguage,
   kAuthorization,
   kConnection,
   kContentEncoding,

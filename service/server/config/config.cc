@@ -12,6 +12,7 @@
 #include "raft/base/printable.h"
 #include "raft/base/text.h"
 #include "schema/rpc/busy_poll.h"
+#include "schema/rpc/tls/cipher_suites.h"
 #include "service/directory/data_directory.h"
 #include "service/etcd/command/command.h"
 #include "service/server/config/addresses.h"
@@ -69,6 +70,9 @@ class Values {
   }
   std::vector<std::string> addresses(const std::string& name) const {
     return has(name) ? *parse_addresses(text(name)) : std::vector<std::string>();
+  }
+  std::vector<std::string> words(const std::string& name) const {
+    return has(name) ? *split_list(text(name)) : std::vector<std::string>();
   }
 
  private:
@@ -228,6 +232,7 @@ Status derive_cluster(const Values& values, ServerConfig& config) {
   } else if (values.has("initial-cluster")) {
     config.initial_cluster = *parse_cluster(values.text("initial-cluster"));
     config.initial_cluster_given = true;
+    config.initial_cluster_token = values.text("initial-cluster-token");
     const auto self = config.initial_cluster.find(config.name);
     if (self == config.initial_cluster.end()) {
       return invalid("{}: there is no member named '{}', which is this member's --name",
@@ -331,10 +336,31 @@ Result<PortTls> derive_port_tls(const Values& values, const std::string& prefix,
   if (values.text(mode) == "off") return tls;
   if (!tls.files.certificate.empty()) {
     tls.mode = values.text(mode) == "optional" ? TlsMode::kOptional : TlsMode::kRequired;
+    if (values.text(mode) == "on-demand") tls.mode = TlsMode::kOnDemand;
   } else if (values.has(mode)) {
     return invalid("{}: TLS needs {} and {}", location_of(values, {mode.c_str()}), cert, key);
   }
   return tls;
+}
+
+Status derive_tls_policy(const Values& values, ServerConfig& config) {
+  config.certificates_log_in = values.text("tls-cert-login") == "true";
+  config.metrics_require_tls = values.text("metrics-tls-mode") == "required";
+  if (config.metrics_require_tls && config.client_tls.mode == TlsMode::kOff) {
+    return invalid("{}: that port uses the TLS of the client port: add tls-cert and tls-key",
+                   location_of(values, {"metrics-tls-mode"}));
+  }
+  config.tls_ciphers = values.words("tls-ciphers");
+  for (const std::string& suite : config.tls_ciphers) {
+    if (std::ranges::count(rpc::kTls12Suites, suite) +
+            std::ranges::count(rpc::kTls13Suites, suite) ==
+        0) {
+      return invalid("{}: {} is not one of {}, {}", location_of(values, {"tls-ciphers"}),
+                     printable(suite), fmt::join(rpc::kTls12Suites, ", "),
+                     fmt::join(rpc::kTls13Suites, ", "));
+    }
+  }
+  return {};
 }
 
 // A setting that would silently protect nothing is an error.
@@ -375,7 +401,7 @@ Status derive_tls(const Values& values, ServerConfig& config) {
     config.warnings.push_back(fmt::format("{} has no effect without tls-cert and tls-key",
                                           location_of(values, {"tls-ca"})));
   }
-  return {};
+  return derive_tls_policy(values, config);
 }
 
 Status derive_cluster_settings(const Values& values, ServerConfig& config) {
@@ -452,6 +478,9 @@ Result<ServerConfig> derive_config(const Values& values, bool rebuild) {
   config.listen_metrics = values.addresses("listen-metrics");
   if (values.has("etcd-metrics")) config.etcd_metrics = values.text("etcd-metrics") == "true";
   if (values.has("http-hosts")) config.http_hosts = *parse_hosts(values.text("http-hosts"));
+  config.plain_http_hosts = values.words("plain-http-hosts");
+  config.http_api = values.text("http-api") == "true";
+  config.etcd_streams_max = static_cast<std::uint32_t>(values.number("etcd-max-streams"));
   config.audit_log = values.has("audit-log") ? std::filesystem::path(values.text("audit-log"))
                                              : config.data_dir / "audit.log";
   config.token_ttl = milliseconds(values.number("token-ttl-ms"));
@@ -563,12 +592,13 @@ Status check_first_admin(const ServerConfig& config) {
     if (!has_password) return {};
     return invalid("a password alone does not turn access control on: add first-admin");
   }
-  const bool takes_certificates =
-      config.client_tls.mode != TlsMode::kOff && !config.client_tls.files.ca.empty();
+  const bool takes_certificates = config.certificates_log_in &&
+                                  config.client_tls.mode != TlsMode::kOff &&
+                                  !config.client_tls.files.ca.empty();
   if (has_password || takes_certificates) return validate_user_name(config.first_admin);
   return invalid(
       "the first administrator could not log in: add first-admin-password-file, or TLS with tls-ca "
-      "for a client certificate");
+      "and tls-cert-login for a client certificate");
 }
 
 std::uint64_t default_client_memory(std::uint64_t allowed_bytes) {
@@ -611,7 +641,7 @@ std::string ServerConfig::etcd_url(const std::string& client_address,
 ClusterId ServerConfig::cluster_id() const {
   std::string canonical;
   for (const auto& [member, address] : initial_cluster) canonical += member + "=" + address + ",";
-  const std::uint64_t id = hash64(canonical);
+  const std::uint64_t id = hash64(canonical + initial_cluster_token);
   return ClusterId(id == 0 ? 1 : id);  // zero means none
 }
 

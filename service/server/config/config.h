@@ -23,7 +23,8 @@ namespace coord::service {
 enum class LogFormat { kText, kJson };
 
 // kOptional serves both TLS and plain text, and dials plain text only where TLS is not spoken.
-enum class TlsMode { kOff, kOptional, kRequired };
+// kOnDemand, for peers, serves both too, and dials TLS only where plain text is refused.
+enum class TlsMode { kOff, kOnDemand, kOptional, kRequired };
 
 struct PortTls {
   TlsMode mode = TlsMode::kOff;
@@ -53,12 +54,20 @@ struct ServerConfig {
   // Whether /metrics also has etcd's names. Unset: once a client of etcd has called.
   std::optional<bool> etcd_metrics;
   std::vector<std::string> http_hosts;
+  std::vector<std::string> plain_http_hosts;  // see http::Options
+  bool http_api = true;
+  std::uint32_t etcd_streams_max = UINT32_MAX;
   PortTls client_tls;
   PortTls peer_tls;
   bool client_certificates_required = false;
+  bool certificates_log_in = true;
+  bool metrics_require_tls = false;
+  std::vector<std::string> tls_ciphers;  // empty: all
   // Name to peer address of every initial member, including this one. Empty if this member joins.
   MemberList initial_cluster;
   bool initial_cluster_given = false;
+  std::string initial_cluster_token;
+  bool as_etcd = false;  // started under that name
   // Client addresses of members of the cluster to join.
   std::vector<std::string> join;
   // Peer addresses of a cluster that has reserved a place for this member.

@@ -141,6 +141,26 @@ std::vector<Setting> table() {
        .help = "Host names under which HTTP clients may reach this member, besides localhost, IP "
                "addresses and the names in its own addresses",
        .default_help = "none"},
+      {.name = "plain-http-hosts",
+       .kind = Kind::kWords,
+       .group = kAddresses,
+       .help = "The only names and IP addresses that HTTP requests without TLS may have as their "
+               "Host, on every path of the client ports",
+       .default_help = "no such limit"},
+      {.name = "http-api",
+       .kind = Kind::kChoice,
+       .group = kAddresses,
+       .help = "Whether the HTTP API, the console and etcd's JSON gateway are served. Health "
+               "checks and metrics always are",
+       .default_value = "true",
+       .choices = {"true", "false"}},
+      {.name = "etcd-max-streams",
+       .kind = Kind::kCount,
+       .group = kAddresses,
+       .help = "Maximum number of gRPC calls at once on one connection",
+       .default_value = "32768",
+       .min = 1,
+       .max = 32'768},
 
       {.name = "cluster-file",
        .kind = Kind::kFile,
@@ -155,6 +175,11 @@ std::vector<Setting> table() {
        .help = "Peer addresses of all members of a new cluster, including this one; must be the "
                "same on each",
        .default_help = "this member alone"},
+      {.name = "initial-cluster-token",
+       .kind = Kind::kName,
+       .group = kCluster,
+       .help = "Members found a cluster together only if this is the same on each",
+       .default_help = "none"},
       {.name = "join",
        .kind = Kind::kAddresses,
        .group = kCluster,
@@ -392,6 +417,24 @@ std::vector<Setting> table() {
        .help = "TLS on the client port; optional also serves plain text, while clients move to TLS",
        .default_help = "required with a certificate, otherwise off",
        .choices = {"required", "optional", "off"}},
+      {.name = "tls-cert-login",
+       .kind = Kind::kChoice,
+       .group = kTlsGroup,
+       .help = "Whether a client certificate logs in as the user with its common name",
+       .default_value = "true",
+       .choices = {"true", "false"}},
+      {.name = "tls-ciphers",
+       .kind = Kind::kWords,
+       .group = kTlsGroup,
+       .help = "The cipher suites to use on all ports, by their IANA names. A version of TLS "
+               "without one is off",
+       .default_help = "all that Coord has"},
+      {.name = "metrics-tls-mode",
+       .kind = Kind::kChoice,
+       .group = kTlsGroup,
+       .help = "TLS on the ports of --listen-metrics; optional also serves plain text",
+       .default_value = "optional",
+       .choices = {"optional", "required"}},
       {.name = "peer-tls-cert",
        .kind = Kind::kFile,
        .group = kTlsGroup,
@@ -411,9 +454,9 @@ std::vector<Setting> table() {
        .kind = Kind::kChoice,
        .group = kTlsGroup,
        .help = "TLS between members; optional also uses plain text with members that have no "
-               "certificate yet",
+               "certificate yet, and on-demand with all that do not require TLS",
        .default_help = "required with a certificate, otherwise off",
-       .choices = {"required", "optional", "off"}},
+       .choices = {"required", "optional", "on-demand", "off"}},
 
       {.name = "first-admin",
        .kind = Kind::kUser,
@@ -610,6 +653,8 @@ std::string placeholder_of(const Setting& setting) {
       return "FILE";
     case Kind::kHosts:
       return "HOST,...";
+    case Kind::kWords:
+      return "NAME,...";
     case Kind::kPrefixCounts:
       return "PREFIX=N,...";
     case Kind::kPrefixBytes:
@@ -774,10 +819,11 @@ Result<std::string> read_value(const Setting& setting, std::string_view written)
       return read_path(written);
     case Kind::kUrl:
       return parse_url(written);
-    case Kind::kHosts: {
-      const auto hosts = parse_hosts(written);
-      if (!hosts) return hosts.error();
-      return fmt::format("{}", fmt::join(*hosts, ","));
+    case Kind::kHosts:
+    case Kind::kWords: {
+      const auto items = setting.kind == Kind::kHosts ? parse_hosts(written) : split_list(written);
+      if (!items) return items.error();
+      return fmt::format("{}", fmt::join(*items, ","));
     }
     case Kind::kPrefixCounts:
     case Kind::kPrefixBytes:

@@ -32,6 +32,7 @@ struct Setting {
     kPath,  // of a directory
     kFile,
     kHosts,      // HOST,...
+    kWords,      // WORD,...
     kAddress,    // HOST:PORT
     kAddresses,  // HOST:PORT,...
     kUrl,        // http://HOST:PORT, or https
@@ -65,7 +66,7 @@ struct Setting {
   std::string variable() const { return variable_of(name); }
   bool is_list() const {
     return kind == Kind::kAddresses || kind == Kind::kMembers || kind == Kind::kHosts ||
-           has_limits_by_name();
+           kind == Kind::kWords || has_limits_by_name();
   }
   bool has_limits_by_name() const {
     return kind == Kind::kPrefixCounts || kind == Kind::kPrefixBytes || kind == Kind::kUserRates ||

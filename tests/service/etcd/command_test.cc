@@ -32,7 +32,7 @@ TEST(EtcdCommand, Flag_IsTranslatedOrRefused) {
            {"--listen-peer-urls=https://a:1", "https needs a certificate"},
            {"--listen-metrics-urls=https://a:1", "https needs a client URL"},
            {"--force-new-cluster", "snapshot recover"},
-           {"--tls-min-version=TLS1.3", "not supported"},
+           {"--tls-min-version=TLS1.3", "--tls-ciphers=TLS_AES_128_GCM_SHA256,"},
            {"--peer-crl-file=a", "not supported"}}) {
     EXPECT_THAT(translated({flag}), ::testing::HasSubstr(expected)) << flag;
   }

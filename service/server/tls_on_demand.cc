@@ -1,0 +1,98 @@
+#include "service/server/tls_on_demand.h"
+
+#include <kj/debug.h>
+
+#include <string>
+#include <utility>
+
+#include "raft/transport/transport.h"
+#include "schema/limits.h"
+#include "schema/rpc/connection.h"
+#include "schema/rpc/task.h"
+
+namespace coord::service {
+
+namespace {
+
+struct OnDemandTarget {
+  kj::Network& secure;
+  kj::Timer& timer;
+  std::string address;
+};
+
+rpc::Task<bool> demands_tls(kj::NetworkAddress& plain, kj::Timer& timer) {
+  auto stream = co_await plain.connect();
+  rpc::ConnectionOptions options;
+  options.messages.message_bytes_max = 64 * limits::kKiB;  // the other side is unknown
+  auto connection = rpc::Connection::client(kj::mv(stream), timer, options);
+  std::string refusal;
+  try {
+    auto asking = raft::identify(*connection).promise().ignoreResult();
+    co_await kj::mv(asking);
+  } catch (const kj::Exception& exception) {
+    refusal = exception.getDescription().cStr();
+  }
+  co_return refusal.find(kAcceptsOnlyTls) != std::string::npos;
+}
+
+rpc::Task<kj::Own<kj::AsyncIoStream>> connect_on_demand(kj::Own<kj::NetworkAddress> address,
+                                                        OnDemandTarget target) {
+  const bool demanded = co_await demands_tls(*address, target.timer);
+  if (demanded) address = co_await target.secure.parseAddress(target.address.c_str());
+  co_return co_await address->connect();
+}
+
+class OnDemandAddress final : public kj::NetworkAddress {
+ public:
+  OnDemandAddress(kj::Own<kj::NetworkAddress> plain, OnDemandTarget target)
+      : plain_(kj::mv(plain)), target_(std::move(target)) {}
+
+  kj::Promise<kj::Own<kj::AsyncIoStream>> connect() override {
+    return connect_on_demand(plain_->clone(), target_);
+  }
+  kj::Own<kj::ConnectionReceiver> listen() override { KJ_UNIMPLEMENTED("only for dialling"); }
+  kj::Own<kj::NetworkAddress> clone() override {
+    return kj::heap<OnDemandAddress>(plain_->clone(), target_);
+  }
+  kj::String toString() override { return plain_->toString(); }
+
+ private:
+  kj::Own<kj::NetworkAddress> plain_;
+  const OnDemandTarget target_;
+};
+
+class OnDemandNetwork final : public kj::Network {
+ public:
+  OnDemandNetwork(kj::Network& plain, kj::Own<kj::Network> secure, kj::Timer& timer)
+      : plain_(plain), secure_(kj::mv(secure)), timer_(timer) {}
+
+  kj::Promise<kj::Own<kj::NetworkAddress>> parseAddress(kj::StringPtr text,
+                                                        kj::uint port_hint) override {
+    return plain_.parseAddress(text, port_hint)
+        .then([target = OnDemandTarget{*secure_, timer_, text.cStr()}](
+                  kj::Own<kj::NetworkAddress> address) {
+          return kj::Own<kj::NetworkAddress>(kj::heap<OnDemandAddress>(kj::mv(address), target));
+        });
+  }
+  kj::Own<kj::NetworkAddress> getSockaddr(const void*, kj::uint) override {
+    KJ_UNIMPLEMENTED("TLS needs the host as text, to verify it");
+  }
+  kj::Own<kj::Network> restrictPeers(kj::ArrayPtr<const kj::StringPtr>,
+                                     kj::ArrayPtr<const kj::StringPtr>) override {
+    KJ_UNIMPLEMENTED("restrictPeers() is not supported");
+  }
+
+ private:
+  kj::Network& plain_;
+  kj::Own<kj::Network> secure_;
+  kj::Timer& timer_;
+};
+
+}  // namespace
+
+kj::Own<kj::Network> tls_on_demand(kj::Network& plain, kj::Own<kj::Network> secure,
+                                   kj::Timer& timer) {
+  return kj::heap<OnDemandNetwork>(plain, kj::mv(secure), timer);
+}
+
+}  // namespace coord::service

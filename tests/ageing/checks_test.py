@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import multiprocessing
 import os
+import shutil
 import sys
 import tempfile
 from collections.abc import Callable
@@ -18,6 +19,7 @@ import audit  # noqa: E402
 import events  # noqa: E402
 import patience  # noqa: E402
 from life import Life  # noqa: E402
+from mistake import WHOLE, Kind, Mistake  # noqa: E402
 from model import Change, Put  # noqa: E402
 from sandboxed import SKIPPED, sandboxed  # noqa: E402
 from settings import Settings  # noqa: E402
@@ -107,6 +109,38 @@ def blank_member_serves(life: Life) -> None:
     events.start_blank(life, life.machines.members, DICE, listed=True, seconds=patience.PATIENCE_SECONDS)
 
 
+def refused_start_deletes(life: Life) -> None:
+    member = life.machines.members[0]
+    mistake = Mistake(life, member, Kind("state/data.mdb", "missing"))
+    life.machines.stop([member], "SIGTERM")
+    mistake.make(DICE)
+    shutil.rmtree(member.data / "log")
+    mistake.undo(was_alone=True)
+
+
+def running_member_deletes(life: Life) -> None:
+    member = life.machines.members[0]
+    mistake = Mistake(life, member, Kind("identity", "missing"))
+    member.may_exit = True
+    mistake.make(DICE)
+    life.machines.stop([member], "SIGKILL")
+    shutil.rmtree(member.data / "state")
+    shutil.rmtree(member.data / "log")
+    mistake.undo(was_alone=True)
+
+
+def late_volume_loses_a_write(life: Life) -> None:
+    """The directory is healthy, so only its keys show the loss."""
+    member = life.machines.members[0]
+    mistake = Mistake(life, member, Kind(WHOLE, "older"))
+    life.model.put(put(life, b"third"), [Put(KEY, b"third")])
+    life.machines.stop([member], "SIGTERM")
+    mistake.make(DICE)
+    shutil.rmtree(mistake.aside)
+    shutil.copytree(mistake.older, mistake.aside)
+    mistake.undo(was_alone=True)
+
+
 # With a part of the message that each must cause.
 CASES: dict[Callable[[Life], None], str] = {
     same_value_written_again: "version 3, lease 0), and should be",
@@ -122,11 +156,14 @@ CASES: dict[Callable[[Life], None], str] = {
     token_granted_twice: "was granted after",
     healthy_member_refuses_to_start: "exited unexpectedly with code 5",
     blank_member_serves: "answers a linearizable read",
+    refused_start_deletes: "The refused start deleted log/",
+    running_member_deletes: "lost whether that is undone or not",
+    late_volume_loses_a_write: "and should be b'third'",
 }
 
 
 def try_case(case: Callable[[Life], None], output: Path) -> int:
-    settings = replace(Settings.draw(DICE), members=1, history_keep="1h")
+    settings = replace(Settings.draw(DICE), members=1, unequal_disks=False, history_keep="1h")
     binaries = Path(os.environ.get("COORD_BIN", ROOT / "build/release/bin")).resolve()
     life = Life(settings, [], binaries, output, loop_devices=False)
     life.begin(DICE, {})

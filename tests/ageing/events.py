@@ -2,20 +2,21 @@
 
 from __future__ import annotations
 
+import shutil
 import signal
 import time
-from collections.abc import Callable, Iterator
 from random import Random
 
-from api import send, target
+from api import Client, send, target
 from life import Backup, Life
 from machines import SCRATCH
 from patience import NotYet, require
-from settings import MIB
+from settings import MIB, SMALL_DISK_BYTES
 from world.members import Member
 
 MANNERS = ["SIGTERM", "SIGKILL", "power cut"]
 BACKUPS_KEPT = 3
+BULK = "bulk/"  # keys outside the model, which only take space
 BLANK_SECONDS = 3.5  # longer than a blank member listens before it founds a cluster
 NEEDS_REBUILD = (4, 5)  # exit codes: removed from the cluster, unusable data
 
@@ -148,6 +149,33 @@ def full_disk(life: Life, dice: Random) -> None:
             member.disk.make_room()
 
 
+def drop_bulk(life: Life) -> None:
+    life.client.write("DELETE", f"kv/{BULK}", {"prefix": 1})
+    if life.settings.unequal_disks:  # the oldest revision that is kept has the values that it replaced
+        life.note("  " + life.keys.compact(life.client.write("PUT", f"kv/{BULK}", body=b"")["revision"]))
+
+
+def full_follower(life: Life, dice: Random) -> None:
+    """Keys or their history outgrow the small disk. Once they are gone, its member must catch up unaided."""
+    machines = life.machines
+    *large, small = machines.members
+    machines.coordctl("leader", "transfer", dice.choice(large).name, transient=True)
+    value = dice.randbytes(life.settings.value_bytes_max // dice.choice([1, 2]))
+    puts = int(SMALL_DISK_BYTES * dice.uniform(1, 1.25)) // len(value)
+    keys = dice.choice([1, puts, puts])
+    life.note(f"{puts} puts of {len(value)} bytes to {keys} keys")
+    client = Client([member.address for member in large])
+    for number in range(puts):
+        if "code" in client.call("PUT", f"kv/{BULK}{number % keys}", body=value, expected=["storageFull"]):
+            break  # the small member has become the leader
+    life.note(f"{small.name} has {shutil.disk_usage(small.data).free // MIB} MiB free")
+    if dice.random() < 0.3:
+        stop(life, [small], dice)
+        machines.start([small], dice)
+    drop_bulk(life)
+    machines.wait_until_ready([small])
+
+
 def outage(life: Life, dice: Random) -> None:
     """There is no quorum for longer than the TTL of a lease that is being renewed."""
     machines, victims = life.machines, majority(life, dice)
@@ -262,17 +290,3 @@ def lost_majority(life: Life, dice: Random) -> None:
     start_blank(life, blank, dice, listed=True)
     stop(life, survivors, dice)
     restore_from(life, take_backup(life, "recover", "--data-dir", str(survivors[0].data), "--yes"), dice)
-
-
-Event = Callable[[Life, Random], None]
-
-RESTARTS: list[Event] = [restart_one, restart_all, rolling_restart, restart_after_each_piece]
-ANY_CLUSTER: list[Event] = [compaction, full_disk, outage, backup, restore]
-SEVERAL_MEMBERS: list[Event] = [leader_transfer, absence, slow_link, partition, lost_disk, lost_majority]
-
-
-def series(members: int, dice: Random) -> Iterator[Event]:
-    """Rounds of all events, each round in another order. Restarts are quick, so they come several times."""
-    events = RESTARTS * dice.choice([1, 2, 4]) + ANY_CLUSTER + (SEVERAL_MEMBERS if members > 1 else [])
-    while True:
-        yield from dice.sample(events, len(events))

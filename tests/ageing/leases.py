@@ -175,6 +175,12 @@ class Leases:
             lease.remaining_least = min(lease.remaining_least, remaining)
         return False
 
+    def abandon_all(self) -> None:
+        for lease in self.all:
+            lease.renewing = False
+        for thread in self.renewers:
+            join(thread)
+
     def save(self) -> Saved:
         """For a backup that is taken now."""
         return Saved([(lease.id, lease.ttl, lease.keys) for lease in self.all],
@@ -182,10 +188,7 @@ class Leases:
 
     def restore(self, saved: Saved) -> None:
         """No member may be running. Any saved lease may have ended before the backup, and none is renewed again."""
-        for lease in self.all:
-            lease.renewing = False
-        for thread in self.renewers:
-            join(thread)
+        self.abandon_all()
         now = time.monotonic()
         self.all = [Lease(id, ttl, 0, keys, due=now + ttl) for id, ttl, keys in saved.leases]
         self.holders = {name: (None, token) for name, token in saved.tokens.items()}

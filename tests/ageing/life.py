@@ -43,7 +43,9 @@ class Life:
         self.machines = Machines(settings, binaries, output, loop_devices)
         self.client = Client(self.machines.addresses)
         self.leases = Leases(self.client, settings, cluster_time="lease-time" not in off)
-        self.data_bytes_max = settings.disk_bytes // (32 if "large-state" in off else 3)
+        # A leader need not limit the history to what fits on a follower's disk.
+        self.stays_small = "large-state" in off or settings.unequal_disks
+        self.data_bytes_max = min(settings.disks) // (32 if self.stays_small else 3)
         self.note(f"{settings}")
 
     def note(self, text: str) -> None:
@@ -107,7 +109,7 @@ class Life:
         model.forget_through(compacted)
 
     def history_is_too_long(self) -> bool:
-        return "large-state" in self.off and self.model.history_bytes() > 2 * self.data_bytes_max
+        return self.stays_small and self.model.history_bytes() > 2 * self.data_bytes_max
 
     def limit_history(self) -> None:
         """Call it after an audit."""

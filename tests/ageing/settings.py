@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from random import Random
 
 KIB, MIB = 1 << 10, 1 << 20
+SMALL_DISK_BYTES = 128 * MIB
 
 
 def any_size(dice: Random, least: int, most: int) -> int:
@@ -30,19 +31,29 @@ class Settings:
     history_keep: str
     history_revisions: int
     history_bytes: int
+    unequal_disks: bool
 
     @staticmethod
     def draw(dice: Random) -> Settings:
-        return Settings(members=dice.choice([1, 3, 3, 3, 3, 5]),
+        members = dice.choice([1, 3, 3, 3, 3, 5])
+        return Settings(members=members,
                         disk_bytes=dice.choice([192, 256, 384]) * MIB,
                         key_bytes_max=dice.choice([512, 4 * KIB, 8 * KIB]),
                         value_bytes_max=dice.choice([64 * KIB, MIB, 2 * MIB]),
                         operations_max=dice.choice([128, 1000, 4096]),
                         history_keep=dice.choice(["2s", "20s", "1h", "7d"]),
                         history_revisions=dice.choice([0, 100, 10_000]),
-                        history_bytes=dice.choice([0, 0, 2 * MIB, 8 << 30]))
+                        history_bytes=dice.choice([0, 0, 2 * MIB, 8 << 30]),
+                        unequal_disks=members > 1 and dice.random() < 0.35)
 
-    def environment(self, dice: Random) -> dict[str, str]:
+    @property
+    def disks(self) -> list[int]:
+        """The size of each member's disk."""
+        if self.unequal_disks:
+            return [2 * self.disk_bytes] * (self.members - 1) + [SMALL_DISK_BYTES]
+        return [self.disk_bytes] * self.members
+
+    def environment(self, dice: Random, disk_bytes: int) -> dict[str, str]:
         """For one start of one member. The settings in which members may differ are drawn each time."""
         election_ms = dice.choice([150, 250, 500])
         values = {
@@ -56,7 +67,7 @@ class Settings:
             "election-ms": election_ms,
             "heartbeat-ms": election_ms // dice.choice([5, 10]),
             "log-bytes-kept": dice.choice([0, MIB, 256 * MIB]),
-            "storage-reserve": self.disk_bytes // dice.choice([5, 8]),
+            "storage-reserve": disk_bytes // dice.choice([5, 8]),
             "busy-poll-us": 0,
         }
         return {"COORD_" + name.upper().replace("-", "_"): str(value) for name, value in values.items()}

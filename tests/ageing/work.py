@@ -68,6 +68,12 @@ class Work:
         return (f"put {count} keys of {key_bytes} bytes with values of {value_bytes} into {folder.decode()}"
                 + ("" if lease == NO_LEASE else ", on a lease"))
 
+    def fill_large(self, dice: Random) -> str:
+        """A few values that are stored in value files, whatever the use."""
+        self._put([Put(PREFIX + b"large/%d" % number, any_bytes(dice, any_size(dice, KIB, 16 * KIB)))
+                   for number in dice.sample(range(16), 4)])
+        return "put 4 large values"
+
     def overwrite(self, dice: Random) -> str:
         """Gives keys values of other sizes, and moves them to another key's lease or off theirs."""
         keys = self._folder(dice)

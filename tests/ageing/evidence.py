@@ -14,12 +14,19 @@ from api import Client
 from life import Life
 from machines import SCRATCH
 from model import PREFIX
-from patience import Violation, raise_background_failure, require
+from patience import Violation, raise_background_failure, require, wait_for
+from world.members import Member
+
+ACCEPTED = "serving clients on"  # in the log of a member that has opened its directory
 
 # Locks, markers, spares and events are no data.
-DATA = ["identity", "founding", "log/*.log", "state/data.mdb", "state/journal", "state/*.values"]
+DATA = ["identity", "founding", "met", "log/*.log", "state/data.mdb", "state/journal", "state/*.values"]
 
 Fingerprint = dict[str, tuple[int, int]]  # the size and the checksum of each file
+
+
+def copy_directory(source: Path, copy: Path) -> None:
+    shutil.copytree(source, copy, ignore=shutil.ignore_patterns("ballast"))
 
 
 def fingerprint(directory: Path) -> Fingerprint:
@@ -63,12 +70,24 @@ def loss_in_backup(life: Life, backup: Path) -> str:
     return ""
 
 
-def loss(life: Life, directory: Path) -> str:
-    """The same for a stopped member's directory. It works on a copy, so that looking changes nothing."""
+def refusal_to_start(member: Member, directory: Path) -> str:
+    """Why the member does not start on that directory, in a network of its own. Empty if it starts."""
+    twin = harness.Member(member.name, directory.parent, "127.0.0.1")
+    twin.binaries, twin.environment, twin.data = member.binaries, member.environment, directory
+    twin.wrapper = ["unshare", "--net", "sh", "-ec", 'ip link set lo up; exec "$@"', "sh"]
+    twin.start()
+    wait_for(f"a start on a copy of {member.data}", lambda: not twin.running() or ACCEPTED in twin.log())
+    twin.kill()
+    return "" if ACCEPTED in twin.log() else f"it does not start: {twin.log().strip()}"
+
+
+def loss(life: Life, member: Member) -> str:
+    """What a stopped member's directory has lost, if anything. It works on a copy, so that looking changes nothing."""
     with tempfile.TemporaryDirectory(dir=SCRATCH) as folder:
         copy, backup = Path(folder, "copy"), Path(folder, "backup")
-        shutil.copytree(directory, copy)
-        return recover(life, copy, backup) or loss_in_backup(life, backup)
+        copy_directory(member.data, copy)
+        (copy / "removed").unlink(missing_ok=True)  # the leader may have given the member up
+        return recover(life, copy, backup) or loss_in_backup(life, backup) or refusal_to_start(member, copy)
 
 
 def try_recover(life: Life, directory: Path, may_be_older: bool) -> None:

@@ -107,9 +107,6 @@ class Machines:
                 shutil.rmtree(member.data)
 
     def rebuild(self, member: Member, dice: Random) -> None:
-        if self.has_cluster_file:
-            self.empty([member])
-            return self.start([member], dice)
         begin = len(member.log())
         self.start([member], dice, "--rebuild")
         wait_for(f"the rebuild of {member.name}", lambda: "rebuild complete" in member.log()[begin:])
@@ -135,10 +132,6 @@ class Machines:
         def attempt(member: Member) -> None:
             status, text = send(member.address, "GET", "/readyz", seconds=10)
             if status != 200:
-                is_advised = b"restart it with --rebuild" in send(member.address, "GET", "/v1/status")[1]
-                if is_advised and not self.settings.unequal_disks:  # with those, the state is small
-                    self.stop([member], "SIGTERM")  # it has no room for the leader's state beside its own
-                    self.rebuild(member, Random(member.name))
                 raise NotYet(text.decode(errors="replace"))
         for member in members:
             patiently(f"{member.name} to be ready", lambda: attempt(member))

@@ -54,7 +54,7 @@ class Mistake:
         self.needs_rebuild = False
         if kind.manner == "older":
             with paused(member):
-                shutil.copytree(member.data, self.older)
+                evidence.copy_directory(member.data, self.older)
 
     def make(self, dice: Random) -> None:
         member = self.member
@@ -62,7 +62,7 @@ class Mistake:
             self.at_start, self.log_begin = not member.running(), len(member.log())
             self.right = evidence.fingerprint(member.data)
             if self.kind.pattern.startswith("log"):
-                shutil.copytree(member.data, self.spare)
+                evidence.copy_directory(member.data, self.spare)
             self.path = self._choose(dice)
             self.manner = self._prepare(dice)
             exchange(self.path, self.aside)
@@ -116,7 +116,7 @@ class Mistake:
             sh("umount", str(self.path))
             exchange(self.path, self.aside)
         log = self.member.log()[self.log_begin:]
-        accepted = "serving clients on" in log
+        accepted = evidence.ACCEPTED in log
         # A leader admits it only once its old id is removed, which shows that a majority has the data.
         rebuilt = f"joining the cluster {self.life.cluster_id}" in log and not was_alone
         if rebuilt and (self.is_undone or self.kind.pattern != WHOLE):
@@ -134,7 +134,8 @@ class Mistake:
 
     def _loss(self) -> str:
         data = self.member.data
-        return "" if evidence.fingerprint(data) == self.right else evidence.loss(self.life, data)
+        is_same = evidence.fingerprint(data) == self.right and not (data / "damaged").exists()
+        return "" if is_same else evidence.loss(self.life, self.member)
 
     def _undo_directory(self) -> str:
         if not self.is_undone:
@@ -142,7 +143,6 @@ class Mistake:
         lost = self._loss()
         require(not lost, f"{self}. The member {evidence.harm(self.right, self.path) or 'added files'} in the right "
                           f"directory, which has lost data: {lost}")
-        require(not (self.path / "damaged").exists(), f"{self}, and the right directory is marked as damaged")
         return "has its directory back"
 
     def _undo_refused(self) -> str:
@@ -151,17 +151,15 @@ class Mistake:
         lost = self._loss()
         require(not done and not lost, f"{self}. The refused start {done or 'added files'}"
                                        + (f". With the mistake undone, data is lost: {lost}" if lost else ""))
-        (self.member.data / "damaged").unlink(missing_ok=True)
         return "refused to start"
 
     def _undo_used(self, accepted: bool, was_alone: bool) -> str:
         """The member ran on, so what was moved aside may be outdated by now. One of the two choices must do."""
-        (self.member.data / "damaged").unlink(missing_ok=True)
         recycled = self.spare.exists() and self.manner != "missing" and not self.path.exists()
         if (self.kind.rewinds and accepted) or recycled:
             self.needs_rebuild = not was_alone
             shutil.rmtree(self.member.data)
-            shutil.copytree(self.spare, self.member.data)
+            evidence.copy_directory(self.spare, self.member.data)
             return "took the wrong log for its own, and gets a copy of its whole directory back"
         if not accepted:
             exchange(self.path, self.aside)

@@ -129,7 +129,7 @@ def make_and_undo(life: Life, dice: Random, kind: Kind, at_start: bool) -> None:
     mistakes = [Mistake(life, member, kind) for member in victims]
     life.work(dice)
     life.note("  " + life.keys.fill_large(own()))
-    if dice.random() < 0.7:
+    if dice.random() < 0.7 and kind != ("log/*.log", "older"):  # the segments of the older copy must stay in use
         write_bulk(life, own())
     with without_clients(life, own()):
         if at_start:

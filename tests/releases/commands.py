@@ -1,0 +1,330 @@
+"""The generator of the pinned logs: random commands on few keys, leases, locks and nodes, so that they conflict.
+
+A release's replay-log encodes and applies each command. Its answers supply valid tokens and revisions for the next.
+"""
+
+import random
+import re
+import subprocess
+
+KEYS = b"a", b"ab", b"abc", b"b", b"c", b"z"
+VALUES = b"", b"0", b"1", b"7", b"word", b"0" * 511 + b"2", b"0" * 512 + b"3"  # around the inline limit
+PATHS = b"/a", b"/a", b"/b", b"/b", b"/c", b"/a/x", b"/a/y", b"/b/x", b"/c/x", b"/a/x/deep", b"/zookeeper", b"bad"
+IDS = (b"digest", b"ann:hash"), (b"ip", b"127.0.0.1"), (b"x509", b"CN=ann")
+OPEN = dict(permissions=31, scheme=b"world", id=b"anyone")
+SECRET = b"s" * 32
+TREE_SESSIONS = 11, 12
+
+
+def text(value):
+    """Cap'n Proto's text format. Bytes are Text or Data, a str is an enumerant or void, and None omits a field."""
+    if isinstance(value, dict):
+        return "(" + ",".join(f"{name} = {text(item)}" for name, item in value.items() if item is not None) + ")"
+    if isinstance(value, list):
+        return "[" + ",".join(map(text, value)) + "]"
+    if isinstance(value, bytes):
+        return f'"{value.decode()}"'
+    return str(value).lower() if isinstance(value, bool) else str(value)
+
+
+def record(binaries, level, log):
+    """Writes a log that rises from level 1 to `level`, and returns the lines that the release printed."""
+    with subprocess.Popen([binaries / "replay-log", "record", log], stdin=subprocess.PIPE, stdout=subprocess.PIPE,
+                          text=True, bufsize=1) as replay:
+        generator = Generator(replay, seed=level)
+        for generator.level in range(1, level + 1):
+            generator.fill_level(2500 if generator.level == level else 200)
+        generator.large_deletes()
+    assert replay.returncode == 0
+    return "".join(generator.lines)
+
+
+class Generator(random.Random):
+    def __init__(self, replay, seed):
+        super().__init__(seed)
+        self.replay, self.lines = replay, []
+        self.level, self.revision = 1, 0
+        self.clock_ms, self.offset_ms = 0, 1_700_000_000_000
+        self.users = [None]  # the senders of the next commands
+        self.holds = [(dict(name=b"l"), 1, 1)]  # lock, lease and token of each grant
+        self.sequences = {}  # the last one of each session
+
+    def fill_level(self, steps):
+        self.send(raiseLevel=self.level)
+        subjects = [self.keys] * 3 + [self.locks] * 3 + [self.leases, self.maintenance]
+        subjects += self.since(4, [self.tree] * 3 + [self.family]) or []
+        for _ in range(steps * 3 // 4):
+            self.choice(subjects)()
+        if self.level >= 3:
+            self.enable_access_control()
+            for _ in range(steps // 4):
+                self.choice(subjects + [self.accounts] * 5)()
+            self.users = [b"root"]
+            self.change(disable="void")
+            self.users = [None]
+
+    def send(self, **command):
+        """Returns the release's answer."""
+        self.clock_ms += self.pick(0, 1, 1, 2)
+        self.offset_ms += self.maybe(self.pick(-20, 1500, 1501), 100) or 0  # a wrong clock, or an outage
+        common = dict(version=self.level, stampMs=self.clock_ms + self.offset_ms, clockMs=self.since(2, self.clock_ms),
+                      author=self.since(2, self.maybe(b"ann")), user=self.choice(self.users))
+        print(text(common | command), file=self.replay.stdin)
+        self.lines.append(self.replay.stdout.readline())
+        assert self.lines[-1], f"replay-log has failed at {text(command)}"
+        self.revision = int(self.lines[-1].split()[1])
+        return self.lines[-1]
+
+    def write(self, **write):
+        return self.send(writes=[write])
+
+    def pick(self, *choices):
+        return self.choice(choices)
+
+    def maybe(self, value=True, one_in=2):
+        return value if self.randrange(one_in) == 0 else None
+
+    def some(self, make, least, most):
+        return [make() for _ in range(self.randint(least, most))]
+
+    def one_of(self, **choices):
+        """One member of a union."""
+        return dict([self.choice([each for each in choices.items() if each[1] is not None])])
+
+    def since(self, level, value):
+        return value if self.level >= level else None
+
+    def extended(self, **fields):
+        return fields if self.level >= 3 else {}
+
+    # Keys
+
+    def key(self):
+        return self.maybe(b"_coord/lock/l", 40) or self.choice(KEYS)
+
+    def recent(self):
+        return max(0, self.revision - self.randrange(6))
+
+    def key_range(self):
+        return dict(begin=self.pick(b"", *KEYS)) | self.one_of(single="void", prefix="void", end=b"c", toEnd="void")
+
+    def item(self):
+        return dict(value=self.choice(VALUES), lease=self.maybe(self.lease(), 4))
+
+    def put(self):
+        return dict(key=self.key(), **self.item(), wantPrevious=self.maybe(),
+                    **self.extended(keepValue=self.maybe(one_in=8), keepLease=self.maybe(one_in=8)))
+
+    def delete(self):
+        return dict(range=self.key_range(), wantPrevious=self.maybe())
+
+    def get(self):
+        selection = {bound + "Revision": self.maybe(self.recent(), 4)
+                     for bound in ("minMod", "maxMod", "minCreate", "maxCreate")}
+        selection.update(sortBy=self.pick("key", "version", "createRevision", "modRevision", "value"),
+                         descending=self.maybe())
+        return dict(range=self.key_range(), limit=self.randrange(3), keysOnly=self.maybe(),
+                    countOnly=self.maybe(one_in=4), **self.extended(
+                        revision=self.maybe(self.recent(), 4), skipReserved=self.maybe(),
+                        selection=self.maybe(selection)))
+
+    def compare(self):
+        return dict(key=self.key(),
+                    operator=self.pick("equal", "notEqual", "less", "lessOrEqual", "greater", "greaterOrEqual"),
+                    **self.one_of(value=self.choice(VALUES), version=self.randrange(3), createRevision=self.recent(),
+                                  modRevision=self.recent(), lease=self.lease(), exists=self.pick(True, False),
+                                  count=dict(range=self.key_range(), count=self.randrange(3))),
+                    **self.extended(each=self.maybe(self.key_range(), 4), skipReserved=self.maybe(),
+                                    valueNeedsKey=self.maybe()))
+
+    def txn(self, depth):
+        def operation():
+            return self.one_of(
+                get=self.get(), put=self.put(), delete=self.maybe(self.delete()),
+                increment=dict(key=self.key(), by=self.randint(-2, 2), lease=self.item()["lease"]),
+                sequentialPut=dict(prefix=self.key(), **self.item()), txn=self.txn(depth - 1) if depth else None)
+        return {"compares": self.some(self.compare, 0, 2), "then": self.some(operation, 1, 3),
+                "else": self.some(operation, 0, 2), **self.extended(comparesFirst=self.maybe())}
+
+    def numbered(self, session):
+        """Usually the session's next request; sometimes a retry, or one that was overtaken."""
+        last = self.sequences[session] = self.sequences.get(session, 4) + self.pick(1, 1, 2)
+        return dict(session=session, sequence=last - (self.maybe(self.randint(1, 4), 10) or 0),
+                    firstOutstanding=max(0, last - 4))
+
+    def keys(self):
+        def write():
+            lock, _, token = self.holds[-1]
+            swap = dict(key=self.key(), **self.item(), **self.one_of(
+                expectAbsent="void", expectValue=self.choice(VALUES), expectModRevision=self.recent()))
+            return dict(
+                **self.one_of(put=self.put(), delete=self.maybe(self.delete()), compareAndSwap=swap, txn=self.txn(1)),
+                **(self.numbered(self.lease()) if self.maybe(one_in=4) else {}),
+                guard=self.maybe(dict(lock=lock, token=token), 8))
+        self.send(writes=self.some(write, 1, 2))
+
+    def large_deletes(self):
+        """A range and a lease with too many keys for one entry, and writes between their batches."""
+        count, limit = (10_100, None) if self.level == 3 else (300, 20_000)
+        batch = dict(then=[dict(sequentialPut=dict(prefix=b"many/", value=b"v" * 100, lease=20))] * 100)
+        self.write(leaseGrant=dict(id=20, ttlMs=1000))
+        for delete in dict(delete=dict(range=dict(begin=b"many/", prefix="void"))), dict(leaseRevoke=20):
+            self.send(writes=[dict(txn=batch)] * (count // 100) + [dict(put=dict(key=b"many/last", lease=20))])
+            answer = self.send(writes=[delete], deleteBytesMax=limit)
+            assert "unfinished" in answer, answer
+            while found := re.search(r"unfinished=(\d+)", answer):
+                self.write(put=dict(key=b"many/last", wantPrevious=True))
+                answer = self.send(goOn=int(found[1]), deleteBytesMax=limit)
+        for _ in range(200):  # enough to finish, and to reach a checksum of the tables
+            self.send(compact=self.revision)
+
+    # Leases and locks
+
+    def lease(self):
+        return self.randint(1, 5)
+
+    def grant(self, lease):
+        self.write(leaseGrant=dict(id=lease, ttlMs=self.pick(1000, 60_000), nonce=self.randrange(3), session=lease != 5,
+                                   name=b"app", host=b"host", pid=7,
+                                   passwordHash=SECRET if lease in TREE_SESSIONS else None))
+
+    def end(self, lease):
+        if self.maybe():
+            self.write(leaseRevoke=lease)
+        else:
+            self.send(renew=[lease, self.lease()])
+            self.send(expire=[dict(lease=lease, renewedAt=len(self.lines) - self.pick(0, 0, 0, 1))])
+
+    def leases(self):
+        lease = self.lease()
+        self.end(lease)
+        self.grant(lease)
+        if self.maybe(one_in=20):
+            self.grant(0)
+
+    def acquire(self):
+        name, lease = self.pick(b"l", b"m", b"pool", b"e"), self.lease()
+        lock, plain = dict(name=name, election=name == b"e"), name in (b"l", b"m")
+        request = dict(lock=lock, lease=lease, mode=self.maybe("shared", 3 if plain else 30),
+                       wait=not self.maybe(one_in=4), value=self.maybe(b"address"))
+        terms = dict(acquire=request, others=self.maybe([b"m", b"n"], 2 if plain else 30), delayMs=self.pick(0, 3, 20),
+                     **(dict(permits=3, take=self.randrange(5)) if name == b"pool" else {}))
+        answer = self.write(**self.one_of(lockAcquire=None if self.since(4, name == b"pool") else request,
+                                          lockAcquireWith=self.since(4, terms)))
+        if found := re.search(r"token=(\d+)", answer):
+            self.holds.append((lock, lease, int(found[1])))
+
+    def locks(self):
+        lock, lease, token = self.choice(self.holds[-2:])
+        if self.randrange(5) < 3:
+            self.acquire()
+        else:
+            self.write(**self.one_of(
+                lockRelease=dict(lock=lock, lease=lease, token=self.maybe(token)),
+                lockCancel=dict(lock=lock, lease=self.lease()),
+                lockBreak=dict(lock=lock, token=token, skipDelay=self.since(4, self.maybe())),
+                proclaim=dict(election=b"e", lease=lease, token=token, value=self.choice(VALUES))))
+        if self.since(4, self.maybe(one_in=3)):
+            self.send(advanceLocks="void")
+
+    # The tree
+
+    def acl_entry(self):
+        scheme, name = self.pick(*IDS, (b"ip", b"127.0.0.0/8"), (b"auth", b""), (b"world", b"anyone"), (b"no", b""))
+        return dict(permissions=self.pick(31, self.randrange(32)), scheme=scheme, id=name)
+
+    def node_operation(self):
+        flags = self.pick(0, 0, 1, 1, 2, 3, 4, 4, 5, 5, 6, 7)
+        return dict(kind=self.pick("create", "create", "create", "delete", "delete", "setData", "setAcl", "check"),
+                    path=b"/s" if flags == 2 else self.choice(PATHS), data=self.choice(VALUES),
+                    nullData=self.maybe(one_in=6), acl=self.maybe(self.some(self.acl_entry, 1, 2), 4) or [OPEN],
+                    version=self.pick(-1, -1, -1, 0, 1), flags=flags, ttlMs=self.pick(1, 40) if 4 < flags < 7 else None)
+
+    def tree(self):
+        session = self.choice(TREE_SESSIONS)
+        if session not in self.sequences or self.maybe(one_in=20):
+            self.end(session)
+            self.grant(session)
+        if self.maybe(one_in=12):
+            answer = self.write(sessionAttach=dict(session=session, passwordHash=self.maybe(b"wrong", 6) or SECRET,
+                                                   attachments=self.maybe(self.randrange(2))))
+            self.write(**self.numbered(session), tree=[self.node_operation()])  # from the previous connection
+            if found := re.search(r"sequence=(\d+)", answer):
+                self.sequences[session] = int(found[1])
+        self.send(ids=self.ids(), writes=self.some(
+            lambda: dict(self.numbered(session), tree=self.some(self.node_operation, 1, self.pick(1, 1, 3))), 1, 3))
+        if self.maybe(one_in=4):
+            self.send(sweepNodes="void")
+
+    def family(self):
+        """The life of a new parent and its child, under an ACL that admits only some of the callers."""
+        parent, flags = b"/f%d" % len(self.lines), self.pick(0, 4, 5)
+        acl = self.some(self.acl_entry, 1, 2)
+        for kind, path, more in (("create", parent, dict(flags=flags, ttlMs=4 if flags == 5 else None, acl=acl)),
+                                 ("create", parent + b"/x", dict(acl=[OPEN])),
+                                 (self.pick("setData", "setAcl", "check"), parent, dict(acl=[OPEN])),
+                                 ("delete", parent + b"/x", {})):
+            self.send(ids=self.ids(), writes=[dict(self.numbered(TREE_SESSIONS[0]),
+                                                   tree=[dict(kind=kind, path=path, version=-1, **more)])])
+        self.send(sweepNodes="void")
+
+    def ids(self):
+        return [dict(scheme=scheme, id=name) for scheme, name in IDS if self.maybe()]
+
+    # Administration
+
+    def maintenance(self):
+        def alarm():
+            return dict(member=self.randint(1, 2), kind=self.pick("noSpace", "corrupt"))
+        member = dict(id=self.randint(1, 3), name=b"n", peerAddress=b"peer:1", clientAddress=self.pick(b"a:1", b"b:1"),
+                      learner=self.maybe(), etcdUrl=self.since(3, b"http://a:1"),
+                      down=self.since(4, dict(sinceMs=1, reason=b"ignored")))
+        self.send(**self.one_of(
+            compact=self.pick(0, self.recent()), publishMember=member, recordBackup=self.since(4, "void"),
+            alarms=self.since(3, {"raise": self.some(alarm, 0, 2), "clear": self.some(alarm, 0, 2)}),
+            setting=self.since(4, dict(name=self.pick(b"x", b"y"), value=self.choice(KEYS), unset=self.maybe()))))
+
+    def change(self, **change):
+        self.send(auth=dict(change=change))
+
+    def enable_access_control(self):
+        self.users = [b"root"]
+        root = dict(user=b"root", password=b"hash")
+        if self.level >= 4:
+            self.send(auth=dict(firstAdmin=root))
+        self.change(addUser=root)
+        self.change(grantRole=dict(user=b"root", role=b"admin"))
+        self.change(enable="void")
+        self.change(addRole=b"app")
+        self.change(setRules=dict(name=b"app", rules=[dict(right=right, range=dict(prefix="void"))
+                                                      for right in ("read", "write", "lock")]))
+        self.change(addUser=dict(user=b"ann", password=b"hash"))
+        self.change(grantRole=dict(user=b"ann", role=b"app"))
+        self.users = [b"root"] * 5 + [b"ann"] * 3 + [b"bob", None]
+
+    def rule(self):
+        right = self.pick("read", "write", "lock", "admin", self.since(4, "backup"))
+        whole = right in ("admin", "backup")
+        return dict(right=right, range=dict(prefix="void") if whole else self.key_range(), deny=self.maybe(one_in=3))
+
+    def accounts(self):
+        user, role = self.pick(b"ann", b"bob"), self.pick(b"app", b"other")
+        account, grant = dict(user=user, password=self.pick(b"hash", b"other")), dict(user=user, role=role)
+        rules = dict(name=role, rules=self.some(self.rule, 1, 2))
+        if self.maybe(one_in=5):
+            return self.login(account)
+        change = self.one_of(addUser=account, setPassword=account, removeUser=self.maybe(b"bob"), grantRole=grant,
+                             revokeRole=self.maybe(grant), addRole=role, removeRole=self.maybe(b"other"),
+                             setRules=rules)
+        self.change(**change)
+        if "setRules" in change and self.maybe():
+            self.change(unsetRules=rules)
+
+    def login(self, account):
+        self.change(setPassword=account)
+        who = dict(user=account["user"], tokenHash=b"token%d" % self.randrange(20))
+        rehash = self.since(4, self.maybe(dict(newPasswordHash=b"new", passwordSetAt=len(self.lines)))) or {}
+        self.send(**who, auth=dict(addToken=dict(ttlMs=self.pick(2, 500), passwordHash=account["password"], **rehash)))
+        self.send(**who, auth=self.one_of(renewToken=self.pick(1, 50), removeToken="void",
+                                          firstAdmin=self.since(4, self.maybe(account))))
+        self.send(**who, writes=[dict(put=self.put())])

@@ -1,0 +1,15 @@
+"""The releases, and their programs."""
+
+import subprocess
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+LEVELS = {"430f445": 1, "073bbdb": 3, "e9fc1b22": 4}  # commit and feature level, oldest first
+NEWEST = list(LEVELS)[-1]
+PINNED = list(LEVELS)[1:]  # README.md says where the first one is pinned
+
+
+def build(release, *targets):
+    """Returns the release's tree. The programs are in its build/release/bin."""
+    subprocess.run([HERE / "build", release, *targets], check=True)
+    return HERE.parents[1] / "build/releases" / release

@@ -1,0 +1,240 @@
+"""Data directories and a backup with a little of everything, and the checks that a version reads and writes them alike.
+
+Nothing in them depends on the date: leases and the history age only while a cluster runs.
+"""
+
+import ctypes
+import hashlib
+import json
+import re
+import shutil
+import sys
+import tarfile
+import tempfile
+from contextlib import closing
+from pathlib import Path
+
+from harness import ROOT, Cluster, eventually
+from printed import await_level, differences, masked
+
+sys.path.append(str(ROOT / "tests/zookeeper"))
+
+import raw_client as zk  # noqa: E402
+
+PEER = "127.0.0.1:4702"  # only recorded: a cluster of one dials no peer
+PASSWORD = "root password"
+KINDS = "stopped", "killed", "backup"
+
+
+class Single(Cluster):
+    """A cluster of one. `level` is that of the release that made the data."""
+
+    def __init__(self, binaries, level):
+        super().__init__(1)
+        self.member, self.level, self.headers = self.members[0], level, {}
+        self.binaries = self.member.binaries = binaries
+        self.member.flags = ["--advertise-peer", PEER]
+
+    def start(self):
+        self.member.start()
+        eventually("the member serves", lambda: not self.member.running() or
+                   self.member.request("GET", "/readyz").status == 200, 60)
+        assert self.member.running(), self.member.log()
+
+    def call(self, method, target, body=None, **headers):
+        response = self.member.request(method, f"/v1/{target}", body,
+                                       {"Accept": "application/json"} | self.headers | headers)
+        assert response.status < 300, f"{method} {target}: {response.body}"
+        return response.json()
+
+    def log_in(self):
+        token = self.call("POST", "login", {"user": "root", "password": PASSWORD})["token"]
+        self.headers = {"Authorization": f"Bearer {token}"}
+
+    def increment_once(self, session):
+        """A repetition is answered from the session's stored replies."""
+        return self.call("POST", "txn", {"then": [{"op": "increment", "key": "once"}]},
+                         **{"Idempotency-Key": f"{session}/1"})
+
+
+def make(binaries, level, target):
+    """Writes data.tar.xz, with all KINDS and what that version reads from each."""
+    with Single(binaries, level) as single:
+        member, made = single.member, single.directory / "made"
+        await_level(member, level)
+        fill(single, "checkpointed")
+        member.stop()
+        single.start()
+        fill(single, "logged")
+        single.call("POST", "compact?revision=5")
+        single.call("POST", "users", {"name": "root", "password": PASSWORD})
+        single.call("PUT", "users/root/roles/admin")
+        made.mkdir()
+        unneeded = shutil.ignore_patterns("*.spare", "*.tmp", "lock.mdb")
+        member.kill()
+        shutil.copytree(member.data, made / "killed", ignore=unneeded)
+        single.start()
+        single.call("PUT", "auth?enabled=true")  # causes a checkpoint, which "killed" must not end with
+        single.log_in()
+        # Not with coordctl, which would leave this machine's name in the data.
+        (made / "backup").write_bytes(member.request("GET", "/v1/snapshot", headers=single.headers).body)
+        member.stop()
+        shutil.copytree(member.data, made / "stopped", ignore=unneeded)
+        assert level < 4 or list(made.glob("killed/state/*.values")), "there is no value file"
+
+        answers = {kind: masked(read(binaries, level, made, kind), {"remaining_ms"}) for kind in KINDS}
+        (made / "answers.json").write_text(json.dumps(answers | {"written": written(binaries, level, made)}, indent=1))
+        with tarfile.open(target / "data.tar.xz", "w:xz") as archive:
+            for path in sorted(filter(lambda path: path.is_file(), made.rglob("*"))):
+                assert bytes(single.directory) not in path.read_bytes(), f"{path} names a path of this machine"
+                entry = tarfile.TarInfo(str(path.relative_to(made)))
+                entry.size = path.stat().st_size
+                with path.open("rb") as file:
+                    archive.addfile(entry, file)
+
+
+def compare(binaries, level, source, kind):
+    """Compares with the archive in `source` what a version reads from one of KINDS, or else what it has "written"."""
+    with tempfile.TemporaryDirectory(prefix="coord-test-") as directory:
+        made = Path(directory)
+        shutil.unpack_archive(source / "data.tar.xz", made)
+        actual = read(binaries, level, made, kind) if kind in KINDS else written(binaries, level, made)
+        return differences(json.loads((made / "answers.json").read_text())[kind], actual, kind)
+
+
+def numbered_text(name, size):
+    """Text in which every offset has other contents."""
+    return "".join(f"{name}{size}:{i} " for i in range(size))[:size]
+
+
+def fill(single, name):
+    call = single.call
+    for size in 0, 1, 512, 513, 5000, 20_000:
+        call("PUT", f"kv/{name}/{size}", numbered_text(name, size))
+        call("PUT", "kv/often", numbered_text("often", size))
+    call("PUT", f"kv/{name}/%00%ff", bytes(range(256)) * 3)
+    call("PUT", f"kv/{name}/{'long' * 500}", "a key beyond LMDB's limit")
+    call("DELETE", f"kv/{name}/5000")
+    call("POST", "txn", {"then": [{"op": "sequential", "key": "queue/", "value": name}]})
+    call("PUT", f"kv/{name}/leased?lease={call('POST', 'leases?ttl=24h')['id']}", "x")
+    holder, waiter = (call("POST", f"sessions?ttl=24h&name={role}")["id"] for role in ("holder", "waiter"))
+    single.increment_once(holder)
+    call("POST", f"locks/{name}?session={holder}")
+    single.member.request("POST", f"/v1/locks/{name}?session={waiter}&wait=1s&keep_place")
+    call("POST", f"elections/{name}?session={holder}&value=address")
+    call("POST", f"roles?name={name}")
+    call("POST", f"roles/{name}/rules?right=read&key={name}/&prefix")
+    if single.level < 4:
+        return
+    call("POST", f"locks?session={holder}", {"names": ["m", "n"], "permits": 5, "take": 2, "delay": "1m"})
+    call("PUT", "config/zookeeper-max-session-timeout-ms?value=86400000")
+    with zk.Client(single.member.address, timeout_ms=86_400_000) as client:
+        private = [zk.Acl(zk.ALL, "digest", zk.digest_id("ann:secret")), zk.Acl(zk.READ, "ip", "127.0.0.0/8")]
+        for request in (zk.create(f"/{name}", None), zk.create(f"/{name}/large", "small"),
+                        zk.set_data(f"/{name}/large", numbered_text(name, 3000)),
+                        zk.create(f"/{name}/private", "x", acl=private),
+                        zk.create(f"/{name}/owned-", "x", zk.EPHEMERAL_SEQUENTIAL),
+                        zk.create(f"/{name}/container", "", zk.CONTAINER),
+                        zk.create(f"/{name}/timed", "", zk.TTL, ttl_ms=3_600_000),
+                        zk.create(f"/{name}/timed/child"),  # keeps its parent from expiring
+                        zk.create(f"/{name}/gone"), zk.delete(f"/{name}/gone")):
+            client.ok(request)
+
+
+def restore(single, made):
+    single.coordctl("snapshot", "restore", str(made / "backup"), "--data-dir", str(single.member.data), "--name", "n1",
+                    "--initial-cluster", f"n1={PEER}")
+
+
+def read(binaries, level, made, kind):
+    """Starts a member on a copy, reads everything, and checks that it takes a write and restarts."""
+    with closing(Single(binaries, level)) as single:
+        if kind == "backup":
+            restore(single, made)
+        else:
+            shutil.copytree(made / kind, single.member.data)
+        single.start()
+        access_status = single.member.request("GET", "/v1/kv/often").status
+        single.log_in()
+        single.call("PUT", "auth?enabled=false")
+        answers = {target: single.call("GET", target)
+                   for target in ("kv/?prefix", "leases", "sessions", "locks", "elections", "users", "roles")}
+        if kind == "backup":
+            for answer in answers.values():
+                answer.pop("revision", None)  # a restored cluster takes it from the clock
+        else:
+            for target in "history/often", "history/checkpointed/5000", "kv/?prefix&revision=12":
+                answers[target] = single.call("GET", target)
+            answers["retries"] = [single.increment_once(each["id"]) for each in answers["sessions"]["sessions"]
+                                  if each["name"] == "holder"]
+        if level >= 4:
+            with zk.Client(single.member.address, timeout_ms=100_000_000) as client:
+                client.ok(zk.auth("ann:secret"))
+                answers["tree"] = dict(nodes(client, "/"), timeout_ms=client.timeout_ms)
+
+        single.call("PUT", "kv/new", numbered_text("new", 2000))
+        before = single.call("GET", "kv/?prefix")
+        single.member.stop()
+        single.start()
+        assert single.call("GET", "kv/?prefix") == before, "a restart has changed the keys"
+        return json.loads(json.dumps(answers | {"without a login": access_status}, default=bytes.decode))
+
+
+def nodes(client, parent):
+    for child in sorted(set(client.ok(zk.get_children(parent))) - {"zookeeper"}):
+        path = f"{parent.rstrip('/')}/{child}"
+        yield path, [*client.ok(zk.get_data(path)), client.ok(zk.get_acl(path))[0]]
+        yield from nodes(client, path)
+
+
+def written(binaries, level, made):
+    """Fingerprints of the directory that a version makes of the backup, and of the backup that it makes of a directory.
+    Two versions with equal fingerprints can read each other's files."""
+    def without_numbers(text):
+        return re.sub(r"\b[0-9a-f]{13,}\b", "N", text)
+
+    with closing(Single(binaries, level)) as single:
+        data, copy, backup = single.member.data, single.directory / "copy", single.directory / "backup"
+        restore(single, made)
+        shutil.copytree(made / "killed", copy)
+        report = single.coordctl("-o", "json", "snapshot", "recover", str(backup), "--data-dir", str(copy), "--yes")
+        records, _, label = backup.read_bytes().rpartition(b"coord-backup")
+        found = {"backup": digest(records), "label": without_numbers(label.decode()),
+                 "report": json.loads(report.stdout) | {"file": None, "saved": None},
+                 "values": [[path.name, digest(path.read_bytes())] for path in sorted(data.glob("state/*.values"))],
+                 "records": {f"{table} {key[:40]!r} {digest(key)}": digest(value)
+                             for table, key, value in lmdb_records(data / "state")}}
+    with Single(binaries, level) as single:  # a first start writes the remaining files
+        data = single.member.data
+        found["log header"] = min(data.glob("log/*.log")).read_bytes()[:16].hex()
+        return found | {name: without_numbers((data / name).read_text())
+                        for name in ("identity", "founding") if (data / name).exists()}
+
+
+def digest(data):
+    return hashlib.sha256(data).hexdigest()[:16]
+
+
+def lmdb_records(directory):
+    """Table, key and value of all records. The file itself depends on the version of LMDB."""
+    class Value(ctypes.Structure):
+        _fields_ = [("size", ctypes.c_size_t), ("data", ctypes.c_void_p)]
+
+    def scan(name):
+        table, cursor, pair = ctypes.c_uint(), ctypes.c_void_p(), (Value(), Value())
+        assert lmdb.mdb_dbi_open(transaction, name, 0, ctypes.byref(table)) == 0
+        assert lmdb.mdb_cursor_open(transaction, table, ctypes.byref(cursor)) == 0
+        while lmdb.mdb_cursor_get(cursor, *map(ctypes.byref, pair), next_record) == 0:
+            yield [ctypes.string_at(each.data, each.size) for each in pair]
+        lmdb.mdb_cursor_close(cursor)
+
+    lmdb, environment, transaction = ctypes.CDLL("liblmdb.so.0"), ctypes.c_void_p(), ctypes.c_void_p()
+    read_only, next_record = 0x20000, 8  # MDB_RDONLY, MDB_NEXT
+    assert lmdb.mdb_env_create(ctypes.byref(environment)) == 0
+    assert lmdb.mdb_env_set_maxdbs(environment, 100) == 0
+    assert lmdb.mdb_env_open(environment, bytes(directory), read_only, 0o600) == 0
+    assert lmdb.mdb_txn_begin(environment, None, read_only, ctypes.byref(transaction)) == 0
+    records = [(name.decode(), key, value) for name, _ in scan(None) for key, value in scan(name)]
+    lmdb.mdb_txn_abort(transaction)
+    lmdb.mdb_env_close(environment)
+    return records

@@ -67,7 +67,8 @@ class Generator(random.Random):
         """Returns the release's answer."""
         self.clock_ms += self.pick(0, 1, 1, 2)
         self.offset_ms += self.maybe(self.pick(-20, 1500, 1501), 100) or 0  # a wrong clock, or an outage
-        common = dict(version=self.level, stampMs=self.clock_ms + self.offset_ms, clockMs=self.since(2, self.clock_ms),
+        now_ms = max(0, self.clock_ms - self.pick(0, 0, 5))  # a command may have been stamped before the previous one
+        common = dict(version=self.level, stampMs=now_ms + self.offset_ms, clockMs=self.since(2, now_ms),
                       author=self.since(2, self.maybe(b"ann")), user=self.choice(self.users))
         print(text(common | command), file=self.replay.stdin)
         self.lines.append(self.replay.stdout.readline())
